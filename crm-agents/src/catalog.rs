@@ -113,9 +113,7 @@ fn list(dir: &Path) -> Vec<String> {
 fn cache_file(provider: &str, kind: &str, script: &Path) -> Option<PathBuf> {
     use std::os::unix::fs::MetadataExt;
     let found = std::fs::metadata(script).ok()?;
-    let run_dir =
-        std::env::var_os("CRM_RUN_DIR").map_or_else(|| PathBuf::from("/run/crm"), PathBuf::from);
-    Some(run_dir.join("metadata").join(format!(
+    Some(crm_host::paths::run_dir().join("metadata").join(format!(
         "{provider}-{kind}-{}-{}",
         found.mtime(),
         found.size()

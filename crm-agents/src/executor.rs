@@ -13,7 +13,7 @@ use crm_core::secret::locate;
 use crm_core::status::{ExecStatus, OpResult, rc};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 /// Directory of Debian's OCF agents.
 const OCF_ROOT: &str = "/usr/lib/ocf";
@@ -124,11 +124,7 @@ impl Executor {
             reason,
             digest: spec.digest,
             call_id,
-            when_ms: SystemTime::now()
-                .duration_since(UNIX_EPOCH)
-                .ok()
-                .and_then(|d| u64::try_from(d.as_millis()).ok())
-                .unwrap_or(0),
+            when_ms: crm_host::wall_ms(),
             exec_ms: u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX),
             peer: spec.peer(),
         }

@@ -2,16 +2,19 @@
 //! not a reboot.
 
 use crate::identity::Memory;
+use crm_host::{boot_id, durable, paths};
 use crm_proto::block::{ReplicaSpec, VolumeSpec};
 use crm_replica::bitmap::number;
 use crm_replica::{Config, Resume, meta};
 use ring::rand::{SecureRandom, SystemRandom};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+/// Permissions of the files. They hold no secrets.
+const MODE: u32 = 0o644;
 /// How long a resumed primary waits for its peers before it asks whether it may continue without
 /// them, in milliseconds.
 const GRACE_MS: u64 = 2000;
@@ -33,9 +36,7 @@ struct RunNote {
 impl Places {
     /// Takes the directories from `CRM_DATA_DIR` and `CRM_RUN_DIR`, with their defaults.
     pub(crate) fn from_environment() -> Self {
-        let data = std::env::var_os("CRM_DATA_DIR")
-            .map_or_else(|| PathBuf::from("/var/lib/crm"), PathBuf::from);
-        Self { data, run: crate::front::run_dir() }
+        Self { data: paths::data_dir(), run: paths::run_dir() }
     }
 
     /// Uses the given directories.
@@ -161,16 +162,11 @@ impl Places {
     /// Creates metadata of a replica without data, and replaces existing metadata. `disk` is the id
     /// of the data disk.
     pub(crate) fn create_meta(&self, volume: &str, config: &Config, disk: u64) -> io::Result<()> {
-        let path = self.meta(volume);
-        let new = path.with_extension("new");
-        let file = File::create(&new)?;
-        reserve(&file, meta::Layout::of(config).length())?;
-        for (offset, bytes) in meta::format(config, disk) {
-            file.write_all_at(&bytes, offset)?;
-        }
-        file.sync_all()?;
-        fs::rename(&new, &path)?;
-        sync_dir(&path)
+        durable::replace_with(&self.meta(volume), MODE, |file| {
+            reserve(file, meta::Layout::of(config).length())?;
+            let mut parts = meta::format(config, disk).into_iter();
+            parts.try_for_each(|(offset, bytes)| file.write_all_at(&bytes, offset))
+        })
     }
 
     /// Opens the metadata file and reads all of it. Allocates all the space that the file will ever
@@ -224,11 +220,6 @@ pub(crate) fn reserve(file: &File, len: u64) -> io::Result<()> {
     }
 }
 
-/// Returns the id of the current boot.
-pub(crate) fn boot_id() -> io::Result<String> {
-    Ok(fs::read_to_string("/proc/sys/kernel/random/boot_id")?.trim().to_owned())
-}
-
 fn remove(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -237,18 +228,7 @@ fn remove(path: &Path) -> io::Result<()> {
 }
 
 fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut name = path.as_os_str().to_owned();
-    name.push(".new");
-    let new = PathBuf::from(name);
-    let mut file = File::create(&new)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(&new, path)?;
-    sync_dir(path)
-}
-
-fn sync_dir(path: &Path) -> io::Result<()> {
-    path.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
+    durable::replace(path, bytes, MODE)
 }
 
 /// Returns the mask of the replicas for which `so` holds.

@@ -6,7 +6,7 @@ use crate::attach::Attachment;
 use crate::disk::Disk as BackingDisk;
 use crate::front::{Buffer, Completion};
 use crate::link::{Inbox, Outbox, tune};
-use crate::store::{Places, boot_id, config, random, write_meta};
+use crate::store::{Places, config, random, write_meta};
 use crate::sums::Sums;
 use crm_proto::block::{self as proto, VolumeSpec};
 use crm_replica::bitmap;
@@ -231,7 +231,7 @@ impl Volume {
         };
         let volume = Arc::new(Self {
             places: places.clone(),
-            boot: boot_id()?,
+            boot: crm_host::boot_id()?,
             disk: RwLock::new(Some(Arc::new(disk))),
             sums,
             start: Instant::now(),

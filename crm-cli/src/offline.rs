@@ -5,7 +5,7 @@ use crate::clock;
 use crate::commit::{NewConfiguration, check, commit};
 use crate::decode::read_text;
 use crate::fail::Fail;
-use crate::scene::{from_xml, is_xml, now};
+use crate::scene::{from_xml, is_xml};
 use crate::shell::Shell;
 use crate::text_file::{refuse, whole, whole_text};
 use crate::ui::table;
@@ -86,7 +86,7 @@ fn either(shell: &mut Shell<'_>, file: Option<PathBuf>) -> Result<(Cib, Spans), 
         Some(file) => {
             let text = read_text(&file)?;
             if is_xml(&text) {
-                let (document, _) = from_xml(shell, &file, &text, now())?;
+                let (document, _) = from_xml(shell, &file, &text, crm_host::wall_ms())?;
                 return Ok((document.cib, Spans::new()));
             }
             whole_text(shell, &file, &text, &Cib::default(), 0)

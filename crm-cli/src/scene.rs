@@ -41,11 +41,6 @@ pub(crate) enum Extent {
     Plan,
 }
 
-/// Returns the present time in milliseconds since the epoch.
-pub(crate) fn now() -> u64 {
-    u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or(0)
-}
-
 /// Loads the cluster or file and applies the assumptions.
 pub(crate) fn load(shell: &mut Shell<'_>, args: &SceneArgs, extent: Extent) -> Result<Scene, Fail> {
     let at = match &args.at {
@@ -60,7 +55,7 @@ pub(crate) fn load(shell: &mut Shell<'_>, args: &SceneArgs, extent: Extent) -> R
     let (mut document, mind, warnings) = match path {
         Some(path) => {
             let how = (args.format, args.node_up.as_slice());
-            let read = file(shell, path, how, at.unwrap_or_else(now))?;
+            let read = file(shell, path, how, at.unwrap_or_else(crm_host::wall_ms))?;
             let (mut document, warnings, format) = read;
             name_nodes(&mut document, args)?;
             (document, mind(shell, args.decider, format), warnings)

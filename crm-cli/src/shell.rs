@@ -6,9 +6,10 @@ use crate::ui::Ui;
 use anyhow::Context;
 use crm_core::check::AgentCatalog;
 use crm_core::cib::AgentName;
+use crm_host::paths;
 use jiff::tz::TimeZone;
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 /// Functions of packages on which this one may not depend.
 #[derive(Debug, Clone, Copy)]
@@ -149,11 +150,7 @@ pub(crate) struct Options {
 impl Options {
     /// Reads the environment.
     pub(crate) fn of_process() -> Self {
-        let data = std::env::var_os("CRM_DATA_DIR");
-        let data = data.map_or_else(|| PathBuf::from("/var/lib/crm"), PathBuf::from);
-        let settings = std::env::var_os("CRM_CONFIG").map(PathBuf::from);
-        let settings = settings.as_deref().and_then(Path::parent);
-        let settings = settings.unwrap_or_else(|| Path::new("/etc/crm")).to_owned();
+        let (data, settings) = (paths::data_dir(), paths::settings_dir());
         let editor = std::env::var("EDITOR").ok().filter(|editor| !editor.trim().is_empty());
         let editor = editor.unwrap_or_else(|| "vi".to_owned());
         Self { shadows: data.join("shadow"), settings, editor, ..Self::default() }

@@ -1,9 +1,9 @@
 //! Carries out `crm cluster merge` on a node of the side that is kept (ADR-0016).
 
-use crate::durable;
 use crate::handle::Handle;
 use crate::lifecycle::merge::{MergeError, disown, line, parley};
 use crate::surrender::{NOTE, Surrender};
+use crm_host::durable;
 use crm_proto::peer::{DivergedSide, Parley, ParleyAnswer};
 use crm_quorum::takeover::Refused;
 use std::io;

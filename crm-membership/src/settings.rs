@@ -1,9 +1,9 @@
 //! The settings that a node reads at its start, `node.yaml`. `bootstrap` writes the file, the
 //! daemon reads it.
 
-use crate::durable;
 use crm_core::cib::parse_duration_ms;
 use crm_core::store::MemberRole;
+use crm_host::{durable, paths};
 use crm_quorum::Failover;
 use serde::{Deserialize, Serialize};
 use std::io;
@@ -16,10 +16,6 @@ use thiserror::Error;
 pub const PORT: u16 = 7631;
 /// Maximum number of a node's addresses, one per link (the same as in knet).
 pub const LINKS_MAX: usize = 8;
-/// Path of the settings, unless `CRM_CONFIG` names another file.
-pub const DEFAULT_PATH: &str = "/etc/crm/node.yaml";
-/// Environment variable that names another file.
-pub const PATH_VARIABLE: &str = "CRM_CONFIG";
 
 /// Why the settings cannot be used.
 #[derive(Debug, Error)]
@@ -218,11 +214,11 @@ pub struct Settings {
 }
 
 fn default_data_dir() -> PathBuf {
-    PathBuf::from("/var/lib/crm")
+    PathBuf::from(paths::DATA_DIR)
 }
 
 fn default_tls_dir() -> PathBuf {
-    PathBuf::from("/etc/crm/tls")
+    Path::new(paths::SETTINGS_DIR).join("tls")
 }
 
 const fn default_realtime() -> bool {
@@ -239,7 +235,7 @@ impl Settings {
     /// Returns the path of the settings: the file that `CRM_CONFIG` names, or the default.
     #[must_use]
     pub fn path() -> PathBuf {
-        std::env::var_os(PATH_VARIABLE).map_or_else(|| PathBuf::from(DEFAULT_PATH), PathBuf::from)
+        paths::settings_file()
     }
 
     /// Reads the settings.
@@ -328,11 +324,8 @@ impl Dirs {
     /// directory of the certificates beside it; `CRM_DATA_DIR` changes the data directory.
     #[must_use]
     pub fn usual() -> Self {
-        let settings = Settings::path();
-        let tls = settings.parent().unwrap_or_else(|| Path::new("/etc/crm")).join("tls");
-        let data = std::env::var_os("CRM_DATA_DIR")
-            .map_or_else(|| PathBuf::from("/var/lib/crm"), PathBuf::from);
-        Self { settings, data, tls }
+        let tls = paths::settings_dir().join("tls");
+        Self { settings: Settings::path(), data: paths::data_dir(), tls }
     }
 }
 

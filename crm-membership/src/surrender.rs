@@ -1,7 +1,7 @@
 //! Stores the decision that this node gives up its history after a divergence (ADR-0016).
 
-use crate::durable;
 use crate::settings::Seat;
+use crm_host::durable;
 use crm_quorum::lineage::RaftId;
 use serde::{Deserialize, Serialize};
 use std::path::Path;

@@ -7,7 +7,6 @@ use crate::fail::Fail;
 use crate::given;
 use crate::options::{Opt, flag, refused, value};
 use crm_core::xml::read;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 pub(crate) const SIMULATE: Tool = Tool {
     name: "crm_simulate",
@@ -106,8 +105,7 @@ fn verify(call: &Call, _: &mut Cluster<'_>) -> Result<Answer, Fail> {
     let given = given::xml(options)?;
     let (name, text) =
         given.ok_or_else(|| Fail::usage("which configuration? (--live-check, --xml-file FILE)"))?;
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let now_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
+    let now_ms = crm_host::wall_ms();
     let lines = |problems: &[crm_core::xml::Problem], kind: &str| {
         let line = |problem: &crm_core::xml::Problem| format!("{kind}: {name}:{problem}\n");
         problems.iter().map(line).collect::<String>()

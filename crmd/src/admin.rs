@@ -1,7 +1,6 @@
 //! Carries out an administrator's requests to the cluster: remove a node, leave, change addresses,
 //! renew certificates, suspend fencing and recovery.
 
-use crate::boot;
 use crate::change::{Client, refused};
 use crm_core::store::{Command, Disarmed, NotRemoved, Outcome};
 use crm_membership::{Addresses, Settings};
@@ -26,7 +25,8 @@ impl Client {
             self.handle.step_down().await;
         }
         let name = node.clone();
-        let command = Command::RemoveMember { name, raft_id, force, by, when_ms: boot::wall_ms() };
+        let command =
+            Command::RemoveMember { name, raft_id, force, by, when_ms: crm_host::wall_ms() };
         match self.change(command).await {
             Reply::Outcome(Outcome::Done { .. }) => {}
             other => return other,
@@ -112,7 +112,7 @@ impl Client {
 
     /// Suspends fencing and recovery for a limited time, or resumes them (`None`).
     pub(crate) async fn disarm(&self, for_ms: Option<u64>, reason: String, by: String) -> Reply {
-        let since_ms = boot::wall_ms();
+        let since_ms = crm_host::wall_ms();
         let disarmed = for_ms.map(|for_ms| {
             let until_ms = since_ms.saturating_add(for_ms);
             Disarmed { until_ms, since_ms, by, reason }

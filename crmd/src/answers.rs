@@ -1,6 +1,5 @@
 //! Answers the requests that need the state of the daemon's task.
 
-use crate::boot;
 use crate::change::refused;
 use crate::daemon::Daemon;
 use crate::input::{Call, FenceWaiter, Waiter};
@@ -311,7 +310,7 @@ impl Daemon {
             plan: self.controller.plan_now(),
             situation: Some(self.controller.situation()),
             busy: self.controller.busy(),
-            now_ms: boot::wall_ms(),
+            now_ms: crm_host::wall_ms(),
             state,
         }
     }

@@ -5,14 +5,8 @@ use anyhow::Context;
 use crm_core::store::VolumeRecord;
 use crm_proto::notify::ServiceManager;
 use std::collections::BTreeMap;
-use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
-
-/// Returns the directory for sockets and marks: `CRM_RUN_DIR`, else `/run/crm`.
-pub(crate) fn run_dir() -> PathBuf {
-    std::env::var_os("CRM_RUN_DIR").map_or_else(|| PathBuf::from("/run/crm"), PathBuf::from)
-}
+use std::time::Instant;
 
 /// Writes tracing output to stderr, where journald or the supervisor reads it. `CRM_LOG` sets the
 /// filter; the default is `info`. openraft warns several times a second while a node is off, and
@@ -35,15 +29,6 @@ pub(crate) fn service_manager() -> ServiceManager {
     ServiceManager::from_environment(|error| {
         tracing::warn!(%error, "cannot send a message to the service manager");
     })
-}
-
-/// Returns the wall clock in milliseconds since the epoch.
-pub(crate) fn wall_ms() -> u64 {
-    SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .ok()
-        .and_then(|d| u64::try_from(d.as_millis()).ok())
-        .unwrap_or(0)
 }
 
 /// Returns the milliseconds since `start`.
@@ -82,10 +67,6 @@ pub(crate) fn keep_records(
     dir: &Path,
     kept: &BTreeMap<String, VolumeRecord>,
 ) -> anyhow::Result<()> {
-    let temporary = dir.join("volume-records.new");
-    let mut file = std::fs::File::create(&temporary).context("create the records")?;
-    file.write_all(&serde_json::to_vec(kept)?).context("write the records")?;
-    file.sync_all().context("sync the records")?;
-    std::fs::rename(&temporary, records(dir)).context("rename the records")?;
-    std::fs::File::open(dir).and_then(|d| d.sync_all()).context("sync their directory")
+    crm_host::durable::replace(&records(dir), &serde_json::to_vec(kept)?, 0o644)
+        .context("write the records")
 }

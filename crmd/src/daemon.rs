@@ -102,7 +102,7 @@ pub(crate) async fn run() -> anyhow::Result<Ending> {
     let (me, data_dir) = (settings.name.clone(), settings.data_dir.clone());
     let raft_id = settings.raft_id;
     let feeder = Feeder::new(settings.watchdog.clone());
-    let run_dir = boot::run_dir();
+    let run_dir = crm_host::paths::run_dir();
     std::fs::create_dir_all(&run_dir).with_context(|| format!("create {}", run_dir.display()))?;
     let handle =
         crm_membership::start(settings, run_dir.clone()).await.context("start membership")?;
@@ -163,7 +163,7 @@ pub(crate) async fn run() -> anyhow::Result<Ending> {
 
 fn new_controller(me: &str, data_dir: &Path) -> anyhow::Result<Controller> {
     let records = boot::kept_records(data_dir).context("read this node's volume records")?;
-    let (session, dice) = (boot::wall_ms(), boot::dice());
+    let (session, dice) = (crm_host::wall_ms(), boot::dice());
     Ok(Controller::new(Start { me: me.to_owned(), session, records, dice, now_ms: 0 }))
 }
 
@@ -314,7 +314,8 @@ impl Daemon {
         }
         let state = self.handle.state().borrow().clone();
         let maintenance = state.cib.properties.get("maintenance-mode").and_then(parse_bool);
-        let hands_off = maintenance == Some(true) || state.disarmed_at(boot::wall_ms()).is_some();
+        let hands_off =
+            maintenance == Some(true) || state.disarmed_at(crm_host::wall_ms()).is_some();
         if hands_off || !self.controller.has_relief() {
             return Err(error);
         }
@@ -437,7 +438,7 @@ impl Daemon {
 
     pub(crate) fn step(&mut self, event: Event) {
         let before = self.controller.mode();
-        self.controller.handle(boot::since_ms(self.start), boot::wall_ms(), event);
+        self.controller.handle(boot::since_ms(self.start), crm_host::wall_ms(), event);
         let mode = self.controller.mode();
         if mode != before {
             let waiting = self.controller.waiting();

@@ -1,7 +1,6 @@
 //! Serves `crm cluster merge`: describes the two sides of a diverged cluster and merges them
 //! (ADR-0016).
 
-use crate::boot;
 use crate::change::{Client, invalid, refused};
 use crm_core::cib::Cib;
 use crm_core::merge::{base, volumes_of_theirs};
@@ -43,7 +42,7 @@ impl Client {
             );
             return refused(&why, LOOK_AGAIN);
         }
-        let when_ms = boot::wall_ms();
+        let when_ms = crm_host::wall_ms();
         let new = *cib != ours.cib;
         let (author, volumes) = (by.clone(), volumes_of_theirs(&ours.cib, &theirs.volumes, &cib));
         let commit = Command::CommitCib { base, cib, author, message, when_ms };

@@ -1,10 +1,10 @@
 //! Serves the local socket: JSON lines of `crm_proto::local`. The requests of a connection are
 //! answered in order. [`Caller`] checks their permissions.
 
+use crate::block;
 use crate::caller::{self, Caller};
 use crate::change::{AGAIN, Client, refused};
 use crate::input::Input;
-use crate::{block, boot};
 use anyhow::Context;
 use crm_core::store::Command;
 use crm_membership::{Addresses, Handle};
@@ -161,11 +161,11 @@ impl Connection {
     async fn answer(&self, request: Request, by: &str) -> Reply {
         match request {
             Request::Commit { base, cib, message } => {
-                let (author, when_ms) = (by.to_owned(), boot::wall_ms());
+                let (author, when_ms) = (by.to_owned(), crm_host::wall_ms());
                 self.client.change(Command::CommitCib { base, cib, author, message, when_ms }).await
             }
             Request::Edit { edits, message } => {
-                let (author, when_ms) = (by.to_owned(), boot::wall_ms());
+                let (author, when_ms) = (by.to_owned(), crm_host::wall_ms());
                 self.client.spread(Command::Edit { edits, author, message, when_ms }).await
             }
             Request::Cleanup { resource, node } => {

@@ -49,8 +49,7 @@ pub(crate) struct Context {
 impl Context {
     pub(crate) fn read(agent: &'static Agent) -> Result<Self, Failure> {
         let instance = std::env::var("OCF_RESOURCE_INSTANCE").unwrap_or_else(|_| "default".into());
-        let run_dir = std::env::var_os("CRM_RUN_DIR")
-            .map_or_else(|| PathBuf::from("/run/crm"), PathBuf::from);
+        let run_dir = crm_host::paths::run_dir();
         std::fs::create_dir_all(&run_dir)
             .map_err(|e| Failure::io(&format!("create {}", run_dir.display()), &e))?;
         let mut context = Self { agent, instance, run_dir, deadline: Instant::now() };

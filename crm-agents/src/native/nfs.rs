@@ -116,8 +116,7 @@ fn scope_in(given: Option<String>, shared: Option<&Path>) -> Result<Option<Strin
     let made = std::fs::read_to_string("/proc/sys/kernel/random/uuid")
         .map_err(|e| Failure::io("make a name for the service", &e))?;
     std::fs::create_dir_all(shared)
-        .and_then(|()| std::fs::write(&file, &made))
-        .and_then(|()| std::fs::File::open(&file)?.sync_all())
+        .and_then(|()| crm_host::durable::replace(&file, made.as_bytes(), 0o644))
         .map_err(|e| Failure::io("keep the service's name", &e))?;
     Ok(Some(made.trim().to_owned()))
 }

@@ -2,6 +2,7 @@
 //! and do not deal with replication.
 
 use crate::keeper::{Deposit, KeeperHandle};
+pub use crm_host::paths::run_dir;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::io;
@@ -251,12 +252,6 @@ pub fn clean_stale(run_dir: &Path, keeper: &KeeperHandle) -> Result<(), FrontErr
     fuse::clean_stale(run_dir, &kept)?;
     nbd::clean_stale(run_dir, &kept)?;
     ublk::clean_stale(run_dir, &kept)
-}
-
-/// Returns the run directory: `CRM_RUN_DIR`, else `/run/crm`.
-#[must_use]
-pub fn run_dir() -> PathBuf {
-    std::env::var_os("CRM_RUN_DIR").map_or_else(|| PathBuf::from("/run/crm"), PathBuf::from)
 }
 
 /// Marks the calling thread as one that serves block I/O. Its memory allocations then never wait

@@ -3,13 +3,14 @@
 use super::{Here, Volume};
 use crate::identity::Memory;
 use crate::sums;
+use crm_host::wall_ms;
 use crm_proto::block::VerifyStatus;
 use crm_replica::bitmap::{BLOCK, index, number};
 use crm_replica::{Disk, Event, Found};
 use std::collections::BTreeMap;
 use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, PoisonError};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 /// Bytes compared in one step. Writes to them wait until the step has ended.
 const PIECE: u64 = 1 << 20;
@@ -26,11 +27,6 @@ pub(super) struct Run {
     wrong: BTreeMap<String, u64>,
     lost: u64,
     problem: Option<String>,
-}
-
-fn wall_ms() -> u64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(now.as_millis()).unwrap_or(u64::MAX)
 }
 
 impl Volume {

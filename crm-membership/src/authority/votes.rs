@@ -4,11 +4,11 @@
 //!
 //! Writes `quorum.json` in the data directory while an option of quorum is set.
 
-use crate::durable;
 use crate::transport::heartbeat::packet::WORD_MAX;
 use crate::transport::heartbeat::{Heartbeats, Words};
 use crate::transport::node_context::NodeContext;
 use crm_core::store::State;
+use crm_host::durable;
 use crm_quorum::votes::{Event, Memory, Quorum, VoteMessage};
 use crm_quorum::{Member, Policy};
 use serde::{Deserialize, Serialize};

@@ -5,8 +5,8 @@
 
 use super::types::{LogId, Reply, Snapshot, SnapshotData, SnapshotMeta, StoredMembership, Types};
 use crate::consensus::succession::Succession;
-use crate::durable;
 use crm_core::store::{Command, LEVEL, Outcome, State};
+use crm_host::durable;
 use crm_quorum::lineage::Generation;
 use crm_quorum::takeover::Event;
 use futures::{Stream, TryStreamExt};

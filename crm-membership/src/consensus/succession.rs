@@ -5,7 +5,7 @@
 //! Writes two files: `takeover.json` in the data directory, and `mark.json` in the run directory,
 //! which a reboot empties.
 
-use crate::durable;
+use crm_host::durable;
 use crm_quorum::lineage::{Evidence, Generation, GenerationId, RaftId};
 use crm_quorum::takeover::{
     BootId, Call, Durable, Effect, Event, Foreign, Greeting, Identity, Mark, Order, Refusal,
@@ -22,7 +22,6 @@ pub(crate) const FILE: &str = "takeover.json";
 const MARK: &str = "mark.json";
 /// The mark of the first release. It has the id of a boot in which the node was in a quorum.
 const FIRST_MARK: &str = "current";
-const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 /// The takeover's decisions that the other parts of the node depend on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -89,8 +88,7 @@ fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
 }
 
 fn boot_id() -> io::Result<BootId> {
-    let text = std::fs::read_to_string(BOOT_ID)?;
-    let id: GenerationId = text.trim().parse().map_err(io::Error::other)?;
+    let id: GenerationId = crm_host::boot_id()?.parse().map_err(io::Error::other)?;
     Ok(BootId(id.0))
 }
 
@@ -321,7 +319,7 @@ mod tests {
         assert!(!starts(dir.path()));
         std::fs::write(&first, "00000000-0000-0000-0000-000000000001").unwrap();
         assert!(!starts(dir.path()), "written before a reboot");
-        std::fs::write(&first, std::fs::read(BOOT_ID).unwrap()).unwrap();
+        std::fs::write(&first, crm_host::boot_id().unwrap() + "\n").unwrap();
         assert!(starts(dir.path()));
         assert!(!first.exists() && starts(dir.path()), "it became a mark of today");
     }

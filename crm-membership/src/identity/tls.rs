@@ -4,8 +4,8 @@
 use super::certificate;
 use super::hex::unhex;
 use super::trust::{Anchor, Unrevoked};
-use crate::durable;
 use crm_core::store::State;
+use crm_host::durable;
 use rcgen::{KeyPair, PublicKeyData as _};
 use ring::hmac;
 use std::path::{Path, PathBuf};

@@ -1,8 +1,8 @@
 //! Join tokens. A token admits one node, once and for a limited time. The node that issued the
 //! tokens stores their list.
 
-use crate::durable;
 use crate::identity::hex::{hex, unhex};
+use crm_host::durable;
 use ring::hmac;
 use ring::rand::{SecureRandom, SystemRandom};
 use serde::{Deserialize, Serialize};
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 use thiserror::Error;
 
 pub(crate) const FILE: &str = "tokens.json";
@@ -100,7 +100,7 @@ fn signed(request: &crm_proto::pb::JoinRequest) -> Vec<u8> {
 }
 
 pub(crate) fn now_s() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
+    crm_host::wall_ms() / 1000
 }
 
 pub(crate) fn random<const N: usize>() -> Result<[u8; N], TokenError> {

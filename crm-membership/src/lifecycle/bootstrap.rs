@@ -1,7 +1,6 @@
 //! Prepares a node's first start: founds a cluster (`init`) or joins one (`join`). Writes the keys,
 //! the settings and the note for the first start. Never overwrites files.
 
-use crate::durable;
 use crate::identity::certificate::fingerprint;
 use crate::identity::hex::hex;
 use crate::identity::tls::{
@@ -15,6 +14,7 @@ use crate::settings::{
     Addresses, Cluster, Dirs, Seat, Settings, SettingsError, check_address, check_name,
 };
 use crm_core::store::{LEVEL, MemberRole};
+use crm_host::durable;
 use crm_proto::pb;
 use crm_quorum::Failover;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose};

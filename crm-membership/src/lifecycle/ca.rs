@@ -3,10 +3,10 @@
 
 use crate::authority::proposer::Proposer;
 use crate::consensus::Peer;
-use crate::durable;
 use crate::identity::tls::{self, CA_CERT, CA_KEY, belongs};
 use crate::transport::node_context::NodeContext;
 use crm_core::store::State;
+use crm_host::durable;
 use crm_proto::pb;
 use crm_quorum::takeover::Call;
 use std::time::Duration;

@@ -3,11 +3,11 @@
 use super::first_start;
 use crate::authority::votes;
 use crate::consensus::{log, machine, succession};
-use crate::durable;
 use crate::identity::tls::DATA_KEY;
 use crate::identity::token;
 use crate::settings::Dirs;
 use crate::surrender;
+use crm_host::durable;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};

@@ -2,7 +2,7 @@
 //! it is removed when raft has written its first data. An empty log without this note means that
 //! votes were lost, so the node must not start.
 
-use crate::durable;
+use crm_host::durable;
 use std::io;
 use std::path::Path;
 

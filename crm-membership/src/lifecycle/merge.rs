@@ -6,7 +6,6 @@
 
 use super::departure;
 use crate::consensus::{Peer, Raft};
-use crate::durable;
 use crate::identity::tls::DATA_KEY;
 use crate::lifecycle::admission::Admission;
 use crate::lifecycle::bootstrap::chain_of;
@@ -18,6 +17,7 @@ use crate::transport::raft_calls::MESSAGE_MAX;
 use crm_core::merge::Mark;
 use crm_core::store::MemberRole;
 use crm_core::text::show;
+use crm_host::durable;
 use crm_proto::{pb, peer};
 use crm_quorum::lineage::{GenerationId, RaftId};
 use crm_quorum::takeover::{Call, Order, Refused};

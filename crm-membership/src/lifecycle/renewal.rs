@@ -4,11 +4,11 @@
 
 use crate::authority::proposer::{ProposeError, Proposer};
 use crate::consensus::Peer;
-use crate::durable;
 use crate::identity::tls::{CA_KEY, NEXT_KEY, NODE_CERT, NODE_KEY};
 use crate::lifecycle::admission::{AdmitError, node_parameters, sign};
 use crate::transport::node_context::NodeContext;
 use crm_core::store::{Command, Outcome};
+use crm_host::durable;
 use crm_proto::pb;
 use crm_quorum::takeover::Call;
 use rcgen::KeyPair;
