@@ -1,6 +1,6 @@
 //! Sessions and one-shot commands against the real replicated state.
 
-use crate::test_bed::{Bed, SEED, Scratch, shown};
+use crate::test_bed::{Bed, NFS_EXAMPLE, Scratch, shown};
 use crm_core::cib::Role;
 use crm_core::store::{Command, Edit};
 use crm_proto::block::{DiskState, ReplicaReport};
@@ -28,7 +28,7 @@ fn the_nfs_example_commits_and_is_shown_as_crmsh_would() {
 fn an_error_in_a_text_means_that_nothing_of_it_is_committed() {
     let mut bed = Bed::new();
     let before = bed.state.clone();
-    let text = SEED.replace("ms ms_drbd_nfs drbd_nfs", "ms ms_drbd_nfs drbd_nsf");
+    let text = NFS_EXAMPLE.replace("ms ms_drbd_nfs drbd_nfs", "ms ms_drbd_nfs drbd_nsf");
     let file = Scratch::new("bad.crm", &text);
     let (code, _, words) = bed.crm(&["configure", "-f", &file.path()]);
     assert_eq!(code, 1);

@@ -22,7 +22,7 @@ use std::ffi::OsString;
 use std::time::Instant;
 
 /// The NFS example's statements, as pasted.
-pub(crate) const SEED: &str = "\
+pub(crate) const NFS_EXAMPLE: &str = "\
 property stonith-enabled=false
 property no-quorum-policy=ignore
 primitive drbd_nfs ocf:linbit:drbd \\
@@ -188,7 +188,7 @@ impl Bed {
     /// Creates a cluster and commits the NFS example's configuration with `crm configure`.
     pub(crate) fn seeded() -> Self {
         let mut bed = Self::new();
-        let file = Scratch::new("seed.crm", SEED);
+        let file = Scratch::new("seed.crm", NFS_EXAMPLE);
         let (code, _, words) = bed.crm(&["configure", "-f", &file.path()]);
         assert_eq!(code, 0, "{words}");
         bed

@@ -38,7 +38,7 @@ fn seed_block(seed: &str) -> &str {
 }
 
 #[test]
-fn the_seed_commits_verbatim_and_is_shown_as_crmsh_shows_it() {
+fn the_nfs_example_commits_verbatim_and_is_shown_as_crmsh_shows_it() {
     let Some(seed) = shared("seeds/002-pacemaker-drbd-nfs.txt") else { return };
     let mut session = Session::new(Cib::default(), 1);
     session.feed("<stdin>", seed_block(&seed));

@@ -12,14 +12,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 /// The NFS example's configuration block, word for word.
-pub const SEED: &str = include_str!("../../config/examples/nfs.crm");
+pub const NFS_EXAMPLE: &str = include_str!("../../config/examples/nfs.crm");
 /// What the lab adds to it: the export, the service address, no failback.
-pub const SEED_DEMO: &str = include_str!("../../config/examples/nfs-address.crm");
+pub const NFS_ADDRESS: &str = include_str!("../../config/examples/nfs-address.crm");
 /// Instead of both, on loopback addresses.
 const LOOPBACK: &str = include_str!("../../config/examples/loopback.crm");
 /// Size of the lab's volume.
 const VOLUME_SIZE: &str = "256M";
-/// More than the seed's preference for alpha (100): nothing fails back by itself.
+/// More than the example's preference for alpha (100): nothing fails back by itself.
 const STICKINESS: u32 = 200;
 /// How long members may take to find each other.
 const JOIN_LIMIT: Duration = Duration::from_secs(30);
@@ -97,11 +97,11 @@ pub(crate) fn build(lab: &Lab, plan: &up::Plan) -> Result<()> {
     }
     format_volume(lab, &nodes)?;
     ui::say(&format!("  volume    {VOLUME} {VOLUME_SIZE} x{} on {DEVICE}, ext4", nodes.len()));
-    let (seed, added) = match plan.debian_agents {
-        true => (debians(SEED), debians(SEED_DEMO) + STATEFUL),
-        false => (SEED.to_owned(), SEED_DEMO.to_owned()),
+    let (example, added) = match plan.debian_agents {
+        true => (debians(NFS_EXAMPLE), debians(NFS_ADDRESS) + STATEFUL),
+        false => (NFS_EXAMPLE.to_owned(), NFS_ADDRESS.to_owned()),
     };
-    load(lab, &seed, &added)?;
+    load(lab, &example, &added)?;
     let active = wait_for_service(lab)?;
     ui::say(&format!("  service   nfs://{VIP}/srv runs on {active}"));
     Ok(())
@@ -109,14 +109,14 @@ pub(crate) fn build(lab: &Lab, plan: &up::Plan) -> Result<()> {
 
 /// Pastes a configuration with last words (`show`, `commit`, `quit`), then what the lab
 /// adds.
-fn load(lab: &Lab, seed: &str, added: &str) -> Result<()> {
+fn load(lab: &Lab, example: &str, added: &str) -> Result<()> {
     // Written for two nodes; a third one has a replica of its own.
-    let seed = seed.replace("clone-max=2", &format!("clone-max={}", lab.nodes()?.len()));
-    configure(lab, &format!("{seed}show\ncommit\nquit\n"))?;
-    // The seed does not monitor its file system. The kernel's does not die by itself; fuse2fs is a
-    // process like others.
+    let example = example.replace("clone-max=2", &format!("clone-max={}", lab.nodes()?.len()));
+    configure(lab, &format!("{example}show\ncommit\nquit\n"))?;
+    // The example does not monitor its file system. The kernel's does not die by itself; fuse2fs is
+    // a process like others.
     let watch = if rootless::active() && !lab.is_loopback() { "monitor fs_nfs 5s\n" } else { "" };
-    // The seed's two nodes have no majority to go by.
+    // The example's two nodes have no majority to go by.
     let policy = if lab.members()?.len() > 2 { "property no-quorum-policy=stop\n" } else { "" };
     let stay = format!("rsc_defaults resource-stickiness={STICKINESS}");
     configure(lab, &format!("{added}{watch}{policy}{stay}\ncommit\nquit\n"))?;
@@ -259,9 +259,9 @@ fn format_volume(lab: &Lab, nodes: &[String]) -> Result<()> {
     node::order_block(lab, first, &Request::Promote { volume: volume(), lost: Vec::new() })?;
     if rootless::active() {
         // The directory for the NFS service's state comes with it.
-        node::exec(lab, first, &["mkdir", "-p", "/run/crm-lab/seed/nfs_shared"])?;
+        node::exec(lab, first, &["mkdir", "-p", "/run/crm-lab/example/nfs_shared"])?;
         let words = ["mkfs.ext4", "-q", "-F", "-b", "4096", "-E", "nodiscard,lazy_itable_init=0"];
-        let more = ["-O", WITHOUT_JOURNAL, "-d", "/run/crm-lab/seed", DEVICE];
+        let more = ["-O", WITHOUT_JOURNAL, "-d", "/run/crm-lab/example", DEVICE];
         node::exec(lab, first, &[&words[..], &more[..]].concat())?;
     } else {
         let words = ["mkfs.ext4", "-q", "-E", "nodiscard,lazy_itable_init=0", DEVICE];

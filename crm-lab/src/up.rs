@@ -29,7 +29,7 @@ pub struct Plan {
 /// Names the step that failed. What was built stays for inspection until `down`.
 pub fn up(lab: &Lab, plan: &Plan) -> Result<()> {
     if plan.nodes > 3 {
-        bail!("a lab with the seed's service has 2 or 3 nodes, not {}", plan.nodes);
+        bail!("a lab with the NFS service has 2 or 3 nodes, not {}", plan.nodes);
     }
     bare(lab, plan)?;
     cluster::build(lab, plan)

@@ -11,7 +11,7 @@ fn codes(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn the_seed_has_its_known_faults() {
+fn the_nfs_example_has_its_known_faults() {
     let text = include_str!("../../../config/examples/nfs.crm");
     assert_eq!(
         codes(text),

@@ -302,7 +302,7 @@ fn fencing(rules: &[FencingRule]) -> String {
     out
 }
 
-/// A role in the words that crmsh 4.4.1 and the seed use.
+/// A role in the words that crmsh 4.4.1 uses.
 pub(crate) const fn role_word(role: Role) -> &'static str {
     match role {
         Role::Stopped => "Stopped",

@@ -11,7 +11,7 @@ pub(crate) fn cib(text: &str) -> Cib {
 }
 
 #[test]
-fn the_seed_survives_yaml() {
+fn the_nfs_example_survives_yaml() {
     let seed = cib(include_str!("../../../config/examples/nfs.crm"));
     let yaml = to_yaml(&seed);
     println!("{yaml}");

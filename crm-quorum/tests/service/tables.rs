@@ -199,7 +199,7 @@ fn two_node_lets_one_of_two_go_on() {
 
 /// What the NFS example has in its corosync.conf.
 #[test]
-fn the_seed_goes_on_with_one_node_and_waits_for_both_at_a_cold_start() {
+fn the_nfs_example_goes_on_with_one_node_and_waits_for_both_at_a_cold_start() {
     check(
         "
         = 2 two_node=1 wait_for_all=1 last_man_standing=1 auto_tie_breaker=0 | 1         -> 1 waiting 1/2

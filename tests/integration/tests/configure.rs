@@ -33,17 +33,18 @@ const FINDINGS: [&str; 5] =
     ["ms-drbd-nfs-with-ha", "stonith-enabled", "no-quorum-policy", "fs_nfs", "loc"];
 
 #[test]
-fn the_seed_commits_and_is_shown_as_crmsh_would() -> Result<()> {
+fn the_nfs_example_commits_and_is_shown_as_crmsh_would() -> Result<()> {
     let Some(stage) = formed("seed")? else { return Ok(()) };
     let before = version(&stage)?;
-    cluster::configure(&stage.lab, &format!("{}show\ncommit\nquit\n", cluster::SEED))?;
+    cluster::configure(&stage.lab, &format!("{}show\ncommit\nquit\n", cluster::NFS_EXAMPLE))?;
     ensure!(version(&stage)? == before + 1, "one commit is one version");
     // The other node has the change a moment later.
     let request = Request::WaitIdle { version: before + 1, timeout_ms: 10_000 };
     node::call(&stage.lab, "delta", &request)?;
     let shown = node::exec(&stage.lab, "delta", &["crm", "configure", "show"])?;
     let all = words(&shown);
-    let seed = cluster::SEED.lines().filter(|l| !l.starts_with('#') && !l.starts_with("property"));
+    let seed =
+        cluster::NFS_EXAMPLE.lines().filter(|l| !l.starts_with('#') && !l.starts_with("property"));
     for line in seed.map(words) {
         // crmsh shows the score `inf` of an order as its kind, `Mandatory`.
         let line =

@@ -34,7 +34,7 @@ fn debians_own_agents_pass_the_same_drain() -> Result<()> {
 /// Applies the corrected form of the NFS example. `crm lint` then reports only the problems that
 /// come from missing fencing.
 #[test]
-fn the_yaml_example_applied_to_the_running_seed_passes_the_same_drain() -> Result<()> {
+fn the_yaml_example_applied_to_the_running_cluster_passes_the_same_drain() -> Result<()> {
     let Some(stage) = Stage::playing("yaml", TWO)? else { return Ok(()) };
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../config/examples/nfs.yaml");
     let active = stage.active()?;

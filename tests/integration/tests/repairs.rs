@@ -147,8 +147,8 @@ impl Yard {
         let text = format!(
             "{}{}{SECOND}monitor fs_nfs 5s\nproperty no-quorum-policy=stop\n\
             rsc_defaults resource-stickiness=200\ncommit\nquit\n",
-            cluster::SEED,
-            cluster::SEED_DEMO
+            cluster::NFS_EXAMPLE,
+            cluster::NFS_ADDRESS
         );
         cluster::configure(lab, &text)?;
         client::start(lab, "/srv")?;
