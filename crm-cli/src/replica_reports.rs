@@ -12,11 +12,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// Returns a node's report about its replica of a volume.
 pub(crate) fn of(status: &StatusReply, volume: &str, node: &str) -> Option<ReplicaReport> {
-    let attrs = &status.state.status.nodes.get(node)?.attrs;
-    let report: ReplicaReport =
-        serde_json::from_str(attrs.get(&ReplicaReport::attribute(volume))?).ok()?;
-    let day0 = status.state.cib.volume(volume).map(|v| v.day0);
-    Some(report).filter(|r| day0.is_none_or(|day0| day0 == r.day0))
+    crm_proto::replicas::report(&status.state, volume, node)
 }
 
 /// Returns whether a node's replica is up to date. The cluster's record names the replicas that

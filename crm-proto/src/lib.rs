@@ -9,6 +9,7 @@ mod decoders;
 pub mod local;
 pub mod notify;
 pub mod peer;
+pub mod replicas;
 pub mod role;
 pub mod tools;
 

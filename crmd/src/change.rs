@@ -6,6 +6,7 @@ use crm_core::check::{Diagnostic, Findings, Spans, findings};
 use crm_core::store::{Command, Outcome, State};
 use crm_membership::{Handle, ProposeError};
 use crm_proto::local::{self, Reply, Request};
+use crm_proto::replicas::{SizeRefusal, refused_size, resized};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
@@ -92,6 +93,10 @@ impl Client {
 pub(crate) async fn invalid(state: Arc<State>, command: Command) -> Option<String> {
     let check = move || {
         let cib = state.cib_after(&command)?;
+        let size = resized(&state.cib, &cib).find_map(|(old, to)| refused_size(&state, old, to));
+        if let Some(SizeRefusal { why, remedy }) = size {
+            return Some(format!("{why}: {remedy}"));
+        }
         let Findings { errors, .. } =
             findings(&state.cib, &cib, &Spans::new(), &Catalog::installed());
         let words: Vec<String> = errors.iter().map(Diagnostic::render).collect();

@@ -12,6 +12,7 @@ use crm_core::cib::{Cib, Replica, Volume};
 use crm_core::store::Decision;
 use crm_proto::block;
 use crm_proto::local::{Request, StatusReply};
+use crm_proto::replicas::{refused_size, resized};
 use std::time::{Duration, Instant};
 
 /// How long the nodes may take to apply a change, in milliseconds.
@@ -140,46 +141,13 @@ pub(super) fn take_back(shell: &mut Shell<'_>, name: &str) -> Result<(), Fail> {
 
 /// Checks that all disks of a volume are large enough for a new size.
 fn can_resize(status: &StatusReply, volume: &Volume, size: u64) -> Result<(), Fail> {
-    if size < volume.size_bytes {
-        let (name, now) = (&volume.name, show_size(volume.size_bytes));
-        return Err(Fail::refused(format!("{name} has {now}: a volume can grow, not shrink")));
-    }
-    for replica in &volume.replicas {
-        let known =
-            replica_reports::of(status, &volume.name, &replica.node).map_or(0, |r| r.disk_bytes);
-        if known == 0 {
-            return Err(Fail::with_remedy(
-                format!("{} has not reported the size of {}", replica.node, replica.disk),
-                format!("bring {} back, then try again", replica.node),
-            ));
-        }
-        if known < size {
-            return Err(Fail::with_remedy(
-                format!("{} on {} has {known} bytes only", replica.disk, replica.node),
-                "make the disk larger first, for example with lvextend",
-            ));
-        }
-    }
-    Ok(())
+    let refusal = refused_size(&status.state, volume, size);
+    refusal.map_or(Ok(()), |refusal| Err(Fail::with_remedy(refusal.why, refusal.remedy)))
 }
 
 /// Refuses a configuration that gives a volume a size that it cannot get.
 pub(crate) fn check_sizes(shell: &mut Shell<'_>, base: &Cib, cib: &Cib) -> Result<(), Fail> {
-    let resized = |old: &&Volume| cib.volume(&old.name).is_some_and(|v| resizes(old, v));
-    if !base.volumes.iter().any(|old| resized(&old)) {
-        return Ok(());
-    }
-    let status = shell.daemon.status()?;
-    for old in base.volumes.iter().filter(resized) {
-        can_resize(&status, old, cib.volume(&old.name).map_or(0, |v| v.size_bytes))?;
-    }
-    Ok(())
-}
-
-/// Returns whether the same volume gets another size. A volume with another first generation
-/// (`day0`) is a new one.
-fn resizes(old: &Volume, new: &Volume) -> bool {
-    old.day0 == new.day0 && old.size_bytes != new.size_bytes
+    resized(base, cib).try_for_each(|(old, size)| can_resize(&*shell.daemon.status()?, old, size))
 }
 
 /// Waits until the nodes have applied the volumes that a commit has created or changed. Returns the

@@ -245,6 +245,7 @@ fn a_raw_request_commits_nothing_that_crm_would_refuse() -> Result<()> {
         (commit(&|cib| cib.properties.set("stonith-enabled", "flase")), "flase"),
         (commit(&|cib| cib.properties.set("no-quorum-policy", "ingore")), "ignore"),
         (commit(&|cib| cib.volumes[0].replicas[0].node = "nowhere".to_owned()), "nowhere"),
+        (commit(&|cib| cib.volumes[0].size_bytes = 1 << 50), DISK),
         (edit(meta("is-managed", "perhaps")), "perhaps"),
     ];
     for (request, word) in &cases {

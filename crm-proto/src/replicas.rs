@@ -1,0 +1,60 @@
+//! Reads the nodes' reports about their replicas from the replicated state, and checks new sizes of
+//! volumes against them. The command line and the daemon both use this check.
+
+use crate::block::ReplicaReport;
+use crm_core::cib::{Cib, Volume, show_size};
+use crm_core::store::State;
+
+/// Why a volume cannot get a size.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SizeRefusal {
+    /// The reason.
+    pub why: String,
+    /// What to do.
+    pub remedy: String,
+}
+
+/// Returns a node's report about its replica of a volume.
+#[must_use]
+pub fn report(state: &State, volume: &str, node: &str) -> Option<ReplicaReport> {
+    let attrs = &state.status.nodes.get(node)?.attrs;
+    let report: ReplicaReport =
+        serde_json::from_str(attrs.get(&ReplicaReport::attribute(volume))?).ok()?;
+    let day0 = state.cib.volume(volume).map(|v| v.day0);
+    Some(report).filter(|r| day0.is_none_or(|day0| day0 == r.day0))
+}
+
+/// Returns the volumes of `base` that get another size in `cib`, with that size. A volume with
+/// another first generation (`day0`) is a new one.
+pub fn resized<'a>(base: &'a Cib, cib: &Cib) -> impl Iterator<Item = (&'a Volume, u64)> {
+    base.volumes.iter().filter_map(|old| {
+        let new = cib.volume(&old.name)?;
+        (old.day0 == new.day0 && old.size_bytes != new.size_bytes).then_some((old, new.size_bytes))
+    })
+}
+
+/// Returns why a volume cannot get this size: it would shrink, or a disk may be too small.
+#[must_use]
+pub fn refused_size(state: &State, volume: &Volume, size: u64) -> Option<SizeRefusal> {
+    if size < volume.size_bytes {
+        let (name, now) = (&volume.name, show_size(volume.size_bytes));
+        return Some(SizeRefusal {
+            why: format!("{name} has {now}: a volume can grow, not shrink"),
+            remedy: "create a smaller volume, and copy the files".to_owned(),
+        });
+    }
+    volume.replicas.iter().find_map(|replica| {
+        let (node, disk) = (&replica.node, &replica.disk);
+        match report(state, &volume.name, node).map_or(0, |r| r.disk_bytes) {
+            0 => Some(SizeRefusal {
+                why: format!("{node} has not reported the size of {disk}"),
+                remedy: format!("bring {node} back, then try again"),
+            }),
+            known if known < size => Some(SizeRefusal {
+                why: format!("{disk} on {node} has {known} bytes only"),
+                remedy: "make the disk larger first, for example with lvextend".to_owned(),
+            }),
+            _ => None,
+        }
+    })
+}
