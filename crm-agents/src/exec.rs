@@ -275,7 +275,7 @@ impl<R: AsyncRead + Unpin> Tail<R> {
 /// Runs a helper program of a native agent, without a shell, and returns its stdout.
 ///
 /// # Errors
-/// The program cannot be started, or its exit code is not 0. The error has its last line of stderr.
+/// The program cannot be started, or its exit code is not 0. The error has the end of its stderr.
 pub fn call(program: &str, args: &[&str]) -> io::Result<String> {
     call_with(program, args, "")
 }
@@ -302,9 +302,16 @@ pub fn call_with(program: &str, args: &[&str], input: &str) -> io::Result<String
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
-    let said = String::from_utf8_lossy(&output.stderr);
-    let last = said.lines().rfind(|l| !l.trim().is_empty()).unwrap_or("no message").to_owned();
-    Err(io::Error::other(format!("{program} {}: {last}", args.join(" "))))
+    let message = last_message(&String::from_utf8_lossy(&output.stderr));
+    Err(io::Error::other(format!("{program} {}: {message}", args.join(" "))))
+}
+
+/// Returns the last lines of a program's messages as one line. Many programs end with a general
+/// hint, and name the cause before it.
+fn last_message(text: &str) -> String {
+    const LINES: usize = 3;
+    let lines: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+    lines.rchunks(LINES).next().map_or_else(|| "no message".to_owned(), |last| last.join(" "))
 }
 
 /// Like [`call`], for programs whose exit code has more meanings than success and failure. Returns
@@ -370,5 +377,12 @@ mod tests {
     fn a_program_gets_its_input() {
         assert_eq!(call_with("cat", &[], "action=metadata\n").unwrap(), "action=metadata\n");
         assert_eq!(call("cat", &[]).unwrap(), "");
+    }
+
+    #[test]
+    fn a_hint_in_the_last_line_does_not_hide_the_cause() {
+        let text = "mount: /srv: bad superblock.\n       dmesg(1) may have more information.\n";
+        let error = call_with("sh", &["-c", "cat >&2; exit 32"], text).unwrap_err().to_string();
+        assert!(error.contains("bad superblock. dmesg(1)"), "{error}");
     }
 }

@@ -29,7 +29,7 @@ pub struct Hooks {
     /// Checks parameters against the agent's metadata, then tests whether the device responds.
     pub fence_try: fn(&str, &BTreeMap<String, String>) -> anyhow::Result<FenceTrial>,
     /// Runs a program with these arguments and returns its standard output. An exit code other than
-    /// 0 is an error with the last line of standard error.
+    /// 0 is an error with the last lines of standard error.
     pub run_program: fn(&str, &[&str]) -> std::io::Result<String>,
     /// Returns the settings of this node (`node.yaml`), or `None` if it is in no cluster.
     pub node_settings: fn() -> anyhow::Result<Option<NodeSettings>>,
