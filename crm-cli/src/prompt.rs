@@ -47,9 +47,12 @@ pub(crate) fn command(shell: &mut Shell<'_>, command: Cmd) -> Result<(), Fail> {
 /// configuration are refused.
 fn on_shadow(shell: &mut Shell<'_>, name: &str, command: Cmd) -> Result<(), Fail> {
     match command {
-        Cmd::Cib(_) | Cmd::Ra(_) | Cmd::Log { .. } | Cmd::Monitor { .. } => {
-            dispatch(shell, command)
-        }
+        Cmd::Cib(_)
+        | Cmd::Ra(_)
+        | Cmd::Log { .. }
+        | Cmd::History(_)
+        | Cmd::Events { .. }
+        | Cmd::Monitor { .. } => dispatch(shell, command),
         Cmd::Configure(_)
         | Cmd::Apply(_)
         | Cmd::Export
@@ -100,6 +103,8 @@ fn dispatch(shell: &mut Shell<'_>, command: Cmd) -> Result<(), Fail> {
         Cmd::Why(args) => why::run(shell, &args),
         Cmd::Audit(args) => audit::run(shell, &args),
         Cmd::Log { version, output } => offline::log(shell, version, output),
+        Cmd::History(command) => crate::history::run(shell, command),
+        Cmd::Events { follow } => crate::events::run(shell, follow),
         Cmd::Simulate(args) => simulate::run(shell, &args),
         Cmd::Monitor { output } => print::monitor(shell, output),
     }

@@ -9,7 +9,7 @@ use crate::status::picture::Picture;
 use crate::status::text::{Grouping, render};
 use crate::{cluster, doctor, random, volume};
 use anyhow::Context;
-use crm_core::cib::{Cib, parse_duration_ms};
+use crm_core::cib::Cib;
 use crm_core::fencing::is_secret;
 use crm_core::secret::plain_values;
 use crm_core::store::REVISIONS_KEPT;
@@ -64,19 +64,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &ReportArgs) -> Result<(), Fail> 
 impl Report {
     /// Adds the log of the daemons since a time.
     fn log(&mut self, shell: &Shell<'_>, from: &str) -> Result<(), Fail> {
-        let since = match parse_duration_ms(from) {
-            Some(ms) => format!("--since=-{}s", ms / 1000),
-            // crmsh writes dates as 2026/3/1.
-            None => format!("--since={}", from.replace('/', "-")),
-        };
-        let args = [
-            "--no-pager",
-            "--output=short-iso",
-            "--unit=crmd",
-            "--unit=crm-blockd",
-            since.as_str(),
-        ];
-        match (shell.hooks.run_program)("journalctl", &args) {
+        match crate::history::journal(shell, from) {
             Ok(text) if text.lines().any(|line| !line.starts_with("--")) => {
                 self.parts.push(("daemons.log", text));
             }

@@ -29,7 +29,8 @@ pub(crate) fn usage(
 
 /// Commands of crmsh that do not exist here: level, names, risk, and what to use instead.
 const MISSING: &[(&str, &str, Risk, &str)] = &[
-    ("", "history", Risk::Reads, "`crm log` lists the changes of the configuration"),
+    ("history", "info latest transitions peinputs", Risk::Reads, "`crm history events`"),
+    ("history", "limit timeframe", Risk::Reads, "`crm history log --from TIME`"),
     ("", "cibstatus", Risk::Reads, "`crm simulate` has options for what-if questions"),
     ("", "corosync", Risk::Reads, "`crm cluster status` shows the links between the nodes"),
     ("", "sbd", Risk::Reads, "`crm fence status` shows the fence devices"),
@@ -64,8 +65,8 @@ pub(crate) fn risk(level: &str, name: &str) -> Risk {
         ("", "node" | "resource" | "fence" | "volume" | "cluster" | "configure" | "ra" | "cib")
         | ("", "export" | "diff" | "lint" | "verify" | "why" | "audit" | "log" | "simulate")
         | ("", "monitor" | "watch" | "doctor" | "report" | "history" | "top" | "explain")
-        | ("volume", "events")
-        | ("ra", _)
+        | ("" | "volume", "events")
+        | ("ra" | "history", _)
         | ("cib", "diff")
         | ("cluster", "health" | "wait_for_startup" | "diff")
         | ("resource", "constraints" | "operations" | "scores")

@@ -145,7 +145,7 @@ const MISSING: &[(&str, &str)] = &[
     ("rsctest", "`crm resource start ID --wait`, then `crm why ID`"),
     ("cibstatus", "`crm simulate` has options for what-if questions"),
     ("template", "see the examples that come with the program"),
-    ("history", "`crm log` lists the changes of the configuration"),
+    ("history", "leave the session, then `crm history events`"),
 ];
 
 /// Returns what to do instead of a command that does not exist here.

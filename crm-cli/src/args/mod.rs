@@ -7,6 +7,7 @@ mod create;
 mod doctor;
 mod fence;
 mod global;
+mod history;
 mod node;
 mod options;
 mod ra;
@@ -24,6 +25,7 @@ pub(crate) use create::{
 };
 pub(crate) use doctor::DoctorArgs;
 pub(crate) use fence::{FenceAction, FenceArgs, FenceCmd, FenceSetupArgs, FenceTestArgs};
+pub(crate) use history::HistoryCmd;
 pub(crate) use node::{
     AttributeArgs, AttributeVerb, DisarmArgs, MaintenanceArgs, NodeArgs, NodeCmd, StandbyArgs,
     Switch,
@@ -150,6 +152,15 @@ pub(crate) enum Cmd {
         /// Output format.
         #[arg(short, long, value_enum, default_value_t)]
         output: Format,
+    },
+    /// Show what has happened to resources, nodes and the configuration.
+    #[command(subcommand)]
+    History(HistoryCmd),
+    /// Print the state of nodes, resources and replicas as JSON lines.
+    Events {
+        /// Go on, and print a line for each change.
+        #[arg(short, long)]
+        follow: bool,
     },
     /// Check this machine, and print the command that corrects each problem.
     Doctor(DoctorArgs),

@@ -51,27 +51,31 @@ fn show(
 /// Prints the status after every change. A terminal is redrawn; other output gets one status after
 /// the other (JSON: one document a line).
 pub(crate) fn monitor(shell: &mut Shell<'_>, output: Format) -> Result<(), Fail> {
-    let terminal = shell.ui.out_is_terminal();
+    let (terminal, zone) = (shell.ui.out_is_terminal(), shell.zone.clone());
+    follow(shell, |reply| {
+        let picture = Picture::new(reply);
+        match output {
+            Format::Json => json::render(&picture).to_string(),
+            Format::Text if terminal => {
+                // Move the cursor home, print the status, then clear what is left below it.
+                let body = render(&picture, Grouping::ByResource, &zone);
+                format!("\x1b[H{}\x1b[J", body.replace('\n', "\x1b[K\n"))
+            }
+            Format::Text => format!("{}\n", render(&picture, Grouping::ByResource, &zone)),
+        }
+    })
+}
+
+/// Prints what `text` makes of the status, now and after every change.
+pub(crate) fn follow(
+    shell: &mut Shell<'_>,
+    mut text: impl FnMut(&StatusReply) -> String,
+) -> Result<(), Fail> {
     let ui = &mut *shell.ui;
-    let zone = &shell.zone;
     let mut refused = None;
     shell.daemon.stream(&Request::Watch, None, &mut |reply| {
         match reply {
-            Reply::Status(reply) => {
-                let picture = Picture::new(&reply);
-                let text = match output {
-                    Format::Json => json::render(&picture).to_string(),
-                    Format::Text if terminal => {
-                        // Move the cursor home, print the status, then clear what is left below it.
-                        let body = render(&picture, Grouping::ByResource, zone);
-                        format!("\x1b[H{}\x1b[J", body.replace('\n', "\x1b[K\n"))
-                    }
-                    Format::Text => {
-                        format!("{}\n", render(&picture, Grouping::ByResource, zone))
-                    }
-                };
-                ui.data(&text);
-            }
+            Reply::Status(reply) => ui.data(&text(&reply)),
             Reply::Refused { why, remedy } => refused = Some(Fail::Refused { why, remedy }),
             Reply::Cib { .. }
             | Reply::Outcome(_)

@@ -1,0 +1,166 @@
+//! `crm history`: what has happened, from the replicated state and from this node's journal.
+
+use crate::args::HistoryCmd;
+use crate::clock::sortable;
+use crate::fail::Fail;
+use crate::shell::Shell;
+use crate::status::picture::{exec_word, rc_word};
+use crm_core::cib::parse_duration_ms;
+use crm_core::diff::{diff, render};
+use crm_core::status::{ExecStatus, OpResult};
+use crm_core::store::{Revision, State};
+use crm_core::text::show;
+use std::collections::BTreeSet;
+
+/// Something that has happened.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Event {
+    when_ms: u64,
+    text: String,
+    /// The nodes and objects that it concerns.
+    names: Vec<String>,
+}
+
+/// Carries out one command.
+pub(crate) fn run(shell: &mut Shell<'_>, command: HistoryCmd) -> Result<(), Fail> {
+    let text = match command {
+        HistoryCmd::Events => timeline(shell, &[])?,
+        HistoryCmd::Resource { resources: names } | HistoryCmd::Node { nodes: names } => {
+            timeline(shell, &names)?
+        }
+        HistoryCmd::Show { version } => show(&revision(shell, &version)?.cib),
+        HistoryCmd::Diff { old, new } => {
+            render(&diff(&revision(shell, &old)?.cib, &revision(shell, &new)?.cib))
+        }
+        HistoryCmd::Log { from } => {
+            journal(shell, &from).map_err(|error| Fail::refused(error.to_string()))?
+        }
+    };
+    shell.ui.data(&text);
+    Ok(())
+}
+
+/// Returns the log of this node's daemons since a time.
+pub(crate) fn journal(shell: &Shell<'_>, from: &str) -> std::io::Result<String> {
+    let since = match parse_duration_ms(from) {
+        Some(ms) => format!("--since=-{}s", ms / 1000),
+        // crmsh writes dates as 2026/3/1.
+        None => format!("--since={}", from.replace('/', "-")),
+    };
+    let args = ["--no-pager", "--output=short-iso", "--unit=crmd", "--unit=crm-blockd", &since];
+    (shell.hooks.run_program)("journalctl", &args)
+}
+
+fn revision(shell: &mut Shell<'_>, word: &str) -> Result<Box<Revision>, Fail> {
+    let (newest, _) = shell.daemon.cib()?;
+    let version = match word.strip_prefix('-') {
+        Some(back) => back.parse().ok().and_then(|back| newest.checked_sub(back)),
+        None if word == "live" => Some(newest),
+        None => word.parse().ok(),
+    };
+    version.map(|version| shell.daemon.revision(version)).transpose()?.flatten().ok_or_else(|| {
+        Fail::with_remedy(format!("no version `{word}` is stored"), "`crm log` lists the versions")
+    })
+}
+
+/// Lists the events that concern one of `names`, or all events if there is no name.
+fn timeline(shell: &mut Shell<'_>, names: &[String]) -> Result<String, Fail> {
+    let state = shell.daemon.status()?.state;
+    let mut events = observed(&state);
+    events.extend(commits(shell, state.version)?);
+    let mut members = Vec::new();
+    for name in names {
+        if let Some(resource) = state.cib.resource(name) {
+            resource.collect_primitives(&mut members);
+        }
+        let exists = state.members.contains_key(name) || state.cib.resource_ids().contains(name);
+        if !exists && !events.iter().any(|event| event.names.contains(name)) {
+            let why = format!("neither the cluster nor its history has `{name}`");
+            return Err(Fail::with_remedy(why, "`crm status` shows the names"));
+        }
+    }
+    let wanted = |name: &String| names.contains(name) || members.iter().any(|p| p.id == *name);
+    let events = events.iter().filter(|event| names.is_empty() || event.names.iter().any(wanted));
+    Ok(events.map(|e| format!("{:<19}  {}\n", sortable(e.when_ms, &shell.zone), e.text)).collect())
+}
+
+/// Returns the stored changes of the configuration.
+fn commits(shell: &mut Shell<'_>, newest: u64) -> Result<Vec<Event>, Fail> {
+    let mut events = Vec::new();
+    let mut next = shell.daemon.revision(newest)?;
+    while let Some(revision) = next {
+        let Revision { version, author, message, when_ms, cib } = *revision;
+        next = version.checked_sub(1).map(|v| shell.daemon.revision(v)).transpose()?.flatten();
+        let changes = next.iter().flat_map(|older| diff(&older.cib, &cib));
+        let names = changes.map(|change| change.object().to_owned()).collect();
+        events.push(Event {
+            when_ms,
+            text: format!("version {version} by {author}: {message}"),
+            names,
+        });
+    }
+    Ok(events)
+}
+
+/// Returns the fencing, and the last operation and failure of each resource on each node.
+fn observed(state: &State) -> BTreeSet<Event> {
+    let mut events = BTreeSet::new();
+    for record in state.fencing.history.records() {
+        let names = vec![record.target.clone()];
+        events.insert(Event { when_ms: record.ended_ms, text: record.sentence(), names });
+    }
+    for (node, status) in &state.status.nodes {
+        let results = status.resources.values().flat_map(|h| h.last.iter().chain(&h.last_failure));
+        let changes = results.filter(|result| result.op != "monitor" || result.failed());
+        events.extend(changes.map(|result| operation(node, result)));
+    }
+    events
+}
+
+fn operation(node: &str, result: &OpResult) -> Event {
+    let OpResult { resource, op, reason, .. } = result;
+    let ended = result.status == ExecStatus::Complete;
+    let how = if ended { rc_word(result.rc) } else { exec_word(result.status) };
+    let why =
+        if result.failed() && !reason.is_empty() { format!(" ({reason})") } else { String::new() };
+    let text = format!("{op} of {resource} on {node}: {how}{why}");
+    Event { when_ms: result.when_ms, text, names: vec![resource.clone(), node.to_owned()] }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::test_bed::Bed;
+
+    #[test]
+    fn events_are_selected_by_resource_and_by_node() {
+        let mut bed = Bed::seeded();
+        assert_eq!(bed.crm(&["resource", "stop", "nfs"]).0, 0);
+        assert_eq!(bed.crm(&["node", "standby", "delta"]).0, 0);
+        for (line, stop, standby) in [
+            ("history events", true, true),
+            ("history resource HA", true, false),
+            ("history node delta", false, true),
+        ] {
+            let (_, out, _) = bed.crm(&line.split(' ').collect::<Vec<_>>());
+            assert_eq!(
+                (out.contains("stop nfs"), out.contains("standby")),
+                (stop, standby),
+                "{out}"
+            );
+        }
+        let (code, _, words) = bed.crm(&["history", "resource", "nsf"]);
+        assert!(code == 1 && words.contains("`nsf`"), "{words}");
+    }
+
+    #[test]
+    fn versions_are_counted_back_from_the_present_one() {
+        let mut bed = Bed::seeded();
+        let (_, before, _) = bed.crm(&["configure", "show"]);
+        assert_eq!(bed.crm(&["resource", "stop", "nfs"]).0, 0);
+        assert_eq!(bed.crm(&["history", "show", "-1"]).1, before);
+        assert!(bed.crm(&["history", "diff", "-1", "live"]).1.contains("Stopped"));
+        for wrong in ["-99", "99", "old"] {
+            assert!(bed.crm(&["history", "show", wrong]).2.contains("crm log"), "{wrong}");
+        }
+    }
+}
