@@ -100,7 +100,7 @@ pub(crate) fn cluster_init(args: InitArgs) -> anyhow::Result<String> {
     let addresses = Addresses { address: args.address, links: args.links };
     let settings = bootstrap::init(&Dirs::usual(), &args.name, &args.node, addresses)?;
     Ok(format!(
-        "cluster {} founded by {} at {}\nopen ports:  {}\nstart it:    systemctl enable --now crm-blockd crmd\nthen join:   crm cluster token",
+        "cluster {} founded by {} at {}\nopen ports:  {}",
         settings.cluster.name,
         settings.name,
         words_of(&settings),
@@ -134,12 +134,12 @@ pub(crate) fn cluster_join(args: JoinArgs) -> anyhow::Result<String> {
     let newcomer = Newcomer { name: &args.node, addresses, role };
     let joined = bootstrap::join(&dirs, newcomer, Some(&args.peer), &args.token);
     let settings = runtime.block_on(joined)?;
-    let (how, units) = match role {
-        MemberRole::Node => ("", "crm-blockd crmd"),
-        MemberRole::Witness => (" as a witness: it votes and runs nothing", "crmd"),
+    let how = match role {
+        MemberRole::Node => "",
+        MemberRole::Witness => " as a witness: it votes and runs nothing",
     };
     Ok(format!(
-        "{} has joined cluster {}{how}\nopen ports:  {}\nstart it:    systemctl enable --now {units}",
+        "{} has joined cluster {}{how}\nopen ports:  {}",
         settings.name,
         settings.cluster.name,
         ports_of(&settings)

@@ -2,7 +2,7 @@
 //! tokens and shows members.
 
 use crate::args::{ClusterCmd, Format, HereArgs};
-use crate::fail::Fail;
+use crate::fail::{Fail, version_of};
 use crate::shell::{InitArgs, JoinArgs, Shell};
 use crate::ui::table;
 use crate::{admin, health, own_address, remote_run, services};
@@ -14,21 +14,23 @@ use crm_proto::local::{Mode, Request, StatusReply};
 pub(crate) fn run(shell: &mut Shell<'_>, command: ClusterCmd) -> Result<(), Fail> {
     match command {
         ClusterCmd::Init { name, here } => {
-            let HereArgs { node, address, links } = here;
+            let HereArgs { node, address, links, start } = here;
             let node = this_node(node)?;
             let address = own_address::or_own(shell, address, &node, None)?;
             let words = (shell.hooks.cluster_init)(InitArgs { name, node, address, links })?;
             shell.ui.say(&words);
+            services::first_start(shell, start)?;
+            shell.ui.say("then join:   crm cluster token");
             Ok(())
         }
         ClusterCmd::Join { peer, token, witness, here } => {
-            let HereArgs { node, address, links } = here;
+            let HereArgs { node, address, links, start } = here;
             let node = this_node(node)?;
             let address = own_address::or_own(shell, address, &node, Some(&peer))?;
             let join = JoinArgs { peer, token, node, address, links, witness };
             let words = (shell.hooks.cluster_join)(join)?;
             shell.ui.say(&words);
-            Ok(())
+            services::first_start(shell, start)
         }
         ClusterCmd::Start => services::start(shell),
         ClusterCmd::Stop(args) => services::stop(shell, args),
@@ -36,6 +38,8 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: ClusterCmd) -> Result<(), Fail
         ClusterCmd::Enable => services::at_boot(shell, true),
         ClusterCmd::Disable => services::at_boot(shell, false),
         ClusterCmd::WaitForStartup { timeout } => services::wait_for_startup(shell, timeout),
+        ClusterCmd::Rename { name } => rename(shell, &name),
+        ClusterCmd::CrashTest(args) => crate::crash_test::run(shell, args),
         ClusterCmd::Health => health::run(shell),
         ClusterCmd::Run { command, nodes } => remote_run::run(shell, &command, &nodes),
         ClusterCmd::Copy { file, nodes } => remote_run::copy(shell, &file, &nodes),
@@ -63,17 +67,23 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: ClusterCmd) -> Result<(), Fail
             Ok(())
         }
         ClusterCmd::Merge(args) => crate::merge::run(shell, &args),
-        ClusterCmd::Status { output } => {
-            let status = shell.daemon.status()?;
-            match output {
-                Format::Json => shell.json(&json(&status)),
-                Format::Text => {
-                    shell.ui.data(&text(&status));
-                    Ok(())
-                }
-            }
-        }
+        ClusterCmd::Status { output } => show(shell, output),
     }
+}
+
+fn show(shell: &mut Shell<'_>, output: Format) -> Result<(), Fail> {
+    let status = shell.daemon.status()?;
+    match output {
+        Format::Json => shell.json(&json(&status))?,
+        Format::Text => shell.ui.data(&text(&status)),
+    }
+    Ok(())
+}
+
+fn rename(shell: &mut Shell<'_>, name: &str) -> Result<(), Fail> {
+    version_of(shell.daemon.change(&Request::Rename { name: name.to_owned() })?)?;
+    shell.ui.say(&format!("the cluster is called {name} now"));
+    Ok(())
 }
 
 /// Returns this node's name: the given one, or the host name without its domain.
@@ -287,5 +297,13 @@ delta    1   10.0.1.2:7631  up     1.23 ms  0.1 s ago   in use
         let members = &json(&status)["members"];
         assert_eq!(members[1]["link_states"][1]["rtt_us"], 1_234);
         assert_eq!(members[1]["link_states"][0]["up"], false);
+    }
+
+    #[test]
+    fn a_cluster_gets_another_name_and_keeps_its_identity() {
+        let mut bed = Bed::new();
+        assert_eq!(bed.crm(&["cluster", "rename", "files"]).0, 0);
+        assert_eq!(bed.crm(&["cluster", "rename", "two words"]).0, 1);
+        assert!(bed.crm(&["cluster", "status"]).1.starts_with("cluster files  u-1"));
     }
 }

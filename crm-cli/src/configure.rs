@@ -261,6 +261,7 @@ impl Level {
                 change(shell, &mut self.session, &words)?;
                 self.difference(shell);
             }
+            "graph" => crate::graph::run(shell, self.session.cib(), &words)?,
             "get_property" => properties::get(shell, self.session.cib(), &words)?,
             "ra" => {
                 ra::line(shell, &words.iter().map(OsString::from).collect::<Vec<_>>())?;

@@ -1,11 +1,12 @@
 //! `crm node`: standby, online and maintenance. They edit the replicated configuration, so they
 //! also work for nodes that do not respond.
 
-use crate::args::{NodeArgs, NodeCmd, StandbyArgs, WaitArgs};
+use crate::args::{FenceArgs, NodeArgs, NodeCmd, StandbyArgs, WaitArgs};
 use crate::attributes::{self, Kind};
 use crate::fail::{Fail, version_of};
 use crate::named::known_node;
 use crate::shell::Shell;
+use crate::source::confirmed;
 use crate::status::picture::{Picture, Tree, role_word};
 use crate::wait::{idle, settled};
 use crate::{admin, last_copy, replica_reports};
@@ -31,12 +32,25 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: NodeCmd) -> Result<(), Fail> {
             settled(shell, version, args.wait, &each(&nodes, "is managed again"))
         }
         NodeCmd::Fence(args) => crate::fence::node(shell, args),
+        NodeCmd::Clearstate { node } => clear_state(shell, node),
         NodeCmd::Show { node } => show(shell, node.as_deref()),
         NodeCmd::Attribute(args) => attributes::run(shell, Kind::Permanent, args),
         NodeCmd::Utilization(args) => attributes::run(shell, Kind::Capacity, args),
         NodeCmd::StatusAttr(args) => attributes::run(shell, Kind::Transient, args),
         NodeCmd::Delete { node, force } => admin::remove(shell, node, force),
     }
+}
+
+/// Does what `crm node fence --confirm` does, after a question as in crmsh.
+fn clear_state(shell: &mut Shell<'_>, node: String) -> Result<(), Fail> {
+    let question = format!("have you seen that {node} is off? If it runs, data is destroyed.");
+    if !shell.force
+        && !confirmed(&question, "`crm --force`, or use `crm node fence NODE --confirm`")?
+    {
+        shell.ui.say("nothing was changed");
+        return Ok(());
+    }
+    crate::fence::node(shell, FenceArgs { node, action: None, confirm: true, timeout: 120_000 })
 }
 
 /// Puts nodes into standby, unless that takes away the last copy of a volume in use.

@@ -40,6 +40,24 @@ pub(crate) fn start(shell: &mut Shell<'_>) -> Result<(), Fail> {
     Ok(())
 }
 
+/// After `init` or `join`: starts the daemons if that was asked for, or says how.
+pub(crate) fn first_start(shell: &mut Shell<'_>, asked: bool) -> Result<(), Fail> {
+    if !asked {
+        shell.ui.say("start it:    crm cluster enable && crm cluster start");
+        return Ok(());
+    }
+    at_boot(shell, true)?;
+    start(shell)
+}
+
+/// Kills crmd, and waits until systemd has started it again and it is a member.
+pub(crate) fn kill_crmd(shell: &mut Shell<'_>) -> Result<(), Fail> {
+    units(shell)?;
+    (shell.hooks.run_program)("systemctl", &["kill", "--kill-who=main", "--signal=KILL", "crmd"])
+        .map_err(|error| Fail::refused(error.to_string()))?;
+    wait_for_startup(shell, START_MS)
+}
+
 /// `crm cluster wait_for_startup`.
 pub(crate) fn wait_for_startup(shell: &mut Shell<'_>, limit_ms: u64) -> Result<(), Fail> {
     let status = joined(shell, limit_ms)?;

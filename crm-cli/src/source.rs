@@ -126,6 +126,19 @@ impl Source {
     }
 }
 
+/// Asks for confirmation on a terminal. A script has to use `option` instead.
+pub(crate) fn confirmed(question: &str, option: &str) -> Result<bool, Fail> {
+    let mut source = Source::stdin()?;
+    if !source.interactive() {
+        return Err(Fail::with_remedy(
+            "nothing was changed: there is no terminal to ask for confirmation",
+            format!("run the command again with {option}"),
+        ));
+    }
+    let answer = source.next(&format!("{question} (yes or no) "))?;
+    Ok(matches!(answer, Input::Line(line) if matches!(line.trim(), "y" | "yes")))
+}
+
 /// Completes the word under the cursor.
 #[derive(Debug, Default)]
 struct Words(Option<Box<dyn Completion>>);

@@ -410,6 +410,9 @@ impl Bed {
             Request::WaitIdle { version, .. } => {
                 Reply::Waited { idle: *version <= self.state.version }
             }
+            Request::Rename { name } => {
+                Reply::Outcome(self.state.apply(Command::Rename { name: name.clone() }))
+            }
             Request::Revision { version } => self.revision(*version),
             Request::Volumes => Reply::Block(crm_proto::block::Reply::Status(self.volumes.clone())),
             Request::Divergence => self.lines(),

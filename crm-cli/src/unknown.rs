@@ -39,16 +39,8 @@ const MISSING: &[(&str, &str, Risk, &str)] = &[
     ("", "options", Risk::Reads, "there is nothing to set"),
     ("", "ls", Risk::Reads, "`crm --help` lists the commands"),
     ("node", "server", Risk::Reads, "`crm cluster status`"),
-    (
-        "node",
-        "clearstate",
-        Risk::Destroys,
-        "when you have seen that the node is off: `crm node fence NODE --confirm`",
-    ),
     ("cluster", "delete", Risk::Destroys, "`crm cluster remove NODE`"),
     ("cluster", "diff", Risk::Reads, "`crm cluster run 'sha256sum FILE'`"),
-    ("cluster", "crash_test", Risk::Stops, "`crm fence test NODE`"),
-    ("cluster", "rename", Risk::Keeps, "a cluster keeps the name that it was created with"),
     (
         "cluster",
         "geo_init geo-init geo_join geo-join geo_init_arbitrator geo-init-arbitrator",
@@ -74,7 +66,7 @@ pub(crate) fn risk(level: &str, name: &str) -> Risk {
         ("", "create" | "disarm" | "maintenance")
         | ("create", _)
         | ("cib", "new" | "use")
-        | ("cluster", "enable" | "disable")
+        | ("cluster", "enable" | "disable" | "rename")
         | ("node", "maintenance" | "attribute" | "utilization" | "status-attr")
         | ("resource", "unmanage" | "maintenance" | "failcount" | "trace" | "untrace")
         | ("volume", "create" | "add-replica" | "resize" | "verify")
@@ -162,8 +154,7 @@ mod tests {
     const TYPED: &[(&str, &str, &str)] = &[
         // Commands of crmsh: what to use instead, never a neighbour.
         ("node clearstate alpha", "--confirm", "did you mean"),
-        ("cluster rename x", "a cluster keeps the name", "remove"),
-        ("cluster crash_test kill-crmd", "`crm fence test NODE`", "did you mean"),
+        ("cluster diff x", "crm cluster run", "did you mean"),
         // Typing errors: the least risky command that can be meant.
         ("resource claer web", "`crm resource clear`", "cleanup"),
         ("resource mvoe web alpha", "`crm resource move`", "remove"),
@@ -184,7 +175,7 @@ mod tests {
         ("configure ease", "`save`", "erase"),
         ("configure shw", "`show`", "delete"),
         ("configure delte web", "`delete`", "erase"),
-        ("configure graph", "crm simulate --svg", "did you mean"),
+        ("configure rsctest", "crm resource start", "did you mean"),
     ];
 
     #[test]

@@ -118,6 +118,12 @@ const COMMANDS: &[Entry] = &[
         "save [ID..] FILE",
         "Write the configuration to a file: YAML if it ends in .yaml, else crm text",
     ),
+    (
+        "graph",
+        "graph [dot [FILE [FORMAT]]]",
+        "Draw the resources and constraints, in the language of Graphviz.\n\
+         With a FORMAT such as svg or png, FILE is an image. That needs the package graphviz.",
+    ),
     ("export", "export", "Show the configuration as YAML"),
     ("status", "status", "Show what runs where"),
     ("ra", "ra COMMAND", "Show agents and their parameters, as `crm ra` does"),
@@ -135,10 +141,6 @@ const COMMANDS: &[Entry] = &[
 
 /// Commands of crmsh that do not exist here, and what to use instead.
 const MISSING: &[(&str, &str)] = &[
-    (
-        "graph",
-        "`crm simulate --svg FILE` draws what the cluster would do; constraints are not drawn",
-    ),
     ("schema", "there is one schema only"),
     ("upgrade", "there is one schema only"),
     ("default-timeouts", "`set ID.OPERATION.timeout TIME`"),

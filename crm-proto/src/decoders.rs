@@ -158,6 +158,7 @@ fn requests() -> Vec<local::Request> {
     let edit = Edit::NodeAttr { node: words(), name: words(), value: None };
     vec![
         R::Status,
+        R::Rename { name: "files".to_owned() },
         R::CancelWait,
         R::Commit { base: 3, cib: Box::new(cib()), message: words() },
         R::Edit { edits: vec![edit], message: words() },

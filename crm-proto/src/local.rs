@@ -295,6 +295,11 @@ pub enum Request {
         /// `HOST:PORT` of each further one.
         links: Vec<String>,
     },
+    /// Changes the name of the cluster. The reply is [`Reply::Outcome`].
+    Rename {
+        /// The new name.
+        name: String,
+    },
     /// Ends the wait of `wait_for_all` on this node.
     CancelWait,
     /// Suspends fencing and recovery for a limited time, or resumes them (`None`).

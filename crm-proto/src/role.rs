@@ -82,6 +82,7 @@ impl Role {
             | Request::Leave
             | Request::Renew { .. }
             | Request::Relocate { .. }
+            | Request::Rename { .. }
             | Request::CancelWait
             | Request::Disarm { .. }
             | Request::MissingAgents { .. }

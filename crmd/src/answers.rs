@@ -91,6 +91,7 @@ impl Daemon {
             | Request::Leave
             | Request::Renew { .. }
             | Request::Relocate { .. }
+            | Request::Rename { .. }
             | Request::CancelWait
             | Request::Disarm { .. }
             | Request::MissingAgents { .. }

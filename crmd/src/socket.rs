@@ -185,6 +185,7 @@ impl Connection {
                     Err(error) => refused(&error.to_string(), "crm cluster status"),
                 }
             }
+            Request::Rename { name } => self.client.spread(Command::Rename { name }).await,
             Request::Divergence => self.client.divergence().await,
             Request::Merge { base, theirs, cib, message } => {
                 self.client.merge((base, theirs), cib, message, by.to_owned()).await

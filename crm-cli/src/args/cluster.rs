@@ -61,6 +61,14 @@ pub(crate) enum ClusterCmd {
     },
     /// List what needs attention, a line each. Exit code 1 if there is anything.
     Health,
+    /// Change the name of the cluster. Nothing stops.
+    Rename {
+        /// The new name.
+        name: String,
+    },
+    /// Cause a failure on purpose, and report how the cluster recovers.
+    #[command(name = "crash_test", alias = "crash-test")]
+    CrashTest(CrashTestArgs),
     /// Run a command on all members, or on some, through ssh.
     #[command(after_help = "Example: crm cluster run 'uptime; df -h /srv' alpha delta\n\
         The shell of each member reads CMD. The members are reached at their cluster addresses, all at the same time, without\n\
@@ -191,6 +199,20 @@ fn taken(text: &str) -> Result<(PreferredSide, String), String> {
     Ok((side, object.to_owned()))
 }
 
+/// `crm cluster crash_test`.
+#[derive(Debug, Args)]
+pub(crate) struct CrashTestArgs {
+    /// Kill crmd on this node. systemd starts it again; if that is slow, the node is fenced.
+    #[arg(long, aliases = ["kill-pacemakerd", "kill-corosync"], required_unless_present = "fence_node")]
+    pub(crate) kill_crmd: bool,
+    /// Reboot a node through its fence device, without a shutdown.
+    #[arg(long, value_name = "NODE", conflicts_with = "kill_crmd")]
+    pub(crate) fence_node: Option<String>,
+    /// Do not ask for confirmation.
+    #[arg(short, long, alias = "yes")]
+    pub(crate) force: bool,
+}
+
 /// `crm cluster stop`.
 #[derive(Debug, Clone, Copy, Args)]
 pub(crate) struct StopArgs {
@@ -218,4 +240,7 @@ pub(crate) struct HereArgs {
     /// link i of the others.
     #[arg(long = "link", value_name = "HOST:PORT")]
     pub(crate) links: Vec<String>,
+    /// Also start the daemons, now and at each boot.
+    #[arg(long)]
+    pub(crate) start: bool,
 }

@@ -17,6 +17,11 @@ pub(crate) enum NodeCmd {
     Ready(NodeArgs),
     /// Fence a node, or confirm that it is already off (`--confirm`).
     Fence(FenceArgs),
+    /// Confirm that a lost node is off. If it still runs, this destroys data.
+    Clearstate {
+        /// The node.
+        node: String,
+    },
     /// Show the configured nodes and their attributes.
     #[command(visible_alias = "list")]
     Show {

@@ -10,7 +10,7 @@ use crate::commit::{NewConfiguration, check, commit};
 use crate::fail::Fail;
 use crate::networks::{self, Network};
 use crate::shell::Shell;
-use crate::source::{Input, Source};
+use crate::source::confirmed;
 use crate::text_file::refuse;
 use crate::{preview, replica_reports, volume, wait};
 use crm_core::check::{Findings, Spans};
@@ -65,7 +65,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: &CreateCmd) -> Result<(), Fail
         }
     };
     check_possible(shell, &status, &recipe)?;
-    if !common.yes && !confirmed()? {
+    if !common.yes && !confirmed("create it?", "--yes")? {
         shell.ui.say("nothing was changed");
         return Ok(());
     }
@@ -242,19 +242,6 @@ fn check_possible(
         shell.ui.say(&warning.render());
     }
     preview::say(shell, &wanted)
-}
-
-/// Asks for confirmation on a terminal. A script has to use `--yes`.
-fn confirmed() -> Result<bool, Fail> {
-    let mut source = Source::stdin()?;
-    if !source.interactive() {
-        return Err(Fail::with_remedy(
-            "nothing was changed: there is no terminal to ask for confirmation",
-            "run the command again with --yes",
-        ));
-    }
-    let answer = source.next("create it? (yes or no) ")?;
-    Ok(matches!(answer, Input::Line(line) if matches!(line.trim(), "y" | "yes")))
 }
 
 /// Makes the volume with its file system, and commits the configuration. Returns its version. After

@@ -13,7 +13,9 @@ use serde::{Deserialize, Serialize};
 /// understand or would apply differently.
 ///
 /// 2: the log records the replicas of volumes with their disks ([`super::Replicas`]).
-pub const LEVEL: u32 = 2;
+///
+/// 3: the cluster can be renamed.
+pub const LEVEL: u32 = 3;
 
 /// The build that a member reports.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,6 +44,8 @@ impl Command {
     pub const fn level(&self) -> u32 {
         if matches!(self, Self::VolumeDisk { .. } | Self::DecideReplica { .. }) {
             super::volumes::LEVEL_OF_REPLICAS
+        } else if matches!(self, Self::Rename { .. }) {
+            3
         } else {
             FIRST
         }

@@ -139,6 +139,11 @@ pub enum Command {
         /// Cluster uuid.
         uuid: String,
     },
+    /// Changes the name of the cluster. Certificates and heartbeats use its uuid, which stays.
+    Rename {
+        /// The new name.
+        name: String,
+    },
     /// Adds or changes a member. A new member that is no witness also gets a node entry in the CIB.
     SetMember {
         /// Node name.
@@ -441,6 +446,7 @@ impl State {
     pub fn apply(&mut self, command: Command) -> Outcome {
         match command {
             Command::Found { name, uuid } => self.found(name, uuid),
+            Command::Rename { name } => self.rename(name),
             Command::SetMember { name, member } => self.set_member(&name, member),
             Command::RemoveMember { name, raft_id, force, by, when_ms } => {
                 self.remove_member(&name, raft_id, force, (by, when_ms))
@@ -532,6 +538,17 @@ impl State {
         }
         self.cluster_name = name;
         self.cluster_uuid = uuid;
+        self.done()
+    }
+
+    fn rename(&mut self, name: String) -> Outcome {
+        let plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+        if !(1..=63).contains(&name.len()) || !name.chars().all(plain) {
+            let why =
+                format!("{name:?} is not a name: use 1 to 63 letters, digits, `-`, `_` and `.`");
+            return Outcome::Refused { why };
+        }
+        self.cluster_name = name;
         self.done()
     }
 

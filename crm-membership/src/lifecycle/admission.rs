@@ -108,7 +108,7 @@ impl Admission {
         Ok(pb::JoinReply {
             certificate_pem: certificate,
             ca_pem: tls::read(&settings.tls_dir.join(CA_CERT))?,
-            cluster_name: settings.cluster.name.clone(),
+            cluster_name: context.machine.states().borrow().cluster_name.clone(),
             cluster_uuid: settings.cluster.uuid.clone(),
             raft_id,
             heartbeat_key: tls::read_key(&settings.tls_dir.join(HEARTBEAT_KEY))?.to_vec(),

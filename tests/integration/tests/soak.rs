@@ -7,6 +7,7 @@
 //! build.
 
 use anyhow::{Context, Result, bail, ensure};
+use crm_core::store::LEVEL;
 use crm_integration::{Stage, Wish, say};
 use crm_lab::{Plan, cluster, net, node, power, wait};
 use nix::fcntl::{Flock, FlockArg};
@@ -585,7 +586,7 @@ fn nodes_of_two_versions_work_together_and_there_is_no_way_back() -> Result<()> 
             soak.told(&first, "feature level 1 (")?;
         }
     }
-    soak.told(&first, "feature level 2\n")?;
+    soak.told(&first, &format!("feature level {LEVEL}\n"))?;
     // The log now contains entries that only the new version understands. The old version reports
     // this and does not join. The others continue.
     let back = soak.nodes[1].clone();
@@ -594,7 +595,7 @@ fn nodes_of_two_versions_work_together_and_there_is_no_way_back() -> Result<()> 
     daemon_of(&soak, &back)?;
     wait::until("the old version to refuse", LIMIT, || {
         let log = fs::read_to_string(lab.node_dir(&back).join("log/crmd.log"))?;
-        Ok(log.contains("the cluster has feature level 2, and this crm knows 1 only").then_some(()))
+        Ok(log.contains(&format!("feature level {LEVEL}, and this crm knows 1 only")).then_some(()))
     })?;
     soak.serves(&soak.others(&back))?;
     node::install(lab, &back, Some(&next))?;

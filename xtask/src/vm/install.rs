@@ -18,9 +18,8 @@ const NODES: [&str; 2] = ["alpha", "delta"];
 const SECTION: &str = "## 2. ";
 
 /// What the machines of this test have in place of the page's: a power strip instead of IPMI, and a
-/// small disk with another name. An emulated processor may also keep a heartbeat waiting for longer
-/// than the profile `normal` allows.
-const INSTEAD: [(&str, &str); 9] = [
+/// small disk with another name.
+const INSTEAD: [(&str, &str); 8] = [
     ("apt install", "apt install -qy"),
     (" fence-agents", ""),
     ("fence_ipmilan", "fence_strip"),
@@ -29,11 +28,12 @@ const INSTEAD: [(&str, &str); 9] = [
     ("/dev/sdb", "/dev/vdb"),
     (" 200G ", " 200M "),
     ("crm create nfs", "crm create nfs --yes"),
-    (
-        "crm cluster enable",
-        "sed -i 's/^profile: .*/profile: wan/' /etc/crm/node.yaml && crm cluster enable",
-    ),
 ];
+
+/// An emulated processor may keep a heartbeat waiting for longer than the profile `normal` allows.
+const SLOW: &str = "mkdir /etc/systemd/system/crmd.service.d && \
+    printf '[Service]\\nExecStartPre=sed -i /^profile:/s/normal/wan/ /etc/crm/node.yaml\\n' \
+    >/etc/systemd/system/crmd.service.d/slow.conf";
 
 /// Runs the whole test.
 pub(super) fn run(play: &mut Play) -> Result<(), String> {
@@ -109,6 +109,7 @@ fn install(play: &mut Play, page: &Page) -> Result<(), String> {
         play.quiet(name, "systemctl is-system-running --wait; export SYSTEMD_PAGER= LC_ALL=C")?;
         play.quiet(name, "mkdir -p /opt/crm && mount -o ro /dev/vdc /opt/crm && cd /opt/crm")?;
         play.quiet(name, "install -m 755 fence_strip /usr/sbin")?;
+        play.quiet(name, SLOW)?;
         for line in &page.install {
             // The console is the standard input, with the next command.
             let (line, _) = line.split_once("  #").unwrap_or((line, ""));
