@@ -74,6 +74,16 @@ pub(crate) fn agents() -> Box<dyn AgentCatalog> {
         ("ocf:heartbeat:exportfs", "directory* clientspec* options fsid*"),
         ("systemd:haproxy", ""),
         ("ocf:heartbeat:pgsql", "pgctl psql pgdata socketdir pgport"),
+        ("ocf:heartbeat:iSCSITarget", "implementation iqn* tid allowed_initiators"),
+        (
+            "ocf:heartbeat:iSCSILogicalUnit",
+            "implementation target_iqn* lun* path* scsi_id scsi_sn tgt_bsoflags",
+        ),
+        (
+            "ocf:heartbeat:VirtualDomain",
+            "config* hypervisor autoset_utilization_cpu autoset_utilization_host_memory \
+             autoset_utilization_hv_memory",
+        ),
         ("stonith:fence_x", "ip"),
     ];
     Box::new(ListedAgents(all.iter().map(agent).collect()))

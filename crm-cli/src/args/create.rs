@@ -38,7 +38,22 @@ pub(crate) enum CreateCmd {
         because the files move between the nodes.\n\
         Example: crm create postgres 50G --ip 192.168.7.202/24 --disk alpha:/dev/sdb --disk delta:/dev/sdb"
     )]
-    Postgres(PostgresArgs),
+    Postgres(ServerArgs),
+    /// Create an iSCSI disk on a replicated volume.
+    #[command(
+        after_help = "Run it on one of the nodes with a disk. First, on each of these nodes:\n\
+        apt install tgt resource-agents\n\
+        Example: crm create iscsi 100G --ip 192.168.7.204/24 --disk alpha:/dev/sdb --disk delta:/dev/sdb"
+    )]
+    Iscsi(ServerArgs),
+    /// Create a virtual machine on a replicated volume, from a disk image.
+    #[command(
+        after_help = "Run it on one of the nodes with a disk. First, on each of these nodes:\n\
+        apt install qemu-system-x86 qemu-utils libvirt-daemon-system libxml2-utils resource-agents\n\
+        The machine's disk gets 95 % of SIZE, less 64 MiB.\n\
+        Example: crm create vm 40G --name web --image web.qcow2 --bridge br0 --disk alpha:/dev/sdb --disk delta:/dev/sdb"
+    )]
+    Vm(VmArgs),
 }
 
 /// `crm create nfs`.
@@ -65,9 +80,33 @@ pub(crate) struct VipArgs {
     pub(crate) common: CommonArgs,
 }
 
-/// `crm create postgres`.
+/// `crm create vm`.
 #[derive(Debug, Args)]
-pub(crate) struct PostgresArgs {
+pub(crate) struct VmArgs {
+    #[command(flatten)]
+    pub(crate) storage: StorageArgs,
+    /// The disk image to copy: raw, qcow2, vmdk or any other that QEMU reads.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) image: String,
+    /// Size of the memory.
+    #[arg(long, value_parser = size_bytes, default_value = "2G", value_name = "SIZE")]
+    pub(crate) memory: u64,
+    /// Number of processors.
+    #[arg(long, value_parser = clap::value_parser!(u8).range(1..), default_value = "2")]
+    pub(crate) cpus: u8,
+    /// The bridge for the network card, the same on all nodes. Default: no network.
+    #[arg(long, value_parser = name)]
+    pub(crate) bridge: Option<String>,
+    /// Emulate the processor, on nodes without KVM. This is slow.
+    #[arg(long)]
+    pub(crate) emulate: bool,
+    #[command(flatten)]
+    pub(crate) common: CommonArgs,
+}
+
+/// `crm create postgres` and `crm create iscsi`.
+#[derive(Debug, Args)]
+pub(crate) struct ServerArgs {
     #[command(flatten)]
     pub(crate) storage: StorageArgs,
     #[command(flatten)]

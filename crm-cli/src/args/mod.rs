@@ -21,7 +21,7 @@ pub(crate) use cib::{CibCmd, NewWord};
 pub(crate) use cluster::{ClusterCmd, CrashTestArgs, HereArgs, MergeArgs, PreferredSide, StopArgs};
 pub(crate) use configure::{ApplyArgs, ConfigureArgs};
 pub(crate) use create::{
-    CommonArgs, CreateCmd, NfsArgs, PostgresArgs, ServiceAddress, StorageArgs, VipArgs,
+    CommonArgs, CreateCmd, NfsArgs, ServerArgs, ServiceAddress, StorageArgs, VipArgs, VmArgs,
 };
 pub(crate) use doctor::DoctorArgs;
 pub(crate) use fence::{FenceAction, FenceArgs, FenceCmd, FenceSetupArgs, FenceTestArgs};

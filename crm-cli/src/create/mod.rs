@@ -1,6 +1,8 @@
 //! `crm create`: makes a whole service with one command. First it shows what it will do. If a step
 //! fails, the earlier ones are undone.
 
+mod guest;
+mod installed;
 mod recipe;
 #[cfg(test)]
 mod recipe_test;
@@ -39,14 +41,18 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: &CreateCmd) -> Result<(), Fail
     let status = shell.daemon.status()?;
     let unused = match command {
         CreateCmd::Nfs(args) => unused_disks(shell, &status, args.storage.size),
-        CreateCmd::Postgres(args) => unused_disks(shell, &status, args.storage.size),
+        CreateCmd::Vm(args) => unused_disks(shell, &status, args.storage.size),
+        CreateCmd::Postgres(args) | CreateCmd::Iscsi(args) => {
+            unused_disks(shell, &status, args.storage.size)
+        }
         CreateCmd::Vip(_) | CreateCmd::Haproxy(_) => Vec::new(),
     };
-    let view = ClusterView { cib: &status.state.cib, me: &status.me, unused: &unused };
+    let unique = crate::random::nonzero()?;
+    let view = ClusterView { cib: &status.state.cib, me: &status.me, unused: &unused, unique };
     let (recipe, common) = match command {
         CreateCmd::Nfs(args) => {
             let ip = free_address(shell, &status, args.clients.ip)?;
-            check_nfs(shell)?;
+            installed::nfs(shell)?;
             (recipe::nfs(view, args, ip)?, &args.common)
         }
         CreateCmd::Vip(args) => {
@@ -55,14 +61,20 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: &CreateCmd) -> Result<(), Fail
         }
         CreateCmd::Haproxy(args) => {
             let ip = free_address(shell, &status, args.ip)?;
-            check_haproxy(shell)?;
+            installed::haproxy(shell)?;
             (recipe::haproxy(view, args, ip)?, &args.common)
         }
         CreateCmd::Postgres(args) => {
             let ip = free_address(shell, &status, args.clients.ip)?;
-            let version = installed_postgres(shell)?;
+            let version = installed::postgres(shell)?;
             (recipe::postgres(view, args, ip, version)?, &args.common)
         }
+        CreateCmd::Iscsi(args) => {
+            let ip = free_address(shell, &status, args.clients.ip)?;
+            installed::iscsi(shell)?;
+            (recipe::iscsi(view, args, ip)?, &args.common)
+        }
+        CreateCmd::Vm(args) => (recipe::vm(view, args, installed::vm(shell, args)?)?, &args.common),
     };
     check_possible(shell, &status, &recipe)?;
     if !common.yes && !confirmed("create it?", "--yes")? {
@@ -143,59 +155,6 @@ fn collect_unused(devices: &serde_json::Value, size: u64, out: &mut Vec<String>)
     }
 }
 
-/// Returns the newest major version of PostgreSQL that is installed here. Refuses while Debian's
-/// own server uses the same port.
-fn installed_postgres(shell: &Shell<'_>) -> Result<u32, Fail> {
-    let run = shell.hooks.run_program;
-    let text = run("ls", &["/usr/lib/postgresql"]).unwrap_or_default();
-    let version = text.lines().filter_map(|line| line.trim().parse::<u32>().ok()).max();
-    let version = version.ok_or_else(|| {
-        Fail::with_remedy(
-            "PostgreSQL is not installed here",
-            "on each node: apt install postgresql",
-        )
-    })?;
-    check_unit(shell, "postgresql")?;
-    Ok(version)
-}
-
-/// Refuses if `HAProxy` is not installed here, or if systemd starts it.
-fn check_haproxy(shell: &Shell<'_>) -> Result<(), Fail> {
-    if (shell.hooks.run_program)("test", &["-x", "/usr/sbin/haproxy"]).is_err() {
-        return Err(Fail::with_remedy(
-            "HAProxy is not installed here",
-            "on each node: apt install haproxy && systemctl disable --now haproxy",
-        ));
-    }
-    check_unit(shell, "haproxy")
-}
-
-/// Refuses if no NFS server is installed here, or if Debian starts it.
-fn check_nfs(shell: &Shell<'_>) -> Result<(), Fail> {
-    let installed = |path: &str| (shell.hooks.run_program)("test", &["-x", path]).is_ok();
-    if !installed("/usr/sbin/rpc.nfsd") && !installed("/usr/bin/ganesha.nfsd") {
-        return Err(Fail::with_remedy(
-            "no NFS server is installed here",
-            "on each node: apt install nfs-kernel-server && systemctl disable --now nfs-server",
-        ));
-    }
-    check_unit(shell, "nfs-server")
-}
-
-/// Refuses while systemd runs the server or starts it at boot: the cluster would find it on several
-/// nodes at once.
-fn check_unit(shell: &Shell<'_>, unit: &str) -> Result<(), Fail> {
-    // Both commands fail for a unit that is off.
-    let is = |verb: &str| (shell.hooks.run_program)("systemctl", &[verb, unit]).is_ok();
-    if !is("is-enabled") && !is("is-active") {
-        return Ok(());
-    }
-    Err(Fail::with_remedy(
-        format!("systemd runs {unit} on this node, or starts it at boot; only the cluster may"),
-        format!("on each node: systemctl disable --now {unit}"),
-    ))
-}
-
 /// Shows what will be done. Refuses a service that cannot be completed, before anything is changed.
 fn check_possible(
     shell: &mut Shell<'_>,
@@ -219,12 +178,14 @@ fn check_possible(
                 "start the daemons there; `crm status` shows when it is online",
             ));
         }
-        let old = (shell.hooks.run_program)("ls", &["-A", &volume.directory]).unwrap_or_default();
+    }
+    if let Some(volume @ NewVolume { files: Some(files), .. }) = &recipe.volume {
+        let old = (shell.hooks.run_program)("ls", &["-A", &files.directory]).unwrap_or_default();
         if !old.trim().is_empty() {
             return Err(Fail::with_remedy(
                 format!(
                     "{} is not empty: the new file system would hide its files",
-                    volume.directory
+                    files.directory
                 ),
                 "choose another directory, or move the files away",
             ));
@@ -233,7 +194,7 @@ fn check_possible(
             "the volume {} with {} gets an ext4 file system, mounted at {}",
             volume.name,
             show_size(volume.size),
-            volume.directory
+            files.directory
         ));
     }
     shell.ui.say("new in the configuration:");
@@ -282,12 +243,13 @@ fn fill(shell: &mut Shell<'_>, new: &NewVolume) -> Result<(), Fail> {
             .flatten()
             .filter(|report| report.disk == DiskState::UpToDate)
     })?;
+    let Some(files) = &new.files else { return Ok(()) };
     volume::run(shell, VolumeCmd::Promote { name: new.name.clone(), force: false })?;
-    let (device, directory) = (new.device(), new.directory.as_str());
+    let (device, directory) = (new.device(), files.directory.as_str());
     program(shell, &["/sbin/mkfs.ext4", "-q", &device])?;
     program(shell, &["mkdir", "-p", directory])?;
     program(shell, &["mount", &device, directory])?;
-    let filled = new.fill.iter().try_for_each(|words| {
+    let filled = files.fill.iter().try_for_each(|words| {
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
         program(shell, &words)
     });

@@ -1,6 +1,7 @@
 //! The configuration of each service that `crm create` makes. Nothing here changes the cluster.
 
-use crate::args::{NfsArgs, PostgresArgs, StorageArgs, VipArgs};
+use super::guest;
+use crate::args::{NfsArgs, ServerArgs, StorageArgs, VipArgs, VmArgs};
 use crate::fail::Fail;
 use crate::named::known_node;
 use crate::networks::Network;
@@ -18,6 +19,8 @@ pub(crate) struct ClusterView<'a> {
     pub(crate) me: &'a str,
     /// Disks of this node that seem to be unused. They appear in the example of an error message.
     pub(crate) unused: &'a [String],
+    /// A random number, for ids that no other cluster may have.
+    pub(crate) unique: u64,
 }
 
 /// A service to create.
@@ -35,7 +38,7 @@ pub(crate) struct Recipe {
     pub(crate) usage: String,
 }
 
-/// A volume with a file system.
+/// The volume of a service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct NewVolume {
     /// Name.
@@ -44,6 +47,13 @@ pub(crate) struct NewVolume {
     pub(crate) size: u64,
     /// Its replicas. That of this node is the first one.
     pub(crate) replicas: Vec<Replica>,
+    /// Its file system. `None` if the service uses the device itself.
+    pub(crate) files: Option<NewFiles>,
+}
+
+/// The file system of a new volume.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct NewFiles {
     /// Where the file system is mounted.
     pub(crate) directory: String,
     /// Programs that run while the new file system is mounted on this node.
@@ -99,7 +109,13 @@ pub(crate) fn nfs(view: ClusterView<'_>, args: &NfsArgs, ip: Network) -> Result<
     let command = format!("crm create nfs {directory} {size} --ip {ip}");
     // All users may create files, and remove only their own.
     let fill = vec![strings(&["chmod", "1777", directory])];
-    let volume = new_volume(view, &args.storage, (&name, directory, fill), &command)?;
+    let volume = new_volume(
+        view,
+        &args.storage,
+        &name,
+        Some(NewFiles { directory: directory.clone(), fill }),
+        &command,
+    )?;
     let primitives = format!(
         "primitive {name}-server ocf:heartbeat:nfsserver \
            params nfs_shared_infodir=\"{directory}/.nfs\" \
@@ -108,12 +124,15 @@ pub(crate) fn nfs(view: ClusterView<'_>, args: &NfsArgs, ip: Network) -> Result<
            params directory=\"{directory}\" clientspec=\"{clients}\" options=rw fsid=1 \
            op monitor interval=10s\n"
     );
-    let host = match ip.ip {
-        IpAddr::V4(ip) => ip.to_string(),
-        IpAddr::V6(ip) => format!("[{ip}]"),
-    };
+    let host = bracketed(ip.ip);
     Ok(Recipe {
-        statements: on_volume(view.cib, &name, &volume, (&primitives, &["server", "export"]), ip),
+        statements: on_volume(
+            view.cib,
+            &name,
+            &volume,
+            (&primitives, &["server", "export"]),
+            Some(ip),
+        ),
         usage: format!("on a client: mount -t nfs -o vers=4.2 {host}:{directory} /mnt"),
         name,
         command,
@@ -156,7 +175,7 @@ pub(crate) fn haproxy(view: ClusterView<'_>, args: &VipArgs, ip: Network) -> Res
 /// service address. `version` is the installed major version.
 pub(crate) fn postgres(
     view: ClusterView<'_>,
-    args: &PostgresArgs,
+    args: &ServerArgs,
     ip: Network,
     version: u32,
 ) -> Result<Recipe, Fail> {
@@ -173,7 +192,8 @@ pub(crate) fn postgres(
     let clients = if clients == "*" { "all".to_owned() } else { clients };
     let command = format!("crm create postgres {size} --ip {ip}");
     let fill = database(&data, &programs, &clients);
-    let volume = new_volume(view, &args.storage, (&name, &directory, fill), &command)?;
+    let volume =
+        new_volume(view, &args.storage, &name, Some(NewFiles { directory, fill }), &command)?;
     let primitives = format!(
         "primitive {name}-server ocf:heartbeat:pgsql \
            params pgctl=\"{programs}/pg_ctl\" psql=\"{programs}/psql\" pgdata=\"{data}\" \
@@ -181,7 +201,7 @@ pub(crate) fn postgres(
            op start timeout=300s op stop timeout=120s op monitor interval=10s timeout=30s\n"
     );
     Ok(Recipe {
-        statements: on_volume(view.cib, &name, &volume, (&primitives, &["server"]), ip),
+        statements: on_volume(view.cib, &name, &volume, (&primitives, &["server"]), Some(ip)),
         usage: format!(
             "create a user, on the node that runs it: runuser -u postgres -- createuser -h /var/run/postgresql --createdb --pwprompt app\n\
              on a client: psql -h {} -U app postgres",
@@ -230,6 +250,101 @@ fn database(data: &str, programs: &str, clients: &str) -> Vec<Vec<String>> {
     ]
 }
 
+/// An iSCSI disk: a volume, the target, its logical unit and the service address.
+pub(crate) fn iscsi(view: ClusterView<'_>, args: &ServerArgs, ip: Network) -> Result<Recipe, Fail> {
+    let name = free_name(view.cib, args.common.name.as_deref(), "iscsi")?;
+    let command = format!("crm create iscsi {} --ip {ip}", show_size(args.storage.size));
+    let volume = new_volume(view, &args.storage, &name, None, &command)?;
+    let clients = args.clients.clients.clone().unwrap_or_else(|| ip.words());
+    let clients = if clients == "*" { "ALL" } else { &clients };
+    let numbers =
+        view.cib.primitives().into_iter().filter_map(|p| p.params.get("tid")?.parse().ok());
+    // Targets in the files of tgt itself are numbered from 1.
+    let number = numbers.fold(100, u32::max).saturating_add(1);
+    // Clients take two disks with the same id for two paths to one disk.
+    let (id, device) = (format!("{:016x}", view.unique), volume.device());
+    let target = format!("iqn.2026-01.local.crm:{}:{id}", name.to_lowercase().replace('_', "-"));
+    // A client does not notice a failover, so it would not repeat writes that were only in the
+    // cache of the dead node. `sync` acknowledges a write when all replicas have it.
+    let primitives = format!(
+        "primitive {name}-target ocf:heartbeat:iSCSITarget \
+           params implementation=tgt iqn=\"{target}\" tid={number} allowed_initiators=\"{clients}\" \
+           op stop timeout=60s op monitor interval=10s\n\
+         primitive {name}-unit ocf:heartbeat:iSCSILogicalUnit \
+           params implementation=tgt target_iqn=\"{target}\" lun=1 path=\"{device}\" \
+           scsi_id={id} scsi_sn={id} tgt_bsoflags=sync \
+           op stop timeout=60s op monitor interval=10s\n"
+    );
+    let portal = bracketed(ip.ip);
+    Ok(Recipe {
+        statements: on_volume(
+            view.cib,
+            &name,
+            &volume,
+            (&primitives, &["target", "unit"]),
+            Some(ip),
+        ),
+        usage: format!(
+            "on a client: iscsiadm -m discovery -t sendtargets -p {portal} && iscsiadm -m node -T {target} -p {portal} --login"
+        ),
+        name,
+        command,
+        volume: Some(volume),
+    })
+}
+
+/// A virtual machine: a volume whose file system has the disk and the description for libvirt. So
+/// no file has to be copied to the other nodes. `image_bytes` is the size of the disk in the image.
+pub(crate) fn vm(view: ClusterView<'_>, args: &VmArgs, image_bytes: u64) -> Result<Recipe, Fail> {
+    let name = free_name(view.cib, args.common.name.as_deref(), "vm")?;
+    let command = format!("crm create vm {} --image {}", show_size(args.storage.size), args.image);
+    let size = guest::disk_bytes(args.storage.size, image_bytes)?.to_string();
+    let directory = format!("/var/lib/libvirt/images/{name}");
+    let (disk, config) = (format!("{directory}/disk.img"), format!("{directory}/domain.xml"));
+    let domain = guest::domain(&name, &disk, args, view.unique);
+    let fill = vec![
+        strings(&["install", "-m", "600", "/dev/null", &disk]),
+        strings(&["fallocate", "-l", &size, &disk]),
+        strings(&[
+            "qemu-img",
+            "convert",
+            "-n",
+            "--target-is-zero",
+            "-Oraw",
+            "--",
+            &args.image,
+            &disk,
+        ]),
+        strings(&["sh", "-c", r#"printf %s "$1" >"$0""#, &config, &domain]),
+    ];
+    let volume =
+        new_volume(view, &args.storage, &name, Some(NewFiles { directory, fill }), &command)?;
+    // Without `autoset_*`, the agent would change the configuration at its first monitor.
+    let primitives = format!(
+        "primitive {name}-guest ocf:heartbeat:VirtualDomain \
+           params config=\"{config}\" hypervisor=\"qemu:///system\" autoset_utilization_cpu=false \
+           autoset_utilization_host_memory=false autoset_utilization_hv_memory=false \
+           op start timeout=120s op stop timeout=120s op monitor interval=10s timeout=60s\n"
+    );
+    Ok(Recipe {
+        statements: on_volume(view.cib, &name, &volume, (&primitives, &["guest"]), None),
+        usage: format!(
+            "on the node that runs it: virsh console {name}\nits hardware is in {config}"
+        ),
+        name,
+        command,
+        volume: Some(volume),
+    })
+}
+
+/// Writes an address as a part of a longer name needs it.
+fn bracketed(ip: IpAddr) -> String {
+    match ip {
+        IpAddr::V4(ip) => ip.to_string(),
+        IpAddr::V6(ip) => format!("[{ip}]"),
+    }
+}
+
 fn strings(words: &[&str]) -> Vec<String> {
     words.iter().map(|word| (*word).to_owned()).collect()
 }
@@ -242,22 +357,31 @@ fn on_volume(
     name: &str,
     volume: &NewVolume,
     (primitives, ends): (&str, &[&str]),
-    ip: Network,
+    ip: Option<Network>,
 ) -> String {
-    let (device, directory, copies) = (volume.device(), &volume.directory, volume.replicas.len());
-    let (address, data) = (address(name, ip, ""), &volume.name);
+    let (device, copies, data) = (volume.device(), volume.replicas.len(), &volume.name);
+    let (mut parts, mut ends) = (String::new(), ends.to_vec());
+    if let Some(NewFiles { directory, .. }) = &volume.files {
+        ends.insert(0, "files");
+        parts += &format!(
+            "primitive {name}-files ocf:heartbeat:Filesystem \
+               params device=\"{device}\" directory=\"{directory}\" fstype=ext4 \
+               op start timeout=60s op stop timeout=60s op monitor interval=20s timeout=40s\n"
+        );
+    }
+    parts += primitives;
+    if let Some(ip) = ip {
+        ends.push("ip");
+        parts += &address(name, ip, "");
+    }
     let members: String = ends.iter().map(|end| format!("{name}-{end} ")).collect();
     let mut text = format!(
         "primitive {name}-disk ocf:linbit:drbd params drbd_resource={data} \
            op monitor interval=15s role=Master op monitor interval=16s role=Slave\n\
          ms {name}-disks {name}-disk \
            meta master-max=1 clone-max={copies} notify=true resource-stickiness=200\n\
-         primitive {name}-files ocf:heartbeat:Filesystem \
-           params device=\"{device}\" directory=\"{directory}\" fstype=ext4 \
-           op start timeout=60s op stop timeout=60s op monitor interval=20s timeout=40s\n\
-         {primitives}\
-         {address}\
-         group {name} {name}-files {members}{name}-ip meta resource-stickiness=200\n\
+         {parts}\
+         group {name} {members}meta resource-stickiness=200\n\
          colocation {name}-with-disk inf: {name} {name}-disks:Master\n\
          order {name}-after-disk Mandatory: {name}-disks:promote {name}:start\n"
     );
@@ -317,7 +441,8 @@ fn free_name(cib: &Cib, given: Option<&str>, stem: &str) -> Result<String, Fail>
 fn new_volume(
     view: ClusterView<'_>,
     storage: &StorageArgs,
-    (name, directory, fill): (&str, &str, Vec<Vec<String>>),
+    name: &str,
+    files: Option<NewFiles>,
     command: &str,
 ) -> Result<NewVolume, Fail> {
     for disk in &storage.disks {
@@ -330,13 +455,12 @@ fn new_volume(
     if !replicas.iter().any(|r| r.node == view.me) {
         let nodes: Vec<&str> = replicas.iter().map(|r| r.node.as_str()).collect();
         return Err(Fail::with_remedy(
-            format!("the file system is made on this node, and {} has no --disk", view.me),
+            format!("the volume is prepared on this node, and {} has no --disk", view.me),
             format!("run the command on {}", nodes.join(" or ")),
         ));
     }
     replicas.sort_by_key(|r| r.node != view.me);
-    let (name, directory) = (format!("{name}-data"), directory.to_owned());
-    Ok(NewVolume { name, size: storage.size, replicas, directory, fill })
+    Ok(NewVolume { name: format!("{name}-data"), size: storage.size, replicas, files })
 }
 
 /// Returns the error for nodes without a disk, with an example of the whole command.

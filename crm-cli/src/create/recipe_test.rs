@@ -13,6 +13,7 @@ use crm_core::lint::{Finding, lint};
 use crm_core::text::{Session, read, show_object};
 
 const NFS: &str = "create nfs /srv 200G --ip 192.168.7.200";
+const ISCSI: &str = "create iscsi 9G --ip 192.168.7.200";
 const DISKS: &str = "--disk delta:/dev/sdc --disk alpha:/dev/sdb";
 
 /// Returns a configuration in which nothing is wrong.
@@ -30,12 +31,14 @@ fn made(base: &Cib, line: &str) -> Result<(Recipe, Cib), Fail> {
     };
     let Cmd::Create(command) = parsed.command else { panic!("another command: {line}") };
     let ip = Network::parse("192.168.7.200/24").unwrap();
-    let view = ClusterView { cib: base, me: "alpha", unused: &["/dev/sdb".to_owned()] };
+    let view = ClusterView { cib: base, me: "alpha", unused: &["/dev/sdb".to_owned()], unique: 7 };
     let recipe = match &command {
         CreateCmd::Nfs(args) => recipe::nfs(view, args, ip)?,
         CreateCmd::Vip(args) => recipe::vip(view, args, ip)?,
         CreateCmd::Haproxy(args) => recipe::haproxy(view, args, ip)?,
         CreateCmd::Postgres(args) => recipe::postgres(view, args, ip, 15)?,
+        CreateCmd::Iscsi(args) => recipe::iscsi(view, args, ip)?,
+        CreateCmd::Vm(args) => recipe::vm(view, args, 2 << 30)?,
     };
     let cib = recipe.added_to(base)?;
     Ok((recipe, cib))
@@ -70,7 +73,14 @@ fn every_recipe_passes_verify_and_lint() {
     let base = cluster("");
     let (vip, postgres) = ("create vip 192.168.7.200", "create postgres 50G --ip 192.168.7.200");
     let haproxy = "create haproxy 192.168.7.200".to_owned();
-    let lines = [format!("{NFS} {DISKS}"), vip.to_owned(), haproxy, format!("{postgres} {DISKS}")];
+    let lines = [
+        format!("{NFS} {DISKS}"),
+        vip.to_owned(),
+        haproxy,
+        format!("{postgres} {DISKS}"),
+        format!("{ISCSI} {DISKS}"),
+        format!("create vm 9G --image a.qcow2 {DISKS}"),
+    ];
     for line in lines {
         let (_, cib) = made(&base, &line).unwrap();
         let agents = fake_machine::agents();
@@ -92,7 +102,7 @@ primitive postgres-server pgsql \\
 \top stop timeout=120s interval=0 \\
 \top monitor interval=10s timeout=30s";
     assert_eq!(show_object(&cib, "postgres-server").as_deref(), Some(wanted));
-    let fill = recipe.volume.unwrap().fill;
+    let fill = recipe.volume.unwrap().files.unwrap().fill;
     let access = fill.last().unwrap();
     assert!(
         access.contains(&"$ a host all all 10.1.0.0/16 scram-sha-256".to_owned()),
@@ -135,4 +145,14 @@ fn names_and_servers_that_exist_are_not_used_twice() {
     assert_eq!(second.name, "vip2");
     let taken = refused(&cib, "create vip 192.168.7.200 --name nfs");
     assert!(taken.contains("choose another --name"), "{taken}");
+}
+
+#[test]
+fn each_iscsi_disk_has_a_target_number_of_its_own_and_no_file_system() {
+    let (_, cib) = made(&cluster(""), &format!("{ISCSI} {DISKS}")).unwrap();
+    let (_, cib) =
+        made(&cib, &format!("{ISCSI} --disk alpha:/dev/sdd --disk delta:/dev/sdd")).unwrap();
+    let numbers: Vec<&str> = cib.primitives().iter().filter_map(|p| p.params.get("tid")).collect();
+    assert_eq!(numbers, ["101", "102"]);
+    assert!(cib.primitives().iter().all(|p| p.agent.kind != "Filesystem"));
 }

@@ -1,0 +1,102 @@
+//! Checks that this node has the programs that a recipe needs.
+
+use crate::args::VmArgs;
+use crate::fail::Fail;
+use crate::shell::Shell;
+
+/// Returns the newest major version of PostgreSQL that is installed here. Refuses while Debian's
+/// own server uses the same port.
+pub(super) fn postgres(shell: &Shell<'_>) -> Result<u32, Fail> {
+    let run = shell.hooks.run_program;
+    let text = run("ls", &["/usr/lib/postgresql"]).unwrap_or_default();
+    let version = text.lines().filter_map(|line| line.trim().parse::<u32>().ok()).max();
+    let version = version.ok_or_else(|| {
+        Fail::with_remedy(
+            "PostgreSQL is not installed here",
+            "on each node: apt install postgresql",
+        )
+    })?;
+    check_unit(shell, "postgresql")?;
+    Ok(version)
+}
+
+/// Refuses if `HAProxy` is not installed here, or if systemd starts it.
+pub(super) fn haproxy(shell: &Shell<'_>) -> Result<(), Fail> {
+    if (shell.hooks.run_program)("test", &["-x", "/usr/sbin/haproxy"]).is_err() {
+        return Err(Fail::with_remedy(
+            "HAProxy is not installed here",
+            "on each node: apt install haproxy && systemctl disable --now haproxy",
+        ));
+    }
+    check_unit(shell, "haproxy")
+}
+
+/// Refuses if no NFS server is installed here, or if Debian starts it.
+pub(super) fn nfs(shell: &Shell<'_>) -> Result<(), Fail> {
+    let installed = |path: &str| (shell.hooks.run_program)("test", &["-x", path]).is_ok();
+    if !installed("/usr/sbin/rpc.nfsd") && !installed("/usr/bin/ganesha.nfsd") {
+        return Err(Fail::with_remedy(
+            "no NFS server is installed here",
+            "on each node: apt install nfs-kernel-server && systemctl disable --now nfs-server",
+        ));
+    }
+    check_unit(shell, "nfs-server")
+}
+
+/// Refuses while systemd runs the server or starts it at boot: the cluster would find it on several
+/// nodes at once.
+fn check_unit(shell: &Shell<'_>, unit: &str) -> Result<(), Fail> {
+    // Both commands fail for a unit that is off.
+    let is = |verb: &str| (shell.hooks.run_program)("systemctl", &[verb, unit]).is_ok();
+    if !is("is-enabled") && !is("is-active") {
+        return Ok(());
+    }
+    Err(Fail::with_remedy(
+        format!("systemd runs {unit} on this node, or starts it at boot; only the cluster may"),
+        format!("on each node: systemctl disable --now {unit}"),
+    ))
+}
+
+/// Refuses unless the daemon of iSCSI targets runs. It may run on all nodes.
+pub(super) fn iscsi(shell: &Shell<'_>) -> Result<(), Fail> {
+    let remedy = "on each node: apt install tgt && systemctl enable --now tgt";
+    need(shell, ("tgtadm", &["--mode", "target", "--op", "show"]), "tgt does not answer", remedy)
+        .map(drop)
+}
+
+/// Returns the size of the disk in the image. Refuses if this node could not run the machine.
+pub(super) fn vm(shell: &Shell<'_>, args: &VmArgs) -> Result<u64, Fail> {
+    let install =
+        "on each node: apt install qemu-system-x86 qemu-utils libvirt-daemon-system libxml2-utils";
+    need(
+        shell,
+        ("virsh", &["-c", "qemu:///system", "version"]),
+        "libvirt does not answer",
+        install,
+    )?;
+    if !args.emulate {
+        let remedy = "switch virtualisation on in the firmware, or add --emulate";
+        need(shell, ("ls", &["/dev/kvm"]), "this node has no KVM", remedy)?;
+    }
+    if let Some(bridge) = &args.bridge {
+        let (path, remedy) = (format!("/sys/class/net/{bridge}/bridge"), "create it on each node");
+        need(shell, ("ls", &[&path]), &format!("there is no bridge {bridge}"), remedy)?;
+    }
+    let info = ["info", "--output=json", "--", &args.image];
+    let remedy = "name the disk image of a machine that is shut down";
+    let text = need(shell, ("qemu-img", &info), "cannot read the image", remedy)?;
+    let info = serde_json::from_str::<serde_json::Value>(&text).ok();
+    let size = info.and_then(|info| info["virtual-size"].as_u64()).filter(|size| *size > 0);
+    size.ok_or_else(|| Fail::with_remedy(format!("{} has no disk", args.image), remedy))
+}
+
+/// Returns the output of a program. Its failure means `problem`.
+fn need(
+    shell: &Shell<'_>,
+    (program, args): (&str, &[&str]),
+    problem: &str,
+    remedy: &str,
+) -> Result<String, Fail> {
+    (shell.hooks.run_program)(program, args)
+        .map_err(|error| Fail::with_remedy(format!("{problem} ({error})"), remedy))
+}
