@@ -33,23 +33,34 @@ const PARTS: &[&str] = &["params", "meta", "op", "utilization"];
 /// Words that work in every level of the prompt.
 const EVERYWHERE: &[&str] = &["cd", "help", "ls", "quit", "up"];
 
+/// Name, possible values and meaning.
+type Attribute = (&'static str, &'static [&'static str], &'static str);
+
 /// Meta attributes and their possible values.
-const META: &[(&str, &[&str])] = &[
-    ("failure-timeout", &[]),
-    ("is-managed", &["true", "false"]),
-    ("maintenance", &["true", "false"]),
-    ("migration-threshold", &[]),
-    ("priority", &[]),
-    ("resource-stickiness", &[]),
-    ("target-role", &["Started", "Stopped", "Promoted", "Unpromoted"]),
+const META: &[Attribute] = &[
+    ("failure-timeout", &[], "Failures are forgotten after this time"),
+    ("is-managed", &["true", "false"], "The cluster starts and stops it"),
+    ("maintenance", &["true", "false"], "It is neither managed nor monitored"),
+    ("migration-threshold", &[], "It leaves a node after this many failures"),
+    ("priority", &[], "Resources with a higher one are placed first"),
+    ("resource-stickiness", &[], "Score for the node on which it runs"),
+    (
+        "target-role",
+        &["Started", "Stopped", "Promoted", "Unpromoted"],
+        "The role that it should have",
+    ),
 ];
 
 /// Attributes of operations and their possible values.
-const OPERATION: &[(&str, &[&str])] = &[
-    ("interval", &[]),
-    ("on-fail", &["ignore", "block", "demote", "stop", "restart", "standby", "fence"]),
-    ("role", &["Started", "Stopped", "Promoted", "Unpromoted"]),
-    ("timeout", &[]),
+const OPERATION: &[Attribute] = &[
+    ("interval", &[], "Time between two runs"),
+    (
+        "on-fail",
+        &["ignore", "block", "demote", "stop", "restart", "standby", "fence"],
+        "What a failure leads to",
+    ),
+    ("role", &["Started", "Stopped", "Promoted", "Unpromoted"], "It runs only in this role"),
+    ("timeout", &[], "It fails after this time"),
 ];
 
 fn owned(words: &[&str]) -> Vec<String> {
@@ -128,7 +139,7 @@ impl Statements {
             let all = operations.iter().filter(same).flat_map(|operation| &operation.advised);
             all.filter(|(name, _)| name == attribute).map(|(_, value)| value.clone()).collect()
         };
-        let all = OPERATION.iter().flat_map(|(attribute, values)| {
+        let all = OPERATION.iter().flat_map(|(attribute, values, _)| {
             let advised = advised(attribute);
             let values: Vec<&str> =
                 values.iter().copied().chain(advised.iter().map(String::as_str)).collect();
@@ -144,7 +155,7 @@ impl Statements {
             Some((_, [])) | None => ("params", rest),
         };
         let mut all: Vec<String> = match part {
-            "meta" => META.iter().flat_map(|(name, values)| pair(name, values, word)).collect(),
+            "meta" => META.iter().flat_map(|(name, values, _)| pair(name, values, word)).collect(),
             "op" => self.operation(agent, inside, word),
             "utilization" => Vec::new(),
             _ => self.parameters(agent, word),
@@ -173,6 +184,27 @@ impl Completion for Statements {
             _ => self.names(),
         }
     }
+
+    fn about(&self, before: &[&str], candidate: &str) -> Option<String> {
+        let name = candidate.split('=').next().unwrap_or(candidate);
+        let own = |table: &[Attribute]| table.iter().find(|a| a.0 == name).map(|a| a.2.to_owned());
+        match before {
+            [] | ["help"] => verbs::explain(name)?.lines().next().map(str::to_owned),
+            ["primitive", _] => Some(self.described(name).about),
+            ["primitive", _, agent, rest @ ..] => match rest.iter().rfind(|w| PARTS.contains(w)) {
+                Some(&"meta") => own(META),
+                Some(&"op") => own(OPERATION),
+                _ => self
+                    .described(agent)
+                    .parameters
+                    .into_iter()
+                    .find(|p| p.name == name)
+                    .map(|p| p.about),
+            },
+            ["property" | "get_property", ..] => properties::about(name),
+            _ => self.cib.primitive(name).map(|primitive| primitive.agent.to_string()),
+        }
+    }
 }
 
 /// Completes the commands of the prompt.
@@ -190,6 +222,20 @@ impl Commands {
         let statements = Statements::new(shell, cib);
         Self { tree: tree.clone(), levels: levels.clone(), statements }
     }
+
+    /// Returns the command that these words name, and its arguments.
+    fn typed(&self, before: &[&str]) -> Option<(&Command, Vec<OsString>)> {
+        // Nothing can follow a beginning that stands for several commands.
+        let line = self.levels.line(&self.tree, before).ok()?;
+        let mut words: &[OsString] = &line;
+        let mut at = &self.tree;
+        while let [first, rest @ ..] = words
+            && let Some(next) = at.find_subcommand(first)
+        {
+            (at, words) = (next, rest);
+        }
+        Some((at, words.to_vec()))
+    }
 }
 
 /// Returns the words that can follow the name of a level.
@@ -205,15 +251,7 @@ impl Completion for Commands {
             let everywhere = below(&self.tree).into_iter().chain(owned(EVERYWHERE));
             return here.into_iter().chain(everywhere).collect();
         }
-        // Nothing can follow a beginning that stands for several commands.
-        let Ok(line) = self.levels.line(&self.tree, before) else { return Vec::new() };
-        let mut words: &[OsString] = &line;
-        let mut at = &self.tree;
-        while let [first, rest @ ..] = words
-            && let Some(next) = at.find_subcommand(first)
-        {
-            (at, words) = (next, rest);
-        }
+        let Some((at, words)) = self.typed(before) else { return Vec::new() };
         let rest: Vec<&str> = words.iter().filter_map(|word| word.to_str()).collect();
         match (at.get_name(), rest.as_slice()) {
             ("configure", _) => self.statements.candidates(&rest, word),
@@ -221,6 +259,19 @@ impl Completion for Commands {
             ("validate", [agent, ..]) => self.statements.parameters(agent, word),
             (_, []) if !below(at).is_empty() => below(at),
             _ => objects(&self.statements.cib).into_iter().map(|(name, _)| name).collect(),
+        }
+    }
+
+    fn about(&self, before: &[&str], candidate: &str) -> Option<String> {
+        let (at, words) = self.typed(&[before, &[candidate]].concat())?;
+        let words: Vec<&str> = words.iter().filter_map(|word| word.to_str()).collect();
+        match (at.get_name(), words.split_last()) {
+            (_, None) => at.get_about().map(ToString::to_string),
+            ("configure", Some((_, rest))) => self.statements.about(rest, candidate),
+            ("info" | "validate", Some((_, rest))) => {
+                self.statements.about(&[&["primitive", ""], rest].concat(), candidate)
+            }
+            _ => None,
         }
     }
 }
@@ -291,5 +342,24 @@ mod tests {
             Commands { tree: tree.clone(), levels: levels.clone(), statements: statements(&bed) };
         assert_eq!(completed(&known, "onl"), ["online"]);
         assert_eq!(completed(&known, "online d"), ["delta", "drbd_nfs"]);
+    }
+
+    #[test]
+    fn candidates_have_a_line_of_help() {
+        let statements = statements(&Bed::new());
+        let known = Commands { tree: PromptLine::command(), levels: Levels::default(), statements };
+        for (line, help) in [
+            ("node online", "Let nodes run resources again"),
+            ("configure clone", "Run a resource on several nodes"),
+            ("configure primitive a Dummy", "Does nothing"),
+            ("configure primitive a Dummy state=", "The file"),
+            ("configure primitive a Dummy op monitor timeout=", "It fails after this time"),
+            ("configure property stonith-enabled=true", "Lost nodes are fenced"),
+            ("ra validate Dummy fake=", "Not used"),
+        ] {
+            let words: Vec<&str> = line.split(' ').collect();
+            let (last, before) = words.split_last().unwrap();
+            assert_eq!(known.about(before, last).as_deref(), Some(help), "{line}");
+        }
     }
 }

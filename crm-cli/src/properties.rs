@@ -55,6 +55,19 @@ pub(crate) fn names() -> Vec<String> {
     PROPERTIES.iter().map(|(name, ..)| (*name).to_owned()).collect()
 }
 
+/// Returns the meaning of a property in one line. The manual is the only place that has the text.
+pub(crate) fn about(name: &str) -> Option<String> {
+    let page = include_str!("../../docs/reference/properties.md");
+    let mut rows = page.lines().filter_map(|line| line.strip_prefix("| ")?.split_once(" | "));
+    let (_, cells) =
+        rows.find(|(names, _)| names.split(", ").any(|n| n.trim_matches('`') == name))?;
+    let mut parts = cells.trim_end_matches(" |").rsplit(" | ").next()?.split("](");
+    // Each further part begins with the target of a link.
+    let mut text = parts.next()?.to_owned();
+    text.extend(parts.filter_map(|part| Some(part.split_once(')')?.1)));
+    Some(text.replace(['[', '`'], ""))
+}
+
 /// Returns each property with its possible values.
 pub(crate) fn values() -> impl Iterator<Item = (&'static str, Vec<&'static str>)> {
     PROPERTIES.iter().map(|(name, _, values)| (*name, values.split_whitespace().collect()))
@@ -126,5 +139,12 @@ mod tests {
         assert!(get("").1.contains("dc-deadtime\n"));
         let (code, _, said) = get("symetric-cluster");
         assert!(code == 1 && said.contains("did you mean `symmetric-cluster`?"), "{said}");
+    }
+
+    #[test]
+    fn the_manual_explains_every_property() {
+        for name in super::names() {
+            assert!(super::about(&name).is_some(), "{name} is not in properties.md");
+        }
     }
 }

@@ -3,7 +3,7 @@
 use crate::decode::{BYTE_ORDER_MARK, read_text};
 use crate::fail::Fail;
 use anyhow::Context;
-use rustyline::completion::Completer;
+use rustyline::completion::{Completer, Pair};
 use rustyline::error::ReadlineError;
 use rustyline::highlight::Highlighter;
 use rustyline::hint::Hinter;
@@ -13,6 +13,10 @@ use rustyline::{CompletionType, Config, Context as LineContext, Editor, Helper};
 use std::fmt;
 use std::io::{BufRead, BufReader, IsTerminal};
 use std::path::Path;
+
+/// Longer lists of candidates have no lines of help. They would not fit on a screen, and each agent
+/// has to be run for its line.
+const EXPLAINED_MAX: usize = 60;
 
 /// A line of input, or the reason why there is none.
 #[derive(Debug, PartialEq, Eq)]
@@ -30,6 +34,9 @@ pub(crate) trait Completion: fmt::Debug {
     /// Returns the candidates for the word that is being typed. `before` has the words before it.
     /// Candidates that do not begin with `word` are ignored.
     fn candidates(&self, before: &[&str], word: &str) -> Vec<String>;
+
+    /// Returns a line of help for a candidate.
+    fn about(&self, before: &[&str], candidate: &str) -> Option<String>;
 }
 
 /// A source of lines.
@@ -145,7 +152,7 @@ struct Words(Option<Box<dyn Completion>>);
 
 impl Words {
     /// Returns where the word under the cursor starts, and its possible completions.
-    fn matching(&self, before: &str) -> (usize, Vec<String>) {
+    fn matching(&self, before: &str) -> (usize, Vec<Pair>) {
         let start = before.rfind(char::is_whitespace).map_or(0, |at| at + 1);
         let (head, word) = before.split_at_checked(start).unwrap_or((before, ""));
         let head: Vec<&str> = head.split_whitespace().collect();
@@ -153,22 +160,29 @@ impl Words {
         let mut found: Vec<String> = found.into_iter().filter(|w| w.starts_with(word)).collect();
         found.sort();
         found.dedup();
-        // A value follows at once after these.
-        let open = |word: &String| word.ends_with(['=', ':']);
-        let ended = found.into_iter().map(|w| if open(&w) { w } else { w + " " });
-        (start, ended.collect())
+        let known = self.0.as_ref().filter(|_| (2..=EXPLAINED_MAX).contains(&found.len()));
+        let width = found.iter().map(String::len).max().unwrap_or(0);
+        let pair = |word: String| {
+            let about = known.and_then(|known| known.about(&head, &word));
+            let display =
+                about.map_or_else(|| word.clone(), |text| format!("{word:<width$}  {text}"));
+            // A value follows at once after these.
+            let replacement = if word.ends_with(['=', ':']) { word } else { word + " " };
+            Pair { display, replacement }
+        };
+        (start, found.into_iter().map(pair).collect())
     }
 }
 
 impl Completer for Words {
-    type Candidate = String;
+    type Candidate = Pair;
 
     fn complete(
         &self,
         line: &str,
         at: usize,
         _: &LineContext<'_>,
-    ) -> rustyline::Result<(usize, Vec<String>)> {
+    ) -> rustyline::Result<(usize, Vec<Pair>)> {
         Ok(self.matching(line.get(..at).unwrap_or(line)))
     }
 }
@@ -194,16 +208,24 @@ mod tests {
                 if before.is_empty() { &["property"] } else { &["ip=", "iflabel", "nic="] };
             words.iter().map(|word| (*word).to_owned()).collect()
         }
+
+        fn about(&self, _: &[&str], candidate: &str) -> Option<String> {
+            (candidate == "ip=").then(|| "The address".to_owned())
+        }
     }
 
     #[test]
     fn the_word_under_the_cursor_is_completed() {
         let words = Words(Some(Box::new(Few)));
-        assert_eq!(words.matching("pro"), (0, vec!["property ".to_owned()]));
-        let found = vec!["iflabel ".to_owned(), "ip=".to_owned()];
-        assert_eq!(words.matching("property i"), (9, found));
-        assert_eq!(words.matching("property ").1.len(), 3);
-        assert_eq!(Words::default().matching("pro"), (0, Vec::new()));
+        let typed = |line: &str| {
+            let (start, found) = words.matching(line);
+            (start, found.into_iter().map(|pair| pair.replacement).collect::<Vec<_>>())
+        };
+        assert_eq!(typed("pro"), (0, vec!["property ".to_owned()]));
+        assert_eq!(typed("property i"), (9, vec!["iflabel ".to_owned(), "ip=".to_owned()]));
+        let shown = words.matching("property ").1.into_iter().map(|pair| pair.display);
+        assert_eq!(shown.collect::<Vec<_>>(), ["iflabel", "ip=      The address", "nic="]);
+        assert!(Words::default().matching("pro").1.is_empty());
     }
 
     #[test]
