@@ -4,7 +4,7 @@
 use crate::auth::{self, Call};
 use crate::store::Places;
 use crate::volume::{Volume, WeakVolume};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -50,14 +50,13 @@ impl Peers {
     /// Starts to listen for and connect to the peers in the mask `which`.
     pub(crate) fn join_as(self: &Arc<Self>, volume: &Arc<Volume>, which: u8) -> io::Result<()> {
         let spec = volume.spec();
-        for (index, replica) in
-            spec.replicas.iter().enumerate().filter(|(i, _)| which >> i & 1 == 1)
-        {
+        for (index, replica) in spec.replicas.iter().enumerate() {
             if replica.node == spec.me {
+                // Also if only a peer is new: with a single replica there was no listener.
                 if spec.replicas.len() > 1 {
                     self.listen(&replica.address)?;
                 }
-            } else if spec.me < replica.node {
+            } else if which >> index & 1 == 1 && spec.me < replica.node {
                 let peer = u8::try_from(index).map_err(io::Error::other)?;
                 let (peers, volume) = (Arc::clone(self), Arc::clone(volume));
                 let node = replica.node.clone();
@@ -127,11 +126,12 @@ impl Peers {
     /// another node.
     fn call_again(&self, volume: &Arc<Volume>, peer: u8, node: &str) {
         let mut pause = PAUSES.0;
-        let mut last = String::new();
+        // A machine that is off gives several errors in turn. Each is logged once.
+        let mut logged = BTreeSet::new();
         while !volume.is_stopped() && name(volume, peer) == node {
             match self.call(volume, peer) {
                 Ok((socket, features)) => {
-                    last.clear();
+                    logged.clear();
                     let began = std::time::Instant::now();
                     report(volume, peer, volume.serve(peer, features, socket));
                     pause = if began.elapsed() > PAUSES.1 {
@@ -142,14 +142,13 @@ impl Peers {
                 }
                 Err(error) => {
                     let why = error.to_string();
-                    if why != last {
+                    if logged.insert(why.clone()) {
                         tracing::info!(
                             volume = volume.name(),
                             peer = name(volume, peer),
                             why,
                             "no connection"
                         );
-                        last = why;
                     }
                     pause = (pause * 2).min(PAUSES.1);
                 }

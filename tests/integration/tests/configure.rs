@@ -221,6 +221,14 @@ fn a_commit_names_the_nodes_that_lack_a_new_agent() -> Result<()> {
     Ok(())
 }
 
+/// The node with the smaller name connects, so the other one has to begin to listen.
+#[test]
+fn a_volume_with_one_replica_gets_a_second_one_while_it_is_up() -> Result<()> {
+    let Some(stage) = formed("second-replica")? else { return Ok(()) };
+    crm(&stage, &format!("volume create r1 16M --replica delta:{DISK}-1 --wait"))?;
+    crm(&stage, &format!("volume add-replica r1 alpha:{DISK}-1 --wait")).map(drop)
+}
+
 /// Checks that a program that sends requests to the daemon's socket is refused the same commits as
 /// `crm`.
 #[test]
