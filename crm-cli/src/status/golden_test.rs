@@ -202,3 +202,17 @@ fn no_resources_is_said() {
     let got = status(&mut Bed::new(), &[]);
     assert!(got.ends_with("Full List of Resources:\n  * No resources\n"), "{got}");
 }
+
+#[test]
+fn a_lost_node_is_unclean_until_it_is_fenced() {
+    use crm_core::plan::Situation;
+    use crm_core::status::NodeView;
+    let mut bed = Bed::new();
+    bed.away = Some("delta".to_owned());
+    let mut reply = bed.picture();
+    for (view, words) in [(NodeView::LOST, "UNCLEAN (offline)"), (NodeView::GONE, "OFFLINE")] {
+        let nodes = [("delta".to_owned(), view)].into();
+        reply.situation = Some(Situation { nodes, ..Situation::default() });
+        assert_eq!(super::text::node_words(&super::picture::Picture::new(&reply).nodes[1]), words);
+    }
+}

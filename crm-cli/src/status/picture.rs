@@ -2,7 +2,7 @@
 //! The text and JSON output both use it.
 
 use crm_core::cib::{Cib, CloneResource, NvSet, Primitive, Resource, Role, parse_bool};
-use crm_core::status::{ExecStatus, OpResult};
+use crm_core::status::{ExecStatus, NodeView, OpResult};
 use crm_policy::plan::ActionKind;
 use crm_proto::local::{Mode, StatusReply};
 use jiff::tz::TimeZone;
@@ -335,6 +335,8 @@ fn node_rows(reply: &StatusReply, running: &BTreeMap<&str, usize>) -> Vec<NodeRo
     let cib = &reply.state.cib;
     let mut names: BTreeSet<&str> = cib.nodes.iter().map(|n| n.name.as_str()).collect();
     names.extend(reply.nodes.keys().map(String::as_str));
+    let lost =
+        |name| reply.situation.as_ref().is_some_and(|s| s.nodes.get(name) == Some(&NodeView::LOST));
     let mut rows: Vec<NodeRow> = names
         .into_iter()
         .map(|name| {
@@ -348,6 +350,7 @@ fn node_rows(reply: &StatusReply, running: &BTreeMap<&str, usize>) -> Vec<NodeRo
                     Some((true, true)) => NodeState::Online,
                     Some((true, false)) => NodeState::Pending,
                     Some((false, true)) => NodeState::Unclean,
+                    Some((false, false)) if lost(name) => NodeState::Unclean,
                     Some((false, false)) | None => NodeState::Offline,
                 },
                 standby: flag("standby") || seen.is_some_and(|n| n.standby),

@@ -185,7 +185,7 @@ fn node_name(page: &Page, name: &str, picture: &Picture<'_>) -> String {
 #[must_use]
 pub fn node_words(node: &NodeRow) -> String {
     match (node.state, node.standby, node.maintenance) {
-        (NodeState::Unclean, ..) => "UNCLEAN (online)".to_owned(),
+        (NodeState::Unclean, ..) => "UNCLEAN (offline)".to_owned(),
         (NodeState::Pending, ..) => "pending".to_owned(),
         (NodeState::Online, true, _) if node.running > 0 => {
             "standby (with active resources)".to_owned()
