@@ -13,12 +13,15 @@ struct Running {
     call_id: u64,
     spec: OpSpec,
     tokens: Vec<Token>,
+    /// A volume of this node was suspended while it ran.
+    delayed: bool,
 }
 
 #[derive(Debug)]
 struct Monitor {
     spec: OpSpec,
-    due_ms: u64,
+    /// When it runs next; `None` while it waits for a suspended volume.
+    due_ms: Option<u64>,
     tokens: Vec<Token>,
 }
 
@@ -66,7 +69,7 @@ impl Own {
         self.monitors
             .iter()
             .filter(|((resource, _), _)| !self.busy(resource))
-            .map(|(_, m)| m.due_ms)
+            .filter_map(|(_, m)| m.due_ms)
             .min()
     }
 
@@ -94,7 +97,8 @@ impl Own {
         self.calls += 1;
         let call_id = self.calls;
         let boxed = Box::new(spec.clone());
-        self.running.insert(spec.resource.clone(), Running { call_id, spec, tokens });
+        self.running
+            .insert(spec.resource.clone(), Running { call_id, spec, tokens, delayed: false });
         Effect::Run { call_id, spec: boxed }
     }
 }
@@ -150,7 +154,7 @@ impl Controller {
         if spec.interval_ms > 0 {
             let key = (spec.resource.clone(), spec.interval_ms);
             let now_ms = self.now_ms;
-            let monitor = Monitor { spec, due_ms: now_ms, tokens: vec![token] };
+            let monitor = Monitor { spec, due_ms: Some(now_ms), tokens: vec![token] };
             self.own.monitors.insert(key, monitor);
             return Ok(());
         }
@@ -245,11 +249,12 @@ impl Controller {
 
     /// Starts recurring monitors that are due and whose resource is free.
     pub(super) fn start_due_operations(&mut self) {
+        let suspended = self.volumes.suspended();
         let due: Vec<(String, u64)> = self
             .own
             .monitors
             .iter()
-            .filter(|(_, m)| m.due_ms <= self.now_ms)
+            .filter(|(_, m)| m.due_ms.map_or(!suspended, |due| due <= self.now_ms))
             .map(|(key, _)| key.clone())
             .collect();
         for key in due {
@@ -257,12 +262,13 @@ impl Controller {
                 continue;
             }
             let Some(monitor) = self.own.monitors.get_mut(&key) else { continue };
-            monitor.due_ms = self.now_ms + key.1;
+            monitor.due_ms = Some(self.now_ms + key.1);
             let tokens = std::mem::take(&mut monitor.tokens);
             let spec = monitor.spec.clone();
             let effect = self.own.begin(spec, tokens);
             self.effects.push_back(effect);
         }
+        self.own.running.values_mut().for_each(|running| running.delayed |= suspended);
     }
 
     /// Records and reports the result of an operation, and starts the one that waited for it.
@@ -272,13 +278,17 @@ impl Controller {
         let Some(running) = self.own.running.remove(&resource) else { return };
         let interval_ms = running.spec.interval_ms;
         let recurring = interval_ms > 0;
+        // A monitor that waited for a suspended volume says nothing about its resource, and a stop
+        // would hang, too. It runs again when the volume goes on.
+        let waited = running.delayed && result.status == ExecStatus::Timeout;
         if let Some(monitor) = self.own.monitors.get_mut(&(resource.clone(), interval_ms)) {
-            monitor.due_ms = self.now_ms + interval_ms;
+            monitor.due_ms = (!waited).then_some(self.now_ms + interval_ms);
         }
         // A monitor's result is out of date if the monitor was cancelled, or another operation was
         // queued, while it ran.
         let overtaken = recurring
-            && (!self.own.monitors.contains_key(&(resource.clone(), interval_ms))
+            && (waited
+                || !self.own.monitors.contains_key(&(resource.clone(), interval_ms))
                 || self.own.queued.contains_key(&resource));
         if !result.failed() {
             self.promoted_without(&running.spec);

@@ -98,6 +98,11 @@ impl Volumes {
         self.held.clear();
     }
 
+    /// Returns whether a primary here holds back requests until it may go on without a peer.
+    pub(super) fn suspended(&self) -> bool {
+        self.asks.keys().any(|volume| !self.excluded.contains(volume))
+    }
+
     pub(super) fn ask(&mut self, volume: String, peers: BTreeSet<String>) {
         subtract(&mut self.back, &volume, &peers);
         self.asks.insert(volume, peers);

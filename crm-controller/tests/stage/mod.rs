@@ -34,6 +34,8 @@ pub(crate) struct Actor {
     pub(crate) active: Vec<String>,
     /// Operations that were run, without monitors.
     pub(crate) ran: Vec<String>,
+    /// Monitors run into their time limit.
+    pub(crate) monitors_hang: bool,
     /// Nodes that it fenced.
     pub(crate) fenced: Vec<String>,
     /// A command that reaches the log just before this node's next status.
@@ -55,6 +57,7 @@ impl Actor {
             ran,
             fenced,
             sooner: None,
+            monitors_hang: false,
         };
         actor.happens(Event::State(Arc::new(actor.state.clone())));
         actor.leads(false, &[]);
@@ -113,7 +116,11 @@ impl Actor {
             interval_ms: spec.interval_ms,
             rc,
             expected_rc: spec.expected_rc,
-            status: ExecStatus::Complete,
+            status: if self.monitors_hang && spec.op == "monitor" {
+                ExecStatus::Timeout
+            } else {
+                ExecStatus::Complete
+            },
             reason: String::new(),
             digest: spec.digest,
             call_id: 0,
