@@ -135,7 +135,9 @@ pub(crate) fn run() -> Result<(), String> {
     score.step("format", &mut cargo(&["fmt", "--all", "--check"]));
     let lints = ["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"];
     score.step("lints", &mut cargo(&lints));
-    let binary = exec::build()?;
+    // The build of the tests makes it. A build of its own would compile most libraries a second
+    // time, with other features.
+    let binary = exec::target_dir().join("debug/crm");
     if !is_root() {
         say("not root: the tests in namespaces skip themselves");
     }
