@@ -1,9 +1,11 @@
-//! Pages of the reference that are made from the source. A test fails when one is out of date.
+//! Pages of the reference that are made from the source or compared with it.
+//! A test fails when one is out of date.
 //! `CRM_WRITE_DOCS=1 cargo nextest run --workspace -E 'binary(reference)'` writes them again.
 #![expect(clippy::disallowed_methods, reason = "the test runs the executable itself")]
 #![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 use crm_agents::native::AGENTS;
+use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::path::Path;
 use std::process::Command;
@@ -48,4 +50,52 @@ fn the_page_of_agents_is_that_of_the_program() {
         }
     }
     check("agents.md", &page);
+}
+
+/// Returns the text of a file, or that of all files below a directory.
+fn text_of(path: impl AsRef<Path>) -> String {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(path);
+    if path.is_file() {
+        return std::fs::read_to_string(path).unwrap();
+    }
+    std::fs::read_dir(path).unwrap().map(|entry| text_of(entry.unwrap().path())).collect()
+}
+
+/// Returns the part of a text from `start` to the next `end`.
+fn between<'a>(text: &'a str, start: &str, end: &str) -> &'a str {
+    text.split_once(start).unwrap().1.split_once(end).unwrap().0
+}
+
+#[test]
+fn the_page_of_messages_has_exactly_the_codes_of_the_program() {
+    let codes = |text: String| -> BTreeSet<String> {
+        let is_code = |word: &&str| {
+            let number = word.strip_prefix("CRM").or_else(|| word.strip_prefix("LINT"));
+            number.is_some_and(|number| number.parse::<u16>().is_ok())
+        };
+        text.split(|c: char| !c.is_ascii_alphanumeric())
+            .filter(is_code)
+            .map(str::to_owned)
+            .collect()
+    };
+    let source = text_of("crm-core/src") + &text_of("crm-cli/src");
+    assert_eq!(codes(text_of("docs/reference/messages.md")), codes(source));
+}
+
+#[test]
+fn every_property_and_every_field_of_the_settings_is_on_its_page() {
+    let (known, settings) =
+        (text_of("crm-core/src/check/known.rs"), text_of("crm-membership/src/settings.rs"));
+    let properties = between(&known, "const PROPERTIES", "];").split('"').skip(1).step_by(2);
+    let fields = between(&settings, "pub struct Settings {", "\n}").lines();
+    let fields = fields.filter_map(|line| line.strip_prefix("    pub ")?.split(':').next());
+    let lists: [(_, Vec<_>); 2] =
+        [("properties.md", properties.collect()), ("node.yaml.md", fields.collect())];
+    for (page, names) in lists {
+        assert!(names.len() > 10, "{names:?}");
+        let text = text_of(format!("docs/reference/{page}"));
+        for name in names {
+            assert!(text.contains(&format!("`{name}`")), "{page} lacks `{name}`");
+        }
+    }
 }
