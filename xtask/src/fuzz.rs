@@ -145,7 +145,8 @@ pub(crate) fn nightly() -> Result<(), String> {
         let long = ["test", "--locked", "--package", package, "--no-fail-fast", "--", "--ignored"];
         step(name, exec::run(&mut cargo(&long)));
     }
-    step("package", crate::package::run(&[]).map(drop));
+    step("the package on machines", crate::machines::run(&[]));
+    step("the first hour in virtual machines", crate::vm::install());
     say(&format!("{} failed", broken.len()));
     if broken.is_empty() { Ok(()) } else { Err(String::new()) }
 }

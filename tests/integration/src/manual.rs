@@ -11,31 +11,53 @@ pub struct Typed {
     pub command: String,
 }
 
-/// Returns the commands of a section, in order. A line without a prompt belongs to the command
-/// before it. Blocks that do not begin with a prompt are skipped.
+/// Returns the commands of a section, in order. A line without a prompt continues the command
+/// before it, or is its output. Blocks that do not begin with a prompt are skipped.
 ///
 /// # Errors
 /// When the page has no such section, or the section has no command.
 pub fn commands(page: &str, heading: &str) -> Result<Vec<Typed>> {
     let lines = page.lines().skip_while(|line| *line != heading).skip(1);
     let section: Vec<&str> = lines.take_while(|line| !line.starts_with('#')).collect();
+    let all = typed_in(&section);
+    ensure!(!all.is_empty(), "the page has no commands under `{heading}`");
+    Ok(all)
+}
+
+/// Returns all commands of a page, as [`commands`] does for a section.
+#[must_use]
+pub fn all_commands(page: &str) -> Vec<Typed> {
+    typed_in(&page.lines().collect::<Vec<_>>())
+}
+
+fn goes_on(command: &str) -> bool {
+    command.ends_with('\\') || (command.contains("<<END") && !command.ends_with("\nEND"))
+}
+
+fn typed_in(lines: &[&str]) -> Vec<Typed> {
     let mut all: Vec<Typed> = Vec::new();
-    for block in section.split(|line| !line.starts_with("    ")) {
+    for block in lines.split(|line| !line.starts_with("    ")) {
         let from = all.len();
         for line in block.iter().filter_map(|line| line.strip_prefix("    ")) {
-            match line.split_once("# ").filter(|(node, _)| !node.contains(' ')) {
+            match line
+                .trim_start()
+                .split_once("# ")
+                .filter(|(node, _)| !node.is_empty() && !node.contains(' '))
+            {
                 Some((node, command)) => {
                     all.push(Typed { node: node.to_owned(), command: command.to_owned() });
                 }
                 None => match all.get_mut(from..).and_then(<[Typed]>::last_mut) {
-                    Some(last) => last.command = format!("{}\n{line}", last.command),
+                    Some(last) if goes_on(&last.command) => {
+                        last.command = format!("{}\n{line}", last.command)
+                    }
+                    Some(_) => {}
                     None => break,
                 },
             }
         }
     }
-    ensure!(!all.is_empty(), "the page has no commands under `{heading}`");
-    Ok(all)
+    all
 }
 
 #[cfg(test)]

@@ -1,0 +1,376 @@
+//! Runs the commands of the manual as they are written. Each test brings about the situation that
+//! its page is for, and checks the service and its data in the end.
+
+use crate::reader::{DOCS, Reader};
+use anyhow::{Result, ensure};
+use crm_integration::machines::Machines;
+use crm_integration::manual::all_commands;
+
+/// The volume of the pages, and that of the share which the start page makes.
+const VOLUME: (&str, &str) = (" r0", " nfs-data");
+
+/// Boots machines with the package. Their power strip answers to the name of the IPMI agent.
+fn fresh(test: &str, more: &[&str]) -> Result<Machines> {
+    let names = [&["alpha", "delta"], more].concat();
+    let machines = Machines::boot(test, &names)?;
+    machines.install(&names)?;
+    for name in names {
+        machines.run(name, "ln -s fence_power /usr/sbin/fence_ipmilan")?;
+    }
+    Ok(machines)
+}
+
+/// Follows the start page up to a command.
+fn started(test: &str, more: &[&str], command: &str) -> Result<Machines> {
+    let machines = fresh(test, more)?;
+    Reader::open(&machines, "start.md", &[])?.up_to(command)?;
+    Ok(machines)
+}
+
+/// Makes the share of the start page, on alpha, with a file in it.
+fn share(test: &str, more: &[&str]) -> Result<Machines> {
+    let machines = started(test, more, "mount -t nfs")?;
+    write(&machines)?;
+    Ok(machines)
+}
+
+fn write(machines: &Machines) -> Result<()> {
+    machines.healthy("alpha")?;
+    machines.run("alpha", "mountpoint /srv; echo kept >/srv/file; sync /srv/file").map(drop)
+}
+
+/// Checks that alpha and `other` can both serve the file.
+fn whole(machines: &Machines, other: &str) -> Result<()> {
+    for node in [other, "alpha"] {
+        machines.healthy(node)?;
+        machines.run(
+            node,
+            &format!("mountpoint /srv || crm resource move nfs {node}; grep kept /srv/file"),
+        )?;
+    }
+    Ok(())
+}
+
+/// Cuts the power of delta while the fence devices cannot confirm it.
+fn lose_delta(machines: &Machines) -> Result<()> {
+    machines.run("alpha", "ln -sf /bin/false /usr/sbin/fence_ipmilan")?;
+    machines.control(&["off", "delta"])?;
+    machines.until("alpha", "crm status | grep 'delta.*UNCLEAN'").map(drop)
+}
+
+fn repair_fencing(machines: &Machines) -> Result<()> {
+    machines
+        .run("alpha", "ln -sf fence_power /usr/sbin/fence_ipmilan; crm resource cleanup")
+        .map(drop)
+}
+
+#[test]
+fn every_page_with_commands_has_a_test() -> Result<()> {
+    let tests = [include_str!("manual.rs"), include_str!("recipes.rs")].concat();
+    for folder in ["", "concepts/", "tasks/", "reference/"] {
+        for entry in std::fs::read_dir(format!("{DOCS}/{folder}"))? {
+            let entry = entry?;
+            if entry.path().is_file()
+                && !all_commands(&std::fs::read_to_string(entry.path())?).is_empty()
+            {
+                let page = format!("\"{folder}{}\"", entry.file_name().display());
+                ensure!(tests.contains(&page), "no test types the commands of {page}");
+            }
+        }
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "cargo xtask machines"]
+fn start() -> Result<()> {
+    let machines = fresh("start", &["gamma"])?;
+    let mut page = Reader::open(&machines, "start.md", &[])?;
+    // This needs a kernel of its own: `cargo xtask vm-install`.
+    page.skip("mount -t nfs")?;
+    write(&machines)?;
+    page.up_to("crm fence test")?;
+    machines.healthy("alpha")?;
+    page.finish()?;
+    whole(&machines, "delta")
+}
+
+#[test]
+#[ignore = "cargo xtask machines"]
+fn everyday_work() -> Result<()> {
+    let machines = share("everyday", &["gamma"])?;
+    let instead = [(" web delta", " nfs delta"), ("web set port 8080", "nfs-export set fsid 3")];
+    for page in [
+        "concepts/witness.md",
+        "tasks/drain.md",
+        "tasks/upgrade.md",
+        "reference/node.yaml.md",
+        "reference/pacemaker-tools.md",
+        "reference/resource.md",
+    ] {
+        Reader::open(&machines, page, &instead)?.finish()?;
+        whole(&machines, "delta")?;
+    }
+    let mut page = Reader::open(&machines, "tasks/monitoring.md", &[])?;
+    for endless in ["crm monitor", "crm volume events", "crm events -f", "journalctl -f"] {
+        page.interrupt(endless)?;
+    }
+    machines.run("alpha", "crm cluster crash_test --fence-node delta --force")?;
+    machines.healthy("alpha")?;
+    page.finish()?;
+    machines
+        .run("alpha", "crm cluster crash_test --kill-crmd --force; crm cluster rename files")?;
+    machines.run(
+        "delta",
+        "crm cluster status | grep '^cluster files'; crm history node delta | grep fence",
+    )?;
+    let log = machines.run("alpha", "crm history log")?;
+    ensure!(log.contains("decision: ") && !log.contains("WARN openraft"), "{log}");
+    whole(&machines, "delta")
+}
+
+#[test]
+#[ignore = "cargo xtask machines"]
+fn install_and_remove() -> Result<()> {
+    let machines = share("install", &[])?;
+    let server = || machines.run("alpha", "pidof ganesha.nfsd");
+    let before = server()?;
+    let mut page = Reader::open(&machines, "tasks/install.md", &[])?;
+    // It opens an editor.
+    page.skip("systemctl edit")?;
+    ensure!(server()? == before, "the installation over a running version restarted the service");
+    page.finish()?;
+    machines.until("delta", "grep kept /srv/file").map(drop)
+}
+
+#[test]
+#[ignore = "cargo xtask machines"]
+fn add_and_remove_a_node() -> Result<()> {
+    let machines = share("add-node", &["omega"])?;
+    let mut page = Reader::open(&machines, "tasks/add-node.md", &[])?;
+    page.up_to("nfs-not-on-omega")?;
+    whole(&machines, "omega")?;
+    page.finish()?;
+    whole(&machines, "delta")
+}
+
+#[test]
+#[ignore = "cargo xtask machines"]
+fn fencing() -> Result<()> {
+    let machines = started("fencing", &[], "crm fence setup")?;
+    let instead = [("ipmi strip1,strip2", "fence_ipmilan")];
+    let mut page = Reader::open(&machines, "tasks/fencing.md", &instead)?;
+    for command in ["--yes", "crm node fence delta", "--action off"] {
+        page.up_to(command)?;
+        machines.healthy("alpha")?;
+    }
+    page.finish()?;
+    machines.control(&["on", "delta"])?;
+    machines.healthy("alpha")
+}
+
+#[test]
+#[ignore = "cargo xtask machines"]
+fn a_person_confirms_that_a_node_is_off() -> Result<()> {
+    let machines = share("confirm", &[])?;
+    for (page, restart) in [("concepts/fencing.md", false), ("concepts/quorum.md", true)] {
+        lose_delta(&machines)?;
+        if restart {
+            machines.control(&["off", "alpha"])?;
+            machines.control(&["on", "alpha"])?;
+            machines.until("alpha", "crm status | grep 'NO QUORUM\\|WAITING'")?;
+        }
+        Reader::open(&machines, page, &[])?.finish()?;
+        machines.until("alpha", "grep kept /srv/file")?;
+        repair_fencing(&machines)?;
+        machines.control(&["on", "delta"])?;
+        whole(&machines, "delta")?;
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "cargo xtask machines"]
+fn networks() -> Result<()> {
+    let machines = fresh("networks", &["gamma"])?;
+    machines.run("alpha", "ip address add 10.0.0.1/24 dev eth0")?;
+    machines.run("delta", "ip address add 10.0.0.2/24 dev eth0")?;
+    let instead = [VOLUME, ("TOKEN", "$(cat /lab/token)")];
+    let mut page = Reader::open(&machines, "tasks/replication-link.md", &instead)?;
+    page.next()?;
+    machines.run("alpha", "crm cluster start; crm cluster token >/lab/token")?;
+    page.up_to("crm node standby")?;
+    machines.run("delta", "crm cluster start")?;
+    Reader::open(&machines, "tasks/replace-cable.md", &[])?.finish()?;
+    machines.run("alpha", "crm configure load update /lab/fencing.crm")?;
+    Reader::open(&machines, "reference/recipes.md", &[])?.next()?;
+    write(&machines)?;
+    page.finish()?;
+    whole(&machines, "delta")
+}
+
+#[test]
+#[ignore = "cargo xtask machines"]
+fn replace_and_grow_a_disk() -> Result<()> {
+    let machines = share("disk", &[])?;
+    machines.run("alpha", "crm configure property stonith-action=off")?;
+    for action in ["off", "new-disk"] {
+        machines.control(&[action, "delta"])?;
+    }
+    machines.until("alpha", "crm status | grep 'OFFLINE.*delta'")?;
+    machines.control(&["on", "delta"])?;
+    whole(&machines, "delta")?;
+    machines.run("delta", "truncate -s 512M /root/disk")?;
+    let mut page =
+        Reader::open(&machines, "tasks/replace-disk.md", &[VOLUME, ("/dev/vg2/r0", "/root/disk")])?;
+    for command in ["--force", "--with", "promote", "verify"] {
+        page.up_to(command)?;
+        machines.healthy("alpha")?;
+    }
+    page.finish()?;
+    whole(&machines, "delta")?;
+    let grow =
+        "crm volume resize nfs-data 256M --wait; blockdev --getsize64 /dev/crm/by-name/nfs-data";
+    ensure!(machines.run("alpha", grow)? == (256 << 20).to_string(), "the device has not grown");
+    whole(&machines, "delta")
+}
+
+#[test]
+#[ignore = "cargo xtask machines"]
+fn replace_a_machine() -> Result<()> {
+    // The second half of the page is played on the machine that came in the first half.
+    let machines = share("machine", &["omega"])?;
+    let instead = [
+        VOLUME,
+        (
+            "remove-replica nfs-data delta\n    alpha# crm cluster remove delta",
+            "remove-replica nfs-data omega\n    alpha# crm cluster remove omega",
+        ),
+    ];
+    let mut page = Reader::open(&machines, "tasks/replace-machine.md", &instead)?;
+    machines.run("delta", "crm cluster disable; sync -f /etc")?;
+    lose_delta(&machines)?;
+    page.up_to("remove-replica")?;
+    repair_fencing(&machines)?;
+    machines.run("alpha", "crm configure load update /lab/fencing.crm")?;
+    whole(&machines, "omega")?;
+    machines.run("alpha", "crm node fence omega")?;
+    machines.control(&["new-disk", "delta"])?;
+    machines.control(&["on", "delta"])?;
+    machines.run("delta", "rm -r /etc/crm /var/lib/crm")?;
+    page.finish()?;
+    whole(&machines, "delta")
+}
+
+#[test]
+#[ignore = "cargo xtask machines"]
+fn back_up_and_restore() -> Result<()> {
+    let machines = share("restore", &[])?;
+    let instead = [
+        ("crm log 12", "crm log 6"),
+        (" share", " nfs"),
+        ("/dev/drbd0", "/dev/crm/by-name/nfs-data"),
+    ];
+    let mut page = Reader::open(&machines, "tasks/back-up-and-restore.md", &instead)?;
+    page.up_to("crm apply cluster.yaml")?;
+    for node in ["delta", "alpha"] {
+        machines.run(
+            node,
+            "crm cluster disable; crm --force cluster stop; rm -r /etc/crm /var/lib/crm",
+        )?;
+        ["off", "new-disk", "on"]
+            .iter()
+            .try_for_each(|action| machines.control(&[action, node]).map(drop))?;
+    }
+    Reader::open(&machines, "start.md", &[])?.up_to("crm fence setup")?;
+    page.up_to("mkfs.ext4")?;
+    machines.until("alpha", "crm status | grep 'Promoted: . alpha'")?;
+    page.next()?;
+    machines.run("alpha", "echo kept >/srv/file")?;
+    page.finish()?;
+    whole(&machines, "delta")
+}
+
+#[test]
+#[ignore = "cargo xtask machines"]
+fn secrets() -> Result<()> {
+    let machines = started("secrets", &[], "crm create")?;
+    for node in ["alpha", "delta"] {
+        machines.run(node, "bash /lab/ssh.sh; umask 077; echo x >/etc/crm/bmc")?;
+    }
+    machines
+        .run("alpha", "crm configure primitive db stonith:fence_power meta target-role=Stopped")?;
+    let instead = [("set password", "set password <<<hidden")];
+    Reader::open(&machines, "tasks/secrets.md", &instead)?.finish()?;
+    machines
+        .run("delta", "grep hidden /etc/crm/secret.db.password; ! crm export | grep hidden")
+        .map(drop)
+}
+
+#[test]
+#[ignore = "cargo xtask machines"]
+fn a_volume_and_a_split_brain() -> Result<()> {
+    let machines = started("split", &[], "crm fence setup")?;
+    machines.run("alpha", "crm configure property stonith-enabled=false")?;
+    Reader::open(&machines, "tasks/volumes.md", &[])?.finish()?;
+    let resource = "crm configure <<END
+        primitive disk ocf:linbit:drbd params drbd_resource=r0
+        ms disks disk meta notify=true resource-stickiness=100
+        property no-quorum-policy=ignore
+        commit\nEND";
+    machines.run("alpha", resource)?;
+    machines.healthy("delta")?;
+    machines.control(&["unplug", "delta"])?;
+    for node in ["alpha", "delta"] {
+        machines.until(node, "mount /dev/drbd0 /srv; hostname >/srv/file; umount /srv")?;
+        machines.run(node, "crm cluster force --accept-divergence")?;
+        machines.until(node, &format!("crm node attribute {node} set was alone"))?;
+    }
+    machines.run("delta", "crm resource demote disks --wait")?;
+    machines.control(&["plug", "delta"])?;
+    machines.until(
+        "alpha",
+        "crm cluster status | grep DIVERGED; crm volume status | grep StandAlone",
+    )?;
+    Reader::open(&machines, "tasks/split-brain.md", &[("--keep alpha", "--keep alpha --yes")])?
+        .finish()?;
+    machines.healthy("delta")?;
+    machines
+        .run("delta", "crm resource promote disks --wait; crm node standby alpha --wait; mount /dev/drbd0 /srv; grep alpha /srv/file")
+        .map(drop)
+}
+
+#[test]
+#[ignore = "cargo xtask machines"]
+fn coming_from_pacemaker_and_drbd() -> Result<()> {
+    let machines = started("coming", &[], "crm create")?;
+    for node in ["alpha", "delta"] {
+        machines.run(node, "bash /lab/ssh.sh")?;
+    }
+    machines.run("alpha", "echo kept >/srv/file")?;
+    // DRBD needs a kernel of its own.
+    Reader::open(&machines, "tasks/coming-from-drbd.md", &[("drbdadm down r0 && ", "")])?
+        .finish()?;
+    Reader::open(&machines, "tasks/coming-from-pacemaker.md", &[("old# ", "alpha# ")])?.finish()?;
+    machines.healthy("alpha")?;
+    machines
+        .run("alpha", "crm volume promote r0; mount /dev/crm/by-name/r0 /mnt; grep kept /mnt/file")
+        .map(drop)
+}
+
+#[test]
+#[ignore = "cargo xtask machines"]
+fn recipes() -> Result<()> {
+    let machines = started("recipes", &[], "crm create")?;
+    let mut page = Reader::open(&machines, "reference/recipes.md", &[])?;
+    page.skip("mount -t nfs")?;
+    page.up_to("/srv/more")?;
+    machines.run("alpha", "! crm configure show | grep nfs")?;
+    for node in ["alpha", "delta"] {
+        machines.run(node, "wipefs -a /dev/sdb")?;
+    }
+    Reader::open(&machines, "reference/recipes.md", &[])?.next()?;
+    write(&machines)?;
+    page.finish()?;
+    whole(&machines, "delta")
+}
