@@ -1,6 +1,6 @@
 # A whole guest in a boot sector. The second sector of its disk has two numbers of 32 bits: a
 # counter, and how often it has booted. 18 times a second it raises the counter, writes both numbers
-# to the disk, and then sends them to its serial port.
+# to the disk, and then sends `NEXT` and the counter to its serial port.
         .code16
         .globl _start
 _start: xor %ax, %ax
@@ -12,7 +12,8 @@ _start: xor %ax, %ax
 count:  incl 0x8000
         mov $0x0301, %ax                # write one sector
         call disk
-        mov $0x8000, %si
+        movl $0x5458454e, 0x7ffc
+        mov $0x7ffc, %si
         mov $8, %cx
         mov $0x3f8, %dx
         rep outsb

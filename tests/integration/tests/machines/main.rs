@@ -4,3 +4,4 @@
 mod manual;
 mod reader;
 mod recipes;
+mod services;
