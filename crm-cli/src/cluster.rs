@@ -1,7 +1,7 @@
 //! `crm cluster`: creates and joins clusters (through functions of the daemon's package), creates
 //! tokens and shows members.
 
-use crate::args::{ClusterCmd, Format, HereArgs};
+use crate::args::{ClusterCmd, Format, HereArgs, StopArgs};
 use crate::fail::{Fail, version_of};
 use crate::shell::{InitArgs, JoinArgs, Shell};
 use crate::ui::table;
@@ -32,9 +32,12 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: ClusterCmd) -> Result<(), Fail
             shell.ui.say(&words);
             services::first_start(shell, start)
         }
-        ClusterCmd::Start => services::start(shell),
-        ClusterCmd::Stop(args) => services::stop(shell, args),
-        ClusterCmd::Restart { timeout } => services::restart(shell, timeout),
+        ClusterCmd::Start(members) => services::start_on(shell, &members),
+        ClusterCmd::Stop { args, members } => services::stop_on(shell, args, &members),
+        ClusterCmd::Restart { timeout, members } => {
+            services::stop_on(shell, StopArgs { keep_daemons: false, timeout }, &members)?;
+            services::start_on(shell, &members)
+        }
         ClusterCmd::Enable => services::at_boot(shell, true),
         ClusterCmd::Disable => services::at_boot(shell, false),
         ClusterCmd::WaitForStartup { timeout } => services::wait_for_startup(shell, timeout),

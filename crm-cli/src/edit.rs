@@ -9,7 +9,8 @@ use crate::shell::Shell;
 use crate::text_file::{fill_in, rebuild, refuse};
 use crm_core::check::{Diagnostic, Severity};
 use crm_core::cib::Cib;
-use crm_core::text::{Session, StatementKind, objects, parse, show};
+use crm_core::diff::Change;
+use crm_core::text::{Session, StatementKind, objects, parse, show, show_object};
 use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions};
 use std::io::{self, IsTerminal, Write};
@@ -42,6 +43,20 @@ pub(crate) fn edit(shell: &mut Shell<'_>, session: &mut Session, ids: &[&str]) -
     if editor.is_empty() {
         return Err(Fail::with_remedy("no editor is set", "EDITOR=vi crm configure edit"));
     }
+    let changes = crm_core::diff::diff(session.base(), session.cib());
+    let exists = |id: &&str| show_object(session.cib(), id).is_some();
+    let changed: Vec<&str> = changes.iter().map(Change::object).filter(exists).collect();
+    let ids = match ids {
+        [word @ "xml", ..] if !exists(word) => {
+            return Err(Fail::with_remedy(
+                "`edit xml` is not supported",
+                "`edit ID`, or `cibadmin`",
+            ));
+        }
+        ["changed"] if changed.is_empty() => return Err(Fail::refused("no object has changed")),
+        ["changed"] => &changed,
+        ids => ids,
+    };
     let chosen = Chosen::new(session.cib(), ids)?;
     let draft = Draft::new(&chosen.text)?;
     let edited = run_editor(&editor, &draft.0).and_then(|()| draft.text());

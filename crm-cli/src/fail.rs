@@ -64,7 +64,7 @@ impl From<CallError> for Fail {
         let error = anyhow::Error::new(error);
         Self::Broken(if connect {
             error.context(
-                "no answer from crmd on this node (is `crm daemon` running, are you root?)",
+                "no answer from crmd on this node (are you root? `crm cluster start` runs `crm daemon`)",
             )
         } else {
             error

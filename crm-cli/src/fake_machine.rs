@@ -22,6 +22,7 @@ pub(crate) fn run(program: &str, args: &[&str]) -> Result<String> {
         ("stat", _) => "block special file:0\n",
         ("getent", [.., "delta"]) => "192.168.7.140   STREAM delta\n",
         ("getent", _) => "192.168.7.123   STREAM alpha\n",
+        ("date", [_, time, _]) => return Ok(time.replace('/', "-")),
         ("timedatectl", _) => "yes\n",
         ("ls", ["/usr/lib/postgresql"]) => "13\n15\n",
         ("systemctl", ["show", "--property=UnitFileState", _, "crmd" | "crm-blockd"]) => {

@@ -33,22 +33,32 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: HistoryCmd) -> Result<(), Fail
             render(&diff(&revision(shell, &old)?.cib, &revision(shell, &new)?.cib))
         }
         HistoryCmd::Log { from } => {
-            journal(shell, &from).map_err(|error| Fail::refused(error.to_string()))?
+            journal(shell, &from, None).map_err(|error| Fail::refused(error.to_string()))?
         }
     };
     shell.ui.data(&text);
     Ok(())
 }
 
-/// Returns the log of this node's daemons since a time.
-pub(crate) fn journal(shell: &Shell<'_>, from: &str) -> std::io::Result<String> {
-    let since = match parse_duration_ms(from) {
-        Some(ms) => format!("--since=-{}s", ms / 1000),
-        // crmsh writes dates as 2026/3/1.
-        None => format!("--since={}", from.replace('/', "-")),
-    };
-    let args = ["--no-pager", "--output=short-iso", "--unit=crmd", "--unit=crm-blockd", &since];
+/// Returns the log of this node's daemons between two times.
+pub(crate) fn journal(shell: &Shell<'_>, from: &str, to: Option<&str>) -> std::io::Result<String> {
+    let since = format!("--since={}", moment(shell, from));
+    let until = to.map(|to| format!("--until={}", moment(shell, to)));
+    let mut args =
+        vec!["--no-pager", "--output=short-iso", "--unit=crmd", "--unit=crm-blockd", &since];
+    args.extend(until.as_deref());
     (shell.hooks.run_program)("journalctl", &args)
+}
+
+/// Writes a time for journalctl. `date` reads the forms of crmsh, such as `2pm` and `09sep07 2:00`.
+/// journalctl reads words such as `today` itself, and reports what neither of them can read.
+fn moment(shell: &Shell<'_>, text: &str) -> String {
+    if let Some(ms) = parse_duration_ms(text) {
+        return format!("-{}s", ms / 1000);
+    }
+    let numbers = text.starts_with(|c: char| c.is_ascii_digit());
+    let read = numbers.then(|| (shell.hooks.run_program)("date", &["-d", text, "+%F %T"]).ok());
+    read.flatten().as_deref().unwrap_or(text).trim().to_owned()
 }
 
 fn revision(shell: &mut Shell<'_>, word: &str) -> Result<Box<Revision>, Fail> {

@@ -92,6 +92,7 @@ pub mod view {
 
 pub use shell::{FenceAgent, FenceParameter, FenceTrial, Hooks, InitArgs, JoinArgs, NodeSettings};
 
+use crate::args::{CibCmd, Cmd};
 use crate::client::Socket;
 use crate::fail::Fail;
 use crate::shell::{Options, Shell};
@@ -175,6 +176,12 @@ pub(crate) fn run(shell: &mut Shell<'_>, mut args: Vec<OsString>) -> u8 {
     shell.force = cli.force;
     cli.global.set(&mut shell.options);
     let result = match (cli.file, cli.command) {
+        (None, Some(Cmd::Cib(CibCmd::Use { shadow, .. }))) if shadow != "live" => {
+            Err(Fail::with_remedy(
+                "`cib use` ends with this command: the next one would change the cluster itself",
+                format!("crm -c {shadow} COMMAND, or type `cib use` at the prompt of `crm`"),
+            ))
+        }
         (None, Some(command)) => prompt::command(shell, command),
         (None, None) => prompt::interactive(shell),
         (Some(file), None) => prompt::script(shell, &file),

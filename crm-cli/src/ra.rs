@@ -2,6 +2,7 @@
 
 use crate::args::RaCmd;
 use crate::fail::Fail;
+use crate::properties;
 use crate::shell::Shell;
 use crate::ui::table;
 use crate::unknown::usage;
@@ -43,6 +44,11 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: RaCmd) -> Result<(), Fail> {
         RaCmd::Classes => classes(&names),
         RaCmd::List { class, provider } => list(&names, &class, provider.as_deref())?,
         RaCmd::Providers { kind, class } => providers(&names, &kind, &class)?,
+        RaCmd::Info { agent } if matches!(agent.as_str(), "cluster" | "pengine" | "crmd") => {
+            let row =
+                |name: String| vec![name.clone(), properties::about(&name).unwrap_or_default()];
+            table(&properties::names().into_iter().map(row).collect::<Vec<_>>(), "")
+        }
         RaCmd::Info { agent } => {
             let agent = named(&agent, catalog.as_ref());
             info(&agent, &described(shell, &agent, &names)?)
@@ -69,6 +75,9 @@ pub(crate) fn named(text: &str, catalog: &dyn AgentCatalog) -> AgentName {
     match text.split(':').collect::<Vec<_>>()[..] {
         [kind] if kind.starts_with("fence_") => name("stonith", None, kind),
         [kind] | ["ocf", kind] => resolve(kind, catalog),
+        ["stonith", kind] if !kind.starts_with("fence_") => {
+            name("stonith", None, &format!("fence_{kind}"))
+        }
         [class, kind] => name(class, None, kind),
         [class, provider, ref kind @ ..] => name(class, Some(provider), &kind.join(":")),
         [] => resolve(text, catalog),

@@ -35,7 +35,10 @@ enum News {
 /// `crm cluster run`.
 pub(crate) fn run(shell: &mut Shell<'_>, command: &str, only: &[String]) -> Result<(), Fail> {
     let members = members(shell, only, true)?;
-    let jobs: Vec<Job> = members.into_iter().map(|(m, host)| ssh(m, &host, command)).collect();
+    let me = shell.daemon.status()?.me;
+    let here = |member| Job { member, program: "sh", args: vec!["-c".into(), command.into()] };
+    let job = |(m, host): (String, String)| if m == me { here(m) } else { ssh(m, &host, command) };
+    let jobs: Vec<Job> = members.into_iter().map(job).collect();
     carry_out(shell.ui, &jobs)
 }
 

@@ -14,6 +14,7 @@ use crm_core::fencing::is_secret;
 use crm_core::secret::plain_values;
 use crm_core::store::REVISIONS_KEPT;
 use crm_core::text::show;
+use regex::Regex;
 use std::collections::BTreeSet;
 use std::fs::{DirBuilder, OpenOptions};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
@@ -34,12 +35,24 @@ struct Report {
     left_out: Vec<String>,
     /// The passwords in the configuration and its history.
     secrets: BTreeSet<String>,
+    /// Names of further parameters to hide.
+    patterns: Vec<Regex>,
 }
 
 /// Carries out the command.
 pub(crate) fn run(shell: &mut Shell<'_>, args: &ReportArgs) -> Result<(), Fail> {
     let mut report = Report::default();
-    report.log(shell, &args.from)?;
+    for text in &args.patterns {
+        let wrong = |error| Fail::refused(format!("`{text}` is not a regular expression: {error}"));
+        report.patterns.push(Regex::new(&format!("^(?:{text})$")).map_err(wrong)?);
+    }
+    report.log(shell, &args.from, args.to.as_deref())?;
+    if let Some(file) = &args.log {
+        match std::fs::read(file) {
+            Ok(bytes) => report.parts.push(("other.log", String::from_utf8_lossy(&bytes).into())),
+            Err(error) => report.left_out.push(format!("{} ({error})", file.display())),
+        }
+    }
     let me = match report.cluster(shell) {
         Ok(me) => me,
         Err(fail) => {
@@ -63,15 +76,18 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &ReportArgs) -> Result<(), Fail> 
 
 impl Report {
     /// Adds the log of the daemons since a time.
-    fn log(&mut self, shell: &Shell<'_>, from: &str) -> Result<(), Fail> {
-        match crate::history::journal(shell, from) {
+    fn log(&mut self, shell: &Shell<'_>, from: &str, to: Option<&str>) -> Result<(), Fail> {
+        match crate::history::journal(shell, from, to) {
             Ok(text) if text.lines().any(|line| !line.starts_with("--")) => {
                 self.parts.push(("daemons.log", text));
             }
             Ok(_) => self.left_out.push("the daemons' log (systemd has none of this time)".into()),
             Err(error) if error.to_string().contains("parse timestamp") => {
                 return Err(Fail::with_remedy(
-                    format!("`{from}` is not a time"),
+                    format!(
+                        "`{}` is not a time",
+                        to.filter(|to| error.to_string().ends_with(to)).unwrap_or(from)
+                    ),
                     "write `-f 2h`, `-f yesterday` or `-f '2026-03-01 12:00'`",
                 ));
             }
@@ -117,6 +133,12 @@ impl Report {
 
     /// Replaces the passwords in a configuration, and remembers them.
     fn hide(&mut self, cib: &mut Cib) {
+        let ids: Vec<String> = cib.primitives().iter().map(|p| p.id.clone()).collect();
+        for id in ids {
+            let pairs = cib.primitive_mut(&id).into_iter().flat_map(|p| &mut p.params.pairs);
+            let named = pairs.filter(|pair| self.patterns.iter().any(|p| p.is_match(&pair.name)));
+            self.secrets.extend(named.filter_map(|pair| pair.value.replace(MASK.to_owned())));
+        }
         for value in plain_values(cib) {
             self.secrets.insert(std::mem::replace(value, MASK.to_owned()));
         }
@@ -126,7 +148,9 @@ impl Report {
     /// others after their name, as in `password=...`.
     fn masked(&self, text: &str) -> String {
         let mask = |word: &str| match word.split_once('=') {
-            Some((name, value)) if is_secret(name) => {
+            Some((name, value))
+                if is_secret(name) || self.patterns.iter().any(|p| p.is_match(name)) =>
+            {
                 let end = value.strip_prefix(value.trim_end()).unwrap_or_default();
                 format!("{name}={MASK}{end}")
             }

@@ -140,9 +140,9 @@ const REFUSED: &[(&[&str], &str, &[&str])] = &[
     (&["node standby delta"], "move web delta", &["delta is in standby", "crm node online delta"]),
     (&["node standby delta"], "move web", &["only alpha can run it", "in standby"]),
     (
-        &["resource ban web delta"],
+        &["configure location never web -inf: delta"],
         "move web delta",
-        &["cli-ban-web-on-delta forbids delta", "do this: crm resource clear web"],
+        &["never forbids delta", "do this: crm configure delete never"],
     ),
     (&["resource unmanage web"], "move web delta", &["not managed"]),
     (&["node standby delta"], "ban web", &["this would stop web", "`force`"]),

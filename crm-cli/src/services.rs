@@ -1,11 +1,12 @@
 //! The systemd units of this node: `crm cluster start`, `stop`, `restart`, `enable`, `disable` and
 //! `wait_for_startup`. Before the daemons stop, all services leave the node.
 
-use crate::args::{StopArgs, WaitArgs};
+use crate::args::{Members, StopArgs, WaitArgs};
 use crate::fail::Fail;
 use crate::shell::Shell;
 use crate::status::picture::{Picture, Tree};
-use crate::{clock, last_copy};
+use crate::{clock, last_copy, remote_run};
+use crm_core::plan::{Action, ActionKind};
 use crm_proto::connection::CallError;
 use crm_proto::local::{Mode, Reply, Request, StatusReply};
 use std::io::ErrorKind;
@@ -21,8 +22,8 @@ const DECISION: Duration = Duration::from_secs(10);
 /// Time between two attempts to reach crmd while it starts.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// `crm cluster start`.
-pub(crate) fn start(shell: &mut Shell<'_>) -> Result<(), Fail> {
+/// Starts the daemons of this node.
+fn start(shell: &mut Shell<'_>) -> Result<(), Fail> {
     if (shell.hooks.node_settings)()?.is_none() {
         return Err(Fail::with_remedy(
             "this machine is in no cluster",
@@ -65,8 +66,8 @@ pub(crate) fn wait_for_startup(shell: &mut Shell<'_>, limit_ms: u64) -> Result<(
     Ok(())
 }
 
-/// `crm cluster stop`.
-pub(crate) fn stop(shell: &mut Shell<'_>, args: StopArgs) -> Result<(), Fail> {
+/// Drains this node, and stops its daemons.
+fn stop(shell: &mut Shell<'_>, args: StopArgs) -> Result<(), Fail> {
     if args.keep_daemons {
         return drain(shell, args);
     }
@@ -78,10 +79,36 @@ pub(crate) fn stop(shell: &mut Shell<'_>, args: StopArgs) -> Result<(), Fail> {
     Ok(())
 }
 
-/// `crm cluster restart`.
-pub(crate) fn restart(shell: &mut Shell<'_>, timeout: Option<u64>) -> Result<(), Fail> {
-    stop(shell, StopArgs { keep_daemons: false, timeout })?;
-    start(shell)
+/// `crm cluster start`.
+pub(crate) fn start_on(shell: &mut Shell<'_>, members: &Members) -> Result<(), Fail> {
+    if !members.all && members.nodes.is_empty() {
+        return start(shell);
+    }
+    if shell.daemon.status().is_err() {
+        // Only the daemon knows the addresses of the members.
+        systemctl(shell, "start", &units(shell)?)?;
+        watch_start(shell, START_MS, |status| !status.state.members.is_empty())?;
+    }
+    remote_run::run(shell, "/usr/bin/crm cluster start", &members.nodes)
+}
+
+/// `crm cluster stop`.
+pub(crate) fn stop_on(
+    shell: &mut Shell<'_>,
+    args: StopArgs,
+    members: &Members,
+) -> Result<(), Fail> {
+    if !members.all && members.nodes.is_empty() {
+        return stop(shell, args);
+    }
+    let force = if shell.force || members.all { "--force " } else { "" };
+    let limit = args.timeout.map_or_else(String::new, |ms| format!(" --timeout {ms}ms"));
+    let command = format!("/usr/bin/crm {force}cluster stop{limit}");
+    if members.all || args.keep_daemons {
+        // Services need the quorum until the last one has stopped.
+        remote_run::run(shell, &format!("{command} --keep-daemons"), &members.nodes)?;
+    }
+    if args.keep_daemons { Ok(()) } else { remote_run::run(shell, &command, &members.nodes) }
 }
 
 /// `crm cluster enable` and `disable`.
@@ -123,6 +150,15 @@ fn systemctl(shell: &Shell<'_>, verb: &str, units: &[&str]) -> Result<(), Fail> 
 
 /// Waits until this node is a member that may run services.
 fn joined(shell: &mut Shell<'_>, limit_ms: u64) -> Result<Box<StatusReply>, Fail> {
+    watch_start(shell, limit_ms, is_member)
+}
+
+/// Waits until the daemon answers with a status that is `ready`.
+fn watch_start(
+    shell: &mut Shell<'_>,
+    limit_ms: u64,
+    ready: fn(&StatusReply) -> bool,
+) -> Result<Box<StatusReply>, Fail> {
     let until = Instant::now() + Duration::from_millis(limit_ms);
     let (mut last, mut refused) = (None, None);
     loop {
@@ -132,12 +168,12 @@ fn joined(shell: &mut Shell<'_>, limit_ms: u64) -> Result<Box<StatusReply>, Fail
             } else if let Reply::Refused { why, remedy } = reply {
                 refused = Some(Fail::Refused { why, remedy });
             }
-            refused.is_none() && !last.as_deref().is_some_and(is_member)
+            refused.is_none() && !last.as_deref().is_some_and(ready)
         });
         if let Some(refused) = refused {
             return Err(refused);
         }
-        if let Some(status) = last.take_if(|status| is_member(status)) {
+        if let Some(status) = last.take_if(|status| ready(status)) {
             return Ok(status);
         }
         match watched {
@@ -296,8 +332,11 @@ fn leave(shell: &mut Shell<'_>, me: &str, limit_ms: u64) -> Result<(), Fail> {
     shell.daemon.stream(&Request::Watch, Some(until), &mut |reply| {
         if let Reply::Status(status) = reply {
             left = running(&status, me);
-            // Before this, the cluster may still start something here.
-            done = left.is_empty() && status.state.in_standby(me);
+            // Before the standby, the cluster may still start something here. And the status shows
+            // neither a start that is under way nor a resource that was not probed yet.
+            let here = |a: &Action| matches!(&a.kind, ActionKind::Op(op) if op.node == me);
+            let quiet = !status.busy && !status.plan.actions.iter().any(here);
+            done = quiet && left.is_empty() && status.state.in_standby(me);
         }
         !done
     })?;

@@ -136,7 +136,7 @@ fn carry_out(
             *used = Some(shadow);
             Ok(())
         }
-        CibCmd::Use { shadow } => {
+        CibCmd::Use { shadow, status: _ } => {
             if shadow == "live" {
                 *used = None;
                 return Ok(());
@@ -408,5 +408,11 @@ mod tests {
         let (code, _, said) = bed.crm(&["-f", &script.path()]);
         assert_eq!(code, 0, "{said}");
         assert!(bed.state.cib.primitive("d").is_none() && bed.state.cib.primitive("e").is_some());
+    }
+
+    #[test]
+    fn a_shadow_cannot_be_chosen_for_later_command_lines() {
+        let (code, _, words) = Bed::new().crm(&["cib", "use", "test", "withstatus"]);
+        assert!(code == 1 && words.contains("crm -c test COMMAND"), "{words}");
     }
 }

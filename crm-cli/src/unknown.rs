@@ -38,6 +38,7 @@ const MISSING: &[(&str, &str, Risk, &str)] = &[
     ("", "site", Risk::Stops, "clusters of several sites are not supported"),
     ("", "options", Risk::Reads, "there is nothing to set"),
     ("", "ls", Risk::Reads, "`crm --help` lists the commands"),
+    ("cib", "import", Risk::Reads, "`crm simulate --cib FILE` reads a file of Pacemaker"),
     ("node", "server", Risk::Reads, "`crm cluster status`"),
     ("cluster", "delete", Risk::Destroys, "`crm cluster remove NODE`"),
     ("cluster", "diff", Risk::Reads, "`crm cluster run 'sha256sum FILE'`"),
@@ -154,6 +155,7 @@ mod tests {
     const TYPED: &[(&str, &str, &str)] = &[
         // Commands of crmsh: what to use instead, never a neighbour.
         ("node clearstate alpha", "--confirm", "did you mean"),
+        ("cib import 2289", "crm simulate --cib", "did you mean"),
         ("cluster diff x", "crm cluster run", "did you mean"),
         // Typing errors: the least risky command that can be meant.
         ("resource claer web", "`crm resource clear`", "cleanup"),

@@ -68,7 +68,7 @@ const COMMANDS: &[Entry] = &[
     ("diff", "diff", "Show what would be committed"),
     (
         "edit",
-        "edit [ID..]",
+        "edit [changed|ID..]",
         "Change the configuration, or these objects, in an editor ($EDITOR).\n\
          The text is checked like typed statements. One with errors is kept in a file.",
     ),

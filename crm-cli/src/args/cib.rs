@@ -14,6 +14,7 @@ pub(crate) enum CibCmd {
     /// Copy the cluster's configuration to a new shadow. At the prompt, it is then in use.
     New {
         /// Name of the shadow.
+        #[arg(default_value = "draft")]
         shadow: String,
         /// Replace a shadow of this name.
         #[arg(long)]
@@ -27,6 +28,9 @@ pub(crate) enum CibCmd {
         /// The shadow.
         #[arg(default_value = "live")]
         shadow: String,
+        /// Accepted as in crmsh; the status is always that of the cluster.
+        #[arg(value_parser = ["withstatus"], hide = true)]
+        status: Option<String>,
     },
     /// Make a shadow the configuration of the cluster.
     #[command(

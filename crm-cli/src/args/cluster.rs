@@ -33,20 +33,27 @@ pub(crate) enum ClusterCmd {
         after_help = "Needs the systemd units crm-blockd and crmd. If the daemons run already, it only ends the standby of\n\
         `crm cluster stop --keep-daemons`."
     )]
-    Start,
+    Start(Members),
     /// Move all services off this node, then stop its daemons.
     #[command(
         after_help = "Services that no other node can run are stopped. What is in maintenance keeps running without the daemons.\n\
         Refused while a volume in use needs this node, as `crm node standby` is. `crm --force cluster stop` stops what uses it.\n\
         The node runs services again after `crm cluster start`, or after a restart of the machine."
     )]
-    Stop(StopArgs),
+    Stop {
+        #[command(flatten)]
+        args: StopArgs,
+        #[command(flatten)]
+        members: Members,
+    },
     /// Stop this node as `crm cluster stop` does, then start it again.
     Restart {
         /// Wait this long for volumes that need this node, and then this long for the services to
         /// leave.
         #[arg(long, value_parser = duration_ms, value_name = "TIME")]
         timeout: Option<u64>,
+        #[command(flatten)]
+        members: Members,
     },
     /// Start the daemons of this node when the machine starts.
     Enable,
@@ -197,6 +204,17 @@ fn taken(text: &str) -> Result<(PreferredSide, String), String> {
     let (side, object) = text.split_once(':').ok_or_else(wrong)?;
     let side = PreferredSide::from_str(side, false).map_err(|_| wrong())?;
     Ok((side, object.to_owned()))
+}
+
+/// The members whose daemons are started or stopped, if not this one.
+#[derive(Debug, Args)]
+pub(crate) struct Members {
+    /// On all members, through ssh.
+    #[arg(long, conflicts_with = "nodes")]
+    pub(crate) all: bool,
+    /// On these members, through ssh.
+    #[arg(value_name = "NODE")]
+    pub(crate) nodes: Vec<String>,
 }
 
 /// `crm cluster crash_test`.

@@ -18,7 +18,9 @@ mod status;
 mod volume;
 
 pub(crate) use cib::{CibCmd, NewWord};
-pub(crate) use cluster::{ClusterCmd, CrashTestArgs, HereArgs, MergeArgs, PreferredSide, StopArgs};
+pub(crate) use cluster::{
+    ClusterCmd, CrashTestArgs, HereArgs, Members, MergeArgs, PreferredSide, StopArgs,
+};
 pub(crate) use configure::{ApplyArgs, ConfigureArgs};
 pub(crate) use create::{
     CommonArgs, CreateCmd, NfsArgs, ServerArgs, ServiceAddress, StorageArgs, VipArgs, VmArgs,

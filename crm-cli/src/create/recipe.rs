@@ -204,7 +204,7 @@ pub(crate) fn postgres(
         statements: on_volume(view.cib, &name, &volume, (&primitives, &["server"]), Some(ip)),
         usage: format!(
             "create a user, on the node that runs it: runuser -u postgres -- createuser -h /var/run/postgresql --createdb --pwprompt app\n\
-             on a client: psql -h {} -U app postgres",
+             on a client: createdb -h {0} -U app app && psql -h {0} -U app",
             ip.ip
         ),
         name,

@@ -117,6 +117,11 @@ impl Move {
     fn put(&self, cib: &mut Cib) {
         let earlier = prefer(&self.subject.id);
         cib.constraints.retain(|c| c.id() != earlier && c.id() != self.location.id);
+        if let Goal::To(node) = &self.goal {
+            // As in crmsh, a move to a node ends a ban from it.
+            let ban = location(&self.subject, &Goal::AwayFrom(node.clone())).id;
+            cib.constraints.retain(|c| c.id() != ban);
+        }
         cib.constraints.push(Constraint::Location(self.location.clone()));
     }
 

@@ -16,7 +16,7 @@ pub const LIMIT: Duration = Duration::from_secs(300);
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// The image has Pacemaker for comparisons. Without its programs, the package links its own.
-const INSTALL: &str = "rm -f /var/lib/man-db/auto-update \
+const INSTALL: &str = "rm -f /var/lib/man-db/auto-update /usr/sbin/policy-rc.d \
     $(dpkg -L pacemaker pacemaker-cli-utils corosync crmsh | grep ^/usr/sbin/) && \
     dpkg --force-unsafe-io -i /lab/crm.deb";
 

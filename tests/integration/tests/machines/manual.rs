@@ -134,10 +134,12 @@ fn everyday_work() -> Result<()> {
 fn install_and_remove() -> Result<()> {
     let machines = share("install", &[])?;
     let server = || machines.run("alpha", "pidof ganesha.nfsd");
-    let before = server()?;
+    let daemon = || machines.run("alpha", "systemctl show -p MainPID crmd");
+    let (before, old_daemon) = (server()?, daemon()?);
     let mut page = Reader::open(&machines, "tasks/install.md", &[])?;
     // It opens an editor.
     page.skip("systemctl edit")?;
+    ensure!(daemon()? != old_daemon, "the old daemon still runs");
     ensure!(server()? == before, "the installation over a running version restarted the service");
     page.finish()?;
     machines.until("delta", "grep kept /srv/file").map(drop)
@@ -373,4 +375,28 @@ fn recipes() -> Result<()> {
     write(&machines)?;
     page.finish()?;
     whole(&machines, "delta")
+}
+
+#[test]
+#[ignore = "cargo xtask machines"]
+fn habits_from_crmsh() -> Result<()> {
+    let machines = share("habits", &[])?;
+    for node in ["alpha", "delta"] {
+        machines.run(node, "bash /lab/ssh.sh")?;
+    }
+    for line in [
+        "crm report -f 4pm /tmp/a; crm report -f '2020/1/2 8:15' -t '03jan20 9:00' -u root /tmp/b",
+        "crm report -f 0:00 -l /etc/hosts -p 'user.*' /tmp/c; tar xOf /tmp/c | grep -F 'username=***'",
+        "crm ra info cluster | grep batch-limit; crm ra info stonith:power | grep plug",
+        "printf 'primitive d Dummy\\nedit changed\\nshow\\nrefresh\\n' | EDITOR='sed -i s/ve.d/\\&2/' crm configure | grep 'd2 Dummy'",
+        "crm -w resource ban nfs delta; crm resource move nfs delta",
+        "[ $(crm cluster run hostname | wc -l) = 2 ]",
+        "crm cluster restart delta",
+    ] {
+        machines.run("alpha", line)?;
+    }
+    machines.healthy("alpha")?;
+    machines.run("alpha", "crm cluster restart --all")?;
+    whole(&machines, "delta")?;
+    machines.run("alpha", "! crm events | grep fencing").map(drop)
 }
