@@ -106,6 +106,8 @@ pub struct Document {
     pub uuids: BTreeMap<String, String>,
     /// Parameters that rules change on single nodes, by resource and by node.
     pub params: BTreeMap<String, BTreeMap<String, NvSet>>,
+    /// Defaults that rules give to resources that are recorded but not configured, by their id.
+    pub removed_meta: BTreeMap<String, NvSet>,
     /// Parts that were read as Pacemaker reads them, but that are probably mistakes.
     pub warnings: Vec<Problem>,
     /// Options of resource sets that our own sets do not have, by set id.
@@ -387,6 +389,7 @@ impl<'a> Reader<'a> {
         if let Some(states) = states {
             self.histories(states);
         }
+        self.defaults_of_removed(configuration);
         self.order_constraints();
         self.levels(configuration);
         for part in configuration.children() {

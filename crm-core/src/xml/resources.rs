@@ -8,6 +8,7 @@ use crate::cib::{
     AgentName, CloneResource, Group, INSTANCES_MAX, Nv, NvSet, Op, Primitive, Resource, Role,
     Section,
 };
+use std::collections::BTreeMap;
 
 impl<'a> Reader<'a> {
     pub(super) fn resources(&mut self, configuration: Element<'a>) {
@@ -165,6 +166,26 @@ impl<'a> Reader<'a> {
                 }
                 let id = element.word("id").to_owned();
                 self.out.params.entry(id).or_default().insert(node.name, own);
+            }
+        }
+    }
+
+    /// Collects the defaults that rules give to resources that are no longer configured. Their
+    /// histories name the agent.
+    pub(super) fn defaults_of_removed(&mut self, configuration: Element<'a>) {
+        let Some(section) = configuration.child("rsc_defaults") else { return };
+        let records = self.out.records.iter().flat_map(|node| &node.resources);
+        let removed: BTreeMap<String, AgentName> = records
+            .filter(|record| !self.knows(&record.id))
+            .map(|record| (record.id.clone(), record.agent.clone()))
+            .collect();
+        for (id, agent) in removed {
+            let about = About { agent: Some(triple(&agent)), ..About::default() };
+            let ruled = self.attributes(section, "meta_attributes", Sets::Of(about));
+            let mut meta = NvSet::default();
+            fill_ruled(&mut meta, ruled, &self.out.cib.rsc_defaults);
+            if !meta.pairs.is_empty() {
+                self.out.removed_meta.insert(id, meta);
             }
         }
     }

@@ -406,7 +406,10 @@ impl<'a> Builder<'a> {
         id: &'a str,
         agent: &'a crm_core::cib::AgentName,
     ) -> RscIx {
-        let top = Context::of(self.model.cib);
+        let mut top = Context::of(self.model.cib);
+        if let Some(ruled) = self.model.recorded.and_then(|r| r.removed_meta.get(id)) {
+            top.metas = top.metas_with(ruled);
+        }
         let r = self.push(id, Kind::Primitive, None, &top.metas, &top);
         self.labels.insert(id.to_owned(), r);
         let props = self.model.props.clone();

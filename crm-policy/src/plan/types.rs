@@ -42,6 +42,8 @@ pub struct Recorded<'a> {
     pub records: &'a [crm_core::lrm::NodeRecord],
     /// Parameters that differ between nodes because of rules: by resource, then by node.
     pub params: &'a BTreeMap<String, BTreeMap<String, NvSet>>,
+    /// Defaults that rules give to resources that are no longer configured, by their id.
+    pub removed_meta: &'a BTreeMap<String, NvSet>,
     /// Settings that our own resource sets do not have, by set id.
     pub sets: &'a BTreeMap<String, SetWords>,
 }

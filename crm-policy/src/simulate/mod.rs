@@ -72,6 +72,7 @@ pub fn input(document: &Document) -> Input<'_> {
             coordinator: document.coordinator.as_deref(),
             records: &document.records,
             params: &document.params,
+            removed_meta: &document.removed_meta,
             sets: &document.sets,
         }),
     }

@@ -298,3 +298,16 @@ fn a_failed_stop_cannot_be_answered_by_stopping() {
     assert_eq!(answer("standby"), blocked);
     assert_ne!(answer("ignore"), blocked);
 }
+
+#[test]
+fn a_deleted_resource_gets_the_defaults_for_its_agent() {
+    let defaults = format!(
+        r#"<rsc_defaults><meta_attributes id="d"><rule id="r" score="INFINITY"><rsc_expression id="e" class="ocf" provider="pacemaker" type="Dummy"/></rule>{}</meta_attributes></rsc_defaults>"#,
+        pair("m", "is-managed", "false")
+    );
+    let active = [("n1", "a", "Dummy", Role::Started), ("n1", "b", "Stateful", Role::Started)];
+    let text = with_section(&document(TWO, "", "", "", &active), &defaults);
+    let mut stops = steps(&decided(&text));
+    stops.retain(|step| step.starts_with("stop"));
+    assert_eq!(stops, ["stop b n1"]);
+}
