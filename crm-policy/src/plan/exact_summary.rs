@@ -23,7 +23,7 @@ pub(super) fn lines(model: &Model<'_>, table: &Table) -> Vec<String> {
         out.push(format!("* Fence ({how}) {} '{why}'", model.nodes[n].name));
     }
     for act in table.named.values().filter(|a| table.acts[**a].task == Task::Unfence) {
-        let told = table.happens(*act) && !table.flags(*act).has(Flag::UNTOLD);
+        let told = !table.flags(*act).optional() && !table.flags(*act).has(Flag::UNTOLD);
         if let (Some(node), true) = (table.acts[*act].node, told) {
             out.push(format!("* Fence (on) {}", model.nodes[node].name));
         }

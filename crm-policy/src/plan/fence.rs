@@ -54,11 +54,10 @@ pub(super) fn schedule(model: &mut Model<'_>, table: &mut Table) {
     }
 }
 
-/// Returns whether any primitive may be acted on. If there is none, nothing is lost by a delay of
-/// the fencing.
+/// Returns whether any resource may be acted on. If there is none, nothing is lost by a delay of
+/// the fencing. A collection counts even if its members are unmanaged.
 pub(super) fn anything_managed(model: &Model<'_>) -> bool {
-    let primitive = |r: RscIx| matches!(model.rscs[r].kind, Kind::Primitive);
-    (0..model.rscs.len()).any(|r| primitive(r) && model.movable(r))
+    (0..model.rscs.len()).any(|r| model.movable(r))
 }
 
 /// Returns the fencing action of a node, whether it is needed or not.

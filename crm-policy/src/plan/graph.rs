@@ -18,6 +18,7 @@ pub(super) fn emit(model: &mut Model<'_>, table: &Table, only: Option<&str>) -> 
     if let Some(only) = only {
         leave_to_others(model, table, only, &mut kept);
     }
+    wait_for_access(model, table, &mut kept);
     if !model.follows(Rule::AnnouncesWhatWaits) {
         untell(model, table, &mut kept);
     }
@@ -195,6 +196,15 @@ fn leave_to_others(model: &Model<'_>, table: &Table, only: &str, kept: &mut [boo
             kept[act] = false;
         }
     }
+}
+
+/// Drops everything that waits for an unfencing which is needed but impossible.
+fn wait_for_access(model: &Model<'_>, table: &Table, kept: &mut [bool]) {
+    let stuck = |a: &&Act| a.task == Task::Unfence && !a.flags.optional() && !a.flags.runnable();
+    let named = table.named.values().map(|act| &table.acts[*act]);
+    let edges = named.filter(stuck).flat_map(|act| &act.after).map(|e| table.edges[*e]);
+    let waiting = edges.filter(|edge| counts(model, table, edge)).map(|edge| edge.then).collect();
+    drop_with_followers(model, table, waiting, kept);
 }
 
 /// Drops the notifications that announce actions which must wait.

@@ -47,6 +47,13 @@ fn enabled(op: &Op) -> bool {
 
 /// Makes the monitors that the next role of the resource requires.
 pub(super) fn recurring(model: &mut Model<'_>, table: &mut Table, r: RscIx) {
+    if model.rscs[r].assigned.is_none() && model.follows(Rule::StopsEndMonitors) {
+        for act in table.of[r].clone() {
+            if table.acts[act].task == Task::Cancel {
+                table.clear(act, Flag::RUNNABLE);
+            }
+        }
+    }
     if model.in_maintenance(r) || model.rscs[r].blocked() {
         return;
     }

@@ -576,6 +576,7 @@ impl<'a> Replay<'_, 'a> {
             OnFail::Restart => {
                 if active {
                     self.model().rscs[r].now.failed = true;
+                    self.fence_if_offline(r, n);
                 }
             }
             OnFail::RestartContainer => {
@@ -588,6 +589,15 @@ impl<'a> Replay<'_, 'a> {
                 }
             }
             OnFail::ResetRemote => self.reset_remote(r, n, active),
+        }
+    }
+
+    /// Marks an offline node for fencing because a failed resource cannot be stopped there. The
+    /// maintenance of the node does not prevent that.
+    fn fence_if_offline(&mut self, r: RscIx, n: NodeIx) {
+        let node = &self.b.model.nodes[n];
+        if !node.online && node.kind.container().is_none() && self.b.model.managed(r) {
+            self.model().fence_node(n, "stop is unrunnable");
         }
     }
 

@@ -86,6 +86,9 @@ pub enum Rule {
     ProbesDelayStarts,
     /// Two monitors with the same interval are both left out. Otherwise the first one runs.
     SkipsAmbiguousMonitors,
+    /// A monitor that is no longer configured is not cancelled if its resource gets no node: the
+    /// stop ends it. Otherwise it is cancelled too.
+    StopsEndMonitors,
     /// A monitor with `role=Started` or `role=Unpromoted` runs in exactly that role. Otherwise it
     /// runs in both.
     MonitorRoleIsExact,

@@ -91,9 +91,10 @@ pub(super) fn before(
     }
 }
 
+/// Returns whether the node can be unfenced now. That needs fencing to be enabled.
 fn reachable(model: &Model<'_>, node: NodeIx) -> bool {
     let n = &model.nodes[node];
-    n.online && !model.unclean(node) && !n.leaving
+    n.online && !model.unclean(node) && !n.leaving && model.can_fence(node)
 }
 
 /// Requires unfencing again, because the definition of a device that provides it has changed.

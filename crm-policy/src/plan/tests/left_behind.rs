@@ -7,13 +7,13 @@ use super::recorded::{
 use crate::plan::{ActionKind, Rule, RuleSet, picture, plan};
 use crate::simulate::{Ask, input, run_as};
 
-const GUEST: &str = r#"<primitive id="vm" class="ocf" provider="pacemaker" type="Dummy"><meta_attributes id="vm-m"><nvpair id="vm-n" name="remote-node" value="guest"/></meta_attributes></primitive>"#;
+pub(super) const GUEST: &str = r#"<primitive id="vm" class="ocf" provider="pacemaker" type="Dummy"><meta_attributes id="vm-m"><nvpair id="vm-n" name="remote-node" value="guest"/></meta_attributes></primitive>"#;
 
-fn up(id: &str, kind: &str) -> String {
+pub(super) fn up(id: &str, kind: &str) -> String {
     history(id, kind, &op("start", 1, 0, 0, ""))
 }
 
-fn down(id: &str, kind: &str) -> String {
+pub(super) fn down(id: &str, kind: &str) -> String {
     history(id, kind, &op("monitor", 1, 7, 7, ""))
 }
 
@@ -23,7 +23,7 @@ fn off(id: u32, name: &str, inner: &str) -> String {
     )
 }
 
-fn behind(name: &str, inner: &str) -> String {
+pub(super) fn behind(name: &str, inner: &str) -> String {
     format!(r#"<node_state remote_node="true" id="{name}" uname="{name}">{inner}</node_state>"#)
 }
 
@@ -157,4 +157,67 @@ fn a_failure_in_a_container_stops_that_where_the_failure_was() {
     let doc = document(&no_fencing(), &(dummy("box", "") + &inside), &(alpha + &delta));
     let steps = operations(&plan(&input(&doc)));
     assert!(steps.contains(&"box stop alpha".to_owned()), "{steps:?}");
+}
+
+const DEVICE: &str = r#"<primitive id="f" class="stonith" type="fence_scsi"><meta_attributes id="f-m"><nvpair id="f-p" name="provides" value="unfencing"/></meta_attributes></primitive>"#;
+
+#[test]
+fn no_node_is_unfenced_while_fencing_is_off() {
+    let unfences = |properties: &str| {
+        let doc = document(properties, DEVICE, &(node(1, "alpha", "") + &off(2, "delta", "")));
+        plan(&input(&doc)).summary.contains(&"* Fence (on) alpha".to_owned())
+    };
+    assert!(unfences(""));
+    assert!(!unfences(&no_fencing()));
+}
+
+#[test]
+fn nothing_starts_on_an_unfencing_that_a_blocked_resource_holds_up() {
+    let blocks =
+        r#"<operations><op id="o" name="monitor" interval="10s" on-fail="block"/></operations>"#;
+    let failed = op("start", 1, 0, 0, "") + &op("monitor", 2, 1, 0, r#"interval="10000""#);
+    let status = node(1, "alpha", &lrm(&history("a", "Dummy", &failed))) + &off(2, "delta", "");
+    let plan = plan(&input(&document("", &(dummy("a", blocks) + DEVICE), &status)));
+    assert!(plan.summary.contains(&"* Fence (on) alpha".to_owned()), "{:?}", plan.summary);
+    assert_eq!(operations(&plan), ["f monitor alpha"]);
+}
+
+#[test]
+fn a_failure_makes_an_offline_node_unclean_even_in_maintenance() {
+    let clean = |rc: i32| {
+        let delta = off(2, "delta", &lrm(&history("a", "Dummy", &op("start", 1, rc, 0, ""))));
+        let mut doc = document("", &dummy("a", ""), &(node(1, "alpha", "") + &delta));
+        doc.cib.nodes[1].attributes.set("maintenance", "true");
+        picture(&input(&doc)).nodes[1].clean
+    };
+    assert!(clean(0));
+    assert!(!clean(1));
+}
+
+#[test]
+fn a_managed_group_of_unmanaged_members_is_enough_for_fencing() {
+    let unmanaged = pair("is-managed", "false");
+    let device =
+        format!(r#"<primitive id="f" class="stonith" type="x">{}</primitive>"#, meta(&unmanaged));
+    let fences = |resources: &str| {
+        let doc = document("", resources, &node(1, "alpha", ""));
+        plan(&input(&doc)).summary.iter().any(|line| line.starts_with("* Fence (reboot) delta"))
+    };
+    assert!(!fences(&device));
+    assert!(fences(&format!(r#"<group id="g">{device}</group>"#)));
+}
+
+#[test]
+fn a_deleted_monitor_is_not_cancelled_when_its_resource_stops_for_good() {
+    let ops = op("start", 1, 0, 0, "") + &op("monitor", 2, 0, 0, r#"interval="10000""#);
+    let status = node(1, "alpha", &lrm(&history("a", "Dummy", &ops)));
+    let cancels = |role: &str| {
+        let doc = document(&no_fencing(), &dummy("a", &meta(&pair("target-role", role))), &status);
+        plan(&input(&doc))
+            .actions
+            .iter()
+            .any(|a| matches!(a.kind, ActionKind::CancelMonitor { .. }))
+    };
+    assert!(cancels("Started"));
+    assert!(!cancels("Stopped"));
 }
