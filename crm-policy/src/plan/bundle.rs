@@ -95,12 +95,13 @@ fn child(bundle: &Bundle, inner: &Primitive) -> CloneResource {
         ("globally-unique", Some(&unique)),
         ("promotable", some("true")),
         ("promoted-max", (promoted > 0).then_some(promoted_max.as_str())),
+        ("notify", (inner.meta.flag("notify") == Some(true)).then_some("true")),
     ]);
     CloneResource {
         id: format!("{}-{suffix}", bundle.id),
         description: None,
         child: Box::new(Resource::Primitive(Primitive {
-            // Its node is fixed, so utilization has no effect.
+            // Its container uses the capacity, on the host.
             utilization: NvSet::default(),
             ..inner.clone()
         })),
@@ -168,7 +169,10 @@ fn container(bundle: &Bundle, number: u32, addresses: &[String]) -> Primitive {
         ("monitor_cmd", Some("/bin/true")),
     ]);
     let id = format!("{}-{}-{number}", bundle.id, engine.name());
-    primitive(id, agent("heartbeat", engine.name()), params, &[("interval", Some("60s"))])
+    Primitive {
+        utilization: bundle.child.as_ref().map(|p| p.utilization.clone()).unwrap_or_default(),
+        ..primitive(id, agent("heartbeat", engine.name()), params, &[("interval", Some("60s"))])
+    }
 }
 
 /// Returns the options of the container's command, and the directories that must exist for it.
@@ -288,11 +292,14 @@ fn mounts(bundle: &Bundle, name: &str, inside: bool) -> Vec<Mount> {
     });
     let mut out: Vec<Mount> = mapped.collect();
     if inside {
+        let has_logs = out.iter().any(|mount| mount.target == LOGS.1);
         let mut more = |source: String, target: &str, own| {
             out.push(Mount { source, target: target.to_owned(), options: None, own });
         };
         more(KEY.to_owned(), KEY, false);
-        more(format!("{}/{name}", LOGS.0), LOGS.1, true);
+        if !has_logs {
+            more(format!("{}/{name}", LOGS.0), LOGS.1, true);
+        }
     }
     out
 }

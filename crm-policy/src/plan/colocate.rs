@@ -129,13 +129,21 @@ impl<'a> Model<'a> {
     /// attribute do.
     pub(super) fn same_place(&self, a: NodeIx, b: NodeIx, c: &Coloc<'_>) -> bool {
         if a == b || c.attribute == "#uname" {
-            return self.outside(a) == self.outside(b);
+            let (a, b) = (self.outside(a), self.outside(b));
+            return a == b || (self.nameless(a) && self.nameless(b));
         }
         match (self.attribute_at(a, c), self.attribute_at(b, c)) {
             (Some(a), Some(b)) => a.eq_ignore_ascii_case(b),
             (None, None) => true,
             (Some(_), None) | (None, Some(_)) => false,
         }
+    }
+
+    /// Returns whether a node lacks the attribute `#uname`. Pacemaker gives it to a remote or guest
+    /// node only when it reads that node's configuration or status.
+    pub(super) fn nameless(&self, node: NodeIx) -> bool {
+        let node = &self.nodes[node];
+        node.kind.connection().is_some() && !node.read && node.permanent.is_none()
     }
 
     /// Returns its future node; for a collection only if that is a single node.

@@ -32,9 +32,13 @@ struct Discoveries {
 /// Applies locations and stickiness, and reads the colocations.
 pub(super) fn apply<'a>(model: &mut Model<'a>) {
     let bans: Vec<Vec<Score>> = model.rscs.iter().map(|r| r.scores.clone()).collect();
-    for rsc in &mut model.rscs {
+    for r in 0..model.rscs.len() {
+        let inside = model.own_inside(r).is_some();
+        let rsc = &mut model.rscs[r];
         rsc.rank = Score::new(i64::from(rsc.meta.priority));
-        if !model.props.symmetric {
+        // The connection into a container and the instance there need no location of their own.
+        let implied = inside || (rsc.connection_of.is_some() && rsc.container.is_some());
+        if !model.props.symmetric && !implied {
             // No node is allowed unless a location constraint allows it.
             rsc.scores.fill(Score::NEG_INF);
             rsc.opted_in = vec![false; model.nodes.len()];

@@ -70,6 +70,13 @@ fn before(model: &Model<'_>, table: &mut Table, act: ActIx, down: RscIx, more: L
     table.order(model, End::Act(act), End::Op(down, Task::Stop), Link::ORDERED | more);
 }
 
+/// Returns the task that decides the order. Both halves of a migration use the connection where it
+/// is now, as a stop does.
+fn ordered_as(table: &Table, act: ActIx) -> Task {
+    let task = table.acts[act].task;
+    if matches!(task, Task::MigrateTo | Task::MigrateFrom) { Task::Stop } else { task }
+}
+
 fn recurring(table: &Table, act: ActIx) -> bool {
     table.acts[act].interval_ms > 0
 }
@@ -81,7 +88,7 @@ fn guest(model: &mut Model<'_>, table: &mut Table, (act, n): (ActIx, NodeIx), co
     if failed {
         model.fence_node(n, "container failed");
     }
-    match table.acts[act].task {
+    match ordered_as(table, act) {
         Task::Start | Task::Promote => {
             after(model, table, container, act, Link::FIRST_IMPLIES_THEN);
             after(model, table, connection, act, Link::NONE);
@@ -102,7 +109,7 @@ fn guest(model: &mut Model<'_>, table: &mut Table, (act, n): (ActIx, NodeIx), co
 fn remote(model: &mut Model<'_>, table: &mut Table, (act, n): (ActIx, NodeIx), connection: RscIx) {
     let way = model.way(n, connection);
     let ends = model.rscs[connection].next_role == Role::Stopped;
-    match table.acts[act].task {
+    match ordered_as(table, act) {
         Task::Start | Task::Promote => {
             let more = if way == Way::Failed { Link::FIRST_IMPLIES_THEN } else { Link::NONE };
             after(model, table, connection, act, more);

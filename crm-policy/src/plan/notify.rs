@@ -1,6 +1,7 @@
 //! Notifications: instances of a clone are notified before and after others of them start, stop,
 //! are promoted or demoted (`notify`).
 
+use super::Rule;
 use super::actions::{ActIx, Flag, Of, Stage, Table, Task};
 use super::model::{Kind, Model, NodeIx, RscIx};
 use super::order::Link;
@@ -156,14 +157,24 @@ fn tell_leaf(model: &mut Model<'_>, table: &mut Table, r: RscIx, task: Task, poi
         return;
     };
     let start = table.find(r, Task::Start, None);
-    if start.is_some_and(|s| !table.flags(s).optional() && !table.flags(s).runnable()) {
-        // It will not run there.
+    if start.is_some_and(|s| stays_away(model, table, s)) {
         return;
     }
     if task != Task::Start || start.is_none_or(|s| table.flags(s).optional()) {
         before(model, table, (r, task), node, points);
     }
     afterwards(model, table, (r, task), node, points);
+}
+
+/// Returns whether the instance with this start hears nothing of starts and promotions, because it
+/// will not run. With [`Rule::AnnouncesWhatWaits`] it only matters whether its node can be reached.
+fn stays_away(model: &Model<'_>, table: &Table, start: ActIx) -> bool {
+    if !model.follows(Rule::AnnouncesWhatWaits) {
+        return !table.flags(start).optional() && !table.flags(start).runnable();
+    }
+    let connection = table.acts[start].node.and_then(|n| model.nodes[n].kind.connection());
+    let up = connection.and_then(|c| table.find(c, Task::Start, None));
+    up.is_some_and(|up| !table.flags(up).runnable())
 }
 
 fn before(

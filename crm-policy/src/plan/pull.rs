@@ -214,8 +214,10 @@ impl Model<'_> {
         let c = &self.colocs[ix];
         let usable = |m: &NodeIx| self.nodes[*m].available();
         let best = |n: NodeIx| {
-            if c.attribute == "#uname" {
-                return Some(own[n]).filter(|_| usable(&n));
+            // The node inside a bundle's container counts as its host.
+            let host = self.outside(n);
+            if c.attribute == "#uname" && !self.nameless(host) {
+                return [n, host].into_iter().filter(usable).map(|m| own[m]).max();
             }
             let same = (0..own.len()).filter(|m| usable(m) && self.same_place(n, *m, c));
             same.map(|m| own[m]).max()

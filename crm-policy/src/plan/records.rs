@@ -177,6 +177,9 @@ impl<'a> Replay<'_, 'a> {
                 self.b.model.rscs[connection].now.preset = Some(Role::Stopped);
             }
             if !node.read {
+                // Its attributes are as outdated as its history.
+                self.b.model.nodes[n].transient = None;
+                self.b.model.failures[n] = super::observed::Failures::default();
                 self.b.model.remote_state(n);
             }
         }

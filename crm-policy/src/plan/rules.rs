@@ -54,7 +54,7 @@ pub enum Rule {
     /// A member of a group with `resource-discovery=exclusive` may also run where it is not probed.
     /// Otherwise it may not.
     MembersRunUnprobed,
-    /// Instances on nodes that are offline or shutting down are placed last. Otherwise only their
+    /// Instances on members that are offline or shutting down are placed last. Otherwise only their
     /// colocations count.
     LostInstancesComeLast,
     /// An unmanaged instance beyond `clone-max` counts as stopped. Otherwise it keeps its node.

@@ -135,7 +135,9 @@ impl Model<'_> {
     fn bound_score(&mut self, i: RscIx, node: NodeIx) -> Score {
         let (this_with, with_this) = (self.this_with_list(i), self.with_this_list(i));
         let there = &self.nodes[node];
-        let lost = self.follows(Rule::LostInstancesComeLast) && (!there.online || there.leaving);
+        let member = there.kind.connection().is_none();
+        let lost =
+            self.follows(Rule::LostInstancesComeLast) && member && (!there.online || there.leaving);
         let own = if lost { Score::NEG_INF } else { Score::ZERO };
         if this_with.is_empty() && with_this.is_empty() {
             return own;

@@ -32,7 +32,7 @@ fn waits(plan: &Plan, then: usize, first: usize) -> bool {
     })
 }
 
-fn located(mut doc: Document, resource: &str, places: &[(&str, bool, i64)]) -> Document {
+pub(super) fn located(mut doc: Document, resource: &str, places: &[(&str, bool, i64)]) -> Document {
     for (node, promoted, score) in places {
         doc.cib.constraints.push(crm_core::cib::Constraint::Location(crm_core::cib::Location {
             id: format!("l-{node}"),

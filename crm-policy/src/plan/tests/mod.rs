@@ -1,5 +1,6 @@
 //! Scenario tests and general properties of the engine, on a small simulated cluster.
 
+mod behind;
 mod blind;
 mod failures;
 mod histories;
