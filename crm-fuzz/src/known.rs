@@ -35,6 +35,7 @@ const OLD_RULES: &[(&str, How)] = &[
     ("asked-twice", How::Rule(Rule::AskedTwice)),
     ("unheard", How::Rule(Rule::Unheard)),
     ("probes-stop", How::Rule(Rule::ProbesStop)),
+    ("old-host", How::Rule(Rule::AsksOldHost)),
     ("all-tell", How::Rule(Rule::AllOperationsTell)),
     ("roles-in-rules", How::Edit(without_roles_in_rules)),
 ];

@@ -17,11 +17,12 @@ use std::process::ExitCode;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 const HELP: &str = "\
-crm-fuzz [--seeds A..B] [--only F,..] [--without F,..] [--with F,..] [--jobs N] [--show N] [--keep DIR] [--allow N] [--near DIR] [--print SEED] [--plan FILE [--rules R,..]]
+crm-fuzz [--seeds A..B] [--only F,..] [--without F,..] [--with F,..] [--jobs N] [--show N] [--keep DIR] [--allow N] [--near DIR] [--operations] [--print SEED] [--plan FILE [--rules R,..]]
   --seeds A..B,C  which random clusters (0..300)
   --only, --without   features; `--only help` lists them
   --with F,..     these too, of those that are only there on request
   --near DIR      not clusters of our own: the documents there, changed a little (the first round: as they are)
+  --operations    compare the executed operations too: probes, monitors, notifications
   --show N        cut down and print the first N differences (3)
   --keep DIR      write each difference that is cut down as AREA-SEED.xml and .txt
   --allow N       so many of them may differ
@@ -33,6 +34,8 @@ struct Options {
     mask: Mask,
     /// Use variations of these cases in place of random clusters.
     near: Option<Cases>,
+    /// A difference in the executed operations counts too.
+    operations: bool,
     jobs: usize,
     show: usize,
     keep: Option<PathBuf>,
@@ -52,6 +55,7 @@ fn options() -> Result<Options, String> {
         seeds: (0..300).collect(),
         mask: Mask::default(),
         near: None,
+        operations: false,
         jobs: 2,
         show: 3,
         keep: None,
@@ -79,6 +83,7 @@ fn options() -> Result<Options, String> {
             "--without" => out.mask.without = features(&value()?)?,
             "--with" => out.mask.with = features(&value()?)?,
             "--near" => out.near = Some(Cases::of(&PathBuf::from(value()?))?),
+            "--operations" => out.operations = true,
             "--jobs" => out.jobs = usize::try_from(number(&value()?)?).unwrap_or(1).max(1),
             "--show" => out.show = usize::try_from(number(&value()?)?).unwrap_or(usize::MAX),
             "--keep" => out.keep = Some(PathBuf::from(value()?)),
@@ -136,7 +141,12 @@ enum Verdict {
     Refused(String),
 }
 
-fn judge(document: &Xml, oracle: &Oracle, named: Option<(u64, &Named)>) -> Verdict {
+fn judge(
+    options: &Options,
+    document: &Xml,
+    oracle: &Oracle,
+    named: Option<(u64, &Named)>,
+) -> Verdict {
     let ours = ours(document);
     let theirs = match oracle.decide(document) {
         Ok((theirs, _)) => theirs,
@@ -145,7 +155,7 @@ fn judge(document: &Xml, oracle: &Oracle, named: Option<(u64, &Named)>) -> Verdi
         Err(why) => return Verdict::Refused(format!("theirs: {why}")),
     };
     match ours {
-        Ok((ours, _)) => compare(document, &ours, &theirs, named),
+        Ok((ours, _)) => compare(options, document, &ours, &theirs, named),
         Err(why) => Verdict::Refused(format!("ours: {why}")),
     }
 }
@@ -169,23 +179,27 @@ fn judge_near(
             return Ok(Verdict::Named("the case itself differs".to_owned()));
         }
     }
-    Ok(judge(document, oracle, Some((seed, named))))
+    Ok(judge(options, document, oracle, Some((seed, named))))
 }
 
 fn compare(
+    options: &Options,
     document: &Xml,
     ours: &Decision,
     theirs: &Decision,
     named: Option<(u64, &Named)>,
 ) -> Verdict {
     let levels = Levels::of(ours, theirs);
+    let different = || Verdict::Different(levels, named::mark(ours, theirs));
     if !levels.decides_differently() {
+        if options.operations && levels.executed && ours.operations() != theirs.operations() {
+            return different();
+        }
         return Verdict::Same { executed: !levels.executed };
     }
     if let Some(cause) = named.and_then(|(seed, list)| list.cause(seed, ours, theirs)) {
         return Verdict::Named(cause.to_owned());
     }
-    let different = || Verdict::Different(levels, named::mark(ours, theirs));
     let search = if named.is_some() { Search::Whole } else { Search::Quick };
     known::name(document, theirs, search).map_or_else(different, Verdict::Known)
 }
@@ -226,12 +240,12 @@ fn judge_all(options: &Options) -> Result<Vec<(u64, Verdict)>, String> {
 fn explain(seed: u64, options: &Options) -> Result<(), String> {
     let oracle = Oracle::find("explain").ok_or("crm_simulate is not installed")?;
     let document = options.document(seed)?;
-    let first = judge(&document, &oracle, None);
+    let first = judge(options, &document, &oracle, None);
     let refused = matches!(first, Verdict::Refused(_));
     // Do not reduce it to a document with another kind of difference: in the state before the
     // transition.
     let seen = |v: &Verdict| matches!(v, Verdict::Different(levels, _) if levels.before);
-    let small = minimise(&document, 1500, &mut |d| match judge(d, &oracle, None) {
+    let small = minimise(&document, 1500, &mut |d| match judge(options, d, &oracle, None) {
         found @ Verdict::Different(..) => !refused && seen(&found) == seen(&first),
         Verdict::Refused(why) => refused && why.starts_with("ours"),
         _ => false,

@@ -32,6 +32,12 @@ pub struct Decision {
 }
 
 impl Decision {
+    /// Returns the executed actions without the points in the order.
+    #[must_use]
+    pub fn operations(&self) -> Vec<&String> {
+        self.executed.iter().filter(|a| !a.starts_with("Pseudo")).collect()
+    }
+
     /// Returns the actions without shutdowns, which only appear when they are executed.
     #[must_use]
     pub fn announced(&self) -> Vec<&String> {

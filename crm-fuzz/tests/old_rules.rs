@@ -54,6 +54,14 @@ fn what_the_promoted_instance_follows_was_asked_twice() {
 }
 
 #[test]
+fn a_container_that_starts_had_no_host_to_ask_for_a_promotion_score() {
+    let only = ["bundles", "notified"].map(str::to_owned).into();
+    let (old, new) = old_and_new("old-host", &cluster(50, &Mask { only, ..Mask::default() }));
+    let promotes = |d: &Decision| d.actions.iter().any(|a| a.starts_with("Promote s0"));
+    assert_eq!((promotes(&old), promotes(&new)), (false, true));
+}
+
+#[test]
 fn every_old_rule_has_a_name() {
     let named = known::names().filter_map(|name| known::rules(name).ok());
     let all = named.fold(RuleSet::PACEMAKER, RuleSet::and);

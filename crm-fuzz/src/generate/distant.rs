@@ -54,6 +54,9 @@ pub(super) fn add(document: Xml, seed: u64, mask: &Mask) -> Xml {
         }
     }
     extra.constraints();
+    if mask.wants("notified") {
+        extra.notified();
+    }
     extra.document
 }
 
@@ -62,6 +65,24 @@ pub(super) fn section<'x>(at: &'x mut Xml, name: &str) -> Option<&'x mut Xml> {
         return Some(at);
     }
     at.children.iter_mut().find_map(|child| section(child, name))
+}
+
+/// Calls `change` for every element with this name.
+pub(super) fn each(at: &mut Xml, name: &str, change: &mut impl FnMut(&mut Xml)) {
+    if at.name == name {
+        change(at);
+    }
+    for child in &mut at.children {
+        each(child, name, change);
+    }
+}
+
+/// Adds a set of attributes to the state of a node.
+pub(super) fn add_attributes(state: &mut Xml, node: &str, set: Xml) {
+    match section(state, "transient_attributes") {
+        Some(all) => all.push(set),
+        None => state.push(Xml::new("transient_attributes", &[("id", node)]).holding(set)),
+    }
 }
 
 fn primitive(id: &str, [class, provider, kind]: [&str; 3]) -> Xml {
@@ -118,11 +139,18 @@ impl Extra {
                 &[("start", 0, 0)]
             };
             let told = self.history(id, agent, ops);
-            let states = section(&mut self.document, "status").map(|s| &mut s.children);
-            let own = states.into_iter().flatten().find(|s| s.attr("uname") == Some(&host));
-            if let Some(list) = own.and_then(|s| section(s, "lrm_resources")) {
-                list.push(told);
-            }
+            self.record(&host, told);
+        }
+    }
+
+    fn state_of(&mut self, node: &str) -> Option<&mut Xml> {
+        let states = &mut section(&mut self.document, "status")?.children;
+        states.iter_mut().find(|s| s.attr("uname") == Some(node))
+    }
+
+    fn record(&mut self, node: &str, history: Xml) {
+        if let Some(list) = self.state_of(node).and_then(|s| section(s, "lrm_resources")) {
+            list.push(history);
         }
     }
 
@@ -222,6 +250,84 @@ impl Extra {
             self.state(&node, told.into_iter().collect());
         }
         self.names.push(id);
+    }
+
+    /// Runs clones with notifications behind the connections, and makes some of these stop or move.
+    fn notified(&mut self) {
+        let states = self.document.find("node_state").into_iter();
+        let distant = states.filter(|s| s.attr("remote_node").is_some());
+        let names = distant.filter_map(|s| s.attr("uname")).map(str::to_owned);
+        let (replicas, distant): (Vec<_>, Vec<_>) = names.partition(|n| n.starts_with('b'));
+        if !distant.is_empty() {
+            self.notified_clone(&[self.hosts.clone(), distant.clone()].concat());
+        }
+        for node in distant {
+            self.disturb(&node.replace('g', "vm"));
+        }
+        for bundle in replicas.iter().filter_map(|n| n.strip_suffix("-0")) {
+            let inner = bundle.replace('b', "s");
+            let target = self.dice.pick(&["host", "container"]);
+            self.set_meta(&inner, &[("notify", "true"), ("container-attribute-target", target)]);
+            for node in [self.hosts.clone(), replicas.clone()].concat() {
+                self.promotion_score(&inner, &node);
+            }
+            self.disturb(bundle);
+        }
+    }
+
+    fn notified_clone(&mut self, nodes: &[String]) {
+        let roles = self.dice.percent(60);
+        let agent = if roles { STATEFUL } else { DUMMY };
+        let meta = self.meta("told", &[("notify", "true"), ("promotable", &roles.to_string())]);
+        let monitor = Xml::new("op", &[("id", "t-op"), ("name", "monitor"), ("interval", "10s")]);
+        let inner = primitive("t", agent).holding(Xml::new("operations", &[]).holding(monitor));
+        self.push("resources", Xml::new("clone", &[("id", "told")]).holding(meta).holding(inner));
+        let promoted = self.dice.below(nodes.len());
+        for (at, node) in nodes.iter().enumerate() {
+            let ops: &[(&str, u8, u8)] = if self.dice.percent(20) {
+                &[("monitor", 7, 7)]
+            } else if roles && at == promoted {
+                &[("start", 0, 0), ("promote", 0, 0)]
+            } else {
+                &[("start", 0, 0)]
+            };
+            let history = self.history("t", agent, ops);
+            self.record(node, history);
+            self.promotion_score("t", node);
+        }
+    }
+
+    fn promotion_score(&mut self, id: &str, node: &str) {
+        let score = self.dice.between(1, 1000).to_string();
+        let mut set = self.meta(&format!("{node}-{id}"), &[(&format!("master-{id}"), &score)]);
+        set.name = "instance_attributes";
+        if let Some(state) = self.state_of(node) {
+            add_attributes(state, node, set);
+        }
+    }
+
+    fn set_meta(&mut self, id: &str, pairs: &[(&str, &str)]) {
+        let set = self.meta(&format!("{id}-more"), pairs);
+        for kind in ["primitive", "bundle"] {
+            each(&mut self.document, kind, &mut |resource| {
+                if resource.attr("id") == Some(id) {
+                    resource.push(set.clone());
+                }
+            });
+        }
+    }
+
+    /// Stops a resource, bans it from a member, or draws it to one.
+    fn disturb(&mut self, id: &str) {
+        match self.dice.below(4) {
+            0 => self.set_meta(id, &[("target-role", "Stopped")]),
+            way => {
+                let host = &self.hosts[self.dice.below(self.hosts.len())];
+                let score = if way == 1 { "100" } else { "-INFINITY" };
+                let at = Xml::new("rsc_location", &[("id", &format!("{id}-at")), ("rsc", id)]);
+                self.push("constraints", at.with("node", host).with("score", score));
+            }
+        }
     }
 
     fn constraints(&mut self) {

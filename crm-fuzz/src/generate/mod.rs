@@ -21,6 +21,7 @@ use std::collections::BTreeSet;
 pub const ON_REQUEST: &[&str] = &[
     "ages",
     "bundles",
+    "crowded",
     "default-rules",
     "deleted",
     "disconnected",
@@ -28,6 +29,7 @@ pub const ON_REQUEST: &[&str] = &[
     "levels",
     "lifetimes",
     "locks",
+    "notified",
     "old-names",
     "patterns",
     "reloads",

@@ -1,9 +1,9 @@
 //! Adds troubles to a finished cluster, on request only: what was deleted from the configuration
-//! but left histories, connections and containers that failed, failures of different ages, and
-//! resources that are locked to a node that was shut down.
+//! but left histories, connections and containers that failed, failures of different ages,
+//! resources that are locked to a node that was shut down, and nodes with little capacity.
 
 use super::Mask;
-use super::distant::section;
+use super::distant::{add_attributes, each, section};
 use crate::dice::Dice;
 use crate::tree::Xml;
 
@@ -17,7 +17,8 @@ struct Trouble {
 pub(super) fn add(document: Xml, seed: u64, mask: &Mask) -> Xml {
     let mut trouble = Trouble { dice: Dice::new(seed ^ 0x74_726f_7562_6c65), document, ids: 0 };
     type Add = fn(&mut Trouble);
-    let all: [(&str, Add); 4] = [
+    let all: [(&str, Add); 5] = [
+        ("crowded", Trouble::crowded),
         ("ages", Trouble::ages),
         ("disconnected", Trouble::disconnected),
         ("deleted", Trouble::deleted),
@@ -29,16 +30,6 @@ pub(super) fn add(document: Xml, seed: u64, mask: &Mask) -> Xml {
         }
     }
     trouble.document
-}
-
-/// Calls `change` for every element with this name.
-fn each(at: &mut Xml, name: &str, change: &mut impl FnMut(&mut Xml)) {
-    if at.name == name {
-        change(at);
-    }
-    for child in &mut at.children {
-        each(child, name, change);
-    }
 }
 
 /// Returns whether an element refers to one of these ids.
@@ -90,6 +81,25 @@ impl Trouble {
         }
         if let Some(options) = section(&mut self.document, "crm_config") {
             options.push(set);
+        }
+    }
+
+    /// Gives nodes little capacity, and makes primitives use it. There is one
+    /// kind of capacity and the amounts are rarely equal, so a tie seldom decides.
+    fn crowded(&mut self) {
+        let strategy = self.dice.pick(&["utilization", "balanced", "minimal"]);
+        self.options(&[("placement-strategy", strategy)]);
+        let dice = &mut self.dice;
+        for (kind, odds, most) in [("node", 100, 9000), ("primitive", 70, 3000)] {
+            each(&mut self.document, kind, &mut |owner| {
+                owner.children.retain(|c| c.name != "utilization");
+                if dice.percent(odds) {
+                    let id = format!("room-{}", owner.attr("id").unwrap_or_default());
+                    let pair = Xml::new("nvpair", &[("id", &format!("{id}-cpu")), ("name", "cpu")]);
+                    let pair = pair.with("value", &dice.between(1, most).to_string());
+                    owner.children.insert(0, Xml::new("utilization", &[("id", &id)]).holding(pair));
+                }
+            });
         }
     }
 
@@ -158,7 +168,7 @@ impl Trouble {
                 let pair = Xml::new("nvpair", &[("id", &format!("{name}-{what}")), ("name", what)]);
                 let set = Xml::new("instance_attributes", &[("id", &format!("{name}-attributes"))]);
                 let set = set.holding(pair.with("value", "true"));
-                state.push(Xml::new("transient_attributes", &[("id", &name)]).holding(set));
+                add_attributes(state, &name, set);
             }
         });
         let interval = self.pair("reconnect_interval", "60");
@@ -249,7 +259,7 @@ mod tests {
             mask.with.insert(name.to_owned());
             mask
         };
-        for name in ["ages", "deleted", "locks"] {
+        for name in ["ages", "crowded", "deleted", "locks"] {
             let changes = |seed| cluster(seed, &with(name)) != cluster(seed, &Mask::default());
             assert!((0..20).any(changes), "{name}");
         }

@@ -1,6 +1,7 @@
 //! Bundles in the model: the containers are instances of a collection, and the other parts of a
 //! replica follow its container.
 
+use super::Rule;
 use super::bundle::Parts;
 use super::meta;
 use super::model::{BundleIx, CloneInfo, Coloc, ColocIx, Kind, Model, NodeIx, ReplicaIx, RscIx};
@@ -182,7 +183,11 @@ impl Model<'_> {
         if !self.bundle_of(r).is_some_and(on_host) {
             return Some(node);
         }
-        self.nodes[node].kind.container().and_then(|c| self.host(c))
+        let container = self.nodes[node].kind.container()?;
+        if self.follows(Rule::AsksOldHost) {
+            return self.rscs[container].active.first().map(|a| a.node);
+        }
+        self.host(container)
     }
 
     /// Returns the address resources of a bundle.

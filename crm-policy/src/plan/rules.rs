@@ -150,6 +150,9 @@ pub enum Rule {
     /// The choice of the instance to promote includes the node preferences of the resources that it
     /// follows, though those are already placed.
     AskedTwice,
+    /// With `container-attribute-target=host`, the promotion score is that of the host where the
+    /// container runs now, not where it will run.
+    AsksOldHost,
     /// Every recorded operation except a notification shows that a stopped resource is active, also
     /// a reload or the cancellation of a monitor.
     AllOperationsTell,
