@@ -194,6 +194,8 @@ impl Controller {
                 self.fence(fencer::Event::Tick);
             }
             Mode::Joining => self.fence(fencer::Event::Tick),
+            // One of two nodes loses its leadership by fencing the other.
+            Mode::Follower if self.leadership.leader.is_none() => self.fence(fencer::Event::Tick),
             Mode::Follower | Mode::NoQuorum => self.drop_fencing(),
         }
         self.write_records();
@@ -270,15 +272,14 @@ impl Controller {
         out
     }
 
-    /// Starts the requests of operators that are in the log.
+    /// Starts the requests of operators that are in the log. A node that is alone takes those to
+    /// fence its peer, so that the peer is not fenced once more when there is a leader again.
     fn take_requests(&mut self) {
-        if self.mode() != Mode::Leader {
-            return;
-        }
+        let leads = self.mode() == Mode::Leader;
         for (id, request) in self.state.fencing.requests.clone() {
             let known = self.fences.asked.values().any(|a| *a == Asked::Log(id))
                 || self.fences.unwritten.iter().any(|u| u.requests.contains(&id));
-            if !known {
+            if !known && (leads || (!request.confirm && request.target != self.me)) {
                 self.ask_for(Asked::Log(id), request);
             }
         }
@@ -308,9 +309,15 @@ impl Controller {
         if confirm {
             let order = self.new_order(who, &target);
             if self.alive(&target) {
-                let why = format!(
-                    "{target} is alive: it sends heartbeats or volume data, or has just reported its status"
-                );
+                let why = if self.now_ms < self.listening_ms() {
+                    format!(
+                        "this node has just started, and still listens whether {target} is alive: try again"
+                    )
+                } else {
+                    format!(
+                        "{target} is alive: it sends heartbeats or volume data, or has just reported its status"
+                    )
+                };
                 self.refuse_to_confirm(order, target, by, why);
             } else {
                 self.fence_with(fencer::Event::Confirm { target, by }, Some(order));
@@ -385,6 +392,10 @@ impl Controller {
         for node in self.others() {
             let asked = Asked::Cluster(node.clone());
             if self.is_fenced(node) || self.fences.asked.values().any(|a| *a == asked) {
+                continue;
+            }
+            // A reboot would switch on again what an operator is switching off.
+            if self.fences.fencer.pending().contains(node.as_str()) {
                 continue;
             }
             let session = self.state.status.nodes.get(node).map_or(0, |s| s.session);

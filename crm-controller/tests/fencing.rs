@@ -374,6 +374,32 @@ fn a_confirmation_is_void_when_the_node_goes_on_being_heard() -> Result<(), Stri
 }
 
 #[test]
+fn a_request_is_carried_out_once_although_it_costs_the_leadership() -> Result<(), String> {
+    for action in [None, Some(crm_core::fencing::Action::Off)] {
+        let mut alpha = Alpha::new("")?;
+        let (target, by) = ("gamma".to_owned(), "root".to_owned());
+        alpha.happens(Event::FencingAsked(FenceRequest { target, action, by, confirm: false }));
+        alpha.settle();
+        alpha.hears(&["beta"]);
+        for me_leader in [false, true] {
+            let leader = me_leader.then(|| "alpha".to_owned());
+            alpha.happens(Event::Leadership(Leadership {
+                leader,
+                term: 2,
+                quorate: true,
+                me_leader,
+                ..Leadership::default()
+            }));
+        }
+        alpha.ends(0)?;
+        alpha.passes(1_000);
+        assert_eq!(alpha.targets(), ["gamma"]);
+        assert_eq!(alpha.state.fencing.requests.len(), 0);
+    }
+    Ok(())
+}
+
+#[test]
 fn one_that_leads_again_can_fence_as_before() -> Result<(), String> {
     let mut alpha = Alpha::new("")?;
     let lead = |me_leader: bool| {
