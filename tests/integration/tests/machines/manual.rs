@@ -167,6 +167,7 @@ fn fencing() -> Result<()> {
         machines.healthy("alpha")?;
     }
     page.finish()?;
+    ensure!(machines.run("delta", "true").is_err(), "delta did not stay off");
     machines.control(&["on", "delta"])?;
     machines.healthy("alpha")
 }
@@ -180,7 +181,7 @@ fn a_person_confirms_that_a_node_is_off() -> Result<()> {
         if restart {
             machines.control(&["off", "alpha"])?;
             machines.control(&["on", "alpha"])?;
-            machines.until("alpha", "crm status | grep 'NO QUORUM\\|WAITING'")?;
+            machines.until("alpha", "crm status | grep 'NO QUORUM'")?;
         }
         Reader::open(&machines, page, &[])?.finish()?;
         machines.until("alpha", "grep kept /srv/file")?;
@@ -334,8 +335,14 @@ fn a_volume_and_a_split_brain() -> Result<()> {
         "alpha",
         "crm cluster status | grep DIVERGED; crm volume status | grep StandAlone",
     )?;
-    Reader::open(&machines, "tasks/split-brain.md", &[("--keep alpha", "--keep alpha --yes")])?
-        .finish()?;
+    let mut page =
+        Reader::open(&machines, "tasks/split-brain.md", &[("--keep alpha", "--keep alpha --yes")])?;
+    page.up_to("resolve")?;
+    machines.until(
+        "delta",
+        "crm status | grep 'Unpromoted: . alpha delta'; crm volume status | grep StandAlone",
+    )?;
+    page.finish()?;
     machines.healthy("delta")?;
     machines
         .run("delta", "crm resource promote disks --wait; crm node standby alpha --wait; mount /dev/drbd0 /srv; grep alpha /srv/file")
