@@ -1,9 +1,10 @@
 //! Carries out a plan: issues its actions in order and processes their results.
 //!
 //! Each action goes `waiting -> running -> done | failed`, or `waiting -> skipped` when an action
-//! that it needs did not succeed. No action starts twice, and none starts after an abort. A report
-//! that arrives after its action was given up is ignored here: it is in the status, and the next
-//! plan is made from that. The work is linear in actions and needs, whatever the plan's size.
+//! that it needs did not succeed. No action starts twice. After an abort, only the notifications of
+//! what has been done start, because no later plan would send them. A report that arrives after its
+//! action was given up is ignored here: it is in the status, and the next plan is made from that.
+//! The work is linear in actions and needs, whatever the plan's size.
 
 #[cfg(test)]
 mod tests;
@@ -74,7 +75,7 @@ pub enum Event {
         /// Its name.
         node: String,
     },
-    /// There is new information: start no more actions.
+    /// There is new information: change nothing more.
     Abort,
     /// Time passed.
     Tick,
@@ -123,12 +124,13 @@ struct Lane {
     ready_migrations: BTreeSet<(i64, usize)>,
     running: usize,
     running_migrations: usize,
+    lost: bool,
 }
 
 impl Lane {
     /// Returns the ready action with the highest priority that the limits allow.
     fn next(&self, limits: Limits) -> Option<(i64, usize)> {
-        if self.running >= limits.node {
+        if self.lost || self.running >= limits.node {
             return None;
         }
         let migration = self.ready_migrations.first();
@@ -216,7 +218,7 @@ impl Transition {
             Event::Done { action, ok } => self.settle(index(action), ok),
             Event::Refused { action } => self.settle(index(action), false),
             Event::NodeLost { node } => self.lose(&node),
-            Event::Abort => self.aborted = true,
+            Event::Abort => self.abort(),
             Event::Tick => {}
         }
         self.expire(now_ms);
@@ -281,6 +283,9 @@ impl Transition {
             self.points.push(at);
             return;
         };
+        if self.aborted && !tells_of_the_past(&action.kind) {
+            return;
+        }
         let lane = self.lanes.entry(node.to_owned()).or_default();
         if is_migration(&action.kind) {
             lane.ready_migrations.insert(key);
@@ -301,7 +306,18 @@ impl Transition {
         }
     }
 
+    fn abort(&mut self) {
+        self.aborted = true;
+        let actions = &self.plan.actions;
+        for lane in self.lanes.values_mut() {
+            lane.ready_migrations.clear();
+            lane.ready
+                .retain(|(_, at)| actions.get(*at).is_some_and(|a| tells_of_the_past(&a.kind)));
+        }
+    }
+
     fn lose(&mut self, node: &str) {
+        self.lanes.entry(node.to_owned()).or_default().lost = true;
         let here =
             |at: &usize| self.plan.actions.get(*at).is_some_and(|a| node_of(&a.kind) == Some(node));
         let lost: Vec<usize> = self.overdue.iter().map(|(_, at)| *at).filter(here).collect();
@@ -319,7 +335,7 @@ impl Transition {
     }
 
     fn start_ready(&mut self, now_ms: u64) {
-        while !self.aborted {
+        loop {
             if let Some(point) = self.points.pop() {
                 self.waiting -= 1;
                 self.succeed(point);
@@ -391,4 +407,10 @@ fn node_of(kind: &ActionKind) -> Option<&str> {
 
 fn is_migration(kind: &ActionKind) -> bool {
     matches!(kind, ActionKind::Op(spec) if spec.op == "migrate_to" || spec.op == "migrate_from")
+}
+
+fn tells_of_the_past(kind: &ActionKind) -> bool {
+    let ActionKind::Op(spec) = kind else { return false };
+    spec.op == "notify"
+        && spec.params.get("CRM_meta_notify_type").is_some_and(|when| when == "post")
 }

@@ -61,6 +61,26 @@ fn an_abort_starts_nothing_and_waits_for_what_runs() {
 }
 
 #[test]
+fn what_was_done_is_told_after_an_abort_too() {
+    let notify = |node, when: &str| {
+        let mut action = op(node, &[1]);
+        let ActionKind::Op(spec) = &mut action.kind else { unreachable!() };
+        spec.op = "notify".to_owned();
+        spec.params.insert("CRM_meta_notify_type".to_owned(), when.to_owned());
+        action
+    };
+    let done = Action { kind: ActionKind::Pseudo { name: "done".to_owned() }, ..op("a", &[0]) };
+    let all =
+        vec![op("a", &[]), done, notify("b", "post"), notify("b", "pre"), notify("c", "post")];
+    let mut t = Transition::new(plan(all), (1, 1), Limits::default());
+    t.handle(0, Event::Tick);
+    t.handle(1, Event::Abort);
+    t.handle(1, Event::NodeLost { node: "c".to_owned() });
+    t.handle(2, Event::Done { action: ActionId(0), ok: true });
+    assert_eq!(started(&mut t), [0, 2]);
+}
+
+#[test]
 fn an_overdue_action_counts_as_failed() {
     let mut t = Transition::new(plan(vec![op("a", &[])]), (1, 1), Limits::default());
     t.handle(0, Event::Tick);
