@@ -550,6 +550,7 @@ impl Controller {
     }
 
     fn adopt_state(&mut self, state: Arc<State>) {
+        self.volumes.forget_deleted(&self.state, &state);
         let before = std::mem::replace(&mut self.state, state);
         self.note_greetings(&before);
         if self.leadership.quorate && self.published {

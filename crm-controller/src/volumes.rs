@@ -93,6 +93,13 @@ impl Volumes {
         Self { local_records, ..Self::default() }
     }
 
+    /// Forgets what was proposed for deleted volumes. A new one of the same name starts at epoch 1.
+    pub(super) fn forget_deleted(&mut self, before: &State, now: &State) {
+        let day0 = |state: &State, name: &str| state.cib.volume(name).map(|volume| volume.day0);
+        self.proposed.retain(|name, _| day0(before, name) == day0(now, name));
+        self.disks_told.retain(|name, _| day0(before, name) == day0(now, name));
+    }
+
     /// Drops the promotions that wait for a record, because their plan is over.
     pub(super) fn forget_held(&mut self) {
         self.held.clear();

@@ -146,6 +146,19 @@ impl Alpha {
 }
 
 #[test]
+fn a_new_volume_with_the_name_of_a_deleted_one_gets_its_records() {
+    let mut state = state(&["alpha", "delta"]);
+    let mut alpha = Alpha::new(&state);
+    for day0 in [1, 2] {
+        Arc::make_mut(&mut state.cib).volumes[0].day0 = day0;
+        alpha.happens(Event::State(Arc::new(state.clone())));
+        alpha.happens(seen(&["delta"], true));
+        assert_eq!(alpha.happens(lost(&["delta"])).1, [(2, set(&["alpha"]))]);
+        alpha.happens(seen(&["delta"], false));
+    }
+}
+
+#[test]
 fn a_minority_that_has_met_the_majority_again_does_not_leave_it_behind() {
     let mut state = state(&["alpha", "delta", "gamma"]);
     let mut alpha = Alpha::new(&state);
