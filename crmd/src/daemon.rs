@@ -450,6 +450,8 @@ impl Daemon {
             }
         }
         let controller = &self.controller;
+        // A fencing that was cancelled says nothing about the next one.
+        self.fencing_of.retain(|node, _| controller.fencing_now().contains(node));
         self.decisions.note(controller.active_plan_id(), || controller.document());
         self.changes.send_modify(|n| *n += 1);
     }
