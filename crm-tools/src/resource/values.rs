@@ -1,6 +1,6 @@
 //! Parameters, meta attributes and utilization of resources.
 
-use super::{known, outer};
+use super::known;
 use crate::answer::Answer;
 use crate::attribute::put;
 use crate::cluster::Cluster;
@@ -71,8 +71,12 @@ pub(super) fn show(options: &Options, cluster: &mut Cluster<'_>, id: &str) -> Re
     let (_, mut cib) = cluster.cib()?;
     known(&cib, id)?;
     let own = kind.in_cib(&mut cib, id).and_then(|set| set.get(name)).map(str::to_owned);
-    let inherited = || {
-        let around = outer(&cib, id)?;
+    let top = cib.top_of(id);
+    let inner = match top {
+        Some(Resource::Clone(clone)) if clone.id != id => Some(&*clone.child),
+        _ => None,
+    };
+    let inherited = |around: &Resource| {
         let set = match (kind, around) {
             (Kind::Meta, resource) => resource.meta(),
             (Kind::Params, Resource::Group(group)) => &group.params,
@@ -82,7 +86,7 @@ pub(super) fn show(options: &Options, cluster: &mut Cluster<'_>, id: &str) -> Re
         set.get(name).map(str::to_owned)
     };
     let default = || cib.rsc_defaults.get(name).filter(|_| kind == Kind::Meta).map(str::to_owned);
-    let value = own.or_else(inherited).or_else(default);
+    let value = own.or_else(|| inner.into_iter().chain(top).find_map(inherited)).or_else(default);
     let value = value.ok_or_else(|| Fail::no_such(format!("`{id}` has no value for `{name}`")))?;
     let item = crm_core::xml::Tag::new("item").with("name", name).saying(&value);
     let list = crm_core::xml::Tag::new("list").with("name", "Attributes").with("count", 1);
