@@ -49,7 +49,11 @@ pub fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
-fn sync_dir(path: &Path) -> io::Result<()> {
+/// Makes the name of a new file durable.
+///
+/// # Errors
+/// Its directory cannot be synced.
+pub fn sync_dir(path: &Path) -> io::Result<()> {
     path.parent().map_or(Ok(()), |dir| fs::File::open(dir)?.sync_all())
 }
 
@@ -63,7 +67,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("node.key");
         replace(&path, b"old", 0o644).unwrap();
-        let half = |file: &mut fs::File| file.write_all(b"half").and(Err(io::Error::other("full")));
+        let half = |file: &mut fs::File| {
+            file.write_all(b"half").and_then(|()| Err(io::Error::other("full")))
+        };
         assert!(replace_with(&path, 0o644, half).is_err());
         assert_eq!(fs::read(&path).unwrap(), b"old");
         replace(&path, b"new", 0o600).unwrap();

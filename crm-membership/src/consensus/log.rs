@@ -142,6 +142,7 @@ impl LogStore {
             return Err(LogError::Damaged { path, place: "its file".to_owned(), why });
         }
         let db = redb::Database::create(&path).map_err(|e| open(e.into()))?;
+        crm_host::durable::sync_dir(&path).map_err(|e| open(e.into()))?;
         let (log, mut writer, mut inbox) = Self::on(db, path, identity)?;
         let thread = std::thread::Builder::new()
             .name("crm-log".to_owned())
