@@ -525,6 +525,16 @@ fn show_objects(
                 "`crm export` prints YAML",
             ));
         }
+        [word] if word.starts_with("type:") => {
+            let (all, mut wanted) = (show(cib), false);
+            let lines = all.split_inclusive('\n').filter(|line| {
+                if !line.starts_with(char::is_whitespace) {
+                    wanted = line.split(' ').next() == word.strip_prefix("type:");
+                }
+                wanted
+            });
+            lines.collect()
+        }
         ids => statements(cib, ids.iter().map(String::as_str))?,
     };
     shell.ui.data(&text);

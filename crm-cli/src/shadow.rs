@@ -15,12 +15,13 @@ use crm_core::check::Spans;
 use crm_core::cib::Cib;
 use crm_core::diff::{diff, render};
 use crm_core::store::{Command, Outcome};
+use crm_core::xml;
 use crm_proto::connection::CallError;
 use crm_proto::local::{Reply, Request, StatusReply};
 use serde::{Deserialize, Serialize};
-use std::fs::{self, OpenOptions};
-use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
@@ -55,9 +56,17 @@ impl Shadow {
     fn write(&self, options: &Options, name: &str) -> Result<(), Fail> {
         let path = path(options, name)?;
         let text = serde_json::to_string(self).context("write a shadow")?;
-        write_private(&path, &text)
-            .map_err(|error| Fail::refused(format!("cannot write {}: {error}", path.display())))
+        write_private(&path, &text).map_err(|error| failed("write", name, &path, &error))?;
+        let Some(path) = xml_path(options, name) else { return Ok(()) };
+        let xml = xml::write(&xml::Document { cib: self.cib.clone(), ..xml::Document::default() });
+        write_private(&path, &xml.to_string()).map_err(|error| failed("write", name, &path, &error))
     }
+}
+
+/// Returns the file for a copy of a shadow in XML, which programs read where Pacemaker has it.
+fn xml_path(options: &Options, name: &str) -> Option<PathBuf> {
+    let ours = |folder: &&PathBuf| folder.is_dir() && !Path::new("/usr/sbin/crm_shadow").exists();
+    Some(options.xml_shadows.as_ref().filter(ours)?.join(format!("shadow.{name}")))
 }
 
 /// Returns the error for a shadow that cannot be read or deleted.
@@ -84,10 +93,7 @@ pub(crate) fn write_private(path: &Path, text: &str) -> io::Result<()> {
     if let Some(folder) = path.parent() {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
     }
-    let new = path.with_extension("new");
-    let file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new);
-    file?.write_all(text.as_bytes())?;
-    fs::rename(&new, path)
+    crm_host::durable::replace(path, text.as_bytes(), 0o600)
 }
 
 /// Returns the names of all shadows.
@@ -166,6 +172,10 @@ fn carry_out(
             }
             let path = path(&shell.options, &shadow)?;
             fs::remove_file(&path).map_err(|error| failed("delete", &shadow, &path, &error))?;
+            if let Some(copy) = xml_path(&shell.options, &shadow) {
+                crm_host::durable::remove(&copy)
+                    .map_err(|error| failed("delete", &shadow, &copy, &error))?;
+            }
             shell.ui.say(&format!("{shadow} shadow CIB deleted"));
             Ok(())
         }

@@ -139,6 +139,8 @@ pub(crate) struct Options {
     pub(crate) shadow: Option<String>,
     /// The directory of the shadow configurations.
     pub(crate) shadows: PathBuf,
+    /// Folder for copies of them in XML. It is used if it exists and Pacemaker is not installed.
+    pub(crate) xml_shadows: Option<PathBuf>,
     /// The directory of this node's settings, which also gets the secrets.
     pub(crate) settings: PathBuf,
     /// The command that edits a file.
@@ -153,7 +155,8 @@ impl Options {
         let (data, settings) = (paths::data_dir(), paths::settings_dir());
         let editor = std::env::var("EDITOR").ok().filter(|editor| !editor.trim().is_empty());
         let editor = editor.unwrap_or_else(|| "vi".to_owned());
-        Self { shadows: data.join("shadow"), settings, editor, ..Self::default() }
+        let xml_shadows = Some(PathBuf::from("/var/lib/pacemaker/cib"));
+        Self { shadows: data.join("shadow"), xml_shadows, settings, editor, ..Self::default() }
     }
 
     /// Returns the name of the configuration in use, as the prompt shows it.

@@ -6,6 +6,7 @@ pub const NAMES: &[&str] = &[
     "attrd_updater",
     "cibadmin",
     "crm_attribute",
+    "crm_diff",
     "crm_failcount",
     "crm_master",
     "crm_mon",

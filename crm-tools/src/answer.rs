@@ -42,6 +42,8 @@ pub(crate) struct Call {
     pub(crate) format: Format,
     /// The resource whose agent calls the tool (`OCF_RESOURCE_INSTANCE`).
     pub(crate) resource: Option<String>,
+    /// The file to work on instead of the cluster (`CIB_file`).
+    pub(crate) cib_file: Option<String>,
 }
 
 /// The result of a tool that has succeeded.
@@ -51,6 +53,8 @@ pub(crate) enum Answer {
     Both { text: String, xml: Vec<Tag> },
     /// The whole output, in the format that was asked for.
     Whole(String),
+    /// A difference. The exit code is 1.
+    Differs(String),
     /// This command of `crm` does the same.
     Crm(Vec<String>),
 }

@@ -2,6 +2,7 @@
 
 use crate::fail::Fail;
 use crate::options::Options;
+use crm_core::xml::Tag;
 use std::io::Read as _;
 
 /// Returns the text with a name for messages; `None` if the call gives none. The options are
@@ -25,4 +26,14 @@ pub(crate) fn xml(options: &Options) -> Result<Option<(String, String)>, Fail> {
         }
         None => None,
     })
+}
+
+/// Reads a file with a whole CIB.
+pub(crate) fn cib(path: &str) -> Result<Tag, Fail> {
+    let text = std::fs::read_to_string(path).map_err(|e| Fail::no_such(format!("{path}: {e}")))?;
+    let root = Tag::parse(&text).map_err(|problem| Fail::config(format!("{path}:{problem}")))?;
+    if root.name != "cib" {
+        return Err(Fail::config(format!("{path}: expected `<cib>`, as `cibadmin -Q` writes it")));
+    }
+    Ok(root)
 }

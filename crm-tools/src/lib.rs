@@ -48,6 +48,7 @@ const TOOLS: &[Tool] = &[
     attrd::TOOL,
     cib::TOOL,
     attribute::TOOL,
+    cib::diff::TOOL,
     standby::FAILCOUNT,
     score::TOOL,
     mon::TOOL,
@@ -67,10 +68,11 @@ const ELSEWHERE: [&str; 3] = ["CIB_file", "CIB_shadow", "CIB_server"];
 /// for the tools that do the same as one of its commands.
 #[must_use]
 pub fn main(name: &str, args: &[String], crm: fn(Vec<OsString>) -> ExitCode) -> ExitCode {
-    let set = |name: &&str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
+    let set = |name| std::env::var_os(name).filter(|value| !value.is_empty());
     let me = std::env::var("CRM_NODE").ok().filter(|me| !me.is_empty());
     let resource = std::env::var("OCF_RESOURCE_INSTANCE").ok();
-    let elsewhere = ELSEWHERE.iter().find(|name| set(name)).copied();
+    let elsewhere =
+        ELSEWHERE.into_iter().find_map(|name| Some((name, set(name)?.to_string_lossy().into())));
     let done = run(name, args, (me, resource, elsewhere), &mut cluster::daemon);
     if let Some(words) = done.crm {
         return crm(std::iter::once("crm".to_owned()).chain(words).map(OsString::from).collect());
@@ -108,8 +110,19 @@ struct Done {
 }
 
 /// What the environment says: this node's name, the resource of the calling agent, and a variable
-/// that names another cluster than the running one.
-type Environment = (Option<String>, Option<String>, Option<&'static str>);
+/// that names another cluster than the running one, with its value.
+type Environment = (Option<String>, Option<String>, Option<(&'static str, String)>);
+
+/// Returns the file that a tool works on instead of the cluster.
+fn cib_file(tool: &str, elsewhere: Option<(&str, String)>) -> Result<Option<String>, Fail> {
+    match elsewhere {
+        None => Ok(None),
+        Some(("CIB_file", path)) if matches!(tool, "cibadmin" | "crm_diff") => Ok(Some(path)),
+        Some((variable, _)) => Err(Fail::usage(format!(
+            "`{variable}` is set, but this tool works on the running cluster only: unset it"
+        ))),
+    }
+}
 
 fn run(name: &str, args: &[String], environment: Environment, ask: Ask<'_>) -> Done {
     let Some(tool) = TOOLS.iter().find(|tool| tool.name == name) else {
@@ -144,17 +157,16 @@ fn run(name: &str, args: &[String], environment: Environment, ask: Ask<'_>) -> D
         return failed(&Fail::usage(format!("unexpected word `{word}`")));
     }
     let (me, resource, elsewhere) = environment;
-    if let Some(variable) = elsewhere {
-        return failed(&Fail::usage(format!(
-            "`{variable}` is set, but this tool works on the running cluster only: unset it"
-        )));
-    }
+    let cib_file = match cib_file(name, elsewhere) {
+        Ok(file) => file,
+        Err(fail) => return failed(&fail),
+    };
     let file = options.get("output-to").filter(|file| *file != "-").map(str::to_owned);
     let format = match Format::of(&options) {
         Ok(format) => format,
         Err(fail) => return failed(&fail),
     };
-    let call = Call { options, format, resource };
+    let call = Call { options, format, resource, cib_file };
     let mut cluster = Cluster::new(ask, me, tool.name);
     let request = || [name].into_iter().chain(args.iter().map(String::as_str)).collect::<Vec<_>>();
     let document = |code: u8, inner: Vec<Tag>, why: Option<&str>| {
@@ -162,6 +174,7 @@ fn run(name: &str, args: &[String], environment: Environment, ask: Ask<'_>) -> D
     };
     match (tool.run)(&call, &mut cluster) {
         Ok(Answer::Crm(words)) => Done { crm: Some(words), ..Done::default() },
+        Ok(Answer::Differs(out)) => Done { out, code: 1, ..Done::default() },
         Ok(Answer::Whole(out)) => Done { out, file, ..Done::default() },
         Ok(Answer::Both { xml, .. }) if format == Format::Xml => {
             Done { out: document(0, xml, None), file, ..Done::default() }

@@ -167,6 +167,8 @@ fn resources_are_shown_and_changed() {
     assert_eq!(fake.out("crm_resource -Q -r d1 -z -g cpu"), "2\n");
     fake.out("crm_resource -r g -m -p priority -v -5");
     assert_eq!(fake.out("crm_resource -r d2 -m -g priority"), "-5\n");
+    fake.out("crm_resource -r m1 -m -p notify -v true");
+    assert_eq!(fake.out("crm_resource -r db -m -g notify"), "true\n");
     fake.fails("crm_resource -r d1 -g nothing", 105);
     let list = fake.out("crm_resource --list-operations -N delta");
     assert!(list.contains("d2_monitor_10000 (node=delta, call=3, rc=1") && !list.contains("alpha"));
@@ -228,7 +230,8 @@ fn a_simulation_is_made_by_crm() {
 #[test]
 fn another_cluster_than_the_running_one_is_never_changed() {
     let mut fake = cluster();
-    fake.environment.2 = Some("CIB_file");
-    assert!(fake.fails("cibadmin -Q", 64).contains("`CIB_file` is set"));
+    fake.environment.2 = Some(("CIB_file", "/nowhere/cib.xml".to_owned()));
+    assert!(fake.fails("cibadmin -Q", 105).contains("/nowhere/cib.xml"));
+    assert!(fake.fails("crm_attribute -n a -v 1", 64).contains("`CIB_file` is set"));
     assert!(fake.asked.is_empty());
 }

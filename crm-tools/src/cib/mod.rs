@@ -1,6 +1,7 @@
 //! `cibadmin`: reads and changes the configuration as Pacemaker's XML.
 
 mod change;
+pub(crate) mod diff;
 mod patch;
 mod store;
 mod xpath;
@@ -61,7 +62,10 @@ const COMMANDS: &[&str] =
 fn run(call: &Call, cluster: &mut Cluster<'_>) -> Result<Answer, Fail> {
     let options = &call.options;
     match options.last_of(COMMANDS) {
-        Some("query") => query(options, cluster),
+        Some("query") => match &call.cib_file {
+            Some(path) => query(options, &given::cib(path)?),
+            None => query(options, &live(&*cluster.status()?)),
+        },
         Some("empty") => {
             let empty = Document { quorate: true, ..Document::default() };
             Ok(Answer::Whole(write(&empty).to_string()))
@@ -69,6 +73,14 @@ fn run(call: &Call, cluster: &mut Cluster<'_>) -> Result<Answer, Fail> {
         Some("upgrade") => Ok(Answer::silent()),
         Some(command) => {
             let input = input(options, command)?;
+            if let Some(path) = &call.cib_file {
+                let mut root = given::cib(path)?;
+                let version = root.get("epoch").and_then(|epoch| epoch.parse().ok()).unwrap_or(0);
+                change::apply(&mut root, command, options, input.as_ref(), version)?;
+                std::fs::write(path, root.to_string())
+                    .map_err(|e| Fail::refused(format!("{path}: {e}")))?;
+                return Ok(Answer::silent());
+            }
             cluster.amend_at(|version, cib| {
                 let (before, mut after) = (tree(cib, version), tree(cib, version));
                 change::apply(&mut after, command, options, input.as_ref(), version)?;
@@ -119,11 +131,10 @@ fn live(reply: &StatusReply) -> Tag {
     root
 }
 
-fn query(options: &Options, cluster: &mut Cluster<'_>) -> Result<Answer, Fail> {
-    let root = live(&*cluster.status()?);
+fn query(options: &Options, root: &Tag) -> Result<Answer, Fail> {
     let mut found: Vec<xpath::Way> = match (options.get("xpath"), options.get("scope")) {
-        (Some(expression), _) => xpath::find(&root, expression).map_err(Fail::usage)?,
-        (None, Some(section)) => vec![change::section(&root, section)?],
+        (Some(expression), _) => xpath::find(root, expression).map_err(Fail::usage)?,
+        (None, Some(section)) => vec![change::section(root, section)?],
         (None, None) => vec![Vec::new()],
     };
     if found.is_empty() {
@@ -131,11 +142,11 @@ fn query(options: &Options, cluster: &mut Cluster<'_>) -> Result<Answer, Fail> {
         return Err(Fail::no_such(format!("nothing in the CIB fits `{expression}`")));
     }
     if options.has("node-path") {
-        let paths = found.iter().map(|way| format!("{}\n", path(&root, way)));
+        let paths = found.iter().map(|way| format!("{}\n", path(root, way)));
         return Ok(Answer::Whole(paths.collect()));
     }
     let shown = |way: &xpath::Way| {
-        let mut tag = xpath::at(&root, way).cloned().unwrap_or_default();
+        let mut tag = xpath::at(root, way).cloned().unwrap_or_default();
         if options.has("no-children") {
             tag.children.clear();
         }

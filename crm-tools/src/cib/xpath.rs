@@ -1,6 +1,6 @@
 //! Finds elements by `XPath`. Supports the part of the language that programs use with `cibadmin`:
 //! paths with `/` and `//`, `*`, predicates with attributes, comparisons, positions, `and`, `or`,
-//! `not()`, `starts-with()` and `contains()`. Anything else is refused.
+//! `self::NAME`, `not()`, `starts-with()` and `contains()`. Anything else is refused.
 
 use crm_core::xml::Tag;
 
@@ -28,6 +28,7 @@ struct Route {
 enum Predicate {
     /// From 1.
     Position(usize),
+    Named(String),
     Exists(Route),
     Equal(Route, String, bool),
     Begins(Route, String),
@@ -150,6 +151,7 @@ fn holds(predicate: &Predicate, tag: &Tag, position: usize) -> bool {
     };
     match predicate {
         Predicate::Position(wanted) => position == *wanted,
+        Predicate::Named(name) => tag.name == *name,
         Predicate::Exists(route) => match &route.attribute {
             Some(_) => any(route, &|_| true),
             None => !follow(tag, &route.steps).is_empty(),
@@ -234,7 +236,7 @@ impl Parser<'_> {
 
     fn any(&mut self) -> Result<Predicate, String> {
         let mut all = vec![self.all()?];
-        while self.take("or ") {
+        while self.take("or") {
             all.push(self.all()?);
         }
         Ok(single(all, Predicate::Any))
@@ -242,7 +244,7 @@ impl Parser<'_> {
 
     fn all(&mut self) -> Result<Predicate, String> {
         let mut all = vec![self.one()?];
-        while self.take("and ") {
+        while self.take("and") {
             all.push(self.one()?);
         }
         Ok(single(all, Predicate::All))
@@ -252,6 +254,9 @@ impl Parser<'_> {
         if self.take("(") {
             let inner = self.any()?;
             return self.need(")").map(|()| inner);
+        }
+        if self.take("self::") {
+            return self.name().map(Predicate::Named);
         }
         if self.take("not(") {
             let inner = self.any()?;
@@ -346,6 +351,7 @@ mod tests {
             ("//primitive[meta_attributes/nvpair[@name='y']]", "a"),
             ("//primitive[meta_attributes/nvpair/@value='2']", "a"),
             ("//*[@id='g']|//primitive[contains(@type,'IP')]", "g b"),
+            ("//resources/*[not(\n self::clone or\n self::group\n)]", "a"),
             ("//nothing", ""),
         ] {
             assert_eq!(ids(expression), wanted, "{expression}");

@@ -4,7 +4,7 @@ set -eu
 printf '%s\n' 'security_driver = "none"' 'cgroup_controllers = []' 'namespaces = []' \
     'remember_owner = 0' >>/etc/libvirt/qemu.conf
 # libvirt refuses a migration between machines that seem to have the same hardware.
-echo 'host_uuid_source = "machine-id"' >>/etc/libvirt/libvirtd.conf
+echo "host_uuid = \"$(cat /proc/sys/kernel/random/uuid)\"" >>/etc/libvirt/libvirtd.conf
 systemctl -q enable --now libvirtd
 [ ! -e /lab/guest.img ] || exit 0
 as --32 -o /tmp/guest.o /lab/guest.s

@@ -1,6 +1,7 @@
 //! Tests of the package on machines with systemd. They take long and need an image of 2 GB, so
 //! `cargo xtask machines` and the nightly run start them.
 
+mod callers;
 mod manual;
 mod reader;
 mod recipes;
