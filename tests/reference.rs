@@ -34,7 +34,9 @@ fn the_page_of_agents_is_that_of_the_program() {
          These agents are part of `crm`. They also answer to the names in the second column, with the\n\
          parameters of those agents. `meta crm-native=false` on a resource chooses the installed agent\n\
          of that name. `crm ra info AGENT` shows the parameters of any agent. This page is made from\n\
-         the same tables.\n",
+         the same tables.\n\n\
+         A resource with a value that needs Debian's agent is run by that agent, if the package\n\
+         `resource-agents` is installed.\n",
     );
     page += "\n| agent | also called | what it does |\n|---|---|---|\n";
     for agent in AGENTS {
@@ -46,7 +48,15 @@ fn the_page_of_agents_is_that_of_the_program() {
         write!(page, "\n## {name}\n\n| parameter | what it means |\n|---|---|\n").unwrap();
         for param in agent.params {
             let required = if param.required { " (required)" } else { "" };
-            writeln!(page, "| `{}`{required} | {} |", param.name, param.about).unwrap();
+            let only = match param.only {
+                None => String::new(),
+                Some([]) => ". Needs Debian's agent".to_owned(),
+                Some(["false", ..]) => ". `true` needs Debian's agent".to_owned(),
+                Some(only) => {
+                    format!(". Values other than `{}` need Debian's agent", only.join("`, `"))
+                }
+            };
+            writeln!(page, "| `{}`{required} | {}{only} |", param.name, param.about).unwrap();
         }
     }
     check("agents.md", &page);

@@ -88,6 +88,7 @@ async fn check(agent: &str, spec: &OpSpec) -> Result {
     let message = hide(answer.message, &secrets.known);
     match answer.exit {
         Some(0) => done(Ok(())),
+        // Also 2: the agents of fence-agents return it for wrong arguments, never for "off".
         Some(_) => (ExecStatus::Complete, rc::ERR_GENERIC, message),
         None => (ExecStatus::Timeout, rc::ERR_GENERIC, message),
     }

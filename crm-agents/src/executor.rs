@@ -29,8 +29,8 @@ pub struct ExecutorConfig {
     pub run_dir: PathBuf,
     /// The `crm` executable.
     pub self_exe: PathBuf,
-    /// Use the native agents for `ocf:heartbeat:{Filesystem,IPaddr2,nfsserver,exportfs,Dummy}` and
-    /// `ocf:pacemaker:{Dummy,Stateful}`. A resource overrides it with `meta crm-native=true|false`.
+    /// Use the native agents in place of those that they replace. A resource overrides it with
+    /// `meta crm-native=true|false`.
     pub prefer_native: bool,
 }
 
@@ -157,7 +157,13 @@ impl Executor {
         let mut outcome = run_job(&job, Duration::from_millis(spec.timeout_ms)).await;
         outcome.stdout = hide(outcome.stdout, &secrets.known);
         outcome.stderr = hide(outcome.stderr, &secrets.known);
+        let said = outcome.stderr.clone();
         let (status, code, reason) = verdict::judge(&spec, outcome);
+        // The reason is one line. What led to it is in the lines before.
+        let failed = !matches!(code, rc::OK | rc::NOT_RUNNING | rc::RUNNING_PROMOTED);
+        if failed && said.trim().contains('\n') {
+            tracing::info!(resource = spec.resource, op = spec.op, said, "output of the agent");
+        }
         let Some(problem) = problem.filter(|_| code != spec.expected_rc) else {
             return (status, code, reason);
         };
@@ -191,7 +197,10 @@ impl Executor {
         let mut env = self.environment(spec, provider, kind);
         let wanted = spec.params.get("CRM_meta_crm_native");
         let wanted = wanted.and_then(|v| crm_core::cib::parse_bool(v));
-        let wanted = wanted.unwrap_or(self.config.prefer_native);
+        let script = format!("{OCF_ROOT}/resource.d/{provider}/{kind}");
+        let able = native::instead_of(provider, kind).is_some_and(|a| a.supports(&spec.params));
+        let able = able || !Path::new(&script).is_file();
+        let wanted = wanted.unwrap_or(self.config.prefer_native && able);
         if let Some(name) = native_name(wanted, provider, kind) {
             let program = self.config.self_exe.display().to_string();
             return Ok(Job {
@@ -201,7 +210,6 @@ impl Executor {
                 leashed: false,
             });
         }
-        let script = format!("{OCF_ROOT}/resource.d/{provider}/{kind}");
         if !Path::new(&script).is_file() {
             return Err(format!("{script} is not there (agent {} not installed)", spec.agent));
         }

@@ -607,6 +607,32 @@ fn a_client_lists_both_exports() {
     }
 }
 
+/// `cargo xtask vm-agents` runs the suites that need a kernel of their own.
+#[test]
+fn built_in_agents_do_what_debians_do() {
+    if !inside("built_in_agents_do_what_debians_do") {
+        return;
+    }
+    let agent = std::env::current_exe().unwrap().with_file_name("../examples/agent");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/differential.sh");
+    sh(&format!(
+        "mount -t tmpfs none /run; bash {script} {} filesystem address >&2",
+        agent.display()
+    ));
+}
+
+#[test]
+fn debians_agent_runs_when_the_built_in_one_lacks_a_parameter() {
+    if !inside("debians_agent_runs_when_the_built_in_one_lacks_a_parameter") {
+        return;
+    }
+    sh("ip link add near up type veth peer far; ip address add 192.168.8.1/24 dev near");
+    let world = World::new();
+    let params = [("ip", "192.168.8.2"), ("iflabel", "web")];
+    Resource::new(&world, true, "ocf:heartbeat:IPaddr2", &params).expect("start", rc::OK);
+    assert!(sh("ip -o address").contains("near:web"));
+}
+
 fn wait_until(mut done: impl FnMut() -> bool) {
     let until = Instant::now() + Duration::from_secs(10);
     while !done() {

@@ -78,7 +78,7 @@ fn advertisement(mac: [u8; 6], ip: Ipv6Addr) -> Vec<u8> {
 }
 
 /// Returns the Internet checksum (RFC 1071) of an even number of bytes.
-fn checksum(bytes: &[u8]) -> u16 {
+pub(super) fn checksum(bytes: &[u8]) -> u16 {
     let words = bytes.chunks_exact(2).map(|pair| match pair {
         [high, low] => u32::from(u16::from_be_bytes([*high, *low])),
         _ => 0,

@@ -1,12 +1,13 @@
-//! Resets TCP connections of this machine with `sock_diag(7)`, as `ss -K` does. The other side
-//! notices it at once.
+//! Lists and resets TCP connections of this machine with `sock_diag(7)`, as `ss` does. The other side
+//! notices a reset at once.
 
 use nix::errno::Errno;
 use nix::sys::socket::{
     AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, recv, send, socket,
 };
+use std::collections::BTreeSet;
 use std::io;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::os::fd::{AsRawFd, OwnedFd};
 
 const NLMSG_ERROR: u16 = 2;
@@ -33,14 +34,12 @@ const LOCAL_AT: usize = 4;
 /// address is still present. Returns the number of connections; 0 if the kernel does not support it
 /// (no `CONFIG_INET_DIAG_DESTROY`).
 pub(super) fn reset(ip: IpAddr) -> io::Result<usize> {
-    let flags = SockFlag::SOCK_CLOEXEC;
-    let netlink =
-        socket(AddressFamily::Netlink, SockType::Raw, flags, SockProtocol::NetlinkSockDiag)?;
+    let netlink = open()?;
     let mut ended = 0;
     // If a program listens for both families, IPv4 connections appear as IPv6 with a mapped
     // address.
     for family in [INET, INET6] {
-        for id in list(&netlink, family, ip)? {
+        for id in list(&netlink, family)?.into_iter().filter(|id| local(family, id) == Some(ip)) {
             match destroy(&netlink, family, &id) {
                 Ok(()) => ended += 1,
                 // The connection has ended in the meantime.
@@ -53,6 +52,35 @@ pub(super) fn reset(ip: IpAddr) -> io::Result<usize> {
         }
     }
     Ok(ended)
+}
+
+/// Returns the local and the remote end of each connection to a local port.
+pub(super) fn to_port(port: u16) -> io::Result<BTreeSet<(SocketAddr, SocketAddr)>> {
+    let (netlink, mut found) = (open()?, BTreeSet::new());
+    for family in [INET, INET6] {
+        // An id has both ports, then both addresses of 16 bytes each.
+        let ends = |id: Vec<u8>| {
+            let &[a, b, c, d] = id.first_chunk()?;
+            let here = SocketAddr::new(local(family, &id)?, u16::from_be_bytes([a, b]));
+            Some((here, SocketAddr::new(local(family, id.get(16..)?)?, u16::from_be_bytes([c, d]))))
+        };
+        found.extend(
+            list(&netlink, family)?
+                .into_iter()
+                .filter_map(ends)
+                .filter(|(here, _)| here.port() == port),
+        );
+    }
+    Ok(found)
+}
+
+fn open() -> nix::Result<OwnedFd> {
+    socket(
+        AddressFamily::Netlink,
+        SockType::Raw,
+        SockFlag::SOCK_CLOEXEC,
+        SockProtocol::NetlinkSockDiag,
+    )
 }
 
 fn request(kind: u16, flags: u16, family: u8, id: &[u8]) -> Vec<u8> {
@@ -68,7 +96,7 @@ fn request(kind: u16, flags: u16, family: u8, id: &[u8]) -> Vec<u8> {
     message
 }
 
-fn list(netlink: &OwnedFd, family: u8, ip: IpAddr) -> io::Result<Vec<Vec<u8>>> {
+fn list(netlink: &OwnedFd, family: u8) -> io::Result<Vec<Vec<u8>>> {
     send(
         netlink.as_raw_fd(),
         &request(BY_FAMILY, DUMP, family, &[0; ID_BYTES]),
@@ -86,10 +114,7 @@ fn list(netlink: &OwnedFd, family: u8, ip: IpAddr) -> io::Result<Vec<Vec<u8>>> {
                 NLMSG_ERROR => return Err(io::Error::from_raw_os_error(code(content)?)),
                 _ => {}
             }
-            let id = content.get(ID_AT..ID_AT + ID_BYTES);
-            if let Some(id) = id.filter(|id| local(family, id) == Some(ip)) {
-                found.push(id.to_vec());
-            }
+            found.extend(content.get(ID_AT..ID_AT + ID_BYTES).map(<[u8]>::to_vec));
         }
     }
 }
@@ -167,5 +192,13 @@ mod tests {
     #[test]
     fn a_truncated_message_is_not_read() {
         assert!(messages(&[200, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1]).is_empty());
+    }
+
+    #[test]
+    fn connections_to_a_port_are_listed_with_both_ends() {
+        let listener = TcpListener::bind("127.0.0.2:0").unwrap();
+        let server = listener.local_addr().unwrap();
+        let client = TcpStream::connect(server).unwrap();
+        assert!(to_port(server.port()).unwrap().contains(&(server, client.local_addr().unwrap())));
     }
 }

@@ -70,6 +70,21 @@ impl Context {
         })
     }
 
+    /// Returns a parameter that is true or false.
+    pub(crate) fn flag(&self, name: &str, default: bool) -> bool {
+        self.get(name).and_then(|value| crm_core::cib::parse_bool(&value)).unwrap_or(default)
+    }
+
+    /// Returns the words of a parameter that is a list.
+    pub(crate) fn words(&self, name: &str) -> Vec<String> {
+        self.get(name).iter().flat_map(|list| list.split_whitespace()).map(str::to_owned).collect()
+    }
+
+    /// Returns how thorough a monitor has to be.
+    pub(crate) fn check_level(&self) -> u32 {
+        std::env::var("OCF_CHECK_LEVEL").ok().and_then(|level| level.parse().ok()).unwrap_or(0)
+    }
+
     /// Returns a meta attribute (`CRM_meta_NAME`).
     pub(crate) fn meta(&self, name: &str) -> Option<String> {
         self.get(&format!("CRM_meta_{name}"))
@@ -124,6 +139,14 @@ impl Context {
             Err(error) => Err(Failure::io("set the promotion score", &error)),
         }
     }
+}
+
+/// Runs a program and returns its output.
+pub(crate) fn tool(program: &str, args: &[&str]) -> Result<String, Failure> {
+    crate::exec::call(program, args).map_err(|error| {
+        let missing = error.kind() == std::io::ErrorKind::NotFound;
+        Failure::new(if missing { rc::ERR_INSTALLED } else { rc::ERR_GENERIC }, error.to_string())
+    })
 }
 
 /// Prints the exit reason in the form that Pacemaker and crmd read.

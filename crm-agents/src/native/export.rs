@@ -1,12 +1,15 @@
-//! The `exportfs` agent: exports a directory to one client specification. Has the parameters of
+//! The `exportfs` agent: exports directories to clients. Has the parameters of
 //! `ocf:heartbeat:exportfs`.
 
-use super::context::{Context, Failure};
+use super::context::{self, Context, Failure};
 use super::exports_table::{Export, METADATA_ONLY};
-use super::{Action, Agent, etab, nfs, nfs_ganesha, nfs_own, param, rpc};
+use super::{Action, Agent, etab, nfs, nfs_ganesha, nfs_kernel, nfs_own, param, rpc};
 use crate::exec;
 use crm_core::status::rc;
-use std::path::PathBuf;
+use std::collections::BTreeSet;
+
+/// How long to wait for Ganesha to drop an export. Another resource may export the same directory.
+const DROP: std::time::Duration = std::time::Duration::from_secs(3);
 
 /// The agent.
 pub(super) static AGENT: Agent = Agent {
@@ -16,40 +19,95 @@ pub(super) static AGENT: Agent = Agent {
     promotable: false,
     migratable: false,
     params: &[
-        param("directory", true, "Directory to export"),
-        param("clientspec", true, "Clients: address, network, name or *"),
-        param("options", false, "Export options, as in exports(5)"),
-        param("fsid", true, "Unique number of the export in the cluster"),
-        param("unlock_on_stop", false, "Accepted; not used"),
-        param("wait_for_leasetime_on_stop", false, "Accepted; not used"),
-        param("rmtab_backup", false, "Accepted; not used"),
+        param("directory", true, "Directories to export, with spaces between them"),
+        param(
+            "clientspec",
+            true,
+            "Clients: addresses, networks, names or *, with spaces between them",
+        ),
+        param("options", false, "Export options, as in exports(5); default rw"),
+        param(
+            "fsid",
+            false,
+            "Unique id of the export, unless `options` has it. Further directories count up from it",
+        ),
+        param(
+            "unlock_on_stop",
+            false,
+            "Release the NFS 3 locks of the file system at a stop; default true",
+        ),
+        param(
+            "wait_for_leasetime_on_stop",
+            false,
+            "At a stop, wait until the NFS 4 leases have ended",
+        ),
+        param("rmtab_backup", false, "No effect: the kernel asks for exports when it needs them"),
     ],
     run,
 };
 
+/// One exported directory.
 struct Parameters {
+    /// Name of its file, for servers that have one for each export.
+    name: String,
     directory: String,
-    clients: String,
+    clients: Vec<String>,
     options: String,
     fsid: String,
 }
 
-fn run(context: &Context, action: Action) -> Result<i32, Failure> {
-    let wanted = Parameters {
-        directory: context.need("directory")?.trim_end_matches('/').to_owned(),
-        clients: context.need("clientspec")?,
-        options: context.get("options").unwrap_or_else(|| "rw".to_owned()),
-        fsid: context.need("fsid")?,
-    };
-    match nfs::Backend::here() {
-        nfs::Backend::Kernel => kernel(&wanted, action),
-        nfs::Backend::Ganesha => ganesha(context, &wanted, action),
-        nfs::Backend::Own => own(context, &wanted, action),
+fn exports(context: &Context) -> Result<Vec<Parameters>, Failure> {
+    context.check()?;
+    let options = context.get("options").unwrap_or_else(|| "rw".to_owned());
+    let (ids, others): (Vec<&str>, Vec<&str>) =
+        options.split(',').partition(|o| o.starts_with("fsid="));
+    let in_options = ids.last().map(|id| id.trim_start_matches("fsid=").to_owned());
+    let first = context.need("fsid").or_else(|missing| in_options.ok_or(missing))?;
+    let mut directories = context.words("directory");
+    if !directories.iter().all(|word| word.starts_with('/')) {
+        // It is one path with a space.
+        directories = vec![context.need("directory")?];
     }
+    let export = |(index, directory): (u32, String)| {
+        let (name, fsid) = match index {
+            0 => (context.instance.clone(), first.clone()),
+            _ => (
+                format!("{}+{index}", context.instance),
+                (u32::from(number(&first)?) + index).to_string(),
+            ),
+        };
+        // The server lists the path that a link leads to.
+        let real = std::fs::canonicalize(&directory).map(|path| path.display().to_string());
+        let directory = real.unwrap_or_else(|_| directory.trim_end_matches('/').to_owned());
+        let options = if others.is_empty() { "rw".to_owned() } else { others.join(",") };
+        Ok(Parameters { name, directory, clients: context.words("clientspec"), options, fsid })
+    };
+    (0..).zip(directories).map(export).collect()
 }
 
-fn kernel(wanted: &Parameters, action: Action) -> Result<i32, Failure> {
-    let target = format!("{}:{}", wanted.clients, wanted.directory);
+fn run(context: &Context, action: Action) -> Result<i32, Failure> {
+    let (backend, all) = (nfs::Backend::here(), exports(context)?);
+    let mut codes = BTreeSet::new();
+    for wanted in &all {
+        match backend {
+            nfs::Backend::Kernel => {
+                for client in &wanted.clients {
+                    codes.insert(kernel(wanted, client, action)?);
+                }
+            }
+            nfs::Backend::Ganesha => codes.extend([ganesha(context, wanted, action)?]),
+            nfs::Backend::Own => codes.extend([own(context, wanted, action)?]),
+        }
+    }
+    if (backend, action) == (nfs::Backend::Kernel, Action::Stop) {
+        nfs_kernel::release(context, all.iter().map(|wanted| wanted.directory.as_str()))?;
+    }
+    let code = codes.pop_first().filter(|_| codes.is_empty());
+    code.ok_or_else(|| Failure::new(rc::ERR_GENERIC, "only some of the exports are there"))
+}
+
+fn kernel(wanted: &Parameters, client: &str, action: Action) -> Result<i32, Failure> {
+    let target = format!("{client}:{}", wanted.directory);
     match action {
         Action::Start => {
             let options = format!("{},fsid={}", wanted.options, wanted.fsid);
@@ -61,7 +119,7 @@ fn kernel(wanted: &Parameters, action: Action) -> Result<i32, Failure> {
             // The server's table may write the client in another way, so it is not asked first. An
             // export that is left keeps the file system busy.
             let removed = exec::call("exportfs", &["-u", &target]);
-            if exported(wanted)? {
+            if exported(wanted, client)? {
                 removed.map_err(|e| Failure::io("unexport", &e))?;
                 return Err(Failure::new(rc::ERR_GENERIC, format!("{target} is still exported")));
             }
@@ -70,30 +128,30 @@ fn kernel(wanted: &Parameters, action: Action) -> Result<i32, Failure> {
             Ok(rc::OK)
         }
         Action::Monitor | Action::Notify | Action::Promote | Action::Demote => {
-            Ok(if exported(wanted)? { rc::OK } else { rc::NOT_RUNNING })
+            Ok(if exported(wanted, client)? { rc::OK } else { rc::NOT_RUNNING })
         }
     }
 }
 
-fn exported(wanted: &Parameters) -> Result<bool, Failure> {
+fn exported(wanted: &Parameters, client: &str) -> Result<bool, Failure> {
     let table = std::fs::read_to_string("/var/lib/nfs/etab");
     let table = match table {
         Ok(text) => text,
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => String::new(),
         Err(e) => return Err(Failure::io("read the export table", &e)),
     };
-    Ok(etab::lists(&table, &wanted.directory, &wanted.clients, |host| {
+    Ok(etab::lists(&table, &wanted.directory, client, |host| {
         exec::call("getent", &["hosts", host]).unwrap_or_default()
     }))
 }
 
 fn own(context: &Context, wanted: &Parameters, action: Action) -> Result<i32, Failure> {
-    let file = nfs_own::exports_dir(context).join(&context.instance);
+    let file = nfs_own::exports_dir(context).join(&wanted.name);
     match action {
         Action::Start => {
             let export = nfs_own::Export::new(
                 &wanted.directory,
-                &wanted.clients,
+                &wanted.clients.join(" "),
                 &wanted.options,
                 number(&wanted.fsid)?,
             )?;
@@ -122,12 +180,8 @@ fn number(fsid: &str) -> Result<u16, Failure> {
     }
 }
 
-fn block_file(context: &Context) -> PathBuf {
-    nfs_ganesha::exports_dir(context).join(format!("{}.conf", context.instance))
-}
-
 fn ganesha(context: &Context, wanted: &Parameters, action: Action) -> Result<i32, Failure> {
-    let file = block_file(context);
+    let file = nfs_ganesha::exports_dir(context).join(format!("{}.conf", wanted.name));
     match action {
         Action::Start => {
             let block = ganesha_block(wanted)?;
@@ -140,7 +194,7 @@ fn ganesha(context: &Context, wanted: &Parameters, action: Action) -> Result<i32
             if nfs_ganesha::reload(context)? {
                 // Ganesha reads its exports some time after the signal. A client that connects
                 // before that would get stale handles.
-                rpc::wait_for_export(nfs::MOUNT_PORT, &wanted.directory, context.left())
+                rpc::wait_for_export(nfs::MOUNT_PORT, &wanted.directory, true, context.left())
                     .map_err(|e| Failure::io("wait for the export", &e))?;
             }
             Ok(rc::OK)
@@ -152,7 +206,13 @@ fn ganesha(context: &Context, wanted: &Parameters, action: Action) -> Result<i32
                 Err(e) => return Err(Failure::io("remove the export", &e)),
             }
             nfs_ganesha::write_exports(context)?;
-            nfs_ganesha::reload(context)?;
+            // Until Ganesha has dropped the export, it holds the file system, whose stop would kill it.
+            if nfs_ganesha::reload(context)?
+                && let Err(error) =
+                    rpc::wait_for_export(nfs::MOUNT_PORT, &wanted.directory, false, DROP)
+            {
+                context::note(&format!("the server may still use the directory: {error}"));
+            }
             Ok(rc::OK)
         }
         Action::Monitor | Action::Notify | Action::Promote | Action::Demote => {
@@ -170,15 +230,15 @@ fn ganesha_block(wanted: &Parameters) -> Result<String, Failure> {
         // User-space clients have no privileged port. The option `secure` excludes them.
         format!("{},insecure", wanted.options)
     };
+    let clients = wanted.clients.iter().map(|client| (client.clone(), options.clone()));
     Export {
         directory: wanted.directory.clone(),
         id: Some(id.max(1)),
         // Ganesha lists an export only for clients that have access, and this node looks there to
         // see whether the export is served.
-        clients: vec![
-            (wanted.clients.clone(), options),
-            ("127.0.0.1".to_owned(), format!("{METADATA_ONLY},insecure")),
-        ],
+        clients: clients
+            .chain([("127.0.0.1".to_owned(), format!("{METADATA_ONLY},insecure"))])
+            .collect(),
     }
     .block()
 }

@@ -5,7 +5,7 @@
 //! by fuse2fs.
 
 use super::context::{Context, Failure};
-use super::{Action, Agent, fsck, fuse2fs, holders, mounts, param};
+use super::{Action, Agent, fsck, fuse2fs, holders, limited, mounts, param};
 use crate::exec;
 use crm_core::status::rc;
 use nix::mount::{MntFlags, umount2};
@@ -27,17 +27,21 @@ pub(super) static AGENT: Agent = Agent {
     promotable: false,
     migratable: false,
     params: &[
-        param("device", true, "Block device, LABEL=, UUID= or NFS path"),
+        param(
+            "device",
+            true,
+            "Block device, LABEL=, UUID=, NFS path, or the directory of a bind mount",
+        ),
         param("directory", true, "Mount point; made when it is missing"),
         param("fstype", true, "Type of the file system"),
         param("options", false, "Mount options, as for mount -o"),
         param("statusfile_prefix", false, "Prefix of the file that OCF_CHECK_LEVEL 20 writes"),
         param("run_fsck", false, "auto, force or no: check before mounting"),
-        param("fast_stop", false, "Accepted; the ladder is always fast"),
-        param("force_clones", false, "Accepted; not used"),
+        param("fast_stop", false, "No effect: holders get two seconds after each signal"),
+        param("force_clones", false, "No effect: a clone is never refused"),
         param("force_unmount", false, "true (default), safe or false: may holders be killed"),
-        param("term_signals", false, "Accepted; TERM, then KILL"),
-        param("kill_signals", false, "Accepted; TERM, then KILL"),
+        limited("term_signals", &["TERM"], "First signals for processes that hold it"),
+        limited("kill_signals", &["KILL"], "Last signals for them"),
     ],
     run,
 };
@@ -49,9 +53,22 @@ struct Parameters {
     options: Option<String>,
 }
 
+impl Parameters {
+    fn is_bind(&self) -> bool {
+        self.options.iter().flat_map(|all| all.split(',')).any(|o| matches!(o, "bind" | "rbind"))
+    }
+}
+
+/// Writes mount's options `-L NAME` and `-U ID` as tags.
+fn tagged(device: String) -> String {
+    let tag =
+        |option: &str, tag: &str| Some(format!("{tag}={}", device.strip_prefix(option)?.trim()));
+    tag("-L", "LABEL").or_else(|| tag("-U", "UUID")).unwrap_or(device)
+}
+
 fn run(context: &Context, action: Action) -> Result<i32, Failure> {
     let wanted = Parameters {
-        device: context.need("device")?,
+        device: tagged(context.need("device")?),
         directory: PathBuf::from(context.need("directory")?),
         fstype: context.need("fstype")?,
         options: context.get("options"),
@@ -67,13 +84,17 @@ fn run(context: &Context, action: Action) -> Result<i32, Failure> {
 
 /// Returns whether the mount is from the wanted device, also under another name.
 fn same_device(mount: &mounts::Mount, wanted: &Parameters) -> bool {
+    use std::os::unix::fs::MetadataExt;
+    if wanted.is_bind() {
+        // The mount table names the device below the directory.
+        let id = |path: &Path| std::fs::metadata(path).ok().map(|m| (m.dev(), m.ino()));
+        return id(Path::new(&wanted.device))
+            .is_none_or(|source| Some(source) == id(&mount.target));
+    }
     if mount.source == wanted.device || wanted.device.contains('=') {
         return true;
     }
-    let number = |path: &str| {
-        use std::os::unix::fs::MetadataExt;
-        std::fs::metadata(path).ok().map(|m| m.rdev()).filter(|n| *n != 0)
-    };
+    let number = |path: &str| std::fs::metadata(path).ok().map(|m| m.rdev()).filter(|n| *n != 0);
     match (number(&mount.source), number(&wanted.device)) {
         (Some(a), Some(b)) => a == b,
         // The device node has been removed while mounted, or it is a network file system.
@@ -127,13 +148,15 @@ fn check_file_system(context: &Context, wanted: &Parameters) -> Result<(), Failu
 
 /// Returns the mounts to undo, in order: those below `directory`, bind mounts of the same device
 /// elsewhere (an NFS state directory), and the mount itself.
-fn mounts_to_undo(directory: &Path) -> Vec<mounts::Mount> {
-    let Some(own) = mounts::at(directory) else { return Vec::new() };
+fn mounts_to_undo(wanted: &Parameters) -> Vec<mounts::Mount> {
+    let Some(own) = mounts::at(&wanted.directory) else { return Vec::new() };
     let all = mounts::all();
     let below = |m: &&mounts::Mount| m.target != own.target && m.target.starts_with(&own.target);
-    // File systems without a device have numbers 0:N, and several mounts may share one.
+    // File systems without a device have numbers 0:N, and several mounts may share one. The
+    // device of a bind mount is not its own: it may be that of `/`.
     let elsewhere = |m: &&mounts::Mount| {
-        !own.device.starts_with("0:")
+        !wanted.is_bind()
+            && !own.device.starts_with("0:")
             && m.device == own.device
             && !m.target.starts_with(&own.target)
     };
@@ -144,11 +167,11 @@ fn mounts_to_undo(directory: &Path) -> Vec<mounts::Mount> {
 }
 
 fn stop(context: &Context, wanted: &Parameters) -> Result<i32, Failure> {
-    let may_kill = context.get("force_unmount").is_none_or(|v| v != "false" && v != "no");
+    let may_kill = context.flag("force_unmount", true);
     let servers = fuse2fs::servers(&wanted.device, &wanted.fstype);
     // Several mounts may cover each other at the same directory.
     while mounts::at(&wanted.directory).is_some() {
-        for mount in mounts_to_undo(&wanted.directory) {
+        for mount in mounts_to_undo(wanted) {
             unmount(context, &mount, may_kill)?;
         }
     }
@@ -213,10 +236,9 @@ fn monitor(context: &Context, wanted: &Parameters) -> Result<i32, Failure> {
         );
         return Err(Failure::new(rc::ERR_GENERIC, why));
     }
-    let level: u32 =
-        std::env::var("OCF_CHECK_LEVEL").ok().and_then(|l| l.parse().ok()).unwrap_or(0);
+    let level = context.check_level();
     let recurring = context.meta("interval").is_some_and(|i| i != "0");
-    if recurring || level >= 10 {
+    if !wanted.is_bind() && (recurring || level >= 10) {
         // The read goes past the caches, so it fails if the device has lost its backing.
         read_device(&mount.source)?;
     }
@@ -227,7 +249,7 @@ fn monitor(context: &Context, wanted: &Parameters) -> Result<i32, Failure> {
 }
 
 /// Reads the first block of the device past the page cache.
-fn read_device(device: &str) -> Result<(), Failure> {
+pub(super) fn read_device(device: &str) -> Result<(), Failure> {
     use std::os::unix::fs::{FileTypeExt, OpenOptionsExt};
     if !device.starts_with('/') {
         return Ok(());

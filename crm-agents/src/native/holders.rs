@@ -78,6 +78,30 @@ fn sits_below(process: &Path, directory: &Path) -> bool {
         })
 }
 
+/// Returns the processes that have a block device open.
+pub(crate) fn openers(device: &str) -> Vec<Holder> {
+    let number = |path: &Path| {
+        fs::metadata(path).ok().filter(|m| m.file_type().is_block_device()).map(|m| m.rdev())
+    };
+    let Some(wanted) = number(Path::new(device)) else { return Vec::new() };
+    // Only files in /dev are looked at: another one may be on a file system that hangs.
+    let is_it = |file: PathBuf| {
+        fs::read_link(&file).is_ok_and(|to| to.starts_with("/dev")) && number(&file) == Some(wanted)
+    };
+    let mut found = Vec::new();
+    for (pid, path) in processes() {
+        if fs::read_dir(path.join("fd"))
+            .into_iter()
+            .flatten()
+            .flatten()
+            .any(|file| is_it(file.path()))
+        {
+            found.push(Holder { pid, name: name_of(&path) });
+        }
+    }
+    found
+}
+
 /// Returns descriptions of what uses `device`: processes that have it open, mounts in any
 /// namespace, and devices on top of it.
 pub(crate) fn of_device(device: &str) -> Vec<String> {
@@ -93,15 +117,8 @@ pub(crate) fn of_device(device: &str) -> Vec<String> {
         if let Ok(space) = fs::read_link(path.join("ns/mnt")) {
             spaces.entry(space).or_insert(pid);
         }
-        let files = fs::read_dir(path.join("fd")).into_iter().flatten().flatten();
-        let opens = files.into_iter().any(|file| {
-            fs::metadata(file.path())
-                .is_ok_and(|m| m.file_type().is_block_device() && m.rdev() == rdev)
-        });
-        if opens {
-            words.insert(Holder { pid, name: name_of(&path) }.describe());
-        }
     }
+    words.extend(openers(device).iter().map(Holder::describe));
     for pid in spaces.values() {
         let mounts = mounts::of(&pid.to_string()).unwrap_or_default();
         for mount in mounts.iter().filter(|m| m.device == number) {

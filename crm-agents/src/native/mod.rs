@@ -15,9 +15,12 @@ mod filesystem;
 mod fsck;
 mod fuse2fs;
 mod holders;
+mod iscsi;
+mod lvm;
 pub(crate) mod metadata;
 mod mounts;
 mod nfs;
+mod nfs_clients;
 mod nfs_ganesha;
 mod nfs_kernel;
 mod nfs_own;
@@ -29,6 +32,7 @@ mod volume;
 
 use context::{Context, Failure};
 use crm_core::status::rc;
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 /// A parameter of an agent.
@@ -40,6 +44,8 @@ pub struct Param {
     pub required: bool,
     /// Description in one line.
     pub about: &'static str,
+    /// If set, the agent supports only these values. With any other, Debian's agent runs.
+    pub only: Option<&'static [&'static str]>,
 }
 
 /// A native agent.
@@ -79,7 +85,27 @@ pub(crate) enum Action {
 }
 
 const fn param(name: &'static str, required: bool, about: &'static str) -> Param {
-    Param { name, required, about }
+    Param { name, required, about, only: None }
+}
+
+/// A parameter of Debian's agent of which the native one supports only some values.
+const fn limited(name: &'static str, only: &'static [&'static str], about: &'static str) -> Param {
+    Param { name, required: false, about, only: Some(only) }
+}
+
+/// The ways to write "no".
+const NO: &[&str] = &["false", "no", "off", "0"];
+
+impl Agent {
+    /// Returns whether it does everything that these parameters ask for.
+    pub(crate) fn supports(&self, given: &BTreeMap<String, String>) -> bool {
+        self.params.iter().all(|param| match (param.only, given.get(param.name)) {
+            (Some(only), Some(value)) if !value.is_empty() => only.contains(&value.as_str()),
+            // Debian's agent may have a default.
+            (Some(_), _) => !param.required,
+            (None, _) => true,
+        })
+    }
 }
 
 /// All native agents.
@@ -89,6 +115,8 @@ pub static AGENTS: &[&Agent] = &[
     &vip::AGENT,
     &nfs::AGENT,
     &export::AGENT,
+    &lvm::AGENT,
+    &iscsi::AGENT,
     &dummy::DUMMY,
     &dummy::STATEFUL,
 ];
@@ -122,6 +150,9 @@ pub fn main(agent: &str, action: &str) -> ExitCode {
         }
         nfs_own::SERVE if std::ptr::eq(found, &raw const nfs::AGENT) => {
             return exit(finish(nfs_own::serve(found)));
+        }
+        nfs_clients::CALL if std::ptr::eq(found, &raw const nfs::AGENT) => {
+            return exit(finish(Context::read(found).and_then(|c| nfs_clients::call(&c))));
         }
         _ => {}
     }

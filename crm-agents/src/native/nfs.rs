@@ -16,19 +16,28 @@ pub(super) const MOUNT_PORT: u16 = 20_048;
 pub(super) static AGENT: Agent = Agent {
     name: "nfsserver",
     replaces: &["ocf:heartbeat:nfsserver"],
-    about: "NFS service of this node: kernel nfsd where there is one, NFS-Ganesha otherwise. Clients that lock files have to mount with NFS 4: locks of NFS 3 are lost when the service moves",
+    about: "NFS service of this node: kernel nfsd where there is one, NFS-Ganesha otherwise. Locks of NFS 3 need the kernel's",
     promotable: false,
     migratable: false,
     params: &[
         param("nfs_init_script", false, "Accepted; not used: the service is driven directly"),
-        param("nfs_no_notify", false, "Accepted; not used: clients of NFS 3 get no notice"),
-        param("nfs_notify_foreground", false, "Accepted; not used: clients of NFS 3 get no notice"),
+        param("nfsv4_only", false, "Serve no NFS 3 (kernel only)"),
+        param("nfs_no_notify", false, "Do not ask clients of NFS 3 to reclaim their locks"),
+        param(
+            "nfs_notify_foreground",
+            false,
+            "No effect: clients are asked once the address is there",
+        ),
         param(
             "nfs_smnotify_retry_time",
             false,
-            "Accepted; not used: clients of NFS 3 get no notice",
+            "Minutes for which a silent client is asked; default 15",
         ),
-        param("nfs_ip", false, "Service address or name that clients use; not needed to start"),
+        param(
+            "nfs_ip",
+            false,
+            "Service addresses or names that clients use, with commas between them",
+        ),
         param(
             "nfs_shared_infodir",
             false,
@@ -39,7 +48,7 @@ pub(super) static AGENT: Agent = Agent {
             false,
             "Name under which NFSv4 clients know the service on every node; made and kept in nfs_shared_infodir when not given",
         ),
-        param("rpcpipefs_dir", false, "Accepted; not used"),
+        param("rpcpipefs_dir", false, "Where rpc_pipefs is mounted; default /run/rpc_pipefs"),
         param("nfsd_args", false, "Number of threads of the kernel's nfsd"),
         param("lease_time", false, "NFSv4 lease in seconds, default 10"),
         param("grace_time", false, "NFSv4 grace in seconds, default 10"),

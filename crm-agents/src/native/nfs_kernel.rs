@@ -1,8 +1,8 @@
 //! Runs the kernel's nfsd as the NFS service, through `/proc/fs/nfsd` (nfsd(7)) and nfs-utils.
 
-use super::context::{Context, Failure};
+use super::context::{Context, Failure, tool};
 use super::nfs::{MOUNT_PORT, PORT, scope, seconds};
-use super::{Action, holders, mounts, rpc};
+use super::{Action, holders, mounts, nfs_clients, rpc};
 use crate::exec;
 use crm_core::status::rc;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
@@ -12,7 +12,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const CONTROL: &str = "/proc/fs/nfsd";
-const STATE: &str = "/var/lib/nfs";
+/// The directory in which the server keeps what it knows of its clients.
+pub(super) const STATE: &str = "/var/lib/nfs";
+/// The programs that keep files open there.
+const HELPERS: [&str; 4] = ["rpc.mountd", "rpc.statd", "nfsdcld", "sm-notify"];
 /// Longest grace period that the lock service accepts, in seconds.
 const LOCK_GRACE_MAX: u64 = 240;
 /// Time limit for one call of the monitor.
@@ -36,7 +39,7 @@ pub(super) fn run(context: &Context, action: Action) -> Result<i32, Failure> {
     match action {
         Action::Start => start(context),
         Action::Stop => stop(context),
-        Action::Monitor | Action::Notify | Action::Promote | Action::Demote => monitor(),
+        Action::Monitor | Action::Notify | Action::Promote | Action::Demote => monitor(context),
     }
 }
 
@@ -45,23 +48,39 @@ fn threads() -> u32 {
     text.trim().parse().unwrap_or(0)
 }
 
-fn monitor() -> Result<i32, Failure> {
+fn monitor(context: &Context) -> Result<i32, Failure> {
     if threads() == 0 {
         return Ok(rc::NOT_RUNNING);
     }
     rpc::null_call(PORT, 3, ASK).map_err(|e| Failure::io("nfsd runs but does not answer", &e))?;
-    if mountd().is_none() {
+    if !runs("rpc.mountd") {
         return Err(Failure::new(rc::ERR_GENERIC, "rpc.mountd is gone"));
     }
+    nfs_clients::remember(context);
     Ok(rc::OK)
 }
 
-fn mountd() -> Option<i32> {
-    let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    let mut pids = entries.filter_map(|e| e.file_name().to_str()?.parse::<i32>().ok());
-    pids.find(|pid| {
-        std::fs::read_to_string(format!("/proc/{pid}/comm")).is_ok_and(|c| c.trim() == "rpc.mountd")
-    })
+/// Returns the processes with these names. Those of containers are left out.
+fn processes(names: &[&str]) -> Vec<holders::Holder> {
+    let network = |of: &str| std::fs::read_link(format!("/proc/{of}/ns/net")).ok();
+    let process = |entry: std::fs::DirEntry| {
+        let pid = entry.file_name().into_string().ok()?;
+        let name = std::fs::read_to_string(entry.path().join("comm")).ok()?.trim().to_owned();
+        let wanted = names.contains(&name.as_str()) && network(&pid) == network("self");
+        wanted.then_some(holders::Holder { pid: pid.parse().ok()?, name })
+    };
+    std::fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(process).collect()
+}
+
+fn runs(name: &str) -> bool {
+    !processes(&[name]).is_empty()
+}
+
+fn end(context: &Context, names: &[&str]) {
+    let found = processes(names);
+    if !holders::send_away(&found, Signal::SIGTERM, Duration::from_secs(2)) {
+        holders::send_away(&found, Signal::SIGKILL, context.left());
+    }
 }
 
 fn put(file: &str, value: u64) -> Result<(), Failure> {
@@ -73,7 +92,7 @@ fn put(file: &str, value: u64) -> Result<(), Failure> {
 }
 
 fn start(context: &Context) -> Result<i32, Failure> {
-    if threads() > 0 && mountd().is_some() {
+    if threads() > 0 && runs("rpc.mountd") {
         return Ok(rc::OK);
     }
     if !Path::new(CONTROL).join("threads").exists() {
@@ -88,15 +107,74 @@ fn start(context: &Context) -> Result<i32, Failure> {
     put("nfsv4leasetime", seconds(context, "lease_time"))?;
     put("nfsv4gracetime", seconds(context, "grace_time"))?;
     lock_grace(seconds(context, "grace_time"))?;
-    if mountd().is_none() {
+    if !runs("rpc.mountd") {
         exec::call("rpc.mountd", &["-p", &MOUNT_PORT.to_string()])
             .map_err(|e| Failure::io("start rpc.mountd", &e))?;
     }
-    take_name(context)?;
+    track_clients(context)?;
+    let only_4 = context.flag("nfsv4_only", false);
+    if !only_4 && !runs("rpc.statd") {
+        tool("rpc.statd", &["--no-notify"])?;
+    }
     let count = context.get("nfsd_args").unwrap_or_else(|| "8".to_owned());
-    exec::call("rpc.nfsd", &[&count]).map_err(|e| Failure::io("start nfsd", &e))?;
+    let mut args = if only_4 { vec!["--no-nfs-version", "3"] } else { Vec::new() };
+    args.extend(count.split_whitespace());
+    // The name holds for one thread, so that later programs have that of the node.
+    let serve = || take_name(context).and_then(|()| tool("rpc.nfsd", &args));
+    let started = std::thread::scope(|scope| scope.spawn(serve).join());
+    started.map_err(|_| Failure::new(rc::ERR_GENERIC, "the start of nfsd has crashed"))??;
     rpc::wait_for(PORT, 3, context.left()).map_err(|e| Failure::io("nfsd does not answer", &e))?;
+    nfs_clients::prepare_call(context)?;
     Ok(rc::OK)
+}
+
+/// Starts the daemon that records the clients of NFS 4. With its list, the grace period ends as soon
+/// as all of them have reclaimed their files.
+fn track_clients(context: &Context) -> Result<(), Failure> {
+    if runs("nfsdcld") || !Path::new("/usr/sbin/nfsdcld").exists() {
+        return Ok(());
+    }
+    let pipes = context.get("rpcpipefs_dir").unwrap_or_else(|| "/run/rpc_pipefs".to_owned());
+    if mounts::at(Path::new(&pipes)).is_none() {
+        tool("mount", &["--mkdir", "-t", "rpc_pipefs", "sunrpc", &pipes])?;
+    }
+    tool("nfsdcld", &["--pipefsdir", &pipes])?;
+    // nfsd waits only a second for the daemon, which first opens its database.
+    let watches = |daemon: &holders::Holder| {
+        let files = std::fs::read_dir(format!("/proc/{}/fd", daemon.pid)).into_iter().flatten();
+        let mut targets = files.flatten().filter_map(|file| std::fs::read_link(file.path()).ok());
+        targets.any(|target| target == Path::new("anon_inode:inotify"))
+    };
+    rpc::repeat(context.left(), || match processes(&["nfsdcld"]).iter().any(watches) {
+        true => Ok(()),
+        false => Err(std::io::ErrorKind::TimedOut.into()),
+    })
+    .map_err(|e| Failure::io("start nfsdcld", &e))
+}
+
+/// Lets go of directories that are no longer exported, while the server goes on.
+pub(super) fn release<'a>(
+    context: &Context,
+    directories: impl Iterator<Item = &'a str>,
+) -> Result<(), Failure> {
+    if threads() == 0 {
+        return Ok(());
+    }
+    // A server whose state moves is stopped next. It has to keep the owners of locks on its list.
+    if context.flag("unlock_on_stop", true) && mounts::at(Path::new(STATE)).is_none() {
+        for directory in directories.filter(|directory| Path::new(directory).exists()) {
+            std::fs::write(format!("{CONTROL}/unlock_filesystem"), format!("{directory}\n"))
+                .map_err(|e| Failure::io(&format!("release the locks in {directory}"), &e))?;
+        }
+    }
+    if context.flag("wait_for_leasetime_on_stop", false) {
+        let lease = std::fs::read_to_string(format!("{CONTROL}/nfsv4leasetime"))
+            .map_err(|e| Failure::io("read the lease time", &e))?;
+        let lease: u64 =
+            lease.trim().parse().map_err(|e| Failure::io("read the lease time", &e))?;
+        std::thread::park_timeout(Duration::from_secs(lease + 2).min(context.left()));
+    }
+    Ok(())
 }
 
 /// Sets the grace period of the lock service. By default it is 50 s, and until its end no client
@@ -110,7 +188,7 @@ fn lock_grace(seconds: u64) -> Result<(), Failure> {
         .map_err(|e| Failure::io(&format!("write {}", path.display()), &e))
 }
 
-/// Gives this process a host name of its own, [`scope`], because nfsd takes its name from the
+/// Gives this thread a host name of its own, [`scope`], because nfsd takes its name from the
 /// process that starts it.
 fn take_name(context: &Context) -> Result<(), Failure> {
     let Some(name) = scope(context)? else { return Ok(()) };
@@ -123,7 +201,7 @@ fn take_name(context: &Context) -> Result<(), Failure> {
 /// clients.
 fn bind_state(context: &Context) -> Result<(), Failure> {
     let Some(shared) = context.get("nfs_shared_infodir").map(PathBuf::from) else { return Ok(()) };
-    for dir in ["", "sm", "sm.bak", "v4recovery", "rpc_pipefs", "nfsdcltrack"] {
+    for dir in ["", "sm", "sm.bak", "v4recovery", "rpc_pipefs", "nfsdcltrack", "nfsdcld"] {
         std::fs::create_dir_all(shared.join(dir))
             .map_err(|e| Failure::io("create the state directory", &e))?;
     }
@@ -137,20 +215,22 @@ fn bind_state(context: &Context) -> Result<(), Failure> {
     if mounts::at(Path::new(STATE)).is_some() {
         return Ok(());
     }
+    // Those that the system has started would go on with the files of this node.
+    end(context, &HELPERS);
     mount(Some(&shared), STATE, None::<&str>, MsFlags::MS_BIND, None::<&str>)
         .map_err(|e| Failure::io("bind the state directory", &e))
 }
 
 fn stop(context: &Context) -> Result<i32, Failure> {
+    let shared = mounts::at(Path::new(STATE)).is_some();
+    if shared {
+        // Otherwise it deletes the owners of locks from its list when nfsd ends.
+        end(context, &["rpc.statd"]);
+    }
     if threads() > 0 {
-        exec::call("rpc.nfsd", &["0"]).map_err(|e| Failure::io("stop nfsd", &e))?;
+        tool("rpc.nfsd", &["0"])?;
     }
-    if let Some(pid) = mountd() {
-        let holder = [holders::Holder { pid, name: "rpc.mountd".to_owned() }];
-        if !holders::send_away(&holder, Signal::SIGTERM, Duration::from_secs(2)) {
-            holders::send_away(&holder, Signal::SIGKILL, context.left());
-        }
-    }
+    end(context, if shared { &HELPERS } else { &["rpc.mountd"] });
     if threads_left() {
         exec::call("exportfs", &["-f"]).map_err(|e| Failure::io("flush the export cache", &e))?;
     }

@@ -38,8 +38,8 @@ const MOUNT_EXPORT: (u32, u32, u32) = (100_005, 3, 5);
 /// Longest list of exports that is read, in bytes.
 const LIST_MAX: usize = 1 << 20;
 
-/// Checks that `directory` is in the list of exports of the mount service on `port`.
-fn listed(port: u16, directory: &str, limit: Duration) -> std::io::Result<()> {
+/// Returns whether `directory` is in the list of exports of the mount service on `port`.
+fn listed(port: u16, directory: &str, limit: Duration) -> std::io::Result<bool> {
     let address = SocketAddr::from(([127, 0, 0, 1], port));
     let mut stream = TcpStream::connect_timeout(&address, limit)?;
     stream.set_read_timeout(Some(limit))?;
@@ -58,16 +58,21 @@ fn listed(port: u16, directory: &str, limit: Duration) -> std::io::Result<()> {
     // XDR: the length of the path, then the path.
     let mut wanted = u32::try_from(directory.len()).unwrap_or(0).to_be_bytes().to_vec();
     wanted.extend(directory.bytes());
-    if answer.windows(wanted.len()).any(|part| part == wanted) {
-        Ok(())
-    } else {
-        Err(std::io::Error::other(format!("{directory} is not in the server's list of exports")))
-    }
+    Ok(answer.windows(wanted.len()).any(|part| part == wanted))
 }
 
-/// Waits until `directory` is exported, up to `limit`.
-pub(super) fn wait_for_export(port: u16, directory: &str, limit: Duration) -> std::io::Result<()> {
-    repeat(limit, || listed(port, directory, Duration::from_secs(1)))
+/// Waits until `directory` is exported, or no longer is, up to `limit`.
+pub(super) fn wait_for_export(
+    port: u16,
+    directory: &str,
+    exported: bool,
+    limit: Duration,
+) -> std::io::Result<()> {
+    repeat(limit, || match listed(port, directory, Duration::from_secs(1))? {
+        found if found == exported => Ok(()),
+        true => Err(std::io::Error::other(format!("the server still exports {directory}"))),
+        false => Err(std::io::Error::other(format!("the server does not export {directory}"))),
+    })
 }
 
 /// Waits until the server replies, up to `limit`.
@@ -75,7 +80,11 @@ pub(super) fn wait_for(port: u16, version: u32, limit: Duration) -> std::io::Res
     repeat(limit, || null_call(port, version, Duration::from_secs(1)))
 }
 
-fn repeat(limit: Duration, ask: impl Fn() -> std::io::Result<()>) -> std::io::Result<()> {
+/// Calls `ask` until it succeeds, up to `limit`.
+pub(super) fn repeat(
+    limit: Duration,
+    ask: impl Fn() -> std::io::Result<()>,
+) -> std::io::Result<()> {
     let until = Instant::now() + limit;
     let mut pause = PAUSES.0;
     loop {

@@ -3,7 +3,7 @@
 
 use super::announce::announce;
 use super::context::{self, Context, Failure};
-use super::{Action, Agent, connections, param};
+use super::{Action, Agent, NO, connections, limited, param};
 use crm_core::status::rc;
 use futures::TryStreamExt;
 use rtnetlink::RouteMessageBuilder;
@@ -11,6 +11,7 @@ use rtnetlink::packet_route::address::{AddressAttribute, AddressHeaderFlags, Add
 use rtnetlink::packet_route::link::{LinkAttribute, LinkFlags, LinkMessage};
 use rtnetlink::packet_route::route::{RouteProtocol, RouteScope, RouteType};
 use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
 
 /// The routing table for local addresses.
 const LOCAL_TABLE: u32 = 255;
@@ -26,13 +27,30 @@ pub(super) static AGENT: Agent = Agent {
         param("ip", true, "Address, IPv4 or IPv6"),
         param("nic", false, "Interface; default: the one whose network holds the address"),
         param("cidr_netmask", false, "Prefix length; default: that of the interface's network"),
-        param("broadcast", false, "Accepted; computed"),
-        param("arp_count", false, "Accepted; the address is announced five times"),
-        param("arp_interval", false, "Accepted; not used"),
-        param("arp_bg", false, "Accepted; not used"),
-        param("iflabel", false, "Accepted; not used"),
-        param("lvs_support", false, "Accepted; not used"),
-        param("unique_clone_address", false, "Accepted; not used"),
+        param(
+            "nodad",
+            false,
+            "true: do not check that an IPv6 address is free. Saves a second or two",
+        ),
+        param("arp_bg", false, "No effect: the five announcements take no time"),
+        limited("broadcast", &[], "Broadcast address; default: computed"),
+        limited("iflabel", &[], "Label of the address"),
+        limited("arp_count", &["5"], "Number of announcements"),
+        limited("arp_interval", &[], "Time between announcements"),
+        limited("arp_count_refresh", &["0"], "Announcements at each monitor"),
+        limited("arp_sender", &[], "Program that announces"),
+        limited("send_arp_opts", &[], "Its options"),
+        limited("run_arping", NO, "Check that an IPv4 address is free"),
+        limited("flush_routes", NO, "Flush the route cache at a stop"),
+        limited("lvs_support", NO, "Keep the address on the loopback interface while stopped"),
+        limited("lvs_ipv6_addrlabel", NO, "Do not use the IPv6 address as a source"),
+        limited("lvs_ipv6_addrlabel_value", &["99"], "The label for that"),
+        limited("mac", &[], "Ethernet address of a cloned address"),
+        limited("clusterip_hash", &[], "How a cloned address shares its clients"),
+        limited("unique_clone_address", NO, "Add the number of the instance to the address"),
+        limited("noprefixroute", NO, "Add no route for the network"),
+        limited("preferred_lft", &["forever"], "Preferred lifetime of an IPv6 address"),
+        limited("network_namespace", &[], "Network namespace"),
     ],
     run,
 };
@@ -41,6 +59,8 @@ struct Parameters {
     ip: IpAddr,
     prefix: Option<u8>,
     nic: Option<String>,
+    /// Check that no other machine has the address.
+    detect: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -66,7 +86,12 @@ fn wanted(context: &Context) -> Result<Parameters, Failure> {
             Some(plain.or_else(dotted).ok_or_else(|| bad("a prefix length", &text))?)
         }
     };
-    Ok(Parameters { ip, prefix, nic: context.get("nic") })
+    Ok(Parameters {
+        ip,
+        prefix,
+        nic: context.get("nic"),
+        detect: ip.is_ipv6() && !context.flag("nodad", false),
+    })
 }
 
 /// Converts a netmask to a prefix length: `255.255.255.0` is 24.
@@ -103,6 +128,9 @@ async fn act(
             let place = place(handle, wanted).await?;
             if present.is_none() {
                 add(handle, wanted, &place).await?;
+            }
+            if wanted.detect {
+                await_detection(handle, wanted.ip).await?;
             }
             announce(place.index, &place.mac, wanted.ip)?;
             Ok(rc::OK)
@@ -146,12 +174,27 @@ async fn add(
             .map_err(|e| Failure::io("set the interface up", &e))?;
     }
     let mut request = handle.address().add(place.index, wanted.ip, place.prefix);
-    if wanted.ip.is_ipv6() {
-        // The address must be usable at once, without duplicate address detection: the previous
-        // node has removed it or is fenced.
+    if wanted.ip.is_ipv6() && !wanted.detect {
         request.message_mut().header.flags |= AddressHeaderFlags::Nodad;
     }
     request.execute().await.map_err(|e| Failure::io(&format!("add {}", wanted.ip), &e))
+}
+
+/// Waits for the kernel's duplicate address detection. Removes the address if another machine has
+/// it. The time limit of the operation ends the wait on an interface without a cable.
+async fn await_detection(handle: &rtnetlink::Handle, ip: IpAddr) -> Result<(), Failure> {
+    while let Some(message) = find_address(handle, ip).await? {
+        if message.header.flags.contains(AddressHeaderFlags::Dadfailed) {
+            let removed = handle.address().del(message).execute().await;
+            removed.map_err(|e| Failure::io(&format!("remove {ip}"), &e))?;
+            break;
+        }
+        if !message.header.flags.contains(AddressHeaderFlags::Tentative) {
+            return Ok(());
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    Err(Failure::new(rc::ERR_GENERIC, format!("another machine has the address {ip}")))
 }
 
 /// Resets the connections to the address, so that clients reconnect at once. Otherwise a client

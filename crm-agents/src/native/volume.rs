@@ -150,7 +150,13 @@ fn demote(context: &Context, status: &VolumeStatus) -> Result<(), Failure> {
     let until = Instant::now() + BUSY.min(context.left() / 2);
     loop {
         let request = Request::Demote { volume: status.name.clone() };
-        match ask(context, &request, Duration::ZERO) {
+        // crm-blockd sees only mounts and exclusive users. It has the device open itself.
+        let openers = status.device.as_deref().map(holders::openers).unwrap_or_default();
+        let answer = match openers.iter().all(|holder| holder.name.starts_with("crm")) {
+            true => ask(context, &request, Duration::ZERO),
+            false => Err(Refusal::No("busy".to_owned(), "the device is open".to_owned())),
+        };
+        match answer {
             Ok(_) => return Ok(()),
             Err(Refusal::No(code, _)) if code == "busy" && Instant::now() < until => pause(),
             Err(Refusal::No(code, why)) if code == "busy" => {

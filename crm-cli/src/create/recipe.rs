@@ -97,7 +97,7 @@ pub(crate) fn nfs(view: ClusterView<'_>, args: &NfsArgs, ip: Network) -> Result<
         "a node runs only one NFS server: share a directory on the file system that it exports",
     )?;
     let name = free_name(view.cib, args.common.name.as_deref(), "nfs")?;
-    let directory = &args.directory;
+    let (directory, address) = (&args.directory, ip.ip);
     let clients = args.clients.clients.clone().unwrap_or_else(|| ip.words());
     if clients.contains(':') {
         return Err(Fail::with_remedy(
@@ -118,7 +118,7 @@ pub(crate) fn nfs(view: ClusterView<'_>, args: &NfsArgs, ip: Network) -> Result<
     )?;
     let primitives = format!(
         "primitive {name}-server ocf:heartbeat:nfsserver \
-           params nfs_shared_infodir=\"{directory}/.nfs\" \
+           params nfs_shared_infodir=\"{directory}/.nfs\" nfs_ip=\"{address}\" \
            op start timeout=60s op stop timeout=60s op monitor interval=10s\n\
          primitive {name}-export ocf:heartbeat:exportfs \
            params directory=\"{directory}\" clientspec=\"{clients}\" options=rw fsid=1 \

@@ -59,7 +59,7 @@ fn a_share_is_a_volume_with_a_group_on_its_primary() {
 + primitive nfs-export exportfs params directory=\"/srv\" clientspec=\"192.168.7.0/24\" options=rw fsid=1 op monitor interval=10s
 + primitive nfs-files Filesystem params device=\"/dev/crm/by-name/nfs-data\" directory=\"/srv\" fstype=ext4 op start timeout=60s interval=0 op stop timeout=60s interval=0 op monitor interval=20s timeout=40s
 + primitive nfs-ip IPaddr2 params ip=192.168.7.200 cidr_netmask=24 op monitor interval=10s
-+ primitive nfs-server nfsserver params nfs_shared_infodir=\"/srv/.nfs\" op start timeout=60s interval=0 op stop timeout=60s interval=0 op monitor interval=10s
++ primitive nfs-server nfsserver params nfs_shared_infodir=\"/srv/.nfs\" nfs_ip=192.168.7.200 op start timeout=60s interval=0 op stop timeout=60s interval=0 op monitor interval=10s
 + group nfs nfs-files nfs-server nfs-export nfs-ip meta resource-stickiness=200
 + ms nfs-disks nfs-disk meta master-max=1 clone-max=2 notify=true resource-stickiness=200
 + order nfs-after-disk Mandatory: nfs-disks:promote nfs:start

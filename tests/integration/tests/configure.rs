@@ -229,6 +229,18 @@ fn a_volume_with_one_replica_gets_a_second_one_while_it_is_up() -> Result<()> {
     crm(&stage, &format!("volume add-replica r1 alpha:{DISK}-1 --wait")).map(drop)
 }
 
+#[test]
+fn a_program_that_has_the_device_open_holds_up_the_demotion() -> Result<()> {
+    let Some(stage) = formed("raw-user")? else { return Ok(()) };
+    cluster::wait_for_sync(&stage.lab, &stage.lab.nodes()?)?;
+    crm(&stage, "volume promote r0")?;
+    let demote = "OCF_RESKEY_drbd_resource=r0 crm agent ocf:crm:volume demote";
+    let shell = |line: &str| node::exec(&stage.lab, "alpha", &["sh", "-c", line]);
+    let said = shell(&format!("exec 3</dev/drbd0; ! {demote} 2>&1 3<&-"))?;
+    ensure!(said.contains("the device is open; held by"), "{said}");
+    shell(demote).map(drop)
+}
+
 /// Checks that a program that sends requests to the daemon's socket is refused the same commits as
 /// `crm`.
 #[test]
