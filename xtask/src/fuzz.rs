@@ -147,6 +147,8 @@ pub(crate) fn nightly() -> Result<(), String> {
     }
     step("the package on machines", crate::machines::run(&[]));
     step("the first hour in virtual machines", crate::vm::install());
+    step("clients of NFS", crate::vm::nfs());
+    step("built-in agents beside Debian's", crate::vm::agents());
     say(&format!("{} failed", broken.len()));
     if broken.is_empty() { Ok(()) } else { Err(String::new()) }
 }

@@ -1,5 +1,4 @@
-//! `cargo xtask vm-drain`, `vm-writes`, `vm-watchdog` and `vm-install`: tests that need a machine
-//! with its own kernel.
+//! `cargo xtask vm-..`: tests that need a machine with its own kernel.
 //!
 //! The virtual machines are built from Debian packages by the scripts in the lab-vm folder
 //! (`LAB_VM`). They run Debian 12's own kernel, 6.1, where a volume is an NBD device, or 6.12,
@@ -23,6 +22,7 @@
 mod image;
 mod install;
 mod machine;
+mod nfs;
 mod play;
 mod scenes;
 mod strip;
@@ -133,6 +133,33 @@ pub(crate) fn install() -> Result<(), String> {
         kernel: Kernel::Stock,
     };
     perform(&page, &install::MACHINES, Reset::Strip, |play, _| install::run(play))
+}
+
+/// `cargo xtask vm-nfs`.
+pub(crate) fn nfs() -> Result<(), String> {
+    let title = "Clients of NFS when the node with the share loses power".to_owned();
+    let page = Page { title, words: "vm-nfs".to_owned(), file: "vm-nfs.md", kernel: Kernel::Stock };
+    perform(&page, &nfs::MACHINES, Reset::Strip, |play, _| nfs::run(play))
+}
+
+/// `cargo xtask vm-agents`.
+pub(crate) fn agents() -> Result<(), String> {
+    let title = "Built-in agents beside those of Debian".to_owned();
+    let page = Page {
+        title,
+        words: "vm-agents".to_owned(),
+        file: "vm-agents.md",
+        kernel: Kernel::Backport,
+    };
+    perform(&page, &[("alpha", "192.168.7.123")], Reset::Strip, |play, _| {
+        play.quiet("alpha", "systemctl is-system-running --wait; mount -o ro /dev/vdc /opt")?;
+        play.quiet("alpha", "dpkg-deb -x /opt/*.deb /root && modprobe -a loop dm-mod")?;
+        play.tell(
+            "alpha",
+            "bash /opt/differential.sh /root/usr/bin/crm nfs volumes iscsi </dev/null",
+        )
+        .map(drop)
+    })
 }
 
 fn perform(

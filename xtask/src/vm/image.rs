@@ -60,7 +60,7 @@ impl Images {
     /// Returns a machine's root image with Debian. The machines do not change it: QEMU keeps their
     /// writes apart. A client needs no systemd and boots faster without it.
     pub(super) fn system(&self, name: &str) -> PathBuf {
-        let systemd = self.systemd && name != "client";
+        let systemd = self.systemd && !name.starts_with("client");
         self.dir.join(if systemd { "systemd.img" } else { "root.img" })
     }
 
@@ -123,6 +123,9 @@ pub(super) fn prepare_package() -> Result<Images, String> {
     let name = package.file_name().ok_or("CRM_DEB: it must name a file")?;
     fs::copy(&package, payload.join(name)).map_err(|e| format!("{}: {e}", package.display()))?;
     fs::write(payload.join("fence_strip"), FENCE_STRIP).map_err(|e| format!("fence_strip: {e}"))?;
+    for script in ["crm-agents/tests/differential.sh", "xtask/src/vm/nfs_client.py"] {
+        run(command("cp").arg(root().join(script)).arg(&payload))?;
+    }
     images.pack_payload()?;
     Ok(images)
 }

@@ -37,6 +37,15 @@ const SLOW: &str = "mkdir /etc/systemd/system/crmd.service.d && \
 
 /// Runs the whole test.
 pub(super) fn run(play: &mut Play) -> Result<(), String> {
+    first_hour(play)?;
+    unit::run(play, NODES)?;
+    restart_daemons(play)?;
+    shut_down(play)?;
+    cut_off(play)
+}
+
+/// Follows the page until the client has written to the share.
+pub(super) fn first_hour(play: &mut Play) -> Result<(), String> {
     let page = root().join("docs/start.md");
     let page = fs::read_to_string(&page).map_err(|e| format!("{}: {e}", page.display()))?;
     let page = Page::parse(&page)?;
@@ -49,11 +58,7 @@ pub(super) fn run(play: &mut Play) -> Result<(), String> {
         "from the first command to the mounted client",
         format!("{} s", start.elapsed().as_secs()),
     );
-    write(play, "first")?;
-    unit::run(play, NODES)?;
-    restart_daemons(play)?;
-    shut_down(play)?;
-    cut_off(play)
+    write(play, "first")
 }
 
 /// What docs/start.md tells to type.
@@ -139,7 +144,7 @@ fn type_commands(play: &mut Play, page: &Page) -> Result<(), String> {
 }
 
 /// Lets the client write a file to the share, and reads it and all earlier ones.
-fn write(play: &mut Play, file: &str) -> Result<(), String> {
+pub(super) fn write(play: &mut Play, file: &str) -> Result<(), String> {
     play.tell("client", &format!("echo the {file} file >/mnt/{file} && sync /mnt/{file}"))?;
     let read = play.tell("client", "cat /mnt/first")?;
     let own = play.tell("client", &format!("cat /mnt/{file}"))?;
@@ -150,7 +155,7 @@ fn write(play: &mut Play, file: &str) -> Result<(), String> {
 }
 
 /// Returns the node with the share, and the other one.
-fn places(play: &mut Play) -> Result<(&'static str, &'static str), String> {
+pub(super) fn places(play: &mut Play) -> Result<(&'static str, &'static str), String> {
     for (here, other) in [(NODES[0], NODES[1]), (NODES[1], NODES[0])] {
         if play.quiet(here, "ip -o address | grep -c 192.168.7.200/ || true")?.trim() == "1" {
             return Ok((here, other));

@@ -212,7 +212,8 @@ impl Play {
         self.up_again(name).map(drop)
     }
 
-    fn switch(&self, action: &str, name: &str) -> Result<String, String> {
+    /// Has the power strip switch a machine `on` or `off`, or tell its `status`.
+    pub(super) fn switch(&self, action: &str, name: &str) -> Result<String, String> {
         self.strip.switch(action, name).map_err(|e| format!("{action} {name}: {e}"))
     }
 

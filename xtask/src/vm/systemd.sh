@@ -7,7 +7,7 @@ set -euo pipefail
 cd "$1"
 export DEBIAN_FRONTEND=noninteractive LC_ALL=C
 tree=systemd-root
-packages="systemd-sysv dbus udev nfs-kernel-server resource-agents"
+packages="systemd-sysv dbus udev nfs-kernel-server resource-agents lvm2 tgt"
 rm -rf $tree
 cp -a root $tree
 rm -f $tree/usr/sbin/crm
@@ -62,6 +62,7 @@ END
 : >$tree/etc/machine-id
 : >$tree/etc/fstab
 chroot $tree systemctl -q enable systemd-networkd.service lab-shell.service
+chroot $tree systemctl -q disable tgt.service lvm2-monitor.service
 # Other shells, and work that a test does not wait for.
 chroot $tree systemctl -q mask serial-getty@ttyS0.service getty@tty1.service apt-daily.timer \
     apt-daily-upgrade.timer e2scrub_all.timer e2scrub_reap.service fstrim.timer dpkg-db-backup.timer logd.service
