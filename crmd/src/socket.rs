@@ -158,6 +158,13 @@ impl Connection {
         }
     }
 
+    fn token(&self, ttl: Duration) -> Reply {
+        match self.client.handle.make_token(ttl) {
+            Ok(token) => Reply::Token(token),
+            Err(error) => refused(&error.to_string(), "run it on another node that runs resources"),
+        }
+    }
+
     async fn answer(&self, request: Request, by: &str) -> Reply {
         match request {
             Request::Commit { base, cib, message } => {
@@ -171,14 +178,7 @@ impl Connection {
             Request::Cleanup { resource, node } => {
                 self.client.change(Command::Cleanup { resource, node }).await
             }
-            Request::Token { ttl_s } => {
-                match self.client.handle.make_token(Duration::from_secs(ttl_s)) {
-                    Ok(token) => Reply::Token(token),
-                    Err(error) => {
-                        refused(&error.to_string(), "run it on another node that runs resources")
-                    }
-                }
-            }
+            Request::Token { ttl_s } => self.token(Duration::from_secs(ttl_s)),
             Request::Force { accept_divergence } => {
                 match self.client.handle.force(by, accept_divergence) {
                     Ok(()) => Reply::Said(self.client.handle.standing().state.to_string()),

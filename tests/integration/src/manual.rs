@@ -49,7 +49,7 @@ fn typed_in(lines: &[&str]) -> Vec<Typed> {
                 }
                 None => match all.get_mut(from..).and_then(<[Typed]>::last_mut) {
                     Some(last) if goes_on(&last.command) => {
-                        last.command = format!("{}\n{line}", last.command)
+                        last.command = format!("{}\n{line}", last.command);
                     }
                     Some(_) => {}
                     None => break,
