@@ -55,8 +55,10 @@ fn run(call: &Call, cluster: &mut Cluster<'_>) -> Result<Answer, Fail> {
         None => return Err(Fail::usage("what is to be done? (--update, --delete or --query)")),
     };
     let node = cluster.node_or_me(options)?;
-    let name = if options.has("private") { format!("{PRIVATE}{name}") } else { name.to_owned() };
-    cluster.set_transient(&node, &name, value)?;
+    let private = format!("{PRIVATE}{name}");
+    // An attribute stays private. Debian's agent for MariaDB deletes its own without saying so.
+    let is_private = options.has("private") || cluster.transient(&node, &private)?.is_some();
+    cluster.set_transient(&node, if is_private { &private } else { name }, value)?;
     Ok(Answer::silent())
 }
 

@@ -114,7 +114,7 @@ fn attrd_updater_answers_in_the_form_that_agents_evaluate() {
     assert_eq!(fake.out("attrd_updater -Q -n p1"), "name=\"p1\" host=\"alpha\" value=\"a\\$b\"\n");
     assert!(!fake.out("crm_mon -1A").contains("p1"), "private");
     assert!(!fake.out("cibadmin -Q").contains("p1"), "private");
-    fake.out("attrd_updater --private --name p1 -D");
+    fake.out("attrd_updater --name p1 -D");
     fake.fails("attrd_updater -Q -n p1", 105);
 }
 
