@@ -225,6 +225,7 @@ impl Executor {
         put("PATH", &format!("{bin}:/usr/sbin:/usr/bin:/sbin:/bin"));
         put("LC_ALL", "C");
         put("HOME", "/root");
+        put("SHELL", "/bin/bash");
         put("HA_SBIN_DIR", &bin);
         put("HA_RSCTMP", &format!("{run_dir}/rsctmp"));
         put("HA_VARRUN", &format!("{run_dir}/varrun"));

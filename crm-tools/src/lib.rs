@@ -114,10 +114,20 @@ struct Done {
 type Environment = (Option<String>, Option<String>, Option<(&'static str, String)>);
 
 /// Returns the file that a tool works on instead of the cluster.
-fn cib_file(tool: &str, elsewhere: Option<(&str, String)>) -> Result<Option<String>, Fail> {
+fn cib_file(
+    tool: &str,
+    by_agent: bool,
+    elsewhere: Option<(&str, String)>,
+) -> Result<Option<String>, Fail> {
     match elsewhere {
         None => Ok(None),
         Some(("CIB_file", path)) if matches!(tool, "cibadmin" | "crm_diff") => Ok(Some(path)),
+        // Debian's agents pipe `cibadmin -Q` into `crm_mon`, which spares Pacemaker a validation.
+        Some(("CIB_file", path))
+            if tool == "crm_mon" && by_agent && path.starts_with("/dev/fd/") =>
+        {
+            given::cib(&path).map(|_| None)
+        }
         Some((variable, _)) => Err(Fail::usage(format!(
             "`{variable}` is set, but this tool works on the running cluster only: unset it"
         ))),
@@ -157,7 +167,7 @@ fn run(name: &str, args: &[String], environment: Environment, ask: Ask<'_>) -> D
         return failed(&Fail::usage(format!("unexpected word `{word}`")));
     }
     let (me, resource, elsewhere) = environment;
-    let cib_file = match cib_file(name, elsewhere) {
+    let cib_file = match cib_file(name, resource.is_some(), elsewhere) {
         Ok(file) => file,
         Err(fail) => return failed(&fail),
     };

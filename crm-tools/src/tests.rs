@@ -235,3 +235,16 @@ fn another_cluster_than_the_running_one_is_never_changed() {
     assert!(fake.fails("crm_attribute -n a -v 1", 64).contains("`CIB_file` is set"));
     assert!(fake.asked.is_empty());
 }
+
+#[test]
+fn an_agent_may_pipe_the_cib_into_crm_mon() {
+    use std::io::Write as _;
+    use std::os::fd::AsRawFd as _;
+    let mut fake = cluster();
+    let (reader, mut writer) = std::io::pipe().unwrap();
+    writer.write_all(fake.out("cibadmin -Q").as_bytes()).unwrap();
+    drop(writer);
+    fake.environment.1 = Some("db".to_owned());
+    fake.environment.2 = Some(("CIB_file", format!("/dev/fd/{}", reader.as_raw_fd())));
+    assert!(fake.out("crm_mon -1 --output-as=xml").contains("role=\"Promoted\""));
+}
