@@ -18,6 +18,13 @@ Usage: crm blockd (or crm-blockd)
 
 It takes no arguments. The cluster's daemon defines the volumes.";
 
+const REMOTE: &str = "\
+The daemon of a remote node. It runs the resources that the cluster sends, until it is stopped.
+
+Usage: crm remote
+
+It takes no arguments. It needs the cluster's key in /etc/pacemaker/authkey, and TCP port 3121.";
+
 const AGENT: &str = "\
 Runs one action of an agent that is built in, with the parameters in OCF_RESKEY_NAME variables.
 
@@ -40,6 +47,7 @@ pub(crate) fn answer(called: &str, words: &[String]) -> Option<ExitCode> {
         ("crm-blockd", _) => (BLOCKD, words),
         (_, "daemon") => (DAEMON, words.get(1..)?),
         (_, "blockd") => (BLOCKD, words.get(1..)?),
+        (_, "remote") => (REMOTE, words.get(1..)?),
         (_, "agent") => (AGENT, words.get(1..)?),
         _ => return None,
     };
@@ -47,8 +55,9 @@ pub(crate) fn answer(called: &str, words: &[String]) -> Option<ExitCode> {
         return Some(print(text));
     }
     // `crm daemon stop` must not start a second daemon.
-    let word = rest.first().filter(|_| text == DAEMON)?;
-    let why = format!("crm daemon: it takes no arguments, but got `{word}`; nothing was started");
+    let word = rest.first().filter(|_| text == DAEMON || text == REMOTE)?;
+    let name = if text == DAEMON { "daemon" } else { first };
+    let why = format!("crm {name}: it takes no arguments, but got `{word}`; nothing was started");
     Some(match writeln!(std::io::stderr(), "{why}") {
         Ok(()) => ExitCode::from(1),
         Err(_) => ExitCode::from(2),

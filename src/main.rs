@@ -1,5 +1,6 @@
 //! The only executable. The subcommand, or the name under which it is called, selects `crm`, `crmd`
-//! (`crm daemon`), `crm-blockd` (`crm blockd`), a native agent, or one of Pacemaker's tools.
+//! (`crm daemon`), `crm-blockd` (`crm blockd`), `crm remote`, a native agent, or one of Pacemaker's
+//! tools.
 
 mod help;
 mod hooks;
@@ -31,6 +32,7 @@ fn main() -> ExitCode {
             let word = |n: usize| words.get(n).map(String::as_str).unwrap_or_default();
             crm_agents::native::main(word(0), word(1))
         }
+        ("pacemaker-remoted", "") | (_, "remote") => crmd::remote(),
         (_, "demo") => crm_lab::main(args.into_iter().skip(2).collect()),
         _ => command_line(args),
     }

@@ -51,6 +51,7 @@ impl AgentCatalog for Catalog {
         let replaced = native::AGENTS.iter().flat_map(|agent| agent.replaces);
         names.extend(replaced.map(|name| (*name).to_owned()));
         names.extend(fence::installed(&fence::dir()).map(|name| format!("stonith:{name}")));
+        names.push("ocf:pacemaker:remote".to_owned());
         names.sort();
         names.dedup();
         names
@@ -130,7 +131,11 @@ fn script(provider: &str, kind: &str) -> Option<PathBuf> {
 
 /// Returns the metadata of a script. Runs its `meta-data` action only if the file has changed since
 /// the last time (date or size).
-fn script_metadata(provider: &str, kind: &str) -> Option<String> {
+pub(crate) fn script_metadata(provider: &str, kind: &str) -> Option<String> {
+    if (provider, kind) == ("pacemaker", "remote") {
+        // The daemon makes these connections itself.
+        return Some(include_str!("remote.xml").to_owned());
+    }
     let script = script(provider, kind)?;
     let path = script.display().to_string();
     let env = "OCF_ROOT=/usr/lib/ocf";
@@ -152,7 +157,9 @@ fn cached(
     let text = ask()?;
     if let Some(cache) = cache {
         let stored = cache.parent().map(std::fs::create_dir_all);
-        if matches!(stored, Some(Ok(()))) && std::fs::write(&cache, &text).is_err() {
+        if matches!(stored, Some(Ok(())))
+            && crm_host::durable::replace(&cache, text.as_bytes(), 0o644).is_err()
+        {
             tracing::debug!(path = %cache.display(), "metadata not cached");
         }
     }

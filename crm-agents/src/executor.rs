@@ -1,14 +1,16 @@
 //! Runs operations of agents: finds the agent, prepares its environment, and turns its exit into an
 //! [`OpResult`].
 
-use crate::catalog::INIT_D;
+use crate::catalog::{INIT_D, RESOURCE_D, script_metadata};
 use crate::exec::{self, Ended, Job, Outcome};
 use crate::installed::{self, Places};
 use crate::secret::{self, Secrets, hide};
 use crate::systemd::Systemd;
 use crate::verdict::{self, Verdict};
-use crate::{device, native};
+use crate::{container, device, native};
+use crm_core::check::AgentMetadata;
 use crm_core::plan::{DEFAULT_TIMEOUT_MS, OpSpec};
+use crm_core::reload::{self, Reloadable};
 use crm_core::secret::locate;
 use crm_core::status::{ExecStatus, OpResult, rc};
 use std::collections::BTreeMap;
@@ -23,8 +25,6 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// Configuration of an executor.
 #[derive(Debug, Clone)]
 pub struct ExecutorConfig {
-    /// This node's name.
-    pub node: String,
     /// Directory for the command links and the agents' state.
     pub run_dir: PathBuf,
     /// The `crm` executable.
@@ -38,9 +38,8 @@ impl ExecutorConfig {
     /// Returns the default configuration. `CRM_NATIVE=0` in the daemon's environment prefers the
     /// installed agents to the native ones.
     #[must_use]
-    pub fn for_node(node: &str, run_dir: &Path) -> Self {
+    pub fn new(run_dir: &Path) -> Self {
         Self {
-            node: node.to_owned(),
             run_dir: run_dir.to_owned(),
             self_exe: std::env::current_exe().unwrap_or_else(|_| PathBuf::from("/usr/bin/crm")),
             prefer_native: std::env::var_os("CRM_NATIVE").is_none_or(|v| v != "0"),
@@ -99,8 +98,9 @@ impl Executor {
     /// Returns those of these agents that are not installed on this node.
     pub async fn missing(&self, mut agents: Vec<String>) -> Vec<String> {
         agents.retain(|agent| match agent.split(':').collect::<Vec<_>>().as_slice() {
+            ["ocf", "pacemaker", "remote"] => false,
             ["ocf", provider, kind] => {
-                native_name(self.config.prefer_native, provider, kind).is_none()
+                native_agent(self.config.prefer_native, provider, kind).is_none()
             }
             _ => true,
         });
@@ -110,24 +110,36 @@ impl Executor {
     /// Runs one operation to its end. Every outcome, also a failure, is an [`OpResult`].
     pub async fn run(&self, spec: &OpSpec, call_id: u64) -> OpResult {
         let started = Instant::now();
-        let (status, code, reason) = match spec.agent.strip_prefix("stonith:") {
-            Some(agent) => device::run(&self.config.run_dir, agent, spec).await,
-            None => self.run_agent(spec.clone()).await,
-        };
-        OpResult {
-            resource: spec.resource.clone(),
-            op: spec.op.clone(),
-            interval_ms: spec.interval_ms,
-            rc: code,
-            expected_rc: spec.expected_rc,
-            status,
-            reason,
-            digest: spec.digest,
-            call_id,
-            when_ms: crm_host::wall_ms(),
-            exec_ms: u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX),
-            peer: spec.peer(),
+        if let Some(agent) = spec.agent.strip_prefix("stonith:") {
+            let verdict = device::run(&self.config.run_dir, agent, spec).await;
+            return result_of(spec, call_id, started, verdict);
         }
+        let mut call = spec.clone();
+        if spec.op == reload::OP
+            && let Some(action) = self.metadata(spec).await.as_ref().and_then(reload::action)
+        {
+            action.clone_into(&mut call.op);
+        }
+        container::add_daemon(&mut call, &self.config.self_exe);
+        let mut result = result_of(spec, call_id, started, self.run_agent(call).await);
+        if spec.sets_parameters() && matches!(result.rc, rc::OK | rc::RUNNING_PROMOTED) {
+            result.reloadable = self.metadata(spec).await.and_then(|m| Reloadable::of(&m, spec));
+        }
+        result
+    }
+
+    /// Returns the metadata of the OCF agent that runs this operation. Without any, each change of
+    /// a parameter restarts the resource.
+    async fn metadata(&self, spec: &OpSpec) -> Option<AgentMetadata> {
+        let (provider, kind) = spec.agent.strip_prefix("ocf:")?.split_once(':')?;
+        let xml = if let Some(agent) = self.native(spec, provider, kind) {
+            native::metadata::xml(agent)
+        } else {
+            let (provider, kind) = (provider.to_owned(), kind.to_owned());
+            let read = tokio::task::spawn_blocking(move || script_metadata(&provider, &kind));
+            read.await.ok()??
+        };
+        AgentMetadata::parse(&xml).ok()
     }
 
     /// Runs the agent of a resource with its secrets. A start fails if one cannot be read. Other
@@ -193,15 +205,20 @@ impl Executor {
         }
     }
 
-    fn ocf(&self, spec: &OpSpec, provider: &str, kind: &str) -> Result<Job, String> {
-        let mut env = self.environment(spec, provider, kind);
+    /// Returns the native agent that runs this operation, if no script does.
+    fn native(&self, spec: &OpSpec, provider: &str, kind: &str) -> Option<&'static native::Agent> {
         let wanted = spec.params.get("CRM_meta_crm_native");
         let wanted = wanted.and_then(|v| crm_core::cib::parse_bool(v));
-        let script = format!("{OCF_ROOT}/resource.d/{provider}/{kind}");
         let able = native::instead_of(provider, kind).is_some_and(|a| a.supports(&spec.params));
-        let able = able || !Path::new(&script).is_file();
-        let wanted = wanted.unwrap_or(self.config.prefer_native && able);
-        if let Some(name) = native_name(wanted, provider, kind) {
+        let able = able || !Path::new(RESOURCE_D).join(provider).join(kind).is_file();
+        native_agent(wanted.unwrap_or(self.config.prefer_native && able), provider, kind)
+    }
+
+    fn ocf(&self, spec: &OpSpec, provider: &str, kind: &str) -> Result<Job, String> {
+        let mut env = self.environment(spec, provider, kind);
+        let script = format!("{RESOURCE_D}/{provider}/{kind}");
+        if let Some(agent) = self.native(spec, provider, kind) {
+            let name = format!("ocf:crm:{}", agent.name);
             let program = self.config.self_exe.display().to_string();
             return Ok(Job {
                 program,
@@ -242,8 +259,8 @@ impl Executor {
         put("OCF_RESKEY_CRM_meta_name", &spec.op);
         put("OCF_RESKEY_CRM_meta_interval", &spec.interval_ms.to_string());
         put("OCF_RESKEY_CRM_meta_timeout", &spec.timeout_ms.to_string());
-        put("OCF_RESKEY_CRM_meta_on_node", &self.config.node);
-        put("CRM_NODE", &self.config.node);
+        put("OCF_RESKEY_CRM_meta_on_node", &spec.node);
+        put("CRM_NODE", &spec.node);
         put("CRM_RUN_DIR", &run_dir.to_string());
         for name in ["CRM_SOCKET", "CRM_BLOCKD_SOCKET", "CRM_DATA_DIR"] {
             if let Ok(value) = std::env::var(name) {
@@ -260,18 +277,38 @@ impl Executor {
     }
 }
 
+/// Returns the result of an operation that ends now.
+#[must_use]
+pub fn result_of(spec: &OpSpec, call_id: u64, started: Instant, verdict: Verdict) -> OpResult {
+    let (status, rc, reason) = verdict;
+    OpResult {
+        resource: spec.resource.clone(),
+        op: spec.op.clone(),
+        interval_ms: spec.interval_ms,
+        rc,
+        expected_rc: spec.expected_rc,
+        status,
+        reason,
+        digest: spec.digest,
+        call_id,
+        when_ms: crm_host::wall_ms(),
+        exec_ms: u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX),
+        peer: spec.peer(),
+        reloadable: None,
+    }
+}
+
 /// Returns the native agent that handles `ocf:provider:kind` on this node, if there is one.
 /// `wanted` prefers it to an installed one.
-fn native_name(wanted: bool, provider: &str, kind: &str) -> Option<String> {
-    let agent = match (provider, kind) {
+fn native_agent(wanted: bool, provider: &str, kind: &str) -> Option<&'static native::Agent> {
+    match (provider, kind) {
         ("crm", kind) => native::find(kind),
         // It has no installed alternative without DRBD's kernel module.
         ("linbit", "drbd") if drbd_is_here() => None,
         ("linbit", "drbd") => native::instead_of(provider, kind),
         _ if wanted => native::instead_of(provider, kind),
         _ => None,
-    };
-    agent.map(|agent| format!("ocf:crm:{}", agent.name))
+    }
 }
 
 fn drbd_is_here() -> bool {

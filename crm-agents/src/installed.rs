@@ -3,7 +3,7 @@
 use crate::catalog::{INIT_D, RESOURCE_D};
 use crate::exec::{self, Job};
 use crate::executor::plain_environment;
-use crate::fence;
+use crate::{container, fence};
 use futures::future::join_all;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -44,7 +44,7 @@ impl Places {
             ["lsb", script] => self.lsb.join(script),
             _ => return false,
         };
-        !file.is_file()
+        !file.is_file() || container::lacks_engine(agent)
     }
 
     /// Returns whether systemd finds no unit of this name. Without an answer, the unit does not
@@ -107,8 +107,7 @@ mod tests {
     #[tokio::test]
     async fn a_native_agent_is_never_missing_unless_this_version_lacks_it() {
         let dir = tempfile::tempdir().unwrap();
-        let config =
-            ExecutorConfig { prefer_native: true, ..ExecutorConfig::for_node("alpha", dir.path()) };
+        let config = ExecutorConfig { prefer_native: true, ..ExecutorConfig::new(dir.path()) };
         let executor = Executor::new(config).unwrap();
         let asked = "ocf:crm:VIP ocf:heartbeat:Filesystem ocf:linbit:drbd ocf:crm:newer";
         assert_eq!(executor.missing(names(asked)).await, names("ocf:crm:newer"));

@@ -106,7 +106,6 @@ impl World {
     fn executor(&self, native: bool) -> Executor {
         let me = std::env::current_exe().unwrap();
         let config = ExecutorConfig {
-            node: "alpha".to_owned(),
             run_dir: self.dir.path().to_owned(),
             // Cargo builds examples beside the tests.
             self_exe: me.parent().unwrap().parent().unwrap().join("examples/agent"),

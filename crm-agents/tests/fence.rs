@@ -260,7 +260,6 @@ async fn a_device_of_debians_virsh_agent_is_checked_and_its_failure_told() {
 
 fn executor(run_dir: &Path) -> Executor {
     let config = ExecutorConfig {
-        node: "alpha".to_owned(),
         run_dir: run_dir.to_owned(),
         self_exe: std::env::current_exe().unwrap(),
         prefer_native: true,

@@ -50,7 +50,6 @@ impl World {
 
     async fn run(&self, op: &str, value: &str) -> OpResult {
         let config = ExecutorConfig {
-            node: "alpha".to_owned(),
             run_dir: self.0.path().to_owned(),
             self_exe: self.path("agent"),
             prefer_native: true,

@@ -84,8 +84,8 @@ pub mod view {
     pub use crate::scene::of_reply as document;
     pub use crate::status::attributes::section as attributes;
     pub use crate::status::picture::{
-        CloneRow, FailCount, Flags, GroupRow, NodeRow, NodeState, Picture, Prim, Tree, exec_word,
-        rc_word, role_word,
+        CloneRow, FailCount, Flags, GroupRow, NodeKind, NodeRow, NodeState, Picture, Prim, Tree,
+        exec_word, rc_word, role_word,
     };
     pub use crate::status::text::{Grouping, Parts, node_words, render_parts as text, resources};
 }

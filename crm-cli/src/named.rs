@@ -7,7 +7,7 @@ use crm_core::text::{objects, show_object};
 
 /// Refuses a node that is not configured.
 pub(crate) fn known_node(cib: &Cib, node: &str) -> Result<(), Fail> {
-    if cib.node(node).is_some() {
+    if cib.node(node).is_some() || cib.is_remote_node(node) {
         return Ok(());
     }
     let names: Vec<&str> = cib.nodes.iter().map(|n| n.name.as_str()).collect();

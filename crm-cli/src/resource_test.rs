@@ -59,6 +59,7 @@ fn report(node: &str, seq: u64, resource: &str, op: &str, rc: i32) -> Command {
         when_ms: 0,
         exec_ms: 0,
         peer: None,
+        reloadable: None,
     };
     let node = node.to_owned();
     Command::OpDone { node, session: 0, seq, token: None, result: Box::new(result) }

@@ -63,7 +63,9 @@ fn losses(status: &StatusReply, base: &Cib, wanted: &Cib) -> Vec<Loss> {
             let id = prim.primitive.id.as_str();
             let nodes: Vec<&str> = prim.active.iter().map(|(node, _)| node.as_str()).collect();
             let runs = format!("{id} runs on {}", nodes.join(" and "));
-            let stays = wanted.primitive(id).is_some();
+            // The parts of a bundle come and go with it.
+            let part = base.primitive(id).is_none() && wanted.resource(top.id()).is_some();
+            let stays = part || wanted.primitive(id).is_some();
             // Without its clone, only one instance of it keeps running.
             let single = stays && cloned(base, id) && !cloned(wanted, id);
             let whole = matches!(top, Tree::Clone(_)) || wanted.resource(top.id()).is_none();

@@ -108,7 +108,12 @@ impl Controller {
     /// runs any more.
     pub(super) fn is_fenced(&self, node: &str) -> bool {
         let ended = self.fences.confirmed.get(node).map(|(session, _)| *session);
-        ended.is_some() && ended == self.state.status.nodes.get(node).map(|s| s.session)
+        ended.is_some() && ended == self.session_of(node)
+    }
+
+    /// Checks whether the last plan wants the present session of `node` fenced.
+    pub(super) fn is_wanted(&self, node: &str) -> bool {
+        self.fences.wanted.get(node).is_some_and(|(of, _)| Some(*of) == self.session_of(node))
     }
 
     /// Makes this controller read the devices from the configuration again.
@@ -172,11 +177,12 @@ impl Controller {
     /// Runs fencing on the node that decides. A node that waits for a leader continues the requests
     /// that it has begun. All others drop theirs.
     pub(super) fn settle_fencing(&mut self) {
-        let session = |node: &str| self.state.status.nodes.get(node).map(|s| s.session);
+        let mut confirmed = std::mem::take(&mut self.fences.confirmed);
         let heard = |node: &str| self.peers.get(node).is_some_and(|p| p.alive);
-        self.fences.confirmed.retain(|node, (ended, at)| {
-            session(node) == Some(*ended) && !(heard(node) && self.now_ms >= *at + HEARD_MS)
+        confirmed.retain(|node, (ended, at)| {
+            self.session_of(node) == Some(*ended) && !(heard(node) && self.now_ms >= *at + HEARD_MS)
         });
+        self.fences.confirmed = confirmed;
         if self.fences.fencer.next_wake_ms().is_none() {
             self.fences.epoch_ms = self.wall_ms.saturating_sub(self.now_ms);
         }
@@ -360,7 +366,7 @@ impl Controller {
     /// Registers a request and returns its number. The request is about the current session of the
     /// target, not about a later one that it may have when the answer comes.
     fn new_order(&mut self, who: Asked, target: &str) -> u64 {
-        let session = self.state.status.nodes.get(target).map_or(0, |s| s.session);
+        let session = self.session_of(target).unwrap_or(0);
         self.fences.orders += 1;
         self.fences.asked.insert(self.fences.orders, who);
         self.fences.meant.insert(self.fences.orders, session);
@@ -375,9 +381,14 @@ impl Controller {
 
     /// Records the nodes that the last plan wants fenced although they are alive, with the reasons.
     pub(super) fn plan_wants(&mut self, fences: &BTreeMap<String, String>) {
-        let session = |node: &str| self.state.status.nodes.get(node).map_or(0, |s| s.session);
+        let session = |node: &str| self.session_of(node).unwrap_or(0);
         let wanted = fences.iter().map(|(n, why)| (n.clone(), (session(n), why.clone())));
-        self.fences.wanted = wanted.collect();
+        let wanted = wanted.collect();
+        if self.fences.wanted != wanted {
+            // A plan without actions causes no further event that would start the fencing.
+            self.fences.later = Some(self.now_ms).filter(|_| self.mode() != Mode::NoQuorum);
+        }
+        self.fences.wanted = wanted;
     }
 
     /// Returns the nodes that have to be fenced now, with the reasons, and the time when the next
@@ -389,7 +400,8 @@ impl Controller {
             return (out, later);
         }
         let begins = self.decider.started_ms() + self.startup_ms();
-        for node in self.others() {
+        let remotes = self.remote_nodes();
+        for node in self.others().chain(&remotes) {
             let asked = Asked::Cluster(node.clone());
             if self.is_fenced(node) || self.fences.asked.values().any(|a| *a == asked) {
                 continue;
@@ -398,14 +410,15 @@ impl Controller {
             if self.fences.fencer.pending().contains(node.as_str()) {
                 continue;
             }
-            let session = self.state.status.nodes.get(node).map_or(0, |s| s.session);
+            let session = self.session_of(node).unwrap_or(0);
             let wanted = self.fences.wanted.get(node).filter(|(of, _)| *of == session);
             let why = match (self.node_view(node) == NodeView::LOST, wanted) {
                 (_, Some((_, why))) => why.clone(),
                 (true, None) => "it was lost, and what it runs is not known".to_owned(),
                 (false, None) => continue,
             };
-            let unheard = self.peers.get(node).is_none_or(|p| p.session == 0);
+            let unheard =
+                !remotes.contains(node) && self.peers.get(node).is_none_or(|p| p.session == 0);
             let rest = self.fences.resting.get(node).map_or(0, |(until, _)| *until);
             let from = rest.max(if unheard { begins } else { 0 });
             if self.now_ms < from {
@@ -452,7 +465,7 @@ impl Controller {
     /// each other, the one that runs more goes first.
     fn priority_delay(&self, target: &str) -> u64 {
         let delay_ms = self.fences.fencer.config().priority_delay_ms;
-        if delay_ms == 0 || self.state.members.len() != 2 {
+        if delay_ms == 0 || self.state.members.len() != 2 || self.is_remote(target) {
             return 0;
         }
         let (mut here, mut there) = (self.weights(&self.me), self.weights(target));
@@ -561,7 +574,7 @@ impl Controller {
                 Some(Asked::Cluster(_) | Asked::Here) | None => {}
             }
         }
-        let off = self.was_off(&record);
+        let off = self.was_off(&record) && !self.is_remote(&record.target);
         self.effects.push_back(Effect::Fenced { record: Box::new(record.clone()), off });
         self.fences.unwritten.push(Unwritten { record, requests, proposed: false });
     }

@@ -88,8 +88,9 @@ impl Controller {
 
     fn basis(&self) -> Basis {
         let state = self.local_state();
-        let nodes =
-            state.cib.nodes.iter().map(|n| (n.name.clone(), self.node_view(&n.name))).collect();
+        let remotes = self.remote_nodes();
+        let names = state.cib.nodes.iter().map(|n| &n.name).chain(&remotes);
+        let nodes = names.map(|name| (name.clone(), self.node_view(name))).collect();
         let mut failures = Vec::new();
         let mut known = Vec::new();
         for (node, status) in &state.status.nodes {
@@ -145,8 +146,7 @@ impl Controller {
     /// Sends the orders that are ready. Returns true when no transition is running, or none any
     /// more.
     fn pump(&mut self) -> bool {
-        let sessions: BTreeMap<String, u64> =
-            self.local_state().status.nodes.iter().map(|(n, s)| (n.clone(), s.session)).collect();
+        let nodes = self.local_state().status.nodes;
         let mut orders = Vec::new();
         let mut ended = None;
         let Some(active) = &mut self.lead.active else { return true };
@@ -163,7 +163,9 @@ impl Controller {
                 ActionKind::CancelMonitor { node, .. } => node.clone(),
                 ActionKind::Cluster(_) | ActionKind::Pseudo { .. } => continue,
             };
-            let session = sessions.get(&node).copied().unwrap_or_default();
+            let link = nodes.get(&node).and_then(|status| status.link.as_ref());
+            let node = link.map_or(node, |link| link.member.clone());
+            let session = nodes.get(&node).map_or(0, |status| status.session);
             let token = Token { term, plan, action: action.0 };
             self.effects.push_back(Effect::Order { node, session, token, work });
         }
@@ -190,6 +192,11 @@ impl Controller {
         }
         self.lead.recheck_ms = self.now_ms + RECHECK_MS;
         let plan = self.make_plan();
+        if self.vacate(&plan.vacated) {
+            self.note_gone();
+            self.lead.planned_from = None;
+            return self.replan();
+        }
         self.plan_wants(&plan.fences);
         if plan.is_empty() {
             self.lead.planned_from = Some((basis, seen));

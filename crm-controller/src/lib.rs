@@ -10,12 +10,13 @@ mod fences;
 mod lead;
 mod local_volumes;
 mod own;
+mod remotes;
 mod view;
 mod volumes;
 mod votes;
 mod watchdog;
 
-use crm_core::cib::Role;
+use crm_core::cib::{Resource, Role};
 use crm_core::fencing::{Abilities, Answer, Record, Task};
 use crm_core::status::{NodeStatus, OpResult, ResourceHistory, Token};
 use crm_core::store::{Command, FenceRequest, State, VolumeRecord};
@@ -109,6 +110,11 @@ pub enum Event {
         /// The result.
         result: Box<OpResult>,
     },
+    /// The connection from this member to a remote or guest node broke.
+    RemoteLost {
+        /// That node.
+        node: String,
+    },
     /// A planner orders an operation. Answered by [`Effect::AnswerOrder`].
     Ordered {
         /// Identifies the answer.
@@ -173,7 +179,7 @@ pub enum Effect {
     SetSession(u64),
     /// Send an order. Answered by [`Event::OrderAnswered`].
     Order {
-        /// The node that receives it.
+        /// The member that receives it. For a remote node, that is the one connected to it.
         node: String,
         /// Session it is meant for.
         session: u64,
@@ -189,7 +195,7 @@ pub enum Effect {
         /// Accepted, or why not.
         result: Result<(), String>,
     },
-    /// Run an operation here. Answered by [`Event::OpEnded`].
+    /// Run an operation here, or on the remote node that it names. Answered by [`Event::OpEnded`].
     Run {
         /// Identifies the answer.
         call_id: u64,
@@ -310,6 +316,8 @@ pub struct Controller {
     data_peers: BTreeSet<String>,
     /// Operations and monitors of this node.
     own: Own,
+    /// The remote and guest nodes that this member is connected to.
+    remotes: BTreeMap<String, remotes::Remote>,
     /// Volume records, promotions and requests of the data plane.
     volumes: Volumes,
     /// Dead nodes, each with its last session. What the log says of that session is out of date.
@@ -350,6 +358,7 @@ impl Controller {
             greetings: BTreeMap::new(),
             data_peers: BTreeSet::new(),
             own: Own::default(),
+            remotes: BTreeMap::new(),
             volumes: Volumes::with_records(start.records),
             gone: BTreeMap::new(),
             told_gone: true,
@@ -380,6 +389,7 @@ impl Controller {
             Event::MayDrop { volume, peers } => self.volumes.ask(volume, peers),
             Event::Resynced { volume, peers } => self.volumes.resynced(volume, peers),
             Event::OpEnded { call_id, result } => self.op_ended(call_id, *result),
+            Event::RemoteLost { node } => self.remote_lost(&node),
             Event::Ordered { reply, session, token, work } => {
                 let result = self.ordered(session, token, work);
                 self.effects.push_back(Effect::AnswerOrder { reply, result });
@@ -422,6 +432,7 @@ impl Controller {
             hears,
             expected,
             own,
+            self.remotes.values().filter_map(|remote| remote.own.next_due()).min(),
             armed,
             self.lead.deadline(),
             self.fence_due(),
@@ -477,9 +488,29 @@ impl Controller {
         };
         let own = &self.own.status.resources;
         // A resource without a probe result may run: a daemon that has just started has no results.
-        let known = |p: &&crm_core::cib::Primitive| own.get(&p.id).is_some_and(stopped);
-        let all_known = self.state.cib.primitives().iter().all(known);
-        !self.own.changing() && all_known && own.values().all(stopped)
+        let all_known = || self.history_keys().iter().all(|key| own.contains_key(key));
+        !self.own.changing() && own.values().all(stopped) && all_known()
+    }
+
+    /// Returns the keys of the histories that a member has when it has probed everything.
+    fn history_keys(&self) -> Vec<String> {
+        let (cib, new) = (&self.state.cib, !self.state.has_old_members());
+        let implicit = cib.implicit_primitives().into_iter().filter(|_| new);
+        let mut keys: Vec<String> = implicit.map(|(_, p)| p.id).collect();
+        for top in cib.resources.iter().filter(|r| !matches!(r, Resource::Bundle(_))) {
+            let mut primitives = Vec::new();
+            top.collect_primitives(&mut primitives);
+            let max = top.meta().get("clone-max").or_else(|| cib.rsc_defaults.get("clone-max"));
+            let max = max.and_then(|n| n.parse().ok()).unwrap_or(cib.nodes.len());
+            for id in primitives.into_iter().map(|p| &p.id) {
+                if new && matches!(top, Resource::Clone(_)) && cib.is_globally_unique(id) {
+                    keys.extend((0..max).map(|number| format!("{id}:{number}")));
+                } else {
+                    keys.push(id.clone());
+                }
+            }
+        }
+        keys
     }
 
     /// Sends [`Effect::Yielded`] once, when the others continued without this node and everything
@@ -553,9 +584,17 @@ impl Controller {
         self.volumes.forget_deleted(&self.state, &state);
         let before = std::mem::replace(&mut self.state, state);
         self.note_greetings(&before);
-        if self.leadership.quorate && self.published {
+        if self.reports_to_log() {
             self.adopt_own_status();
         }
+        if self.reports_to_log() {
+            self.adopt_remotes();
+        }
+    }
+
+    /// Returns whether the log takes this node's results now.
+    const fn reports_to_log(&self) -> bool {
+        self.leadership.quorate && self.published
     }
 
     /// Notes new sessions of other nodes in the log. Such a node lives, although its heartbeats may
@@ -594,14 +633,17 @@ impl Controller {
             }
             return;
         };
+        self.own.status = self.with_pending(&self.me, logged);
+    }
+
+    /// Returns the status of a node in the log, with the proposals that are not settled yet.
+    fn with_pending(&self, node: &str, logged: &NodeStatus) -> NodeStatus {
         let mut scratch = State::default();
-        scratch.status.nodes.insert(self.me.clone(), logged.clone());
+        scratch.status.nodes.insert(node.to_owned(), logged.clone());
         for command in &self.pending {
             scratch.apply(command.clone());
         }
-        if let Some(status) = scratch.status.nodes.remove(&self.me) {
-            self.own.status = status;
-        }
+        scratch.status.nodes.remove(node).unwrap_or_default()
     }
 
     fn adopt_leadership(&mut self, leadership: Leadership) {
@@ -632,7 +674,7 @@ impl Controller {
             self.effects.push_back(Effect::SetSession(self.session));
         }
         self.volumes.forget_held();
-        self.forget_migrations();
+        self.all_operations().for_each(Own::forget_migrations);
     }
 
     /// Records in the log that a lost node runs nothing, so that its old status does not count when
@@ -654,6 +696,8 @@ impl Controller {
                 self.told_gone = false;
             }
         }
+        let fenced = self.remote_nodes().into_iter().filter(|node| self.is_fenced(node)).collect();
+        self.vacate(&fenced);
         if self.leadership.quorate && !self.told_gone {
             self.told_gone = true;
             for (node, session) in self.gone.clone() {
@@ -681,6 +725,7 @@ impl Controller {
         self.published = true;
         let status = Box::new(self.own.status.clone());
         self.propose(Command::SyncNode { node: self.me.clone(), status });
+        self.publish_remotes();
     }
 
     fn propose(&mut self, command: Command) {
@@ -745,6 +790,9 @@ impl Controller {
     /// or a new session in the log. A node that has not been heard counts as alive for a while
     /// after this daemon has started.
     fn alive(&self, node: &str) -> bool {
+        if self.is_remote(node) {
+            return self.remote_view(node).online;
+        }
         let heard = self.peers.get(node);
         node == self.me
             || heard.is_some_and(|p| p.alive)

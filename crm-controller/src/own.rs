@@ -1,8 +1,10 @@
 //! Runs this node's own operations, one at a time per resource, and recurring monitors at their
-//! interval. The results go into the node's status.
+//! interval. The results go into the node's status. The operations of each remote node that is
+//! connected to this one run in the same way.
 
 use super::{Controller, Effect};
 use crm_core::cib::Role;
+use crm_core::reload;
 use crm_core::status::{ExecStatus, NodeStatus, OpResult, Token, rc};
 use crm_core::store::Command;
 use crm_policy::plan::{ActionKind, OpSpec};
@@ -25,7 +27,7 @@ struct Monitor {
     tokens: Vec<Token>,
 }
 
-/// Operations of this node.
+/// Operations of this node, or of a remote node that is connected to it.
 #[derive(Debug, Default)]
 pub(super) struct Own {
     /// The newest status of this node.
@@ -39,6 +41,8 @@ pub(super) struct Own {
     /// Live migrations that wait until the log has recorded that they begin.
     leaving: BTreeMap<String, (OpSpec, Vec<Token>)>,
     monitors: BTreeMap<(String, u64), Monitor>,
+    /// For each active resource, the operation whose parameters it runs with.
+    started: BTreeMap<String, OpSpec>,
     /// When failed stops were last cleared, to be tried again.
     stops_retried_ms: Option<u64>,
 }
@@ -93,13 +97,77 @@ impl Own {
         self.running.values().any(|r| r.spec.op != "monitor")
     }
 
-    fn begin(&mut self, spec: OpSpec, tokens: Vec<Token>) -> Effect {
-        self.calls += 1;
-        let call_id = self.calls;
-        let boxed = Box::new(spec.clone());
-        self.running
-            .insert(spec.resource.clone(), Running { call_id, spec, tokens, delayed: false });
-        Effect::Run { call_id, spec: boxed }
+    /// Ends all recurring monitors.
+    pub(super) fn end_monitors(&mut self) {
+        self.monitors.clear();
+    }
+
+    /// Drops all operations, because their results can no longer arrive.
+    pub(super) fn abandon(&mut self) {
+        self.forget_migrations();
+        self.running.clear();
+        self.queued.clear();
+        self.monitors.clear();
+    }
+
+    /// Drops live migrations that have not begun, because their session is over.
+    pub(super) fn forget_migrations(&mut self) {
+        for resource in std::mem::take(&mut self.leaving).into_keys() {
+            if let Some(history) = self.status.resources.get_mut(&resource) {
+                history.pending = None;
+                history.migrated_to = None;
+            }
+        }
+    }
+
+    /// Remembers the parameters that a resource runs with after an operation.
+    fn note_parameters(&mut self, spec: &OpSpec, result: &OpResult) {
+        let stopped = spec.op == "stop" || result.rc == rc::NOT_RUNNING;
+        if stopped && !result.failed() {
+            self.started.remove(&spec.resource);
+        } else if spec.sets_parameters() && !(spec.op == reload::OP && result.failed()) {
+            self.started.insert(spec.resource.clone(), spec.clone());
+        }
+    }
+
+    /// Gives a stop or demotion the parameters that the resource runs with. With changed ones, the
+    /// agent would look for something else, such as another address, and leave this behind.
+    fn as_started(&self, spec: &mut OpSpec) {
+        let started = self.started.get(&spec.resource).filter(|s| s.agent == spec.agent);
+        let Some(started) = started else { return };
+        let of_call = |name: &str| name.starts_with("CRM_meta_") || name.starts_with("OCF_");
+        let changed = std::mem::replace(&mut spec.digest, started.digest) != started.digest;
+        spec.params.retain(|name, _| !changed || of_call(name));
+        for (name, value) in &started.params {
+            // The plan does not know the settings of a clone that was deleted.
+            let of_clone = name.starts_with("CRM_meta_clone") || name == "CRM_meta_globally_unique";
+            if of_clone || (changed && !of_call(name)) {
+                spec.params.entry(name.clone()).or_insert_with(|| value.clone());
+            }
+        }
+    }
+
+    /// Takes the recurring monitors that are due and whose resource is free, one for a resource.
+    fn take_due(&mut self, now_ms: u64, suspended: bool) -> Vec<(OpSpec, Vec<Token>)> {
+        let mut due: Vec<(OpSpec, Vec<Token>)> = Vec::new();
+        for ((resource, interval_ms), monitor) in &mut self.monitors {
+            let busy = self.running.contains_key(resource)
+                || self.leaving.contains_key(resource)
+                || due.last().is_some_and(|(spec, _)| spec.resource == *resource);
+            if !busy && monitor.due_ms.map_or(!suspended, |at| at <= now_ms) {
+                monitor.due_ms = Some(now_ms + interval_ms);
+                due.push((monitor.spec.clone(), std::mem::take(&mut monitor.tokens)));
+            }
+        }
+        due
+    }
+
+    fn nothing_new(&self, result: &OpResult) -> bool {
+        let known = self.status.resources.get(&result.resource);
+        known
+            .and_then(|h| h.monitors.get(&result.interval_ms))
+            .and_then(Option::as_ref)
+            .is_some_and(|last| !last.failed() && !result.failed() && last.rc == result.rc)
     }
 }
 
@@ -127,9 +195,13 @@ impl Controller {
         }
         self.own.newest = (token.term, token.plan);
         match work {
-            ActionKind::Op(spec) => self.order_op(*spec, token),
-            ActionKind::CancelMonitor { node: _, resource, interval_ms } => {
-                self.cancel_monitor(token, resource, interval_ms);
+            ActionKind::Op(spec) => {
+                self.reaches(&spec.node)?;
+                self.order_op(*spec, token)
+            }
+            ActionKind::CancelMonitor { node, resource, interval_ms } => {
+                self.reaches(&node)?;
+                self.cancel_monitor(node, token, resource, interval_ms);
                 Ok(())
             }
             ActionKind::Cluster(what) => Err(format!("{what:?} is not for a node")),
@@ -137,13 +209,15 @@ impl Controller {
         }
     }
 
-    fn cancel_monitor(&mut self, token: Token, resource: String, interval_ms: u64) {
-        self.own.monitors.remove(&(resource.clone(), interval_ms));
-        self.own.status.forget_monitor(token, &resource, interval_ms);
-        self.own.seq += 1;
-        if self.leadership.quorate && self.published {
-            let (node, session, seq) = (self.me.clone(), self.session, self.own.seq);
-            self.own.status.last_seq = seq;
+    fn cancel_monitor(&mut self, node: String, token: Token, resource: String, interval_ms: u64) {
+        let heard = self.reports_to_log();
+        let own = self.operations(&node);
+        own.monitors.remove(&(resource.clone(), interval_ms));
+        own.status.forget_monitor(token, &resource, interval_ms);
+        own.seq += 1;
+        if heard {
+            let (session, seq) = (own.status.session, own.seq);
+            own.status.last_seq = seq;
             let command =
                 Command::MonitorCancelled { node, session, seq, token, resource, interval_ms };
             self.propose(command);
@@ -151,25 +225,26 @@ impl Controller {
     }
 
     fn order_op(&mut self, spec: OpSpec, token: Token) -> Result<(), String> {
+        let now_ms = self.now_ms;
+        let own = self.operations(&spec.node);
         if spec.interval_ms > 0 {
             let key = (spec.resource.clone(), spec.interval_ms);
-            let now_ms = self.now_ms;
             let monitor = Monitor { spec, due_ms: Some(now_ms), tokens: vec![token] };
-            self.own.monitors.insert(key, monitor);
+            own.monitors.insert(key, monitor);
             return Ok(());
         }
-        if let Some(running) = self.own.running.get_mut(&spec.resource) {
+        if let Some(running) = own.running.get_mut(&spec.resource) {
             if same_work(&running.spec, &spec) {
                 running.tokens.push(token);
                 return Ok(());
             }
-            if running.spec.op != "monitor" || self.own.queued.contains_key(&spec.resource) {
+            if running.spec.op != "monitor" || own.queued.contains_key(&spec.resource) {
                 return Err(format!("{} of {} is still running", running.spec.op, spec.resource));
             }
-            self.own.queued.insert(spec.resource.clone(), (spec, token));
+            own.queued.insert(spec.resource.clone(), (spec, token));
             return Ok(());
         }
-        if let Some((announced, tokens)) = self.own.leaving.get_mut(&spec.resource) {
+        if let Some((announced, tokens)) = own.leaving.get_mut(&spec.resource) {
             // The log may already record that the migration begins, so no other operation may come
             // first.
             if same_work(announced, &spec) {
@@ -189,13 +264,27 @@ impl Controller {
             return self.announce_migration(spec, token);
         }
         if matches!(spec.op.as_str(), "stop" | "demote") {
-            // Monitors would only report that the resource stops. The plan starts those that are
-            // needed afterwards.
-            self.own.monitors.retain(|(resource, _), _| *resource != spec.resource);
+            self.operations(&spec.node).as_started(&mut spec);
         }
-        let effect = self.own.begin(spec, vec![token]);
-        self.effects.push_back(effect);
+        if spec.is_connection() && matches!(spec.op.as_str(), "start" | "stop") {
+            self.disconnect(&spec.resource, true);
+        }
+        self.begin(spec, vec![token]);
         Ok(())
+    }
+
+    fn begin(&mut self, spec: OpSpec, tokens: Vec<Token>) {
+        self.own.calls += 1;
+        let call_id = self.own.calls;
+        self.effects.push_back(Effect::Run { call_id, spec: Box::new(spec.clone()) });
+        let own = self.operations(&spec.node);
+        if matches!(spec.op.as_str(), "stop" | "demote" | "migrate_to" | reload::OP) {
+            // Monitors would only report that the resource stops, or use the old parameters. The
+            // plan starts those that are needed afterwards.
+            own.monitors.retain(|(resource, _), _| *resource != spec.resource);
+        }
+        own.running
+            .insert(spec.resource.clone(), Running { call_id, spec, tokens, delayed: false });
     }
 
     /// Records a live migration in the log before it begins. If this node is lost afterwards, the
@@ -207,96 +296,93 @@ impl Controller {
         if !self.leadership.quorate || !self.published {
             return Err("no live migration without a quorum".to_owned());
         }
-        let (node, session) = (self.me.clone(), self.session);
+        let (node, session) = (spec.node.clone(), self.operations(&spec.node).status.session);
         let resource = spec.resource.clone();
         self.propose(Command::MigrationBegins { node, session, resource, target });
-        self.own.leaving.insert(spec.resource.clone(), (spec, vec![token]));
+        self.operations(&spec.node).leaving.insert(spec.resource.clone(), (spec, vec![token]));
         Ok(())
     }
 
     /// Starts the live migrations that the log has recorded.
     pub(super) fn release_migrations(&mut self) {
-        let logged = self.state.status.nodes.get(&self.me).filter(|n| n.session == self.session);
-        let known = |spec: &OpSpec| {
-            let history = logged.and_then(|n| n.resources.get(&spec.resource));
-            history.is_some_and(|h| h.pending.is_some() && h.migrated_to == spec.peer())
-        };
-        let go: Vec<(OpSpec, Vec<Token>)> =
-            self.own.leaving.extract_if(.., |_, (spec, _)| known(spec)).map(|(_, go)| go).collect();
-        for (spec, tokens) in go {
-            // Monitors would only report that the resource stops.
-            self.own.monitors.retain(|(resource, _), _| *resource != spec.resource);
-            let effect = self.own.begin(spec, tokens);
-            self.effects.push_back(effect);
+        let mut go = Vec::new();
+        for own in self.remotes.values_mut().map(|r| &mut r.own).chain([&mut self.own]) {
+            let session = own.status.session;
+            let known = |spec: &OpSpec| {
+                let logged =
+                    self.state.status.nodes.get(&spec.node).filter(|n| n.session == session);
+                let history = logged.and_then(|n| n.resources.get(&spec.resource));
+                history.is_some_and(|h| h.pending.is_some() && h.migrated_to == spec.peer())
+            };
+            go.extend(own.leaving.extract_if(.., |_, (spec, _)| known(spec)));
         }
-    }
-
-    /// Drops live migrations that have not begun, because their session is over.
-    pub(super) fn forget_migrations(&mut self) {
-        for resource in std::mem::take(&mut self.own.leaving).into_keys() {
-            if let Some(history) = self.own.status.resources.get_mut(&resource) {
-                history.pending = None;
-                history.migrated_to = None;
-            }
+        for (_, (spec, tokens)) in go {
+            self.begin(spec, tokens);
         }
     }
 
     /// Runs a promotion that was held, now that its record is written.
     pub(super) fn release_promotion(&mut self, spec: OpSpec, token: Token) {
-        let effect = self.own.begin(spec, vec![token]);
-        self.effects.push_back(effect);
+        self.begin(spec, vec![token]);
     }
 
     /// Starts recurring monitors that are due and whose resource is free.
     pub(super) fn start_due_operations(&mut self) {
-        let suspended = self.volumes.suspended();
-        let due: Vec<(String, u64)> = self
-            .own
-            .monitors
-            .iter()
-            .filter(|(_, m)| m.due_ms.map_or(!suspended, |due| due <= self.now_ms))
-            .map(|(key, _)| key.clone())
-            .collect();
-        for key in due {
-            if self.own.busy(&key.0) {
-                continue;
-            }
-            let Some(monitor) = self.own.monitors.get_mut(&key) else { continue };
-            monitor.due_ms = Some(self.now_ms + key.1);
-            let tokens = std::mem::take(&mut monitor.tokens);
-            let spec = monitor.spec.clone();
-            let effect = self.own.begin(spec, tokens);
-            self.effects.push_back(effect);
+        let (now_ms, suspended) = (self.now_ms, self.volumes.suspended());
+        let due: Vec<_> =
+            self.all_operations().flat_map(|own| own.take_due(now_ms, suspended)).collect();
+        for (spec, tokens) in due {
+            self.begin(spec, tokens);
         }
         self.own.running.values_mut().for_each(|running| running.delayed |= suspended);
     }
 
     /// Records and reports the result of an operation, and starts the one that waited for it.
-    pub(super) fn op_ended(&mut self, call_id: u64, result: OpResult) {
-        let found = self.own.running.iter().find(|(_, r)| r.call_id == call_id);
-        let Some(resource) = found.map(|(resource, _)| resource.clone()) else { return };
-        let Some(running) = self.own.running.remove(&resource) else { return };
+    pub(super) fn op_ended(&mut self, call_id: u64, mut result: OpResult) {
+        let take = |own: &mut Own| own.running.extract_if(.., |_, r| r.call_id == call_id).next();
+        let Some((resource, running)) = self.all_operations().find_map(take) else { return };
+        let (node, now_ms) = (&running.spec.node, self.now_ms);
+        if *node != self.me && result.status == ExecStatus::Cancelled {
+            // The connection has failed. The state of the resource is for a probe to find.
+            self.operations(node).status.resources.entry(resource).or_default().outdated = true;
+            self.remote_lost(node);
+            return;
+        }
+        if self.state.has_old_members() {
+            result.reloadable = None;
+        }
+        // A link opens before the result is reported and is cut after it, so that no plan sees a
+        // sound connection without its link.
+        let down = result.failed() || result.rc == rc::NOT_RUNNING;
+        if running.spec.is_connection() && result.op == "start" && !down {
+            self.connected(&resource);
+        }
+        let own = self.operations(node);
+        own.note_parameters(&running.spec, &result);
         let interval_ms = running.spec.interval_ms;
         let recurring = interval_ms > 0;
         // A monitor that waited for a suspended volume says nothing about its resource, and a stop
         // would hang, too. It runs again when the volume goes on.
         let waited = running.delayed && result.status == ExecStatus::Timeout;
-        if let Some(monitor) = self.own.monitors.get_mut(&(resource.clone(), interval_ms)) {
-            monitor.due_ms = (!waited).then_some(self.now_ms + interval_ms);
+        if let Some(monitor) = own.monitors.get_mut(&(resource.clone(), interval_ms)) {
+            monitor.due_ms = (!waited).then_some(now_ms + interval_ms);
         }
         // A monitor's result is out of date if the monitor was cancelled, or another operation was
         // queued, while it ran.
         let overtaken = recurring
             && (waited
-                || !self.own.monitors.contains_key(&(resource.clone(), interval_ms))
-                || self.own.queued.contains_key(&resource));
+                || !own.monitors.contains_key(&(resource.clone(), interval_ms))
+                || own.queued.contains_key(&resource));
         if !result.failed() {
             self.promoted_without(&running.spec);
         }
         if !overtaken || !running.tokens.is_empty() {
-            self.report(&running.tokens, result, recurring);
+            self.report(node, &running.tokens, result, recurring);
         }
-        if let Some((spec, token)) = self.own.queued.remove(&resource)
+        if running.spec.is_connection() && down {
+            self.disconnect(&resource, false);
+        }
+        if let Some((spec, token)) = self.operations(node).queued.remove(&resource)
             && let Err(why) = self.begin_op(spec, token)
         {
             self.lead.refused_late(token, &why);
@@ -310,52 +396,52 @@ impl Controller {
         if history.role != Some(Role::Promoted) || self.own.running.contains_key(resource) {
             return false;
         }
+        self.report_failure(resource, 0, (rc::FAILED_PROMOTED, rc::RUNNING_PROMOTED), reason);
+        true
+    }
+
+    /// Reports a failure of a resource here as if a monitor had found it.
+    pub(super) fn report_failure(
+        &mut self,
+        resource: &str,
+        interval_ms: u64,
+        (rc, expected_rc): (i32, i32),
+        reason: String,
+    ) {
         self.own.calls += 1;
         let result = OpResult {
             resource: resource.to_owned(),
             op: "monitor".to_owned(),
-            interval_ms: 0,
-            rc: rc::FAILED_PROMOTED,
-            expected_rc: rc::RUNNING_PROMOTED,
+            interval_ms,
+            rc,
+            expected_rc,
             status: ExecStatus::Complete,
             reason,
-            digest: history.digest,
+            digest: self.own.status.resources.get(resource).map_or(0, |history| history.digest),
             call_id: self.own.calls,
             when_ms: self.wall_ms,
             exec_ms: 0,
+            reloadable: None,
             peer: None,
         };
-        self.report(&[], result, false);
-        true
+        self.report(&self.me.clone(), &[], result, false);
     }
 
-    fn report(&mut self, tokens: &[Token], result: OpResult, recurring: bool) {
-        if recurring && tokens.is_empty() && self.nothing_new(&result) {
+    fn report(&mut self, node: &str, tokens: &[Token], result: OpResult, recurring: bool) {
+        let own = self.operations(node);
+        if recurring && tokens.is_empty() && own.nothing_new(&result) {
             return;
         }
-        let first = tokens.first().copied();
-        self.own.seq += 1;
-        self.own.status.last_seq = self.own.seq;
+        own.seq += 1;
+        own.status.last_seq = own.seq;
         for token in tokens.iter().skip(1) {
-            self.own.status.done.note(*token, !result.failed());
+            own.status.done.note(*token, !result.failed());
         }
-        self.own.status.take_result(tokens.last().copied().or(first), &result);
-        if self.leadership.quorate && self.published {
-            self.propose(Command::OpDone {
-                node: self.me.clone(),
-                session: self.session,
-                seq: self.own.seq,
-                token: tokens.last().copied(),
-                result: Box::new(result),
-            });
+        let (session, seq, token) = (own.status.session, own.seq, tokens.last().copied());
+        own.status.take_result(token, &result);
+        if self.reports_to_log() {
+            let (node, result) = (node.to_owned(), Box::new(result));
+            self.propose(Command::OpDone { node, session, seq, token, result });
         }
-    }
-
-    fn nothing_new(&self, result: &OpResult) -> bool {
-        let known = self.own.status.resources.get(&result.resource);
-        known
-            .and_then(|h| h.monitors.get(&result.interval_ms))
-            .and_then(Option::as_ref)
-            .is_some_and(|last| !last.failed() && !result.failed() && last.rc == result.rc)
     }
 }

@@ -22,6 +22,9 @@ impl Controller {
                 NodeView::PENDING
             };
         }
+        if self.is_remote(node) {
+            return self.remote_view(node);
+        }
         let heard = self.peers.get(node).copied().unwrap_or_default();
         if heard.alive && !leaderless && self.synced(node, heard.session) {
             return NodeView::ONLINE;
@@ -73,6 +76,9 @@ impl Controller {
                 state.status.replace(node, NodeStatus::default());
             }
         }
+        for (node, remote) in self.remotes.iter().filter(|_| !self.reports_to_log()) {
+            state.status.nodes.insert(node.clone(), remote.status(self.session));
+        }
         for (name, record) in &self.volumes.local_records {
             let known = state.volumes.entry(name.clone()).or_default();
             if record.epoch > known.epoch {
@@ -86,23 +92,25 @@ impl Controller {
     /// Returns the rules that now override cluster properties.
     pub(super) fn rules(&self) -> Rules {
         let has_watchdog = !self.relied_upon().is_empty();
+        let old_members = self.state.has_old_members();
         let without_quorum = match self.decider.decision().running {
             Running::Policy => None,
             Running::Keep => Some(WithoutQuorum::Freeze),
             Running::Stop => Some(WithoutQuorum::Stop),
         };
         if self.expelled.is_some() {
-            return Rules { maintenance: Some(false), without_quorum, has_watchdog };
+            return Rules { maintenance: Some(false), without_quorum, has_watchdog, old_members };
         }
         let maintenance = self.disarmed().map(|_| true);
-        Rules { maintenance, without_quorum, has_watchdog }
+        Rules { maintenance, without_quorum, has_watchdog, old_members }
     }
 
     /// Returns the planner's input other than configuration and status.
     #[must_use]
     pub fn situation(&self) -> Situation {
         let alone = matches!(self.mode(), Mode::Alone | Mode::NoQuorum | Mode::Joining);
-        let nodes = self.state.cib.nodes.iter().map(|n| &n.name);
+        let remotes = self.remote_nodes();
+        let nodes = self.state.cib.nodes.iter().map(|n| &n.name).chain(&remotes);
         Situation {
             nodes: nodes.chain([&self.me]).map(|n| (n.clone(), self.node_view(n))).collect(),
             quorate: self.decider.decision().may_start(),

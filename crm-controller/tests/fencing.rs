@@ -211,6 +211,7 @@ fn a_node_that_cannot_stop_a_resource_is_fenced_though_it_lives() -> Result<(), 
         call_id: 1,
         when_ms: 1,
         exec_ms: 1,
+        reloadable: None,
         peer: None,
     };
     let mut status = NodeStatus { session: 7, ..NodeStatus::default() };

@@ -163,6 +163,7 @@ fn once_announced_nothing_else_is_done_to_it() {
         call_id: 1,
         when_ms: 1,
         exec_ms: 1,
+        reloadable: None,
         peer: None,
     };
     alpha.happens(Event::OpEnded { call_id: 1, result: Box::new(result) });

@@ -543,6 +543,7 @@ fn a_primary_that_failed_writes_without_a_quorum_is_reported_when_it_is_back() {
         call_id: 1,
         when_ms: 0,
         exec_ms: 0,
+        reloadable: None,
         peer: None,
     };
     alpha.happens(Event::OpEnded { call_id: 1, result: Box::new(result) });

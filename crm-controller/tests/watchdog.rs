@@ -382,6 +382,7 @@ fn a_node_that_cannot_stop_a_resource_lets_its_watchdog_fire() -> Result<(), Str
         call_id: 1,
         when_ms: 60_000,
         exec_ms: 1,
+        reloadable: None,
         peer: None,
     };
     let fails = |node: &mut Node, on: &str, session: u64| {

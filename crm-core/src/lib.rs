@@ -8,11 +8,14 @@
 pub mod check;
 pub mod cib;
 pub mod diff;
+pub mod digest;
 pub mod fencing;
+pub mod link;
 pub mod lint;
 pub mod lrm;
 pub mod merge;
 pub mod plan;
+pub mod reload;
 pub mod secret;
 pub mod status;
 pub mod store;

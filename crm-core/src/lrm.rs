@@ -233,6 +233,7 @@ fn resource(id: &str, history: &ResourceHistory) -> Option<RscRecord> {
         call_id,
         when_ms: 0,
         exec_ms: 0,
+        reloadable: None,
         peer: None,
     };
     let state = match role {

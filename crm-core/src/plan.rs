@@ -25,14 +25,16 @@ pub struct Situation {
 
 impl Situation {
     /// Returns the part of the status that the plan may use. A node without quorum plans from its
-    /// own status only, because what it knows of the others is out of date.
+    /// own status and that of its remote nodes, because what it knows of the others is out of date.
     #[must_use]
     pub fn visible<'s>(&self, status: &'s Status) -> Cow<'s, Status> {
         if !self.blind {
             return Cow::Borrowed(status);
         }
         let mut own = status.clone();
-        own.nodes.retain(|node, _| self.only.as_ref() == Some(node));
+        own.nodes.retain(|node, status| {
+            self.only.as_ref() == Some(status.link.as_ref().map_or(node, |link| &link.member))
+        });
         Cow::Owned(own)
     }
 }
@@ -47,6 +49,9 @@ pub struct Rules {
     pub without_quorum: Option<WithoutQuorum>,
     /// True if lost nodes are reset by their watchdog. This counts as a fence device.
     pub has_watchdog: bool,
+    /// True while members may run a version without remote nodes, bundles and numbered instances.
+    #[serde(default)]
+    pub old_members: bool,
 }
 
 /// What happens to resources while there is no quorum.
@@ -66,7 +71,7 @@ pub struct ActionId(pub u32);
 pub const DEFAULT_TIMEOUT_MS: u64 = 20_000;
 
 /// An agent's operation on a node, with everything that the executor needs.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct OpSpec {
     /// Node that runs it.
     pub node: String,
@@ -91,6 +96,19 @@ pub struct OpSpec {
 }
 
 impl OpSpec {
+    /// Returns whether the resource counts as running with these parameters afterwards.
+    #[must_use]
+    pub fn sets_parameters(&self) -> bool {
+        let ops = ["start", "migrate_from", "monitor", crate::reload::OP];
+        self.interval_ms == 0 && ops.contains(&self.op.as_str())
+    }
+
+    /// Returns whether it is an operation of the connection to a remote or guest node.
+    #[must_use]
+    pub fn is_connection(&self) -> bool {
+        self.agent == "ocf:pacemaker:remote"
+    }
+
     /// Returns the other node of a live migration: the target of `migrate_to`, or the source of
     /// `migrate_from`.
     #[must_use]
@@ -253,6 +271,10 @@ pub struct Plan {
     /// plans that follow Pacemaker have an action for it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub fences: BTreeMap<String, String>,
+    /// Remote and guest nodes whose status is to be discarded, because they count as running
+    /// nothing: the guest's container has stopped, or the node is lost and fencing is off.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub vacated: BTreeSet<String>,
 }
 
 impl Plan {

@@ -4,6 +4,8 @@
 //! An entry belongs to one session of the node's daemon. Results of older sessions are dropped.
 
 use crate::cib::{AgentName, Primitive, Role};
+use crate::link::Link;
+use crate::reload::{self, Reloadable};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -98,9 +100,32 @@ pub struct OpResult {
     /// `migrate_from`.
     #[serde(default)]
     pub peer: Option<String>,
+    /// What the agent can reload ([`Reloadable::of`]).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reloadable: Option<Reloadable>,
+}
+
+/// Splits the key of a history into the id of the primitive and, in a globally unique clone, the
+/// number of the instance.
+#[must_use]
+pub fn split_key(key: &str) -> (&str, Option<u32>) {
+    let numbered = key.rsplit_once(':').and_then(|(id, n)| Some((id, Some(n.parse().ok()?))));
+    numbered.unwrap_or((key, None))
 }
 
 impl OpResult {
+    /// Returns true for a probe that shows that the resource cannot run on the node, and so does
+    /// not. Other errors, such as a missing permission, leave its state unknown.
+    #[must_use]
+    pub fn rules_out(&self) -> bool {
+        let unable = matches!(
+            (self.status, self.rc),
+            (ExecStatus::NotInstalled, _)
+                | (ExecStatus::Complete, rc::ERR_ARGS | rc::ERR_INSTALLED)
+        );
+        unable && self.op == "monitor" && self.interval_ms == 0
+    }
+
     /// Returns true for a notification. Its result is only logged on the node: nothing fails or
     /// waits because of it.
     #[must_use]
@@ -144,6 +169,12 @@ pub struct ResourceHistory {
     pub last_failure: Option<OpResult>,
     /// Digest of the parameters of the last start (or of the probe that found it active).
     pub digest: u64,
+    /// What the agent can reload, as of the operation that set `digest`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reloadable: Option<Reloadable>,
+    /// It was recorded over an earlier connection to its remote node, and a probe is due.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub outdated: bool,
     /// Failures counted since the last cleanup.
     pub fail_count: u32,
     /// A start failed here: the fail count is infinity (`start-failure-is-fatal`).
@@ -240,6 +271,9 @@ pub struct NodeStatus {
     pub attrs: BTreeMap<String, String>,
     /// History of each resource, by primitive id.
     pub resources: BTreeMap<String, ResourceHistory>,
+    /// Of a remote or guest node: the connection over which this status was observed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub link: Option<Link>,
 }
 
 impl NodeStatus {
@@ -274,6 +308,18 @@ impl NodeStatus {
 }
 
 impl ResourceHistory {
+    /// Returns false if the resource is known to be stopped.
+    #[must_use]
+    pub fn may_run(&self) -> bool {
+        let unable = self.last.as_ref().is_some_and(OpResult::rules_out);
+        self.outdated || !(unable || self.role == Some(Role::Stopped))
+    }
+
+    fn note_parameters(&mut self, result: &OpResult) {
+        self.digest = result.digest;
+        self.reloadable.clone_from(&result.reloadable);
+    }
+
     fn record(&mut self, result: &OpResult) -> bool {
         let before = self.clone();
         let failed = result.failed();
@@ -288,6 +334,7 @@ impl ResourceHistory {
         } else {
             self.note_success(result);
         }
+        self.outdated &= result.interval_ms > 0;
         *self != before
     }
 
@@ -319,6 +366,14 @@ impl ResourceHistory {
             self.last = Some(result.clone());
             return;
         }
+        if result.op == reload::OP {
+            // The monitors have ended. Plans start them again with the new parameters.
+            self.monitors.clear();
+            self.note_parameters(result);
+            return;
+        }
+        // A probe after a new connection does not change what the resource was started with.
+        let continues = self.outdated && self.role.is_some_and(|role| role != Role::Stopped);
         let role = match (result.op.as_str(), result.rc) {
             ("start" | "migrate_from", _) => Some(Role::Started),
             ("stop", _) | ("monitor", rc::NOT_RUNNING) => Some(Role::Stopped),
@@ -346,9 +401,9 @@ impl ResourceHistory {
             self.migrated_to = None;
         }
         if matches!(result.op.as_str(), "start" | "migrate_from")
-            || (result.op == "monitor" && result.interval_ms == 0)
+            || (result.op == "monitor" && result.interval_ms == 0 && !continues)
         {
-            self.digest = result.digest;
+            self.note_parameters(result);
         }
     }
 }

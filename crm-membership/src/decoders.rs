@@ -97,7 +97,7 @@ fn valid() -> Vec<Vec<u8>> {
     let vote = VoteRequest::<Types>::new(Vote::new(3, 2), Some(log_id(9)));
     let image: (Vote, SnapshotMeta, Vec<u8>) =
         (Vote::new(3, 2), SnapshotMeta::default(), vec![1; 40]);
-    let work = Work::CancelMonitor { resource: "r".to_owned(), interval_ms: 10_000 };
+    let work = Work::CancelMonitor { resource: "r".to_owned(), interval_ms: 10_000, remote: None };
     let order = Order { plan: PlanId { term: 1, number: 1 }, action: 0, session: 5, work };
     let envelope =
         pb::Raft { kind: 1, from: 1, to: 2, cluster: "u".into(), body: vec![2; 9], quorate: true };

@@ -19,7 +19,7 @@ use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 use world::*;
 
 fn order(session: u64) -> Order {
-    let work = Work::CancelMonitor { resource: "r".to_owned(), interval_ms: 10_000 };
+    let work = Work::CancelMonitor { resource: "r".to_owned(), interval_ms: 10_000, remote: None };
     Order { plan: PlanId { term: 1, number: 1 }, action: 0, session, work }
 }
 

@@ -45,6 +45,9 @@ pub enum Work {
         resource: String,
         /// Interval of the monitor in milliseconds.
         interval_ms: u64,
+        /// The remote node on which it runs, if not on the addressed member.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        remote: Option<String>,
     },
 }
 

@@ -206,8 +206,8 @@ fn unexpected() -> Fail {
 ///
 /// # Errors
 /// No node has this name.
-pub(crate) fn known<'c>(cib: &'c Cib, name: &str) -> Result<&'c str, Fail> {
-    let found = cib.node(name).map(|node| node.name.as_str());
+pub(crate) fn known<'n>(cib: &Cib, name: &'n str) -> Result<&'n str, Fail> {
+    let found = (cib.node(name).is_some() || cib.is_remote_node(name)).then_some(name);
     found.ok_or_else(|| {
         let names: Vec<&str> = cib.nodes.iter().map(|node| node.name.as_str()).collect();
         Fail::no_such(format!("no node is called `{name}`; there are {}", names.join(", ")))

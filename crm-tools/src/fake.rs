@@ -68,6 +68,7 @@ impl Fake {
             when_ms: 1_700_000_000_000,
             exec_ms: 12,
             peer: None,
+            reloadable: None,
         });
         if let Some(history) = status.resources.get_mut(resource)
             && op == "promote"

@@ -4,6 +4,7 @@
 use crate::decisions::Decisions;
 use crate::fencing::{Agents, Runs};
 use crate::input::{FenceWaiter, Input, Waiter};
+use crate::operations::Operations;
 use crate::proposed::Proposed;
 use crate::socket::{self, Answers};
 use crate::watchdog::Feeder;
@@ -16,7 +17,7 @@ use crm_core::fencing::{Evidence, Means, Record};
 use crm_core::status::Token;
 use crm_core::store::{Outcome, State};
 use crm_membership::{Handle, Settings};
-use crm_policy::plan::{ActionKind, OpSpec};
+use crm_policy::plan::ActionKind;
 use crm_proto::block as wire;
 use crm_proto::notify::ServiceManager;
 use crm_proto::peer::{Order, PlanId, Work};
@@ -57,7 +58,7 @@ pub(crate) struct Daemon {
     broken: Option<anyhow::Error>,
     /// Set after a fatal failure. The node first stops its resources, then the daemon ends.
     failing: Option<Failing>,
-    executor: Arc<Executor>,
+    operations: Operations,
     pub(crate) agents: Agents,
     runs: Runs,
     feeder: Feeder,
@@ -111,9 +112,8 @@ pub(crate) async fn run() -> anyhow::Result<Ending> {
     let (generation, generation_seen) = watch::channel(0);
     let (volumes, volumes_seen) = watch::channel(LocalVolumes::default());
     let (changes, changes_seen) = watch::channel(0);
-    let executor = Arc::new(
-        Executor::new(ExecutorConfig::for_node(&me, &run_dir)).context("set up the executor")?,
-    );
+    let executor =
+        Arc::new(Executor::new(ExecutorConfig::new(&run_dir)).context("set up the executor")?);
     tokio::spawn(propose::run(handle.clone(), queue, generation_seen, events.clone()));
     tokio::spawn(block::run(volumes_seen, events.clone()));
     forward(&handle, &events)?;
@@ -130,6 +130,7 @@ pub(crate) async fn run() -> anyhow::Result<Ending> {
     let controller = new_controller(&me, &data_dir)?;
     tracing::info!(node = me, "crmd is up");
     let daemon = Daemon {
+        operations: Operations::new(&me, executor, events.clone()),
         me,
         raft_id,
         answers,
@@ -142,7 +143,6 @@ pub(crate) async fn run() -> anyhow::Result<Ending> {
         fence_waiters: Vec::new(),
         proposed: Proposed::default(),
         adopted: Arc::default(),
-        executor,
         agents,
         runs: Runs::new(),
         feeder,
@@ -416,8 +416,9 @@ impl Daemon {
                 let token = Token { term: plan.term, plan: plan.number, action };
                 let work = match work {
                     Work::Run(spec) => ActionKind::Op(spec),
-                    Work::CancelMonitor { resource, interval_ms } => {
-                        ActionKind::CancelMonitor { node: self.me.clone(), resource, interval_ms }
+                    Work::CancelMonitor { resource, interval_ms, remote } => {
+                        let node = remote.unwrap_or_else(|| self.me.clone());
+                        ActionKind::CancelMonitor { node, resource, interval_ms }
                     }
                 };
                 self.step(Event::Ordered { reply: self.next_reply, session, token, work });
@@ -498,7 +499,7 @@ impl Daemon {
                     tracing::debug!("the planner did not wait for the answer to its order");
                 }
             }
-            Effect::Run { call_id, spec } => self.run(call_id, spec),
+            Effect::Run { call_id, spec } => self.operations.start(call_id, spec),
             Effect::KeepRecords(records) => {
                 let kept = boot::keep_records(&self.data_dir, &records);
                 self.broken = kept.context("keep this node's volume records").err();
@@ -546,30 +547,6 @@ impl Daemon {
         }
     }
 
-    /// Runs an operation of a resource on this node.
-    fn run(&self, call_id: u64, spec: Box<OpSpec>) {
-        let (executor, events) = (Arc::clone(&self.executor), self.events.clone());
-        tokio::spawn(async move {
-            let result = Box::new(executor.run(&spec, call_id).await);
-            let refused = result.is_told() && result.rc != result.expected_rc;
-            if result.failed() || refused {
-                tracing::warn!(resource = spec.resource, op = spec.op, rc = result.rc,
-                    status = ?result.status, reason = result.reason, "operation failed");
-            } else if spec.interval_ms == 0 {
-                tracing::info!(
-                    resource = spec.resource,
-                    op = spec.op,
-                    rc = result.rc,
-                    ms = result.exec_ms,
-                    "operation done"
-                );
-            }
-            if events.send(Input::Event(Event::OpEnded { call_id, result })).is_err() {
-                tracing::debug!("the daemon ended before an operation");
-            }
-        });
-    }
-
     fn fencing_begins(&mut self, target: Option<&str>) {
         let Some(target) = target else { return };
         let heard = self.handle.incarnation_of(target);
@@ -611,8 +588,8 @@ impl Daemon {
     fn order(&self, node: String, session: u64, token: Token, work: ActionKind) {
         let work = match work {
             ActionKind::Op(spec) => Work::Run(spec),
-            ActionKind::CancelMonitor { node: _, resource, interval_ms } => {
-                Work::CancelMonitor { resource, interval_ms }
+            ActionKind::CancelMonitor { node: on, resource, interval_ms } => {
+                Work::CancelMonitor { resource, interval_ms, remote: (on != node).then_some(on) }
             }
             ActionKind::Cluster(what) => {
                 tracing::error!(?what, "received an order for an internal action");

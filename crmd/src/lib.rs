@@ -13,6 +13,7 @@ mod fencing;
 mod input;
 mod merge;
 mod missing_agents;
+mod operations;
 mod propose;
 mod proposed;
 mod socket;
@@ -35,6 +36,20 @@ pub fn main() -> ExitCode {
             }
         }
     }
+}
+
+/// Runs `crm remote`, the daemon of a remote node, until a signal or a fatal error.
+#[must_use]
+pub fn remote() -> ExitCode {
+    boot::log();
+    let serve = || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        runtime.block_on(crm_remote::serve())
+    };
+    let ended = if std::process::id() == 1 { crm_remote::init::run() } else { serve() };
+    let Err(error) = ended else { return ExitCode::SUCCESS };
+    tracing::error!(error = format!("{error:#}"), "the remote daemon ends");
+    ExitCode::from(2)
 }
 
 /// Runs the daemon once, in a new runtime, so that no task of an earlier run continues.

@@ -3,6 +3,7 @@
 use crate::change::Client;
 use crm_agents::Executor;
 use crm_core::check::new_agents;
+use crm_core::cib::is_connection;
 use crm_core::store::{Command, State};
 use crm_membership::AgentQuery;
 use crm_proto::local::Reply;
@@ -37,15 +38,25 @@ impl Client {
         Reply::MissingAgents(self.lacking(agents).await)
     }
 
-    /// Returns the reason if a new resource has a systemd unit or init script that no node has.
-    /// Such a name is mistyped: nothing else checks it, and each node would fail to start it.
+    /// Returns the reason if a new resource needs a systemd unit, init script or container engine
+    /// that no node has. Nothing else checks these, and each node would fail to start it.
     pub(crate) async fn unknown_unit(&self, state: &State, command: &Command) -> Option<String> {
         let cib = state.cib_after(command)?;
         let mut new = new_agents(&state.cib, &cib);
         new.retain(|_, users| {
             users.iter().any(|p| matches!(p.agent.class.as_str(), "systemd" | "service" | "lsb"))
         });
-        if new.is_empty() {
+        let parts = cib.implicit_primitives();
+        for (bundle, part) in &parts {
+            let container = matches!(part.agent.kind.as_str(), "podman" | "docker");
+            if container && state.cib.resource(bundle).is_none() {
+                new.entry(part.agent.to_string()).or_default().push(part);
+            }
+        }
+        // Only members are asked, and a remote node may have what they lack.
+        let remotes =
+            !cib.guests().is_empty() || cib.primitives().iter().any(|p| is_connection(&p.agent));
+        if new.is_empty() || remotes {
             return None;
         }
         let missing = self.lacking(new.keys().cloned().collect()).await;
@@ -53,6 +64,7 @@ impl Client {
             |agent: &str| !missing.is_empty() && missing.values().all(|m| m.contains(agent));
         let (agent, users) = new.iter().find(|(agent, _)| nowhere(agent))?;
         let ids: Vec<&str> = users.iter().map(|p| p.id.as_str()).collect();
+        let agent = agent.trim_start_matches("ocf:heartbeat:");
         Some(format!(
             "no node has `{agent}` (for `{}`): install it, or correct its name",
             ids.join("`, `")

@@ -15,7 +15,8 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 const SIZE_MAX: u64 = 15_000_000;
 
 /// The files that are copied: the name in `packaging/`, and the path on the machine.
-const FILES: [(&str, &str); 6] = [
+const FILES: [(&str, &str); 7] = [
+    ("systemd/crm-remote.service", "usr/lib/systemd/system/crm-remote.service"),
     ("systemd/crmd.service", "usr/lib/systemd/system/crmd.service"),
     ("systemd/crm-blockd.service", "usr/lib/systemd/system/crm-blockd.service"),
     ("systemd/crm-drain.service", "usr/lib/systemd/system/crm-drain.service"),

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 const PARAMS: &[Param] = &[
     param("state", false, "File that holds the state; default below the run directory"),
-    param("fake", false, "Not used; changing it reloads"),
+    Param { reloadable: true, ..param("fake", false, "Not used; changing it reloads") },
 ];
 
 /// Can be started and stopped.

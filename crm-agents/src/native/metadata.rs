@@ -1,7 +1,6 @@
 //! The `meta-data` of native agents (OCF resource agent API 1.1, section 5).
 
 use super::Agent;
-use std::fmt::Write;
 
 /// Returns the metadata as XML.
 pub(crate) fn xml(agent: &Agent) -> String {
@@ -22,19 +21,13 @@ pub(crate) fn xml(agent: &Agent) -> String {
     line(&format!("<shortdesc lang=\"en\">{about}</shortdesc>"));
     line("<parameters>");
     for param in agent.params {
-        let mut text = String::new();
-        let required = u8::from(param.required);
-        let about = escape(param.about);
-        let name = param.name;
-        if write!(
-            text,
-            "<parameter name=\"{name}\" required=\"{required}\"><longdesc lang=\"en\">{about}</longdesc>\
-             <shortdesc lang=\"en\">{about}</shortdesc><content type=\"string\"/></parameter>"
-        )
-        .is_ok()
-        {
-            line(&text);
-        }
+        let (required, reloadable) = (u8::from(param.required), u8::from(param.reloadable));
+        let (name, about) = (param.name, escape(param.about));
+        line(&format!(
+            "<parameter name=\"{name}\" required=\"{required}\" reloadable=\"{reloadable}\">\
+             <longdesc lang=\"en\">{about}</longdesc><shortdesc lang=\"en\">{about}</shortdesc>\
+             <content type=\"string\"/></parameter>"
+        ));
     }
     line("</parameters>");
     line("<actions>");
@@ -47,6 +40,9 @@ pub(crate) fn xml(agent: &Agent) -> String {
         line("<action name=\"monitor\" timeout=\"20s\" interval=\"10s\" role=\"Promoted\"/>");
     } else {
         line("<action name=\"monitor\" timeout=\"20s\" interval=\"10s\"/>");
+    }
+    if agent.params.iter().any(|param| param.reloadable) {
+        line("<action name=\"reload-agent\" timeout=\"20s\"/>");
     }
     if agent.migratable {
         line("<action name=\"migrate_to\" timeout=\"60s\"/>");

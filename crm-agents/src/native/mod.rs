@@ -46,6 +46,8 @@ pub struct Param {
     pub about: &'static str,
     /// If set, the agent supports only these values. With any other, Debian's agent runs.
     pub only: Option<&'static [&'static str]>,
+    /// A new value needs no restart.
+    pub reloadable: bool,
 }
 
 /// A native agent.
@@ -85,12 +87,12 @@ pub(crate) enum Action {
 }
 
 const fn param(name: &'static str, required: bool, about: &'static str) -> Param {
-    Param { name, required, about, only: None }
+    Param { name, required, about, only: None, reloadable: false }
 }
 
 /// A parameter of Debian's agent of which the native one supports only some values.
 const fn limited(name: &'static str, only: &'static [&'static str], about: &'static str) -> Param {
-    Param { name, required: false, about, only: Some(only) }
+    Param { name, required: false, about, only: Some(only), reloadable: false }
 }
 
 /// The ways to write "no".
@@ -158,6 +160,8 @@ pub fn main(agent: &str, action: &str) -> ExitCode {
     }
     let action = match action {
         "start" => Action::Start,
+        // Reloadable parameters are read anew by each action.
+        "reload-agent" if found.params.iter().any(|p| p.reloadable) => return exit(rc::OK),
         "stop" => Action::Stop,
         "monitor" | "status" => Action::Monitor,
         "promote" => Action::Promote,

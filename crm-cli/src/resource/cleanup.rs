@@ -16,7 +16,8 @@ pub(super) fn run(shell: &mut Shell<'_>, words: &[String], wait: WaitArgs) -> Re
     let mut targets: Vec<Option<String>> = Vec::new();
     for id in ids {
         known(&cib, id)?;
-        for primitive in primitives(&cib, id) {
+        let implied = cib.implicit_primitives().into_iter().filter(|(by, _)| by == id);
+        for primitive in primitives(&cib, id).into_iter().chain(implied.map(|(_, p)| p.id)) {
             let target = Some(primitive);
             if !targets.contains(&target) {
                 targets.push(target);

@@ -340,7 +340,7 @@ fn spare(before: &Facts<'_>, after: &Facts<'_>) -> Result<(), Fail> {
 fn rest<'a>(cib: &Cib, args: &'a PlaceArgs) -> Result<(Option<&'a str>, bool), Fail> {
     let (mut node, mut force) = (None, false);
     for word in args.node.iter().chain(&args.more) {
-        if node.is_none() && cib.node(word).is_some() {
+        if node.is_none() && (cib.node(word).is_some() || cib.is_remote_node(word)) {
             node = Some(word.as_str());
         } else if word == "force" {
             force = true;

@@ -135,6 +135,7 @@ fn a_failure_is_named_with_its_action_reason_and_time() {
         when_ms: 1_544_449_900_000,
         exec_ms: 20,
         peer: None,
+        reloadable: None,
     };
     bed.history("alpha").insert(
         "nfs".to_owned(),

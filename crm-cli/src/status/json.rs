@@ -85,7 +85,7 @@ fn top(tree: &Tree<'_>, picture: &Picture<'_>) -> Value {
         Tree::Prim(p) => primitive(p, picture, None),
         Tree::Group(g) => with_flags(
             json!({
-                "kind": "group",
+                "kind": if g.bundle.is_some() { "bundle" } else { "group" },
                 "id": g.id,
                 "number_resources": g.members.len(),
                 "resources": g.members.iter().map(|p| primitive(p, picture, None)).collect::<Vec<_>>(),
@@ -100,7 +100,8 @@ fn top(tree: &Tree<'_>, picture: &Picture<'_>) -> Value {
 /// one.
 fn clone(row: &CloneRow<'_>, picture: &Picture<'_>) -> Value {
     let mut instances = Vec::new();
-    for prim in &row.members {
+    let anonymous = row.members.iter().filter(|_| row.numbered.is_empty());
+    for prim in anonymous.chain(row.numbered.iter().flatten()) {
         for (node, _) in &prim.active {
             instances.push(primitive(prim, picture, Some(node)));
         }
@@ -112,7 +113,7 @@ fn clone(row: &CloneRow<'_>, picture: &Picture<'_>) -> Value {
         "kind": "clone",
         "id": row.clone.id,
         "multi_state": row.clone.promotable(),
-        "unique": row.clone.meta.flag("globally-unique").unwrap_or(false),
+        "unique": !row.numbered.is_empty(),
         "instances": row.instances,
         "failed": row.members.iter().any(|p| !p.failed.is_empty()),
         "target_role": row.clone.meta.get("target-role"),

@@ -1,11 +1,14 @@
 //! The data that `crm status` shows: nodes and a tree of resources, made from one [`StatusReply`].
 //! The text and JSON output both use it.
 
-use crm_core::cib::{Cib, CloneResource, NvSet, Primitive, Resource, Role, parse_bool};
-use crm_core::status::{ExecStatus, NodeView, OpResult};
+use crm_core::cib::{
+    Bundle, Cib, CloneResource, NvSet, Parts, Primitive, Resource, Role, parse_bool,
+};
+use crm_core::status::{ExecStatus, NodeView, OpResult, split_key};
 use crm_policy::plan::ActionKind;
 use crm_proto::local::{Mode, StatusReply};
 use jiff::tz::TimeZone;
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The complete status.
@@ -40,6 +43,19 @@ pub struct NodeRow {
     pub leader: bool,
     /// Number of resource instances that are active on it.
     pub running: usize,
+    /// How it belongs to the cluster.
+    pub kind: NodeKind,
+}
+
+/// How a node belongs to the cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NodeKind {
+    /// It runs `crmd`.
+    Member,
+    /// It is a machine that a member connects to.
+    Remote,
+    /// It is a virtual machine or container that the cluster runs and connects to.
+    Guest,
 }
 
 /// Whether a node is available.
@@ -75,8 +91,8 @@ pub struct FailCount<'a> {
 /// A primitive and where it runs.
 #[derive(Debug)]
 pub struct Prim<'a> {
-    /// The primitive.
-    pub primitive: &'a Primitive,
+    /// The primitive. It is owned if the configuration only implies it.
+    pub primitive: Cow<'a, Primitive>,
     /// Nodes on which it is active, with its role there.
     pub active: Vec<(String, Role)>,
     /// Nodes on which its last failure is not cleared.
@@ -102,6 +118,7 @@ pub struct Flags {
 
 /// A top-level resource.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "most resources are of the large kind")]
 pub enum Tree<'a> {
     /// A primitive.
     Prim(Prim<'a>),
@@ -111,9 +128,11 @@ pub enum Tree<'a> {
     Clone(CloneRow<'a>),
 }
 
-/// A group.
+/// A group, or a bundle with its parts.
 #[derive(Debug)]
 pub struct GroupRow<'a> {
+    /// The bundle, if it is one.
+    pub bundle: Option<&'a Bundle>,
     /// Id.
     pub id: &'a str,
     /// Flags of the group itself.
@@ -133,6 +152,8 @@ pub struct CloneRow<'a> {
     pub members: Vec<Prim<'a>>,
     /// Number of instances (`clone-max`, by default one per node).
     pub instances: usize,
+    /// The members of each instance, as `ID:NUMBER`. Empty unless the clone is globally unique.
+    pub numbered: Vec<Vec<Prim<'a>>>,
 }
 
 impl<'a> Picture<'a> {
@@ -163,7 +184,7 @@ impl<'a> Picture<'a> {
                     counts.push(FailCount {
                         node,
                         resource,
-                        threshold: threshold(cib, resource),
+                        threshold: threshold(cib, split_key(resource).0),
                         count: history.fail_count,
                         fatal: history.start_failed,
                         last_ms: history.last_failure_ms,
@@ -256,7 +277,7 @@ impl<'a> Tree<'a> {
     }
 
     /// Returns its id.
-    pub fn id(&self) -> &'a str {
+    pub fn id(&self) -> &str {
         match self {
             Self::Prim(p) => &p.primitive.id,
             Self::Group(g) => g.id,
@@ -331,57 +352,54 @@ pub const fn exec_word(status: ExecStatus) -> &'static str {
     }
 }
 
+/// Returns all nodes that can run resources.
+fn node_kinds(cib: &Cib) -> BTreeMap<String, NodeKind> {
+    let kind = |word| if word == "remote" { NodeKind::Remote } else { NodeKind::Guest };
+    let remotes = cib.remote_nodes().into_iter().map(|(name, word)| (name, kind(word)));
+    cib.nodes.iter().map(|node| (node.name.clone(), NodeKind::Member)).chain(remotes).collect()
+}
+
 fn node_rows(reply: &StatusReply, running: &BTreeMap<&str, usize>) -> Vec<NodeRow> {
     let cib = &reply.state.cib;
-    let mut names: BTreeSet<&str> = cib.nodes.iter().map(|n| n.name.as_str()).collect();
-    names.extend(reply.nodes.keys().map(String::as_str));
-    let lost =
-        |name| reply.situation.as_ref().is_some_and(|s| s.nodes.get(name) == Some(&NodeView::LOST));
-    let mut rows: Vec<NodeRow> = names
-        .into_iter()
-        .map(|name| {
-            let seen = reply.nodes.get(name);
-            let flag = |key| cib.node(name).and_then(|n| n.attributes.flag(key)).unwrap_or(false);
-            let count = running.get(name).copied().unwrap_or(0);
-            NodeRow {
-                name: name.to_owned(),
-                id: cib.node(name).map_or(0, |n| n.id),
-                state: match seen.map(|n| (n.alive, n.online)) {
-                    Some((true, true)) => NodeState::Online,
-                    Some((true, false)) => NodeState::Pending,
-                    Some((false, true)) => NodeState::Unclean,
-                    Some((false, false)) if lost(name) => NodeState::Unclean,
-                    Some((false, false)) | None => NodeState::Offline,
-                },
-                standby: flag("standby") || seen.is_some_and(|n| n.standby),
-                maintenance: flag("maintenance"),
-                leader: reply.leader.as_deref() == Some(name),
-                running: count,
-            }
-        })
-        .collect();
-    rows.sort_by(|a, b| a.name.cmp(&b.name));
-    rows
+    let mut kinds = node_kinds(cib);
+    kinds.extend(reply.nodes.keys().map(|name| (name.clone(), NodeKind::Member)));
+    let row = |(name, kind): (String, NodeKind)| {
+        let seen = reply.nodes.get(&name);
+        let view = reply.situation.as_ref().and_then(|s| s.nodes.get(&name)).copied();
+        let flag = |key| cib.node(&name).and_then(|n| n.attributes.flag(key)).unwrap_or(false);
+        NodeRow {
+            id: cib.node(&name).map_or(0, |n| n.id),
+            state: match (seen.map(|n| (n.alive, n.online)), view) {
+                (Some((true, true)), _) | (None, Some(NodeView::ONLINE)) => NodeState::Online,
+                (Some((true, false)), _) => NodeState::Pending,
+                (None, Some(NodeView::PENDING)) if kind != NodeKind::Member => NodeState::Unclean,
+                (Some((false, true)), _) | (_, Some(NodeView::LOST)) => NodeState::Unclean,
+                (_, Some(NodeView::PENDING)) if running.contains_key(name.as_str()) => {
+                    NodeState::Unclean
+                }
+                _ => NodeState::Offline,
+            },
+            standby: flag("standby") || seen.is_some_and(|n| n.standby),
+            maintenance: flag("maintenance"),
+            leader: reply.leader.as_ref() == Some(&name),
+            running: running.get(name.as_str()).copied().unwrap_or(0),
+            kind,
+            name,
+        }
+    };
+    kinds.into_iter().map(row).collect()
 }
 
 fn tree<'a>(reply: &'a StatusReply, resource: &'a Resource) -> Tree<'a> {
     match resource {
         Resource::Primitive(p) => Tree::Prim(prim(reply, p, &[&p.meta], false)),
         Resource::Group(g) => Tree::Group(GroupRow {
+            bundle: None,
             id: &g.id,
             flags: flags(reply, &[&g.meta]),
             members: g.members.iter().map(|p| prim(reply, p, &[&p.meta, &g.meta], false)).collect(),
         }),
-        // crm runs no containers, so a bundle is shown by what is known of its primitive.
-        Resource::Bundle(b) => Tree::Group(GroupRow {
-            id: &b.id,
-            flags: flags(reply, &[&b.meta]),
-            members: b
-                .child
-                .iter()
-                .map(|p| prim(reply, p, &[&p.meta, &b.meta], b.promotable()))
-                .collect(),
-        }),
+        Resource::Bundle(b) => Tree::Group(bundle(reply, b)),
         Resource::Clone(c) => {
             let promotable = c.promotable();
             let mut members = Vec::new();
@@ -401,23 +419,57 @@ fn tree<'a>(reply: &'a StatusReply, resource: &'a Resource) -> Tree<'a> {
                 // The loop above has unpacked nested clones, and a clone cannot contain a bundle.
                 Resource::Clone(_) | Resource::Bundle(_) => {}
             }
-            let nodes = reply.state.cib.nodes.len();
+            let nodes = node_kinds(&reply.state.cib).len();
             let max = c.meta.get("clone-max").and_then(|v| v.parse().ok()).unwrap_or(nodes);
             let per_node =
                 c.meta.get("clone-node-max").and_then(|v| v.parse().ok()).unwrap_or(1_usize);
+            let instances = max.min(nodes.max(1).saturating_mul(per_node));
+            let unique =
+                members.iter().any(|m| reply.state.cib.is_globally_unique(&m.primitive.id));
+            let instance = |number| {
+                let one = |m: &Prim<'a>| {
+                    let id = format!("{}:{number}", m.primitive.id);
+                    let primitive = Cow::Owned(Primitive { id, ..Primitive::clone(&m.primitive) });
+                    Prim {
+                        flags: m.flags,
+                        target_role: m.target_role,
+                        ..row(reply, primitive, &[], promotable)
+                    }
+                };
+                members.iter().map(one).collect()
+            };
+            let numbered = (0..if unique { instances } else { 0 }).map(instance).collect();
             Tree::Clone(CloneRow {
                 clone: c,
                 flags: flags(reply, &[&c.meta]),
                 members,
-                instances: max.min(nodes.max(1).saturating_mul(per_node)),
+                instances,
+                numbered,
             })
         }
     }
 }
 
+fn bundle<'a>(reply: &'a StatusReply, bundle: &'a Bundle) -> GroupRow<'a> {
+    let (meta, parts) = (&bundle.meta, Parts::of(bundle));
+    let inside = bundle.child.iter().map(|p| prim(reply, p, &[&p.meta, meta], bundle.promotable()));
+    let around = parts.primitives().map(|p| row(reply, Cow::Owned(p.clone()), &[meta], false));
+    let members = around.chain(inside).collect();
+    GroupRow { bundle: Some(bundle), id: &bundle.id, flags: flags(reply, &[meta]), members }
+}
+
 fn prim<'a>(
     reply: &'a StatusReply,
     primitive: &'a Primitive,
+    chain: &[&'a NvSet],
+    promotable: bool,
+) -> Prim<'a> {
+    row(reply, Cow::Borrowed(primitive), chain, promotable)
+}
+
+fn row<'a>(
+    reply: &'a StatusReply,
+    primitive: Cow<'a, Primitive>,
     chain: &[&'a NvSet],
     promotable: bool,
 ) -> Prim<'a> {
@@ -428,13 +480,15 @@ fn prim<'a>(
         }
     }
     let failed_on = |(node, status): (&String, &crm_core::status::NodeStatus)| {
-        let history = status.resources.get(&primitive.id)?;
-        history.failure.is_some().then(|| node.clone())
+        let mut failed = status.resources.iter().filter(|(_, history)| history.failure.is_some());
+        failed
+            .any(|(key, _)| *key == primitive.id || split_key(key).0 == primitive.id)
+            .then(|| node.clone())
     };
     Prim {
+        failed: reply.state.status.nodes.iter().filter_map(failed_on).collect(),
         primitive,
         active,
-        failed: reply.state.status.nodes.iter().filter_map(failed_on).collect(),
         flags: flags(reply, chain),
         target_role: lookup(reply, chain, "target-role"),
         orphaned: false,
@@ -446,7 +500,9 @@ fn prim<'a>(
 fn active_on(reply: &StatusReply, id: &str) -> Vec<(String, Role)> {
     let mut out: BTreeMap<String, Role> = BTreeMap::new();
     let mut planned = false;
-    for placement in reply.plan.placements.iter().filter(|p| p.instance.resource == id) {
+    let (resource, number) = split_key(id);
+    let instances = reply.plan.placements.iter().filter(|p| p.instance.resource == resource);
+    for placement in instances.filter(|p| number.is_none_or(|n| n == p.instance.number)) {
         planned = true;
         for (node, role) in &placement.now {
             let best = out.entry(node.clone()).or_insert(*role);

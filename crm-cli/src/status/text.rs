@@ -2,7 +2,8 @@
 //! only crm reports.
 
 use super::picture::{
-    CloneRow, Flags, NodeRow, NodeState, Picture, Prim, Tree, exec_word, rc_word, role_word,
+    CloneRow, Flags, NodeKind, NodeRow, NodeState, Picture, Prim, Tree, exec_word, rc_word,
+    role_word,
 };
 use crate::clock;
 use crate::replica_reports;
@@ -148,28 +149,36 @@ fn node_list(page: &mut Page, picture: &Picture<'_>, grouping: Grouping) {
         }
         return;
     }
-    let mut online = Vec::new();
-    let mut offline = Vec::new();
-    for node in &picture.nodes {
-        match node_words(node) {
-            words if page.parts.detail => {
-                let name = node_name(page, &node.name, picture);
-                page.item(1, &format!("Node {name}: {words}"));
-            }
-            words if words == "online" => online.push(node.name.as_str()),
-            words if words == "OFFLINE" => offline.push(node.name.as_str()),
-            words => page.item(1, &format!("Node {}: {words}", node.name)),
-        }
-    }
-    if !online.is_empty() {
-        page.item(1, &format!("Online: {}", list(&online)));
-    }
-    if !offline.is_empty() {
-        page.item(1, &format!("OFFLINE: {}", list(&offline)));
+    for (kind, prefix) in
+        [(NodeKind::Member, ""), (NodeKind::Remote, "Remote"), (NodeKind::Guest, "Guest")]
+    {
+        nodes_of_kind(page, picture, kind, prefix);
     }
     for (name, alive) in &picture.reply.witnesses {
         let how = if *alive { "online" } else { "OFFLINE" };
         page.item(1, &format!("Witness {name}: {how}"));
+    }
+}
+
+fn nodes_of_kind(page: &mut Page, picture: &Picture<'_>, kind: NodeKind, prefix: &str) {
+    let mut online = Vec::new();
+    let mut offline = Vec::new();
+    for node in picture.nodes.iter().filter(|node| node.kind == kind) {
+        match node_words(node) {
+            words if page.parts.detail => {
+                let name = node_name(page, &node.name, picture);
+                page.item(1, &format!("{prefix}Node {name}: {words}"));
+            }
+            words if words == "online" => online.push(node.name.as_str()),
+            words if words == "OFFLINE" => offline.push(node.name.as_str()),
+            words => page.item(1, &format!("{prefix}Node {}: {words}", node.name)),
+        }
+    }
+    if !online.is_empty() {
+        page.item(1, &format!("{prefix}Online: {}", list(&online)));
+    }
+    if !offline.is_empty() {
+        page.item(1, &format!("{prefix}OFFLINE: {}", list(&offline)));
     }
 }
 
@@ -258,7 +267,8 @@ fn resource(page: &mut Page, depth: usize, top: &Tree<'_>, picture: &Picture<'_>
                 idle => format!(" ({} inactive)", count(idle, "member")),
             };
             let flags = flag_words(g.flags);
-            page.item(depth, &format!("Resource Group: {}{flags}{inactive}:", g.id));
+            let kind = if g.bundle.is_some() { "Container bundle set" } else { "Resource Group" };
+            page.item(depth, &format!("{kind}: {}{flags}{inactive}:", g.id));
             for member in members {
                 page.item(depth + 1, &prim_words(member));
             }
@@ -275,8 +285,13 @@ fn prim_words(prim: &Prim<'_>) -> String {
         [] => format!("Stopped (failed on {})", join(prim.failed.iter().map(String::as_str))),
         [(node, role)] => format!("{}{} {node}", failed(prim, node), role_word(*role)),
         many => {
-            let names: Vec<&str> = many.iter().map(|(n, _)| n.as_str()).collect();
-            format!("{} {}", role_word(many[0].1), list(&names))
+            let roles: BTreeSet<Role> = many.iter().map(|(_, role)| *role).collect();
+            let words = |role| {
+                let names: Vec<&str> =
+                    many.iter().filter(|(_, r)| *r == role).map(|(n, _)| n.as_str()).collect();
+                format!("{} {}", role_word(role), list(&names))
+            };
+            roles.into_iter().rev().map(words).collect::<Vec<_>>().join(" ")
         }
     };
     let orphaned = if prim.orphaned { "ORPHANED " } else { "" };
@@ -303,7 +318,15 @@ fn flag_words(flags: Flags) -> String {
 fn clone_set(page: &mut Page, depth: usize, row: &CloneRow<'_>, picture: &Picture<'_>) {
     let promotable = if row.clone.promotable() { " (promotable)" } else { "" };
     let (id, child) = (&row.clone.id, row.clone.child.id());
-    page.item(depth, &format!("Clone Set: {id} [{child}]{promotable}{}:", flag_words(row.flags)));
+    let unique = if row.numbered.is_empty() { "" } else { " (unique)" };
+    let flags = flag_words(row.flags);
+    page.item(depth, &format!("Clone Set: {id} [{child}]{promotable}{unique}{flags}:"));
+    if !row.numbered.is_empty() {
+        for prim in row.numbered.iter().flatten() {
+            page.item(depth + 1, &prim_words(prim));
+        }
+        return;
+    }
     let whole = row.whole();
     let is_failed = |node: &str| row.members.iter().any(|p| p.failed.contains(node));
     let whole_names: BTreeSet<&str> = whole.iter().map(|(n, _)| n.as_str()).collect();

@@ -2,6 +2,9 @@
 #![allow(dead_code, reason = "each test binary uses its part of it")]
 
 use crm_controller::{Controller, Effect, Event, Leadership, Peer, Start};
+use crm_core::check::AgentMetadata;
+use crm_core::cib::Cib;
+use crm_core::reload::Reloadable;
 use crm_core::status::{ExecStatus, NodeStatus, OpResult, rc};
 use crm_core::store::{Command, Disarmed, Member, Outcome, State};
 use crm_core::text::{Session, read};
@@ -34,6 +37,12 @@ pub(crate) struct Actor {
     pub(crate) active: Vec<String>,
     /// Operations that were run, without monitors.
     pub(crate) ran: Vec<String>,
+    /// All operations that were run.
+    pub(crate) calls: Vec<OpSpec>,
+    /// The description of every agent.
+    pub(crate) agent: AgentMetadata,
+    /// An operation that the agents do not know.
+    pub(crate) unimplemented: Option<&'static str>,
     /// Monitors run into their time limit.
     pub(crate) monitors_hang: bool,
     /// Nodes that it fenced.
@@ -57,6 +66,9 @@ impl Actor {
             ran,
             fenced,
             sooner: None,
+            calls: Vec::new(),
+            agent: AgentMetadata::default(),
+            unimplemented: None,
             monitors_hang: false,
         };
         actor.happens(Event::State(Arc::new(actor.state.clone())));
@@ -97,7 +109,9 @@ impl Actor {
         if spec.op != "monitor" {
             self.ran.push(format!("{} {}", spec.op, spec.resource));
         }
+        self.calls.push(spec.clone());
         let rc = match spec.op.as_str() {
+            op if self.unimplemented == Some(op) => rc::ERR_UNIMPLEMENTED,
             "monitor" if active => rc::OK,
             "monitor" => rc::NOT_RUNNING,
             "start" => {
@@ -126,6 +140,7 @@ impl Actor {
             call_id: 0,
             when_ms: self.now,
             exec_ms: 1,
+            reloadable: Reloadable::of(&self.agent, spec),
             peer: None,
         }
     }
@@ -159,8 +174,13 @@ impl Actor {
 
     /// Sets a cluster property.
     pub(crate) fn configure(&mut self, name: &str, value: &str) {
+        self.commit(|cib| cib.properties.set(name, value));
+    }
+
+    /// Changes the configuration.
+    pub(crate) fn commit(&mut self, change: impl FnOnce(&mut Cib)) {
         let mut cib = (*self.state.cib).clone();
-        cib.properties.set(name, value);
+        change(&mut cib);
         let (base, author, message) = (self.state.version, String::new(), String::new());
         let cib = Box::new(cib);
         self.state.apply(Command::CommitCib { base, cib, author, message, when_ms: 0 });

@@ -258,6 +258,7 @@ pub(crate) const NO_QUORUM_POLICIES: &[&str] =
 pub(crate) const META: &[&str] = &[
     "allow-migrate",
     "allow-unhealthy-nodes",
+    "container",
     "container-attribute-target",
     "critical",
     "description",

@@ -10,6 +10,8 @@ pub struct AgentMetadata {
     pub about: String,
     /// Description in full.
     pub details: String,
+    /// Version of the OCF standard that the agent follows; empty if it names none.
+    pub standard: String,
     /// Parameters, in the agent's order.
     pub parameters: Vec<AgentParameter>,
     /// Operations, in the agent's order.
@@ -23,6 +25,10 @@ pub struct AgentParameter {
     pub name: String,
     /// It must be set.
     pub required: bool,
+    /// No two resources may have the same value.
+    pub unique: bool,
+    /// `reload-agent` applies a new value.
+    pub reloadable: bool,
     /// Type of the value: `string`, `integer`, `boolean`, `select`, ...
     pub kind: String,
     /// Default value, if there is one.
@@ -65,6 +71,7 @@ impl AgentMetadata {
         Ok(Self {
             about: about.unwrap_or_else(in_the_tag),
             details: child(root, "longdesc").map(paragraphs).unwrap_or_default(),
+            standard: child(root, "version").map(words).unwrap_or_default(),
             parameters: all("parameter").filter_map(parameter).collect(),
             operations: all("action").filter_map(operation).collect(),
         })
@@ -78,9 +85,12 @@ fn parameter(node: Node<'_, '_>) -> Option<AgentParameter> {
     let about = child(node, "shortdesc").map(words).filter(|text| !text.is_empty());
     let first_line = |text: String| text.lines().next().unwrap_or_default().to_owned();
     let details = || child(node, "longdesc").map(paragraphs).map(first_line);
+    let flag = |name: &str| matches!(node.attribute(name), Some("1" | "true" | "yes"));
     Some(AgentParameter {
         name: node.attribute("name")?.to_owned(),
-        required: matches!(node.attribute("required"), Some("1" | "true" | "yes")),
+        required: flag("required"),
+        unique: flag("unique"),
+        reloadable: flag("reloadable"),
         kind: of_content("type").unwrap_or_default(),
         default: of_content("default").filter(|value| !value.is_empty()),
         values: options.filter_map(|n| n.attribute("value")).map(str::to_owned).collect(),

@@ -277,10 +277,15 @@ impl Check<'_> {
                 }
             }
             Resource::Bundle(bundle) => {
-                let message = format!("`bundle` is not supported yet (`{}`)", bundle.id);
-                let finding = Finding::new("CRM0003", &bundle.id, "", message)
-                    .help("nodes do not run containers yet; `crm simulate` plans with bundles");
-                self.add(Severity::Error, finding);
+                if bundle.container.engine == crate::cib::Engine::Rkt {
+                    let message = format!(
+                        "rkt is not supported: it is no longer maintained (`{}`)",
+                        bundle.id
+                    );
+                    let finding = Finding::new("CRM0003", &bundle.id, "", message)
+                        .help("use podman or docker");
+                    self.add(Severity::Error, finding);
+                }
                 allowed.extend(known::CLONE_META);
                 if let Some(child) = &bundle.child {
                     self.meta(&child.id, &child.meta, known::META);
@@ -361,7 +366,8 @@ impl Check<'_> {
 
     fn ids(&mut self) {
         let mut seen: BTreeMap<String, usize> = BTreeMap::new();
-        for id in self.cib.ids() {
+        let implicit = self.cib.implicit_primitives().into_iter().map(|(_, p)| p.id);
+        for id in self.cib.ids().into_iter().chain(implicit) {
             *seen.entry(id).or_default() += 1;
         }
         for (id, times) in seen.into_iter().filter(|(_, times)| *times > 1) {
@@ -424,7 +430,9 @@ impl Check<'_> {
                 Finding::new("CRM0021", id, &format!("ref/{}", c.rsc), message),
             );
         }
-        if let Constraint::Location(c) = constraint {
+        if let Constraint::Location(c) = constraint
+            && !self.cib.is_remote_node(&c.node)
+        {
             self.node(id, &c.node);
         }
     }
@@ -460,6 +468,7 @@ impl Check<'_> {
             primitives.iter().filter(of_class).map(|p| p.id.as_str()).collect();
         for rule in &self.cib.fencing {
             match &rule.target {
+                FencingTarget::Node(name) if self.cib.is_remote_node(name) => {}
                 FencingTarget::Node(name) => self.node(known::FENCING, name),
                 FencingTarget::Pattern(regex) if regex::Regex::new(regex).is_err() => {
                     let message = format!("`{regex}` is not a regular expression");

@@ -7,6 +7,7 @@ mod bundle;
 mod constraint;
 mod fencing;
 mod nv;
+mod parts;
 mod pattern;
 mod quorum;
 mod remote;
@@ -21,6 +22,7 @@ pub use constraint::{
 };
 pub use fencing::{FencingRule, FencingTarget};
 pub use nv::{Nv, NvSet, parse_bool, parse_duration_ms};
+pub use parts::{BundleReplica, Parts};
 pub use pattern::matches;
 pub use quorum::{QUORUM_OPTIONS, QUORUM_VOTES};
 pub use remote::is_connection;
@@ -168,8 +170,12 @@ impl Cib {
     pub fn is_globally_unique(&self, primitive: &str) -> bool {
         match self.top_of(primitive) {
             Some(Resource::Clone(clone)) => {
-                let on_one_node = clone.meta.get("clone-node-max").and_then(|n| n.parse().ok());
-                let unique = clone.meta.get("globally-unique").and_then(parse_bool);
+                let meta = |name: &str| {
+                    let (sets, old) = ([&clone.meta, &self.rsc_defaults], name.replace('-', "_"));
+                    sets.into_iter().find_map(|set| set.get(name).or_else(|| set.get(&old)))
+                };
+                let on_one_node = meta("clone-node-max").and_then(|n| n.parse().ok());
+                let unique = meta("globally-unique").and_then(parse_bool);
                 unique.unwrap_or_else(|| on_one_node.is_some_and(|n: usize| n > 1))
             }
             Some(Resource::Bundle(bundle)) => bundle.replicas_per_host() > 1,

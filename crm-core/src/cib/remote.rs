@@ -1,7 +1,7 @@
 //! Nodes without a daemon of their own: remote nodes, guest nodes, and nodes in containers. The
 //! cluster reaches them over connections, which are resources.
 
-use super::{AgentName, Cib, Primitive, Resource};
+use super::{AgentName, Cib, Nv, NvSet, Op, Parts, Primitive, Resource};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns true for the agent that represents the connection to a remote node.
@@ -32,6 +32,33 @@ impl Cib {
         guests.filter(|(name, _)| free(name) && taken.insert(*name)).collect()
     }
 
+    /// Returns the connections to the guest nodes. Each has the name of its node as its id.
+    #[must_use]
+    pub fn guest_connections(&self) -> Vec<Primitive> {
+        self.guests().into_iter().map(|(name, container)| connection(name, container)).collect()
+    }
+
+    /// Returns the primitives that the configuration implies without naming them: the connections
+    /// to guest nodes and the parts of bundles. Each comes with the id of what implies it.
+    #[must_use]
+    pub fn implicit_primitives(&self) -> Vec<(&str, Primitive)> {
+        let guests = self.guests().into_iter();
+        let mut out: Vec<_> =
+            guests.map(|(name, p)| (p.id.as_str(), connection(name, p))).collect();
+        for resource in &self.resources {
+            if let Resource::Bundle(bundle) = resource {
+                out.extend(Parts::of(bundle).primitives().map(|p| (resource.id(), p.clone())));
+            }
+        }
+        out
+    }
+
+    /// Returns whether `name` is a remote node, a guest node or a node in a bundle.
+    #[must_use]
+    pub fn is_remote_node(&self, name: &str) -> bool {
+        self.remote_nodes().iter().any(|(remote, _)| remote == name)
+    }
+
     /// Returns all nodes that are reached over connections, with their `#kind` for rules.
     #[must_use]
     pub fn remote_nodes(&self) -> Vec<(String, &'static str)> {
@@ -45,5 +72,47 @@ impl Cib {
             }
         }
         nodes.into_iter().collect()
+    }
+}
+
+/// Returns the set of the pairs that have a value.
+pub(super) fn set(pairs: &[(&str, Option<&str>)]) -> NvSet {
+    let mut out = NvSet::default();
+    for (name, value) in pairs {
+        if let Some(value) = value {
+            out.pairs.push(Nv { name: (*name).to_owned(), value: Some((*value).to_owned()) });
+        }
+    }
+    out
+}
+
+/// Returns the connection to the guest `name` that runs inside `container`.
+fn connection(name: &str, container: &Primitive) -> Primitive {
+    let meta = |key: &str| container.meta.get(key);
+    let mut ops = vec![Op {
+        name: "monitor".to_owned(),
+        attrs: set(&[("interval", Some("30s")), ("timeout", Some("30s"))]),
+    }];
+    if let Some(timeout) = meta("remote-connect-timeout") {
+        let attrs = set(&[("interval", Some("0")), ("timeout", Some(timeout))]);
+        ops.push(Op { name: "start".to_owned(), attrs });
+    }
+    Primitive {
+        id: name.to_owned(),
+        agent: AgentName {
+            class: "ocf".to_owned(),
+            provider: Some("pacemaker".to_owned()),
+            kind: "remote".to_owned(),
+        },
+        description: None,
+        params: set(&[("addr", meta("remote-addr")), ("port", meta("remote-port"))]),
+        meta: set(&[
+            ("container", Some(&container.id)),
+            ("allow-migrate", meta("remote-allow-migrate")),
+            ("is-managed", meta("is-managed")),
+        ]),
+        utilization: NvSet::default(),
+        ops,
+        layout: Vec::new(),
     }
 }

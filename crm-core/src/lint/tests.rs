@@ -67,7 +67,7 @@ fn a_master_that_nothing_waits_for_is_found() {
 }
 
 #[test]
-fn what_our_nodes_do_not_carry_out_is_told() {
+fn unique_clones_and_live_migration_cause_no_warning() {
     let text = "
         property stonith-enabled=false placement-strategy=balanced
         primitive vm ocf:heartbeat:VirtualDomain params config=/etc/vm.xml meta allow-migrate=true op monitor interval=10s on-fail=demote
@@ -75,10 +75,7 @@ fn what_our_nodes_do_not_carry_out_is_told() {
         clone c s meta globally-unique=true clone-max=4 clone-node-max=2 allow-migrate=true
         primitive plain Dummy op monitor interval=5s on-fail=restart-container
     ";
-    assert_eq!(
-        codes(text),
-        ["LINT003 cib-bootstrap-options", "LINT017 c", "LINT017 c", "LINT017 plain",]
-    );
+    assert_eq!(codes(text), ["LINT003 cib-bootstrap-options"]);
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! Finds resources that a returning node still runs although they were started elsewhere meanwhile.
 
 use super::State;
-use crate::cib::Role;
-use crate::status::{NodeStatus, ResourceHistory};
+use crate::cib::{Role, is_connection};
+use crate::status::{NodeStatus, ResourceHistory, split_key};
 use std::collections::BTreeMap;
 
 fn is_active(history: &ResourceHistory) -> bool {
@@ -28,18 +28,28 @@ impl State {
         let counts = |name: &String, session: u64| {
             name != node && session != 0 && gone.get(name) != Some(&session)
         };
-        let others = || self.status.nodes.iter().filter(|(name, s)| counts(name, s.session));
+        // The status of a remote node is current only while another member reports it.
+        let current = |name: &str, status: &NodeStatus| {
+            let held = self.status.holder(name).is_some();
+            status.link.as_ref().is_none_or(|link| held && counts(&link.member, link.session))
+        };
+        let others = || {
+            self.status.nodes.iter().filter(|(name, s)| counts(name, s.session) && current(name, s))
+        };
         let runs_elsewhere = |id: &str, history: &ResourceHistory| {
             let Some(definition) = self.last_definition(id) else { return false };
+            if is_connection(&definition.primitive.agent) && !self.has_old_members() {
+                return false; // the newer connection has ended the older one
+            }
             let promoted = Some(Role::Promoted);
             others().filter_map(|(_, other)| other.resources.get(id)).any(|there| {
                 let moving = there.migrated_to.is_some() || there.pending.is_some();
-                let both = if definition.cloned {
+                let both = if definition.cloned && split_key(id).1.is_none() {
                     definition.promotable && history.role == promoted && there.role == promoted
                 } else {
                     is_active(there)
                 };
-                both && !moving
+                both && !moving && !there.outdated
             })
         };
         active.filter(|(id, h)| runs_elsewhere(id, h)).map(|(id, _)| id.clone()).collect()

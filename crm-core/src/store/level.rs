@@ -6,7 +6,8 @@
 //! meaning at a higher level, is written to the log only once the cluster has that level. From then
 //! on, a member with a lower level is refused.
 
-use super::{Command, Outcome, State};
+use super::{Command, Outcome, State, apply_edit};
+use crate::cib::{Cib, Resource};
 use serde::{Deserialize, Serialize};
 
 /// The feature level of this build. It is increased with each change that an older build would not
@@ -14,7 +15,8 @@ use serde::{Deserialize, Serialize};
 ///
 /// 2: the log records the replicas of volumes with their disks ([`super::Replicas`]).
 ///
-/// 3: the cluster can be renamed.
+/// 3: the cluster can be renamed. Nodes carry out reloads, globally unique clones, remote nodes and
+/// bundles.
 pub const LEVEL: u32 = 3;
 
 /// The build that a member reports.
@@ -44,7 +46,7 @@ impl Command {
     pub const fn level(&self) -> u32 {
         if matches!(self, Self::VolumeDisk { .. } | Self::DecideReplica { .. }) {
             super::volumes::LEVEL_OF_REPLICAS
-        } else if matches!(self, Self::Rename { .. }) {
+        } else if matches!(self, Self::Rename { .. } | Self::SyncRemote { .. }) {
             3
         } else {
             FIRST
@@ -52,13 +54,50 @@ impl Command {
     }
 }
 
+/// Names the parts of a configuration that need level 3.
+fn of_level_3(cib: &Cib) -> Vec<String> {
+    let bundles = cib.resources.iter().filter(|r| matches!(r, Resource::Bundle(_)));
+    let mut out: Vec<String> = bundles.map(|b| format!("the bundle `{}`", b.id())).collect();
+    out.extend(cib.remote_nodes().iter().map(|(name, _)| format!("the remote node `{name}`")));
+    let unique = cib.primitives().into_iter().filter(|p| cib.is_globally_unique(&p.id));
+    out.extend(unique.map(|p| format!("the globally unique clone of `{}`", p.id)));
+    out
+}
+
 impl State {
+    /// Returns whether members may run a version without reloads, numbered instances, remote nodes
+    /// and bundles.
+    #[must_use]
+    pub fn has_old_members(&self) -> bool {
+        self.feature_level() < 3
+    }
+
+    /// Names what a command adds to the configuration that old members would not carry out.
+    fn too_new(&self, command: &Command) -> Option<String> {
+        let wanted = if !self.has_old_members() {
+            return None;
+        } else if let Command::CommitCib { cib, .. } = command {
+            of_level_3(cib)
+        } else if let Command::Edit { edits, .. } = command {
+            let mut cib = Cib::clone(&self.cib);
+            // The log refuses edits that cannot be applied, and says why.
+            edits.iter().try_for_each(|edit| apply_edit(&mut cib, edit)).ok()?;
+            of_level_3(&cib)
+        } else {
+            return None;
+        };
+        let present = of_level_3(&self.cib);
+        wanted.into_iter().find(|part| !present.contains(part))
+    }
+
     /// Checks that the cluster's feature level allows a command.
     ///
     /// # Errors
     /// Names the members that have to be upgraded first, in one clause.
     pub fn may_propose(&self, command: &Command) -> Result<(), String> {
-        let needed = command.level();
+        let (what, needed) = self
+            .too_new(command)
+            .map_or_else(|| ("this".to_owned(), command.level()), |part| (part, 3));
         let level = self.feature_level();
         if needed <= level {
             return Ok(());
@@ -67,7 +106,7 @@ impl State {
         let behind: Vec<&str> = behind.map(String::as_str).collect();
         let behind = behind.join(", ");
         Err(format!(
-            "this needs feature level {needed}, and the cluster has {level}: upgrade crm on {behind} first"
+            "{what} needs feature level {needed}, and the cluster has {level}: upgrade crm on {behind} first"
         ))
     }
 
@@ -159,6 +198,27 @@ mod tests {
         assert_eq!(state.level, 3);
         let why = state.may_run(2).unwrap_err();
         assert!(why.contains("feature level 3") && why.contains("knows 2 only"), "{why}");
+    }
+
+    #[test]
+    fn what_an_old_member_would_not_carry_out_is_not_configured() {
+        for text in [
+            "primitive far ocf:pacemaker:remote",
+            "primitive vm Dummy meta remote-node=guest",
+            "bundle b podman image=i",
+            "primitive d Dummy\nclone c d meta globally-unique=true",
+        ] {
+            let mut state = State::default();
+            joins(&mut state, "alpha", 1);
+            let mut session = crate::text::Session::new(Cib::default(), 0);
+            crate::text::read("t", text, &mut session).unwrap();
+            let (cib, author, message) =
+                (session.cib().clone().into(), String::new(), String::new());
+            let commit = Command::CommitCib { base: 1, cib, author, message, when_ms: 0 };
+            assert!(state.may_propose(&commit).unwrap_err().contains("` needs feature level 3"));
+            told(&mut state, "alpha", 1, 3);
+            assert_eq!(state.may_propose(&commit), Ok(()));
+        }
     }
 
     #[test]

@@ -123,7 +123,7 @@ impl State {
     /// Returns the reason, in one clause.
     pub fn may_fence(&self, name: &str) -> Result<(), String> {
         match self.members.get(name) {
-            None => Err(format!("there is no node `{name}`")),
+            None => self.may_fence_remote(name),
             Some(member) if member.role.is_witness() => {
                 Err(format!("`{name}` is a witness: it runs no resources, so it is never fenced"))
             }

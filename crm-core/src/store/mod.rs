@@ -6,13 +6,14 @@ mod level;
 mod member_removal;
 mod members;
 mod quorum;
+mod remotes;
 mod removed;
 mod unfenced;
 mod volumes;
 
 use crate::cib::{Cib, Volume};
 use crate::fencing::{Action, History, Record};
-use crate::status::{NodeStatus, OpResult, Pending, Status, Token};
+use crate::status::{NodeStatus, OpResult, Pending, ResourceHistory, Status, Token, split_key};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -229,6 +230,16 @@ pub enum Command {
         /// Node name.
         node: String,
         /// Its status; `status.session` is the session.
+        status: Box<NodeStatus>,
+    },
+    /// Replaces the status of a remote or guest node, except for its attributes, when its
+    /// connection begins or ends.
+    SyncRemote {
+        /// Node name.
+        node: String,
+        /// The command is stale unless the log has this session of the node, or that of `status`.
+        replaces: u64,
+        /// Its status, with the link to the member that reports it.
         status: Box<NodeStatus>,
     },
     /// Discards the status that a lost node reported in a session, because the node is known to run
@@ -463,18 +474,15 @@ impl State {
                 self.done()
             }
             Command::CommitCib { base, cib, author, message, when_ms } => {
-                if base != self.version {
-                    return Outcome::Outdated { version: self.version };
-                }
-                match self.refusal(&cib) {
-                    Some(why) => Outcome::Refused { why },
-                    None => self.adopt(*cib, author, message, when_ms),
-                }
+                self.commit(base, *cib, author, message, when_ms)
             }
             Command::Edit { edits, author, message, when_ms } => {
                 self.edit(&edits, author, message, when_ms)
             }
             Command::SyncNode { node, status } => self.sync_node(&node, *status),
+            Command::SyncRemote { node, replaces, status } => {
+                self.sync_remote(&node, replaces, *status)
+            }
             Command::NodeGone { node, session } => self.node_gone(&node, session),
             Command::OpDone { node, session, seq, token, result } => {
                 let outcome =
@@ -514,6 +522,23 @@ impl State {
         }
     }
 
+    fn commit(
+        &mut self,
+        base: u64,
+        cib: Cib,
+        author: String,
+        message: String,
+        when_ms: u64,
+    ) -> Outcome {
+        if base != self.version {
+            return Outcome::Outdated { version: self.version };
+        }
+        match self.refusal(&cib).or_else(|| self.remote_member(&cib)) {
+            Some(why) => Outcome::Refused { why },
+            None => self.adopt(cib, author, message, when_ms),
+        }
+    }
+
     /// Returns why a configuration is refused, or `None` if it can be applied.
     fn refusal(&self, cib: &Cib) -> Option<String> {
         // A change is refused only if it removes the fencing, not if storage was unfenced before.
@@ -521,12 +546,18 @@ impl State {
         self.other_agent(cib).or_else(unfenced).or_else(|| self.loses_data(cib))
     }
 
-    fn sync_node(&mut self, node: &str, status: NodeStatus) -> Outcome {
+    fn sync_node(&mut self, node: &str, mut status: NodeStatus) -> Outcome {
         let conflicts = self.conflicts(node, &status, &BTreeMap::new());
         if self.feature_level() >= 2 && !conflicts.is_empty() {
             let runs = conflicts.join(", ");
             let why = format!("{node} still runs what others have started: {runs}");
             return Outcome::Refused { why };
+        }
+        let logged = self.status.nodes.get(node).filter(|logged| logged.session != 0);
+        if let Some(logged) = logged.filter(|_| !self.has_old_members()) {
+            // The log may have deleted a history because a live migration may have arrived there.
+            // The node's older "stopped" must not take the place of that probe.
+            status.resources.retain(|key, h| h.may_run() || logged.resources.contains_key(key));
         }
         self.status.replace(node, status);
         self.done()
@@ -593,6 +624,10 @@ impl State {
             );
             return Outcome::Refused { why };
         }
+        if !self.has_old_members() && self.cib.is_remote_node(name) {
+            let why = format!("`{name}` is a remote or guest node: a member needs another name");
+            return Outcome::Refused { why };
+        }
         let witness = member.role.is_witness();
         if witness && self.cib.node(name).is_some() {
             let why = format!(
@@ -603,15 +638,7 @@ impl State {
         self.members.insert(name.to_owned(), member);
         if !witness && self.cib.node(name).is_none() {
             let mut cib = Cib::clone(&self.cib);
-            // Node ids count up in the order of joining, as Corosync's nodeids usually do. Raft ids
-            // would not do: they are log indexes and grow fast.
-            let id = cib.nodes.iter().map(|n| n.id).max().unwrap_or(0) + 1;
-            cib.nodes.push(crate::cib::Node {
-                id,
-                name: name.to_owned(),
-                attributes: crate::cib::NvSet::default(),
-                utilization: crate::cib::NvSet::default(),
-            });
+            add_node(&mut cib, name);
             return self.adopt(cib, "cluster".to_owned(), format!("node {name} joined"), 0);
         }
         self.done()
@@ -634,11 +661,18 @@ impl State {
     fn edit(&mut self, edits: &[Edit], author: String, message: String, when_ms: u64) -> Outcome {
         let mut cib = Cib::clone(&self.cib);
         for edit in edits {
+            if let Edit::NodeAttr { node, .. } = edit
+                && !self.has_old_members()
+                && cib.node(node).is_none()
+                && cib.is_remote_node(node)
+            {
+                add_node(&mut cib, node);
+            }
             if let Err(why) = apply_edit(&mut cib, edit) {
                 return Outcome::Refused { why };
             }
         }
-        if let Some(why) = self.loses_data(&cib) {
+        if let Some(why) = self.loses_data(&cib).or_else(|| self.remote_member(&cib)) {
             return Outcome::Refused { why };
         }
         if cib == *self.cib {
@@ -706,22 +740,49 @@ impl State {
 
     fn cleanup(&mut self, resource: Option<&str>, node: Option<&str>) {
         let mut forgotten = Vec::new();
+        let numbered = !self.has_old_members();
         for (name, status) in &mut self.status.nodes {
             if node.is_some_and(|n| n != name) {
                 continue;
             }
-            let cleaned = |id: &String, history: &crate::status::ResourceHistory| {
+            let cleaned = |id: &String, history: &ResourceHistory| {
                 // A live migration in progress is not history yet.
                 history.pending.is_none()
-                    && resource.is_none_or(|r| r == id)
+                    && resource.is_none_or(|r| r == id || (numbered && r == split_key(id).0))
                     && (resource.is_some() || history.failure.is_some() || history.fail_count > 0)
             };
+            if status.in_use() {
+                // A remote node may be out of reach for the probe, so what ran there stays known.
+                let all = status.resources.iter_mut().filter(|(id, history)| cleaned(id, history));
+                for (id, history) in all {
+                    let kept = ResourceHistory {
+                        role: history.role,
+                        digest: history.digest,
+                        outdated: true,
+                        ..ResourceHistory::default()
+                    };
+                    forgotten.push((id.clone(), std::mem::replace(history, kept)));
+                }
+                continue;
+            }
             forgotten.extend(status.resources.extract_if(.., |id, history| cleaned(id, history)));
         }
         for (id, history) in forgotten {
             self.status.look_again(&id, &history);
         }
     }
+}
+
+fn add_node(cib: &mut Cib, name: &str) {
+    // Node ids count up in the order of joining, as Corosync's nodeids usually do. Raft ids
+    // would not do: they are log indexes and grow fast.
+    let id = cib.nodes.iter().map(|n| n.id).max().unwrap_or(0) + 1;
+    cib.nodes.push(crate::cib::Node {
+        id,
+        name: name.to_owned(),
+        attributes: crate::cib::NvSet::default(),
+        utilization: crate::cib::NvSet::default(),
+    });
 }
 
 fn apply_edit(cib: &mut Cib, edit: &Edit) -> Result<(), String> {

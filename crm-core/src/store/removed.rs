@@ -2,12 +2,14 @@
 //! they can be stopped.
 
 use super::State;
-use crate::cib::{Cib, Primitive, Resource, Role};
-use crate::status::{Removed, ResourceHistory, Status};
+use crate::cib::{Cib, NvSet, Parts, Primitive, Resource, Role};
+use crate::status::{Removed, Status, split_key};
 use std::collections::{BTreeMap, BTreeSet};
 
-fn may_run(history: &ResourceHistory) -> bool {
-    history.role.is_none_or(|role| role != Role::Stopped)
+/// Returns the ids of all primitives, also of the implicit ones.
+fn ids(cib: &Cib) -> BTreeSet<String> {
+    let implicit = cib.implicit_primitives().into_iter().map(|(_, p)| p.id);
+    cib.primitives().into_iter().map(|p| p.id.clone()).chain(implicit).collect()
 }
 
 impl State {
@@ -15,28 +17,55 @@ impl State {
     /// `wanted`, as far as the kept revisions contain them.
     #[must_use]
     pub fn removed(&self, wanted: &Cib, status: &Status) -> BTreeMap<String, Removed> {
-        let configured: BTreeSet<&str> =
-            wanted.primitives().into_iter().map(|p| p.id.as_str()).collect();
+        let ids = ids(wanted);
+        let clones = wanted
+            .resources
+            .iter()
+            .filter(|r| matches!(r, Resource::Clone(_) | Resource::Bundle(_)));
+        let mut unique = Vec::new();
+        clones.for_each(|clone| clone.collect_primitives(&mut unique));
+        unique.retain(|p| !self.has_old_members() && wanted.is_globally_unique(&p.id));
+        // A history has a number exactly if its clone is globally unique.
+        let configured = |key: &str| match split_key(key) {
+            (id, number) if unique.iter().any(|p| p.id == id) => number.is_some(),
+            _ => ids.contains(key),
+        };
         let known = status.nodes.values().flat_map(|node| &node.resources);
-        known
-            .filter(|(id, history)| may_run(history) && !configured.contains(id.as_str()))
-            .filter_map(|(id, _)| Some((id.clone(), self.last_definition(id)?)))
-            .collect()
+        let mut keys: Vec<String> =
+            known.filter(|(_, h)| h.may_run()).map(|(key, _)| key.clone()).collect();
+        // While a remote node may run resources, its connection and its container are needed.
+        for (name, _) in status.nodes.iter().filter(|(name, n)| n.in_use() && !configured(name)) {
+            let connection = self.last_definition(name);
+            keys.extend(
+                connection.and_then(|c| c.primitive.meta.get("container").map(str::to_owned)),
+            );
+            keys.push(name.clone());
+        }
+        let keys = keys.into_iter().filter(|key| !configured(key));
+        keys.filter_map(|key| self.last_definition(&key).map(|found| (key, found))).collect()
     }
 
-    pub(super) fn last_definition(&self, id: &str) -> Option<Removed> {
-        let older = || self.revisions.iter().rev().find_map(|r| definition(&r.cib, id));
-        definition(&self.cib, id).or_else(older)
+    /// Returns the newest definition for the key of a history, with that key as its id.
+    pub(super) fn last_definition(&self, key: &str) -> Option<Removed> {
+        let mut cibs = [&self.cib].into_iter().chain(self.revisions.iter().rev().map(|r| &r.cib));
+        let mut found = cibs.find_map(|cib| {
+            let numbered = || definition(cib, split_key(key).0);
+            definition(cib, key).or_else(numbered).or_else(|| implicit_definition(cib, key))
+        })?;
+        key.clone_into(&mut found.primitive.id);
+        Some(found)
     }
 
     /// Deletes the history of stopped resources that are not in the present configuration. Called
     /// before a new configuration replaces it.
     pub(super) fn forget_removed(&mut self) {
-        let configured: BTreeSet<&str> =
-            self.cib.primitives().into_iter().map(|p| p.id.as_str()).collect();
+        let configured = ids(&self.cib);
         for node in self.status.nodes.values_mut() {
             node.resources.retain(|id, history| {
-                configured.contains(id.as_str()) || history.role != Some(Role::Stopped)
+                configured.contains(id)
+                    || configured.contains(split_key(id).0)
+                    || history.outdated
+                    || history.role != Some(Role::Stopped)
             });
         }
     }
@@ -46,8 +75,9 @@ impl State {
     pub(super) fn other_agent(&self, wanted: &Cib) -> Option<String> {
         let runs = |id: &str| {
             let known = |node: &crate::status::NodeStatus| {
-                let role = node.resources.get(id).and_then(|history| history.role);
-                role.is_some_and(|role| role != Role::Stopped)
+                let numbered = node.resources.range(format!("{id}:")..format!("{id};"));
+                let mut all = numbered.map(|(_, history)| history).chain(node.resources.get(id));
+                all.any(|history| history.role.is_some_and(|role| role != Role::Stopped))
             };
             self.status.nodes.iter().find(|(_, node)| known(node)).map(|(name, _)| name)
         };
@@ -81,15 +111,34 @@ fn definition(cib: &Cib, id: &str) -> Option<Removed> {
                 inherit(&mut out.primitive, &group.params, &group.meta);
                 None
             }
-            Resource::Primitive(_) | Resource::Bundle(_) => None,
+            Resource::Bundle(bundle) => {
+                out.cloned = true;
+                out.promotable = bundle.promotable();
+                inherit(&mut out.primitive, &NvSet::default(), &bundle.meta);
+                None
+            }
+            Resource::Primitive(_) => None,
         };
     }
     Some(out)
 }
 
+fn implicit_definition(cib: &Cib, id: &str) -> Option<Removed> {
+    let (owner, mut primitive) = cib.implicit_primitives().into_iter().find(|(_, p)| p.id == id)?;
+    if let Some(Resource::Bundle(bundle)) = cib.resource(owner) {
+        inherit(&mut primitive, &NvSet::default(), &bundle.meta);
+        let replica = Parts::of(bundle).replicas.into_iter().find(|r| r.container.id == id);
+        if let Some((_, address)) = replica.and_then(|r| r.ip) {
+            // Without the bundle, only this makes the container stop before its address.
+            primitive.meta.set("container", &address.id);
+        }
+    }
+    Some(Removed { primitive, cloned: false, promotable: false })
+}
+
 /// Adds the parameters, `is-managed` and `maintenance` of a parent where the primitive does not set
 /// them.
-fn inherit(primitive: &mut Primitive, params: &crate::cib::NvSet, meta: &crate::cib::NvSet) {
+fn inherit(primitive: &mut Primitive, params: &NvSet, meta: &NvSet) {
     for pair in &params.pairs {
         if primitive.params.get(&pair.name).is_none() {
             primitive.params.pairs.push(pair.clone());

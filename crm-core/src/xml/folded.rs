@@ -172,6 +172,7 @@ fn entry(op: &OpRecord, resource: &str) -> Option<Entry> {
             call_id: u64::try_from(op.call_id).unwrap_or(0),
             when_ms: op.changed_s.unwrap_or(0).saturating_mul(1000),
             exec_ms: 0,
+            reloadable: None,
             peer: None,
         },
     })

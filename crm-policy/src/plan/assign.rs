@@ -205,7 +205,7 @@ impl Model<'_> {
         if let Some(inside) = self.own_inside(r).filter(|n| self.rscs[r].scores[*n] >= Score::ZERO)
         {
             // The node inside a container comes up together with it, or not at all.
-            return Some(inside);
+            return Some(inside).filter(|n| self.recorded.is_some() || self.nodes[*n].available());
         }
         let roomiest = self.ban_full_nodes(r);
         let here = self.current_node(r);
@@ -220,7 +220,8 @@ impl Model<'_> {
         // A guest node may still come up. Resources assigned to it wait for that.
         let guest =
             |n: NodeIx| self.nodes[n].kind.container().is_some() && scores[n] >= Score::ZERO;
-        let chosen = preferred.or(best).filter(|n| usable(*n) || guest(*n));
+        let chosen =
+            preferred.or(best).filter(|n| usable(*n) || (self.recorded.is_some() && guest(*n)));
         let Some(mut chosen) = chosen else {
             self.explain_nowhere(r);
             return None;

@@ -2,11 +2,10 @@
 //! replica follow its container.
 
 use super::Rule;
-use super::bundle::Parts;
 use super::meta;
 use super::model::{BundleIx, CloneInfo, Coloc, ColocIx, Kind, Model, NodeIx, ReplicaIx, RscIx};
 use super::read::{Builder, Context};
-use crm_core::cib::{Bundle, Primitive, Role, Score, parse_bool};
+use crm_core::cib::{Bundle, Parts, Primitive, Role, Score, parse_bool};
 
 impl<'a> Builder<'a> {
     fn parts(&self, bundle: &Bundle) -> Option<&'a Parts> {
@@ -24,7 +23,7 @@ impl<'a> Builder<'a> {
             ordered: false,
             notify: false,
             globally_unique: false,
-            ..meta::clone_info(&metas, false, self.nodes, self.model.props.follow)
+            ..meta::clone_info(&metas, false, self.nodes, &self.model.props)
         };
         let top = self.push(&bundle.id, Kind::Clone(info), None, &metas, at);
         let own = bundle.child.iter().map(|child| &child.meta);
@@ -51,7 +50,8 @@ impl<'a> Builder<'a> {
             ix.replicas.push(ReplicaIx { container, ip, connection, node, child: None });
         }
         if let Some(child) = &parts.child {
-            let clone = self.add_clone(child, &inner);
+            let homes: Vec<NodeIx> = ix.replicas.iter().filter_map(|r| r.node).collect();
+            let clone = self.add_clone(child, &inner, &homes);
             ix.child = Some(clone);
             let instances = &self.model.rscs[clone].children;
             for (replica, instance) in ix.replicas.iter_mut().zip(instances) {

@@ -7,9 +7,10 @@ use super::order::{End, Link};
 use super::{Rule, fence, unfence};
 use std::collections::BTreeSet;
 
-/// Makes these actions, for [`Rule::ReloadsChanged`].
+/// Makes these actions. Without [`Rule::ReloadsChanged`] it makes only the reloads.
 pub(super) fn apply(model: &mut Model<'_>, table: &mut Table, now_ms: u64) {
     if !model.follows(Rule::ReloadsChanged) {
+        (0..model.rscs.len()).for_each(|r| reload(model, table, r));
         return;
     }
     for r in 0..model.rscs.len() {

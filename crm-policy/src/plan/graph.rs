@@ -12,9 +12,16 @@ use petgraph::algo::{kosaraju_scc, toposort};
 use petgraph::graph::{DiGraph, NodeIndex};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Returns the actions, in an order in which they could run one by one.
-pub(super) fn emit(model: &mut Model<'_>, table: &Table, only: Option<&str>) -> Vec<Action> {
+/// Returns the actions, in an order in which they could run one by one. Those in `later` are left
+/// to another plan, with everything that waits for them.
+pub(super) fn emit(
+    model: &mut Model<'_>,
+    table: &Table,
+    only: Option<&str>,
+    later: Vec<ActIx>,
+) -> Vec<Action> {
     let mut kept: Vec<bool> = table.acts.iter().map(|a| belongs(model, a)).collect();
+    drop_with_followers(model, table, later, &mut kept);
     if let Some(only) = only {
         leave_to_others(model, table, only, &mut kept);
     }
@@ -176,7 +183,9 @@ fn loops(model: &Model<'_>, table: &Table, act: ActIx, edge: usize) -> bool {
 fn leave_to_others(model: &Model<'_>, table: &Table, only: &str, kept: &mut [bool]) {
     let foreign = |a: &ActIx| {
         let node = table.acts[*a].node.map(|n| model.nodes[n].name);
-        kept[*a] && is_real(&table.acts[*a]) && node.is_some_and(|n| n != only)
+        kept[*a]
+            && is_real(&table.acts[*a])
+            && node.is_some_and(|n| model.status.holder(n).unwrap_or(n) != only)
     };
     let dropped: Vec<ActIx> = (0..table.acts.len()).filter(foreign).collect();
     let told = |a: &ActIx| matches!(table.acts[*a].task, Task::Notify(..));

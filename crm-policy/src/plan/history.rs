@@ -1,9 +1,10 @@
 //! Reads a node's history of a primitive: whether it is active, what failed, and what the failure
 //! requires.
 
-use super::digest::digest;
+use super::digest;
 use super::model::{Meta, NodeIx, ObservedState, Properties};
 use crm_core::cib::{NvSet, Primitive, Role};
+use crm_core::reload;
 use crm_core::status::{ExecStatus, OpResult, ResourceHistory, rc};
 use std::collections::BTreeMap;
 
@@ -12,6 +13,7 @@ use std::collections::BTreeMap;
 enum OnFail {
     Ignore,
     Restart,
+    RestartContainer,
     Block,
     Stop,
     Standby,
@@ -25,6 +27,8 @@ pub(super) struct Reader<'a> {
     pub(super) props: &'a Properties,
     pub(super) op_defaults: &'a NvSet,
     pub(super) now_ms: u64,
+    /// The history is that of a guest node, which is fenced by a stop of its container.
+    pub(super) guest: bool,
 }
 
 /// A primitive as it is configured.
@@ -49,6 +53,8 @@ pub(super) struct Finding {
     pub(super) standby: Option<String>,
     /// The node must be fenced: text.
     pub(super) fence: Option<String>,
+    /// The resource that contains it (`container`) must be recovered.
+    pub(super) container: bool,
     /// A reason to show without a ban: code and text.
     pub(super) note: Option<(&'static str, String)>,
 }
@@ -67,7 +73,7 @@ pub(super) fn fail_count(
     (!fatal).then_some(history.fail_count)
 }
 
-const fn expired(history: &ResourceHistory, meta: &Meta, now: u64) -> bool {
+pub(super) const fn expired(history: &ResourceHistory, meta: &Meta, now: u64) -> bool {
     meta.failure_timeout_ms > 0
         && history.last_failure_ms > 0
         && now.saturating_sub(history.last_failure_ms) > meta.failure_timeout_ms
@@ -111,26 +117,29 @@ fn words(result: &OpResult) -> String {
 }
 
 impl Reader<'_> {
-    fn on_fail(&self, prim: &Primitive, failure: &OpResult) -> OnFail {
-        let own = prim
+    fn on_fail(&self, wanted: ConfiguredPrimitive<'_>, failure: &OpResult) -> OnFail {
+        let can_fence = self.guest || (self.props.fencing && self.props.fence_device);
+        let contained = wanted.meta.container.is_some() && failure.op != "stop";
+        let own = wanted
+            .prim
             .ops
             .iter()
             .find(|op| op.name == failure.op && op.interval_ms() == failure.interval_ms)
             .and_then(|op| op.attrs.get("on-fail"));
         match own.or_else(|| self.op_defaults.get("on-fail")) {
+            // Only a restart brings the new parameters into effect now.
+            Some("ignore" | "demote") if failure.op == reload::OP => OnFail::Restart,
+            Some("restart-container") if self.guest => OnFail::Fence,
+            Some("restart-container") | None if contained => OnFail::RestartContainer,
             Some("ignore") => OnFail::Ignore,
             Some("block") => OnFail::Block,
             // Without fencing, a stop is the next best consequence.
-            Some("fence") if self.props.fencing && self.props.fence_device => OnFail::Fence,
+            Some("fence") if can_fence => OnFail::Fence,
             Some("demote") => OnFail::Demote,
             Some("stop" | "fence") => OnFail::Stop,
             Some("standby") => OnFail::Standby,
             Some("restart") if failure.op != "stop" => OnFail::Restart,
-            Some(_) | None
-                if failure.op == "stop" && self.props.fencing && self.props.fence_device =>
-            {
-                OnFail::Fence
-            }
+            Some(_) | None if failure.op == "stop" && can_fence => OnFail::Fence,
             Some(_) | None if failure.op == "stop" => OnFail::Block,
             Some(_) | None => OnFail::Restart,
         }
@@ -145,14 +154,26 @@ impl Reader<'_> {
         history: Option<&ResourceHistory>,
     ) -> Finding {
         let Some(history) = history else { return Finding { unknown: true, ..Finding::default() } };
-        let mut finding = Finding::default();
+        let mut finding = Finding { unknown: history.outdated, ..Finding::default() };
         self.threshold(wanted.meta, history, &mut finding);
         let failure = history
             .failure
             .as_ref()
-            .filter(|f| f.op == "stop" || !expired(history, wanted.meta, self.now_ms))
-            .filter(|f| !self.demoted_since(wanted.prim, f, history));
+            .filter(|f| {
+                // Time alone does not tell what these have left behind.
+                let open = f.op == "stop" || (is_probe(f) && !f.rules_out());
+                open || !expired(history, wanted.meta, self.now_ms)
+            })
+            .filter(|f| !self.demoted_since(wanted, f, history));
+        let counts = !expired(history, wanted.meta, self.now_ms);
+        if let Some(probe) =
+            history.last_failure.as_ref().filter(|f| counts && is_probe(f) && hard(f))
+        {
+            // The ban outlasts the stop that follows such a probe.
+            finding.ban = Some(("failed", words(probe)));
+        }
         let role = match history.role {
+            Some(_) if history.last.as_ref().is_some_and(OpResult::rules_out) => Role::Stopped,
             Some(role) => normal(role, wanted.promotable),
             None if failure.is_none() => {
                 finding.unknown = true;
@@ -164,7 +185,7 @@ impl Reader<'_> {
             node,
             role,
             failed: false,
-            blocked: false,
+            blocked: history.outdated,
             changed: false,
             reload: false,
             demote_failed: false,
@@ -177,7 +198,10 @@ impl Reader<'_> {
         }
         if seen.role != Role::Stopped {
             let wanted_digest = digest(wanted.params);
-            seen.changed = history.digest != 0 && history.digest != wanted_digest;
+            let differs = history.digest != 0 && history.digest != wanted_digest;
+            seen.reload =
+                differs && history.reloadable.as_ref().is_some_and(|r| r.reaches(wanted.params));
+            seen.changed = differs && !seen.reload;
             finding.seen = Some(seen);
         }
         finding
@@ -186,7 +210,7 @@ impl Reader<'_> {
     /// Returns whether it was demoted after a failure with `on-fail=demote`.
     fn demoted_since(
         &self,
-        prim: &Primitive,
+        wanted: ConfiguredPrimitive<'_>,
         failure: &OpResult,
         history: &ResourceHistory,
     ) -> bool {
@@ -195,7 +219,7 @@ impl Reader<'_> {
                 && l.call_id > failure.call_id
                 && matches!(l.op.as_str(), "demote" | "promote")
         };
-        self.on_fail(prim, failure) == OnFail::Demote && history.last.as_ref().is_some_and(later)
+        self.on_fail(wanted, failure) == OnFail::Demote && history.last.as_ref().is_some_and(later)
     }
 
     fn threshold(&self, meta: &Meta, history: &ResourceHistory, finding: &mut Finding) {
@@ -226,15 +250,15 @@ impl Reader<'_> {
         finding: &mut Finding,
     ) {
         let running = if wanted.promotable { Role::Unpromoted } else { Role::Started };
-        if hard(failure) {
+        if hard(failure) && failure.op != reload::OP {
             finding.ban = Some(("failed", words(failure)));
-            if is_probe(failure) {
+            if failure.rules_out() {
                 // It cannot run here, so it does not run here.
                 seen.role = Role::Stopped;
                 return;
             }
         }
-        let on_fail = self.on_fail(wanted.prim, failure);
+        let on_fail = self.on_fail(wanted, failure);
         if on_fail == OnFail::Ignore {
             if failure.op == "stop" {
                 seen.role = Role::Stopped;
@@ -296,7 +320,8 @@ fn consequence(
             seen.demote_only = seen.role == Role::Promoted;
             finding.note = Some(("failed", words(failure)));
         }
-        OnFail::Restart | OnFail::Ignore => {
+        OnFail::Restart | OnFail::RestartContainer | OnFail::Ignore => {
+            finding.container = on_fail == OnFail::RestartContainer;
             finding.note = Some(("failed", words(failure)));
         }
     }

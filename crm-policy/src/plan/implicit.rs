@@ -4,15 +4,11 @@
 //! They are stored here so that the model can borrow them like configured resources.
 
 use super::Input;
-use super::bundle::Parts;
 use super::model::{Model, NodeKind};
-use crm_core::cib::{
-    AgentName, Cib, Nv, NvSet, Op, Primitive, Resource, is_connection, parse_duration_ms,
-};
+use crm_core::cib::{Cib, Parts, Primitive, Resource, is_connection, parse_duration_ms};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Resources and nodes that follow from the configuration. Empty in our own plans, because our
-/// clusters have no remote nodes.
+/// Resources and nodes that follow from the configuration.
 #[derive(Debug, Default)]
 pub(super) struct Implicit {
     /// Names of the nodes that are reached over a connection: those of `ocf:pacemaker:remote`
@@ -31,7 +27,7 @@ pub(super) struct Implicit {
 impl Implicit {
     /// Returns what the configuration in `input` implies.
     pub(super) fn of(input: &Input<'_>) -> Self {
-        let Some(recorded) = input.recorded else { return Self::default() };
+        let Some(recorded) = input.recorded else { return Self::ours(input) };
         let mut out = Self::in_cib(input.cib);
         // Connections that are no longer configured lead to nodes too.
         for record in recorded.records.iter().flat_map(|node| &node.resources) {
@@ -46,10 +42,28 @@ impl Implicit {
         out
     }
 
+    fn ours(input: &Input<'_>) -> Self {
+        if input.rules.old_members {
+            return Self::default();
+        }
+        let mut out = Self::in_cib(input.cib);
+        for (id, removed) in &input.status.removed {
+            if is_connection(&removed.primitive.agent) && out.remotes.insert(id.clone()) {
+                out.late.insert(id.clone());
+            }
+        }
+        out
+    }
+
+    /// Returns whether the node runs inside a resource.
+    pub(super) fn is_guest(&self, node: &str) -> bool {
+        let parts = self.bundles.values().flat_map(Parts::primitives);
+        self.remotes.contains(node) && self.connections.iter().chain(parts).any(|c| c.id == node)
+    }
+
     fn in_cib(cib: &Cib) -> Self {
         let remotes = cib.remote_nodes().into_iter().map(|(name, _)| name).collect();
-        let guests = cib.guests().into_iter();
-        let connections = guests.map(|(name, container)| connection(name, container)).collect();
+        let connections = cib.guest_connections();
         let bundles = cib.resources.iter().filter_map(|resource| match resource {
             Resource::Bundle(bundle) => Some((bundle.id.clone(), Parts::of(bundle))),
             Resource::Primitive(_) | Resource::Group(_) | Resource::Clone(_) => None,
@@ -58,47 +72,6 @@ impl Implicit {
         let replicas = bundles.values().flat_map(|parts| &parts.replicas);
         let late = replicas.filter_map(|replica| Some(replica.connection.as_ref()?.id.clone()));
         Self { remotes, connections, late: late.collect(), bundles }
-    }
-}
-
-pub(super) fn set(pairs: &[(&str, Option<&str>)]) -> NvSet {
-    let mut out = NvSet::default();
-    for (name, value) in pairs {
-        if let Some(value) = value {
-            out.pairs.push(Nv { name: (*name).to_owned(), value: Some((*value).to_owned()) });
-        }
-    }
-    out
-}
-
-/// Returns the connection to the guest `name` that runs inside `container`.
-fn connection(name: &str, container: &Primitive) -> Primitive {
-    let meta = |key: &str| container.meta.get(key);
-    let mut ops = vec![Op {
-        name: "monitor".to_owned(),
-        attrs: set(&[("interval", Some("30s")), ("timeout", Some("30s"))]),
-    }];
-    if let Some(timeout) = meta("remote-connect-timeout") {
-        let attrs = set(&[("interval", Some("0")), ("timeout", Some(timeout))]);
-        ops.push(Op { name: "start".to_owned(), attrs });
-    }
-    Primitive {
-        id: name.to_owned(),
-        agent: AgentName {
-            class: "ocf".to_owned(),
-            provider: Some("pacemaker".to_owned()),
-            kind: "remote".to_owned(),
-        },
-        description: None,
-        params: set(&[("addr", meta("remote-addr")), ("port", meta("remote-port"))]),
-        meta: set(&[
-            ("container", Some(&container.id)),
-            ("allow-migrate", meta("remote-allow-migrate")),
-            ("is-managed", meta("is-managed")),
-        ]),
-        utilization: NvSet::default(),
-        ops,
-        layout: Vec::new(),
     }
 }
 

@@ -50,6 +50,10 @@ fn primitive(model: &Model<'_>, table: &mut Table, r: RscIx) {
 /// Orders a resource after the start and before the stop of its container.
 fn inside(model: &Model<'_>, table: &mut Table, r: RscIx, container: RscIx) {
     let connection = model.rscs[r].connection_of.is_some();
+    if connection && model.recorded.is_none() {
+        // Its order depends on whether the container migrates, so `reach` records it.
+        return;
+    }
     if connection {
         // If the probe finds the container running, the connection needs no recovery.
         let probe = (container, Task::Monitor);

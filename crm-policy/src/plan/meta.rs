@@ -66,8 +66,7 @@ pub(super) fn resolve(chain: &[&NvSet], cloned: bool, props: &Properties) -> Met
         critical: flag(chain, "critical", true),
         native: lookup(chain, "crm-native").and_then(parse_bool),
         allow_unhealthy: flag(chain, "allow-unhealthy-nodes", false),
-        allow_migrate: (!cloned || props.follow.has(Rule::InstancesAreKnown))
-            && flag(chain, "allow-migrate", false),
+        allow_migrate: (!cloned || !props.old_members) && flag(chain, "allow-migrate", false),
         needs_fencing: props.fencing && !matches!(requires, Some("nothing" | "quorum")),
         needs_unfencing: props.fencing && requires.map_or(props.unfencing, |r| r == "unfencing"),
         needs_quorum: requires != Some("nothing"),
@@ -105,17 +104,19 @@ pub(super) fn clone_info(
     chain: &[&NvSet],
     promotable: bool,
     nodes: usize,
-    follow: RuleSet,
+    props: &Properties,
 ) -> CloneInfo {
+    let follow = props.follow;
     let node_max = count(chain, &["clone-node-max"]).unwrap_or(1);
     let none =
         || lookup(chain, "clone-max").filter(|_| follow.has(Rule::InvalidMaxIsZero)).map(|_| 0);
-    let known = follow.has(Rule::InstancesAreKnown);
+    let globally_unique = !props.old_members && flag(chain, "globally-unique", node_max > 1);
+    let known = globally_unique || follow.has(Rule::InstancesAreKnown);
     let max = count(chain, &["clone-max"]).or_else(none);
     CloneInfo {
         promotable,
         max: max.unwrap_or(nodes).min(usize::try_from(INSTANCES_MAX).unwrap_or(usize::MAX)),
-        // Two instances on one node would share its state.
+        // Two anonymous instances on one node would share its state.
         node_max: if known { node_max } else { node_max.min(1) },
         min: count(chain, &["clone-min"]).and_then(|n| u32::try_from(n).ok()).unwrap_or(0),
         promoted_max: count(chain, &["promoted-max", "master-max"]).unwrap_or(1),
@@ -123,7 +124,7 @@ pub(super) fn clone_info(
         interleave: flag(chain, "interleave", false),
         ordered: flag(chain, "ordered", false),
         notify: flag(chain, "notify", false),
-        globally_unique: known && flag(chain, "globally-unique", node_max > 1),
+        globally_unique,
     }
 }
 
@@ -175,6 +176,7 @@ pub(super) fn properties(cib: &Cib, rules: Rules, follow: RuleSet) -> Properties
             || flag(&chain, "have-watchdog", false)
             || rules.has_watchdog,
         follow,
+        old_members: rules.old_members && follow == RuleSet::OURS,
         stop_removed: flag(&chain, "stop-removed-resources", true)
             && flag(&chain, "stop-orphan-resources", true),
         shutdown_lock_ms: flag(&chain, "shutdown-lock", false).then(|| {

@@ -4,6 +4,7 @@
 //! part of a migration (`spread` finds out), the halves become impossible and the start becomes a
 //! real one again.
 
+use super::Rule;
 use super::actions::{Flag, Table, Task};
 use super::model::{Model, NodeIx, RscIx};
 use super::order::{End, Link};
@@ -13,12 +14,24 @@ pub(super) fn possible(model: &Model<'_>, r: RscIx) -> bool {
     let rsc = &model.rscs[r];
     let clean = |n: NodeIx| !model.unclean(n);
     rsc.meta.allow_migrate
+        && (model.follows(Rule::InstancesAreKnown) || can_be_traced(model, r))
         && model.movable(r)
         && !rsc.active.iter().any(|a| a.failed)
         && !rsc.now.start_pending
         && !rsc.now.no_migration
         && super::create::current_node(model, r).is_some_and(clean)
         && rsc.assigned.is_some_and(clean)
+}
+
+/// Returns whether our histories can show the migration of an instance. They cannot if it has
+/// roles, or if another instance uses the same history on the target.
+fn can_be_traced(model: &Model<'_>, r: RscIx) -> bool {
+    let rsc = &model.rscs[r];
+    let (Some(clone), Some(to)) = (rsc.clone, rsc.assigned) else { return true };
+    let there =
+        |i: &RscIx| model.places(*i).contains(&to) || model.rscs[*i].now.dangling.contains(&to);
+    let mut others = model.instances.get(rsc.id).into_iter().flatten().filter(|i| **i != r);
+    !model.rscs[clone].promotable() && (model.unique(r) || !others.any(there))
 }
 
 /// Makes the two halves of a migration.

@@ -5,18 +5,18 @@
 //! `internal`, `change`) → `assign` (with `seats`, `colocate`, `pull`, `promote`, `capacity`) →
 //! actions (`probe`, `create` with `migrate`, `monitor`, `withhold`) → `fence`, `unfence` → `order`
 //! (orders become edges) → `spread` with `collective` (needed, impossible) → `notify` → `graph`
-//! (with `params`, `digest`), `summary`.
+//! (with `params`), `summary`.
 //!
 //! The planner can also predict what Pacemaker would decide. It differs from our own plans in:
 //! - the rules in `rules`, with `instance_scores`, `change`, `probe_order`, `exact_summary` and
 //!   `old_rules`, which implement one of them each;
 //! - the histories that its nodes recorded: `records`, `replay`, `onfail`, `moved`, `instances`;
-//! - what only its clusters have: remote and guest nodes (`implicit`, `remote`, `distant`), bundles
-//!   (`bundle`, `bundled`, `bundle_order`), and `fence` and `unfence` as part of a plan.
+//! - `fence` and `unfence` as part of a plan;
+//! - the state of remote and guest nodes and the order of their actions: `distant`, where our own
+//!   plans have `linked` and `reach`. Both use `implicit`, `remote`, `bundled` and `bundle_order`.
 
 mod actions;
 mod assign;
-mod bundle;
 mod bundle_order;
 mod bundled;
 mod capacity;
@@ -27,7 +27,6 @@ mod configured;
 mod create;
 mod criteria;
 mod depth;
-mod digest;
 mod distant;
 mod exact_summary;
 mod fence;
@@ -38,6 +37,7 @@ mod implicit;
 mod instance_scores;
 mod instances;
 mod internal;
+mod linked;
 mod md5;
 mod meta;
 mod migrate;
@@ -57,6 +57,7 @@ mod probe;
 mod probe_order;
 mod promote;
 mod pull;
+mod reach;
 mod read;
 mod records;
 mod remote;
@@ -72,12 +73,12 @@ mod unfence;
 mod voice;
 mod withhold;
 
+pub use crm_core::digest::digest;
 pub use crm_core::plan::{
     Action, ActionId, ActionKind, ClusterOp, Instance, OpSpec, Placement, Plan, Reason, Rules,
     Situation, WithoutQuorum,
 };
 pub use crm_core::status::NodeView;
-pub use digest::digest;
 pub use picture::{Made, NodePicture, NodePlace, Picture, RscPicture, picture};
 pub use records::digest_of;
 pub use rules::{Rule, RuleSet};
@@ -143,10 +144,19 @@ fn make(input: &Input<'_>, mut model: Model<'_>) -> Explained {
     monitor::running(&mut model, &mut table);
     change::apply(&mut model, &mut table, input.now_ms);
     model.assign_all();
-    model.lost_remotes();
+    let ours = input.recorded.is_none();
+    if ours {
+        reach::recover_guests(&mut model);
+    } else {
+        model.lost_remotes();
+    }
     probe::schedule(&mut model, &mut table);
     create::apply(&mut model, &mut table);
-    distant::order(&mut model, &mut table);
+    if ours {
+        reach::order(&model, &mut table);
+    } else {
+        distant::order(&mut model, &mut table);
+    }
     fence::schedule(&mut model, &mut table);
     order::expand(&mut model, &mut table);
     spread::block(&mut model, &mut table);
@@ -158,14 +168,16 @@ fn make(input: &Input<'_>, mut model: Model<'_>) -> Explained {
     let summary = summary::lines(&model, &table);
     notify::tell(&mut model, &mut table);
     graph::merge(&mut table);
-    let actions = graph::emit(&mut model, &table, input.only);
+    let vacated = reach::give_up(&mut model, &table);
+    let later = reach::postponed(&mut model, &table);
+    let actions = graph::emit(&mut model, &table, input.only, later);
     let placements = placements(&model);
     let fences = model.fences.into_iter().map(|(n, why)| (n.to_owned(), why)).collect();
     let mut reasons = model.reasons;
     reasons.sort_by(|a, b| key(a).cmp(&key(b)));
     reasons.dedup();
     let scores = model.trace.unwrap_or_default();
-    Explained { plan: Plan { actions, placements, reasons, summary, fences }, scores }
+    Explained { plan: Plan { actions, placements, reasons, summary, fences, vacated }, scores }
 }
 
 fn key(reason: &Reason) -> (&str, Option<&str>, &str, &str) {

@@ -460,6 +460,8 @@ pub(super) struct Properties {
     pub(super) fence_device: bool,
     /// Rules to follow that our own plans do not follow.
     pub(super) follow: RuleSet,
+    /// Members may run a version that knows neither numbered nor migrating instances.
+    pub(super) old_members: bool,
     pub(super) stop_removed: bool,
     /// `shutdown-lock`: its time limit (0 = none); `None` when it is off.
     pub(super) shutdown_lock_ms: Option<u64>,
@@ -497,6 +499,8 @@ pub(super) struct Model<'a> {
     pub(super) probes: Vec<(RscIx, NodeIx)>,
     /// Resources banned from a node (`None`: from all nodes) because of failures.
     pub(super) bans: Vec<(RscIx, Option<NodeIx>)>,
+    /// Remote and guest nodes of our own cluster.
+    pub(super) linked: Vec<super::linked::Linked>,
     /// Histories to delete.
     pub(super) forgets: Vec<(RscIx, NodeIx)>,
     /// Failures to clear.

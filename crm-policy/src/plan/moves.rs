@@ -9,10 +9,12 @@ use crm_core::status::{ResourceHistory, Status};
 /// The state of a primitive's live migrations.
 #[derive(Debug, Default)]
 pub(super) struct Moves {
-    /// Source and target of a migration whose first half is done.
-    pub(super) partial: Option<(NodeIx, NodeIx)>,
-    /// Nodes that it left without a stop there.
-    pub(super) left: Vec<NodeIx>,
+    /// Source and target of each migration that has it active on both.
+    pub(super) both: Vec<(NodeIx, NodeIx)>,
+    /// Those of them whose first half is done, and which can go on.
+    pub(super) partial: Vec<(NodeIx, NodeIx)>,
+    /// Source and target of each migration that lacks only the stop on the source.
+    pub(super) left: Vec<(NodeIx, NodeIx)>,
 }
 
 /// Reads the migrations of the primitive `id`, and corrects in `findings` (by node) where it is
@@ -45,7 +47,7 @@ pub(super) fn read(
             Some(_) if halfway => {
                 findings[n].seen = None;
                 if nodes[n].online {
-                    out.left.push(n);
+                    out.left.push((n, to));
                 }
             }
             Some(_) => {}
@@ -56,7 +58,7 @@ pub(super) fn read(
                 let seen = ObservedState { node: to, failed: !halfway, ..here };
                 findings[to].seen = Some(seen);
                 if halfway && nodes[n].online {
-                    out.partial = Some((n, to));
+                    out.partial.push((n, to));
                 }
             }
             None if nodes[to].clean => {
@@ -67,6 +69,9 @@ pub(super) fn read(
                 let text = "it may have arrived there by live migration, and it is not confirmed that the node runs nothing";
                 findings[to].note = Some(("unclean", text.to_owned()));
             }
+        }
+        if findings[n].seen.is_some() && findings[to].seen.is_some() {
+            out.both.push((n, to));
         }
     }
     out

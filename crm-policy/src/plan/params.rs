@@ -1,7 +1,7 @@
 //! Builds the parameters of agent calls: instance attributes, `CRM_meta_*`, timeouts.
 
 use super::OpSpec;
-use super::digest::digest;
+use super::digest;
 use super::model::{Kind, Model, NodeIx, RscIx};
 use crm_core::cib::{NvSet, Op, parse_duration_ms};
 use crm_core::plan::DEFAULT_TIMEOUT_MS;
@@ -103,10 +103,10 @@ impl<'a> Model<'a> {
     pub(super) fn op_spec(&self, call: OpCall<'_>) -> OpSpec {
         let r = &self.rscs[call.rsc];
         let mut params = self.attributes_of(call.rsc, call.node);
+        let digest = digest(&params);
         if let Some(host) = r.container.and_then(|c| self.location_of(c)) {
             params = self.with_address(&params, self.nodes[host].name);
         }
-        let digest = digest(&params);
         let timeout_ms = self.timeout_ms(call.config);
         self.add_meta(&call, timeout_ms, &mut params);
         OpSpec {
@@ -132,6 +132,14 @@ impl<'a> Model<'a> {
         put("on_node_uuid", node.id.to_string());
         if let Some(native) = self.rscs[call.rsc].meta.native {
             put("crm_native", native.to_string());
+        }
+        if node.kind.container().is_some() && self.recorded.is_none() {
+            // Agents in a bundle set their attributes on the host if they find these two.
+            let host = self.speaker(call.rsc, call.node).filter(|host| *host != call.node);
+            if let Some(host) = host {
+                put("container_attribute_target", "host".to_owned());
+                put("physical_host", self.nodes[host].name.to_owned());
+            }
         }
         let clone = self.rscs[call.rsc].clone.map(|c| (&self.rscs[c].kind, c));
         if let Some((Kind::Clone(info), _)) = clone {

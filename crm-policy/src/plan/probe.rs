@@ -14,10 +14,16 @@ pub(super) fn schedule(model: &mut Model<'_>, table: &mut Table) {
         let n = &model.nodes[node];
         let pending = n.pending && !single;
         let usable = n.online && n.clean && !pending && n.fence.is_none();
-        if model.rscs[r].no_probe.contains(&node) || !usable || distant::empty(model, node) {
+        // What is on record from an earlier connection is checked in any case.
+        let again =
+            model.link(node).is_some() && model.history(r, node).is_some_and(|h| h.outdated);
+        if (model.rscs[r].no_probe.contains(&node) && !again)
+            || !usable
+            || distant::empty(model, node)
+        {
             continue;
         }
-        if let Some(container) = distant::ending(model, node) {
+        if let Some(container) = distant::ending(model, node).filter(|_| single) {
             // Anything that may still run there ends with the container.
             let start = (probe_order::whole(model, r), Task::Start);
             table.sequence(model, (container, Task::Stop), start, Link::ORDERED);

@@ -19,9 +19,10 @@ impl<'a> Model<'a> {
         if self.follows(Rule::ScoresInstances) {
             return self.promotion_score_of_instance(r, node);
         }
-        let told = self.nodes[node].transient?;
+        let told = self.nodes[self.speaker(r, node)?].transient?;
         ["master-", "promotion-"].iter().find_map(|prefix| {
-            let value = told.get(&format!("{prefix}{}", rsc.id))?;
+            let of = |name: &str| told.get(&format!("{prefix}{name}"));
+            let value = of(&self.key(r)).or_else(|| of(rsc.id))?;
             Score::parse(value)
         })
     }

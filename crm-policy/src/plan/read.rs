@@ -8,8 +8,10 @@ use super::moves::{self, Moves};
 use super::params;
 use super::scores::Scores;
 use super::{Input, Rule, RuleSet};
-use crm_core::cib::{Primitive, Resource, Role, Score, parse_bool};
-use crm_core::status::{Removed, ResourceHistory};
+use crm_core::cib::{
+    Primitive, Resource, Role, Score, is_connection, parse_bool, parse_duration_ms,
+};
+use crm_core::status::{Removed, ResourceHistory, split_key};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Steps along colocations that a plan may take (some seconds). A few resources can have millions
@@ -38,6 +40,7 @@ pub(super) fn read<'a>(input: &Input<'a>, implicit: &'a Implicit) -> Model<'a> {
             with_this: Vec::new(),
             probes: Vec::new(),
             bans: Vec::new(),
+            linked: Vec::new(),
             forgets: Vec::new(),
             clears: Vec::new(),
             failures: Vec::new(),
@@ -53,15 +56,11 @@ pub(super) fn read<'a>(input: &Input<'a>, implicit: &'a Implicit) -> Model<'a> {
         findings: BTreeMap::new(),
         moves: BTreeMap::new(),
         labels: BTreeMap::new(),
+        now_ms: input.now_ms,
     };
-    if input.recorded.is_none() {
-        for resource in &input.cib.resources {
-            builder.find(resource, &Context::top(input), input);
-        }
-    }
     for resource in &input.cib.resources {
         if matches!(resource, Resource::Bundle(b) if !implicit.bundles.contains_key(&b.id)) {
-            // Our own nodes do not run bundles.
+            // Old members do not run bundles.
             continue;
         }
         let top = builder.add(resource, &Context::top(input));
@@ -76,11 +75,13 @@ pub(super) fn read<'a>(input: &Input<'a>, implicit: &'a Implicit) -> Model<'a> {
         super::records::read(&mut builder, input);
     } else {
         for (id, removed) in &input.status.removed {
-            if !builder.model.by_id.contains_key(id.as_str()) {
+            if !builder.findings.contains_key(id) {
                 builder.add_left_over(removed, input);
             }
         }
+        super::implicit::connect(&mut builder.model);
         builder.note_findings();
+        super::linked::read(&mut builder.model, input.now_ms);
         note_doubles(&mut builder.model);
         note_places(&mut builder.model);
         note_monitors(&mut builder.model);
@@ -128,7 +129,8 @@ fn read_nodes<'a>(input: &Input<'a>, implicit: &'a Implicit) -> Vec<Node<'a>> {
         .chain(input.nodes.keys().map(String::as_str))
         .chain(implicit.remotes.iter().map(String::as_str))
         .collect();
-    let mut nodes: Vec<Node<'a>> = names.into_iter().map(|name| read_node(input, name)).collect();
+    let mut nodes: Vec<Node<'a>> =
+        names.into_iter().map(|name| read_node(input, implicit, name)).collect();
     nodes.sort_by_cached_key(|n| {
         let key: Vec<(String, u64)> = natural(n.name).into_iter().map(|(d, t)| (t, d)).collect();
         (key, n.name.to_owned())
@@ -136,10 +138,18 @@ fn read_nodes<'a>(input: &Input<'a>, implicit: &'a Implicit) -> Vec<Node<'a>> {
     nodes
 }
 
-fn read_node<'a>(input: &Input<'a>, name: &'a str) -> Node<'a> {
+fn read_node<'a>(input: &Input<'a>, implicit: &Implicit, name: &'a str) -> Node<'a> {
     let configured = input.cib.node(name);
     let transient = input.status.nodes.get(name).map(|s| &s.attrs);
-    let view = input.nodes.get(name);
+    let view = if input.recorded.is_none() && implicit.remotes.contains(name) {
+        Some(
+            input
+                .status
+                .remote_view(name, |member| input.nodes.get(member).is_some_and(|v| v.online)),
+        )
+    } else {
+        input.nodes.get(name).copied()
+    };
     let mut node = Node {
         name,
         id: configured.map_or(0, |c| c.id),
@@ -211,6 +221,11 @@ impl<'a> Context<'a> {
         std::iter::once(own).chain(self.params.iter().copied()).collect()
     }
 
+    fn in_clone(&self, c: &'a crm_core::cib::CloneResource) -> Self {
+        let inner = self.below(self.metas_with(&c.meta), self.params_with(&c.params));
+        Self { cloned: true, promotable: c.promotable(), ..inner }
+    }
+
     pub(super) fn below(&self, metas: Chain<'a>, params: Chain<'a>) -> Self {
         Self {
             metas,
@@ -233,49 +248,49 @@ pub(super) struct Builder<'a> {
     pub(super) implicit: &'a Implicit,
     /// Primitives by label.
     pub(super) labels: BTreeMap<String, RscIx>,
-    /// Results of the histories, by primitive id, then node.
+    now_ms: u64,
+    /// Results of the histories, by their key, then node.
     findings: BTreeMap<String, Vec<Finding>>,
-    /// State of live migrations, by primitive id.
+    /// State of live migrations, by the key of the history.
     moves: BTreeMap<String, Moves>,
 }
 
 impl<'a> Builder<'a> {
-    /// Reads the histories of all primitives of a resource.
-    fn find(&mut self, resource: &'a Resource, at: &Context<'a>, input: &Input<'a>) {
+    /// Reads the histories that the instances of an anonymous clone share.
+    fn find(&mut self, resource: &'a Resource, at: &Context<'a>) {
         match resource {
-            Resource::Primitive(p) => self.find_history(p, at, input),
+            Resource::Primitive(p) => self.find_history(&p.id, p, at),
             Resource::Group(g) => {
                 let inner = at.below(at.metas_with(&g.meta), at.params_with(&g.params));
                 for member in &g.members {
-                    self.find_history(member, &inner, input);
+                    self.find_history(&member.id, member, &inner);
                 }
             }
-            Resource::Clone(c) => {
-                let mut inner = at.below(at.metas_with(&c.meta), at.params_with(&c.params));
-                inner.cloned = true;
-                inner.promotable = c.promotable();
-                self.find(&c.child, &inner, input);
-            }
-            // Our own nodes do not run bundles.
-            Resource::Bundle(_) => {}
+            // These cannot be cloned.
+            Resource::Clone(_) | Resource::Bundle(_) => {}
         }
     }
 
-    fn find_history(&mut self, prim: &'a Primitive, at: &Context<'a>, input: &Input<'a>) {
-        let key = &prim.id;
-        let meta = meta::resolve(&at.metas_with(&prim.meta), at.cloned, &self.model.props);
+    fn find_history(&mut self, key: &str, prim: &'a Primitive, at: &Context<'a>) {
+        let status = self.model.status;
+        let mut meta = meta::resolve(&at.metas_with(&prim.meta), at.cloned, &self.model.props);
+        let reconnect = prim.params.get("reconnect_interval").and_then(parse_duration_ms);
+        if let Some(ms) = reconnect.filter(|ms| *ms > 0 && is_connection(&prim.agent)) {
+            meta.failure_timeout_ms = ms;
+        }
         let params = params::instance_attributes(&at.params_with(&prim.params));
         let wanted =
             ConfiguredPrimitive { prim, meta: &meta, params: &params, promotable: at.promotable };
-        let reader = Reader {
-            props: &self.model.props,
-            op_defaults: &input.cib.op_defaults,
-            now_ms: input.now_ms,
-        };
         let mut out = Vec::with_capacity(self.model.nodes.len());
         for (n, node) in self.model.nodes.iter().enumerate() {
+            let reader = Reader {
+                props: &self.model.props,
+                op_defaults: &self.model.cib.op_defaults,
+                now_ms: self.now_ms,
+                guest: self.implicit.is_guest(node.name),
+            };
             let history: Option<&ResourceHistory> =
-                input.status.nodes.get(node.name).and_then(|s| s.resources.get(key));
+                status.nodes.get(node.name).and_then(|s| s.resources.get(key));
             out.push(if node.online && node.fence.is_none() {
                 reader.read(n, wanted, history)
             } else if node.clean {
@@ -293,7 +308,7 @@ impl<'a> Builder<'a> {
                 finding
             });
         }
-        let moves = moves::read(&self.model.nodes, input.status, key, &mut out);
+        let moves = moves::read(&self.model.nodes, status, key, &mut out);
         self.moves.insert(key.to_owned(), moves);
         self.findings.insert(key.to_owned(), out);
     }
@@ -319,27 +334,37 @@ impl<'a> Builder<'a> {
                 }
                 group
             }
-            Resource::Clone(c) => self.add_clone(c, at),
+            Resource::Clone(c) => self.add_clone(c, at, &[]),
             Resource::Bundle(b) => self.add_bundle(b, at),
         }
     }
 
+    /// Adds a clone. In a bundle, `homes` has the node of each instance.
     pub(super) fn add_clone(
         &mut self,
         c: &'a crm_core::cib::CloneResource,
         at: &Context<'a>,
+        homes: &[NodeIx],
     ) -> RscIx {
         let metas = at.metas_with(&c.meta);
-        let follow = self.model.props.follow;
-        let info = meta::clone_info(&metas, c.promotable(), self.nodes, follow);
-        let max = info.max;
+        let info = meta::clone_info(&metas, c.promotable(), self.nodes, &self.model.props);
+        let (max, unique) = (info.max, info.globally_unique);
         let clone = self.push(&c.id, Kind::Clone(info), None, &metas, at);
         let mut prims = Vec::new();
         c.child.collect_primitives(&mut prims);
         self.model.rscs[clone].cloned = Some(c.child.id());
-        let active = self.active_nodes(&prims, max);
-        // Recorded histories find the clone by its first instance.
-        let least = usize::from(self.model.recorded.is_some());
+        let mut active = Vec::new();
+        let least = if self.model.recorded.is_some() {
+            // Recorded histories find the clone by its first instance.
+            1
+        } else if unique {
+            self.numbers_in_use(&prims)
+        } else {
+            self.find(&c.child, &at.in_clone(c));
+            active.extend(homes);
+            active.extend(self.active_nodes(&prims, max).iter().filter(|n| !homes.contains(n)));
+            0
+        };
         let count = max.max(active.len()).max(least);
         for number in 0..count {
             let instance = self.add_instance(c, clone, number, at);
@@ -358,12 +383,10 @@ impl<'a> Builder<'a> {
         number: usize,
         at: &Context<'a>,
     ) -> RscIx {
-        let mut inner = at.below(at.metas_with(&c.meta), at.params_with(&c.params));
+        let mut inner = at.in_clone(c);
         inner.parent = Some(clone);
         inner.clone = Some(clone);
         inner.number = u32::try_from(number).unwrap_or(u32::MAX);
-        inner.cloned = true;
-        inner.promotable = c.promotable();
         let instance = self.add(&c.child, &inner);
         self.model.rscs[clone].children.push(instance);
         instance
@@ -390,13 +413,22 @@ impl<'a> Builder<'a> {
         let mut top = Context::top(input);
         top.cloned = removed.cloned;
         top.promotable = removed.promotable;
-        self.find_history(prim, &top, input);
+        self.find_history(&prim.id, prim, &top);
         let metas = top.metas_with(&prim.meta);
         let r = self.push(&prim.id, Kind::Primitive, Some(prim), &metas, &top);
         self.model.instances.entry(&prim.id).or_default().push(r);
         self.model.rscs[r].removed = true;
         let seen = self.findings.get(&prim.id).into_iter().flatten().filter_map(|f| f.seen);
         self.model.rscs[r].active = seen.collect();
+        // A clone has become globally unique or anonymous. Its new instances are neither probed nor
+        // started before the old ones have stopped.
+        let new = self.model.instances.get(split_key(&prim.id).0).cloned().unwrap_or_default();
+        for i in new {
+            if !self.model.rscs[i].removed && !self.model.rscs[r].active.is_empty() {
+                self.model.rscs[i].now.held = true;
+                self.model.probes.retain(|(probed, _)| *probed != i);
+            }
+        }
         self.model.tops.push(r);
     }
 
@@ -418,7 +450,7 @@ impl<'a> Builder<'a> {
         rsc.agent = Some(agent);
         meta::agent_defaults(&mut rsc.meta, &top.metas, agent, &props);
         self.model.tops.push(r);
-        if crm_core::cib::is_connection(agent) {
+        if is_connection(agent) {
             super::implicit::tie(&mut self.model, r);
         }
         r
@@ -443,20 +475,46 @@ impl<'a> Builder<'a> {
         };
         let mut found: Vec<(Role, NodeIx)> =
             (0..self.model.nodes.len()).filter_map(|n| role_on(n).map(|r| (r, n))).collect();
+        // The target of a live migration belongs to the instance on the source.
+        let moves = || prims.iter().filter_map(|p| self.moves.get(&p.id)).flat_map(|m| &m.both);
+        found.retain(|(_, n)| moves().all(|(_, to)| to != n) || moves().any(|(from, _)| from == n));
         if found.len() > max {
             found.sort_by_key(|(role, n)| (std::cmp::Reverse(*role), *n));
         }
         found.into_iter().map(|(_, n)| n).collect()
     }
 
-    /// Gives the instance the state recorded on the node.
+    /// Returns how many instances a globally unique clone needs for all that may run.
+    fn numbers_in_use(&self, prims: &[&'a Primitive]) -> usize {
+        let histories = self.model.status.nodes.values().flat_map(|node| &node.resources);
+        let keys =
+            histories.filter(|(_, history)| history.may_run()).map(|(key, _)| split_key(key));
+        let own = keys.filter(|(id, _)| prims.iter().any(|p| p.id == *id));
+        own.filter_map(|(_, number)| usize::try_from(number?).ok()).max().map_or(0, |n| n + 1)
+    }
+
+    /// Gives an anonymous instance the state recorded on the node, and where it migrates to.
     fn claim(&mut self, instance: RscIx, node: NodeIx) {
-        for leaf in self.model.leaves(instance) {
-            let id = self.model.rscs[leaf].id;
-            if let Some(seen) = self.findings.get(id).and_then(|f| f[node].seen) {
-                self.model.rscs[leaf].active.push(seen);
-            }
+        let leaves = self.model.leaves(instance);
+        let moves = leaves.iter().filter_map(|leaf| self.moves.get(self.model.rscs[*leaf].id));
+        let target = moves.flat_map(|m| &m.both).find(|(from, _)| *from == node).map(|(_, to)| *to);
+        for leaf in leaves {
+            self.take_state(leaf, |n| n == node || Some(n) == target);
         }
+    }
+
+    /// Gives a primitive the state that its histories have on some nodes.
+    fn take_state(&mut self, r: RscIx, on: impl Fn(NodeIx) -> bool) {
+        let key = self.model.key(r);
+        let (Some(findings), Some(moves)) = (self.findings.get(&key), self.moves.get(&key)) else {
+            return;
+        };
+        let rsc = &mut self.model.rscs[r];
+        rsc.active.extend(findings.iter().filter_map(|f| f.seen).filter(|seen| on(seen.node)));
+        rsc.now.partial = moves.partial.iter().copied().rfind(|(from, _)| on(*from));
+        rsc.now.dangling = moves.left.iter().filter(|(_, to)| on(*to)).map(|(n, _)| *n).collect();
+        rsc.now.no_migration = !rsc.now.dangling.is_empty()
+            || rsc.active.iter().any(|seen| seen.changed || seen.reload);
     }
 
     pub(super) fn add_primitive(&mut self, prim: &'a Primitive, at: &Context<'a>) -> RscIx {
@@ -465,22 +523,18 @@ impl<'a> Builder<'a> {
         self.model.instances.entry(&prim.id).or_default().push(r);
         let label = self.model.label(r);
         self.labels.insert(label, r);
-        if let Some(findings) = self.findings.get(&prim.id) {
-            for (n, finding) in findings.iter().enumerate() {
-                if at.clone.is_none() {
-                    self.model.rscs[r].active.extend(finding.seen);
-                }
-                if at.number == 0 && finding.unknown && self.model.nodes[n].online {
-                    self.model.probes.push((r, n));
-                }
-            }
+        if self.model.recorded.is_some() {
+            return r;
         }
-        if let Some(moves) = self.moves.remove(&prim.id).filter(|_| at.clone.is_none()) {
-            let rsc = &mut self.model.rscs[r];
-            rsc.now.partial = moves.partial;
-            rsc.now.no_migration =
-                !moves.left.is_empty() || rsc.active.iter().any(|seen| seen.changed);
-            rsc.now.dangling = moves.left;
+        let (key, single) = (self.model.key(r), at.clone.is_none() || self.model.unique(r));
+        if single {
+            self.find_history(&key, prim, at);
+            self.take_state(r, |_| true);
+        }
+        for (n, finding) in self.findings.get(&key).into_iter().flatten().enumerate() {
+            if (single || at.number == 0) && finding.unknown && self.model.nodes[n].online {
+                self.model.probes.push((r, n));
+            }
         }
         r
     }
@@ -545,7 +599,9 @@ impl<'a> Builder<'a> {
     fn note_findings(&mut self) {
         let findings = std::mem::take(&mut self.findings);
         for (id, by_node) in findings {
-            let rscs = self.model.instances.get(id.as_str()).cloned().unwrap_or_default();
+            let of = |id: &str| self.model.instances.get(id);
+            let mut rscs = of(&id).or_else(|| of(split_key(&id).0)).cloned().unwrap_or_default();
+            rscs.retain(|r| self.model.key(*r) == id);
             let Some(first) = rscs.first().copied() else { continue };
             for (n, finding) in by_node.into_iter().enumerate() {
                 if let Some((code, text)) = finding.note {
@@ -564,6 +620,12 @@ impl<'a> Builder<'a> {
                     let name = self.model.nodes[n].name;
                     self.model.fences.entry(name).or_insert(text);
                 }
+                if let Some(container) = self.model.rscs[first]
+                    .container
+                    .filter(|_| finding.container && self.model.nodes[n].online)
+                {
+                    self.model.recover_container(container, &format!("{id} has failed"));
+                }
                 if let Some(text) = finding.standby {
                     self.model.because(first, Some(n), "standby", text);
                     self.model.nodes[n].standby = true;
@@ -574,7 +636,9 @@ impl<'a> Builder<'a> {
                     for r in &rscs {
                         self.model.rscs[*r].scores[n] = Score::NEG_INF;
                     }
-                    if let Some(clone) = self.model.rscs[first].clone {
+                    if let Some(clone) =
+                        self.model.rscs[first].clone.filter(|_| !self.model.unique(first))
+                    {
                         self.model.rscs[clone].scores[n] = Score::NEG_INF;
                     }
                 }
@@ -628,7 +692,7 @@ fn orphans(model: &mut Model<'_>, input: &Input<'_>) {
     for (name, status) in &input.status.nodes {
         for (id, history) in &status.resources {
             let active = history.role.is_some_and(|r| r != Role::Stopped);
-            if active && !model.by_id.contains_key(id.as_str()) {
+            if active && ![id, split_key(id).0].iter().any(|id| model.by_id.contains_key(id)) {
                 model.reasons.push(super::Reason {
                     resource: id.clone(),
                     node: Some(name.clone()),

@@ -498,7 +498,7 @@ impl Model<'_> {
     }
 
     /// Returns whether the node is probed and the kinds of node and resource allow it to run there.
-    fn can_be_there(&self, r: RscIx, n: NodeIx) -> bool {
+    pub(super) fn can_be_there(&self, r: RscIx, n: NodeIx) -> bool {
         let node = &self.nodes[n];
         if !node.discovery {
             return false;

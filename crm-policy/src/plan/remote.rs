@@ -70,9 +70,10 @@ impl Model<'_> {
     pub(super) fn connection_assigned(&mut self, connection: RscIx, node: NodeIx) {
         let rsc = &self.rscs[connection];
         let goes_up = rsc.assigned.is_some() && rsc.next_role != Role::Stopped;
+        let expected = self.link(node).is_none_or(|link| link.expected);
         let node = &mut self.nodes[node];
         if goes_up {
-            node.online = true;
+            node.online |= expected;
             if node.unseen {
                 // The node will be probed, so it needs no fencing.
                 node.clean = true;

@@ -25,8 +25,8 @@ pub enum Rule {
     /// is only unmanaged.
     FrozenIsBlocked,
 
-    /// Each instance of a clone has a state of its own, so it can migrate, and several can share a
-    /// node. Otherwise a node has one state for all instances.
+    /// Each instance of an anonymous clone has a state of its own, so several can share a node.
+    /// Otherwise a node has one state for all of them.
     InstancesAreKnown,
     /// An invalid `clone-max` counts as 0. Otherwise it counts as not set.
     InvalidMaxIsZero,
@@ -48,8 +48,8 @@ pub enum Rule {
     /// Inactive resources that are no longer configured are not shown. Otherwise they are.
     HidesInactiveRemoved,
 
-    /// A changed resource reloads if its agent can, and outdated histories and failures are
-    /// deleted. Otherwise a changed resource restarts, and the plan deletes nothing.
+    /// A changed resource needs a start before it is placed, and outdated histories and failures
+    /// are deleted. Otherwise it restarts where it is placed, and the plan deletes nothing.
     ReloadsChanged,
     /// A member of a group with `resource-discovery=exclusive` may also run where it is not probed.
     /// Otherwise it may not.

@@ -29,7 +29,8 @@ fn line(model: &Model<'_>, table: &Table, r: RscIx) -> Option<String> {
     let (promotes, demotes) = (needed(Task::Promote), needed(Task::Demote));
     let all = [&starts, &stops, &promotes, &demotes];
     if all.iter().all(|a| a.is_empty()) {
-        return None;
+        let node = table.acts[*needed(Task::Reload).first()?].node?;
+        return Some(format!("* Reload {} ( {} )", model.label(r), model.nodes[node].name));
     }
     let runnable = |acts: &[ActIx]| acts.iter().all(|a| table.flags(*a).runnable());
     let blocked = if all.iter().all(|a| runnable(a)) { "" } else { " blocked" };

@@ -42,9 +42,9 @@ impl Model<'_> {
             }
     }
 
-    /// Returns a lost node that may still run resources.
+    /// Returns a lost member that may still run resources. For remote nodes see `reach`.
     pub(super) fn unclean_node(&self) -> Option<NodeIx> {
-        self.nodes.iter().position(|n| !n.online && !n.clean)
+        self.nodes.iter().position(|n| !n.online && !n.clean && n.kind.connection().is_none())
     }
 
     /// Returns why a start or promotion of `r` must wait for fencing, if it must.
@@ -60,7 +60,7 @@ impl Model<'_> {
     /// what it runs, if it must. While `r` is active (promoted) on no known node, it may be so on
     /// that one.
     fn waits_for_report(&self, r: RscIx) -> Option<String> {
-        let node = self.nodes.iter().find(|n| n.pending)?;
+        let node = self.nodes.iter().find(|n| n.pending && n.kind.connection().is_none())?;
         let found = if self.rscs[r].next_role == Role::Promoted {
             let clone = self.rscs[r].clone.unwrap_or(r);
             self.leaves(clone).iter().any(|l| self.promoted_somewhere(*l))

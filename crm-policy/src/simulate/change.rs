@@ -365,6 +365,7 @@ fn inject(document: &mut Document, outcome: &Outcome) {
         call_id: last + 1,
         when_ms,
         exec_ms: 0,
+        reloadable: None,
         peer: None,
     };
     let fatal = document.cib.properties.flag("start-failure-is-fatal").unwrap_or(true);

@@ -282,6 +282,7 @@ impl World {
             call_id: self.calls,
             when_ms: self.document.now_ms,
             exec_ms: 0,
+            reloadable: None,
             peer: None,
         };
         self.take(node, agent, &result, None);
@@ -356,6 +357,7 @@ impl World {
             call_id: self.calls,
             when_ms: self.document.now_ms,
             exec_ms: 0,
+            reloadable: None,
             peer: spec.peer(),
         };
         let history = self.node(&spec.node).resources.entry(spec.resource.clone()).or_default();
@@ -364,6 +366,16 @@ impl World {
             history.params_md5 = None;
         }
         self.node(&spec.node).record(&result);
+        if self.mind == Mind::Crm && spec.is_connection() {
+            let session = self.node(&spec.node).session;
+            match (spec.op.as_str(), result.failed()) {
+                ("start", false) => self.node(&spec.resource).open_link(&spec.node, session),
+                ("stop", _) if self.document.status.holder(&spec.resource) == Some(&spec.node) => {
+                    self.node(&spec.resource).end_link(true);
+                }
+                _ => {}
+            }
+        }
         let source = spec.params.get("CRM_meta_migrate_source").cloned();
         let peer = source.zip(spec.params.get("CRM_meta_migrate_target").cloned());
         self.take(&spec.node, agent_of(&spec.agent), &result, peer);

@@ -136,6 +136,7 @@ pub(super) fn result(spec: &OpSpec, call_id: u64, code: i32) -> OpResult {
         call_id,
         when_ms: 0,
         exec_ms: 0,
+        reloadable: None,
         peer: spec.peer(),
     }
 }

@@ -3,6 +3,7 @@
 //! what must never happen.
 
 mod machine;
+mod remotes;
 mod world;
 
 pub use world::{Fault, Violation, World};

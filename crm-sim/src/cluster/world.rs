@@ -1,11 +1,12 @@
 //! The simulated cluster: a queue of events in virtual time, drawn from a seed.
 
 use super::machine::{Machine, result};
+use super::remotes::Remotes;
 use crm_controller::{Controller, Effect, Event, Leadership, Peer, Start, VolumeSeen};
 use crm_core::cib::{Cib, Replica as ReplicaDef, Role, Volume};
 use crm_core::fencing::{Answer, Task, Verb};
 use crm_core::status::{Token, rc};
-use crm_core::store::{Command, Edit, FenceRequest, Member, Outcome, State};
+use crm_core::store::{Build, Command, Edit, FenceRequest, Member, Outcome, State};
 use crm_policy::plan::{ActionKind, OpSpec};
 use crm_quorum::takeover::Service;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -31,6 +32,10 @@ pub enum Fault {
     KillDaemon(String),
     /// Cut this node from all others.
     Isolate(String),
+    /// Break the connection to a remote or guest node once.
+    Disconnect(String),
+    /// A resource ends by itself, wherever it runs.
+    Crash(String),
     /// Join all links again.
     Heal,
     /// `crm node standby`.
@@ -85,6 +90,7 @@ pub struct World {
     random: u64,
     queue: BTreeMap<(u64, u64), Happening>,
     machines: BTreeMap<String, Machine>,
+    remotes: Remotes,
     isolated: BTreeSet<String>,
     cut_since: BTreeMap<(String, String), u64>,
     known_sessions: BTreeMap<(String, String), u64>,
@@ -138,6 +144,7 @@ impl World {
             random: seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1,
             queue: BTreeMap::new(),
             machines: nodes.iter().map(|n| ((*n).to_owned(), Machine::new())).collect(),
+            remotes: Remotes::default(),
             isolated: BTreeSet::new(),
             cut_since: BTreeMap::new(),
             known_sessions: BTreeMap::new(),
@@ -159,11 +166,34 @@ impl World {
         world
     }
 
+    /// Commits a configuration without volumes, at the feature level of this build.
+    pub fn configure(&mut self, mut cib: Cib) -> Outcome {
+        for (node, member) in self.state.members.clone() {
+            self.state.apply(Command::Build {
+                node,
+                raft_id: member.raft_id,
+                build: Build::this(),
+            });
+        }
+        cib.nodes.clone_from(&self.state.cib.nodes);
+        self.fenced = cib.fencing_enabled();
+        self.remotes.configure(&cib);
+        let (base, author, message) = (self.state.version, String::new(), String::new());
+        self.command(Command::CommitCib { base, cib: Box::new(cib), author, message, when_ms: 0 })
+    }
+
+    /// Writes an operator's command to the log.
+    pub fn command(&mut self, command: Command) -> Outcome {
+        let outcome = self.state.apply(command);
+        self.publish();
+        outcome
+    }
+
     /// Describes the world, for the message of a failing test.
     #[must_use]
     pub fn describe(&self) -> String {
         let mut out = format!("at {} ms, {} writes acknowledged\n", self.now_ms, self.acked);
-        for (name, machine) in &self.machines {
+        for (name, machine) in self.machines.iter().chain(&self.remotes.machines) {
             let daemon = machine.daemon.as_ref();
             let plan = daemon.map(Controller::plan_now);
             let lines = [
@@ -209,7 +239,7 @@ impl World {
     /// Returns the nodes on which `resource` is active, with its role.
     #[must_use]
     pub fn active(&self, resource: &str) -> Vec<(String, Role)> {
-        let on = self.machines.iter().filter(|(_, m)| m.on);
+        let on = self.machines.iter().chain(&self.remotes.machines).filter(|(_, m)| m.on);
         on.filter_map(|(n, m)| Some((n.clone(), *m.active.get(resource)?))).collect()
     }
 
@@ -246,6 +276,14 @@ impl World {
             }
             Fault::Isolate(node) => {
                 self.isolated.insert(node.clone());
+                self.remotes.cut(node);
+            }
+            Fault::Disconnect(node) => self.remotes.cut(node),
+            Fault::Crash(resource) => {
+                for machine in self.machines.values_mut().chain(self.remotes.machines.values_mut())
+                {
+                    machine.active.remove(resource);
+                }
             }
             Fault::Heal => self.isolated.clear(),
             Fault::Device { works } => self.device_works = *works,
@@ -267,11 +305,11 @@ impl World {
         let (node, name) = (node.to_owned(), "standby".to_owned());
         let edits = vec![Edit::NodeAttr { node, name, value: Some(value.to_owned()) }];
         let (author, message) = ("sim".to_owned(), "edit".to_owned());
-        self.state.apply(Command::Edit { edits, author, message, when_ms: 0 });
-        self.publish();
+        self.command(Command::Edit { edits, author, message, when_ms: 0 });
     }
 
     fn power_off(&mut self, node: &str) {
+        self.remotes.power(node, false);
         let Some(machine) = self.machines.get_mut(node) else { return };
         machine.on = false;
         machine.outages += 1;
@@ -288,6 +326,7 @@ impl World {
     }
 
     fn power_on(&mut self, node: &str) {
+        self.remotes.power(node, true);
         let Some(machine) = self.machines.get_mut(node) else { return };
         if machine.on {
             return;
@@ -315,7 +354,8 @@ impl World {
 
     /// Returns the operations that have ended on `node` since the last call, without monitors.
     pub fn take_log(&mut self, node: &str) -> Vec<String> {
-        self.machines.get_mut(node).map(|m| std::mem::take(&mut m.log)).unwrap_or_default()
+        let machine = self.machines.get_mut(node).or_else(|| self.remotes.machines.get_mut(node));
+        machine.map(|m| std::mem::take(&mut m.log)).unwrap_or_default()
     }
 
     /// Runs until `until_ms`.
@@ -327,6 +367,11 @@ impl World {
             let Some(what) = self.queue.remove(&(at_ms, seq)) else { break };
             self.now_ms = self.now_ms.max(at_ms);
             self.happen(what);
+            for ((member, life), node) in self.remotes.follow(&self.machines) {
+                if self.life(&member) == life {
+                    self.event(&member, Event::RemoteLost { node });
+                }
+            }
             self.check();
         }
         self.now_ms = until_ms;
@@ -504,6 +549,7 @@ impl World {
                 }
             }
             Effect::Run { call_id, spec } => {
+                self.remotes.begin(&(node.to_owned(), life), &spec);
                 let takes = 10 + self.draw(60);
                 if spec.op == "migrate_to"
                     && let Some(to) = spec.peer()
@@ -723,6 +769,11 @@ impl World {
     }
 
     fn op_ends(&mut self, node: &str, call_id: u64, spec: &OpSpec) {
+        let daemon = (node.to_owned(), self.life(node));
+        if let Some(mut result) = self.remotes.end(daemon, spec, call_id, &self.isolated) {
+            result.when_ms = self.now_ms;
+            return self.event(node, Event::OpEnded { call_id, result: Box::new(result) });
+        }
         let volume = spec.agent.ends_with(":drbd");
         if volume && spec.op == "promote" && !self.promote(node, spec) {
             let result = Box::new(result(spec, call_id, rc::ERR_GENERIC));
@@ -900,10 +951,11 @@ impl World {
             let what = format!("{primaries} primaries where one is allowed");
             self.violations.push(Violation { at_ms: self.now_ms, what });
         }
-        for resource in ["fs_nfs", "nfs", "vm"] {
+        for resource in ["fs_nfs", "nfs", "vm", "db", "share:0", "share:1", "b-podman-0"] {
             let on: Vec<String> = self
                 .machines
                 .iter()
+                .chain(&self.remotes.machines)
                 .filter(|(n, m)| {
                     m.on && (self.fenced || !self.isolated.contains(*n))
                         && m.active.contains_key(resource)

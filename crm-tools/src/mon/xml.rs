@@ -1,10 +1,13 @@
 //! The status as the elements of Pacemaker's schema `crm_mon-2.25.rng`.
 
 use crm_cli::view::{
-    CloneRow, NodeRow, NodeState, Picture, Prim, Tree, document, exec_word, rc_word, role_word,
-    time,
+    CloneRow, GroupRow, NodeKind, NodeRow, NodeState, Picture, Prim, Tree, document, exec_word,
+    rc_word, role_word, time,
 };
-use crm_core::cib::{Constraint, LocationTarget, Resource, Role, Score, parse_duration_ms};
+use crm_core::cib::{
+    Bundle, BundleReplica, Constraint, LocationTarget, Parts, Primitive, Resource, Role, Score,
+    parse_duration_ms,
+};
 use crm_core::fencing::{Verb, Verdict};
 use crm_core::status::OpResult;
 use crm_core::xml::{FEATURE_SET, Tag, is_internal};
@@ -120,7 +123,7 @@ fn node(picture: &Picture<'_>, row: &NodeRow) -> Tag {
         .with("expected_up", row.state != NodeState::Offline)
         .with("is_dc", row.leader)
         .with("resources_running", row.running)
-        .with("type", "member")
+        .with("type", if row.kind == NodeKind::Member { "member" } else { "remote" })
 }
 
 /// Returns the elements of all resources.
@@ -132,12 +135,37 @@ pub(crate) fn resources(picture: &Picture<'_>) -> Vec<Tag> {
 pub(crate) fn resource(picture: &Picture<'_>, top: &Tree<'_>) -> Tag {
     match top {
         Tree::Prim(prim) => instance(picture, prim, &prim.active),
+        Tree::Group(row @ GroupRow { bundle: Some(config), .. }) => bundle(picture, row, config),
         Tree::Group(row) => {
             let members = row.members.iter().map(|prim| instance(picture, prim, &prim.active));
             group(row.id, row.members.len(), row.flags).containing(members)
         }
         Tree::Clone(row) => clone(picture, row),
     }
+}
+
+fn bundle(picture: &Picture<'_>, row: &GroupRow<'_>, bundle: &Bundle) -> Tag {
+    let find = |wanted: &Primitive| row.members.iter().find(|p| p.primitive.id == wanted.id);
+    let replica = |(number, parts): (usize, &BundleReplica)| {
+        let ip = parts.ip.iter().map(|(_, ip)| ip);
+        let around = ip.chain([&parts.container]).chain(&parts.connection).filter_map(find);
+        let inside = bundle.child.as_ref().and_then(find).zip(parts.connection.as_ref()).map(
+            |(prim, node)| {
+                let active = prim.role_on(&node.id).map(|role| (node.id.clone(), role));
+                instance(picture, prim, active.as_slice())
+            },
+        );
+        let all = around.map(|prim| instance(picture, prim, &prim.active)).chain(inside);
+        Tag::new("replica").with("id", number).containing(all)
+    };
+    Tag::new("bundle")
+        .with("id", row.id)
+        .with("type", bundle.container.engine.name())
+        .with("image", bundle.container.attrs.get("image").unwrap_or_default())
+        .with("unique", bundle.replicas_per_host() > 1)
+        .with("managed", row.flags.managed && !row.flags.maintenance)
+        .with("failed", row.members.iter().any(|prim| !prim.failed.is_empty()))
+        .containing(Parts::of(bundle).replicas.iter().enumerate().map(replica))
 }
 
 fn group(id: &str, members: usize, flags: crm_cli::view::Flags) -> Tag {
@@ -149,8 +177,7 @@ fn group(id: &str, members: usize, flags: crm_cli::view::Flags) -> Tag {
 }
 
 fn clone(picture: &Picture<'_>, row: &CloneRow<'_>) -> Tag {
-    let cib = &picture.reply.state.cib;
-    let unique = row.members.first().is_some_and(|m| cib.is_globally_unique(&m.primitive.id));
+    let unique = !row.numbered.is_empty();
     let mut out = Tag::new("clone")
         .with("id", &row.clone.id)
         .with("multi_state", row.clone.promotable())
@@ -162,10 +189,10 @@ fn clone(picture: &Picture<'_>, row: &CloneRow<'_>) -> Tag {
     let mut nodes: Vec<Option<&str>> = row.touched().into_iter().map(Some).collect();
     nodes.resize(nodes.len().max(row.instances), None);
     for (number, node) in nodes.into_iter().enumerate() {
-        let members = row.members.iter().map(|prim| {
+        let members = row.numbered.get(number).unwrap_or(&row.members).iter().map(|prim| {
             let active = |node: &str| Some((node.to_owned(), prim.role_on(node)?));
             let active: Vec<(String, Role)> = node.and_then(active).into_iter().collect();
-            instance(picture, prim, &active)
+            instance(picture, prim, if unique { &prim.active } else { &active })
         });
         match &*row.clone.child {
             Resource::Group(inner) => {

@@ -143,7 +143,7 @@ async fn a_node_that_does_not_answer_for_its_agents_in_time_is_left_out() {
     let told = ask(&client, request.to_vec()).await;
     assert_eq!(told, Reply::MissingAgents(BTreeMap::new()));
 
-    let config = ExecutorConfig::for_node("n1", desk.dir.path());
+    let config = ExecutorConfig::new(desk.dir.path());
     let executor = Arc::new(Executor::new(config).unwrap());
     tokio::spawn(missing_agents::serve(executor, desk.handle.agent_queries().unwrap()));
     let told = ask(&client, request.to_vec()).await;

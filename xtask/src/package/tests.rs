@@ -36,6 +36,7 @@ fn the_package_has_these_files_with_these_modes() {
         "-rwxr-xr-x root/root ./usr/bin/crm".to_owned(),
         format!("{unit}/crm-blockd.service"),
         format!("{unit}/crm-drain.service"),
+        format!("{unit}/crm-remote.service"),
         format!("{unit}/crmd.service"),
         "-rw-r--r-- root/root ./usr/share/bash-completion/completions/crm.bash".to_owned(),
         "-rw-r--r-- root/root ./usr/share/doc/crm/copyright".to_owned(),

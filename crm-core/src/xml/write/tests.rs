@@ -93,6 +93,7 @@ fn states_attributes_and_histories_read_back_as_the_same() {
         call_id,
         when_ms: 5_000,
         exec_ms: 1,
+        reloadable: None,
         peer: None,
     };
     let alpha: &mut NodeStatus = document.status.nodes.entry("alpha".to_owned()).or_default();

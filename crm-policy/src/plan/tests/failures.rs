@@ -187,3 +187,15 @@ fn missing_agent_bans_the_node_without_a_stop() {
     let log = world.settle();
     assert_eq!(log, ["start a delta"]);
 }
+
+#[test]
+fn only_a_probe_that_rules_the_resource_out_counts_as_stopped() {
+    for code in rc::ERR_ARGS..=rc::ERR_CONFIGURED {
+        let mut world = two(vec![dummy("d")]);
+        world.broken.insert(("alpha".into(), "d".into(), "monitor".into()), code);
+        let log = world.settle();
+        let stopped = log.first().is_some_and(|line| line == "stop d alpha");
+        assert_eq!(stopped, !matches!(code, rc::ERR_ARGS | rc::ERR_INSTALLED), "{code}: {log:?}");
+        assert_eq!(world.running("delta"), names(&["d"]), "{code}: {log:?}");
+    }
+}

@@ -252,6 +252,7 @@ impl World {
             call_id: self.calls,
             when_ms: self.now_ms,
             exec_ms: 1,
+            reloadable: None,
             peer: spec.peer(),
         };
         if spec.op == "stop" && !result.failed() {
@@ -352,6 +353,7 @@ impl World {
             call_id: self.calls,
             when_ms: self.now_ms,
             exec_ms: 1,
+            reloadable: None,
             peer: None,
         });
     }

@@ -5,4 +5,5 @@ mod callers;
 mod manual;
 mod reader;
 mod recipes;
+mod remote;
 mod services;

@@ -66,7 +66,8 @@ fn repair_fencing(machines: &Machines) -> Result<()> {
 
 #[test]
 fn every_page_with_commands_has_a_test() -> Result<()> {
-    let tests = [include_str!("manual.rs"), include_str!("recipes.rs")].concat();
+    let tests =
+        [include_str!("manual.rs"), include_str!("recipes.rs"), include_str!("remote.rs")].concat();
     for folder in ["", "concepts/", "tasks/", "reference/"] {
         for entry in std::fs::read_dir(format!("{DOCS}/{folder}"))? {
             let entry = entry?;

@@ -78,6 +78,11 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
+    /// Leaves out the commands before the next one that contains `text`.
+    pub(crate) fn leave_out_before(&mut self, text: &str) {
+        while self.left.pop_front_if(|typed| !typed.command.contains(text)).is_some() {}
+    }
+
     /// Types the remaining commands.
     pub(crate) fn finish(mut self) -> Result<()> {
         (0..self.left.len()).try_for_each(|_| self.next())

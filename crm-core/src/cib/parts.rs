@@ -1,8 +1,8 @@
 //! The resources that a bundle implies, with Pacemaker's names and parameters (its digests depend
 //! on them).
 
-use super::implicit::set;
-use crm_core::cib::{
+use super::remote::set;
+use crate::cib::{
     AgentName, Bundle, CloneResource, Engine, NvSet, Op, Primitive, Resource, StorageMapping,
 };
 use std::net::Ipv4Addr;
@@ -17,31 +17,35 @@ const LOGS: (&str, &str) = ("/var/log/pacemaker/bundles", "/var/log");
 
 /// A container with the resources that belong to it.
 #[derive(Debug)]
-pub(super) struct Replica {
-    pub(super) container: Primitive,
+pub struct BundleReplica {
+    /// The container.
+    pub container: Primitive,
     /// Its IP address, and the resource that configures it.
-    pub(super) ip: Option<(String, Primitive)>,
+    pub ip: Option<(String, Primitive)>,
     /// The connection to the node inside; its id is the node's name.
-    pub(super) connection: Option<Primitive>,
+    pub connection: Option<Primitive>,
 }
 
 /// The parts of a bundle.
 #[derive(Debug)]
-pub(super) struct Parts {
-    pub(super) replicas: Vec<Replica>,
+pub struct Parts {
+    /// The replicas, in the order of their numbers.
+    pub replicas: Vec<BundleReplica>,
     /// The clone that runs inside, one instance for each container.
-    pub(super) child: Option<CloneResource>,
+    pub child: Option<CloneResource>,
 }
 
 impl Parts {
-    pub(super) fn of(bundle: &Bundle) -> Self {
+    /// Returns the parts of a bundle.
+    #[must_use]
+    pub fn of(bundle: &Bundle) -> Self {
         let inside = bundle.child.as_ref().filter(|_| bundle.reachable());
         let addresses = addresses(bundle);
         let numbers = 0..bundle.replicas();
         let replicas = numbers.map(|n| {
             let address = usize::try_from(n).ok().and_then(|n| addresses.get(n));
             let container = container(bundle, n, &addresses);
-            Replica {
+            BundleReplica {
                 ip: address.map(|a| (a.clone(), address_resource(bundle, a))),
                 connection: inside
                     .map(|_| connection(bundle, n, &container.id, address.map(String::as_str))),
@@ -49,6 +53,14 @@ impl Parts {
             }
         });
         Self { replicas: replicas.collect(), child: inside.map(|p| child(bundle, p)) }
+    }
+
+    /// Returns the addresses, containers and connections, each replica in the order of its start.
+    pub fn primitives(&self) -> impl Iterator<Item = &Primitive> {
+        self.replicas.iter().flat_map(|replica| {
+            let ip = replica.ip.iter().map(|(_, ip)| ip);
+            ip.chain([&replica.container]).chain(&replica.connection)
+        })
     }
 }
 
@@ -307,7 +319,7 @@ fn mounts(bundle: &Bundle, name: &str, inside: bool) -> Vec<Mount> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crm_core::cib::{Container, Network, Nv, PortMapping};
+    use crate::cib::{Container, Network, Nv, PortMapping};
 
     fn bundle(engine: Engine, attrs: &[(&str, &str)], network: &[(&str, &str)]) -> Bundle {
         let pairs = |pairs: &[(&str, &str)]| NvSet {

@@ -1,0 +1,17 @@
+#!/bin/bash
+# Sets podman up for a machine that is a container itself, and makes the image localhost/app.
+set -euo pipefail
+cat >/etc/containers/storage.conf <<END
+[storage]
+driver = "vfs"
+runroot = "/run/containers/storage"
+graphroot = "/var/lib/containers/storage"
+END
+cat >/etc/containers/containers.conf <<END
+[containers]
+cgroups = "disabled"
+default_ulimits = []
+default_sysctls = []
+END
+cd /
+tar -ch bin/busybox bin/true bin/sh lib64/ld-* lib/*/lib{c,m,gcc_s,resolv}.so.* | podman import - localhost/app

@@ -1,0 +1,117 @@
+//! Remote nodes and bundles, as their page of the manual sets them up, through faults and repairs.
+
+use crate::reader::Reader;
+use anyhow::{Result, ensure};
+use crm_integration::machines::Machines;
+
+/// Follows the page until the key is on all machines.
+fn with_key<'a>(machines: &'a Machines, others: &[&str]) -> Result<Reader<'a>> {
+    machines.form(&["delta"])?;
+    let mut page = Reader::open(machines, "tasks/remote-nodes.md", &[])?;
+    page.next()?;
+    machines.run("alpha", "cp /etc/pacemaker/authkey /lab")?;
+    for node in others {
+        machines.run(node, "install -D -m 600 /lab/authkey /etc/pacemaker/authkey")?;
+    }
+    Ok(page)
+}
+
+#[test]
+#[ignore = "cargo xtask machines"]
+fn a_remote_node_outlives_its_member_and_is_fenced_when_it_is_lost() -> Result<()> {
+    let machines = Machines::boot("remote", &["alpha", "delta", "gamma"])?;
+    machines.install(&["gamma"])?;
+    let mut page = with_key(&machines, &["delta", "gamma"])?;
+    page.up_to("cleanup")?;
+    let process = || machines.run("gamma", "pgrep -o nginx");
+    let first = process()?;
+    machines.run("gamma", "attrd_updater -n site -U cellar; crm_node -n | grep -x gamma")?;
+    machines.run("delta", "attrd_updater -Q -N gamma -n site | grep cellar")?;
+
+    let holder = machines.place("alpha", "gamma")?;
+    let other = if holder == "alpha" { "delta" } else { "alpha" };
+    machines.control(&["off", &holder])?;
+    machines.until(other, &format!("crm resource status gamma | grep {other}"))?;
+    machines.control(&["on", &holder])?;
+    machines.healthy(&holder)?;
+    ensure!(process()? == first, "the loss of the member has restarted the service");
+
+    machines.control(&["unplug", "gamma"])?;
+    machines.until("alpha", "crm resource status web | grep -E 'alpha|delta'")?;
+    ensure!(machines.run("gamma", "true").is_err(), "gamma was not fenced");
+    machines.control(&["on", "gamma"])?;
+    page.next()?;
+    machines.healthy("alpha")?;
+    process()?;
+
+    machines.run("alpha", "crm node standby gamma --wait")?;
+    machines.run("gamma", "! pgrep nginx")?;
+    machines.run("alpha", "crm node online gamma --wait")?;
+    process()?;
+    page.next()?;
+    machines.run("gamma", "! pgrep nginx").map(drop)
+}
+
+#[test]
+#[ignore = "cargo xtask machines"]
+fn a_bundle_promotes_the_other_container_and_replaces_a_lost_one() -> Result<()> {
+    let machines = Machines::boot("bundle", &["alpha", "delta"])?;
+    for node in ["alpha", "delta"] {
+        machines.run(node, "bash /lab/podman.sh")?;
+    }
+    let mut page = with_key(&machines, &["delta"])?;
+    page.leave_out_before("bundle");
+    page.finish()?;
+    machines.healthy("alpha")?;
+    let state = "podman exec -l /bin/busybox cat /run/crm/rsctmp/native-app.state";
+    let roles = || {
+        let mut all =
+            [(machines.run("alpha", state)?, "alpha"), (machines.run("delta", state)?, "delta")];
+        all.sort();
+        ensure!(all[0].0 == "promoted" && all[1].0 == "unpromoted", "{all:?}");
+        Ok(all.map(|(_, node)| node))
+    };
+    let [first, second] = roles()?;
+    machines.control(&["off", first])?;
+    machines.until(second, &format!("{state} | grep -x promoted"))?;
+    machines.control(&["on", first])?;
+    machines.healthy(first)?;
+    roles()?;
+
+    machines.run(first, "podman kill -l")?;
+    machines.until(first, state)?;
+    machines.run(first, "crm resource cleanup apps --wait")?;
+    machines.healthy(first)?;
+    roles()?;
+    machines.run(
+        first,
+        "crm configure bundle other docker image=x 2>&1 | grep 'no node has `docker`'",
+    )?;
+    machines.run(first, r#"crm resource stop apps --wait; [ -z "$(podman ps -q)" ]"#).map(drop)
+}
+
+#[test]
+#[ignore = "cargo xtask machines"]
+fn a_reload_restarts_nothing_and_unique_instances_share_a_node() -> Result<()> {
+    let machines = Machines::boot("instances", &["alpha", "delta"])?;
+    machines.form(&["delta"])?;
+    let script = r#"set -x
+        count() { [ "$(journalctl --sync; journalctl -u crmd | grep -c "operation done.*$1")" = $2 ]; }
+        crm -w configure <<END
+            primitive part Dummy op monitor interval=10s
+            clone parts part meta globally-unique=true clone-max=4 clone-node-max=4
+            commit
+END
+        crm node standby delta --wait
+        [ "$(ls /run/crm/rsctmp | grep -c 'part:[0-3]')" = 4 ]
+        [ "$(crm status | grep -c 'part:[0-3].*Started alpha')" = 4 ]
+        for native in true false; do
+            crm -w configure primitive $native Dummy params state=/run/$native.1 meta crm-native=$native
+            crm -w resource param $native set fake new
+            count "$native.*reload" 1
+            count "$native.*stop" 0
+            crm -w resource param $native set state /run/$native.2
+            [ "$(ls /run/$native.*)" = /run/$native.2 ]
+        done"#;
+    machines.run("alpha", script).map(drop)
+}
