@@ -227,6 +227,12 @@ impl Controller {
     fn order_op(&mut self, spec: OpSpec, token: Token) -> Result<(), String> {
         let now_ms = self.now_ms;
         let own = self.operations(&spec.node);
+        // The plan is older than the standby, and `crm cluster stop` may have seen the node empty.
+        let standby =
+            own.status.attrs.get("standby").and_then(|value| crm_core::cib::parse_bool(value));
+        if spec.op == "start" && standby == Some(true) {
+            return Err("this node is in standby".to_owned());
+        }
         if spec.interval_ms > 0 {
             let key = (spec.resource.clone(), spec.interval_ms);
             let monitor = Monitor { spec, due_ms: Some(now_ms), tokens: vec![token] };

@@ -3,7 +3,10 @@
 
 mod stage;
 
+use crm_controller::Event;
 use crm_core::check::AgentMetadata;
+use crm_core::plan::ActionKind;
+use crm_core::status::Token;
 use stage::Actor;
 
 const AGENT: &str = "<resource-agent><parameter name='ip'/><parameter name='label' reloadable='1'/>\
@@ -61,4 +64,20 @@ fn nothing_is_reloaded_beside_old_members() {
     let mut alpha = running(2);
     change(&mut alpha, "label");
     assert_eq!(alpha.ran, RESTART);
+}
+
+#[test]
+fn a_start_that_was_planned_before_a_standby_is_not_carried_out() {
+    let mut alpha = running(3);
+    let start = alpha.calls.iter().find(|spec| spec.op == "start").unwrap().clone();
+    alpha.happens(Event::SetAttr { name: "standby".to_owned(), value: Some("on".to_owned()) });
+    let (session, token) =
+        (alpha.logged("alpha").unwrap().session, Token { term: 9, plan: 1, action: 0 });
+    alpha.happens(Event::Ordered {
+        reply: 0,
+        session,
+        token,
+        work: ActionKind::Op(Box::new(start)),
+    });
+    assert_eq!(alpha.ran, ["stop web", "stop vip"]);
 }
