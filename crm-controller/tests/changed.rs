@@ -1,4 +1,4 @@
-//! Changed parameters: reloads, and restarts that stop what was started.
+//! What follows a change of parameters or node attributes.
 #![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 mod stage;
@@ -80,4 +80,16 @@ fn a_start_that_was_planned_before_a_standby_is_not_carried_out() {
         work: ActionKind::Op(Box::new(start)),
     });
     assert_eq!(alpha.ran, ["stop web", "stop vip"]);
+}
+
+#[test]
+fn a_permanent_promotion_score_counts() {
+    let state = stage::cluster(&["alpha"], "primitive db Dummy\nms dbs db\n").unwrap();
+    let mut alpha = Actor::new("alpha", state, &[]);
+    alpha.leads(true, &["alpha"]);
+    alpha.passes(2_000);
+    alpha.ran.clear();
+    alpha.commit(|cib| cib.nodes[0].attributes.set("master-db", "1"));
+    alpha.passes(2_000);
+    assert_eq!(alpha.ran, ["promote db"]);
 }

@@ -4,7 +4,7 @@ use super::Rule;
 use super::model::{CloneInfo, Kind, Model, NoQuorum, NodeIx, RscIx};
 use super::pull::{Pull, Table, settled, share};
 use super::seats::{Standing, merge_sort};
-use crm_core::cib::{Role, Score};
+use crm_core::cib::{Role, Score, volume_of};
 use std::cmp::Ordering;
 
 impl<'a> Model<'a> {
@@ -19,9 +19,16 @@ impl<'a> Model<'a> {
         if self.follows(Rule::ScoresInstances) {
             return self.promotion_score_of_instance(r, node);
         }
-        let told = self.nodes[self.speaker(r, node)?].transient?;
+        let at = &self.nodes[self.speaker(r, node)?];
+        // Whether a replica may be promoted depends on its present state only.
+        let volume =
+            || rsc.agent.is_some_and(|a| volume_of(&a.to_string(), |_| Some("")).is_some());
         ["master-", "promotion-"].iter().find_map(|prefix| {
-            let of = |name: &str| told.get(&format!("{prefix}{name}"));
+            let of = |name: &str| {
+                let name = format!("{prefix}{name}");
+                let transient = at.transient.and_then(|t| t.get(&name)).map(String::as_str);
+                transient.or_else(|| at.permanent?.get(&name).filter(|_| !volume()))
+            };
             let value = of(&self.key(r)).or_else(|| of(rsc.id))?;
             Score::parse(value)
         })

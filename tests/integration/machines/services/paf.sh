@@ -3,7 +3,11 @@
 prepare() {
     echo "primary_conninfo = 'host=service application_name=$HOSTNAME connect_timeout=2'" >/etc/standby.conf
     create "include '/etc/standby.conf'" "synchronous_standby_names = 'ANY 1 (*)'"
-    [ "$HOSTNAME" = alpha ] || as_postgres touch $data/standby.signal
+    [ "$HOSTNAME" != alpha ] || return 0
+    # The agent first promotes the instance that has not been a standby.
+    as_postgres touch $data/standby.signal
+    as_postgres $bin/pg_ctl -D $data -l /dev/null start
+    as_postgres $bin/pg_ctl -D $data stop
 }
 configuration() {
     echo "primitive db pgsqlms params bindir=$bin pgdata=$data pghost=/var/run/postgresql $monitors"
