@@ -1,5 +1,5 @@
-//! The daemon of a remote node. It runs the operations that one member sends, and passes the requests
-//! of agents on to that member. Its only file is the socket `crmd.sock`.
+//! The daemon of a remote node. It runs the operations that one member sends, and passes the
+//! requests of agents on to that member. Its only file is the socket `crmd.sock`.
 
 use crate::wire::{self, Answer, Asker, Question, SILENCE};
 use crate::{PORT, key_file, tls};

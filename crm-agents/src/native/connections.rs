@@ -1,5 +1,5 @@
-//! Lists and resets TCP connections of this machine with `sock_diag(7)`, as `ss` does. The other side
-//! notices a reset at once.
+//! Lists and resets TCP connections of this machine with `sock_diag(7)`, as `ss` does. The other
+//! side notices a reset at once.
 
 use nix::errno::Errno;
 use nix::sys::socket::{

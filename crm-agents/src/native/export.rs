@@ -206,7 +206,8 @@ fn ganesha(context: &Context, wanted: &Parameters, action: Action) -> Result<i32
                 Err(e) => return Err(Failure::io("remove the export", &e)),
             }
             nfs_ganesha::write_exports(context)?;
-            // Until Ganesha has dropped the export, it holds the file system, whose stop would kill it.
+            // Until Ganesha has dropped the export, it holds the file system, whose stop would kill
+            // it.
             if nfs_ganesha::reload(context)?
                 && let Err(error) =
                     rpc::wait_for_export(nfs::MOUNT_PORT, &wanted.directory, false, DROP)

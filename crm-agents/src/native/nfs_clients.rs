@@ -1,7 +1,8 @@
 //! Calls the clients of the kernel's NFS server after a failover, as soon as the service address is
 //! on this node.
 //!
-//! - A client with a connection to the dead node tries it less and less often. It gets a packet that
+//! - A client with a connection to the dead node tries it less and less often. It gets a packet
+//! that
 //!   makes it use the connection at once, so that this node resets it.
 //! - A client with locks of NFS 3 is asked to reclaim them (sm-notify(8)).
 //!
@@ -164,7 +165,8 @@ fn tickle(server: SocketAddr, client: SocketAddr) -> io::Result<()> {
         IpAddr::V6(ip) => ip.octets().to_vec(),
     };
     let mut segment = [server.port().to_be_bytes(), client.port().to_be_bytes()].concat();
-    // Both sequence numbers, five words of header, the flag ACK, a window, checksum, urgent pointer.
+    // Both sequence numbers, five words of header, the flag ACK, a window, checksum, urgent
+    // pointer.
     segment.extend([0, 0, 0, 0, 0, 0, 0, 0, 0x50, 0x10, 4, 0, 0, 0, 0, 0]);
     let protocol_and_length = vec![0, 6, 0, 20];
     let sum =

@@ -128,8 +128,8 @@ fn start(context: &Context) -> Result<i32, Failure> {
     Ok(rc::OK)
 }
 
-/// Starts the daemon that records the clients of NFS 4. With its list, the grace period ends as soon
-/// as all of them have reclaimed their files.
+/// Starts the daemon that records the clients of NFS 4. With its list, the grace period ends as
+/// soon as all of them have reclaimed their files.
 fn track_clients(context: &Context) -> Result<(), Failure> {
     if runs("nfsdcld") || !Path::new("/usr/sbin/nfsdcld").exists() {
         return Ok(());

@@ -1,6 +1,6 @@
 //! Real services under Debian's agents, on three nodes. While a client writes, the active node is
-//! drained, loses its power and loses its cable, and comes back each time. No acknowledged write may
-//! be lost, and no two nodes may be active at a time.
+//! drained, loses its power and loses its cable, and comes back each time. No acknowledged write
+//! may be lost, and no two nodes may be active at a time.
 //!
 //! With `CRM_PEER=1` Pacemaker runs the same configuration, for a comparison of the interruptions.
 
