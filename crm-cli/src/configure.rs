@@ -118,6 +118,10 @@ fn one_shot(shell: &mut Shell<'_>, words: &[String]) -> Result<(), Fail> {
         [single] => single.clone(),
         _ => words.iter().map(|w| quoted(w)).collect::<Vec<_>>().join(" "),
     };
+    let line = match line.strip_prefix("delete ") {
+        Some(ids) if shell.force => format!("delete --force {ids}"),
+        _ => line,
+    };
     let mut source = Source::text("<command line>", String::new());
     source.lines = 1;
     level.line(shell, &source, &line)?;
