@@ -262,6 +262,7 @@ impl Daemon {
             .cib
             .nodes
             .iter()
+            .filter(|node| !state.cib.is_remote_node(&node.name))
             .map(|node| {
                 let alive = node.name == self.me || peers.get(&node.name).is_some_and(|p| p.alive);
                 let member = state.members.get(&node.name);

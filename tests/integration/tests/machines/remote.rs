@@ -48,8 +48,15 @@ fn a_remote_node_outlives_its_member_and_is_fenced_when_it_is_lost() -> Result<(
     machines.run("gamma", "! pgrep nginx")?;
     machines.run("alpha", "crm node online gamma --wait")?;
     process()?;
+    machines.run(
+        "alpha",
+        "crm status | grep 'RemoteOnline: . gamma'; crm why web | grep 'runs on gamma'",
+    )?;
     page.next()?;
-    machines.run("gamma", "! pgrep nginx").map(drop)
+    machines.run("gamma", "! pgrep nginx")?;
+    machines
+        .run("alpha", "crm -w configure delete web-on-gamma gamma; crm resource restart web")?;
+    machines.healthy("alpha")
 }
 
 #[test]
