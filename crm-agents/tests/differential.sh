@@ -11,7 +11,7 @@ export OCF_RESKEY_CRM_meta_interval=0 OCF_RESKEY_CRM_meta_timeout=60000 OCF_CHEC
 play() {
     for step in $steps; do
         env "${settings[@]/#/OCF_RESKEY_}" "$@" "$step" >>"$work/log" 2>&1 </dev/null
-        echo "$step=$? $(look 2>&1 | xargs)"
+        echo "$step=$? $(look 2>&1 | tr -s ' \n' ' ')"
     done
 }
 # compare CODE PARAMETER=VALUE..: CODE is what the start has to return.
@@ -50,7 +50,8 @@ address() {
     local theirs=IPaddr2 ours=VIP
     look() { ip -o address show near scope global | awk '{print $4, ($5 == "brd" ? $6 : ""), /tentative/}'; }
     ip link add near up type veth peer far && ip link set far up
-    ip address add 192.168.8.1/24 dev near && ip address add fd00::1/64 dev near nodad
+    # Where the interface has no broadcast address, only the built-in agent sets one.
+    ip address add 192.168.8.1/24 broadcast + dev near && ip address add fd00::1/64 dev near nodad
     compare 0 ip=192.168.8.2 cidr_netmask=24 nic=near
     compare 0 ip=192.168.8.2
     compare 0 ip=fd00::2 cidr_netmask=64
@@ -74,7 +75,7 @@ nfs() {
     systemctl start nfs-server
     mkdir "$work"/{a,b} && ln -s a "$work/link"
     compare 0 directory="$work/a" clientspec=192.168.8.0/24 fsid=1 options=rw,no_root_squash
-    compare 0 directory="$work/link" clientspec='[fd00::]/64' options=ro,fsid=7
+    compare 0 directory="$work/link" clientspec='[fd00::]/64' fsid=2 options=ro,fsid=7
     compare 0 directory="$work/a $work/b" clientspec='*' fsid=3 options=rw
     compare 1 directory="$work/a" clientspec='*' fsid=1 options=nonsense
     systemctl stop nfs-server
@@ -85,7 +86,7 @@ volumes() {
     look() { dmsetup ls | cut -f1 | sort; vgs --noheadings -o systemid,tags vg; }
     echo 'global { system_id_source = "uname" }' >/etc/lvm/lvmlocal.conf
     truncate -s 32M "$work/pv"
-    { vgcreate vg "$(losetup --find --show "$work/pv")" && for name in a b; do lvcreate -an -Zn -l1 -n $name vg; done; } >"$work/log" 2>&1
+    { vgcreate --setautoactivation n vg "$(losetup --find --show "$work/pv")" && for name in a b; do lvcreate -an -Zn -l1 -n $name vg; done; } >"$work/log" 2>&1
     compare 0 vgname=vg vg_access_mode=system_id
     compare 0 vgname=vg lvname=b vg_access_mode=system_id
     compare 6 vgname=vg lvname=none vg_access_mode=system_id

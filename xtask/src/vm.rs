@@ -154,6 +154,7 @@ pub(crate) fn agents() -> Result<(), String> {
     perform(&page, &[("alpha", "192.168.7.123")], Reset::Strip, |play, _| {
         play.quiet("alpha", "systemctl is-system-running --wait; mount -o ro /dev/vdc /opt")?;
         play.quiet("alpha", "dpkg-deb -x /opt/*.deb /root && modprobe -a loop dm-mod")?;
+        play.quiet("alpha", "sh /opt/nfsdcld.sh")?;
         play.tell(
             "alpha",
             "bash /opt/differential.sh /root/usr/bin/crm nfs volumes iscsi </dev/null",

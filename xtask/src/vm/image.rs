@@ -123,7 +123,11 @@ pub(super) fn prepare_package() -> Result<Images, String> {
     let name = package.file_name().ok_or("CRM_DEB: it must name a file")?;
     fs::copy(&package, payload.join(name)).map_err(|e| format!("{}: {e}", package.display()))?;
     fs::write(payload.join("fence_strip"), FENCE_STRIP).map_err(|e| format!("fence_strip: {e}"))?;
-    for script in ["crm-agents/tests/differential.sh", "xtask/src/vm/nfs_client.py"] {
+    for script in [
+        "crm-agents/tests/differential.sh",
+        "xtask/src/vm/nfsdcld.sh",
+        "xtask/src/vm/nfs_client.py",
+    ] {
         run(command("cp").arg(root().join(script)).arg(&payload))?;
     }
     images.pack_payload()?;

@@ -98,6 +98,10 @@ fn debians_agents(play: &mut Play) -> Result<(), String> {
     for node in ["alpha", "delta"] {
         play.quiet(
             node,
+            "mkdir /run/files && mount -o ro /dev/vdc /run/files && sh /run/files/nfsdcld.sh",
+        )?;
+        play.quiet(
+            node,
             r"printf '[nfsd]\ngrace-time=10\nlease-time=10\n' >/etc/nfs.conf.d/short.conf",
         )?;
     }
