@@ -182,7 +182,8 @@ fn a_person_confirms_that_a_node_is_off() -> Result<()> {
         if restart {
             machines.control(&["off", "alpha"])?;
             machines.control(&["on", "alpha"])?;
-            machines.until("alpha", "crm status | grep 'NO QUORUM'")?;
+            // For its first three seconds a daemon listens whether the peer is alive after all.
+            machines.until("alpha", "crm status | grep WAITING; [ $(ps -o etimes= $(systemctl show -P MainPID crmd)) -gt 4 ]")?;
         }
         Reader::open(&machines, page, &[])?.finish()?;
         machines.until("alpha", "grep kept /srv/file")?;
