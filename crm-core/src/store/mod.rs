@@ -525,7 +525,7 @@ impl State {
     fn commit(
         &mut self,
         base: u64,
-        cib: Cib,
+        mut cib: Cib,
         author: String,
         message: String,
         when_ms: u64,
@@ -533,6 +533,7 @@ impl State {
         if base != self.version {
             return Outcome::Outdated { version: self.version };
         }
+        self.drop_former_remotes(&mut cib);
         match self.refusal(&cib).or_else(|| self.remote_member(&cib)) {
             Some(why) => Outcome::Refused { why },
             None => self.adopt(cib, author, message, when_ms),

@@ -22,6 +22,19 @@ impl State {
         self.done()
     }
 
+    /// Removes the attributes of remote nodes whose connection is deleted. Such an entry would
+    /// count as a lost member.
+    pub(super) fn drop_former_remotes(&self, cib: &mut Cib) {
+        for (name, _) in self.cib.remote_nodes() {
+            if !self.has_old_members()
+                && !cib.is_remote_node(&name)
+                && !self.members.contains_key(&name)
+            {
+                cib.nodes.retain(|node| node.name != name);
+            }
+        }
+    }
+
     /// Returns why a configuration is refused because a remote node has the name of a member.
     pub(super) fn remote_member(&self, cib: &Cib) -> Option<String> {
         let mut remotes = cib.remote_nodes().into_iter().filter(|_| !self.has_old_members());
