@@ -55,7 +55,9 @@ fn whole(machines: &Machines, other: &str) -> Result<()> {
 fn lose_delta(machines: &Machines) -> Result<()> {
     machines.run("alpha", "ln -sf /bin/false /usr/sbin/fence_ipmilan")?;
     machines.control(&["off", "delta"])?;
-    machines.until("alpha", "crm status | grep 'delta.*UNCLEAN'").map(drop)
+    machines
+        .until("alpha", "crm status | grep 'delta.*UNCLEAN'; crm status | grep 'not confirmed off'")
+        .map(drop)
 }
 
 fn repair_fencing(machines: &Machines) -> Result<()> {
@@ -228,7 +230,7 @@ fn replace_and_grow_a_disk() -> Result<()> {
     machines.run("delta", "truncate -s 512M /root/disk")?;
     let mut page =
         Reader::open(&machines, "tasks/replace-disk.md", &[VOLUME, ("/dev/vg2/r0", "/root/disk")])?;
-    for command in ["--force", "--with", "promote", "verify"] {
+    for command in ["--force", "standby", "promote", "verify"] {
         page.up_to(command)?;
         machines.healthy("alpha")?;
     }
