@@ -359,6 +359,7 @@ fn a_size_in_a_file_is_refused_when_a_disk_is_too_small_for_it() {
             refused: false,
             primary: false,
             day0: bed.state.cib.volumes[0].day0,
+            size_bytes: None,
         };
         let attribute = ReplicaReport::attribute("r0");
         let status = bed.state.status.nodes.entry(node.to_owned()).or_default();

@@ -4,7 +4,7 @@ use crm_core::check::VERIFY_SCHEDULES;
 use crm_core::cib::{Primitive, Volume, parse_size, volume_of};
 use crm_core::store::State;
 use crm_core::volume_spec::{ReplicaSpec, VolumeSpec};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// The volumes that the data plane of one node must have.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -48,12 +48,6 @@ impl LocalVolumes {
             given_up: names(&given_up),
             keep: (state.version > 0).then(|| names(&|_| true)),
         }
-    }
-
-    /// Returns the day-0 generation of each volume.
-    #[must_use]
-    pub fn days(&self) -> BTreeMap<String, u64> {
-        self.specs.iter().map(|spec| (spec.name.clone(), spec.day0)).collect()
     }
 }
 

@@ -110,6 +110,9 @@ pub struct ReplicaReport {
     /// Day-0 generation of the volume. It tells this volume from an earlier one with the same name.
     #[serde(default)]
     pub day0: u64,
+    /// Size of the volume in the last definition that the node has handled.
+    #[serde(default)]
+    pub size_bytes: Option<u64>,
 }
 
 impl ReplicaReport {

@@ -6,7 +6,7 @@ use anyhow::Context;
 use crm_controller::{Event, LocalVolumes, VolumeSeen};
 use crm_proto::block::{
     Connection, DiskState, Event as BlockEvent, PeerStatus, ReplicaReport, Reply, Request,
-    VolumeStatus, socket_path,
+    VolumeSpec, VolumeStatus, socket_path,
 };
 use crm_proto::connection::DaemonConnection;
 use std::collections::{BTreeMap, BTreeSet};
@@ -68,7 +68,7 @@ async fn session(
     let wanted = volumes.borrow_and_update().clone();
     let mut holder = Holder::new(events);
     holder.follow(&wanted).await?;
-    seen.days = wanted.days();
+    seen.specs = wanted.specs;
     loop {
         tokio::select! {
             biased;
@@ -90,7 +90,7 @@ async fn session(
                 changed?;
                 let wanted = volumes.borrow_and_update().clone();
                 holder.follow(&wanted).await?;
-                seen.days = wanted.days();
+                seen.specs = wanted.specs;
             }
         }
     }
@@ -123,6 +123,7 @@ impl<'a> Holder<'a> {
                     refused: true,
                     primary: false,
                     day0: spec.day0,
+                    size_bytes: None,
                 };
                 self.events.send(Input::Event(told(&spec.name, Some(&report))?))?;
                 refused.insert(spec.name.clone());
@@ -135,7 +136,6 @@ impl<'a> Holder<'a> {
                 self.events.send(Input::Event(told(&gone, None)?))?;
             }
         }
-        let days = wanted.days();
         self.given_up.retain(|volume| wanted.given_up.contains(volume));
         for volume in &wanted.given_up {
             if self.given_up.insert(volume.clone()) {
@@ -148,7 +148,8 @@ impl<'a> Holder<'a> {
         };
         let (kept, gone): (Vec<_>, Vec<_>) = all.into_iter().partition(|v| keep.contains(&v.name));
         for status in kept.iter().filter(|v| !refused.contains(&v.name)) {
-            self.events.send(Input::Event(told(&status.name, Some(&report(status, &days)))?))?;
+            self.events
+                .send(Input::Event(told(&status.name, Some(&report(status, &wanted.specs)))?))?;
         }
         for volume in gone.into_iter().map(|v| v.name) {
             tracing::info!(volume, "removing the volume: this node has no replica any more");
@@ -168,10 +169,11 @@ impl<'a> Holder<'a> {
     }
 }
 
-fn report(status: &VolumeStatus, days: &BTreeMap<String, u64>) -> ReplicaReport {
-    let day0 = days.get(&status.name).copied().unwrap_or_default();
+fn report(status: &VolumeStatus, specs: &[VolumeSpec]) -> ReplicaReport {
+    let spec = specs.iter().find(|spec| spec.name == status.name);
+    let (day0, size_bytes) = (spec.map_or(0, |s| s.day0), spec.map(|s| s.size_bytes));
     let VolumeStatus { disk, disk_bytes, problem, primary, .. } = status.clone();
-    ReplicaReport { disk, disk_bytes, problem, refused: false, primary, day0 }
+    ReplicaReport { disk, disk_bytes, problem, refused: false, primary, day0, size_bytes }
 }
 
 /// Creates the event that publishes the report of a replica to the other nodes.
@@ -183,8 +185,8 @@ fn told(volume: &str, report: Option<&ReplicaReport>) -> anyhow::Result<Event> {
 /// The last known state of each volume.
 #[derive(Default)]
 struct KnownVolumes {
-    /// Day-0 generations of the volumes.
-    days: BTreeMap<String, u64>,
+    /// The definitions that the data plane has got.
+    specs: Vec<VolumeSpec>,
     connected: BTreeMap<String, BTreeSet<String>>,
 }
 
@@ -207,8 +209,8 @@ impl KnownVolumes {
         };
         let without_data = status.peers.iter().filter(hollow).map(|p| p.node.clone()).collect();
         self.connected.insert(status.name.clone(), connected);
-        let known = self.days.contains_key(&status.name);
-        let report = known.then(|| report(&status, &self.days));
+        let known = self.specs.iter().any(|spec| spec.name == status.name);
+        let report = known.then(|| report(&status, &self.specs));
         events.send(Input::Event(told(&status.name, report.as_ref())?))?;
         let nodes = self.connected.values().flatten().cloned().collect();
         events.send(Input::Event(Event::DataPeers(nodes)))?;

@@ -56,7 +56,11 @@ pub(super) fn followed(
             Some(_) if waits => None,
             Some(refusal) => Some(Err(refusal)),
             None => {
-                let told = |n: &&str| replica_reports::of(status, &volume.name, n).is_some();
+                let grown = |r: block::ReplicaReport| {
+                    r.size_bytes.is_none_or(|size| size >= volume.size_bytes)
+                };
+                let told =
+                    |n: &&str| replica_reports::of(status, &volume.name, n).is_some_and(grown);
                 replica_reports::living(status, volume).iter().all(told).then_some(Ok(()))
             }
         }

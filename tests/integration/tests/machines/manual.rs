@@ -230,10 +230,18 @@ fn replace_and_grow_a_disk() -> Result<()> {
     machines.run("delta", "truncate -s 512M /root/disk")?;
     let mut page =
         Reader::open(&machines, "tasks/replace-disk.md", &[VOLUME, ("/dev/vg2/r0", "/root/disk")])?;
-    for command in ["--force", "standby", "promote", "verify"] {
+    for command in ["--force", "standby", "promote"] {
         page.up_to(command)?;
         machines.healthy("alpha")?;
     }
+    // Delta goes on alone, and then loses its disk.
+    machines.run("delta", "crm node standby alpha --wait; touch /srv/lost; sync /srv")?;
+    machines.run("delta", "rm /root/disk; truncate -s 512M /root/disk")?;
+    machines.control(&["off", "delta"])?;
+    machines.until("alpha", "crm status | grep 'OFFLINE.*delta'; crm node online alpha --wait")?;
+    page.next()?;
+    machines.control(&["on", "delta"])?;
+    machines.healthy("alpha")?;
     page.finish()?;
     whole(&machines, "delta")?;
     let grow =
