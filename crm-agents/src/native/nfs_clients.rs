@@ -2,8 +2,7 @@
 //! on this node.
 //!
 //! - A client with a connection to the dead node tries it less and less often. It gets a packet
-//! that
-//!   makes it use the connection at once, so that this node resets it.
+//!   that makes it use the connection at once, so that this node resets it.
 //! - A client with locks of NFS 3 is asked to reclaim them (sm-notify(8)).
 //!
 //! The file `connections` in the state directory has a line `SERVER CLIENT` for each connection.
@@ -89,6 +88,19 @@ fn copy_lists(from: &Path, to: &Path) -> io::Result<()> {
         .try_for_each(|done| done.map(drop))
 }
 
+/// Puts the service address in place of the server's name, the last word of each record. A client
+/// accepts a notice only for what it has mounted. `sm-notify -v` fails for an address without DNS.
+fn name_server(lists: &Path, address: IpAddr) -> io::Result<()> {
+    for entry in lists.join("sm").read_dir()?.chain(lists.join("sm.bak").read_dir()?) {
+        let path = entry?.path();
+        let text = std::fs::read_to_string(&path)?;
+        let records = text.lines().filter_map(|line| line.rsplit_once(' '));
+        let records: Vec<String> = records.map(|(rest, _)| format!("{rest} {address}\n")).collect();
+        std::fs::write(path, records.concat())?;
+    }
+    Ok(())
+}
+
 fn notify(context: &Context, more: &[&str]) -> Result<(), Failure> {
     let minutes = context.get("nfs_smnotify_retry_time").unwrap_or_else(|| "15".to_owned());
     tool("sm-notify", &[&["-f", "-m", &minutes], more].concat()).map(drop)
@@ -145,11 +157,11 @@ fn call_from(
     };
     tickle_all();
     if !context.flag("nfs_no_notify", false) {
-        // A client accepts the notice only from the address that it has mounted.
         let copy = found(context).join(address.to_string());
         copy_lists(&found(context), &copy)
+            .and_then(|()| name_server(&copy, address))
             .map_err(|e| Failure::io("copy the list of clients", &e))?;
-        notify(context, &["-v", &address.to_string(), "-P", &copy.display().to_string()])?;
+        notify(context, &["-P", &copy.display().to_string()])?;
     }
     // The first answer may have gone to the dead node. Linux answers twice a second at most.
     std::thread::park_timeout(Duration::from_millis(600));
