@@ -93,3 +93,11 @@ fn a_permanent_promotion_score_counts() {
     alpha.passes(2_000);
     assert_eq!(alpha.ran, ["promote db"]);
 }
+
+#[test]
+fn a_timeout_of_zero_means_the_default() {
+    let mut alpha = running(3);
+    alpha.commit(|cib| cib.op_defaults.set("timeout", "0"));
+    change(&mut alpha, "ip");
+    assert_eq!(given(&alpha, "start", "CRM_meta_timeout"), "20000");
+}

@@ -274,3 +274,9 @@ fn every_command_that_changes_bytes_carries_fua() {
         assert_eq!(durable.collect::<Vec<_>>(), [flags == FLAG_FUA; 3]);
     }
 }
+
+#[test]
+fn an_error_that_the_protocol_lacks_is_an_io_error() {
+    let sent = |errno| code(&io::Error::from_raw_os_error(errno));
+    assert_eq!([nix::libc::ENOTCONN, ENOSPC].map(sent), [EIO, ENOSPC]);
+}
