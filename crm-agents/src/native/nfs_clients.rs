@@ -132,22 +132,18 @@ pub(super) fn call(context: &Context) -> Result<i32, Failure> {
     Ok(rc::OK)
 }
 
+/// Fails unless this node can send from the address.
+fn is_here(address: IpAddr) -> io::Result<()> {
+    UdpSocket::bind((address, 0))?.connect((address, PORT))
+}
+
 fn call_from(
     context: &Context,
     address: IpAddr,
     all: &[(SocketAddr, SocketAddr)],
 ) -> Result<(), Failure> {
-    // The route to an own address has that address as its source.
-    rpc::repeat(ADDRESS_LIMIT, || {
-        let probe = UdpSocket::bind(if address.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" })?;
-        probe.connect((address, PORT))?;
-        if probe.local_addr()?.ip() == address {
-            Ok(())
-        } else {
-            Err(io::ErrorKind::AddrNotAvailable.into())
-        }
-    })
-    .map_err(|e| Failure::io("wait for the address", &e))?;
+    rpc::repeat(ADDRESS_LIMIT, || is_here(address))
+        .map_err(|e| Failure::io("wait for the address", &e))?;
     let tickle_all = || {
         for (server, client) in all.iter().filter(|(server, _)| server.ip() == address) {
             if let Err(error) = tickle(*server, *client) {
@@ -187,4 +183,14 @@ fn tickle(server: SocketAddr, client: SocketAddr) -> io::Result<()> {
     let raw = Socket::new(Domain::for_address(server), Type::RAW, Some(Protocol::TCP))?;
     raw.bind(&SocketAddr::new(server.ip(), 0).into())?;
     raw.send_to(&segment, &SocketAddr::new(client.ip(), 0).into()).map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_second_address_of_a_network_is_found() {
+        is_here([127, 0, 0, 2].into()).unwrap();
+    }
 }
