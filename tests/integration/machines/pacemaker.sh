@@ -11,4 +11,4 @@ set -eu
     echo '}'
 } >/etc/corosync/corosync.conf
 # crm_attribute of Pacemaker 2.1.5 takes the value -INFINITY for options, so this agent never starts.
-sed -i '/^CAN_NOT_PROMOTE=/s/-INFINITY/-1000000/' /usr/lib/ocf/resource.d/heartbeat/pgsql
+sed -i '/CAN_NOT_PROMOTE=/s/-INFINITY/-1000000/' /usr/lib/ocf/resource.d/heartbeat/pgsql
