@@ -1,0 +1,64 @@
+//! Groups the service addresses of keepalived and HAProxy.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use crate::output::Output;
+use crate::output::text::{line, pair};
+
+#[derive(Default)]
+pub(crate) struct Addresses {
+    known: BTreeSet<IpAddr>,
+    groups: BTreeMap<String, Vec<String>>,
+    pub(crate) with_haproxy: bool,
+}
+
+impl Addresses {
+    /// Writes the resource of an address, unless another line has already named the address.
+    pub(crate) fn add(
+        &mut self,
+        group: &str,
+        ip: IpAddr,
+        options: &[(&str, Option<&str>)],
+        out: &mut Output,
+    ) {
+        if !self.known.insert(ip) {
+            return;
+        }
+        let id = out.fresh(&format!("ip-{ip}"));
+        let mut params = vec![format!("params ip={ip}")];
+        params.extend(options.iter().filter_map(|(name, value)| Some(pair(name, (*value)?))));
+        let parts = [line(&params), "op monitor interval=10s".into()];
+        out.write(&format!("primitive {id} ocf:heartbeat:IPaddr2"), &parts);
+        self.groups.entry(group.to_owned()).or_default().push(id);
+    }
+
+    pub(crate) fn first_group(&self) -> Option<String> {
+        self.groups.keys().next().cloned()
+    }
+
+    /// Writes the groups. HAProxy joins the group if there is only one. Otherwise it is cloned.
+    pub(crate) fn write(mut self, out: &mut Output) {
+        let mut clone = None;
+        if self.with_haproxy {
+            let id = out.fresh("haproxy");
+            let monitor = "op monitor interval=10s".to_owned();
+            out.write(&format!("primitive {id} systemd:haproxy"), &[monitor]);
+            if self.groups.len() > 1 {
+                let name = clone.insert(out.fresh("haproxy-clone"));
+                out.comment("HAProxy runs on all nodes. They need the sysctl ip_nonlocal_bind=1.");
+                out.write(&format!("clone {name} {id}"), &[]);
+            } else if let Some(members) = self.groups.values_mut().next() {
+                members.push(id);
+            }
+        }
+        for (name, members) in &self.groups {
+            let group = out.fresh(name);
+            out.write(&format!("group {group} {}", line(members)), &[]);
+            if let Some(clone) = &clone {
+                let id = out.fresh(&format!("{group}-with-haproxy"));
+                out.write(&format!("colocation {id} inf: {group} {clone}"), &[]);
+            }
+        }
+    }
+}

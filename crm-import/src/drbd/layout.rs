@@ -1,0 +1,115 @@
+//! Resolves what each host inherits for each volume of a resource.
+
+use std::collections::BTreeSet;
+
+use super::{Host, Volume};
+use crate::input::{Item, Mapped, words};
+use crate::output::text::is_false;
+
+/// A volume, and the items that each of its hosts was read from.
+pub(super) struct Layout<'a> {
+    pub(super) volume: Volume,
+    pub(super) origins: Vec<Origin<'a>>,
+}
+
+pub(super) struct Origin<'a> {
+    pub(super) section: &'a Item,
+    pub(super) device: &'a Item,
+    pub(super) disk: &'a Item,
+    pub(super) address: Option<&'a Item>,
+    /// The sections that apply, from the most specific one to `common`.
+    pub(super) scopes: Vec<&'a Item>,
+}
+
+pub(super) fn of<'a>(resource: &'a Item, common: &[&'a Item]) -> Mapped<Vec<Layout<'a>>> {
+    let nested = resource.children.iter().flat_map(|child| child.all("volume"));
+    let mut numbers: BTreeSet<u32> =
+        resource.all("volume").chain(nested).filter_map(|v| v.value.parse().ok()).collect();
+    if numbers.is_empty() {
+        numbers.insert(0);
+    }
+    let two_primaries = |scope: &Item| {
+        let option = scope.inside("net").find(|option| option.key == "allow-two-primaries");
+        option.map(|option| !is_false(&option.value))
+    };
+    let dual_primary = resource.children.iter().any(|child| two_primaries(child) == Some(true))
+        || [resource].iter().chain(common).find_map(|scope| two_primaries(scope)) == Some(true);
+    let stacked = resource.find("stacked-on-top-of").is_some();
+    let mut layouts = Vec::new();
+    for number in numbers {
+        let (mut hosts, mut origins) = (Vec::new(), Vec::new());
+        for section in &resource.children {
+            for node in nodes(section) {
+                let mut scopes = Vec::new();
+                for scope in [section, resource] {
+                    scopes.extend(scope.all("volume").filter(|v| v.value.parse() == Ok(number)));
+                    scopes.push(scope);
+                }
+                scopes.extend(common);
+                let (host, origin) = host(node, section, resource, scopes)?;
+                hosts.push(host);
+                origins.push(origin);
+            }
+        }
+        let resource = resource.value.clone();
+        let volume = Volume { resource, number, dual_primary, stacked, hosts };
+        layouts.push(Layout { volume, origins });
+    }
+    Ok(layouts)
+}
+
+fn nodes(section: &Item) -> Vec<&str> {
+    match section.key.as_str() {
+        "on" => section.value.split_whitespace().collect(),
+        "floating" => vec![endpoint(&section.value).map_or(&section.value, |(ip, _)| ip)],
+        _ => Vec::new(),
+    }
+}
+
+fn host<'a>(
+    node: &str,
+    section: &'a Item,
+    resource: &'a Item,
+    scopes: Vec<&'a Item>,
+) -> Mapped<(Host, Origin<'a>)> {
+    let setting = |key| {
+        let found = scopes.iter().flat_map(|scope| scope.all(key)).find(|i| !i.value.is_empty());
+        found.ok_or_else(|| format!("a volume has no `{key}` on {node}"))
+    };
+    let (device, disk) = (setting("device")?, setting("disk")?);
+    let meta_disk = setting("meta-disk").or_else(|_| setting("flexible-meta-disk"));
+    let paths = resource.all("connection").flat_map(|c| c.all("path").chain([c]));
+    let address = paths
+        .flat_map(|path| path.all("host"))
+        .filter(|host| host.value.split(' ').next() == Some(node))
+        .chain(section.all("address"))
+        .chain([section])
+        .find(|item| port(item).is_some());
+    let host = Host {
+        node: node.to_owned(),
+        device: format!("/dev/drbd{}", minor(&device.value).unwrap_or_default()),
+        disk: disk.value.clone(),
+        meta_disk: meta_disk.map_or("internal", |item| &item.value).to_owned(),
+        port: address.and_then(port),
+    };
+    Ok((host, Origin { section, device, disk, address, scopes }))
+}
+
+pub(super) fn minor(device: &str) -> Option<u32> {
+    match device.split(' ').collect::<Vec<_>>().as_slice() {
+        ["minor", number] | [_, "minor", number] => number.parse().ok(),
+        [path] => path.strip_prefix("/dev/drbd")?.parse().ok(),
+        _ => None,
+    }
+}
+
+/// Finds `ADDRESS:PORT` among words.
+fn endpoint(text: &str) -> Option<(&str, &str)> {
+    let (ip, port) = text.split(' ').find_map(|word| word.rsplit_once(':'))?;
+    Some((ip.trim_matches(['[', ']']), port))
+}
+
+fn port(item: &Item) -> Option<u16> {
+    let port = words::after(&item.value, "port").or_else(|| Some(endpoint(&item.value)?.1))?;
+    port.parse().ok().filter(|port| *port != 0)
+}
