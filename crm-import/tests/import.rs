@@ -1,0 +1,182 @@
+//! Tests the import through its public interface.
+
+use crm_import::{Error, Imported, Kind, Source, drbd, import, recognise};
+use proptest::prelude::*;
+use proptest::sample::Index;
+
+struct Sample {
+    kind: Kind,
+    text: &'static str,
+    expected: &'static str,
+    skipped: &'static [usize],
+}
+
+macro_rules! sample {
+    ($kind:ident, $name:literal, $skipped:expr) => {
+        Sample {
+            kind: Kind::$kind,
+            text: include_str!(concat!("samples/", $name)),
+            expected: include_str!(concat!("samples/", $name, ".expected.crm")),
+            skipped: &$skipped,
+        }
+    };
+}
+
+const DRBD: Sample = sample!(Drbd, "drbd.res", [1, 6, 7, 14, 26, 27, 28, 29, 35, 36, 37, 38]);
+const COROSYNC: Sample = sample!(Corosync, "corosync.conf", [2, 4, 9, 10, 15, 19]);
+const HAPROXY: Sample = sample!(Haproxy, "haproxy.cfg", [1, 2, 6, 7, 8, 9, 10, 11, 12]);
+const KEEPALIVED: Sample = sample!(Keepalived, "keepalived.conf", [10, 11, 12]);
+const SAMPLES: [Sample; 8] = [
+    DRBD,
+    COROSYNC,
+    HAPROXY,
+    KEEPALIVED,
+    sample!(Pcs, "pcs-0.9.txt", [62, 63]),
+    sample!(Pcs, "pcs-0.12.txt", []),
+    sample!(Proxmox, "proxmox.cfg", [5]),
+    sample!(Ansible, "ansible.yml", [2, 5, 15, 16, 17, 18, 21, 22, 23, 24, 49, 50]),
+];
+
+fn run(texts: &[&str]) -> Result<Imported, Error> {
+    let sources: Vec<_> = texts.iter().map(|text| Source { name: "f", text }).collect();
+    import(&sources, &|_, _| None)
+}
+
+#[test]
+fn samples_give_the_expected_text_and_list_no_secret() {
+    for sample in SAMPLES {
+        assert_eq!(recognise(sample.text), Some(sample.kind));
+        assert_eq!(recognise(sample.expected), None);
+        let imported = run(&[sample.text]).unwrap();
+        assert_eq!(imported.text, sample.expected);
+        let list = format!("{:#?}", imported.skipped);
+        assert!(imported.skipped.iter().map(|s| &s.line).eq(sample.skipped), "{list}");
+        assert!(!list.contains("hunter2") && !list.contains("not known"), "{list}");
+    }
+}
+
+#[test]
+fn an_unknown_line_at_any_place_is_listed_or_written_or_refused() {
+    for sample in SAMPLES {
+        let lines: Vec<_> = sample.text.lines().collect();
+        let end = if sample.kind == Kind::Drbd { ";" } else { "" };
+        for (at, line) in lines.iter().enumerate() {
+            let indent = line.strip_suffix(line.trim_start()).unwrap();
+            for setting in ["zebra 1", "zebra: 1", "zebra=1"] {
+                let added = format!("{indent}{setting}{end}");
+                let text = [&lines[..at], &[&added], &lines[at..]].concat().join("\n");
+                let Ok(imported) = run(&[&text]) else { continue };
+                let listed = imported.skipped.iter().any(|s| s.line == at + 1);
+                assert!(listed || imported.text.contains("zebra"), "{text}");
+            }
+        }
+    }
+}
+
+#[test]
+fn constraints_of_pcs_are_not_taken_for_crm_text() {
+    assert_eq!(recognise("Location Constraints:\n"), Some(Kind::Pcs));
+}
+
+#[test]
+fn own_formats_are_not_recognised() {
+    for text in [
+        "",
+        "<cib/>",
+        "resources:\n  ha_cluster_ip:\n    agent: Dummy",
+        "defaults:\n  a: 1",
+        "group g \\\n frontend backend",
+        "grop g \\\n frontend backend",
+    ] {
+        assert_eq!(recognise(text), None, "{text}");
+    }
+}
+
+#[test]
+fn errors_name_the_line_and_what_was_expected() {
+    for (text, error) in [
+        ("totem {\n a: 1", "f:1: this section is not closed; expected `}`"),
+        ("resource r {\n disk /a\n}", "f:2: this setting does not end; expected `;`"),
+        ("vm: 1\nct:", "f:2: a section needs one name; expected `TYPE: NAME`"),
+    ] {
+        assert_eq!(run(&[text]).unwrap_err().to_string(), error);
+    }
+}
+
+#[test]
+fn nesting_and_aliases_are_limited() {
+    let aliases: String = (0..35).map(|n| format!("a{0}: &a{0} [*a{n}, *a{n}]\n", n + 1)).collect();
+    for text in [
+        "resource r {".repeat(50_000),
+        format!("ha_cluster_x:\n{}a", "- ".repeat(50_000)),
+        format!("ha_cluster_x: &a0 x\n{aliases}"),
+        (0..100).map(|n| format!("{:n$}Resource: r (class=a)\n", "")).collect(),
+    ] {
+        assert!(run(&[&text]).is_err());
+    }
+}
+
+#[test]
+fn values_are_quoted_and_ids_are_valid_and_unique() {
+    let text = r#"ha_cluster_resource_primitives:
+      - {id: 1 a, agent: Dummy, meta_attrs: [attrs: [{name: x, value: "a\n'b"}]]}
+      - {id: 1/a, agent: Dummy, meta_attrs: [attrs: [{name: x, value: 'a" \'}]]}"#;
+    let text = run(&[text]).unwrap().text;
+    for part in ["primitive _1-a ", "primitive _1-a-2 ", r"x=$'a\n\'b'", r#"x="a\" \\""#] {
+        assert!(text.contains(part), "{text}");
+    }
+}
+
+#[test]
+fn an_inventory_names_the_nodes() {
+    let text = "cluster:\n  hosts:\n    alpha:\n      ha_cluster:\n        pcs_address: a";
+    assert_eq!(run(&[text]).unwrap().text, "node alpha\n");
+}
+
+#[test]
+fn files_complete_each_other() {
+    let floating = "resource r { device minor 1; disk /a; floating 192.0.2.1:7788; }";
+    for (files, part) in [
+        ([floating, COROSYNC.text], "replica=alpha:/a"),
+        ([floating, "common { syncer { rate 1024; } }"], "resync-rate=1MiB"),
+        (["vm: 1\n group g", "group: g\n nodes a"], "vm1 100: a"),
+        ([HAPROXY.text, KEEPALIVED.text], "ip-198.51.100.1 ip-2001-db8--10 haproxy"),
+    ] {
+        let text = run(&files).unwrap().text;
+        assert!(text.contains(part), "{text}");
+    }
+}
+
+#[test]
+fn volumes_inherit_settings_and_get_their_size() {
+    let source = Source { name: "f", text: DRBD.text };
+    let volumes = drbd::volumes(&source).unwrap();
+    let flags: Vec<_> = volumes.iter().map(|v| (v.number, v.dual_primary, v.stacked)).collect();
+    assert_eq!(flags, [(0, false, false), (1, false, false), (0, true, false), (0, false, true)]);
+    let host = &volumes[1].hosts[1];
+    assert_eq!((&*host.device, &*host.disk, host.port), ("/dev/drbd1", "/dev/sdb", Some(7788)));
+    let imported = import(&[source], &|name, _| (name == "db").then_some((1 << 30) + 512));
+    assert!(imported.unwrap().text.contains("volume db size=1GiB"));
+}
+
+proptest! {
+    #[test]
+    fn damaged_files_are_refused_or_accounted_for(
+        edits in prop::collection::vec((any::<Index>(), 0..9_usize, "[ -~\né\u{a0}]{0,3}"), 1..5),
+    ) {
+        for sample in SAMPLES {
+            let mut text: Vec<char> = sample.text.chars().collect();
+            for (at, length, new) in &edits {
+                let at = at.index(text.len() - length);
+                text.splice(at..at + length, new.chars());
+            }
+            let text = String::from_iter(text);
+            let Ok(imported) = run(&[&text]) else { continue };
+            let lines = text.lines().filter(|line| {
+                let first = line.chars().find(|c| !c.is_whitespace() && !"{}[];,-".contains(*c));
+                first.is_some_and(|c| c != '#' && c != '!')
+            });
+            prop_assert_eq!(imported.mapped + imported.skipped.len(), lines.count());
+        }
+    }
+}
