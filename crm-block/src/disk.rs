@@ -215,6 +215,26 @@ mod tests {
     #[test]
     fn parts_of_a_block_are_replaced_in_place() {
         let (_dir, _, disk) = disk(1 << 16);
+        replace_parts(&disk);
+    }
+
+    #[test]
+    #[expect(clippy::disallowed_methods, reason = "the test makes a loop device")]
+    fn a_disk_with_large_sectors_takes_small_requests() {
+        let (_dir, path, _) = disk(1 << 16);
+        let losetup = || std::process::Command::new("losetup");
+        let made = losetup().args(["--find", "--show", "--sector-size=4096"]).arg(&path).output();
+        let Some(made) = made.ok().filter(|made| made.status.success()) else {
+            return eprintln!("SKIPPED: a loop device needs root");
+        };
+        let device = String::from_utf8(made.stdout).unwrap();
+        let disk = Disk::open(Path::new(device.trim()), 1 << 16);
+        // The device goes away with its last user.
+        assert!(losetup().args(["--detach", device.trim()]).status().unwrap().success());
+        replace_parts(&disk.unwrap());
+    }
+
+    fn replace_parts(disk: &Disk) {
         disk.write(0, &[1; 8192]).unwrap();
         disk.write(4096 - 512, &[2; 1024]).unwrap();
         let there = disk.read(4096 - 1024, 2048).unwrap();

@@ -7,7 +7,11 @@ use std::path::Path;
 
 /// Packages for the lab, for Debian's own agents and a database in it, and for the parity tests,
 /// which compare with crmsh and `crm_simulate`.
-const PACKAGES: [&str; 19] = [
+const PACKAGES: [&str; 23] = [
+    "strace",
+    "ansible-core",
+    "bzip2",
+    "python3-jsonschema",
     "netbase",
     "nfs-ganesha",
     "nfs-ganesha-vfs",

@@ -663,4 +663,23 @@ mod tests {
         log.close();
         log.save_vote(&Vote::new(2, 1)).await.unwrap_err();
     }
+
+    #[test]
+    #[expect(clippy::disallowed_methods, reason = "the test traces its own system calls")]
+    fn the_name_of_a_new_log_is_synced() {
+        if let Some(dir) = std::env::var_os("CRM_TRACED") {
+            LogStore::open(Path::new(&dir), "1").unwrap();
+            return;
+        }
+        let (dir, mut strace) =
+            (tempfile::tempdir().unwrap(), std::process::Command::new("strace"));
+        strace.args(["-fy", "-e", "fsync"]).arg(std::env::current_exe().unwrap());
+        let traced =
+            strace.arg("the_name_of_a_new_log").env("CRM_TRACED", dir.path()).output().unwrap();
+        let calls = String::from_utf8_lossy(&traced.stderr);
+        if calls.contains("Operation not permitted") {
+            return eprintln!("SKIPPED: this machine does not allow tracing");
+        }
+        assert!(calls.contains(&format!("<{}>", dir.path().display())), "{calls}");
+    }
 }

@@ -122,3 +122,28 @@ END
         done"#;
     machines.run("alpha", script).map(drop)
 }
+
+#[test]
+#[ignore = "cargo xtask machines"]
+fn a_guest_node_whose_daemon_dies_is_restarted_with_its_service() -> Result<()> {
+    let machines = Machines::boot("guestnode", &["alpha", "delta"])?;
+    machines.run("alpha", "bash /lab/podman.sh")?;
+    with_key(&machines, &["delta"])?;
+    let script = r#"crm -w configure <<END
+            primitive box podman params image=localhost/app run_cmd="/crm remote" monitor_cmd=/bin/true \
+                run_opts="--net=host -v /usr/bin/crm:/crm -v /etc/pacemaker:/etc/pacemaker" \
+                meta remote-node=inner remote-addr=192.168.7.123
+            primitive app Dummy op monitor interval=2s
+            location host box resource-discovery=exclusive inf: alpha
+            location inside app rule -inf: #kind ne container
+            commit
+END"#;
+    machines.run("alpha", script)?;
+    let runs = "podman exec box /bin/busybox ls /run/crm/rsctmp/native-app.state && podman ps -q";
+    let first = machines.until("alpha", runs)?;
+    machines.run("alpha", "podman kill box")?;
+    ensure!(machines.until("alpha", runs)? != first, "the guest was not restarted");
+    machines.run("alpha", "crm resource cleanup --wait; sleep 60")?;
+    machines.healthy("alpha")?;
+    machines.run("alpha", r#"crm resource status app | grep inner; crm resource stop box --wait; [ -z "$(podman ps -q)" ]"#).map(drop)
+}
