@@ -7,6 +7,7 @@ use crm_core::check::{AgentCatalog, AgentInfo};
 use crm_core::cib::AgentName;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 
 pub(crate) const RESOURCE_D: &str = "/usr/lib/ocf/resource.d";
 
@@ -15,13 +16,28 @@ pub(crate) const INIT_D: &str = "/etc/init.d";
 
 /// Agents that are installed here.
 #[derive(Debug, Default)]
-pub struct Catalog;
+pub struct Catalog {
+    /// The scripts that were read, by their cache file. Its name changes with the script.
+    read: Mutex<BTreeMap<PathBuf, AgentInfo>>,
+}
 
 impl Catalog {
     /// Returns the catalog of this machine. Metadata is read when it is needed.
     #[must_use]
     pub const fn installed() -> Self {
-        Self
+        Self { read: Mutex::new(BTreeMap::new()) }
+    }
+
+    /// Reads the metadata of a script once, however many primitives use it.
+    fn script_info(&self, provider: &str, kind: &str) -> Option<AgentInfo> {
+        let key = cache_file(provider, kind, &Path::new(RESOURCE_D).join(provider).join(kind));
+        let read = || self.read.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(info) = key.as_ref().and_then(|key| read().get(key).cloned()) {
+            return Some(info);
+        }
+        let info = AgentInfo::new(parameters(&script_metadata(provider, kind)?));
+        read().extend(key.map(|key| (key, info.clone())));
+        Some(info)
     }
 }
 
@@ -29,8 +45,8 @@ impl AgentCatalog for Catalog {
     fn agent(&self, name: &AgentName) -> Option<AgentInfo> {
         match (name.class.as_str(), name.provider.as_deref()) {
             ("ocf", Some("crm")) => native::find(&name.kind).map(native_info),
-            ("ocf", Some(provider)) => script_metadata(provider, &name.kind)
-                .map(|xml| AgentInfo::new(parameters(&xml)))
+            ("ocf", Some(provider)) => self
+                .script_info(provider, &name.kind)
                 .or_else(|| native::instead_of(provider, &name.kind).map(native_info))
                 .or_else(|| script(provider, &name.kind).map(|_| AgentInfo::undescribed())),
             ("systemd" | "service", None) => Some(AgentInfo::default()),

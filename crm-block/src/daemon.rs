@@ -534,6 +534,7 @@ fn front_spec(spec: &VolumeSpec) -> FrontSpec {
         name: spec.name.clone(),
         device: PathBuf::from(&spec.device),
         size_bytes: spec.size_bytes,
+        small_sectors: spec.small_sectors,
     }
 }
 

@@ -186,6 +186,7 @@ mod tests {
             }],
             day0: 7,
             assume_clean: false,
+            small_sectors: false,
             recorded: false,
             create: true,
             verify_every_s: None,

@@ -58,7 +58,12 @@ impl Target for Elsewhere {
 }
 
 fn spec(dir: &Path) -> FrontSpec {
-    FrontSpec { name: "vol0".to_owned(), device: dir.join("dev/drbd0"), size_bytes: SIZE }
+    FrontSpec {
+        name: "vol0".to_owned(),
+        device: dir.join("dev/drbd0"),
+        size_bytes: SIZE,
+        small_sectors: false,
+    }
 }
 
 /// Runs the worker: creates the device, reports it, and removes it on SIGTERM.

@@ -204,6 +204,7 @@ fn specs(dir: &Path, device: &str) -> Vec<VolumeSpec> {
         replicas: replicas.clone(),
         day0: 4711,
         assume_clean: true,
+        small_sectors: false,
         recorded: false,
         create: true,
         verify_every_s: None,
@@ -354,5 +355,47 @@ fn pair_survives_kills_of_its_workers() {
     for daemon in [&a, &b] {
         daemon.must(&Request::Down { volume: "v".into() });
         daemon.must(&Request::Undefine { volume: "v".into() });
+    }
+}
+
+#[test]
+fn small_sectors_are_written_one_by_one_and_survive_a_resync() {
+    use std::os::unix::fs::OpenOptionsExt;
+    if !able() {
+        return;
+    }
+    let dir = tempfile::tempdir_in("/var/tmp").unwrap();
+    let specs = specs(dir.path(), &format!("{}/dev", dir.path().display()));
+    let [a, b] = ["a", "b"].map(|name| Daemon::start(&dir.path().join(name)));
+    for (daemon, spec) in [&a, &b].into_iter().zip(&specs) {
+        daemon.must(&Request::Define(VolumeSpec { small_sectors: true, ..spec.clone() }));
+        daemon.must(&Request::Up { volume: "v".into() });
+    }
+    a.wait_in_sync();
+    a.must(&Request::Promote { volume: "v".into(), lost: vec![] });
+    answer_questions(&a, dir.path().join("a"));
+    let file = OpenOptions::new()
+        .write(true)
+        .custom_flags(nix::libc::O_DIRECT)
+        .open(&specs[0].device)
+        .unwrap();
+    // Three writers take turns within each block.
+    let write = |first: u8| {
+        for sector in (first..240).step_by(3) {
+            if sector == 120 {
+                b.kill_worker();
+            }
+            let data = crm_block::aligned::AlignedBuf::from_slice(&[sector; 512]);
+            file.write_all_at(&data, u64::from(sector) * 512).unwrap();
+        }
+    };
+    std::thread::scope(|scope| (0..3).for_each(|first| drop(scope.spawn(move || write(first)))));
+    drop(file);
+    b.wait_in_sync();
+    a.wait_in_sync();
+    a.must(&Request::Demote { volume: "v".into() });
+    let wanted: Vec<u8> = (0..240).flat_map(|sector| [sector; 512]).collect();
+    for disk in ["alpha.img", "beta.img"] {
+        assert!(fs::read(dir.path().join(disk)).unwrap().starts_with(&wanted), "{disk}");
     }
 }

@@ -15,6 +15,10 @@ use std::ffi::OsString;
 /// full, too.
 const IN_FULL: &[(&str, &str, &str)] = &[
     ("", "apply", "it replaces the whole configuration"),
+    ("", "undo revert", "it changes the configuration"),
+    ("adopt", "take-over takeover hand-back", "it stops services"),
+    ("adopt", "finish", "it ends the way back"),
+    ("site", "ticket", "it starts and stops services"),
     ("", "arm", "it can fence nodes at once"),
     ("resource", "stop restart demote", "it stops services"),
     ("resource", "move migrate ban", "it stops services to start them elsewhere"),
@@ -162,7 +166,11 @@ fn beginning<'t>(at: &'t Command, level: &str, word: &str) -> Vec<(&'t str, Opti
     });
     let missing = unknown::missing(level).map(|(name, ..)| name);
     let missing = missing.filter(begins).filter(|name| at.find_subcommand(name).is_none());
-    here.chain(missing.map(|name| (name, None))).collect()
+    let all: Vec<_> = here.chain(missing.map(|name| (name, None))).collect();
+    // People type `crm conf` from habit. Newer commands do not take that away.
+    let new = |name: &str| level.is_empty() && ["confirm", "convert", "explain"].contains(&name);
+    let only_new = all.iter().all(|(name, _)| new(name));
+    all.into_iter().filter(|(name, _)| only_new || !new(name)).collect()
 }
 
 /// Returns why a command must be typed in full; `None` if a beginning is enough.
@@ -223,7 +231,6 @@ mod tests {
             said.contains("`crm resource sta` can mean several commands: start, status"),
             "{said}"
         );
-        // A command of crmsh that is missing here may be meant, too.
         let said = full("si").unwrap_err();
         assert!(said.contains("simulate") && said.contains("site"), "{said}");
     }

@@ -34,6 +34,11 @@ pub(crate) fn span(ms: u64) -> String {
     }
 }
 
+/// Returns by how many seconds a zone is ahead of UTC at a time.
+pub(crate) fn offset_s(when_ms: u64, zone: &TimeZone) -> i32 {
+    moment(when_ms).map_or(0, |at| zone.to_offset(at).seconds())
+}
+
 fn moment(when_ms: u64) -> Option<Timestamp> {
     Timestamp::from_millisecond(i64::try_from(when_ms).ok()?).ok()
 }

@@ -3,12 +3,14 @@
 use crate::fail::{Fail, version_of};
 use crate::shell::Shell;
 use crate::text_file::{fill_in, refuse};
-use crate::{missing_agents, temporary, volume};
+use crate::{missing_agents, running, volume};
 use crm_core::check::{Findings, Spans, findings};
 use crm_core::cib::Cib;
 use crm_core::diff;
 use crm_core::lint::lint;
+use crm_core::merge::{Choices, merge};
 use crm_core::store::Outcome;
+use crm_core::temporary;
 use crm_proto::local::Request;
 
 /// A configuration to commit.
@@ -43,12 +45,49 @@ pub(crate) fn commit(
     }
     volume::check_sizes(shell, base, &cib)?;
     brief_lint(shell, base, &cib);
-    let request = Request::Commit { base: version, cib: Box::new(cib.clone()), message };
+    // An older daemon would leave out what it does not know.
+    if let Err(part) = cib.for_level_3()
+        && shell.options.shadow.is_none()
+        && shell.daemon.status()?.state.builds.values().any(|build| build.level < 4)
+    {
+        return Err(Fail::with_remedy(
+            format!("{part} needs feature level 4"),
+            "upgrade crm on all members first",
+        ));
+    }
+    let (sent, words) = (Box::new(cib.clone()), message.clone());
+    let request = match shell.options.trial_ms {
+        Some(for_ms) => Request::CommitOnTrial { base: version, cib: sent, message: words, for_ms },
+        None => Request::Commit { base: version, cib: sent, message: words },
+    };
     match shell.daemon.change(&request)? {
-        Outcome::Outdated { version: now } => Err(outdated(shell, base, version, now, &cib)?),
+        Outcome::Outdated { version: now } => {
+            let (newest, current) = shell.daemon.cib()?;
+            // Two new volumes may have the same port or disk.
+            let apart = newest > version
+                && (cib.volumes == base.volumes || current.volumes == base.volumes);
+            let Some(merged) =
+                merge(Some(base), &current, &cib, &Choices::default()).ok().filter(|_| apart)
+            else {
+                return Err(outdated(base, (version, now), &current, &cib));
+            };
+            // The other change may have put a volume to use that this one deletes.
+            running::check(shell, &current, &merged, &|loss| !loss.torn)?;
+            shell.ui.say(&format!("merged with version {newest}, which has changed other objects"));
+            commit(
+                shell,
+                NewConfiguration { base: &current, version: newest, cib: merged, spans, message },
+            )
+        }
         outcome @ (Outcome::Done { .. } | Outcome::Refused { .. } | Outcome::Stale) => {
             let made = version_of(outcome)?;
             shell.ui.say(&format!("committed: version {made}"));
+            if let Some(ms) = shell.options.trial_ms {
+                shell.ui.say(&format!(
+                    "it is taken back in {}, unless you run `crm confirm`",
+                    crate::clock::span(ms)
+                ));
+            }
             missing_agents::warn(shell, base, &cib);
             Ok((cib, made))
         }
@@ -73,17 +112,10 @@ fn brief_lint(shell: &mut Shell<'_>, base: &Cib, cib: &Cib) {
 }
 
 /// Returns the error for a commit that is based on an old version. It shows what has changed since.
-fn outdated(
-    shell: &mut Shell<'_>,
-    base: &Cib,
-    version: u64,
-    now: u64,
-    mine: &Cib,
-) -> Result<Fail, Fail> {
-    let (_, current) = shell.daemon.cib()?;
-    let theirs = diff::render(&diff::diff(base, &current));
+fn outdated(base: &Cib, (version, now): (u64, u64), current: &Cib, mine: &Cib) -> Fail {
+    let theirs = diff::render(&diff::diff(base, current));
     let mine = diff::render(&diff::diff(base, mine));
-    Ok(Fail::with_remedy(
+    Fail::with_remedy(
         format!(
             "not committed: the change is based on version {version}, but the configuration is now at version {now}\n\
              changed meanwhile:\n{}\nyour change:\n{}",
@@ -91,7 +123,7 @@ fn outdated(
             indented(&mine)
         ),
         "make the change again, based on the current version (in a session: `refresh` first)",
-    ))
+    )
 }
 
 fn indented(text: &str) -> String {

@@ -9,23 +9,11 @@ use crate::{properties, ra, verbs};
 use clap::Command;
 use crm_core::check::{AgentCatalog, AgentMetadata, AgentOperation, AgentParameter};
 use crm_core::cib::{AgentName, Cib};
-use crm_core::text::objects;
+use crm_core::text::{grammar, objects};
 use std::ffi::OsString;
 
-/// Keywords that may follow in a statement.
-const KEYWORDS: &[&str] = &[
-    "attributes",
-    "changed",
-    "inf:",
-    "-inf:",
-    "interval=",
-    "meta",
-    "op",
-    "params",
-    "replace",
-    "timeout=",
-    "update",
-];
+/// Keywords that may follow a command.
+const KEYWORDS: &[&str] = &["changed", "replace", "update", "xml"];
 
 /// Keywords that begin a part of a `primitive`.
 const PARTS: &[&str] = &["params", "meta", "op", "utilization"];
@@ -164,6 +152,18 @@ impl Statements {
         all
     }
 
+    /// Returns the names for a word in capitals of the grammar.
+    fn of_kind(&self, kind: &str) -> Vec<String> {
+        match kind {
+            "AGENT" => self.agents(),
+            "RESOURCE" => self.cib.resource_ids(),
+            "NODE" => self.cib.nodes.iter().map(|node| node.name.clone()).collect(),
+            "TEMPLATE" => self.cib.templates().map(|template| template.id.clone()).collect(),
+            "OBJECT" => objects(&self.cib).into_iter().map(|(name, _)| name).collect(),
+            _ => Vec::new(),
+        }
+    }
+
     /// Returns keywords and the names of all objects.
     fn names(&self) -> Vec<String> {
         let names = objects(&self.cib).into_iter().map(|(name, _)| name);
@@ -173,16 +173,26 @@ impl Statements {
 
 impl Completion for Statements {
     fn candidates(&self, before: &[&str], word: &str) -> Vec<String> {
-        match before {
+        let syntax = before.first().and_then(|keyword| grammar::statement(keyword));
+        let mut all = match before {
             [] | ["help"] => verbs::names(),
-            ["primitive", _] => self.agents(),
-            ["primitive", _, agent, rest @ ..] => self.primitive(agent, rest, word),
+            ["primitive" | "rsc_template", _, agent, rest @ ..] => {
+                self.primitive(agent, rest, word)
+            }
             ["property", ..] => {
                 properties::values().flat_map(|(name, values)| pair(name, &values, word)).collect()
             }
             ["get_property", ..] => properties::names(),
+            _ if syntax.is_some() => Vec::new(),
             _ => self.names(),
-        }
+        };
+        let next = syntax
+            .into_iter()
+            .flat_map(|syntax| syntax.next(&before[1..], &|kind| self.of_kind(kind)));
+        // What is offered with its values is not offered again.
+        let valued = word.contains('=') && all.iter().any(|known| known.starts_with(word));
+        all.extend(next.filter(|_| !valued));
+        all
     }
 
     fn about(&self, before: &[&str], candidate: &str) -> Option<String> {

@@ -6,16 +6,15 @@
 use crate::args::ConfigureArgs;
 use crate::commit::{NewConfiguration, commit};
 use crate::completion::Statements;
-use crate::decode::read_text;
 use crate::fail::Fail;
-use crate::named::statements;
 use crate::shell::Shell;
 use crate::source::{Input, Source};
 use crate::wait::wait_if_asked;
-use crate::{edit, help, properties, ra, running, temporary, text_file, verbs, volume};
+use crate::{edit, help, properties, ra, running, select, text_file, verbs, volume};
 use crm_core::check::Spans;
 use crm_core::cib::Cib;
-use crm_core::text::{Event, Session, Verb, objects, show, show_object};
+use crm_core::temporary;
+use crm_core::text::{Event, Session, Verb, objects};
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::Path;
@@ -67,14 +66,14 @@ fn carry_out(shell: &mut Shell<'_>, args: &ConfigureArgs) -> Result<(), Fail> {
     }
     if args.words.first().is_some_and(|w| w == "show") && args.file.is_none() {
         let (_, cib) = shell.daemon.cib()?;
-        let changed: &[String] = &[];
-        return show_objects(shell, &cib, changed, args.words.get(1..).unwrap_or_default());
+        let words: Vec<&str> = args.words.iter().skip(1).map(String::as_str).collect();
+        return select::text(&cib, &cib, &words).map(|text| shell.ui.data(&text));
     }
     if !args.words.is_empty() {
         return one_shot(shell, &args.words);
     }
     let mut source = match &args.file {
-        Some(path) => Source::file(path)?,
+        Some(path) => Source::file(shell.ui, path)?,
         None => Source::stdin()?,
     };
     level(shell, &mut source).map(|_| ())
@@ -191,6 +190,10 @@ impl Level {
                 return Ok(next);
             }
         }
+        // At a terminal, a group of primitives that do not exist is an error at once.
+        if self.interactive && !self.session.incomplete() {
+            self.end(shell)?;
+        }
         Ok(Next::Stay)
     }
 
@@ -243,12 +246,7 @@ impl Level {
             "quit" | "bye" | "exit" => return Ok(Next::Quit),
             "end" | "up" | "back" | "cd" => return Ok(Next::Up),
             "show" => {
-                let changed: Vec<String> =
-                    crm_core::diff::diff(self.session.base(), self.session.cib())
-                        .iter()
-                        .map(|c| c.object().to_owned())
-                        .collect();
-                show_objects(shell, self.session.cib(), &changed, &verb.args)?;
+                shell.ui.data(&select::text(self.session.base(), self.session.cib(), &words)?);
             }
             "commit" => self.commit_verb(shell, &words)?,
             "verify" | "validate-all" => self.verify(shell)?,
@@ -263,7 +261,9 @@ impl Level {
             "edit" | "filter" => {
                 let change = if verb.name == "edit" { edit::edit } else { edit::filter };
                 change(shell, &mut self.session, &words)?;
-                self.difference(shell);
+                if self.interactive || verb.name == "edit" {
+                    self.difference(shell);
+                }
             }
             "graph" => crate::graph::run(shell, self.session.cib(), &words)?,
             "get_property" => properties::get(shell, self.session.cib(), &words)?,
@@ -313,6 +313,12 @@ impl Level {
     fn commit_verb(&mut self, shell: &mut Shell<'_>, words: &[&str]) -> Result<(), Fail> {
         match words {
             [] => self.commit(shell),
+            ["--confirm", time, rest @ ..] | [rest @ .., "--confirm", time] => {
+                shell.options.trial_ms = Some(crate::args::trial_ms(time).map_err(Fail::refused)?);
+                let done = self.commit_verb(shell, rest);
+                shell.options.trial_ms = None;
+                done
+            }
             ["--force" | "-F" | "force"] => {
                 let before = std::mem::replace(&mut self.force, true);
                 let done = self.commit(shell);
@@ -321,7 +327,7 @@ impl Level {
             }
             _ => Err(Fail::with_remedy(
                 format!("`commit {}` is not supported", words.join(" ")),
-                "use `commit` or `commit --force`; if the configuration has changed meanwhile, `refresh` and make the change again",
+                "commit [--force] [--confirm TIME]",
             )),
         }
     }
@@ -406,7 +412,7 @@ impl Level {
     }
 
     fn load(&mut self, shell: &mut Shell<'_>, words: &[&str]) -> Result<(), Fail> {
-        let (method, file) = match words {
+        let (method, file) = match words.strip_prefix(&["xml"]).unwrap_or(words) {
             [method @ ("update" | "replace" | "push"), file] => (*method, *file),
             _ => {
                 return Err(Fail::with_remedy(
@@ -415,23 +421,19 @@ impl Level {
                 ));
             }
         };
-        let text = read_text(Path::new(file))?;
-        let catalog = (shell.hooks.agent_catalog)();
-        let before = self.session.cib().clone();
-        if method == "update" {
-            text_file::load_update(file, &text, &mut self.session, catalog)?;
-        } else {
-            text_file::load_replace(file, &text, &mut self.session, catalog)?;
-        }
-        let mut cib = self.session.cib().clone();
-        text_file::fill_in(self.session.base(), &mut cib)?;
-        shell.ui.say(&temporary::keep(&before, &mut cib));
+        let (files, before) = (text_file::texts(shell, &[file.into()])?, self.session.cib());
+        // A volume that the session has deleted is still the same volume.
+        let mut known = before.clone();
+        let deleted =
+            self.session.base().volumes.iter().filter(|v| before.volume(&v.name).is_none());
+        known.volumes.extend(deleted.cloned());
+        let (cib, spans) =
+            text_file::whole(shell, &files, &known, (method == "update").then_some(before))?;
         // A file without any resource is treated like `erase`: what runs is protected.
         if !cib.resources.is_empty() {
-            let names = objects(&before).into_iter().map(|(name, _)| name);
-            self.left_out.extend(names.filter(|name| show_object(&cib, name).is_none()));
+            let names = |cib| BTreeSet::from_iter(objects(cib).into_iter().map(|(name, _)| name));
+            self.left_out.extend(&names(before) - &names(&cib));
         }
-        let spans = self.session.spans().clone();
         self.session.replace(cib, spans);
         Ok(())
     }
@@ -445,8 +447,7 @@ impl Level {
         let yaml = Path::new(file).extension().is_some_and(|e| e == "yaml" || e == "yml");
         let text = match (ids, yaml) {
             ([], true) => crm_core::yaml::to_yaml(&cib),
-            ([], false) => show(&cib),
-            (ids, _) => statements(&cib, ids.iter().copied())?,
+            (ids, _) => select::text(self.session.base(), &cib, ids)?,
         };
         if *file == "-" {
             shell.ui.data(&text);
@@ -504,42 +505,6 @@ fn explain(shell: &mut Shell<'_>, word: Option<&String>) -> Result<(), Fail> {
             let why = format!("there is no statement or command `{word}`");
             Fail::with_remedy(why, "crm configure help")
         })?,
-    };
-    shell.ui.data(&text);
-    Ok(())
-}
-
-/// Prints `show [ID.. | changed]`.
-fn show_objects(
-    shell: &mut Shell<'_>,
-    cib: &Cib,
-    changed: &[String],
-    words: &[String],
-) -> Result<(), Fail> {
-    let text = match words {
-        [] => show(cib),
-        [word] if word == "changed" => {
-            let there =
-                changed.iter().map(String::as_str).filter(|id| show_object(cib, id).is_some());
-            statements(cib, there)?
-        }
-        [word, ..] if word == "xml" => {
-            return Err(Fail::with_remedy(
-                "`show xml` is not supported",
-                "`crm export` prints YAML",
-            ));
-        }
-        [word] if word.starts_with("type:") => {
-            let (all, mut wanted) = (show(cib), false);
-            let lines = all.split_inclusive('\n').filter(|line| {
-                if !line.starts_with(char::is_whitespace) {
-                    wanted = line.split(' ').next() == word.strip_prefix("type:");
-                }
-                wanted
-            });
-            lines.collect()
-        }
-        ids => statements(cib, ids.iter().map(String::as_str))?,
     };
     shell.ui.data(&text);
     Ok(())

@@ -1,7 +1,9 @@
 //! Reads files as text, as people and other programs have saved them.
 
 use crate::fail::Fail;
+use crate::ui::Ui;
 use anyhow::Context;
+use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 use std::io::Read;
 use std::path::Path;
 
@@ -13,14 +15,14 @@ pub(crate) fn name_of(path: &Path) -> String {
     if path.as_os_str() == "-" { "<stdin>".to_owned() } else { path.display().to_string() }
 }
 
-/// Reads a whole text file without its byte order mark; `-` is standard input. A missing file, and
-/// one that is no text, is a refusal (exit code 1) and not a failure.
-pub(crate) fn read_text(path: &Path) -> Result<String, Fail> {
+/// Largest size of a file after unpacking, in bytes.
+const UNPACKED_MAX: u64 = 1 << 30;
+
+/// Reads a whole text file, with line feeds as line ends; `-` is standard input. A missing file,
+/// and one that is no text, is a refusal (exit code 1) and not a failure.
+pub(crate) fn read_text(ui: &mut Ui, path: &Path) -> Result<String, Fail> {
     let name = name_of(path);
-    let bytes = read(path)?;
-    packed(&name, &bytes)?;
-    let text = text(&name, bytes)?;
-    Ok(text.strip_prefix(BYTE_ORDER_MARK).map(str::to_owned).unwrap_or(text))
+    Ok(cleaned(text(ui, &name, unpacked(&name, read(path)?)?)?))
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, Fail> {
@@ -35,31 +37,101 @@ fn read(path: &Path) -> Result<Vec<u8>, Fail> {
     })
 }
 
-/// Refuses compressed files, such as Pacemaker's saved inputs (`pe-input-0.bz2`), and names the
-/// tool that unpacks them.
-fn packed(name: &str, bytes: &[u8]) -> Result<(), Fail> {
-    let kinds: [(&[u8], &str, &str); 4] = [
-        (b"BZh", "bzip2", "bzcat"),
-        (b"\x1f\x8b", "gzip", "zcat"),
-        (b"\xfd7zXZ", "xz", "xzcat"),
-        (b"\x28\xb5\x2f\xfd", "zstd", "zstdcat"),
-    ];
-    let Some((_, kind, tool)) = kinds.iter().find(|(magic, ..)| bytes.starts_with(magic)) else {
-        return Ok(());
+/// Unpacks a compressed file, such as Pacemaker's saved inputs (`pe-input-0.bz2`).
+fn unpacked(name: &str, bytes: Vec<u8>) -> Result<Vec<u8>, Fail> {
+    let reader: Box<dyn Read> = match bytes.as_slice() {
+        all @ [b'B', b'Z', b'h', ..] => Box::new(bzip2::read::MultiBzDecoder::new(all)),
+        all @ [0x1f, 0x8b, ..] => Box::new(flate2::read::MultiGzDecoder::new(all)),
+        all @ [0xfd, b'7', b'z', b'X', b'Z', ..] => Box::new(lzma_rust2::XzReader::new(all, true)),
+        [0x28, 0xb5, 0x2f, 0xfd, ..] => {
+            return Err(Fail::with_remedy(
+                format!("{name}: the file is compressed with zstd"),
+                "`zstdcat FILE >NEW` unpacks it",
+            ));
+        }
+        _ => return Ok(bytes),
     };
-    let why = format!("{name}: the file is compressed with {kind}");
-    Err(Fail::with_remedy(why, format!("`{tool} FILE >NEW` unpacks it")))
+    let (mut out, mut reader) = (Vec::new(), reader.take(UNPACKED_MAX));
+    match reader.read_to_end(&mut out) {
+        Ok(_) if reader.limit() > 0 => Ok(out),
+        Ok(_) => {
+            Err(Fail::refused(format!("{name} unpacks to 1 GiB or more: it is no configuration")))
+        }
+        Err(error) => Err(Fail::with_remedy(
+            format!("cannot unpack {name}: {error}"),
+            "the file is damaged or cut off: copy it again",
+        )),
+    }
 }
 
-fn text(name: &str, bytes: Vec<u8>) -> Result<String, Fail> {
-    String::from_utf8(bytes).map_err(|error| {
-        let upto = error.utf8_error().valid_up_to();
-        let before = String::from_utf8_lossy(&error.as_bytes()[..upto]).into_owned();
-        let line = before.matches('\n').count() + 1;
-        let column = before.rsplit('\n').next().map_or(0, |l| l.chars().count()) + 1;
-        let wide = matches!(error.as_bytes(), [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
-        let (is, from) = if wide { (", it is UTF-16", "utf16") } else { ("", "latin1") };
-        let why = format!("{name}:{line}:{column}: this is not UTF-8{is}");
-        Fail::with_remedy(why, format!("`iconv -f {from} -t utf8 FILE >NEW` converts it"))
+/// Returns the encoding that the beginning of a file shows.
+fn marked(bytes: &[u8]) -> Option<&'static Encoding> {
+    match bytes {
+        [0xff, 0xfe, ..] | [1..=255, 0, ..] => Some(UTF_16LE),
+        [0xfe, 0xff, ..] | [0, 1..=255, ..] => Some(UTF_16BE),
+        [0xef, 0xbb, 0xbf, ..] => Some(UTF_8),
+        _ => None,
+    }
+}
+
+/// Returns the encoding of a file that is not UTF-8: the one that XML declares, or a guess.
+fn legacy(ui: &mut Ui, name: &str, bytes: &[u8]) -> &'static Encoding {
+    let head = bytes.strip_prefix(b"<?xml").and_then(|rest| rest.split(|b| *b == b'>').next());
+    let declared =
+        head.and_then(|head| Encoding::for_label(head.split(|b| b"\"'".contains(b)).nth(3)?));
+    declared.filter(|encoding| encoding.output_encoding() != UTF_8).unwrap_or_else(|| {
+        // Single accented letters are too little for the detector. Other scripts have whole words.
+        let words = bytes.windows(3).any(|three| three.iter().all(|byte| !byte.is_ascii()));
+        let mut detector = chardetng::EncodingDetector::new();
+        detector.feed(if words { bytes } else { &[] }, true);
+        let guess = if words { detector.guess(None, false) } else { WINDOWS_1252 };
+        let line = bytes.iter().take_while(|byte| byte.is_ascii()).filter(|byte| **byte == b'\n').count() + 1;
+        ui.say(&format!("note: {name}:{line}: this is not UTF-8, so it is read as {}; if that is wrong, convert the file with `iconv`", guess.name()));
+        guess
     })
+}
+
+fn text(ui: &mut Ui, name: &str, mut bytes: Vec<u8>) -> Result<String, Fail> {
+    let encoding = match marked(&bytes) {
+        Some(encoding) => encoding,
+        None if bytes.contains(&0) => UTF_8,
+        None => {
+            bytes = match String::from_utf8(bytes) {
+                Ok(text) => return Ok(text),
+                Err(error) => error.into_bytes(),
+            };
+            legacy(ui, name, &bytes)
+        }
+    };
+    let (text, broken) = encoding.decode_with_bom_removal(&bytes);
+    let Some((before, _)) = text.split_once(|c| c == '\0' || (broken && c == '\u{fffd}')) else {
+        return Ok(text.into_owned());
+    };
+    let line = before.matches('\n').count() + 1;
+    let column = before.rsplit('\n').next().map_or(0, |l| l.chars().count()) + 1;
+    Err(Fail::with_remedy(
+        format!("{name}:{line}:{column}: this is no text in {}", encoding.name()),
+        "name a text file, and save it as UTF-8",
+    ))
+}
+
+/// Removes what other systems, terminals and web pages leave in a text: other line ends, colour
+/// codes, and no-break spaces in the indentation and after a key.
+fn cleaned(mut text: String) -> String {
+    const RULES: [(char, &str, &str); 4] = [
+        ('\r', r"\r+\n|\r", "\n"),
+        ('\u{1b}', r"\x1b(\[[0-9;]*[mK]\x0f?|\(B)", ""),
+        ('\u{1a}', r"\x1a\n?$", ""),
+        ('\u{a0}', r"(?m)^[- \u{a0}]*([A-Za-z0-9_$.-]+:[ \u{a0}]+)?", " "),
+    ];
+    for (sign, pattern, with) in RULES {
+        if text.contains(sign) {
+            let pattern = regex::Regex::new(pattern).expect("the patterns above are valid");
+            let new = |found: &regex::Captures<'_>| {
+                if with == " " { found[0].replace(sign, with) } else { with.to_owned() }
+            };
+            text = pattern.replace_all(&text, new).into_owned();
+        }
+    }
+    text
 }

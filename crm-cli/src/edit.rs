@@ -3,14 +3,11 @@
 
 use crate::commit::check;
 use crate::fail::Fail;
-use crate::named::statements;
 use crate::random;
 use crate::shell::Shell;
 use crate::text_file::{fill_in, rebuild, refuse};
 use crm_core::check::{Diagnostic, Severity};
-use crm_core::cib::Cib;
-use crm_core::diff::Change;
-use crm_core::text::{Session, StatementKind, objects, parse, show, show_object};
+use crm_core::text::{Session, StatementKind, listed, parse, show_object};
 use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions};
 use std::io::{self, IsTerminal, Write};
@@ -26,14 +23,12 @@ struct Chosen {
 }
 
 impl Chosen {
-    /// Chooses objects by id. Without ids, all are chosen.
-    fn new(cib: &Cib, ids: &[&str]) -> Result<Self, Fail> {
-        if ids.is_empty() {
-            let ids = objects(cib).into_iter().map(|(id, _)| id).collect();
-            return Ok(Self { ids, text: show(cib) });
-        }
-        let text = statements(cib, ids.iter().copied())?;
-        Ok(Self { ids: ids.iter().map(|id| (*id).to_owned()).collect(), text })
+    fn new(session: &Session, words: &[&str]) -> Result<Self, Fail> {
+        let all = crate::select::objects(session.base(), session.cib(), words)?;
+        Ok(Self {
+            text: all.iter().map(ToString::to_string).collect(),
+            ids: all.into_iter().map(|o| o.key).collect(),
+        })
     }
 }
 
@@ -43,21 +38,16 @@ pub(crate) fn edit(shell: &mut Shell<'_>, session: &mut Session, ids: &[&str]) -
     if editor.is_empty() {
         return Err(Fail::with_remedy("no editor is set", "EDITOR=vi crm configure edit"));
     }
-    let changes = crm_core::diff::diff(session.base(), session.cib());
-    let exists = |id: &&str| show_object(session.cib(), id).is_some();
-    let changed: Vec<&str> = changes.iter().map(Change::object).filter(exists).collect();
-    let ids = match ids {
-        [word @ "xml", ..] if !exists(word) => {
-            return Err(Fail::with_remedy(
-                "`edit xml` is not supported",
-                "`edit ID`, or `cibadmin`",
-            ));
-        }
-        ["changed"] if changed.is_empty() => return Err(Fail::refused("no object has changed")),
-        ["changed"] => &changed,
-        ids => ids,
-    };
-    let chosen = Chosen::new(session.cib(), ids)?;
+    if ids.first() == Some(&"xml") && show_object(session.cib(), "xml").is_none() {
+        return Err(Fail::with_remedy(
+            "`edit xml` is not supported",
+            "`save xml FILE`, then `load replace FILE`",
+        ));
+    }
+    let chosen = Chosen::new(session, ids)?;
+    if ids == ["changed"] && chosen.ids.is_empty() {
+        return Err(Fail::refused("no object has changed"));
+    }
     let draft = Draft::new(&chosen.text)?;
     let edited = run_editor(&editor, &draft.0).and_then(|()| draft.text());
     let text = match edited {
@@ -95,7 +85,7 @@ pub(crate) fn filter(
     let Some((program, ids)) = words.split_first() else {
         return Err(Fail::with_remedy("`filter` needs a program", "filter PROGRAM [ID..]"));
     };
-    let chosen = Chosen::new(session.cib(), ids)?;
+    let chosen = Chosen::new(session, ids)?;
     let text = chosen.text.replace(" \\\n\t", " ");
     let draft = Draft::new(&text)?;
     let filtered = run_filter(program, &draft.0);
@@ -191,25 +181,20 @@ fn replace(
             wrong.push(Diagnostic::new(Severity::Error, "CRM0002", Some(&verb.place), why));
         }
     }
-    let others = objects(session.cib()).into_iter().filter(|(id, _)| !chosen.ids.contains(id));
-    let others: String = others.map(|(_, text)| text + "\n").collect();
+    let others =
+        listed(session.cib()).into_iter().filter(|object| !chosen.ids.contains(&object.key));
+    let others: String = others.map(|object| object.to_string()).collect();
     let (others, unreadable) = parse("<configuration>", &others);
     all.extend(others);
     wrong.extend(unreadable);
-    let before = (session.cib().clone(), session.spans().clone());
-    rebuild(all, wrong, session, (shell.hooks.agent_catalog)())?;
-    let checked = complete(shell, session);
-    if checked.is_err() {
-        session.replace(before.0, before.1);
-    }
-    checked
-}
-
-/// Fills in what the new text leaves out, and refuses new errors.
-fn complete(shell: &Shell<'_>, session: &mut Session) -> Result<(), Fail> {
-    let (mut cib, spans) = (session.cib().clone(), session.spans().clone());
-    fill_in(session.base(), &mut cib)?;
-    let errors = check(shell, session.base(), &cib, &spans).errors;
+    let (mut cib, spans) = rebuild(all, wrong, session.cib(), (shell.hooks.agent_catalog)())?;
+    // Nodes that the session has deleted return with the commit.
+    fill_in(
+        &crm_core::cib::Cib { nodes: session.cib().nodes.clone(), ..session.base().clone() },
+        &mut cib,
+    )?;
+    // Errors that the session had before are left to `commit`.
+    let errors = check(shell, session.cib(), &cib, &spans).errors;
     if !errors.is_empty() {
         return Err(refuse(&errors));
     }

@@ -81,13 +81,16 @@ fn constraint(drawn: &Constraint) -> String {
     let id = drawn.id();
     let (from, to, sets, label, style) = match drawn {
         Constraint::Location(c) => {
-            let (LocationTarget::Resource(from) | LocationTarget::Pattern(from)) = &c.target;
-            return edge(
-                from,
-                &format!("node {}", c.node),
-                &format!("{id}: {}", c.score),
-                "dotted",
-            );
+            let from = if let LocationTarget::Pattern(p) = &c.target {
+                vec![p.as_str()]
+            } else {
+                drawn.resources()
+            };
+            let (to, label) = match c.rules.is_empty() {
+                true => (format!("node {}", c.node), format!("{id}: {}", c.score)),
+                false => (format!("rules of {id}"), id.to_owned()),
+            };
+            return from.iter().map(|from| edge(from, &to, &label, "dotted")).collect();
         }
         Constraint::Colocation(c) => {
             (&c.rsc, &c.with, &c.sets, format!("{id}: {}", c.score), "dashed")

@@ -72,13 +72,13 @@ fn leaf(path: &[&str]) -> bool {
 #[test]
 fn help_after_any_word_of_a_configure_statement_changes_nothing() {
     let mut bed = busy();
-    for word in crm_core::check::STATEMENTS.iter().chain(crm_core::check::VERBS) {
+    for word in crm_core::text::grammar::names().chain(crm_core::check::VERBS.iter().copied()) {
         let shows = if crate::verbs::instead(word).is_some() { "Instead:" } else { "Usage: " };
         for help in ["--help", "-h"] {
             only_help(&mut bed, &["configure", word, help], shows);
             only_help(&mut bed, &["configure", word, "fs_nfs", help], shows);
             only_help(&mut bed, &["configure", word, help, "fs_nfs"], shows);
-            if *word == "configure" {
+            if word == "configure" {
                 continue; // What follows it is the statement.
             }
             // In a session and as one quoted word the text itself has the question.

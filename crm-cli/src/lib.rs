@@ -3,6 +3,8 @@
 
 mod abbreviations;
 mod admin;
+mod adopt;
+mod apply;
 mod args;
 mod attributes;
 mod audit;
@@ -13,12 +15,14 @@ mod commit;
 mod complete_words;
 mod completion;
 mod configure;
+mod convert;
 mod crash_test;
 mod create;
 mod decode;
 mod doctor;
 mod edit;
 mod events;
+mod explain;
 mod fail;
 mod fence;
 mod fence_setup;
@@ -39,6 +43,7 @@ mod networks;
 mod node;
 mod offline;
 mod own_address;
+mod plan;
 mod preview;
 mod prompt;
 mod properties;
@@ -50,20 +55,23 @@ mod report;
 mod resource;
 mod running;
 mod scene;
+mod select;
 mod services;
 mod shadow;
 mod shell;
 mod simulate;
 mod source;
 mod status;
-mod temporary;
 mod text_file;
+mod ticket;
 mod ui;
 mod unknown;
 mod verbs;
+mod versions;
 mod volume;
 mod wait;
 mod why;
+mod xml_file;
 
 #[cfg(test)]
 mod fake_machine;
@@ -76,7 +84,11 @@ mod running_test;
 #[cfg(test)]
 mod session_test;
 #[cfg(test)]
+mod temporary_test;
+#[cfg(test)]
 mod test_bed;
+#[cfg(test)]
+mod workflow_test;
 
 /// What `crm status` shows, for tools that write it in other formats.
 pub mod view {

@@ -96,6 +96,7 @@ fn file(agent: &AgentName) -> String {
 /// Returns whether the location constraints allow a primitive on a node: none forbids it there, and
 /// in an opt-in cluster at least one names the node.
 fn is_allowed(cib: &Cib, primitive: &str, node: &str) -> bool {
+    let cib = &*cib.evaluated(crm_core::xml::Facts::default());
     let contains = |id: &str| {
         let resource = cib.resource(id);
         id == primitive || resource.is_some_and(|r| r.primitive(primitive).is_some())
@@ -103,6 +104,7 @@ fn is_allowed(cib: &Cib, primitive: &str, node: &str) -> bool {
     let applies = |l: &&Location| {
         let target = match &l.target {
             LocationTarget::Resource(id) => contains(id),
+            LocationTarget::Sets(_) => false,
             LocationTarget::Pattern(pattern) => {
                 let top = cib.top_of(primitive);
                 matches(pattern).zip(top).is_some_and(|(fits, top)| fits(top.id()).is_some())

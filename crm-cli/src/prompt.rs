@@ -11,8 +11,8 @@ use crate::status::print;
 use crate::unknown::usage;
 use crate::wait::wait_if_asked;
 use crate::{
-    audit, cluster, configure, fence, fence_setup, fence_test, help, node, offline, ra, resource,
-    shadow, simulate, volume, why,
+    apply, audit, cluster, configure, convert, explain, fence, fence_setup, fence_test, help, node,
+    offline, plan, ra, resource, shadow, simulate, ticket, versions, volume, why,
 };
 use clap::{CommandFactory, Parser};
 use std::ffi::OsString;
@@ -49,6 +49,10 @@ fn on_shadow(shell: &mut Shell<'_>, name: &str, command: Cmd) -> Result<(), Fail
     match command {
         Cmd::Cib(_)
         | Cmd::Ra(_)
+        | Cmd::Convert(_)
+        | Cmd::Import(_)
+        | Cmd::Explain { .. }
+        | Cmd::Schema
         | Cmd::Log { .. }
         | Cmd::History(_)
         | Cmd::Events { .. }
@@ -56,6 +60,7 @@ fn on_shadow(shell: &mut Shell<'_>, name: &str, command: Cmd) -> Result<(), Fail
         Cmd::Configure(_)
         | Cmd::Apply(_)
         | Cmd::Export
+        | Cmd::Plan(_)
         | Cmd::Diff { .. }
         | Cmd::Lint { .. }
         | Cmd::Verify { .. }
@@ -95,14 +100,27 @@ fn dispatch(shell: &mut Shell<'_>, command: Cmd) -> Result<(), Fail> {
         Cmd::Cluster(command) => cluster::run(shell, command),
         Cmd::Ra(command) => ra::run(shell, command),
         Cmd::Cib(command) => shadow::run(shell, command),
-        Cmd::Apply(args) => offline::apply(shell, &args),
+        Cmd::Apply(args) => apply::run(shell, &args),
+        Cmd::Plan(args) => plan::run(shell, &args).map_err(plan::as_refusal),
+        Cmd::Drift { files } => plan::drift(shell, &files).map_err(plan::as_refusal),
+        Cmd::Adopt(command) => crate::adopt::run(shell, command),
+        Cmd::Confirm => versions::confirm(shell),
+        Cmd::Undo { version, how } => versions::undo(shell, version, how),
+        Cmd::Revert { version, how } => versions::revert(shell, version, how),
+        Cmd::Convert(args) => convert::run(shell, args),
+        Cmd::Import(args) => convert::import(shell, &args),
+        Cmd::Explain { word } => explain::run(shell, &word),
+        Cmd::Schema => shell.json(&crm_core::yaml::schema()),
+        Cmd::Site(crate::args::SiteCmd::Ticket { verb, ticket }) => {
+            ticket::run(shell, verb, &ticket)
+        }
         Cmd::Export => offline::export(shell),
-        Cmd::Diff { file } => offline::difference(shell, &file),
+        Cmd::Diff { file, other } => plan::difference(shell, &file, other),
         Cmd::Lint { file } => offline::lint(shell, file),
         Cmd::Verify { file } => offline::verify(shell, file),
         Cmd::Why(args) => why::run(shell, &args),
         Cmd::Audit(args) => audit::run(shell, &args),
-        Cmd::Log { version, output } => offline::log(shell, version, output),
+        Cmd::Log { version, output } => versions::log(shell, version, output),
         Cmd::History(command) => crate::history::run(shell, command),
         Cmd::Events { follow } => crate::events::run(shell, follow),
         Cmd::Simulate(args) => simulate::run(shell, &args),
@@ -118,7 +136,7 @@ pub(crate) fn interactive(shell: &mut Shell<'_>) -> Result<(), Fail> {
 
 /// Reads commands from a file.
 pub(crate) fn script(shell: &mut Shell<'_>, path: &Path) -> Result<(), Fail> {
-    let mut source = Source::file(path)?;
+    let mut source = Source::file(shell.ui, path)?;
     lines(shell, &mut source)
 }
 

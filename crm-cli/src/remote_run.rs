@@ -14,7 +14,7 @@ use std::sync::mpsc::{self, Sender};
 use std::thread;
 
 /// Options of ssh and scp: ask no questions, and do not wait long for a member that is off.
-const OPTIONS: [&str; 4] = ["-o", "BatchMode=yes", "-o", "ConnectTimeout=10"];
+pub(crate) const OPTIONS: [&str; 4] = ["-o", "BatchMode=yes", "-o", "ConnectTimeout=10"];
 
 /// A program that runs on this machine and acts on one member.
 #[derive(Debug)]
@@ -59,7 +59,7 @@ pub(crate) fn copy(shell: &mut Shell<'_>, file: &Path, only: &[String]) -> Resul
 
 /// Returns the chosen members, each with the host of its address. By default all of them, without
 /// this one unless `here` is set.
-fn members(
+pub(crate) fn members(
     shell: &mut Shell<'_>,
     only: &[String],
     here: bool,

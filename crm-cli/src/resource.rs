@@ -22,15 +22,29 @@ use crm_core::store::Edit;
 use values::Kind;
 
 /// Carries out one command.
-pub(crate) fn run(shell: &mut Shell<'_>, command: ResourceCmd) -> Result<(), Fail> {
+pub(crate) fn run(shell: &mut Shell<'_>, mut command: ResourceCmd) -> Result<(), Fail> {
+    use ResourceCmd::{Demote, Manage, Promote, Restart, Start, Stop, Unmanage};
+    if let Start(args) | Stop(args) | Restart(args) | Promote(args) | Demote(args) | Manage(args)
+    | Unmanage(args) = &mut command
+    {
+        // A tag stands for its resources.
+        let (_, cib) = shell.daemon.cib()?;
+        let members = |id: String| match cib.tags().find(|(tag, _)| **tag == id) {
+            Some((_, members)) => {
+                members.iter().filter(|id| cib.top_of(id).is_some()).cloned().collect()
+            }
+            None => vec![id],
+        };
+        args.resources = args.resources.drain(..).flat_map(members).collect();
+    }
     match command {
-        ResourceCmd::Start(args) => role(shell, &args, "start", "Started"),
-        ResourceCmd::Stop(args) => role(shell, &args, "stop", "Stopped"),
-        ResourceCmd::Promote(args) => role(shell, &args, "promote", "Promoted"),
-        ResourceCmd::Demote(args) => role(shell, &args, "demote", "Unpromoted"),
-        ResourceCmd::Manage(args) => managed(shell, &args, "manage", "true"),
-        ResourceCmd::Unmanage(args) => managed(shell, &args, "unmanage", "false"),
-        ResourceCmd::Restart(args) => restart(shell, &args),
+        Start(args) => role(shell, &args, "start", "Started"),
+        Stop(args) => role(shell, &args, "stop", "Stopped"),
+        Promote(args) => role(shell, &args, "promote", "Promoted"),
+        Demote(args) => role(shell, &args, "demote", "Unpromoted"),
+        Manage(args) => managed(shell, &args, "manage", "true"),
+        Unmanage(args) => managed(shell, &args, "unmanage", "false"),
+        Restart(args) => restart(shell, &args),
         ResourceCmd::Maintenance { resource, on, wait } => {
             maintenance(shell, &resource, on.unwrap_or(true), wait)
         }

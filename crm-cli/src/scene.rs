@@ -5,8 +5,9 @@ use crate::args::{Decider, FileFormat, SceneArgs};
 use crate::decode::{name_of, read_text};
 use crate::fail::Fail;
 use crate::shell::Shell;
-use crate::text_file::{is_yaml, refuse, scene_text};
-use crm_core::check::{Diagnostic, Place, Severity};
+use crate::text_file::{format_of, refuse, scene_text};
+use crate::xml_file::findings;
+use crm_core::check::{Diagnostic, Severity};
 use crm_core::cib::{Cib, Node};
 use crm_core::status::{NodeStatus, Status};
 use crm_core::store::State;
@@ -58,6 +59,7 @@ pub(crate) fn load(shell: &mut Shell<'_>, args: &SceneArgs, extent: Extent) -> R
             let read = file(shell, path, how, at.unwrap_or_else(crm_host::wall_ms))?;
             let (mut document, warnings, format) = read;
             name_nodes(&mut document, args)?;
+            document.rules.utc_offset_s = crate::clock::offset_s(document.now_ms, &shell.zone);
             (document, mind(shell, args.decider, format), warnings)
         }
         None if args.decider.is_some() => {
@@ -196,11 +198,6 @@ fn mind(shell: &mut Shell<'_>, chosen: Option<Decider>, format: FileFormat) -> M
     mind
 }
 
-/// Returns whether a text is XML.
-pub(crate) fn is_xml(text: &str) -> bool {
-    text.trim_start().starts_with('<')
-}
-
 /// Reads a CIB in XML. Also returns the warnings about it, which have been printed.
 pub(crate) fn from_xml(
     shell: &mut Shell<'_>,
@@ -225,33 +222,25 @@ fn file(
     now_ms: u64,
 ) -> Result<(Document, Vec<String>, FileFormat), Fail> {
     let name = name_of(path);
-    let text = read_text(path)?;
+    let text = read_text(shell.ui, path)?;
     let text = text.as_str();
     if text.trim().is_empty() {
         let remedy =
             "a CIB in XML (cibadmin -Q), crm text (crm configure show) or YAML (crm export)";
         return Err(Fail::with_remedy(format!("{name}:1:1: the file is empty"), remedy));
     }
-    let format = format.unwrap_or_else(|| {
-        if is_xml(text) {
-            FileFormat::Xml
-        } else if is_yaml(path, text) {
-            FileFormat::Yaml
-        } else {
-            FileFormat::Crm
-        }
-    });
+    let format = format.unwrap_or_else(|| format_of(&name, text));
     if format == FileFormat::Xml {
         let (document, warnings) = from_xml(shell, path, text, now_ms)?;
         return Ok((document, warnings, format));
     }
-    let (cib, found) = scene_text(shell, (&name, text), format == FileFormat::Yaml, named)?;
+    let (cib, found) = scene_text(shell, (&name, text), format, named)?;
     let warnings = warn(shell, &found, found.len());
     Ok((started(cib, now_ms), warnings, format))
 }
 
 /// Returns a document in which all nodes are up and nothing runs.
-fn started(cib: Cib, now_ms: u64) -> Document {
+pub(crate) fn started(cib: Cib, now_ms: u64) -> Document {
     let names = || cib.nodes.iter().map(|n| n.name.clone());
     let status = Status {
         nodes: names().map(|name| (name, NodeStatus::default())).collect(),
@@ -284,43 +273,6 @@ fn name_nodes(document: &mut Document, args: &SceneArgs) -> Result<(), Fail> {
     let now_ms = document.now_ms;
     *document = started(std::mem::take(&mut document.cib), now_ms);
     Ok(())
-}
-
-/// Converts a problem of the XML reader to the common format of diagnostics.
-fn diagnostic(
-    severity: Severity,
-    name: &str,
-    lines: &[&str],
-    problem: &xml::Problem,
-) -> Diagnostic {
-    let number = usize::try_from(problem.line).unwrap_or(1).max(1);
-    let line = lines.get(number - 1).copied().unwrap_or_default();
-    let column = usize::try_from(problem.column).unwrap_or(1).max(1);
-    // Of a long line, only the part around the problem is shown. Some documents are a single line.
-    let cut = if line.chars().nth(LINE_MAX).is_some() { column.saturating_sub(60) } else { 0 };
-    let source: String = line.chars().skip(cut).take(LINE_MAX).collect();
-    let source = source.as_str().into();
-    let place = Place { file: name.into(), line: number, column, length: 1, source };
-    let mut out = Diagnostic::new(severity, problem.code, Some(&place), problem.text.clone());
-    out.cut = cut;
-    out.expected.clone_from(&problem.expected);
-    out.help.clone_from(&problem.help);
-    out
-}
-
-/// Longest line that is shown completely, in characters.
-const LINE_MAX: usize = 120;
-/// Maximum of findings that are shown. Later ones mostly result from the first ones.
-const SHOWN: usize = 20;
-
-fn findings(
-    severity: Severity,
-    name: &str,
-    text: &str,
-    problems: &[xml::Problem],
-) -> Vec<Diagnostic> {
-    let lines: Vec<&str> = text.lines().collect();
-    problems.iter().take(SHOWN).map(|p| diagnostic(severity, name, &lines, p)).collect()
 }
 
 /// Prints warnings about accepted but probably wrong input, and returns them as text.

@@ -61,7 +61,7 @@ fn changes_without_commit_are_not_dropped_in_silence() {
 }
 
 #[test]
-fn an_outdated_commit_is_refused_and_shows_what_changed() {
+fn an_outdated_commit_is_merged_unless_the_same_object_has_changed() {
     let mut bed = Bed::seeded();
     bed.meanwhile = Some(Command::Edit {
         edits: vec![Edit::NodeAttr {
@@ -73,11 +73,14 @@ fn an_outdated_commit_is_refused_and_shows_what_changed() {
         message: "crm node standby delta".to_owned(),
         when_ms: 1,
     });
-    let (code, _, words) = bed.crm(&["configure", "primitive", "d", "Dummy"]);
-    assert_eq!(code, 1);
-    assert!(words.contains("standby=on"), "{words}");
-    assert!(words.contains("+ primitive d Dummy"), "{words}");
-    assert!(bed.state.cib.primitive("d").is_none());
+    let (before, meanwhile) = (bed.state.clone(), bed.meanwhile.clone());
+    let (code, _, words) = bed.crm(&["configure", "node", "delta", "attributes", "site=b"]);
+    assert!(code == 1 && words.contains("standby=on") && words.contains("site=b"), "{words}");
+    assert_eq!(bed.state.version, before.version + 1);
+    (bed.state, bed.meanwhile) = (before, meanwhile);
+    assert_eq!(bed.crm(&["configure", "primitive", "d", "Dummy"]).0, 0);
+    assert!(bed.state.cib.primitive("d").is_some());
+    assert_eq!(bed.state.cib.node("delta").unwrap().attributes.get("standby"), Some("on"));
 }
 
 #[test]

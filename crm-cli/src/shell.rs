@@ -147,6 +147,8 @@ pub(crate) struct Options {
     pub(crate) editor: String,
     /// The exit code after success. `status --check` sets it.
     pub(crate) exit: u8,
+    /// The next commit is taken back unless it is confirmed within this time.
+    pub(crate) trial_ms: Option<u64>,
 }
 
 impl Options {

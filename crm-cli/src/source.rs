@@ -68,11 +68,12 @@ impl Source {
     }
 
     /// Opens a file; `-` is standard input.
-    pub(crate) fn file(path: &Path) -> Result<Self, Fail> {
+    pub(crate) fn file(ui: &mut crate::ui::Ui, path: &Path) -> Result<Self, Fail> {
         if path.as_os_str() == "-" {
             return Self::stdin();
         }
-        let text = read_text(path)?;
+        let text = read_text(ui, path)?;
+        crate::foreign::check(&path.display().to_string(), &text)?;
         Ok(Self::text(&path.display().to_string(), text))
     }
 

@@ -11,7 +11,7 @@ use crm_core::check::{AgentCatalog, AgentInfo, ListedAgents};
 use crm_core::cib::{AgentName, Cib, Role};
 use crm_core::fencing::{Answer, Answers, Config};
 use crm_core::status::{NodeStatus, ResourceHistory};
-use crm_core::store::{Command, Disarmed, Member, Outcome, State};
+use crm_core::store::{Command, Disarmed, Member, Outcome, State, TrialStep};
 use crm_policy::plan::{Instance, Placement, Plan};
 use crm_proto::block::{DiskState, ReplicaReport};
 use crm_proto::connection::CallError;
@@ -418,6 +418,21 @@ impl Bed {
             Request::WaitIdle { version, .. } => {
                 Reply::Waited { idle: *version <= self.state.version }
             }
+            Request::CommitOnTrial { base, cib, message, for_ms } => {
+                let (cib, author, message) = (cib.clone(), String::new(), message.clone());
+                let commit =
+                    Box::new(Command::CommitCib { base: *base, cib, author, message, when_ms: 0 });
+                Reply::Outcome(
+                    self.state
+                        .apply(Command::Trial(TrialStep::Begin { commit, until_ms: *for_ms })),
+                )
+            }
+            Request::Confirm => {
+                Reply::Outcome(self.state.apply(Command::Trial(TrialStep::Confirm)))
+            }
+            Request::Ticket { name, ticket } => Reply::Outcome(
+                self.state.apply(Command::Ticket { name: name.clone(), ticket: *ticket }),
+            ),
             Request::Rename { name } => {
                 Reply::Outcome(self.state.apply(Command::Rename { name: name.clone() }))
             }

@@ -1,15 +1,16 @@
-//! Reads configuration files (YAML or crm text) into a CIB.
+//! Reads configuration files (crm text, YAML or XML) into a CIB.
 
+use crate::args::FileFormat;
 use crate::decode::{name_of, read_text};
 use crate::fail::Fail;
-use crate::foreign;
 use crate::shell::Shell;
-use crate::temporary;
-use crm_core::check::{self, AgentCatalog, AgentInfo, Diagnostic, Spans};
-use crm_core::cib::{AgentName, Cib, Constraint, Node, Resource};
-use crm_core::text::{self, Event, Session, Statement, StatementKind, complete, objects};
+use crate::{foreign, xml_file};
+use crm_core::check::{self, AgentCatalog, AgentInfo, Diagnostic, Severity, Spans};
+use crm_core::cib::{AgentName, Cib, Constraint, Node, Notation, Resource};
+use crm_core::temporary;
+use crm_core::text::{self, Event, Session, Statement, StatementKind, complete};
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Session commands that a pasted text may contain. They have no effect in a file that is only
 /// read.
@@ -27,98 +28,139 @@ pub(crate) fn refuse(findings: &[Diagnostic]) -> Fail {
     Fail::refused(format!("{errors} error{plural}; nothing was changed{}", why.trim_end()))
 }
 
-/// Returns whether a file is to be read as YAML.
-pub(crate) fn is_yaml(path: &Path, text: &str) -> bool {
-    let ends = |e: &str| path.extension().is_some_and(|x| x.eq_ignore_ascii_case(e));
-    if ends("yaml") || ends("yml") || ends("json") {
-        return true;
-    }
+/// Recognises the format of a file.
+pub(crate) fn format_of(name: &str, text: &str) -> FileFormat {
+    let ends = |e: &&str| Path::new(name).extension().is_some_and(|x| x.eq_ignore_ascii_case(e));
     let first = text.lines().map(str::trim).find(|l| !l.is_empty() && !l.starts_with('#'));
-    first
-        .is_some_and(|l| l == "---" || l.starts_with('{') || (l.ends_with(':') && !l.contains(' ')))
+    let word = first.and_then(|line| line.split_whitespace().next()).unwrap_or_default();
+    if word.starts_with('<') {
+        FileFormat::Xml
+    } else if ["yaml", "yml", "json"].iter().any(ends)
+        || word == "---"
+        || word.starts_with(['{', '%'])
+        || word.ends_with(':')
+    {
+        FileFormat::Yaml
+    } else {
+        FileFormat::Crm
+    }
 }
 
-/// Reads a complete configuration. Takes from `base` what the file leaves out: nodes that it does
-/// not mention, numbers, and temporary state.
+/// Reads the configuration in a text, as it is written there.
+pub(crate) fn read(
+    shell: &mut Shell<'_>,
+    (name, text): (&str, &str),
+    format: FileFormat,
+) -> Result<(Cib, Spans), Fail> {
+    let catalog = (shell.hooks.agent_catalog)();
+    let result = match format {
+        FileFormat::Crm => replaced(name, text, catalog),
+        FileFormat::Yaml => {
+            crm_core::yaml::read(name, text, Some(catalog.as_ref())).map_err(|wrong| refuse(&wrong))
+        }
+        FileFormat::Xml => {
+            let loaded = crm_core::xml::load(text).map_err(|wrong| {
+                refuse(&xml_file::findings(Severity::Error, name, text, &wrong))
+            })?;
+            for warning in xml_file::findings(Severity::Warning, name, text, &loaded.warnings) {
+                shell.ui.say(&warning.render());
+            }
+            Ok((loaded.cib, xml_file::spans(name, text, loaded.starts)))
+        }
+    };
+    result.or_else(|fail| foreign::check(name, text).and(Err(fail)))
+}
+
+/// The name and the text of a file.
+pub(crate) type File = (String, String);
+
+/// Reads the texts of files.
+pub(crate) fn texts(shell: &mut Shell<'_>, paths: &[PathBuf]) -> Result<Vec<File>, Fail> {
+    paths.iter().map(|path| Ok((name_of(path), read_text(shell.ui, path)?))).collect()
+}
+
+/// Reads files that together are a configuration.
+pub(crate) fn joined(shell: &mut Shell<'_>, files: &[File]) -> Result<(Cib, Spans), Fail> {
+    if let [(name, text)] = files {
+        return read(shell, (name, text), format_of(name, text));
+    }
+    updated(shell, files, &Cib::default())
+}
+
+/// Reads a complete configuration, or an addition to `onto`. Takes from `base` what
+/// the files leave out: nodes that they do not mention, numbers, and temporary state.
 pub(crate) fn whole(
     shell: &mut Shell<'_>,
-    path: &Path,
+    files: &[File],
     base: &Cib,
-    version: u64,
+    onto: Option<&Cib>,
 ) -> Result<(Cib, Spans), Fail> {
-    whole_text(shell, path, &read_text(path)?, base, version)
-}
-
-/// Like [`whole`], for a text that has already been read.
-pub(crate) fn whole_text(
-    shell: &mut Shell<'_>,
-    path: &Path,
-    text: &str,
-    base: &Cib,
-    version: u64,
-) -> Result<(Cib, Spans), Fail> {
-    let name = name_of(path);
-    if let Some(refusal) = foreign::refusal(&name, text) {
-        return Err(refusal);
-    }
-    let (mut cib, spans) = if is_yaml(path, text) {
-        let catalog = (shell.hooks.agent_catalog)();
-        crm_core::yaml::read(&name, text, Some(catalog.as_ref())).map_err(|wrong| refuse(&wrong))?
-    } else {
-        replaced(&name, text, version, (shell.hooks.agent_catalog)())?
+    let (mut cib, spans) = match onto {
+        Some(onto) => updated(shell, files, onto)?,
+        None => joined(shell, files)?,
     };
+    if onto.is_none() && files.iter().all(|(name, text)| format_of(name, text) == FileFormat::Xml) {
+        // Pacemaker's CIB has no volumes, and its own numbers for the nodes.
+        if cib.volumes.is_empty() {
+            cib.volumes.clone_from(&base.volumes);
+        }
+        cib.nodes
+            .iter_mut()
+            .filter(|node| base.node(&node.name).is_some())
+            .for_each(|node| node.id = 0);
+    }
     fill_in(base, &mut cib)?;
     shell.ui.say(&temporary::keep(base, &mut cib));
     Ok((cib, spans))
 }
 
-/// Accepts agents of this node and all others, because a configuration that is only examined may
-/// name agents of other nodes.
+/// Accepts all agents, because a configuration that is only examined may be for other machines.
 #[derive(Debug)]
-struct AnyAgent(Box<dyn AgentCatalog>);
+struct AnyAgent;
 
 impl AgentCatalog for AnyAgent {
-    fn agent(&self, name: &AgentName) -> Option<AgentInfo> {
-        self.0.agent(name).or_else(|| Some(AgentInfo::default()))
+    fn agent(&self, _: &AgentName) -> Option<AgentInfo> {
+        Some(AgentInfo::default())
     }
 
     fn names(&self) -> Vec<String> {
-        self.0.names()
+        Vec::new()
     }
 }
 
 /// Reads a configuration that is only examined, and returns it with the warnings about it. `named`
 /// are the nodes that the command line names.
 pub(crate) fn scene_text(
-    shell: &Shell<'_>,
-    (name, text): (&str, &str),
-    yaml: bool,
+    shell: &mut Shell<'_>,
+    file: (&str, &str),
+    format: FileFormat,
     named: &[String],
 ) -> Result<(Cib, Vec<Diagnostic>), Fail> {
-    let catalog = Box::new(AnyAgent((shell.hooks.agent_catalog)()));
-    let (mut cib, spans) = if yaml {
-        crm_core::yaml::read(name, text, Some(catalog.as_ref())).map_err(|wrong| refuse(&wrong))?
-    } else {
-        replaced(name, text, 0, catalog)?
-    };
+    let (mut cib, spans) = read(shell, file, format)?;
     fill_in(&Cib::default(), &mut cib)?;
     let mut whole = cib.clone();
     for (number, name) in (1..).zip(named).filter(|_| cib.nodes.is_empty()) {
         whole.nodes.push(Node { id: number, name: name.clone(), ..Node::default() });
     }
-    let catalog = AnyAgent((shell.hooks.agent_catalog)());
-    let mut found = check::validate(&whole, &spans, &catalog);
-    // Not reported: nodes cannot run bundles yet, agents may be those of other nodes, and volumes
-    // are not planned.
+    Ok((cib, examined(&whole, &spans)?))
+}
+
+/// Refuses the errors of a configuration that is only examined, and returns the warnings.
+pub(crate) fn examined(whole: &Cib, spans: &Spans) -> Result<Vec<Diagnostic>, Fail> {
+    let mut found = check::validate(whole, spans, &AnyAgent);
+    // Not reported: what only nodes cannot carry out. Agents may be those of other nodes, and
+    // volumes are not planned.
     let elsewhere = |d: &Diagnostic| {
-        matches!(d.code.as_str(), "CRM0003" | "CRM0014" | "CRM0015" | "CRM0016" | "CRM0032")
-            || (whole.nodes.is_empty() && d.code == "CRM0013")
+        matches!(
+            d.code.as_str(),
+            "CRM0003" | "CRM0014" | "CRM0015" | "CRM0016" | "CRM0026" | "CRM0032"
+        ) || (whole.nodes.is_empty() && d.code == "CRM0013")
     };
     found.retain(|d| !elsewhere(d));
     if found.iter().any(Diagnostic::is_error) {
         return Err(refuse(&found));
     }
-    Ok((cib, found))
+    Ok(found)
 }
 
 /// Fills in what a new configuration leaves out. New volumes get a random first generation.
@@ -133,13 +175,8 @@ pub(crate) fn fill_in(base: &Cib, wanted: &mut Cib) -> Result<(), Fail> {
 }
 
 /// Reads a crm text as a complete configuration.
-fn replaced(
-    name: &str,
-    text: &str,
-    version: u64,
-    catalog: Box<dyn AgentCatalog>,
-) -> Result<(Cib, Spans), Fail> {
-    let mut session = Session::new(Cib::default(), version).with_catalog(catalog);
+fn replaced(name: &str, text: &str, catalog: Box<dyn AgentCatalog>) -> Result<(Cib, Spans), Fail> {
+    let mut session = Session::for_file().with_catalog(catalog);
     session.feed(name, text);
     let mut wrong = Vec::new();
     while let Some(event) = session.next_event().or_else(|| session.end()) {
@@ -147,7 +184,7 @@ fn replaced(
             Event::Changed => {}
             Event::Verb(verb) if PASTED_VERBS.contains(&verb.name.as_str()) => {}
             Event::Verb(verb) => wrong.push(Diagnostic::new(
-                check::Severity::Error,
+                Severity::Error,
                 "CRM0002",
                 Some(&verb.place),
                 format!("the command `{}` cannot stand in a file that is loaded", verb.name),
@@ -155,132 +192,68 @@ fn replaced(
             Event::Refused(error) => wrong.push(*error),
         }
     }
-    if wrong.is_empty() {
-        Ok((session.cib().clone(), session.spans().clone()))
-    } else {
-        Err(refuse(&wrong))
+    if wrong.is_empty() { Ok(session.finish()) } else { Err(refuse(&wrong)) }
+}
+
+/// Returns `base` with the objects of the files. They replace those with the same name.
+fn updated(shell: &mut Shell<'_>, files: &[File], base: &Cib) -> Result<(Cib, Spans), Fail> {
+    let (mut new, mut wrong, mut order) = (Vec::new(), Vec::new(), base.clone());
+    for (name, text) in files {
+        let (statements, errors) = match format_of(name, text) {
+            FileFormat::Crm => text::parse(name, text),
+            format => {
+                let (cib, spans) = read(shell, (name, text), format)?;
+                let (mut statements, errors) = text::parse(name, &text::show(&cib));
+                for (object, part, place) in statements.iter_mut().flat_map(|s| &mut s.marks) {
+                    spans.find(object, part).into_iter().for_each(|own| place.clone_from(own));
+                }
+                order.resources.extend(cib.resources);
+                order.constraints.extend(cib.constraints);
+                (statements, errors)
+            }
+        };
+        errors.first().map_or(Ok(()), |_| foreign::check(name, text))?;
+        new.extend(statements);
+        wrong.extend(errors);
     }
+    // Options and nodes are merged, so they replace nothing.
+    let replacing = new
+        .iter()
+        .filter(|s| !matches!(s.kind, StatementKind::Node(_) | StatementKind::Options(..)));
+    let defined: BTreeSet<String> = replacing.filter_map(|s| s.kind.key()).collect();
+    let (mut all, unreadable) = text::parse("<configuration>", &text::show(base));
+    wrong.extend(unreadable);
+    all.retain(|s| s.kind.key().is_none_or(|key| !defined.contains(&key)));
+    all.extend(new);
+    rebuild(all, wrong, &order, (shell.hooks.agent_catalog)())
 }
 
-/// `load replace`: the file replaces the whole configuration.
-pub(crate) fn load_replace(
-    name: &str,
-    text: &str,
-    session: &mut Session,
-    catalog: Box<dyn AgentCatalog>,
-) -> Result<(), Fail> {
-    let (cib, spans) = if is_yaml(Path::new(name), text) {
-        crm_core::yaml::read(name, text, Some(catalog.as_ref())).map_err(|wrong| refuse(&wrong))?
-    } else {
-        replaced(name, text, session.version(), catalog)?
-    };
-    session.replace(cib, spans);
-    Ok(())
-}
-
-/// `load update`: an object in the file replaces the one with the same name; all others stay.
-pub(crate) fn load_update(
-    name: &str,
-    text: &str,
-    session: &mut Session,
-    catalog: Box<dyn AgentCatalog>,
-) -> Result<(), Fail> {
-    let new_text = if is_yaml(Path::new(name), text) {
-        let read = crm_core::yaml::read(name, text, Some(catalog.as_ref()));
-        let (cib, _) = read.map_err(|wrong| refuse(&wrong))?;
-        text::show(&cib)
-    } else {
-        text.to_owned()
-    };
-    let (mut new, mut wrong) = text::parse(name, &new_text);
-    new.retain(|s| match &s.kind {
-        StatementKind::Verb(verb) => !PASTED_VERBS.contains(&verb.name.as_str()),
-        _ => true,
-    });
-    let old_text: String = objects(session.cib()).into_iter().map(|(_, t)| t + "\n").collect();
-    let (mut old, old_wrong) = text::parse("<configuration>", &old_text);
-    wrong.extend(old_wrong);
-    let defined: BTreeSet<(u8, String)> = new.iter().filter_map(definition).collect();
-    old.retain(|s| definition(s).is_none_or(|key| !defined.contains(&key)));
-    let mut all = old;
-    all.append(&mut new);
-    rebuild(all, wrong, session, catalog)
-}
-
-/// Replaces the session's configuration by the one that the statements define, in any order.
-/// `wrong` has the problems that were found before.
+/// Returns the configuration that statements in any order define. The objects of `order` keep their
+/// order. `wrong` has the problems that were found before.
 pub(crate) fn rebuild(
     mut all: Vec<Statement>,
     mut wrong: Vec<Diagnostic>,
-    session: &mut Session,
+    order: &Cib,
     catalog: Box<dyn AgentCatalog>,
-) -> Result<(), Fail> {
-    all.sort_by_key(|s| rank(&s.kind));
-    let mut merged = Session::new(Cib::default(), session.version()).with_catalog(catalog);
-    for statement in all {
-        if let Err(error) = merged.apply(statement) {
-            wrong.push(*error);
-        }
-    }
+) -> Result<(Cib, Spans), Fail> {
+    all.sort_by_key(|s| s.kind.rank());
+    let mut merged = Session::for_file().with_catalog(catalog);
+    wrong.extend(
+        all.into_iter().filter_map(|statement| merged.apply(statement).err()).map(|error| *error),
+    );
     if !wrong.is_empty() {
         return Err(refuse(&wrong));
     }
-    let mut cib = merged.cib().clone();
-    keep_order(session.cib(), &mut cib);
-    session.replace(cib, merged.spans().clone());
-    Ok(())
-}
-
-/// Returns the object that a statement replaces. Options and nodes are merged, so they replace
-/// nothing.
-fn definition(statement: &Statement) -> Option<(u8, String)> {
-    match &statement.kind {
-        StatementKind::Primitive(p, _) => Some((0, p.id.clone())),
-        StatementKind::Group(g) => Some((0, g.id.clone())),
-        StatementKind::Clone(c) => Some((0, c.id.clone())),
-        StatementKind::Bundle(b) => Some((0, b.bundle.id.clone())),
-        StatementKind::Constraint(c) => Some((0, c.id().to_owned())),
-        StatementKind::Volume(v) => Some((1, v.name.clone())),
-        StatementKind::Fencing(_) => Some((2, String::new())),
-        StatementKind::Node { .. }
-        | StatementKind::Property(_)
-        | StatementKind::RscDefaults(_)
-        | StatementKind::OpDefaults(_)
-        | StatementKind::Monitor { .. }
-        | StatementKind::Delete { .. }
-        | StatementKind::Modgroup(_)
-        | StatementKind::Rename { .. }
-        | StatementKind::Set { .. }
-        | StatementKind::Verb(_) => None,
-    }
-}
-
-/// Returns the order in which statements are applied: definitions before references to them, edits
-/// last.
-const fn rank(kind: &StatementKind) -> u8 {
-    match kind {
-        StatementKind::Node { .. } | StatementKind::Volume(_) => 0,
-        StatementKind::Primitive(..) => 1,
-        StatementKind::Group(_) => 2,
-        StatementKind::Clone(_) | StatementKind::Bundle(_) => 3,
-        StatementKind::Constraint(_)
-        | StatementKind::Property(_)
-        | StatementKind::RscDefaults(_)
-        | StatementKind::OpDefaults(_)
-        | StatementKind::Fencing(_) => 4,
-        StatementKind::Monitor { .. }
-        | StatementKind::Delete { .. }
-        | StatementKind::Modgroup(_)
-        | StatementKind::Rename { .. }
-        | StatementKind::Set { .. }
-        | StatementKind::Verb(_) => 5,
-    }
+    let (mut cib, spans) = merged.finish();
+    keep_order(order, &mut cib);
+    cib.note(Notation::END, order.notation_of(Notation::END).clone());
+    Ok((cib, spans))
 }
 
 /// Keeps the existing objects in their old order; new ones follow.
 fn keep_order(old: &Cib, new: &mut Cib) {
     let place = |ids: Vec<&str>| -> BTreeMap<String, usize> {
-        ids.into_iter().enumerate().map(|(n, id)| (id.to_owned(), n)).collect()
+        ids.into_iter().enumerate().rev().map(|(n, id)| (id.to_owned(), n)).collect()
     };
     let resources = place(old.resources.iter().map(Resource::id).collect());
     let constraints = place(old.constraints.iter().map(Constraint::id).collect());
@@ -288,5 +261,7 @@ fn keep_order(old: &Cib, new: &mut Cib) {
     let of = |map: &BTreeMap<String, usize>, id: &str| map.get(id).copied().unwrap_or(usize::MAX);
     new.resources.sort_by_key(|r| of(&resources, r.id()));
     new.constraints.sort_by_key(|c| of(&constraints, c.id()));
+    new.definitions
+        .sort_by_key(|d| old.definitions.iter().position(|o| o.id() == d.id()).ok_or(()));
     new.volumes.sort_by_key(|v| of(&volumes, &v.name));
 }

@@ -35,7 +35,6 @@ const MISSING: &[(&str, &str, Risk, &str)] = &[
     ("", "corosync", Risk::Reads, "`crm cluster status` shows the links between the nodes"),
     ("", "sbd", Risk::Reads, "`crm fence status` shows the fence devices"),
     ("", "script template assist", Risk::Stops, "write a file and `crm apply` it"),
-    ("", "site", Risk::Stops, "clusters of several sites are not supported"),
     ("", "options", Risk::Reads, "there is nothing to set"),
     ("", "ls", Risk::Reads, "`crm --help` lists the commands"),
     ("cib", "import", Risk::Reads, "`crm simulate --cib FILE` reads a file of Pacemaker"),
@@ -72,6 +71,10 @@ pub(crate) fn risk(level: &str, name: &str) -> Risk {
         | ("resource", "unmanage" | "maintenance" | "failcount" | "trace" | "untrace")
         | ("volume", "create" | "add-replica" | "resize" | "verify")
         | ("cluster", "init" | "join" | "token" | "rotate" | "address") => Risk::Keeps,
+        ("adopt", "shadow")
+        | ("", "plan" | "drift" | "convert" | "import" | "schema" | "site" | "adopt") => {
+            Risk::Reads
+        }
         ("", "arm" | "apply")
         | ("node", "standby" | "online" | "ready")
         | ("resource", "start" | "stop" | "restart" | "promote" | "demote" | "manage")

@@ -1,70 +1,16 @@
 //! Explains the statements and commands of `crm configure`.
 
+use crm_core::text::grammar::{self, STATEMENTS};
+
 /// Name (and aliases), usage, meaning.
 type Entry = (&'static str, &'static str, &'static str);
 
-const STATEMENTS: &[Entry] = &[
-    (
-        "primitive",
-        "primitive ID AGENT [params NAME=VALUE..] [meta NAME=VALUE..] [op NAME NAME=VALUE..]..",
-        "Define a resource",
-    ),
-    ("group", "group ID PRIMITIVE.. [meta NAME=VALUE..]", "Run resources in order on one node"),
-    ("clone", "clone ID RESOURCE [meta NAME=VALUE..]", "Run a resource on several nodes"),
-    (
-        "ms master",
-        "ms ID RESOURCE [meta NAME=VALUE..]",
-        "Run a resource on several nodes and promote one instance",
-    ),
-    ("bundle", "bundle ID podman|docker NAME=VALUE.. [primitive ID]", "Define a container"),
-    ("location", "location ID RESOURCE SCORE: NODE", "Prefer a node, or avoid it (-inf:)"),
-    (
-        "colocation collocation",
-        "colocation ID SCORE: RESOURCE[:ROLE] WITH-RESOURCE[:ROLE]",
-        "Run a resource where another one runs, or elsewhere (-inf:)",
-    ),
-    (
-        "order",
-        "order ID [Mandatory|Optional|Serialize:] FIRST[:ACTION] THEN[:ACTION]",
-        "Start one resource before another",
-    ),
-    (
-        "fencing_topology fencing-topology",
-        "fencing_topology [NODE:] DEVICE[,DEVICE].. [NODE: ..]..",
-        "Set which fence devices are tried in which order",
-    ),
-    ("property", "property NAME=VALUE..", "Set options of the cluster"),
-    ("rsc_defaults", "rsc_defaults NAME=VALUE..", "Set default meta attributes of resources"),
-    ("op_defaults", "op_defaults NAME=VALUE..", "Set default attributes of operations"),
-    (
-        "node",
-        "node NAME [attributes NAME=VALUE..] [utilization NAME=VALUE..]",
-        "Set attributes of a node",
-    ),
-    (
-        "volume",
-        "volume NAME size=SIZE replica=NODE:DISK.. [device=PATH] [port=PORT]",
-        "Define a replicated volume",
-    ),
-    ("monitor", "monitor PRIMITIVE[:ROLE] INTERVAL[:TIMEOUT]", "Add a monitor operation"),
-    (
-        "delete rm",
-        "delete [--cascade|--force] ID..",
-        "Delete objects. `commit` refuses to delete what runs.\n\
-         --cascade  also deletes the constraints that name them\n\
-         --force    as --cascade, and stops and deletes what runs",
-    ),
-    (
-        "modgroup",
-        "modgroup GROUP add|remove PRIMITIVE [after|before PRIMITIVE]",
-        "Change the members of a group",
-    ),
-    ("rename", "rename OLD NEW", "Rename an object that does not run"),
-    ("set", "set ID.NAME VALUE", "Change one value of an object"),
-];
-
 const COMMANDS: &[Entry] = &[
-    ("show", "show [changed|ID..]", "Show the configuration as statements"),
+    (
+        "show",
+        "show [xml] [changed|ID|PATTERN|type:KIND|tag:ID|related:ID|and|or].. [obscure:PATTERN]",
+        "Show the configuration as statements",
+    ),
     ("diff", "diff", "Show what would be committed"),
     (
         "edit",
@@ -93,10 +39,11 @@ const COMMANDS: &[Entry] = &[
     ("lint", "lint", "Show what is valid but unwise"),
     (
         "commit",
-        "commit [--force]",
+        "commit [--force] [--confirm TIME]",
         "Make the changes take effect, all of them or none.\n\
          Refused if they would stop a running resource by deleting it, or delete a volume in use.\n\
-         --force  stops and deletes these too",
+         --force    stops and deletes these too\n\
+         --confirm  takes the changes back after TIME, unless `crm confirm` is run",
     ),
     ("refresh", "refresh", "Drop the changes and read the cluster's configuration again"),
     (
@@ -109,13 +56,13 @@ const COMMANDS: &[Entry] = &[
     (
         "load",
         "load update|replace|push FILE",
-        "Read a file (crm text or YAML).\n\
+        "Read a file (crm text, YAML or XML).\n\
          update   replaces the objects that the file defines and keeps the others\n\
          replace  makes the file the whole configuration (push is the same)",
     ),
     (
         "save",
-        "save [ID..] FILE",
+        "save [xml] [ID..] FILE",
         "Write the configuration to a file: YAML if it ends in .yaml, else crm text",
     ),
     (
@@ -155,9 +102,13 @@ pub(crate) fn instead(word: &str) -> Option<&'static str> {
     MISSING.iter().find(|(name, _)| *name == word).map(|(_, instead)| *instead)
 }
 
+fn statements() -> Vec<Entry> {
+    STATEMENTS.iter().map(|s| (s.names, s.rest, s.about)).collect()
+}
+
 /// Returns the names of all statements and commands.
 pub(crate) fn names() -> Vec<String> {
-    let all = STATEMENTS.iter().chain(COMMANDS);
+    let all = statements().into_iter().chain(COMMANDS.iter().copied());
     all.filter_map(|(names, ..)| names.split(' ').next()).map(str::to_owned).collect()
 }
 
@@ -167,8 +118,9 @@ pub(crate) fn explain(word: &str) -> Option<String> {
     if let Some(instead) = instead(&word) {
         return Some(format!("`{word}` is not supported here.\nInstead: {instead}\n"));
     }
-    let mut all = STATEMENTS.iter().chain(COMMANDS);
+    let mut all = statements().into_iter().chain(COMMANDS.iter().copied());
     let (names, usage, about) = all.find(|(names, ..)| names.split(' ').any(|n| n == word))?;
+    let usage = grammar::statement(&word).map_or_else(|| usage.to_owned(), grammar::Syntax::usage);
     let also = names.split_once(' ').map_or_else(String::new, |(_, others)| {
         format!("\nOther names: {}\n", others.replace(' ', ", "))
     });
@@ -178,7 +130,7 @@ pub(crate) fn explain(word: &str) -> Option<String> {
 /// Lists all statements and commands, a line each.
 pub(crate) fn overview() -> String {
     let mut text = String::new();
-    for (head, entries) in [("Statements", STATEMENTS), ("Commands", COMMANDS)] {
+    for (head, entries) in [("Statements", &statements()[..]), ("Commands", COMMANDS)] {
         text.push_str(&format!("{head}:\n"));
         for (names, _, about) in entries {
             let name = names.split(' ').next().unwrap_or_default();
@@ -196,7 +148,7 @@ mod tests {
 
     #[test]
     fn every_statement_and_command_is_explained() {
-        for word in crm_core::check::STATEMENTS.iter().chain(crm_core::check::VERBS) {
+        for word in crm_core::text::grammar::names().chain(crm_core::check::VERBS.iter().copied()) {
             assert!(explain(word).is_some(), "`help {word}` has nothing to say");
         }
         assert!(explain("frobnicate").is_none());

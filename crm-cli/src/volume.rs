@@ -116,7 +116,17 @@ fn create(shell: &mut Shell<'_>, args: VolumeCreate) -> Result<(), Fail> {
 
 /// Checks the arguments against the configuration and fills in the defaults.
 fn definition(cib: &Cib, args: VolumeCreate, day0: u64) -> Result<Volume, Fail> {
-    let VolumeCreate { name, size, replicas, device, assume_clean, port, force: _, wait: _ } = args;
+    let VolumeCreate {
+        name,
+        size,
+        replicas,
+        device,
+        assume_clean,
+        small_sectors,
+        port,
+        force: _,
+        wait: _,
+    } = args;
     let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.');
     if !name.starts_with(|c: char| c.is_ascii_alphanumeric()) || !name.chars().all(plain) {
         return Err(Fail::with_remedy(
@@ -151,7 +161,7 @@ fn definition(cib: &Cib, args: VolumeCreate, day0: u64) -> Result<Volume, Fail> 
             return Err(Fail::refused(format!("volume `{}` uses the device {device}", other.name)));
         }
     }
-    Ok(Volume { name, size_bytes: size, device, replicas, port, day0, assume_clean })
+    Ok(Volume { name, size_bytes: size, device, replicas, port, day0, assume_clean, small_sectors })
 }
 
 /// How long to wait until a node no longer uses a volume whose changes are discarded, in

@@ -14,6 +14,7 @@ struct Basis {
     decision: Decision,
     disarmed: bool,
     version: u64,
+    tickets: BTreeMap<String, crm_core::status::Ticket>,
     nodes: BTreeMap<String, NodeView>,
     failures: Vec<(String, String, u32)>,
     known: Vec<(String, String)>,
@@ -103,7 +104,7 @@ impl Controller {
         }
         let disarmed = self.disarmed().is_some();
         let (decision, version) = (self.decider.decision(), state.version);
-        Basis { decision, disarmed, version, nodes, failures, known }
+        Basis { decision, disarmed, version, tickets: state.status.tickets, nodes, failures, known }
     }
 
     /// Passes results and changes to the current transition.
@@ -190,7 +191,14 @@ impl Controller {
         {
             return; // nothing has changed since a plan that had nothing to do
         }
-        self.lead.recheck_ms = self.now_ms + RECHECK_MS;
+        let facts = crm_core::xml::Facts {
+            status: None,
+            coordinator: None,
+            now_ms: self.wall_ms,
+            utc_offset_s: self.utc_offset_s,
+        };
+        self.lead.recheck_ms =
+            self.now_ms + self.state.cib.next_change_ms(facts).unwrap_or(u64::MAX).min(RECHECK_MS);
         let plan = self.make_plan();
         if self.vacate(&plan.vacated) {
             self.note_gone();
@@ -253,6 +261,7 @@ impl Basis {
         self.decision != now.decision
             || self.disarmed != now.disarmed
             || self.version != now.version
+            || self.tickets != now.tickets
             || self.nodes != now.nodes
             || self.failures != now.failures
             || self.known.iter().any(|k| !now.known.contains(k))

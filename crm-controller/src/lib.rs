@@ -292,6 +292,7 @@ pub struct Controller {
     now_ms: u64,
     /// Wall clock at the last event, in milliseconds since the epoch.
     wall_ms: u64,
+    utc_offset_s: i32,
     /// When the quorum came last.
     quorate_ms: u64,
     /// Session in which [`Effect::Yielded`] was sent.
@@ -346,6 +347,7 @@ impl Controller {
             me: start.me,
             now_ms: start.now_ms,
             wall_ms: 0,
+            utc_offset_s: 0,
             quorate_ms: start.now_ms,
             yielded: None,
             session: start.session,

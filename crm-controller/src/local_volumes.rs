@@ -81,6 +81,7 @@ fn spec(state: &State, volume: &Volume, me: &str) -> VolumeSpec {
         // After a replica was excluded once, a new disk in its place needs a full sync.
         assume_clean: volume.assume_clean
             && state.volumes.get(&volume.name).is_none_or(|record| record.epoch <= 1),
+        small_sectors: volume.small_sectors,
         recorded: state.feature_level() >= 2,
         create: !known.disks.contains_key(me),
         verify_every_s: schedule.and_then(|(_, seconds)| *seconds),
@@ -113,6 +114,7 @@ mod tests {
             port: 7789,
             day0: 7,
             assume_clean: true,
+            small_sectors: false,
         });
         state
     }

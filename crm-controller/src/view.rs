@@ -66,6 +66,7 @@ impl Controller {
             builds: self.state.builds.clone(),
             level: self.state.level,
             disarmed: self.state.disarmed.clone(),
+            trial: None,
             revisions: Vec::new(),
         };
         if !self.leadership.quorate || !self.published {
@@ -89,6 +90,11 @@ impl Controller {
         state
     }
 
+    /// Sets by how many seconds the local time is ahead of UTC, for rules on the time.
+    pub const fn set_utc_offset(&mut self, seconds: i32) {
+        self.utc_offset_s = seconds;
+    }
+
     /// Returns the rules that now override cluster properties.
     pub(super) fn rules(&self) -> Rules {
         let has_watchdog = !self.relied_upon().is_empty();
@@ -98,11 +104,21 @@ impl Controller {
             Running::Keep => Some(WithoutQuorum::Freeze),
             Running::Stop => Some(WithoutQuorum::Stop),
         };
-        if self.expelled.is_some() {
-            return Rules { maintenance: Some(false), without_quorum, has_watchdog, old_members };
+        let maintenance =
+            if self.expelled.is_some() { Some(false) } else { self.disarmed().map(|_| true) };
+        let coordinator = self
+            .state
+            .cib
+            .node(self.leadership.leader.as_ref().unwrap_or(&self.me))
+            .map(|node| node.id);
+        Rules {
+            maintenance,
+            without_quorum,
+            has_watchdog,
+            old_members,
+            utc_offset_s: self.utc_offset_s,
+            coordinator,
         }
-        let maintenance = self.disarmed().map(|_| true);
-        Rules { maintenance, without_quorum, has_watchdog, old_members }
     }
 
     /// Returns the planner's input other than configuration and status.

@@ -31,6 +31,7 @@ fn state(nodes: &[&str]) -> State {
         port: 7000,
         day0: 1,
         assume_clean: true,
+        small_sectors: false,
     };
     let cib = Cib { nodes: state.cib.nodes.clone(), volumes: vec![volume], ..Cib::default() };
     let (author, message) = ("test".to_owned(), "load".to_owned());
@@ -237,6 +238,7 @@ fn managed(nodes: &[&str]) -> State {
         utilization: NvSet::default(),
         ops: Vec::new(),
         layout: Vec::new(),
+        ..Primitive::default()
     };
     drbd.params.set("volume", "r0");
     let mut cib = Cib::clone(&state.cib);

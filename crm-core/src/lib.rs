@@ -5,6 +5,7 @@
 //! the same bytes.
 #![deny(clippy::wildcard_enum_match_arm)]
 
+pub mod alert;
 pub mod check;
 pub mod cib;
 pub mod diff;
@@ -19,6 +20,7 @@ pub mod reload;
 pub mod secret;
 pub mod status;
 pub mod store;
+pub mod temporary;
 pub mod text;
 pub mod volume_spec;
 pub mod xml;

@@ -52,6 +52,12 @@ pub struct Rules {
     /// True while members may run a version without remote nodes, bundles and numbered instances.
     #[serde(default)]
     pub old_members: bool,
+    /// Seconds by which the local time is ahead of UTC, for rules on the time.
+    #[serde(default)]
+    pub utc_offset_s: i32,
+    /// The number of the node that makes the plans, for rules on `#is_dc`.
+    #[serde(default)]
+    pub coordinator: Option<u64>,
 }
 
 /// What happens to resources while there is no quorum.

@@ -1,7 +1,7 @@
 //! Parameters that refer to a secret instead of holding it (ADR-0024). The node that runs the agent
 //! reads the secret.
 
-use crate::cib::{Cib, NvSet, Primitive, Resource};
+use crate::cib::Cib;
 use crate::fencing::is_secret;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -85,38 +85,21 @@ pub fn locate(resource: &str, params: &mut BTreeMap<String, String>) {
 
 /// Returns the passwords that a configuration holds in plain text.
 pub fn plain_values(cib: &mut Cib) -> impl Iterator<Item = &mut String> {
-    let mut sets = Vec::new();
-    for resource in &mut cib.resources {
-        collect(resource, &mut sets);
+    let referring = cib.links().1.iter().any(|link| link.element == "nvpair");
+    let mut all: Vec<(&String, &mut Option<String>)> = Vec::new();
+    for (_, _, set) in cib.sets_mut().into_iter().filter(|set| set.1 != "property") {
+        all.extend(set.pairs.iter_mut().map(|nv| (&nv.name, &mut nv.value)));
+        let written = set.written.iter_mut().flatten().flat_map(|block| &mut block.pairs);
+        all.extend(written.map(|pair| (&pair.name, &mut pair.value)));
     }
-    let pairs = sets.into_iter().flat_map(|set| set.pairs.iter_mut());
-    pairs.filter_map(|pair| {
-        let value = pair.value.as_mut()?;
-        is_plain(&pair.name, value).then_some(value)
+    // A reference can give a password another name.
+    let secret = all
+        .iter()
+        .filter_map(|(name, value)| value.as_ref().filter(|v| is_plain(name, v)).cloned());
+    let renamed: Vec<String> = secret.filter(|_| referring).collect();
+    all.into_iter().filter_map(move |(name, value)| {
+        value.as_mut().filter(|value| is_plain(name, value) || renamed.contains(value))
     })
-}
-
-/// Adds all sets of a resource that can have parameters of its agents.
-fn collect<'a>(resource: &'a mut Resource, out: &mut Vec<&'a mut NvSet>) {
-    match resource {
-        Resource::Primitive(primitive) => collect_own(primitive, out),
-        Resource::Group(group) => {
-            out.push(&mut group.params);
-            group.members.iter_mut().for_each(|member| collect_own(member, out));
-        }
-        Resource::Clone(clone) => {
-            out.push(&mut clone.params);
-            collect(&mut clone.child, out);
-        }
-        Resource::Bundle(bundle) => {
-            bundle.child.iter_mut().for_each(|child| collect_own(child, out));
-        }
-    }
-}
-
-fn collect_own<'a>(primitive: &'a mut Primitive, out: &mut Vec<&'a mut NvSet>) {
-    out.push(&mut primitive.params);
-    out.extend(primitive.ops.iter_mut().map(|op| &mut op.attrs));
 }
 
 #[cfg(test)]
@@ -172,6 +155,6 @@ mod tests {
             clone d c params api_key=five
         ");
         let found: Vec<String> = plain_values(&mut cib).map(std::mem::take).collect();
-        assert_eq!(found, ["four", "one", "two", "five", "three"]);
+        assert_eq!(found, ["five", "four", "three", "one", "two"]);
     }
 }

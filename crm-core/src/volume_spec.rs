@@ -32,6 +32,9 @@ pub struct VolumeSpec {
     pub day0: u64,
     /// The replicas' disks hold equal data at the start, so no initial sync is needed.
     pub assume_clean: bool,
+    /// Sectors of the device have 512 bytes instead of 4096.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub small_sectors: bool,
     /// The control plane decides which replica holds the first data
     /// (`crm_proto::block::Request::Begin`). Otherwise the replicas decide it when all of them are
     /// connected and none holds data.

@@ -54,24 +54,6 @@ fn the_nfs_example_commits_verbatim_and_is_shown_as_crmsh_shows_it() {
     assert_eq!(show(session.cib()), include_str!("data/nfs.show"));
 }
 
-/// The cases name resources that they do not define; the oracle had a primitive for each of them.
-fn stand_ins(input: &str, shown: &str) -> String {
-    let defines = |id: &str| {
-        let mut words = input.split_whitespace();
-        while let Some(word) = words.next() {
-            if word.eq_ignore_ascii_case("primitive") && words.next() == Some(id) {
-                return true;
-            }
-        }
-        false
-    };
-    let stand_in = |line: &&str| {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        matches!(words.as_slice(), ["primitive", id, "ocf:pacemaker:Stateful"] if !defines(id))
-    };
-    shown.lines().filter(stand_in).map(|line| format!("{line}\n")).collect()
-}
-
 #[test]
 fn public_cases_are_shown_as_crmsh_shows_them() {
     let Some(cases) = shared("conformance/crmsh/cases.jsonl") else { return };
@@ -94,7 +76,8 @@ fn public_cases_are_shown_as_crmsh_shows_them() {
             continue;
         }
         total += 1;
-        let (session, error) = run(&(stand_ins(input, expected) + input));
+        let (session, error) =
+            run(&format!("{}\n{input}", oracle["prelude"].as_str().unwrap_or_default()));
         match error {
             Some(why) => {
                 refused += 1;
@@ -110,5 +93,7 @@ fn public_cases_are_shown_as_crmsh_shows_them() {
         println!("DIFFERS\n{input}\n--- crmsh\n{expected}\n--- ours\n{ours}");
     }
     println!("{total} cases: {same} the same, {} differ, {refused} refused", differs.len());
-    assert!(same >= 277 && differs.len() <= 10, "{same} of {total} the same");
+    // Comments, and ids that nothing refers to, are shown here (docs/reference/compat.md).
+    differs.retain(|(input, ..)| !input.starts_with('#') && !input.contains(" $"));
+    assert!(same >= 410 && refused == 0 && differs.is_empty(), "{same} of {total} the same");
 }

@@ -13,7 +13,7 @@ use std::hint::black_box;
 
 fn nv(pairs: &[(&str, &str)]) -> NvSet {
     let pairs = pairs.iter().map(|(n, v)| Nv { name: (*n).into(), value: Some((*v).into()) });
-    NvSet { id: None, pairs: pairs.collect() }
+    NvSet { id: None, pairs: pairs.collect(), ..NvSet::default() }
 }
 
 fn primitive(id: &str) -> Primitive {
@@ -28,8 +28,13 @@ fn primitive(id: &str) -> Primitive {
         params: nv(&[("device", "/dev/drbd0"), ("directory", "/srv"), ("fstype", "ext4")]),
         meta: NvSet::default(),
         utilization: NvSet::default(),
-        ops: vec![Op { name: "monitor".into(), attrs: nv(&[("interval", "10s")]) }],
+        ops: vec![Op {
+            name: "monitor".into(),
+            attrs: nv(&[("interval", "10s")]),
+            ..Op::default()
+        }],
         layout: Vec::new(),
+        ..Primitive::default()
     }
 }
 
@@ -39,6 +44,7 @@ fn nodes(names: &[String]) -> (Vec<Node>, BTreeMap<String, NodeView>) {
         name: name.clone(),
         attributes: NvSet::default(),
         utilization: NvSet::default(),
+        ..Node::default()
     };
     let view = NodeView::ONLINE;
     ((1..).zip(names).map(node).collect(), names.iter().map(|n| (n.clone(), view)).collect())
@@ -55,6 +61,7 @@ fn seed() -> Cib {
         node: "alpha".into(),
         role: None,
         discovery: None,
+        ..Location::default()
     };
     let order = Order {
         id: "o".into(),
@@ -65,6 +72,7 @@ fn seed() -> Cib {
         then_action: start,
         symmetrical: None,
         sets: Vec::new(),
+        ..Order::default()
     };
     let colocation = Colocation {
         id: "c".into(),
@@ -76,6 +84,7 @@ fn seed() -> Cib {
         node_attribute: None,
         influence: None,
         sets: Vec::new(),
+        ..Colocation::default()
     };
     Cib {
         resources: vec![

@@ -4,7 +4,9 @@
 //! It uses no clock, files, sockets or randomness: the same input always gives the same output.
 #![deny(clippy::wildcard_enum_match_arm)]
 
+pub mod adopt;
 pub mod audit;
+pub mod forecast;
 pub mod plan;
 pub mod simulate;
 pub mod transition;

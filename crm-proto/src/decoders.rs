@@ -158,6 +158,7 @@ fn requests() -> Vec<local::Request> {
     let edit = Edit::NodeAttr { node: words(), name: words(), value: None };
     vec![
         R::Status,
+        R::Confirm,
         R::Rename { name: "files".to_owned() },
         R::CancelWait,
         R::Commit { base: 3, cib: Box::new(cib()), message: words() },
@@ -249,6 +250,7 @@ fn definition() -> block::Request {
         replicas: vec![replica],
         day0: u64::MAX,
         assume_clean: true,
+        small_sectors: false,
         recorded: false,
         create: true,
         verify_every_s: None,

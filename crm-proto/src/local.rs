@@ -295,6 +295,26 @@ pub enum Request {
         /// `HOST:PORT` of each further one.
         links: Vec<String>,
     },
+    /// Like [`Self::Commit`]. The change is taken back unless [`Self::Confirm`] follows in time.
+    CommitOnTrial {
+        /// Version that the change is based on.
+        base: u64,
+        /// The whole new configuration.
+        cib: Box<Cib>,
+        /// For the history.
+        message: String,
+        /// The time for the confirmation.
+        for_ms: u64,
+    },
+    /// Keeps the change that is on trial.
+    Confirm,
+    /// Sets the state of a ticket.
+    Ticket {
+        /// Its name.
+        name: String,
+        /// Its state.
+        ticket: crm_core::status::Ticket,
+    },
     /// Changes the name of the cluster. The reply is [`Reply::Outcome`].
     Rename {
         /// The new name.

@@ -1,9 +1,10 @@
 //! Defines which users may send which requests to `crmd`'s local socket (ADR-0015). Root and the
 //! daemon's own user may send all. Members of Unix groups get one of three roles from the
 //! properties `acl-read-only-groups`, `acl-operator-groups` and `acl-admin-groups`.
+//! Pacemaker's access rules give roles, too, but never more than they allow.
 
 use crate::local::{Reply, Request};
-use crm_core::cib::Cib;
+use crm_core::cib::{AclKind, Cib, Permission};
 use crm_core::plan::ActionKind;
 use crm_core::secret::{is_plain, plain_values};
 use crm_core::store::Edit;
@@ -50,6 +51,7 @@ impl Role {
     #[must_use]
     pub fn given(cib: &Cib) -> bool {
         Self::ALL.iter().any(|role| cib.properties.get(role.property()).is_some())
+            || cib.properties.flag("enable-acl") == Some(true)
     }
 
     /// Returns the lowest role that may send the request.
@@ -83,6 +85,9 @@ impl Role {
             | Request::Renew { .. }
             | Request::Relocate { .. }
             | Request::Rename { .. }
+            | Request::CommitOnTrial { .. }
+            | Request::Confirm
+            | Request::Ticket { .. }
             | Request::CancelWait
             | Request::Disarm { .. }
             | Request::MissingAgents { .. }
@@ -98,6 +103,64 @@ impl fmt::Display for Role {
             Self::Operator => "operator",
             Self::Admin => "admin",
         })
+    }
+}
+
+/// What Pacemaker's access rules allow one user.
+#[derive(Debug)]
+pub struct Access<'a>(Vec<&'a Permission>);
+
+impl<'a> Access<'a> {
+    /// Collects the permissions of a user and of its groups. Every role shows the whole
+    /// configuration, so rules that hide a part of it give nothing.
+    #[must_use]
+    pub fn of(cib: &'a Cib, user: &str, groups: &[String]) -> Self {
+        let own = cib.acls().filter(|acl| match (acl.kind, acl.name.as_ref().unwrap_or(&acl.id)) {
+            (AclKind::Role, _) => false,
+            (AclKind::Group, name) => groups.contains(name),
+            (AclKind::Target | AclKind::User, name) => name == user,
+        });
+        let all: Vec<_> = own.flat_map(|acl| cib.permissions(acl)).collect();
+        let whole = all.iter().any(|p| p.covers_all()) && all.iter().all(|p| p.right != "deny");
+        Self(if whole && cib.properties.flag("enable-acl") == Some(true) {
+            all
+        } else {
+            Vec::new()
+        })
+    }
+
+    /// Returns whether no `read` of a part takes the right to write away from it.
+    fn unrestricted(&self) -> bool {
+        self.0.iter().all(|p| p.right == "write" || p.covers_all())
+    }
+
+    /// Returns the role that the permissions amount to.
+    #[must_use]
+    pub fn role(&self) -> Option<Role> {
+        let admin =
+            self.unrestricted() && self.0.iter().any(|p| p.right == "write" && p.covers_all());
+        self.0.first().map(|_| if admin { Role::Admin } else { Role::ReadOnly })
+    }
+
+    /// Returns whether the request only sets meta or node attributes that the user may write.
+    #[must_use]
+    pub fn allows(&self, request: &Request) -> bool {
+        let Request::Edit { edits, .. } = request else { return false };
+        let allowed = |edit: &Edit| {
+            let path = match edit {
+                Edit::Meta { resource, name, .. } if !name.contains(':') => {
+                    format!("meta:{resource}:{name}:")
+                }
+                Edit::NodeAttr { name, .. } if !name.contains(':') => format!("nodeattr:{name}:"),
+                Edit::Meta { .. } | Edit::NodeAttr { .. } | Edit::AddVolume(_) => return false,
+            };
+            // The permission for the smallest part decides.
+            let fitting = self.0.iter().filter_map(|p| {
+                Some((p.attributes().filter(|own| path.starts_with(own))?, p.right == "write"))
+            });
+            fitting.max().is_some_and(|(_, write)| write)
+        };
+        !edits.is_empty() && edits.iter().all(allowed)
     }
 }
 
@@ -235,5 +298,36 @@ mod tests {
         assert_eq!((params.get("ip"), params.get("login")), (Some("10.0.0.9"), Some("root")));
         assert_eq!(params.get("token"), Some("secret:file:/t"));
         assert!(!format!("{cib:?}").contains("geheim"), "{cib:?}");
+    }
+
+    #[test]
+    fn access_rules_never_give_more_than_they_say() {
+        let rights = |rules: &str| {
+            let mut session = Session::new(Cib::default(), 0);
+            let text = format!("property enable-acl=true\nacl_group staff r\nrole r {rules}");
+            read("t", &text, &mut session).unwrap();
+            assert_eq!(Access::of(session.cib(), "staff", &[]).role(), None);
+            let access = Access::of(session.cib(), "joe", &["staff".to_owned()]);
+            let stop = |id: &str| {
+                let edits = vec![Edit::Meta {
+                    resource: id.into(),
+                    name: "target-role".into(),
+                    value: None,
+                }];
+                access.allows(&Request::Edit { edits, message: String::new() })
+            };
+            (access.role(), stop("web"), stop("web2"))
+        };
+        assert_eq!(rights("write cib").0, Some(Role::Admin));
+        assert_eq!(rights("write cib read ref:web"), (Some(Role::ReadOnly), false, false));
+        assert_eq!(
+            rights("read cib write meta:web:target-role read ref:web"),
+            (Some(Role::ReadOnly), true, false)
+        );
+        for less in
+            ["write cib deny ref:web", "write ref:web", "write cib\nproperty enable-acl=false"]
+        {
+            assert_eq!(rights(less), (None, false, false), "{less}");
+        }
     }
 }

@@ -31,8 +31,13 @@ fn primitive(
         params: nv(params),
         meta: NvSet::default(),
         utilization: NvSet::default(),
-        ops: vec![Op { name: "monitor".to_owned(), attrs: nv(&[("interval", every)]) }],
+        ops: vec![Op {
+            name: "monitor".to_owned(),
+            attrs: nv(&[("interval", every)]),
+            ..Op::default()
+        }],
         layout: Vec::new(),
+        ..Primitive::default()
     }
 }
 
@@ -46,6 +51,7 @@ fn order(id: &str, first: &str, action: OrderAction, then: &str) -> Constraint {
         then_action: Some(OrderAction::Start),
         symmetrical: None,
         sets: Vec::new(),
+        ..Order::default()
     })
 }
 
@@ -90,6 +96,7 @@ fn seed(nodes: usize) -> Cib {
                 node: "alpha".to_owned(),
                 role: None,
                 discovery: None,
+                ..Location::default()
             }),
             order("o2", "ms_drbd_nfs", OrderAction::Promote, "fs_nfs"),
             Constraint::Colocation(Colocation {
@@ -102,6 +109,7 @@ fn seed(nodes: usize) -> Cib {
                 node_attribute: None,
                 influence: None,
                 sets: Vec::new(),
+                ..Colocation::default()
             }),
         ],
         properties: nv(&[("stonith-enabled", "false"), ("no-quorum-policy", "ignore")]),

@@ -92,6 +92,9 @@ impl Daemon {
             | Request::Renew { .. }
             | Request::Relocate { .. }
             | Request::Rename { .. }
+            | Request::CommitOnTrial { .. }
+            | Request::Confirm
+            | Request::Ticket { .. }
             | Request::CancelWait
             | Request::Disarm { .. }
             | Request::MissingAgents { .. }

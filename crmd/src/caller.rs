@@ -2,7 +2,7 @@
 
 use crm_core::store::State;
 use crm_proto::local::{Reply, Request};
-use crm_proto::role::{Role, hide_secrets};
+use crm_proto::role::{Access, Role, hide_secrets};
 use nix::unistd::{Gid, Group, Uid, User, getgrouplist};
 use std::ffi::CString;
 use std::os::unix::fs::PermissionsExt;
@@ -47,7 +47,16 @@ impl Caller {
 
     /// Returns the user's role. Call it for each request, because the configuration may change.
     pub(crate) fn role(&self, state: &State) -> Option<Role> {
-        if self.is_master() { Some(Role::Admin) } else { Role::of(&state.cib, &self.groups) }
+        if self.is_master() {
+            Some(Role::Admin)
+        } else {
+            Role::of(&state.cib, &self.groups).max(self.access(state).role())
+        }
+    }
+
+    fn access<'a>(&self, state: &'a State) -> Access<'a> {
+        let login = self.name.rsplit_once('@').map_or("", |(login, _)| login);
+        Access::of(&state.cib, login, &self.groups)
     }
 
     /// Returns the maximum length of a line from this user, in bytes. Only admins may send whole
@@ -71,7 +80,7 @@ impl Caller {
     pub(crate) fn refusal(&self, state: &State, request: &Request) -> Option<Reply> {
         let needed = Role::needed(request);
         let has = self.role(state);
-        if has.is_some_and(|has| has >= needed) {
+        if has.is_some_and(|has| has >= needed) || self.access(state).allows(request) {
             return None;
         }
         let who = &self.name;

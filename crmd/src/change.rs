@@ -93,6 +93,12 @@ impl Client {
 pub(crate) async fn invalid(state: Arc<State>, command: Command) -> Option<String> {
     let check = move || {
         let cib = state.cib_after(&command)?;
+        if let Some(volume) = cib.volumes.iter().find(|volume| volume.size_bytes == 0) {
+            return Some(format!(
+                "the new volume `{}` needs a size: only an existing one can have `auto`",
+                volume.name
+            ));
+        }
         let size = resized(&state.cib, &cib).find_map(|(old, to)| refused_size(&state, old, to));
         if let Some(SizeRefusal { why, remedy }) = size {
             return Some(format!("{why}: {remedy}"));

@@ -72,6 +72,8 @@ pub(crate) struct Daemon {
     replies: BTreeMap<u64, oneshot::Sender<Result<(), String>>>,
     next_reply: u64,
     decisions: Decisions,
+    alerts: crate::alerts::Alerts,
+    zone: jiff::tz::TimeZone,
     /// Nodes that are being fenced, each with the newest known incarnation of its daemon when the
     /// fencing began.
     fencing_of: BTreeMap<String, u64>,
@@ -116,6 +118,7 @@ pub(crate) async fn run() -> anyhow::Result<Ending> {
         Arc::new(Executor::new(ExecutorConfig::new(&run_dir)).context("set up the executor")?);
     tokio::spawn(propose::run(handle.clone(), queue, generation_seen, events.clone()));
     tokio::spawn(block::run(volumes_seen, events.clone()));
+    tokio::spawn(crate::trial::watch(handle.clone()));
     forward(&handle, &events)?;
     let agents = Agents::new(handle.clone(), me.clone());
     tokio::spawn(agents.clone().watch(events.clone()));
@@ -156,6 +159,8 @@ pub(crate) async fn run() -> anyhow::Result<Ending> {
         replies: BTreeMap::new(),
         next_reply: 0,
         decisions: Decisions::new(),
+        alerts: crate::alerts::Alerts::new(),
+        zone: jiff::tz::TimeZone::system(),
         fencing_of: BTreeMap::new(),
     };
     daemon.work(inputs).await
@@ -439,6 +444,8 @@ impl Daemon {
 
     pub(crate) fn step(&mut self, event: Event) {
         let before = self.controller.mode();
+        self.alerts.observe(&self.me, &event);
+        self.controller.set_utc_offset(self.zone.to_offset(jiff::Timestamp::now()).seconds());
         self.controller.handle(boot::since_ms(self.start), crm_host::wall_ms(), event);
         let mode = self.controller.mode();
         if mode != before {

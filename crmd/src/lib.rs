@@ -2,6 +2,7 @@
 //! the data plane, and makes no decisions of its own.
 
 mod admin;
+mod alerts;
 mod answers;
 mod block;
 mod boot;
@@ -18,6 +19,7 @@ mod propose;
 mod proposed;
 mod socket;
 mod sys;
+mod trial;
 mod watchdog;
 
 use std::process::ExitCode;

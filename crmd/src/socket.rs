@@ -6,7 +6,8 @@ use crate::caller::{self, Caller};
 use crate::change::{AGAIN, Client, refused};
 use crate::input::Input;
 use anyhow::Context;
-use crm_core::store::Command;
+use crm_core::cib::Cib;
+use crm_core::store::{Command, TrialStep};
 use crm_membership::{Addresses, Handle};
 use crm_proto::local::{self, Reply, Request};
 use std::os::unix::fs::PermissionsExt;
@@ -165,11 +166,51 @@ impl Connection {
         }
     }
 
+    fn force(&self, by: &str, accept_divergence: bool) -> Reply {
+        match self.client.handle.force(by, accept_divergence) {
+            Ok(()) => Reply::Said(self.client.handle.standing().state.to_string()),
+            Err(error) => refused(&error.to_string(), "crm cluster status"),
+        }
+    }
+
+    async fn commit(
+        &self,
+        base: u64,
+        cib: Cib,
+        (by, message): (&str, String),
+        trial_ms: Option<u64>,
+    ) -> Reply {
+        let (state, when_ms) = (self.client.handle.state().borrow().clone(), crm_host::wall_ms());
+        if trial_ms.is_some() && base == state.version && cib.volumes != state.cib.volumes {
+            return refused(
+                "a change of volumes cannot be taken back",
+                "commit it without --confirm",
+            );
+        }
+        let mut command = Command::CommitCib {
+            base,
+            cib: state.prepared(cib),
+            author: by.to_owned(),
+            message,
+            when_ms,
+        };
+        if let Some(until_ms) = trial_ms.map(|ms| when_ms.saturating_add(ms)) {
+            command = Command::Trial(TrialStep::Begin { commit: Box::new(command), until_ms });
+        }
+        self.client.change(command).await
+    }
+
     async fn answer(&self, request: Request, by: &str) -> Reply {
         match request {
             Request::Commit { base, cib, message } => {
-                let (author, when_ms) = (by.to_owned(), crm_host::wall_ms());
-                self.client.change(Command::CommitCib { base, cib, author, message, when_ms }).await
+                self.commit(base, *cib, (by, message), None).await
+            }
+            Request::CommitOnTrial { base, cib, message, for_ms } => {
+                self.commit(base, *cib, (by, message), Some(for_ms)).await
+            }
+            Request::Confirm => self.client.change(Command::Trial(TrialStep::Confirm)).await,
+            Request::Ticket { name, ticket } => {
+                self.client.spread(Command::Ticket { name, ticket }).await
             }
             Request::Edit { edits, message } => {
                 let (author, when_ms) = (by.to_owned(), crm_host::wall_ms());
@@ -179,12 +220,7 @@ impl Connection {
                 self.client.change(Command::Cleanup { resource, node }).await
             }
             Request::Token { ttl_s } => self.token(Duration::from_secs(ttl_s)),
-            Request::Force { accept_divergence } => {
-                match self.client.handle.force(by, accept_divergence) {
-                    Ok(()) => Reply::Said(self.client.handle.standing().state.to_string()),
-                    Err(error) => refused(&error.to_string(), "crm cluster status"),
-                }
-            }
+            Request::Force { accept_divergence } => self.force(by, accept_divergence),
             Request::Rename { name } => self.client.spread(Command::Rename { name }).await,
             Request::Divergence => self.client.divergence().await,
             Request::Merge { base, theirs, cib, message } => {

@@ -15,11 +15,12 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 const SIZE_MAX: u64 = 15_000_000;
 
 /// The files that are copied: the name in `packaging/`, and the path on the machine.
-const FILES: [(&str, &str); 7] = [
+const FILES: [(&str, &str); 8] = [
     ("systemd/crm-remote.service", "usr/lib/systemd/system/crm-remote.service"),
     ("systemd/crmd.service", "usr/lib/systemd/system/crmd.service"),
     ("systemd/crm-blockd.service", "usr/lib/systemd/system/crm-blockd.service"),
     ("systemd/crm-drain.service", "usr/lib/systemd/system/crm-drain.service"),
+    ("ansible/crm_config.py", "usr/share/ansible/plugins/modules/crm_config.py"),
     ("completion/crm.bash", "usr/share/bash-completion/completions/crm.bash"),
     ("completion/_crm", "usr/share/zsh/vendor-completions/_crm"),
     ("completion/crm.fish", "usr/share/fish/vendor_completions.d/crm.fish"),

@@ -3,7 +3,7 @@
 
 use super::error::{FrontError, step};
 use super::node::KernelDevice;
-use super::{BLOCK_BYTES, pause, sys};
+use super::{pause, sys};
 use nix::errno::Errno;
 use std::fs::{self, File, OpenOptions};
 use std::os::unix::fs::OpenOptionsExt;
@@ -21,7 +21,7 @@ const ATTEMPTS: u32 = 64;
 const DETACH_ATTEMPTS: u32 = 20;
 
 /// Binds a free loop device to `file` (opened with `O_DIRECT`). Returns its number.
-pub(super) fn attach(file: &Path) -> Result<u32, FrontError> {
+pub(super) fn attach(file: &Path, sector_bytes: u32) -> Result<u32, FrontError> {
     let mut options = OpenOptions::new();
     options.read(true).write(true).custom_flags(nix::libc::O_DIRECT);
     let backing = options.open(file).map_err(step("open", file))?;
@@ -36,7 +36,7 @@ pub(super) fn attach(file: &Path) -> Result<u32, FrontError> {
             sys::loop_get_free(&control).map_err(step("get a free loop device", control_path))?;
         let device = KernelDevice::of_loop(number);
         let handle = device.open(false)?;
-        match sys::loop_configure(&handle, &backing, BLOCK_BYTES, info) {
+        match sys::loop_configure(&handle, &backing, sector_bytes, info) {
             Ok(()) => return Ok(number),
             Err(error) if error.raw_os_error() == Some(Errno::EBUSY as i32) => {}
             Err(error) => return Err(step("configure", &device.node()?)(error)),

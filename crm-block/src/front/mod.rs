@@ -94,6 +94,15 @@ pub struct FrontSpec {
     pub device: PathBuf,
     /// Size in bytes, a multiple of 4096.
     pub size_bytes: u64,
+    /// Sectors have 512 bytes instead of 4096.
+    #[serde(default)]
+    pub small_sectors: bool,
+}
+
+impl FrontSpec {
+    const fn sector_bytes(&self) -> u32 {
+        if self.small_sectors { 512 } else { BLOCK_BYTES }
+    }
 }
 
 /// A block device that is in use by the system. Dropping the value leaves the device in place, and

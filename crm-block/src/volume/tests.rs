@@ -42,6 +42,7 @@ fn specs(dir: &Path, names: &[&str], size: u64, clean: bool) -> Vec<VolumeSpec> 
             replicas: replicas.clone(),
             day0: 77,
             assume_clean: clean,
+            small_sectors: false,
             recorded: false,
             create: true,
             verify_every_s: None,

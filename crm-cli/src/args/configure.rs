@@ -1,6 +1,5 @@
-//! Arguments of `crm configure` and `crm apply`.
+//! Arguments of `crm configure`.
 
-use super::options::{TEMPORARY, WaitArgs};
 use clap::Args;
 use std::path::PathBuf;
 
@@ -24,23 +23,4 @@ pub(crate) struct ConfigureArgs {
     /// One statement or command.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "WORDS")]
     pub(crate) words: Vec<String>,
-}
-
-/// `crm apply`.
-#[derive(Debug, Args)]
-#[command(
-    after_help = format!("A resource that runs and is not in the file is stopped and deleted. Refused without --force: a file without any \
-    resource while something runs, and a file without a volume that a resource in it is using.\n\n{TEMPORARY}")
-)]
-pub(crate) struct ApplyArgs {
-    /// The file; `-` = standard input.
-    pub(crate) file: PathBuf,
-    /// Only show what would change.
-    #[arg(long)]
-    pub(crate) dry_run: bool,
-    /// Apply the file even if that deletes everything that runs, or a volume in use.
-    #[arg(long)]
-    pub(crate) force: bool,
-    #[command(flatten)]
-    pub(crate) wait: WaitArgs,
 }

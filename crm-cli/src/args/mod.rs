@@ -1,11 +1,13 @@
 //! The command line, as clap reads it.
 
+mod adopt;
 mod cib;
 mod cluster;
 mod configure;
 mod create;
 mod doctor;
 mod fence;
+mod files;
 mod global;
 mod history;
 mod node;
@@ -14,19 +16,22 @@ mod ra;
 mod report;
 mod resource;
 mod simulate;
+mod site;
 mod status;
 mod volume;
 
+pub(crate) use adopt::AdoptCmd;
 pub(crate) use cib::{CibCmd, NewWord};
 pub(crate) use cluster::{
     ClusterCmd, CrashTestArgs, HereArgs, Members, MergeArgs, PreferredSide, StopArgs,
 };
-pub(crate) use configure::{ApplyArgs, ConfigureArgs};
+pub(crate) use configure::ConfigureArgs;
 pub(crate) use create::{
     CommonArgs, CreateCmd, NfsArgs, ServerArgs, ServiceAddress, StorageArgs, VipArgs, VmArgs,
 };
 pub(crate) use doctor::DoctorArgs;
 pub(crate) use fence::{FenceAction, FenceArgs, FenceCmd, FenceSetupArgs, FenceTestArgs};
+pub(crate) use files::{ApplyArgs, ChangeArgs, ConvertArgs, ImportArgs, PlanArgs, trial_ms};
 pub(crate) use history::HistoryCmd;
 pub(crate) use node::{
     AttributeArgs, AttributeVerb, DisarmArgs, MaintenanceArgs, NodeArgs, NodeCmd, StandbyArgs,
@@ -42,6 +47,7 @@ pub(crate) use resource::{
 pub(crate) use simulate::{
     AuditArgs, Decider, FileFormat, SceneArgs, SimulateArgs, Style, WhyArgs,
 };
+pub(crate) use site::{SiteCmd, TicketVerb};
 pub(crate) use status::{StatusArgs, StatusWord};
 pub(crate) use volume::{VolumeCmd, VolumeCreate};
 
@@ -123,24 +129,68 @@ pub(crate) enum Cmd {
     /// Prepare changes on a copy of the configuration, and commit them later.
     #[command(subcommand)]
     Cib(CibCmd),
-    /// Replace the configuration by that of a file (YAML or crm text).
+    /// Show what `apply` would change, what the cluster would then do, and the downtime.
+    Plan(PlanArgs),
+    /// Replace the configuration by that of files, or carry out a saved plan.
     Apply(ApplyArgs),
+    /// Keep a change that was made with `--confirm TIME`.
+    Confirm,
+    /// Take one change of the configuration back. Later changes stay.
+    Undo {
+        /// The version that the change has made. Default: the last change by a command.
+        version: Option<u64>,
+        #[command(flatten)]
+        how: ChangeArgs,
+    },
+    /// Return to an earlier version of the configuration. Volumes and nodes stay as they are.
+    Revert {
+        /// The version, from `crm log`.
+        version: u64,
+        #[command(flatten)]
+        how: ChangeArgs,
+    },
+    /// Show how the cluster differs from files. Exit codes: 0 not at all, 2 it differs, 1 error.
+    Drift {
+        /// The files. Default: what was applied last.
+        #[arg(value_name = "FILE")]
+        files: Vec<PathBuf>,
+    },
+    /// Print a configuration in another format: crm text, YAML or XML.
+    Convert(ConvertArgs),
+    /// Print the files of other programs as a configuration, and list what has no counterpart.
+    Import(ImportArgs),
+    /// Describe a field of the YAML, a statement, a property, an attribute or a message code.
+    Explain {
+        /// For example `volumes.size`, `no-quorum-policy` or `CRM0012`.
+        #[arg(value_name = "FIELD|CODE")]
+        word: String,
+    },
+    /// Print the JSON schema of the YAML format, for editors.
+    Schema,
+    /// Take over a running cluster of Pacemaker and DRBD.
+    #[command(subcommand)]
+    Adopt(AdoptCmd),
+    /// Grant and revoke tickets.
+    #[command(subcommand)]
+    Site(SiteCmd),
     /// Print the configuration as YAML.
     #[command(after_help = TEMPORARY)]
     Export,
-    /// Show what `apply FILE` would change.
+    /// Show what `apply FILE` would change, or how two versions or two files differ.
     Diff {
-        /// The file; `-` = standard input.
+        /// A file (`-` = standard input), or versions: `12..15`, or `12..` up to now.
         file: PathBuf,
+        /// A second file to compare it with.
+        other: Option<PathBuf>,
     },
     /// List what is valid but unwise in the configuration (or in FILE).
     Lint {
-        /// YAML or crm text. Default: the cluster's configuration.
+        /// Crm text, YAML or XML. Default: the cluster's configuration.
         file: Option<PathBuf>,
     },
     /// Check whether the cluster's configuration (or FILE) is valid.
     Verify {
-        /// YAML or crm text. Default: the cluster's configuration.
+        /// Crm text, YAML or XML. Default: the cluster's configuration.
         file: Option<PathBuf>,
     },
     /// Explain why a resource is where it is (or is not on NODE), and what would change it.

@@ -132,6 +132,9 @@ pub(crate) struct VolumeCreate {
     /// Skip the first sync, because the disks are already equal (new or empty).
     #[arg(long)]
     pub(crate) assume_clean: bool,
+    /// Give the device sectors of 512 bytes instead of 4096, to hold a copy of such a disk.
+    #[arg(long)]
+    pub(crate) small_sectors: bool,
     /// Use disks that hold a file system or other data, which is lost.
     #[arg(long)]
     pub(crate) force: bool,

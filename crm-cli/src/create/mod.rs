@@ -216,6 +216,7 @@ fn build(shell: &mut Shell<'_>, recipe: &Recipe) -> Result<u64, Fail> {
         replicas: new.replicas.clone(),
         device: Some(new.device()),
         assume_clean: false,
+        small_sectors: false,
         force: false,
         port: None,
         wait,

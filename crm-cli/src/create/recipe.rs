@@ -83,6 +83,7 @@ impl Recipe {
                 port: 0,
                 day0: 0,
                 assume_clean: false,
+                small_sectors: false,
             });
         }
         Ok(cib)

@@ -304,6 +304,7 @@ mod tests {
             port: 7789,
             day0: 1,
             assume_clean: false,
+            small_sectors: false,
         };
         let status = facts.status.as_mut().unwrap();
         Arc::make_mut(&mut status.state.cib).volumes.push(volume);

@@ -91,7 +91,9 @@ pub(super) fn constraints(shell: &mut Shell<'_>, id: &str) -> Result<(), Fail> {
     let top = cib.top_of(id).map(Resource::id).unwrap_or_default();
     let concerns = |constraint: &&Constraint| match constraint {
         Constraint::Location(location) => match &location.target {
-            LocationTarget::Resource(target) => related.contains(target),
+            LocationTarget::Resource(_) | LocationTarget::Sets(_) => {
+                constraint.resources().iter().any(|id| related.iter().any(|own| own == id))
+            }
             LocationTarget::Pattern(pattern) => {
                 matches(pattern).is_some_and(|fits| fits(top).is_some())
             }

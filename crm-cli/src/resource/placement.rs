@@ -347,7 +347,7 @@ fn rest<'a>(cib: &Cib, args: &'a PlaceArgs) -> Result<(Option<&'a str>, bool), F
         } else if parse_duration_ms(word).is_some() {
             return Err(Fail::with_remedy(
                 format!(
-                    "`{word}`: a location cannot end after a time, because nodes do not apply rules yet"
+                    "`{word}`: this command takes no lifetime; a location with `rule .. date lt TIME` ends by itself"
                 ),
                 format!("leave it out, and later: crm resource clear {}", args.resource),
             ));
@@ -385,6 +385,7 @@ fn location(subject: &Subject, goal: &Goal) -> Location {
         node: node.clone(),
         role: subject.promotable.then_some(Role::Promoted),
         discovery: None,
+        ..Location::default()
     }
 }
 

@@ -141,7 +141,7 @@ fn ask(shell: &mut Shell<'_>, id: &str, param: &str) -> Result<String, Fail> {
         shell.ui.say(&format!("type the `{param}` of `{id}`; it is not shown:"));
         hidden_line().context("read the terminal")?
     } else {
-        read_text(Path::new("-"))?
+        read_text(shell.ui, Path::new("-"))?
     };
     let line = text.strip_suffix('\n').unwrap_or(&text);
     let secret = line.strip_suffix('\r').unwrap_or(line);

@@ -128,7 +128,7 @@ fn trace(primitive: &mut Primitive, action: &str) {
     if !primitive.ops.iter().any(|op| op.name == action) {
         let mut attrs = NvSet::default();
         attrs.set("interval", "0");
-        primitive.ops.push(Op { name: action.to_owned(), attrs });
+        primitive.ops.push(Op { name: action.to_owned(), attrs, ..Op::default() });
     }
     for op in primitive.ops.iter_mut().filter(|op| op.name == action) {
         op.attrs.set(PARAMETER, "1");

@@ -9,6 +9,7 @@ mod plain;
 mod report;
 mod scores;
 mod steps;
+mod summary;
 mod svg;
 #[cfg(test)]
 mod tests;

@@ -44,12 +44,8 @@ pub(super) fn render_run(run: &Run) -> String {
 
 /// Adds the plan and the status after it.
 fn decided(out: &mut String, run: &Run) {
-    if !run.plan.summary.is_empty() {
-        out.push_str("\nTransition Summary:\n");
-        for line in &run.plan.summary {
-            let _infallible = writeln!(out, "  {line}");
-        }
-    }
+    out.push_str("\nTransition Summary:\n");
+    out.push_str(&super::summary::columns(&run.plan));
     let Some(end) = &run.end else { return };
     out.push_str("\nExecuting Cluster Transition:\n");
     for index in &end.executed {
@@ -165,7 +161,12 @@ fn show(out: &mut String, picture: &Picture, r: &RscPicture, indent: usize) {
             let _infallible = writeln!(out, "{pad}* {}\t({agent}):\t {}", r.label, state(r));
         }
         Made::Group => {
-            let _infallible = writeln!(out, "{pad}* Resource Group: {}:", r.label);
+            let _infallible = writeln!(
+                out,
+                "{pad}* Resource Group: {}{}:",
+                r.label,
+                if r.managed { "" } else { " (unmanaged)" }
+            );
             for member in &r.children {
                 show(out, picture, member, indent + 2);
             }
@@ -189,6 +190,7 @@ fn show(out: &mut String, picture: &Picture, r: &RscPicture, indent: usize) {
             if *unique {
                 notes.push("unique");
             }
+            notes.extend((!r.managed).then_some("unmanaged"));
             let notes =
                 if notes.is_empty() { String::new() } else { format!(" ({})", notes.join(", ")) };
             let _infallible = writeln!(out, "{pad}* Clone Set: {} [{of}]{notes}:", r.label);
@@ -229,7 +231,16 @@ fn instances(
     }
     let pad = " ".repeat(indent);
     let usual = if promotable { "Unpromoted" } else { "Started" };
-    for (word, mut nodes) in [("Promoted", promoted), (usual, started)] {
+    let runs =
+        |r: &RscPicture, node: &str| r.any(&|r| !r.gone && r.active.iter().any(|(n, _)| n == node));
+    let idle = !unique
+        && clone
+            .children
+            .iter()
+            .any(|c| !c.removed && !picture.nodes.iter().any(|n| runs(c, &n.name)));
+    let stopped =
+        picture.nodes.iter().map(|n| n.name.as_str()).filter(|n| idle && !runs(clone, n)).collect();
+    for (word, mut nodes) in [("Promoted", promoted), (usual, started), ("Stopped", stopped)] {
         if !nodes.is_empty() {
             nodes.sort_unstable();
             let _infallible = writeln!(out, "{pad}* {word}: [ {} ]", nodes.join(" "));

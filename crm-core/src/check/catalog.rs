@@ -115,3 +115,20 @@ fn instead_of(plug_in: &str) -> Option<&'static str> {
         _ => None,
     }
 }
+
+/// Returns the fence agent that replaces a plug-in of cluster-glue.
+pub(super) fn successor(agent: &AgentName) -> Option<&'static str> {
+    let name = agent.kind.strip_prefix("external/");
+    Some(match name.unwrap_or(&agent.kind) {
+        _ if agent.class != "stonith" => return None,
+        "sbd" => "fence_sbd",
+        "ipmi" => "fence_ipmilan",
+        "libvirt" => "fence_virsh",
+        "vcenter" | "vmware" => "fence_vmware_rest",
+        "ec2" => "fence_aws",
+        "riloe" => "fence_ilo",
+        "drac5" => "fence_drac5",
+        "apcmastersnmp" | "rackpdu" => "fence_apc_snmp",
+        _ => name.map(|_| "fence_..")?,
+    })
+}

@@ -3,31 +3,6 @@
 
 use super::nearest::Risk;
 
-/// Supported statements.
-pub const STATEMENTS: &[&str] = &[
-    "node",
-    "primitive",
-    "group",
-    "clone",
-    "ms",
-    "master",
-    "bundle",
-    "location",
-    "colocation",
-    "collocation",
-    "order",
-    "fencing_topology",
-    "property",
-    "rsc_defaults",
-    "op_defaults",
-    "volume",
-    "monitor",
-    "delete",
-    "modgroup",
-    "rename",
-    "set",
-];
-
 /// The name of the single object that contains all fencing levels.
 pub(crate) const FENCING: &str = "fencing_topology";
 
@@ -48,19 +23,6 @@ pub(crate) const DEVICE_PARAMETERS: &[&str] = &[
     "pcmk_reboot_action",
     "pcmk_reboot_retries",
     "pcmk_reboot_timeout",
-];
-
-/// Statements of the crm shell that are not supported yet, with an alternative for each.
-pub(crate) const UNSUPPORTED: &[(&str, &str)] = &[
-    ("rsc_template", "write its parameters and operations out in each primitive"),
-    ("rsc_ticket", "tickets (multi-site clusters) are not supported"),
-    ("tag", "name the resources one by one, or use a group"),
-    ("role", "access control lists are not supported"),
-    ("acl_target", "access control lists are not supported"),
-    ("acl_group", "access control lists are not supported"),
-    ("user", "access control lists are not supported"),
-    ("alert", "watch the cluster with `crm watch` instead"),
-    ("xml", "write the object as a statement"),
 ];
 
 /// Returns the risk of a statement or command for the services, once it is committed.
@@ -261,6 +223,7 @@ pub(crate) const META: &[&str] = &[
     "container",
     "container-attribute-target",
     "critical",
+    "crm-native",
     "description",
     "failure-timeout",
     "is-managed",

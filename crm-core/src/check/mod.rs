@@ -7,10 +7,11 @@ pub(crate) mod known;
 pub(crate) mod loops;
 mod metadata;
 mod nearest;
+mod references;
 
 pub use catalog::{AgentCatalog, AgentInfo, ListedAgents, new_agents, resolve};
 pub use diagnostic::{Diagnostic, Place, Severity, Spans};
-pub use known::{STATEMENTS, VERBS, VERIFY_SCHEDULES};
+pub use known::{VERBS, VERIFY_SCHEDULES};
 pub use metadata::{AgentMetadata, AgentOperation, AgentParameter};
 pub use nearest::{Risk, nearest, safest};
 
@@ -19,7 +20,8 @@ use crate::cib::{
     Role, parse_bool, parse_duration_ms, parse_size,
 };
 use crate::fencing::is_own_parameter;
-use catalog::nearest_agent;
+use crate::xml::ON_FAIL;
+use catalog::{nearest_agent, successor};
 use crm_quorum::{Policy, PolicyError};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,7 +54,8 @@ pub struct Findings {
 /// place.
 #[must_use]
 pub fn validate(cib: &Cib, spans: &Spans, catalog: &dyn AgentCatalog) -> Vec<Diagnostic> {
-    let resources: BTreeSet<String> = cib.resource_ids().into_iter().collect();
+    let several = cib.templates().map(|t| t.id.clone()).chain(cib.tags().map(|tag| tag.0.clone()));
+    let resources: BTreeSet<String> = cib.resource_ids().into_iter().chain(several).collect();
     let mut check = Check { cib, spans, resources, found: Vec::new() };
     for primitive in cib.primitives() {
         check.agent(primitive, catalog);
@@ -61,6 +64,11 @@ pub fn validate(cib: &Cib, spans: &Spans, catalog: &dyn AgentCatalog) -> Vec<Dia
     for resource in &cib.resources {
         check.metas(resource, false);
     }
+    cib.templates().for_each(|template| check.operations(template));
+    cib.rsc_tickets.iter().for_each(|ticket| check.exist(&ticket.id, ticket.resources()));
+    check.references();
+    check.definitions();
+    check.rules();
     check.ids();
     check.node_numbers();
     for constraint in &cib.constraints {
@@ -133,11 +141,24 @@ impl Check<'_> {
         self.found.push(out);
     }
 
+    /// Returns the pairs of a set, whether its rules hold or not.
+    fn possible(&self, set: &NvSet) -> Vec<crate::cib::Nv> {
+        [set.pairs.clone(), self.cib.conditional_pairs(set)].concat()
+    }
+
     fn agent(&mut self, p: &Primitive, catalog: &dyn AgentCatalog) {
+        let template = self.cib.templates().find(|t| p.shared.template.as_ref() == Some(&t.id));
+        if template.is_none() && p.shared.template.is_some() {
+            return;
+        }
         let Some(info) = catalog.agent(&p.agent) else {
             let near = nearest_agent(&p.agent, catalog);
             let message = format!("there is no agent `{}` (for `{}`)", p.agent, p.id);
-            let finding = Finding::new("CRM0014", &p.id, "agent", message).near(near.as_deref());
+            let finding = Finding::new("CRM0014", &p.id, "agent", message);
+            let finding = match successor(&p.agent) {
+                Some(agent) => finding.help(format!("plug-ins of cluster-glue are not run: use `stonith:{agent}` from the package fence-agents")),
+                None => finding.near(near.as_deref()),
+            };
             self.add(Severity::Error, finding);
             return;
         };
@@ -149,7 +170,20 @@ impl Check<'_> {
             self.add(Severity::Warning, Finding::new("CRM0029", &p.id, "agent", message));
             return;
         }
-        for nv in &p.params.pairs {
+        let mut params = self.possible(&p.params);
+        params.extend(template.into_iter().flat_map(|t| self.cib.conditional_pairs(&t.params)));
+        for nv in &params {
+            if nv.value.as_ref().is_some_and(|value| value.starts_with(['“', '”', '„', '‘']))
+            {
+                let (part, message) = (
+                    format!("params/{}", nv.name),
+                    format!("typographic quotes are a part of the value of `{}`", nv.name),
+                );
+                self.add(
+                    Severity::Warning,
+                    Finding::new("CRM0001", &p.id, &part, message).help("write `\"`"),
+                );
+            }
             if info.params.contains_key(&nv.name) || self.of_device(p, &nv.name, &info) {
                 continue;
             }
@@ -163,9 +197,10 @@ impl Check<'_> {
             }
             self.add(Severity::Error, finding);
         }
-        let inherited = self.inherited_params(&p.id);
         for (name, _) in info.params.iter().filter(|(_, required)| **required) {
-            if p.params.get(name).is_none() && !inherited.contains(name) {
+            if !params.iter().any(|nv| nv.name == *name && nv.value.is_some())
+                && !self.inherited_params(&p.id).contains(name)
+            {
                 let message = format!("`{}` lacks the parameter `{name}` of `{}`", p.id, p.agent);
                 let finding = Finding::new("CRM0016", &p.id, "agent", message)
                     .help(format!("add `params {name}=...`"));
@@ -202,6 +237,9 @@ impl Check<'_> {
                 }
             };
             out.extend(own.pairs.iter().map(|nv| nv.name.clone()));
+            out.extend(
+                own.conditional().flat_map(|block| &block.pairs).map(|pair| pair.name.clone()),
+            );
         }
         let mut out = Vec::new();
         if let Some(top) = self.cib.top_of(id) {
@@ -212,7 +250,7 @@ impl Check<'_> {
 
     fn operations(&mut self, p: &Primitive) {
         for (index, op) in p.ops.iter().enumerate() {
-            for nv in &op.attrs.pairs {
+            for nv in op.attrs.pairs.iter().chain(&self.possible(&op.meta)) {
                 let part = format!("op/{index}/{}", nv.name);
                 let value = nv.value.as_deref().unwrap_or_default();
                 match nv.name.as_str() {
@@ -220,6 +258,12 @@ impl Check<'_> {
                         self.duration(&p.id, &part, nv.name.as_str(), value);
                     }
                     "role" if Role::parse(value).is_none() => self.role(&p.id, &part, value),
+                    "on-fail" if !ON_FAIL.contains(&value) => {
+                        let message = format!("`on-fail={value}` is not known; it has no effect");
+                        let finding = Finding::new("CRM0018", &p.id, &part, message)
+                            .near(nearest(value, ON_FAIL.iter().copied()));
+                        self.add(Severity::Warning, finding.expected(ON_FAIL.join(", ")));
+                    }
                     name if !known::OP_ATTRIBUTES.contains(&name) => {
                         // Others are parameters for the agent. So only a name that resembles one of
                         // these is a mistake.
@@ -272,6 +316,11 @@ impl Check<'_> {
             Resource::Primitive(_) => {}
             Resource::Group(group) => {
                 allowed.extend(known::GROUP_META);
+                if group.members.is_empty() {
+                    let message =
+                        format!("the group `{}` has no members; it has no effect", group.id);
+                    self.add(Severity::Warning, Finding::new("CRM0018", &group.id, "", message));
+                }
                 for member in &group.members {
                     self.meta(&member.id, &member.meta, known::META);
                 }
@@ -309,7 +358,7 @@ impl Check<'_> {
 
     /// Warns about unknown names in a set.
     fn set(&mut self, object: &str, part: &str, set: &NvSet, allowed: &[&str], what: &str) {
-        for nv in &set.pairs {
+        for nv in &self.possible(set) {
             if allowed.contains(&nv.name.as_str()) {
                 continue;
             }
@@ -321,7 +370,7 @@ impl Check<'_> {
     }
 
     fn meta_values(&mut self, object: &str, part: &str, set: &NvSet) {
-        for nv in &set.pairs {
+        for nv in &self.possible(set) {
             let part = format!("{part}/{}", nv.name);
             let Some(value) = nv.value.as_deref() else { continue };
             let bad = match nv.name.as_str() {
@@ -407,9 +456,9 @@ impl Check<'_> {
         }
     }
 
-    fn constraint(&mut self, constraint: &Constraint) {
-        let id = constraint.id();
-        for resource in constraint.resources() {
+    /// Checks that the resources exist that an object names.
+    fn exist(&mut self, id: &str, resources: Vec<&str>) {
+        for resource in resources {
             if self.resources.contains(resource) {
                 continue;
             }
@@ -419,6 +468,23 @@ impl Check<'_> {
             let message = format!("there is no resource `{resource}` (in `{id}`)");
             let finding = Finding::new("CRM0012", id, &part, message).near(near.as_deref());
             self.add(Severity::Error, finding);
+        }
+    }
+
+    fn constraint(&mut self, constraint: &Constraint) {
+        let id = constraint.id();
+        self.exist(id, constraint.resources());
+        if constraint.legacy().instances != [None; 2] {
+            let message =
+                format!("instance numbers have no effect: `{id}` applies to all instances");
+            self.add(Severity::Warning, Finding::new("CRM0018", id, "", message));
+        }
+        let several =
+            |name: &String| self.resources.contains(name) && self.cib.top_of(name).is_none();
+        if matches!(constraint, Constraint::Colocation(c) if !self.cib.definitions.is_empty() && several(&c.rsc) && several(&c.with))
+        {
+            let message = format!("`{id}` has a tag or template on both sides; it has no effect");
+            self.add(Severity::Warning, Finding::new("CRM0018", id, "", message));
         }
         if let Constraint::Colocation(c) = constraint
             && c.sets.is_empty()
@@ -431,6 +497,7 @@ impl Check<'_> {
             );
         }
         if let Constraint::Location(c) = constraint
+            && c.rules.is_empty()
             && !self.cib.is_remote_node(&c.node)
         {
             self.node(id, &c.node);
@@ -535,15 +602,18 @@ impl Check<'_> {
     }
 
     fn properties(&mut self) {
-        for nv in &self.cib.properties.pairs {
+        let blocks = self.cib.properties.blocks();
+        for nv in &self.possible(&self.cib.properties) {
             let part = format!("options/{}", nv.name);
             let name = nv.name.as_str();
             let value = nv.value.as_deref().unwrap_or_default();
             if !known::PROPERTIES.contains(&name) {
                 let near = nearest(name, known::PROPERTIES.iter().copied());
-                if near.is_none() && name.contains('_') {
-                    // Agents keep values here, with underscores in their names. No property has
-                    // any.
+                if near.is_none()
+                    && (name.contains('_') || blocks.iter().any(|b| b.id.is_some() && b.has(name)))
+                {
+                    // Agents keep values here, in sets of their own or with underscores in the
+                    // name.
                     continue;
                 }
                 let message = format!("`{name}` is not a known cluster property; it has no effect");
@@ -588,9 +658,10 @@ impl Check<'_> {
     }
 
     fn loops(&mut self) {
+        let cib = self.cib.evaluated(crate::xml::Facts::default());
         let kinds = [
-            ("CRM0020", "order", loops::order_loops(self.cib)),
-            ("CRM0021", "colocation", loops::colocation_loops(self.cib)),
+            ("CRM0020", "order", loops::order_loops(&cib)),
+            ("CRM0021", "colocation", loops::colocation_loops(&cib)),
         ];
         for (code, what, all) in kinds {
             for found in all {

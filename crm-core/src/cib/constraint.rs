@@ -1,7 +1,7 @@
 //! Constraints: location, colocation, order, and the sets they may use.
 
-use super::Role;
 use super::score::Score;
+use super::{NvSet, Role, Rule};
 use serde::{Deserialize, Serialize};
 
 /// The resources that a location constraint applies to.
@@ -11,10 +11,29 @@ pub enum LocationTarget {
     Resource(String),
     /// All resources whose id matches this regular expression.
     Pattern(String),
+    /// The members of these sets.
+    Sets(Vec<ResourceSet>),
+}
+
+impl Default for LocationTarget {
+    fn default() -> Self {
+        Self::Resource(String::new())
+    }
+}
+
+/// Parts of a constraint that Pacemaker has deprecated.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Legacy {
+    /// If there are any, the constraint applies while one of these rules holds.
+    pub lifetime: Vec<Rule>,
+    /// The instance numbers of its two resources. They have no effect.
+    pub instances: [Option<u32>; 2],
+    /// `require-all` of an order of two resources.
+    pub require_all: Option<bool>,
 }
 
 /// Preference of a resource for a node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Location {
     /// Id.
     pub id: String,
@@ -22,12 +41,18 @@ pub struct Location {
     pub target: LocationTarget,
     /// Score.
     pub score: Score,
-    /// Node name.
+    /// Node name; empty if rules choose the nodes.
     pub node: String,
     /// If set, the constraint applies only in this role.
     pub role: Option<Role>,
     /// `resource-discovery` as written (`always`, `never`, `exclusive`).
     pub discovery: Option<String>,
+    /// Each rule gives its score to the nodes on which it holds.
+    #[serde(default, skip_serializing_if = "super::unused")]
+    pub rules: Vec<Rule>,
+    /// Deprecated parts.
+    #[serde(default, skip_serializing_if = "super::unused")]
+    pub legacy: Legacy,
 }
 
 /// A member of a resource set.
@@ -53,10 +78,38 @@ pub struct ResourceSet {
     pub role: Option<Role>,
     /// Action (order sets).
     pub action: Option<OrderAction>,
+    /// Values of [`Self::OPTIONS`].
+    #[serde(default, skip_serializing_if = "super::unused")]
+    pub options: NvSet,
+}
+
+impl ResourceSet {
+    /// The options that apply between the members of a set.
+    pub const OPTIONS: [&str; 3] = ["kind", "ordering", "score"];
+}
+
+impl Default for ResourceSet {
+    fn default() -> Self {
+        let (members, options) = (Vec::new(), NvSet::default());
+        Self {
+            id: None,
+            members,
+            sequential: true,
+            require_all: true,
+            role: None,
+            action: None,
+            options,
+        }
+    }
+}
+
+/// Returns the ids of the members of sets.
+fn members(sets: &[ResourceSet]) -> impl Iterator<Item = &str> {
+    sets.iter().flat_map(|set| set.members.iter().map(|member| member.resource.as_str()))
 }
 
 /// Colocation: `rsc` follows `with` (or sets).
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Colocation {
     /// Id.
     pub id: String,
@@ -78,6 +131,9 @@ pub struct Colocation {
     pub influence: Option<bool>,
     /// Resource sets, when the constraint has more than two resources.
     pub sets: Vec<ResourceSet>,
+    /// Deprecated parts.
+    #[serde(default, skip_serializing_if = "super::unused")]
+    pub legacy: Legacy,
 }
 
 /// Action of an order constraint.
@@ -114,9 +170,10 @@ impl OrderAction {
 }
 
 /// Kind of an order constraint.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum OrderKind {
     /// The order always applies.
+    #[default]
     Mandatory,
     /// The order applies only if both actions are in the same transition.
     Optional,
@@ -125,7 +182,7 @@ pub enum OrderKind {
 }
 
 /// Order: `first` before `then` (or sets).
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Order {
     /// Id.
     pub id: String,
@@ -143,12 +200,16 @@ pub struct Order {
     pub symmetrical: Option<bool>,
     /// Resource sets, when the constraint has more than two resources.
     pub sets: Vec<ResourceSet>,
+    /// Deprecated parts.
+    #[serde(default, skip_serializing_if = "super::unused")]
+    pub legacy: Legacy,
 }
 
 /// What happens to a resource when its ticket is lost.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum LossPolicy {
     /// The resource is stopped.
+    #[default]
     Stop,
     /// The resource is demoted.
     Demote,
@@ -159,18 +220,60 @@ pub enum LossPolicy {
 }
 
 /// Allows a resource (in a role) to run only while the cluster holds a ticket.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct RscTicket {
     /// Id.
     pub id: String,
     /// The ticket's name.
     pub ticket: String,
-    /// The resource.
+    /// The resource (empty when `sets` is used).
     pub rsc: String,
     /// The role that needs the ticket; `None` = any.
     pub role: Option<Role>,
     /// What happens when the ticket is lost.
     pub loss: LossPolicy,
+    /// Resource sets, when the constraint has more than one resource.
+    #[serde(default, skip_serializing_if = "super::unused")]
+    pub sets: Vec<ResourceSet>,
+}
+
+impl LossPolicy {
+    /// All policies with their names.
+    pub const ALL: [(Self, &str); 4] = [
+        (Self::Stop, "stop"),
+        (Self::Demote, "demote"),
+        (Self::Fence, "fence"),
+        (Self::Freeze, "freeze"),
+    ];
+
+    /// Reads a policy.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        Self::ALL
+            .iter()
+            .find(|(_, word)| word.eq_ignore_ascii_case(text))
+            .map(|(policy, _)| *policy)
+    }
+
+    /// Returns its name.
+    #[must_use]
+    pub const fn word(self) -> &'static str {
+        Self::ALL[self as usize].1
+    }
+}
+
+impl RscTicket {
+    /// Returns the loss policy that applies if none is written.
+    #[must_use]
+    pub fn default_loss(&self) -> LossPolicy {
+        if self.role == Some(Role::Promoted) { LossPolicy::Demote } else { LossPolicy::Stop }
+    }
+
+    /// Returns the ids of the resources that it names.
+    #[must_use]
+    pub fn resources(&self) -> Vec<&str> {
+        if self.sets.is_empty() { vec![&self.rsc] } else { members(&self.sets).collect() }
+    }
 }
 
 /// A constraint of the CIB.
@@ -198,19 +301,34 @@ impl Constraint {
     /// Returns the ids of the resources that it names; none for a pattern.
     #[must_use]
     pub fn resources(&self) -> Vec<&str> {
-        fn pair<'a>(a: &'a str, b: &'a str, sets: &'a [ResourceSet]) -> Vec<&'a str> {
-            if sets.is_empty() {
-                return vec![a, b];
-            }
-            sets.iter().flat_map(|s| s.members.iter().map(|m| m.resource.as_str())).collect()
-        }
         match self {
-            Self::Location(c) => match &c.target {
-                LocationTarget::Resource(id) => vec![id],
-                LocationTarget::Pattern(_) => Vec::new(),
-            },
-            Self::Colocation(c) => pair(&c.rsc, &c.with, &c.sets),
-            Self::Order(c) => pair(&c.first, &c.then, &c.sets),
+            Self::Location(Location { target: LocationTarget::Resource(id), .. }) => vec![id],
+            Self::Colocation(c) if c.sets.is_empty() => vec![&c.rsc, &c.with],
+            Self::Order(c) if c.sets.is_empty() => vec![&c.first, &c.then],
+            Self::Location(_) | Self::Colocation(_) | Self::Order(_) => {
+                members(self.sets()).collect()
+            }
+        }
+    }
+
+    /// Returns its resource sets.
+    #[must_use]
+    pub fn sets(&self) -> &[ResourceSet] {
+        match self {
+            Self::Location(Location { target: LocationTarget::Sets(sets), .. }) => sets,
+            Self::Location(_) => &[],
+            Self::Colocation(c) => &c.sets,
+            Self::Order(c) => &c.sets,
+        }
+    }
+
+    /// Returns its deprecated parts.
+    #[must_use]
+    pub const fn legacy(&self) -> &Legacy {
+        match self {
+            Self::Location(c) => &c.legacy,
+            Self::Colocation(c) => &c.legacy,
+            Self::Order(c) => &c.legacy,
         }
     }
 }

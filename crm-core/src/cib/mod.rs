@@ -3,36 +3,58 @@
 //!
 //! Values are kept as the user wrote them, with Pacemaker's names. Typed accessors interpret them.
 
+mod acl;
+mod block;
 mod bundle;
 mod constraint;
+mod definition;
 mod fencing;
+mod link;
+mod notation;
 mod nv;
 mod parts;
 mod pattern;
 mod quorum;
 mod remote;
 mod resource;
+mod rule;
 mod score;
+mod sets;
 mod size;
 
+pub use acl::{Acl, AclKind, Permission};
+pub use block::{Block, Pair};
 pub use bundle::{Bundle, Container, Engine, Network, PortMapping, StorageMapping};
 pub use constraint::{
-    Colocation, Constraint, Location, LocationTarget, LossPolicy, Order, OrderAction, OrderKind,
-    ResourceSet, RscTicket, SetMember,
+    Colocation, Constraint, Legacy, Location, LocationTarget, LossPolicy, Order, OrderAction,
+    OrderKind, ResourceSet, RscTicket, SetMember,
 };
+pub use definition::{Alert, AlertPart, Definition};
 pub use fencing::{FencingRule, FencingTarget};
+pub use link::Link;
+pub(crate) use link::numbered;
+pub use notation::Notation;
 pub use nv::{Nv, NvSet, parse_bool, parse_duration_ms};
 pub use parts::{BundleReplica, Parts};
 pub use pattern::matches;
 pub use quorum::{QUORUM_OPTIONS, QUORUM_VOTES};
 pub use remote::is_connection;
 pub use resource::{
-    AgentName, CloneResource, Group, INSTANCES_MAX, Op, Primitive, Resource, Section,
+    AgentName, CloneResource, Group, INSTANCES_MAX, Op, Primitive, Resource, Section, Shared,
 };
+pub use rule::{Rule, Term};
 pub use score::Score;
+pub use sets::Options;
+pub(crate) use sets::element_of;
 pub use size::{parse_size, show_size};
 
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// Keeps a field out of the log while it is unused, so that older versions see the same bytes.
+fn unused<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
 
 /// A role of a resource. Ordered: a later one implies the earlier ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -73,6 +95,30 @@ pub struct Node {
     /// Capacities (`placement-strategy`).
     #[serde(default)]
     pub utilization: NvSet,
+    /// What Pacemaker also records of a node: `id` if it is no number, `type`, `description`.
+    #[serde(default, skip_serializing_if = "unused")]
+    pub details: NvSet,
+}
+
+impl Node {
+    /// Makes a node from its name, and the id, type and description that Pacemaker has for it.
+    #[must_use]
+    pub fn written(name: &str, id: Option<&str>, kind: Option<&str>, about: Option<&str>) -> Self {
+        let number = id.and_then(|id| id.parse().ok());
+        let id = id.filter(|id| number.is_none() && *id != name);
+        let kind = kind.filter(|kind| *kind != "normal");
+        let details = NvSet::of(&[("id", id), ("type", kind), ("description", about)]);
+        Self { id: number.unwrap_or(0), name: name.to_owned(), details, ..Self::default() }
+    }
+
+    /// Returns its id in Pacemaker's CIB.
+    #[must_use]
+    pub fn uuid(&self) -> String {
+        match self.id {
+            0 => self.details.get("id").unwrap_or(&self.name).to_owned(),
+            number => number.to_string(),
+        }
+    }
 }
 
 /// A replicated volume as configured by `crm volume create` (ADR-0004).
@@ -80,7 +126,7 @@ pub struct Node {
 pub struct Volume {
     /// Name; `drbd_resource=NAME` and `volume=NAME` of the agents refer to it.
     pub name: String,
-    /// Usable size in bytes, a multiple of 4096.
+    /// Usable size in bytes, a multiple of 4096. A file may have 0 for `auto`.
     pub size_bytes: u64,
     /// Device path shown to the system, e.g. `/dev/drbd0`; default `/dev/crm/by-name/NAME`.
     pub device: String,
@@ -93,6 +139,9 @@ pub struct Volume {
     /// True if the replicas start with equal data (`--assume-clean`). Otherwise all but the first
     /// get a full sync.
     pub assume_clean: bool,
+    /// The device has sectors of 512 bytes instead of 4096, for data from a disk with such sectors.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub small_sectors: bool,
 }
 
 /// One replica of a [`Volume`].
@@ -127,6 +176,12 @@ pub struct Cib {
     /// Fencing levels (`fencing_topology`).
     #[serde(default)]
     pub fencing: Vec<FencingRule>,
+    /// Templates, tags, alerts and access rules.
+    #[serde(default, skip_serializing_if = "unused")]
+    pub definitions: Vec<Definition>,
+    /// Comments and spelling, by the key of the object.
+    #[serde(default, skip_serializing_if = "unused")]
+    pub notation: BTreeMap<String, Notation>,
 }
 
 /// Returns the name of the volume that a primitive with this agent and these parameters manages, if
@@ -157,11 +212,26 @@ impl Cib {
         out
     }
 
-    /// Returns the ids of all resources and constraints.
+    /// Returns the ids of all resources, constraints and definitions.
     #[must_use]
     pub fn ids(&self) -> Vec<String> {
         let mut out = self.resource_ids();
         out.extend(self.constraints.iter().map(|c| c.id().to_owned()));
+        out.extend(self.rsc_tickets.iter().map(|c| c.id.clone()));
+        out.extend(self.definitions.iter().map(Definition::key));
+        out
+    }
+
+    /// Returns a unique name for each object: its id, `node:NAME` or `volume:NAME`.
+    #[must_use]
+    pub fn keys(&self) -> Vec<String> {
+        let mut out = self.ids();
+        out.extend(self.nodes.iter().map(|node| format!("node:{}", node.name)));
+        out.extend(self.volumes.iter().map(|volume| format!("volume:{}", volume.name)));
+        out.extend(self.fencing.first().map(|_| crate::check::known::FENCING.to_owned()));
+        for options in Options::ALL {
+            out.extend(options.of(self).blocks().iter().map(|block| options.name_of(block)));
+        }
         out
     }
 

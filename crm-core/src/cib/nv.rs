@@ -1,6 +1,8 @@
 //! Ordered sets of names and values, as written. If a name is repeated, the last value wins.
 
+use super::block::{self, Block};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// A name with its value. `None` means that there is no value attribute.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,11 +18,54 @@ pub struct Nv {
 pub struct NvSet {
     /// Explicit set id, when the user gave one.
     pub id: Option<String>,
-    /// Pairs in document order, names unique.
+    /// The pairs that apply while no rule holds, names unique. They include what comes from a
+    /// template or a reference. Change them with [`Self::set`] and [`Self::unset`].
     pub pairs: Vec<Nv>,
+    /// The set as written, if that is not just `id` and `pairs`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub written: Option<Vec<Block>>,
+    /// Parameters by node, where rules decide them. Only an evaluated configuration has them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub on_nodes: BTreeMap<String, Self>,
+}
+
+impl FromIterator<Nv> for NvSet {
+    fn from_iter<I: IntoIterator<Item = Nv>>(pairs: I) -> Self {
+        Self { pairs: pairs.into_iter().collect(), ..Self::default() }
+    }
 }
 
 impl NvSet {
+    /// Makes a set of the names that have a value.
+    #[must_use]
+    pub fn of(pairs: &[(&str, Option<&str>)]) -> Self {
+        let given = pairs.iter().filter(|(_, value)| value.is_some());
+        given
+            .map(|(name, value)| Nv { name: (*name).to_owned(), value: value.map(str::to_owned) })
+            .collect()
+    }
+
+    /// Adds the pairs whose names are missing.
+    pub fn fill(&mut self, more: impl IntoIterator<Item = Nv>) {
+        for pair in more {
+            if !self.pairs.iter().any(|own| own.name == pair.name) {
+                self.pairs.push(pair);
+            }
+        }
+    }
+
+    /// Returns the parameters on a node.
+    #[must_use]
+    pub fn on(&self, node: &str) -> &Self {
+        self.on_nodes.get(node).unwrap_or(self)
+    }
+
+    /// Returns true if nothing was written, not even an empty set.
+    #[must_use]
+    pub fn is_blank(&self) -> bool {
+        self.id.is_none() && self.pairs.is_empty() && self.written.is_none()
+    }
+
     /// Returns the value of `name`, if it has one.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&str> {
@@ -29,15 +74,29 @@ impl NvSet {
 
     /// Sets `name`. An existing name keeps its place.
     pub fn set(&mut self, name: &str, value: &str) {
-        let value = Some(value.to_owned());
-        match self.pairs.iter_mut().find(|p| p.name == name) {
-            Some(pair) => pair.value = value,
-            None => self.pairs.push(Nv { name: name.to_owned(), value }),
+        self.put(Nv { name: name.to_owned(), value: Some(value.to_owned()) });
+    }
+
+    /// Same as [`Self::set`], for a pair.
+    pub fn put(&mut self, new: Nv) {
+        if let Some(blocks) = &mut self.written {
+            block::set(blocks, &new.clone().into());
+        }
+        match self.pairs.iter_mut().find(|p| p.name == new.name) {
+            Some(pair) => *pair = new,
+            None => self.pairs.push(new),
         }
     }
 
     /// Removes `name`. Returns whether it was there.
     pub fn unset(&mut self, name: &str) -> bool {
+        if let Some(blocks) = &mut self.written {
+            blocks.retain_mut(|block| {
+                let had = block.is_unconditional() && block.has(name);
+                block.pairs.retain(|pair| !had || pair.name != name);
+                !(had && block.pairs.is_empty() && block.id.is_none())
+            });
+        }
         let before = self.pairs.len();
         self.pairs.retain(|p| p.name != name);
         self.pairs.len() != before

@@ -1,7 +1,6 @@
 //! The resources that a bundle implies, with Pacemaker's names and parameters (its digests depend
 //! on them).
 
-use super::remote::set;
 use crate::cib::{
     AgentName, Bundle, CloneResource, Engine, NvSet, Op, Primitive, Resource, StorageMapping,
 };
@@ -85,8 +84,9 @@ fn primitive(
         params,
         meta: NvSet::default(),
         utilization: NvSet::default(),
-        ops: vec![Op { name: "monitor".to_owned(), attrs: set(monitor) }],
+        ops: vec![Op { name: "monitor".to_owned(), attrs: NvSet::of(monitor), ..Op::default() }],
         layout: Vec::new(),
+        ..Primitive::default()
     }
 }
 
@@ -100,7 +100,7 @@ fn child(bundle: &Bundle, inner: &Primitive) -> CloneResource {
     let unique = (bundle.replicas_per_host() > 1).to_string();
     let promoted_max = promoted.to_string();
     let some = |text: &'static str| (promoted > 0).then_some(text);
-    let meta = set(&[
+    let meta = NvSet::of(&[
         ("ordered", Some("true")),
         ("clone-max", Some(&max)),
         ("clone-node-max", Some(&each)),
@@ -144,7 +144,7 @@ fn following(address: &str) -> Option<String> {
 
 fn address_resource(bundle: &Bundle, address: &str) -> Primitive {
     let id = format!("{}-ip-{}", bundle.id, address.replace(':', "."));
-    let params = set(&[
+    let params = NvSet::of(&[
         ("ip", Some(address)),
         ("nic", bundle.network_attr("host-interface")),
         ("cidr_netmask", Some(bundle.network_attr("host-netmask").unwrap_or("32"))),
@@ -153,14 +153,14 @@ fn address_resource(bundle: &Bundle, address: &str) -> Primitive {
 }
 
 fn connection(bundle: &Bundle, number: u32, container: &str, address: Option<&str>) -> Primitive {
-    let params = set(&[
+    let params = NvSet::of(&[
         ("addr", Some(address.unwrap_or("#uname"))),
         ("port", Some(bundle.network_attr("control-port").unwrap_or(CONTROL_PORT))),
     ]);
     let monitor = [("interval", Some("30s")), ("timeout", Some("30s"))];
     let mut out =
         primitive(bundle.node_name(number), agent("pacemaker", "remote"), params, &monitor);
-    out.meta = set(&[("internal_rsc", Some("true")), ("container", Some(container))]);
+    out.meta = NvSet::of(&[("internal_rsc", Some("true")), ("container", Some(container))]);
     out
 }
 
@@ -170,7 +170,7 @@ fn container(bundle: &Bundle, number: u32, addresses: &[String]) -> Primitive {
     let inside = bundle.child.is_some() && bundle.reachable();
     let (options, mounts) = run_options(bundle, number, addresses);
     let command = attrs.get("run-command").or_else(|| inside.then_some(SERVER));
-    let params = set(&[
+    let params = NvSet::of(&[
         ("image", attrs.get("image")),
         ("allow_pull", Some("true")),
         ("force_kill", Some("false")),
@@ -328,6 +328,7 @@ mod tests {
                 .iter()
                 .map(|(n, v)| Nv { name: (*n).to_owned(), value: Some((*v).to_owned()) })
                 .collect(),
+            ..NvSet::default()
         };
         Bundle {
             id: "web".to_owned(),

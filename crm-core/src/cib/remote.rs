@@ -1,7 +1,7 @@
 //! Nodes without a daemon of their own: remote nodes, guest nodes, and nodes in containers. The
 //! cluster reaches them over connections, which are resources.
 
-use super::{AgentName, Cib, Nv, NvSet, Op, Parts, Primitive, Resource};
+use super::{AgentName, Cib, NvSet, Op, Parts, Primitive, Resource};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns true for the agent that represents the connection to a remote node.
@@ -75,27 +75,17 @@ impl Cib {
     }
 }
 
-/// Returns the set of the pairs that have a value.
-pub(super) fn set(pairs: &[(&str, Option<&str>)]) -> NvSet {
-    let mut out = NvSet::default();
-    for (name, value) in pairs {
-        if let Some(value) = value {
-            out.pairs.push(Nv { name: (*name).to_owned(), value: Some((*value).to_owned()) });
-        }
-    }
-    out
-}
-
 /// Returns the connection to the guest `name` that runs inside `container`.
 fn connection(name: &str, container: &Primitive) -> Primitive {
     let meta = |key: &str| container.meta.get(key);
     let mut ops = vec![Op {
         name: "monitor".to_owned(),
-        attrs: set(&[("interval", Some("30s")), ("timeout", Some("30s"))]),
+        attrs: NvSet::of(&[("interval", Some("30s")), ("timeout", Some("30s"))]),
+        ..Op::default()
     }];
     if let Some(timeout) = meta("remote-connect-timeout") {
-        let attrs = set(&[("interval", Some("0")), ("timeout", Some(timeout))]);
-        ops.push(Op { name: "start".to_owned(), attrs });
+        let attrs = NvSet::of(&[("interval", Some("0")), ("timeout", Some(timeout))]);
+        ops.push(Op { name: "start".to_owned(), attrs, ..Op::default() });
     }
     Primitive {
         id: name.to_owned(),
@@ -105,8 +95,8 @@ fn connection(name: &str, container: &Primitive) -> Primitive {
             kind: "remote".to_owned(),
         },
         description: None,
-        params: set(&[("addr", meta("remote-addr")), ("port", meta("remote-port"))]),
-        meta: set(&[
+        params: NvSet::of(&[("addr", meta("remote-addr")), ("port", meta("remote-port"))]),
+        meta: NvSet::of(&[
             ("container", Some(&container.id)),
             ("allow-migrate", meta("remote-allow-migrate")),
             ("is-managed", meta("is-managed")),
@@ -114,5 +104,6 @@ fn connection(name: &str, container: &Primitive) -> Primitive {
         utilization: NvSet::default(),
         ops,
         layout: Vec::new(),
+        ..Primitive::default()
     }
 }

@@ -1,7 +1,9 @@
 //! Resources: primitives, groups and clones, including promotable ones.
 
+use super::block::Block;
 use super::bundle::Bundle;
 use super::nv::{NvSet, parse_duration_ms};
+use crate::check::known::OP_ATTRIBUTES;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -10,7 +12,7 @@ use std::fmt;
 pub const INSTANCES_MAX: u32 = 1_000;
 
 /// `class:provider:type` of an agent, e.g. `ocf:heartbeat:Filesystem`, `systemd:nginx`.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 pub struct AgentName {
     /// `ocf`, `systemd`, `stonith`, `lsb`, `service`.
     pub class: String,
@@ -30,15 +32,51 @@ impl fmt::Display for AgentName {
 }
 
 /// A configured operation of a primitive.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Op {
     /// `monitor`, `start`, `stop`, `promote`, `demote`, ...
     pub name: String,
     /// All attributes as written (`interval`, `timeout`, `role`, `on-fail`, ...), in order.
     pub attrs: NvSet,
+    /// `op_params`, unless they are plain pairs: those are in `attrs`.
+    #[serde(default, skip_serializing_if = "super::unused")]
+    pub params: NvSet,
+    /// `op_meta`.
+    #[serde(default, skip_serializing_if = "super::unused")]
+    pub meta: NvSet,
 }
 
 impl Op {
+    /// Makes an operation from its parts as written. Without an interval it runs on demand.
+    #[must_use]
+    pub fn written(name: &str, attrs: NvSet, mut params: Vec<Block>, meta: Vec<Block>) -> Self {
+        let (own, others): (Vec<_>, Vec<_>) =
+            attrs.pairs.into_iter().partition(|nv| OP_ATTRIBUTES.contains(&nv.name.as_str()));
+        if !others.is_empty() {
+            let pairs = others.into_iter().map(Into::into).collect();
+            params.insert(0, Block { pairs, ..Block::default() });
+        }
+        let (mut attrs, mut params) = (NvSet::from_iter(own), NvSet::of_blocks(params));
+        if params.written.is_none() && params.id.is_none() {
+            attrs.fill(std::mem::take(&mut params.pairs));
+        }
+        if attrs.get("interval").is_none() {
+            attrs.set("interval", "0");
+        }
+        attrs.pairs.sort_by_key(|nv| !OP_ATTRIBUTES.contains(&nv.name.as_str()));
+        Self { name: name.to_owned(), attrs, params, meta: NvSet::of_blocks(meta) }
+    }
+
+    /// Returns its own attributes, and the parameters for the agent.
+    #[must_use]
+    pub fn parts(&self) -> (NvSet, NvSet) {
+        let (mut own, mut params) = (NvSet::default(), self.params.clone());
+        for nv in self.attrs.pairs.iter().cloned() {
+            if OP_ATTRIBUTES.contains(&nv.name.as_str()) { own.put(nv) } else { params.put(nv) }
+        }
+        (own, params)
+    }
+
     /// Returns the interval in milliseconds; 0 for one-shot operations and unreadable values.
     #[must_use]
     pub fn interval_ms(&self) -> u64 {
@@ -53,7 +91,7 @@ impl Op {
 }
 
 /// A resource that is run by one agent.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Primitive {
     /// Id.
     pub id: String,
@@ -72,6 +110,20 @@ pub struct Primitive {
     /// Order in which the sections were written, so that they are shown in the same order; empty =
     /// [`Section::USUAL`].
     pub layout: Vec<Section>,
+    /// What it shares with other primitives.
+    #[serde(default, skip_serializing_if = "super::unused")]
+    pub shared: Box<Shared>,
+}
+
+/// What a primitive shares with others, beside attribute sets.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Shared {
+    /// The id of its template.
+    pub template: Option<String>,
+    /// The id by which others refer to its operations.
+    pub ops_id: Option<String>,
+    /// The id of operations that it has in addition to its own.
+    pub ops_reference: Option<String>,
 }
 
 /// A section of a primitive's definition.
@@ -90,9 +142,31 @@ pub enum Section {
 impl Section {
     /// The usual order.
     pub const USUAL: [Self; 4] = [Self::Params, Self::Meta, Self::Utilization, Self::Operations];
+
+    /// Returns its keyword.
+    #[must_use]
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Params => "params",
+            Self::Meta => "meta",
+            Self::Utilization => "utilization",
+            Self::Operations => "operations",
+        }
+    }
 }
 
 impl Primitive {
+    /// Returns the attribute set of a section. Operations are none.
+    #[must_use]
+    pub const fn set_of(&self, section: Section) -> Option<&NvSet> {
+        match section {
+            Section::Params => Some(&self.params),
+            Section::Meta => Some(&self.meta),
+            Section::Utilization => Some(&self.utilization),
+            Section::Operations => None,
+        }
+    }
+
     /// Returns all sections in the order in which they are shown.
     #[must_use]
     pub fn sections(&self) -> Vec<Section> {

@@ -84,9 +84,14 @@ impl fmt::Display for Change {
 }
 
 /// Returns the changes that lead from `old` to `new`, in the order in which objects are shown, with
-/// removals last. Empty when the configurations differ at most in the order of their objects.
+/// removals last. Empty when the configurations differ at most in the order of their objects,
+/// in comments and in spelling.
 #[must_use]
 pub fn diff(old: &Cib, new: &Cib) -> Vec<Change> {
+    // With the same notation, only what matters is shown differently.
+    let mut notation = old.notation.clone();
+    notation.extend(new.notation.clone());
+    let [old, new] = &[old, new].map(|cib| Cib { notation: notation.clone(), ..cib.clone() });
     let key = |(name, text): (String, String)| {
         let kind = text.split(' ').next().unwrap_or_default().to_owned();
         ((kind, name), text)

@@ -346,6 +346,8 @@ impl Config {
     /// `stonith-watchdog-timeout` means twice this time.
     #[must_use]
     pub fn read(cib: &Cib, abilities: &BTreeMap<String, Abilities>, watchdog_ms: u64) -> Self {
+        // All nodes have to agree on the devices, so rules see no time and no transient attribute.
+        let cib = &*cib.evaluated(crate::xml::Facts::default());
         let option = |names: [&str; 2]| names.into_iter().find_map(|n| cib.properties.get(n));
         let duration = |names| option(names).and_then(parse_duration_ms);
         let mut out = Self {
@@ -508,6 +510,7 @@ fn barred(cib: &Cib, p: &Primitive, above: &[Holder<'_>]) -> BTreeSet<String> {
     for constraint in &cib.constraints {
         let Constraint::Location(location) = constraint else { continue };
         let meant = match &location.target {
+            LocationTarget::Sets(_) => false,
             LocationTarget::Resource(id) => *id == p.id || above.iter().any(|h| h.id == id),
             LocationTarget::Pattern(regex) => {
                 regex::Regex::new(regex).is_ok_and(|regex| regex.is_match(&p.id))

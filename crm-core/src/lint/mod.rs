@@ -1,6 +1,9 @@
 //! Finds valid configurations that are probably mistakes. Each finding names its object and a
 //! remedy.
 
+mod access;
+mod address;
+
 use crate::cib::{
     Cib, Colocation, Constraint, LocationTarget, OrderKind, Primitive, Resource, Role, Score,
 };
@@ -37,6 +40,11 @@ impl fmt::Display for Finding {
 #[must_use]
 pub fn lint(cib: &Cib) -> Vec<Finding> {
     let mut lint = Lint { cib, found: Vec::new() };
+    lint.access();
+    lint.left_over_moves();
+    let cib = &*cib.evaluated(crate::xml::Facts::default());
+    lint.cib = cib;
+    lint.address_without_colocation();
     lint.reversed_colocation();
     lint.failback();
     lint.cluster();
@@ -46,9 +54,9 @@ pub fn lint(cib: &Cib) -> Vec<Finding> {
     }
     lint.promotables();
     lint.colocation_without_order();
-    lint.left_over_moves();
     lint.duplicate_devices();
     lint.found.sort_by(|a, b| (&a.code, &a.object).cmp(&(&b.code, &b.object)));
+    lint.found.dedup();
     lint.found
 }
 

@@ -223,7 +223,14 @@ pub fn merge(
         open.sort();
         return Err(Trouble::Undecided(open));
     }
-    build(&order, kept).map_err(Trouble::Torn)
+    let mut cib = build(&order, kept).map_err(Trouble::Torn)?;
+    // Comments are no reason for a conflict: ours stay if we have changed them.
+    for key in ours.notation.keys().chain(theirs.notation.keys()).collect::<BTreeSet<_>>() {
+        let same = base.and_then(|base| base.notation.get(key)) == ours.notation.get(key);
+        cib.note(key, if same { theirs } else { ours }.notation_of(key).clone());
+    }
+    cib.link();
+    Ok(cib)
 }
 
 impl fmt::Display for Side {

@@ -3,11 +3,11 @@
 
 use crate::check::known::FENCING;
 use crate::cib::{
-    Cib, CloneResource, Constraint, FencingRule, Group, Node, Nv, NvSet, Primitive, Resource,
-    RscTicket, Volume,
+    Block, Cib, CloneResource, Constraint, Definition, FencingRule, Group, Node, Nv, Options,
+    Primitive, Resource, RscTicket, Volume,
 };
 use crate::text::show::pair;
-use crate::text::{BundleStatement, CloneStatement, GroupStatement, objects};
+use crate::text::{BundleStatement, CloneStatement, GroupStatement, listed};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Namespaces of objects, in the order in which objects are shown.
@@ -15,49 +15,12 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) enum Space {
     Node,
     Volume,
-    /// Resources and constraints.
+    /// Resources, constraints, definitions, and option sets that are merged as a whole.
     Object,
-    Ticket,
     Fencing,
     /// The id of an option set.
     SetId,
-    Option(Set),
-}
-
-/// An option set.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Set {
-    Property,
-    RscDefaults,
-    OpDefaults,
-}
-
-impl Set {
-    const ALL: [Self; 3] = [Self::Property, Self::RscDefaults, Self::OpDefaults];
-
-    const fn word(self) -> &'static str {
-        match self {
-            Self::Property => "property",
-            Self::RscDefaults => "rsc_defaults",
-            Self::OpDefaults => "op_defaults",
-        }
-    }
-
-    const fn of(self, cib: &Cib) -> &NvSet {
-        match self {
-            Self::Property => &cib.properties,
-            Self::RscDefaults => &cib.rsc_defaults,
-            Self::OpDefaults => &cib.op_defaults,
-        }
-    }
-
-    const fn of_mut(self, cib: &mut Cib) -> &mut NvSet {
-        match self {
-            Self::Property => &mut cib.properties,
-            Self::RscDefaults => &mut cib.rsc_defaults,
-            Self::OpDefaults => &mut cib.op_defaults,
-        }
-    }
+    Option(Options),
 }
 
 /// The unique name of an object.
@@ -75,15 +38,14 @@ impl Key {
     /// Returns the name as users write it.
     pub(super) fn name(&self) -> String {
         match self.space {
-            Space::Option(set @ (Set::RscDefaults | Set::OpDefaults)) => {
+            Space::Option(set @ (Options::RscDefaults | Options::OpDefaults)) => {
                 format!("{}.{}", set.word(), self.id)
             }
             Space::SetId => format!("{}.id", self.id),
-            Space::Option(Set::Property)
+            Space::Option(Options::Property)
             | Space::Node
             | Space::Volume
             | Space::Object
-            | Space::Ticket
             | Space::Fencing => self.id.clone(),
         }
     }
@@ -103,6 +65,8 @@ pub(super) enum Piece {
     Fencing(Vec<FencingRule>),
     SetId(String),
     Option(Nv),
+    Block(Options, Block),
+    Definition(Definition),
 }
 
 /// All objects of a configuration, in document order.
@@ -114,6 +78,8 @@ pub(super) struct Flat {
 
 impl Flat {
     pub(super) fn of(cib: &Cib) -> Self {
+        // An object does not change when one changes that it takes values from.
+        let cib = &cib.unlinked();
         let mut out = Self::default();
         for node in &cib.nodes {
             out.add(Space::Node, &node.name, Piece::Node(node.clone()));
@@ -128,18 +94,24 @@ impl Flat {
             out.add(Space::Object, constraint.id(), Piece::Constraint(constraint.clone()));
         }
         for ticket in &cib.rsc_tickets {
-            out.add(Space::Ticket, &ticket.id, Piece::Ticket(ticket.clone()));
+            out.add(Space::Object, &ticket.id, Piece::Ticket(ticket.clone()));
         }
         if !cib.fencing.is_empty() {
             out.add(Space::Fencing, FENCING, Piece::Fencing(cib.fencing.clone()));
         }
-        for set in Set::ALL {
-            let options = set.of(cib);
+        for one in &cib.definitions {
+            out.add(Space::Object, &one.key(), Piece::Definition(one.clone()));
+        }
+        for set in Options::ALL {
+            let (options, others) = split(cib, set);
             if let Some(id) = &options.id {
                 out.add(Space::SetId, set.word(), Piece::SetId(id.clone()));
             }
             for nv in &options.pairs {
                 out.add(Space::Option(set), &nv.name, Piece::Option(nv.clone()));
+            }
+            for block in others {
+                out.add(Space::Object, &set.name_of(&block), Piece::Block(set, block));
             }
         }
         out
@@ -191,28 +163,32 @@ impl Flat {
     }
 }
 
+/// Returns the options that are merged one by one, and the other sets. The former are those of
+/// the cluster's own set of properties, or else of the first set, if it is plain.
+fn split(cib: &Cib, kind: Options) -> (crate::cib::NvSet, Vec<Block>) {
+    let mut blocks = kind.of(cib).blocks().into_owned();
+    let own = blocks
+        .iter()
+        .position(|block| kind == Options::Property && block.id.is_none())
+        .unwrap_or(0);
+    let plain = blocks.get(own).is_some_and(Block::is_plain).then(|| blocks.remove(own));
+    (crate::cib::NvSet::of_blocks(Vec::from_iter(plain)), blocks)
+}
+
 /// Returns the statements of all objects, as configure text.
 pub(super) fn texts(cib: &Cib) -> BTreeMap<Key, String> {
     let mut out = BTreeMap::new();
-    for (name, text) in objects(cib) {
-        let space = match text.split(' ').next().unwrap_or_default() {
-            "node" => Space::Node,
-            "volume" => Space::Volume,
-            FENCING => Space::Fencing,
-            // These are added one by one below.
-            "property" | "rsc_defaults" | "op_defaults" => continue,
-            _ => Space::Object,
+    for object in listed(cib) {
+        let key = match object.text.split(' ').next().unwrap_or_default() {
+            "node" => Key::new(Space::Node, &object.name),
+            "volume" => Key::new(Space::Volume, &object.name),
+            FENCING => Key::new(Space::Fencing, FENCING),
+            _ => Key::new(Space::Object, &object.key),
         };
-        out.insert(Key::new(space, &name), text);
+        out.insert(key, object.text);
     }
-    for ticket in &cib.rsc_tickets {
-        let role = ticket.role.map(|role| format!(":{role:?}")).unwrap_or_default();
-        let RscTicket { id, ticket: name, rsc, role: _, loss } = ticket;
-        let text = format!("rsc_ticket {id} {name}: {rsc}{role} loss-policy={loss:?}");
-        out.insert(Key::new(Space::Ticket, id), text.to_lowercase());
-    }
-    for set in Set::ALL {
-        let options = set.of(cib);
+    for set in Options::ALL {
+        let (options, _) = split(cib, set);
         let word = set.word();
         if let Some(id) = &options.id {
             out.insert(Key::new(Space::SetId, word), format!("{word} {id}:"));
@@ -226,7 +202,7 @@ pub(super) fn texts(cib: &Cib) -> BTreeMap<Key, String> {
 }
 
 /// Returns the ids of all resources that are inside another one. Adds resources with two parents
-/// and empty groups to `faults`.
+/// to `faults`.
 fn inside(pieces: &BTreeMap<Key, Piece>, faults: &mut Vec<String>) -> BTreeSet<String> {
     let mut holders: BTreeMap<&str, &str> = BTreeMap::new();
     for (key, piece) in pieces {
@@ -240,12 +216,11 @@ fn inside(pieces: &BTreeMap<Key, Piece>, faults: &mut Vec<String>) -> BTreeSet<S
             | Piece::Constraint(_)
             | Piece::Ticket(_)
             | Piece::Fencing(_)
+            | Piece::Block(..)
+            | Piece::Definition(_)
             | Piece::SetId(_)
             | Piece::Option(_) => Vec::new(),
         };
-        if matches!(piece, Piece::Group(_)) && names.is_empty() {
-            faults.push(format!("nothing is left in group {}", key.id));
-        }
         for name in names {
             if let Some(other) = holders.insert(name, &key.id) {
                 faults.push(format!("{name} would be in {other} and in {}", key.id));
@@ -321,6 +296,8 @@ impl Builder {
             (_, Piece::Ticket(ticket)) => cib.rsc_tickets.push(ticket),
             (_, Piece::Fencing(rules)) => cib.fencing = rules,
             (Space::Option(set), Piece::Option(nv)) => set.of_mut(cib).pairs.push(nv),
+            (_, Piece::Definition(one)) => cib.definitions.push(one),
+            (_, Piece::Block(set, block)) => set.of_mut(cib).change(|blocks| blocks.push(block)),
             (_, Piece::SetId(_) | Piece::Option(_)) => {}
         }
     }
@@ -336,13 +313,16 @@ pub(super) fn build(order: &[Key], pieces: BTreeMap<Key, Piece>) -> Result<Cib, 
     }
     let mut builder = Builder { pieces, faults };
     let mut cib = Cib::default();
+    // Single options go into the first set, so they come before whole sets.
+    let mut order = Vec::from_iter(order);
+    order.sort_by_key(|key| matches!(builder.pieces.get(key), Some(Piece::Block(..))));
     for key in order {
         if key.space == Space::Object && held.contains(&key.id) {
             continue;
         }
         match builder.pieces.remove(key) {
             Some(Piece::SetId(id)) => {
-                for set in Set::ALL.into_iter().filter(|set| set.word() == key.id) {
+                for set in Options::ALL.into_iter().filter(|set| set.word() == key.id) {
                     set.of_mut(&mut cib).id = Some(id.clone());
                 }
             }

@@ -17,7 +17,10 @@ use serde::{Deserialize, Serialize};
 ///
 /// 3: the cluster can be renamed. Nodes carry out reloads, globally unique clones, remote nodes and
 /// bundles.
-pub const LEVEL: u32 = 3;
+///
+/// 4: the configuration has rules, references, templates, tags, tickets, alerts, access rules and
+/// comments. Changes can be on trial.
+pub const LEVEL: u32 = 4;
 
 /// The build that a member reports.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,6 +51,8 @@ impl Command {
             super::volumes::LEVEL_OF_REPLICAS
         } else if matches!(self, Self::Rename { .. } | Self::SyncRemote { .. }) {
             3
+        } else if matches!(self, Self::Trial(_) | Self::Ticket { .. }) {
+            4
         } else {
             FIRST
         }
@@ -64,7 +69,45 @@ fn of_level_3(cib: &Cib) -> Vec<String> {
     out
 }
 
+impl Cib {
+    /// Returns the configuration as a member below level 4 can hold it: without comments and
+    /// spelling, and with one set of each kind.
+    ///
+    /// # Errors
+    /// Names what such a member would not carry out.
+    pub fn for_level_3(&self) -> Result<Self, &'static str> {
+        let options =
+            self.constraints.iter().flat_map(|c| c.sets()).any(|set| !set.options.is_empty());
+        if options
+            || self.needs_evaluation()
+            || !self.definitions.is_empty()
+            || !self.rsc_tickets.is_empty()
+            || !self.links().1.is_empty()
+        {
+            return Err(
+                "a configuration with rules, references, templates, tags, tickets, alerts or access rules",
+            );
+        }
+        if self.volumes.iter().any(|volume| volume.small_sectors) {
+            return Err("a volume with small sectors");
+        }
+        let mut out = self.clone();
+        out.notation.clear();
+        out.sets_mut().into_iter().for_each(|(_, _, set)| set.written = None);
+        out.nodes.iter_mut().for_each(|node| node.details.pairs.clear());
+        out.primitives_mut().into_iter().for_each(|p| p.shared.ops_id = None);
+        Ok(out)
+    }
+}
+
 impl State {
+    /// Completes a configuration that a client has sent, so that all members store the same.
+    #[must_use]
+    pub fn prepared(&self, mut cib: Cib) -> Box<Cib> {
+        cib.link();
+        Box::new(if self.feature_level() < 4 { cib.for_level_3().unwrap_or(cib) } else { cib })
+    }
+
     /// Returns whether members may run a version without reloads, numbered instances, remote nodes
     /// and bundles.
     #[must_use]
@@ -95,10 +138,16 @@ impl State {
     /// # Errors
     /// Names the members that have to be upgraded first, in one clause.
     pub fn may_propose(&self, command: &Command) -> Result<(), String> {
-        let (what, needed) = self
-            .too_new(command)
-            .map_or_else(|| ("this".to_owned(), command.level()), |part| (part, 3));
         let level = self.feature_level();
+        let (what, needed) = match self.too_new(command) {
+            Some(part) => (part, 3),
+            None if let (..4, Command::CommitCib { cib, .. }) = (level, command)
+                && let Err(part) = cib.for_level_3() =>
+            {
+                (part.to_owned(), 4)
+            }
+            None => ("this".to_owned(), command.level()),
+        };
         if needed <= level {
             return Ok(());
         }

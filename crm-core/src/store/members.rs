@@ -362,6 +362,7 @@ mod tests {
             port: 7700,
             day0: 1,
             assume_clean: true,
+            small_sectors: false,
         });
         let Outcome::Refused { why } = state.apply(remove("gamma", 7, true)) else {
             panic!("removed with its replica")
@@ -393,6 +394,7 @@ mod tests {
             port: 7700,
             day0: 1,
             assume_clean: true,
+            small_sectors: false,
         });
         assert!(matches!(state.apply(to(7, "new:7632", &[])), Outcome::Done { .. }));
         let Outcome::Refused { why } = state.apply(to(7, "far:7631", &[])) else {
@@ -414,6 +416,7 @@ mod tests {
                 node: node.to_owned(),
                 role: None,
                 discovery: None,
+                ..Location::default()
             })
         };
         Arc::make_mut(&mut state.cib).constraints =

@@ -8,6 +8,7 @@ mod members;
 mod quorum;
 mod remotes;
 mod removed;
+mod trial;
 mod unfenced;
 mod volumes;
 
@@ -21,6 +22,7 @@ use std::sync::Arc;
 pub use level::{Build, LEVEL};
 pub use member_removal::NotRemoved;
 pub use members::{Certificate, Departed, Disarmed};
+pub use trial::{Trial, TrialStep};
 pub use volumes::{Decision, Replicas};
 
 /// Number of CIB revisions that are kept for `crm log`, and to show what changed since the base of
@@ -213,6 +215,15 @@ pub enum Command {
         message: String,
         /// Wall clock of the proposer, milliseconds.
         when_ms: u64,
+    },
+    /// Begins or ends the trial of a change.
+    Trial(TrialStep),
+    /// Sets the state of a ticket.
+    Ticket {
+        /// Its name.
+        name: String,
+        /// Its state.
+        ticket: crate::status::Ticket,
     },
     /// Edits the CIB in place.
     Edit {
@@ -448,6 +459,9 @@ pub struct State {
     /// The last disarming. It may have expired: use [`State::disarmed_at`].
     #[serde(default)]
     pub disarmed: Option<Disarmed>,
+    /// The change that waits for its confirmation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trial: Option<Trial>,
     /// The last revisions, oldest first. Shared for the same reason as `cib`.
     pub revisions: Vec<Arc<Revision>>,
 }
@@ -479,18 +493,15 @@ impl State {
             Command::Edit { edits, author, message, when_ms } => {
                 self.edit(&edits, author, message, when_ms)
             }
+            Command::Trial(step) => self.trial_step(step),
+            Command::Ticket { name, ticket } => self.set_ticket(name, ticket),
             Command::SyncNode { node, status } => self.sync_node(&node, *status),
             Command::SyncRemote { node, replaces, status } => {
                 self.sync_remote(&node, replaces, *status)
             }
             Command::NodeGone { node, session } => self.node_gone(&node, session),
             Command::OpDone { node, session, seq, token, result } => {
-                let outcome =
-                    self.report(&node, session, seq, |status| status.take_result(token, &result));
-                if outcome == self.done() && result.op == "stop" && !result.failed() {
-                    self.status.arrived_in_vain(&node, &result.resource);
-                }
-                outcome
+                self.op_done(&node, (session, seq), token, &result)
             }
             Command::MigrationBegins { node, session, resource, target } => {
                 self.migration_begins(&node, session, resource, target)
@@ -520,6 +531,25 @@ impl State {
                 self.done()
             }
         }
+    }
+
+    fn op_done(
+        &mut self,
+        node: &str,
+        (session, seq): (u64, u64),
+        token: Option<Token>,
+        result: &OpResult,
+    ) -> Outcome {
+        let outcome = self.report(node, session, seq, |status| status.take_result(token, result));
+        if outcome == self.done() && result.op == "stop" && !result.failed() {
+            self.status.arrived_in_vain(node, &result.resource);
+        }
+        outcome
+    }
+
+    fn set_ticket(&mut self, name: String, ticket: crate::status::Ticket) -> Outcome {
+        self.status.tickets.insert(name, ticket);
+        self.done()
     }
 
     fn commit(
@@ -673,6 +703,7 @@ impl State {
                 return Outcome::Refused { why };
             }
         }
+        cib.link();
         if let Some(why) = self.loses_data(&cib).or_else(|| self.remote_member(&cib)) {
             return Outcome::Refused { why };
         }
@@ -783,6 +814,7 @@ fn add_node(cib: &mut Cib, name: &str) {
         name: name.to_owned(),
         attributes: crate::cib::NvSet::default(),
         utilization: crate::cib::NvSet::default(),
+        ..crate::cib::Node::default()
     });
 }
 

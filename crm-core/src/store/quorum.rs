@@ -34,8 +34,12 @@ impl State {
     /// applied.
     #[must_use]
     pub fn cib_after<'a>(&self, command: &'a Command) -> Option<Cow<'a, Cib>> {
-        if let Command::CommitCib { base, cib, .. } = command {
+        if let Command::CommitCib { base, cib, .. }
+        | Command::Trial(super::TrialStep::Revert { base, cib, .. }) = command
+        {
             (*base == self.version).then_some(Cow::Borrowed(cib.as_ref()))
+        } else if let Command::Trial(super::TrialStep::Begin { commit, .. }) = command {
+            self.cib_after(commit)
         } else if let Command::Edit { edits, .. } = command {
             let mut cib = Cib::clone(&self.cib);
             edits.iter().try_for_each(|edit| apply_edit(&mut cib, edit)).ok()?;

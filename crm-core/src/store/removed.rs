@@ -4,6 +4,7 @@
 use super::State;
 use crate::cib::{Cib, NvSet, Parts, Primitive, Resource, Role};
 use crate::status::{Removed, Status, split_key};
+use crate::xml::Facts;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the ids of all primitives, also of the implicit ones.
@@ -47,10 +48,19 @@ impl State {
 
     /// Returns the newest definition for the key of a history, with that key as its id.
     pub(super) fn last_definition(&self, key: &str) -> Option<Removed> {
-        let mut cibs = [&self.cib].into_iter().chain(self.revisions.iter().rev().map(|r| &r.cib));
-        let mut found = cibs.find_map(|cib| {
+        let find = |cib: &Cib| {
             let numbered = || definition(cib, split_key(key).0);
             definition(cib, key).or_else(numbered).or_else(|| implicit_definition(cib, key))
+        };
+        let mut found = find(&self.cib).or_else(|| {
+            let at = self.revisions.iter().rposition(|revision| find(&revision.cib).is_some())?;
+            // The stop needs the parameters that rules gave when the resource was deleted.
+            let now_ms = self.revisions.get(at + 1).map_or(0, |next| next.when_ms);
+            find(&self.revisions[at].cib.evaluated(Facts {
+                status: Some(&self.status),
+                now_ms,
+                ..Facts::default()
+            }))
         })?;
         key.clone_into(&mut found.primitive.id);
         Some(found)
@@ -139,6 +149,12 @@ fn implicit_definition(cib: &Cib, id: &str) -> Option<Removed> {
 /// Adds the parameters, `is-managed` and `maintenance` of a parent where the primitive does not set
 /// them.
 fn inherit(primitive: &mut Primitive, params: &NvSet, meta: &NvSet) {
+    let nodes = params.on_nodes.keys().chain(primitive.params.on_nodes.keys());
+    for node in nodes.cloned().collect::<BTreeSet<_>>() {
+        let mut there = NvSet::from_iter(primitive.params.on(&node).pairs.clone());
+        there.fill(params.on(&node).pairs.clone());
+        primitive.params.on_nodes.insert(node, there);
+    }
     for pair in &params.pairs {
         if primitive.params.get(&pair.name).is_none() {
             primitive.params.pairs.push(pair.clone());

@@ -107,6 +107,9 @@ impl State {
                     "volume `{name}`: only the replica on {nodes} is up to date, and this change removes it: add the new one first and wait until it is in sync (`crm volume status {name}`)"
                 ));
             }
+            if new.small_sectors != old.small_sectors {
+                return Some(format!("volume `{name}`: its data depends on the size of its sectors: keep small-sectors={}", old.small_sectors));
+            }
             (new.size_bytes < old.size_bytes).then(|| {
                 format!("volume `{name}`: it cannot shrink from {} to {} bytes", old.size_bytes, new.size_bytes)
             })
@@ -260,6 +263,7 @@ mod tests {
             port: 7700,
             day0: 1,
             assume_clean: false,
+            small_sectors: false,
         }
     }
 
@@ -380,6 +384,8 @@ mod tests {
         let lost = commit(&mut state, volume(&["beta", "delta"]));
         let Outcome::Refused { why } = lost else { panic!("the only good copy went: {lost:?}") };
         assert!(why.contains("only the replica on alpha is up to date"), "{why}");
+        let other = Volume { small_sectors: true, ..volume(&["alpha"]) };
+        assert!(matches!(commit(&mut state, other), Outcome::Refused { .. }));
         let smaller = Volume { size_bytes: 4096, ..volume(&["alpha"]) };
         assert!(matches!(commit(&mut state, smaller), Outcome::Refused { .. }));
     }

@@ -13,6 +13,7 @@ pub fn complete(base: &Cib, wanted: &mut Cib, fresh: &mut dyn FnMut() -> u64) {
             Some(found) => {
                 if found.id == 0 {
                     found.id = node.id;
+                    found.details.unset("id");
                 }
             }
             None => wanted.nodes.push(crate::cib::Node {
@@ -20,11 +21,18 @@ pub fn complete(base: &Cib, wanted: &mut Cib, fresh: &mut dyn FnMut() -> u64) {
                 name: node.name.clone(),
                 attributes: NvSet::default(),
                 utilization: NvSet::default(),
+                ..crate::cib::Node::default()
             }),
         }
     }
-    for index in 0..wanted.volumes.len() {
+    // Existing volumes come first, so that a new one does not take their port.
+    let mut order = Vec::from_iter(0..wanted.volumes.len());
+    order.sort_by_key(|index| base.volume(&wanted.volumes[*index].name).is_none());
+    for index in order {
         let old = base.volume(&wanted.volumes[index].name);
+        if wanted.volumes[index].size_bytes == 0 {
+            wanted.volumes[index].size_bytes = old.map_or(0, |v| v.size_bytes);
+        }
         if wanted.volumes[index].day0 == 0 {
             let mut day0 = old.map_or(0, |v| v.day0);
             while day0 == 0 {

@@ -5,13 +5,14 @@ use crate::check::known;
 use crate::check::nearest;
 use crate::check::{Diagnostic, Place};
 use crate::cib::{
-    Cib, Constraint, FencingRule, FencingTarget, LocationTarget, NvSet, Op, Primitive, Resource,
+    Cib, Constraint, Definition, FencingRule, FencingTarget, LocationTarget, Nv, NvSet, Op,
+    Options, Primitive, Resource,
 };
 
 type Done = Result<(), Box<Diagnostic>>;
 type At<'a> = &'a dyn Fn(&str) -> Place;
 
-/// Returns true when a resource or constraint has this id.
+/// Returns true when an object has this id.
 pub(crate) fn in_use(cib: &Cib, id: &str) -> bool {
     fn inside(resource: &Resource, id: &str) -> bool {
         resource.id() == id
@@ -22,7 +23,10 @@ pub(crate) fn in_use(cib: &Cib, id: &str) -> bool {
                 Resource::Bundle(bundle) => bundle.child.as_ref().is_some_and(|p| p.id == id),
             }
     }
-    cib.resources.iter().any(|r| inside(r, id)) || cib.constraints.iter().any(|c| c.id() == id)
+    cib.resources.iter().any(|r| inside(r, id))
+        || cib.constraints.iter().any(|c| c.id() == id)
+        || cib.rsc_tickets.iter().any(|c| c.id == id)
+        || cib.definitions.iter().any(|d| d.key() == id)
 }
 
 /// Removes a top-level primitive and returns it.
@@ -47,12 +51,7 @@ fn missing(cib: &Cib, id: &str, place: &Place) -> Box<Diagnostic> {
 /// Deletes objects. Constraints that refer to them prevent this, unless `cascade` is set.
 pub(crate) fn delete(cib: &mut Cib, doomed: &[String], cascade: bool, at: At<'_>) -> Done {
     let mut next = cib.clone();
-    // Delete constraints first, then outer resources before inner ones, so that the order of the
-    // ids does not matter.
-    next.constraints.retain(|c| !doomed.iter().any(|id| id == c.id()));
-    if doomed.iter().any(|id| id == known::FENCING) {
-        next.fencing.clear();
-    }
+    // Outer resources go before inner ones, so that the order of the ids does not matter.
     let mut inner_last: Vec<&String> = doomed.iter().collect();
     inner_last.sort_by_key(|id| match cib.resource(id) {
         Some(Resource::Clone(_) | Resource::Bundle(_)) => 0,
@@ -60,50 +59,62 @@ pub(crate) fn delete(cib: &mut Cib, doomed: &[String], cascade: bool, at: At<'_>
         Some(Resource::Primitive(_)) | None => 2,
     });
     for id in inner_last {
-        if cib.constraints.iter().any(|c| c.id() == id) {
-            continue;
-        }
-        if id == known::FENCING && !cib.fencing.is_empty() {
-            continue;
-        }
-        let before = (next.resources.clone(), next.nodes.len(), next.volumes.len());
-        if next.resource(id).is_some() || next.primitive(id).is_some() {
+        if next.top_of(id).is_some() {
             remove_resource(&mut next, id, at)?;
-        } else {
-            next.nodes.retain(|n| n.name != *id);
-            next.volumes.retain(|v| v.name != *id);
-        }
-        if (&before.0, before.1, before.2)
-            == (&next.resources, next.nodes.len(), next.volumes.len())
-        {
+        } else if !remove_other(&mut next, id) {
             return Err(missing(cib, id, &at(id)));
         }
-        let mut in_the_way: Vec<String> = next
-            .constraints
-            .iter()
-            .filter(|c| {
-                let node = matches!(c, Constraint::Location(l) if l.node == *id);
-                c.resources().contains(&id.as_str()) || node
-            })
-            .map(|c| c.id().to_owned())
-            .collect();
-        let without = without_levels(&next.fencing, id);
-        if without != next.fencing {
-            in_the_way.push(known::FENCING.to_owned());
+    }
+    let mut open: Vec<(String, &String)> = doomed.iter().rev().map(|id| (id.clone(), id)).collect();
+    while let Some((id, cause)) = open.pop() {
+        let users = remove_users(&mut next, &id);
+        if !users.is_empty() && !cascade {
+            let text = format!("`{id}` is still used by {}", users.join(", "));
+            return Err(Diagnostic::error("CRM0027", &at(cause), text)
+                .helping(format!("`delete --cascade {cause}` removes these too")));
         }
-        if !in_the_way.is_empty() && !cascade {
-            return Err(Diagnostic::error(
-                "CRM0027",
-                &at(id),
-                format!("`{id}` is still used by {}", in_the_way.join(", ")),
-            )
-            .helping(format!("`delete --cascade {id}` removes these too")));
-        }
-        next.constraints.retain(|c| !in_the_way.iter().any(|id| id == c.id()));
-        next.fencing = without;
+        open.extend(users.into_iter().map(|user| (user, cause)));
+        // A tag loses the member, and goes with its last one.
+        next.definitions.retain_mut(|definition| {
+            let Definition::Tag { id: tag, members } = definition else { return true };
+            members.retain(|member| *member != id);
+            open.extend(members.is_empty().then(|| (tag.clone(), cause)));
+            !members.is_empty()
+        });
     }
     *cib = next;
     Ok(())
+}
+
+/// Removes an object that is no resource. Returns whether there was one.
+fn remove_other(cib: &mut Cib, id: &str) -> bool {
+    fn remove<T>(all: &mut Vec<T>, named: impl Fn(&T) -> bool) -> bool {
+        all.extract_if(.., |one| named(one)).count() > 0
+    }
+    remove(&mut cib.constraints, |c| c.id() == id)
+        || remove(&mut cib.rsc_tickets, |c| c.id == id)
+        || remove(&mut cib.fencing, |_| id == known::FENCING)
+        || remove(&mut cib.definitions, |d| d.key() == id)
+        || remove(&mut cib.nodes, |node| node.name == id)
+            | remove(&mut cib.volumes, |v| v.name == id)
+        || remove(&mut cib.definitions, |d| d.id() == id)
+        || Options::ALL.iter().any(|kind| {
+            kind.of_mut(cib).change(|blocks| remove(blocks, |block| kind.name_of(block) == id))
+        })
+}
+
+/// Removes the constraints and fencing levels that name an object, and returns their ids.
+fn remove_users(cib: &mut Cib, id: &str) -> Vec<String> {
+    let names = |c: &mut Constraint| {
+        c.resources().contains(&id) || matches!(c, Constraint::Location(l) if l.node == id)
+    };
+    let mut out: Vec<String> =
+        cib.constraints.extract_if(.., names).map(|c| c.id().to_owned()).collect();
+    out.extend(cib.rsc_tickets.extract_if(.., |c| c.resources().contains(&id)).map(|c| c.id));
+    let without = without_levels(&cib.fencing, id);
+    out.extend((without != cib.fencing).then(|| known::FENCING.to_owned()));
+    cib.fencing = without;
+    out
 }
 
 /// Returns the fencing levels without those that refer to `id`. A level is removed as a whole:
@@ -265,45 +276,51 @@ pub(crate) fn rename(cib: &mut Cib, from: &str, to: &str, at: At<'_>) -> Done {
         let message = format!("the id `{to}` is in use already");
         return Err(Diagnostic::error("CRM0010", &at(to), message));
     }
-    if let Some(constraint) = cib.constraints.iter_mut().find(|c| c.id() == from) {
-        match constraint {
-            Constraint::Location(c) => to.clone_into(&mut c.id),
-            Constraint::Colocation(c) => to.clone_into(&mut c.id),
-            Constraint::Order(c) => to.clone_into(&mut c.id),
-        }
-        return Ok(());
-    }
-    if !cib.resources.iter_mut().any(|r| in_resource(r, from, to)) {
+    if !in_use(cib, from) {
         return Err(missing(cib, from, &at(from)));
     }
-    for device in cib.fencing.iter_mut().flat_map(|rule| rule.levels.iter_mut().flatten()) {
-        if device == from {
-            to.clone_into(device);
+    cib.resources.iter_mut().any(|r| in_resource(r, from, to));
+    let mut names: Vec<&mut String> = cib.constraints.iter_mut().flat_map(names_mut).collect();
+    names.extend(cib.fencing.iter_mut().flat_map(|rule| rule.levels.iter_mut().flatten()));
+    for c in &mut cib.rsc_tickets {
+        names.extend([&mut c.id, &mut c.rsc].into_iter().chain(members_mut(&mut c.sets)));
+    }
+    for definition in &mut cib.definitions {
+        if definition.key() == from {
+            names.push(definition.id_mut());
+        } else if let Definition::Tag { members, .. } = definition {
+            names.extend(members);
+        } else if let Definition::Acl(acl) = definition {
+            names.extend(&mut acl.roles);
+            names.extend(acl.permissions.iter_mut().flat_map(|p| &mut p.reference));
         }
     }
-    for constraint in &mut cib.constraints {
-        for name in names_mut(constraint) {
-            if name == from {
-                to.clone_into(name);
-            }
-        }
+    names.into_iter().filter(|name| *name == from).for_each(|name| to.clone_into(name));
+    let templates = cib.primitives_mut().into_iter().flat_map(|p| &mut p.shared.template);
+    templates.filter(|name| *name == from).for_each(|name| to.clone_into(name));
+    if let Some(notation) = cib.notation.remove(from) {
+        cib.note(to, notation);
     }
     Ok(())
 }
 
+fn members_mut(sets: &mut [crate::cib::ResourceSet]) -> impl Iterator<Item = &mut String> {
+    sets.iter_mut().flat_map(|set| &mut set.members).map(|member| &mut member.resource)
+}
+
+/// Returns the id of a constraint and those of its resources.
 fn names_mut(constraint: &mut Constraint) -> Vec<&mut String> {
     match constraint {
         Constraint::Location(c) => match &mut c.target {
-            LocationTarget::Resource(id) => vec![id],
-            LocationTarget::Pattern(_) => Vec::new(),
+            LocationTarget::Resource(id) => vec![&mut c.id, id],
+            LocationTarget::Pattern(_) => vec![&mut c.id],
+            LocationTarget::Sets(sets) => members_mut(sets).chain([&mut c.id]).collect(),
         },
         Constraint::Colocation(c) => {
-            let sets = c.sets.iter_mut().flat_map(|s| &mut s.members).map(|m| &mut m.resource);
-            [&mut c.rsc, &mut c.with].into_iter().chain(sets).collect()
+            members_mut(&mut c.sets).chain([&mut c.id, &mut c.rsc, &mut c.with]).collect()
         }
         Constraint::Order(c) => {
-            let sets = c.sets.iter_mut().flat_map(|s| &mut s.members).map(|m| &mut m.resource);
-            [&mut c.first, &mut c.then].into_iter().chain(sets).collect()
+            members_mut(&mut c.sets).chain([&mut c.id, &mut c.first, &mut c.then]).collect()
         }
     }
 }
@@ -313,7 +330,11 @@ fn names_mut(constraint: &mut Constraint) -> Vec<&mut String> {
 pub(crate) fn set(cib: &mut Cib, path: &str, value: &str, place: &Place) -> Done {
     let mut known: Vec<String> = cib.resource_ids();
     known.extend(cib.nodes.iter().map(|n| n.name.clone()));
-    known.extend(["cib-bootstrap-options", "rsc-options", "op-options"].map(str::to_owned));
+    known.extend(cib.templates().map(|template| template.id.clone()));
+    for kind in Options::ALL {
+        known.push(kind.default_id().to_owned());
+        known.extend(kind.of(cib).blocks().iter().filter_map(|block| block.id.clone()));
+    }
     // Ids may contain dots, so the longest matching one is used.
     let id = known
         .iter()
@@ -331,12 +352,20 @@ pub(crate) fn set(cib: &mut Cib, path: &str, value: &str, place: &Place) -> Done
         node.attributes.set(rest, value);
         return Ok(());
     }
+    let put = |blocks: &mut Vec<crate::cib::Block>| {
+        let pair = Nv { name: rest.to_owned(), value: Some(value.to_owned()) };
+        let block = blocks.iter_mut().find(|block| block.id.as_ref() == Some(id));
+        block.map(|block| block.put(pair.into())).is_some()
+    };
+    if Options::ALL.iter().any(|kind| kind.of_mut(cib).change(put)) {
+        return Ok(());
+    }
     match id.as_str() {
         "cib-bootstrap-options" => cib.properties.set(rest, value),
         "rsc-options" => cib.rsc_defaults.set(rest, value),
         "op-options" => cib.op_defaults.set(rest, value),
         id => {
-            if let Some(primitive) = cib.primitive_mut(id) {
+            if let Some(primitive) = cib.primitives_mut().into_iter().find(|p| p.id == id) {
                 return set_primitive(primitive, &parts, value, place);
             }
             match cib.resource_mut(id) {

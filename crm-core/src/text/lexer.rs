@@ -47,6 +47,8 @@ struct Piece {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Logical {
     pieces: Vec<Piece>,
+    /// The comment lines above it.
+    pub comments: Vec<String>,
 }
 
 /// Splits a text into logical lines.
@@ -77,12 +79,13 @@ impl Lines {
         self.waiting.is_empty() && !self.open.pieces.is_empty()
     }
 
-    /// Returns the next complete logical line. Comments and blank lines are skipped.
+    /// Returns the next complete logical line. Blank lines are skipped.
     pub(crate) fn next(&mut self) -> Option<Logical> {
         while let Some(source) = self.waiting.pop_front() {
             self.line += 1;
             let trimmed = source.trim();
             if self.open.pieces.is_empty() && (trimmed.is_empty() || trimmed.starts_with('#')) {
+                self.open.comments.extend((!trimmed.is_empty()).then(|| trimmed.to_owned()));
                 continue;
             }
             let indent = source.chars().take_while(|c| c.is_whitespace()).count();
@@ -105,9 +108,16 @@ impl Lines {
 
     /// Ends the text. Returns the statement that still waited for its next line, if any.
     pub(crate) fn finish(&mut self) -> Option<Logical> {
-        let line = std::mem::take(&mut self.open);
-        let blank = line.pieces.iter().all(|piece| piece.text.trim().is_empty());
-        (!blank).then_some(line)
+        if self.open.pieces.iter().all(|piece| piece.text.trim().is_empty()) {
+            self.open.pieces.clear();
+            return None;
+        }
+        Some(std::mem::take(&mut self.open))
+    }
+
+    /// Returns the comments that no statement has followed.
+    pub(crate) fn comments(&self) -> &[String] {
+        &self.open.comments
     }
 
     /// Splits a logical line into tokens.
@@ -120,9 +130,42 @@ impl Lines {
         }
         let mut tokens = Vec::new();
         while let Some(token) = scan.token()? {
+            let xml = tokens.is_empty() && token.is("xml");
             tokens.push(token);
+            // The quotes of XML belong to it.
+            let text: String =
+                scan.chars[scan.at..].iter().take_while(|_| xml).map(|c| c.0).collect();
+            if text.trim_start().starts_with('<') {
+                tokens.push(Token {
+                    text,
+                    place: scan.place(scan.at, scan.chars.len()),
+                    quoted: true,
+                });
+                break;
+            }
         }
         Ok(tokens)
+    }
+}
+
+/// Names a character that word processors and terminals leave in a text, with the remedy. `before`
+/// is the word so far.
+fn pasted(c: char, before: &str) -> Option<(&'static str, &'static str)> {
+    let first = before.is_empty() || before.ends_with('=');
+    match c {
+        '\u{2018}'..='\u{201f}' | '\u{2033}' | '«' | '»' if first => {
+            Some(("a typographic quote", "write `\"` here and at the end of the value"))
+        }
+        '\u{2010}'..='\u{2015}' | '\u{2212}' if first || !before.contains('=') => {
+            Some(("a typographic dash", "write `-`"))
+        }
+        '\u{200b}' | '\u{2060}' | '\u{feff}' | '\u{ad}' => {
+            Some(("an invisible character", "delete it"))
+        }
+        '\u{1b}' => {
+            Some(("a colour code", "copy the text without colours: `crm -D plain configure show`"))
+        }
+        _ => None,
     }
 }
 
@@ -182,6 +225,15 @@ impl Scan<'_> {
                 '\\' => {
                     quoted = true;
                     text.push(self.take().unwrap_or('\\'));
+                }
+                _ if let Some((what, help)) = pasted(c, &text) => {
+                    let why = format!("this is {what} (U+{:04X})", u32::from(c));
+                    return Err(Diagnostic::error(
+                        "CRM0001",
+                        &self.place(self.at - 1, self.at),
+                        why,
+                    )
+                    .helping(help));
                 }
                 _ => text.push(c),
             }

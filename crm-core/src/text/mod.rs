@@ -5,21 +5,24 @@
 
 mod complete;
 mod edit;
+pub mod grammar;
 mod lexer;
 pub(crate) mod parser;
 mod session;
 pub(crate) mod show;
 mod statement;
+mod syntax;
 #[cfg(test)]
 pub(crate) mod tests;
 
 pub use complete::complete;
 pub use session::{Event, Session};
-pub use show::{objects, show, show_object};
+pub use show::{Object, listed, objects, show, show_object};
 pub use statement::{
     BundleStatement, CloneStatement, GroupStatement, ModgroupStatement, Statement, StatementKind,
     Verb, VolumeStatement,
 };
+pub use syntax::Dice;
 
 use crate::check::Diagnostic;
 
@@ -33,7 +36,7 @@ pub fn parse(file: &str, text: &str) -> (Vec<Statement>, Vec<Diagnostic>) {
     lines.push(text);
     let (mut statements, mut wrong) = (Vec::new(), Vec::new());
     while let Some(line) = lines.next().or_else(|| lines.finish()) {
-        match lines.tokens(&line).and_then(|tokens| parser::statement(&tokens)) {
+        match parser::line(&lines, &line) {
             Ok(statement) => statements.push(statement),
             Err(error) => wrong.push(*error),
         }

@@ -14,8 +14,8 @@ use crate::check::nearest;
 use crate::check::validate;
 use crate::check::{Diagnostic, Place, Spans};
 use crate::cib::{
-    Cib, CloneResource, Constraint, FencingRule, Group, Node, NvSet, Op, Primitive, Resource,
-    Volume,
+    Block, Cib, CloneResource, Definition, FencingRule, Group, Node, Notation, NvSet, Op, Options,
+    Primitive, Resource, Volume,
 };
 use std::collections::{BTreeSet, VecDeque};
 
@@ -44,10 +44,15 @@ pub enum Event {
 pub struct Session {
     base: Cib,
     version: u64,
+    /// Volumes keep the port 0 if they are written without one.
+    open_ports: bool,
     cib: Cib,
     spans: Spans,
     lines: Lines,
     later: VecDeque<Lines>,
+    /// Groups, clones and bundles whose resources are not defined yet.
+    early: Vec<Statement>,
+    events: VecDeque<Event>,
     errors: Vec<Diagnostic>,
     forced: BTreeSet<String>,
     catalog: Option<Box<dyn AgentCatalog>>,
@@ -63,13 +68,23 @@ impl Session {
             cib: base.clone(),
             base,
             version,
+            open_ports: false,
             spans: Spans::new(),
             lines: Lines::new("<input>"),
             later: VecDeque::new(),
+            early: Vec::new(),
+            events: VecDeque::new(),
             errors: Vec::new(),
             forced: BTreeSet::new(),
             catalog: None,
         }
+    }
+
+    /// Starts a session that reads a whole file. It leaves the ports of volumes to
+    /// [`super::complete()`], so that existing volumes keep theirs.
+    #[must_use]
+    pub fn for_file() -> Self {
+        Self { open_ports: true, ..Self::new(Cib::default(), 0) }
     }
 
     /// Sets the catalog in which agent types without a provider (`Filesystem`) are looked up:
@@ -95,23 +110,38 @@ impl Session {
 
     /// Carries out the next complete statement of the queued text; `None` when there is none.
     pub fn next_event(&mut self) -> Option<Event> {
-        loop {
+        while self.events.is_empty() {
             if let Some(line) = self.lines.next() {
-                return Some(self.step(&line));
+                self.step(&line);
+                continue;
             }
             let next = self.later.pop_front()?;
             // The end of a file also ends its last statement.
-            let last = self.lines.finish().map(|line| self.step(&line));
-            self.lines = next;
-            if last.is_some() {
-                return last;
+            if let Some(line) = self.lines.finish() {
+                self.step(&line);
             }
+            self.lines = next;
         }
+        self.events.pop_front()
     }
 
-    /// Ends the input. Carries out a last statement that still waited for its next line.
+    /// Ends the input. Carries out the statements that still waited for more text. Call it until
+    /// it returns `None`.
     pub fn end(&mut self) -> Option<Event> {
-        self.lines.finish().map(|line| self.step(&line))
+        if let Some(line) = self.lines.finish() {
+            self.step(&line);
+        }
+        self.settle();
+        self.events.pop_front()
+    }
+
+    /// Ends the session, and returns its CIB with the comments below the last statement.
+    #[must_use]
+    pub fn finish(mut self) -> (Cib, Spans) {
+        let comments = self.lines.comments().to_vec();
+        self.cib.note(Notation::END, Notation { comments, ..Notation::default() });
+        self.cib.link();
+        (self.cib, self.spans)
     }
 
     /// Returns true while a line that ends in a backslash waits for the next one.
@@ -193,6 +223,7 @@ impl Session {
     /// Replaces the session's CIB, as `edit` and `load` of YAML do.
     pub fn replace(&mut self, cib: Cib, spans: Spans) {
         self.cib = cib;
+        self.cib.link();
         self.spans = spans;
     }
 
@@ -202,21 +233,41 @@ impl Session {
         validate(&self.cib, &self.spans, catalog)
     }
 
-    fn step(&mut self, line: &Logical) -> Event {
-        let read = self.lines.tokens(line).and_then(|tokens| parser::statement(&tokens));
-        let outcome = read.and_then(|statement| {
-            if let StatementKind::Verb(verb) = statement.kind {
-                return Ok(Event::Verb(verb));
+    fn step(&mut self, line: &Logical) {
+        match parser::line(&self.lines, line) {
+            Err(error) => self.report(Err(error)),
+            Ok(early) if early.kind.children().iter().any(|id| self.cib.top_of(id).is_none()) => {
+                self.early.push(early);
             }
-            self.apply(statement).map(|()| Event::Changed)
-        });
-        match outcome {
-            Ok(event) => event,
-            Err(error) => {
-                self.errors.push((*error).clone());
-                Event::Refused(error)
+            Ok(Statement { kind: StatementKind::Verb(verb), .. }) => {
+                self.settle();
+                self.events.push_back(Event::Verb(verb));
+            }
+            Ok(statement) => {
+                if statement.kind.key().is_none()
+                    && !matches!(statement.kind, StatementKind::Monitor { .. })
+                {
+                    self.settle();
+                }
+                let done = self.apply(statement);
+                self.report(done);
             }
         }
+    }
+
+    /// Completes the CIB before a command looks at it.
+    fn settle(&mut self) {
+        self.early.sort_by_key(|statement| statement.kind.rank());
+        for statement in std::mem::take(&mut self.early) {
+            let done = self.apply(statement);
+            self.report(done);
+        }
+        self.cib.link();
+    }
+
+    fn report(&mut self, done: Done) {
+        self.errors.extend(done.as_ref().err().map(|error| (**error).clone()));
+        self.events.push_back(done.map_or_else(Event::Refused, |()| Event::Changed));
     }
 
     /// Carries out one statement, completely or not at all.
@@ -224,34 +275,37 @@ impl Session {
     /// # Errors
     /// Returns why the statement is refused.
     pub fn apply(&mut self, statement: Statement) -> Result<(), Box<Diagnostic>> {
-        let Statement { place, kind, marks } = statement;
+        let Statement { place, kind, marks, notation } = statement;
+        let key = kind.key();
         let at = |object: &str, part: &str| {
             let found = marks.iter().find(|(o, p, _)| o == object && p == part);
             found.map_or_else(|| place.clone(), |(_, _, place)| place.clone())
         };
         match kind {
-            StatementKind::Node { id, name, attributes, utilization } => {
-                self.node(id, &name, &attributes, &utilization);
-            }
+            StatementKind::Node(node) => self.node(*node),
             StatementKind::Primitive(primitive, bare) => self.primitive(*primitive, bare, &at)?,
             StatementKind::Group(group) => self.group(group, &at)?,
             StatementKind::Clone(clone) => self.clone_of(clone, &at)?,
             StatementKind::Bundle(bundle) => self.bundle(*bundle, &at)?,
-            StatementKind::Constraint(constraint) => self.constraint(constraint, &at)?,
+            StatementKind::Constraint(constraint) => {
+                self.free(constraint.id(), &at(constraint.id(), ""))?;
+                self.cib.constraints.push(constraint);
+            }
             StatementKind::Fencing(rules) => self.fencing(rules, &place)?,
-            StatementKind::Property(set) => {
-                merge(&mut self.cib.properties, set, "cib-bootstrap-options", &place)?;
+            StatementKind::Options(kind, block) => {
+                options(kind.of_mut(&mut self.cib), kind, block, &place)?;
             }
-            StatementKind::RscDefaults(set) => {
-                merge(&mut self.cib.rsc_defaults, set, "rsc-options", &place)?;
+            StatementKind::Ticket(ticket) => {
+                self.free(&ticket.id, &at(&ticket.id, ""))?;
+                self.cib.rsc_tickets.push(ticket);
             }
-            StatementKind::OpDefaults(set) => {
-                merge(&mut self.cib.op_defaults, set, "op-options", &place)?;
+            StatementKind::Definition(definition, bare) => {
+                self.definition(definition, bare, &at)?;
             }
             StatementKind::Volume(volume) => self.volume(volume, &at)?,
             StatementKind::Monitor { resource, attrs } => {
                 let found = self.cib.primitive_mut(&resource);
-                let op = Op { name: "monitor".to_owned(), attrs };
+                let op = Op { name: "monitor".to_owned(), attrs, ..Op::default() };
                 match found {
                     Some(primitive) => primitive.ops.push(op),
                     None => return Err(self.no_such(&resource, &at(&resource, "ref"))),
@@ -260,6 +314,7 @@ impl Session {
             StatementKind::Delete { ids, cascade, force } => {
                 edit::delete(&mut self.cib, &ids, cascade, &|id| at(id, "ref"))?;
                 ids.iter().for_each(|id| self.spans.forget(id));
+                self.cib.link();
                 self.forced.extend(ids.into_iter().filter(|_| force));
                 return Ok(());
             }
@@ -277,6 +332,9 @@ impl Session {
                 return Ok(());
             }
             StatementKind::Verb(_) => return Ok(()),
+        }
+        if let Some(key) = key {
+            self.cib.note(&key, notation);
         }
         for (object, part, place) in marks {
             let key = if part.is_empty() { object } else { format!("{object}/{part}") };
@@ -305,22 +363,40 @@ impl Session {
         })
     }
 
-    fn node(&mut self, id: u64, name: &str, attributes: &NvSet, utilization: &NvSet) {
-        if self.cib.node(name).is_none() {
-            let (attributes, utilization) = (NvSet::default(), NvSet::default());
-            self.cib.nodes.push(Node { id, name: name.to_owned(), attributes, utilization });
+    /// Adds a node, or adds to one.
+    fn node(&mut self, new: Node) {
+        let Some(node) = self.cib.node_mut(&new.name) else { return self.cib.nodes.push(new) };
+        if node.id == 0 {
+            node.id = new.id;
         }
-        if let Some(node) = self.cib.node_mut(name) {
-            if node.id == 0 {
-                node.id = id;
+        for (old, mut new) in [
+            (&mut node.attributes, new.attributes),
+            (&mut node.utilization, new.utilization),
+            (&mut node.details, new.details),
+        ] {
+            if new.written.is_some() || new.id.is_some() {
+                // The new sets take the place of the old ones, whose other values stay.
+                std::mem::swap(old, &mut new);
+                new.pairs.retain(|nv| old.get(&nv.name).is_none());
             }
-            for nv in &attributes.pairs {
-                put(&mut node.attributes, nv.clone());
-            }
-            for nv in &utilization.pairs {
-                put(&mut node.utilization, nv.clone());
-            }
+            new.pairs.into_iter().for_each(|nv| old.put(nv));
         }
+    }
+
+    fn definition(
+        &mut self,
+        mut new: Definition,
+        bare: bool,
+        at: &dyn Fn(&str, &str) -> Place,
+    ) -> Done {
+        self.free(&new.key(), &at(&new.key(), ""))?;
+        if let (true, Definition::Template(template), Some(catalog)) =
+            (bare, &mut new, &self.catalog)
+        {
+            template.agent = crate::check::resolve(&template.agent.kind, catalog.as_ref());
+        }
+        self.cib.definitions.push(new);
+        Ok(())
     }
 
     fn primitive(
@@ -404,12 +480,6 @@ impl Session {
         Ok(())
     }
 
-    fn constraint(&mut self, constraint: Constraint, at: &dyn Fn(&str, &str) -> Place) -> Done {
-        self.free(constraint.id(), &at(constraint.id(), ""))?;
-        self.cib.constraints.push(constraint);
-        Ok(())
-    }
-
     /// Sets all fencing levels. They are a single object, as in the crm shell.
     fn fencing(&mut self, rules: Vec<FencingRule>, place: &Place) -> Done {
         if !self.cib.fencing.is_empty() {
@@ -431,15 +501,19 @@ impl Session {
         }
         let port = match volume.port {
             Some(port) => port,
+            None if self.open_ports => 0,
             None => free_port(&self.cib).ok_or_else(|| {
                 Diagnostic::error("CRM0025", &place, "no port is free for the volume")
             })?,
         };
         let device = volume.device.unwrap_or_else(|| format!("/dev/crm/by-name/{}", volume.name));
-        let taken =
-            self.cib.volumes.iter().find(|other| other.port == port || other.device == device);
+        let taken = self
+            .cib
+            .volumes
+            .iter()
+            .find(|other| (port != 0 && other.port == port) || other.device == device);
         if let Some(other) = taken {
-            let what = if other.port == port { "port" } else { "device" };
+            let what = if other.device == device { "device" } else { "port" };
             let message = format!("the volume `{}` has the same {what}", other.name);
             return Err(Diagnostic::error("CRM0025", &at(&object, what), message));
         }
@@ -451,6 +525,7 @@ impl Session {
             port,
             day0: volume.day0,
             assume_clean: volume.assume_clean,
+            small_sectors: volume.small_sectors,
         });
         Ok(())
     }
@@ -461,29 +536,33 @@ pub(crate) fn free_port(cib: &Cib) -> Option<u16> {
     (FIRST_VOLUME_PORT..=u16::MAX).find(|port| cib.volumes.iter().all(|v| v.port != *port))
 }
 
-pub(crate) fn put(set: &mut NvSet, nv: crate::cib::Nv) {
-    match set.pairs.iter_mut().find(|p| p.name == nv.name) {
-        Some(pair) => pair.value = nv.value,
-        None => set.pairs.push(nv),
+/// Adds a statement's options to the set with its id, or as a new set.
+fn options(set: &mut NvSet, kind: Options, mut new: Block, place: &Place) -> Done {
+    let name = kind.name_of(&new);
+    let own = |block: &Block| kind.name_of(block) == name;
+    // Without an id the values are meant to apply, whichever set has them now.
+    let ruled = set.conditional().any(own);
+    if new.id.is_none() && new.is_plain() && (kind != Options::Property || ruled) {
+        NvSet::of_blocks(vec![new]).pairs.into_iter().for_each(|nv| set.put(nv));
+        return Ok(());
     }
-}
-
-/// Merges an option set. Only one set of each kind is supported.
-fn merge(into: &mut NvSet, set: NvSet, default_id: &str, place: &Place) -> Done {
-    let id = set.id.filter(|id| id != default_id);
-    if id != into.id && !into.pairs.is_empty() && id.is_some() {
-        return Err(Diagnostic::error(
-            "CRM0026",
-            place,
-            "more than one set of options is not supported yet",
-        )
-        .helping(format!("leave the set's id out, or write `{default_id}`")));
-    }
-    if id.is_some() {
-        into.id = id;
-    }
-    for nv in set.pairs {
-        put(into, nv);
-    }
-    Ok(())
+    new.id = new.id.filter(|id| id != kind.default_id());
+    set.change(|blocks| {
+        let Some(old) = blocks.iter_mut().find(|block| own(block)) else {
+            blocks.push(new);
+            return Ok(());
+        };
+        if !new.rules.is_empty() && new.rules != old.rules {
+            if let Some(other) = old.pairs.iter().find(|pair| !new.has(&pair.name)) {
+                let text =
+                    format!("the rule would also apply to `{}` in the set `{name}`", other.name);
+                let help = format!("give it a set of its own: `{} ID: rule ..`", kind.word());
+                return Err(Diagnostic::error("CRM0026", place, text).helping(help));
+            }
+            old.rules = new.rules;
+        }
+        old.score = new.score.or(old.score);
+        new.pairs.into_iter().for_each(|pair| old.put(pair));
+        Ok(())
+    })
 }

@@ -1,7 +1,10 @@
 //! The parsed statements of a configure text.
 
 use crate::check::Place;
-use crate::cib::{Bundle, Constraint, FencingRule, NvSet, Primitive, Replica};
+use crate::cib::{
+    Block, Bundle, Constraint, Definition, FencingRule, Node, Notation, NvSet, Options, Primitive,
+    Replica, RscTicket,
+};
 
 /// One statement with its place.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -13,6 +16,8 @@ pub struct Statement {
     /// Places of its parts, as in [`crate::check::Spans`]: the object's key and the part
     /// (empty for the object itself).
     pub marks: Vec<(String, String, Place)>,
+    /// Its comments and spelling.
+    pub notation: Notation,
 }
 
 /// A command of the session that the caller has to carry out.
@@ -41,6 +46,8 @@ pub struct VolumeStatement {
     pub day0: u64,
     /// The replicas start with equal data.
     pub assume_clean: bool,
+    /// Sectors have 512 bytes.
+    pub small_sectors: bool,
     /// Replicas.
     pub replicas: Vec<Replica>,
 }
@@ -102,17 +109,8 @@ pub struct ModgroupStatement {
 /// The content of a statement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StatementKind {
-    /// `node`: number (0 when not given), name, attributes.
-    Node {
-        /// Number; 0 when not given.
-        id: u64,
-        /// Name.
-        name: String,
-        /// Attributes.
-        attributes: NvSet,
-        /// Capacities.
-        utilization: NvSet,
-    },
+    /// `node`.
+    Node(Box<Node>),
     /// `primitive`. The flag is true if the agent was written without class and provider.
     Primitive(Box<Primitive>, bool),
     /// `group`.
@@ -125,12 +123,12 @@ pub enum StatementKind {
     Constraint(Constraint),
     /// `fencing_topology`.
     Fencing(Vec<FencingRule>),
-    /// `property`.
-    Property(NvSet),
-    /// `rsc_defaults`.
-    RscDefaults(NvSet),
-    /// `op_defaults`.
-    OpDefaults(NvSet),
+    /// `property`, `rsc_defaults`, `op_defaults`.
+    Options(Options, Block),
+    /// `rsc_ticket`.
+    Ticket(RscTicket),
+    /// A template, tag, alert or access rule. The flag is that of [`Self::Primitive`].
+    Definition(Definition, bool),
     /// `volume`.
     Volume(VolumeStatement),
     /// `monitor RSC[:ROLE] INTERVAL[:TIMEOUT]`: adds an operation.
@@ -167,4 +165,51 @@ pub enum StatementKind {
     },
     /// A command for the caller.
     Verb(Verb),
+}
+
+impl StatementKind {
+    /// Returns the key of the object that it defines ([`crate::cib::Cib::keys`]).
+    #[must_use]
+    pub fn key(&self) -> Option<String> {
+        Some(match self {
+            Self::Node(node) => format!("node:{}", node.name),
+            Self::Primitive(p, _) => p.id.clone(),
+            Self::Group(g) => g.id.clone(),
+            Self::Clone(c) => c.id.clone(),
+            Self::Bundle(b) => b.bundle.id.clone(),
+            Self::Constraint(c) => c.id().to_owned(),
+            Self::Fencing(_) => crate::check::known::FENCING.to_owned(),
+            Self::Options(kind, block) => kind.name_of(block),
+            Self::Ticket(c) => c.id.clone(),
+            Self::Definition(definition, _) => definition.key(),
+            Self::Volume(v) => format!("volume:{}", v.name),
+            Self::Monitor { .. }
+            | Self::Delete { .. }
+            | Self::Modgroup(_)
+            | Self::Rename { .. }
+            | Self::Set { .. }
+            | Self::Verb(_) => return None,
+        })
+    }
+
+    /// Returns the resources that it puts inside the one that it defines.
+    #[must_use]
+    pub fn children(&self) -> &[String] {
+        if let Self::Group(group) = self {
+            &group.members
+        } else if let Self::Clone(clone) = self {
+            std::slice::from_ref(&clone.child)
+        } else if let Self::Bundle(bundle) = self {
+            bundle.child.as_slice()
+        } else {
+            &[]
+        }
+    }
+
+    /// Returns an order in which statements can be applied: resources before those that contain
+    /// them, and edits last.
+    #[must_use]
+    pub fn rank(&self) -> (bool, bool, bool) {
+        (self.key().is_none(), matches!(self, Self::Clone(_)), !self.children().is_empty())
+    }
 }

@@ -15,13 +15,23 @@ impl<'a> Reader<'a> {
         element: Element<'a>,
         defaults: &Defaults<'a>,
     ) -> Option<Bundle> {
-        let id = self.id(element)?;
         let meta = self.attributes(element, "meta_attributes", Sets::Plain);
         let defaults = defaults.inside(&meta);
+        let child = element.child("primitive").and_then(|part| self.primitive(part, &defaults));
+        self.bundle_of(element, child, meta)
+    }
+
+    /// Reads the rest of a bundle.
+    pub(super) fn bundle_of(
+        &mut self,
+        element: Element<'a>,
+        child: Option<Primitive>,
+        meta: NvSet,
+    ) -> Option<Bundle> {
+        let id = self.id(element)?;
         let mut container = None;
         let mut network = None;
         let mut storage = Vec::new();
-        let mut child: Option<Primitive> = None;
         for part in element.children() {
             match part.name() {
                 "network" => network = Some(self.network(part)),
@@ -31,8 +41,7 @@ impl<'a> Reader<'a> {
                         storage.push(StorageMapping { id, attrs: attrs(mapping) });
                     }
                 }
-                "primitive" => child = self.primitive(part, &defaults),
-                "meta_attributes" => {}
+                "primitive" | "meta_attributes" => {}
                 name => match Engine::ALL.into_iter().find(|e| e.name() == name) {
                     Some(engine) => container = Some(Container { engine, attrs: attrs(part) }),
                     None => self.unknown(part, "bundle"),
@@ -87,9 +96,9 @@ impl<'a> Reader<'a> {
 }
 
 /// Returns the attributes of an element as pairs, without its id.
-fn attrs(element: Element<'_>) -> NvSet {
+pub(super) fn attrs(element: Element<'_>) -> NvSet {
     let pairs = element.attrs().filter(|(name, _)| *name != "id");
     let pair =
         |(name, value): (&str, &str)| Nv { name: name.to_owned(), value: Some(value.to_owned()) };
-    NvSet { id: None, pairs: pairs.map(pair).collect() }
+    NvSet { id: None, pairs: pairs.map(pair).collect(), ..NvSet::default() }
 }

@@ -41,7 +41,7 @@ impl<'a> Reader<'a> {
         rules.is_empty() || rules.into_iter().any(|rule| self.rule(rule, &About::default()))
     }
 
-    fn role(&mut self, at: Element<'a>, name: &str) -> Option<Role> {
+    pub(super) fn role(&mut self, at: Element<'a>, name: &str) -> Option<Role> {
         let word = at.attr(name)?;
         let role = Role::parse(word);
         if role.is_none() {
@@ -55,7 +55,7 @@ impl<'a> Reader<'a> {
         role
     }
 
-    fn score(&mut self, at: Element<'a>, name: &str) -> Option<Score> {
+    pub(super) fn score(&mut self, at: Element<'a>, name: &str) -> Option<Score> {
         let word = at.attr(name)?;
         let score = Score::parse(word).or_else(|| Score::leading(word));
         if score.is_none() {
@@ -116,6 +116,7 @@ impl<'a> Reader<'a> {
                     node,
                     role,
                     discovery: discovery.clone(),
+                    ..Location::default()
                 }));
             }
         }
@@ -168,7 +169,7 @@ impl<'a> Reader<'a> {
                 let prim = self.out.cib.primitive(id);
                 prim.map(|p| (p.params.clone(), p.meta.clone()))
             }
-            LocationTarget::Pattern(_) => None,
+            LocationTarget::Pattern(_) | LocationTarget::Sets(_) => None,
         };
         let mut out = Vec::new();
         for node in self.all_nodes() {
@@ -201,24 +202,23 @@ impl<'a> Reader<'a> {
         self.knows(rsc) && self.knows(other)
     }
 
-    fn colocation(&mut self, element: Element<'a>, tags: &Tags<'a>) {
-        let score = self.score(element, "score").unwrap_or_default();
-        let sets: Vec<ResourceSet> =
-            element.named("resource_set").flat_map(|s| self.set(s, tags)).collect();
-        self.pairs(element, &sets, score < Score::ZERO);
-        let rsc_role = self.role(element, "rsc-role");
-        let with_role = self.role(element, "with-rsc-role");
-        let base = Colocation {
+    /// Reads a colocation without its resources.
+    pub(super) fn bare_colocation(&mut self, element: Element<'a>) -> Colocation {
+        Colocation {
             id: element.word("id").to_owned(),
-            score,
-            rsc: String::new(),
-            rsc_role,
-            with: String::new(),
-            with_role,
-            node_attribute: element.attr("node-attribute").map(str::to_owned),
+            score: self.score(element, "score").unwrap_or_default(),
+            rsc_role: self.role(element, "rsc-role"),
+            with_role: self.role(element, "with-rsc-role"),
+            node_attribute: element.owned("node-attribute"),
             influence: element.flag("influence"),
-            sets,
-        };
+            ..Colocation::default()
+        }
+    }
+
+    fn colocation(&mut self, element: Element<'a>, tags: &Tags<'a>) {
+        let mut base = self.bare_colocation(element);
+        base.sets = element.named("resource_set").flat_map(|s| self.set(s, tags)).collect();
+        self.pairs(element, &base.sets, base.score < Score::ZERO);
         if !base.sets.is_empty() {
             self.out.cib.constraints.push(Constraint::Colocation(base));
             return;
@@ -264,7 +264,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn action(&mut self, at: Element<'a>, name: &str) -> Option<OrderAction> {
+    pub(super) fn action(&mut self, at: Element<'a>, name: &str) -> Option<OrderAction> {
         match at.attr(name)? {
             "start" => Some(OrderAction::Start),
             "stop" => Some(OrderAction::Stop),
@@ -282,7 +282,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn order(&mut self, element: Element<'a>, tags: &Tags<'a>) {
+    /// Reads an order without its resources.
+    pub(super) fn bare_order(&mut self, element: Element<'a>) -> Order {
         let score = self.score(element, "score");
         let kind = match element.attr("kind").map(kind_of) {
             Some(kind) => kind,
@@ -290,17 +291,19 @@ impl<'a> Reader<'a> {
             None if score == Some(Score::ZERO) => OrderKind::Optional,
             None => OrderKind::Mandatory,
         };
-        let sets = element.named("resource_set").flat_map(|s| self.set(s, tags)).collect();
-        let base = Order {
+        Order {
             id: element.word("id").to_owned(),
             kind,
-            first: String::new(),
             first_action: self.action(element, "first-action"),
-            then: String::new(),
             then_action: self.action(element, "then-action"),
             symmetrical: element.flag("symmetrical"),
-            sets,
-        };
+            ..Order::default()
+        }
+    }
+
+    fn order(&mut self, element: Element<'a>, tags: &Tags<'a>) {
+        let sets = element.named("resource_set").flat_map(|s| self.set(s, tags)).collect();
+        let base = Order { sets, ..self.bare_order(element) };
         self.pairs(element, &base.sets, false);
         if !base.sets.is_empty() {
             self.out.cib.constraints.push(Constraint::Order(base));
@@ -329,6 +332,7 @@ impl<'a> Reader<'a> {
             require_all,
             role: None,
             action,
+            ..ResourceSet::default()
         };
         let sets = vec![
             set(&order.first, order.first_action, false),
@@ -352,47 +356,61 @@ impl<'a> Reader<'a> {
             }
         }
         members.retain(|m| self.knows(&m.resource));
+        let bare = self.bare_set(element);
         let words = SetWords {
             chain: element.flag("sequential") == Some(true),
-            score: self.score(element, "score"),
-            kind: element.attr("kind").map(kind_of),
-            listed: element.attr("ordering").is_some_and(|o| !o.eq_ignore_ascii_case("group")),
+            ..SetWords::of(&bare.options)
         };
         if let Some(id) = element.attr("id").filter(|_| words != SetWords::default()) {
             self.out.sets.insert(id.to_owned(), words);
         }
-        vec![ResourceSet {
-            id: element.attr("id").map(str::to_owned),
-            members,
+        vec![ResourceSet { id: element.owned("id"), members, ..bare }]
+    }
+
+    /// Reads a set without its id and members.
+    pub(super) fn bare_set(&mut self, element: Element<'a>) -> ResourceSet {
+        let score = self.score(element, "score").map(super::write::score);
+        let kind = element.attr("kind").map(|word| crate::text::show::kind_word(kind_of(word)));
+        ResourceSet {
             sequential: element.flag("sequential").unwrap_or(true),
             require_all: element.flag("require-all").unwrap_or(true),
             role: self.role(element, "role"),
             action: self.action(element, "action"),
-        }]
+            options: NvSet::of(&[
+                ("kind", kind),
+                ("ordering", element.attr("ordering")),
+                ("score", score.as_deref()),
+            ]),
+            ..ResourceSet::default()
+        }
+    }
+
+    /// Reads a ticket constraint without its resources.
+    pub(super) fn bare_ticket(&mut self, element: Element<'a>) -> RscTicket {
+        let (id, ticket) = (element.word("id").to_owned(), element.word("ticket").to_owned());
+        let out =
+            RscTicket { id, ticket, role: self.role(element, "rsc-role"), ..RscTicket::default() };
+        let word = element.attr("loss-policy").unwrap_or_else(|| out.default_loss().word());
+        let Some(loss) = LossPolicy::parse(word) else {
+            let known = LossPolicy::ALL.map(|(_, word)| word);
+            self.note(|| {
+                let text = format!("`{word}` is not a valid value for `loss-policy`");
+                element
+                    .problem_of("loss-policy", "CRM0031", text)
+                    .expecting(known.join(", "))
+                    .near(crate::check::nearest(word, known))
+            });
+            return out;
+        };
+        RscTicket { loss, ..out }
     }
 
     fn ticket(&mut self, element: Element<'a>, tags: &Tags<'a>) {
-        let promoted = element.attr("rsc-role").and_then(Role::parse) == Some(Role::Promoted);
-        let loss = match element.attr("loss-policy") {
-            None if promoted => LossPolicy::Demote,
-            Some("fence") if !self.fencing() => LossPolicy::Stop,
-            Some("demote") => LossPolicy::Demote,
-            Some("fence") => LossPolicy::Fence,
-            Some("freeze") => LossPolicy::Freeze,
-            Some("stop") | None => LossPolicy::Stop,
-            Some(other) => {
-                let known = ["stop", "demote", "fence", "freeze"];
-                self.note(|| {
-                    let text = format!("`{other}` is not a valid value for `loss-policy`");
-                    element
-                        .problem_of("loss-policy", "CRM0031", text)
-                        .expecting(known.join(", "))
-                        .near(crate::check::nearest(other, known))
-                });
-                return;
-            }
-        };
-        let role = self.role(element, "rsc-role");
+        let mut base = self.bare_ticket(element);
+        if base.loss == LossPolicy::Fence && !self.fencing() {
+            base.loss = LossPolicy::Stop;
+        }
+        let role = base.role;
         let mut targets: Vec<(String, Option<Role>)> = Vec::new();
         if let Some(id) = element.attr("rsc") {
             targets.extend(self.members(id, tags).into_iter().map(|id| (id, role)));
@@ -403,13 +421,7 @@ impl<'a> Reader<'a> {
             }
         }
         for (rsc, role) in targets {
-            self.out.cib.rsc_tickets.push(RscTicket {
-                id: element.word("id").to_owned(),
-                ticket: element.word("ticket").to_owned(),
-                rsc,
-                role,
-                loss,
-            });
+            self.out.cib.rsc_tickets.push(RscTicket { rsc, role, ..base.clone() });
         }
     }
 
@@ -427,7 +439,7 @@ impl<'a> Reader<'a> {
 }
 
 /// Reads the kind of an order. Like Pacemaker, it treats unknown kinds as Mandatory.
-fn kind_of(word: &str) -> OrderKind {
+pub(super) fn kind_of(word: &str) -> OrderKind {
     match word.to_ascii_lowercase().as_str() {
         "optional" => OrderKind::Optional,
         "serialize" => OrderKind::Serialize,

@@ -10,8 +10,7 @@ const TARGETS: &str = "target, target-pattern, or target-attribute with target-v
 impl<'a> Reader<'a> {
     /// Reads the levels. As in Pacemaker, elements with the same number form one level. Targets
     /// stay in the order in which they first appear.
-    pub(super) fn levels(&mut self, configuration: Element<'a>) {
-        let Some(section) = configuration.child("fencing-topology") else { return };
+    pub(super) fn levels(&mut self, section: Element<'a>) {
         let mut order: Vec<FencingTarget> = Vec::new();
         let mut levels: BTreeMap<FencingTarget, BTreeMap<u8, Vec<String>>> = BTreeMap::new();
         for element in section.children() {

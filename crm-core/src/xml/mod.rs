@@ -4,14 +4,18 @@
 //! Rules are evaluated while reading, so the result holds only for the given time and for the node
 //! attributes in the document. Parts that this reader does not support are refused with their
 //! place. Nothing that could change a decision is left out silently.
+//!
+//! [`load()`] reads the configuration as written instead, with its rules and references.
 
 mod attributes;
 mod bundle;
 mod constraints;
 mod doubts;
+mod evaluate;
 mod fencing;
 mod folded;
 mod history;
+mod load;
 mod nodes;
 mod recorded;
 mod resources;
@@ -34,9 +38,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use tree::Element;
 
+pub use evaluate::Facts;
+pub(crate) use load::load_element;
+pub use load::{Loaded, load};
+pub(crate) use shape::ON_FAIL;
 pub use tag::Tag;
 pub use time::parse_time_ms;
-pub use write::{FEATURE_SET, configuration, is_internal, write};
+pub use write::{FEATURE_SET, configuration, is_internal, to_xml, write};
 
 /// A problem in a document, with its place.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -118,7 +126,7 @@ pub struct Document {
     pub only: Option<String>,
 }
 
-/// Options of a resource set that our own sets do not have.
+/// The options of a resource set that apply between its members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct SetWords {
     /// `sequential=true` was written. Only then does Pacemaker connect two order sets by their
@@ -132,9 +140,27 @@ pub struct SetWords {
     pub listed: bool,
 }
 
+impl SetWords {
+    /// Reads the options of a set.
+    #[must_use]
+    pub fn of(options: &NvSet) -> Self {
+        Self {
+            chain: false,
+            score: options.get("score").and_then(Score::parse),
+            kind: options.get("kind").map(constraints::kind_of),
+            listed: options.get("ordering").is_some_and(|o| !o.eq_ignore_ascii_case("group")),
+        }
+    }
+}
+
 /// The state that all parts of the reader share.
+#[derive(Default)]
 struct Reader<'a> {
     now_ms: u64,
+    /// How far the local time is ahead of UTC.
+    offset_ms: i64,
+    /// The ids of the rules that are being evaluated through references.
+    entered: Vec<&'a str>,
     problems: Vec<Problem>,
     /// Elements by id, for `id-ref`.
     ids: BTreeMap<&'a str, Element<'a>>,
@@ -212,32 +238,31 @@ fn read_whole(text: &str, now_ms: u64) -> Result<Document, Vec<Problem>> {
     Ok(document)
 }
 
+fn parse(text: &str) -> Result<roxmltree::Document<'_>, Vec<Problem>> {
+    sizes(text).map_err(|problem| vec![problem])?;
+    roxmltree::Document::parse(text).map_err(|error| {
+        let at = error.pos();
+        let words = error.to_string();
+        // The place is shown separately.
+        let words = words.replace(&format!(" at {}:{}", at.row, at.col), "");
+        vec![Problem::new((at.row, at.col), "CRM0050", words).helping(MALFORMED)]
+    })
+}
+
 /// Reads a text from which some histories may have been cut out.
 fn tree(
     text: &str,
     now_ms: u64,
     cut: BTreeMap<usize, Vec<RscRecord>>,
 ) -> Result<Document, Vec<Problem>> {
-    sizes(text).map_err(|problem| vec![problem])?;
-    let parsed = roxmltree::Document::parse(text).map_err(|error| {
-        let at = error.pos();
-        let words = error.to_string();
-        // The place is shown separately.
-        let words = words.replace(&format!(" at {}:{}", at.row, at.col), "");
-        vec![Problem::new((at.row, at.col), "CRM0050", words).helping(MALFORMED)]
-    })?;
-    let root = Element::new(parsed.root_element());
+    let parsed = parse(text)?;
+    let root = Element::Parsed(parsed.root_element());
     let mut reader = Reader {
         now_ms: root.attr("execution-date").and_then(parse_time_ms).unwrap_or(now_ms),
-        problems: Vec::new(),
         ids: ids(root),
-        taken: BTreeMap::new(),
-        remotes: Vec::new(),
         cut,
-        known: BTreeSet::new(),
         old: upgraded::is_old(root.attr("validate-with")),
-        moved: (NvSet::default(), NvSet::default()),
-        out: Document::default(),
+        ..Reader::default()
     };
     if root.name() == "cib" {
         reader.document(root);
@@ -351,7 +376,9 @@ fn first_tag(rest: &str) -> Opening {
 /// left out.
 fn ids(root: Element<'_>) -> BTreeMap<&str, Element<'_>> {
     let mut out = BTreeMap::new();
-    let own = |e: &Element<'_>| !matches!(e.name(), "resource_ref" | "obj_ref" | "lrm_rsc_op");
+    let own = |e: &Element<'_>| {
+        !matches!(e.name(), "resource_ref" | "obj_ref" | "lrm_rsc_op" | "node" | "node_state")
+    };
     for element in root.descendants().filter(own) {
         if let Some(id) = element.attr("id") {
             out.entry(id).or_insert(element);
@@ -391,7 +418,7 @@ impl<'a> Reader<'a> {
         }
         self.defaults_of_removed(configuration);
         self.order_constraints();
-        self.levels(configuration);
+        configuration.named("fencing-topology").for_each(|section| self.levels(section));
         for part in configuration.children() {
             match part.name() {
                 "crm_config" | "nodes" | "resources" | "constraints" | "rsc_defaults"

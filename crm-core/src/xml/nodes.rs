@@ -73,6 +73,7 @@ impl<'a> Reader<'a> {
             name: name.to_owned(),
             attributes,
             utilization,
+            ..Node::default()
         });
     }
 
@@ -95,6 +96,7 @@ impl<'a> Reader<'a> {
                     name: name.clone(),
                     attributes: NvSet::default(),
                     utilization: NvSet::default(),
+                    ..Node::default()
                 });
             }
         }

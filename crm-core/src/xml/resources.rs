@@ -144,13 +144,16 @@ impl<'a> Reader<'a> {
     /// Collects the parameters that rules change on single nodes.
     pub(super) fn params_on_nodes(&mut self, configuration: Element<'a>) {
         let name = "instance_attributes";
-        let ruled = |e: Element<'a>| e.named(name).any(|set| set.child("rule").is_some());
         let section = configuration.child("resources");
         for element in section.into_iter().flat_map(Element::descendants) {
             if !matches!(element.name(), "primitive" | "group" | "clone" | "master") {
                 continue;
             }
             let template = element.attr("template").and_then(|t| self.ids.get(t).copied());
+            let ruled = |e: Element<'a>| {
+                e.named(name)
+                    .any(|set| self.resolve(set).is_some_and(|set| set.child("rule").is_some()))
+            };
             if !ruled(element) && !template.is_some_and(ruled) {
                 continue;
             }
@@ -274,6 +277,7 @@ impl<'a> Reader<'a> {
             utilization,
             ops,
             layout: Vec::<Section>::new(),
+            ..Primitive::default()
         })
     }
 
@@ -312,7 +316,7 @@ impl<'a> Reader<'a> {
             let mut attrs = NvSet::default();
             fill_ruled(&mut attrs, ruled, &self.out.cib.op_defaults);
             if !attrs.pairs.is_empty() {
-                ops.push(Op { name: name.to_owned(), attrs });
+                ops.push(Op { name: name.to_owned(), attrs, ..Op::default() });
             }
         }
     }
@@ -337,7 +341,7 @@ impl<'a> Reader<'a> {
         }
         fill(&mut attrs, self.attributes(element, "meta_attributes", Sets::Plain));
         fill(&mut attrs, self.attributes(element, "instance_attributes", Sets::Plain));
-        let mut op = Op { name: name.to_owned(), attrs };
+        let mut op = Op { name: name.to_owned(), attrs, ..Op::default() };
         if let Some(section) = defaults {
             let about = About {
                 agent: Some(triple(agent)),
@@ -381,13 +385,8 @@ fn triple(agent: &AgentName) -> (&str, &str, &str) {
     (&agent.class, agent.provider.as_deref().unwrap_or_default(), &agent.kind)
 }
 
-/// Adds the pairs whose names are missing.
 fn fill(own: &mut NvSet, more: NvSet) {
-    for pair in more.pairs {
-        if !own.pairs.iter().any(|p| p.name == pair.name) {
-            own.pairs.push(pair);
-        }
-    }
+    own.fill(more.pairs);
 }
 
 /// Adds defaults that apply only to this agent or operation. Defaults for all resources are left

@@ -1,11 +1,14 @@
 //! Evaluates rules: conditions on time, node attributes, agents and operations.
 
 use super::Reader;
-use super::time::parse_time_ms;
+use super::time::local_time_ms;
 use super::tree::Element;
 use crate::cib::parse_duration_ms;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
+
+/// Longest chain of rules that refer to each other.
+const REFERENCES_MAX: usize = 8;
 
 /// The subject for which a rule is evaluated.
 #[derive(Debug, Clone, Copy, Default)]
@@ -45,10 +48,23 @@ pub(super) fn expand(name: &str, captures: &[String]) -> String {
 impl<'a> Reader<'a> {
     /// Returns whether the rule holds.
     pub(super) fn rule(&mut self, rule: Element<'a>, about: &About<'_>) -> bool {
+        let (reference, depth) = (rule.attr("id-ref"), self.entered.len());
+        if let Some(id) =
+            reference.filter(|id| self.entered.contains(id) || depth >= REFERENCES_MAX)
+        {
+            self.wrong(
+                rule,
+                format!(
+                    "the rule `{id}` refers to itself, or through more than {REFERENCES_MAX} others"
+                ),
+            );
+            return false;
+        }
         let Some(rule) = self.resolve(rule) else {
             self.wrong(rule, format!("no rule has the id `{}`", rule.word("id-ref")));
             return false;
         };
+        self.entered.extend(reference);
         let any = rule.attr("boolean-op") == Some("or");
         let mut holds = Vec::new();
         for part in rule.children() {
@@ -64,11 +80,13 @@ impl<'a> Reader<'a> {
                 }
             });
         }
+        self.entered.truncate(depth);
         if any { holds.contains(&true) } else { !holds.contains(&false) }
     }
 
     fn date(&mut self, part: Element<'a>) -> bool {
-        let time = |name: &str| part.attr(name).and_then(parse_time_ms);
+        let time =
+            |name: &str| part.attr(name).and_then(|text| local_time_ms(text, self.offset_ms));
         let now = self.now_ms;
         match part.attr("operation").unwrap_or("in_range") {
             "gt" => time("start").is_some_and(|start| now > start),
@@ -81,7 +99,9 @@ impl<'a> Reader<'a> {
             }
             "date_spec" => {
                 let spec = part.child("date_spec");
-                spec.is_some_and(|spec| super::time::matches_spec(spec, now))
+                spec.is_some_and(|spec| {
+                    super::time::matches_spec(spec, now.saturating_add_signed(self.offset_ms))
+                })
             }
             other => {
                 self.wrong(part, format!("no such operation on dates: `{other}`"));

@@ -44,7 +44,7 @@ const ACTIONS: &[&str] = &["start", "stop", "promote", "demote"];
 const OPERATIONS: &[&str] = &["lt", "lte", "gt", "gte", "eq", "ne", "defined", "not_defined"];
 const DATE_OPERATIONS: &[&str] = &["gt", "lt", "in_range", "date_spec"];
 /// Valid values of `on-fail`.
-pub(super) const ON_FAIL: &[&str] = &[
+pub(crate) const ON_FAIL: &[&str] = &[
     "ignore",
     "block",
     "stop",

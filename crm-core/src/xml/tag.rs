@@ -3,6 +3,8 @@
 use super::{MALFORMED, Problem, sizes};
 use std::fmt;
 
+const COMMENT: &str = "!--";
+
 /// An XML element with its attributes and content.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Tag {
@@ -21,6 +23,12 @@ impl Tag {
     #[must_use]
     pub fn new(name: &str) -> Self {
         Self { name: name.to_owned(), ..Self::default() }
+    }
+
+    /// Creates a comment. XML allows no `--` in it, so such a dash is escaped.
+    pub(super) fn comment(text: &str) -> Self {
+        let text = text.replace("--", "-&#45;").replace(|c: char| c.is_control() && c != '\t', " ");
+        Self::new(COMMENT).saying(if text.ends_with('-') { text + " " } else { text })
     }
 
     /// Sets an attribute and returns the element.
@@ -92,6 +100,9 @@ impl Tag {
 
     fn write(&self, f: &mut fmt::Formatter<'_>, depth: usize) -> fmt::Result {
         write!(f, "{:1$}<{2}", "", depth * 2, self.name)?;
+        if self.name == COMMENT {
+            return writeln!(f, "{}-->", self.text);
+        }
         for (name, value) in &self.attributes {
             write!(f, " {name}=\"{}\"", Escaped(value))?;
         }

@@ -1,4 +1,4 @@
-//! Reads times as Pacemaker writes them: seconds since the epoch or ISO 8601, in UTC.
+//! Reads times as Pacemaker writes them: seconds since the epoch or ISO 8601.
 
 use super::tree::Element;
 
@@ -8,6 +8,11 @@ const DAY_MS: u64 = 86_400_000;
 /// `2005-020T12:30` and `2014-05-07 00:28:00Z`.
 #[must_use]
 pub fn parse_time_ms(text: &str) -> Option<u64> {
+    local_time_ms(text, 0)
+}
+
+/// Same as [`parse_time_ms`]. A time without a zone is `local_ms` ahead of UTC.
+pub(super) fn local_time_ms(text: &str, local_ms: i64) -> Option<u64> {
     let text = text.trim();
     if let Ok(seconds) = text.parse::<u64>() {
         return seconds.checked_mul(1000);
@@ -16,19 +21,25 @@ pub fn parse_time_ms(text: &str) -> Option<u64> {
         Some(at) => (text.get(..at)?, text.get(at + 1..)?.trim()),
         None => (text, ""),
     };
-    let parts: Vec<i64> = date.split('-').map(|p| p.parse().ok()).collect::<Option<_>>()?;
+    let parts: Vec<i64> = date.split('-').map(number).collect::<Option<_>>()?;
     let days = match *parts.as_slice() {
-        [year, month, day] => days_from_civil(year, month, day),
+        [year, month @ 1..=12, day @ 1..=31] => days_from_civil(year, month, day),
         [year, day_of_year] => days_from_civil(year, 1, 1) + day_of_year - 1,
         _ => return None,
     };
     let mut ms = days.checked_mul(86_400_000)?;
-    let (clock, offset) = split_offset(clock)?;
+    let (clock, offset) =
+        if clock.contains(['Z', '+', '-']) { split_offset(clock)? } else { (clock, local_ms) };
     for (part, factor) in clock.split(':').filter(|p| !p.is_empty()).zip([3_600_000, 60_000, 1_000])
     {
-        ms += part.parse::<i64>().ok()? * factor;
+        ms += number(part)? * factor;
     }
     u64::try_from(ms - offset).ok()
+}
+
+/// Reads a part of a time. It is small enough that no sum overflows.
+fn number(text: &str) -> Option<i64> {
+    text.parse::<u16>().ok().map(i64::from)
 }
 
 /// Splits a clock time from its offset, which is returned as milliseconds ahead of UTC.
@@ -37,7 +48,7 @@ fn split_offset(clock: &str) -> Option<(&str, i64)> {
     let Some(at) = clock.find(['+', '-']) else { return Some((clock, 0)) };
     let sign = if clock.get(at..=at) == Some("-") { -1 } else { 1 };
     let digits: String = clock.get(at + 1..)?.chars().filter(char::is_ascii_digit).collect();
-    let number: i64 = digits.parse().ok()?;
+    let number = number(&digits)?;
     let (hours, minutes) =
         if digits.len() > 2 { (number / 100, number % 100) } else { (number, 0) };
     Some((clock.get(..at)?.trim(), sign * (hours * 60 + minutes) * 60_000))
@@ -88,7 +99,7 @@ pub(super) fn matches_spec(spec: Element<'_>, ms: u64) -> bool {
             "hours" => of_day / 3_600_000,
             "monthdays" => day.day,
             "weekdays" => day.weekday,
-            "yeardays" => day.of_year,
+            "yeardays" | "yearsdays" => day.of_year,
             "months" => day.month,
             "years" | "weekyears" => day.year,
             "weeks" => (day.of_year - day.weekday + 10) / 7,

@@ -108,5 +108,5 @@ pub(super) fn required(ops: &[Op]) -> NvSet {
     let rises = |op: &&Op| matches!(op.name.as_str(), "start" | "promote");
     let mut own = ops.iter().filter(rises).filter_map(|op| op.attrs.get("requires"));
     let pair = own.next().map(|value| Nv { name: "requires".into(), value: Some(value.into()) });
-    NvSet { id: None, pairs: pair.into_iter().collect() }
+    NvSet { id: None, pairs: pair.into_iter().collect(), ..NvSet::default() }
 }

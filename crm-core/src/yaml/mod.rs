@@ -1,8 +1,11 @@
 //! The CIB as YAML, for users and for version control. Converting between YAML and the configure
 //! text loses nothing.
 
+mod comments;
+mod placed;
 mod raw;
 mod read;
+mod schema;
 mod tree;
 mod write;
 
@@ -10,4 +13,5 @@ mod write;
 mod tests;
 
 pub use read::{from_yaml, read};
+pub use schema::{fields, schema};
 pub use write::to_yaml;

@@ -1,187 +1,338 @@
-//! The structure of the YAML document, with the places of its parts.
+//! The structure of the YAML document. The comments on its fields are the descriptions in the JSON
+//! schema and in `crm explain`.
 
-use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
-use serde_saphyr::Spanned;
-use std::fmt;
-use std::marker::PhantomData;
+use super::placed::{Blocks, Ordered, Pairs, Spanned};
+use schemars::JsonSchema;
+use serde::Deserialize;
 
-/// A map that keeps its order.
-#[derive(Debug)]
-pub(super) struct Ordered<V>(pub(super) Vec<(String, V)>);
+/// A text with its place.
+pub(super) type Word = Spanned<String>;
 
-impl<V> Default for Ordered<V> {
-    fn default() -> Self {
-        Self(Vec::new())
-    }
-}
-
-impl<'de, V: Deserialize<'de>> Deserialize<'de> for Ordered<V> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Pairs<V>(PhantomData<V>);
-
-        impl<'de, V: Deserialize<'de>> Visitor<'de> for Pairs<V> {
-            type Value = Ordered<V>;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a map of names and values")
-            }
-
-            fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Ordered<V>, A::Error> {
-                let mut out = Vec::new();
-                while let Some(entry) = map.next_entry::<String, V>()? {
-                    out.push(entry);
-                }
-                Ok(Ordered(out))
-            }
-
-            fn visit_unit<E: serde::de::Error>(self) -> Result<Ordered<V>, E> {
-                Ok(Ordered::default())
-            }
-        }
-
-        deserializer.deserialize_map(Pairs(PhantomData))
-    }
-}
-
-/// Names and values as written.
-pub(super) type Pairs = Ordered<Spanned<Option<String>>>;
-
-#[derive(Debug, serde::Deserialize)]
-#[serde(deny_unknown_fields)]
+/// The configuration of a cluster.
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub(super) struct Document {
-    #[serde(default)]
-    pub(super) cluster: Pairs,
-    #[serde(default)]
+    /// Properties of the cluster.
+    pub(super) cluster: Blocks,
+    /// Values for all resources and operations that do not set them.
     pub(super) defaults: Defaults,
-    #[serde(default)]
-    pub(super) nodes: Ordered<Option<Pairs>>,
-    #[serde(default)]
-    pub(super) capacities: Ordered<Spanned<Pairs>>,
-    #[serde(default)]
-    pub(super) volumes: Ordered<Spanned<Volume>>,
-    #[serde(default)]
+    /// The attributes of each node. `$id` is its number, and `$type` may be `remote`.
+    pub(super) nodes: Ordered<Blocks>,
+    /// What each node offers to the `utilization` of resources.
+    pub(super) capacities: Ordered<Blocks>,
+    /// The replicated volumes, by name.
+    pub(super) volumes: Ordered<Volume>,
+    /// What the cluster runs.
     pub(super) resources: Vec<Spanned<Resource>>,
-    #[serde(default)]
+    /// Where resources run, and in which order.
     pub(super) constraints: Vec<Spanned<Constraint>>,
-    #[serde(default)]
+    /// Which fence devices are tried in which order.
     pub(super) fencing: Vec<Spanned<Fencing>>,
+    /// Names for several resources. Constraints and `crm resource` accept them.
+    pub(super) tags: Ordered<Vec<Word>>,
+    /// Programs that are run when something happens, by id.
+    pub(super) alerts: Ordered<Alert>,
+    /// Pacemaker's access rules. They apply if `enable-acl` is true.
+    pub(super) access: Vec<Spanned<Access>>,
+    /// How objects are spelled in crm text and XML. It has no effect on the cluster.
+    pub(super) notation: Ordered<Notation>,
 }
 
-/// Fencing levels. At most one of the first three fields selects the nodes; without one, they apply
-/// to every node.
-#[derive(Debug, serde::Deserialize)]
-#[serde(deny_unknown_fields)]
+/// Fencing levels. Without `node`, `pattern` or `attribute` they apply to every node.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub(super) struct Fencing {
-    pub(super) node: Option<Spanned<String>>,
-    pub(super) pattern: Option<Spanned<String>>,
+    /// The node that they fence.
+    pub(super) node: Option<Word>,
+    /// A regular expression for the names of the nodes.
+    pub(super) pattern: Option<Word>,
+    /// One attribute of the nodes, with its value.
     pub(super) attribute: Option<Ordered<String>>,
-    pub(super) levels: Vec<Vec<Spanned<String>>>,
+    /// The devices of each level. All of a level must succeed, or the next is tried.
+    pub(super) levels: Vec<Vec<Word>>,
 }
 
-#[derive(Debug, Default, serde::Deserialize)]
-#[serde(deny_unknown_fields)]
+/// Default values.
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub(super) struct Defaults {
-    #[serde(default)]
-    pub(super) resources: Pairs,
-    #[serde(default)]
-    pub(super) operations: Pairs,
+    /// Default meta attributes of resources.
+    pub(super) resources: Blocks,
+    /// Default attributes of operations.
+    pub(super) operations: Blocks,
 }
 
-#[derive(Debug, serde::Deserialize)]
+/// A replicated volume.
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub(super) struct Volume {
-    pub(super) size: Spanned<String>,
+    /// Its size, such as `20GiB`. With `auto`, an existing volume keeps its size.
+    pub(super) size: Word,
+    /// The path of its block device. The default is `/dev/crm/by-name/NAME`.
     pub(super) device: Option<String>,
+    /// The TCP port for replication. The default is the first free one from 7789.
     pub(super) port: Option<u16>,
-    pub(super) day0: Option<Spanned<String>>,
+    /// Identifies its first data. The cluster chooses it.
+    pub(super) day0: Option<Word>,
+    /// The disks start with equal data, so nothing is copied.
     #[serde(default)]
     pub(super) assume_clean: bool,
+    /// The device has sectors of 512 bytes instead of 4096, for data from a disk with such sectors.
+    #[serde(default)]
+    pub(super) small_sectors: bool,
+    /// The disk on each node. The data of the first is copied to the others.
     pub(super) replicas: Ordered<String>,
 }
 
-/// A primitive, group, clone, promotable clone or bundle. Exactly one of the first five fields is
-/// set.
-#[derive(Debug, serde::Deserialize)]
-#[serde(deny_unknown_fields)]
+/// A resource or a template. It has exactly one of the first six fields.
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub(super) struct Resource {
-    pub(super) primitive: Option<Spanned<String>>,
-    pub(super) group: Option<Spanned<String>>,
-    pub(super) clone: Option<Spanned<String>>,
-    pub(super) promotable: Option<Spanned<String>>,
-    pub(super) bundle: Option<Spanned<String>>,
-    pub(super) agent: Option<Spanned<String>>,
+    /// The id of a resource that one agent runs.
+    pub(super) primitive: Option<Word>,
+    /// The id of what several primitives have in common. It does not run.
+    pub(super) template: Option<Word>,
+    /// The id of a group, whose members run in order on one node.
+    pub(super) group: Option<Word>,
+    /// The id of a resource that runs on several nodes.
+    pub(super) clone: Option<Word>,
+    /// The id of a clone of which one instance is promoted.
+    pub(super) promotable: Option<Word>,
+    /// The id of a set of containers.
+    pub(super) bundle: Option<Word>,
+    /// The agent, such as `ocf:heartbeat:IPaddr2` or `systemd:nginx`, or `@TEMPLATE`.
+    pub(super) agent: Option<Word>,
+    /// Free text.
     pub(super) description: Option<String>,
-    #[serde(default)]
-    pub(super) params: Pairs,
-    #[serde(default)]
-    pub(super) meta: Pairs,
-    #[serde(default)]
-    pub(super) utilization: Pairs,
-    #[serde(default)]
-    pub(super) operations: Vec<Spanned<Ordered<Option<Pairs>>>>,
+    /// Parameters of the agent. In a list of sets, each may have `$rule` and `$score`.
+    pub(super) params: Blocks,
+    /// Meta attributes: how the cluster treats the resource.
+    pub(super) meta: Blocks,
+    /// What it needs of the `capacities` of its node.
+    pub(super) utilization: Blocks,
+    /// Each is a name with attributes, and perhaps `op_params` and `op_meta`.
+    pub(super) operations: Vec<Spanned<Ordered<Blocks>>>,
+    /// The id by which others refer to its operations.
+    pub(super) operations_id: Option<String>,
+    /// The id of operations that it also has, or of the primitive with them.
+    pub(super) operations_of: Option<String>,
+    /// The order of its sections in crm text.
     pub(super) layout: Option<Spanned<Vec<String>>>,
+    /// The primitives of a group.
     pub(super) members: Option<Vec<Spanned<Self>>>,
+    /// What is cloned, or what runs in the containers.
     pub(super) of: Option<Box<Spanned<Self>>>,
+    /// The containers, run by Docker: `image`, `replicas` and others.
     pub(super) docker: Option<Pairs>,
+    /// The containers, run by Podman: `image`, `replicas` and others.
     pub(super) podman: Option<Pairs>,
+    /// Containers of rkt. They can be read, but not run.
     pub(super) rkt: Option<Pairs>,
+    /// The network of a bundle: `ip-range-start`, `control-port` and others.
     pub(super) network: Option<Pairs>,
-    #[serde(default)]
+    /// The ports of a bundle, by id.
     pub(super) ports: Ordered<Pairs>,
-    #[serde(default)]
+    /// The directories that are mounted in the containers, by id.
     pub(super) storage: Ordered<Pairs>,
 }
 
-#[derive(Debug, serde::Deserialize)]
+/// A constraint.
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Constraint {
     Location(Location),
     Colocate(Colocate),
     Order(Order),
+    Ticket(Ticket),
 }
 
-#[derive(Debug, serde::Deserialize)]
-#[serde(deny_unknown_fields)]
+/// Makes resources prefer or avoid nodes.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub(super) struct Location {
-    pub(super) id: Option<Spanned<String>>,
-    pub(super) resource: Option<Spanned<String>>,
-    pub(super) pattern: Option<Spanned<String>>,
-    pub(super) node: Spanned<String>,
-    pub(super) score: Spanned<String>,
-    pub(super) role: Option<Spanned<String>>,
+    /// Its id. The default is made from the names in it.
+    pub(super) id: Option<Word>,
+    /// The resource, tag or template.
+    pub(super) resource: Option<Word>,
+    /// A regular expression for the ids of the resources.
+    pub(super) pattern: Option<Word>,
+    /// Resource sets, instead of single resources.
+    #[serde(default)]
+    pub(super) sets: Vec<Spanned<Set>>,
+    /// The node.
+    pub(super) node: Option<Word>,
+    /// A number, `inf` or `-inf`. With `-inf` the resource never runs there.
+    pub(super) score: Option<Word>,
+    /// Instead of node and score: rules as in crm text, such as `-inf: not_defined pingd`.
+    #[serde(default)]
+    pub(super) rules: Vec<Word>,
+    /// The role that it applies to, such as `promoted`.
+    pub(super) role: Option<Word>,
+    /// Whether the node is probed: `always`, `never` or `exclusive`.
     pub(super) discovery: Option<String>,
+    /// Deprecated: the constraint applies only while one of these rules holds.
+    #[serde(default)]
+    pub(super) lifetime: Vec<Word>,
 }
 
-#[derive(Debug, serde::Deserialize)]
+/// Keeps resources together or apart.
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub(super) struct Colocate {
-    pub(super) id: Option<Spanned<String>>,
-    pub(super) follower: Option<Spanned<String>>,
-    pub(super) leader: Option<Spanned<String>>,
-    pub(super) score: Option<Spanned<String>>,
+    /// Its id. The default is made from the names in it.
+    pub(super) id: Option<Word>,
+    /// The resource that follows, as `ID` or `ID:ROLE`.
+    pub(super) follower: Option<Word>,
+    /// The resource that is followed, as `ID` or `ID:ROLE`.
+    pub(super) leader: Option<Word>,
+    /// A number, `inf` (the default) or `-inf`. A negative one keeps them apart.
+    pub(super) score: Option<Word>,
+    /// Nodes with the same value of this attribute count as one.
     pub(super) node_attribute: Option<String>,
+    /// Whether the follower can make a running leader move.
+    pub(super) influence: Option<bool>,
+    /// Resource sets, instead of single resources.
     #[serde(default)]
     pub(super) sets: Vec<Spanned<Set>>,
+    /// Deprecated: the constraint applies only while one of these rules holds.
+    #[serde(default)]
+    pub(super) lifetime: Vec<Word>,
 }
 
-#[derive(Debug, serde::Deserialize)]
-#[serde(deny_unknown_fields)]
+/// Starts one resource before another.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub(super) struct Order {
-    pub(super) id: Option<Spanned<String>>,
-    pub(super) kind: Option<Spanned<String>>,
-    pub(super) first: Option<Spanned<String>>,
-    pub(super) then: Option<Spanned<String>>,
+    /// Its id. The default is made from the names in it.
+    pub(super) id: Option<Word>,
+    /// `mandatory` (the default), `optional` or `serialize`.
+    pub(super) kind: Option<Word>,
+    /// What comes first, as `ID` or `ID:ACTION`.
+    pub(super) first: Option<Word>,
+    /// What waits for it, as `ID` or `ID:ACTION`.
+    pub(super) then: Option<Word>,
+    /// Whether they stop in reverse order. The default is true.
     pub(super) symmetrical: Option<bool>,
+    /// Deprecated: if false, one instance of the first clone is enough.
+    pub(super) all_instances: Option<bool>,
+    /// Resource sets, instead of single resources.
     #[serde(default)]
     pub(super) sets: Vec<Spanned<Set>>,
+    /// Deprecated: the constraint applies only while one of these rules holds.
+    #[serde(default)]
+    pub(super) lifetime: Vec<Word>,
 }
 
-#[derive(Debug, serde::Deserialize)]
+/// Lets resources run only while the cluster has a ticket.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+pub(super) struct Ticket {
+    /// Its id. The default is made from the names in it.
+    pub(super) id: Option<Word>,
+    /// The name of the ticket.
+    pub(super) name: Word,
+    /// The resource, as `ID` or `ID:ROLE`.
+    pub(super) resource: Option<Word>,
+    /// Resource sets, instead of single resources.
+    #[serde(default)]
+    pub(super) sets: Vec<Spanned<Set>>,
+    /// What the loss of the ticket leads to: `stop`, `demote`, `fence` or `freeze`.
+    pub(super) loss_policy: Option<Word>,
+}
+
+/// A resource set.
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub(super) struct Set {
-    pub(super) resources: Vec<Spanned<String>>,
+    /// Its members.
+    pub(super) resources: Vec<Word>,
+    /// Whether each member depends on the one before it. The default is true.
     pub(super) sequential: Option<bool>,
+    /// Whether the next set needs all members. The default is true.
     pub(super) require_all: Option<bool>,
-    pub(super) role: Option<Spanned<String>>,
-    pub(super) action: Option<Spanned<String>>,
+    /// The role of the members.
+    pub(super) role: Option<Word>,
+    /// The action of the members in an order.
+    pub(super) action: Option<Word>,
+    /// The kind of the order between the members.
+    pub(super) kind: Option<Word>,
+    /// With `listed`, each member follows the next one instead.
+    pub(super) ordering: Option<Word>,
+    /// The score of the colocation between the members.
+    pub(super) score: Option<Word>,
+}
+
+/// A program that is run when something happens.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+pub(super) struct Alert {
+    /// The program. It has to be on every node.
+    pub(super) path: String,
+    /// Free text.
+    pub(super) description: Option<String>,
+    /// Environment variables for the program.
+    #[serde(default)]
+    pub(super) attributes: Blocks,
+    /// `timeout`, `timestamp-format` and `enabled`.
+    #[serde(default)]
+    pub(super) meta: Blocks,
+    /// Some of `nodes`, `fencing`, `resources` and `attributes`. Default: the first three.
+    #[serde(default)]
+    pub(super) select: Vec<Word>,
+    /// The node attributes whose changes are reported. Default: all.
+    #[serde(default)]
+    pub(super) watched: Vec<String>,
+    /// The program is run once for each recipient.
+    #[serde(default)]
+    pub(super) to: Vec<Recipient>,
+}
+
+/// A recipient of an alert.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+pub(super) struct Recipient {
+    /// What the program gets as `CRM_alert_recipient`.
+    pub(super) value: String,
+    /// Free text.
+    pub(super) description: Option<String>,
+    /// More environment variables.
+    #[serde(default)]
+    pub(super) attributes: Blocks,
+    /// Values that replace those of the alert.
+    #[serde(default)]
+    pub(super) meta: Blocks,
+}
+
+/// An access rule. It has exactly one of the first four fields.
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
+pub(super) struct Access {
+    /// The id of a list of permissions.
+    pub(super) role: Option<Word>,
+    /// A Unix user.
+    pub(super) user: Option<Word>,
+    /// A Unix group.
+    pub(super) group: Option<Word>,
+    /// A Unix user, as crmsh's old statement `user` defines one.
+    pub(super) old_user: Option<Word>,
+    /// The name of the user or group, if the id is another.
+    pub(super) name: Option<String>,
+    /// Free text.
+    pub(super) description: Option<String>,
+    /// The roles of the user or group.
+    pub(super) roles: Vec<String>,
+    /// As in crm text, such as `read cib` or `write meta:web:target-role`.
+    pub(super) permissions: Vec<Word>,
+}
+
+/// The spelling of one object.
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
+pub(super) struct Notation {
+    /// It has `Promoted` and `Unpromoted`, not `Master` and `Slave`.
+    pub(super) new_roles: bool,
+    /// It leaves out the kind of its order, or its loss policy.
+    pub(super) implied: bool,
+    /// The order of its sections.
+    pub(super) sections: Vec<String>,
 }

@@ -20,7 +20,7 @@ impl Tree {
 
 /// A map under construction. Empty parts are left out.
 #[derive(Default)]
-pub(super) struct Map(Vec<(String, Tree)>);
+pub(super) struct Map(pub(super) Vec<(String, Tree)>);
 
 impl Map {
     pub(super) fn put(&mut self, name: &str, value: Tree) {
@@ -42,6 +42,14 @@ impl Map {
         if let Some(value) = value {
             self.text(name, value);
         }
+    }
+
+    pub(super) fn flag(&mut self, name: &str, value: Option<bool>) {
+        self.option(name, value.map(|on| if on { "true" } else { "false" }));
+    }
+
+    pub(super) fn list(&mut self, name: &str, items: impl IntoIterator<Item = impl Into<String>>) {
+        self.put(name, Tree::List(items.into_iter().map(Tree::text).collect()));
     }
 
     pub(super) fn tree(self) -> Tree {

@@ -3,10 +3,11 @@
 use super::tree::{Map, Tree};
 use crate::cib::show_size;
 use crate::cib::{
-    Bundle, Cib, CloneResource, Constraint, FencingRule, FencingTarget, Group, LocationTarget,
-    NvSet, OrderAction, OrderKind, Primitive, Resource, ResourceSet, Role, Score, Section, Volume,
+    Acl, Alert, AlertPart, Block, Bundle, Cib, CloneResource, Constraint, FencingRule,
+    FencingTarget, Group, LocationTarget, Node, Notation, NvSet, Op, OrderAction, OrderKind,
+    Primitive, Resource, ResourceSet, Role, RscTicket, Rule, Score, Volume,
 };
-use crate::text::show::kind_word;
+use crate::text::show::{self, kind_word};
 
 /// Returns the CIB as a YAML document. An empty CIB gives `{}`.
 ///
@@ -20,45 +21,121 @@ pub fn to_yaml(cib: &Cib) -> String {
     defaults.put("resources", set(&cib.rsc_defaults));
     defaults.put("operations", set(&cib.op_defaults));
     out.put("defaults", defaults.tree());
-    let node = |n: &crate::cib::Node| {
-        let mut pairs = Vec::new();
-        if n.id != 0 {
-            pairs.push(("$id".to_owned(), Tree::text(n.id.to_string())));
-        }
-        pairs.extend(n.attributes.pairs.iter().map(pair));
-        (n.name.clone(), Tree::Map(pairs))
-    };
     out.put("nodes", Tree::Map(cib.nodes.iter().map(node).collect()));
-    let able = cib.nodes.iter().filter(|n| !n.utilization.is_empty());
+    let able = cib.nodes.iter().filter(|n| !n.utilization.is_blank());
     let able = able.map(|n| (n.name.clone(), set(&n.utilization)));
     out.put("capacities", Tree::Map(able.collect()));
     let volumes = cib.volumes.iter().map(|v| (v.name.clone(), volume(v)));
     out.put("volumes", Tree::Map(volumes.collect()));
-    out.put("resources", Tree::List(cib.resources.iter().map(resource).collect()));
-    out.put("constraints", Tree::List(cib.constraints.iter().map(constraint).collect()));
+    let templates = cib.templates().map(|template| settings("template", template));
+    out.put("resources", Tree::List(templates.chain(cib.resources.iter().map(resource)).collect()));
+    let constraints =
+        cib.constraints.iter().map(constraint).chain(cib.rsc_tickets.iter().map(ticket));
+    out.put("constraints", Tree::List(constraints.collect()));
     out.put("fencing", Tree::List(cib.fencing.iter().map(fencing).collect()));
-    serde_saphyr::to_string(&out.tree())
-        .expect("maps with text keys, lists and scalars can all be written to a string")
+    let (mut tags, mut notations) = (Map::default(), Map::default());
+    cib.tags().for_each(|(id, members)| tags.list(id, members));
+    out.put("tags", tags.tree());
+    out.put("alerts", Tree::Map(cib.alerts().map(alert).collect()));
+    out.put("access", Tree::List(cib.acls().map(access).collect()));
+    cib.notation.iter().for_each(|(key, one)| notations.put(key, notation(one)));
+    out.put("notation", notations.tree());
+    let text = serde_saphyr::to_string(&out.tree())
+        .expect("maps with text keys, lists and scalars can all be written to a string");
+    // The reader knows in which line each object begins.
+    let commented = cib.notation.values().any(|notation| !notation.comments.is_empty());
+    match commented.then(|| super::read::placed("", &text, None)) {
+        Some(Ok((_, _, starts))) => super::comments::insert(&text, &starts, cib),
+        Some(Err(_)) | None => text,
+    }
 }
 
-fn pair(nv: &crate::cib::Nv) -> (String, Tree) {
-    (nv.name.clone(), Tree::Scalar(nv.value.clone()))
+fn notation(notation: &Notation) -> Tree {
+    let mut out = Map::default();
+    out.flag("new-roles", notation.new_roles.then_some(true));
+    out.flag("implied", notation.implied.then_some(true));
+    out.list("sections", &notation.sections);
+    out.tree()
+}
+
+fn node(node: &Node) -> (String, Tree) {
+    let mut own = Map::default();
+    own.option("$id", Some(node.uuid()).filter(|id| node.id != 0 || *id != node.name).as_deref());
+    own.option("$type", node.details.get("type"));
+    own.option("$description", node.details.get("description"));
+    let blocks = node.attributes.blocks();
+    let blocks = blocks.iter().map(block);
+    let tree = match node.attributes.written.is_none() && node.attributes.id.is_none() {
+        true => Tree::Map(own.0.into_iter().chain(blocks.flat_map(|map| map.0)).collect()),
+        false => Tree::List([own].into_iter().chain(blocks).map(Map::tree).collect()),
+    };
+    (node.name.clone(), tree)
+}
+
+/// Returns rules as in the configure text, without the first `rule`.
+fn rules(all: &[Rule]) -> Option<String> {
+    show::rules(all, " ").strip_prefix(" rule ").map(str::to_owned)
+}
+
+fn block(block: &Block) -> Map {
+    let mut out = Map::default();
+    out.option("$id", block.id.as_deref());
+    out.option("$id-ref", block.reference.as_deref());
+    out.option("$score", block.score.map(|score| score.to_string()).as_deref());
+    out.option("$rule", rules(&block.rules).as_deref());
+    block.pairs.iter().for_each(|pair| out.put(&pair.key(), Tree::Scalar(pair.value.clone())));
+    out
 }
 
 fn set(set: &NvSet) -> Tree {
-    let id = set.id.as_ref().map(|id| ("$id".to_owned(), Tree::text(id)));
-    Tree::Map(id.into_iter().chain(set.pairs.iter().map(pair)).collect())
+    match &*set.blocks() {
+        [] => Tree::Map(Vec::new()),
+        [one] if *one != Block::default() => block(one).tree(),
+        all => Tree::List(all.iter().map(|one| block(one).tree()).collect()),
+    }
+}
+
+fn alert(alert: &Alert) -> (String, Tree) {
+    let part = |name: &str, part: &AlertPart| {
+        let mut out = Map::default();
+        out.text(name, &part.value);
+        out.option("description", part.description.as_deref());
+        out.put("attributes", set(&part.attributes));
+        out.put("meta", set(&part.meta));
+        out
+    };
+    let mut out = part("path", &alert.agent);
+    out.list("select", &alert.select);
+    out.list("watched", &alert.watched);
+    out.put(
+        "to",
+        Tree::List(alert.recipients.iter().map(|one| part("value", one).tree()).collect()),
+    );
+    (alert.id.clone(), out.tree())
+}
+
+fn access(acl: &Acl) -> Tree {
+    let mut out = Map::default();
+    out.text(["role", "user", "group", "old-user"][acl.kind as usize], &acl.id);
+    out.option("name", acl.name.as_deref());
+    out.option("description", acl.description.as_deref());
+    out.list("roles", &acl.roles);
+    out.list("permissions", acl.permissions.iter().map(show::permission));
+    out.tree()
 }
 
 fn volume(v: &Volume) -> Tree {
     let mut out = Map::default();
-    out.text("size", show_size(v.size_bytes));
+    out.text("size", if v.size_bytes == 0 { "auto".to_owned() } else { show_size(v.size_bytes) });
     out.text("device", &v.device);
     if v.port != 0 {
         out.text("port", v.port.to_string());
     }
     if v.day0 != 0 {
         out.text("day0", format!("{:016X}", v.day0));
+    }
+    if v.small_sectors {
+        out.text("small-sectors", "true");
     }
     if v.assume_clean {
         out.text("assume-clean", "true");
@@ -92,34 +169,32 @@ fn resource(resource: &Resource) -> Tree {
     }
 }
 
-const fn section_word(section: Section) -> &'static str {
-    match section {
-        Section::Params => "params",
-        Section::Meta => "meta",
-        Section::Utilization => "utilization",
-        Section::Operations => "operations",
-    }
+fn primitive(p: &Primitive) -> Tree {
+    settings("primitive", p)
 }
 
-fn primitive(p: &Primitive) -> Tree {
+fn settings(kind: &str, p: &Primitive) -> Tree {
     let mut out = Map::default();
-    out.text("primitive", &p.id);
-    out.text("agent", p.agent.to_string());
+    out.text(kind, &p.id);
+    out.text(
+        "agent",
+        p.shared.template.as_ref().map_or_else(|| p.agent.to_string(), |id| format!("@{id}")),
+    );
     out.option("description", p.description.as_deref());
     for section in p.sections() {
-        let part = match section {
-            Section::Params => set(&p.params),
-            Section::Meta => set(&p.meta),
-            Section::Utilization => set(&p.utilization),
-            Section::Operations => {
-                let op = |op: &crate::cib::Op| Tree::Map(vec![(op.name.clone(), set(&op.attrs))]);
-                Tree::List(p.ops.iter().map(op).collect())
-            }
-        };
-        out.put(section_word(section), part);
+        let operations = || Tree::List(p.ops.iter().map(operation).collect());
+        out.put(section.word(), p.set_of(section).map_or_else(operations, set));
     }
-    let layout = p.layout.iter().map(|s| Tree::text(section_word(*s)));
-    out.put("layout", Tree::List(layout.collect()));
+    out.option("operations-id", p.shared.ops_id.as_deref());
+    out.option("operations-of", p.shared.ops_reference.as_deref());
+    out.list("layout", p.layout.iter().map(|section| section.word()));
+    out.tree()
+}
+
+fn operation(op: &Op) -> Tree {
+    let mut out = Map(vec![(op.name.clone(), set(&op.attrs))]);
+    out.put("op_params", set(&op.params));
+    out.put("op_meta", set(&op.meta));
     out.tree()
 }
 
@@ -129,7 +204,7 @@ fn group(g: &Group) -> Tree {
     out.option("description", g.description.as_deref());
     out.put("params", set(&g.params));
     out.put("meta", set(&g.meta));
-    out.put("members", Tree::List(g.members.iter().map(primitive).collect()));
+    out.0.push(("members".to_owned(), Tree::List(g.members.iter().map(primitive).collect())));
     out.tree()
 }
 
@@ -139,7 +214,7 @@ fn bundle(b: &Bundle) -> Tree {
     out.option("description", b.description.as_deref());
     out.put(b.container.engine.name(), set(&b.container.attrs));
     if let Some(network) = &b.network {
-        out.put("network", set(&network.attrs));
+        out.0.push(("network".to_owned(), set(&network.attrs)));
         let port = |p: &crate::cib::PortMapping| (p.id.clone(), set(&p.attrs));
         out.put("ports", Tree::Map(network.ports.iter().map(port).collect()));
     }
@@ -171,7 +246,8 @@ const fn role_word(role: Role) -> &'static str {
     }
 }
 
-fn member(id: &str, word: Option<&str>) -> String {
+fn member(id: &str, word: Option<&str>, instance: Option<u32>) -> String {
+    let word = word.map(str::to_owned).or_else(|| instance.map(|number| number.to_string()));
     word.map_or_else(|| id.to_owned(), |word| format!("{id}:{word}"))
 }
 
@@ -182,6 +258,7 @@ fn sets(sets: &[ResourceSet]) -> Tree {
         out.put("resources", Tree::List(members.collect()));
         out.option("role", set.role.map(role_word));
         out.option("action", set.action.map(OrderAction::word));
+        set.options.pairs.iter().for_each(|nv| out.option(&nv.name, nv.value.as_deref()));
         if !set.sequential {
             out.text("sequential", "false");
         }
@@ -201,22 +278,33 @@ fn constraint(constraint: &Constraint) -> Tree {
             match &c.target {
                 LocationTarget::Resource(id) => out.text("resource", id),
                 LocationTarget::Pattern(regex) => out.text("pattern", regex),
+                LocationTarget::Sets(all) => out.put("sets", sets(all)),
             }
             out.option("role", c.role.map(role_word));
-            out.text("node", &c.node);
-            out.text("score", c.score.to_string());
+            if c.rules.is_empty() {
+                out.text("node", &c.node);
+                out.text("score", c.score.to_string());
+            }
+            out.list("rules", c.rules.chunks(1).filter_map(rules));
             out.option("discovery", c.discovery.as_deref());
             "location"
         }
         Constraint::Colocation(c) => {
             if c.sets.is_empty() {
-                out.text("follower", member(&c.rsc, c.rsc_role.map(role_word)));
-                out.text("leader", member(&c.with, c.with_role.map(role_word)));
+                out.text(
+                    "follower",
+                    member(&c.rsc, c.rsc_role.map(role_word), c.legacy.instances[0]),
+                );
+                out.text(
+                    "leader",
+                    member(&c.with, c.with_role.map(role_word), c.legacy.instances[1]),
+                );
             }
             if c.score != Score::INF {
                 out.text("score", c.score.to_string());
             }
             out.option("node-attribute", c.node_attribute.as_deref());
+            out.flag("influence", c.influence);
             out.put("sets", sets(&c.sets));
             "colocate"
         }
@@ -225,15 +313,33 @@ fn constraint(constraint: &Constraint) -> Tree {
                 out.text("kind", kind_word(c.kind).to_ascii_lowercase());
             }
             if c.sets.is_empty() {
-                out.text("first", member(&c.first, c.first_action.map(OrderAction::word)));
-                out.text("then", member(&c.then, c.then_action.map(OrderAction::word)));
+                out.text(
+                    "first",
+                    member(&c.first, c.first_action.map(OrderAction::word), c.legacy.instances[0]),
+                );
+                out.text(
+                    "then",
+                    member(&c.then, c.then_action.map(OrderAction::word), c.legacy.instances[1]),
+                );
             }
-            if let Some(symmetrical) = c.symmetrical {
-                out.text("symmetrical", symmetrical.to_string());
-            }
+            out.flag("symmetrical", c.symmetrical);
+            out.flag("all-instances", c.legacy.require_all);
             out.put("sets", sets(&c.sets));
             "order"
         }
     };
+    out.list("lifetime", constraint.legacy().lifetime.chunks(1).filter_map(rules));
     Tree::Map(vec![(kind.to_owned(), out.tree())])
+}
+
+fn ticket(c: &RscTicket) -> Tree {
+    let mut out = Map::default();
+    out.text("id", &c.id);
+    out.text("name", &c.ticket);
+    if c.sets.is_empty() {
+        out.text("resource", member(&c.rsc, c.role.map(role_word), None));
+    }
+    out.put("sets", sets(&c.sets));
+    out.text("loss-policy", c.loss.word());
+    Tree::Map(vec![("ticket".to_owned(), out.tree())])
 }

@@ -66,7 +66,8 @@ impl Constraint {
         let pairs = names.iter().filter_map(|name| {
             let value = remove(&mut self.options, name)?;
             Some(match *name {
-                "symmetrical" | "require-all" | "influence" => {
+                "require-all" => format!("all-instances={}", !is_false(&value)),
+                "symmetrical" | "influence" => {
                     format!("{name}={}", !is_false(&value))
                 }
                 "role" => pair(name, &capitalised(&value)),

@@ -15,7 +15,7 @@ pub(crate) fn word(text: &str) -> String {
     }
     let escaped = text.chars().map(|c| match c {
         '\'' | '\n' | '\t' | '\r' => c.escape_default().to_string(),
-        c if c.is_ascii_control() => format!("\\x{:02x}", u32::from(c)),
+        c if c.is_ascii_control() => format!("\\u{{{:X}}}", u32::from(c)),
         c => c.to_string(),
     });
     format!("$'{}'", escaped.collect::<String>())

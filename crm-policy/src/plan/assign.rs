@@ -105,6 +105,11 @@ impl Model<'_> {
         if !self.movable(r) {
             let node = self.stay(r);
             self.settle(r, node);
+        } else if let Some(holder) = self.idle_and_unmanaged(r) {
+            let text =
+                format!("{} is not managed, so nothing in it is started", self.rscs[holder].id);
+            self.because(r, None, "unmanaged", text);
+            self.settle(r, None);
         } else if self.rscs[r].done {
             // A colocation has already decided.
         } else if let Some((code, text)) = stop {
@@ -146,6 +151,15 @@ impl Model<'_> {
         };
         let patient = self.rscs[r].meta.needs_fencing;
         Some(active.iter().copied().find(up).filter(|_| !patient).unwrap_or(first))
+    }
+
+    /// Returns the unmanaged group or clone above a managed resource, if nothing in it runs.
+    /// Pacemaker plans the start of such a member, but never carries it out.
+    fn idle_and_unmanaged(&self, r: RscIx) -> Option<RscIx> {
+        let mut above = std::iter::successors(self.rscs[r].parent, |p| self.rscs[*p].parent);
+        above.find(|p| {
+            self.recorded.is_none() && !self.rscs[*p].meta.is_managed && !self.is_active(*p)
+        })
     }
 
     /// Returns the current node of a resource that must not be touched, and records why.

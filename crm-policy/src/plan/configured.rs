@@ -158,7 +158,7 @@ impl Model<'_> {
     pub(super) fn set_words(&self, set: &ResourceSet) -> SetWords {
         let all = self.recorded.map(|r| r.sets);
         let own = all.zip(set.id.as_ref()).and_then(|(all, id)| all.get(id));
-        own.copied().unwrap_or_default()
+        own.copied().unwrap_or_else(|| SetWords::of(&set.options))
     }
 }
 

@@ -100,6 +100,8 @@ fn not_applied(model: &mut Model<'_>) {
 
 fn targets(model: &Model<'_>, l: &Location) -> Vec<RscIx> {
     match &l.target {
+        // The evaluation has made a location for each member.
+        LocationTarget::Sets(_) => Vec::new(),
         LocationTarget::Resource(id) => model.constrained(id).into_iter().collect(),
         LocationTarget::Pattern(pattern) => {
             let Some(matches) = crm_core::cib::matches(pattern) else { return Vec::new() };

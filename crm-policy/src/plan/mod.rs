@@ -95,6 +95,7 @@ mod tests;
 /// the same plan.
 #[must_use]
 pub fn plan(input: &Input<'_>) -> Plan {
+    let input = &Input { cib: &input.evaluated(), ..*input };
     depth::roomy(input, || {
         let implicit = implicit::Implicit::of(input);
         make(input, read::read(input, &implicit)).plan
@@ -126,6 +127,7 @@ pub fn explain(input: &Input<'_>) -> Explained {
 /// `scores` the plan is as in [`explain`], else as in [`plan`].
 #[must_use]
 pub fn survey(input: &Input<'_>, scores: bool) -> (Picture, Explained) {
+    let input = &Input { cib: &input.evaluated(), ..*input };
     depth::roomy(input, || {
         let implicit = implicit::Implicit::of(input);
         let mut model = read::read(input, &implicit);

@@ -51,7 +51,7 @@ impl<'a> Model<'a> {
         let name = self.nodes[node].name;
         let there = |id: &str, plain: &'a NvSet| {
             let ruled = self.recorded.and_then(|r| r.params.get(id)?.get(name));
-            ruled.unwrap_or(plain)
+            ruled.unwrap_or_else(|| plain.on(name))
         };
         let mut chain: Vec<&NvSet> = Vec::new();
         if let Some(prim) = self.rscs[r].prim {

@@ -123,6 +123,7 @@ impl RscPicture {
 /// Returns the observed state as the planner reads it.
 #[must_use]
 pub fn picture(input: &Input<'_>) -> Picture {
+    let input = &Input { cib: &input.evaluated(), ..*input };
     let implicit = super::implicit::Implicit::of(input);
     of(&super::read::read(input, &implicit))
 }

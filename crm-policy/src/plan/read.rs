@@ -278,7 +278,8 @@ impl<'a> Builder<'a> {
         if let Some(ms) = reconnect.filter(|ms| *ms > 0 && is_connection(&prim.agent)) {
             meta.failure_timeout_ms = ms;
         }
-        let params = params::instance_attributes(&at.params_with(&prim.params));
+        let chain = at.params_with(&prim.params);
+        let params = params::instance_attributes(&chain);
         let wanted =
             ConfiguredPrimitive { prim, meta: &meta, params: &params, promotable: at.promotable };
         let mut out = Vec::with_capacity(self.model.nodes.len());
@@ -289,6 +290,14 @@ impl<'a> Builder<'a> {
                 now_ms: self.now_ms,
                 guest: self.implicit.is_guest(node.name),
             };
+            let ruled = chain.iter().any(|set| !set.on_nodes.is_empty());
+            let there = ruled.then(|| {
+                params::instance_attributes(&Vec::from_iter(
+                    chain.iter().map(|set| set.on(node.name)),
+                ))
+            });
+            let wanted =
+                ConfiguredPrimitive { params: there.as_ref().unwrap_or(&params), ..wanted };
             let history: Option<&ResourceHistory> =
                 status.nodes.get(node.name).and_then(|s| s.resources.get(key));
             out.push(if node.online && node.fence.is_none() {

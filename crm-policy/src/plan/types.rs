@@ -29,6 +29,20 @@ pub struct Input<'a> {
     pub recorded: Option<Recorded<'a>>,
 }
 
+impl<'a> Input<'a> {
+    /// Returns the configuration with its rules evaluated for this status and time.
+    #[must_use]
+    pub fn evaluated(&self) -> std::borrow::Cow<'a, Cib> {
+        let (status, utc_offset_s) = (Some(self.status), self.rules.utc_offset_s);
+        self.cib.evaluated(crm_core::xml::Facts {
+            status,
+            now_ms: self.now_ms,
+            utc_offset_s,
+            coordinator: self.rules.coordinator,
+        })
+    }
+}
+
 /// A status that nodes of Pacemaker have recorded, and how to plan with it.
 #[derive(Debug, Clone, Copy)]
 pub struct Recorded<'a> {

@@ -209,6 +209,11 @@ fn node(document: &mut Document, name: &str, what: NodeChange) -> Result<String,
             document.records.retain(|r| r.name != name);
             format!("Taking node {name} offline")
         }
+        NodeChange::Lost if !document.cib.fencing_enabled() => {
+            // Without fencing, a lost node is taken to be off.
+            document.nodes.insert(owned, NodeView::GONE);
+            format!("Failing node {name}")
+        }
         NodeChange::Lost => {
             document.nodes.insert(owned.clone(), NodeView::LOST);
             document.fence.insert(owned, "peer is no longer part of the cluster".to_owned());

@@ -61,6 +61,7 @@ fn standby_is_taken_back_by_online_and_up_brings_a_node_back() {
         assume(&mut document, &node("alpha", what)).unwrap();
     }
     assert!(run(&document, &[]).plan.summary.is_empty());
+    document.cib.properties.set("stonith-enabled", "true");
     assume(&mut document, &node("alpha", NodeChange::Lost)).unwrap();
     assert!(!document.nodes["alpha"].clean && document.fence.contains_key("alpha"));
     assume(&mut document, &node("alpha", NodeChange::Up)).unwrap();

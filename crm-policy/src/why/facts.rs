@@ -15,6 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct Facts<'a> {
     /// Configuration and status.
     pub document: &'a Document,
+    /// Its configuration, with the rules evaluated.
+    pub cib: std::borrow::Cow<'a, crm_core::cib::Cib>,
     /// The policy that made the decisions.
     pub mind: Mind,
     /// The plan with its scores.
@@ -53,6 +55,7 @@ impl<'a> Facts<'a> {
     fn sorted(document: &'a Document, mind: Mind, explained: Explained, picture: Picture) -> Self {
         let mut facts = Self {
             document,
+            cib: input_for(document, mind).evaluated(),
             mind,
             picture,
             scores: BTreeMap::new(),
@@ -101,7 +104,7 @@ impl<'a> Facts<'a> {
     /// Returns the primitives that an id stands for: itself, or those inside it.
     #[must_use]
     pub fn primitives(&self, id: &str) -> Vec<String> {
-        let cib = &self.document.cib;
+        let cib = &self.cib;
         if cib.primitive(id).is_some() {
             return vec![id.to_owned()];
         }
@@ -124,7 +127,7 @@ impl<'a> Facts<'a> {
     #[must_use]
     pub fn chain(&self, primitive: &str) -> Vec<String> {
         let mut out = vec![primitive.to_owned()];
-        let mut at = self.document.cib.top_of(primitive);
+        let mut at = self.cib.top_of(primitive);
         let mut outer = Vec::new();
         while let Some(resource) = at {
             outer.push(resource.id().to_owned());
@@ -277,7 +280,7 @@ impl<'a> Facts<'a> {
     }
 
     fn group_of(&self, primitive: &str) -> Option<&Group> {
-        let mut at = self.document.cib.top_of(primitive)?;
+        let mut at = self.cib.top_of(primitive)?;
         while let Resource::Clone(clone) = at {
             at = &clone.child;
         }
@@ -289,7 +292,7 @@ impl<'a> Facts<'a> {
     /// capacities do not count.
     #[must_use]
     pub fn lacks(&self, primitive: &str, node: &str) -> Option<String> {
-        let cib = &self.document.cib;
+        let cib = &self.cib;
         if cib.properties.get("placement-strategy").is_none_or(|s| s == "default") {
             return None;
         }

@@ -146,7 +146,7 @@ fn failure(
 
 /// Returns the effective `failure-timeout`; 0 = never.
 fn timeout_ms(facts: &Facts<'_>, primitive: &str) -> u64 {
-    let cib = &facts.document.cib;
+    let cib = &facts.cib;
     let own = cib.primitive(primitive).and_then(|p| p.meta.get("failure-timeout"));
     let outer = || {
         let mut at = cib.top_of(primitive);

@@ -54,8 +54,8 @@ pub(super) fn above(facts: &Facts<'_>, primitive: &str) -> Option<(String, Strin
     })
 }
 
-fn mandatory<'a>(facts: &Facts<'a>) -> impl Iterator<Item = &'a Order> {
-    let all = facts.document.cib.constraints.iter();
+fn mandatory<'a>(facts: &'a Facts<'_>) -> impl Iterator<Item = &'a Order> {
+    let all = facts.cib.constraints.iter();
     all.filter_map(|constraint| match constraint {
         Constraint::Order(order) if order.kind == OrderKind::Mandatory => Some(order),
         Constraint::Order(_) | Constraint::Location(_) | Constraint::Colocation(_) => None,

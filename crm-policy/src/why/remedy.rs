@@ -46,7 +46,7 @@ fn remedy(command: impl Into<String>, effect: impl Into<String>) -> Remedy {
 
 /// Returns the remedy for a reason about the resource as a whole.
 fn of_resource(code: &str, resource: &str, text: &str, facts: &Facts<'_>) -> Option<Remedy> {
-    let properties = &facts.document.cib.properties;
+    let properties = &facts.cib.properties;
     match code {
         "target-role" if text.contains("Unpromoted") => {
             Some(remedy(format!("crm resource promote {resource}"), "sets target-role=Promoted"))
@@ -56,7 +56,7 @@ fn of_resource(code: &str, resource: &str, text: &str, facts: &Facts<'_>) -> Opt
         }
         "unmanaged" => {
             // A group or clone may have the setting for its members.
-            let cib = &facts.document.cib;
+            let cib = &facts.cib;
             let is_it = |id: &String| {
                 let own = cib.resource(id).map(|r| r.meta().get("is-managed"));
                 let own = own.or_else(|| cib.primitive(id).map(|p| p.meta.get("is-managed")));
@@ -78,6 +78,24 @@ fn of_resource(code: &str, resource: &str, text: &str, facts: &Facts<'_>) -> Opt
             "crm configure property stop-all-resources=false",
             "lets resources run again",
         )),
+        "ticket" => {
+            let chain = facts.chain(resource);
+            let name = &facts
+                .cib
+                .rsc_tickets
+                .iter()
+                .find(|c| chain.contains(&c.rsc) && text.contains(&c.id))?
+                .ticket;
+            let verb = if facts.document.status.tickets.get(name).is_some_and(|t| t.granted) {
+                "activate"
+            } else {
+                "grant"
+            };
+            Some(remedy(
+                format!("crm site ticket {verb} {name}"),
+                "only if no other site has the ticket",
+            ))
+        }
         "orphan" => Some(remedy(
             "crm configure show",
             format!(
@@ -132,9 +150,6 @@ fn of_node(cause: &Cause, node: &str) -> Option<Remedy> {
             format!("crm why {other}"),
             format!("{} depends on where {other} runs", cause.resource),
         )),
-        ("ticket", Some(ticket)) => {
-            Some(remedy(String::new(), format!("grant the ticket {ticket} to this cluster")))
-        }
         ("capacity", _) => Some(remedy(
             String::new(),
             format!("free capacity on {node}, or ask for less (utilization)"),

@@ -114,7 +114,7 @@ fn a_lost_ticket_stops_what_needs_it() {
         answer.answer,
         "ip runs on alpha and is to stop: needs ticket site, which is not here (t)"
     );
-    assert!(answer.remedies.iter().any(|r| r.effect.contains("grant the ticket site")));
+    assert!(commands(&answer).contains(&"crm site ticket grant site"));
 }
 
 #[test]

@@ -68,6 +68,7 @@ impl World {
             port: 1,
             day0: 7,
             assume_clean,
+            small_sectors: false,
         };
         for name in &replicas {
             self.join(name);

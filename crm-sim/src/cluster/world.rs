@@ -134,6 +134,7 @@ impl World {
             port: 7000,
             day0: 1,
             assume_clean: true,
+            small_sectors: false,
         }];
         let base = state.version;
         let (author, message) = ("sim".to_owned(), "load".to_owned());

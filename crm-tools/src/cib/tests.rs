@@ -120,10 +120,10 @@ fn what_cannot_be_kept_is_refused_and_the_rest_is_kept() {
     for (words, xml, part) in [
         (
             "-C -o constraints",
-            r#"<rsc_location id="l2" rsc="d1"><rule id="r" score="1"><expression id="e" attribute="a" operation="defined"/></rule></rsc_location>"#,
-            "`rule` (r)",
+            r#"<rsc_location id="l2" rsc="d1"><rule id="r" score="1"></rule></rsc_location>"#,
+            "has no expression",
         ),
-        ("-C -o resources", r#"<primitive id="x" template="t"/>"#, "`template`"),
+        ("-C -o resources", r#"<clone id="x"/>"#, "has to contain"),
         ("-M -o status", "<status/>", "status"),
         ("-C -o resources", "<primitive", "--xml-text"),
         ("-C", "<frob/>", "where does `frob` belong"),

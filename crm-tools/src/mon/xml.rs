@@ -38,7 +38,7 @@ pub(super) fn parts(picture: &Picture<'_>, zone: &TimeZone) -> Vec<Tag> {
         };
         out.push(Tag::new("tickets").containing(tickets.iter().map(ticket)));
     }
-    let bans = bans(picture);
+    let bans = bans(picture, zone);
     if !bans.is_empty() {
         out.push(Tag::new("bans").containing(bans));
     }
@@ -338,10 +338,12 @@ pub(crate) fn fencing(picture: &Picture<'_>, target: &str, zone: &TimeZone) -> V
     out
 }
 
-fn bans(picture: &Picture<'_>) -> Vec<Tag> {
+fn bans(picture: &Picture<'_>, zone: &TimeZone) -> Vec<Tag> {
     let ban = |constraint: &Constraint| {
         let Constraint::Location(location) = constraint else { return None };
-        let (LocationTarget::Resource(id) | LocationTarget::Pattern(id)) = &location.target;
+        let (LocationTarget::Resource(id) | LocationTarget::Pattern(id)) = &location.target else {
+            return None;
+        };
         let promoted = location.role == Some(Role::Promoted);
         (location.score < Score::ZERO).then(|| {
             Tag::new("ban")
@@ -353,5 +355,12 @@ fn bans(picture: &Picture<'_>) -> Vec<Tag> {
                 .with("master_only", promoted)
         })
     };
-    picture.reply.state.cib.constraints.iter().filter_map(ban).collect()
+    let state = &picture.reply.state;
+    let facts = crm_core::xml::Facts {
+        status: Some(&state.status),
+        now_ms: crm_host::wall_ms(),
+        utc_offset_s: zone.to_offset(jiff::Timestamp::now()).seconds(),
+        coordinator: None,
+    };
+    state.cib.evaluated(facts).constraints.iter().filter_map(ban).collect()
 }

@@ -160,7 +160,8 @@ impl FuseFront {
             self.deposit(Means::Fuse)?;
             return self.show_file();
         }
-        let loop_number = loopdev::attach(&self.mount_point.join(wire::FILE_NAME))?;
+        let loop_number =
+            loopdev::attach(&self.mount_point.join(wire::FILE_NAME), self.spec.sector_bytes())?;
         self.lock().loop_number = Some(loop_number);
         self.deposit(Means::FuseLoop { loop_number })?;
         KernelDevice::of_loop(loop_number).show_at(&self.spec.device)

@@ -5,8 +5,7 @@
 use super::error::{FrontError, step};
 use super::node::{self, KernelDevice};
 use super::{
-    BLOCK_BYTES, Front, FrontSpec, KeeperHandle, Means, Record, Target, identity, label, pause,
-    run_dir,
+    Front, FrontSpec, KeeperHandle, Means, Record, Target, identity, label, pause, run_dir,
 };
 use netlink::{Netlink, Wish};
 use nix::errno::Errno;
@@ -67,7 +66,7 @@ impl NbdFront {
         let (mine, kernels) = pair()?;
         let wish = Wish {
             size_bytes: spec.size_bytes,
-            block_bytes: u64::from(BLOCK_BYTES),
+            block_bytes: u64::from(spec.sector_bytes()),
             server_flags: serve::SERVER_FLAGS,
             timeout_s: TIMEOUT_S,
             dead_connection_s: DEAD_CONNECTION_S,

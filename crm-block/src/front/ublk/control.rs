@@ -82,14 +82,19 @@ impl Control {
     }
 
     /// Sets size, block size, write cache, FUA, discard and write zeroes.
-    pub(super) fn set_params(&mut self, device: u32, size_bytes: u64) -> Result<(), FrontError> {
+    pub(super) fn set_params(
+        &mut self,
+        device: u32,
+        size_bytes: u64,
+        sector_bytes: u32,
+    ) -> Result<(), FrontError> {
         let shift = BLOCK_BYTES.trailing_zeros().to_le_bytes()[0];
         let max_range = u32::MAX >> 9 & !(BLOCK_BYTES / 512 - 1);
         let mut params = Vec::with_capacity(64);
         params.extend(64u32.to_ne_bytes());
         params.extend(3u32.to_ne_bytes()); // basic and discard
         params.extend((ATTR_VOLATILE_CACHE | ATTR_FUA).to_ne_bytes());
-        params.extend([shift, shift, shift, shift]);
+        params.extend([sector_bytes.trailing_zeros().to_le_bytes()[0], shift, shift, shift]);
         params.extend((MAX_IO / 512).to_ne_bytes());
         params.extend(0u32.to_ne_bytes());
         params.extend((size_bytes / 512).to_ne_bytes());

@@ -52,7 +52,7 @@ impl UblkFront {
         let mut control = Control::open()?;
         let number = control.add(owner(&run_dir())?)?;
         let outcome = control
-            .set_params(number, spec.size_bytes)
+            .set_params(number, spec.size_bytes, spec.sector_bytes())
             .and_then(|()| Self::serving(spec, number, target, keeper))
             .and_then(|front| front.start_and_show(&mut control).map(|()| front));
         outcome.inspect_err(|_| {

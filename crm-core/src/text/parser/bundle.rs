@@ -1,7 +1,8 @@
 //! `bundle ID ENGINE ... [network ... [port-mapping ...]...] [storage storage-mapping ...]
 //! [primitive RSC] [meta ...]`.
 
-use super::{Cursor, Parsed, Section, pairs, unexpected};
+use super::sets::{self, Section};
+use super::{Cursor, Parsed, unexpected};
 use crate::check::Diagnostic;
 use crate::check::nearest;
 use crate::cib::{Bundle, Container, Engine, Network, NvSet, PortMapping, StorageMapping};
@@ -20,7 +21,7 @@ const ENDS: &[&str] = &[
     "meta",
 ];
 
-pub(super) fn bundle(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
+pub(in crate::text) fn bundle(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
     let id = cursor.id("bundle")?;
     let mut container = None;
     let mut description = None;
@@ -38,6 +39,7 @@ pub(super) fn bundle(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
     };
     while let Some(token) = cursor.next() {
         let word = token.text.to_ascii_lowercase();
+        cursor.notation.section(&word);
         if let Some(engine) = Engine::ALL.into_iter().find(|e| e.name() == word) {
             let attrs = section(cursor, &id, engine.name())?;
             container = Some(Container { engine, attrs });
@@ -67,9 +69,12 @@ pub(super) fn bundle(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
 }
 
 fn section(cursor: &mut Cursor<'_>, object: &str, part: &str) -> Parsed<NvSet> {
-    let mut set = NvSet::default();
-    pairs(cursor, &mut set, &Section { object, part, ends: ENDS })?;
-    Ok(set)
+    let from = cursor.at;
+    let set = sets::plain(cursor, &Section { object, part, ends: ENDS })?;
+    let named =
+        |token: &&Token| token.text.split_once('=').is_some_and(|(name, _)| super::is_id(name));
+    let wrong = cursor.tokens[from..cursor.at].iter().find(|token| !named(token));
+    wrong.map_or(Ok(set), |token| Err(super::none_of(token, ENDS)))
 }
 
 fn part(
@@ -79,6 +84,9 @@ fn part(
     token: &Token,
 ) -> Parsed<()> {
     let id = out.bundle.id.clone();
+    let ports = out.bundle.network.iter().flat_map(|network| &network.ports).map(|port| &port.id);
+    let taken: Vec<_> = ports.chain(out.bundle.storage.iter().map(|mapping| &mapping.id)).collect();
+    let number = (0..).find(|n| !taken.contains(&&format!("{id}-{n}"))).unwrap_or_default();
     match word {
         "network" => {
             let attrs = section(cursor, &id, "network")?;
@@ -86,14 +94,12 @@ fn part(
         }
         "port-mapping" => {
             let network: &mut Network = out.bundle.network.get_or_insert_default();
-            let part = format!("port-mapping/{}", network.ports.len());
-            let (id, attrs) = mapping(cursor, &id, &part, token)?;
+            let (id, attrs) = mapping(cursor, &id, word, number)?;
             network.ports.push(PortMapping { id, attrs });
         }
         "storage" => {}
         "storage-mapping" => {
-            let part = format!("storage-mapping/{}", out.bundle.storage.len());
-            let (id, attrs) = mapping(cursor, &id, &part, token)?;
+            let (id, attrs) = mapping(cursor, &id, word, number)?;
             out.bundle.storage.push(StorageMapping { id, attrs });
         }
         "primitive" => {
@@ -101,7 +107,11 @@ fn part(
             cursor.mark(&id, format!("ref/{child}"), place);
             out.child = Some(child);
         }
-        "meta" => out.bundle.meta = section(cursor, &id, "meta")?,
+        "meta" => sets::add(
+            cursor,
+            &mut out.bundle.meta,
+            &Section { object: &id, part: word, ends: ENDS },
+        )?,
         other => {
             return Err(unexpected(
                 token,
@@ -117,13 +127,12 @@ fn part(
 fn mapping(
     cursor: &mut Cursor<'_>,
     object: &str,
-    part: &str,
-    token: &Token,
+    word: &str,
+    index: usize,
 ) -> Parsed<(String, NvSet)> {
-    let mut attrs = section(cursor, object, part)?;
-    let id = attrs.get("id").map(str::to_owned);
+    let mut attrs = section(cursor, object, &format!("{word}/{index}"))?;
+    let default = || format!("{object}-{index}");
+    let id = attrs.get("id").map_or_else(default, str::to_owned);
     attrs.unset("id");
-    id.map(|id| (id, attrs)).ok_or_else(|| {
-        Diagnostic::error("CRM0025", &token.place, "the mapping has no id").expecting("id=NAME")
-    })
+    Ok((id, attrs))
 }

@@ -1,16 +1,17 @@
-//! Parses `location`, `colocation`, `order`, and their resource sets.
+//! Parses `location`, `colocation`, `order`, `rsc_ticket`, and their resource sets.
 
-use super::{Cursor, Parsed, unexpected, unsupported};
+use super::{Cursor, Parsed, none_of, rule, unexpected};
 use crate::check::known;
 use crate::check::nearest;
 use crate::check::{Diagnostic, Place};
 use crate::cib::{
-    Colocation, Constraint, Location, LocationTarget, Order, OrderAction, OrderKind, ResourceSet,
-    Role, Score, SetMember, parse_bool,
+    Colocation, Constraint, Legacy, Location, LocationTarget, LossPolicy, NvSet, Order,
+    OrderAction, OrderKind, ResourceSet, Role, RscTicket, Rule, Score, SetMember, parse_bool,
 };
+use crate::text::StatementKind;
 use crate::text::lexer::Token;
 
-fn role_at(text: &str, place: &Place) -> Parsed<Role> {
+pub(super) fn role_at(text: &str, place: &Place) -> Parsed<Role> {
     Role::parse(text).ok_or_else(|| {
         Diagnostic::error("CRM0007", place, format!("`{text}` is not a role"))
             .expecting(known::ROLES.join(", "))
@@ -41,7 +42,7 @@ fn score(cursor: &mut Cursor<'_>) -> Parsed<Score> {
     score_word(word, token)
 }
 
-fn score_word(word: &str, token: &Token) -> Parsed<Score> {
+pub(super) fn score_word(word: &str, token: &Token) -> Parsed<Score> {
     Score::parse(word).ok_or_else(|| {
         Diagnostic::error("CRM0006", &token.place, format!("`{word}` is not a score"))
             .expecting("a number, `inf`, `-inf`, `mandatory` or `advisory`")
@@ -49,38 +50,58 @@ fn score_word(word: &str, token: &Token) -> Parsed<Score> {
     })
 }
 
-/// Reads `location ID RSC SCORE: NODE`, with options before the score or at the end.
-pub(super) fn location(cursor: &mut Cursor<'_>) -> Parsed<Constraint> {
+/// Reads a location. Its options stand before the score or at the end.
+pub(in crate::text) fn location(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
     let id = cursor.id("constraint")?;
-    let target = location_target(cursor, &id)?;
-    let (mut for_role, mut discovery) = (None, None);
-    while let Some(token) = cursor.peek() {
-        if !option(token, &mut for_role, &mut discovery)? {
-            break;
+    let legacy = Legacy { lifetime: lifetime(cursor)?, ..Legacy::default() };
+    let mut out =
+        Location { target: location_target(cursor, &id)?, id, legacy, ..Location::default() };
+    options(cursor, &mut out)?;
+    out.rules = rule::rules(cursor)?;
+    if out.rules.is_empty() {
+        out.score = score(cursor)?;
+        let node = cursor.word("the name of a node")?;
+        if !node.text.starts_with(|c: char| c.is_alphanumeric() || c == '_')
+            || node.text.contains('=')
+        {
+            return Err(unexpected(node, "the name of a node"));
         }
+        cursor.mark(&out.id, format!("node/{}", node.text), node.place.clone());
+        out.node.clone_from(&node.text);
+        options(cursor, &mut out)?;
+        cursor.end("`role=ROLE`, `resource-discovery=...` or nothing")?;
+    }
+    cursor.end("`and`, `or`, `rule` or nothing")?;
+    Ok(StatementKind::Constraint(Constraint::Location(out)))
+}
+
+/// Takes `lifetime rule ..` off the end of the statement.
+fn lifetime(cursor: &mut Cursor<'_>) -> Parsed<Vec<Rule>> {
+    let begins = |at: &usize| cursor.tokens[at - 1].is("lifetime") && cursor.tokens[*at].is("rule");
+    let Some(at) = (cursor.at + 2..cursor.tokens.len()).find(begins) else { return Ok(Vec::new()) };
+    let mut end = Cursor::new(&cursor.tokens[at..]);
+    cursor.tokens = &cursor.tokens[..at - 1];
+    let rules = rule::rules(&mut end)?;
+    end.end("nothing more").map(|()| rules)
+}
+
+fn options(cursor: &mut Cursor<'_>, out: &mut Location) -> Parsed<()> {
+    while let Some(token) = cursor.peek()
+        && option(token, &mut out.role, &mut out.discovery)?
+    {
+        cursor.notation.role(&token.text);
         cursor.next();
     }
-    if let Some(token) = cursor.peek().filter(|t| t.is("rule")) {
-        return Err(unsupported(token, "rules").helping("write `SCORE: NODE`"));
-    }
-    let score = score(cursor)?;
-    let node = cursor.word("the name of a node")?;
-    cursor.mark(&id, format!("node/{}", node.text), node.place.clone());
-    while let Some(token) = cursor.peek() {
-        if !option(token, &mut for_role, &mut discovery)? {
-            return Err(unexpected(token, "`role=ROLE`, `resource-discovery=...` or nothing"));
-        }
-        cursor.next();
-    }
-    let node = node.text.clone();
-    Ok(Constraint::Location(Location { id, target, score, node, role: for_role, discovery }))
+    Ok(())
 }
 
 fn location_target(cursor: &mut Cursor<'_>, id: &str) -> Parsed<LocationTarget> {
     let token = cursor.word("a resource")?;
-    if token.text.starts_with('{') {
-        return Err(unsupported(token, "resource sets in `location`")
-            .helping("write one `location` for each resource, or use a pattern: /REGEX/"));
+    if token.is("{") {
+        let (tokens, from) = (cursor.tokens, cursor.at);
+        while !cursor.word("`}`")?.is("}") {}
+        let sets = members(cursor, id, &tokens[from..cursor.at - 1], 0)?.sets;
+        return with_roles(sets).map(LocationTarget::Sets);
     }
     if let Some(regex) = token.text.strip_prefix('/') {
         let Some(regex) = regex.strip_suffix('/').filter(|r| !r.is_empty()) else {
@@ -144,10 +165,7 @@ fn member(cursor: &mut Cursor<'_>, id: &str, text: &str, token: &Token) -> Parse
         Some((resource, q)) => {
             let at = offset + resource.chars().count() + 1;
             let place = token.part(at, q.chars().count());
-            if !q.is_empty() && q.bytes().all(|b| b.is_ascii_digit()) {
-                let what = format!("instances of clones (`{text}`)");
-                return Err(unsupported(token, &what).helping(format!("write `{resource}`")));
-            }
+            cursor.notation.role(q);
             (resource, Some((q.to_owned(), place)))
         }
         None => (text, None),
@@ -158,21 +176,50 @@ fn member(cursor: &mut Cursor<'_>, id: &str, text: &str, token: &Token) -> Parse
     Ok(Member { resource: resource.to_owned(), qualifier })
 }
 
-/// The members of a constraint: two resources, or sets.
-enum Members {
-    Two(Member, Member),
-    Sets(Vec<RawSet>),
+impl Member {
+    /// Returns the instance number after the colon.
+    fn instance(&self) -> Option<u32> {
+        self.qualifier.as_ref()?.0.parse().ok()
+    }
+
+    /// Reads the word after the colon.
+    fn word<T>(&self, read: fn(&str, &Place) -> Parsed<T>) -> Parsed<Option<T>> {
+        self.qualifier.as_ref().map(|(word, place)| read(word, place)).transpose()
+    }
+
+    /// Returns the resource, and the word after the colon unless that is an instance number.
+    fn single<T>(&self, read: fn(&str, &Place) -> Parsed<T>) -> Parsed<(String, Option<T>)> {
+        Ok((self.resource.clone(), if self.instance().is_some() { None } else { self.word(read)? }))
+    }
+}
+
+/// The members of a constraint: either single resources or sets.
+struct Members {
+    single: Vec<Member>,
+    sets: Vec<RawSet>,
 }
 
 struct RawSet {
     members: Vec<Member>,
     sequential: bool,
     require_all: bool,
+    options: NvSet,
 }
 
 impl RawSet {
-    const fn new(sequential: bool, require_all: bool) -> Self {
-        Self { members: Vec::new(), sequential, require_all }
+    fn new(sequential: bool, require_all: bool) -> Self {
+        Self { members: Vec::new(), sequential, require_all, options: NvSet::default() }
+    }
+
+    /// Ends a set that has members. The next one has the same options.
+    fn close_into(&mut self, closed: &mut Vec<Self>) {
+        if !self.members.is_empty() {
+            closed.push(Self {
+                members: std::mem::take(&mut self.members),
+                options: self.options.clone(),
+                ..*self
+            });
+        }
     }
 }
 
@@ -208,8 +255,8 @@ fn pieces(tokens: &[Token]) -> Vec<(&str, &Token)> {
     out
 }
 
-/// Reads the members up to the end of the statement.
-fn members(cursor: &mut Cursor<'_>, id: &str, tokens: &[Token]) -> Parsed<Members> {
+/// Reads members. Exactly `count` of them without anything else are single resources.
+fn members(cursor: &mut Cursor<'_>, id: &str, tokens: &[Token], count: usize) -> Parsed<Members> {
     let mut reader =
         SetReader { id, closed: Vec::new(), open: None, bare: RawSet::new(true, true) };
     let mut marker = false;
@@ -231,22 +278,21 @@ fn members(cursor: &mut Cursor<'_>, id: &str, tokens: &[Token]) -> Parsed<Member
     }
     reader.flush();
     let sets = reader.closed;
-    let plain = sets.iter().all(|s| s.sequential && s.require_all) && !marker && !flags;
-    let all: Vec<Member> = sets.iter().flat_map(|s| s.members.clone()).collect();
-    match all.as_slice() {
-        [first, second]
-            if plain && sets.iter().all(|s| !s.members.is_empty()) && !bracketed(tokens) =>
-        {
-            Ok(Members::Two(first.clone(), second.clone()))
-        }
-        [] | [_] if sets.len() < 2 && !bracketed(tokens) && !marker => Err(Diagnostic::error(
-            "CRM0004",
-            &cursor.end_place(),
-            "the constraint names fewer than two resources",
-        )
-        .expecting("two resources, or sets of them")),
-        _ => Ok(Members::Sets(sets)),
+    let single: Vec<Member> = sets.iter().flat_map(|s| s.members.clone()).collect();
+    let bare = !marker && !bracketed(tokens);
+    if single.is_empty() || (bare && single.len() < count) {
+        let (text, expected) = match count {
+            2 => {
+                ("the constraint names fewer than two resources", "two resources, or sets of them")
+            }
+            _ => ("the constraint names no resource", "a resource, or sets of them"),
+        };
+        return Err(Diagnostic::error("CRM0004", &cursor.end_place(), text).expecting(expected));
     }
+    Ok(match bare && !flags && single.len() == count {
+        true => Members { single, sets: Vec::new() },
+        false => Members { single: Vec::new(), sets },
+    })
 }
 
 fn bracketed(tokens: &[Token]) -> bool {
@@ -262,10 +308,7 @@ struct SetReader<'a> {
 
 impl<'a> SetReader<'a> {
     fn flush(&mut self) {
-        if !self.bare.members.is_empty() {
-            let next = RawSet::new(self.bare.sequential, self.bare.require_all);
-            self.closed.push(std::mem::replace(&mut self.bare, next));
-        }
+        self.bare.close_into(&mut self.closed);
     }
 
     fn open(&mut self, bracket: &'a str, token: &'a Token) -> Parsed<()> {
@@ -292,11 +335,15 @@ impl<'a> SetReader<'a> {
     }
 
     fn flag(&mut self, text: &str, token: &Token) -> Parsed<()> {
-        let value = text.split_once('=').and_then(|(name, value)| Some((name, parse_bool(value)?)));
+        let (name, value) = text.split_once('=').unwrap_or_default();
         let set = self.open.as_mut().map_or(&mut self.bare, |(set, _, _)| set);
-        match value {
-            Some(("sequential", value)) => set.sequential = value,
-            Some(("require-all", value)) => set.require_all = value,
+        match (name, parse_bool(value)) {
+            ("sequential", Some(value)) => set.sequential = value,
+            ("require-all", Some(value)) => set.require_all = value,
+            _ if let Some(value) = set_option(name, value) => {
+                set.options.set(name, &value);
+                set.options.pairs.sort_by(|a, b| a.name.cmp(&b.name));
+            }
             _ => {
                 return Err(unexpected(
                     token,
@@ -309,21 +356,12 @@ impl<'a> SetReader<'a> {
 
     fn item(&mut self, cursor: &mut Cursor<'_>, text: &str, token: &'a Token) -> Parsed<()> {
         let item = member(cursor, self.id, text, token)?;
-        if let Some((set, _, _)) = &mut self.open {
-            if set.members.first().is_some_and(|m| !same_qualifier(m, &item)) {
-                return Err(Diagnostic::error(
-                    "CRM0005",
-                    &token.place,
-                    "the members of one set have one role or action",
-                ));
-            }
-            set.members.push(item);
-            return Ok(());
+        let set = self.open.as_mut().map_or(&mut self.bare, |(set, _, _)| set);
+        // The members of one set have one role or action.
+        if set.members.first().is_some_and(|m| !same_qualifier(m, &item)) {
+            set.close_into(&mut self.closed);
         }
-        if self.bare.members.first().is_some_and(|m| !same_qualifier(m, &item)) {
-            self.flush();
-        }
-        self.bare.members.push(item);
+        set.members.push(item);
         Ok(())
     }
 }
@@ -341,54 +379,94 @@ fn resource_set(raw: RawSet, role: Option<Role>, action: Option<OrderAction>) ->
         require_all: raw.require_all,
         role,
         action,
+        options: raw.options,
     }
 }
 
-/// Removes `NAME=VALUE` from the end of the tokens, if it is there.
-fn tail<'t>(tokens: &'t [Token], name: &str) -> (&'t [Token], Option<(&'t str, &'t Token)>) {
-    if let Some((last, rest)) = tokens.split_last()
-        && let Some(value) = last.text.strip_prefix(name).and_then(|v| v.strip_prefix('='))
-    {
-        return (rest, Some((value, last)));
+/// Returns the value of one of [`ResourceSet::OPTIONS`] as XML has it, if it is valid.
+pub(crate) fn set_option(name: &str, value: &str) -> Option<String> {
+    match name {
+        "score" => Score::parse(value).map(|score| score.to_string().replace("inf", "INFINITY")),
+        "kind" => order_kind(value).map(|kind| crate::text::show::kind_word(kind).to_owned()),
+        "ordering" => matches!(value, "group" | "listed").then(|| value.to_owned()),
+        _ => None,
     }
-    (tokens, None)
+}
+
+fn with_roles(sets: Vec<RawSet>) -> Parsed<Vec<ResourceSet>> {
+    let one = |set: RawSet| set.members[0].word(role_at).map(|role| resource_set(set, role, None));
+    sets.into_iter().map(one).collect()
+}
+
+/// Takes the pairs with these names off the end of the tokens, in any order.
+fn tail<'t, const N: usize>(
+    tokens: &mut &'t [Token],
+    names: [&str; N],
+) -> [Option<(&'t str, &'t Token)>; N] {
+    let mut out = [None; N];
+    while let Some((last, rest)) = tokens.split_last()
+        && let Some((name, value)) = last.text.split_once('=')
+        && let Some(at) =
+            names.iter().position(|known| *known == name).filter(|at| out[*at].is_none())
+    {
+        (out[at], *tokens) = (Some((value, last)), rest);
+    }
+    out
+}
+
+fn boolean(pair: Option<(&str, &Token)>) -> Parsed<Option<bool>> {
+    let Some((value, token)) = pair else { return Ok(None) };
+    let text = format!("`{value}` is neither true nor false");
+    parse_bool(value)
+        .map(Some)
+        .ok_or_else(|| Diagnostic::error("CRM0008", &value_place(token, value), text))
 }
 
 /// Reads `colocation ID SCORE: A B`, or sets.
-pub(super) fn colocation(cursor: &mut Cursor<'_>) -> Parsed<Constraint> {
-    let id = cursor.id("constraint")?;
-    let score = score(cursor)?;
-    let (tokens, attribute) = tail(cursor.rest(), "node-attribute");
-    let mut out = Colocation {
-        id: id.clone(),
-        score,
-        rsc: String::new(),
-        rsc_role: None,
-        with: String::new(),
-        with_role: None,
-        node_attribute: attribute.map(|(value, _)| value.to_owned()),
-        influence: None,
-        sets: Vec::new(),
-    };
-    let read = |q: &Option<(String, Place)>| match q {
-        Some((word, place)) => role_at(word, place).map(Some),
-        None => Ok(None),
-    };
-    match members(cursor, &id, tokens)? {
-        Members::Two(first, second) => {
-            out.rsc_role = read(&first.qualifier)?;
-            out.with_role = read(&second.qualifier)?;
-            out.rsc = first.resource;
-            out.with = second.resource;
-        }
-        Members::Sets(sets) => {
-            for set in sets {
-                let role = set.members.first().map_or(Ok(None), |m| read(&m.qualifier))?;
-                out.sets.push(resource_set(set, role, None));
-            }
-        }
+pub(in crate::text) fn colocation(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
+    let mut out =
+        Colocation { id: cursor.id("constraint")?, score: score(cursor)?, ..Colocation::default() };
+    out.legacy.lifetime = lifetime(cursor)?;
+    let mut tokens = cursor.rest();
+    let [attribute, influence] = tail(&mut tokens, ["node-attribute", "influence"]);
+    out.node_attribute = attribute.map(|(value, _)| value.to_owned());
+    out.influence = boolean(influence)?;
+    let Members { single, sets } = members(cursor, &out.id, tokens, 2)?;
+    if let [first, second] = single.as_slice() {
+        (out.rsc, out.rsc_role) = first.single(role_at)?;
+        (out.with, out.with_role) = second.single(role_at)?;
+        out.legacy.instances = [first.instance(), second.instance()];
     }
-    Ok(Constraint::Colocation(out))
+    out.sets = with_roles(sets)?;
+    Ok(StatementKind::Constraint(Constraint::Colocation(out)))
+}
+
+/// Reads `rsc_ticket ID TICKET: RESOURCE[:ROLE].. [loss-policy=POLICY]`.
+pub(in crate::text) fn ticket(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
+    const NAME: &str = "the name of a ticket and a colon";
+    let id = cursor.id("constraint")?;
+    let Some(ticket) = cursor.label().filter(|name| !name.is_empty()) else {
+        return Err(unexpected(cursor.word(NAME)?, NAME));
+    };
+    let mut tokens = cursor.rest();
+    let [loss] = tail(&mut tokens, ["loss-policy"]);
+    let Members { single, sets } = members(cursor, &id, tokens, 1)?;
+    let mut out = RscTicket {
+        id,
+        ticket: ticket.to_owned(),
+        sets: with_roles(sets)?,
+        ..RscTicket::default()
+    };
+    if let Some(member) = single.first() {
+        (out.rsc, out.role) = (member.resource.clone(), member.word(role_at)?);
+    }
+    cursor.notation.implied = loss.is_none();
+    out.loss = match loss {
+        Some((word, token)) => LossPolicy::parse(word)
+            .ok_or_else(|| none_of(token, &LossPolicy::ALL.map(|(_, word)| word)))?,
+        None => out.default_loss(),
+    };
+    Ok(StatementKind::Ticket(out))
 }
 
 /// Reads the kind of an order, by name or as a score.
@@ -405,7 +483,7 @@ pub(crate) fn order_kind(text: &str) -> Option<OrderKind> {
 }
 
 /// Reads `order ID [KIND:] A[:ACTION] B[:ACTION] [symmetrical=BOOL]`, or sets.
-pub(super) fn order(cursor: &mut Cursor<'_>) -> Parsed<Constraint> {
+pub(in crate::text) fn order(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
     let id = cursor.id("constraint")?;
     let mut kind = None;
     if let Some(token) = cursor.peek()
@@ -418,41 +496,22 @@ pub(super) fn order(cursor: &mut Cursor<'_>) -> Parsed<Constraint> {
                 .suggesting(nearest(word, ["Mandatory", "Optional", "Serialize", "inf"]))
         })?);
     }
-    let (tokens, flag) = tail(cursor.rest(), "symmetrical");
-    let symmetrical = match flag {
-        Some((value, token)) => Some(parse_bool(value).ok_or_else(|| {
-            let text = format!("`{value}` is neither true nor false");
-            Diagnostic::error("CRM0008", &value_place(token, value), text)
-        })?),
-        None => None,
-    };
-    let mut out = Order {
-        id: id.clone(),
-        kind: kind.unwrap_or(OrderKind::Mandatory),
-        first: String::new(),
-        first_action: None,
-        then: String::new(),
-        then_action: None,
-        symmetrical,
-        sets: Vec::new(),
-    };
-    let read = |q: &Option<(String, Place)>| match q {
-        Some((word, place)) => action_at(word, place).map(Some),
-        None => Ok(None),
-    };
-    match members(cursor, &id, tokens)? {
-        Members::Two(first, second) => {
-            out.first_action = read(&first.qualifier)?;
-            out.then_action = read(&second.qualifier)?;
-            out.first = first.resource;
-            out.then = second.resource;
-        }
-        Members::Sets(sets) => {
-            for set in sets {
-                let action = set.members.first().map_or(Ok(None), |m| read(&m.qualifier))?;
-                out.sets.push(resource_set(set, None, action));
-            }
-        }
+    cursor.notation.implied = kind.is_none();
+    let mut out = Order { id, kind: kind.unwrap_or_default(), ..Order::default() };
+    out.legacy.lifetime = lifetime(cursor)?;
+    let mut tokens = cursor.rest();
+    // In crmsh, `require-all=` makes a set of the two resources. So the option has another name.
+    let [symmetrical, all] = tail(&mut tokens, ["symmetrical", "all-instances"]);
+    (out.symmetrical, out.legacy.require_all) = (boolean(symmetrical)?, boolean(all)?);
+    let Members { single, sets } = members(cursor, &out.id, tokens, 2)?;
+    if let [first, second] = single.as_slice() {
+        (out.first, out.first_action) = first.single(action_at)?;
+        (out.then, out.then_action) = second.single(action_at)?;
+        out.legacy.instances = [first.instance(), second.instance()];
     }
-    Ok(Constraint::Order(out))
+    for set in sets {
+        let action = set.members[0].word(action_at)?;
+        out.sets.push(resource_set(set, None, action));
+    }
+    Ok(StatementKind::Constraint(Constraint::Order(out)))
 }

@@ -9,10 +9,11 @@ use crate::cib::{NvSet, Replica, parse_bool};
 use crate::text::lexer::Token;
 use crate::text::statement::{ModgroupStatement, StatementKind, VolumeStatement};
 
-const VOLUME_WORDS: [&str; 6] = ["size", "device", "port", "day0", "assume-clean", "replica"];
+const VOLUME_WORDS: [&str; 7] =
+    ["size", "device", "port", "day0", "assume-clean", "small-sectors", "replica"];
 
-/// `volume NAME size=.. [device=..] [port=..] [day0=..] [assume-clean=..] replica=NODE:DISK ...`.
-pub(super) fn volume(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
+/// `volume NAME size=.. [OPTION=VALUE ..] replica=NODE:DISK ...`.
+pub(in crate::text) fn volume(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
     let token = cursor.word("the volume's name")?;
     check_id(&token.text, token)?;
     let object = format!("volume:{}", token.text);
@@ -24,6 +25,7 @@ pub(super) fn volume(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
         port: None,
         day0: 0,
         assume_clean: false,
+        small_sectors: false,
         replicas: Vec::new(),
     };
     while let Some(token) = cursor.next() {
@@ -37,7 +39,7 @@ pub(super) fn volume(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
         };
         cursor.mark(&object, part, token.place.clone());
     }
-    if out.size_bytes == 0 {
+    if !cursor.marks.iter().any(|(_, part, _)| part == "size") {
         return Err(Diagnostic::error("CRM0025", &cursor.end_place(), "the volume has no size")
             .expecting("size=256MiB"));
     }
@@ -53,6 +55,7 @@ fn volume_word(out: &mut VolumeStatement, name: &str, value: &str, token: &Token
         Diagnostic::error("CRM0025", &token.place, why).expecting(expected)
     };
     match name {
+        "size" if value == "auto" => {}
         "size" => {
             out.size_bytes = parse_size(value).ok_or_else(|| {
                 wrong(format!("`{value}` is not a size"), "a multiple of 4096 bytes: 256MiB, 1GiB")
@@ -74,8 +77,10 @@ fn volume_word(out: &mut VolumeStatement, name: &str, value: &str, token: &Token
                     )
                 })?;
         }
-        "assume-clean" => {
-            out.assume_clean = parse_bool(value).ok_or_else(|| {
+        word @ ("assume-clean" | "small-sectors") => {
+            let flag =
+                if word == "assume-clean" { &mut out.assume_clean } else { &mut out.small_sectors };
+            *flag = parse_bool(value).ok_or_else(|| {
                 wrong(format!("`{value}` is neither true nor false"), "true or false")
             })?;
         }
@@ -98,7 +103,7 @@ fn volume_word(out: &mut VolumeStatement, name: &str, value: &str, token: &Token
 }
 
 /// `monitor RSC[:ROLE] INTERVAL[:TIMEOUT]`.
-pub(super) fn monitor(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
+pub(in crate::text) fn monitor(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
     let token = cursor.word("a primitive")?;
     let (resource, role) = match token.text.split_once(':') {
         Some((resource, role)) => (resource, Some(role)),
@@ -111,12 +116,13 @@ pub(super) fn monitor(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
         None => (times.text.as_str(), None),
     };
     let mut attrs = NvSet::default();
+    if let Some(role) = role {
+        super::constraint::role_at(role, &token.place)?;
+        attrs.set("role", role);
+    }
     attrs.set("interval", interval);
     if let Some(timeout) = timeout {
         attrs.set("timeout", timeout);
-    }
-    if let Some(role) = role {
-        attrs.set("role", role);
     }
     cursor.mark(resource, "ref", token.place.clone());
     cursor.end("nothing more")?;
@@ -124,7 +130,7 @@ pub(super) fn monitor(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
 }
 
 /// `delete [--cascade|--force] ID...`.
-pub(super) fn delete(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
+pub(in crate::text) fn delete(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
     let (mut cascade, mut force) = (false, false);
     let mut ids = Vec::new();
     while let Some(token) = cursor.next() {
@@ -143,7 +149,7 @@ pub(super) fn delete(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
 }
 
 /// `modgroup GROUP add|remove MEMBER [after|before MEMBER]`.
-pub(super) fn modgroup(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
+pub(in crate::text) fn modgroup(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
     let (group, place) = cursor.reference("a group")?;
     cursor.mark(&group, "ref", place);
     let what = cursor.word("`add` or `remove`")?;
@@ -174,7 +180,7 @@ pub(super) fn modgroup(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
 }
 
 /// `rename OLD NEW`.
-pub(super) fn rename(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
+pub(in crate::text) fn rename(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
     let (from, place) = cursor.reference("an id")?;
     cursor.mark(&from, "ref", place);
     let (to, place) = cursor.reference("the new id")?;
@@ -184,7 +190,7 @@ pub(super) fn rename(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
 }
 
 /// `set PATH VALUE`.
-pub(super) fn set(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
+pub(in crate::text) fn set(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
     let path = cursor.word("ID.NAME")?;
     let value = cursor.word("the value")?;
     cursor.mark(&path.text, "ref", path.place.clone());

@@ -11,7 +11,7 @@ const EXPECTED: &str =
     "NODE:, pattern:REGEX or attr:NAME=VALUE, then levels, as in `alpha: ipmi pdu1,pdu2`";
 
 /// `fencing_topology [TARGET] LEVEL.. [TARGET LEVEL..]..`; a level is `DEVICE[,DEVICE..]`.
-pub(super) fn topology(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
+pub(in crate::text) fn topology(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
     let mut rules: Vec<FencingRule> = Vec::new();
     let first = cursor.word(EXPECTED)?;
     cursor.mark(FENCING, "", first.place.clone());

@@ -40,6 +40,7 @@ fn set_of(
     btree_map(names, value, sizes).prop_map(|map| NvSet {
         id: None,
         pairs: map.into_iter().map(|(name, value)| Nv { name, value }).collect(),
+        ..NvSet::default()
     })
 }
 
@@ -57,7 +58,7 @@ fn op() -> impl Strategy<Value = Op> {
             attrs.set("interval", &interval);
             attrs.pairs.extend(own.pairs);
             attrs.pairs.extend(more.pairs);
-            Op { name, attrs }
+            Op { name, attrs, ..Op::default() }
         },
     )
 }
@@ -97,6 +98,7 @@ fn primitive() -> impl Strategy<Value = Primitive> {
                 utilization,
                 ops,
                 layout: Vec::new(),
+                ..Primitive::default()
             };
             let used: Vec<Section> = order
                 .into_iter()
@@ -127,7 +129,10 @@ fn bundle() -> impl Strategy<Value = Resource> {
     (own, inside).prop_map(|((engine, mut attrs, mut network, meta), (child, ports, storage))| {
         attrs.set("image", "i");
         network.set("control-port", "1");
-        let id = |(n, attrs): (usize, NvSet)| (format!("m{n}"), attrs);
+        let valued =
+            |set: NvSet| NvSet::from_iter(set.pairs.into_iter().filter(|nv| nv.value.is_some()));
+        let (attrs, network) = (valued(attrs), valued(network));
+        let id = |(n, attrs): (usize, NvSet)| (format!("m{n}"), valued(attrs));
         let ports = ports.into_iter().enumerate().map(id);
         let storage = storage.into_iter().enumerate().map(id);
         Resource::Bundle(Box::new(Bundle {
@@ -219,6 +224,7 @@ fn sets(roles: bool) -> impl Strategy<Value = Vec<ResourceSet>> {
             require_all,
             role: role.filter(|_| roles),
             action: action.filter(|_| !roles),
+            ..ResourceSet::default()
         },
     );
     vec(one, 1..4)
@@ -233,7 +239,15 @@ fn constraint() -> impl Strategy<Value = Constraint> {
     let location = (target, score(), "[n-p]", role(), discovery).prop_map(
         |(target, score, node, role, discovery)| {
             let (id, discovery) = (String::new(), discovery.map(str::to_owned));
-            Constraint::Location(Location { id, target, score, node, role, discovery })
+            Constraint::Location(Location {
+                id,
+                target,
+                score,
+                node,
+                role,
+                discovery,
+                ..Location::default()
+            })
         },
     );
     let colocation =
@@ -250,6 +264,7 @@ fn constraint() -> impl Strategy<Value = Constraint> {
                     node_attribute,
                     influence: None,
                     sets: sets.unwrap_or_default(),
+                    ..Colocation::default()
                 })
             },
         );
@@ -270,6 +285,7 @@ fn constraint() -> impl Strategy<Value = Constraint> {
                 then_action: then_action.filter(|_| pair),
                 symmetrical,
                 sets: sets.unwrap_or_default(),
+                ..Order::default()
             })
         });
     prop_oneof![location, colocation, order]
@@ -289,6 +305,7 @@ fn volume() -> impl Strategy<Value = Volume> {
             port: 0,
             day0,
             assume_clean,
+            small_sectors: blocks % 2 == 0,
         },
     )
 }
@@ -353,6 +370,7 @@ pub(crate) fn cib() -> impl Strategy<Value = Cib> {
                     name: format!("n{index}"),
                     attributes,
                     utilization,
+                    ..Node::default()
                 });
             Cib {
                 nodes: nodes.collect(),
@@ -364,6 +382,7 @@ pub(crate) fn cib() -> impl Strategy<Value = Cib> {
                 volumes,
                 rsc_tickets: Vec::new(),
                 fencing,
+                ..Cib::default()
             }
         },
     )

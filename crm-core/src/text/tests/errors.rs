@@ -92,10 +92,10 @@ fn unknown_nodes_resources_scores_roles_and_actions_are_found() {
     );
     assert_eq!(one("ms m aa notify=true"), "CRM0028 4:9 write `meta notify=true`");
     assert_eq!(
-        one("rsc_ticket t x: aa"),
-        "CRM0003 4:1 tickets (multi-site clusters) are not supported"
+        one("primitive b Dummy op start timeot=9 interval=0"),
+        "CRM0005 4:28 did you mean `timeout`?"
     );
-    assert_eq!(one("location l aa rule 100: x eq y"), "CRM0026 4:15 write `SCORE: NODE`");
+    assert_eq!(one("location l aa rule 100: x ltee y"), "CRM0005 4:27 did you mean `lte`?");
 }
 
 #[test]
@@ -107,7 +107,12 @@ fn names_of_operations_and_devices_are_corrected() {
     assert_eq!(told("primitive a Dummy op monitor timout=40\n"), ["did you mean `timeout`?"]);
     assert_eq!(told("primitive a Dummy op monitor OCF_CHECK_LEVEL=10 depth=1\n"), [""; 0]);
     let fence = told("primitive s stonith:external/ipmi\n");
-    assert_eq!(fence, ["did you mean `stonith:fence_ipmilan`?"]);
+    assert_eq!(
+        fence,
+        [
+            "plug-ins of cluster-glue are not run: use `stonith:fence_ipmilan` from the package fence-agents"
+        ]
+    );
     // An agent keeps this.
     assert_eq!(told("property hana_ha1_site_srHook_S1=PRIM\n"), [""; 0]);
     assert_eq!(told("property stonith_enabled=true\n"), ["did you mean `stonith-enabled`?"]);

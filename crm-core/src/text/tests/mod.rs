@@ -2,6 +2,7 @@
 
 pub(crate) mod arbitrary;
 mod errors;
+mod sharing;
 
 use super::{Event, Session, read, show};
 use crate::cib::{Cib, Resource};
@@ -189,7 +190,7 @@ fn monitor_adds_an_operation() {
     let c = cib("primitive a Dummy\nmonitor a:Master 20s:10s\n");
     assert_eq!(
         show(&c),
-        "primitive a Dummy \\\n\top monitor interval=20s timeout=10s role=Master\n"
+        "primitive a Dummy \\\n\top monitor role=Master interval=20s timeout=10s\n"
     );
 }
 

@@ -1,8 +1,7 @@
 //! Writes resources.
 
-use super::nvsets::Ids;
-use crate::check::known::OP_ATTRIBUTES;
-use crate::cib::{Bundle, Cib, NvSet, Op, Primitive, Resource};
+use super::nvsets::{Ids, element};
+use crate::cib::{Bundle, Cib, Op, Primitive, Resource};
 use crate::xml::Tag;
 
 pub(super) fn all(cib: &Cib, ids: &mut Ids) -> Vec<Tag> {
@@ -17,69 +16,66 @@ pub(super) fn resource(resource: &Resource, ids: &mut Ids) -> Tag {
     match resource {
         Resource::Primitive(p) => primitive(p, ids),
         Resource::Group(g) => begin("group", g.description.as_ref())
-            .containing(ids.set("meta_attributes", &g.id, &g.meta))
-            .containing(ids.set("instance_attributes", &g.id, &g.params))
+            .containing(ids.set("meta", &g.id, &g.meta))
+            .containing(ids.set("params", &g.id, &g.params))
             .containing(g.members.iter().map(|member| primitive(member, ids)).collect::<Vec<_>>()),
         Resource::Clone(c) => begin(if c.ms { "master" } else { "clone" }, c.description.as_ref())
-            .containing(ids.set("meta_attributes", &c.id, &c.meta))
-            .containing(ids.set("instance_attributes", &c.id, &c.params))
+            .containing(ids.set("meta", &c.id, &c.meta))
+            .containing(ids.set("params", &c.id, &c.params))
             .containing([self::resource(&c.child, ids)]),
         Resource::Bundle(b) => bundle(b, begin("bundle", b.description.as_ref()), ids),
     }
 }
 
-fn primitive(primitive: &Primitive, ids: &mut Ids) -> Tag {
-    let Primitive { id, agent, .. } = primitive;
-    let mut tag = Tag::new("primitive")
-        .with("id", id)
-        .with("class", &agent.class)
-        .maybe("provider", agent.provider.as_ref())
-        .with("type", &agent.kind)
-        .maybe("description", primitive.description.as_ref())
-        .containing(ids.set("instance_attributes", id, &primitive.params))
-        .containing(ids.set("meta_attributes", id, &primitive.meta))
-        .containing(ids.set("utilization", id, &primitive.utilization));
-    if !primitive.ops.is_empty() {
-        let ops: Vec<Tag> = primitive.ops.iter().map(|op| operation(id, op, ids)).collect();
-        tag.children.push(Tag::new("operations").containing(ops));
+pub(super) fn primitive(primitive: &Primitive, ids: &mut Ids) -> Tag {
+    let Primitive { id, agent, shared, .. } = primitive;
+    let tag = Tag::new("primitive").with("id", id);
+    let mut tag = match &shared.template {
+        Some(template) => tag.with("template", template),
+        None => tag
+            .with("class", &agent.class)
+            .maybe("provider", agent.provider.as_ref())
+            .with("type", &agent.kind),
+    };
+    for section in primitive.sections() {
+        if let Some(set) = primitive.set_of(section) {
+            tag.children.extend(ids.set(section.word(), id, set));
+            continue;
+        }
+        tag.children.extend(
+            shared.ops_reference.as_ref().map(|id| Tag::new("operations").with("id-ref", id)),
+        );
+        if !primitive.ops.is_empty() || shared.ops_id.is_some() {
+            let ops = primitive.ops.iter().map(|op| operation(id, op, ids));
+            tag.children
+                .push(Tag::new("operations").maybe("id", shared.ops_id.as_ref()).containing(ops));
+        }
     }
-    tag
+    tag.maybe("description", primitive.description.as_ref())
 }
 
 fn operation(owner: &str, op: &Op, ids: &mut Ids) -> Tag {
     let interval = op.attrs.get("interval").unwrap_or("0");
     let id = ids.new_one(&format!("{owner}-{}-{interval}", op.name));
-    let mut tag = Tag::new("op").with("name", &op.name).with("interval", interval).with("id", &id);
-    let mut rest = NvSet::default();
-    for pair in &op.attrs.pairs {
-        match &pair.value {
-            Some(value) if OP_ATTRIBUTES.contains(&pair.name.as_str()) => {
-                tag.set(&pair.name, value);
-            }
-            // A parameter of the agent, such as `OCF_CHECK_LEVEL`.
-            _ => rest.pairs.push(pair.clone()),
-        }
-    }
-    tag.containing(ids.set("instance_attributes", &id, &rest))
+    let (own, params) = op.parts();
+    let mut tag = element("op", &own).with("interval", interval).with("id", &id);
+    tag.attributes.insert(0, ("name".to_owned(), op.name.clone()));
+    tag.containing(ids.set("op_params", &id, &params)).containing(ids.set("op_meta", &id, &op.meta))
 }
 
 fn bundle(bundle: &Bundle, begun: Tag, ids: &mut Ids) -> Tag {
-    let with = |name: &str, attrs: &NvSet| {
-        let pairs = attrs.pairs.iter();
-        pairs.fold(Tag::new(name), |tag, pair| tag.maybe(&pair.name, pair.value.as_ref()))
-    };
-    let container = with(bundle.container.engine.name(), &bundle.container.attrs);
-    let mut tag = begun
-        .containing(ids.set("meta_attributes", &bundle.id, &bundle.meta))
-        .containing([container]);
+    let container = element(bundle.container.engine.name(), &bundle.container.attrs);
+    let mut tag =
+        begun.containing(ids.set("meta", &bundle.id, &bundle.meta)).containing([container]);
     if let Some(network) = &bundle.network {
-        let port = |p: &crate::cib::PortMapping| with("port-mapping", &p.attrs).with("id", &p.id);
+        let port =
+            |p: &crate::cib::PortMapping| element("port-mapping", &p.attrs).with("id", &p.id);
         tag.children
-            .push(with("network", &network.attrs).containing(network.ports.iter().map(port)));
+            .push(element("network", &network.attrs).containing(network.ports.iter().map(port)));
     }
     if !bundle.storage.is_empty() {
         let mapping =
-            |s: &crate::cib::StorageMapping| with("storage-mapping", &s.attrs).with("id", &s.id);
+            |s: &crate::cib::StorageMapping| element("storage-mapping", &s.attrs).with("id", &s.id);
         let mappings = bundle.storage.iter().map(mapping);
         tag.children.push(Tag::new("storage").containing(mappings));
     }

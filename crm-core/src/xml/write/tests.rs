@@ -16,7 +16,7 @@ fn completed(mut cib: Cib) -> Cib {
         node.id = id;
     }
     // The writer uses this pattern for levels of every node.
-    cib.fencing.retain(|rule| rule.target != FencingTarget::Pattern(".*".to_owned()));
+    cib.fencing.retain(|rule| rule.target != FencingTarget::Pattern(super::EVERY_NODE.to_owned()));
     cib
 }
 
@@ -46,7 +46,7 @@ fn normal(mut cib: Cib) -> String {
     }
     for rule in &mut cib.fencing {
         if rule.target == FencingTarget::Every {
-            rule.target = FencingTarget::Pattern(".*".to_owned());
+            rule.target = FencingTarget::Pattern(super::EVERY_NODE.to_owned());
         }
     }
     cib.constraints.sort_by_key(|c| !matches!(c, Constraint::Location(_)));

@@ -34,6 +34,7 @@ fn colocated(mut doc: Document, rsc: &str, with: &str, with_role: Option<Role>) 
         sets: Vec::new(),
         node_attribute: None,
         influence: None,
+        ..Colocation::default()
     }));
     doc
 }

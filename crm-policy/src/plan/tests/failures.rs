@@ -32,6 +32,7 @@ fn failed_promoted_instance_goes_down_and_up_again() {
         p.ops.push(crm_core::cib::Op {
             name: "monitor".into(),
             attrs: nv(&[("interval", "7s"), ("role", "Master")]),
+            ..crm_core::cib::Op::default()
         });
     }
     let mut world = World::new(&["alpha", "delta"], cib);

@@ -41,6 +41,7 @@ pub(super) fn located(mut doc: Document, resource: &str, places: &[(&str, bool, 
             node: (*node).to_owned(),
             role: promoted.then_some(crm_core::cib::Role::Promoted),
             discovery: None,
+            ..crm_core::cib::Location::default()
         }));
     }
     doc
@@ -142,6 +143,7 @@ fn order(first: &str, then: &str) -> crm_core::cib::Order {
         then_action: None,
         symmetrical: None,
         sets: Vec::new(),
+        ..crm_core::cib::Order::default()
     }
 }
 

@@ -145,6 +145,7 @@ fn a_monitor_for_where_it_is_stopped_finds_what_was_started_by_hand() {
     db.ops.push(Op {
         name: "monitor".into(),
         attrs: nv(&[("interval", "30s"), ("role", "Stopped")]),
+        ..Op::default()
     });
     let mut world = two(vec![Resource::Primitive(db)]);
     world.settle();
@@ -179,6 +180,7 @@ fn on_fail_demote_goes_on_unpromoted_and_is_promoted_again() {
         p.ops.push(Op {
             name: "monitor".into(),
             attrs: nv(&[("interval", "7s"), ("role", "Master"), ("on-fail", "demote")]),
+            ..Op::default()
         });
     }
     let mut world = World::new(&["alpha", "delta"], cib);

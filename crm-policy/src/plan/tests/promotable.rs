@@ -67,6 +67,7 @@ fn location_for_the_promoted_role_suffices_without_the_agents_word() {
         node: "delta".into(),
         role: Some(Role::Promoted),
         discovery: None,
+        ..Location::default()
     };
     cib.constraints = vec![Constraint::Location(rule)];
     let mut world = World::new(&["alpha", "delta"], cib);
@@ -125,6 +126,7 @@ fn sets_order_and_colocate_their_members() {
         require_all,
         role: None,
         action: None,
+        ..ResourceSet::default()
     };
     let mut cib = Cib { properties: nv(&[("stonith-enabled", "false")]), ..Cib::default() };
     cib.resources = ["a", "b", "c"].iter().map(|id| dummy(id)).collect();
@@ -156,6 +158,7 @@ fn one_of_a_set_suffices_without_require_all() {
         require_all,
         role: None,
         action: Some(OrderAction::Start),
+        ..ResourceSet::default()
     };
     let mut cib = Cib { properties: nv(&[("stonith-enabled", "false")]), ..Cib::default() };
     cib.resources = ["a", "b", "c"].iter().map(|id| dummy(id)).collect();

@@ -180,6 +180,7 @@ fn what_is_placed_on_a_guest_starts_after_the_connection_to_it() {
             node: name.to_owned(),
             role: None,
             discovery: None,
+            ..crm_core::cib::Location::default()
         }));
     }
     let plan = plan(&input(&doc));

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) fn nv(pairs: &[(&str, &str)]) -> NvSet {
     let pairs = pairs.iter().map(|(n, v)| Nv { name: (*n).into(), value: Some((*v).into()) });
-    NvSet { id: None, pairs: pairs.collect() }
+    NvSet { id: None, pairs: pairs.collect(), ..NvSet::default() }
 }
 
 pub(super) fn prim(
@@ -31,7 +31,11 @@ pub(super) fn prim(
         meta: NvSet::default(),
         utilization: NvSet::default(),
         layout: Vec::new(),
-        ops: ops.iter().map(|(n, a)| Op { name: (*n).into(), attrs: nv(a) }).collect(),
+        ops: ops
+            .iter()
+            .map(|(n, a)| Op { name: (*n).into(), attrs: nv(a), ..Op::default() })
+            .collect(),
+        ..Primitive::default()
     }
 }
 
@@ -63,6 +67,7 @@ pub(super) fn location(id: &str, rsc: &str, score: Score, node: &str) -> Constra
         node: node.into(),
         role: None,
         discovery: None,
+        ..Location::default()
     })
 }
 
@@ -79,6 +84,7 @@ pub(super) fn colocation(id: &str, score: Score, a: WithRole<'_>, b: WithRole<'_
         node_attribute: None,
         influence: None,
         sets: Vec::new(),
+        ..Colocation::default()
     })
 }
 
@@ -94,6 +100,7 @@ pub(super) fn order(id: &str, kind: OrderKind, a: WithAction<'_>, b: WithAction<
         then_action: b.1,
         symmetrical: None,
         sets: Vec::new(),
+        ..Order::default()
     })
 }
 
@@ -121,6 +128,7 @@ impl World {
                 name: (*name).into(),
                 attributes: NvSet::default(),
                 utilization: NvSet::default(),
+                ..Node::default()
             })
             .collect();
         let view = NodeView::ONLINE;

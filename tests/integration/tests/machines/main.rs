@@ -2,6 +2,7 @@
 //! `cargo xtask machines` and the nightly run start them.
 
 mod callers;
+mod examples;
 mod manual;
 mod reader;
 mod recipes;

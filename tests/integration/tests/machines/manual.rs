@@ -419,3 +419,15 @@ fn habits_from_crmsh() -> Result<()> {
     whole(&machines, "delta")?;
     machines.run("alpha", "! crm events | grep fencing").map(drop)
 }
+
+#[test]
+#[ignore = "cargo xtask machines"]
+fn git() -> Result<()> {
+    let machines = share("git", &[])?;
+    let mut page = Reader::open(&machines, "tasks/git.md", &[])?;
+    page.up_to("--confirm")?;
+    machines.run("delta", "! crm configure show extra")?;
+    page.finish()?;
+    machines.run("delta", "crm resource status extra | grep -Ei 'running on|started'")?;
+    whole(&machines, "delta")
+}

@@ -1,0 +1,178 @@
+//! Runs the programs of Pacemaker and DRBD: here, and by ssh on the other nodes.
+
+use super::record::{Disk, Record};
+use crate::fail::Fail;
+use crate::remote_run;
+use crate::shell::Shell;
+use crm_core::xml::{self, Document};
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+/// How long one step of a cluster may take.
+pub(super) const STEP_LIMIT: Duration = Duration::from_secs(1800);
+
+/// Keeps one ssh connection open, so that no login is needed while the services are down.
+const SHARED: [&str; 3] =
+    ["-oControlMaster=auto", "-oControlPath=/run/crm-adopt-%C", "-oControlPersist=120"];
+
+/// The nodes of the old cluster.
+pub(super) struct Old {
+    run: fn(&str, &[&str]) -> std::io::Result<String>,
+    /// The address of each node; `None` for this one.
+    hosts: BTreeMap<String, Option<String>>,
+}
+
+/// Asks until the answer is no error. The old programs have no event to wait for.
+#[expect(clippy::disallowed_methods, reason = "the command line has no runtime")]
+pub(super) fn until<T>(
+    limit: Duration,
+    mut ask: impl FnMut() -> Result<T, Fail>,
+) -> Result<T, Fail> {
+    let end = Instant::now() + limit;
+    loop {
+        match ask() {
+            Err(_) if Instant::now() < end => std::thread::sleep(Duration::from_millis(400)),
+            answer => return answer,
+        }
+    }
+}
+
+/// Reads a CIB with its status.
+pub(super) fn document(text: &str, now_ms: u64) -> Result<Document, Fail> {
+    xml::read(text, now_ms).map_err(|wrong| Fail::refused(format!("Pacemaker's CIB: {}", wrong[0])))
+}
+
+impl Old {
+    /// Returns this node alone. That needs no cluster of ours.
+    pub(super) fn here(shell: &Shell<'_>) -> Self {
+        Self { run: shell.hooks.run_program, hosts: BTreeMap::new() }
+    }
+
+    /// Returns our nodes, which have to be online.
+    pub(super) fn all(shell: &mut Shell<'_>) -> Result<Self, Fail> {
+        let (status, mut out) = (shell.daemon.status()?, Self::here(shell));
+        for (node, host) in
+            remote_run::members(shell, &Vec::from_iter(status.state.nodes().cloned()), true)?
+        {
+            if !status.nodes.get(&node).is_some_and(|line| line.online) {
+                return Err(Fail::with_remedy(
+                    format!("{node} is not online"),
+                    "`crm cluster start` there",
+                ));
+            }
+            out.hosts.insert(node.clone(), (node != status.me).then_some(host));
+        }
+        Ok(out)
+    }
+
+    pub(super) fn call(&self, program: &str, args: &[&str]) -> Result<String, Fail> {
+        (self.run)(program, args).map_err(|error| Fail::refused(error.to_string()))
+    }
+
+    /// Runs a command of the shell on a node.
+    pub(super) fn on(&self, node: &str, script: &str) -> Result<String, Fail> {
+        let done = match self.hosts.get(node) {
+            Some(None) => self.call("sh", &["-c", script]),
+            Some(Some(host)) => self.call(
+                "ssh",
+                &[
+                    &remote_run::OPTIONS[..],
+                    &SHARED,
+                    &["--", host.trim_matches(['[', ']']), script],
+                ]
+                .concat(),
+            ),
+            None => Err(Fail::refused("it is no member")),
+        };
+        done.map_err(|fail| Fail::refused(format!("on {node}: {fail}")))
+    }
+
+    /// Runs a command on all nodes at the same time, and returns its output by node.
+    pub(super) fn on_all(
+        &self,
+        script: impl Fn(&str) -> String,
+    ) -> Result<BTreeMap<String, String>, Fail> {
+        std::thread::scope(|scope| {
+            let scripts = self.hosts.keys().map(|node| (node, script(node)));
+            let jobs: Vec<_> = scripts
+                .map(|(node, script)| {
+                    scope.spawn(move || Ok((node.clone(), self.on(node, &script)?)))
+                })
+                .collect();
+            jobs.into_iter()
+                .map(|job| job.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+                .collect()
+        })
+    }
+
+    /// Returns Pacemaker's CIB, as a text and as it applies now.
+    pub(super) fn cib(&self) -> Result<(Document, String), Fail> {
+        let text = self.call("cibadmin", &["--query"])?;
+        Ok((document(&text, crm_host::wall_ms())?, text))
+    }
+
+    pub(super) fn maintenance(&self, on: bool) -> Result<(), Fail> {
+        self.call("crm_attribute", &["--name", "maintenance-mode", "--update", &on.to_string()])
+            .map(drop)
+    }
+
+    pub(super) fn target_role(&self, id: &str, role: &str) -> Result<(), Fail> {
+        self.call(
+            "crm_resource",
+            &[
+                "--resource",
+                id,
+                "--meta",
+                "--set-parameter",
+                "target-role",
+                "--parameter-value",
+                role,
+            ],
+        )
+        .map(drop)
+    }
+
+    /// Waits until Pacemaker has nothing to do.
+    pub(super) fn settle(&self) -> Result<(), Fail> {
+        self.call("crm_resource", &["--wait", "--timeout", &format!("{}s", STEP_LIMIT.as_secs())])
+            .map(drop)
+    }
+
+    fn ask_drbd(&self, record: &Record, disk: &Disk, question: &str) -> Result<String, Fail> {
+        // This node answers faster than another.
+        let here = self.hosts.iter().find(|(node, host)| host.is_none() && disk.is_on(node));
+        let script = record.for_each(
+            |other| other.resource == disk.resource,
+            &format!("drbdadm {question} \"$r\""),
+        );
+        self.on(here.map_or(&disk.source, |(node, _)| node), &script)
+    }
+
+    /// Checks that DRBD shows no primary.
+    pub(super) fn demoted(&self, record: &Record) -> Result<(), Fail> {
+        for disk in &record.disks {
+            if self.ask_drbd(record, disk, "role")?.contains("Primary") {
+                return Err(Fail::refused(format!("{} still has a primary", disk.resource)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that each DRBD resource is connected and up to date on both sides.
+    pub(super) fn in_sync(&self, record: &Record) -> Result<(), Fail> {
+        for disk in &record.disks {
+            let states = self.ask_drbd(record, disk, "dstate")?;
+            // The disk of a peer that is not connected is `DUnknown`.
+            if !states.contains('/')
+                || states.split(['/', '\n']).any(|s| !matches!(s.trim(), "UpToDate" | ""))
+            {
+                return Err(Fail::refused(format!(
+                    "the disks of {} are {}",
+                    disk.resource,
+                    states.trim()
+                )));
+            }
+        }
+        Ok(())
+    }
+}

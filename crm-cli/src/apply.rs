@@ -1,0 +1,111 @@
+//! `crm apply`: makes files, or a saved plan, the configuration.
+
+use crate::args::{ApplyArgs, ChangeArgs};
+use crate::commit::{NewConfiguration, check, commit};
+use crate::fail::Fail;
+use crate::shell::Shell;
+use crate::text_file::{refuse, texts, whole};
+use crate::wait::idle;
+use crate::{preview, running, volume};
+use crm_core::check::{Findings, Spans};
+use crm_core::cib::Cib;
+use crm_core::diff::{diff, render};
+use crm_core::merge::{Choices, merge};
+use serde::{Deserialize, Serialize};
+
+/// The file that `crm plan --out` writes.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct SavedPlan {
+    /// The number of this format.
+    pub(crate) crm_plan: u32,
+    /// The uuid of the cluster.
+    pub(crate) cluster: String,
+    /// The configuration when the plan was made.
+    pub(crate) base: Cib,
+    /// The configuration after it.
+    pub(crate) wanted: Cib,
+}
+
+pub(crate) fn run(shell: &mut Shell<'_>, args: &ApplyArgs) -> Result<(), Fail> {
+    let ((version, base), files) = (shell.daemon.cib()?, texts(shell, &args.input.files)?);
+    let (cib, spans) = match files.as_slice() {
+        [(name, text)] if text.starts_with('{') && text.contains("\"crm_plan\":") => {
+            (planned(shell, name, text, &base)?, Spans::new())
+        }
+        _ => whole(shell, &files, &base, args.input.no_prune.then_some(&base))?,
+    };
+    let message = files.iter().fold("crm apply".to_owned(), |words, (name, _)| words + " " + name);
+    change(shell, NewConfiguration { base: &base, version, cib, spans: &spans, message }, args.how)
+}
+
+/// Returns the present configuration with the changes of a saved plan.
+fn planned(shell: &mut Shell<'_>, name: &str, text: &str, now: &Cib) -> Result<Cib, Fail> {
+    let again = |why: String| {
+        Fail::with_remedy(
+            format!("{name}: {why}"),
+            "make the plan again: `crm plan FILE --out PLAN`",
+        )
+    };
+    let plan: SavedPlan = serde_json::from_str(text).map_err(|error| again(error.to_string()))?;
+    if plan.crm_plan != 1 || plan.cluster != shell.daemon.status()?.state.cluster_uuid {
+        return Err(again("the plan is for another cluster, or from a newer crm".to_owned()));
+    }
+    if plan.base == *now {
+        return Ok(plan.wanted);
+    }
+    let [then, wanted] = [&plan.base.volumes, &plan.wanted.volumes];
+    if then != wanted && ![then, wanted].contains(&&now.volumes) {
+        return Err(again("the plan is out of date: the volumes have changed".to_owned()));
+    }
+    merge(Some(&plan.base), now, &plan.wanted, &Choices::default())
+        .map_err(|why| again(format!("the plan is out of date: {why}")))
+}
+
+/// Prints the warnings about a new configuration, and refuses its errors.
+pub(crate) fn verify(
+    shell: &mut Shell<'_>,
+    base: &Cib,
+    cib: &Cib,
+    spans: &Spans,
+) -> Result<(), Fail> {
+    let Findings { errors, warnings } = check(shell, base, cib, spans);
+    warnings.iter().for_each(|warning| shell.ui.say(&warning.render()));
+    if errors.is_empty() { Ok(()) } else { Err(refuse(&errors)) }
+}
+
+/// Shows a change and makes it.
+pub(crate) fn change(
+    shell: &mut Shell<'_>,
+    wanted: NewConfiguration<'_>,
+    how: ChangeArgs,
+) -> Result<(), Fail> {
+    let (base, cib) = (wanted.base, &wanted.cib);
+    let changes = diff(base, cib);
+    shell.ui.data(&render(&changes));
+    if how.dry_run {
+        verify(shell, base, cib, wanted.spans)?;
+        preview::say(shell, cib)?;
+        shell.ui.say(&format!("{} change(s); nothing was changed (--dry-run)", changes.len()));
+        return Ok(());
+    }
+    // New comments alone are stored, too. A file without any leaves the old ones.
+    let comments = cib.notation.iter().any(|(key, new)| {
+        !new.comments.is_empty() && new.comments != base.notation_of(key).comments
+    });
+    if changes.is_empty() && !(comments && shell.daemon.status()?.state.feature_level() >= 4) {
+        shell.ui.say("nothing to change");
+        return Ok(());
+    }
+    let (force, some) = (how.force || shell.force, !cib.resources.is_empty());
+    running::check(shell, base, cib, &|loss| force || (some && !loss.torn))?;
+    shell.options.trial_ms = how.confirm;
+    let done = commit(shell, wanted);
+    shell.options.trial_ms = None;
+    let (new, made) = done?;
+    volume::follow(shell, base, &new)?;
+    if how.wait.wait {
+        idle(shell, made, how.wait)?;
+        shell.ui.say("the cluster has carried out the change");
+    }
+    Ok(())
+}

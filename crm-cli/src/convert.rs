@@ -1,0 +1,90 @@
+//! `crm convert` and `crm import`: print files in one of the three formats. They need no cluster.
+
+use crate::args::{ConvertArgs, FileFormat, ImportArgs};
+use crate::fail::Fail;
+use crate::shell::Shell;
+use crate::text_file::{format_of, joined, read, texts};
+use crm_core::cib::Cib;
+use crm_import::Source;
+use std::io::{Seek, SeekFrom};
+
+/// `crm convert`.
+pub(crate) fn run(shell: &mut Shell<'_>, args: ConvertArgs) -> Result<(), Fail> {
+    let (name, text) = texts(shell, &[args.file])?.remove(0);
+    let (cib, _) =
+        read(shell, (&name, &text), args.from.unwrap_or_else(|| format_of(&name, &text)))?;
+    print(shell, &cib, args.to)
+}
+
+/// Prints a configuration, if it can be read from the result again.
+fn print(shell: &mut Shell<'_>, cib: &Cib, format: FileFormat) -> Result<(), Fail> {
+    let text = match format {
+        FileFormat::Crm => crm_core::text::show(cib),
+        FileFormat::Yaml => crm_core::yaml::to_yaml(cib),
+        FileFormat::Xml => crm_core::xml::to_xml(cib),
+    };
+    let lost = match read(shell, ("<result>", &text), format) {
+        Ok((again, _)) if format == FileFormat::Crm || again == *cib => String::new(),
+        Ok((again, _)) => crm_core::diff::render(&crm_core::diff::diff(cib, &again)),
+        Err(fail) => fail.to_string(),
+    };
+    if !lost.is_empty() {
+        return Err(Fail::with_remedy(
+            format!("this format cannot hold the configuration:\n{}", lost.trim_end()),
+            "correct these objects, or choose another format",
+        ));
+    }
+    shell.ui.data(&text);
+    Ok(())
+}
+
+/// `crm import`.
+pub(crate) fn import(shell: &mut Shell<'_>, args: &ImportArgs) -> Result<(), Fail> {
+    let (foreign, mut own): (Vec<_>, Vec<_>) = texts(shell, &args.files)?
+        .into_iter()
+        .partition(|(_, text)| crm_import::recognise(text).is_some());
+    for (name, text) in &own {
+        if let Some(line) = text.lines().position(|line| line.contains("<status>")) {
+            shell.ui.say(&format!(
+                "{name}:{}: not imported: <status>: the cluster finds out by itself what runs",
+                line + 1
+            ));
+        }
+    }
+    if !foreign.is_empty() {
+        let sources: Vec<_> = foreign.iter().map(|(name, text)| Source { name, text }).collect();
+        let size = |_: &str, disks: &[(&str, &str)]| args.size.or_else(|| local_size(disks));
+        let imported =
+            crm_import::import(&sources, &size).map_err(|e| Fail::refused(e.to_string()))?;
+        for line in &imported.skipped {
+            shell.ui.say(&format!(
+                "{}:{}: not imported: {}: {}",
+                line.file, line.line, line.text, line.reason
+            ));
+        }
+        shell.ui.say(&format!(
+            "{} line(s) mapped, {} not",
+            imported.mapped,
+            imported.skipped.len()
+        ));
+        own.push(("<imported>".to_owned(), imported.text));
+    }
+    let (mut cib, _) = joined(shell, &own)?;
+    if !foreign.is_empty() {
+        crm_policy::adopt::use_volumes(&mut cib);
+    }
+    for volume in cib.volumes.iter().filter(|volume| volume.size_bytes == 0) {
+        shell.ui.say(&format!(
+            "the size of {} is not known here: replace `auto`, or give --size",
+            volume.name
+        ));
+    }
+    print(shell, &cib, args.to)
+}
+
+/// Returns the size of this machine's disk of a volume, if it has one that can be read.
+fn local_size(disks: &[(&str, &str)]) -> Option<u64> {
+    let me = nix::unistd::gethostname().ok()?;
+    let (_, disk) = disks.iter().find(|(node, _)| me == *node)?;
+    std::fs::File::open(disk).ok()?.seek(SeekFrom::End(0)).ok()
+}

@@ -1,0 +1,144 @@
+//! The commands on versions of the configuration: `log`, `undo`, `revert` and `confirm`.
+
+use crate::apply;
+use crate::args::{ChangeArgs, Format};
+use crate::clock;
+use crate::commit::NewConfiguration;
+use crate::fail::{Fail, version_of};
+use crate::shell::Shell;
+use crate::ui::table;
+use crm_core::check::Spans;
+use crm_core::cib::Cib;
+use crm_core::merge::{Choices, merge};
+use crm_core::store::Revision;
+use crm_core::temporary;
+use crm_core::text::show;
+use crm_proto::local::Request;
+
+/// Returns a version that is still stored.
+pub(crate) fn stored(shell: &mut Shell<'_>, version: u64) -> Result<Box<Revision>, Fail> {
+    shell.daemon.revision(version)?.ok_or_else(|| {
+        let why = format!("version {version} of the configuration is not stored");
+        Fail::with_remedy(why, "`crm log` lists the versions that are stored")
+    })
+}
+
+/// Returns the newest stored version whose message begins with one of these words.
+pub(crate) fn newest(shell: &mut Shell<'_>, words: &[&str]) -> Result<Option<Box<Revision>>, Fail> {
+    for version in (1..=shell.daemon.cib()?.0).rev() {
+        let found = shell.daemon.revision(version)?;
+        if found.as_ref().is_none_or(|r| words.iter().any(|word| r.message.starts_with(word))) {
+            return Ok(found);
+        }
+    }
+    Ok(None)
+}
+
+/// `crm undo`: takes one change back, and keeps the later ones.
+pub(crate) fn undo(
+    shell: &mut Shell<'_>,
+    version: Option<u64>,
+    how: ChangeArgs,
+) -> Result<(), Fail> {
+    let made = match version {
+        Some(version) => stored(shell, version)?,
+        // Agents and joining nodes make versions, too.
+        None => newest(shell, &["crm ", "cibadmin"])?
+            .ok_or_else(|| Fail::refused("there is no change to undo"))?,
+    };
+    let (number, now) = (made.version, shell.daemon.cib()?);
+    shell.ui.say(&format!("undoing version {number} by {}: {}", made.author, made.message));
+    let before = stored(shell, number.saturating_sub(1))?;
+    let cib =
+        merge(Some(&made.cib), &now.1, &before.cib, &Choices::default()).map_err(|trouble| {
+            let why = format!("version {number} and a later one overlap: {trouble}");
+            Fail::with_remedy(
+                why,
+                format!("`crm revert {}` takes back all of them", before.version),
+            )
+        })?;
+    go_back(shell, &now, cib, (format!("crm undo {number}"), how))
+}
+
+/// `crm revert`: returns to a version. Like a file, it does not end a drain or a stop.
+pub(crate) fn revert(shell: &mut Shell<'_>, version: u64, how: ChangeArgs) -> Result<(), Fail> {
+    let ((mut cib, _), now) =
+        (temporary::without(&stored(shell, version)?.cib), shell.daemon.cib()?);
+    // What is out of service now stays so, also if it was started then.
+    temporary::keep_newer(&Cib::default(), &now.1, &mut cib);
+    go_back(shell, &now, cib, (format!("crm revert {version}"), how))
+}
+
+/// Commits an earlier configuration, with the volumes and members of today: a disk that was
+/// replaced since holds old data.
+fn go_back(
+    shell: &mut Shell<'_>,
+    (version, base): &(u64, Cib),
+    mut cib: Cib,
+    (message, how): (String, ChangeArgs),
+) -> Result<(), Fail> {
+    if cib.volumes != base.volumes {
+        shell.ui.say("volumes stay as they are: `crm volume` changes them");
+        cib.volumes.clone_from(&base.volumes);
+    }
+    let then = |node: &crm_core::cib::Node| crm_core::cib::Node {
+        id: node.id,
+        ..cib.node(&node.name).unwrap_or(node).clone()
+    };
+    cib.nodes = base.nodes.iter().map(then).collect();
+    apply::change(
+        shell,
+        NewConfiguration { base, version: *version, cib, spans: &Spans::new(), message },
+        how,
+    )
+}
+
+/// `crm confirm`.
+pub(crate) fn confirm(shell: &mut Shell<'_>) -> Result<(), Fail> {
+    version_of(shell.daemon.change(&Request::Confirm)?)?;
+    shell.ui.say("confirmed: the change stays");
+    Ok(())
+}
+
+/// `crm log [VERSION]`.
+pub(crate) fn log(shell: &mut Shell<'_>, version: Option<u64>, output: Format) -> Result<(), Fail> {
+    if let Some(version) = version {
+        let revision = stored(shell, version)?;
+        if output == Format::Json {
+            return shell.json(&to_value(&revision)?);
+        }
+        shell.ui.data(&show(&revision.cib));
+        return Ok(());
+    }
+    let (newest, _) = shell.daemon.cib()?;
+    let oldest = newest.saturating_sub(crm_core::store::REVISIONS_KEPT as u64);
+    let mut rows = vec![["VERSION", "WHEN", "WHO", "WHAT"].map(str::to_owned).to_vec()];
+    let mut all = Vec::new();
+    for version in (oldest..=newest).rev() {
+        let Some(revision) = shell.daemon.revision(version)? else { continue };
+        rows.push(vec![
+            revision.version.to_string(),
+            clock::sortable(revision.when_ms, &shell.zone),
+            revision.author.clone(),
+            revision.message.clone(),
+        ]);
+        all.push(serde_json::json!({
+            "version": revision.version,
+            "when_ms": revision.when_ms,
+            "author": revision.author,
+            "message": revision.message,
+        }));
+    }
+    match output {
+        Format::Json => shell.json(&serde_json::Value::Array(all)),
+        Format::Text => {
+            shell.ui.data(&table(&rows, ""));
+            Ok(())
+        }
+    }
+}
+
+fn to_value<T: serde::Serialize>(value: &T) -> Result<serde_json::Value, Fail> {
+    serde_json::to_value(value)
+        .map_err(|e| Fail::Broken(anyhow::Error::new(e).context("write JSON")))
+}

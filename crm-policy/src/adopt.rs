@@ -1,0 +1,312 @@
+//! Decides whether a running Pacemaker cluster can be taken over, and with which configuration
+//! (ADR-0028). `crm-cli/src/adopt/` carries it out.
+
+use crate::plan::{ActionKind, NodeView, plan};
+use crate::simulate::{Ask, Mind, input_for, run_as};
+use crm_core::cib::{Cib, Group, NvSet, Primitive, Resource, Role, Volume};
+use crm_core::xml::Document;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What runs: the primitive, its node, and whether it is promoted.
+pub type Running = BTreeSet<(String, String, bool)>;
+
+/// The operations that users of a service notice.
+pub const VISIBLE: [&str; 5] = ["start", "stop", "promote", "demote", "migrate_to"];
+
+/// Returns what runs, without fence devices.
+#[must_use]
+pub fn running(document: &Document, mind: Mind) -> Running {
+    let mut out = Running::new();
+    for placed in plan(&input_for(document, mind)).placements {
+        let id = placed.instance.resource;
+        let active = placed
+            .now
+            .into_iter()
+            .filter(|(_, role)| *role != Role::Stopped && !is_device(document, &id));
+        out.extend(active.map(|(node, role)| (id.clone(), node, role == Role::Promoted)));
+    }
+    out
+}
+
+/// Returns whether a resource is a fence device. Where one "runs" makes no difference.
+#[must_use]
+pub fn is_device(document: &Document, id: &str) -> bool {
+    document.cib.primitive(id).is_some_and(|p| p.agent.class == "stonith")
+}
+
+/// Returns what we would do, as `OPERATION ID on NODE` and `fence NODE`. Pacemaker has the fencing
+/// and what follows it in one plan, so several of ours are added up.
+#[must_use]
+pub fn our_actions(document: &Document) -> BTreeSet<String> {
+    let (mut document, mut out) = (document.clone(), BTreeSet::new());
+    mark_changed_parameters(&mut document);
+    let mut fences: Vec<String> = document.fence.keys().cloned().collect();
+    for _ in 0..4 {
+        let fencing = document.cib.fencing_enabled();
+        for node in fences.drain(..).filter(|_| document.quorate || !fencing) {
+            out.extend(fencing.then(|| format!("fence {node}")));
+            document.status.nodes.remove(&node);
+            document.nodes.insert(node, NodeView::GONE);
+        }
+        let run = run_as(&document, Ask { mind: Mind::Crm, ..Ask::default() }, &[]);
+        for action in &run.plan.actions {
+            let ActionKind::Op(spec) = &action.kind else { continue };
+            let id = crm_core::status::split_key(&spec.resource).0;
+            if VISIBLE.contains(&spec.op.as_str()) && !is_device(&document, id) {
+                out.insert(format!("{} {id} on {}", spec.op, spec.node));
+            }
+        }
+        fences.extend(run.plan.fences.into_keys());
+        document = run.end.map_or(document, |end| end.document);
+    }
+    out
+}
+
+/// Pacemaker's histories lack our digest. This gives a wrong one to each resource that runs with
+/// old parameters, so that our planner sees the change, too.
+fn mark_changed_parameters(document: &mut Document) {
+    for action in run_as(document, Ask::default(), &[]).plan.actions {
+        if let ActionKind::Op(spec) = &action.kind
+            && spec.op == "start"
+            && let Some(node) = document.status.nodes.get_mut(&spec.node)
+            && let Some(history) = node.resources.get_mut(&spec.resource)
+            && history
+                .params_md5
+                .as_ref()
+                .is_some_and(|old| *old != crate::plan::digest_of(&spec.params))
+        {
+            history.digest = 1;
+        }
+    }
+}
+
+/// Returns the name of the DRBD resource that a primitive manages.
+#[must_use]
+pub fn drbd_resource(p: &Primitive) -> Option<&str> {
+    p.params.get("drbd_resource").filter(|_| p.agent.to_string() == "ocf:linbit:drbd")
+}
+
+/// Returns whether a primitive manages one of our volumes.
+#[must_use]
+pub fn is_volume(p: &Primitive) -> bool {
+    p.agent.to_string() == "ocf:crm:volume"
+}
+
+/// Returns the ids of the clones of DRBD resources.
+#[must_use]
+pub fn drbd_clones(cib: &Cib) -> BTreeSet<String> {
+    let own = cib.primitives().into_iter().filter(|p| drbd_resource(p).is_some());
+    own.filter_map(|p| Some(cib.top_of(&p.id)?.id().to_owned())).collect()
+}
+
+/// Returns what keeps running when Pacemaker demotes all DRBD resources.
+#[must_use]
+pub fn after_demotion(document: &Document) -> Running {
+    let mut document = document.clone();
+    for id in drbd_clones(&document.cib) {
+        document
+            .cib
+            .resource_mut(&id)
+            .into_iter()
+            .for_each(|clone| clone.meta_mut().set("target-role", "Unpromoted"));
+    }
+    run_as(&document, Ask::default(), &[])
+        .end
+        .map(|end| running(&end.document, Mind::Pacemaker))
+        .unwrap_or_default()
+}
+
+/// Returns why a cluster cannot be taken over now. `members` are our own nodes.
+#[must_use]
+pub fn obstacles(document: &Document, members: &BTreeSet<&String>) -> Vec<String> {
+    let (cib, mut out) = (&document.cib, Vec::new());
+    for (node, _) in document
+        .nodes
+        .iter()
+        .filter(|(node, view)| **view != NodeView::ONLINE || !members.contains(node))
+    {
+        out.push(format!("{node} has to be online in both clusters, under this name"));
+    }
+    out.extend(
+        members
+            .iter()
+            .filter(|node| !document.nodes.contains_key(**node))
+            .map(|node| format!("{node} is no node of Pacemaker: let it join afterwards")),
+    );
+    out.extend(cib.remote_nodes().iter().map(|(node, _)| {
+        format!("{node} runs pacemaker-remoted: move it to `crm remote` by hand")
+    }));
+    for (name, why) in [
+        ("maintenance-mode", "end it first"),
+        ("have-watchdog", "SBD stops with Corosync: use another fence device"),
+    ] {
+        out.extend(
+            (cib.properties.flag(name) == Some(true)).then(|| format!("{name} is true: {why}")),
+        );
+    }
+    for p in cib.primitives().iter().filter(|p| {
+        matches!(p.agent.kind.as_str(), "controld" | "o2cb" | "clvm" | "lvmlockd" | "fence_sbd")
+    }) {
+        out.push(format!("{} needs Corosync", p.id));
+    }
+    out.extend(
+        cib.rsc_tickets
+            .first()
+            .map(|c| format!("{} needs a ticket: booth does not work with crm", c.id)),
+    );
+    let theirs = plan(&input_for(document, Mind::Pacemaker)).summary;
+    out.extend(theirs.iter().map(|line| {
+        format!("Pacemaker has not finished: {}", line.trim_start_matches([' ', '*']))
+    }));
+    out.extend(
+        our_actions(document)
+            .iter()
+            .map(|action| format!("crm would {action}: add a location or stickiness")),
+    );
+    for (id, node, promoted) in after_demotion(document) {
+        let Some(p) = cib.primitive(&id) else { continue };
+        if promoted && drbd_resource(p).is_some() {
+            out.push(format!("Pacemaker would not demote {id} on {node}: is it managed, and without a target-role of its own?"));
+        } else if p
+            .params
+            .pairs
+            .iter()
+            .any(|nv| nv.value.as_ref().is_some_and(|v| v.starts_with("/dev/drbd")))
+        {
+            out.push(format!("{id} uses DRBD, but no constraint stops it with its volume"));
+        }
+    }
+    out
+}
+
+/// Makes a configuration of Pacemaker use our volumes. They are called as the DRBD resource is, or
+/// `NAME-NUMBER` if it has several.
+pub fn use_volumes(cib: &mut Cib) {
+    let volumes = cib.volumes.clone();
+    let mut paths: BTreeMap<String, &String> = BTreeMap::new();
+    for resource in &mut cib.resources {
+        let Resource::Clone(clone) = resource else { continue };
+        let Resource::Primitive(p) = &*clone.child else { continue };
+        let Some(name) = drbd_resource(p) else { continue };
+        let single = volumes.iter().any(|volume| volume.name == name);
+        let number = |v: &Volume| {
+            if single {
+                (v.name == name).then_some(0_u32)
+            } else {
+                v.name.strip_prefix(name)?.strip_prefix('-')?.parse().ok()
+            }
+        };
+        let mut members = Vec::new();
+        for (number, volume) in volumes.iter().filter_map(|v| Some((number(v)?, v))) {
+            let disks = volume
+                .replicas
+                .iter()
+                .map(|r| format!("by-disk/{}", r.disk.trim_start_matches("/dev/")));
+            for link in disks.chain([format!("by-res/{name}"), format!("by-res/{name}/{number}")]) {
+                paths.entry(format!("/dev/drbd/{link}")).or_insert(&volume.device);
+            }
+            let id = if members.is_empty() { p.id.clone() } else { format!("{}-{number}", p.id) };
+            // The agent's other parameters are about DRBD's own files and scores.
+            members.push(Primitive {
+                id,
+                // While DRBD is installed, the old name would run DRBD's own script.
+                agent: crm_core::cib::AgentName {
+                    provider: Some("crm".to_owned()),
+                    kind: "volume".to_owned(),
+                    ..p.agent.clone()
+                },
+                params: NvSet::of(&[("volume", Some(&volume.name))]),
+                ..p.clone()
+            });
+        }
+        if members.len() > 1 {
+            let (id, params, meta) = (format!("{}-all", p.id), NvSet::default(), NvSet::default());
+            *clone.child = Resource::Group(Group { id, description: None, members, params, meta });
+        } else if let Some(only) = members.pop() {
+            *clone.child = Resource::Primitive(only);
+        }
+    }
+    for (_, _, set) in cib.sets_mut().into_iter().filter(|set| set.1 == "params") {
+        set.change(|blocks| {
+            for value in blocks
+                .iter_mut()
+                .flat_map(|block| &mut block.pairs)
+                .flat_map(|pair| &mut pair.value)
+            {
+                paths.get(value).into_iter().for_each(|device| value.clone_from(device));
+            }
+        });
+    }
+    cib.link();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crm_core::text::{Session, read, show};
+
+    const CLUSTER: &str = "node 1: a\nnode 2: b\nproperty stonith-enabled=false\nprimitive web Dummy\n\
+        primitive d ocf:linbit:drbd drbd_resource=r drbdconf=/x\nms m d\n\
+        primitive fs Filesystem device=/dev/drbd/by-res/r/1\nrsc_defaults resource-stickiness=9\n";
+    const TIED: &str = "colocation c inf: fs m:Master\norder o m:promote fs:start\n";
+
+    fn cib(more: &str) -> Cib {
+        let mut session = Session::new(Cib::default(), 0);
+        read("t", &format!("{CLUSTER}{more}"), &mut session).unwrap();
+        session.finish().0
+    }
+
+    /// Returns the cluster after Pacemaker has started it.
+    fn started(more: &str) -> Document {
+        let mut document = Document { cib: cib(more), quorate: true, ..Document::default() };
+        for node in ["a", "b"] {
+            document.nodes.insert(node.to_owned(), NodeView::ONLINE);
+            let status = document.status.nodes.entry(node.to_owned()).or_default();
+            status.session = 1;
+            status.attrs.insert("master-d".to_owned(), "5".to_owned());
+        }
+        let end = crate::simulate::run(&document, &[]).end.unwrap().document;
+        crm_core::xml::read(&crm_core::xml::write(&end).to_string(), 0).unwrap()
+    }
+
+    #[test]
+    fn only_a_quiet_cluster_whose_mounts_follow_their_volume_is_taken_over() {
+        let why =
+            |document: &Document| obstacles(document, &document.nodes.keys().collect()).join("; ");
+        let mut good = started(TIED);
+        assert_eq!(why(&good), "");
+        assert_eq!(
+            Vec::from_iter(after_demotion(&good).iter().map(|r| r.0.as_str())),
+            ["d", "d", "web"]
+        );
+        assert_eq!(why(&started("")), "fs uses DRBD, but no constraint stops it with its volume");
+        assert!(
+            why(&started("primitive dlm ocf:pacemaker:controld")).contains("dlm needs Corosync")
+        );
+        good.cib.nodes[0].attributes.set("standby", "on");
+        assert!(why(&good).contains("crm would stop d on a"), "{}", why(&good));
+    }
+
+    #[test]
+    fn the_shadow_restarts_what_has_other_parameters_now() {
+        let text = crm_core::xml::write(&started(TIED)).to_string();
+        let text = text.replace("<lrm_rsc_op id=\"web_", "<lrm_rsc_op op-digest=\"old\" id=\"web_");
+        let actions = our_actions(&crm_core::xml::read(&text, 0).unwrap());
+        assert!(actions.iter().any(|action| action.starts_with("stop web")), "{actions:?}");
+    }
+
+    #[test]
+    fn each_volume_of_a_drbd_resource_gets_an_agent_and_its_device() {
+        let mut cib = cib(
+            "volume r-0 size=4MiB replica=a:/x\nvolume r-1 size=4MiB device=/dev/drbd7 replica=a:/y",
+        );
+        use_volumes(&mut cib);
+        assert!(show(&cib).contains("group d-all d d-1\nms m d-all"), "{}", show(&cib));
+        assert!(
+            show(&cib).contains("d-1 ocf:crm:volume \\\n\tparams volume=r-1"),
+            "{}",
+            show(&cib)
+        );
+        assert_eq!(cib.primitive("fs").unwrap().params.get("device"), Some("/dev/drbd7"));
+    }
+}

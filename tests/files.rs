@@ -1,0 +1,88 @@
+//! The commands that read files, with the examples, and with real files from `../shared` where that
+//! exists.
+#![cfg(test)]
+#![expect(clippy::disallowed_methods, reason = "the tests run the program")]
+
+use std::process::Command;
+
+/// Runs a script of the shell in the repository. `$T` is a folder of its own. Returns its output.
+fn sh(script: &str) -> String {
+    let head = "T=$(mktemp -d); trap 'rm -r $T' EXIT; crm() { \"$CRM\" \"$@\"; }; \
+        export CRM_RUN_DIR=$T CRM_SOCKET=$T/none CRM_CONFIG=$T/none; trap 'echo \"failed for $f: $BASH_COMMAND\" >&2' ERR";
+    let mut bash = Command::new("bash");
+    bash.args(["-eEo", "pipefail", "-c", &format!("{head}\n{script}")])
+        .env("CRM", env!("CARGO_BIN_EXE_crm"));
+    let output = bash.current_dir(env!("CARGO_MANIFEST_DIR")).output().unwrap();
+    let [out, err] =
+        [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+    assert!(output.status.success(), "{out}{err}");
+    out
+}
+
+/// Reads each file, and takes it through all formats.
+fn round_trips(files: &str) {
+    sh(&format!(
+        "crm schema >$T/schema; n=0; for f in {files}; do
+            crm import $f >$T/text; crm convert --to yaml $T/text | tee $T/$((++n)).yaml |
+                crm convert --to xml | crm convert --to crm | diff $T/text -
+        done
+        /usr/bin/python3 -c 'import json, jsonschema, sys, yaml
+check = jsonschema.Draft7Validator(json.load(sys.stdin))
+for name in sys.argv[1:]: check.validate(yaml.safe_load(open(name)))
+assert not check.is_valid(dict(resources=[dict(agnet=1)]))' $T/*.yaml config/examples/*.yaml <$T/schema"
+    ));
+}
+
+#[test]
+fn real_files_get_the_right_answers_and_survive_all_formats() {
+    if sh("ls ../shared/faults/wild || true").is_empty() {
+        return eprintln!("SKIPPED: there is no ../shared/faults/wild");
+    }
+    let result = sh("../shared/faults/wild/run.sh");
+    assert!(result.ends_with(" right, 0 wrong\n"), "{result}");
+    round_trips("../shared/faults/wild/[0-9]*");
+}
+
+#[test]
+fn imported_files_and_examples_survive_all_formats() {
+    round_trips(
+        "$(ls crm-import/tests/samples/* | grep -v -e expected -e proxmox) crm-import/tests/samples/*.crm $(ls config/examples/*.{crm,yaml} | grep -v nfs-address)",
+    );
+    let said = sh(
+        "for c in lint verify plan 'convert --to xml' 'simulate --cib'; do ! crm $c crm-import/tests/samples/corosync.conf 2>&1; done",
+    );
+    assert_eq!(said.matches("only `crm import` reads it").count(), 5, "{said}");
+}
+
+#[test]
+fn each_example_is_linted_and_planned_and_is_a_valid_cib() {
+    // The files of the demo have findings on purpose. The failback after work is meant, too.
+    let findings = sh(r#"cd config/examples
+        for f in 'nfs.crm nfs-address.crm' $(ls *.crm *.yaml | grep -v -e '^nfs.*crm' -e base); do
+            crm import base.crm $f --to xml >$T/xml; crm_simulate -x $T/xml >/dev/null
+            code=0; crm plan base.crm $f >$T/plan || code=$?; test $code = 2 || ! cat $T/plan
+            crm lint $T/xml >$T/found
+            case $f in nfs.* | loopback.* | office-*) ;; *) sed "s/^/$f: /" $T/found;; esac
+        done"#);
+    assert_eq!(findings, "");
+}
+
+#[test]
+fn files_are_read_as_people_save_them() {
+    sh(r#"printf '# Büro\nprimitive a Dummy \\\n\tparams fake="Grüße für 5 €"\n' >$T/text
+        for format in crm yaml xml; do
+            crm convert --to $format $T/text >$T/clean
+            for f in gzip bzip2 xz 'iconv -f utf8 -t utf16' 'iconv -f utf8 -t utf16be' 'iconv -f utf8 -t cp1252' 'tr \n \r' \
+                'sed s/$/\r/' 'sed 1s/^/\xef\xbb\xbf/' 'sed s/Dummy/\x1b[1;33m&\x1b(B\x1b[m/' 'sed s/^\x20/\xc2\xa0/'; do
+                set -f; $f <$T/clean | crm convert --to crm | diff $T/text -
+            done
+        done"#);
+    let said = sh(r#"! echo 'primitive a Dummy fake=“a b”' | crm lint - 2>&1
+        ! gzip <README.md | head -c 99 | crm lint - 2>&1; ! crm lint /bin/sh 2>&1"#);
+    assert!(
+        ["typographic quote", "cannot unpack", "this is no text"]
+            .iter()
+            .all(|words| said.contains(words)),
+        "{said}"
+    );
+}
