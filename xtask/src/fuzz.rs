@@ -148,6 +148,9 @@ pub(crate) fn nightly() -> Result<(), String> {
     step("the package on machines", crate::machines::run(&[]));
     step("the first hour in virtual machines", crate::vm::install());
     step("clients of NFS", crate::vm::nfs());
+    step("the adoption of Pacemaker and DRBD", crate::vm::adopt());
+    let many = ["test", "--locked", "--workspace", "--test", "crmsh", "--", "--ignored"];
+    step("12,000 statements beside crmsh", exec::run(&mut cargo(&many)));
     step("built-in agents beside Debian's", crate::vm::agents());
     say(&format!("{} failed", broken.len()));
     if broken.is_empty() { Ok(()) } else { Err(String::new()) }

@@ -19,6 +19,7 @@
 //!
 //! Each run writes a transcript of its commands and their output to docs/internals/runs/.
 
+mod adopt;
 mod image;
 mod install;
 mod machine;
@@ -142,6 +143,14 @@ pub(crate) fn nfs() -> Result<(), String> {
     perform(&page, &nfs::MACHINES, Reset::Strip, |play, _| nfs::run(play))
 }
 
+/// `cargo xtask vm-adopt`.
+pub(crate) fn adopt() -> Result<(), String> {
+    let title = "A cluster of Pacemaker and DRBD is adopted and handed back".to_owned();
+    let page =
+        Page { title, words: "vm-adopt".to_owned(), file: "vm-adopt.md", kernel: Kernel::Stock };
+    perform(&page, &install::MACHINES, Reset::Strip, |play, _| adopt::run(play))
+}
+
 /// `cargo xtask vm-agents`.
 pub(crate) fn agents() -> Result<(), String> {
     let title = "Built-in agents beside those of Debian".to_owned();
@@ -172,7 +181,9 @@ fn perform(
     setup::run()?;
     let images = match reset {
         Reset::Ends | Reset::Boots => image::prepare()?,
-        Reset::Strip => image::prepare_package()?,
+        Reset::Strip => {
+            image::prepare_package(if page.words == "vm-adopt" { "pacemaker" } else { "systemd" })?
+        }
     };
     let start = Instant::now();
     let mut play = Play::new(&page.title, cast);

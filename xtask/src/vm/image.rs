@@ -42,8 +42,8 @@ impl Kernel {
 #[derive(Debug)]
 pub(super) struct Images {
     dir: PathBuf,
-    /// The nodes run systemd.
-    systemd: bool,
+    /// The name of the image of the nodes.
+    nodes: &'static str,
 }
 
 impl Images {
@@ -60,8 +60,9 @@ impl Images {
     /// Returns a machine's root image with Debian. The machines do not change it: QEMU keeps their
     /// writes apart. A client needs no systemd and boots faster without it.
     pub(super) fn system(&self, name: &str) -> PathBuf {
-        let systemd = self.systemd && !name.starts_with("client");
-        self.dir.join(if systemd { "systemd.img" } else { "root.img" })
+        self.dir
+            .join(if name.starts_with("client") { "root" } else { self.nodes })
+            .with_extension("img")
     }
 
     /// Returns the image for `/dev/vdc`: what is to be tested, and what the test needs for it.
@@ -86,7 +87,7 @@ pub(super) fn prepare() -> Result<Images, String> {
         Some(given) => PathBuf::from(given),
         None => exec::build_release()?,
     };
-    let images = base(&binary, false)?;
+    let images = base(&binary, "root")?;
     let payload = images.empty_payload()?;
     let copy = |from: &Path, name: &str| {
         fs::copy(from, payload.join(name)).map_err(|e| format!("{}: {e}", from.display()))
@@ -103,7 +104,7 @@ pub(super) fn prepare() -> Result<Images, String> {
 
 /// Installs, builds and copies what is missing for the test of the Debian package. `CRM_DEB` names
 /// an existing package.
-pub(super) fn prepare_package() -> Result<Images, String> {
+pub(super) fn prepare_package(nodes: &'static str) -> Result<Images, String> {
     let package = match std::env::var_os("CRM_DEB") {
         Some(given) => PathBuf::from(given),
         None => crate::package::run(&[])?,
@@ -111,12 +112,12 @@ pub(super) fn prepare_package() -> Result<Images, String> {
     let unpacked = exec::target_dir().join("lab-vm/unpacked");
     fs::create_dir_all(&unpacked).map_err(|e| format!("{}: {e}", unpacked.display()))?;
     run(command("dpkg-deb").arg("-x").arg(&package).arg(&unpacked))?;
-    let images = base(&unpacked.join("usr/bin/crm"), true)?;
+    let images = base(&unpacked.join("usr/bin/crm"), nodes)?;
     // The image is made again when its script has changed.
-    let made_by = images.dir.join("systemd.sh");
+    let made_by = images.dir.join(nodes).with_extension("sh");
     if !fs::read_to_string(&made_by).is_ok_and(|script| script == SYSTEMD) {
         say("vm: build the image with systemd (a minute, once)");
-        run(command("bash").args(["-c", SYSTEMD, "systemd.sh"]).arg(&images.dir))?;
+        run(command("bash").args(["-c", SYSTEMD, "systemd.sh"]).arg(&images.dir).arg(nodes))?;
         fs::write(&made_by, SYSTEMD).map_err(|e| format!("{}: {e}", made_by.display()))?;
     }
     let payload = images.empty_payload()?;
@@ -127,6 +128,8 @@ pub(super) fn prepare_package() -> Result<Images, String> {
         "crm-agents/tests/differential.sh",
         "xtask/src/vm/nfsdcld.sh",
         "xtask/src/vm/nfs_client.py",
+        "xtask/src/vm/nfs_writer.py",
+        "xtask/src/vm/old_cluster.sh",
     ] {
         run(command("cp").arg(root().join(script)).arg(&payload))?;
     }
@@ -135,11 +138,11 @@ pub(super) fn prepare_package() -> Result<Images, String> {
 }
 
 /// Installs QEMU and builds the minimal root image.
-fn base(binary: &Path, systemd: bool) -> Result<Images, String> {
+fn base(binary: &Path, nodes: &'static str) -> Result<Images, String> {
     let dir = exec::target_dir().join("lab-vm");
     fs::create_dir_all(&dir).map_err(|e| format!("{}: {e}", dir.display()))?;
     install_qemu(&dir)?;
-    let images = Images { dir, systemd };
+    let images = Images { dir, nodes };
     if !(images.dir.join("root.img").exists() && images.kernel(Kernel::Stock).exists()) {
         say("vm: build the image (debootstrap, some minutes, once)");
         run(command("bash").arg(script()?).arg(&images.dir).arg(binary))?;

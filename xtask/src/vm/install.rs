@@ -12,7 +12,7 @@ use std::time::Instant;
 /// The two nodes, with the address that docs/start.md gives to alpha, and the client.
 pub(super) const MACHINES: [(&str, &str); 3] =
     [("alpha", "192.168.7.123"), ("delta", "192.168.7.140"), ("client", "192.168.7.9")];
-const NODES: [&str; 2] = ["alpha", "delta"];
+pub(super) const NODES: [&str; 2] = ["alpha", "delta"];
 
 /// The section of docs/start.md with the commands.
 const SECTION: &str = "## 2. ";
@@ -31,7 +31,7 @@ const INSTEAD: [(&str, &str); 8] = [
 ];
 
 /// An emulated processor may keep a heartbeat waiting for longer than the profile `normal` allows.
-const SLOW: &str = "mkdir /etc/systemd/system/crmd.service.d && \
+pub(super) const SLOW: &str = "mkdir /etc/systemd/system/crmd.service.d && \
     printf '[Service]\\nExecStartPre=sed -i /^profile:/s/normal/wan/ /etc/crm/node.yaml\\n' \
     >/etc/systemd/system/crmd.service.d/slow.conf";
 

@@ -2,12 +2,14 @@
 # systemd.sh DIR: makes DIR/systemd.img from DIR/root, the minimal Debian of the other tests. It adds
 # systemd as init, and what an administrator installs before crm. The package itself is not in it.
 # The image has a root shell on the serial console. Its address and name are on the kernel's command
-# line.
+# line. `systemd.sh DIR pacemaker` makes pacemaker.img, which also has the old cluster programs.
 set -euo pipefail
 cd "$1"
 export DEBIAN_FRONTEND=noninteractive LC_ALL=C
 tree=systemd-root
 packages="systemd-sysv dbus udev nfs-kernel-server resource-agents lvm2 tgt"
+name=${2:-systemd}
+[ "$name" = systemd ] || packages="$packages pacemaker pacemaker-cli-utils corosync openssh-server"
 rm -rf $tree
 cp -a root $tree
 rm -f $tree/usr/sbin/crm
@@ -18,8 +20,15 @@ chroot $tree apt-get -q update
 # shellcheck disable=SC2086
 chroot $tree apt-get -q -y -o Dpkg::Options::=--force-unsafe-io install \
     --no-install-recommends $packages
-# The kernel module of DRBD only makes the boot longer.
-chroot $tree apt-get -q -y purge drbd-utils
+if [ "$name" = systemd ]; then
+    # The kernel module of DRBD only makes the boot longer.
+    chroot $tree apt-get -q -y purge drbd-utils
+else
+    chroot $tree systemctl -q disable pacemaker corosync ssh nfs-server
+    # All machines come from this image, so they have one key for root and one for the host.
+    chroot $tree sh -ec 'mkdir -p /root/.ssh; cd /root/.ssh; ssh-keygen -qt ed25519 -N "" -f id_ed25519
+        cp id_ed25519.pub authorized_keys; echo "* $(cat /etc/ssh/ssh_host_ed25519_key.pub)" >known_hosts'
+fi
 chroot $tree apt-get clean
 rm $tree/usr/sbin/policy-rc.d
 
@@ -66,7 +75,7 @@ chroot $tree systemctl -q disable tgt.service lvm2-monitor.service
 # Other shells, and work that a test does not wait for.
 chroot $tree systemctl -q mask serial-getty@ttyS0.service getty@tty1.service apt-daily.timer \
     apt-daily-upgrade.timer e2scrub_all.timer e2scrub_reap.service fstrim.timer dpkg-db-backup.timer logd.service
-rm -f systemd.img
-truncate -s 2G systemd.img
-mkfs.ext4 -q -F -E lazy_itable_init=0 -d $tree systemd.img
+rm -f "$name.img"
+truncate -s 2G "$name.img"
+mkfs.ext4 -q -F -E lazy_itable_init=0 -d $tree "$name.img"
 rm -rf $tree
