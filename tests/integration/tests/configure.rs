@@ -99,27 +99,31 @@ fn bad_input_is_refused_with_its_place_and_nothing_is_committed() -> Result<()> 
     Ok(())
 }
 
-/// A first session starts, a second one commits a change, then the first one tries to commit.
+/// A first session starts, a second one commits the primitive `$0`, then the first one commits
+/// `$1`.
 const BOTH: &str = r#"
 coproc MINE { crm configure 2>&1; echo code $?; }
-printf 'primitive mine Dummy\nshow\n' >&"${MINE[1]}"
+printf 'primitive %s Dummy description=mine\nshow\n' $1 >&"${MINE[1]}"
 until [[ $line == *mine* ]]; do read -r line <&"${MINE[0]}" || exit; done
-crm configure primitive theirs Dummy >&2
+crm configure primitive $0 Dummy description=theirs >&2
 echo commit >&"${MINE[1]}"
 eval "exec ${MINE[1]}>&-"
 cat <&"${MINE[0]}"
 "#;
 
 #[test]
-fn a_commit_made_from_an_outdated_version_is_refused_with_the_difference() -> Result<()> {
+fn an_outdated_commit_is_merged_unless_both_changed_one_object() -> Result<()> {
     let Some(stage) = formed("outdated")? else { return Ok(()) };
     cluster::configure(&stage.lab, "primitive first Dummy\ncommit\nquit\n")?;
-    let said = node::exec(&stage.lab, "alpha", &["bash", "-c", BOTH])?;
+    let said = node::exec(&stage.lab, "alpha", &["bash", "-c", BOTH, "same", "same"])?;
     say(&said);
     ensure!(!said.contains("code 0"), "the outdated commit went through:\n{said}");
     ensure!(said.contains("theirs"), "the difference is not shown:\n{said}");
     let shown = node::exec(&stage.lab, "alpha", &["crm", "configure", "show"])?;
-    ensure!(shown.contains("primitive theirs") && !shown.contains("primitive mine"), "{shown}");
+    ensure!(shown.contains("theirs") && !shown.contains("mine"), "{shown}");
+    let said = node::exec(&stage.lab, "alpha", &["bash", "-c", BOTH, "one", "other"])?;
+    let shown = crm(&stage, "configure show")?;
+    ensure!(shown.contains("primitive one") && shown.contains("primitive other"), "{said}{shown}");
     let Reply::Cib { version, cib } = node::call(&stage.lab, "alpha", &Request::Cib)? else {
         bail!("crmd does not tell its CIB");
     };
