@@ -3,8 +3,9 @@
 use crate::args::FileFormat;
 use crate::decode::{name_of, read_text};
 use crate::fail::Fail;
+use crate::foreign;
 use crate::shell::Shell;
-use crate::{foreign, xml_file};
+use crate::xml_file;
 use crm_core::check::{self, AgentCatalog, AgentInfo, Diagnostic, Severity, Spans};
 use crm_core::cib::{AgentName, Cib, Constraint, Node, Notation, Resource};
 use crm_core::temporary;

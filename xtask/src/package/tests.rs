@@ -38,6 +38,7 @@ fn the_package_has_these_files_with_these_modes() {
         format!("{unit}/crm-drain.service"),
         format!("{unit}/crm-remote.service"),
         format!("{unit}/crmd.service"),
+        "-rw-r--r-- root/root ./usr/share/ansible/plugins/modules/crm_config.py".to_owned(),
         "-rw-r--r-- root/root ./usr/share/bash-completion/completions/crm.bash".to_owned(),
         "-rw-r--r-- root/root ./usr/share/doc/crm/copyright".to_owned(),
         "-rw-r--r-- root/root ./usr/share/fish/vendor_completions.d/crm.fish".to_owned(),

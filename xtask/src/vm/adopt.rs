@@ -35,7 +35,7 @@ pub(super) fn run(play: &mut Play) -> Result<(), String> {
         "sleep 60; crmx status --check && ! systemctl is-active pacemaker corosync",
     )?;
     let (here, _) = places(play)?;
-    play.tell(here, "crmx volume verify r0 --wait")?;
+    play.tell(here, "crmx volume verify r0 --wait --timeout 10m")?;
     timed(play, "move by crm", "alpha", "crmx resource move share")?;
     timed(play, "hand-back", "alpha", "crmx adopt hand-back --yes")?;
     play.until("alpha", UP_TO_DATE)?;
