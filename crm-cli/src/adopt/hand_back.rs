@@ -114,6 +114,8 @@ fn carry_out(
         };
         replica_reports::until(shell, STEP_MS, |status| (!used(status)).then_some(()))?
             .ok_or_else(|| Fail::refused("a node has not released its disk"))?;
+        // crm-blockd has no volume now, but listens on DRBD's port until it ends.
+        old.on_all(|_| "systemctl stop crm-blockd && systemctl start crm-blockd".to_owned())?;
         let fresh = "modprobe drbd && drbdadm down \"$r\" && drbdadm -- --force create-md \"$r\" && drbdadm up \"$r\"";
         old.on_all(|node| record.for_each(|disk| disk.is_on(node), fresh))?;
         let trusted = "drbdadm primary --force \"$r\" && drbdadm secondary \"$r\"";
@@ -130,7 +132,8 @@ fn carry_out(
     old.on_all(|node| {
         format!("for unit in{}; do systemctl -q enable $unit || exit; done", record.units[node])
     })?;
-    old.settle()
+    old.settle()?;
+    until(std::time::Duration::from_secs(60), || old.connected(record))
 }
 
 /// Gives Pacemaker the node attributes and the values that agents have set since the takeover.

@@ -148,6 +148,19 @@ impl Old {
         self.on(here.map_or(&disk.source, |(node, _)| node), &script)
     }
 
+    /// Checks that DRBD reaches its second disk.
+    pub(super) fn connected(&self, record: &Record) -> Result<(), Fail> {
+        for disk in &record.disks {
+            if self.ask_drbd(record, disk, "dstate")?.contains("DUnknown") {
+                return Err(Fail::refused(format!(
+                    "DRBD does not replicate {}: see `dmesg`, and run `drbdadm adjust all` on each node",
+                    disk.resource
+                )));
+            }
+        }
+        Ok(())
+    }
+
     /// Checks that DRBD shows no primary.
     pub(super) fn demoted(&self, record: &Record) -> Result<(), Fail> {
         for disk in &record.disks {
