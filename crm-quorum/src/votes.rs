@@ -394,7 +394,11 @@ impl Quorum {
             let binds = |b: &&Ballot| b.version > 0 && !b.counted.is_empty();
             all.extend(word.ballots.iter().filter(binds).cloned());
         }
-        self.ballots = all.into_iter().filter(|b| b.version >= over).collect();
+        all.retain(|b| b.version >= over);
+        // None is left if all newer ballots bind nobody. Then this node's own stay in force.
+        if !all.is_empty() {
+            self.ballots = all.into_iter().collect();
+        }
         let raises = |word: &&VoteMessage| word.quorate || self.rules.tracking;
         let totals = |mine: &Ballot| {
             let configured = self.peers.values().filter(raises).flat_map(|w| &w.ballots);
