@@ -4,9 +4,11 @@
 use crate::auth::{self, Call};
 use crate::store::Places;
 use crate::volume::{Volume, WeakVolume};
+use nix::sys::socket::{Shutdown, shutdown};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
+use std::os::fd::AsRawFd;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -28,7 +30,37 @@ pub(crate) struct Peers {
 #[derive(Debug, Default)]
 struct State {
     volumes: BTreeMap<String, WeakVolume>,
-    listeners: BTreeMap<String, ()>,
+    /// By address.
+    listeners: BTreeMap<String, Listener>,
+}
+
+/// A listening socket. Dropping it frees its port.
+#[derive(Debug)]
+struct Listener {
+    socket: TcpListener,
+    /// The names of the volumes that need it.
+    volumes: BTreeSet<String>,
+}
+
+impl Drop for Listener {
+    fn drop(&mut self) {
+        // Closing would not wake the thread that waits for calls.
+        if let Err(error) = shutdown(self.socket.as_raw_fd(), Shutdown::Both) {
+            tracing::warn!(%error, "cannot stop listening");
+        }
+    }
+}
+
+impl State {
+    /// Closes the listeners that only this volume needs, except the one at the address `keep`.
+    fn release(&mut self, volume: &str, keep: Option<&str>) {
+        self.listeners.retain(|address, listener| {
+            if keep != Some(address) {
+                listener.volumes.remove(volume);
+            }
+            !listener.volumes.is_empty()
+        });
+    }
 }
 
 impl Peers {
@@ -54,7 +86,7 @@ impl Peers {
             if replica.node == spec.me {
                 // Also if only a peer is new: with a single replica there was no listener.
                 if spec.replicas.len() > 1 {
-                    self.listen(&replica.address)?;
+                    self.listen(&spec.name, &replica.address)?;
                 }
             } else if which >> index & 1 == 1 && spec.me < replica.node {
                 let peer = u8::try_from(index).map_err(io::Error::other)?;
@@ -66,19 +98,25 @@ impl Peers {
         Ok(())
     }
 
-    /// Ends the connection attempts of a volume that is down.
+    /// Ends the connection attempts of a volume that is down, and frees its port.
     pub(crate) fn leave(&self, volume: &str) {
-        self.lock().volumes.remove(volume);
+        let mut state = self.lock();
+        state.volumes.remove(volume);
+        state.release(volume, None);
         self.changed.notify_all();
     }
 
-    fn listen(self: &Arc<Self>, address: &str) -> io::Result<()> {
-        if self.lock().listeners.contains_key(address) {
+    fn listen(self: &Arc<Self>, volume: &str, address: &str) -> io::Result<()> {
+        let mut state = self.lock();
+        state.release(volume, Some(address));
+        if let Some(listener) = state.listeners.get_mut(address) {
+            listener.volumes.insert(volume.to_owned());
             return Ok(());
         }
         let listener = TcpListener::bind(address)
             .map_err(|e| io::Error::new(e.kind(), format!("listen on {address}: {e}")))?;
-        self.lock().listeners.insert(address.to_owned(), ());
+        let kept = Listener { socket: listener.try_clone()?, volumes: [volume.to_owned()].into() };
+        state.listeners.insert(address.to_owned(), kept);
         let peers = Arc::clone(self);
         std::thread::spawn(move || {
             for socket in listener.incoming() {
@@ -87,6 +125,8 @@ impl Peers {
                         let peers = Arc::clone(&peers);
                         std::thread::spawn(move || peers.answer(socket));
                     }
+                    // It has been shut down.
+                    Err(error) if error.kind() == io::ErrorKind::InvalidInput => return,
                     Err(error) => tracing::warn!(%error, "a call could not be taken"),
                 }
             }

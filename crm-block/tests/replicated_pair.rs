@@ -46,7 +46,8 @@ fn able() -> bool {
     able
 }
 
-const TESTS: [common::Test; 2] = [
+const TESTS: [common::Test; 3] = [
+    ("a_port_is_free_when_its_last_volume_is_down", a_port_is_free_when_its_last_volume_is_down),
     (
         "a_mounted_volume_outlives_its_keeper_and_a_request_to_end",
         a_mounted_volume_outlives_its_keeper_and_a_request_to_end,
@@ -397,5 +398,27 @@ fn small_sectors_are_written_one_by_one_and_survive_a_resync() {
     let wanted: Vec<u8> = (0..240).flat_map(|sector| [sector; 512]).collect();
     for disk in ["alpha.img", "beta.img"] {
         assert!(fs::read(dir.path().join(disk)).unwrap().starts_with(&wanted), "{disk}");
+    }
+}
+
+fn a_port_is_free_when_its_last_volume_is_down() {
+    let dir = tempfile::tempdir_in("/var/tmp").unwrap();
+    let spec = specs(dir.path(), &format!("{}/dev", dir.path().display())).remove(1);
+    let is_free = || std::net::TcpListener::bind(&spec.replicas[1].address).is_ok();
+    let daemon = Daemon::start(&dir.path().join("b"));
+    let names = ["v", "w"];
+    for name in names {
+        let mut spec = VolumeSpec { name: name.into(), ..spec.clone() };
+        spec.device += name;
+        spec.replicas[1].disk += name;
+        daemon.must(&Request::Define(spec));
+    }
+    for _ in 0..2 {
+        names.iter().for_each(|name| daemon.must(&Request::Up { volume: (*name).into() }));
+        for name in names {
+            assert!(!is_free(), "{name} needs the port");
+            daemon.must(&Request::Down { volume: name.into() });
+        }
+        assert!(is_free());
     }
 }
