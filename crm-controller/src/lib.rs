@@ -635,7 +635,7 @@ impl Controller {
             }
             return;
         };
-        self.own.status = self.with_pending(&self.me, logged);
+        self.own.adopt(self.with_pending(&self.me, logged), &self.state.cib);
     }
 
     /// Returns the status of a node in the log, with the proposals that are not settled yet.

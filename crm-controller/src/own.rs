@@ -3,9 +3,9 @@
 //! connected to this one run in the same way.
 
 use super::{Controller, Effect};
-use crm_core::cib::Role;
+use crm_core::cib::{Cib, Role};
 use crm_core::reload;
-use crm_core::status::{ExecStatus, NodeStatus, OpResult, Token, rc};
+use crm_core::status::{ExecStatus, NodeStatus, OpResult, Token, rc, split_key};
 use crm_core::store::Command;
 use crm_policy::plan::{ActionKind, OpSpec};
 use std::collections::BTreeMap;
@@ -100,6 +100,16 @@ impl Own {
     /// Ends all recurring monitors.
     pub(super) fn end_monitors(&mut self) {
         self.monitors.clear();
+    }
+
+    /// Takes the status from the log. A cleanup of a deleted resource ends its monitors, because
+    /// no plan knows them any more.
+    pub(super) fn adopt(&mut self, status: NodeStatus, cib: &Cib) {
+        let old = std::mem::replace(&mut self.status, status);
+        self.monitors.retain(|(id, _), monitor| {
+            let cleaned = old.resources.contains_key(id) && !self.status.resources.contains_key(id);
+            !cleaned || !monitor.tokens.is_empty() || cib.primitive(split_key(id).0).is_some()
+        });
     }
 
     /// Drops all operations, because their results can no longer arrive.

@@ -7,6 +7,7 @@ use crm_controller::Event;
 use crm_core::check::AgentMetadata;
 use crm_core::plan::ActionKind;
 use crm_core::status::Token;
+use crm_core::store::Command;
 use stage::Actor;
 
 const AGENT: &str = "<resource-agent><parameter name='ip'/><parameter name='label' reloadable='1'/>\
@@ -100,4 +101,18 @@ fn a_timeout_of_zero_means_the_default() {
     alpha.commit(|cib| cib.op_defaults.set("timeout", "0"));
     change(&mut alpha, "ip");
     assert_eq!(given(&alpha, "start", "CRM_meta_timeout"), "20000");
+}
+
+#[test]
+fn a_resource_that_is_deleted_in_maintenance_and_cleaned_up_is_left_alone() {
+    let mut alpha = running(3);
+    alpha.commit(|cib| {
+        cib.resources.clear();
+        cib.properties.set("maintenance-mode", "true");
+    });
+    alpha.passes(2_000);
+    alpha.applies(Command::Cleanup { resource: Some("vip".to_owned()), node: None });
+    alpha.calls.clear();
+    alpha.passes(5_000);
+    assert_eq!(alpha.calls, []);
 }

@@ -147,7 +147,12 @@ impl Actor {
 
     /// Writes the status of another node to the log.
     pub(crate) fn knows(&mut self, node: &str, status: NodeStatus) {
-        self.state.apply(Command::SyncNode { node: node.to_owned(), status: Box::new(status) });
+        self.applies(Command::SyncNode { node: node.to_owned(), status: Box::new(status) });
+    }
+
+    /// Writes a command to the log.
+    pub(crate) fn applies(&mut self, command: Command) {
+        self.state.apply(command);
         self.happens(Event::State(Arc::new(self.state.clone())));
     }
 
@@ -168,8 +173,7 @@ impl Actor {
         let (by, reason) = (String::new(), String::new());
         let until_ms = self.now + 3_600_000;
         let disarmed = disarm.then_some(Disarmed { until_ms, since_ms: self.now, by, reason });
-        self.state.apply(Command::Disarm { disarmed });
-        self.happens(Event::State(Arc::new(self.state.clone())));
+        self.applies(Command::Disarm { disarmed });
     }
 
     /// Sets a cluster property.
@@ -183,8 +187,7 @@ impl Actor {
         change(&mut cib);
         let (base, author, message) = (self.state.version, String::new(), String::new());
         let cib = Box::new(cib);
-        self.state.apply(Command::CommitCib { base, cib, author, message, when_ms: 0 });
-        self.happens(Event::State(Arc::new(self.state.clone())));
+        self.applies(Command::CommitCib { base, cib, author, message, when_ms: 0 });
     }
 
     pub(crate) const fn now(&self) -> u64 {
