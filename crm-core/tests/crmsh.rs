@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
 
-/// A range of dates with one end.
-const MORE: &str = r"date in (start|end)=";
+/// A range of dates with one end, and braces in a quoted value.
+const MORE: &str = r#"date in (start|end)=|"two \w+\{\w+\} words""#;
 
 /// Returns crmsh's answer to each text.
 #[expect(clippy::unwrap_in_result, reason = "`None` means skipped, not failed")]
@@ -76,12 +76,11 @@ fn texts(count: u64, wrong: bool) -> Vec<String> {
 fn report(wrong: &[String]) {
     let mut short: Vec<&str> = wrong.iter().map(String::as_str).collect();
     short.sort_by_key(|text| text.len());
-    short.dedup_by_key(|text| text.len() / 8);
     assert!(
         wrong.is_empty(),
         "{} differ:\n{}",
         wrong.len(),
-        short[..short.len().min(14)].join("\n")
+        short[..short.len().min(40)].join("\n")
     );
 }
 
@@ -99,6 +98,10 @@ fn right(count: u64) {
         else {
             continue;
         };
+        // docs/reference/compat.md names this refusal.
+        if ours.contains("has levels twice") {
+            continue;
+        }
         compared += 1;
         let stored = crm_core::xml::load(xml)
             .map_or_else(|wrong| wrong[0].to_string(), |loaded| show(&loaded.cib));

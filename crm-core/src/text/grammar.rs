@@ -146,7 +146,7 @@ pub const STATEMENTS: &[Syntax] = &[
     ),
     syntax(
         "volume",
-        "+ NAME size=SIZE replica=NODE:PATH { replica=NODE:PATH } [ device=PATH ] [ port=NUMBER ]",
+        "+ NAME size=SIZE replica=NODE:PATH { replica=NODE:PATH } [ device=PATH ] [ port=NUMBER ] [ small-sectors=BOOL ]",
         "Define a replicated volume",
         edits::volume,
     ),

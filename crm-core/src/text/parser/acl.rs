@@ -11,7 +11,7 @@ pub(in crate::text) fn acl(cursor: &mut Cursor<'_>, kind: AclKind) -> Parsed<Sta
     let token = cursor.word("a name")?;
     if kind == AclKind::Role
         || !token.text.starts_with(char::is_alphanumeric)
-        || token.text.contains('=')
+        || token.text.contains(['=', ':'])
     {
         super::check_id(&token.text, token)?;
     }

@@ -41,6 +41,9 @@ pub(in crate::text) fn bundle(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> 
         let word = token.text.to_ascii_lowercase();
         cursor.notation.section(&word);
         if let Some(engine) = Engine::ALL.into_iter().find(|e| e.name() == word) {
+            if container.is_some() {
+                return Err(unexpected(token, "one of `docker`, `podman` and `rkt`, once"));
+            }
             let attrs = section(cursor, &id, engine.name())?;
             container = Some(Container { engine, attrs });
         } else if let Some(text) = token.text.strip_prefix("description=") {
@@ -88,6 +91,9 @@ fn part(
     let taken: Vec<_> = ports.chain(out.bundle.storage.iter().map(|mapping| &mapping.id)).collect();
     let number = (0..).find(|n| !taken.contains(&&format!("{id}-{n}"))).unwrap_or_default();
     match word {
+        "network" if out.bundle.network.as_ref().is_some_and(|n| !n.attrs.pairs.is_empty()) => {
+            return Err(unexpected(token, "all values of the network after one `network`"));
+        }
         "network" => {
             let attrs = section(cursor, &id, "network")?;
             out.bundle.network.get_or_insert_default().attrs = attrs;

@@ -67,6 +67,11 @@ fn settings(cursor: &mut Cursor<'_>, what: &str) -> Parsed<(Box<Primitive>, bool
     let mut written = Vec::new();
     loop {
         out.description = cursor.value("description=").or(out.description);
+        // Only the first section may lack its keyword.
+        let nameless = cursor.peek().filter(|token| !ENDS.iter().any(|end| token.is(end)));
+        if let Some(token) = nameless.filter(|_| !written.is_empty()) {
+            return Err(super::none_of(token, &ENDS[..5]));
+        }
         let Some(part) = next_section(cursor, &ENDS[..5])? else { break };
         let section = Section { object: &id, part, ends: ENDS };
         match part {

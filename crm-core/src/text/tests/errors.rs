@@ -205,3 +205,15 @@ fn a_value_that_an_option_of_quorum_does_not_take_is_shown() {
     );
     assert_eq!(found("property wait_for_all=1 auto_tie_breaker_node=\"alpha delta\"\n"), [""; 0]);
 }
+
+#[test]
+fn a_repeated_part_is_not_taken_for_something_else() {
+    for (text, column) in [
+        ("bundle b docker image=a podman image=b", 25),
+        ("bundle b docker image=a network control-port=1 network add-host=no", 48),
+        ("primitive p Dummy operations $id-ref=a $id-ref=b", 40),
+        ("user role:a role:b", 6),
+    ] {
+        assert_eq!(wrong(text).first().map(|d| d.column), Some(column), "{text}");
+    }
+}
