@@ -86,3 +86,26 @@ fn files_are_read_as_people_save_them() {
         "{said}"
     );
 }
+
+#[test]
+fn the_style_of_pacemaker_has_its_causes_and_notes() {
+    let shown = sh(r##"crm convert --to xml >$T/cold <<END
+            node 1: alpha
+            node 2: delta attributes "#health-disk=red"
+            primitive base Dummy op monitor interval=10s
+            primitive top Dummy
+            primitive off Dummy meta target-role=Stopped
+            primitive late Dummy
+            order first Mandatory: base top
+            order second Mandatory: off late
+            property stonith-enabled=false no-quorum-policy=ignore node-health-strategy=migrate-on-red
+END
+        crm_simulate -x $T/cold -u alpha -u delta -S -O $T/warm >/dev/null
+        f="-x $T/warm -S -i base_monitor_10000@alpha=7"
+        notes() { grep -E 'due to|disabled|health' | tr -s ' \t' ' '; }
+        crm_simulate $f | notes >$T/theirs
+        crm simulate $f --style pacemaker | notes | diff $T/theirs -; cat $T/theirs"##);
+    for words in ["required base start", "unrunnable off start", "1 of 4", "health is RED"] {
+        assert!(shown.contains(words), "{shown}");
+    }
+}

@@ -12,7 +12,7 @@ use std::fmt::Write as _;
 /// Returns all sections.
 pub(super) fn render(told: &SimulationReport<'_>, scores: bool) -> String {
     let run = told.run;
-    let mut out = String::from("Current cluster status:\n");
+    let mut out = heading(&run.before);
     if told.assumed.is_empty() {
         status(&mut out, &run.before);
     } else {
@@ -36,16 +36,47 @@ pub(super) fn render(told: &SimulationReport<'_>, scores: bool) -> String {
 
 /// Returns the same for a simulation without assumptions and scores.
 pub(super) fn render_run(run: &Run) -> String {
-    let mut out = String::from("Current cluster status:\n");
+    let mut out = heading(&run.before);
     status(&mut out, &run.before);
     decided(&mut out, run);
     out
 }
 
+/// Returns the lines before the first status.
+fn heading(picture: &Picture) -> String {
+    let all: Vec<_> = picture.resources.iter().flat_map(RscPicture::leaves).collect();
+    let count =
+        |test: fn(&RscPicture) -> bool| all.iter().filter(|r| !r.removed && test(r)).count();
+    let counts = match (count(|r| r.disabled), count(|r| r.blocked)) {
+        (0, 0) => String::new(),
+        (disabled, blocked) => format!(
+            "{disabled} of {} resource instances DISABLED and {blocked} BLOCKED from further \
+             action due to failure\n\n",
+            count(|_| true)
+        ),
+    };
+    let banner = "\n              *** Resource management is DISABLED ***\n  \
+        The cluster will not attempt to start, stop or recover services\n\n";
+    format!("{}{counts}Current cluster status:\n", if picture.maintenance { banner } else { "" })
+}
+
+/// Returns the notes behind a resource: those of `own` that hold, and how it is managed.
+fn notes(r: &RscPicture, own: &[(bool, &str)]) -> String {
+    let common = [
+        (r.disabled, "disabled"),
+        (r.blocked && r.children.is_empty(), "blocked"),
+        (r.maintenance, "maintenance"),
+        (!r.managed && !r.maintenance && !r.blocked, "unmanaged"),
+        (r.failure_ignored, "failure ignored"),
+    ];
+    let words: Vec<_> = own.iter().chain(&common).filter(|n| n.0).map(|n| n.1).collect();
+    if words.is_empty() { String::new() } else { format!(" ({})", words.join(", ")) }
+}
+
 /// Adds the plan and the status after it.
 fn decided(out: &mut String, run: &Run) {
     out.push_str("\nTransition Summary:\n");
-    out.push_str(&super::summary::columns(&run.plan));
+    out.push_str(&super::summary::columns(run));
     let Some(end) = &run.end else { return };
     out.push_str("\nExecuting Cluster Transition:\n");
     for index in &end.executed {
@@ -149,7 +180,10 @@ fn words(picture: &Picture, node: &NodePicture) -> Option<String> {
     } else if node.maintenance {
         if node.online { "maintenance" } else { "OFFLINE (maintenance)" }
     } else {
-        return None;
+        return node
+            .health
+            .filter(|_| node.online)
+            .map(|colour| format!("online (health is {colour})"));
     };
     Some(text.to_owned())
 }
@@ -161,12 +195,7 @@ fn show(out: &mut String, picture: &Picture, r: &RscPicture, indent: usize) {
             let _infallible = writeln!(out, "{pad}* {}\t({agent}):\t {}", r.label, state(r));
         }
         Made::Group => {
-            let _infallible = writeln!(
-                out,
-                "{pad}* Resource Group: {}{}:",
-                r.label,
-                if r.managed { "" } else { " (unmanaged)" }
-            );
+            let _infallible = writeln!(out, "{pad}* Resource Group: {}{}:", r.label, notes(r, &[]));
             for member in &r.children {
                 show(out, picture, member, indent + 2);
             }
@@ -174,25 +203,14 @@ fn show(out: &mut String, picture: &Picture, r: &RscPicture, indent: usize) {
         Made::Bundle { unique, image } => {
             let word =
                 if r.children.len() == 1 { "Container bundle" } else { "Container bundle set" };
-            let unique = if *unique { " (unique)" } else { "" };
-            let managed = if r.managed { "" } else { " (unmanaged)" };
-            let _infallible =
-                writeln!(out, "{pad}* {word}: {} [{image}]{unique}{managed}:", r.label);
+            let notes = notes(r, &[(*unique, "unique")]);
+            let _infallible = writeln!(out, "{pad}* {word}: {} [{image}]{notes}:", r.label);
             for replica in &r.children {
                 show(out, picture, replica, indent + 2);
             }
         }
         Made::Clone { promotable, unique, of } => {
-            let mut notes = Vec::new();
-            if *promotable {
-                notes.push("promotable");
-            }
-            if *unique {
-                notes.push("unique");
-            }
-            notes.extend((!r.managed).then_some("unmanaged"));
-            let notes =
-                if notes.is_empty() { String::new() } else { format!(" ({})", notes.join(", ")) };
+            let notes = notes(r, &[(*promotable, "promotable"), (*unique, "unique")]);
             let _infallible = writeln!(out, "{pad}* Clone Set: {} [{of}]{notes}:", r.label);
             instances(out, picture, r, (*promotable, *unique), indent + 2);
         }
@@ -238,9 +256,15 @@ fn instances(
             .children
             .iter()
             .any(|c| !c.removed && !picture.nodes.iter().any(|n| runs(c, &n.name)));
-    let stopped =
-        picture.nodes.iter().map(|n| n.name.as_str()).filter(|n| idle && !runs(clone, n)).collect();
-    for (word, mut nodes) in [("Promoted", promoted), (usual, started), ("Stopped", stopped)] {
+    let stopped = picture
+        .nodes
+        .iter()
+        .filter(|n| n.place != NodePlace::Guest)
+        .map(|n| n.name.as_str())
+        .filter(|n| idle && !runs(clone, n))
+        .collect();
+    let off = if clone.disabled { "Stopped (disabled)" } else { "Stopped" };
+    for (word, mut nodes) in [("Promoted", promoted), (usual, started), (off, stopped)] {
         if !nodes.is_empty() {
             nodes.sort_unstable();
             let _infallible = writeln!(out, "{pad}* {word}: [ {} ]", nodes.join(" "));
@@ -287,19 +311,7 @@ fn state(r: &RscPicture) -> String {
     if let Some(node) = node {
         let _infallible = write!(text, " {node}");
     }
-    let mut notes = Vec::new();
-    if r.unclean {
-        notes.push("UNCLEAN");
-    }
-    if r.blocked {
-        notes.push("blocked");
-    }
-    if !r.managed {
-        notes.push("unmanaged");
-    }
-    if !notes.is_empty() {
-        let _infallible = write!(text, " ({})", notes.join(", "));
-    }
+    text += &notes(r, &[(r.unclean, "UNCLEAN")]);
     if r.active.len() > 1 {
         let nodes: Vec<&str> = r.active.iter().map(|(n, _)| n.as_str()).collect();
         let _infallible = write!(text, " [ {} ]", nodes.join(" "));

@@ -1,25 +1,31 @@
 //! Lays out the summary of a plan as `crm_simulate` does: in columns, with the causes.
 
-use crm_core::plan::Plan;
-use std::collections::BTreeMap;
+use crm_core::status::split_key;
+use crm_policy::simulate::Run;
+use std::collections::BTreeSet;
 
-/// Pacemaker's words for our causes, by the verb of the line.
-const CAUSES: [(&str, &str, &str); 2] =
-    [("Stop", "no-quorum", "no quorum"), ("Restart", "changed", "resource definition change")];
-
-pub(super) fn columns(plan: &Plan) -> String {
-    let mut causes = BTreeMap::new();
-    for nowhere in plan.placements.iter().filter(|p| p.node.is_none() && !p.now.is_empty()) {
-        causes.insert(("Stop", nowhere.instance.resource.as_str()), "node availability");
-    }
-    for (verb, code, words) in CAUSES {
-        causes.extend(
-            plan.reasons
-                .iter()
-                .filter(|r| r.code == code)
-                .map(|r| ((verb, r.resource.as_str()), words)),
-        );
-    }
+pub(super) fn columns(run: &Run) -> String {
+    let plan = &run.plan;
+    let nowhere = plan.placements.iter().filter(|p| p.node.is_none());
+    let nowhere: BTreeSet<_> =
+        nowhere.map(|p| (&*p.instance.resource, p.instance.number)).collect();
+    let reasons: BTreeSet<_> = plan.reasons.iter().map(|r| (&*r.resource, &*r.code)).collect();
+    let cause = |verb: &str, name: &str| {
+        let (id, number) = split_key(name);
+        let has = |code| reasons.contains(&(id, code));
+        let of = |op| run.causes.get(&(name.to_owned(), op)).map(String::as_str);
+        match verb {
+            "Stop" if nowhere.contains(&(id, number.unwrap_or(0))) => Some("node availability"),
+            "Stop" | "Start" | "Promote" if has("no-quorum") => Some("no quorum"),
+            "Restart" if has("changed") => Some("resource definition change"),
+            "Stop" => of("start").or_else(|| of("stop")),
+            "Start" | "Restart" => of("start"),
+            "Move" | "Recover" => of("stop"),
+            "Promote" => of("promote"),
+            "Demote" => of("demote"),
+            _ => None,
+        }
+    };
     // As there, a column grows with the longest entry so far.
     let (mut out, mut names, mut places) = (String::new(), 5, 5);
     for line in &plan.summary {
@@ -29,7 +35,7 @@ pub(super) fn columns(plan: &Plan) -> String {
         };
         names = if name.len() > names { name.len() + 2 } else { names };
         places = places.max(place.len());
-        let note = match (causes.get(&(verb, name.split(':').next().unwrap_or(name))), note) {
+        let note = match (cause(verb, name), note) {
             (Some(cause), "") => format!("  due to {cause}"),
             (Some(cause), "blocked") => format!("  due to {cause} (blocked)"),
             (_, "") => String::new(),

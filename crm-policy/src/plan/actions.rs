@@ -274,6 +274,19 @@ pub(super) enum Needs {
     Fencing,
 }
 
+/// Why an action has changed.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Cause {
+    /// That action is needed.
+    Needed(ActIx),
+    /// That action is impossible.
+    Impossible(ActIx),
+    /// That action is not part of a live migration.
+    Unmigratable(ActIx),
+    /// It must run with that resource, which cannot start.
+    Colocated(RscIx),
+}
+
 /// An action.
 #[derive(Debug)]
 pub(super) struct Act {
@@ -284,6 +297,7 @@ pub(super) struct Act {
     /// Name of an action that belongs to no resource.
     pub(super) name: String,
     pub(super) flags: Flags,
+    pub(super) cause: Option<Cause>,
     pub(super) needs: Needs,
     /// Number of inputs that must be possible, and the number that are.
     pub(super) enough: u32,
@@ -365,6 +379,7 @@ impl Table {
             node: None,
             name: String::new(),
             flags: Flags::of(optional),
+            cause: None,
             needs: Needs::Nothing,
             enough: 0,
             found: 0,

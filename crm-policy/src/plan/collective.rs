@@ -2,7 +2,7 @@
 //! the effect of edges on to the members.
 
 use super::Rule;
-use super::actions::{ActIx, Flag, Flags, Stage, Task};
+use super::actions::{ActIx, Cause, Flag, Flags, Stage, Task};
 use super::model::{Kind, Model, NodeIx, RscIx};
 use super::order::Link;
 use super::spread::{Changed, Meaning, Spread};
@@ -334,6 +334,7 @@ fn mark_blocked(spread: &mut Spread<'_, '_>, r: RscIx, task: Task, by: RscIx) {
         }
         spread.table.clear(act, Flag::RUNNABLE);
         let node = spread.table.acts[act].node;
+        spread.table.acts[act].cause = Some(Cause::Colocated(by));
         let text = format!("follows {}, which is not going to be there", spread.model.rscs[by].id);
         spread.model.because(r, node, "colocation", text);
         block_dependents(spread, act);

@@ -52,16 +52,25 @@ fn colours(model: &Model<'_>) -> Option<Colours> {
     }
 }
 
-fn health(model: &Model<'_>, node: NodeIx, colours: &Colours) -> Option<Score> {
+/// Returns the values of a node's health attributes.
+fn values<'m>(model: &'m Model<'_>, node: NodeIx) -> impl Iterator<Item = &'m str> {
     let n = &model.nodes[node];
     let transient = n.transient.into_iter().flatten().map(|(k, v)| (k.as_str(), v.as_str()));
     let permanent = n.permanent.into_iter().flat_map(|p| &p.pairs);
     let permanent = permanent.filter_map(|p| Some((p.name.as_str(), p.value.as_deref()?)));
+    transient.chain(permanent).filter(|(name, _)| name.starts_with("#health")).map(|pair| pair.1)
+}
+
+/// Returns the worst colour of a node that is not healthy.
+pub(super) fn worst(model: &Model<'_>, node: NodeIx) -> Option<&'static str> {
+    colours(model)?;
+    let has = |colour: &&str| values(model, node).any(|value| value.eq_ignore_ascii_case(colour));
+    ["RED", "YELLOW"].into_iter().find(has)
+}
+
+fn health(model: &Model<'_>, node: NodeIx, colours: &Colours) -> Option<Score> {
     let mut sum = None;
-    for (name, value) in transient.chain(permanent) {
-        if !name.starts_with("#health") {
-            continue;
-        }
+    for value in values(model, node) {
         let score = match value.to_ascii_lowercase().as_str() {
             "red" => colours.red,
             "yellow" => colours.yellow,

@@ -20,6 +20,7 @@ mod assign;
 mod bundle_order;
 mod bundled;
 mod capacity;
+mod cause;
 mod change;
 mod collective;
 mod colocate;
@@ -82,7 +83,7 @@ pub use crm_core::status::NodeView;
 pub use picture::{Made, NodePicture, NodePlace, Picture, RscPicture, picture};
 pub use records::digest_of;
 pub use rules::{Rule, RuleSet};
-pub use types::{Explained, Input, Recorded, ScorePhase, ScoreRow};
+pub use types::{Causes, Explained, Input, Recorded, ScorePhase, ScoreRow};
 
 use crm_core::cib::Cib;
 use crm_core::status::Status;
@@ -168,6 +169,7 @@ fn make(input: &Input<'_>, mut model: Model<'_>) -> Explained {
     spread::settle(&mut model, &mut table);
     graph::break_exchanges(&model, &mut table);
     let summary = summary::lines(&model, &table);
+    let causes = cause::all(&model, &table);
     notify::tell(&mut model, &mut table);
     graph::merge(&mut table);
     let vacated = reach::give_up(&mut model, &table);
@@ -179,7 +181,11 @@ fn make(input: &Input<'_>, mut model: Model<'_>) -> Explained {
     reasons.sort_by(|a, b| key(a).cmp(&key(b)));
     reasons.dedup();
     let scores = model.trace.unwrap_or_default();
-    Explained { plan: Plan { actions, placements, reasons, summary, fences, vacated }, scores }
+    Explained {
+        plan: Plan { actions, placements, reasons, summary, fences, vacated },
+        scores,
+        causes,
+    }
 }
 
 fn key(reason: &Reason) -> (&str, Option<&str>, &str, &str) {

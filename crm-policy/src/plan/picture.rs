@@ -11,6 +11,8 @@ pub struct Picture {
     pub nodes: Vec<NodePicture>,
     /// Top-level resources in document order, then those that are no longer configured.
     pub resources: Vec<RscPicture>,
+    /// The whole cluster is in maintenance.
+    pub maintenance: bool,
 }
 
 /// A node.
@@ -31,6 +33,8 @@ pub struct NodePicture {
     pub maintenance: bool,
     /// How it belongs to the cluster.
     pub place: NodePlace,
+    /// `RED` or `YELLOW`, if it is not healthy.
+    pub health: Option<&'static str>,
 }
 
 /// How a node belongs to the cluster.
@@ -91,6 +95,12 @@ pub struct RscPicture {
     pub blocked: bool,
     /// It is managed: actions on it are allowed.
     pub managed: bool,
+    /// It is in maintenance.
+    pub maintenance: bool,
+    /// Its `target-role` is Stopped.
+    pub disabled: bool,
+    /// A failure was ignored (`on-fail=ignore`).
+    pub failure_ignored: bool,
     /// It is no longer configured.
     pub removed: bool,
     /// An operation in progress, and its node.
@@ -133,7 +143,9 @@ pub(super) fn of(model: &Model<'_>) -> Picture {
     let nodes = model
         .nodes
         .iter()
-        .map(|n| NodePicture {
+        .enumerate()
+        .map(|(index, n)| NodePicture {
+            health: super::health::worst(model, index),
             name: n.name.to_owned(),
             online: n.online,
             clean: n.clean,
@@ -157,7 +169,7 @@ pub(super) fn of(model: &Model<'_>) -> Picture {
     };
     let tops = model.tops.iter().filter(|r| shown(r));
     let resources = tops.map(|r| resource(model, *r)).collect();
-    Picture { nodes, resources }
+    Picture { nodes, resources, maintenance: model.props.maintenance_mode }
 }
 
 /// Returns a bundle with one entry for each replica.
@@ -194,6 +206,9 @@ fn bundle(model: &Model<'_>, r: RscIx, parts: &BundleIx) -> RscPicture {
         failed: false,
         blocked: false,
         managed: model.managed(r),
+        maintenance: in_maintenance(model, r),
+        failure_ignored: model.rscs[r].now.failures_ignored,
+        disabled: model.rscs[r].meta.target_role == Some(Role::Stopped),
         removed: false,
         pending: None,
         unclean: false,
@@ -207,6 +222,13 @@ fn bundle(model: &Model<'_>, r: RscIx, parts: &BundleIx) -> RscPicture {
 pub(super) fn alive(model: &Model<'_>, r: RscIx) -> bool {
     let mut at = model.rscs[r].active.iter().map(|a| &model.nodes[a.node]);
     at.any(|n| n.online || !n.clean || !model.managed(r))
+}
+
+fn in_maintenance(model: &Model<'_>, r: RscIx) -> bool {
+    let rsc = &model.rscs[r];
+    model.props.maintenance_mode
+        || rsc.meta.maintenance
+        || rsc.active.iter().any(|a| model.nodes[a.node].maintenance)
 }
 
 fn resource(model: &Model<'_>, r: RscIx) -> RscPicture {
@@ -244,6 +266,9 @@ fn resource(model: &Model<'_>, r: RscIx) -> RscPicture {
         failed: rsc.now.failed || rsc.active.iter().any(|a| a.failed),
         blocked: rsc.blocked(),
         managed: model.managed(r),
+        maintenance: in_maintenance(model, r),
+        failure_ignored: model.rscs[r].now.failures_ignored,
+        disabled: model.rscs[r].meta.target_role == Some(Role::Stopped),
         removed: rsc.removed || rsc.surplus || rsc.parent.is_some_and(|p| model.rscs[p].surplus),
         pending: rsc
             .now

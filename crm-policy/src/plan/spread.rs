@@ -367,6 +367,8 @@ impl Spread<'_, '_> {
             Link::RESTART => self.restart(first, then),
             _ => {}
         }
+        self.table.note_cause(first, first_old, then);
+        self.table.note_cause(then, then_old, first);
         Changed {
             first: self.table.flags(first) != first_old,
             then: self.table.flags(then) != then_old,

@@ -91,6 +91,9 @@ pub struct ScoreRow {
     pub score: Score,
 }
 
+/// Causes in the words of `crm_simulate`, by instance and operation.
+pub type Causes = BTreeMap<(String, &'static str), String>;
+
 /// A plan with the scores behind it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Explained {
@@ -98,4 +101,6 @@ pub struct Explained {
     pub plan: Plan,
     /// Scores in the order of their recording. Of several for one instance, the last one counted.
     pub scores: Vec<ScoreRow>,
+    /// Causes of the actions that follow from others.
+    pub causes: Causes,
 }

@@ -109,6 +109,8 @@ pub struct Run {
     pub plan: Plan,
     /// The scores behind the plan, if requested.
     pub scores: Vec<ScoreRow>,
+    /// Causes of the actions that follow from others.
+    pub causes: crate::plan::Causes,
     /// The end of the transition, unless only the plan was requested.
     pub end: Option<End>,
 }
@@ -155,9 +157,9 @@ impl Ask {
 #[must_use]
 pub fn run_as(document: &Document, ask: Ask, outcomes: &[Outcome]) -> Run {
     let input = ask.input(document);
-    let (before, Explained { plan, scores }) = survey(&input, ask.scores);
+    let (before, Explained { plan, scores, causes }) = survey(&input, ask.scores);
     let end = (!ask.plan_only).then(|| execute(document, ask, &plan, outcomes));
-    Run { before, plan, scores, end }
+    Run { before, plan, scores, causes, end }
 }
 
 /// Executes all actions that can be reached.

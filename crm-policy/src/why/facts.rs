@@ -48,7 +48,11 @@ impl<'a> Facts<'a> {
     /// Uses the plan of a simulation that recorded its scores.
     #[must_use]
     pub fn of(document: &'a Document, mind: Mind, run: &Run) -> Self {
-        let explained = Explained { plan: run.plan.clone(), scores: run.scores.clone() };
+        let explained = Explained {
+            plan: run.plan.clone(),
+            scores: run.scores.clone(),
+            ..Explained::default()
+        };
         Self::sorted(document, mind, explained, run.before.clone())
     }
 
