@@ -114,8 +114,6 @@ fn carry_out(
         };
         replica_reports::until(shell, STEP_MS, |status| (!used(status)).then_some(()))?
             .ok_or_else(|| Fail::refused("a node has not released its disk"))?;
-        // crm-blockd has no volume now, but listens on DRBD's port until it ends.
-        old.on_all(|_| "systemctl stop crm-blockd && systemctl start crm-blockd".to_owned())?;
         let fresh = "modprobe drbd && drbdadm down \"$r\" && drbdadm -- --force create-md \"$r\" && drbdadm up \"$r\"";
         old.on_all(|node| record.for_each(|disk| disk.is_on(node), fresh))?;
         let trusted = "drbdadm primary --force \"$r\" && drbdadm secondary \"$r\"";
@@ -167,6 +165,7 @@ fn stop(shell: &mut Shell<'_>, record: &mut Record) -> Result<(), Fail> {
     if shell.daemon.cib()?.1.volumes.is_empty() {
         return Ok(());
     }
+    let status = shell.daemon.status()?;
     ours::change(shell, "demote the volumes", |cib| {
         for id in record.clones.keys() {
             cib.resource_mut(id)
@@ -190,7 +189,13 @@ fn stop(shell: &mut Shell<'_>, record: &mut Record) -> Result<(), Fail> {
             own.filter_map(|other| state.volumes.get(&other.volume.name))
                 .all(|known| known.in_sync.contains(*node))
         };
-        let source = disk.volume.replicas.iter().map(|replica| &replica.node).find(current);
+        // Pacemaker promotes the source, so the services stay on their node.
+        let was_primary = |node: &&String| {
+            replica_reports::of(&status, &disk.volume.name, node)
+                .is_some_and(|report| report.primary)
+        };
+        let nodes = disk.volume.replicas.iter().map(|replica| &replica.node);
+        let source = nodes.filter(current).max_by_key(was_primary);
         disk.source = source.cloned().ok_or_else(|| {
             Fail::refused(format!("no node has all data of {}: wait for the resync", disk.resource))
         })?;

@@ -37,7 +37,9 @@ pub(super) fn run(play: &mut Play) -> Result<(), String> {
     let (here, _) = places(play)?;
     play.tell(here, "crmx volume verify r0 --wait --timeout 10m")?;
     timed(play, "move by crm", "alpha", "crmx resource move share")?;
+    let (here, _) = places(play)?;
     timed(play, "hand-back", "alpha", "crmx adopt hand-back --yes")?;
+    play.tell(here, "mountpoint /srv")?;
     play.until("alpha", UP_TO_DATE)?;
     play.tell("alpha", "sleep 60; crm_mon -1 && drbdadm verify r0")?;
     play.until("alpha", "dmesg | grep 'Online verify *done'")?;
