@@ -244,6 +244,15 @@ fn a_volume_without_its_daemon_is_stopped() {
 }
 
 #[test]
+fn an_order_with_a_timeout_of_zero_gets_the_default() {
+    let world = World::new();
+    let dummy = Resource::new(&world, true, "ocf:crm:Dummy", &[]);
+    let start = OpSpec { timeout_ms: 0, ..spec(dummy.agent, "start", &[]) };
+    let result = dummy.runtime.block_on(dummy.executor.run(&start, 1));
+    assert_eq!((result.status, result.rc), (ExecStatus::Complete, rc::OK));
+}
+
+#[test]
 fn dummies_start_and_stop() {
     let world = World::new();
     for (native, agent) in
@@ -567,9 +576,8 @@ fn nfs_serves_exports_and_lets_go_of_the_file_system() {
     share.expect("start", rc::OK);
     share.expect("monitor", rc::OK);
     a_client_lists_both_exports();
-    share.expect("stop", rc::OK);
-    share.expect("monitor", rc::NOT_RUNNING);
     let killed = sh(&format!("cat {}", world.path("ganesha/pid").display()));
+    the_stop_waits_for_a_slow_server(&share, &killed);
     sh(&format!("kill -9 {killed}"));
     wait_until(|| nfs.recurring().rc == rc::NOT_RUNNING);
     nfs.expect("start", rc::OK);
@@ -581,6 +589,13 @@ fn nfs_serves_exports_and_lets_go_of_the_file_system() {
     nfs.expect("monitor", rc::NOT_RUNNING);
     assert!(!null_call(2049, 100_003, 3));
     assert_eq!(sh("pidof rpcbind ganesha.nfsd || true"), "", "left behind");
+}
+
+fn the_stop_waits_for_a_slow_server(share: &Resource<'_>, pid: &str) {
+    sh(&format!("kill -STOP {pid}; (sleep 1; : >/run/awake; kill -CONT {pid}) >/dev/null 2>&1 &"));
+    share.expect("stop", rc::OK);
+    assert!(Path::new("/run/awake").exists(), "the server cannot have dropped the export yet");
+    share.expect("monitor", rc::NOT_RUNNING);
 }
 
 fn a_client_lists_both_exports() {
