@@ -167,6 +167,7 @@ fn lay_out(tree: &Path, made: &Made<'_>) -> Result<(), String> {
     bytes += put(tree, "usr/share/man/man1/crm.1", made.manual.as_bytes(), 0o644)?;
     bytes += put(tree, "usr/share/doc/crm/copyright", made.licences.as_bytes(), 0o644)?;
     bytes += put_pages(tree, "README.md")? + put_pages(tree, "docs")?;
+    bytes += put_pages(tree, "config/examples")?;
     for (name, path) in FILES {
         bytes += put(tree, path, &source(name)?, 0o644)?;
     }

@@ -10,7 +10,7 @@ packages="systemd-sysv dbus iproute2 iputils-ping iputils-arping procps psmisc k
     postgresql mariadb-server galera-4 rsync redis-server rabbitmq-server samba smbclient
     haproxy nginx-light tgt open-iscsi nfs-ganesha nfs-ganesha-vfs rpcbind
     libvirt-daemon-system libvirt-clients virtinst qemu-system-x86 qemu-utils qemu-block-extra
-    libxml2-utils openssh-server netcat-openbsd podman crun busybox-static binutils
+    libxml2-utils openssh-server netcat-openbsd podman crun docker.io busybox-static binutils
     prometheus-hacluster-exporter libmonitoring-plugin-perl sudo"
 
 if ! command -v debootstrap >/dev/null || ! command -v systemd-nspawn >/dev/null; then

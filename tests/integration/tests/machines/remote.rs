@@ -5,9 +5,9 @@ use anyhow::{Result, ensure};
 use crm_integration::machines::Machines;
 
 /// Follows the page until the key is on all machines.
-fn with_key<'a>(machines: &'a Machines, others: &[&str]) -> Result<Reader<'a>> {
+fn with_key<'a>(machines: &'a Machines, others: &[&str], engine: &str) -> Result<Reader<'a>> {
     machines.form(&["delta"])?;
-    let mut page = Reader::open(machines, "tasks/remote-nodes.md", &[])?;
+    let mut page = Reader::open(machines, "tasks/remote-nodes.md", &[("podman", engine)])?;
     page.next()?;
     machines.run("alpha", "cp /etc/pacemaker/authkey /lab")?;
     for node in others {
@@ -21,7 +21,7 @@ fn with_key<'a>(machines: &'a Machines, others: &[&str]) -> Result<Reader<'a>> {
 fn a_remote_node_outlives_its_member_and_is_fenced_when_it_is_lost() -> Result<()> {
     let machines = Machines::boot("remote", &["alpha", "delta", "gamma"])?;
     machines.install(&["gamma"])?;
-    let mut page = with_key(&machines, &["delta", "gamma"])?;
+    let mut page = with_key(&machines, &["delta", "gamma"], "podman")?;
     page.up_to("cleanup")?;
     let process = || machines.run("gamma", "pgrep -o nginx");
     let first = process()?;
@@ -62,15 +62,27 @@ fn a_remote_node_outlives_its_member_and_is_fenced_when_it_is_lost() -> Result<(
 #[test]
 #[ignore = "cargo xtask machines"]
 fn a_bundle_promotes_the_other_container_and_replaces_a_lost_one() -> Result<()> {
-    let machines = Machines::boot("bundle", &["alpha", "delta"])?;
+    bundle("podman", "docker")
+}
+
+#[test]
+#[ignore = "cargo xtask machines"]
+fn a_bundle_with_docker_does_the_same() -> Result<()> {
+    bundle("docker", "podman")
+}
+
+fn bundle(engine: &str, absent: &str) -> Result<()> {
+    let machines = Machines::boot(engine, &["alpha", "delta"])?;
     for node in ["alpha", "delta"] {
-        machines.run(node, "bash /lab/podman.sh")?;
+        machines.run(node, &format!("rm /usr/bin/{absent}; bash /lab/containers.sh {engine}"))?;
     }
-    let mut page = with_key(&machines, &["delta"])?;
+    let mut page = with_key(&machines, &["delta"], engine)?;
     page.leave_out_before("bundle");
     page.finish()?;
     machines.healthy("alpha")?;
-    let state = "podman exec -l /bin/busybox cat /run/crm/rsctmp/native-app.state";
+    let state = &format!(
+        "{engine} exec $({engine} ps -q) /bin/busybox cat /run/crm/rsctmp/native-app.state"
+    );
     let roles = || {
         let mut all =
             [(machines.run("alpha", state)?, "alpha"), (machines.run("delta", state)?, "delta")];
@@ -85,16 +97,20 @@ fn a_bundle_promotes_the_other_container_and_replaces_a_lost_one() -> Result<()>
     machines.healthy(first)?;
     roles()?;
 
-    machines.run(first, "podman kill -l")?;
+    machines.run(first, &format!("{engine} kill $({engine} ps -q)"))?;
     machines.until(first, state)?;
     machines.run(first, "crm resource cleanup apps --wait")?;
     machines.healthy(first)?;
     roles()?;
     machines.run(
         first,
-        "crm configure bundle other docker image=x 2>&1 | grep 'no node has `docker`'",
+        &format!(
+            "crm configure bundle other {absent} image=x 2>&1 | grep 'no node has `{absent}`'"
+        ),
     )?;
-    machines.run(first, r#"crm resource stop apps --wait; [ -z "$(podman ps -q)" ]"#).map(drop)
+    machines
+        .run(first, &format!(r#"crm resource stop apps --wait; [ -z "$({engine} ps -q)" ]"#))
+        .map(drop)
 }
 
 #[test]
@@ -127,8 +143,8 @@ END
 #[ignore = "cargo xtask machines"]
 fn a_guest_node_whose_daemon_dies_is_restarted_with_its_service() -> Result<()> {
     let machines = Machines::boot("guestnode", &["alpha", "delta"])?;
-    machines.run("alpha", "bash /lab/podman.sh")?;
-    with_key(&machines, &["delta"])?;
+    machines.run("alpha", "bash /lab/containers.sh podman")?;
+    with_key(&machines, &["delta"], "podman")?;
     let script = r#"crm -w configure <<END
             primitive box podman params image=localhost/app run_cmd="/crm remote" monitor_cmd=/bin/true \
                 run_opts="--net=host -v /usr/bin/crm:/crm -v /etc/pacemaker:/etc/pacemaker" \
