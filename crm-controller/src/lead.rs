@@ -3,6 +3,7 @@
 
 use super::{Controller, Effect, Mode, RECHECK_MS, RETRY_MS};
 use crm_core::status::{Status, Token};
+use crm_core::store::State;
 use crm_policy::plan::{ActionId, ActionKind, NodeView, Plan};
 use crm_policy::transition::{self, Limits, Transition};
 use crm_quorum::mode::Decision;
@@ -87,8 +88,7 @@ impl Controller {
         }
     }
 
-    fn basis(&self) -> Basis {
-        let state = self.local_state();
+    fn basis(&self, state: &State) -> Basis {
         let remotes = self.remote_nodes();
         let names = state.cib.nodes.iter().map(|n| &n.name).chain(&remotes);
         let nodes = names.map(|name| (name.clone(), self.node_view(name))).collect();
@@ -104,14 +104,25 @@ impl Controller {
         }
         let disarmed = self.disarmed().is_some();
         let (decision, version) = (self.decider.decision(), state.version);
-        Basis { decision, disarmed, version, tickets: state.status.tickets, nodes, failures, known }
+        Basis {
+            decision,
+            disarmed,
+            version,
+            tickets: state.status.tickets.clone(),
+            nodes,
+            failures,
+            known,
+        }
     }
 
     /// Passes results and changes to the current transition.
     fn feed(&mut self) {
         let answers = std::mem::take(&mut self.lead.answers);
-        let basis = self.basis();
+        if self.lead.active.is_none() {
+            return;
+        }
         let state = self.local_state();
+        let basis = self.basis(&state);
         let now_ms = self.now_ms;
         let Some(active) = &mut self.lead.active else { return };
         for (token, accepted) in answers {
@@ -147,7 +158,6 @@ impl Controller {
     /// Sends the orders that are ready. Returns true when no transition is running, or none any
     /// more.
     fn pump(&mut self) -> bool {
-        let nodes = self.local_state().status.nodes;
         let mut orders = Vec::new();
         let mut ended = None;
         let Some(active) = &mut self.lead.active else { return true };
@@ -158,6 +168,8 @@ impl Controller {
             }
         }
         let (term, plan) = active.id;
+        let nodes =
+            if orders.is_empty() { BTreeMap::new() } else { self.local_state().status.nodes };
         for (action, work) in orders {
             let node = match &work {
                 ActionKind::Op(spec) => spec.node.clone(),
@@ -183,8 +195,8 @@ impl Controller {
             return;
         }
         self.lead.not_before_ms = 0;
-        let basis = self.basis();
-        let seen = self.local_state().status;
+        let state = self.local_state();
+        let (basis, seen) = (self.basis(&state), state.status);
         let unchanged = |from: &(Basis, Status)| from.0 == basis && from.1 == seen;
         if self.lead.planned_from.as_ref().is_some_and(unchanged)
             && self.now_ms < self.lead.recheck_ms
