@@ -112,7 +112,7 @@ impl dyn Daemon + '_ {
     /// Returns the CIB and its version.
     pub(crate) fn cib(&mut self) -> Result<(u64, Cib), Fail> {
         match self.ask(&Request::Cib)? {
-            Reply::Cib { version, cib } => Ok((version, *cib)),
+            Reply::Cib { version, cib } => Ok((version, std::sync::Arc::unwrap_or_clone(cib))),
             other => Err(unexpected(&other)),
         }
     }

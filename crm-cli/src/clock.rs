@@ -3,6 +3,13 @@
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
+/// Returns the time zone of this machine. `TimeZone::system` first lists all zones, which takes a
+/// third of a short command, so it gets only the unusual cases.
+pub(crate) fn local_zone() -> TimeZone {
+    let file = std::fs::read("/etc/localtime").ok().filter(|_| std::env::var_os("TZ").is_none());
+    file.and_then(|bytes| TimeZone::tzif("localtime", &bytes).ok()).unwrap_or_else(TimeZone::system)
+}
+
 /// Formats milliseconds since the epoch as `Mon Dec 10 13:53:21 2018`.
 #[must_use]
 pub fn long(when_ms: u64, zone: &TimeZone) -> String {

@@ -135,7 +135,7 @@ fn names(shell: &mut Shell<'_>) -> Cib {
     let mut found = Cib::default();
     let asked = shell.daemon.stream(&Request::Cib, Some(Instant::now() + LIMIT), &mut |reply| {
         if let Reply::Cib { cib, .. } = reply {
-            found = *cib;
+            found = std::sync::Arc::unwrap_or_clone(cib);
         }
         false
     });

@@ -109,8 +109,7 @@ use crate::client::Socket;
 use crate::fail::Fail;
 use crate::shell::{Options, Shell};
 use crate::ui::Ui;
-use clap::{CommandFactory, Parser};
-use jiff::tz::TimeZone;
+use clap::{CommandFactory, FromArgMatches};
 use std::ffi::OsString;
 use std::process::ExitCode;
 
@@ -131,7 +130,7 @@ pub fn main(args: Vec<OsString>, hooks: Hooks) -> ExitCode {
             daemon: &mut socket,
             ui: &mut ui,
             hooks: &hooks,
-            zone: TimeZone::system(),
+            zone: clock::local_zone(),
             force: false,
             options: Options::of_process(),
         };
@@ -165,7 +164,9 @@ pub(crate) fn run(shell: &mut Shell<'_>, mut args: Vec<OsString>) -> u8 {
         }
         _ => {}
     }
-    match abbreviations::expand(&args::Cli::command(), args.get(1..).unwrap_or_default()) {
+    // It takes about a millisecond to make the tree of commands.
+    let tree = args::Cli::command();
+    match abbreviations::expand(&tree, args.get(1..).unwrap_or_default()) {
         Ok(words) => {
             args.truncate(1);
             args.extend(words);
@@ -178,7 +179,8 @@ pub(crate) fn run(shell: &mut Shell<'_>, mut args: Vec<OsString>) -> u8 {
     if let Some(help) = help::asked(args::Cli::command, args.get(1..).unwrap_or_default()) {
         args.splice(1.., help);
     }
-    let cli = match args::Cli::try_parse_from(&args) {
+    let matches = tree.try_get_matches_from(&args);
+    let cli = match matches.and_then(|mut matches| args::Cli::from_arg_matches_mut(&mut matches)) {
         Ok(cli) => cli,
         Err(error) => {
             let words = args.get(1..).unwrap_or_default();

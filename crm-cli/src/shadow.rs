@@ -302,7 +302,7 @@ impl Daemon for OnShadow<'_> {
     fn call(&mut self, request: &Request) -> Result<Reply, CallError> {
         match request {
             Request::Cib => {
-                let cib = Box::new(self.shadow.cib.clone());
+                let cib = Arc::new(self.shadow.cib.clone());
                 Ok(Reply::Cib { version: self.shadow.version, cib })
             }
             Request::Status => {

@@ -381,7 +381,7 @@ impl Bed {
         match request {
             Request::Status | Request::Watch => Reply::Status(Box::new(self.picture())),
             Request::Cib => {
-                let cib = Box::new(self.state.cib.as_ref().clone());
+                let cib = std::sync::Arc::clone(&self.state.cib);
                 Reply::Cib { version: self.state.version, cib }
             }
             Request::Commit { base, cib, message } => {

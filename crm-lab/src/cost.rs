@@ -11,14 +11,19 @@ use std::time::Instant;
 
 /// How often each command runs. The median time is the result.
 const RUNS: usize = 51;
-/// Targets for each command.
-const MILLISECONDS: f64 = 10.0;
-const MEBIBYTES: f64 = 15.0;
-const COMMANDS: [(&str, &[&str]); 3] = [
-    ("help", &["--help"]),
-    ("completion", &["__complete", "resource", "mo"]),
-    ("status", &["status"]),
+/// The name of each figure, the command, and its targets in milliseconds and MiB.
+const COMMANDS: [(&str, &str, f64, f64); 8] = [
+    ("help", "--help", 10.0, 15.0),
+    ("completion", "__complete resource mo", 10.0, 15.0),
+    ("status", "status", 10.0, 15.0),
+    ("show", "configure show", 10.0, 20.0),
+    ("convert", "convert --to xml small.crm", 10.0, 20.0),
+    ("plan", "plan small.crm", 10.0, 20.0),
+    ("load_1000", "verify large.crm", 60.0, f64::INFINITY),
+    (SHOW_LARGE, "configure show", 10.0, f64::INFINITY),
 ];
+/// Before this figure, the large file is committed.
+const SHOW_LARGE: &str = "show_1000";
 
 /// Runs a command many times and prints its figures. This needs a process of its own, because the
 /// system keeps only the memory of the largest child.
@@ -31,7 +36,8 @@ pub(crate) fn measure(words: &[String]) -> Result<()> {
         let start = Instant::now();
         let ended = command.status().with_context(|| format!("run `{program}`"))?;
         times.push(start.elapsed().as_secs_f64() * 1000.0);
-        ensure!(ended.success(), "`{}` ended with {ended}", words.join(" "));
+        let changes = ended.code() == Some(2) && rest.first().is_some_and(|word| word == "plan");
+        ensure!(ended.success() || changes, "`{}` ended with {ended}", words.join(" "));
     }
     times.sort_by(f64::total_cmp);
     let median = times.get(RUNS / 2).copied().unwrap_or_default();
@@ -48,17 +54,32 @@ pub(crate) fn commands(lab: &Lab) -> Result<(Value, Vec<String>)> {
     let own = std::env::current_exe().context("find the own executable")?;
     let socket = node::path(lab, first, local::SOCKET)?;
     let (mut figures, mut missed) = (serde_json::Map::new(), Vec::new());
-    for (name, words) in COMMANDS {
+    let dir = socket.parent().context("the directory of the socket")?;
+    let crm = || {
         let mut command = shell::command(&own);
-        command.args(["demo", "cost"]).arg(&own).args(words).env("CRM_SOCKET", &socket);
+        command.current_dir(dir).env("CRM_SOCKET", &socket);
+        command
+    };
+    let present = shell::run(crm().args(["configure", "show"]))?;
+    for (file, count) in [("small.crm", 1), ("large.crm", 1000)] {
+        let one = |n| format!("primitive p{n} Dummy params fake={n} op monitor interval=1h\n");
+        let text = format!("{present}\n{}", String::from_iter((0..count).map(one)));
+        std::fs::write(dir.join(file), text).with_context(|| format!("write {file}"))?;
+    }
+    for (name, words, milliseconds, mebibytes) in COMMANDS {
+        if name == SHOW_LARGE {
+            shell::run(crm().args(["apply", "large.crm", "--wait", "--timeout", "10m"]))?;
+        }
+        let mut command = crm();
+        command.args(["demo", "cost"]).arg(&own).args(words.split(' '));
         let found: Value =
             serde_json::from_str(&shell::run(&mut command)?).context("read the figures")?;
         let value = |key: &str| found.get(key).and_then(Value::as_f64).context("a figure");
         let (time, memory) = (value("ms")?, value("mib")?);
-        ui::say(&format!("  crm {}: {time:.1} ms, {memory:.1} MiB", words.join(" ")));
-        if time > MILLISECONDS || memory > MEBIBYTES {
+        ui::say(&format!("  {name}, crm {words}: {time:.1} ms, {memory:.1} MiB"));
+        if time > milliseconds || memory > mebibytes {
             missed.push(format!(
-                "{name}: {time:.1} ms of {MILLISECONDS}, {memory:.1} MiB of {MEBIBYTES}"
+                "{name}: {time:.1} ms of {milliseconds}, {memory:.1} MiB of {mebibytes}"
             ));
         }
         figures.insert(name.to_owned(), found);

@@ -189,7 +189,7 @@ fn replies() -> Vec<local::Reply> {
     };
     vec![
         R::Status(Box::new(picture())),
-        R::Cib { version: 3, cib: Box::new(cib()) },
+        R::Cib { version: 3, cib: Arc::new(cib()) },
         R::Outcome(Outcome::Done { version: 4 }),
         R::Attr(Some("v".to_owned())),
         R::Revision(Some(Box::new(revision()))),

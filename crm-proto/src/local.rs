@@ -9,6 +9,7 @@ use crm_core::store::{Decision, Edit, FenceRequest, Outcome, Revision, State};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::sync::Arc;
 
 /// Default path of the control socket.
 pub const SOCKET: &str = "/run/crm/crmd.sock";
@@ -352,7 +353,7 @@ pub enum Reply {
         /// Version.
         version: u64,
         /// CIB.
-        cib: Box<Cib>,
+        cib: Arc<Cib>,
     },
     /// Result of a change.
     Outcome(Outcome),

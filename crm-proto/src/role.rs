@@ -193,7 +193,7 @@ pub fn hide_secrets(reply: &mut Reply) {
                 }
             }
         }
-        Reply::Cib { cib, .. } => hide(cib),
+        Reply::Cib { cib, .. } => hide(Arc::make_mut(cib)),
         Reply::Revision(Some(revision)) => hide(Arc::make_mut(&mut revision.cib)),
         Reply::Revision(None)
         | Reply::Outcome(_)
@@ -290,7 +290,7 @@ mod tests {
             "primitive p stonith:fence_x params ip=10.0.0.9 passwd=geheim login=root token=secret:file:/t\n\
              primitive q Dummy\ngroup g q params password=geheim\n",
         );
-        let mut reply = Reply::Cib { version: 1, cib: Box::new(cib) };
+        let mut reply = Reply::Cib { version: 1, cib: Arc::new(cib) };
         hide_secrets(&mut reply);
         let Reply::Cib { cib, .. } = reply else { panic!("another reply") };
         let params = &cib.primitive("p").unwrap().params;

@@ -78,7 +78,7 @@ impl<'a> Cluster<'a> {
     /// Returns the configuration and its version.
     pub(crate) fn cib(&mut self) -> Result<(u64, Cib), Fail> {
         match self.ask(&Request::Cib)? {
-            Reply::Cib { version, cib } => Ok((version, *cib)),
+            Reply::Cib { version, cib } => Ok((version, std::sync::Arc::unwrap_or_clone(cib))),
             _ => Err(unexpected()),
         }
     }

@@ -124,8 +124,7 @@ impl Fake {
         Ok(match request {
             Request::Status => Reply::Status(Box::new(self.status())),
             Request::Cib => {
-                let (version, cib) =
-                    (self.state.version, Box::new(self.state.cib.as_ref().clone()));
+                let (version, cib) = (self.state.version, std::sync::Arc::clone(&self.state.cib));
                 Reply::Cib { version, cib }
             }
             Request::Commit { base, cib, message } => self.commit(*base, cib.clone(), message),

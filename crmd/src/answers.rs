@@ -39,13 +39,6 @@ impl Daemon {
         self.catch_up();
         let answer = match request {
             Request::Status => Reply::Status(Box::new(self.status())),
-            Request::Cib => {
-                let state = self.controller.view();
-                Reply::Cib {
-                    version: state.version,
-                    cib: Box::new(Arc::unwrap_or_clone(state.cib)),
-                }
-            }
             Request::WaitIdle { version, timeout_ms } => {
                 let until = Instant::now() + Duration::from_millis(timeout_ms);
                 self.waiters.push(Waiter { version, until, reply });
@@ -78,7 +71,8 @@ impl Daemon {
                 pending: self.controller.fencing_now(),
                 history: Box::new(self.controller.fencing_history()),
             },
-            Request::Commit { .. }
+            Request::Cib
+            | Request::Commit { .. }
             | Request::SetNodeAttr { .. }
             | Request::DecideReplica { .. }
             | Request::Edit { .. }
@@ -229,7 +223,7 @@ impl Daemon {
         }
         let now = Instant::now();
         let idle = self.idle();
-        let version = self.controller.view().version;
+        let version = self.adopted.version;
         for waiter in std::mem::take(&mut self.waiters) {
             let reached = idle && version >= waiter.version;
             if !reached && now < waiter.until {

@@ -51,7 +51,7 @@ pub(crate) struct Daemon {
     pub(crate) fence_waiters: Vec<FenceWaiter>,
     pub(crate) proposed: Proposed,
     /// The replicated state that the controller has.
-    adopted: Arc<State>,
+    pub(crate) adopted: Arc<State>,
     answers: Answers,
     data_dir: PathBuf,
     /// The error after which no more effects may be carried out. The daemon then ends.

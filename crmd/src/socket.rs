@@ -253,8 +253,12 @@ impl Connection {
                 block_reply(crm_proto::block::Request::Status { volume: None }).await
             }
             Request::Block(request) => block_reply(request).await,
+            // This need not wait for the daemon's task, which is busy during a large transition.
+            Request::Cib => {
+                let state = self.client.handle.state().borrow().clone();
+                Reply::Cib { version: state.version, cib: std::sync::Arc::clone(&state.cib) }
+            }
             Request::Status
-            | Request::Cib
             | Request::WaitIdle { .. }
             | Request::SetAttr { .. }
             | Request::GetAttr { .. }

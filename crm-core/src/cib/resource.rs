@@ -5,6 +5,7 @@ use super::bundle::Bundle;
 use super::nv::{NvSet, parse_duration_ms};
 use crate::check::known::OP_ATTRIBUTES;
 use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
 use std::fmt;
 
 /// Highest number of instances of one clone. Each instance is planned separately, so a larger
@@ -69,12 +70,15 @@ impl Op {
 
     /// Returns its own attributes, and the parameters for the agent.
     #[must_use]
-    pub fn parts(&self) -> (NvSet, NvSet) {
+    pub fn parts(&self) -> (Cow<'_, NvSet>, Cow<'_, NvSet>) {
+        if self.attrs.pairs.iter().all(|nv| OP_ATTRIBUTES.contains(&nv.name.as_str())) {
+            return (Cow::Borrowed(&self.attrs), Cow::Borrowed(&self.params));
+        }
         let (mut own, mut params) = (NvSet::default(), self.params.clone());
         for nv in self.attrs.pairs.iter().cloned() {
             if OP_ATTRIBUTES.contains(&nv.name.as_str()) { own.put(nv) } else { params.put(nv) }
         }
-        (own, params)
+        (Cow::Owned(own), Cow::Owned(params))
     }
 
     /// Returns the interval in milliseconds; 0 for one-shot operations and unreadable values.

@@ -127,6 +127,7 @@ fn an_outdated_commit_is_merged_unless_both_changed_one_object() -> Result<()> {
     let Reply::Cib { version, cib } = node::call(&stage.lab, "alpha", &Request::Cib)? else {
         bail!("crmd does not tell its CIB");
     };
+    let cib = Box::new(Cib::clone(&cib));
     let stale = Request::Commit { base: version - 1, cib, message: "test".to_owned() };
     let answer = node::call(&stage.lab, "alpha", &stale).context("commit from an old version")?;
     let refused = matches!(answer, Reply::Outcome(Outcome::Outdated { .. }));
@@ -255,7 +256,7 @@ fn a_raw_request_commits_nothing_that_crm_would_refuse() -> Result<()> {
         bail!("no configuration");
     };
     let commit = |change: &dyn Fn(&mut Cib)| -> Request {
-        let mut cib = cib.clone();
+        let mut cib = Box::new(Cib::clone(&cib));
         change(&mut cib);
         Request::Commit { base, cib, message: "raw".to_owned() }
     };

@@ -41,8 +41,12 @@ impl fmt::Display for Object<'_> {
 /// ends with a line feed.
 #[must_use]
 pub fn show(cib: &Cib) -> String {
-    let end = cib.notation_of(Notation::END).comments.iter().map(|line| format!("{line}\n"));
-    listed(cib).iter().map(ToString::to_string).chain(end).collect()
+    let all = listed(cib);
+    let lines = all.iter().flat_map(|object| object.comments.iter().chain([&object.text]));
+    lines
+        .chain(&cib.notation_of(Notation::END).comments)
+        .flat_map(|line| [line.as_str(), "\n"])
+        .collect()
 }
 
 /// Returns the object with this name as one statement, without comments and the final line feed.

@@ -1,7 +1,7 @@
 //! Writes nodes, volumes and resources.
 
 use super::JOIN;
-use super::words::{blocks, option, ordered, pairs, statement, value, word};
+use super::words::{blocks, line, option, ordered, pairs, statement, value, word};
 use crate::cib::{
     Bundle, CloneResource, Group, Node, Notation, NvSet, Primitive, Volume, show_size,
 };
@@ -68,7 +68,7 @@ fn operations(p: &Primitive) -> Vec<String> {
     out.extend(p.shared.ops_id.as_ref().map(|id| format!("operations $id={id}")));
     for op in &p.ops {
         let (own, params) = op.parts();
-        out.push(format!("op {}{}", op.name, pairs(&own)));
+        out.push(line(&["op ", &op.name], own.pairs.iter().filter(|nv| nv.value.is_some())));
         out.extend(blocks("op_params", &params));
         out.extend(blocks("op_meta", &op.meta));
     }

@@ -4,6 +4,11 @@ use super::JOIN;
 use crate::cib::{Block, Notation, Nv, NvSet, Rule, Term};
 use std::fmt::Write as _;
 
+fn is_bare(text: &str) -> bool {
+    let bare = |c: u8| c.is_ascii_alphanumeric() || matches!(c, b'_' | b'.' | b'-');
+    !text.is_empty() && text.bytes().all(bare)
+}
+
 /// Quotes a value so that the lexer reads it back unchanged.
 pub(super) fn value(text: &str) -> String {
     if text.chars().any(char::is_control) {
@@ -24,8 +29,7 @@ pub(super) fn value(text: &str) -> String {
         out.push('\'');
         return out;
     }
-    let bare = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '-');
-    if !text.is_empty() && text.chars().all(bare) {
+    if is_bare(text) {
         return text.to_owned();
     }
     let mut out = String::from("\"");
@@ -67,7 +71,22 @@ pub(crate) fn pair(nv: &Nv) -> String {
 
 /// Returns the pairs that have a value, each after a blank.
 pub(super) fn pairs(set: &NvSet) -> String {
-    set.pairs.iter().filter(|nv| nv.value.is_some()).map(|nv| format!(" {}", pair(nv))).collect()
+    line(&[], set.pairs.iter().filter(|nv| nv.value.is_some()))
+}
+
+/// Returns the parts of `head`, then each pair after a blank. Most of a text is written here.
+pub(super) fn line<'a>(head: &[&str], pairs: impl Iterator<Item = &'a Nv>) -> String {
+    let mut out = String::with_capacity(80);
+    out.extend(head.iter().copied());
+    for nv in pairs {
+        match &nv.value {
+            Some(text) if is_bare(text) && is_bare(&nv.name) && !nv.name.starts_with('-') => {
+                out.extend([" ", &nv.name, "=", text]);
+            }
+            _ => out.extend([" ", &pair(nv)]),
+        }
+    }
+    out
 }
 
 /// Returns ` NAME=VALUE`, or nothing without a value.
@@ -87,6 +106,9 @@ pub(super) fn content(block: &Block, separator: &str) -> String {
 
 /// Returns a line for each block of a set.
 pub(super) fn blocks(keyword: &str, set: &NvSet) -> Vec<String> {
+    if set.written.is_none() && set.id.is_none() && !set.pairs.is_empty() {
+        return vec![line(&[keyword], set.pairs.iter())];
+    }
     let line = |block: &Block| {
         let (id, reference) =
             (option("$id", block.id.as_ref()), option("$id-ref", block.reference.as_ref()));
@@ -102,6 +124,7 @@ pub(super) fn statement(
     sections: Vec<String>,
 ) -> String {
     let description = description.map(|text| format!("description={}", value(text)));
+    head.reserve(sections.iter().map(|line| JOIN.len() + line.len()).sum());
     description.into_iter().chain(sections).for_each(|line| head.extend([JOIN, &line]));
     head
 }
