@@ -42,6 +42,17 @@ pub(super) fn document(text: &str, now_ms: u64) -> Result<Document, Fail> {
     xml::read(text, now_ms).map_err(|wrong| Fail::refused(format!("Pacemaker's CIB: {}", wrong[0])))
 }
 
+/// Checks that none of these operations is under way. The status shows such a one as done.
+pub(super) fn ended(document: &Document, ops: &[&str]) -> Result<(), Fail> {
+    let histories = document.status.nodes.values().flat_map(|node| &node.resources);
+    let mut pending =
+        histories.filter_map(|(id, history)| Some((id, &history.pending.as_ref()?.op)));
+    match pending.find(|(_, op)| ops.contains(&op.as_str())) {
+        Some((id, op)) => Err(Fail::refused(format!("Pacemaker's {op} of {id} has not ended"))),
+        None => Ok(()),
+    }
+}
+
 impl Old {
     /// Returns this node alone. That needs no cluster of ours.
     pub(super) fn here(shell: &Shell<'_>) -> Self {
@@ -134,8 +145,15 @@ impl Old {
 
     /// Waits until Pacemaker has nothing to do.
     pub(super) fn settle(&self) -> Result<(), Fail> {
-        self.call("crm_resource", &["--wait", "--timeout", &format!("{}s", STEP_LIMIT.as_secs())])
-            .map(drop)
+        let limit = format!("{}s", STEP_LIMIT.as_secs());
+        // `crm_resource --wait` returns when the last operation has begun.
+        until(STEP_LIMIT, || {
+            let waited = self.call("crm_resource", &["--wait", "--timeout", &limit]);
+            match waited.and_then(|_| self.cib()) {
+                Ok((now, _)) => ended(&now, &["start", "stop", "promote", "demote"]).map(Ok),
+                Err(fail) => Ok(Err(fail)),
+            }
+        })?
     }
 
     fn ask_drbd(&self, record: &Record, disk: &Disk, question: &str) -> Result<String, Fail> {
@@ -187,5 +205,32 @@ impl Old {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    #[test]
+    fn the_wait_for_pacemaker_ends_after_its_last_start() {
+        static QUERIES: AtomicUsize = AtomicUsize::new(0);
+        let run = |program: &str, _: &[&str]| {
+            let first = program == "cibadmin" && QUERIES.fetch_add(1, Ordering::Relaxed) == 0;
+            let (call, code, status) = if first { (-1, 193, -1) } else { (5, 0, 0) };
+            let agent = "id='ip' class='ocf' provider='heartbeat' type='Dummy'";
+            Ok(format!(
+                "<cib><configuration><crm_config/><nodes><node id='1' uname='alpha'/></nodes>
+                <resources><primitive {agent}/></resources><constraints/></configuration><status>
+                <node_state id='1' uname='alpha' in_ccm='true' crmd='online' join='member'>
+                <lrm id='1'><lrm_resources><lrm_resource {agent}>
+                <lrm_rsc_op id='ip_last_0' operation='start' interval='0' call-id='{call}'
+                    rc-code='{code}' op-status='{status}' transition-key='1:1:0:x'/>
+                </lrm_resource></lrm_resources></lrm></node_state></status></cib>"
+            ))
+        };
+        Old { run, hosts: BTreeMap::new() }.settle().unwrap();
+        assert_eq!(QUERIES.load(Ordering::Relaxed), 2);
     }
 }

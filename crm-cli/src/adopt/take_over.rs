@@ -1,6 +1,6 @@
 //! `crm adopt take-over`.
 
-use super::old::{Old, STEP_LIMIT, until};
+use super::old::{Old, STEP_LIMIT, ended, until};
 use super::ours::{self, words};
 use super::record::{Record, Stage};
 use super::survey::survey;
@@ -144,14 +144,7 @@ impl Takeover {
             // DRBD answers faster than Pacemaker, and asking it does not slow the stops down.
             let demoted = until(Duration::from_secs(10), || old.demoted(record));
             let (now, _) = old.cib()?;
-            // The status shows a demotion that is under way as done.
-            let mut histories = now.status.nodes.values().flat_map(|node| node.resources.values());
-            let changes = |op: &str| matches!(op, "stop" | "demote");
-            if histories
-                .any(|history| history.pending.as_ref().is_some_and(|pending| changes(&pending.op)))
-            {
-                return Err(Fail::refused("an operation of Pacemaker has not ended"));
-            }
+            ended(&now, &["stop", "demote"])?;
             let left = &running(&now, Mind::Pacemaker) - &wanted;
             let busy = Fail::refused(format!("Pacemaker has not stopped {}", words(&left)));
             let stuck = || crm_policy::plan::plan(&crm_policy::simulate::input(&now)).is_empty();
