@@ -100,7 +100,9 @@ fn the_style_of_pacemaker_has_its_causes_and_notes() {
             order second Mandatory: off late
             property stonith-enabled=false no-quorum-policy=ignore node-health-strategy=migrate-on-red
 END
-        crm_simulate -x $T/cold -u alpha -u delta -S -O $T/warm >/dev/null
+        up='<node_state id="%s" uname="%s" in_ccm="true" crmd="online" join="member"/>'
+        sed -i "s,<status/>,<status>$(printf "$up" 1 alpha 2 delta)</status>," $T/cold
+        crm_simulate -x $T/cold -S -O $T/warm >/dev/null
         f="-x $T/warm -S -i base_monitor_10000@alpha=7"
         notes() { grep -E 'due to|disabled|health' | tr -s ' \t' ' '; }
         crm_simulate $f | notes >$T/theirs

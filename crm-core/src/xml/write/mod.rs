@@ -23,7 +23,7 @@ pub(super) const EVERY_NODE: &str = "^.+";
 /// The schema of the documents.
 const SCHEMA: &str = "pacemaker-3.9";
 /// The feature set that Pacemaker 2.1.5 writes. Its tools refuse documents with a newer one.
-pub const FEATURE_SET: &str = "3.16.2";
+pub const FEATURE_SET: &str = "3.16.1";
 
 /// Returns whether the cluster keeps this node attribute for itself. `#health` attributes are set
 /// by agents.
