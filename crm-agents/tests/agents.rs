@@ -245,10 +245,13 @@ fn a_volume_without_its_daemon_is_stopped() {
 
 #[test]
 fn an_order_with_a_timeout_of_zero_gets_the_default() {
+    if !Path::new("/usr/lib/ocf/resource.d/heartbeat/Delay").exists() {
+        return eprintln!("SKIPPED: Debian's Delay is not installed");
+    }
     let world = World::new();
-    let dummy = Resource::new(&world, true, "ocf:crm:Dummy", &[]);
-    let start = OpSpec { timeout_ms: 0, ..spec(dummy.agent, "start", &[]) };
-    let result = dummy.runtime.block_on(dummy.executor.run(&start, 1));
+    let slow = Resource::new(&world, false, "ocf:heartbeat:Delay", &[("startdelay", "1")]);
+    let start = OpSpec { timeout_ms: 0, ..spec(slow.agent, "start", &slow.params) };
+    let result = slow.runtime.block_on(slow.executor.run(&start, 1));
     assert_eq!((result.status, result.rc), (ExecStatus::Complete, rc::OK));
 }
 
