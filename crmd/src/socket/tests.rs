@@ -118,7 +118,7 @@ async fn neither_a_stream_nor_a_client_that_takes_nothing_holds_the_end_up() {
     drop(picture);
 
     let mut sleeper = desk.client();
-    sleeper.write_all(b"\"Cib\"\n").unwrap();
+    sleeper.write_all(b"\"Status\"\n").unwrap();
     let call = desk.question().await;
     call.reply.send(Reply::Said("x".repeat(8 << 20))).unwrap();
     assert!(!desk.answers.written(Duration::from_millis(50)).await, "8 MiB are in no buffer");
