@@ -47,7 +47,9 @@ fn the_package_has_these_files_with_these_modes() {
     ];
     let manual = |row: &String| row.ends_with(".md") || row.contains("/config/examples/");
     let (pages, rows): (Vec<_>, Vec<_>) = rows.into_iter().partition(manual);
-    for page in ["README.md", "config/examples/base.crm", "docs/tasks/coming-from-drbd.md"] {
+    for page in
+        ["README.md", "docs/start.md", "config/examples/base.crm", "docs/tasks/coming-from-drbd.md"]
+    {
         let row = format!("-rw-r--r-- root/root ./usr/share/doc/crm/{page}");
         assert!(pages.contains(&row), "{page} is not in {pages:?}");
     }
