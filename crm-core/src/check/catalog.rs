@@ -71,8 +71,9 @@ pub fn resolve(kind: &str, catalog: &dyn AgentCatalog) -> AgentName {
 #[must_use]
 pub fn new_agents<'a>(base: &Cib, cib: &'a Cib) -> BTreeMap<String, Vec<&'a Primitive>> {
     let mut agents: BTreeMap<String, Vec<&Primitive>> = BTreeMap::new();
+    let old: BTreeMap<_, _> = base.primitives().iter().map(|p| (&p.id, &p.agent)).collect();
     for primitive in cib.primitives() {
-        if base.primitive(&primitive.id).is_none_or(|old| old.agent != primitive.agent) {
+        if old.get(&primitive.id) != Some(&&primitive.agent) {
             agents.entry(primitive.agent.to_string()).or_default().push(primitive);
         }
     }

@@ -57,8 +57,10 @@ pub fn validate(cib: &Cib, spans: &Spans, catalog: &dyn AgentCatalog) -> Vec<Dia
     let several = cib.templates().map(|t| t.id.clone()).chain(cib.tags().map(|tag| tag.0.clone()));
     let resources: BTreeSet<String> = cib.resource_ids().into_iter().chain(several).collect();
     let mut check = Check { cib, spans, resources, found: Vec::new() };
+    let mut agents = BTreeMap::new();
     for primitive in cib.primitives() {
-        check.agent(primitive, catalog);
+        let info = agents.entry(&primitive.agent).or_insert_with_key(|name| catalog.agent(name));
+        check.agent(primitive, info.as_ref(), catalog);
         check.operations(primitive);
     }
     for resource in &cib.resources {
@@ -146,12 +148,12 @@ impl Check<'_> {
         [set.pairs.clone(), self.cib.conditional_pairs(set)].concat()
     }
 
-    fn agent(&mut self, p: &Primitive, catalog: &dyn AgentCatalog) {
+    fn agent(&mut self, p: &Primitive, info: Option<&AgentInfo>, catalog: &dyn AgentCatalog) {
         let template = self.cib.templates().find(|t| p.shared.template.as_ref() == Some(&t.id));
         if template.is_none() && p.shared.template.is_some() {
             return;
         }
-        let Some(info) = catalog.agent(&p.agent) else {
+        let Some(info) = info else {
             let near = nearest_agent(&p.agent, catalog);
             let message = format!("there is no agent `{}` (for `{}`)", p.agent, p.id);
             let finding = Finding::new("CRM0014", &p.id, "agent", message);
@@ -184,7 +186,7 @@ impl Check<'_> {
                     Finding::new("CRM0001", &p.id, &part, message).help("write `\"`"),
                 );
             }
-            if info.params.contains_key(&nv.name) || self.of_device(p, &nv.name, &info) {
+            if info.params.contains_key(&nv.name) || self.of_device(p, &nv.name, info) {
                 continue;
             }
             let near = nearest(&nv.name, info.params.keys().map(String::as_str));

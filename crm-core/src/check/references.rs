@@ -28,8 +28,8 @@ impl Check<'_> {
 
     pub(super) fn references(&mut self) {
         let (cib, before) = (self.cib, self.found.len());
-        let (ids, _) = cib.links();
-        for link in cib.dangling() {
+        let (ids, references) = cib.links();
+        for link in if references.is_empty() { Vec::new() } else { cib.dangling() } {
             let others = ids.iter().filter(|other| other.element == link.element);
             let message =
                 format!("there is no {} `{}` (in `{}`)", link.element, link.id, link.object);
@@ -40,7 +40,7 @@ impl Check<'_> {
             );
         }
         let mut seen: BTreeSet<String> = cib.ids().into_iter().collect();
-        let wanted: BTreeSet<String> = cib.links().1.into_iter().map(|link| link.id).collect();
+        let wanted: BTreeSet<String> = references.into_iter().map(|link| link.id).collect();
         for link in
             ids.iter().filter(|link| link.element != "template" && wanted.contains(&link.id))
         {

@@ -144,9 +144,13 @@ impl Targets {
     }
 }
 
+fn is_option(keyword: &str) -> bool {
+    Options::ALL.iter().any(|options| options.word() == keyword)
+}
+
 fn block_id(object: &str, keyword: &str, block: &Block) -> Option<String> {
-    let option = Options::ALL.iter().any(|options| options.word() == keyword);
-    block.id.clone().or_else(|| (option && block.reference.is_none()).then(|| object.to_owned()))
+    let by_object = is_option(keyword) && block.reference.is_none();
+    block.id.clone().or_else(|| by_object.then(|| object.to_owned()))
 }
 
 fn inherit(p: &mut Primitive, template: &Primitive) {
@@ -174,6 +178,9 @@ impl Cib {
             references.extend(reference.clone().map(link));
         };
         for (object, keyword, set) in self.sets() {
+            if set.written.is_none() && set.id.is_none() && !is_option(keyword) {
+                continue;
+            }
             let plain = Block { id: set.id.clone(), ..Block::default() };
             let plain = (set.written.is_none() && !set.is_blank()).then_some(&plain);
             for block in set.written.iter().flatten().chain(plain) {

@@ -14,10 +14,10 @@ use crate::check::nearest;
 use crate::check::validate;
 use crate::check::{Diagnostic, Place, Spans};
 use crate::cib::{
-    Block, Cib, CloneResource, Definition, FencingRule, Group, Node, Notation, NvSet, Op, Options,
-    Primitive, Resource, Volume,
+    AgentName, Block, Cib, CloneResource, Definition, FencingRule, Group, Node, Notation, NvSet,
+    Op, Options, Primitive, Resource, Volume,
 };
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The result of the next statement.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,6 +56,10 @@ pub struct Session {
     errors: Vec<Diagnostic>,
     forced: BTreeSet<String>,
     catalog: Option<Box<dyn AgentCatalog>>,
+    /// The agents of the types without a provider, in the text that is being read.
+    resolved: BTreeMap<String, AgentName>,
+    /// Contains all ids of `cib`, and may have more. It saves a search for each new object.
+    ids: BTreeSet<String>,
 }
 
 type Done = Result<(), Box<Diagnostic>>;
@@ -65,6 +69,8 @@ impl Session {
     #[must_use]
     pub fn new(base: Cib, version: u64) -> Self {
         Self {
+            resolved: BTreeMap::new(),
+            ids: base.ids().into_iter().collect(),
             cib: base.clone(),
             base,
             version,
@@ -98,6 +104,7 @@ impl Session {
     /// Queues text in whole lines. A new file name starts again at line 1, after the text that was
     /// queued before.
     pub fn feed(&mut self, file: &str, text: &str) {
+        self.resolved.clear();
         let last = self.later.back_mut().unwrap_or(&mut self.lines);
         if last.file() == file {
             last.push(text);
@@ -215,6 +222,7 @@ impl Session {
     /// Continues from a newer version after a commit.
     pub fn committed(&mut self, cib: Cib, version: u64) {
         self.base = cib.clone();
+        self.ids.extend(cib.ids());
         self.cib = cib;
         self.version = version;
         self.forced.clear();
@@ -222,6 +230,7 @@ impl Session {
 
     /// Replaces the session's CIB, as `edit` and `load` of YAML do.
     pub fn replace(&mut self, cib: Cib, spans: Spans) {
+        self.ids.extend(cib.ids());
         self.cib = cib;
         self.cib.link();
         self.spans = spans;
@@ -325,6 +334,7 @@ impl Session {
             StatementKind::Rename { from, to } => {
                 edit::rename(&mut self.cib, &from, &to, &|id| at(id, "ref"))?;
                 self.spans.rename(&from, &to);
+                self.ids.extend(self.cib.ids());
                 return Ok(());
             }
             StatementKind::Set { path, value } => {
@@ -350,8 +360,8 @@ impl Session {
     }
 
     /// Refuses an id that is already in use.
-    fn free(&self, id: &str, place: &Place) -> Done {
-        if !edit::in_use(&self.cib, id) {
+    fn free(&mut self, id: &str, place: &Place) -> Done {
+        if self.ids.insert(id.to_owned()) || !edit::in_use(&self.cib, id) {
             return Ok(());
         }
         let error = Diagnostic::error("CRM0010", place, format!("the id `{id}` is in use already"));
@@ -407,7 +417,9 @@ impl Session {
     ) -> Done {
         self.free(&primitive.id, &at(&primitive.id, ""))?;
         if bare && let Some(catalog) = &self.catalog {
-            primitive.agent = crate::check::resolve(&primitive.agent.kind, catalog.as_ref());
+            let known = self.resolved.entry(primitive.agent.kind);
+            let resolve = |kind: &String| crate::check::resolve(kind, catalog.as_ref());
+            primitive.agent = known.or_insert_with_key(resolve).clone();
         }
         self.cib.resources.push(Resource::Primitive(primitive));
         Ok(())
