@@ -82,20 +82,19 @@ impl Old {
 
     /// Runs a command of the shell on a node.
     pub(super) fn on(&self, node: &str, script: &str) -> Result<String, Fail> {
-        let done = match self.hosts.get(node) {
-            Some(None) => self.call("sh", &["-c", script]),
-            Some(Some(host)) => self.call(
-                "ssh",
-                &[
-                    &remote_run::OPTIONS[..],
-                    &SHARED,
-                    &["--", host.trim_matches(['[', ']']), script],
-                ]
-                .concat(),
-            ),
-            None => Err(Fail::refused("it is no member")),
+        let (program, args) = match self.hosts.get(node) {
+            Some(None) => ("sh", vec!["-c"]),
+            Some(Some(host)) => {
+                let host = ["--", host.trim_matches(['[', ']'])];
+                ("ssh", [&remote_run::OPTIONS[..], &SHARED, &host].concat())
+            }
+            None => return Err(Fail::refused(format!("{node} is not a member"))),
         };
-        done.map_err(|fail| Fail::refused(format!("on {node}: {fail}")))
+        self.call(program, &[&args[..], &[script]].concat()).map_err(|fail| {
+            // The options of ssh do not help the reader.
+            let why = fail.to_string().replacen(&format!("{program} {} ", args.join(" ")), "", 1);
+            Fail::refused(format!("on {node}: {why}"))
+        })
     }
 
     /// Runs a command on all nodes at the same time, and returns its output by node.
@@ -232,5 +231,15 @@ mod tests {
         };
         Old { run, hosts: BTreeMap::new() }.settle().unwrap();
         assert_eq!(QUERIES.load(Ordering::Relaxed), 2);
+    }
+
+    #[test]
+    fn an_error_names_the_node_and_the_command_only() {
+        let run = |program: &str, args: &[&str]| {
+            Err(std::io::Error::other(format!("{program} {}: busy", args.join(" "))))
+        };
+        let hosts = BTreeMap::from([("delta".to_owned(), Some("[::1]".to_owned()))]);
+        let fail = Old { run, hosts }.on("delta", "drbdadm down r0").unwrap_err();
+        assert_eq!(fail.to_string(), "on delta: drbdadm down r0: busy");
     }
 }
