@@ -91,7 +91,7 @@ impl StatusArgs {
             StatusWord::Brief => Some(("brief", "crm status --check")),
             StatusWord::Ops => Some(("ops", "crm resource operations")),
             StatusWord::Timing => Some(("timing", "crm resource operations")),
-            StatusWord::Tickets => Some(("tickets", "clusters of several sites are not supported")),
+            StatusWord::Tickets => Some(("tickets", "crm site ticket show TICKET")),
             StatusWord::Noheaders => Some(("noheaders", "crm resource status")),
             StatusWord::Quiet => Some(("quiet", "crm resource status")),
         };
