@@ -8,6 +8,7 @@ use crm_policy::plan::{ActionId, ActionKind, NodeView, Plan};
 use crm_policy::transition::{self, Limits, Transition};
 use crm_quorum::mode::Decision;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// The input of a plan, as far as a change of it makes the plan wrong.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,6 +19,7 @@ struct Basis {
     tickets: BTreeMap<String, crm_core::status::Ticket>,
     nodes: BTreeMap<String, NodeView>,
     failures: Vec<(String, String, u32)>,
+    /// The nodes and resources with a history, sorted.
     known: Vec<(String, String)>,
 }
 
@@ -121,7 +123,7 @@ impl Controller {
         if self.lead.active.is_none() {
             return;
         }
-        let state = self.local_state();
+        let state = self.results();
         let basis = self.basis(&state);
         let now_ms = self.now_ms;
         let Some(active) = &mut self.lead.active else { return };
@@ -168,8 +170,8 @@ impl Controller {
             }
         }
         let (term, plan) = active.id;
-        let nodes =
-            if orders.is_empty() { BTreeMap::new() } else { self.local_state().status.nodes };
+        let state = if orders.is_empty() { Arc::clone(&self.state) } else { self.results() };
+        let nodes = &state.status.nodes;
         for (action, work) in orders {
             let node = match &work {
                 ActionKind::Op(spec) => spec.node.clone(),
@@ -276,6 +278,6 @@ impl Basis {
             || self.tickets != now.tickets
             || self.nodes != now.nodes
             || self.failures != now.failures
-            || self.known.iter().any(|k| !now.known.contains(k))
+            || self.known.iter().any(|k| now.known.binary_search(k).is_err())
     }
 }

@@ -90,6 +90,18 @@ impl Controller {
         state
     }
 
+    /// Returns a state with the sessions and histories of [`Self::local_state`]. Usually the log
+    /// has them all. Then nothing is copied, which matters in a large transition.
+    pub(super) fn results(&self) -> Arc<State> {
+        let logged = |node| self.state.status.nodes.get(node).map(|status| status.session);
+        let behind = self.gone.iter().any(|(node, session)| logged(node) == Some(*session));
+        if self.reports_to_log() && !behind {
+            Arc::clone(&self.state)
+        } else {
+            Arc::new(self.local_state())
+        }
+    }
+
     /// Sets by how many seconds the local time is ahead of UTC, for rules on the time.
     pub const fn set_utc_offset(&mut self, seconds: i32) {
         self.utc_offset_s = seconds;
