@@ -15,6 +15,7 @@ use crm_core::check::Spans;
 use crm_core::cib::Cib;
 use crm_core::temporary;
 use crm_core::text::{Event, Session, Verb, objects};
+use crm_proto::local::{Reply, Request};
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::Path;
@@ -65,6 +66,13 @@ fn carry_out(shell: &mut Shell<'_>, args: &ConfigureArgs) -> Result<(), Fail> {
         return explain(shell, args.words.first().filter(|word| !help::asks(word)));
     }
     if args.words.first().is_some_and(|w| w == "show") && args.file.is_none() {
+        // Older daemons, remote nodes and shadows refuse this request.
+        if args.words.len() == 1
+            && let Reply::Said(text) = shell.daemon.call(&Request::Text)?
+        {
+            shell.ui.data(&text);
+            return Ok(());
+        }
         let (_, cib) = shell.daemon.cib()?;
         let words: Vec<&str> = args.words.iter().skip(1).map(String::as_str).collect();
         return select::text(&cib, &cib, &words).map(|text| shell.ui.data(&text));

@@ -37,6 +37,7 @@ pub(crate) fn warn(shell: &mut Shell<'_>, base: &Cib, cib: &Cib) {
 /// Returns the warning about one agent and all new primitives that use it, if there is a node that
 /// may run one of them and lacks the agent.
 fn warning(cib: &Cib, name: &str, primitives: &[&Primitive], missing: &Missing) -> Option<String> {
+    missing.values().find(|agents| agents.contains(name))?;
     let lacks = |node: &&str| missing.get(*node).is_some_and(|agents| agents.contains(name));
     let (mut nodes, mut ids, mut homeless) = (BTreeSet::new(), Vec::new(), Vec::new());
     for primitive in primitives {

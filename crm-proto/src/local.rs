@@ -158,6 +158,8 @@ pub enum Request {
     Status,
     /// Returns only the CIB and its version.
     Cib,
+    /// Returns the CIB as crm text. That is faster than to send a large CIB.
+    Text,
     /// Replaces the CIB if its version is still `base`.
     Commit {
         /// CIB version that the new CIB was made from.

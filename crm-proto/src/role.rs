@@ -60,6 +60,7 @@ impl Role {
         match request {
             Request::Status
             | Request::Cib
+            | Request::Text
             | Request::WaitIdle { .. }
             | Request::GetAttr { .. }
             | Request::Revision { .. }

@@ -114,9 +114,13 @@ impl Server {
             "it is of another user"
         );
         let mut stream = BufReader::new(stream);
-        while let Some(request) = wire::read(&mut stream).await? {
+        while let Some(request) = wire::read::<Box<crm_proto::local::Request>>(&mut stream).await? {
             let member = self.member.borrow().clone();
             let answer = match member {
+                // An older member could not read this request. The client then asks for the CIB.
+                Some(_) if *request == crm_proto::local::Request::Text => {
+                    Some(Answer::Failed("this request works on members only".to_owned()))
+                }
                 Some(member) => Some(member.ask(Question::Tool(request)).await),
                 None => None,
             };

@@ -72,6 +72,7 @@ impl Daemon {
                 history: Box::new(self.controller.fencing_history()),
             },
             Request::Cib
+            | Request::Text
             | Request::Commit { .. }
             | Request::SetNodeAttr { .. }
             | Request::DecideReplica { .. }

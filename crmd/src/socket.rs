@@ -130,11 +130,16 @@ impl Connection {
                         drop(under_way);
                         return self.watch(&mut write, &caller).await;
                     }
+                    let as_text = request == Request::Text;
                     let mut reply = match refusal {
                         Some(refusal) => refusal,
                         None => self.answer(request, &caller.name).await,
                     };
                     caller.blind(&state, &mut reply);
+                    // Only now, when the passwords are hidden.
+                    if as_text && let Reply::Cib { cib, .. } = &reply {
+                        reply = Reply::Said(crm_core::text::show(cib));
+                    }
                     send(&mut write, &reply).await?;
                 }
                 Err(error) => {
@@ -254,7 +259,7 @@ impl Connection {
             }
             Request::Block(request) => block_reply(request).await,
             // This need not wait for the daemon's task, which is busy during a large transition.
-            Request::Cib => {
+            Request::Cib | Request::Text => {
                 let state = self.client.handle.state().borrow().clone();
                 Reply::Cib { version: state.version, cib: std::sync::Arc::clone(&state.cib) }
             }

@@ -148,6 +148,10 @@ fn a_user_may_what_the_role_of_his_group_says() -> Result<()> {
     let refused = ask(&["resource", "stop", "web"]).err().context("a reader stopped a resource")?;
     let refused = format!("{refused:#}");
     ensure!(refused.contains("has the role read-only; this needs operator"), "{refused}");
+    crm(&stage, &runs, "configure group both web params password=example")?;
+    let shown = ask(&["configure", "show"])?;
+    ensure!(shown.contains("password=") && !shown.contains("example"), "{shown}");
+    ensure!(crm(&stage, &runs, "configure show")?.contains("password=example"));
     crm(&stage, &runs, "configure property acl-operator-groups=nogroup")?;
     ask(&["resource", "stop", "web", "--wait"])?;
     let refused = ask(&["cluster", "token"]).err().context("an operator made a token")?;
