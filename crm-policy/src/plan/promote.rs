@@ -260,6 +260,9 @@ impl<'a> Model<'a> {
             return Err(("failed", "it failed while promoted (on-fail=demote)"));
         }
         if self.rscs[instance].promotion < Score::ZERO {
+            if leaves.iter().any(|l| self.rscs[*l].meta.target_role == Some(Role::Unpromoted)) {
+                return Err(("target-role", "target-role is Unpromoted"));
+            }
             return Err(("not-promotable", "no promotion score allows it"));
         }
         if !seats.0 && self.managed(clone) {

@@ -61,8 +61,8 @@ fn recorded(facts: &Facts<'_>, primitive: &str, timeout: u64) -> Vec<Failure> {
             out.push(Failure {
                 resource: key.to_owned(),
                 node: node.clone(),
-                op: op.to_owned(),
-                interval_ms,
+                op: record.map_or(op, |r| &r.op).to_owned(),
+                interval_ms: record.map_or(interval_ms, |r| r.interval_ms),
                 rc: record.map_or(0, |r| r.rc),
                 ended: record.map_or("unknown", |r| ended(r.exec)),
                 reason: record.map(|r| r.reason.clone()).unwrap_or_default(),
@@ -86,7 +86,11 @@ fn record_of<'a>(
     let mine = node.resources.iter().filter(|r| same(&r.id, primitive));
     let failed = |r: &&OpRecord| {
         let bad = r.exec != Exec::Done || r.expected_rc.is_some_and(|want| want != r.rc);
-        bad && r.exec != Exec::Pending && r.op == op && r.interval_ms == interval_ms
+        // Old releases count the failures of all operations together. A probe that finds the
+        // resource running is not one of them.
+        let found = r.op == "monitor" && r.interval_ms == 0 && matches!(r.rc, 0 | 8);
+        let meant = (op.is_empty() && !found) || (r.op == op && r.interval_ms == interval_ms);
+        bad && r.exec != Exec::Pending && meant
     };
     mine.flat_map(|r| &r.ops).filter(failed).max_by_key(|r| r.call_id)
 }

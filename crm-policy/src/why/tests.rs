@@ -234,3 +234,23 @@ fn each_change_is_one_sentence_with_its_cause() {
     );
     assert!(changes.iter().all(|c| c.contains(": ")), "{changes:#?}");
 }
+
+#[test]
+fn a_target_role_that_prevents_the_promotion_is_named() {
+    let mut document = with("", "");
+    document.cib.resource_mut("ms").unwrap().meta_mut().set("target-role", "Slave");
+    let said = format!("{:?}", ask(&document, "ms", None));
+    assert!(
+        said.contains("crm resource promote") && !said.contains("no promotion score"),
+        "{said}"
+    );
+}
+
+#[test]
+fn a_fail_count_without_an_operation_is_explained_by_the_history() {
+    let alpha = node(1, "alpha", 1, &op("web", "start", 1, 5));
+    let text = CIB.replace("ALPHA DELTA", &alpha.replace("master-db", "fail-count-web"));
+    let document = read(&text.replace("PROPERTY", "").replace("META", ""), 0).unwrap();
+    let failures = ask(&document, "web", None).failures;
+    assert_eq!((failures[0].op.as_str(), failures[0].rc), ("start", 1));
+}
