@@ -269,3 +269,13 @@ pub(crate) const ROLES: &[&str] =
 /// Names that can replace a number as a score.
 pub(crate) const SCORE_WORDS: &[&str] =
     &["inf", "-inf", "+inf", "infinity", "-infinity", "mandatory", "advisory"];
+
+/// Returns the default that has replaced a property of Pacemaker 1.
+pub(crate) fn moved_property(name: &str) -> Option<&'static str> {
+    match name.replace('_', "-").as_str() {
+        "is-managed-default" => Some("rsc_defaults is-managed"),
+        "default-resource-stickiness" => Some("rsc_defaults resource-stickiness"),
+        "default-action-timeout" => Some("op_defaults timeout"),
+        _ => None,
+    }
+}

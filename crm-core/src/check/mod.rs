@@ -69,6 +69,7 @@ pub fn validate(cib: &Cib, spans: &Spans, catalog: &dyn AgentCatalog) -> Vec<Dia
     cib.templates().for_each(|template| check.operations(template));
     cib.rsc_tickets.iter().for_each(|ticket| check.exist(&ticket.id, ticket.resources()));
     check.references();
+    check.names();
     check.definitions();
     check.rules();
     check.ids();
@@ -609,7 +610,11 @@ impl Check<'_> {
             let part = format!("options/{}", nv.name);
             let name = nv.name.as_str();
             let value = nv.value.as_deref().unwrap_or_default();
-            if !known::PROPERTIES.contains(&name) {
+            if let Some(new) = known::moved_property(name) {
+                let message = format!("`{name}` is from Pacemaker 1; it has no effect");
+                let finding = Finding::new("CRM0019", "property:", &part, message);
+                self.add(Severity::Warning, finding.help(format!("write `{new}={value}`")));
+            } else if !known::PROPERTIES.contains(&name) {
                 let near = nearest(name, known::PROPERTIES.iter().copied());
                 if near.is_none()
                     && (name.contains('_') || blocks.iter().any(|b| b.id.is_some() && b.has(name)))

@@ -2,6 +2,7 @@
 
 use super::{Check, Finding, Severity, nearest};
 use crate::cib::{AclKind, NvSet, QUORUM_OPTIONS, Term, is_connection, volume_of};
+use crate::text::parser::sets::is_name;
 use crate::xml::{Facts, parse_time_ms};
 use std::collections::BTreeSet;
 
@@ -59,6 +60,19 @@ impl Check<'_> {
             let problems: BTreeSet<_> =
                 cib.evaluate(Facts::default()).1.into_iter().map(|p| (p.code, p.text)).collect();
             problems.into_iter().for_each(|(code, text)| self.error(code, "", text));
+        }
+    }
+
+    /// XML allows names that the other formats could not read back.
+    pub(super) fn names(&mut self) {
+        for (object, _, set) in self.cib.sets() {
+            for nv in set.pairs.iter().filter(|nv| !is_name(&nv.name, nv.value.is_some())) {
+                self.error(
+                    "CRM0009",
+                    object,
+                    format!("{:?} is not a name (in `{object}`)", nv.name),
+                );
+            }
         }
     }
 

@@ -12,13 +12,21 @@ pub(super) struct Section<'s> {
     pub(super) ends: &'s [&'s str],
 }
 
+/// Returns whether a text can hold this name. Pacemaker allows blanks inside of one. Without a
+/// value, they are more likely the result of a misplaced quote.
+pub(crate) fn is_name(name: &str, has_value: bool) -> bool {
+    let blanks = has_value && name.trim() == name;
+    let odd = |c: char| c.is_whitespace() || c.is_control() || c == '=';
+    !name.contains(|c| odd(c) && !(blanks && c == ' '))
+}
+
 /// Reads a pair from the parts before and after its `=`.
 pub(crate) fn pair(key: &str, value: Option<String>, place: &Place) -> Parsed<Pair> {
     let pair = Pair::keyed(key, value);
-    let odd = |c: char| c.is_whitespace() || c.is_control() || c == '=';
     let why = if pair.name.is_empty() && pair.reference.is_none() {
         "there is no name before the `=`".to_owned()
-    } else if key.contains(odd) || pair.id.iter().chain(&pair.reference).any(|id| !super::is_id(id))
+    } else if !is_name(key, pair.value.is_some())
+        || pair.id.iter().chain(&pair.reference).any(|id| !super::is_id(id))
     {
         format!("`{key}` is not a name")
     } else if pair.reference.is_some() && pair.value.is_some() {
@@ -131,7 +139,11 @@ pub(in crate::text) fn options(cursor: &mut Cursor<'_>, kind: Options) -> Parsed
     if let Some(pair) = block.pairs.iter().find(|p| p.value.is_none() && p.reference.is_none()) {
         let token = cursor.tokens.iter().rfind(|token| token.text == pair.name).unwrap_or(first);
         let text = format!("`{}` has no value", pair.name);
-        return Err(Diagnostic::error("CRM0009", &token.place, text).expecting("NAME=VALUE"));
+        let error = Diagnostic::error("CRM0009", &token.place, text).expecting("NAME=VALUE");
+        return Err(match pair.name.ends_with("options") {
+            true => error.helping(format!("the id of a set ends with a colon: `{}:`", pair.name)),
+            false => error,
+        });
     }
     Ok(StatementKind::Options(kind, block))
 }

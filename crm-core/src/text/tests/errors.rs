@@ -217,3 +217,25 @@ fn a_repeated_part_is_not_taken_for_something_else() {
         assert_eq!(wrong(text).first().map(|d| d.column), Some(column), "{text}");
     }
 }
+
+#[test]
+fn an_id_is_in_use_however_its_object_came() {
+    let with_b = || super::cib("primitive b Dummy");
+    let ways: [&dyn Fn(&mut Session); 4] = [
+        &|session| *session = Session::new(with_b(), 1),
+        &|session| session.committed(with_b(), 2),
+        &|session| session.replace(with_b(), crate::check::Spans::new()),
+        &|session| read("t", "primitive a Dummy\nrename a b\n", session).unwrap(),
+    ];
+    for way in ways {
+        let mut session = Session::for_file();
+        way(&mut session);
+        assert_eq!(read("t", "primitive b Dummy\n", &mut session).unwrap_err()[0].code, "CRM0010");
+        read("t", "delete b\nprimitive b Dummy\n", &mut session).unwrap();
+    }
+}
+
+#[test]
+fn the_id_of_a_set_without_its_colon_is_recognised() {
+    assert!(first("op_defaults op-options timeout=60\n").contains("`op-options:`"));
+}
