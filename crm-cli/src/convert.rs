@@ -6,7 +6,11 @@ use crate::shell::Shell;
 use crate::text_file::{format_of, joined, read, texts};
 use crm_core::cib::Cib;
 use crm_import::Source;
+use crm_policy::adopt::{outdated_disk, use_volumes};
 use std::io::{Seek, SeekFrom};
+
+/// The name of the text that an import makes.
+const IMPORTED: &str = "<imported>";
 
 /// `crm convert`.
 pub(crate) fn run(shell: &mut Shell<'_>, args: ConvertArgs) -> Result<(), Fail> {
@@ -67,11 +71,20 @@ pub(crate) fn import(shell: &mut Shell<'_>, args: &ImportArgs) -> Result<(), Fai
             imported.mapped,
             imported.skipped.len()
         ));
-        own.push(("<imported>".to_owned(), imported.text));
+        own.push((IMPORTED.to_owned(), imported.text));
     }
-    let (mut cib, _) = joined(shell, &own)?;
+    let (mut cib, _) = joined(shell, &own).inspect_err(|_| {
+        for (name, _) in own.iter().filter(|(name, _)| name != IMPORTED) {
+            shell.ui.say(&format!("note: {name} is not recognised as a file of another program"));
+        }
+    })?;
     if !foreign.is_empty() {
-        crm_policy::adopt::use_volumes(&mut cib);
+        if let Some(why) = outdated_disk(&cib).filter(|_| !cib.volumes.is_empty()) {
+            return Err(Fail::refused(why));
+        }
+        for line in use_volumes(&mut cib) {
+            shell.ui.say(&format!("not imported: {line}"));
+        }
     }
     for volume in cib.volumes.iter().filter(|volume| volume.size_bytes == 0) {
         shell.ui.say(&format!(

@@ -99,6 +99,14 @@ pub fn drbd_clones(cib: &Cib) -> BTreeSet<String> {
     own.filter_map(|p| Some(cib.top_of(&p.id)?.id().to_owned())).collect()
 }
 
+/// Returns a refusal if DRBD's fence handler has marked a disk as outdated. That disk must not
+/// become the source of a volume, and nothing here would ever delete the constraint.
+#[must_use]
+pub fn outdated_disk(cib: &Cib) -> Option<String> {
+    let id = cib.constraints.iter().map(|c| c.id()).find(|id| id.starts_with("drbd-fence-by-"))?;
+    Some(format!("{id} marks a disk as outdated: let DRBD resync, and delete it if it stays"))
+}
+
 /// Returns what keeps running when Pacemaker demotes all DRBD resources.
 #[must_use]
 pub fn after_demotion(document: &Document) -> Running {
@@ -154,6 +162,7 @@ pub fn obstacles(document: &Document, members: &BTreeSet<&String>) -> Vec<String
             .first()
             .map(|c| format!("{} needs a ticket: booth does not work with crm", c.id)),
     );
+    out.extend(outdated_disk(cib));
     let theirs = plan(&input_for(document, Mind::Pacemaker)).summary;
     out.extend(theirs.iter().map(|line| {
         format!("Pacemaker has not finished: {}", line.trim_start_matches([' ', '*']))
@@ -180,9 +189,9 @@ pub fn obstacles(document: &Document, members: &BTreeSet<&String>) -> Vec<String
 }
 
 /// Makes a configuration of Pacemaker use our volumes. They are called as the DRBD resource is, or
-/// `NAME-NUMBER` if it has several.
-pub fn use_volumes(cib: &mut Cib) {
-    let volumes = cib.volumes.clone();
+/// `NAME-NUMBER` if it has several. Returns a line for each setting that is lost.
+pub fn use_volumes(cib: &mut Cib) -> Vec<String> {
+    let (volumes, mut lost) = (cib.volumes.clone(), Vec::new());
     let mut paths: BTreeMap<String, &String> = BTreeMap::new();
     for resource in &mut cib.resources {
         let Resource::Clone(clone) = resource else { continue };
@@ -219,6 +228,11 @@ pub fn use_volumes(cib: &mut Cib) {
                 ..p.clone()
             });
         }
+        if !members.is_empty() {
+            let others = p.params.pairs.iter().filter(|nv| nv.name != "drbd_resource");
+            lost.extend(others.map(|nv| format!("{} of {}: only DRBD has it", nv.name, p.id)));
+            lost.extend(one_primary(&clone.id, &mut clone.meta));
+        }
         if members.len() > 1 {
             let (id, params, meta) = (format!("{}-all", p.id), NvSet::default(), NvSet::default());
             *clone.child = Resource::Group(Group { id, description: None, members, params, meta });
@@ -238,6 +252,19 @@ pub fn use_volumes(cib: &mut Cib) {
         });
     }
     cib.link();
+    lost
+}
+
+/// Limits a clone to one primary. Returns a line if it had more.
+fn one_primary(id: &str, meta: &mut NvSet) -> Option<String> {
+    let mut lost = None;
+    for name in ["master-max", "promoted-max"] {
+        if meta.get(name).and_then(|text| text.parse::<u32>().ok()) > Some(1) {
+            meta.set(name, "1");
+            lost = Some(format!("{name} of {id}: a volume has one primary"));
+        }
+    }
+    lost
 }
 
 #[cfg(test)]
@@ -283,6 +310,8 @@ mod tests {
         assert!(
             why(&started("primitive dlm ocf:pacemaker:controld")).contains("dlm needs Corosync")
         );
+        let fenced = format!("{TIED}location drbd-fence-by-handler-r-m m role=Master -inf: b");
+        assert!(why(&started(&fenced)).contains("marks a disk as outdated"));
         good.cib.nodes[0].attributes.set("standby", "on");
         assert!(why(&good).contains("crm would stop d on a"), "{}", why(&good));
     }
