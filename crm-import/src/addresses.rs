@@ -1,14 +1,16 @@
 //! Groups the service addresses of keepalived and HAProxy.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use crate::input::Mapped;
 use crate::output::Output;
 use crate::output::text::{line, pair};
 
 #[derive(Default)]
 pub(crate) struct Addresses {
-    known: BTreeSet<IpAddr>,
+    /// Each address, with its interface.
+    known: BTreeMap<IpAddr, Option<String>>,
     groups: BTreeMap<String, Vec<String>>,
     pub(crate) with_haproxy: bool,
 }
@@ -21,16 +23,22 @@ impl Addresses {
         ip: IpAddr,
         options: &[(&str, Option<&str>)],
         out: &mut Output,
-    ) {
-        if !self.known.insert(ip) {
-            return;
-        }
+    ) -> Mapped {
+        let nic = options.iter().find_map(|(name, value)| value.filter(|_| *name == "nic"));
+        match (self.known.get(&ip), nic) {
+            (Some(Some(first)), Some(nic)) if first != nic => {
+                return Err(format!("another line has put this address on {first}"));
+            }
+            (Some(_), _) => return Ok(()),
+            (None, _) => self.known.insert(ip, nic.map(str::to_owned)),
+        };
         let id = out.fresh(&format!("ip-{ip}"));
         let mut params = vec![format!("params ip={ip}")];
         params.extend(options.iter().filter_map(|(name, value)| Some(pair(name, (*value)?))));
         let parts = [line(&params), "op monitor interval=10s".into()];
         out.write(&format!("primitive {id} ocf:heartbeat:IPaddr2"), &parts);
         self.groups.entry(group.to_owned()).or_default().push(id);
+        Ok(())
     }
 
     pub(crate) fn first_group(&self) -> Option<String> {

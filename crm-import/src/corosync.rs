@@ -51,6 +51,10 @@ fn totem(section: &Item, out: &mut Output) {
 fn add_node(item: &Item, out: &mut Output) -> Mapped {
     let name = item.get("name").or_else(|| item.get("ring0_addr"));
     let name = name.filter(|name| !name.is_empty() && !name.contains(':'));
+    if name.is_some_and(|name| name.parse::<std::net::IpAddr>().is_ok()) {
+        let why = "the address stands in for the name of the node; add `name:` with its host name";
+        item.all("ring0_addr").for_each(|address| address.skip(why));
+    }
     let node = out.node(name.ok_or("the node has no name; add `name:`")?);
     if let Some(votes) = item.get("quorum_votes").filter(|votes| *votes != "1") {
         node.attributes = vec![("quorum_votes".into(), votes.into())];

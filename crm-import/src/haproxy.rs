@@ -42,8 +42,8 @@ pub(crate) fn convert(sections: &[&Item], addresses: &mut Addresses, out: &mut O
             for address in list.into_iter().flat_map(|list| list.split(',')) {
                 match ip(address) {
                     Ok(ip) => {
-                        item.take();
-                        addresses.add(&group, ip, &[("nic", words::after(text, "interface"))], out);
+                        let nic = ("nic", words::after(text, "interface"));
+                        item.settle(addresses.add(&group, ip, &[nic], out));
                     }
                     Err(reason) if item.children.is_empty() => item.skip(reason),
                     Err(_) => {}

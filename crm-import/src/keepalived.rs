@@ -4,6 +4,8 @@ use crate::addresses::Addresses;
 use crate::input::{Item, Mapped, words};
 use crate::output::Output;
 
+const CONDITIONAL: &str = "this holds on some nodes only; remove the `@` condition to import it";
+
 pub(crate) fn convert(sections: &[&Item], addresses: &mut Addresses, out: &mut Output) {
     for section in sections {
         section.otherwise(reason(&section.key).unwrap_or("this configures the keepalived daemon"));
@@ -28,12 +30,19 @@ fn address(
     addresses: &mut Addresses,
     out: &mut Output,
 ) -> Mapped {
+    if item.key.starts_with('@') {
+        return Err(CONDITIONAL.into());
+    }
     let (ip, mask) = item.key.split_once('/').map_or((&*item.key, None), |(ip, m)| (ip, Some(m)));
     let ip: std::net::IpAddr = ip.parse().map_err(|_| "this is not a literal IP address")?;
     let option = |name| words::after(&item.value, name);
     let nic = option("dev").or_else(|| instance.get("interface"));
     if nic.is_some_and(|nic| nic.contains('$')) {
         return Err("the interface of this address is a variable".into());
+    }
+    let on_some_nodes = |i: &Item| i.key.starts_with('@') && i.value.starts_with("interface ");
+    if nic.is_none() && instance.children.iter().any(on_some_nodes) {
+        return Err("the interface of this address depends on the node".into());
     }
     let single = if ip.is_ipv4() { "32" } else { "128" };
     let options = [
@@ -42,7 +51,7 @@ fn address(
         ("broadcast", option("brd").or_else(|| option("broadcast"))),
         ("iflabel", option("label").and_then(|label| label.rsplit(':').next())),
     ];
-    addresses.add(group(&instance.value, sections), ip, &options, out);
+    addresses.add(group(&instance.value, sections), ip, &options, out)?;
     let words: Vec<_> = item.value.split_whitespace().collect();
     let mapped = |option: &[&str]| {
         matches!(option, ["dev" | "brd" | "broadcast" | "label", _] | ["scope", "global"])
@@ -75,6 +84,7 @@ fn reason(key: &str) -> Option<&'static str> {
         "include" => "included files are not opened; name them too",
         "group" => "no address of this instance was found",
         "virtual_routes" | "virtual_rules" => "routes are not imported; use ocf:heartbeat:Route",
+        _ if key.starts_with('@') => CONDITIONAL,
         _ if key.starts_with("virtual_server") => "crm does not balance load; keep this section",
         _ if key.starts_with("static_") => "this does not move; it belongs to the node's network",
         _ if key.starts_with("notify") => "scripts are not imported; use a resource or an alert",

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::input::ini;
 use crate::{haproxy, pcs, proxmox, report};
 
 /// The program that a file belongs to.
@@ -54,6 +55,9 @@ pub fn recognise(text: &str) -> Option<Kind> {
     if first.starts_with('<') || CRM_STATEMENTS.split(' ').any(|s| s.eq_ignore_ascii_case(first)) {
         return None;
     }
+    if ini::is_inventory(text) {
+        return Some(Kind::Ansible);
+    }
     if proxmox::SECTIONS.iter().any(|section| first.starts_with(section))
         && !line.trim_end().ends_with(':')
     {
@@ -105,11 +109,14 @@ fn of_line(line: &str, next: &str) -> Option<Kind> {
     if first == "include" && line.trim_end().ends_with(';') {
         return (line.contains("drbd") || line.contains(".res")).then_some(Kind::Drbd);
     }
+    if first == "include" && line.contains("keepalived") {
+        return Some(Kind::Keepalived);
+    }
     if !(line.contains('{') && !line.contains("${") || next.starts_with('{')) {
         return haproxy::SECTIONS.iter().take(5).any(|s| *s == first).then_some(Kind::Haproxy);
     }
     match first {
-        "totem" | "nodelist" | "quorum" => Some(Kind::Corosync),
+        "totem" | "nodelist" | "quorum" | "service" | "uidgid" | "logging" => Some(Kind::Corosync),
         "resource" | "global" | "common" => Some(Kind::Drbd),
         "global_defs" | "virtual_server" | "static_ipaddress" => Some(Kind::Keepalived),
         _ => first.starts_with("vrrp_").then_some(Kind::Keepalived),

@@ -114,6 +114,7 @@ fn read(source: &Source<'_>, kind: Kind) -> Result<Vec<Item>, Error> {
         Kind::Drbd => drbd::read(source),
         Kind::Corosync | Kind::Keepalived => input::braces::read(source, kind),
         Kind::Proxmox => proxmox::read(source),
+        Kind::Ansible if input::ini::is_inventory(source.text) => Ok(input::ini::read(source)),
         Kind::Ansible => input::yaml::read(source),
         Kind::Haproxy => Ok(input::sections(source, |key| haproxy::SECTIONS.contains(&key))),
     }

@@ -28,18 +28,62 @@ pub(crate) fn convert(sections: &[&Item], out: &mut Output) {
     let mut guests = BTreeMap::new();
     for item in sections.iter().filter(|section| matches!(&*section.key, "vm" | "ct")) {
         if let Some(id) = item.settle(guest(item, sections, out)) {
-            guests.insert(item.value.as_str(), id);
+            let state = item.find("state").map_or("started", |state| &state.value);
+            let started = matches!(state, "started" | "enabled");
+            guests.insert(item.value.as_str(), Guest { id, started });
         }
     }
+    let mut together = Vec::new();
     for item in sections {
         match item.key.as_str() {
             "group" => {
                 item.otherwise("no guest uses this setting; import resources.cfg with this file");
                 item.settle(nodes(item, out));
             }
-            "node-affinity" | "resource-affinity" => _ = item.settle(rule(item, &guests, out)),
+            "node-affinity" | "resource-affinity" => {
+                item.settle(rule(item, &guests, &mut together, out));
+            }
             _ => {}
         }
+    }
+    together.into_iter().for_each(|set| set.write(out));
+}
+
+struct Guest {
+    id: String,
+    /// Whether the cluster is to run it.
+    started: bool,
+}
+
+/// Guests that share a node. Proxmox joins the positive affinities that have a guest in common.
+struct Together<'a> {
+    name: &'a str,
+    guests: Vec<&'a Guest>,
+}
+
+impl<'a> Together<'a> {
+    fn add(mut self, all: &mut Vec<Self>) {
+        let has = |set: &Self, guest: &Guest| set.guests.iter().any(|own| own.id == guest.id);
+        while let Some(at) = all.iter().position(|set| self.guests.iter().any(|g| has(set, g))) {
+            let mut earlier = all.remove(at);
+            self.guests.retain(|guest| !has(&earlier, guest));
+            earlier.guests.append(&mut self.guests);
+            self = earlier;
+        }
+        all.push(self);
+    }
+
+    /// In Proxmox no guest needs another one to run. So those that do not run follow the others.
+    fn write(mut self, out: &mut Output) {
+        self.guests.sort_by_key(|guest| !guest.started);
+        let mut ids: Vec<&str> = self.guests.iter().map(|guest| guest.id.as_str()).collect();
+        out.comment(&format!("Each of these needs those before it: {}.", ids.join(", ")));
+        // Of two, the first follows the second. In a set it is the other way round.
+        if ids.len() == 2 {
+            ids.reverse();
+        }
+        let id = out.fresh(self.name);
+        out.write(&format!("colocation {id} inf: {}", ids.join(" ")), &[]);
     }
 }
 
@@ -153,7 +197,12 @@ fn place(item: &Item, guest: &str, out: &mut Output) -> Mapped {
     Ok(())
 }
 
-fn rule(item: &Item, guests: &BTreeMap<&str, String>, out: &mut Output) -> Mapped {
+fn rule<'a>(
+    item: &'a Item,
+    guests: &'a BTreeMap<&str, Guest>,
+    together: &mut Vec<Together<'a>>,
+    out: &mut Output,
+) -> Mapped {
     if flag(item, "disable") == Some(true) {
         return Err("the rule is disabled".into());
     }
@@ -165,15 +214,19 @@ fn rule(item: &Item, guests: &BTreeMap<&str, String>, out: &mut Output) -> Mappe
         );
     }
     if item.key == "node-affinity" {
-        return members.iter().try_for_each(|guest| place(item, guest, out));
+        return members.iter().try_for_each(|guest| place(item, &guest.id, out));
     }
-    let score = match (item.get("affinity"), members.len()) {
-        (Some("positive"), 2..) => "inf",
-        (Some("negative"), 2..) => "-inf",
-        _ => return Err("the rule needs two guests, and a positive or negative affinity".into()),
+    let (Some(affinity @ ("positive" | "negative")), 2..) = (item.get("affinity"), members.len())
+    else {
+        return Err("the rule needs two guests, and a positive or negative affinity".into());
     };
     keep_comment(item, out);
-    let id = out.fresh(&item.value);
-    out.write(&format!("colocation {id} {score}: {}", line(&members)), &[]);
+    if affinity == "positive" {
+        Together { name: &item.value, guests: members }.add(together);
+    } else {
+        let ids: Vec<&str> = members.iter().map(|guest| guest.id.as_str()).collect();
+        let id = out.fresh(&item.value);
+        out.write(&format!("colocation {id} -inf: {}", ids.join(" ")), &[]);
+    }
     Ok(())
 }

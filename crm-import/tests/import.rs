@@ -180,3 +180,133 @@ proptest! {
         }
     }
 }
+
+/// Returns the text of an import, and below it `LINE: REASON` for each listed line.
+fn outcome(text: &str) -> String {
+    let imported = run(&[text]).unwrap();
+    let listed = imported.skipped.iter().map(|s| format!("{}: {}\n", s.line, s.reason));
+    imported.text + &listed.collect::<String>()
+}
+
+fn expect(text: &str, present: &[&str], absent: &[&str]) {
+    let said = outcome(text);
+    assert!(present.iter().all(|part| said.contains(part)), "{text}\n\n{said}");
+    assert!(!absent.iter().any(|part| said.contains(part)), "{text}\n\n{said}");
+}
+
+#[test]
+fn no_guest_follows_a_stopped_one_and_connected_affinities_are_one() {
+    let rule = |name: &str, guests: &str| {
+        format!("resource-affinity: {name}\n affinity positive\n resources {guests}\n")
+    };
+    let guests = "vm: 1\nvm: 2\n state stopped\nvm: 3\nvm: 4\n".to_owned();
+    for pair in ["vm:1,vm:2", "vm:2,vm:1"] {
+        expect(&(guests.clone() + &rule("a", pair)), &["a inf: vm2 vm1\n"], &[]);
+    }
+    let rules = [rule("a", "vm:1,vm:2"), rule("b", "vm:3,vm:4"), rule("c", "vm:3,vm:1")];
+    let said = outcome(&(guests + &rules.concat()));
+    assert_eq!(said.matches("colocation").count(), 1, "{said}");
+    assert!(said.contains("inf: vm3 vm4 vm1 vm2\n"), "{said}");
+}
+
+#[test]
+fn devices_and_disks_of_drbd_are_real_and_unique() {
+    let resource = |name: &str, device: &str, disk: &str| {
+        format!(
+            "resource {name} {{ device {device};\non a {{ disk /a; }}\non b {{ disk {disk}; }} }}\n"
+        )
+    };
+    expect(&resource("r", "drbd3", "/b"), &["device=/dev/drbd3"], &[]);
+    expect(&resource("r", "minor 1", "/dev/drbd/this/is/not/used"), &["3: LINSTOR"], &["=b:"]);
+    let two = resource("r", "minor 1", "/b") + &resource("s", "/dev/drbd1", "/b");
+    expect(&two, &["volume r", "4: another resource has /dev/drbd1"], &["volume s"]);
+}
+
+#[test]
+fn quotes_that_pcs_has_not_added_stay_in_the_value() {
+    for (printed, value) in [
+        ("'abc'", r#""'abc'""#),
+        (r#""abc""#, r#""\"abc\"""#),
+        ("'x'y", r#""'x'y""#),
+        (r#""a b""#, r#""a b""#),
+        (r#"'say "a"'"#, r#""say \"a\"""#),
+        (r#""it's \"a\"""#, r#""it's \"a\"""#),
+        (r#""-c "echo hi" x""#, r#""-c \"echo hi\" x""#),
+    ] {
+        let text = format!(" Resource: A (class=lsb type=a)\n  Attributes: a={printed} b=\"1 2\"");
+        expect(&text, &[&format!("a={value} b=\"1 2\"")], &[]);
+    }
+}
+
+#[test]
+fn a_date_of_pcs_may_have_blanks() {
+    let ban = |term: &str| {
+        format!(
+            "Location Constraints:\n  Resource: A\n    Constraint: ban\n      \
+             Rule: score=-INFINITY\n        Expression: {term} (id:e)"
+        )
+    };
+    let until = "2030-01-01 10:00:00 +01:00";
+    expect(&ban(&format!("date lt {until}")), &[&format!("date lt \"{until}\"")], &[]);
+    expect(&ban("date eq 2030-01-01"), &["5: the rule is not"], &["location"]);
+}
+
+#[test]
+fn an_address_of_keepalived_is_not_put_on_a_guessed_interface() {
+    let instance =
+        |line: &str| format!("vrrp_instance A {{\n{line}\nvirtual_ipaddress {{\nfe80::1\n}}\n}}\n");
+    let two = instance("interface eth0") + &instance("interface eth1");
+    expect(&two, &["10: another line has put this address on eth0"], &[]);
+    expect(
+        &instance("@a interface eth0"),
+        &["2: this holds on some", "4: the interface"],
+        &["ip="],
+    );
+    expect(&instance("authentication {\nauth_pass x{9\n}"), &["ip=fe80::1"], &[]);
+}
+
+#[test]
+fn parts_of_a_configuration_are_recognised() {
+    assert_eq!(recognise("include /etc/keepalived/conf.d/*.conf"), Some(Kind::Keepalived));
+    assert_eq!(recognise("service {\n name: pacemaker\n}"), Some(Kind::Corosync));
+}
+
+#[test]
+fn a_node_of_corosync_without_a_name_is_listed() {
+    expect("nodelist {\nnode {\nring0_addr: 192.0.2.1\n}\n}", &["3: the address stands in"], &[]);
+}
+
+#[test]
+fn two_definitions_of_a_variable_are_not_merged() {
+    let list = |id: &str| format!("ha_cluster_resource_primitives: [{{id: {id}, agent: Dummy}}]");
+    let two = format!("all:\n vars:\n  {}\nprod:\n vars:\n  {}", list("old"), list("new"));
+    expect(&two, &["primitive new", "3: only the last definition"], &["primitive old"]);
+    let fact =
+        "- vars:\n   n: a\n   ha_cluster_cluster_name: '{{ n }}'\n  tasks:\n  - set_fact: {n: b}";
+    expect(fact, &["3: a value is a Jinja template"], &["cluster-name"]);
+}
+
+#[test]
+fn an_inventory_in_ini_form_gives_what_its_yaml_form_gives() {
+    let ini = r#"; two nodes
+[cluster]
+alpha ha_cluster="{'node_name': 'a'}" ansible_user=root # the first
+delta ha_cluster="{'pcs_address': 'd'}"
+
+[cluster:vars]
+name = nas
+ha_cluster_cluster_name={{ name }}
+ha_cluster_resource_primitives=[{'id': 'web', 'agent': 'ocf:heartbeat:Dummy'}]
+"#;
+    let yaml = "cluster:
+      hosts:
+        alpha: {ha_cluster: {node_name: a}}
+        delta: {ha_cluster: {pcs_address: d}}
+      vars:
+        ha_cluster_cluster_name: nas
+        ha_cluster_resource_primitives: [{id: web, agent: 'ocf:heartbeat:Dummy'}]";
+    let imported = run(&[ini]).unwrap();
+    assert_eq!(imported.text, run(&[yaml]).unwrap().text);
+    assert!(imported.text.contains("node a\nnode delta\nprimitive web"), "{}", imported.text);
+    assert!(imported.skipped.iter().map(|s| s.line).eq([3, 4]), "{:#?}", imported.skipped);
+}

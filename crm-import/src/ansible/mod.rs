@@ -20,6 +20,13 @@ pub(crate) fn convert(documents: &[&Item], out: &mut Output) {
         variables.collect(document, true);
     }
     for (parent, item) in &variables.of_role {
+        if let Some(last) = variables.replaced(item) {
+            item.skip(format!(
+                "only the last definition is imported, the one in line {}",
+                last.line
+            ));
+            continue;
+        }
         let mut item = (*item).clone();
         variables.fill(&mut item);
         item.otherwise("the role has no such field");

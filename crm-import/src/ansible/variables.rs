@@ -31,8 +31,16 @@ impl<'a> Variables<'a> {
             if child.key == "hosts" {
                 child.otherwise("only hosts with `ha_cluster` or a `node_name` become nodes");
             }
-            self.collect(child, child.key == "vars" || item.key == "hosts");
+            let has_variables = child.key == "vars" || child.key.ends_with("set_fact");
+            self.collect(child, has_variables || item.key == "hosts");
         }
+    }
+
+    /// Returns the last definition of a variable for the whole cluster, if it is not this item.
+    /// Ansible takes one definition, and does not merge them.
+    pub(super) fn replaced(&self, item: &Item) -> Option<&'a Item> {
+        let (_, last) = self.of_role.iter().rfind(|(_, other)| other.key == item.key)?;
+        (item.key != "ha_cluster" && !std::ptr::eq(item, *last)).then_some(last)
     }
 
     /// Fills in the variables that have one definition with a plain value.

@@ -12,6 +12,14 @@ pub(super) struct Layout<'a> {
     pub(super) origins: Vec<Origin<'a>>,
 }
 
+impl Layout<'_> {
+    /// Returns the device. File systems refer to it by its own name, if it has one.
+    pub(super) fn device(&self) -> Option<&str> {
+        let name = self.origins.first()?.device.value.split(' ').next();
+        name.filter(|path| path.starts_with('/')).or(Some(&self.volume.hosts.first()?.device))
+    }
+}
+
 pub(super) struct Origin<'a> {
     pub(super) section: &'a Item,
     pub(super) device: &'a Item,
@@ -98,7 +106,7 @@ fn host<'a>(
 pub(super) fn minor(device: &str) -> Option<u32> {
     match device.split(' ').collect::<Vec<_>>().as_slice() {
         ["minor", number] | [_, "minor", number] => number.parse().ok(),
-        [path] => path.strip_prefix("/dev/drbd")?.parse().ok(),
+        [path] => path.trim_start_matches("/dev/").strip_prefix("drbd")?.parse().ok(),
         _ => None,
     }
 }

@@ -73,7 +73,7 @@ fn reason(key: &str) -> Option<&'static str> {
             "a split brain is resolved with `crm volume resolve`"
         }
         "verify-alg" | "csums-alg" | "data-integrity-alg" => "checksums are built in",
-        "rate" | "resync-rate" | "c-max-rate" => "the cluster has one `resync-rate`, set elsewhere",
+        "rate" | "resync-rate" | "c-max-rate" => "another line decides the one `resync-rate`",
         "size" => "the size is taken from the disks; change `size=` to use less",
         "on-io-error" => "the handling of failed disks is built in",
         "proxy" => "crm has no counterpart of DRBD Proxy",

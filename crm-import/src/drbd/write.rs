@@ -9,16 +9,21 @@ use crate::input::{Item, Mapped};
 use crate::output::Output;
 use crate::output::text::{self, line, pair};
 
+/// LINSTOR writes this in place of the disks of the other nodes.
+const UNKNOWN_DISK: &str = "/dev/drbd/this/is/not/used";
+
 struct Writer<'a> {
     size: &'a Size<'a>,
     out: &'a mut Output,
     resources: BTreeSet<String>,
     ports: BTreeSet<u16>,
+    devices: BTreeSet<String>,
 }
 
 pub(crate) fn convert(items: &[&Item], size: &Size<'_>, out: &mut Output) {
     let common: Vec<_> = items.iter().copied().filter(|item| item.key == "common").collect();
-    let mut writer = Writer { size, out, resources: BTreeSet::new(), ports: BTreeSet::new() };
+    let (resources, ports, devices) = Default::default();
+    let mut writer = Writer { size, out, resources, ports, devices };
     for item in items {
         options::explain(item);
         if item.key == "resource" {
@@ -35,13 +40,22 @@ impl Writer<'_> {
         }
         let layouts = layout::of(item, common)?;
         for Layout { volume, .. } in &layouts {
-            if !volume.hosts.iter().any(|host| host.disk.starts_with('/')) {
+            if !volume
+                .hosts
+                .iter()
+                .any(|host| host.disk.starts_with('/') && host.disk != UNKNOWN_DISK)
+            {
                 return Err(format!("no host has a disk for volume {}", volume.number));
             }
         }
         if !self.resources.insert(item.value.clone()) {
             return Err("a resource of this name is already defined".into());
         }
+        let devices = layouts.iter().filter_map(Layout::device);
+        if let Some(device) = devices.clone().find(|device| self.devices.contains(*device)) {
+            return Err(format!("another resource has {device}; each volume needs its own device"));
+        }
+        self.devices.extend(devices.map(str::to_owned));
         for layout in &layouts {
             let name = match layouts.len() {
                 1 => self.out.fresh(&item.value),
@@ -54,15 +68,15 @@ impl Writer<'_> {
 
     fn volume(&mut self, name: &str, layout: &Layout<'_>) {
         let hosts = || layout.volume.hosts.iter().zip(&layout.origins);
-        let Some((first, origin)) = hosts().next() else { return };
-        // File systems refer to a device by its own name, if it has one.
-        let device = origin.device.value.split(' ').next().filter(|path| path.starts_with('/'));
+        let (Some((first, _)), Some(device)) = (hosts().next(), layout.device()) else { return };
         let port = first.port.filter(|port| self.ports.insert(*port));
         let mut replicas: Vec<(String, &str)> = Vec::new();
         for (host, origin) in hosts() {
             let node = self.node(host, origin);
             if !origin.disk.take().starts_with('/') {
                 origin.disk.skip("a node without a disk gets no replica");
+            } else if host.disk == UNKNOWN_DISK {
+                origin.disk.skip("LINSTOR hides the disk of this node; add its `replica=` by hand");
             } else if replicas.iter().any(|(known, _)| *known == node) {
                 origin.section.skip("this node already has a replica");
             } else {
@@ -81,7 +95,7 @@ impl Writer<'_> {
         let size = (self.size)(name, &replicas).map_or_else(|| "auto".into(), options::bytes);
         let head = [
             format!("volume {name} size={size}"),
-            pair("device", device.unwrap_or(&first.device)),
+            pair("device", device),
             port.map(|port| format!("port={port}")).unwrap_or_default(),
         ];
         let parts = replicas.iter().map(|(node, disk)| pair("replica", &format!("{node}:{disk}")));

@@ -62,7 +62,10 @@ impl Reader<'_> {
                 return Ok(rest);
             }
             _ => {
-                let (word, rest) = text.split_at(word_length(text, drbd));
+                let is_password = (self.statement.as_ref())
+                    .is_some_and(|item| item.key == "auth_pass" && item.value.is_empty());
+                let blank = text.find(char::is_whitespace).filter(|_| is_password);
+                let (word, rest) = text.split_at(blank.unwrap_or_else(|| word_length(text, drbd)));
                 self.word(word);
                 return Ok(rest);
             }

@@ -1,6 +1,7 @@
 //! The tree that all files are read into.
 
 pub(crate) mod braces;
+pub(crate) mod ini;
 pub(crate) mod words;
 pub(crate) mod yaml;
 

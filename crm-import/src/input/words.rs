@@ -1,8 +1,36 @@
 //! Splits text into words, with the quoting that pcs uses.
 
+type Unquote = fn(&str, char) -> Option<(String, &str)>;
+
 /// Splits at white space. Each of `separate` is a word of its own. A quote counts only at the
 /// start of a word or after its first `=`, and only if it is closed.
 pub(crate) fn split(text: &str, separate: &[char]) -> Vec<String> {
+    split_with(text, separate, quoted)
+}
+
+/// Splits the pairs that pcs prints. It quotes only values with a blank or a `=`, so other quotes
+/// are part of the value.
+pub(crate) fn pairs(text: &str) -> Vec<String> {
+    split_with(text, &[], printed)
+}
+
+/// Like [`quoted`], for a value from pcs. Before 0.11 it did not escape the quotes inside.
+fn printed(text: &str, quote: char) -> Option<(String, &str)> {
+    let ends_value = |rest: &str| {
+        let next = rest.split_whitespace().next();
+        next.is_none_or(|word| rest.starts_with(' ') && word.contains('=') || word.starts_with('='))
+    };
+    let mut ends = text.match_indices(quote).filter_map(|(at, _)| text.split_at_checked(at));
+    let unescaped = || {
+        let (inside, rest) = ends.find(|(_, rest)| rest.get(1..).is_some_and(ends_value))?;
+        Some((inside.to_owned(), rest.get(1..)?))
+    };
+    let found = quoted(text, quote).filter(|(_, rest)| ends_value(rest));
+    let found = found.or_else(unescaped).or_else(|| quoted(text, quote));
+    found.filter(|(inside, _)| inside.is_empty() || inside.contains([' ', '=']))
+}
+
+fn split_with(text: &str, separate: &[char], quoted: Unquote) -> Vec<String> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
     let mut chars = text.chars();

@@ -12,12 +12,28 @@ pub(crate) fn rule(options: &mut Pairs, expression: &str) -> Mapped<String> {
 }
 
 pub(crate) fn expression(text: &str) -> Mapped<String> {
-    let words = words::split(text, &['(', ')']);
+    let words = with_whole_dates(words::split(text, &['(', ')']));
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     match chain(&words, 0) {
         Some((expression, [])) => Ok(expression),
         _ => Err("the rule is not in the rule language of pcs".into()),
     }
+}
+
+/// Joins a date with the time and the zone after it. Old versions of pcs do not quote them.
+fn with_whole_dates(words: Vec<String>) -> Vec<String> {
+    let mut joined: Vec<String> = Vec::new();
+    for word in words {
+        let is_date = |text: &&mut String| {
+            text.starts_with(|c: char| c.is_ascii_digit()) && text.contains('-')
+        };
+        let is_time = word.chars().all(|c| c.is_ascii_digit() || "+-:Z".contains(c));
+        match joined.last_mut().filter(is_date) {
+            Some(date) if is_time => *date += &format!(" {word}"),
+            _ => joined.push(word),
+        }
+    }
+    joined
 }
 
 /// A translation, and the words after it.
@@ -54,6 +70,7 @@ fn term<'a>(words: &'a [&'a str], depth: usize) -> Step<'a> {
         ["date", "in_range", start, "to", end, rest @ ..] => {
             (format!("date in {} {}", pair("start", start), pair("end", end)), rest)
         }
+        ["date", ..] => return None,
         ["date-spec", rest @ ..] => with_pairs("date spec".into(), rest),
         [name, op @ ("lt" | "gt" | "lte" | "gte" | "eq" | "ne"), rest @ ..] => match rest {
             [kind @ ("string" | "integer" | "number" | "version"), value, rest @ ..]

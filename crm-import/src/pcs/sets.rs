@@ -19,7 +19,7 @@ pub(super) fn without_bare_id(text: &str) -> &str {
 /// values, so a later word without `=` continues the value before it.
 pub(super) fn split(text: &str) -> (Vec<String>, Pairs) {
     let (mut leading, mut pairs) = (Vec::new(), Pairs::new());
-    for word in words::split(without_id(text), &[]) {
+    for word in words::pairs(without_id(text)) {
         match (word.split_once('=').filter(|(name, _)| !name.is_empty()), pairs.last_mut()) {
             (Some((name, value)), _) => pairs.push((name.to_owned(), value.to_owned())),
             (None, Some((_, value))) => *value += &format!(" {word}"),
