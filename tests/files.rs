@@ -59,8 +59,9 @@ fn each_example_is_linted_and_planned_and_is_a_valid_cib() {
     // The files of the demo have findings on purpose. The failback after work is meant, too.
     let findings = sh(r#"cd config/examples
         for f in 'nfs.crm nfs-address.crm' $(ls *.crm *.yaml | grep -v -e '^nfs.*crm' -e base); do
-            crm import base.crm $f --to xml >$T/xml; crm_simulate -x $T/xml >/dev/null
-            code=0; crm plan base.crm $f >$T/plan || code=$?; test $code = 2 || ! cat $T/plan
+            base=base.crm; test "$f" != nfs.yaml || base=
+            crm import $base $f --to xml >$T/xml; crm_simulate -x $T/xml >/dev/null
+            code=0; crm plan $base $f >$T/plan || code=$?; test $code = 2 || ! cat $T/plan
             crm lint $T/xml >$T/found
             case $f in nfs.* | loopback.* | office-*) ;; *) sed "s/^/$f: /" $T/found;; esac
         done"#);

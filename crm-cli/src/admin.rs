@@ -10,6 +10,15 @@ use jiff::tz::TimeZone;
 
 /// `crm cluster remove`.
 pub(crate) fn remove(shell: &mut Shell<'_>, node: String, force: bool) -> Result<(), Fail> {
+    let state = shell.daemon.status()?.state;
+    if state.cib.node(&node).is_some() && !state.needs_node(&node) {
+        shell.daemon.amend(format!("crm cluster remove {node}"), |cib| {
+            cib.nodes.retain(|other| other.name != node);
+            Ok(())
+        })?;
+        shell.ui.say(&format!("{node} was not a member; it is deleted from the configuration"));
+        return Ok(());
+    }
     let words = shell.daemon.done(&Request::RemoveNode { node, force })?;
     shell.ui.say(&words);
     Ok(())

@@ -2,15 +2,17 @@
 
 use crate::args::{ApplyArgs, ChangeArgs};
 use crate::commit::{NewConfiguration, check, commit};
-use crate::fail::Fail;
+use crate::fail::{Fail, version_of};
+use crate::revisions::{APPLIED, has_drifted};
 use crate::shell::Shell;
-use crate::text_file::{refuse, texts, whole};
+use crate::text_file::{is_plan, refuse, texts, whole};
 use crate::wait::idle;
 use crate::{preview, running, volume};
 use crm_core::check::{Findings, Spans};
 use crm_core::cib::Cib;
 use crm_core::diff::{diff, render};
 use crm_core::merge::{Choices, merge};
+use crm_proto::local::Request;
 use serde::{Deserialize, Serialize};
 
 /// The file that `crm plan --out` writes.
@@ -29,12 +31,16 @@ pub(crate) struct SavedPlan {
 pub(crate) fn run(shell: &mut Shell<'_>, args: &ApplyArgs) -> Result<(), Fail> {
     let ((version, base), files) = (shell.daemon.cib()?, texts(shell, &args.input.files)?);
     let (cib, spans) = match files.as_slice() {
-        [(name, text)] if text.starts_with('{') && text.contains("\"crm_plan\":") => {
+        [(name, text)] if is_plan(text) => {
+            if args.input.no_prune {
+                let remedy = "crm plan FILE --no-prune --out PLAN";
+                return Err(Fail::with_remedy("--no-prune cannot change a saved plan", remedy));
+            }
             (planned(shell, name, text, &base)?, Spans::new())
         }
         _ => whole(shell, &files, &base, args.input.no_prune.then_some(&base))?,
     };
-    let message = files.iter().fold("crm apply".to_owned(), |words, (name, _)| words + " " + name);
+    let message = files.iter().fold(APPLIED.to_owned(), |words, (name, _)| words + " " + name);
     change(shell, NewConfiguration { base: &base, version, cib, spans: &spans, message }, args.how)
 }
 
@@ -47,7 +53,8 @@ fn planned(shell: &mut Shell<'_>, name: &str, text: &str, now: &Cib) -> Result<C
         )
     };
     let plan: SavedPlan = serde_json::from_str(text).map_err(|error| again(error.to_string()))?;
-    if plan.crm_plan != 1 || plan.cluster != shell.daemon.status()?.state.cluster_uuid {
+    let status = shell.daemon.status()?;
+    if plan.crm_plan != 1 || plan.cluster != status.state.cluster_uuid {
         return Err(again("the plan is for another cluster, or from a newer crm".to_owned()));
     }
     if plan.base == *now {
@@ -57,8 +64,17 @@ fn planned(shell: &mut Shell<'_>, name: &str, text: &str, now: &Cib) -> Result<C
     if then != wanted && ![then, wanted].contains(&&now.volumes) {
         return Err(again("the plan is out of date: the volumes have changed".to_owned()));
     }
-    merge(Some(&plan.base), now, &plan.wanted, &Choices::default())
-        .map_err(|why| again(format!("the plan is out of date: {why}")))
+    let merged = merge(Some(&plan.base), now, &plan.wanted, &Choices::default())
+        .map_err(|why| again(format!("the plan is out of date: {why}")))?;
+    let [anyway, shown, down] =
+        [now, &plan.wanted, &merged].map(|cib| preview::future(&status, cib).downtime);
+    let is_new = |id: &str| now.primitive(id).is_some() && plan.base.primitive(id).is_none();
+    let was_shown = |id: &String| shown.contains_key(id) && !is_new(id);
+    if let Some(id) = down.keys().find(|id| !anyway.contains_key(*id) && !was_shown(id)) {
+        return Err(again(format!("the plan is out of date: it would now interrupt {id} too")));
+    }
+    shell.ui.say("the configuration has changed since the plan; those changes stay");
+    Ok(merged)
 }
 
 /// Prints the warnings about a new configuration, and refuses its errors.
@@ -82,9 +98,14 @@ pub(crate) fn change(
     let (base, cib) = (wanted.base, &wanted.cib);
     let changes = diff(base, cib);
     shell.ui.data(&render(&changes));
+    let (force, some) = (how.force || shell.force, !cib.resources.is_empty());
+    let allowed = |loss: &running::Loss| force || (some && !loss.torn);
     if how.dry_run {
         verify(shell, base, cib, wanted.spans)?;
         preview::say(shell, cib)?;
+        if let Err(fail) = running::check(shell, base, cib, &allowed) {
+            shell.ui.say(&format!("warning: without --dry-run, the answer is: {fail}"));
+        }
         shell.ui.say(&format!("{} change(s); nothing was changed (--dry-run)", changes.len()));
         return Ok(());
     }
@@ -94,10 +115,17 @@ pub(crate) fn change(
     });
     if changes.is_empty() && !(comments && shell.daemon.status()?.state.feature_level() >= 4) {
         shell.ui.say("nothing to change");
+        if wanted.message.starts_with(APPLIED) && has_drifted(shell, base)? {
+            // The files have caught up with the cluster. `crm drift` compares with this version.
+            let NewConfiguration { version, message, .. } = wanted;
+            let same = Request::Commit { base: version, cib: Box::new(base.clone()), message };
+            if let Err(fail) = shell.daemon.change(&same).and_then(version_of) {
+                shell.ui.say(&format!("warning: not recorded for `crm drift`: {fail}"));
+            }
+        }
         return Ok(());
     }
-    let (force, some) = (how.force || shell.force, !cib.resources.is_empty());
-    running::check(shell, base, cib, &|loss| force || (some && !loss.torn))?;
+    running::check(shell, base, cib, &allowed)?;
     shell.options.trial_ms = how.confirm;
     let done = commit(shell, wanted);
     shell.options.trial_ms = None;

@@ -34,7 +34,13 @@ pub(crate) fn commit(
     wanted: NewConfiguration<'_>,
 ) -> Result<(Cib, u64), Fail> {
     let NewConfiguration { base, version, mut cib, spans, message } = wanted;
+    let names = base.nodes.iter().map(|node| &node.name);
+    let deleted: Vec<&String> = names.filter(|name| cib.node(name).is_none()).collect();
     fill_in(base, &mut cib)?;
+    if !deleted.is_empty() && shell.options.shadow.is_none() {
+        let state = shell.daemon.status()?.state;
+        cib.nodes.retain(|node| !deleted.contains(&&node.name) || state.needs_node(&node.name));
+    }
     temporary::keep_nodes(base, &mut cib);
     let Findings { errors, warnings } = check(shell, base, &cib, spans);
     for warning in &warnings {

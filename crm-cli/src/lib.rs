@@ -53,6 +53,7 @@ mod remote_run;
 mod replica_reports;
 mod report;
 mod resource;
+mod revisions;
 mod running;
 mod scene;
 mod select;

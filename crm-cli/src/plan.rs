@@ -3,14 +3,16 @@
 use crate::apply::{SavedPlan, verify};
 use crate::args::{Format, PlanArgs};
 use crate::fail::Fail;
+use crate::revisions::{APPLIED, expected, newest, stored};
 use crate::shell::Shell;
 use crate::text_file::{texts, whole};
-use crate::{clock, preview, scene, versions};
+use crate::{clock, preview, scene};
 use anyhow::Context;
 use crm_core::cib::Cib;
 use crm_core::diff::{Change, diff, render};
 use crm_core::temporary;
 use crm_policy::forecast::{Forecast, forecast};
+use crm_proto::local::StatusReply;
 use std::path::{Path, PathBuf};
 
 /// Exit code for a difference.
@@ -26,6 +28,12 @@ pub(crate) fn as_refusal(fail: Fail) -> Fail {
 /// `crm plan`.
 pub(crate) fn run(shell: &mut Shell<'_>, args: &PlanArgs) -> Result<(), Fail> {
     let files = texts(shell, &args.input.files)?;
+    if let Some(out) = args.out.as_ref().and_then(|path| path.canonicalize().ok())
+        && args.input.files.iter().any(|path| path.canonicalize().is_ok_and(|path| path == out))
+    {
+        let why = format!("the plan would overwrite its input {}", out.display());
+        return Err(Fail::with_remedy(why, "give --out another name"));
+    }
     let status = match (!args.offline).then(|| shell.daemon.status()) {
         Some(Err(Fail::Broken(_)))
             if args.out.is_none() && matches!((shell.hooks.node_settings)(), Ok(None)) =>
@@ -37,27 +45,15 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &PlanArgs) -> Result<(), Fail> {
     };
     let base = status.as_ref().map(|status| Cib::clone(&status.state.cib)).unwrap_or_default();
     let (cib, spans) = whole(shell, &files, &base, args.input.no_prune.then_some(&base))?;
-    let mut document = match &status {
-        Some(status) => {
-            verify(shell, &base, &cib, &spans)?;
-            scene::of_reply(status)
-        }
-        None => {
-            crate::text_file::examined(&cib, &spans)?
-                .iter()
-                .for_each(|w| shell.ui.say(&w.render()));
-            scene::started(cib.clone(), crm_host::wall_ms())
-        }
-    };
+    if status.is_some() {
+        verify(shell, &base, &cib, &spans)?;
+    } else {
+        crate::text_file::examined(&cib, &spans)?.iter().for_each(|w| shell.ui.say(&w.render()));
+        shell.ui.say("note: agents and their parameters are not checked; `crm verify` does that");
+    }
     let (changes, mut future) = (diff(&base, &cib), Forecast::default());
     if !changes.is_empty() {
-        let present = status.as_ref().map(|_| forecast(document.clone())).unwrap_or_default();
-        document.status.removed =
-            status.as_ref().map(|s| s.state.removed(&cib, &s.state.status)).unwrap_or_default();
-        document.cib = cib.clone();
-        future = forecast(document);
-        // What finds no node today is not the fault of this change.
-        future.unplaced.retain(|id, _| !present.unplaced.contains_key(id));
+        future = predict(shell, status.as_deref(), &cib);
         shell.options.exit = if future.unplaced.is_empty() { CHANGES } else { UNPLACED };
     }
     if let (Some(path), Some(status)) = (&args.out, status) {
@@ -71,6 +67,23 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &PlanArgs) -> Result<(), Fail> {
         .with_context(|| format!("write {}", path.display()))?;
     }
     print(shell, &changes, &future, args.output)
+}
+
+fn predict(shell: &mut Shell<'_>, status: Option<&StatusReply>, cib: &Cib) -> Forecast {
+    let Some(status) = status else {
+        if cib.nodes.is_empty() {
+            shell.ui.say("note: the files name no node, so the actions are not known");
+            return Forecast::default();
+        }
+        return forecast(scene::started(cib.clone(), crm_host::wall_ms()));
+    };
+    let mut future = preview::future(status, cib);
+    if !future.unplaced.is_empty() {
+        // What finds no node today is not the fault of this change.
+        let present = forecast(scene::of_reply(status));
+        future.unplaced.retain(|id, _| !present.unplaced.contains_key(id));
+    }
+    future
 }
 
 fn print(
@@ -132,6 +145,10 @@ pub(crate) fn difference(
     second: Option<PathBuf>,
 ) -> Result<(), Fail> {
     let range = first.to_str().filter(|_| !first.exists()).and_then(|text| text.split_once(".."));
+    let is_number = |text: &str| text.trim_start_matches("..").parse::<u64>().is_ok();
+    if !first.exists() && first.to_str().is_some_and(is_number) {
+        shell.ui.say("note: versions are compared with `crm diff A..B`");
+    }
     if let Some(second) = second {
         let mut both = Vec::new();
         for one in texts(shell, &[first.into(), second])? {
@@ -144,7 +161,7 @@ pub(crate) fn difference(
     if let Some((Ok(from), Ok(to))) =
         range.map(|(a, b)| (a.parse(), if b.is_empty() { Ok(now) } else { b.parse() }))
     {
-        let (old, new) = (versions::stored(shell, from)?, versions::stored(shell, to)?);
+        let (old, new) = (stored(shell, from)?, stored(shell, to)?);
         differ(shell, &old.cib, &new.cib);
         return Ok(());
     }
@@ -155,17 +172,16 @@ pub(crate) fn difference(
 /// `crm drift`: shows how the cluster has moved away from files, or from the last `crm apply`.
 pub(crate) fn drift(shell: &mut Shell<'_>, paths: &[PathBuf]) -> Result<(), Fail> {
     let (_, now) = shell.daemon.cib()?;
-    let mut wanted = if paths.is_empty() {
+    let wanted = if paths.is_empty() {
         let none =
             || Fail::with_remedy("no `crm apply` is among the stored versions", "crm drift FILE");
-        let applied = versions::newest(shell, &["crm apply"])?.ok_or_else(none)?;
+        let applied = newest(shell, &[APPLIED])?.ok_or_else(none)?;
         shell.ui.say(&format!("compared with version {}: {}", applied.version, applied.message));
         temporary::without(&applied.cib).0
     } else {
         file(shell, paths, &now)?
     };
-    crate::text_file::fill_in(&now, &mut wanted)?;
-    temporary::keep(&now, &mut wanted);
-    shell.options.exit = if differ(shell, &wanted, &now) { CHANGES } else { 0 };
+    let drifted = differ(shell, &expected(wanted, &now)?, &now);
+    shell.options.exit = if drifted { CHANGES } else { 0 };
     Ok(())
 }

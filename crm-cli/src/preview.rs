@@ -5,6 +5,7 @@ use crate::fail::Fail;
 use crate::scene::situation;
 use crate::shell::Shell;
 use crm_core::cib::Cib;
+use crm_policy::forecast::{Forecast, forecast};
 use crm_policy::plan::plan_in;
 use crm_proto::local::StatusReply;
 
@@ -13,6 +14,14 @@ pub(crate) fn actions(status: &StatusReply, cib: &Cib) -> Vec<String> {
     let mut seen = status.state.status.clone();
     seen.removed = status.state.removed(cib, &seen);
     plan_in(&situation(status), cib, &seen, status.now_ms).summary
+}
+
+/// Predicts where `cib` leads, over all the plans that this takes.
+pub(crate) fn future(status: &StatusReply, cib: &Cib) -> Forecast {
+    let mut document = crate::scene::of_reply(status);
+    document.status.removed = status.state.removed(cib, &status.state.status);
+    document.cib = cib.clone();
+    forecast(document)
 }
 
 /// Prints what the cluster would do.

@@ -29,6 +29,11 @@ pub(crate) fn refuse(findings: &[Diagnostic]) -> Fail {
     Fail::refused(format!("{errors} error{plural}; nothing was changed{}", why.trim_end()))
 }
 
+/// Returns whether a text is a saved plan.
+pub(crate) fn is_plan(text: &str) -> bool {
+    text.starts_with('{') && text.contains("\"crm_plan\":")
+}
+
 /// Recognises the format of a file.
 pub(crate) fn format_of(name: &str, text: &str) -> FileFormat {
     let ends = |e: &&str| Path::new(name).extension().is_some_and(|x| x.eq_ignore_ascii_case(e));
@@ -53,6 +58,10 @@ pub(crate) fn read(
     (name, text): (&str, &str),
     format: FileFormat,
 ) -> Result<(Cib, Spans), Fail> {
+    if is_plan(text) {
+        let remedy = format!("crm apply {name} [--dry-run]");
+        return Err(Fail::with_remedy(format!("{name} is a saved plan"), remedy));
+    }
     let catalog = (shell.hooks.agent_catalog)();
     let result = match format {
         FileFormat::Crm => replaced(name, text, catalog),
@@ -199,6 +208,7 @@ fn replaced(name: &str, text: &str, catalog: Box<dyn AgentCatalog>) -> Result<(C
 /// Returns `base` with the objects of the files. They replace those with the same name.
 fn updated(shell: &mut Shell<'_>, files: &[File], base: &Cib) -> Result<(Cib, Spans), Fail> {
     let (mut new, mut wrong, mut order) = (Vec::new(), Vec::new(), base.clone());
+    let mut values = BTreeMap::new();
     for (name, text) in files {
         let (statements, errors) = match format_of(name, text) {
             FileFormat::Crm => text::parse(name, text),
@@ -214,6 +224,14 @@ fn updated(shell: &mut Shell<'_>, files: &[File], base: &Cib) -> Result<(Cib, Sp
             }
         };
         errors.first().map_or(Ok(()), |_| foreign::check(name, text))?;
+        for (key, value) in merged_values(&statements) {
+            let (other, first) = values.entry(key.clone()).or_insert((name, value.clone()));
+            let flags = [&*first, &value].map(|text| crm_core::cib::parse_bool(text));
+            if *first != value && (flags[0].is_none() || flags[0] != flags[1]) {
+                let why = format!("{other} and {name} give different values to {key}");
+                return Err(Fail::with_remedy(why, "set it in one file only"));
+            }
+        }
         new.extend(statements);
         wrong.extend(errors);
     }
@@ -227,6 +245,27 @@ fn updated(shell: &mut Shell<'_>, files: &[File], base: &Cib) -> Result<(Cib, Sp
     all.retain(|s| s.kind.key().is_none_or(|key| !defined.contains(&key)));
     all.extend(new);
     rebuild(all, wrong, &order, (shell.hooks.agent_catalog)())
+}
+
+/// Returns the values of options and nodes. Several files may add to these.
+fn merged_values(statements: &[Statement]) -> BTreeMap<String, String> {
+    let mut out = BTreeMap::new();
+    let mut add = |set: &str, name: &str, value: &Option<String>| {
+        out.extend(value.clone().map(|value| (format!("`{name}` in {set}"), value)));
+    };
+    for statement in statements {
+        if let StatementKind::Options(kind, block) = &statement.kind {
+            let set = kind.name_of(block);
+            let pairs = block.pairs.iter().filter(|_| block.rules.is_empty());
+            pairs.for_each(|pair| add(&set, &pair.name, &pair.value));
+        } else if let StatementKind::Node(node) = &statement.kind {
+            for (word, set) in [("attributes", &node.attributes), ("capacity", &node.utilization)] {
+                let name = format!("the {word} of {}", node.name);
+                set.pairs.iter().for_each(|nv| add(&name, &nv.name, &nv.value));
+            }
+        }
+    }
+    out
 }
 
 /// Returns the configuration that statements in any order define. The objects of `order` keep their

@@ -5,34 +5,16 @@ use crate::args::{ChangeArgs, Format};
 use crate::clock;
 use crate::commit::NewConfiguration;
 use crate::fail::{Fail, version_of};
+use crate::revisions::{newest, stored};
 use crate::shell::Shell;
 use crate::ui::table;
 use crm_core::check::Spans;
 use crm_core::cib::Cib;
 use crm_core::merge::{Choices, merge};
-use crm_core::store::Revision;
 use crm_core::temporary;
 use crm_core::text::show;
 use crm_proto::local::Request;
-
-/// Returns a version that is still stored.
-pub(crate) fn stored(shell: &mut Shell<'_>, version: u64) -> Result<Box<Revision>, Fail> {
-    shell.daemon.revision(version)?.ok_or_else(|| {
-        let why = format!("version {version} of the configuration is not stored");
-        Fail::with_remedy(why, "`crm log` lists the versions that are stored")
-    })
-}
-
-/// Returns the newest stored version whose message begins with one of these words.
-pub(crate) fn newest(shell: &mut Shell<'_>, words: &[&str]) -> Result<Option<Box<Revision>>, Fail> {
-    for version in (1..=shell.daemon.cib()?.0).rev() {
-        let found = shell.daemon.revision(version)?;
-        if found.as_ref().is_none_or(|r| words.iter().any(|word| r.message.starts_with(word))) {
-            return Ok(found);
-        }
-    }
-    Ok(None)
-}
+use std::ops::RangeInclusive;
 
 /// `crm undo`: takes one change back, and keeps the later ones.
 pub(crate) fn undo(
@@ -57,7 +39,7 @@ pub(crate) fn undo(
                 format!("`crm revert {}` takes back all of them", before.version),
             )
         })?;
-    go_back(shell, &now, cib, (format!("crm undo {number}"), how))
+    go_back(shell, &now, (cib, number..=number), (format!("crm undo {number}"), how))
 }
 
 /// `crm revert`: returns to a version. Like a file, it does not end a drain or a stop.
@@ -66,15 +48,15 @@ pub(crate) fn revert(shell: &mut Shell<'_>, version: u64, how: ChangeArgs) -> Re
         (temporary::without(&stored(shell, version)?.cib), shell.daemon.cib()?);
     // What is out of service now stays so, also if it was started then.
     temporary::keep_newer(&Cib::default(), &now.1, &mut cib);
-    go_back(shell, &now, cib, (format!("crm revert {version}"), how))
+    go_back(shell, &now, (cib, version + 1..=now.0), (format!("crm revert {version}"), how))
 }
 
 /// Commits an earlier configuration, with the volumes and members of today: a disk that was
-/// replaced since holds old data.
+/// replaced since holds old data. `undone` are the versions that it takes back.
 fn go_back(
     shell: &mut Shell<'_>,
     (version, base): &(u64, Cib),
-    mut cib: Cib,
+    (mut cib, undone): (Cib, RangeInclusive<u64>),
     (message, how): (String, ChangeArgs),
 ) -> Result<(), Fail> {
     if cib.volumes != base.volumes {
@@ -85,12 +67,21 @@ fn go_back(
         id: node.id,
         ..cib.node(&node.name).unwrap_or(node).clone()
     };
-    cib.nodes = base.nodes.iter().map(then).collect();
+    let state = shell.daemon.status()?.state;
+    let stays = |name: &str| cib.node(name).is_some() || state.needs_node(name);
+    cib.nodes = base.nodes.iter().filter(|node| stays(&node.name)).map(then).collect();
     apply::change(
         shell,
         NewConfiguration { base, version: *version, cib, spans: &Spans::new(), message },
         how,
-    )
+    )?;
+    // Nothing is left of that trial, so it must not hold up the next one.
+    let trial = shell.daemon.status()?.state.trial;
+    let live = !how.dry_run && shell.options.shadow.is_none();
+    if live && trial.is_some_and(|trial| undone.contains(&trial.version)) {
+        version_of(shell.daemon.change(&Request::Confirm)?)?;
+    }
+    Ok(())
 }
 
 /// `crm confirm`.

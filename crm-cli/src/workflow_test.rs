@@ -154,3 +154,126 @@ fn a_file_without_port_and_size_does_not_change_an_existing_volume() {
     let said = crm(&mut bed, 0, &format!("diff {}", file.path()));
     assert!(said.contains("port=7790") && !said.contains("volume old"), "{said}");
 }
+
+#[test]
+fn no_file_and_no_older_version_ends_the_maintenance_of_the_cluster() {
+    let (mut bed, file) = applied("care.crm");
+    crm(&mut bed, 0, "configure property maintenance-mode=false");
+    let (version, old) = (bed.state.version, Scratch::new("care.yaml", &bed.crm(&["export"]).1));
+    crm(&mut bed, 0, "configure property maintenance-mode=true");
+    for line in [
+        format!("apply {}", file.path()),
+        format!("apply {}", old.path()),
+        format!("revert {version}"),
+    ] {
+        crm(&mut bed, 0, &line);
+        assert_eq!(bed.state.cib.properties.flag("maintenance-mode"), Some(true), "{line}");
+    }
+}
+
+#[test]
+fn a_trial_is_in_the_status_until_it_is_undone() {
+    let (mut bed, _) = applied("undone.crm");
+    let more = Scratch::new("undone-more.crm", "primitive more Dummy");
+    for back in ["undo".to_owned(), format!("revert {}", bed.state.version)] {
+        crm(&mut bed, 0, &format!("apply {} --no-prune --confirm 1h", more.path()));
+        crm(&mut bed, 0, &format!("{back} --dry-run"));
+        assert!(crm(&mut bed, 0, "status").contains("taken back at"));
+        crm(&mut bed, 0, &back);
+        assert_eq!(bed.state.trial, None);
+    }
+}
+
+#[test]
+fn a_node_that_has_never_joined_can_be_deleted() {
+    for line in ["undo", "configure delete typo", "node delete typo", "cluster remove typo"] {
+        let (mut bed, _) = applied("typo.crm");
+        let before = bed.state.cib.nodes.clone();
+        crm(&mut bed, 0, "configure node typo");
+        crm(&mut bed, 0, line);
+        assert_eq!(bed.state.cib.nodes, before, "{line}");
+    }
+}
+
+#[test]
+fn a_saved_plan_interrupts_no_more_than_it_has_shown() {
+    let (mut bed, _) = applied("more.crm");
+    crm(&mut bed, 0, "configure primitive other Dummy");
+    bed.runs("alpha", "web", Role::Started);
+    bed.runs("alpha", "other", Role::Started);
+    crm(&mut bed, 0, "configure rsc_defaults resource-stickiness=5");
+    let away = Scratch::new("more-away.crm", "location away web -inf: alpha");
+    let saved = Scratch::new("more.plan", "");
+    let (away, saved) = (away.path(), saved.path());
+    assert!(crm(&mut bed, 1, &format!("plan {away} --out {away}")).contains("overwrite"));
+    crm(&mut bed, 2, &format!("plan {away} --no-prune --out {saved}"));
+    assert!(crm(&mut bed, 1, &format!("plan {saved}")).contains("is a saved plan"));
+    assert!(crm(&mut bed, 1, &format!("apply {saved} --no-prune")).contains("cannot change"));
+    crm(&mut bed, 0, "configure colocation both inf: other web");
+    assert!(crm(&mut bed, 1, &format!("apply {saved}")).contains("interrupt other too"));
+}
+
+#[test]
+fn drift_ends_when_the_files_have_caught_up() {
+    let (mut bed, _) = applied("caught.crm");
+    crm(&mut bed, 0, "configure primitive more Dummy");
+    let file = Scratch::new("caught-up.crm", &format!("{TEXT}primitive more Dummy"));
+    let version = bed.state.version;
+    for _ in 0..2 {
+        assert!(crm(&mut bed, 0, &format!("apply {}", file.path())).contains("nothing to change"));
+        assert_eq!(bed.state.version, version + 1);
+    }
+    for line in ["drift", "resource stop web", "resource start web", "drift"] {
+        crm(&mut bed, 0, line);
+    }
+}
+
+#[test]
+fn files_that_contradict_each_other_are_refused() {
+    for set in ["property batch-limit", "op_defaults timeout", "node alpha attributes rack"] {
+        let [a, b] = [5, 6].map(|n| Scratch::new(&format!("both{n}.crm"), &format!("{set}={n}")));
+        let said = crm(&mut Bed::new(), 1, &format!("plan {} {}", a.path(), b.path()));
+        assert!(said.contains("give different values"), "{said}");
+        crm(&mut Bed::new(), 2, &format!("plan {0} {0}", a.path()));
+    }
+}
+
+#[test]
+fn an_offline_plan_needs_no_nodes() {
+    let file = Scratch::new("nodeless.crm", "primitive web Dummy\nproperty is-managed-default=no");
+    let said = crm(&mut Bed::new(), 2, &format!("plan --offline {}", file.path()));
+    assert!(said.contains("name no node") && said.contains("rsc_defaults is-managed=no"), "{said}");
+}
+
+#[test]
+fn a_name_from_xml_is_either_read_back_or_refused() {
+    for (name, code) in [("owner team", 0), ("a=b", 1), (" a", 1)] {
+        let xml = format!(
+            "<node id='1' uname='alpha'><instance_attributes id='a'>
+            <nvpair id='b' name='{name}' value='db'/></instance_attributes></node>"
+        );
+        let file = Scratch::new("names.xml", &xml);
+        crm(&mut Bed::new(), code, &format!("apply {}", file.path()));
+        for format in ["crm", "yaml"].iter().filter(|_| code == 0) {
+            crm(&mut Bed::new(), 0, &format!("convert --to {format} {}", file.path()));
+        }
+    }
+}
+
+#[test]
+fn an_import_names_what_a_volume_lacks_and_refuses_an_outdated_disk() {
+    let on = |n: u8| format!("on n{n} {{ address 10.0.0.{n}:7788; }}");
+    let text = format!("resource r {{ device /dev/drbd0; disk /dev/a; {} {} }}", on(1), on(2));
+    let drbd = Scratch::new("lacks.res", &text);
+    for (more, code, words) in [
+        ("", 0, "not imported: drbdconf of d"),
+        ("meta master-max=2", 0, "master-max=1"),
+        ("\nlocation drbd-fence-by-handler-r-m m -inf: n1", 1, "marks a disk as outdated"),
+    ] {
+        let text =
+            format!("primitive d ocf:linbit:drbd drbd_resource=r drbdconf=/x\nms m d {more}");
+        let file = Scratch::new("lacks.crm", &text);
+        let said = crm(&mut Bed::new(), code, &format!("import {} {}", file.path(), drbd.path()));
+        assert!(said.contains(words), "{said}");
+    }
+}

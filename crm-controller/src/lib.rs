@@ -457,6 +457,7 @@ impl Controller {
     pub fn view(&self) -> State {
         let mut state = self.local_state();
         state.status.removed = self.state.removed(&state.cib, &state.status);
+        state.trial = self.state.trial.as_ref().map(crm_core::store::Trial::brief);
         State { revisions: self.state.revisions.clone(), ..state }
     }
 

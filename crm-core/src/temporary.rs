@@ -6,6 +6,9 @@
 
 use crate::cib::{Cib, Nv, NvSet, Resource, parse_bool};
 
+/// The property that `crm maintenance` sets.
+const MAINTENANCE: &str = "maintenance-mode";
+
 /// A temporary value of a node or resource.
 #[derive(PartialEq)]
 struct Held {
@@ -25,6 +28,7 @@ impl Held {
     /// Describes the value, if it takes something out of service now.
     fn words(&self) -> Option<String> {
         let out = match (self.name.as_str(), parse_bool(&self.value)) {
+            (MAINTENANCE, Some(true)) => return Some(format!("{MAINTENANCE}={}", self.value)),
             ("target-role", _) | ("is-managed", Some(false)) => true,
             ("is-managed", _) => false,
             (name, on) => on == Some(true) && matches!(name, "standby" | "maintenance"),
@@ -60,28 +64,28 @@ fn of_resource(nv: &&Nv) -> bool {
 }
 
 fn held(cib: &Cib) -> Vec<Held> {
-    let mut out: Vec<Held> =
-        cib.properties.pairs.iter().filter(of_agent).map(|nv| Held::new(false, "", nv)).collect();
+    let own = cib.properties.pairs.iter().filter(|nv| of_agent(nv) || nv.name == MAINTENANCE);
+    let mut out: Vec<Held> = own.map(|nv| Held::new(false, "", nv)).collect();
     for node in &cib.nodes {
         let pairs = node.attributes.pairs.iter().filter(of_node);
         out.extend(pairs.map(|nv| Held::new(true, &node.name, nv)));
     }
     for resource in &cib.resources {
-        collect(resource, &mut out);
+        collect(resource, of_resource, &mut out);
     }
     out
 }
 
-fn collect(resource: &Resource, out: &mut Vec<Held>) {
+fn collect(resource: &Resource, wanted: fn(&&Nv) -> bool, out: &mut Vec<Held>) {
     let mut add = |id: &str, meta: &NvSet| {
-        out.extend(meta.pairs.iter().filter(of_resource).map(|nv| Held::new(false, id, nv)));
+        out.extend(meta.pairs.iter().filter(wanted).map(|nv| Held::new(false, id, nv)));
     };
     add(resource.id(), resource.meta());
     match resource {
         Resource::Primitive(_) => {}
         Resource::Group(group) => group.members.iter().for_each(|m| add(&m.id, &m.meta)),
         Resource::Bundle(bundle) => bundle.child.iter().for_each(|p| add(&p.id, &p.meta)),
-        Resource::Clone(clone) => collect(&clone.child, out),
+        Resource::Clone(clone) => collect(&clone.child, wanted, out),
     }
 }
 
@@ -118,6 +122,16 @@ pub fn without(cib: &Cib) -> (Cib, String) {
 pub fn keep(base: &Cib, wanted: &mut Cib) -> String {
     let kept = restore(held(base), wanted);
     list("not changed, because the file does not set it", &kept)
+}
+
+/// Copies the `target-role=Started` that a stop and a start leave behind, if that is the default.
+pub fn keep_starts(base: &Cib, wanted: &mut Cib) {
+    if wanted.rsc_defaults.get("target-role").is_none() {
+        let started = |nv: &&Nv| nv.name == "target-role" && nv.value.as_deref() == Some("Started");
+        let mut all = Vec::new();
+        base.resources.iter().for_each(|resource| collect(resource, started, &mut all));
+        restore(all, wanted);
+    }
 }
 
 /// Keeps the temporary state of nodes that a session has deleted. They are still members, so they

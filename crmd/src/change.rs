@@ -103,10 +103,13 @@ pub(crate) async fn invalid(state: Arc<State>, command: Command) -> Option<Strin
         if let Some(SizeRefusal { why, remedy }) = size {
             return Some(format!("{why}: {remedy}"));
         }
-        let Findings { errors, .. } =
-            findings(&state.cib, &cib, &Spans::new(), &Catalog::installed());
+        let catalog = Catalog::installed();
+        let Findings { errors, .. } = findings(&state.cib, &cib, &Spans::new(), &catalog);
+        if errors.is_empty() {
+            return state.refused_on_trial(&cib, &catalog);
+        }
         let words: Vec<String> = errors.iter().map(Diagnostic::render).collect();
-        (!words.is_empty()).then(|| words.concat().trim_end().to_owned())
+        Some(words.concat().trim_end().to_owned())
     };
     tokio::task::spawn_blocking(check).await.unwrap_or_else(|error| Some(error.to_string()))
 }

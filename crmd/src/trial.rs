@@ -12,6 +12,9 @@ pub(crate) async fn watch(handle: Handle) {
     let (mut states, mut not_before_ms) = (handle.state(), 0);
     loop {
         let state = states.borrow_and_update().clone();
+        if state.trial.is_none() {
+            not_before_ms = 0;
+        }
         let due = state.trial.as_ref().map(|trial| trial.until_ms.max(not_before_ms));
         let left =
             Duration::from_millis(due.unwrap_or_default().saturating_sub(crm_host::wall_ms()));

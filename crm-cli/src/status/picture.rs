@@ -246,6 +246,7 @@ impl<'a> Picture<'a> {
             Mode::Joining => out.push(format!("JOINING: {me} is not connected to a leader yet")),
             Mode::Leader | Mode::Follower => {}
         }
+        out.extend(trial_notice(self.reply, zone));
         if let Some(disarmed) = self.reply.state.disarmed_at(self.reply.now_ms) {
             out.push(crate::admin::words(disarmed, zone));
         }
@@ -264,6 +265,17 @@ impl<'a> Picture<'a> {
         }
         out
     }
+}
+
+/// Returns the line of the status for a change that waits for its confirmation.
+fn trial_notice(status: &StatusReply, zone: &TimeZone) -> Option<String> {
+    let trial = status.state.trial.as_ref()?;
+    let (version, time) = (trial.version, crate::clock::sortable(trial.until_ms, zone));
+    Some(if status.now_ms <= trial.until_ms {
+        format!("version {version} is taken back at {time}, unless you run `crm confirm`")
+    } else {
+        format!("version {version} should have been taken back at {time}: see the log of crmd")
+    })
 }
 
 impl<'a> Tree<'a> {

@@ -48,6 +48,13 @@ impl State {
         self.disarmed.as_ref().filter(|d| wall_ms < d.until_ms)
     }
 
+    /// Returns whether a node has to stay in the configuration. One that has never joined need not.
+    #[must_use]
+    pub fn needs_node(&self, node: &str) -> bool {
+        let has_replica = self.cib.volumes.iter().flat_map(|v| &v.replicas).any(|r| r.node == node);
+        self.members.contains_key(node) || self.cib.is_remote_node(node) || has_replica
+    }
+
     /// Checks that a member can be removed. With `force`, its last known running resources are
     /// ignored.
     ///

@@ -1,6 +1,7 @@
 //! A change on trial is taken back unless somebody confirms it in time (`commit --confirm`).
 
 use super::{Command, Outcome, State};
+use crate::check::{AgentCatalog, Spans, findings};
 use crate::cib::Cib;
 use crate::merge::{Choices, Side, merge};
 use serde::{Deserialize, Serialize};
@@ -15,6 +16,23 @@ pub struct Trial {
     pub until_ms: u64,
     /// The configuration before and after it.
     pub change: [Arc<Cib>; 2],
+}
+
+impl Trial {
+    /// Returns a copy for the status. It lacks the configurations, which contain passwords.
+    #[must_use]
+    pub fn brief(&self) -> Self {
+        Self { change: Default::default(), ..*self }
+    }
+
+    /// Returns the configuration `now` without this change.
+    fn taken_back(&self, now: &Cib) -> Result<Cib, String> {
+        let [before, after] = &self.change;
+        let choices = Choices { prefer: Some(Side::Theirs), ..Choices::default() };
+        let mut cib = merge(Some(after), now, before, &choices).map_err(|e| e.to_string())?;
+        crate::temporary::keep_newer(after, now, &mut cib);
+        Ok(cib)
+    }
 }
 
 /// A step of a trial in the log.
@@ -46,11 +64,28 @@ impl State {
     /// # Errors
     /// Later changes depend on it.
     pub fn reverting(&self, when_ms: u64) -> Result<TrialStep, String> {
-        let [before, after] = &self.trial.as_ref().ok_or(NONE)?.change;
-        let choices = Choices { prefer: Some(Side::Theirs), ..Choices::default() };
-        let mut cib = merge(Some(after), &self.cib, before, &choices).map_err(|e| e.to_string())?;
-        crate::temporary::keep_newer(after, &self.cib, &mut cib);
+        let cib = self.trial.as_ref().ok_or(NONE)?.taken_back(&self.cib)?;
         Ok(TrialStep::Revert { base: self.version, cib: Box::new(cib), when_ms })
+    }
+
+    /// Returns a refusal if the change on trial could not be taken back after `next`.
+    #[must_use]
+    pub fn refused_on_trial(&self, next: &Cib, catalog: &dyn AgentCatalog) -> Option<String> {
+        let trial = self.trial.as_ref()?;
+        let obstacle = |now: &Cib| match trial.taken_back(now) {
+            Ok(back) => {
+                let errors = findings(now, &back, &Spans::new(), catalog).errors;
+                let unfenced =
+                    || back.unfenced_storage().filter(|_| now.unfenced_storage().is_none());
+                errors.into_iter().next().map(|error| error.message).or_else(unfenced)
+            }
+            Err(why) => Some(why),
+        };
+        let why = obstacle(next).filter(|_| obstacle(&self.cib).is_none())?;
+        let version = trial.version;
+        Some(format!(
+            "this change needs version {version}, so run `crm confirm` first. Without it: {why}"
+        ))
     }
 
     pub(super) fn trial_step(&mut self, step: TrialStep) -> Outcome {

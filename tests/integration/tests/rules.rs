@@ -85,7 +85,17 @@ fn an_unconfirmed_change_is_taken_back_although_its_node_has_died() -> Result<()
         "alpha",
         "echo property stonith-enabled=false | crm apply - --confirm 1h; crm confirm",
     )?;
-    sh(&stage, "alpha", "echo primitive web Dummy | crm apply - --no-prune --confirm 10s")?;
+    for line in [
+        "echo primitive web Dummy | crm apply - --no-prune --confirm 1h",
+        "crm status | grep 'unless you run'",
+        // Each of these would prevent the way back.
+        "crm configure location home web 5: alpha 2>&1 | grep 'crm confirm. first'",
+        "crm configure clone webs web 2>&1 | grep 'crm confirm. first'",
+        "crm undo --force --wait",
+        "echo primitive web Dummy | crm apply - --no-prune --confirm 10s",
+    ] {
+        sh(&stage, "alpha", line)?;
+    }
     node::kill(&stage.lab, "alpha")?;
     until(&stage, "delta", "crm log | grep 'was not confirmed'")?;
     node::start(&stage.lab, "alpha")?;
