@@ -28,7 +28,11 @@ fn print(shell: &mut Shell<'_>, cib: &Cib, format: FileFormat) -> Result<(), Fai
         FileFormat::Xml => crm_core::xml::to_xml(cib),
     };
     let lost = match read(shell, ("<result>", &text), format) {
-        Ok((again, _)) if format == FileFormat::Crm || again == *cib => String::new(),
+        Ok((again, _)) if again == *cib => String::new(),
+        // The text sorts the objects, so only it can be compared.
+        Ok((again, _)) if format == FileFormat::Crm && crm_core::text::show(&again) == text => {
+            String::new()
+        }
         Ok((again, _)) => crm_core::diff::render(&crm_core::diff::diff(cib, &again)),
         Err(fail) => fail.to_string(),
     };

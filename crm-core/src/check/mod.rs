@@ -367,7 +367,14 @@ impl Check<'_> {
             }
             let part = format!("{part}/{}", nv.name);
             let near = nearest(&nv.name, allowed.iter().copied());
-            let message = format!("`{}` is not a known {what}; it has no effect", nv.name);
+            let dashed = nv.name.replace('_', "-");
+            let message = if [known::META, known::CLONE_META].concat().contains(&&*dashed)
+                && allowed.contains(&&*dashed)
+            {
+                format!("`{}` counts as `{dashed}` here; Pacemaker 2 ignores it", nv.name)
+            } else {
+                format!("`{}` is not a known {what}; it has no effect", nv.name)
+            };
             self.add(Severity::Warning, Finding::new("CRM0018", object, &part, message).near(near));
         }
     }

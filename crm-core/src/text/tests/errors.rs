@@ -239,3 +239,10 @@ fn an_id_is_in_use_however_its_object_came() {
 fn the_id_of_a_set_without_its_colon_is_recognised() {
     assert!(first("op_defaults op-options timeout=60\n").contains("`op-options:`"));
 }
+
+#[test]
+fn the_unit_of_a_duration_may_be_spelled_out_in_any_case() {
+    let texts = ["30S", "2mins", "3Hours", "4 seconds", "5msecs", "1.5m", "2months"];
+    let wanted = [30_000, 120_000, 10_800_000, 4_000, 5].map(Some).into_iter().chain([None; 2]);
+    assert!(texts.into_iter().map(crate::cib::parse_duration_ms).eq(wanted));
+}

@@ -77,6 +77,7 @@ impl<'a> Loader<'a> {
             ..self.reader.bare_set(element)
         };
         // Orders use only the action of a set, and other constraints only its role.
+        self.unsupported(element, if ordered { "role" } else { "action" });
         if ordered {
             set.role = None;
         } else {

@@ -58,6 +58,7 @@ pub fn load(text: &str) -> Result<Loaded, Vec<Problem>> {
     let parsed = parse(text)?;
     let root = Element::Parsed(parsed.root_element());
     let old = upgraded::is_old(root.attr("validate-with"));
+    let outer = root;
     let root = root.child("configuration").filter(|_| root.name() == "cib").unwrap_or(root);
     let references =
         root.descendants().flat_map(|e| ["id-ref", "reference", "ref"].map(|name| e.attr(name)));
@@ -70,6 +71,9 @@ pub fn load(text: &str) -> Result<Loaded, Vec<Problem>> {
     };
     if root.name() == "configuration" {
         loader.own_comments(root);
+    }
+    for port in ["remote-tls-port", "remote-clear-port"] {
+        loader.unsupported(outer, port);
     }
     loader.unknown_parts(root);
     loader.part(root, "cib");
@@ -134,6 +138,13 @@ impl<'a> Loader<'a> {
             for (name, _) in element.attrs().filter(|(name, _)| !known().any(|k| k == *name)) {
                 self.left_out(element, &format!("the unknown attribute `{name}`"));
             }
+        }
+    }
+
+    /// Warns if an element has an attribute that Pacemaker knows, and that is not kept.
+    fn unsupported(&mut self, element: Element<'a>, name: &str) {
+        if element.attr(name).is_some_and(|value| value != "0") {
+            self.left_out(element, &format!("`{name}` of `{}` is left out: it", element.name()));
         }
     }
 
@@ -215,6 +226,7 @@ impl<'a> Loader<'a> {
         let Some(name) = element.attr("uname") else {
             return self.reader.wrong(element, "`node` without `uname`".to_owned());
         };
+        self.unsupported(element, "score");
         let mut node = Node::written(
             name,
             element.attr("id"),

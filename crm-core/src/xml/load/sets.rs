@@ -29,6 +29,8 @@ impl<'a> Loader<'a> {
             let value = pair.owned("value").filter(|_| reference.is_none());
             if name.is_empty() && reference.is_none() {
                 self.reader.wrong(pair, "`nvpair` without a name".to_owned());
+            } else if value.as_deref() == Some("#default") && self.kept_id(pair).is_none() {
+                self.left_out(pair, &format!("`{name}=#default`"));
             } else if !name.is_empty() && out.has(&name) {
                 self.left_out(pair, &format!("the second `{name}` of this set"));
             } else {
