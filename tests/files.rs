@@ -112,3 +112,52 @@ END
         assert!(shown.contains(words), "{shown}");
     }
 }
+
+/// Runs a command on a CIB with the nodes `a` and `b`, and returns all that it says.
+fn said(command: &str, text: &str) -> String {
+    let nodes = "node a\nnode b\nproperty stonith-enabled=false\nprimitive p Dummy";
+    sh(&format!("crm {command} 2>&1 <<'END'\n{nodes}\n{text}\nEND"))
+}
+
+#[test]
+fn why_names_the_cause_and_a_remedy_that_works() {
+    let opt_in = "clone c p\nproperty symmetric-cluster=false";
+    let guest = "primitive vm Dummy meta remote-node=g\nlocation l p 9: g";
+    let ping = "location l p rule -inf: not_defined pingd";
+    for (id, text, words, times) in [
+        ("p", opt_in, "crm configure location c-on-a c 0: a", 1),
+        ("p", &format!("{opt_in}\nlocation c-on-a c 0: a"), "a  chosen", 1),
+        ("c", "clone c p meta clone-max=0", "c has no instances: clone-max is 0", 1),
+        ("p", guest, "g  chosen", 1),
+        ("p", guest, "crm cluster start", 0),
+        ("m", "ms m p", "none is promoted: no promotion score allows it", 1),
+        ("u", "bundle u podman image=x", "u-podman-0 is stopped and is to start", 1),
+        ("p", ping, "a has no attribute pingd", 1),
+        ("p", ping, "crm configure delete l", 1),
+        ("q", "primitive q Dummy meta target_role=Stopped", "counts as `target-role`", 1),
+    ] {
+        let said = said(&format!("why --cib - {id}"), text);
+        assert_eq!(said.matches(words).count(), times, "{words}\n{said}");
+    }
+}
+
+#[test]
+fn a_conversion_of_xml_names_what_it_leaves_out() {
+    let convert = |root: &str, node: &str, resources: &str| {
+        sh(&format!(
+            "crm convert --to crm 2>&1 <<END || echo refused
+<cib {root}><configuration><nodes><node id='1' uname='a' {node}/></nodes>
+<resources>{resources}</resources></configuration></cib>\nEND"
+        ))
+    };
+    let primitive = |id: &str, inner: &str| {
+        format!("<primitive id='{id}' class='lsb' type='x'>{inner}</primitive>")
+    };
+    assert!(convert("remote-tls-port='9'", "", "").contains("`remote-tls-port` of `cib` is left"));
+    assert!(convert("", "score='5'", "").contains("`score` of `node` is left out"));
+    let pairs = "<meta_attributes id='m'><nvpair id='m1' name='target-role' value='#default'/>
+        <nvpair id='m2' name='target-role' value='Stopped'/></meta_attributes>";
+    assert!(convert("", "", &primitive("p", pairs)).ends_with("meta target-role=Stopped\n"));
+    let group = format!("<group id='g'>{}{}</group>", primitive("p", ""), primitive("meta", ""));
+    assert!(convert("", "", &group).ends_with("refused\n"));
+}

@@ -77,7 +77,7 @@ fn render(answer: &Answer, about_node: bool, zone: &TimeZone) -> String {
     let rows: Vec<Vec<String>> = answer.nodes.iter().map(row).collect();
     out.push_str(&table(&rows, "  "));
     for cause in &answer.waits {
-        let line = format!("{} {}", cause.resource, cause.text);
+        let line = format!("{}: {}", cause.resource, cause.text);
         if !answer.answer.contains(&cause.text) {
             let _infallible = writeln!(out, "waits: {line}");
         }

@@ -5,7 +5,7 @@ use crate::plan::{
     ScorePhase, explain, picture,
 };
 use crate::simulate::{Mind, Run, input_for};
-use crm_core::cib::{Group, NvSet, Resource, Role, Score};
+use crm_core::cib::{Constraint, Group, LocationTarget, NvSet, Resource, Role, Score};
 use crm_core::status::ResourceHistory;
 use crm_core::xml::Document;
 use std::collections::{BTreeMap, BTreeSet};
@@ -112,6 +112,12 @@ impl<'a> Facts<'a> {
         if cib.primitive(id).is_some() {
             return vec![id.to_owned()];
         }
+        if let Some(Resource::Bundle(bundle)) = cib.resource(id)
+            && bundle.child.is_none()
+        {
+            let head = format!("{id}-{}-", bundle.container.engine.name());
+            return self.instances.keys().filter(|own| own.starts_with(&head)).cloned().collect();
+        }
         if let Some(resource) = cib.resource(id) {
             let mut inner = Vec::new();
             resource.collect_primitives(&mut inner);
@@ -140,6 +146,18 @@ impl<'a> Facts<'a> {
         outer.retain(|id| id != primitive);
         out.extend(outer.into_iter().rev());
         out
+    }
+
+    /// Returns whether a location names this node for a primitive, or for what contains it. One for
+    /// several resources counts for all.
+    pub(super) fn has_location(&self, primitive: &str, node: &str) -> bool {
+        let chain = self.chain(primitive);
+        self.cib.constraints.iter().any(|constraint| {
+            let Constraint::Location(location) = constraint else { return false };
+            let other =
+                matches!(&location.target, LocationTarget::Resource(id) if !chain.contains(id));
+            location.node == node && !other
+        })
     }
 
     /// Returns the reasons about any of these resources.

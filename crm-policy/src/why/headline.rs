@@ -358,6 +358,24 @@ fn why_nowhere(facts: &Facts<'_>, placement: &Placement) -> String {
 
 /// Describes all instances of a resource in one sentence.
 pub(super) fn of_all(facts: &Facts<'_>, resource: &str, placements: &[&Placement]) -> String {
+    if placements.is_empty() {
+        let why =
+            if facts.picture.nodes.is_empty() { "there are no nodes" } else { "clone-max is 0" };
+        return format!("{resource} has no instances: {why}");
+    }
+    let text = of_several(facts, resource, placements);
+    let unpromoted = placements.iter().all(|p| p.role != Role::Promoted);
+    let cause = placements
+        .iter()
+        .filter(|_| unpromoted)
+        .find_map(|p| promotion(facts, &facts.chain(&p.instance.resource), p.node.as_deref()?));
+    match cause.filter(|cause| !text.contains(cause)) {
+        Some(cause) => format!("{text}; none is promoted: {cause}"),
+        None => text,
+    }
+}
+
+fn of_several(facts: &Facts<'_>, resource: &str, placements: &[&Placement]) -> String {
     if let [one] = placements {
         let text = of_instance(facts, one).to_string();
         return if one.instance.resource == resource {

@@ -96,5 +96,5 @@ fn below(facts: &Facts<'_>, id: &str, promoted: bool) -> Option<&'static str> {
         return Some("stops");
     }
     let stuck = |p: &&&Placement| p.node.is_some() && !settled(p) && !facts.acts_on(p);
-    all.iter().filter(|p| p.node.is_some()).all(|p| stuck(&p)).then_some("waits itself")
+    all.iter().filter(|p| p.node.is_some()).all(|p| stuck(&p)).then_some("has to wait too")
 }

@@ -1,14 +1,15 @@
 //! Commands that would change the answer.
 
 use super::{Cause, Facts, Remedy, Results, Standing};
-use crate::plan::Placement;
-use crm_core::cib::parse_bool;
+use crate::plan::{NodePlace, Placement};
+use crm_core::cib::{Constraint, Score, Term, parse_bool};
 
 /// Returns the remedies, most direct first, without duplicates.
 pub(super) fn all(facts: &Facts<'_>, subject: &Placement, told: &Results<'_>) -> Vec<Remedy> {
     let mut out: Vec<Remedy> = Vec::new();
     let mut add = |remedy: Remedy| {
-        if !out.contains(&remedy) {
+        let same = |known: &Remedy| !remedy.command.is_empty() && known.command == remedy.command;
+        if !out.contains(&remedy) && !out.iter().any(same) {
             out.push(remedy);
         }
     };
@@ -32,7 +33,8 @@ pub(super) fn all(facts: &Facts<'_>, subject: &Placement, told: &Results<'_>) ->
     }
     for verdict in told.nodes.iter().filter(|v| v.standing != Standing::Runs) {
         for cause in &verdict.parts {
-            if let Some(remedy) = of_node(cause, &verdict.node) {
+            missing_attributes(facts, cause, &verdict.node).into_iter().for_each(&mut add);
+            if let Some(remedy) = of_node(facts, cause, &verdict.node) {
                 add(remedy);
             }
         }
@@ -126,10 +128,41 @@ fn of_wait(cause: &Cause) -> Option<Remedy> {
     }
 }
 
+/// Names the attributes that the node lacks, and that the rule of a forbidding location asks for.
+fn missing_attributes(facts: &Facts<'_>, cause: &Cause, node: &str) -> Vec<Remedy> {
+    let (cib, status) = (&facts.document.cib, facts.document.status.nodes.get(node));
+    let forbids = cause.code == "location" && cause.score.is_some_and(|s| s < Score::ZERO);
+    let rules = cib.constraints.iter().filter_map(|constraint| {
+        let Constraint::Location(location) = constraint else { return None };
+        (forbids && cause.by.as_ref() == Some(&location.id)).then_some(&location.rules)
+    });
+    let names = rules.flatten().flat_map(|rule| &rule.terms).filter_map(|term| {
+        let Term::Attribute(test) = term else { return None };
+        test.get("attribute").filter(|_| test.get("operation") == Some("not_defined"))
+    });
+    let is_set = |name: &str| {
+        status.is_some_and(|status| status.attrs.contains_key(name))
+            || cib.node(node).is_some_and(|node| node.attributes.get(name).is_some())
+    };
+    let missing = names.filter(|name| !is_set(name));
+    missing
+        .map(|name| remedy("", format!("{node} has no attribute {name}: check what sets it")))
+        .collect()
+}
+
 /// Returns the remedy for a reason that keeps it off a node.
-fn of_node(cause: &Cause, node: &str) -> Option<Remedy> {
-    let forbids = cause.score.is_some_and(|s| s < crm_core::cib::Score::ZERO);
+fn of_node(facts: &Facts<'_>, cause: &Cause, node: &str) -> Option<Remedy> {
+    let forbids = cause.score.is_some_and(|s| s < Score::ZERO);
+    let is_member = facts.node(node).is_none_or(|node| node.place == NodePlace::Member);
     match (cause.code.as_str(), &cause.by) {
+        ("opt-in", _) => {
+            let top = facts.chain(&cause.resource).pop()?;
+            let command = format!("crm configure location {top}-on-{node} {top} 0: {node}");
+            Some(remedy(command, format!("lets it run on {node}")))
+        }
+        ("offline", _) if !is_member => {
+            Some(remedy("crm status", format!("shows why the connection to {node} does not run")))
+        }
         ("standby", _) => {
             Some(remedy(format!("crm node online {node}"), format!("lets {node} run resources")))
         }

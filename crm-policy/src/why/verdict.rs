@@ -16,7 +16,6 @@ const SOURCES: &[&str] = &[
     "failed",
     "migration-threshold",
     "capacity",
-    "opt-in",
     "shutdown-lock",
     "promotion-score",
     "not-applied",
@@ -48,7 +47,8 @@ fn one(facts: &Facts<'_>, placement: &Placement, node: &str, same: &[&Placement]
     let mut parts = parts(facts, placement, node);
     let here = placement.now.iter().any(|(n, _)| n == node);
     let planned = placement.node.as_deref() == Some(node);
-    let closed = facts.closed(node);
+    // The plan may start a guest or a remote node first.
+    let closed = facts.closed(node).filter(|(code, _)| here || !planned || *code != "offline");
     if let Some((code, text)) = &closed {
         let resource = placement.instance.resource.clone();
         let (code, text) = ((*code).to_owned(), text.clone());
@@ -60,7 +60,17 @@ fn one(facts: &Facts<'_>, placement: &Placement, node: &str, same: &[&Placement]
         let (code, text) = ("capacity".to_owned(), text.clone());
         parts.push(Cause { code, resource, by: None, score: None, text });
     }
-    let forbidden = closed.is_some() || lacks.is_some() || score.is_some_and(|s| s < Score::ZERO);
+    let opt_in = facts.cib.properties.flag("symmetric-cluster") == Some(false)
+        && !planned
+        && score.is_none_or(|s| s < Score::ZERO)
+        && !facts.has_location(&placement.instance.resource, node);
+    if opt_in {
+        let (code, resource) = ("opt-in".to_owned(), placement.instance.resource.clone());
+        let text = "no location allows it (symmetric-cluster=false)".to_owned();
+        parts.push(Cause { code, resource, by: None, score: Some(Score::NEG_INF), text });
+    }
+    let forbidden =
+        opt_in || closed.is_some() || lacks.is_some() || score.is_some_and(|s| s < Score::ZERO);
     let standing = match (here, planned) {
         (true, true) => Standing::Runs,
         (true, false) => Standing::Leaves,
