@@ -30,8 +30,11 @@ pub(crate) fn build_hub(lab: &Lab) -> Result<()> {
 /// start is removed first.
 pub(crate) fn plug(lab: &Lab, name: &str) -> Result<()> {
     let (wire, target) = (wire(name), pid::get(lab, name)?);
-    if ip(lab, HUB, &format!("link show {wire}")).is_ok() {
-        ip(lab, HUB, &format!("link del {wire}"))?;
+    // The kernel removes the link of a dead namespace in the background, so it may go at any time.
+    if let Err(error) = ip(lab, HUB, &format!("link del {wire}"))
+        && ip(lab, HUB, &format!("link show {wire}")).is_ok()
+    {
+        return Err(error);
     }
     let address = if name == CLIENT { CLIENT_ADDRESS } else { lab::address(name)? };
     ip(lab, HUB, &format!("link add {wire} type veth peer name eth0 netns {target}"))?;

@@ -12,6 +12,7 @@ use crm_integration::{Stage, Wish, say};
 use crm_lab::{Plan, cluster, net, node, power, wait};
 use nix::fcntl::{Flock, FlockArg};
 use std::fs::{self, File};
+use std::io::{BufRead, BufReader};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -32,12 +33,21 @@ struct Soak {
 /// Causes a fault and checks the cluster's reaction to it.
 type Act = fn(&Soak) -> Result<()>;
 
+/// Reads `/proc/locks`. The kernel lists a page of locks at once if the buffer is large enough.
+/// Between small reads, a lock is left out when one before it is released.
+fn locks() -> Result<String> {
+    let mut reader = BufReader::with_capacity(1 << 16, File::open("/proc/locks")?);
+    let mut text = String::new();
+    while reader.read_line(&mut text)? > 0 {}
+    Ok(text)
+}
+
 /// Returns whether a process holds a lock on this file, according to `/proc/locks`. Trying to take
 /// the lock would disturb a service that starts at that moment: the service would report a second
 /// active node.
 fn is_locked(file: &Path) -> Result<bool> {
     let inode = format!(":{}", fs::metadata(file)?.ino());
-    let locks = fs::read_to_string("/proc/locks").context("list the locks")?;
+    let locks = locks().context("list the locks")?;
     Ok(locks.lines().any(|line| {
         let words: Vec<&str> = line.split_whitespace().collect();
         // A process that waits for the lock has `->` in the place of the kind.
@@ -73,6 +83,31 @@ fn who_looks_at_the_lock_is_not_in_the_way_of_whoever_takes_it() -> Result<()> {
     fs::remove_file(&file)?;
     ensure!(seen? > 0, "it was never seen locked");
     ensure!(!left?);
+    Ok(())
+}
+
+#[test]
+fn a_lock_is_seen_while_others_come_and_go() -> Result<()> {
+    let dir = std::env::temp_dir().join(format!("crm-locks-{}", std::process::id()));
+    fs::create_dir(&dir)?;
+    let lock = |name: &str| -> Result<File> {
+        let file = File::create(dir.join(name))?;
+        file.lock()?;
+        Ok(file)
+    };
+    let missed = std::thread::scope(|scope| -> Result<usize> {
+        let _held = lock("held")?;
+        let looks = scope.spawn(|| -> Result<usize> {
+            (0..50_000).map(|_| Ok(usize::from(!is_locked(&dir.join("held"))?))).sum()
+        });
+        while !looks.is_finished() {
+            drop([lock("a")?, lock("b")?, lock("c")?]);
+        }
+        looks.join().ok().context("the looks panicked")?
+    });
+    fs::remove_dir_all(&dir)?;
+    let missed = missed?;
+    ensure!(missed == 0, "the lock was missed {missed} times");
     Ok(())
 }
 
@@ -166,8 +201,9 @@ impl Soak {
     }
 
     fn leader(&self) -> Result<String> {
-        let asked = self.holder()?.context("nobody serves")?;
-        node::status(&self.stage.lab, &asked)?.leader.context("nobody leads")
+        // There is a moment without a leader when a node that was fenced gets its vote back.
+        let asked = self.serves(&self.nodes)?;
+        wait::until("a leader", LIMIT, || Ok(node::status(&self.stage.lab, &asked)?.leader))
     }
 
     fn break_the_strip(&self) -> Result<()> {
