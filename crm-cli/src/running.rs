@@ -5,7 +5,6 @@ use crate::shell::Shell;
 use crate::status::picture::{Picture, Tree};
 use crm_core::cib::volume_of;
 use crm_core::cib::{Cib, Resource};
-use crm_core::diff::{Change, diff};
 use crm_proto::local::StatusReply;
 use std::collections::BTreeSet;
 
@@ -33,7 +32,8 @@ pub(crate) fn check(
     if shell.options.shadow.is_some() {
         return Ok(()); // The commit of the shadow configuration checks this.
     }
-    if !diff(base, wanted).iter().any(|change| matches!(change, Change::Removed { .. })) {
+    let kept: BTreeSet<String> = wanted.keys().into_iter().collect();
+    if base.keys().iter().all(|key| kept.contains(key)) {
         return Ok(());
     }
     let status = shell.daemon.status()?;

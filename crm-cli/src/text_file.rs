@@ -225,7 +225,7 @@ fn updated(shell: &mut Shell<'_>, files: &[File], base: &Cib) -> Result<(Cib, Sp
         };
         errors.first().map_or(Ok(()), |_| foreign::check(name, text))?;
         for (key, value) in merged_values(&statements) {
-            let (other, first) = values.entry(key.clone()).or_insert((name, value.clone()));
+            let (other, first) = values.entry(key.clone()).or_insert_with(|| (name, value.clone()));
             let flags = [&*first, &value].map(|text| crm_core::cib::parse_bool(text));
             if *first != value && (flags[0].is_none() || flags[0] != flags[1]) {
                 let why = format!("{other} and {name} give different values to {key}");

@@ -183,9 +183,11 @@ proptest! {
 
 /// Returns the text of an import, and below it `LINE: REASON` for each listed line.
 fn outcome(text: &str) -> String {
-    let imported = run(&[text]).unwrap();
-    let listed = imported.skipped.iter().map(|s| format!("{}: {}\n", s.line, s.reason));
-    imported.text + &listed.collect::<String>()
+    let all = |imported: Imported| {
+        let listed = imported.skipped.iter().map(|s| format!("{}: {}\n", s.line, s.reason));
+        imported.text + &listed.collect::<String>()
+    };
+    run(&[text]).map_or_else(|error| error.to_string(), all)
 }
 
 fn expect(text: &str, present: &[&str], absent: &[&str]) {

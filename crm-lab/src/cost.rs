@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use crm_proto::local;
 use nix::sys::resource::{UsageWho, getrusage};
 use serde_json::{Value, json};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::time::Instant;
 
 /// How often each command runs. The median time is the result.
@@ -19,11 +19,15 @@ const COMMANDS: [(&str, &str, f64, f64); 8] = [
     ("show", "configure show", 10.0, 20.0),
     ("convert", "convert --to xml small.crm", 10.0, 20.0),
     ("plan", "plan small.crm", 10.0, 20.0),
-    ("load_1000", "verify large.crm", 60.0, f64::INFINITY),
+    ("verify_1000", "verify large.crm", 60.0, f64::INFINITY),
     (SHOW_LARGE, "configure show", 10.0, f64::INFINITY),
 ];
 /// Before this figure, the large file is committed.
 const SHOW_LARGE: &str = "show_1000";
+/// How often the large file is committed. The cluster probes all its resources each time.
+const LOADS: usize = 5;
+/// The target for that commit, in milliseconds.
+const LOAD_MS: f64 = 60.0;
 
 /// Runs a command many times and prints its figures. This needs a process of its own, because the
 /// system keeps only the memory of the largest child.
@@ -44,6 +48,20 @@ pub(crate) fn measure(words: &[String]) -> Result<()> {
     let kib = u32::try_from(getrusage(UsageWho::RUSAGE_CHILDREN)?.max_rss())?;
     ui::say(&json!({ "ms": median, "mib": f64::from(kib) / 1024.0 }).to_string());
     Ok(())
+}
+
+/// Returns the median time of a commit of the large file, in milliseconds. It stays committed.
+fn load(crm: &dyn Fn() -> Command) -> Result<f64> {
+    let mut times = Vec::new();
+    for _ in 0..LOADS {
+        shell::run(crm().args(["apply", "small.crm", "--force", "--wait", "--timeout", "10m"]))?;
+        let start = Instant::now();
+        shell::run(crm().args(["configure", "load", "update", "large.crm"]))?;
+        times.push(start.elapsed().as_secs_f64() * 1000.0);
+        shell::run(crm().args(["resource", "start", "p0", "--wait", "--timeout", "10m"]))?;
+    }
+    times.sort_by(f64::total_cmp);
+    times.get(LOADS / 2).copied().context("a time")
 }
 
 /// Measures the commands that people wait for, against the daemon of the first node. Returns the
@@ -68,7 +86,11 @@ pub(crate) fn commands(lab: &Lab) -> Result<(Value, Vec<String>)> {
     }
     for (name, words, milliseconds, mebibytes) in COMMANDS {
         if name == SHOW_LARGE {
-            shell::run(crm().args(["apply", "large.crm", "--wait", "--timeout", "10m"]))?;
+            let time = load(&crm)?;
+            ui::say(&format!("  load_1000, crm configure load update large.crm: {time:.1} ms"));
+            missed
+                .extend((time > LOAD_MS).then(|| format!("load_1000: {time:.1} ms of {LOAD_MS}")));
+            figures.insert("load_1000".to_owned(), json!({ "ms": time }));
         }
         let mut command = crm();
         command.args(["demo", "cost"]).arg(&own).args(words.split(' '));
