@@ -5,6 +5,9 @@ use super::install::{NODES, SLOW, places};
 use super::play::Play;
 
 const UP_TO_DATE: &str = "drbdadm dstate r0 | grep UpToDate/UpToDate";
+const ONLINE: &str = "crmx status | grep 'Online: . alpha delta'";
+const BOOTED: &str = "systemctl is-system-running --wait; export SYSTEMD_PAGER= LC_ALL=C; \
+    mount -o ro /dev/vdc /opt";
 const BYSTANDER: &str = "systemctl show -p MainPID bystander";
 
 /// Runs the whole test.
@@ -27,7 +30,7 @@ pub(super) fn run(play: &mut Play) -> Result<(), String> {
     let token = play.quiet("alpha", "crmx cluster token")?;
     let token = token.split_whitespace().last().ok_or("no token is shown")?;
     play.quiet("delta", &format!("crmx cluster join 192.168.7.123:7631 --token {token} --start"))?;
-    play.until("alpha", "crmx status | grep 'Online: . alpha delta'")?;
+    play.until("alpha", ONLINE)?;
     play.tell("alpha", "crmx adopt take-over --dry-run")?;
     let takeover = timed(play, "takeover", "alpha", "crmx adopt take-over --yes >/dev/null")?;
     play.tell(
@@ -44,10 +47,10 @@ pub(super) fn run(play: &mut Play) -> Result<(), String> {
     play.tell("alpha", "sleep 60; crm_mon -1 && drbdadm verify r0")?;
     play.until("alpha", "dmesg | grep 'Online verify *done'")?;
     play.tell("alpha", "grep 'oos:0$' /proc/drbd")?;
-    interrupted(play)?;
     if play.tell("alpha", BYSTANDER)? != process || process.ends_with("=0") {
         return Err("the service without DRBD has not kept running".to_owned());
     }
+    interrupted(play)?;
     play.until("client", "pkill python3; test -s /tmp/count")?;
     let (count, (here, _)) = (play.tell("client", "cat /tmp/count")?, places(play)?);
     play.tell(here, &format!("seq {count} | cmp - /srv/lines && (cd /srv && sha256sum -c sum)"))?;
@@ -55,25 +58,32 @@ pub(super) fn run(play: &mut Play) -> Result<(), String> {
     if takeover > drain { Err("the takeover took longer than a drain".to_owned()) } else { Ok(()) }
 }
 
-/// A takeover fails when one node has lost DRBD's metadata. After the way back, it is repeated.
+/// A takeover fails when one node has lost DRBD's metadata, and then that node loses power. After
+/// the way back, the takeover is repeated.
 fn interrupted(play: &mut Play) -> Result<(), String> {
     play.tell("delta", "printf '#!/bin/sh\\ncase $* in *wipe-md*) exit 1;; esac; exec /usr/sbin/drbdadm \"$@\"' >/usr/local/sbin/drbdadm; chmod +x /usr/local/sbin/drbdadm")?;
-    timed(
-        play,
-        "failed takeover",
-        "alpha",
-        "! crmx adopt take-over --yes >/dev/null && ! crmx adopt finish && crmx adopt hand-back --yes",
-    )?;
+    play.scene("a takeover fails half way, and the power is cut");
+    play.tell("alpha", "sync; ! crmx adopt take-over --yes </dev/null >/dev/null")?;
+    play.switch("off", "alpha")?;
+    play.switch_on("alpha")?;
+    play.quiet("alpha", BOOTED)?;
+    play.until("alpha", ONLINE)?;
+    let back = "! crmx adopt finish && crmx adopt hand-back --yes";
+    timed(play, "hand-back after the power cut", "alpha", back)?;
     play.tell("delta", "rm /usr/local/sbin/drbdadm")?;
+    // The power cut has deleted this transient attribute, which the service without DRBD needs.
+    play.tell("alpha", "attrd_updater --name uplink --update 1")?;
+    play.until("alpha", "systemctl is-active bystander && crm_resource --wait")?;
     timed(play, "takeover for good", "alpha", "crmx adopt take-over --yes >/dev/null")?;
-    play.tell("alpha", "crmx adopt finish && ! crmx adopt hand-back --yes && crmx status --check")
-        .map(drop)
+    play.tell("alpha", "crmx adopt finish && ! crmx adopt hand-back --yes && sleep 60")?;
+    let (here, _) = places(play)?;
+    play.tell(here, "crmx status --check && crmx volume verify r0 --wait --timeout 10m").map(drop)
 }
 
 fn old_cluster(play: &mut Play) -> Result<(), String> {
     play.scene("Pacemaker serves a share on DRBD");
     for node in NODES {
-        play.quiet(node, "systemctl is-system-running --wait; export SYSTEMD_PAGER= LC_ALL=C; mount -o ro /dev/vdc /opt")?;
+        play.quiet(node, BOOTED)?;
         play.quiet(
             node,
             &format!(

@@ -32,6 +32,7 @@ const LIMIT: Duration = Duration::from_secs(180);
 /// Runs the whole test.
 pub(super) fn run(play: &mut Play, front: Front, images: &Images) -> Result<(), String> {
     prepare(play, front)?;
+    small_sectors(play)?;
     write(play)?;
     compare(play, images)?;
     cut(play, images)
@@ -52,7 +53,7 @@ fn prepare(play: &mut Play, front: Front) -> Result<(), String> {
     }
     let kernel = play.tell("alpha", "uname -r")?;
     play.find("kernel", kernel);
-    in_sync(play)?;
+    in_sync(play, "r0")?;
     play.tell(
         "alpha",
         &format!("bctl {SOCKET} '{{\"Promote\":{{\"volume\":\"r0\",\"lost\":[]}}}}'"),
@@ -64,8 +65,41 @@ fn prepare(play: &mut Play, front: Front) -> Result<(), String> {
     Ok(())
 }
 
-fn in_sync(play: &mut Play) -> Result<(), String> {
-    play.until("alpha", "vst | grep -q \"'UpToDate', 0)\"")
+/// A volume from DRBD has sectors of 512 bytes, so several writes to one block are in flight.
+fn small_sectors(play: &mut Play) -> Result<(), String> {
+    play.scene("a second volume with sectors of 512 bytes");
+    let ask = |verb: &str, fields: &str| format!(r#"bctl {SOCKET} '{{"{verb}":{{{fields}}}}}'"#);
+    let replicas = MACHINES.map(|(node, address)| {
+        format!(r#"{{"node":"{node}","address":"{address}:7701","disk":"/root/small"}}"#)
+    });
+    let spec = [
+        r#""name":"small","size_bytes":1048576,"device":"/dev/drbd1","day0":1"#,
+        r#""assume_clean":true,"small_sectors":true"#,
+        &format!(r#""replicas":[{}]"#, replicas.join(",")),
+    ]
+    .join(",");
+    for (me, _) in MACHINES {
+        play.tell(me, "truncate -s 1M /root/small")?;
+        play.tell(me, &ask("Define", &format!(r#""me":"{me}",{spec}"#)))?;
+        play.tell(me, &ask("Up", r#""volume":"small""#))?;
+    }
+    in_sync(play, "small")?;
+    play.tell("alpha", &ask("Promote", r#""volume":"small","lost":[]"#))?;
+    play.tell("alpha", "blockdev --getss /dev/drbd1 | grep -x 512")?;
+    let fio = FIO.replace("drbd0", "drbd1").replace("4k", "512");
+    play.tell("alpha", &format!("{fio} </dev/null >/tmp/small.log"))?;
+    let sum = play.tell("alpha", "sha256sum </dev/drbd1")?;
+    for (name, _) in MACHINES {
+        if play.tell(name, "head -c 1M /root/small | sha256sum")? != sum {
+            return Err(format!("the replica on {name} differs from the device"));
+        }
+    }
+    play.find("sectors of 512 bytes", "fio verifies them; both replicas equal the device");
+    Ok(())
+}
+
+fn in_sync(play: &mut Play, volume: &str) -> Result<(), String> {
+    play.until("alpha", &format!("vst | grep -q \"^{volume} .*'UpToDate', 0)\""))
 }
 
 /// Delays the peer's answers.
@@ -89,7 +123,7 @@ fn write(play: &mut Play) -> Result<(), String> {
     play.tell("alpha", "dmesg | grep -ciE 'timed out|i/o error'; true")?;
     let written = said.lines().find(|line| line.trim_start().starts_with("WRITE:"));
     play.find("fio", format!("no error; {}", written.unwrap_or_default().trim()));
-    in_sync(play)
+    in_sync(play, "r0")
 }
 
 fn compare(play: &mut Play, images: &Images) -> Result<(), String> {
