@@ -52,7 +52,7 @@ pub(crate) fn commit(
     volume::check_sizes(shell, base, &cib)?;
     brief_lint(shell, base, &cib);
     // An older daemon would leave out what it does not know.
-    if let Err(part) = cib.for_level_3()
+    if let Err(part) = cib.fits_level_3()
         && shell.options.shadow.is_none()
         && shell.daemon.status()?.state.builds.values().any(|build| build.level < 4)
     {

@@ -70,12 +70,11 @@ fn of_level_3(cib: &Cib) -> Vec<String> {
 }
 
 impl Cib {
-    /// Returns the configuration as a member below level 4 can hold it: without comments and
-    /// spelling, and with one set of each kind.
+    /// Checks that a member below level 4 can carry out the configuration.
     ///
     /// # Errors
-    /// Names what such a member would not carry out.
-    pub fn for_level_3(&self) -> Result<Self, &'static str> {
+    /// Names what it would not carry out.
+    pub fn fits_level_3(&self) -> Result<(), &'static str> {
         let options =
             self.constraints.iter().flat_map(|c| c.sets()).any(|set| !set.options.is_empty());
         if options
@@ -91,6 +90,16 @@ impl Cib {
         if self.volumes.iter().any(|volume| volume.small_sectors) {
             return Err("a volume with small sectors");
         }
+        Ok(())
+    }
+
+    /// Returns the configuration as a member below level 4 can hold it: without comments and
+    /// spelling, and with one set of each kind.
+    ///
+    /// # Errors
+    /// As [`Self::fits_level_3`].
+    pub fn for_level_3(&self) -> Result<Self, &'static str> {
+        self.fits_level_3()?;
         let mut out = self.clone();
         out.notation.clear();
         out.sets_mut().into_iter().for_each(|(_, _, set)| set.written = None);
@@ -142,7 +151,7 @@ impl State {
         let (what, needed) = match self.too_new(command) {
             Some(part) => (part, 3),
             None if let (..4, Command::CommitCib { cib, .. }) = (level, command)
-                && let Err(part) = cib.for_level_3() =>
+                && let Err(part) = cib.fits_level_3() =>
             {
                 (part.to_owned(), 4)
             }
