@@ -161,3 +161,11 @@ fn a_conversion_of_xml_names_what_it_leaves_out() {
     let group = format!("<group id='g'>{}{}</group>", primitive("p", ""), primitive("meta", ""));
     assert!(convert("", "", &group).ends_with("refused\n"));
 }
+
+#[test]
+fn an_import_reads_no_break_spaces_and_names_an_empty_file() {
+    sh(r#"for f in $(ls crm-import/tests/samples/* | grep -v expected); do
+            sed 's/ /\xc2\xa0/g' $f | crm import - | diff - <(crm import $f)
+        done"#);
+    assert!(sh("crm import /dev/null 2>&1").contains("/dev/null is empty"));
+}

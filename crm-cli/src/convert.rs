@@ -48,9 +48,20 @@ fn print(shell: &mut Shell<'_>, cib: &Cib, format: FileFormat) -> Result<(), Fai
 
 /// `crm import`.
 pub(crate) fn import(shell: &mut Shell<'_>, args: &ImportArgs) -> Result<(), Fail> {
-    let (foreign, mut own): (Vec<_>, Vec<_>) = texts(shell, &args.files)?
-        .into_iter()
-        .partition(|(_, text)| crm_import::recognise(text).is_some());
+    let (mut foreign, mut own) = (Vec::new(), Vec::new());
+    for (name, text) in texts(shell, &args.files)? {
+        let plain = text.replace('\u{a0}', " ");
+        if text.trim().is_empty() {
+            shell.ui.say(&format!("warning: {name} is empty"));
+        } else if crm_import::recognise(&plain).is_none() {
+            own.push((name, text));
+        } else {
+            if plain != text {
+                shell.ui.say(&format!("note: the no-break spaces in {name} are read as spaces"));
+            }
+            foreign.push((name, plain));
+        }
+    }
     for (name, text) in &own {
         if let Some(line) = text.lines().position(|line| line.contains("<status>")) {
             shell.ui.say(&format!(

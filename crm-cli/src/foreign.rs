@@ -4,7 +4,7 @@
 use crate::fail::Fail;
 
 pub(crate) fn check(name: &str, text: &str) -> Result<(), Fail> {
-    crm_import::recognise(text).map_or(Ok(()), |kind| {
+    crm_import::recognise(&text.replace('\u{a0}', " ")).map_or(Ok(()), |kind| {
         Err(Fail::with_remedy(
             format!("{name} is {kind}: only `crm import` reads it"),
             format!("crm import {name} >cluster.crm"),
