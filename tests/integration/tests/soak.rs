@@ -284,6 +284,8 @@ impl Soak {
                     picture.waiting
                 );
                 ensure!(picture.leader != self.witness, "the witness leads");
+                // One of two that is still the only voter would not wait for the other one.
+                ensure!(picture.voters.len() != 1, "the only voter is {:?}", picture.voters);
             }
             Ok(Some(()))
         })

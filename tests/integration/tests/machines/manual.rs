@@ -169,6 +169,9 @@ fn fencing() -> Result<()> {
         page.up_to(command)?;
         machines.healthy("alpha")?;
     }
+    page.up_to("--confirm")?;
+    // A confirmation is refused until the heartbeats and the volume's connection have timed out.
+    machines.until("alpha", "crm node fence delta --confirm")?;
     page.finish()?;
     ensure!(machines.run("delta", "true").is_err(), "delta did not stay off");
     machines.control(&["on", "delta"])?;
