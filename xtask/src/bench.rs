@@ -51,7 +51,12 @@ pub(crate) fn run(words: &[String]) -> Result<(), String> {
 /// Measures service gaps, disks and commits.
 fn whole() -> Result<(), String> {
     setup::run()?;
-    let binary = exec::build_release()?;
+    let built = exec::build_release()?;
+    // The package has a stripped copy. The linker's own file takes up to 4 MiB more when it runs.
+    let dir = exec::target_dir().join("stripped");
+    fs::create_dir_all(&dir).map_err(|error| format!("{}: {error}", dir.display()))?;
+    let binary = dir.join("crm");
+    exec::run(command("strip").arg("-o").arg(&binary).arg(&built))?;
     let out = exec::target_dir().join("bench.json");
     exec::run(command(&binary).args(["demo", "--bench"]).arg(&out))?;
     keep("", &load(&out)?)
