@@ -283,13 +283,25 @@ fn replace_a_machine() -> Result<()> {
 #[test]
 #[ignore = "cargo xtask machines"]
 fn back_up_and_restore() -> Result<()> {
-    let machines = share("restore", &[])?;
+    restore("restore", "true")
+}
+
+#[test]
+#[ignore = "cargo xtask machines"]
+fn restore_after_the_service_has_failed_on_both_nodes() -> Result<()> {
+    restore("restore-late", "test $(crm status | grep -c 'nfs-files start on') = 2")
+}
+
+/// Restores a cluster on new disks. The user stops the service when the command `ready` succeeds.
+fn restore(name: &str, ready: &str) -> Result<()> {
+    const PAGE: &str = "tasks/back-up-and-restore.md";
+    let machines = share(name, &[])?;
     let instead = [
         ("crm log 12", "crm log 6"),
         (" share", " nfs"),
         ("/dev/drbd0", "/dev/crm/by-name/nfs-data"),
     ];
-    let mut page = Reader::open(&machines, "tasks/back-up-and-restore.md", &instead)?;
+    let mut page = Reader::open(&machines, PAGE, &instead)?;
     page.up_to("crm apply cluster.yaml")?;
     for node in ["delta", "alpha"] {
         machines.run(
@@ -301,10 +313,17 @@ fn back_up_and_restore() -> Result<()> {
             .try_for_each(|action| machines.control(&[action, node]).map(drop))?;
     }
     Reader::open(&machines, "start.md", &[])?.up_to("crm fence setup")?;
-    page.up_to("mkfs.ext4")?;
-    machines.until("alpha", "crm status | grep 'Promoted: . alpha'")?;
+    page.up_to("crm resource stop")?;
+    machines.until("alpha", ready)?;
     page.next()?;
-    machines.run("alpha", "echo kept >/srv/file")?;
+    // A failed start moves the volume, so it may be promoted on either node.
+    let node = machines.until("alpha", r"crm status | grep -Po ' Promoted: . \K\w+'")?;
+    let prompt = format!("{node}# ");
+    let there = [&instead[..], &[("alpha# ", prompt.as_str())]].concat();
+    let mut page = Reader::open(&machines, PAGE, &there)?;
+    page.leave_out_before("mkfs.ext4");
+    page.next()?;
+    machines.run(&node, "echo kept >/srv/file")?;
     page.finish()?;
     whole(&machines, "delta")
 }
