@@ -192,6 +192,7 @@ mod tests {
             verify_every_s: None,
             resync_rate: None,
             force: false,
+            metadata_in_files: false,
         }
     }
 

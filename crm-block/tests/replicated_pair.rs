@@ -211,6 +211,7 @@ fn specs(dir: &Path, device: &str) -> Vec<VolumeSpec> {
         verify_every_s: None,
         resync_rate: None,
         force: false,
+        metadata_in_files: false,
     };
     names.iter().map(spec).collect()
 }

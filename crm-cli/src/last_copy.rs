@@ -241,6 +241,10 @@ commit
             disk_bytes: 0,
             verify: None,
             problem: None,
+            checkpoint: 0,
+            confirmed_checkpoint: 0,
+            metadata: None,
+            lost_blocks: Vec::new(),
             counters: Counters::default(),
             peers: vec![peer],
         }

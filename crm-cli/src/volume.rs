@@ -499,6 +499,10 @@ mod tests {
             disk_bytes: 1 << 30,
             verify: None,
             problem: None,
+            checkpoint: 0,
+            confirmed_checkpoint: 0,
+            metadata: None,
+            lost_blocks: Vec::new(),
             counters: Counters { written: 4096, read: 0, sent: 1 << 20, received: 0 },
             peers: vec![peer],
         };

@@ -87,6 +87,7 @@ fn spec(state: &State, volume: &Volume, me: &str) -> VolumeSpec {
         verify_every_s: schedule.and_then(|(_, seconds)| *seconds),
         resync_rate: state.cib.properties.get("resync-rate").and_then(parse_size),
         force: known.taken.contains(me),
+        metadata_in_files: false,
     }
 }
 

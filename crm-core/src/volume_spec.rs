@@ -52,6 +52,10 @@ pub struct VolumeSpec {
     /// Use the disk even if it holds other data, which is then lost.
     #[serde(default)]
     pub force: bool,
+    /// A replica that starts on a new disk keeps its metadata in files even if the disk has room,
+    /// because a node may still go back to a build that knows only those.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub metadata_in_files: bool,
 }
 
 const fn yes() -> bool {

@@ -123,6 +123,15 @@ impl ReplicaReport {
     }
 }
 
+/// Where a replica keeps its metadata and its checksums.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MetadataPlace {
+    /// At the end of the data disk.
+    Disk,
+    /// In files in the data directory of the node.
+    Files,
+}
+
 /// State of a volume on this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeStatus {
@@ -162,6 +171,20 @@ pub struct VolumeStatus {
     /// Why the volume is not up, or runs with reduced function.
     #[serde(default)]
     pub problem: Option<String>,
+    /// Number of the last checkpoint that this replica has stored. It rises while the volume is
+    /// written to. 0 = none yet.
+    #[serde(default)]
+    pub checkpoint: u64,
+    /// Number of the last checkpoint that all replicas in sync are known to have stored. A replica
+    /// whose `checkpoint` is lower than this number of any other one lacks acknowledged writes.
+    #[serde(default)]
+    pub confirmed_checkpoint: u64,
+    /// Where the metadata and the checksums are; `None` = not known.
+    #[serde(default)]
+    pub metadata: Option<MetadataPlace>,
+    /// Byte offsets of blocks that no replica can supply: the first 16, ascending.
+    #[serde(default)]
+    pub lost_blocks: Vec<u64>,
     /// Bytes written and read by the application, sent to peers and received from peers, since the
     /// daemon's start.
     pub counters: Counters,

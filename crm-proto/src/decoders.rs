@@ -233,6 +233,10 @@ fn volume() -> block::VolumeStatus {
         disk_bytes: 1 << 30,
         verify: None,
         problem: None,
+        checkpoint: 0,
+        confirmed_checkpoint: 0,
+        metadata: None,
+        lost_blocks: Vec::new(),
         counters: block::Counters::default(),
         peers: vec![peer],
     }
@@ -256,6 +260,7 @@ fn definition() -> block::Request {
         verify_every_s: None,
         resync_rate: None,
         force: false,
+        metadata_in_files: false,
     })
 }
 

@@ -45,6 +45,10 @@ pub(crate) fn down(spec: &proto::VolumeSpec, problem: Option<String>) -> VolumeS
         empty: false,
         verify: None,
         problem,
+        checkpoint: 0,
+        confirmed_checkpoint: 0,
+        metadata: None,
+        lost_blocks: Vec::new(),
         counters: Counters::default(),
         peers: Vec::new(),
     }
@@ -106,6 +110,10 @@ impl Volume {
             disk_bytes: self.disk_bytes(),
             verify: self.verify_status(),
             problem: self.problem(core),
+            checkpoint: 0,
+            confirmed_checkpoint: 0,
+            metadata: None,
+            lost_blocks: Vec::new(),
             counters: Counters {
                 written: self.written.load(Ordering::Relaxed),
                 read: self.read.load(Ordering::Relaxed),

@@ -48,6 +48,7 @@ fn specs(dir: &Path, names: &[&str], size: u64, clean: bool) -> Vec<VolumeSpec> 
             verify_every_s: None,
             resync_rate: None,
             force: false,
+            metadata_in_files: false,
         })
         .collect()
 }
