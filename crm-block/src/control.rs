@@ -105,6 +105,9 @@ fn answer(daemon: &Daemon, request: Request) -> Reply {
         Request::Recorded { volume } => reply(daemon.recorded(&volume)),
         Request::Exclude { volume } => reply(daemon.exclude(&volume)),
         Request::DiscardMyData { volume } => reply(daemon.discard(&volume)),
+        Request::Migrate { .. } | Request::Inspect { .. } => {
+            reply(Err(No::new("invalid", "this build keeps all metadata in files")))
+        }
         Request::Status { volume } => {
             daemon.status(volume.as_deref()).map_or_else(|no| reply(Err(no)), Reply::Status)
         }

@@ -208,7 +208,7 @@ impl dyn Daemon + '_ {
     pub(crate) fn volumes(&mut self) -> Result<Vec<crm_proto::block::VolumeStatus>, Fail> {
         match self.block(&Request::Volumes)? {
             crm_proto::block::Reply::Status(volumes) => Ok(volumes),
-            crm_proto::block::Reply::Ok => Ok(Vec::new()),
+            crm_proto::block::Reply::Ok | crm_proto::block::Reply::Disk(_) => Ok(Vec::new()),
             crm_proto::block::Reply::Refused { why, .. } => Err(Fail::refused(why)),
         }
     }

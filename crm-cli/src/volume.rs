@@ -201,7 +201,7 @@ fn resolve(shell: &mut Shell<'_>, name: &str, discard: &str) -> Result<(), Fail>
             format!("{why} ({code})"),
             format!("move the services off {discard} first: crm node standby {discard} --wait"),
         )),
-        block::Reply::Ok | block::Reply::Status(_) => {
+        block::Reply::Ok | block::Reply::Status(_) | block::Reply::Disk(_) => {
             shell.ui.say(&format!(
                 "{name}: the changes of {discard} are discarded; it copies the data of the peer"
             ));

@@ -61,3 +61,41 @@ pub struct VolumeSpec {
 const fn yes() -> bool {
     true
 }
+
+/// Sizes of volumes and of their metadata are multiples of this many bytes.
+const BLOCK: u64 = 4096;
+/// Bytes of metadata that every volume needs on its disk.
+const METADATA_BASE: u64 = 256 << 10;
+/// Blocks of data for which one more block of metadata is needed.
+const BLOCKS_PER_METADATA_BLOCK: u64 = 800;
+
+/// Returns how many bytes a disk needs for a volume of `size` bytes and its metadata.
+#[must_use]
+pub const fn disk_bytes_for(size: u64) -> u64 {
+    let data = size.div_ceil(BLOCK);
+    let blocks = data + data.div_ceil(BLOCKS_PER_METADATA_BLOCK);
+    blocks.saturating_mul(BLOCK).saturating_add(METADATA_BASE)
+}
+
+/// Returns the size of the largest volume that fits on a disk together with its metadata; 0 = none.
+#[must_use]
+pub const fn largest_volume(disk_bytes: u64) -> u64 {
+    let blocks = disk_bytes.saturating_sub(METADATA_BASE) / BLOCK;
+    (blocks - blocks.div_ceil(BLOCKS_PER_METADATA_BLOCK + 1)) * BLOCK
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_largest_volume_fits_and_one_more_block_does_not() {
+        let small = (METADATA_BASE..8 << 20).step_by(1536);
+        for disk in small.chain([65 << 20, 1 << 40, (16 << 40) + 512]) {
+            let size = largest_volume(disk);
+            assert!(disk_bytes_for(size) <= disk && disk_bytes_for(size + BLOCK) > disk, "{disk}");
+        }
+        assert_eq!(largest_volume(4096), 0);
+        assert!(disk_bytes_for(64 << 20) <= 65 << 20);
+    }
+}

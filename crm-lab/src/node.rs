@@ -155,7 +155,7 @@ pub fn order_block(lab: &Lab, node: &str, request: &block::Request) -> Result<()
         block::Reply::Refused { code, why } => {
             bail!("blockd on {node}: {request:?}: {code}: {why}")
         }
-        block::Reply::Status(_) => bail!("blockd on {node} answered a status to {request:?}"),
+        other => bail!("blockd on {node} answered {other:?} to {request:?}"),
     }
 }
 

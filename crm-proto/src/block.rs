@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-pub use crm_core::volume_spec::{ReplicaSpec, VolumeSpec};
+pub use crm_core::volume_spec::{ReplicaSpec, VolumeSpec, disk_bytes_for, largest_volume};
 
 /// Default path of the control socket.
 pub const SOCKET: &str = "/run/crm/blockd.sock";
@@ -295,6 +295,17 @@ pub enum Request {
         /// Name.
         volume: String,
     },
+    /// Operator: moves the metadata and the checksums from files to the end of the data disk, while
+    /// the volume is up. Refused with the needed size if the disk has no room. Idempotent.
+    Migrate {
+        /// Name.
+        volume: String,
+    },
+    /// Returns what a disk holds ([`Reply::Disk`]). Only reads, and needs no definition.
+    Inspect {
+        /// Absolute path of a block device or file.
+        disk: String,
+    },
     /// Returns the state of one volume, or of all.
     Status {
         /// Name; `None` = all.
@@ -321,6 +332,48 @@ pub enum Reply {
     },
     /// State of the requested volumes.
     Status(Vec<VolumeStatus>),
+    /// What a disk holds.
+    Disk(Box<DiskReport>),
+}
+
+/// The answer to [`Request::Inspect`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DiskReport {
+    /// Size of the disk in bytes.
+    pub bytes: u64,
+    /// Size of the largest volume that fits on the disk together with its metadata.
+    pub largest_volume_bytes: u64,
+    /// The replica whose metadata is on this disk. Metadata in files is not found.
+    pub replica: Option<FoundReplica>,
+}
+
+/// A replica, as the metadata on its disk describes it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FoundReplica {
+    /// Name of the volume.
+    pub volume: String,
+    /// The node that the replica belongs to.
+    pub node: String,
+    /// Day-0 generation of the volume.
+    pub day0: u64,
+    /// Size of the volume in bytes.
+    pub size_bytes: u64,
+    /// Sectors of the device have 512 bytes instead of 4096.
+    pub small_sectors: bool,
+    /// Path of the device that applications use.
+    pub device: String,
+    /// All replicas in their order. An unused replica number has an empty `node`.
+    pub replicas: Vec<ReplicaSpec>,
+    /// Data generation, hexadecimal.
+    pub generation: String,
+    /// Earlier generations, hexadecimal, newest first.
+    pub history: Vec<String>,
+    /// Number of the last stored checkpoint.
+    pub checkpoint: u64,
+    /// The data is no mixture that an unfinished sync has left.
+    pub consistent: bool,
+    /// The replica had every acknowledged write when it last stored its state.
+    pub up_to_date: bool,
 }
 
 /// An event that blockd sends to clients of [`Request::Watch`].

@@ -629,7 +629,7 @@ fn order_blockd(request: wire::Request) {
     tokio::spawn(async move {
         let said = format!("{request:?}");
         match block::call(request).await {
-            Ok(wire::Reply::Ok | wire::Reply::Status(_)) => {}
+            Ok(wire::Reply::Ok | wire::Reply::Status(_) | wire::Reply::Disk(_)) => {}
             Ok(wire::Reply::Refused { code, why }) => {
                 tracing::warn!(code, why, request = said, "refused by crm-blockd");
             }

@@ -91,7 +91,7 @@ fn status(context: &Context, volume: &str, away: Duration) -> Result<VolumeStatu
     };
     match ask(context, &Request::Status { volume: Some(volume.to_owned()) }, away)? {
         Reply::Status(all) => all.into_iter().find(|s| s.name == volume).ok_or_else(unknown),
-        Reply::Ok | Reply::Refused { .. } => Err(Refusal::No(
+        Reply::Ok | Reply::Disk(_) | Reply::Refused { .. } => Err(Refusal::No(
             "io".to_owned(),
             "blockd gave an answer to another question".to_owned(),
         )),
@@ -185,7 +185,7 @@ fn settle(context: &Context, volume: &str) -> Result<VolumeStatus, Failure> {
     let mut line = watch().map_err(|e| Failure::io("watch crm-blockd", &e))?;
     let mut last = match line.receive::<Reply>() {
         Ok(Reply::Status(all)) => all.into_iter().find(|s| s.name == volume),
-        Ok(Reply::Ok | Reply::Refused { .. }) => None,
+        Ok(Reply::Ok | Reply::Disk(_) | Reply::Refused { .. }) => None,
         Err(error) => return Err(Failure::io("watch crm-blockd", &error)),
     };
     while !last.as_ref().is_some_and(done) && Instant::now() < until {

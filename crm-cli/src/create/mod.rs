@@ -279,7 +279,7 @@ fn demote(shell: &mut Shell<'_>, name: &str) -> Result<(), Fail> {
             block::Reply::Refused { code, why } => {
                 return Err(Fail::refused(format!("{why} ({code})")));
             }
-            block::Reply::Ok | block::Reply::Status(_) => return Ok(()),
+            block::Reply::Ok | block::Reply::Status(_) | block::Reply::Disk(_) => return Ok(()),
         }
     }
 }

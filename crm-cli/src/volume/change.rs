@@ -299,7 +299,7 @@ pub(super) fn decide(
 /// Sends a request to blockd on this node.
 fn here(shell: &mut Shell<'_>, request: block::Request) -> Result<(), Fail> {
     match shell.daemon.block(&Request::Block(request))? {
-        block::Reply::Ok | block::Reply::Status(_) => Ok(()),
+        block::Reply::Ok | block::Reply::Status(_) | block::Reply::Disk(_) => Ok(()),
         block::Reply::Refused { code, why } => Err(Fail::refused(format!("{why} ({code})"))),
     }
 }
@@ -416,7 +416,7 @@ pub(super) fn promote(shell: &mut Shell<'_>, name: &str, force: bool) -> Result<
             block::Reply::Refused { code, why } => {
                 return Err(Fail::refused(format!("{why} ({code})")));
             }
-            block::Reply::Ok | block::Reply::Status(_) => break,
+            block::Reply::Ok | block::Reply::Status(_) | block::Reply::Disk(_) => break,
         }
     }
     shell.ui.say(&format!("{name} is primary on {}: {}", status.me, volume.device));
