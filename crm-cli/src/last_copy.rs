@@ -33,20 +33,18 @@ fn lacking(status: &StatusReply, node: &str) -> Vec<Lacking> {
     let standby = |name: &str| status.nodes.get(name).is_some_and(|n| n.standby);
     let mut out = Vec::new();
     for volume in status.state.cib.volumes.iter().filter(|_| serves(node)) {
-        let Some(record) = status.state.volumes.get(&volume.name) else { continue };
+        let good = status.state.up_to_date(&volume.name);
         if !used(status, &volume.name).contains(node) {
             continue;
         }
         let others = volume.replicas.iter().map(|replica| replica.node.as_str());
         let others: Vec<&str> = others.filter(|name| *name != node && !standby(name)).collect();
         let serving: Vec<&str> = others.iter().copied().filter(|name| serves(name)).collect();
-        let last = record.in_sync.contains(node)
-            && !serving.iter().any(|name| record.in_sync.contains(*name));
+        let last = good.contains(node) && !serving.iter().any(|name| good.contains(*name));
         let replicas = volume.replicas.len();
         let minority = replicas >= 3 && serving.len() <= replicas / 2;
-        let lacks = |name: &&str| {
-            (last || minority) && !serves(name) || last && !record.in_sync.contains(*name)
-        };
+        let lacks =
+            |name: &&str| (last || minority) && !serves(name) || last && !good.contains(*name);
         out.extend(others.into_iter().filter(lacks).map(|name| Lacking {
             volume: volume.name.clone(),
             node: name.to_owned(),

@@ -70,6 +70,7 @@ mod unknown;
 mod verbs;
 mod versions;
 mod volume;
+mod volume_troubles;
 mod wait;
 mod why;
 mod xml_file;

@@ -18,7 +18,7 @@ pub(crate) fn of(status: &StatusReply, volume: &str, node: &str) -> Option<Repli
 /// Returns whether a node's replica is up to date. The cluster's record names the replicas that
 /// have every write; the nodes report the present state of their disks.
 pub(crate) fn up_to_date(status: &StatusReply, volume: &str, node: &str) -> bool {
-    let recorded = status.state.volumes.get(volume).is_some_and(|r| r.in_sync.contains(node));
+    let recorded = status.state.up_to_date(volume).contains(node);
     let good =
         |report: ReplicaReport| matches!(report.disk, DiskState::UpToDate | DiskState::Consistent);
     recorded && of(status, volume, node).is_none_or(good)
@@ -59,8 +59,8 @@ pub(crate) fn refusal(status: &StatusReply, volume: &Volume) -> Option<(String, 
 
 /// Returns whether all replicas are up to date, according to their nodes.
 pub(crate) fn in_sync(status: &StatusReply, volume: &Volume) -> bool {
-    volume
-        .replicas
-        .iter()
-        .all(|r| of(status, &volume.name, &r.node).is_some_and(|r| r.disk == DiskState::UpToDate))
+    volume.replicas.iter().all(|r| {
+        of(status, &volume.name, &r.node).is_some_and(|r| r.disk == DiskState::UpToDate)
+            && !status.state.is_behind(&volume.name, &r.node)
+    })
 }

@@ -355,14 +355,10 @@ fn a_size_in_a_file_is_refused_when_a_disk_is_too_small_for_it() {
         "volume create r0 256M --replica alpha:/dev/a --replica delta:/dev/d --assume-clean";
     assert_eq!(bed.crm(&words.split(' ').collect::<Vec<_>>()).0, 0);
     for (node, mib) in [("alpha", 400_u64), ("delta", 300)] {
+        let day0 = bed.state.cib.volumes[0].day0;
         let report = ReplicaReport {
-            disk: DiskState::UpToDate,
             disk_bytes: mib << 20,
-            problem: None,
-            refused: false,
-            primary: false,
-            day0: bed.state.cib.volumes[0].day0,
-            size_bytes: None,
+            ..ReplicaReport::new(DiskState::UpToDate, day0)
         };
         let attribute = ReplicaReport::attribute("r0");
         let status = bed.state.status.nodes.entry(node.to_owned()).or_default();

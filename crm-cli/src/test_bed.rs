@@ -255,15 +255,7 @@ impl Bed {
     ) {
         let day0 = self.state.cib.volume(volume).map_or(0, |v| v.day0);
         let (problem, refused) = (problem.map(str::to_owned), self.refuses.is_some());
-        let report = ReplicaReport {
-            disk,
-            disk_bytes: 0,
-            problem,
-            refused,
-            primary: false,
-            day0,
-            size_bytes: None,
-        };
+        let report = ReplicaReport { problem, refused, ..ReplicaReport::new(disk, day0) };
         let text = serde_json::to_string(&report).unwrap();
         let status: &mut NodeStatus = self.state.status.nodes.entry(node.to_owned()).or_default();
         status.attrs.insert(ReplicaReport::attribute(volume), text);

@@ -7,10 +7,11 @@ use crate::named::{self, known_node};
 use crate::replica_reports;
 use crate::shell::Shell;
 use crate::ui::table;
+use crate::volume_troubles;
 use crate::wait::settled;
 use crm_core::cib::show_size;
 use crm_core::cib::{Cib, Volume};
-use crm_core::store::{Decision, Edit};
+use crm_core::store::{Decision, Edit, LEVEL_OF_CHECKPOINTS};
 use crm_core::text::FIRST_VOLUME_PORT;
 use crm_proto::block::{self, Connection, DiskState, VolumeStatus};
 use crm_proto::local::{Request, StatusReply};
@@ -69,7 +70,12 @@ fn events(shell: &mut Shell<'_>) -> Result<(), Fail> {
     let mut last = None;
     loop {
         let now = shell.daemon.volumes()?;
-        let counted = |v: &VolumeStatus| VolumeStatus { counters: Default::default(), ..v.clone() };
+        let counted = |v: &VolumeStatus| VolumeStatus {
+            counters: Default::default(),
+            checkpoint: 0,
+            confirmed_checkpoint: 0,
+            ..v.clone()
+        };
         let seen: Vec<VolumeStatus> = now.iter().map(counted).collect();
         if last.as_ref() != Some(&seen) {
             shell.ui.data(&serde_json::json!(now).to_string());
@@ -202,6 +208,9 @@ fn resolve(shell: &mut Shell<'_>, name: &str, discard: &str) -> Result<(), Fail>
             format!("move the services off {discard} first: crm node standby {discard} --wait"),
         )),
         block::Reply::Ok | block::Reply::Status(_) | block::Reply::Disk(_) => {
+            if status.state.feature_level() >= LEVEL_OF_CHECKPOINTS {
+                change::decide(shell, name, discard, Decision::Discard)?;
+            }
             shell.ui.say(&format!(
                 "{name}: the changes of {discard} are discarded; it copies the data of the peer"
             ));
@@ -252,6 +261,8 @@ fn json(status: &StatusReply, volume: &Volume, seen: &[VolumeStatus]) -> serde_j
         "replicas": volume.replicas,
         "in_sync": record.map(|r| &r.in_sync),
         "epoch": record.map(|r| r.epoch),
+        "checkpoint": status.state.checkpoint(&volume.name),
+        "behind": volume_troubles::behind(status, volume).collect::<Vec<_>>(),
         "seen_from": status.me,
         "status": seen.iter().find(|s| s.name == volume.name),
     })
@@ -272,7 +283,7 @@ pub(crate) fn text(status: &StatusReply, volume: &Volume, seen: &[VolumeStatus])
     }
     out.push('\n');
     if let Some(record) = record {
-        let names: Vec<&str> = record.in_sync.iter().map(String::as_str).collect();
+        let names = Vec::from_iter(status.state.up_to_date(&volume.name));
         out.push_str(&format!("  in sync: [ {} ]  epoch {}\n", names.join(" "), record.epoch));
     }
     let head = ["NODE", "ROLE", "DISK", "CONNECTION", "OUT-OF-SYNC", "RESYNCED"];
@@ -287,6 +298,9 @@ pub(crate) fn text(status: &StatusReply, volume: &Volume, seen: &[VolumeStatus])
         if let Some(problem) = report.and_then(|r| r.problem) {
             out.push_str(&format!("  PROBLEM on {}: {problem}\n", replica.node));
         }
+    }
+    for trouble in volume_troubles::gone_back(status, volume) {
+        out.push_str(&format!("  PROBLEM: {}\n    {}\n", trouble.what, trouble.remedy));
     }
     if record.is_some_and(|record| record.in_sync.is_empty()) {
         out.push_str(&format!(

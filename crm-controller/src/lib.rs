@@ -5,6 +5,7 @@
 //! may. It runs the node's own operations, one at a time per resource. It allows the promotion of a
 //! replicated volume only if the in-sync record permits it.
 
+mod checkpoints;
 mod fencer;
 mod fences;
 mod lead;
@@ -16,6 +17,7 @@ mod volumes;
 mod votes;
 mod watchdog;
 
+use checkpoints::Checkpoints;
 use crm_core::cib::{Resource, Role};
 use crm_core::fencing::{Abilities, Answer, Record, Task};
 use crm_core::status::{NodeStatus, OpResult, ResourceHistory, Token};
@@ -321,6 +323,8 @@ pub struct Controller {
     remotes: BTreeMap<String, remotes::Remote>,
     /// Volume records, promotions and requests of the data plane.
     volumes: Volumes,
+    /// How far the replicas here have come.
+    checkpoints: Checkpoints,
     /// Dead nodes, each with its last session. What the log says of that session is out of date.
     gone: BTreeMap<String, u64>,
     /// All of `gone` is proposed to the log.
@@ -362,6 +366,7 @@ impl Controller {
             own: Own::default(),
             remotes: BTreeMap::new(),
             volumes: Volumes::with_records(start.records),
+            checkpoints: Checkpoints::default(),
             gone: BTreeMap::new(),
             told_gone: true,
             lead: Lead::default(),
@@ -387,7 +392,10 @@ impl Controller {
             Event::Leadership(leadership) => self.adopt_leadership(leadership),
             Event::Peers(peers) => self.peers = peers,
             Event::DataPeers(nodes) => self.data_peers = nodes,
-            Event::Volume(seen) => self.volume_seen(&seen),
+            Event::Volume(seen) => {
+                self.checkpoints.seen(&seen);
+                self.volume_seen(&seen);
+            }
             Event::MayDrop { volume, peers } => self.volumes.ask(volume, peers),
             Event::Resynced { volume, peers } => self.volumes.resynced(volume, peers),
             Event::OpEnded { call_id, result } => self.op_ended(call_id, *result),
@@ -436,6 +444,7 @@ impl Controller {
             own,
             self.remotes.values().filter_map(|remote| remote.own.next_due()).min(),
             armed,
+            self.checkpoints.deadline(self.now_ms),
             self.lead.deadline(),
             self.fence_due(),
             self.look_due(),
@@ -571,12 +580,14 @@ impl Controller {
         self.settle_watchdog();
         self.settle_fencing();
         self.note_gone();
+        self.mark_behind();
         // The volume records come first: when the others see this node's status, the log must
         // already show which replicas this node continued without.
         if self.publish_local_records() {
             self.publish();
         }
         self.settle_volumes();
+        self.record_checkpoints();
         self.release_migrations();
         self.start_due_operations();
         self.drive();
@@ -585,6 +596,7 @@ impl Controller {
 
     fn adopt_state(&mut self, state: Arc<State>) {
         self.volumes.forget_deleted(&self.state, &state);
+        self.checkpoints.forget_deleted(&self.state, &state);
         let before = std::mem::replace(&mut self.state, state);
         self.note_greetings(&before);
         if self.reports_to_log() {

@@ -2,7 +2,7 @@
 
 use crm_core::check::VERIFY_SCHEDULES;
 use crm_core::cib::{Primitive, Volume, parse_size, volume_of};
-use crm_core::store::State;
+use crm_core::store::{LEVEL_OF_CHECKPOINTS, State};
 use crm_core::volume_spec::{ReplicaSpec, VolumeSpec};
 use std::collections::BTreeSet;
 
@@ -87,7 +87,7 @@ fn spec(state: &State, volume: &Volume, me: &str) -> VolumeSpec {
         verify_every_s: schedule.and_then(|(_, seconds)| *seconds),
         resync_rate: state.cib.properties.get("resync-rate").and_then(parse_size),
         force: known.taken.contains(me),
-        metadata_in_files: false,
+        metadata_in_files: state.feature_level() < LEVEL_OF_CHECKPOINTS,
     }
 }
 
@@ -124,6 +124,15 @@ mod tests {
     fn a_node_that_joins_again_ignores_the_volumes_of_its_earlier_life() {
         assert_eq!(LocalVolumes::of(&state(), "alpha", 9), LocalVolumes::default());
         assert_eq!(LocalVolumes::of(&state(), "alpha", 2).specs.len(), 1);
+    }
+
+    #[test]
+    fn metadata_stays_in_files_while_a_node_may_go_back_to_an_older_build() {
+        let mut state = state();
+        for (level, in_files) in [(4, true), (5, false)] {
+            state.level = level;
+            assert_eq!(LocalVolumes::of(&state, "alpha", 2).specs[0].metadata_in_files, in_files);
+        }
     }
 
     #[test]

@@ -31,6 +31,21 @@ pub struct VolumeSeen {
     pub disk: Option<String>,
     /// The replica holds no data.
     pub empty: bool,
+    /// The last checkpoint that the replica has stored; `None` if its data plane makes none.
+    pub checkpoint: Option<u64>,
+    /// The last checkpoint that all replicas in sync have stored.
+    pub confirmed_checkpoint: u64,
+}
+
+/// How a replica here compares with the recorded checkpoint.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Progress {
+    /// It has reached the checkpoint.
+    Reached,
+    /// It was last reported below it, but a newer report may be on its way.
+    Awaited,
+    /// It lacks acknowledged writes.
+    Behind,
 }
 
 /// Promotion score of a replica that is known to be the newest only by the record. Any other
@@ -135,6 +150,10 @@ fn subtract(
     }
 }
 
+fn went_back(volume: &str) -> String {
+    format!("the replica of {volume} here lacks acknowledged writes: it went back in time")
+}
+
 impl Controller {
     /// Returns the newest record of a volume, replicated or local.
     fn record(&self, volume: &str) -> VolumeRecord {
@@ -205,6 +224,7 @@ impl Controller {
             let silent = !away.is_empty() || !without_data.is_empty();
             let vouched = self.leadership.quorate
                 && self.is_in_sync(&volume)
+                && self.has_every_write(&volume)
                 && silent
                 && away.iter().all(|node| !self.alive(node));
             self.score(&volume, vouched.then_some(VOUCHED_SCORE));
@@ -230,11 +250,16 @@ impl Controller {
 
     /// Checks that the newest record contains the replica here, and that the replica is on the disk
     /// that the log has recorded.
-    fn is_in_sync(&self, volume: &str) -> bool {
+    pub(super) fn is_in_sync(&self, volume: &str) -> bool {
         let known = self.state.replicas.get(volume).and_then(|r| r.disks.get(&self.me));
         let here = self.volumes.disks.get(volume).map(|(disk, _)| disk);
         let same_disk = known.is_none() || here.is_none() || known == here;
         same_disk && self.record(volume).in_sync.contains(&self.me)
+    }
+
+    /// Checks that the replica here has reached the newest checkpoint that the log can know.
+    fn has_every_write(&self, volume: &str) -> bool {
+        !self.is_catching_up() && self.progress(volume) == Progress::Reached
     }
 
     /// Checks whether others continued with a volume while this node was its primary, and this node
@@ -262,7 +287,7 @@ impl Controller {
 
     /// Checks whether this node may change the in-sync record: its replica is in sync, or it works
     /// with the disks of replicas that are.
-    fn may_record(&self, volume: &str, in_sync: &BTreeSet<String>) -> bool {
+    pub(super) fn may_record(&self, volume: &str, in_sync: &BTreeSet<String>) -> bool {
         self.is_in_sync(volume) || (self.works_remotely(volume) && !in_sync.is_empty())
     }
 
@@ -333,7 +358,7 @@ impl Controller {
     fn holds_the_data(&self, volume: &str, empty: bool) -> bool {
         let in_sync = self.record(volume).in_sync;
         let alone = in_sync.len() == 1 && self.volumes.undecided.contains(volume);
-        (empty || alone) && in_sync.contains(&self.me)
+        (empty || alone) && in_sync.contains(&self.me) && self.has_every_write(volume)
     }
 
     /// Makes the requests to volumes fail that others continued without this node, so that the
@@ -405,7 +430,7 @@ impl Controller {
             let Some(volume) = volume_of(&agent, |n| primitive.params.get(n)) else { continue };
             let Some(record) = state.volumes.get(volume) else { continue };
             for node in state.status.nodes.keys() {
-                if !record.in_sync.contains(node) {
+                if !record.in_sync.contains(node) || state.is_behind(volume, node) {
                     behind.push((node.clone(), format!("master-{}", primitive.id)));
                 }
             }
@@ -418,7 +443,7 @@ impl Controller {
     }
 
     /// Checks whether a promotion may run. `Ok(false)`: it is held until the record no longer
-    /// contains the missing peers.
+    /// contains the missing peers, and the replica has reported the recorded checkpoint.
     pub(super) fn clear_promotion(
         &mut self,
         spec: &mut OpSpec,
@@ -437,6 +462,13 @@ impl Controller {
                 record.in_sync.iter().cloned().collect::<Vec<_>>().join(" ")
             ));
         }
+        if self.is_catching_up() {
+            return Err("this node has not read the newest entries of the log yet".to_owned());
+        }
+        let progress = self.progress(&volume);
+        if progress == Progress::Behind {
+            return Err(went_back(&volume));
+        }
         let others = definition.replicas.iter().map(|r| &r.node).filter(|n| **n != self.me);
         let lost: BTreeSet<String> = others
             .filter(|n| !self.alive(n) || !record.in_sync.contains(*n) || self.is_away(&volume, n))
@@ -446,7 +478,7 @@ impl Controller {
             "CRM_meta_lost_peers".to_owned(),
             lost.iter().cloned().collect::<Vec<_>>().join(" "),
         );
-        if lost.is_disjoint(&record.in_sync) {
+        if lost.is_disjoint(&record.in_sync) && progress == Progress::Reached {
             return Ok(true);
         }
         self.volumes.held.push(Held { spec: spec.clone(), token, volume, without: lost });
@@ -512,7 +544,7 @@ impl Controller {
     }
 
     /// Returns another node on which the volume is promoted, according to the log.
-    fn logged_primary(&self, volume: &str) -> Option<String> {
+    pub(super) fn logged_primary(&self, volume: &str) -> Option<String> {
         let managers = self.managers(volume);
         let promoted = |status: &crm_core::status::NodeStatus| {
             let role = |id: &String| status.resources.get(id).and_then(|history| history.role);
@@ -573,9 +605,14 @@ impl Controller {
                 self.lead.refused_late(held.token, &why);
                 continue;
             }
+            let progress = self.progress(&held.volume);
+            if progress == Progress::Behind {
+                self.lead.refused_late(held.token, &went_back(&held.volume));
+                continue;
+            }
             let mut in_sync = self.record(&held.volume).in_sync;
             in_sync.retain(|n| !held.without.contains(n));
-            if self.write_record(&held.volume, in_sync) {
+            if progress == Progress::Reached && self.write_record(&held.volume, in_sync) {
                 self.release_promotion(held.spec, held.token);
             } else {
                 self.volumes.held.push(held);

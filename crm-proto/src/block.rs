@@ -74,6 +74,15 @@ pub struct PeerStatus {
     pub why: Option<String>,
 }
 
+impl PeerStatus {
+    /// Checks whether both this node and the peer have writes that the other one lacks.
+    #[must_use]
+    pub fn is_split_brain(&self) -> bool {
+        self.connection == Connection::StandAlone
+            && self.why.as_ref().is_some_and(|why| why.starts_with("split brain"))
+    }
+}
+
 /// Progress and result of a volume's verification.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct VerifyStatus {
@@ -113,9 +122,35 @@ pub struct ReplicaReport {
     /// Size of the volume in the last definition that the node has handled.
     #[serde(default)]
     pub size_bytes: Option<u64>,
+    /// Peers with which this replica has a split brain.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub split_brain: Vec<String>,
+    /// Where the metadata and the checksums are; `None` = not known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metadata: Option<MetadataPlace>,
+    /// As [`VolumeStatus::lost_blocks`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lost_blocks: Vec<u64>,
 }
 
 impl ReplicaReport {
+    /// Creates a report that gives only the state of the disk.
+    #[must_use]
+    pub const fn new(disk: DiskState, day0: u64) -> Self {
+        Self {
+            disk,
+            disk_bytes: 0,
+            problem: None,
+            refused: false,
+            primary: false,
+            day0,
+            size_bytes: None,
+            split_brain: Vec::new(),
+            metadata: None,
+            lost_blocks: Vec::new(),
+        }
+    }
+
     /// Returns the name of the node attribute for a volume.
     #[must_use]
     pub fn attribute(volume: &str) -> String {

@@ -117,13 +117,9 @@ impl<'a> Holder<'a> {
             if let Reply::Refused { code, why } = call(Request::Define(spec.clone())).await? {
                 tracing::error!(volume = spec.name, code, why, "volume not defined");
                 let report = ReplicaReport {
-                    disk: DiskState::Diskless,
-                    disk_bytes: 0,
                     problem: Some(why),
                     refused: true,
-                    primary: false,
-                    day0: spec.day0,
-                    size_bytes: None,
+                    ..ReplicaReport::new(DiskState::Diskless, spec.day0)
                 };
                 self.events.send(Input::Event(told(&spec.name, Some(&report))?))?;
                 refused.insert(spec.name.clone());
@@ -172,8 +168,22 @@ impl<'a> Holder<'a> {
 fn report(status: &VolumeStatus, specs: &[VolumeSpec]) -> ReplicaReport {
     let spec = specs.iter().find(|spec| spec.name == status.name);
     let (day0, size_bytes) = (spec.map_or(0, |s| s.day0), spec.map(|s| s.size_bytes));
-    let VolumeStatus { disk, disk_bytes, problem, primary, .. } = status.clone();
-    ReplicaReport { disk, disk_bytes, problem, refused: false, primary, day0, size_bytes }
+    let VolumeStatus { disk, disk_bytes, problem, primary, metadata, lost_blocks, peers, .. } =
+        status.clone();
+    let split_brain =
+        peers.into_iter().filter(PeerStatus::is_split_brain).map(|p| p.node).collect();
+    ReplicaReport {
+        disk,
+        disk_bytes,
+        problem,
+        refused: false,
+        primary,
+        day0,
+        size_bytes,
+        split_brain,
+        metadata,
+        lost_blocks,
+    }
 }
 
 /// Creates the event that publishes the report of a replica to the other nodes.
@@ -224,6 +234,9 @@ impl KnownVolumes {
             without_data,
             disk: status.disk_id,
             empty: status.empty,
+            // A data plane of an older build reports neither.
+            checkpoint: Some(status.checkpoint).filter(|n| *n > 0 || status.metadata.is_some()),
+            confirmed_checkpoint: status.confirmed_checkpoint,
         })))?;
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! Finds resources that do not run as they should, and replicas that are not up to date.
 
 use super::picture::{Picture, Prim, Tree};
-use crate::replica_reports;
+use crate::{replica_reports, volume_troubles};
 use crm_core::cib::Role;
 
 /// Returns the resources that should run and do not, or that are promoted nowhere.
@@ -41,6 +41,10 @@ pub(crate) fn services(picture: &Picture<'_>) -> Vec<String> {
 pub(crate) fn replicas(picture: &Picture<'_>) -> Vec<String> {
     let mut out = Vec::new();
     for volume in &picture.reply.state.cib.volumes {
+        let troubles = volume_troubles::all(picture.reply, volume);
+        out.extend(
+            troubles.iter().map(|t| format!("volume {}: {} ({})", volume.name, t.what, t.remedy)),
+        );
         for replica in &volume.replicas {
             let node = &replica.node;
             let report = replica_reports::of(picture.reply, &volume.name, node);
@@ -48,7 +52,7 @@ pub(crate) fn replicas(picture: &Picture<'_>) -> Vec<String> {
             let good = replica_reports::up_to_date(picture.reply, &volume.name, node);
             match problem {
                 Some(problem) => out.push(format!("volume {}: {node}: {problem}", volume.name)),
-                None if good => {}
+                None if good || picture.reply.state.is_behind(&volume.name, node) => {}
                 None => out.push(format!("volume {}: {node} is not up to date", volume.name)),
             }
         }

@@ -389,6 +389,9 @@ fn volumes(page: &mut Page, picture: &Picture<'_>) {
             words.push_str(&list(&stale));
         }
         page.item(1, &words);
+        for trouble in crate::volume_troubles::all(picture.reply, volume) {
+            page.item(2, &format!("{} ({})", trouble.what, trouble.remedy));
+        }
         for replica in &volume.replicas {
             let report = replica_reports::of(picture.reply, &volume.name, &replica.node);
             if let Some(problem) = report.and_then(|r| r.problem) {

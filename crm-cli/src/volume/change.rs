@@ -353,7 +353,7 @@ pub(super) fn verify(shell: &mut Shell<'_>, name: &str, wait: WaitArgs) -> Resul
 pub(super) fn invalidate(shell: &mut Shell<'_>, name: &str, wait: WaitArgs) -> Result<(), Fail> {
     on_this_node(shell, name, "invalidate")?;
     let status = shell.daemon.status()?;
-    let good = status.state.volumes.get(name).map(|r| r.in_sync.clone()).unwrap_or_default();
+    let good = status.state.up_to_date(name);
     let other = |n: &String| *n != status.me && status.nodes.get(n).is_some_and(|l| l.alive);
     if !good.iter().any(other) {
         return Err(Fail::with_remedy(
@@ -370,7 +370,7 @@ pub(super) fn invalidate(shell: &mut Shell<'_>, name: &str, wait: WaitArgs) -> R
 pub(super) fn promote(shell: &mut Shell<'_>, name: &str, force: bool) -> Result<(), Fail> {
     on_this_node(shell, name, "promote")?;
     let status = shell.daemon.status()?;
-    let good = status.state.volumes.get(name).map(|r| r.in_sync.clone()).unwrap_or_default();
+    let good = status.state.up_to_date(name);
     if force {
         let nodes: Vec<&str> =
             good.iter().map(String::as_str).filter(|n| *n != status.me).collect();
@@ -389,7 +389,7 @@ pub(super) fn promote(shell: &mut Shell<'_>, name: &str, force: bool) -> Result<
             "{name}: the data on {} is now the data of the volume. Writes that only {missing} had are lost; the other replicas copy all data again.",
             status.me
         ));
-    } else if !good.contains(&status.me) {
+    } else if !good.contains(&status.me) || went_back(shell, &status, name)? {
         return Err(Fail::with_remedy(
             format!("the replica of {name} on {} lacks acknowledged writes", status.me),
             format!("if no better one is left: crm volume promote {name} --force"),
@@ -421,6 +421,21 @@ pub(super) fn promote(shell: &mut Shell<'_>, name: &str, force: bool) -> Result<
     }
     shell.ui.say(&format!("{name} is primary on {}: {}", status.me, volume.device));
     Ok(())
+}
+
+/// Checks whether the replica here is below the recorded checkpoint. blockd is asked after the log
+/// was read, so a sound replica is never below it.
+fn went_back(shell: &mut Shell<'_>, status: &StatusReply, name: &str) -> Result<bool, Fail> {
+    if status.quorate && !status.nodes.get(&status.me).is_some_and(|me| me.online) {
+        return Err(Fail::with_remedy(
+            format!("{} has not read the newest entries of the cluster's log yet", status.me),
+            "try again when `crm status` shows it as online",
+        ));
+    }
+    let recorded = status.state.checkpoint(name);
+    let below =
+        |v: &block::VolumeStatus| v.name == name && v.up && !v.primary && v.checkpoint < recorded;
+    Ok(recorded > 0 && shell.daemon.volumes()?.iter().any(below))
 }
 
 /// `crm volume demote`.

@@ -6,7 +6,7 @@
 //! meaning at a higher level, is written to the log only once the cluster has that level. From then
 //! on, a member with a lower level is refused.
 
-use super::{Command, Outcome, State, apply_edit};
+use super::{Command, Decision, LEVEL_OF_CHECKPOINTS, Outcome, State, apply_edit};
 use crate::cib::{Cib, Resource};
 use serde::{Deserialize, Serialize};
 
@@ -20,7 +20,9 @@ use serde::{Deserialize, Serialize};
 ///
 /// 4: the configuration has rules, references, templates, tags, tickets, alerts, access rules and
 /// comments. Changes can be on trial.
-pub const LEVEL: u32 = 4;
+///
+/// 5: the log records checkpoints of volumes. New replicas keep their metadata on their disk.
+pub const LEVEL: u32 = 5;
 
 /// The build that a member reports.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,7 +49,13 @@ impl Command {
     /// log.
     #[must_use]
     pub const fn level(&self) -> u32 {
-        if matches!(self, Self::VolumeDisk { .. } | Self::DecideReplica { .. }) {
+        if matches!(
+            self,
+            Self::VolumeCheckpoints { .. }
+                | Self::DecideReplica { decision: Decision::Discard, .. }
+        ) {
+            LEVEL_OF_CHECKPOINTS
+        } else if matches!(self, Self::VolumeDisk { .. } | Self::DecideReplica { .. }) {
             super::volumes::LEVEL_OF_REPLICAS
         } else if matches!(self, Self::Rename { .. } | Self::SyncRemote { .. }) {
             3

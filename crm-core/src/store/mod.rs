@@ -1,6 +1,7 @@
 //! The replicated state, and the commands of the log that change it. [`State::apply`] is a pure
 //! function, so every node computes the same state from the same log.
 
+mod checkpoints;
 mod conflicts;
 mod level;
 mod member_removal;
@@ -19,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+pub use checkpoints::{BEHIND_PREFIX, Checkpoint, LEVEL_OF_CHECKPOINTS};
 pub use level::{Build, LEVEL};
 pub use member_removal::NotRemoved;
 pub use members::{Certificate, Departed, Disarmed};
@@ -339,6 +341,11 @@ pub enum Command {
         /// True if the replica holds no data.
         empty: bool,
     },
+    /// Raises the recorded checkpoints of volumes.
+    VolumeCheckpoints {
+        /// The checkpoints, by volume name.
+        checkpoints: BTreeMap<String, Checkpoint>,
+    },
     /// Records an operator's decision about a replica of a volume.
     DecideReplica {
         /// Volume name.
@@ -521,6 +528,7 @@ impl State {
             Command::VolumeDisk { volume, node, disk, empty } => {
                 self.volume_disk(&volume, (node, disk, empty))
             }
+            Command::VolumeCheckpoints { checkpoints } => self.raise_checkpoints(&checkpoints),
             Command::DecideReplica { volume, node, decision } => {
                 self.decide_replica(&volume, node, decision)
             }

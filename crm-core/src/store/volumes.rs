@@ -29,6 +29,10 @@ pub struct Replicas {
     /// they are: its report may refer to their previous disk.
     #[serde(default)]
     pub empty: BTreeSet<String>,
+    /// Number of the last checkpoint that all replicas in sync are known to have stored; 0 = none.
+    /// It falls only when a person gives up data.
+    #[serde(default)]
+    pub checkpoint: u64,
 }
 
 /// An operator's decision about a replica.
@@ -39,6 +43,9 @@ pub enum Decision {
     /// Use this replica's data as the data of the volume. The data of all other replicas is given
     /// up.
     Trust,
+    /// This replica's changes were discarded after a split brain. The recorded checkpoint may be
+    /// one of them.
+    Discard,
 }
 
 impl Replicas {
@@ -97,7 +104,8 @@ impl State {
         cib.volumes.iter().find_map(|new| {
             let (name, old) = (&new.name, self.cib.volume(&new.name)?);
             let stays = |node: &String| new.replicas.iter().any(|r| r.node == *node);
-            let in_sync = &self.volumes.get(name)?.in_sync;
+            let (recorded, good) = (&self.volumes.get(name)?.in_sync, self.up_to_date(name));
+            let in_sync = if good.is_empty() { recorded } else { &good };
             if new.day0 != old.day0 {
                 return None; // deleted and made again in one change: its data is given up
             }
@@ -232,10 +240,12 @@ impl State {
             Decision::Take => {
                 replicas.taken.insert(node);
             }
+            Decision::Discard => replicas.checkpoint = 0,
             Decision::Trust => {
                 let others = replicas.numbers.iter().filter(|n| !n.is_empty() && **n != node);
                 replicas.given_up = others.cloned().collect();
                 replicas.first.clear();
+                replicas.checkpoint = 0;
                 replicas.empty.remove(&node);
                 let record = self.volumes.entry(name.to_owned()).or_default();
                 record.epoch += 1;
@@ -250,7 +260,7 @@ impl State {
 mod tests {
     use super::*;
     use crate::cib::Replica;
-    use crate::store::{Build, Command, Member};
+    use crate::store::{BEHIND_PREFIX, Build, Checkpoint, Command, Member};
     use std::sync::Arc;
 
     fn volume(nodes: &[&str]) -> Volume {
@@ -299,6 +309,57 @@ mod tests {
         let in_sync = nodes.iter().map(|n| (*n).to_owned()).collect();
         let epoch = state.volumes["r0"].epoch + 1;
         state.apply(Command::VolumeInSync { volume: "r0".into(), epoch, in_sync });
+    }
+
+    fn reaches(number: u64, day0: u64, epoch: u64) -> Command {
+        let checkpoints = [("r0".to_owned(), Checkpoint { number, day0, epoch })].into();
+        Command::VolumeCheckpoints { checkpoints }
+    }
+
+    #[test]
+    fn a_checkpoint_only_rises_and_changes_nothing_else() {
+        let mut state = state();
+        commit(&mut state, volume(&["alpha", "beta"]));
+        let mut before = state.clone();
+        for ignored in [reaches(7, 1, 1), reaches(6, 1, 1), reaches(9, 2, 1), reaches(9, 1, 0)] {
+            state.apply(ignored);
+            assert_eq!(state.checkpoint("r0"), 7);
+        }
+        before.replicas.get_mut("r0").unwrap().checkpoint = 7;
+        assert_eq!(state, before);
+        state.level = 4;
+        assert!(state.may_propose(&reaches(8, 1, 1)).unwrap_err().contains("feature level 5"));
+        assert_eq!(state.apply(reaches(8, 1, 1)), Outcome::Stale);
+    }
+
+    #[test]
+    fn a_checkpoint_is_forgotten_with_its_data() {
+        let mut state = state();
+        commit(&mut state, volume(&["alpha", "beta"]));
+        for decision in [Decision::Discard, Decision::Trust] {
+            state.apply(reaches(7, 1, 1));
+            assert_eq!(state.checkpoint("r0"), 7);
+            let (volume, node) = ("r0".to_owned(), "beta".to_owned());
+            state.apply(Command::DecideReplica { volume, node, decision });
+            assert_eq!(state.checkpoint("r0"), 0, "{decision:?}");
+        }
+        state.apply(reaches(8, 1, 1));
+        assert_eq!(state.checkpoint("r0"), 0, "the former primary reports too late");
+        state.apply(reaches(3, 1, 2));
+        assert_eq!(state.checkpoint("r0"), 3);
+        commit(&mut state, Volume { day0: 2, ..volume(&["alpha", "beta"]) });
+        assert_eq!(state.checkpoint("r0"), 0);
+    }
+
+    #[test]
+    fn a_replica_that_went_back_is_no_reason_to_remove_the_good_one() {
+        let mut state = state();
+        commit(&mut state, Volume { assume_clean: true, ..volume(&["alpha", "beta"]) });
+        state.apply(reaches(7, 1, 1));
+        let attrs = vec![(format!("{BEHIND_PREFIX}r0"), Some("true".to_owned()))];
+        state.apply(Command::SetAttrs { node: "beta".to_owned(), session: None, attrs });
+        assert_eq!(state.up_to_date("r0"), BTreeSet::from(["alpha".to_owned()]));
+        assert!(matches!(commit(&mut state, volume(&["beta"])), Outcome::Refused { .. }));
     }
 
     #[test]

@@ -1,0 +1,122 @@
+//! Describes the states of a volume that only a person can end, for all commands that show them.
+
+use crate::replica_reports;
+use crm_core::cib::Volume;
+use crm_proto::local::StatusReply;
+use std::collections::BTreeSet;
+
+/// A state of a volume, and the way out of it.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Trouble {
+    pub(crate) what: String,
+    pub(crate) remedy: String,
+}
+
+/// Returns all troubles of a volume.
+pub(crate) fn all(status: &StatusReply, volume: &Volume) -> Vec<Trouble> {
+    split_brain(status, volume).into_iter().chain(gone_back(status, volume)).collect()
+}
+
+/// Returns the nodes whose replica is below the recorded checkpoint.
+pub(crate) fn behind<'a>(
+    status: &'a StatusReply,
+    volume: &'a Volume,
+) -> impl Iterator<Item = &'a str> {
+    let nodes = volume.replicas.iter().map(|replica| replica.node.as_str());
+    nodes.filter(|node| status.state.is_behind(&volume.name, node))
+}
+
+/// Describes the replicas that are below the recorded checkpoint.
+pub(crate) fn gone_back(status: &StatusReply, volume: &Volume) -> Vec<Trouble> {
+    let good = Vec::from_iter(status.state.up_to_date(&volume.name));
+    let reached = replica_reports::living(status, volume);
+    let source = good.iter().find(|node| reached.contains(&node.as_str()));
+    let trouble = |node: &str| {
+        let force = format!("run on {node}: crm volume promote {} --force", volume.name);
+        let remedy = match source {
+            Some(source) => format!("it copies the data of {source} when they are connected"),
+            None if good.is_empty() => format!("to go on without these writes, {force}"),
+            None => {
+                format!("start {}, or to go on without these writes, {force}", good.join(" or "))
+            }
+        };
+        let what = format!("{node} went back to an older state and lacks acknowledged writes");
+        Trouble { what, remedy }
+    };
+    behind(status, volume).map(trouble).collect()
+}
+
+fn split_brain(status: &StatusReply, volume: &Volume) -> Option<Trouble> {
+    let mut nodes = BTreeSet::new();
+    for replica in &volume.replicas {
+        let report = replica_reports::of(status, &volume.name, &replica.node);
+        for peer in report.into_iter().flat_map(|report| report.split_brain) {
+            nodes.extend([replica.node.clone(), peer]);
+        }
+    }
+    (!nodes.is_empty()).then(|| Trouble {
+        what: format!("split brain of {}", Vec::from_iter(nodes).join(" and ")),
+        remedy: format!(
+            "run on the node whose changes may be lost: crm volume resolve {} --discard NODE",
+            volume.name
+        ),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::test_bed::{Bed, Scratch};
+    use crm_core::cib::Role;
+    use crm_core::store::{BEHIND_PREFIX, Command};
+    use crm_proto::block::{DiskState, ReplicaReport};
+
+    const TEXT: &str = "\
+property stonith-enabled=false
+volume r0 size=1GiB replica=alpha:/a replica=delta:/d
+primitive disk ocf:linbit:drbd params drbd_resource=r0
+ms disks disk
+commit
+";
+
+    /// Both replicas are in the record, and alpha has this attribute.
+    fn bed(attribute: impl FnOnce(u64) -> (String, String)) -> Bed {
+        let mut bed = Bed::new();
+        let file = Scratch::new("troubles.crm", TEXT);
+        assert_eq!(bed.crm(&["configure", "-f", &file.path()]).0, 0);
+        let in_sync = ["alpha", "delta"].map(str::to_owned).into();
+        bed.state.apply(Command::VolumeInSync { volume: "r0".to_owned(), epoch: 2, in_sync });
+        bed.state.replicas.entry("r0".to_owned()).or_default().checkpoint = 9;
+        bed.runs("alpha", "disk", Role::Started);
+        let (name, value) = attribute(bed.state.cib.volumes[0].day0);
+        let attrs = vec![(name, Some(value))];
+        bed.state.apply(Command::SetAttrs { node: "alpha".to_owned(), session: None, attrs });
+        bed
+    }
+
+    #[test]
+    fn a_replica_that_went_back_is_explained_and_not_promoted_by_hand() {
+        let mut bed = bed(|_| (format!("{BEHIND_PREFIX}r0"), "true".to_owned()));
+        bed.away = Some("delta".to_owned());
+        for words in
+            [&["status", "--check"][..], &["status"], &["volume", "status"], &["why", "disks"]]
+        {
+            let (_, out, _) = bed.crm(words);
+            assert!(out.contains("alpha went back to an older state"), "{words:?}: {out}");
+            assert!(out.contains("start delta, or ") && out.contains("r0 --force"), "{out}");
+        }
+        let (code, _, err) = bed.crm(&["volume", "promote", "r0"]);
+        assert!(code == 1 && err.contains("lacks acknowledged writes"), "{err}");
+    }
+
+    #[test]
+    fn the_check_names_a_split_brain() {
+        let mut bed = bed(|day0| {
+            let split_brain = vec!["delta".to_owned()];
+            let report =
+                ReplicaReport { split_brain, ..ReplicaReport::new(DiskState::UpToDate, day0) };
+            (ReplicaReport::attribute("r0"), serde_json::to_string(&report).unwrap())
+        });
+        let (_, out, _) = bed.crm(&["status", "--check"]);
+        assert!(out.contains("volume r0: split brain of alpha and delta (run on"), "{out}");
+    }
+}

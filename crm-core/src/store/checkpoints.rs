@@ -1,0 +1,63 @@
+//! How far the data of each volume has come. A replica that was put back to a snapshot is still in
+//! the in-sync record and on its disk. Only its checkpoint shows that it lacks writes (ADR-0004).
+
+use super::{Outcome, State};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The feature level from which the log keeps checkpoints.
+pub const LEVEL_OF_CHECKPOINTS: u32 = 5;
+
+/// A node has the transient attribute with this prefix and the name of a volume while its replica
+/// is below the recorded checkpoint. Its value never changes, so it causes no new plans.
+pub const BEHIND_PREFIX: &str = "#behind-";
+
+/// A checkpoint that all replicas in sync have stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Checkpoint {
+    /// Its number.
+    pub number: u64,
+    /// Day-0 generation of the volume. An earlier volume with the same name has another one.
+    pub day0: u64,
+    /// Epoch of the in-sync record that allowed the node to report. Under another record, the
+    /// number may be one of data that was given up.
+    pub epoch: u64,
+}
+
+impl State {
+    /// Returns the number of the recorded checkpoint of a volume; 0 = none.
+    #[must_use]
+    pub fn checkpoint(&self, volume: &str) -> u64 {
+        self.replicas.get(volume).map_or(0, |replicas| replicas.checkpoint)
+    }
+
+    /// Checks whether a node has reported that its replica is below the recorded checkpoint.
+    #[must_use]
+    pub fn is_behind(&self, volume: &str, node: &str) -> bool {
+        let attribute = format!("{BEHIND_PREFIX}{volume}");
+        self.checkpoint(volume) > 0
+            && self.status.nodes.get(node).is_some_and(|n| n.attrs.contains_key(&attribute))
+    }
+
+    /// Returns the nodes of a volume's in-sync record whose replica has not gone back in time.
+    #[must_use]
+    pub fn up_to_date(&self, volume: &str) -> BTreeSet<String> {
+        let recorded = self.volumes.get(volume).into_iter().flat_map(|record| &record.in_sync);
+        recorded.filter(|node| !self.is_behind(volume, node)).cloned().collect()
+    }
+
+    /// Raises the checkpoints of volumes. One that is out of date does not affect the others.
+    pub(super) fn raise_checkpoints(&mut self, new: &BTreeMap<String, Checkpoint>) -> Outcome {
+        if self.feature_level() < LEVEL_OF_CHECKPOINTS {
+            return Outcome::Stale;
+        }
+        for (name, checkpoint) in new {
+            let current = self.cib.volume(name).is_some_and(|v| v.day0 == checkpoint.day0)
+                && self.volumes.get(name).is_some_and(|record| record.epoch == checkpoint.epoch);
+            if let Some(replicas) = self.replicas.get_mut(name).filter(|_| current) {
+                replicas.checkpoint = replicas.checkpoint.max(checkpoint.number);
+            }
+        }
+        self.done()
+    }
+}
