@@ -172,7 +172,9 @@ pub fn obstacles(document: &Document, members: &BTreeSet<&String>) -> Vec<String
             .iter()
             .map(|action| format!("crm would {action}: add a location or stickiness")),
     );
-    for (id, node, promoted) in after_demotion(document) {
+    let left = after_demotion(document);
+    out.extend(found_by_content(document, &left));
+    for (id, node, promoted) in left {
         let Some(p) = cib.primitive(&id) else { continue };
         if promoted && drbd_resource(p).is_some() {
             out.push(format!("Pacemaker would not demote {id} on {node}: is it managed, and without a target-role of its own?"));
@@ -186,6 +188,22 @@ pub fn obstacles(document: &Document, members: &BTreeSet<&String>) -> Vec<String
         }
     }
     out
+}
+
+/// Returns a refusal for each resource that depends on DRBD and finds its device by a label or a
+/// UUID. Without DRBD's metadata the disk shows them too, and it may be found first. `left` is what
+/// runs without DRBD.
+fn found_by_content(document: &Document, left: &Running) -> BTreeSet<String> {
+    const TAGS: [&str; 6] =
+        ["LABEL=", "UUID=", "-L", "-U", "/dev/disk/by-label/", "/dev/disk/by-uuid/"];
+    let refusal = |(id, ..): &(String, String, bool)| {
+        let device = document.cib.primitive(id)?.params.get("device")?;
+        TAGS.iter().any(|tag| device.starts_with(tag)).then(|| {
+            let remedy = "name the device, such as /dev/drbd0";
+            format!("{id} has device={device}, which would also fit the disk below it: {remedy}")
+        })
+    };
+    running(document, Mind::Pacemaker).difference(left).filter_map(refusal).collect()
 }
 
 /// Makes a configuration of Pacemaker use our volumes. They are called as the DRBD resource is, or
@@ -314,6 +332,20 @@ mod tests {
         assert!(why(&started(&fenced)).contains("marks a disk as outdated"));
         good.cib.nodes[0].attributes.set("standby", "on");
         assert!(why(&good).contains("crm would stop d on a"), "{}", why(&good));
+    }
+
+    #[test]
+    fn a_mount_on_drbd_must_not_search_for_its_device() {
+        for device in ["LABEL=data", "UUID=1-2", "-L data", "-U1-2", "/dev/disk/by-uuid/1-2"] {
+            let why = |more: &str| {
+                let document =
+                    started(&format!("{TIED}primitive x Filesystem device=\"{device}\"\n{more}"));
+                obstacles(&document, &document.nodes.keys().collect()).join("; ")
+            };
+            let tied = why("colocation cx inf: x m:Master\norder ox m:promote x:start\n");
+            assert!(tied.starts_with(&format!("x has device={device}, which")), "{tied}");
+            assert_eq!(why(""), "", "a file system on another disk");
+        }
     }
 
     #[test]
