@@ -243,6 +243,50 @@ fn a_volume_without_its_daemon_is_stopped() {
     }
 }
 
+/// LVM needs the device mapper, so scripts stand in for its commands. Like them, they refuse to
+/// work while they see the physical volume both on the volume and on its disk.
+#[test]
+fn a_volume_group_on_a_volume_is_activated_without_its_duplicate() {
+    if !inside("a_volume_group_on_a_volume_is_activated_without_its_duplicate") {
+        return;
+    }
+    sh("mount -t tmpfs none /run && mkdir /run/crm");
+    let blockd = UnixListener::bind(crm_proto::block::socket_path()).unwrap();
+    std::thread::spawn(move || {
+        let status = serde_json::json!({"Status": [{
+            "name": "r0", "up": true, "primary": true, "disk": "UpToDate", "device": "/dev/drbd0",
+            "generation": "1", "epoch": 1, "peers": [],
+            "counters": {"written": 0, "read": 0, "sent": 0, "received": 0},
+        }]});
+        for mut stream in blockd.incoming().flatten() {
+            BufReader::new(&stream).read_line(&mut String::new()).unwrap();
+            writeln!(stream, "{status}").unwrap();
+        }
+    });
+    let world = World::new();
+    let params = [("vgname", "vg"), ("vg_access_mode", "system_id")];
+    let group = Resource::new(&world, true, "ocf:crm:LVM-activate", &params);
+    let script = r#"#!/bin/sh
+case "${0##*/} $*" in
+    "dmsetup "*) cat /run/active 2>/dev/null || true ;;
+    "lvm systemid") echo "system ID: alpha" ;;
+    *" --devices /dev/drbd0 "*systemid,*) echo beta/0 ;;
+    *" --devices /dev/drbd0 --activate y vg") echo vg/lv/vg-lv >/run/active ;;
+    *" --devices /dev/drbd0 --activate n vg") rm /run/active ;;
+    *" --devices /dev/drbd0 "*) echo 0 ;;
+    *) echo "duplicate PV devices" >&2; exit 5 ;;
+esac"#;
+    for name in ["dmsetup", "lvm", "pvscan", "vgs", "lvs", "vgchange", "lvchange"] {
+        let path = world.path("bin").join(name);
+        std::fs::write(&path, script).unwrap();
+        sh(&format!("chmod +x {}", path.display()));
+    }
+    group.expect("start", rc::OK);
+    group.expect("monitor", rc::OK);
+    group.expect("stop", rc::OK);
+    group.expect("monitor", rc::NOT_RUNNING);
+}
+
 #[test]
 fn an_order_with_a_timeout_of_zero_gets_the_default() {
     if !Path::new("/usr/lib/ocf/resource.d/heartbeat/Delay").exists() {

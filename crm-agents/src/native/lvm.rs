@@ -2,7 +2,7 @@
 //! The group is protected by its system id or by a tag (lvmsystemid(7), lvm.conf(5)).
 
 use super::context::{Context, Failure, tool};
-use super::{Action, Agent, Param, filesystem, limited, param};
+use super::{Action, Agent, Param, filesystem, limited, param, volume};
 use crm_core::status::rc;
 
 /// The agent.
@@ -34,6 +34,31 @@ pub(super) static AGENT: Agent = Agent {
     run,
 };
 
+/// Runs LVM's commands for one group.
+#[derive(Debug)]
+struct Lvm {
+    /// The only devices that LVM may look at, with commas between them.
+    devices: Option<String>,
+}
+
+impl Lvm {
+    /// A group on replicated volumes is also visible on their disks, and LVM refuses to work with
+    /// duplicates. So it gets only the devices of the volumes, if the whole group is on them.
+    fn for_group(group: &str) -> Self {
+        let devices = Some(volume::devices().join(",")).filter(|list| !list.is_empty());
+        let limited = Self { devices };
+        let missing = ["--foreign", "--noheadings", "-o", "vg_missing_pv_count", group];
+        let whole = limited.devices.is_some()
+            && limited.run("vgs", &missing).is_ok_and(|count| count.trim() == "0");
+        if whole { limited } else { Self { devices: None } }
+    }
+
+    fn run(&self, program: &str, args: &[&str]) -> Result<String, Failure> {
+        let list = self.devices.iter().flat_map(|list| ["--devices", list]);
+        tool(program, &list.chain(args.iter().copied()).collect::<Vec<_>>())
+    }
+}
+
 fn run(context: &Context, action: Action) -> Result<i32, Failure> {
     let (group, volume) = (context.need("vgname")?, context.get("lvname"));
     let target = volume.as_ref().map_or_else(|| group.clone(), |name| format!("{group}/{name}"));
@@ -50,11 +75,12 @@ fn run(context: &Context, action: Action) -> Result<i32, Failure> {
         (Action::Start, _) => start(context, (&group, &target), tag.as_deref())?,
         (Action::Stop, None) => {}
         (Action::Stop, Some(_)) => {
-            tool("lvchange", &["--activate", "n", &target])?;
+            let lvm = Lvm::for_group(&group);
+            lvm.run("lvchange", &["--activate", "n", &target])?;
             if let Some(tag) = tag
                 && active(&group, None)?.is_empty()
             {
-                tool("vgchange", &["--deltag", &tag, &group])?;
+                lvm.run("vgchange", &["--deltag", &tag, &group])?;
             }
         }
         (_, None) => return Ok(rc::NOT_RUNNING),
@@ -81,8 +107,11 @@ fn start(
     (group, target): (&str, &str),
     tag: Option<&str>,
 ) -> Result<(), Failure> {
-    // The disk may have appeared since LVM has last looked.
-    tool("pvscan", &["--cache"])?;
+    let lvm = Lvm::for_group(group);
+    if lvm.devices.is_none() {
+        // The disk may have appeared since LVM has last looked.
+        tool("pvscan", &["--cache"])?;
+    }
     let report = [
         "--foreign",
         "--noheadings",
@@ -92,14 +121,15 @@ fn start(
         "systemid,vg_missing_pv_count",
         group,
     ];
-    let report = tool("vgs", &report)?;
+    let report = lvm.run("vgs", &report)?;
     let (owner, missing) = report.trim().split_once('/').unwrap_or_default();
     let partial = context.flag("partial_activation", false);
     if missing != "0" && !partial {
         let why = format!("{group} lacks a disk; partial_activation=true accepts that");
         return Err(Failure::new(rc::ERR_GENERIC, why));
     }
-    let volumes = tool("lvs", &["--foreign", "--noheadings", target])
+    let volumes = lvm
+        .run("lvs", &["--foreign", "--noheadings", target])
         .map_err(|f| Failure::new(rc::ERR_CONFIGURED, f.why))?;
     if volumes.trim().is_empty() {
         return Err(Failure::new(rc::ERR_CONFIGURED, format!("{group} has no logical volume")));
@@ -108,15 +138,15 @@ fn start(
     args.extend(partial.then_some("--partial"));
     let allowed = format!("activation/volume_list=[\"{group}\"]");
     if let Some(tag) = tag {
-        take_by_tag(group, tag)?;
+        take_by_tag(&lvm, group, tag)?;
         args.extend(["--config", &allowed]);
     } else {
-        take_by_id(group, owner)?;
+        take_by_id(&lvm, group, owner)?;
     }
-    tool("lvchange", &args).map(drop)
+    lvm.run("lvchange", &args).map(drop)
 }
 
-fn take_by_id(group: &str, owner: &str) -> Result<(), Failure> {
+fn take_by_id(lvm: &Lvm, group: &str, owner: &str) -> Result<(), Failure> {
     if owner.is_empty() {
         let why = format!("{group} has no system id: set one with `vgchange --systemid`");
         return Err(Failure::new(rc::ERR_CONFIGURED, why));
@@ -128,16 +158,16 @@ fn take_by_id(group: &str, owner: &str) -> Result<(), Failure> {
     }
     if own != owner {
         let access = format!("local/extra_system_ids=[\"{owner}\"]");
-        tool("vgchange", &["--yes", "--config", &access, "--systemid", own, group])?;
+        lvm.run("vgchange", &["--yes", "--config", &access, "--systemid", own, group])?;
     }
     // Otherwise a node that owned the group when it died would activate it at boot.
-    if tool("vgs", &["--noheadings", "-o", "autoactivation", group])?.contains("enabled") {
-        tool("vgchange", &["--setautoactivation", "n", group])?;
+    if lvm.run("vgs", &["--noheadings", "-o", "autoactivation", group])?.contains("enabled") {
+        lvm.run("vgchange", &["--setautoactivation", "n", group])?;
     }
     Ok(())
 }
 
-fn take_by_tag(group: &str, tag: &str) -> Result<(), Failure> {
+fn take_by_tag(lvm: &Lvm, group: &str, tag: &str) -> Result<(), Failure> {
     // The command fails if there is no list, and then each node may activate each group.
     let names = |list: &str| {
         list.split('"').any(|word| word == group || word.strip_prefix('@') == Some(tag))
@@ -146,5 +176,5 @@ fn take_by_tag(group: &str, tag: &str) -> Result<(), Failure> {
         let why = format!("set activation/volume_list in lvm.conf, without {group} and @{tag}");
         return Err(Failure::new(rc::ERR_ARGS, why));
     }
-    tool("vgchange", &["--addtag", tag, group]).map(drop)
+    lvm.run("vgchange", &["--addtag", tag, group]).map(drop)
 }

@@ -98,6 +98,14 @@ fn status(context: &Context, volume: &str, away: Duration) -> Result<VolumeStatu
     }
 }
 
+/// Returns the devices of the volumes that are primary here. There are none without blockd.
+pub(super) fn devices() -> Vec<String> {
+    match DaemonConnection::call(&socket_path(), Some(AWAY), &Request::Status { volume: None }) {
+        Ok(Reply::Status(all)) => all.into_iter().filter_map(|status| status.device).collect(),
+        Ok(Reply::Ok | Reply::Refused { .. } | Reply::Disk(_)) | Err(_) => Vec::new(),
+    }
+}
+
 fn run(context: &Context, action: Action) -> Result<i32, Failure> {
     let volume = name(context)?;
     match action {
