@@ -14,6 +14,7 @@ mod link;
 mod peers;
 mod store;
 mod sums;
+mod udev;
 mod volume;
 
 use daemon::{Daemon, Left};
@@ -83,6 +84,7 @@ fn work(keeper: KeeperHandle) -> io::Result<()> {
     let listener = control::open()?;
     let server = Arc::clone(&daemon);
     std::thread::spawn(move || control::serve(&server, &listener));
+    udev::follow(Arc::clone(&daemon))?;
     tracing::info!("blockd serves");
     while !signal_within(&signals, PollTimeout::NONE)? {}
     end(&daemon, &signals)

@@ -6,6 +6,10 @@ use std::path::{Path, PathBuf};
 pub const SETTINGS_DIR: &str = "/etc/crm";
 /// Default directory of the state that survives a reboot.
 pub const DATA_DIR: &str = "/var/lib/crm";
+/// The udev rules of the package, which hide what is inside volumes.
+pub const UDEV_RULES: &str = "/usr/lib/udev/rules.d/64-20-crm.rules";
+/// The udev rules that list the disks of volumes. `crm-blockd` writes them.
+pub const UDEV_DISKS: &str = "/etc/udev/rules.d/64-10-crm-disks.rules";
 
 fn from_environment(variable: &str, default: PathBuf) -> PathBuf {
     std::env::var_os(variable).map_or(default, PathBuf::from)

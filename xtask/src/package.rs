@@ -15,11 +15,13 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 const SIZE_MAX: u64 = 15_000_000;
 
 /// The files that are copied: the name in `packaging/`, and the path on the machine.
-const FILES: [(&str, &str); 8] = [
+const FILES: [(&str, &str); 10] = [
     ("systemd/crm-remote.service", "usr/lib/systemd/system/crm-remote.service"),
     ("systemd/crmd.service", "usr/lib/systemd/system/crmd.service"),
     ("systemd/crm-blockd.service", "usr/lib/systemd/system/crm-blockd.service"),
     ("systemd/crm-drain.service", "usr/lib/systemd/system/crm-drain.service"),
+    ("systemd/crm-initramfs.service", "usr/lib/systemd/system/crm-initramfs.service"),
+    ("udev/64-20-crm.rules", "usr/lib/udev/rules.d/64-20-crm.rules"),
     ("ansible/crm_config.py", "usr/share/ansible/plugins/modules/crm_config.py"),
     ("completion/crm.bash", "usr/share/bash-completion/completions/crm.bash"),
     ("completion/_crm", "usr/share/zsh/vendor-completions/_crm"),
@@ -171,6 +173,8 @@ fn lay_out(tree: &Path, made: &Made<'_>) -> Result<(), String> {
     for (name, path) in FILES {
         bytes += put(tree, path, &source(name)?, 0o644)?;
     }
+    let hook = source("udev/initramfs-hook")?;
+    bytes += put(tree, "usr/share/initramfs-tools/hooks/crm", &hook, 0o755)?;
     for (to, path) in LINKS {
         let path = tree.join(path);
         symlink(to, &path).map_err(|error| failed(&path, &error))?;

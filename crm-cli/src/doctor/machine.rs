@@ -1,14 +1,12 @@
 //! Reads this machine for `crm doctor`, with standard programs. What a program does not answer
 //! stays unknown, and is not reported as a problem.
 
+use super::udev::{self, Exposure, Run};
 use crate::networks;
 use crate::shell::NodeSettings;
 use crm_proto::local::StatusReply;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-
-/// Runs a program and returns its output.
-type Run = fn(&str, &[&str]) -> std::io::Result<String>;
 
 /// The daemons' systemd units.
 pub(super) const DAEMONS: [&str; 2] = ["crmd", "crm-blockd"];
@@ -34,6 +32,8 @@ pub(crate) struct Machine {
     pub(super) narrow: Vec<NarrowPath>,
     /// Size in bytes of this node's disks of volumes; `None` = the disk is missing.
     pub(super) disks: BTreeMap<String, Option<u64>>,
+    /// What udev and LVM would do with the contents of these disks.
+    pub(super) exposure: Exposure,
     /// The kernel cannot show a volume as a block device.
     pub(super) no_block_device: bool,
     /// The device of the configured watchdog is missing.
@@ -84,6 +84,7 @@ pub(super) fn look(
         for replica in replicas.filter(|r| r.node == status.me) {
             machine.disks.insert(replica.disk.clone(), size(run, &replica.disk));
         }
+        machine.exposure = udev::look(run, machine.disks.keys());
     }
     machine
 }

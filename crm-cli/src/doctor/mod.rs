@@ -2,12 +2,14 @@
 //! Each check is a function of the [`Facts`].
 
 mod machine;
+mod udev;
 
 use crate::args::{DoctorArgs, Format};
 use crate::fail::Fail;
 use crate::shell::{NodeSettings, Shell};
 use crm_core::cib::show_size;
 use crm_core::fencing::watchdog_timeout_ms;
+use crm_host::paths::UDEV_RULES;
 use crm_proto::local::StatusReply;
 use machine::{DAEMONS, Machine, RIVALS, look};
 use std::collections::BTreeSet;
@@ -37,8 +39,19 @@ pub(crate) struct Facts {
 }
 
 /// All checks, in the order in which their problems are reported.
-const CHECKS: [fn(&Facts) -> Vec<Problem>; 10] =
-    [daemon, units, clock, names, ports, packets, versions, disks, block_devices, watchdog];
+const CHECKS: [fn(&Facts) -> Vec<Problem>; 11] = [
+    daemon,
+    units,
+    clock,
+    names,
+    ports,
+    packets,
+    versions,
+    disks,
+    contents,
+    block_devices,
+    watchdog,
+];
 
 /// Carries out the command.
 pub(crate) fn run(shell: &mut Shell<'_>, args: &DoctorArgs) -> Result<(), Fail> {
@@ -236,6 +249,39 @@ fn disks(facts: &Facts) -> Vec<Problem> {
     out
 }
 
+/// Nothing that is inside the disk of a volume may be activated.
+fn contents(facts: &Facts) -> Vec<Problem> {
+    let found = &facts.machine.exposure;
+    let mut out = Vec::new();
+    if found.no_rules {
+        out.push(problem(
+            format!("{UDEV_RULES} is missing, so LVM and mdadm may take the disks of volumes"),
+            "install the package crm, then: systemctl reload crm-blockd",
+        ));
+    }
+    for disk in found.unknown.iter().filter(|_| !found.no_rules) {
+        out.push(problem(
+            format!("udev does not know that {disk} has a volume, so LVM and mdadm may take it"),
+            "start the volume; if it runs, give the disk a serial number, or use a logical volume",
+        ));
+    }
+    if found.old_initramfs {
+        out.push(problem(
+            "the initramfs has an old list of the disks of volumes, for LVM and mdadm at boot",
+            "update-initramfs -u -k all",
+        ));
+    }
+    for disk in &found.physical_volumes {
+        out.push(problem(
+            format!("LVM's commands see a physical volume inside the volume on {disk}"),
+            format!(
+                "add \"r|^{disk}(p?[0-9]+|-part[0-9]+)?$|\" to global_filter in /etc/lvm/lvm.conf"
+            ),
+        ));
+    }
+    out
+}
+
 /// The kernel must be able to show a volume as a block device.
 fn block_devices(facts: &Facts) -> Vec<Problem> {
     if !facts.machine.no_block_device {
@@ -278,11 +324,14 @@ fn watchdog(facts: &Facts) -> Vec<Problem> {
 #[cfg(test)]
 mod tests {
     use super::machine::NarrowPath;
+    use super::udev::{self, Run};
     use super::{Facts, find, text};
     use crate::fake_machine;
     use crate::test_bed::Bed;
     use crm_core::cib::{Replica, Volume};
     use crm_core::store::Build;
+    use crm_host::paths::{UDEV_DISKS, UDEV_RULES};
+    use std::io::{Error, Result};
     use std::sync::Arc;
 
     /// Returns what is known about a healthy node with a volume on `/dev/sdb`.
@@ -422,5 +471,42 @@ mod tests {
         bed.settings = || Ok(None);
         let (code, _, words) = bed.crm(&["doctor"]);
         assert!(code == 0 && words.contains("is in no cluster yet"), "{words}");
+    }
+
+    /// `sdb` is hidden from udev, but not from LVM. `sdc` is the other way round.
+    fn machine(program: &str, args: &[&str]) -> Result<String> {
+        let said = match (program, args) {
+            ("udevadm", [.., "/dev/sdb"]) => "SUBSYSTEM=block\nCRM_DISK=r0\n",
+            ("udevadm", [.., "/dev/sdc"]) => "SUBSYSTEM=block\n",
+            ("udevadm", _) => return Err(Error::other("Unknown device")),
+            ("lsblk", [.., "/dev/sdb"]) => "/dev/sdb\n/dev/sdb1\n",
+            ("/sbin/pvs", _) => "  /dev/sda2\n  /dev/sdb1\n",
+            _ => "",
+        };
+        Ok(said.to_owned())
+    }
+
+    fn said(run: Run, disks: &[&str]) -> String {
+        let disks: Vec<String> = disks.iter().map(|disk| (*disk).to_owned()).collect();
+        let mut facts = Facts::default();
+        facts.machine.exposure = udev::look(run, disks.iter());
+        text(&find(&facts))
+    }
+
+    #[test]
+    fn each_way_to_the_contents_of_a_disk_is_named() {
+        let all = said(machine, &["/dev/sdb", "/dev/sdc", "/srv/file"]);
+        let lines: Vec<&str> = all.lines().collect();
+        assert_eq!(lines.len(), 3, "{all}");
+        assert!(lines[0].starts_with("udev does not know that /dev/sdc has"), "{all}");
+        assert!(lines[1].ends_with("update-initramfs -u -k all"), "{all}");
+        assert!(lines[2].contains("\"r|^/dev/sdb(") && lines[2].contains("global_filter"), "{all}");
+        assert_eq!(said(machine, &["/srv/file"]), "");
+        let bare: Run = |program, args| match args {
+            ["-e", UDEV_RULES] | [UDEV_DISKS, ..] => Err(Error::other("false")),
+            _ => machine(program, args),
+        };
+        let all = said(bare, &["/dev/sdc"]);
+        assert!(all.starts_with(UDEV_RULES) && all.lines().count() == 1, "{all}");
     }
 }

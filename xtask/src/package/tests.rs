@@ -36,12 +36,15 @@ fn the_package_has_these_files_with_these_modes() {
         "-rwxr-xr-x root/root ./usr/bin/crm".to_owned(),
         format!("{unit}/crm-blockd.service"),
         format!("{unit}/crm-drain.service"),
+        format!("{unit}/crm-initramfs.service"),
         format!("{unit}/crm-remote.service"),
         format!("{unit}/crmd.service"),
+        "-rw-r--r-- root/root ./usr/lib/udev/rules.d/64-20-crm.rules".to_owned(),
         "-rw-r--r-- root/root ./usr/share/ansible/plugins/modules/crm_config.py".to_owned(),
         "-rw-r--r-- root/root ./usr/share/bash-completion/completions/crm.bash".to_owned(),
         "-rw-r--r-- root/root ./usr/share/doc/crm/copyright".to_owned(),
         "-rw-r--r-- root/root ./usr/share/fish/vendor_completions.d/crm.fish".to_owned(),
+        "-rwxr-xr-x root/root ./usr/share/initramfs-tools/hooks/crm".to_owned(),
         "-rw-r--r-- root/root ./usr/share/man/man1/crm.1.gz".to_owned(),
         "-rw-r--r-- root/root ./usr/share/zsh/vendor-completions/_crm".to_owned(),
     ];
@@ -142,6 +145,9 @@ fn units_restart_the_daemons_and_nothing_else() {
     let blockd = unit("crm-blockd.service");
     assert_eq!(blockd["Service.RestartKillSignal"], ["SIGKILL"]);
     assert_eq!(blockd["Service.ExecReload"], ["/bin/kill -HUP $MAINPID"]);
+    // With the defaults of systemd, a node cannot have more than about 140 volumes.
+    assert_eq!(blockd["Service.LimitNOFILE"], ["524288"]);
+    assert_eq!(blockd["Service.TasksMax"], ["infinity"]);
 }
 
 #[test]

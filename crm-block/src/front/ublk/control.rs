@@ -121,6 +121,9 @@ impl Control {
 
     /// Deletes the ublk device.
     pub(super) fn delete(&mut self, device: u32) -> Result<(), FrontError> {
+        // First, because another device can get the number at once.
+        let mark = super::mark_of(device);
+        crm_host::durable::remove(&mark).map_err(step("remove", &mark))?;
         self.run("delete device by", DEL_DEV, device, 0, &mut [])
     }
 

@@ -84,6 +84,7 @@ impl UblkFront {
         target: &Arc<dyn Target>,
         keeper: &KeeperHandle,
     ) -> Result<Self, FrontError> {
+        mark(number)?;
         let path = character_device(number)?;
         let device = until_not_busy(|| open(&path))?;
         let (ready, started) = mpsc::channel();
@@ -138,6 +139,18 @@ impl Front for UblkFront {
         control.delete(self.number)?;
         self.keeper.withdraw(&label(&self.spec)).map_err(FrontError::Keeper)
     }
+}
+
+/// Returns the file by which the udev rules know a device as ours. ublk has no attribute for that.
+fn mark_of(number: u32) -> PathBuf {
+    run_dir().join(format!("ublk/ublkb{number}"))
+}
+
+/// Creates that file. It has to exist before the block device does.
+fn mark(number: u32) -> Result<(), FrontError> {
+    let path = mark_of(number);
+    let made = path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(&path, ""));
+    made.map_err(step("write", &path))
 }
 
 /// Deletes device `number`, whose server is dead or is exiting.
