@@ -1,6 +1,6 @@
 //! `cargo xtask bench`: measures service gaps, disk speed and commits, or only the policy engine,
-//! the commits of the CIB, or the failover in comparison with Pacemaker. The results are JSON files
-//! that also describe the machine.
+//! the commits of the CIB, large volumes, or the failover in comparison with Pacemaker. The results
+//! are JSON files that also describe the machine.
 //!
 //! `crm demo --bench` does the measuring. This module adds the machine and stores the results.
 
@@ -10,6 +10,7 @@ mod failover;
 mod figures;
 mod probe;
 mod side;
+mod volumes;
 
 use crate::exec::{self, cargo, command, read, root, say};
 use crate::setup;
@@ -32,7 +33,7 @@ fn machine() -> Result<String, String> {
     Ok(format!("{model}, {cores} cores, {} GiB, Linux {}", kib >> 20, kernel.trim()))
 }
 
-/// `cargo xtask bench [scheduler [EXECUTABLE] | cib [DIRECTORY] | failover ...]`.
+/// `cargo xtask bench [scheduler [EXECUTABLE] | cib [DIRECTORY] | failover ... | volumes]`.
 pub(crate) fn run(words: &[String]) -> Result<(), String> {
     let rest = words.get(1..).unwrap_or_default();
     match words.first().map(String::as_str) {
@@ -40,23 +41,30 @@ pub(crate) fn run(words: &[String]) -> Result<(), String> {
         Some("scheduler") => scheduler(words.get(1).map(PathBuf::from)),
         Some("cib") => cib::run(words.get(1)),
         Some("failover") => failover::run(rest),
+        Some("volumes") => volumes::run(),
+        Some("volumes-inside") => volumes::inside(rest),
         Some(other) => failover::part(other, rest).unwrap_or_else(|| {
             Err(format!(
-                "there is no bench `{other}`: `cargo xtask bench [scheduler|cib|failover]`"
+                "there is no bench `{other}`: `cargo xtask bench [scheduler|cib|failover|volumes]`"
             ))
         }),
     }
 }
 
-/// Measures service gaps, disks and commits.
-fn whole() -> Result<(), String> {
-    setup::run()?;
-    let built = exec::build_release()?;
-    // The package has a stripped copy. The linker's own file takes up to 4 MiB more when it runs.
+/// Returns a stripped copy, as the package has it. The linker's own file takes up to 4 MiB more
+/// when it runs.
+fn stripped(built: &Path) -> Result<PathBuf, String> {
     let dir = exec::target_dir().join("stripped");
     fs::create_dir_all(&dir).map_err(|error| format!("{}: {error}", dir.display()))?;
     let binary = dir.join("crm");
-    exec::run(command("strip").arg("-o").arg(&binary).arg(&built))?;
+    exec::run(command("strip").arg("-o").arg(&binary).arg(built))?;
+    Ok(binary)
+}
+
+/// Measures service gaps, disks and commits.
+fn whole() -> Result<(), String> {
+    setup::run()?;
+    let binary = stripped(&exec::build_release()?)?;
     let out = exec::target_dir().join("bench.json");
     exec::run(command(&binary).args(["demo", "--bench"]).arg(&out))?;
     keep("", &load(&out)?)

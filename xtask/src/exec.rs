@@ -4,6 +4,7 @@ use std::ffi::OsStr;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 /// Whether a comparison with outside material ran.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -101,4 +102,20 @@ pub(crate) fn build() -> Result<PathBuf, String> {
 pub(crate) fn build_release() -> Result<PathBuf, String> {
     run(&mut cargo(&["build", "--release", "--locked", "--package", "crm"]))?;
     Ok(target_dir().join("release/crm"))
+}
+
+/// Returns the executable that `CRM_BIN` names, or else builds the release.
+pub(crate) fn under_test() -> Result<PathBuf, String> {
+    std::env::var_os("CRM_BIN").map_or_else(build_release, |given| Ok(given.into()))
+}
+
+/// Returns the path of this executable.
+pub(crate) fn myself() -> Result<PathBuf, String> {
+    std::env::current_exe().map_err(|e| format!("find the own executable: {e}"))
+}
+
+/// Sleeps.
+#[expect(clippy::disallowed_methods, reason = "a plain program that watches others by asking")]
+pub(crate) fn pause(time: Duration) {
+    std::thread::sleep(time);
 }

@@ -7,7 +7,7 @@ use std::path::Path;
 
 /// Packages for the lab, for Debian's own agents and a database in it, and for the parity tests,
 /// which compare with crmsh and `crm_simulate`.
-const PACKAGES: [&str; 23] = [
+const PACKAGES: [&str; 24] = [
     "strace",
     "ansible-core",
     "bzip2",
@@ -19,6 +19,7 @@ const PACKAGES: [&str; 23] = [
     "resource-agents",
     "pacemaker-resource-agents",
     "e2fsprogs",
+    "xfsprogs",
     "fuse2fs",
     "iproute2",
     "fio",

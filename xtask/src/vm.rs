@@ -17,14 +17,19 @@
 //! The installation test has machines with systemd. They get the Debian package and the commands of
 //! docs/start.md, and a power strip for fencing.
 //!
-//! Each run writes a transcript of its commands and their output to docs/internals/runs/.
+//! Each of these runs writes a transcript of its commands and their output to docs/internals/runs/.
+//! The tests of disks and of power cuts only print theirs.
 
 mod adopt;
+mod disks;
 mod image;
 mod install;
 mod machine;
 mod nfs;
+mod pair;
 mod play;
+mod power;
+mod records;
 mod scenes;
 mod strip;
 mod unit;
@@ -38,7 +43,10 @@ use machine::Reset;
 use play::{Cast, Play};
 use std::fmt::Write as _;
 use std::fs;
+use std::num::NonZeroU32;
 use std::time::Instant;
+
+pub(crate) use records::run as records;
 
 /// The kind of block device for the volume. blockd uses the best one that its kernel has, so this
 /// selects the kernel.
@@ -170,6 +178,40 @@ pub(crate) fn agents() -> Result<(), String> {
         )
         .map(drop)
     })
+}
+
+/// `cargo xtask vm-disks [SCENE..]`.
+pub(crate) fn disks(words: &[String]) -> Result<(), String> {
+    let scenes = disks::select(words)?;
+    setup::run()?;
+    let mut images = image::prepare_lvm()?;
+    images.spares = &disks::SPARES;
+    on_pair("Volumes on the kernel's disks", &images, |play| disks::run(play, &scenes))
+}
+
+/// `cargo xtask vm-power [CUTS]`.
+pub(crate) fn power(cuts: Option<&String>) -> Result<(), String> {
+    let word = cuts.map_or("50", String::as_str);
+    let cuts = word.parse::<NonZeroU32>().map_err(|e| format!("vm-power: `{word}` cuts: {e}"))?;
+    setup::run()?;
+    let mut images = image::prepare()?;
+    images.spares = &power::SPARES;
+    on_pair("Power cuts of both nodes", &images, |play| power::run(play, &images, cuts.get()))
+}
+
+/// Runs a test on two nodes and prints its findings.
+fn on_pair(
+    title: &str,
+    images: &Images,
+    test: impl FnOnce(&mut Play) -> Result<(), String>,
+) -> Result<(), String> {
+    let mut play = Play::new(title, &pair::MACHINES);
+    let result = play.boot(images, Reset::Ends, Kernel::Backport).and_then(|()| test(&mut play));
+    play.scene("the end");
+    for (key, value) in &play.findings {
+        say(&format!("{key:<20} {value}"));
+    }
+    result
 }
 
 fn perform(

@@ -1,11 +1,11 @@
 //! Measures the cost of an idle cluster, and how many running nodes are considered dead on an
 //! overloaded machine.
 
-use super::failover::{pause, settled};
+use super::failover::settled;
 use super::figures::{ACCUSED, AGENTS, CPU, Figures, MEMORY, SHARED};
-use super::probe::{myself, now, stop};
+use super::probe::{now, stop};
 use super::side::{NODES, Side, Whose, processes};
-use crate::exec::{command, read, say};
+use crate::exec::{command, myself, pause, read, say};
 use std::fs;
 use std::path::Path;
 use std::process::{Child, Stdio};
@@ -38,7 +38,7 @@ fn ticks(pid: u32) -> Option<(u64, u64)> {
 }
 
 /// Returns a value from `/proc/PID/smaps_rollup`, in MiB.
-fn memory(pid: u32, key: &str) -> Option<f64> {
+pub(super) fn memory(pid: u32, key: &str) -> Option<f64> {
     let text = fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).ok()?;
     let kib = text.lines().find_map(|line| line.strip_prefix(key)?.trim().strip_suffix(" kB"));
     kib?.trim().parse::<f64>().ok().map(|kib| kib / 1024.0)

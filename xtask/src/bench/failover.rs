@@ -7,7 +7,7 @@ use super::figures::{COLD, DEFAULTS, DRAIN, Figures, GAP, KILL, TOKEN, verdicts}
 use super::probe::{self, Probe, now};
 use super::side::{self, NODES, Side, Whose};
 use super::{cost, keep};
-use crate::exec::{self, is_root, say};
+use crate::exec::{self, is_root, pause, say};
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -76,12 +76,6 @@ impl Wish {
     fn wants(&self, part: &str) -> bool {
         self.parts.is_empty() || self.parts.iter().any(|wanted| wanted == part)
     }
-}
-
-/// Sleeps.
-#[expect(clippy::disallowed_methods, reason = "a plain program that watches others by asking")]
-pub(crate) fn pause(time: Duration) {
-    std::thread::sleep(time);
 }
 
 /// Returns the machine's load average over a minute.

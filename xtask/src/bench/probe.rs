@@ -4,12 +4,10 @@
 //! This executable runs as three small processes: `echo NAME` in each node, `probe` beside the
 //! client, and `spin` as a CPU hog.
 
-use super::failover::pause;
-use crate::exec::command;
+use crate::exec::{command, myself, pause};
 use std::io::{BufRead, BufReader, Write};
 use std::net::UdpSocket;
 use std::os::unix::process::parent_id;
-use std::path::PathBuf;
 use std::process::{Child, Stdio};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -30,11 +28,6 @@ const LOOK: Duration = Duration::from_secs(1);
 pub(crate) fn now() -> Result<f64, String> {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     since.map(|time| time.as_secs_f64()).map_err(|e| format!("the clock is before 1970: {e}"))
-}
-
-/// Returns the path of this executable.
-pub(crate) fn myself() -> Result<PathBuf, String> {
-    std::env::current_exe().map_err(|e| format!("find the own executable: {e}"))
 }
 
 /// Runs the hidden subcommand `echo`: answers every datagram with the node's name until the node

@@ -5,9 +5,7 @@
 //! with the pid of each first process. The same code can therefore kill, query and control both.
 //! Only building, starting and settling differ.
 
-use super::failover::pause;
-use super::probe::myself;
-use crate::exec::{self, command, read, root};
+use crate::exec::{self, command, myself, pause, read, root};
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::Write;

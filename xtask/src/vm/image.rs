@@ -38,12 +38,26 @@ impl Kernel {
     }
 }
 
+/// Size of the disk for a machine's replica. The volume is smaller.
+const DISK_SIZE: &str = "256M";
+
+/// A further disk of each machine. The first one is `/dev/vdd`.
+#[derive(Debug)]
+pub(super) struct Spare {
+    /// Its size, as `truncate` takes it.
+    pub(super) size: &'static str,
+    /// Its speed in bytes per second; `None` = as fast as the host.
+    pub(super) speed: Option<u64>,
+}
+
 /// The directory with all these files.
 #[derive(Debug)]
 pub(super) struct Images {
     dir: PathBuf,
     /// The name of the image of the nodes.
     nodes: &'static str,
+    /// The further disks of each machine.
+    pub(super) spares: &'static [Spare],
 }
 
 impl Images {
@@ -79,26 +93,63 @@ impl Images {
     pub(super) fn disk(&self, name: &str) -> PathBuf {
         self.dir.join(format!("disk-{name}.img"))
     }
+
+    /// Returns the image for one of a machine's further disks.
+    pub(super) fn spare(&self, name: &str, index: usize) -> PathBuf {
+        self.dir.join(format!("disk-{name}-{index}.img"))
+    }
+
+    /// Gives a machine new, empty disks.
+    pub(super) fn blank_disks(&self, name: &str) -> Result<(), String> {
+        fresh(&self.disk(name), DISK_SIZE)?;
+        let mut spares = self.spares.iter().enumerate();
+        spares.try_for_each(|(index, spare)| fresh(&self.spare(name, index), spare.size))
+    }
 }
 
 /// Installs, builds and copies what is missing for the tests of the executable.
 pub(super) fn prepare() -> Result<Images, String> {
-    let binary = match std::env::var_os("CRM_BIN") {
-        Some(given) => PathBuf::from(given),
-        None => exec::build_release()?,
-    };
+    let binary = exec::under_test()?;
     let images = base(&binary, "root")?;
     let payload = images.empty_payload()?;
     let copy = |from: &Path, name: &str| {
         fs::copy(from, payload.join(name)).map_err(|e| format!("{}: {e}", from.display()))
     };
     copy(&binary, "crm")?;
-    run(command("strip").arg(payload.join("crm")))?;
+    copy(&exec::myself()?, "xtask")?;
+    run(command("strip").args([payload.join("crm"), payload.join("xtask")]))?;
+    run(command("cp").arg("-r").arg(root().join("packaging")).arg(&payload))?;
     for name in ["nfs.crm", "nfs-address.crm"] {
         copy(&root().join("config/examples").join(name), name)?;
     }
     fs::write(payload.join("ticker"), TICKER).map_err(|e| format!("ticker: {e}"))?;
     images.pack_payload()?;
+    Ok(images)
+}
+
+/// The same as [`prepare`], for nodes that also have LVM and the device mapper's tools.
+pub(super) fn prepare_lvm() -> Result<Images, String> {
+    let images = Images { nodes: "lvm", ..prepare()? };
+    let image = images.system("node");
+    if image.exists() {
+        return Ok(images);
+    }
+    say("vm: build the image with LVM (a minute, once)");
+    let (tree, unfinished) = (images.dir.join("lvm-root"), images.dir.join("lvm.new"));
+    run(command("rm").arg("-rf").arg(&tree))?;
+    run(command("cp").arg("-a").arg(images.dir.join("root")).arg(&tree))?;
+    // Nothing may start on this machine.
+    let install = "printf '#!/bin/sh\\nexit 101\\n' >/usr/sbin/policy-rc.d \
+        && chmod +x /usr/sbin/policy-rc.d && apt-get -q update \
+        && apt-get -q -y -o Dpkg::Options::=--force-unsafe-io install --no-install-recommends lvm2";
+    let mut chroot = command("chroot");
+    run(chroot.arg(&tree).args(["sh", "-c", install]).env("DEBIAN_FRONTEND", "noninteractive"))?;
+    fresh(&unfinished, "2G")?;
+    run(command("mkfs.ext4")
+        .args(["-q", "-Elazy_itable_init=0", "-d"])
+        .args([&tree, &unfinished]))?;
+    run(command("rm").arg("-rf").arg(&tree))?;
+    fs::rename(&unfinished, &image).map_err(|e| format!("{}: {e}", image.display()))?;
     Ok(images)
 }
 
@@ -142,7 +193,7 @@ fn base(binary: &Path, nodes: &'static str) -> Result<Images, String> {
     let dir = exec::target_dir().join("lab-vm");
     fs::create_dir_all(&dir).map_err(|e| format!("{}: {e}", dir.display()))?;
     install_qemu(&dir)?;
-    let images = Images { dir, nodes };
+    let images = Images { dir, nodes, spares: &[] };
     if !(images.dir.join("root.img").exists() && images.kernel(Kernel::Stock).exists()) {
         say("vm: build the image (debootstrap, some minutes, once)");
         run(command("bash").arg(script()?).arg(&images.dir).arg(binary))?;
@@ -233,7 +284,7 @@ impl Images {
 }
 
 /// Creates a sparse file of zeroes, in place of an existing one.
-pub(super) fn fresh(path: &Path, size: &str) -> Result<(), String> {
+fn fresh(path: &Path, size: &str) -> Result<(), String> {
     if path.exists() {
         fs::remove_file(path).map_err(|e| format!("{}: {e}", path.display()))?;
     }

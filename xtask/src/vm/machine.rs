@@ -1,7 +1,7 @@
 //! One virtual machine: QEMU runs as a child process with the serial console on a pipe. The machine
 //! reports events on a second serial port.
 
-use super::image::{Images, Kernel, fresh};
+use super::image::{Images, Kernel};
 use super::strip::Strip;
 use crate::exec::command;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -16,8 +16,6 @@ const LIMIT: Duration = Duration::from_secs(180);
 /// The same limit for machines with systemd. They boot in two minutes, and install a package in
 /// four.
 const SYSTEMD_LIMIT: Duration = Duration::from_secs(900);
-/// Size of the replica's disk. The volume is smaller.
-const DISK_SIZE: &str = "256M";
 
 /// What QEMU does when a machine is reset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,11 +77,11 @@ pub(super) struct Machine {
 
 /// The result of a command.
 #[derive(Debug)]
-pub(super) struct Answer {
+struct Answer {
     /// Its output.
-    pub(super) text: String,
+    text: String,
     /// Its exit code.
-    pub(super) code: i32,
+    code: i32,
 }
 
 impl Machine {
@@ -95,7 +93,6 @@ impl Machine {
         number: usize,
         world: &World,
     ) -> Result<Self, String> {
-        fresh(&images.disk(name), DISK_SIZE)?;
         let drive = |path: std::path::PathBuf, more: &str| {
             format!("file={},if=virtio,format=raw,{more}", path.display())
         };
@@ -120,6 +117,12 @@ impl Machine {
         qemu.args(["-drive", &drive(images.system(name), "snapshot=on,cache=unsafe")]);
         qemu.args(["-drive", &drive(images.disk(name), "cache=none,aio=threads")]);
         qemu.args(["-drive", &drive(images.payload(), "readonly=on")]);
+        for (index, spare) in images.spares.iter().enumerate() {
+            // The host's page cache stands for the disk: it survives the end of QEMU.
+            let speed = spare.speed.unwrap_or(0);
+            let options = format!("cache=unsafe,discard=unmap,throttling.bps-total={speed}");
+            qemu.args(["-drive", &drive(images.spare(name, index), &options)]);
+        }
         let netdev = format!("socket,id=n0,mcast=230.0.0.1:{},localaddr=127.0.0.1", world.wire);
         qemu.args(["-netdev", &netdev, "-device"]);
         qemu.arg(format!("virtio-net-pci,netdev=n0,mac=52:54:00:00:00:{number:02x}"));
@@ -170,8 +173,17 @@ impl Machine {
         sent.map_err(|e| format!("{}: console: {e}", self.name))
     }
 
+    /// Runs a command that must exit with 0, and returns its output.
+    pub(super) fn demand(&mut self, line: &str) -> Result<String, String> {
+        let Answer { text, code } = self.ask(line)?;
+        if code == 0 {
+            return Ok(text);
+        }
+        Err(format!("on {}: `{line}` ended with {code}:\n{text}", self.name))
+    }
+
     /// Runs a command to its end.
-    pub(super) fn ask(&mut self, line: &str) -> Result<Answer, String> {
+    fn ask(&mut self, line: &str) -> Result<Answer, String> {
         self.asked += 1;
         let mark = format!("__END{}__ ", self.asked);
         // The quotes keep an echo of the typed command from matching the mark.

@@ -52,8 +52,19 @@ impl Play {
         }
     }
 
-    /// Boots all machines.
+    /// Boots all machines with empty disks.
     pub(super) fn boot(
+        &mut self,
+        images: &Images,
+        reset: Reset,
+        kernel: Kernel,
+    ) -> Result<(), String> {
+        self.cast.iter().try_for_each(|(name, _)| images.blank_disks(name))?;
+        self.power_on(images, reset, kernel)
+    }
+
+    /// Boots all machines with the disks that they have. Only the root file system is new.
+    pub(super) fn power_on(
         &mut self,
         images: &Images,
         reset: Reset,
@@ -148,11 +159,17 @@ impl Play {
 
     /// Runs a command on a machine without recording it. It must exit with 0.
     pub(super) fn quiet(&mut self, name: &str, line: &str) -> Result<String, String> {
-        let answer = self.machine(name)?.ask(line)?;
-        match answer.code {
-            0 => Ok(answer.text),
-            code => Err(format!("on {name}: `{line}` ended with {code}:\n{}", answer.text)),
-        }
+        self.machine(name)?.demand(line)
+    }
+
+    /// Runs a command on all machines at the same time, without recording it. It must exit with 0.
+    /// Returns the outputs in the order of the machines' names.
+    pub(super) fn everywhere(&mut self, line: &str) -> Result<Vec<String>, String> {
+        std::thread::scope(|scope| {
+            let machines = self.machines.values_mut();
+            let asked: Vec<_> = machines.map(|one| scope.spawn(|| one.demand(line))).collect();
+            asked.into_iter().map(|one| one.join().map_err(|_| "a thread panicked")?).collect()
+        })
     }
 
     /// Runs a command on a machine and records it with its output. It must exit with 0.
