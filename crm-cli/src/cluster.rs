@@ -2,6 +2,7 @@
 //! tokens and shows members.
 
 use crate::args::{ClusterCmd, Format, HereArgs, StopArgs};
+use crate::clock::sortable;
 use crate::fail::{Fail, version_of};
 use crate::shell::{InitArgs, JoinArgs, Shell};
 use crate::ui::table;
@@ -9,6 +10,7 @@ use crate::{admin, health, own_address, remote_run, services};
 use anyhow::Context;
 use crm_core::store::State;
 use crm_proto::local::{Mode, Request, StatusReply};
+use jiff::tz::TimeZone;
 
 /// Carries out one command.
 pub(crate) fn run(shell: &mut Shell<'_>, command: ClusterCmd) -> Result<(), Fail> {
@@ -78,7 +80,7 @@ fn show(shell: &mut Shell<'_>, output: Format) -> Result<(), Fail> {
     let status = shell.daemon.status()?;
     match output {
         Format::Json => shell.json(&json(&status))?,
-        Format::Text => shell.ui.data(&text(&status)),
+        Format::Text => shell.ui.data(&text(&status, &shell.zone)),
     }
     Ok(())
 }
@@ -112,7 +114,7 @@ const fn mode_words(mode: Mode) -> &'static str {
 }
 
 /// Returns a text with the members and what this node may do.
-pub(crate) fn text(status: &StatusReply) -> String {
+pub(crate) fn text(status: &StatusReply, zone: &TimeZone) -> String {
     let state = &status.state;
     let mut out = format!(
         "cluster {}  {}\nthis node {}: {}\nleader {}  quorum {}\n",
@@ -151,6 +153,7 @@ pub(crate) fn text(status: &StatusReply) -> String {
     for generation in &status.generations {
         out.push_str(&format!("  {generation}\n"));
     }
+    out.push_str(&reversions(status, zone));
     let mut rows = vec![
         ["MEMBER", "ID", "ROLE", "ADDRESS", "HEARTBEAT", "ONLINE"].map(str::to_owned).to_vec(),
     ];
@@ -169,6 +172,19 @@ pub(crate) fn text(status: &StatusReply) -> String {
     }
     out.push_str(&table(&rows, ""));
     out.push_str(&links(status));
+    out
+}
+
+/// Returns a line for each member whose log has gone back.
+fn reversions(status: &StatusReply, zone: &TimeZone) -> String {
+    let mut out = String::new();
+    for (name, line) in &status.reversions {
+        let end = line.caught_up_ms.map_or_else(
+            || "has NOT caught up".to_owned(),
+            |at| format!("caught up after its start at {}", sortable(at, zone)),
+        );
+        out.push_str(&format!("the log of {name} went back and {end}\n"));
+    }
     out
 }
 
@@ -231,6 +247,7 @@ fn json(status: &StatusReply) -> serde_json::Value {
         "waiting": status.waiting,
         "standing": status.standing,
         "generations": status.generations,
+        "reversions": status.reversions,
         "feature_level": status.state.feature_level(),
         "members": status.state.members.iter().map(|(name, member)| {
             let line = status.nodes.get(name);
@@ -269,7 +286,7 @@ mod tests {
         };
         status.nodes.get_mut("delta").unwrap().links = vec![link(0, false), link(1, true)];
         let alarms = |status: &StatusReply| {
-            crate::status::picture::Picture::new(status).alarms(&jiff::tz::TimeZone::UTC)
+            crate::status::picture::Picture::new(status).alarms(&TimeZone::UTC)
         };
         assert_eq!(alarms(&status), ["LINK DOWN: alpha to delta at 10.0.0.2:7631"]);
         status.nodes.get_mut("delta").unwrap().alive = false;
@@ -279,7 +296,7 @@ mod tests {
     #[test]
     fn links_are_shown_a_line_each_with_the_one_in_use() {
         let mut status = Bed::new().picture();
-        assert!(!text(&status).contains("LINK TO"), "nothing is known of links");
+        assert!(!text(&status, &TimeZone::UTC).contains("LINK TO"), "nothing is known of links");
         let link = |number: u8, up: bool| LinkLine {
             address: format!("10.0.{number}.2:7631"),
             up,
@@ -289,7 +306,7 @@ mod tests {
             rtt_us: Some(1_234),
         };
         status.nodes.get_mut("delta").unwrap().links = vec![link(0, false), link(1, true)];
-        let shown = text(&status);
+        let shown = text(&status, &TimeZone::UTC);
         let (_, links) = shown.split_once("\n\n").unwrap();
         let want = "\
 LINK TO  NO  ADDRESS        STATE  RTT      LAST HEARD

@@ -102,7 +102,7 @@ impl Report {
         self.hide(Arc::make_mut(&mut status.state.cib));
         let picture = Picture::new(&status);
         self.parts.push(("status.txt", render(&picture, Grouping::ByResource, &shell.zone)));
-        self.parts.push(("members.txt", cluster::text(&status)));
+        self.parts.push(("members.txt", cluster::text(&status, &shell.zone)));
         self.parts.push(("configuration.crm", show(&status.state.cib)));
         let history = self.history(shell, status.state.version)?;
         self.parts.push(("history.txt", history));

@@ -118,6 +118,7 @@ pub(crate) struct Bed {
     pub(crate) meanwhile: Option<Command>,
     /// This node's mode.
     pub(crate) mode: Mode,
+    pub(crate) reversions: BTreeMap<String, crm_proto::local::ReversionLine>,
     /// The mode that this node takes while the next stream is read.
     pub(crate) next_mode: Option<Mode>,
     /// How many more requests blockd refuses as busy.
@@ -168,6 +169,7 @@ impl Bed {
             device_fails: None,
             meanwhile: None,
             mode: Mode::Leader,
+            reversions: BTreeMap::new(),
             next_mode: None,
             divergence: None,
             merged: None,
@@ -356,6 +358,7 @@ impl Bed {
             waiting: None,
             standing: String::new(),
             generations: Vec::new(),
+            reversions: self.reversions.clone(),
             witnesses: BTreeMap::new(),
             version: "0.1.0".to_owned(),
             nodes: ["alpha", "delta"].into_iter().map(|n| (n.to_owned(), line(n))).collect(),

@@ -20,6 +20,7 @@ use crm_core::store::{Command, Member, MemberRole, Outcome, State};
 use crm_proto::pb::peer_client::PeerClient;
 use crm_proto::{pb, peer};
 use crm_quorum::lineage::{Evidence, How};
+use crm_quorum::reversion::{Recovery, Reversion};
 use crm_quorum::takeover::{self, Call, Refused};
 use openraft::async_runtime::WatchReceiver;
 use std::collections::BTreeMap;
@@ -125,7 +126,9 @@ impl Handle {
         let peers = self.0.heartbeats.peers().borrow().clone();
         let state = context.machine.states().borrow().clone();
         let alive = |name: &String| peers.get(name).is_some_and(|health| health.alive);
-        let fit = |(id, peer): &(u64, Peer)| voters.contains(id) && alive(&peer.name);
+        let fit = |(id, peer): &(u64, Peer)| {
+            voters.contains(id) && alive(&peer.name) && !context.is_behind(&peer.name)
+        };
         // Choose a witness only if there is no other candidate.
         let heir = context
             .members()
@@ -440,12 +443,23 @@ impl Handle {
                 None => return Err(Refused::GivingUp),
             }
         }
-        self.0.proposer.context.succession.order(takeover::Order::Force {
+        let context = &self.0.proposer.context;
+        context.succession.order(takeover::Order::Force {
             operator: operator.to_owned(),
             accept_divergence,
             id: new_id(),
             at_ms: now_s().saturating_mul(1000),
-        })
+        })?;
+        context.lookout.act(Reversion::accept);
+        Ok(())
+    }
+
+    /// Returns the members whose log has ever gone back, as far as this node knows (ADR-0031).
+    #[must_use]
+    pub fn reversions(&self) -> BTreeMap<String, Recovery> {
+        let context = &self.0.proposer.context;
+        let of = |(id, peer): (u64, Peer)| Some((peer.name, context.lookout.core().recovery(id)?));
+        context.members().into_iter().filter_map(of).collect()
     }
 
     /// Returns this node's takeover state and the generations of the cluster.

@@ -2,6 +2,7 @@
 //! certificate. `Join` is for new nodes with a token.
 
 use crate::authority::proposer::{Ask, Attempt, Proposer};
+use crate::authority::recovery;
 use crate::consensus::{Snapshot, SnapshotMeta, Types, Vote};
 use crate::lifecycle::admission::Admission;
 use crate::lifecycle::bootstrap::chain_of;
@@ -14,8 +15,11 @@ use crate::transport::caller;
 use crate::transport::node_context::{LeaderSign, NodeContext};
 use crate::transport::raft_calls;
 use crm_proto::pb;
+use crm_quorum::reversion::Support;
 use crm_quorum::takeover::Call;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+};
 use openraft::vote::RaftLeaderId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -81,7 +85,8 @@ impl PeerService {
     async fn append(&self, envelope: &pb::Raft) -> Result<Vec<u8>, Status> {
         let question: AppendEntriesRequest<Types> = read(&envelope.body)?;
         let term = question.vote.leader_id.term();
-        let answer = self.proposer.raft.append_entries(question).await.map_err(internal)?;
+        let answer = recovery::append(&self.proposer.raft, self.context(), question).await;
+        let answer = answer.map_err(internal)?;
         let accepted = match &answer {
             AppendEntriesResponse::Success
             | AppendEntriesResponse::PartialSuccess(_)
@@ -99,8 +104,28 @@ impl PeerService {
         write(&answer)
     }
 
+    async fn vote(&self, envelope: &pb::Raft) -> Result<Vec<u8>, Status> {
+        let question: VoteRequest<Types> = read(&envelope.body)?;
+        let raft = &self.proposer.raft;
+        write(&match self.context().support(&question) {
+            Support::Free if envelope.kind == raft_calls::PRE_VOTE => {
+                raft.pre_vote(question).await.map_err(internal)?
+            }
+            Support::Free => raft.vote(question).await.map_err(internal)?,
+            Support::After(term) => {
+                VoteResponse::new(recovery::beyond(self.context(), term), None, false)
+            }
+            Support::Withheld => {
+                return Err(Status::failed_precondition("this node cannot rely on its log"));
+            }
+        })
+    }
+
     async fn snapshot(&self, envelope: &pb::Raft) -> Result<Vec<u8>, Status> {
         let (vote, meta, image): (Vote, SnapshotMeta, Vec<u8>) = read(&envelope.body)?;
+        if let Some(vote) = recovery::replaced(self.context(), &vote) {
+            return write(&SnapshotResponse::<Types>::new(vote));
+        }
         let snapshot = Snapshot { meta, snapshot: std::io::Cursor::new(image) };
         let raft = &self.proposer.raft;
         write(&raft.install_full_snapshot(vote, snapshot).await.map_err(internal)?)
@@ -201,10 +226,7 @@ impl PeerService {
         let raft = &self.proposer.raft;
         let body = match envelope.kind {
             raft_calls::APPEND => self.append(&envelope).await?,
-            raft_calls::VOTE => write(&raft.vote(read(&envelope.body)?).await.map_err(internal)?)?,
-            raft_calls::PRE_VOTE => {
-                write(&raft.pre_vote(read(&envelope.body)?).await.map_err(internal)?)?
-            }
+            raft_calls::VOTE | raft_calls::PRE_VOTE => self.vote(&envelope).await?,
             raft_calls::SNAPSHOT => self.snapshot(&envelope).await?,
             raft_calls::TRANSFER => {
                 let question = read(&envelope.body)?;

@@ -3,14 +3,16 @@
 use crate::authority::leadership::{self, Leadership};
 use crate::authority::membership_tasks;
 use crate::authority::proposer::Proposer;
+use crate::authority::recovery;
 use crate::authority::votes::{Counter, Votes};
 use crate::consensus::log::{LogError, LogStore};
 use crate::consensus::machine::Machine;
+use crate::consensus::reversion::Lookout;
 use crate::consensus::succession::{Begin, Succession};
-use crate::consensus::{Peer, Raft, voters_of};
+use crate::consensus::{Peer, Raft, incarnation, voters_of};
 use crate::handle::{Handle, Inner};
 use crate::identity::tls::{Keys, METADATA_MAX, TlsError};
-use crate::identity::token::{TokenError, Tokens, now_s};
+use crate::identity::token::{TokenError, Tokens};
 use crate::lifecycle::admission::Admission;
 use crate::lifecycle::relocation::Doors;
 use crate::lifecycle::{ca, departure, first_start, merge};
@@ -24,7 +26,6 @@ use crate::transport::listen::{self, Ears, ListenError};
 use crate::transport::node_context::NodeContext;
 use crate::transport::raft_calls::{MESSAGE_MAX, Network};
 use crm_core::store::LEVEL;
-use crm_host::durable;
 use crm_proto::pb;
 use crm_quorum::takeover::Effect;
 use futures::{Stream, StreamExt};
@@ -171,7 +172,8 @@ async fn begin(settings: Settings, run_dir: PathBuf) -> Result<Inner, StartError
     let failure = watch::Sender::new(None);
     let (succession, effects) =
         succeed(&settings, &run_dir, incarnation, (&log, &machine), failure.clone())?;
-    let context = Arc::new(NodeContext::new(settings, keys, machine, succession, dial));
+    let lookout = Lookout::open(settings.raft_id, incarnation, &log, &succession)?;
+    let context = Arc::new(NodeContext::new(settings, keys, machine, succession, lookout, dial));
     surrender.into_iter().for_each(|surrender| merge::take_up(&context, surrender));
     let listen = set_up_error("the cluster port");
     let (move_to, instead) = mpsc::unbounded_channel();
@@ -196,7 +198,7 @@ fn look_at(dir: &Path, log: &LogStore) -> Result<(Machine, bool, u64), StartErro
     let founds = first_start::check(dir, log.is_new())
         .map_err(state)?
         .ok_or_else(|| StartError::Wiped { dir: dir.to_owned() })?;
-    Ok((machine, founds, next_incarnation(dir).map_err(state)?))
+    Ok((machine, founds, incarnation::next(dir).map_err(state)?))
 }
 
 /// What the start has read or created before consensus runs: keys, files and the state of the last
@@ -263,11 +265,13 @@ where
         stop.subscribe(),
     )?;
     let too_old = tell_failure.clone();
+    let exchange = recovery::exchange(proposer.clone(), Arc::clone(&heartbeats), too_old.clone());
     let watching =
         leadership::watch_over(raft.clone(), Arc::clone(&context), tell_leadership, tell_failure);
     let mut tasks = vec![
         tokio::spawn(serving),
         tokio::spawn(watching),
+        tokio::spawn(exchange),
         tokio::spawn(counter.count(Arc::clone(&heartbeats), acted)),
         tokio::spawn(membership_tasks::tell_of_itself(proposer.clone(), too_old)),
         tokio::spawn(membership_tasks::welcome(raft.clone(), Arc::clone(&context), changed)),
@@ -386,7 +390,9 @@ pub(crate) fn raft_config(settings: &Settings) -> openraft::Config {
         enable_pre_vote: Some(true),
         // A restarted leader must win an election first.
         enable_leader_restore: Some(false),
-        allow_log_reversion: Some(false),
+        // The leader stops counting the entries that a follower has lost, and sends them again.
+        // That follower limits its own vote meanwhile (ADR-0031).
+        allow_log_reversion: Some(true),
         max_payload_entries: PAYLOAD_ENTRIES,
         ..openraft::Config::default()
     }
@@ -420,19 +426,6 @@ async fn found(raft: &Raft, context: &NodeContext) -> Result<(), StartError> {
     raft.initialize(BTreeMap::from([(settings.raft_id, me)]))
         .await
         .map_err(|e| refused(e.to_string()))
-}
-
-/// Returns the next incarnation of this node. It always increases, even if the clock was set back.
-fn next_incarnation(dir: &Path) -> io::Result<u64> {
-    let path = dir.join("incarnation");
-    let last = match std::fs::read_to_string(&path) {
-        Ok(text) => text.trim().parse().unwrap_or(0),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
-        Err(error) => return Err(error),
-    };
-    let next = now_s().saturating_mul(1000).max(last + 1);
-    durable::replace(&path, next.to_string().as_bytes(), 0o600)?;
-    Ok(next)
 }
 
 fn serve<C>(

@@ -140,6 +140,7 @@ fn picture() -> StatusReply {
         waiting: None,
         standing: "whole".to_owned(),
         generations: vec!["generation 1".to_owned()],
+        reversions: [("b".to_owned(), local::ReversionLine { caught_up_ms: Some(5) })].into(),
         version: "1".to_owned(),
         nodes: BTreeMap::from([("alpha".to_owned(), node)]),
         witnesses: BTreeMap::from([("w".to_owned(), true)]),

@@ -69,6 +69,14 @@ pub struct LinkLine {
     pub rtt_us: Option<u64>,
 }
 
+/// The last time that the log of a member went back.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReversionLine {
+    /// When the daemon started that caught up, in milliseconds since the epoch. `None`: the member
+    /// has not caught up yet.
+    pub caught_up_ms: Option<u64>,
+}
+
 /// Service quorum, as counted by this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VotesLine {
@@ -108,6 +116,9 @@ pub struct StatusReply {
     /// The generations since the cluster's foundation, oldest first, one sentence each.
     #[serde(default)]
     pub generations: Vec<String>,
+    /// The members whose log has gone back, as after a restore from a snapshot (ADR-0031).
+    #[serde(default)]
+    pub reversions: BTreeMap<String, ReversionLine>,
     /// Version of crm on the node that answers.
     pub version: String,
     /// Nodes.

@@ -8,6 +8,7 @@
 //! lost step is requested again at [`Event::Tick`].
 
 use crate::lineage::{Cause, Currency, Evidence, Gap, Generation, GenerationId, Lineage, RaftId};
+use crate::reversion::Trust;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -206,6 +207,8 @@ pub enum Event {
         /// The peer's raft id.
         peer: RaftId,
     },
+    /// Whether this node can rely on its log has changed (ADR-0031).
+    Log(Trust),
     /// The work requested by [`Effect::Yield`] is done.
     Stopped,
     /// Time has passed. Steps that are still due are requested again.
@@ -370,6 +373,8 @@ pub struct Takeover {
     /// The operator who cancelled the wait for the peer. This replaces the mark.
     word: Option<String>,
     stale: Option<Stale>,
+    /// A log that went back may lack committed entries, even with two voters.
+    log: Trust,
     /// The peer that this node adds as a learner.
     learner: Option<RaftId>,
     /// The member that was last asked for readmission.
@@ -409,6 +414,7 @@ impl Takeover {
             confirmed: BTreeMap::new(),
             word: None,
             stale: None,
+            log: Trust::Sound,
             learner: None,
             turned_to: None,
             #[cfg(test)]
@@ -470,10 +476,12 @@ impl Takeover {
     }
 
     /// Returns whether raft may start elections here. It may not while this node is stale, or is
-    /// not a voter of the newest generation.
+    /// not a voter of the newest generation. The only voter asks nobody, so it must be sure that it
+    /// has not forgotten other voters.
     #[must_use]
     pub fn may_elect(&self) -> bool {
-        self.stale.is_none() && !self.outside()
+        let alone = self.effective.only(self.me.id) && self.durable.intent.is_none();
+        self.stale.is_none() && !self.outside() && (!alone || self.log == Trust::Sound)
     }
 
     /// Returns whether this node has been in a quorum since it booted. If not, the others may have
@@ -486,7 +494,7 @@ impl Takeover {
     /// Returns whether this node may run resources.
     #[must_use]
     pub fn service(&self) -> Service {
-        if self.stale.is_some() {
+        if self.stale.is_some() || self.log == Trust::Behind {
             return Service::No;
         }
         if self.durable.intent.is_some() {
@@ -553,6 +561,12 @@ impl Takeover {
                     let mut both = self.effective.all();
                     both.insert(peer);
                     out.push(Effect::ChangeMembers(both));
+                }
+            }
+            Event::Log(trust) => {
+                self.log = trust;
+                if trust == Trust::Behind {
+                    self.unmark(&mut out);
                 }
             }
             Event::Stopped => {
@@ -698,7 +712,8 @@ impl Takeover {
     fn may_take_over(&self) -> Option<RaftId> {
         let free = self.durable.intent.is_none()
             && self.durable.diverged.is_none()
-            && self.stale.is_none();
+            && self.stale.is_none()
+            && self.log != Trust::Behind;
         self.pair().filter(|peer| free && (self.marked(*peer) || self.word.is_some()))
     }
 
@@ -724,7 +739,7 @@ impl Takeover {
             others.iter().filter(|id| !self.confirmed.contains_key(id)).copied().collect();
         let off = self.pair().and_then(|peer| self.confirmed.get(&peer));
         match off {
-            Some((evidence, _)) if self.stale.is_none() => {
+            Some((evidence, _)) if self.stale.is_none() && self.log != Trust::Behind => {
                 let currency = Currency::Word { operator };
                 Ok(Cause::Fenced { evidence: evidence.clone(), currency })
             }
@@ -844,7 +859,7 @@ impl Takeover {
     /// Writes the mark: this node was up while the cluster had quorum, with this peer or as the
     /// only voter.
     fn set_mark(&mut self, peer: RaftId, out: &mut Vec<Effect>) {
-        let Some(head) = self.head() else { return };
+        let Some(head) = self.head().filter(|_| self.log != Trust::Behind) else { return };
         let mark = Mark { boot: self.me.boot, head, peer, heard: self.heard.clone() };
         if self.mark.as_ref() != Some(&mark) {
             out.push(Effect::Mark(Some(mark.clone())));

@@ -95,6 +95,7 @@ impl Fake {
             waiting: None,
             standing: String::new(),
             generations: Vec::new(),
+            reversions: BTreeMap::new(),
             version: "0.1.0".to_owned(),
             nodes: self.state.members.keys().map(line).collect(),
             witnesses: BTreeMap::new(),

@@ -6,8 +6,10 @@ use crate::input::{Call, FenceWaiter, Waiter};
 use crm_controller::{Event, Mode};
 use crm_core::fencing::{Task, Verb};
 use crm_core::store::{FenceRequest, State};
-use crm_membership::Link;
-use crm_proto::local::{self, LinkLine, NodeLine, Reply, Request, StatusReply, VotesLine};
+use crm_membership::{Link, Recovery};
+use crm_proto::local::{
+    self, LinkLine, NodeLine, Reply, Request, ReversionLine, StatusReply, VotesLine,
+};
 use crm_proto::peer::FenceCall;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,6 +19,15 @@ use tokio::sync::oneshot;
 /// How long the reply to a new attribute waits for the log. Without a leader, the attribute gets
 /// there later.
 const SET_LIMIT: Duration = Duration::from_secs(2);
+
+fn reversion_line((name, recovery): (String, Recovery)) -> (String, ReversionLine) {
+    // An incarnation is the time of a start.
+    let caught_up_ms = match recovery {
+        Recovery::Behind => None,
+        Recovery::CaughtUp(incarnation) => Some(incarnation),
+    };
+    (name, ReversionLine { caught_up_ms })
+}
 
 /// Describes a link for people, with times relative to now.
 fn line_of(link: &Link) -> LinkLine {
@@ -286,6 +297,7 @@ impl Daemon {
         StatusReply {
             standing: standing.state.to_string(),
             generations: standing.told.into_iter().skip(1).collect(),
+            reversions: self.handle.reversions().into_iter().map(reversion_line).collect(),
             me: self.me.clone(),
             mode: match self.controller.mode() {
                 Mode::Joining => local::Mode::Joining,

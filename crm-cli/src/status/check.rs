@@ -48,6 +48,10 @@ fn warnings(picture: &Picture<'_>) -> Vec<String> {
     }
     let witnesses = reply.witnesses.iter().filter(|(_, alive)| !**alive);
     out.extend(witnesses.map(|(name, _)| format!("witness {name}: OFFLINE")));
+    let behind = reply.reversions.iter().filter(|(_, line)| line.caught_up_ms.is_none());
+    out.extend(
+        behind.map(|(name, _)| format!("the log of {name} went back and has not caught up")),
+    );
     for (name, line) in reply.nodes.iter().filter(|(_, line)| line.alive) {
         if line.links.len() > 1 && line.links.iter().any(|link| !link.up) {
             out.push(format!("a link to {name} is down"));
@@ -101,6 +105,20 @@ mod tests {
         // What is stopped on purpose is well.
         assert_eq!(bed.crm(&["resource", "stop", "web"]).0, 0);
         assert_eq!(check(&mut bed).0, 1);
+    }
+
+    #[test]
+    fn a_log_that_went_back_is_a_warning_until_it_has_caught_up() {
+        use crm_proto::local::ReversionLine;
+        let mut bed = bed();
+        bed.reversions.insert("delta".to_owned(), ReversionLine { caught_up_ms: None });
+        let warning = "CLUSTER WARNING: the log of delta went back and has not caught up\n";
+        assert_eq!(check(&mut bed), (1, warning.to_owned()));
+        bed.reversions.insert("delta".to_owned(), ReversionLine { caught_up_ms: Some(1 << 40) });
+        assert_eq!(check(&mut bed).0, 0);
+        let (_, shown, _) = bed.crm(&["cluster", "status"]);
+        let told = "the log of delta went back and caught up after its start at 2004-11-0";
+        assert!(shown.contains(told), "{shown}");
     }
 
     #[test]

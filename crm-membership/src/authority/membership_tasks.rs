@@ -91,7 +91,9 @@ pub(crate) async fn lead(
         let counted = votes.borrow_and_update().clone();
         // Hand over only once per term: after a leader has started to hand over, it no longer
         // leads, even if that fails.
-        let heir = heir_of_witness(&seen, &state, &proposer.context.settings.name, &alive);
+        let context = &proposer.context;
+        let ready = alive.iter().filter(|name| !context.is_behind(name)).cloned().collect();
+        let heir = heir_of_witness(&seen, &state, &context.settings.name, &ready);
         if let Some(heir) = heir.filter(|_| handed != Some(seen.current_term)) {
             handed = Some(seen.current_term);
             fulfil(&proposer, Duty::HandOver(heir)).await;

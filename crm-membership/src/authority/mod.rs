@@ -5,4 +5,5 @@ pub(crate) mod leadership;
 pub(crate) mod lease;
 pub(crate) mod membership_tasks;
 pub(crate) mod proposer;
+pub(crate) mod recovery;
 pub(crate) mod votes;

@@ -3,11 +3,15 @@
 //! the disk.
 //!
 //! Format of an entry on disk: `crc32c (4, little endian) | postcard`, with its index as the key.
+//!
+//! The file also counts its durable writes, and holds the stamps of the other members (ADR-0031).
+//! So a restore takes both back together with the entries.
 
 use super::intact;
-use super::types::{Entry, LogId, StoredMembership, Types, Vote};
+use super::types::{Entry, LogId, StoredMembership, Types, Vote, position_of};
 use crate::consensus::succession::Succession;
 use crm_quorum::lineage::Generation;
+use crm_quorum::reversion::{self, Progress};
 use crm_quorum::takeover::Event;
 use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
@@ -75,6 +79,12 @@ struct Memory {
     purged: Option<LogId>,
     vote: Option<Vote>,
     committed: Option<LogId>,
+    /// Number of durable commits with a vote or a change of the entries.
+    writes: u64,
+    /// The stamps, as they were stored at the start.
+    stored_stamps: Option<Vec<u8>>,
+    /// Stamps for the next durable commit.
+    new_stamps: Option<reversion::Memory>,
 }
 
 enum Write {
@@ -83,6 +93,8 @@ enum Write {
     Committed(Vec<u8>),
     Truncate(u64),
     Purge(u64, Vec<u8>),
+    /// Only makes a durable commit happen.
+    Stamps,
     Close,
 }
 
@@ -102,6 +114,16 @@ pub(crate) struct LogStore {
     jobs: mpsc::UnboundedSender<Job>,
     writer: Arc<Mutex<Option<JoinHandle<()>>>>,
     succession: Arc<OnceLock<Arc<Succession>>>,
+}
+
+impl std::fmt::Debug for LogStore {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("LogStore").field(&self.path).finish()
+    }
+}
+
+fn lock(memory: &Mutex<Memory>) -> MutexGuard<'_, Memory> {
+    memory.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn generation_in(entry: &Entry) -> Option<(u64, Generation)> {
@@ -168,8 +190,8 @@ impl LogStore {
         let memory = Arc::new(Mutex::new(load(&db, &path)?));
         let (jobs, inbox) = mpsc::unbounded_channel();
         let writer = Arc::new(Mutex::new(None));
-        let log = Self { path, memory, jobs, writer, succession: Arc::default() };
-        Ok((log, Writer { db, failed: None }, inbox))
+        let writing = Writer { db, memory: Arc::clone(&memory), failed: None };
+        Ok((Self { path, memory, jobs, writer, succession: Arc::default() }, writing, inbox))
     }
 
     /// Opens the log on a simulated disk. A task writes it, and waits for the duration that `pause`
@@ -240,6 +262,35 @@ impl LogStore {
         })
     }
 
+    /// Returns how far the log is.
+    pub(crate) fn progress(&self) -> Progress {
+        let memory = self.memory();
+        let last = memory.log.last_key_value().map(|(_, entry)| entry.log_id()).or(memory.purged);
+        let term = memory.vote.map_or(0, |vote| vote.leader_id.term);
+        Progress { writes: memory.writes, term, last: last.map(position_of) }
+    }
+
+    /// Returns the stamps that were stored at the start.
+    pub(crate) fn stamps(&self) -> Result<reversion::Memory, LogError> {
+        let stamps = self.memory().stored_stamps.as_deref().map(unseal).transpose();
+        stamps.map(Option::unwrap_or_default).map_err(|why| LogError::Damaged {
+            path: self.path.clone(),
+            place: "the stamps".to_owned(),
+            why,
+        })
+    }
+
+    /// Stores the stamps with the next durable write.
+    pub(crate) fn keep_stamps(&self, stamps: reversion::Memory) {
+        self.memory().new_stamps = Some(stamps);
+    }
+
+    /// Stores the stamps now, if they have changed.
+    pub(crate) async fn sync_stamps(&self) -> io::Result<()> {
+        let changed = self.memory().new_stamps.is_some();
+        if changed { self.write(Write::Stamps).await } else { Ok(()) }
+    }
+
     /// Returns whether no vote or entry was ever stored here.
     pub(crate) fn is_new(&self) -> bool {
         let memory = self.memory();
@@ -258,7 +309,7 @@ impl LogStore {
     }
 
     fn memory(&self) -> MutexGuard<'_, Memory> {
-        self.memory.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.memory)
     }
 
     fn send(&self, write: Write, sync: bool, done: Option<Done>) -> io::Result<()> {
@@ -325,6 +376,11 @@ fn load(db: &redb::Database, path: &Path) -> Result<Memory, LogError> {
         memory.purged =
             Some(unseal(&bytes).map_err(|why| damaged("the purge mark".to_owned(), why))?);
     }
+    if let Some(bytes) = field("writes")? {
+        memory.writes =
+            unseal(&bytes).map_err(|why| damaged("the count of writes".to_owned(), why))?;
+    }
+    memory.stored_stamps = field("stamps")?;
     let log = view.open_table(LOG).map_err(|e| open(e.into()))?;
     let mut expected = memory.purged.as_ref().map(|id| id.index + 1);
     for row in log.iter().map_err(|e| open(e.into()))? {
@@ -359,6 +415,7 @@ fn group(first: Job, inbox: &mut mpsc::UnboundedReceiver<Job>) -> Vec<Job> {
 /// nothing more, so that no later write can follow a lost one.
 struct Writer {
     db: redb::Database,
+    memory: Arc<Mutex<Memory>>,
     failed: Option<String>,
 }
 
@@ -366,7 +423,7 @@ impl Writer {
     /// Writes a group. Returns whether it closes the log.
     fn write(&mut self, group: Vec<Job>) -> bool {
         if self.failed.is_none()
-            && let Err(error) = commit(&self.db, &group)
+            && let Err(error) = commit(&self.db, &self.memory, &group)
         {
             tracing::error!(%error, "cannot write the raft log");
             self.failed = Some(error.to_string());
@@ -379,14 +436,26 @@ impl Writer {
     }
 }
 
-fn commit(db: &redb::Database, group: &[Job]) -> Result<(), redb::Error> {
+fn commit(db: &redb::Database, memory: &Mutex<Memory>, group: &[Job]) -> Result<(), redb::Error> {
     let mut change = db.begin_write()?;
-    if !group.iter().any(|job| job.sync) {
+    let closing = group.iter().any(|job| matches!(job.write, Write::Close));
+    let durable = closing || group.iter().any(|job| job.sync);
+    if !durable {
         change.set_durability(redb::Durability::None)?;
     }
+    let stamps = lock(memory).new_stamps.take_if(|_| durable);
+    // Stamps do not count: members would tell each other about storing them without end.
+    let counts = group.iter().any(|job| job.sync && !matches!(job.write, Write::Stamps));
+    let writes = lock(memory).writes + u64::from(counts);
     {
         let mut log = change.open_table(LOG)?;
         let mut meta = change.open_table(META)?;
+        if let Some(stamps) = stamps {
+            meta.insert("stamps", seal(&encode(&stamps)?).as_slice())?;
+        }
+        if counts {
+            meta.insert("writes", seal(&encode(&writes)?).as_slice())?;
+        }
         for job in group {
             match &job.write {
                 Write::Append(entries) => {
@@ -405,11 +474,12 @@ fn commit(db: &redb::Database, group: &[Job]) -> Result<(), redb::Error> {
                     meta.insert("purged", bytes.as_slice())?;
                     log.retain_in::<u64, _>(..=*upto, |_, _| false)?;
                 }
-                Write::Close => {}
+                Write::Stamps | Write::Close => {}
             }
         }
     }
     change.commit()?;
+    lock(memory).writes = writes;
     Ok(())
 }
 
@@ -482,6 +552,12 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         let from = last.map_or(0, |id| id.index + 1);
+        if self.memory().committed.is_some_and(|committed| committed.index >= from) {
+            tracing::error!(
+                from,
+                "the leader replaces committed entries, so this node's state may differ from the cluster's: remove it from the cluster and join again"
+            );
+        }
         self.memory().log.split_off(&from);
         self.write(Write::Truncate(from)).await
     }

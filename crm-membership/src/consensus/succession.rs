@@ -19,7 +19,7 @@ use tokio::sync::{mpsc, watch};
 use uuid::Uuid;
 
 pub(crate) const FILE: &str = "takeover.json";
-const MARK: &str = "mark.json";
+pub(crate) const MARK: &str = "mark.json";
 /// The mark of the first release. It has the id of a boot in which the node was in a quorum.
 const FIRST_MARK: &str = "current";
 

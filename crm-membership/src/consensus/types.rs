@@ -2,6 +2,7 @@
 
 use crm_core::store::Outcome;
 use crm_quorum::lineage::Generation;
+use crm_quorum::reversion::Position;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use uuid::Uuid;
@@ -62,6 +63,12 @@ openraft::declare_raft_types!(pub(crate) Types:
 pub(crate) type LogId = openraft::alias::LogIdOf<Types>;
 pub(crate) type Vote = openraft::alias::VoteOf<Types>;
 pub(crate) type Entry = openraft::alias::EntryOf<Types>;
+
+/// Converts the id of an entry to the type of `crm_quorum`.
+pub(crate) fn position_of(id: LogId) -> Position {
+    Position { term: id.leader_id.term, index: id.index }
+}
+
 /// Converts a membership to the takeover's type.
 pub(crate) fn voters_of(membership: &StoredMembership) -> crm_quorum::takeover::Voters {
     crm_quorum::takeover::Voters {

@@ -43,6 +43,18 @@ impl Disk {
         self.inside().lies = true;
     }
 
+    /// Returns what a snapshot of the disk would hold now.
+    pub(super) fn snapshot(&self) -> Vec<u8> {
+        self.inside().synced.clone()
+    }
+
+    /// Puts a snapshot back while the power is off.
+    pub(super) fn restore(&self, snapshot: Vec<u8>) {
+        let mut inside = self.inside();
+        inside.seen.clone_from(&snapshot);
+        inside.synced = snapshot;
+    }
+
     /// Simulates a power failure: of each pending write, all, nothing or a part is stored, in any
     /// order.
     pub(super) fn fail(&self, dice: &mut Dice) {

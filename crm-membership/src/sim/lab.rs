@@ -7,6 +7,8 @@ use super::net;
 use super::{Dice, mixed};
 use crate::consensus::log::LogStore;
 use crate::consensus::machine::{Machine, Shelf};
+use crate::consensus::reversion::Lookout;
+use crate::consensus::succession;
 use crate::handle::Handle;
 use crate::identity::tls::{CA_CERT, CA_KEY, HEARTBEAT_KEY, Keys, NODE_CERT, NODE_KEY};
 use crate::identity::token::Tokens;
@@ -44,6 +46,12 @@ pub(super) struct Node {
     changes: Mutex<Option<mpsc::UnboundedSender<Change>>>,
     /// Number of starts.
     lives: AtomicU64,
+}
+
+/// A snapshot of a node's log and state.
+pub(super) struct Backup {
+    log: Vec<u8>,
+    state: Option<Vec<u8>>,
 }
 
 /// Data shared by the nodes and the run.
@@ -158,6 +166,17 @@ impl Node {
         self.life.lock().unwrap().clone()
     }
 
+    pub(super) fn back_up(&self) -> Backup {
+        Backup { log: self.disk.snapshot(), state: self.shelf.lock().unwrap().clone() }
+    }
+
+    /// Restores the node while it is off, so that its next start is a boot.
+    pub(super) fn restore(&self, backup: Backup) {
+        self.disk.restore(backup.log);
+        *self.shelf.lock().unwrap() = backup.state;
+        crm_host::durable::remove(&self.settings.data_dir.join(succession::MARK)).unwrap();
+    }
+
     /// Records whether the heartbeats of a peer arrive.
     pub(super) fn hears(&self, peer: &str, alive: bool) {
         let health = PeerHealth { alive, ..PeerHealth::default() };
@@ -206,7 +225,9 @@ impl Node {
         let failure = watch::Sender::new(None);
         let (succession, effects) =
             succeed(&settings, &dir, incarnation, (&log, &machine), failure.clone())?;
-        let context = Arc::new(NodeContext::new(settings, keys, machine, succession, net::dial));
+        let lookout = Lookout::open(settings.raft_id, incarnation, &log, &succession)?;
+        let context = NodeContext::new(settings, keys, machine, succession, lookout, net::dial);
+        let context = Arc::new(context);
         let ground = Ground { context, log, tokens, founds, config, effects, failure };
         let any = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
         let listener = turmoil::net::TcpListener::bind((any, PORT)).await.map_err(state)?;

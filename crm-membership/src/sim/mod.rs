@@ -94,6 +94,7 @@ fn one_seed() {
     let plan = match std::env::var("CRM_SIM_PLAN").as_deref() {
         Ok("lying") => Plan::Lying,
         Ok("dateless") => Plan::Dateless,
+        Ok("restoring") => Plan::Restoring,
         _ => Plan::Honest,
     };
     let (tell, told) = std::sync::mpsc::channel();
@@ -114,6 +115,14 @@ fn one_seed() {
 fn no_seed_breaks_consensus_under_crashes_cuts_losses_lost_writes_and_leaps_of_clocks() {
     let seeds = std::env::var("CRM_SIM_SEEDS").map_or(50, |seeds| seeds.parse().unwrap());
     let broken = sweep(0..seeds, "honest");
+    assert!(broken.is_empty(), "{} of {seeds} seeds: {broken:#?}", broken.len());
+}
+
+#[test]
+fn nodes_that_are_restored_from_snapshots_catch_up_and_break_nothing() {
+    let seeds = std::env::var("CRM_SIM_SEEDS").map_or(4, |seeds| seeds.parse().unwrap());
+    // From seed 5 on, larger clusters have a witness.
+    let broken = sweep(4..4 + seeds, "restoring");
     assert!(broken.is_empty(), "{} of {seeds} seeds: {broken:#?}", broken.len());
 }
 

@@ -7,6 +7,7 @@ use super::{Dice, clock, mixed};
 use crate::settings::Settings;
 use crm_core::store::State;
 use crm_quorum::Timing;
+use crm_quorum::reversion::Recovery;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,10 +25,12 @@ const AFTERWARDS: u64 = 100;
 /// Maximum delay of a message, and maximum duration of one turn of a node, in milliseconds.
 const DELAY: u64 = 240;
 const TURN: u64 = 5;
+/// Number of restores in a run.
+const RESTORES: u64 = 3;
 /// Steps between two comparisons of the logs.
 const LOOK: u64 = 25;
 
-/// A defect built into the nodes, to test that the simulation detects it.
+/// The kind of a run. Some build a defect into the nodes, to test that the simulation detects it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Plan {
     /// No defect.
@@ -36,6 +39,8 @@ pub(super) enum Plan {
     Lying,
     /// A node trusts raft's view of the leader, without recent evidence.
     Dateless,
+    /// No defect. Instead of the other faults, nodes are restored from snapshots.
+    Restoring,
 }
 
 /// The state of a run.
@@ -119,9 +124,16 @@ pub(super) fn run(seed: u64, plan: Plan) -> Result<String, String> {
         run.world.nodes.lock().unwrap().values().for_each(|node| node.disk.lie());
     }
     *run.world.writing.lock().unwrap() = true;
-    run.break_things()?;
+    if plan == Plan::Restoring {
+        (0..RESTORES).try_for_each(|_| run.restore_one())?;
+    } else {
+        run.break_things()?;
+    }
     run.heal();
     run.settle()?;
+    if plan == Plan::Honest && run.lives().iter().any(|node| !node.reversions().is_empty()) {
+        return Err("a sound log is said to have gone back".to_owned());
+    }
     let written = run.world.acknowledged.lock().unwrap().len();
     Ok(run.summary(written))
 }
@@ -224,7 +236,7 @@ impl Run<'_> {
             let told = told.borrow();
             let (term, quorate) = (told.term, told.quorate);
             let me_leader = match self.plan {
-                Plan::Honest | Plan::Lying => told.me_leader,
+                Plan::Honest | Plan::Lying | Plan::Restoring => told.me_leader,
                 Plan::Dateless => leads(&handle).is_some_and(|(its, _)| its == term),
             };
             Some(Claim { number, term, me_leader, quorate, own: node.clock.own() })
@@ -370,6 +382,57 @@ impl Run<'_> {
             }
             self.fault();
         }
+        Ok(())
+    }
+
+    /// Waits for this many more acknowledged writes.
+    fn write(&mut self, more: u64) -> Result<(), String> {
+        let count = |run: &Self| run.world.acknowledged.lock().unwrap().len() as u64;
+        let goal = count(self) + more;
+        self.until("writes go on", |run| count(run) >= goal)
+    }
+
+    /// Takes a snapshot of a node, lets the cluster go on, and puts the snapshot back. The leader
+    /// may change in between, and all nodes may lose power. The node must notice it and catch up.
+    fn restore_one(&mut self) -> Result<(), String> {
+        let one = self.any();
+        let one = self.leader().filter(|_| self.dice.below(3) == 0).unwrap_or(one);
+        let backup = self.world.node(one).back_up();
+        if let Some(leader) = self.leader().filter(|_| self.dice.below(2) == 0) {
+            self.crash(leader);
+            self.pause()?;
+        }
+        let more = 20 + self.dice.below(80);
+        self.write(more)?;
+        // The node has to take part in what it will forget.
+        let applied = |run: &Self, number| {
+            let life = run.world.node(number).life();
+            life.map_or(0, |node| *node.0.proposer.context.machine.applied().borrow())
+        };
+        let goal = (1..=self.size).map(|number| applied(self, number)).max().unwrap_or(0) + 5;
+        self.until("the node keeps up", |run| applied(run, one) >= goal)?;
+        let recovery = |run: &Self| run.world.node(one).life()?.reversions().remove(&name(one));
+        let before = recovery(self);
+        if self.dice.below(3) == 0 {
+            (1..=self.size).for_each(|number| self.crash(number));
+        }
+        self.crash(one);
+        self.world.node(one).restore(backup);
+        self.faults += 1;
+        self.pause()?;
+        self.until(
+            "the restored node notices it and catches up",
+            |run| matches!(recovery(run), now @ Some(Recovery::CaughtUp(_)) if now != before),
+        )
+    }
+
+    /// Lets some time pass, then starts the nodes that are down.
+    fn pause(&mut self) -> Result<(), String> {
+        self.tell();
+        for _ in 0..self.dice.below(3 * PACE) {
+            self.step()?;
+        }
+        self.heal();
         Ok(())
     }
 

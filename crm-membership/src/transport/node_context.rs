@@ -2,14 +2,17 @@
 //! and the channels to them.
 
 use crate::consensus::machine::Machine;
+use crate::consensus::reversion::Lookout;
 use crate::consensus::succession::Succession;
-use crate::consensus::{Metrics, Peer};
+use crate::consensus::{Metrics, Peer, Types, position_of};
 use crate::identity::tls::Keys;
 use crate::settings::{Addresses, Seat, Settings};
 use crate::surrender::Surrender;
 use crate::transport::heartbeat::Links;
 use crate::transport::route::{self, Path};
 use crm_core::store::Certificate;
+use crm_quorum::reversion::{Candidacy, Recovery, Support};
+use openraft::raft::VoteRequest;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -54,6 +57,7 @@ pub(crate) struct NodeContext {
     pub(crate) keys: Keys,
     pub(crate) machine: Machine,
     pub(crate) succession: Arc<Succession>,
+    pub(crate) lookout: Lookout,
     pub(crate) leader_sign: watch::Sender<Option<LeaderSign>>,
     /// This node is the leader, and a quorum answered within the lease.
     pub(crate) leading: AtomicBool,
@@ -65,6 +69,7 @@ pub(crate) struct NodeContext {
     pub(crate) surrender: watch::Sender<Option<Surrender>>,
     /// Raft's membership after its last change.
     roster: Mutex<BTreeMap<u64, Peer>>,
+    voters: Mutex<BTreeSet<u64>>,
     lines: Mutex<Lines>,
     /// Addresses on which this node listens.
     own: Mutex<Addresses>,
@@ -85,6 +90,7 @@ impl NodeContext {
         keys: Keys,
         machine: Machine,
         succession: Arc<Succession>,
+        lookout: Lookout,
         dial: Dial,
     ) -> Self {
         Self {
@@ -97,6 +103,8 @@ impl NodeContext {
             keys,
             machine,
             succession,
+            lookout,
+            voters: Mutex::default(),
             leader_sign: watch::Sender::new(None),
             leading: AtomicBool::new(false),
             judged: Mutex::new(Instant::now()),
@@ -122,6 +130,28 @@ impl NodeContext {
         let nodes = metrics.membership_config.nodes();
         *self.roster.lock().unwrap_or_else(PoisonError::into_inner) =
             nodes.map(|(id, peer)| (*id, peer.clone())).collect();
+        *self.voters.lock().unwrap_or_else(PoisonError::into_inner) =
+            metrics.membership_config.voter_ids().collect();
+    }
+
+    /// Returns the voters of raft's membership.
+    pub(crate) fn voters(&self) -> BTreeSet<u64> {
+        self.voters.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Checks whether a member's log went back and has not caught up. Such a member cannot take
+    /// over the leadership, and would only end its leader's term.
+    pub(crate) fn is_behind(&self, name: &str) -> bool {
+        let recovery = self.raft_id_of(name).and_then(|id| self.lookout.core().recovery(id));
+        recovery == Some(Recovery::Behind)
+    }
+
+    /// Decides whether this node may vote for a candidate, which may be itself (ADR-0031).
+    pub(crate) fn support(&self, request: &VoteRequest<Types>) -> Support {
+        let (candidate, term) = (request.vote.leader_id.voted_for, request.vote.leader_id.term);
+        let asks = Candidacy { candidate, term, last: request.last_log_id.map(position_of) };
+        let voters = self.voters();
+        self.lookout.core().support(asks, &voters)
     }
 
     /// Returns all nodes that may call this one, by raft id: raft's membership or, until this node

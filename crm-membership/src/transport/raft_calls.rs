@@ -5,6 +5,7 @@ use super::caller;
 use crate::consensus::{Peer, Raft, Snapshot, SnapshotData, SnapshotMeta, Types, Vote};
 use crate::transport::node_context::NodeContext;
 use crm_proto::pb;
+use crm_quorum::reversion::Support;
 use crm_quorum::takeover::Call;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
@@ -103,6 +104,28 @@ impl Connection {
         self.context.succession.is_ghost(self.target)
     }
 
+    /// Asks for a vote, if this node may be elected. That is checked again afterwards, because the
+    /// answer can show that its log went back.
+    async fn campaign(
+        &self,
+        kind: u32,
+        question: &VoteRequest<Types>,
+        limit: Duration,
+    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        let refusal = || unreachable(&io::Error::other("this node may not be elected"));
+        let stands = || match self.context.support(question) {
+            Support::Free => true,
+            // Each election that fails raises the term.
+            Support::After(_) => kind == PRE_VOTE,
+            Support::Withheld => false,
+        };
+        if !self.context.succession.brief().may_elect || !stands() {
+            return Err(refusal());
+        }
+        let answer: VoteResponse<Types> = self.call(kind, question, limit).await?;
+        if answer.vote_granted && !stands() { Err(refusal()) } else { Ok(answer) }
+    }
+
     async fn call<Q: Serialize + Sync, R: DeserializeOwned>(
         &self,
         kind: u32,
@@ -111,9 +134,6 @@ impl Connection {
     ) -> Result<R, RPCError<Types>> {
         let (context, call) =
             (&self.context, call_of(kind).unwrap_or(Call::Rejoin { empty: false }));
-        if matches!(kind, VOTE | PRE_VOTE) && !context.succession.brief().may_elect {
-            return Err(unreachable(&io::Error::other("this node may not be elected")));
-        }
         let (channel, link) = context.line(self.target, &self.peer).map_err(|e| unreachable(&e))?;
         let envelope = pb::Raft {
             kind,
@@ -162,7 +182,14 @@ impl RaftNetworkV2<Types> for Connection {
         if self.is_ghost() {
             return Ok(AppendEntriesResponse::Success);
         }
-        self.call(APPEND, &question, option.soft_ttl()).await
+        let answer = self.call(APPEND, &question, option.soft_ttl()).await?;
+        // A released build does not say that its log went back. It shows when the peer lacks the
+        // entry that it has acknowledged last.
+        let lacks = question.entries.is_empty() && answer == AppendEntriesResponse::Conflict;
+        if lacks && !self.context.lookout.core().sends_notes(self.target) {
+            self.context.report_reversion(self.target);
+        }
+        Ok(answer)
     }
 
     async fn vote(
@@ -173,7 +200,7 @@ impl RaftNetworkV2<Types> for Connection {
         if self.is_ghost() {
             return Ok(VoteResponse::new(question.vote, None, true));
         }
-        self.call(VOTE, &question, option.soft_ttl()).await
+        self.campaign(VOTE, &question, option.soft_ttl()).await
     }
 
     async fn pre_vote(
@@ -184,7 +211,7 @@ impl RaftNetworkV2<Types> for Connection {
         if self.is_ghost() {
             return Ok(VoteResponse::new(question.vote, None, true));
         }
-        self.call(PRE_VOTE, &question, option.soft_ttl()).await
+        self.campaign(PRE_VOTE, &question, option.soft_ttl()).await
     }
 
     async fn full_snapshot(

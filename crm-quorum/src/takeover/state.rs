@@ -2,6 +2,7 @@
 
 use super::{Service, Step, Takeover};
 use crate::lineage::RaftId;
+use crate::reversion::Trust;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt;
@@ -65,6 +66,8 @@ pub enum State {
         /// All resources here are stopped, and the node asks to rejoin.
         stopped: bool,
     },
+    /// The node's log went back, and has not caught up.
+    Behind,
     /// Both sides continued separately.
     Diverged {
         /// A node of the other side.
@@ -101,6 +104,10 @@ impl fmt::Display for State {
             Self::Stale { by, stopped: true } => {
                 write!(f, "{by} has continued without this node: asking to rejoin")
             }
+            Self::Behind => write!(
+                f,
+                "the log of this node went back: waiting for a member that has what it has forgotten"
+            ),
             Self::Diverged { peer, common } => write!(
                 f,
                 "DIVERGED from {peer} after generation {}: both sides have continued alone; `crm cluster merge` shows how they differ and reunites them",
@@ -185,6 +192,9 @@ impl Takeover {
             let unfenced = matches!(intent.cause, crate::lineage::Cause::Forced { .. });
             let without = intent.evicted.iter().map(|id| name(*id)).collect();
             return State::TakingOver { without, unfenced, doing: doing.to_owned() };
+        }
+        if self.log == Trust::Behind {
+            return State::Behind;
         }
         let only = self.effective.only(self.me.id);
         match self.service() {

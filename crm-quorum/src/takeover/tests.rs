@@ -481,3 +481,33 @@ fn every_situation_has_its_sentence() {
     stale.handle(Event::Stopped);
     assert_eq!(sentence(&stale), "beta has continued without this node: asking to rejoin");
 }
+
+#[test]
+fn a_node_whose_log_went_back_takes_over_only_if_an_operator_gives_up_what_it_lacks() {
+    let mut core = pair();
+    assert_eq!(core.handle(Event::Log(Trust::Behind)), [Effect::Mark(None)]);
+    assert_eq!(core.receive(Call::Append, 2, &greeting(&[0], 20, Some(10))), (Ok(()), vec![]));
+    core.handle(Event::Leadership { leads: false, quorate: true });
+    assert_eq!((core.service(), core.since_boot()), (Service::No, false));
+    assert!(sentence(&core).starts_with("the log of this node went back"));
+    core.handle(Event::Lost { peer: 2 });
+    assert_eq!(core.handle(confirmed(20)), []);
+    let force = |accept_divergence| Order::Force {
+        operator: "root".into(),
+        accept_divergence,
+        id: gid(1),
+        at_ms: 5,
+    };
+    assert_eq!(core.order(force(false)), Err(Refused::MayMiss));
+    core.order(force(true)).unwrap();
+    assert_eq!(core.step(), Some(Step::Elect));
+}
+
+#[test]
+fn the_only_voter_elects_itself_only_with_a_sound_log() {
+    let (mut core, _) = Takeover::start(ME, durable(&[&[1]]), None, voters(&[&[1]], 1));
+    for trust in [Trust::Unchecked, Trust::Behind, Trust::Sound] {
+        core.handle(Event::Log(trust));
+        assert_eq!(core.may_elect(), trust == Trust::Sound);
+    }
+}
