@@ -7,6 +7,7 @@ use crm_core::fencing::{Answer, Coverage, History, Record, Task};
 use crm_core::store::{Edit, FenceRequest, Outcome, Revision};
 use crm_proto::connection::{CallError, DaemonConnection};
 use crm_proto::local::{Divergence, Reply, Request, StatusReply};
+use crm_proto::peer::DiskWork;
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::PathBuf;
@@ -218,6 +219,32 @@ impl dyn Daemon + '_ {
         match self.ask(request)? {
             Reply::Block(reply) => Ok(reply),
             other => Err(unexpected(&other)),
+        }
+    }
+
+    /// Returns the reply of the blockd of a node. Its refusal becomes an error that names the node.
+    pub(crate) fn on_disk(
+        &mut self,
+        node: &str,
+        work: DiskWork,
+    ) -> Result<crm_proto::block::Reply, Fail> {
+        match self.block(&Request::OnDisk { node: node.to_owned(), work })? {
+            crm_proto::block::Reply::Refused { why, .. } => {
+                Err(Fail::refused(format!("{node}: {why}")))
+            }
+            reply => Ok(reply),
+        }
+    }
+
+    /// Returns what a disk of a node holds.
+    pub(crate) fn inspect(
+        &mut self,
+        node: &str,
+        disk: &str,
+    ) -> Result<crm_proto::block::DiskReport, Fail> {
+        match self.on_disk(node, DiskWork::Inspect { disk: disk.to_owned() })? {
+            crm_proto::block::Reply::Disk(report) => Ok(*report),
+            other => Err(unexpected(&Reply::Block(other))),
         }
     }
 

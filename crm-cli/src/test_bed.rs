@@ -16,6 +16,7 @@ use crm_policy::plan::{Instance, Placement, Plan};
 use crm_proto::block::{DiskState, ReplicaReport};
 use crm_proto::connection::CallError;
 use crm_proto::local::{Divergence, Mode, NodeLine, Reply, Request, StatusReply};
+use crm_proto::peer::DiskWork;
 use jiff::tz::TimeZone;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -147,6 +148,8 @@ pub(crate) struct Bed {
     pub(crate) asked: usize,
     /// Volumes as blockd of this node sees them.
     pub(crate) volumes: Vec<crm_proto::block::VolumeStatus>,
+    /// The disks that exist, by node and path.
+    pub(crate) disks: BTreeMap<(String, String), crm_proto::block::DiskReport>,
     /// Reason for which blockd refuses all volumes, if it does.
     pub(crate) refuses: Option<String>,
     /// The environment of the commands.
@@ -182,6 +185,7 @@ impl Bed {
             settings: || Ok(Some(NodeSettings::default())),
             asked: 0,
             volumes: Vec::new(),
+            disks: BTreeMap::new(),
             refuses: None,
             options: Options::default(),
         }
@@ -282,6 +286,18 @@ impl Bed {
                 self.report(&volume.name, &replica.node, disk, why.as_deref());
             }
         }
+    }
+
+    fn on_disk(&self, node: &str, work: &DiskWork) -> Reply {
+        use crm_proto::block::Reply::{Disk, Ok, Refused};
+        if self.away.as_deref() == Some(node) {
+            return Reply::Refused { why: format!("{node} is not online"), remedy: String::new() };
+        }
+        let DiskWork::Inspect { disk } = work else { return Reply::Block(Ok) };
+        Reply::Block(match self.disks.get(&(node.to_owned(), disk.clone())) {
+            Some(report) => Disk(Box::new(report.clone())),
+            None => Refused { code: "disk".to_owned(), why: format!("{disk}: no such file") },
+        })
     }
 
     fn fencing(&self, now_ms: u64) -> Reply {
@@ -438,6 +454,7 @@ impl Bed {
             Request::Merge { base, theirs, cib, .. } => self.merge((*base, *theirs), cib),
             Request::Force { .. } => Reply::Said("forced".to_owned()),
             Request::Token { ttl_s } => Reply::Token(format!("token-for-{ttl_s}s")),
+            Request::OnDisk { node, work } => self.on_disk(node, work),
             Request::Block(_) if self.busy > 0 => {
                 self.busy -= 1;
                 let (code, why) = ("busy".to_owned(), "the volume is primary".to_owned());

@@ -13,7 +13,7 @@ use crm_core::cib::show_size;
 use crm_core::cib::{Cib, Volume};
 use crm_core::store::{Decision, Edit, LEVEL_OF_CHECKPOINTS};
 use crm_core::text::FIRST_VOLUME_PORT;
-use crm_proto::block::{self, Connection, DiskState, VolumeStatus};
+use crm_proto::block::{self, Connection, DiskState, MetadataPlace, VolumeStatus};
 use crm_proto::local::{Request, StatusReply};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,6 +21,12 @@ use words::{bytes, verified};
 
 mod change;
 pub(crate) use change::{check_sizes, follow};
+#[cfg(test)]
+mod disks_test;
+mod recover;
+mod resize;
+mod room;
+pub(crate) use room::Disks;
 pub(crate) mod words;
 
 /// Time between two requests for the state of the volumes.
@@ -35,7 +41,9 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: VolumeCmd) -> Result<(), Fail>
         VolumeCmd::Status { name, output } => status(shell, name.as_deref(), output),
         VolumeCmd::List => list(shell),
         VolumeCmd::Delete { name } => change::delete(shell, &name),
-        VolumeCmd::Resize { name, size, wait } => change::resize(shell, &name, size, wait),
+        VolumeCmd::Resize(args) => resize::run(shell, &args),
+        VolumeCmd::Migrate { name } => room::migrate(shell, &name),
+        VolumeCmd::Recover(args) => recover::run(shell, &args),
         VolumeCmd::AddReplica { name, replica, wait } => {
             change::add_replica(shell, &name, replica, wait)
         }
@@ -86,10 +94,24 @@ fn events(shell: &mut Shell<'_>) -> Result<(), Fail> {
 }
 
 fn create(shell: &mut Shell<'_>, args: VolumeCreate) -> Result<(), Fail> {
+    // Mistakes in the arguments are named before those in the disks.
+    let (_, cib) = shell.daemon.cib()?;
+    definition(&cib, args.clone(), 0, 0)?;
+    let disks = Disks::inspect(shell, &args.replicas, args.size)?;
+    let size = disks.bytes(args.size)?;
+    if !args.force {
+        disks.refuse_replicas(&cib)?;
+    }
+    disks.note_room(shell, size);
+    add(shell, args, size)
+}
+
+/// Adds a volume of `size` bytes. If a node refuses it, all nodes release their disks again.
+pub(crate) fn add(shell: &mut Shell<'_>, args: VolumeCreate, size: u64) -> Result<(), Fail> {
     let (wait, force) = (args.wait, args.force);
     let (_, cib) = shell.daemon.cib()?;
     let day0 = crate::random::nonzero()?;
-    let volume = definition(&cib, args, day0)?;
+    let volume = definition(&cib, args, size, day0)?;
     let words = format!("crm volume create {}", volume.name);
     let name = volume.name.clone();
     let replicas: Vec<&str> = volume.replicas.iter().map(|r| r.node.as_str()).collect();
@@ -101,14 +123,14 @@ fn create(shell: &mut Shell<'_>, args: VolumeCreate) -> Result<(), Fail> {
         volume.port
     );
     let version = shell.daemon.edit(vec![Edit::AddVolume(volume.clone())], words)?;
-    if force {
-        for replica in &volume.replicas {
-            change::decide(shell, &name, &replica.node, Decision::Take)?;
+    let mut taken = volume.replicas.iter().filter(|_| force);
+    let accepted = taken
+        .try_for_each(|replica| change::decide(shell, &name, &replica.node, Decision::Take))
+        .and_then(|()| change::followed(shell, &volume, if force { FORCED_MS } else { 0 }));
+    if let Err(refusal) = accepted {
+        if !change::remove(shell, &name, &format!("create {name}: taken back"))? {
+            shell.ui.say("some nodes have not released their disk yet");
         }
-    }
-    if let Err(refusal) = change::followed(shell, &volume, if force { FORCED_MS } else { 0 }) {
-        // The volume is removed again, so that the nodes that accepted it release their disks.
-        change::take_back(shell, &name)?;
         return Err(match refusal {
             Fail::Refused { why, .. } => Fail::with_remedy(
                 format!("{name} is not created: {why}"),
@@ -121,10 +143,10 @@ fn create(shell: &mut Shell<'_>, args: VolumeCreate) -> Result<(), Fail> {
 }
 
 /// Checks the arguments against the configuration and fills in the defaults.
-fn definition(cib: &Cib, args: VolumeCreate, day0: u64) -> Result<Volume, Fail> {
+fn definition(cib: &Cib, args: VolumeCreate, size: u64, day0: u64) -> Result<Volume, Fail> {
     let VolumeCreate {
         name,
-        size,
+        size: _,
         replicas,
         device,
         assume_clean,
@@ -293,13 +315,14 @@ pub(crate) fn text(status: &StatusReply, volume: &Volume, seen: &[VolumeStatus])
     }
     out.push_str(&table(&rows, "  "));
     out.push_str(&remarks(status, here));
+    out.push_str(&metadata(status, volume));
     for replica in volume.replicas.iter().filter(|r| r.node != status.me) {
         let report = replica_reports::of(status, &volume.name, &replica.node);
         if let Some(problem) = report.and_then(|r| r.problem) {
             out.push_str(&format!("  PROBLEM on {}: {problem}\n", replica.node));
         }
     }
-    for trouble in volume_troubles::gone_back(status, volume) {
+    for trouble in volume_troubles::of_data(status, volume) {
         out.push_str(&format!("  PROBLEM: {}\n    {}\n", trouble.what, trouble.remedy));
     }
     if record.is_some_and(|record| record.in_sync.is_empty()) {
@@ -309,6 +332,21 @@ pub(crate) fn text(status: &StatusReply, volume: &Volume, seen: &[VolumeStatus])
         ));
     }
     out
+}
+
+/// Returns a line that says where the replicas keep their metadata, as far as they have reported.
+fn metadata(status: &StatusReply, volume: &Volume) -> String {
+    let [disk, files] = [MetadataPlace::Disk, MetadataPlace::Files]
+        .map(|place| room::with_metadata(status, volume, place).join(", "));
+    let mut parts = Vec::new();
+    if !disk.is_empty() {
+        parts.push(format!("on the disk of {disk}"));
+    }
+    if !files.is_empty() {
+        parts
+            .push(format!("under /var of {files} (`crm volume migrate {}` moves it)", volume.name));
+    }
+    if parts.is_empty() { String::new() } else { format!("  metadata: {}\n", parts.join("; ")) }
 }
 
 fn row(status: &StatusReply, node: &str, here: Option<&VolumeStatus>) -> Vec<String> {

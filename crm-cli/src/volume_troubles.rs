@@ -14,7 +14,23 @@ pub(crate) struct Trouble {
 
 /// Returns all troubles of a volume.
 pub(crate) fn all(status: &StatusReply, volume: &Volume) -> Vec<Trouble> {
-    split_brain(status, volume).into_iter().chain(gone_back(status, volume)).collect()
+    split_brain(status, volume).into_iter().chain(of_data(status, volume)).collect()
+}
+
+/// Returns the troubles that are about missing data.
+pub(crate) fn of_data(status: &StatusReply, volume: &Volume) -> Vec<Trouble> {
+    gone_back(status, volume).into_iter().chain(lost_blocks(status, volume)).collect()
+}
+
+fn lost_blocks(status: &StatusReply, volume: &Volume) -> Option<Trouble> {
+    let reports =
+        volume.replicas.iter().filter_map(|r| replica_reports::of(status, &volume.name, &r.node));
+    let offsets: BTreeSet<u64> = reports.flat_map(|report| report.lost_blocks).collect();
+    let offsets: Vec<String> = offsets.iter().map(u64::to_string).collect();
+    (!offsets.is_empty()).then(|| Trouble {
+        what: format!("no replica can supply the blocks at byte {}", offsets.join(", ")),
+        remedy: "a block works again when it is written: restore the files that cannot be read from a backup".to_owned(),
+    })
 }
 
 /// Returns the nodes whose replica is below the recorded checkpoint.
@@ -27,7 +43,7 @@ pub(crate) fn behind<'a>(
 }
 
 /// Describes the replicas that are below the recorded checkpoint.
-pub(crate) fn gone_back(status: &StatusReply, volume: &Volume) -> Vec<Trouble> {
+fn gone_back(status: &StatusReply, volume: &Volume) -> Vec<Trouble> {
     let good = Vec::from_iter(status.state.up_to_date(&volume.name));
     let reached = replica_reports::living(status, volume);
     let source = good.iter().find(|node| reached.contains(&node.as_str()));

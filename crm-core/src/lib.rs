@@ -16,6 +16,7 @@ pub mod lint;
 pub mod lrm;
 pub mod merge;
 pub mod plan;
+pub mod recovery;
 pub mod reload;
 pub mod secret;
 pub mod status;

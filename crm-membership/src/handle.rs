@@ -12,7 +12,7 @@ use crate::lifecycle::admission::{Admission, AdmitError};
 use crate::lifecycle::departure;
 use crate::lifecycle::relocation::{Doors, MoveError};
 use crate::lifecycle::renewal::{self, RenewError};
-use crate::orders::{AgentQuery, FenceWork, Inbox, Incoming, Queues, SPREAD_LIMIT};
+use crate::orders::{AgentQuery, DiskQuery, FenceWork, Inbox, Incoming, Queues, SPREAD_LIMIT};
 use crate::settings::Addresses;
 use crate::transport::heartbeat::{Heartbeats, LinkSeen, PeerHealth};
 use crm_core::fencing::Answer;
@@ -361,6 +361,34 @@ impl Handle {
         let answer = client.missing_agents(question.map_err(|e| lost(e.to_string()))?).await;
         let answer = context.met(Call::Order, raft_id, answer);
         answer.map(|answer| answer.names).map_err(|status| lost(status.to_string()))
+    }
+
+    /// Returns the reply of the blockd of a node, which may be this one.
+    ///
+    /// # Errors
+    /// When the node or its blockd cannot be reached, or its version is too old to answer.
+    pub async fn on_disk(
+        &self,
+        node: &str,
+        work: peer::DiskWork,
+    ) -> Result<crm_proto::block::Reply, ExecuteError> {
+        let context = &self.0.proposer.context;
+        let lost = |why: String| ExecuteError::Unreachable { node: node.to_owned(), why };
+        if node == context.settings.name {
+            return self.0.inbox.on_disk(work).await.map_err(lost);
+        }
+        let body = serde_json::to_vec(&work).map_err(|e| lost(e.to_string()))?;
+        let (raft_id, mut client) = self.client_of(node)?;
+        let question = context.greet(raft_id, pb::DiskCall { body });
+        let answer = client.on_disk(question.map_err(|e| lost(e.to_string()))?).await;
+        let answer = context.met(Call::Order, raft_id, answer).map_err(|e| lost(e.to_string()))?;
+        serde_json::from_slice(&answer.body).map_err(|e| lost(e.to_string()))
+    }
+
+    /// Returns the queue of requests for the disks of this node; `None` from the second call on.
+    #[must_use]
+    pub fn disk_queries(&self) -> Option<mpsc::Receiver<DiskQuery>> {
+        self.0.queues.disk_queries.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
     /// Waits until all members that are alive have applied what this node has applied. A member

@@ -1,7 +1,7 @@
 //! Work that other nodes request from this one.
 
 use crm_core::fencing::Answer;
-use crm_proto::peer;
+use crm_proto::{block, peer};
 use std::sync::Mutex;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
@@ -41,12 +41,22 @@ pub struct AgentQuery {
     pub reply: oneshot::Sender<Vec<String>>,
 }
 
+/// A request of a node to the blockd of this one.
+#[derive(Debug)]
+pub struct DiskQuery {
+    /// The request.
+    pub work: peer::DiskWork,
+    /// Receives blockd's reply, or why there is none.
+    pub reply: oneshot::Sender<Result<block::Reply, String>>,
+}
+
 /// The queues of work for this node. They are filled here, and the daemon empties them.
 #[derive(Debug, Clone)]
 pub(crate) struct Inbox {
     orders: mpsc::Sender<Incoming>,
     pub(crate) fencing: mpsc::Sender<FenceWork>,
     agent_queries: mpsc::Sender<AgentQuery>,
+    disk_queries: mpsc::Sender<DiskQuery>,
 }
 
 /// The other ends of an [`Inbox`]'s queues. The daemon takes each of them once.
@@ -55,6 +65,7 @@ pub(crate) struct Queues {
     pub(crate) orders: Mutex<Option<mpsc::Receiver<Incoming>>>,
     pub(crate) fencing: Mutex<Option<mpsc::Receiver<FenceWork>>>,
     pub(crate) agent_queries: Mutex<Option<mpsc::Receiver<AgentQuery>>>,
+    pub(crate) disk_queries: Mutex<Option<mpsc::Receiver<DiskQuery>>>,
 }
 
 impl Inbox {
@@ -63,12 +74,14 @@ impl Inbox {
         let (orders, for_controller) = mpsc::channel(WAITING);
         let (fencing, for_fence_agents) = mpsc::channel(WAITING);
         let (agent_queries, for_executor) = mpsc::channel(WAITING);
+        let (disk_queries, for_blockd) = mpsc::channel(WAITING);
         let queues = Queues {
             orders: Mutex::new(Some(for_controller)),
             fencing: Mutex::new(Some(for_fence_agents)),
             agent_queries: Mutex::new(Some(for_executor)),
+            disk_queries: Mutex::new(Some(for_blockd)),
         };
-        (Self { orders, fencing, agent_queries }, queues)
+        (Self { orders, fencing, agent_queries, disk_queries }, queues)
     }
 
     /// Passes an order to this node's controller and waits until it accepts or refuses.
@@ -82,6 +95,15 @@ impl Inbox {
             Ok(Err(_)) => Err("the node dropped the order".to_owned()),
             Err(_) => Err("the node did not say whether it takes the order".to_owned()),
         }
+    }
+
+    /// Returns the reply of this node's blockd.
+    pub(crate) async fn on_disk(&self, work: peer::DiskWork) -> Result<block::Reply, String> {
+        let (reply, answer) = oneshot::channel();
+        self.disk_queries
+            .try_send(DiskQuery { work, reply })
+            .map_err(|_| "the node is not ready to look at disks".to_owned())?;
+        answer.await.map_err(|_| "the node's daemon ends".to_owned())?
     }
 
     /// Returns those of these agents that are not installed on this node.

@@ -181,6 +181,14 @@ impl pb::peer_server::Peer for PeerService {
         self.context().reply(caller, self.serve_agent_query(caller, request).await)
     }
 
+    async fn on_disk(
+        &self,
+        request: Request<pb::DiskCall>,
+    ) -> Result<Response<pb::DiskCall>, Status> {
+        let caller = self.caller(&request)?;
+        self.context().reply(caller, self.serve_disk_call(caller, request).await)
+    }
+
     async fn wait_applied(
         &self,
         request: Request<pb::Applied>,
@@ -324,6 +332,18 @@ impl PeerService {
         self.context().admit(Call::Order, caller, request.metadata())?;
         let missing = self.inbox.missing_agents(request.into_inner().names).await;
         missing.map(|names| pb::Agents { names }).map_err(Status::unavailable)
+    }
+
+    async fn serve_disk_call(
+        &self,
+        caller: u64,
+        request: Request<pb::DiskCall>,
+    ) -> Result<pb::DiskCall, Status> {
+        self.context().admit(Call::Order, caller, request.metadata())?;
+        let work = serde_json::from_slice(&request.into_inner().body)
+            .map_err(|e| Status::invalid_argument(e.to_string()))?;
+        let reply = self.inbox.on_disk(work).await.map_err(Status::failed_precondition)?;
+        Ok(pb::DiskCall { body: serde_json::to_vec(&reply).map_err(internal)? })
     }
 
     async fn serve_wait(

@@ -162,6 +162,7 @@ fn requests() -> Vec<local::Request> {
         R::Confirm,
         R::Rename { name: "files".to_owned() },
         R::CancelWait,
+        R::OnDisk { node: words(), work: crate::peer::DiskWork::Inspect { disk: words() } },
         R::Commit { base: 3, cib: Box::new(cib()), message: words() },
         R::Edit { edits: vec![edit], message: words() },
         R::Cleanup { resource: Some(words()), node: None },

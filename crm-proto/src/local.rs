@@ -1,7 +1,7 @@
 //! The protocol of `crmd`'s control socket (`/run/crm/crmd.sock`): JSON lines. Its clients are
 //! `crm`, the helper commands of resource agents (`crm_attribute`, ...) and tests.
 
-use crate::peer::DivergedSide;
+use crate::peer::{DiskWork, DivergedSide};
 use crm_core::cib::Cib;
 use crm_core::fencing::{Answer, Coverage, History, Record, Task};
 use crm_core::plan::{Plan, Situation};
@@ -352,6 +352,13 @@ pub enum Request {
     Volumes,
     /// Passes a request to this node's blockd.
     Block(crate::block::Request),
+    /// Passes a request about a disk to the blockd of any node. The reply is [`Reply::Block`].
+    OnDisk {
+        /// The node.
+        node: String,
+        /// The request.
+        work: DiskWork,
+    },
     /// Sends a [`Reply::Status`] now and after every change.
     Watch,
 }

@@ -155,3 +155,27 @@ pub struct Branch {
     /// made it; 0 for the cluster's foundation.
     pub at_ms: u64,
 }
+
+/// What a node may ask of the blockd of another one. Nothing here changes the data of a volume.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DiskWork {
+    /// [`crate::block::Request::Inspect`].
+    Inspect {
+        /// Absolute path of a block device or file.
+        disk: String,
+    },
+    /// [`crate::block::Request::Migrate`].
+    Migrate {
+        /// Name of the volume.
+        volume: String,
+    },
+}
+
+impl From<DiskWork> for crate::block::Request {
+    fn from(work: DiskWork) -> Self {
+        match work {
+            DiskWork::Inspect { disk } => Self::Inspect { disk },
+            DiskWork::Migrate { volume } => Self::Migrate { volume },
+        }
+    }
+}

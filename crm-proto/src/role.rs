@@ -92,6 +92,7 @@ impl Role {
             | Request::CancelWait
             | Request::Disarm { .. }
             | Request::MissingAgents { .. }
+            | Request::OnDisk { .. }
             | Request::Block(_) => Self::Admin,
         }
     }
@@ -153,7 +154,10 @@ impl<'a> Access<'a> {
                     format!("meta:{resource}:{name}:")
                 }
                 Edit::NodeAttr { name, .. } if !name.contains(':') => format!("nodeattr:{name}:"),
-                Edit::Meta { .. } | Edit::NodeAttr { .. } | Edit::AddVolume(_) => return false,
+                Edit::Meta { .. }
+                | Edit::NodeAttr { .. }
+                | Edit::AddVolume(_)
+                | Edit::RecoverVolume(_) => return false,
             };
             // The permission for the smallest part decides.
             let fitting = self.0.iter().filter_map(|p| {
@@ -171,7 +175,7 @@ fn everyday(edit: &Edit) -> bool {
     match edit {
         Edit::NodeAttr { name, .. } => matches!(name.as_str(), "standby" | "maintenance"),
         Edit::Meta { name, .. } => matches!(name.as_str(), "target-role" | "is-managed"),
-        Edit::AddVolume(_) => false,
+        Edit::AddVolume(_) | Edit::RecoverVolume(_) => false,
     }
 }
 

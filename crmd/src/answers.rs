@@ -106,6 +106,7 @@ impl Daemon {
             | Request::MissingAgents { .. }
             | Request::Volumes
             | Request::Block(_)
+            | Request::OnDisk { .. }
             | Request::Watch => refused("not for the daemon's task", "report this as a bug"),
         };
         if reply.send(answer).is_err() {

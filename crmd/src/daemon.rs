@@ -126,6 +126,8 @@ pub(crate) async fn run() -> anyhow::Result<Ending> {
     tokio::spawn(agents.clone().serve(wanted));
     let queries = handle.agent_queries().context("the agent queries are taken already")?;
     tokio::spawn(missing_agents::serve(Arc::clone(&executor), queries));
+    let queries = handle.disk_queries().context("the disk queries are taken already")?;
+    tokio::spawn(crate::disks::serve(volumes.clone(), queries));
     let answers = Answers::default();
     socket::listen(handle.clone(), events.clone(), changes_seen, answers.clone())
         .context("open the local socket")?;

@@ -10,6 +10,7 @@ mod caller;
 mod change;
 mod daemon;
 mod decisions;
+mod disks;
 mod fencing;
 mod input;
 mod merge;

@@ -257,6 +257,7 @@ impl Connection {
             Request::Volumes => {
                 block_reply(crm_proto::block::Request::Status { volume: None }).await
             }
+            Request::OnDisk { node, work } => self.client.on_disk(&node, work).await,
             Request::Block(request) => block_reply(request).await,
             // This need not wait for the daemon's task, which is busy during a large transition.
             Request::Cib | Request::Text => {

@@ -1,7 +1,7 @@
 //! Arguments of `crm create`.
 
 use super::options::duration_ms;
-use super::volume::{replica, size_bytes};
+use super::volume::{VolumeSize, replica, size_bytes, volume_size};
 use crate::networks::Network;
 use clap::{Args, Subcommand};
 use crm_core::cib::Replica;
@@ -54,6 +54,18 @@ pub(crate) enum CreateCmd {
         Example: crm create vm 40G --name web --image web.qcow2 --bridge br0 --disk alpha:/dev/sdb --disk delta:/dev/sdb"
     )]
     Vm(VmArgs),
+}
+
+impl CreateCmd {
+    /// Returns the arguments for the volume, if the service has one.
+    pub(crate) const fn storage(&self) -> Option<&StorageArgs> {
+        match self {
+            Self::Nfs(args) => Some(&args.storage),
+            Self::Vm(args) => Some(&args.storage),
+            Self::Postgres(args) | Self::Iscsi(args) => Some(&args.storage),
+            Self::Vip(_) | Self::Haproxy(_) => None,
+        }
+    }
 }
 
 /// `crm create nfs`.
@@ -118,9 +130,9 @@ pub(crate) struct ServerArgs {
 /// The volume of a service.
 #[derive(Debug, Args)]
 pub(crate) struct StorageArgs {
-    /// Size of the volume: `200G`, `512MiB`.
-    #[arg(value_parser = size_bytes)]
-    pub(crate) size: u64,
+    /// Size of the volume: `200G`, `512MiB`, or `max` for all that fits on the smallest disk.
+    #[arg(value_parser = volume_size)]
+    pub(crate) size: VolumeSize,
     /// An unused disk, partition or logical volume; repeat the option for each node. A disk that
     /// holds data is refused.
     #[arg(long = "disk", value_name = "NODE:DISK", value_parser = replica)]

@@ -49,7 +49,9 @@ pub(crate) use simulate::{
 };
 pub(crate) use site::{SiteCmd, TicketVerb};
 pub(crate) use status::{StatusArgs, StatusWord};
-pub(crate) use volume::{VolumeCmd, VolumeCreate};
+pub(crate) use volume::{
+    DiskPlace, VolumeCmd, VolumeCreate, VolumeRecover, VolumeResize, VolumeSize,
+};
 
 use clap::{Parser, Subcommand};
 use options::TEMPORARY;

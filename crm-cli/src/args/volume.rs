@@ -25,15 +25,20 @@ pub(crate) enum VolumeCmd {
         name: String,
     },
     /// Make a volume larger while it is in use. The disks have to be large enough.
-    Resize {
+    Resize(VolumeResize),
+    /// Move the metadata of all replicas from /var to the end of their disks, while in use.
+    ///
+    /// The disks need room after the volume. Then a slow, full or reinstalled root file system no
+    /// longer matters to the data.
+    Migrate {
         /// The volume.
         name: String,
-        /// New size: `200G`, `512MiB`, bytes.
-        #[arg(value_parser = size_bytes)]
-        size: u64,
-        #[command(flatten)]
-        wait: WaitArgs,
     },
+    /// Find the volumes on the disks after all nodes were reinstalled, and bring them back.
+    ///
+    /// Shows first what it has found, and which replica is the newest. All nodes with a replica
+    /// have to be in the new cluster, under their old names.
+    Recover(VolumeRecover),
     /// Add a replica to a volume, also while it is in use.
     AddReplica {
         /// The volume.
@@ -115,13 +120,13 @@ pub(crate) enum VolumeCmd {
 }
 
 /// `crm volume create`.
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 pub(crate) struct VolumeCreate {
     /// Name, as `drbd_resource=NAME` refers to it.
     pub(crate) name: String,
-    /// Usable size: `1G`, `512MiB`, bytes.
-    #[arg(value_parser = size_bytes)]
-    pub(crate) size: u64,
+    /// Usable size: `1G`, `512MiB`, bytes, or `max` for all that fits on the smallest disk.
+    #[arg(value_parser = volume_size)]
+    pub(crate) size: VolumeSize,
     /// A replica: the node and its backing block device or file. The first one is the source of the
     /// first sync.
     #[arg(long = "replica", value_name = "NODE:DISK", required = true, value_parser = replica)]
@@ -143,6 +148,78 @@ pub(crate) struct VolumeCreate {
     pub(crate) port: Option<u16>,
     #[command(flatten)]
     pub(crate) wait: WaitArgs,
+}
+
+/// `crm volume resize`.
+#[derive(Debug, Args)]
+pub(crate) struct VolumeResize {
+    /// The volume.
+    pub(crate) name: String,
+    /// New size: `200G`, `512MiB`, bytes, or `max` for all that fits on the smallest disk.
+    #[arg(value_parser = volume_size)]
+    pub(crate) size: VolumeSize,
+    /// Also grow the ext4 or XFS on the volume. Run it on the node that has it mounted.
+    #[arg(long)]
+    pub(crate) grow_filesystem: bool,
+    #[command(flatten)]
+    pub(crate) wait: WaitArgs,
+}
+
+/// `crm volume recover`.
+#[derive(Debug, Args)]
+pub(crate) struct VolumeRecover {
+    /// Disks to look at, on all nodes or on one. Default: all block devices of this node. One
+    /// replica of each volume is enough, because it names the others.
+    #[arg(value_name = "[NODE:]DISK", value_parser = disk_place)]
+    pub(crate) disks: Vec<DiskPlace>,
+    /// Leave out the replicas of this node. Writes that only they have are lost.
+    #[arg(long, value_name = "NODE")]
+    pub(crate) without: Vec<String>,
+    /// Only show what was found.
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Do not ask for confirmation.
+    #[arg(short, long)]
+    pub(crate) yes: bool,
+}
+
+/// A disk on one node, or on any.
+#[derive(Debug, Clone)]
+pub(crate) struct DiskPlace {
+    pub(crate) node: Option<String>,
+    pub(crate) disk: String,
+}
+
+/// The size that is asked for a volume.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum VolumeSize {
+    /// This many bytes.
+    Bytes(u64),
+    /// All that the smallest disk holds besides the metadata.
+    Max,
+}
+
+impl std::fmt::Display for VolumeSize {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Bytes(bytes) => f.write_str(&crm_core::cib::show_size(*bytes)),
+            Self::Max => f.write_str("max"),
+        }
+    }
+}
+
+pub(super) fn volume_size(text: &str) -> Result<VolumeSize, String> {
+    if text == "max" {
+        return Ok(VolumeSize::Max);
+    }
+    size_bytes(text).map(VolumeSize::Bytes).map_err(|why| why + ", nor `max`")
+}
+
+fn disk_place(text: &str) -> Result<DiskPlace, String> {
+    if text.starts_with('/') {
+        return Ok(DiskPlace { node: None, disk: text.to_owned() });
+    }
+    replica(text).map(|replica| DiskPlace { node: Some(replica.node), disk: replica.disk })
 }
 
 pub(super) fn size_bytes(text: &str) -> Result<u64, String> {

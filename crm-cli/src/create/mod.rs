@@ -7,13 +7,17 @@ mod recipe;
 #[cfg(test)]
 mod recipe_test;
 
-use crate::args::{CommonArgs, CreateCmd, ServiceAddress, VolumeCmd, VolumeCreate, WaitArgs};
+use crate::args::{
+    CommonArgs, CreateCmd, ServiceAddress, VolumeCmd, VolumeCreate, VolumeSize, WaitArgs,
+};
 use crate::commit::{NewConfiguration, check, commit};
 use crate::fail::Fail;
+use crate::named::known_node;
 use crate::networks::{self, Network};
 use crate::shell::Shell;
 use crate::source::confirmed;
 use crate::text_file::refuse;
+use crate::volume::Disks;
 use crate::{preview, replica_reports, volume, wait};
 use crm_core::check::{Findings, Spans};
 use crm_core::cib::{Cib, Role, show_size};
@@ -39,16 +43,19 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: &CreateCmd) -> Result<(), Fail
         ));
     }
     let status = shell.daemon.status()?;
-    let unused = match command {
-        CreateCmd::Nfs(args) => unused_disks(shell, &status, args.storage.size),
-        CreateCmd::Vm(args) => unused_disks(shell, &status, args.storage.size),
-        CreateCmd::Postgres(args) | CreateCmd::Iscsi(args) => {
-            unused_disks(shell, &status, args.storage.size)
-        }
-        CreateCmd::Vip(_) | CreateCmd::Haproxy(_) => Vec::new(),
-    };
+    let (mut size, mut unused, mut disks) = (0, Vec::new(), None);
+    if let Some(storage) = command.storage() {
+        storage
+            .disks
+            .iter()
+            .try_for_each(|disk| known_node(&status.state.cib, &disk.node).map(drop))?;
+        let found = disks.insert(Disks::inspect(shell, &storage.disks, storage.size)?);
+        size = found.bytes(storage.size)?;
+        unused = unused_disks(shell, &status, size);
+    }
     let unique = crate::random::nonzero()?;
-    let view = ClusterView { cib: &status.state.cib, me: &status.me, unused: &unused, unique };
+    let view =
+        ClusterView { cib: &status.state.cib, me: &status.me, unused: &unused, size, unique };
     let (recipe, common) = match command {
         CreateCmd::Nfs(args) => {
             let ip = free_address(shell, &status, args.clients.ip)?;
@@ -76,7 +83,11 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: &CreateCmd) -> Result<(), Fail
         }
         CreateCmd::Vm(args) => (recipe::vm(view, args, installed::vm(shell, args)?)?, &args.common),
     };
+    disks.iter().try_for_each(|disks| disks.refuse_replicas(&status.state.cib))?;
     check_possible(shell, &status, &recipe)?;
+    if let Some(disks) = &disks {
+        disks.note_room(shell, size);
+    }
     if !common.yes && !confirmed("create it?", "--yes")? {
         shell.ui.say("nothing was changed");
         return Ok(());
@@ -212,7 +223,7 @@ fn build(shell: &mut Shell<'_>, recipe: &Recipe) -> Result<u64, Fail> {
     let wait = WaitArgs { wait: false, timeout: 0 };
     let create = VolumeCreate {
         name: new.name.clone(),
-        size: new.size,
+        size: VolumeSize::Bytes(new.size),
         replicas: new.replicas.clone(),
         device: Some(new.device()),
         assume_clean: false,
@@ -221,7 +232,7 @@ fn build(shell: &mut Shell<'_>, recipe: &Recipe) -> Result<u64, Fail> {
         port: None,
         wait,
     };
-    volume::run(shell, VolumeCmd::Create(create))?;
+    volume::add(shell, create, new.size)?;
     let built = fill(shell, new).and_then(|()| configure(shell, recipe));
     if built.is_err() {
         match undo(shell, new) {
@@ -343,6 +354,7 @@ mod tests {
     use crate::fake_machine;
     use crate::test_bed::Bed;
     use crm_core::cib::Role;
+    use crm_proto::block::DiskReport;
 
     /// The beginning of a command that creates a share on both nodes.
     const NFS: &str =
@@ -377,6 +389,19 @@ mod tests {
         assert!(bed.state.cib.resource("nfs").is_some());
         let last = bed.state.revisions.last().unwrap();
         assert_eq!(last.message, "crm create nfs /srv 1GiB --ip 192.168.7.200/24");
+    }
+
+    #[test]
+    fn a_size_of_max_leaves_room_for_the_metadata() {
+        let mut bed = bed();
+        for node in ["alpha", "delta"] {
+            let disk =
+                DiskReport { bytes: 1 << 30, largest_volume_bytes: 1000 << 20, replica: None };
+            bed.disks.insert((node.to_owned(), "/dev/sdb".to_owned()), disk);
+        }
+        assert!(crm(&mut bed, NFS).2.contains("A size of 1000MiB (`max`) would fit"));
+        crm(&mut bed, &format!("{} --yes", NFS.replace("1G", "max")));
+        assert_eq!(bed.state.cib.volume("nfs-data").unwrap().size_bytes, 1000 << 20);
     }
 
     #[test]

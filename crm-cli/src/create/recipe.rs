@@ -1,7 +1,7 @@
 //! The configuration of each service that `crm create` makes. Nothing here changes the cluster.
 
 use super::guest;
-use crate::args::{NfsArgs, ServerArgs, StorageArgs, VipArgs, VmArgs};
+use crate::args::{NfsArgs, ServerArgs, StorageArgs, VipArgs, VmArgs, VolumeSize};
 use crate::fail::Fail;
 use crate::named::known_node;
 use crate::networks::Network;
@@ -19,6 +19,8 @@ pub(crate) struct ClusterView<'a> {
     pub(crate) me: &'a str,
     /// Disks of this node that seem to be unused. They appear in the example of an error message.
     pub(crate) unused: &'a [String],
+    /// The size of the service's volume in bytes; 0 if it has none, or `max` without a disk.
+    pub(crate) size: u64,
     /// A random number, for ids that no other cluster may have.
     pub(crate) unique: u64,
 }
@@ -106,7 +108,7 @@ pub(crate) fn nfs(view: ClusterView<'_>, args: &NfsArgs, ip: Network) -> Result<
             "add --clients '*', and limit the access in the firewall",
         ));
     }
-    let size = show_size(args.storage.size);
+    let size = args.storage.size;
     let command = format!("crm create nfs {directory} {size} --ip {ip}");
     // All users may create files, and remove only their own.
     let fill = vec![strings(&["chmod", "1777", directory])];
@@ -186,7 +188,7 @@ pub(crate) fn postgres(
         "two servers on one node would need different ports: configure the second one by hand",
     )?;
     let name = free_name(view.cib, args.common.name.as_deref(), "postgres")?;
-    let (directory, size) = (format!("/srv/{name}"), show_size(args.storage.size));
+    let (directory, size) = (format!("/srv/{name}"), args.storage.size);
     let (data, programs) =
         (format!("{directory}/data"), format!("/usr/lib/postgresql/{version}/bin"));
     let clients = args.clients.clients.clone().unwrap_or_else(|| ip.words());
@@ -254,7 +256,7 @@ fn database(data: &str, programs: &str, clients: &str) -> Vec<Vec<String>> {
 /// An iSCSI disk: a volume, the target, its logical unit and the service address.
 pub(crate) fn iscsi(view: ClusterView<'_>, args: &ServerArgs, ip: Network) -> Result<Recipe, Fail> {
     let name = free_name(view.cib, args.common.name.as_deref(), "iscsi")?;
-    let command = format!("crm create iscsi {} --ip {ip}", show_size(args.storage.size));
+    let command = format!("crm create iscsi {} --ip {ip}", args.storage.size);
     let volume = new_volume(view, &args.storage, &name, None, &command)?;
     let clients = args.clients.clients.clone().unwrap_or_else(|| ip.words());
     let clients = if clients == "*" { "ALL" } else { &clients };
@@ -298,8 +300,11 @@ pub(crate) fn iscsi(view: ClusterView<'_>, args: &ServerArgs, ip: Network) -> Re
 /// no file has to be copied to the other nodes. `image_bytes` is the size of the disk in the image.
 pub(crate) fn vm(view: ClusterView<'_>, args: &VmArgs, image_bytes: u64) -> Result<Recipe, Fail> {
     let name = free_name(view.cib, args.common.name.as_deref(), "vm")?;
-    let command = format!("crm create vm {} --image {}", show_size(args.storage.size), args.image);
-    let size = guest::disk_bytes(args.storage.size, image_bytes)?.to_string();
+    let command = format!("crm create vm {} --image {}", args.storage.size, args.image);
+    if args.storage.disks.is_empty() {
+        return Err(missing_disks(view, &args.storage, &command));
+    }
+    let size = guest::disk_bytes(view.size, image_bytes)?.to_string();
     let directory = format!("/var/lib/libvirt/images/{name}");
     let (disk, config) = (format!("{directory}/disk.img"), format!("{directory}/domain.xml"));
     let domain = guest::domain(&name, &disk, args, view.unique);
@@ -461,7 +466,7 @@ fn new_volume(
         ));
     }
     replicas.sort_by_key(|r| r.node != view.me);
-    Ok(NewVolume { name: format!("{name}-data"), size: storage.size, replicas, files })
+    Ok(NewVolume { name: format!("{name}-data"), size: view.size, replicas, files })
 }
 
 /// Returns the error for nodes without a disk, with an example of the whole command.
@@ -480,13 +485,16 @@ fn missing_disks(view: ClusterView<'_>, storage: &StorageArgs, command: &str) ->
         }
         example.push_str(&format!(" --disk {node}:{disk}"));
     }
-    let size = show_size(storage.size);
+    let size = match storage.size {
+        VolumeSize::Bytes(bytes) => format!(" of at least {}", show_size(bytes)),
+        VolumeSize::Max => String::new(),
+    };
     let found = match view.unused {
         [] => String::new(),
         disks => format!("; unused on {}: {}", view.me, disks.join(", ")),
     };
     Fail::with_remedy(
         format!("no disk is given for {}", missing.join(" and ")),
-        format!("{example}  (DISK: a disk, partition or logical volume of at least {size}{found})"),
+        format!("{example}  (DISK: a disk, partition or logical volume{size}{found})"),
     )
 }

@@ -1,7 +1,7 @@
 //! The configurations that the recipes make: their text, and that nothing is wrong with them.
 
 use super::recipe::{self, ClusterView, Recipe};
-use crate::args::{Cmd, CreateCmd, PromptLine};
+use crate::args::{Cmd, CreateCmd, PromptLine, VolumeSize};
 use crate::fail::Fail;
 use crate::fake_machine;
 use crate::networks::Network;
@@ -31,7 +31,12 @@ fn made(base: &Cib, line: &str) -> Result<(Recipe, Cib), Fail> {
     };
     let Cmd::Create(command) = parsed.command else { panic!("another command: {line}") };
     let ip = Network::parse("192.168.7.200/24").unwrap();
-    let view = ClusterView { cib: base, me: "alpha", unused: &["/dev/sdb".to_owned()], unique: 7 };
+    let size = match command.storage().map(|storage| storage.size) {
+        Some(VolumeSize::Bytes(bytes)) => bytes,
+        Some(VolumeSize::Max) | None => 0,
+    };
+    let view =
+        ClusterView { size, cib: base, me: "alpha", unused: &["/dev/sdb".to_owned()], unique: 7 };
     let recipe = match &command {
         CreateCmd::Nfs(args) => recipe::nfs(view, args, ip)?,
         CreateCmd::Vip(args) => recipe::vip(view, args, ip)?,

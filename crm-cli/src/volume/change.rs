@@ -6,10 +6,9 @@ use crate::fail::{Fail, version_of};
 use crate::named;
 use crate::replica_reports;
 use crate::shell::Shell;
-use crm_core::cib::show_size;
 use crm_core::cib::volume_of;
 use crm_core::cib::{Cib, Replica, Volume};
-use crm_core::store::Decision;
+use crm_core::store::{Decision, LEVEL_OF_CHECKPOINTS};
 use crm_proto::block;
 use crm_proto::local::{Request, StatusReply};
 use crm_proto::replicas::{refused_size, resized};
@@ -25,7 +24,7 @@ fn names(volume: &Volume) -> String {
 }
 
 /// Commits the configuration with one change. Returns the new version.
-fn commit(
+pub(super) fn commit(
     shell: &mut Shell<'_>,
     words: &str,
     change: impl FnOnce(&mut Cib) -> Result<(), Fail>,
@@ -36,7 +35,7 @@ fn commit(
     version_of(shell.daemon.change(&Request::Commit { base, cib: Box::new(cib), message })?)
 }
 
-fn volume_mut<'a>(cib: &'a mut Cib, name: &str) -> Result<&'a mut Volume, Fail> {
+pub(super) fn volume_mut<'a>(cib: &'a mut Cib, name: &str) -> Result<&'a mut Volume, Fail> {
     named::volume(cib, name)?;
     let found = cib.volumes.iter_mut().find(|v| v.name == name);
     found.ok_or_else(|| Fail::refused(format!("there is no volume `{name}`")))
@@ -82,7 +81,12 @@ pub(super) fn followed(
 }
 
 /// With `--wait`, waits until all replicas are in sync.
-fn synced(shell: &mut Shell<'_>, name: &str, wait: WaitArgs, done: &str) -> Result<(), Fail> {
+pub(super) fn synced(
+    shell: &mut Shell<'_>,
+    name: &str,
+    wait: WaitArgs,
+    done: &str,
+) -> Result<(), Fail> {
     shell.ui.say(done);
     if !wait.wait {
         return Ok(());
@@ -117,7 +121,18 @@ pub(super) fn delete(shell: &mut Shell<'_>, name: &str) -> Result<(), Fail> {
             format!("unmount it there, then run there: crm volume demote {name}"),
         ));
     }
-    commit(shell, &format!("delete {name}"), |cib| {
+    let gone = remove(shell, name, &format!("delete {name}"))?;
+    shell.ui.say(if gone {
+        "deleted; the disks are free"
+    } else {
+        "deleted; nodes that are offline remove their replica when they return"
+    });
+    Ok(())
+}
+
+/// Removes a volume from the configuration. Returns whether all nodes have released their disks.
+pub(super) fn remove(shell: &mut Shell<'_>, name: &str, words: &str) -> Result<bool, Fail> {
+    commit(shell, words, |cib| {
         cib.volumes.retain(|v| v.name != name);
         Ok(())
     })?;
@@ -126,25 +141,22 @@ pub(super) fn delete(shell: &mut Shell<'_>, name: &str) -> Result<(), Fail> {
         let holds = |n: &crm_core::status::NodeStatus| n.attrs.contains_key(&attribute);
         (!status.state.status.nodes.values().any(holds)).then_some(())
     })?;
-    shell.ui.say(if gone.is_some() {
-        "deleted; the disks are free"
-    } else {
-        "deleted; nodes that are offline remove their replica when they return"
-    });
-    Ok(())
+    Ok(gone.is_some())
 }
 
-/// Removes a volume whose creation has failed.
-pub(super) fn take_back(shell: &mut Shell<'_>, name: &str) -> Result<(), Fail> {
-    commit(shell, &format!("create {name}: taken back"), |cib| {
-        cib.volumes.retain(|v| v.name != name);
-        Ok(())
-    })
-    .map(drop)
+/// Refuses what members below feature level 5 would not understand.
+pub(super) fn needs_level_5(status: &StatusReply, what: &str) -> Result<(), Fail> {
+    if status.state.feature_level() >= LEVEL_OF_CHECKPOINTS {
+        return Ok(());
+    }
+    Err(Fail::with_remedy(
+        format!("{what} needs feature level {LEVEL_OF_CHECKPOINTS}"),
+        "upgrade crm on all members first; `crm cluster status` shows which are left",
+    ))
 }
 
 /// Checks that all disks of a volume are large enough for a new size.
-fn can_resize(status: &StatusReply, volume: &Volume, size: u64) -> Result<(), Fail> {
+pub(super) fn can_resize(status: &StatusReply, volume: &Volume, size: u64) -> Result<(), Fail> {
     let refusal = refused_size(&status.state, volume, size);
     refusal.map_or(Ok(()), |refusal| Err(Fail::with_remedy(refusal.why, refusal.remedy)))
 }
@@ -168,30 +180,6 @@ pub(crate) fn follow(shell: &mut Shell<'_>, base: &Cib, cib: &Cib) -> Result<(),
         followed(shell, volume, if stale { FOLLOW_MS / 3 } else { 0 })?;
     }
     Ok(())
-}
-
-/// `crm volume resize`.
-pub(super) fn resize(
-    shell: &mut Shell<'_>,
-    name: &str,
-    size: u64,
-    wait: WaitArgs,
-) -> Result<(), Fail> {
-    let status = shell.daemon.status()?;
-    let volume = named::volume(&status.state.cib, name)?.clone();
-    can_resize(&status, &volume, size)?;
-    commit(shell, &format!("resize {name} {size}"), |cib| {
-        volume_mut(cib, name)?.size_bytes = size;
-        Ok(())
-    })?;
-    let volume = Volume { size_bytes: size, ..volume };
-    followed(shell, &volume, 0)?;
-    let done = format!(
-        "{name} has {} now; grow the file system next, for example: resize2fs {}",
-        show_size(size),
-        volume.device
-    );
-    synced(shell, name, wait, &done)
 }
 
 /// `crm volume add-replica`.

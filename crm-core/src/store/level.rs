@@ -6,7 +6,7 @@
 //! meaning at a higher level, is written to the log only once the cluster has that level. From then
 //! on, a member with a lower level is refused.
 
-use super::{Command, Decision, LEVEL_OF_CHECKPOINTS, Outcome, State, apply_edit};
+use super::{Command, Decision, Edit, LEVEL_OF_CHECKPOINTS, Outcome, State, apply_edit};
 use crate::cib::{Cib, Resource};
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +21,8 @@ use serde::{Deserialize, Serialize};
 /// 4: the configuration has rules, references, templates, tags, tickets, alerts, access rules and
 /// comments. Changes can be on trial.
 ///
-/// 5: the log records checkpoints of volumes. New replicas keep their metadata on their disk.
+/// 5: the log records checkpoints of volumes. New replicas keep their metadata on their disk,
+/// from which a volume can be recovered.
 pub const LEVEL: u32 = 5;
 
 /// The build that a member reports.
@@ -48,12 +49,15 @@ impl Command {
     /// Returns the feature level that a cluster needs before this command may be written to its
     /// log.
     #[must_use]
-    pub const fn level(&self) -> u32 {
-        if matches!(
-            self,
-            Self::VolumeCheckpoints { .. }
-                | Self::DecideReplica { decision: Decision::Discard, .. }
-        ) {
+    pub fn level(&self) -> u32 {
+        let recovers = |edit: &Edit| matches!(edit, Edit::RecoverVolume(_));
+        if matches!(self, Self::Edit { edits, .. } if edits.iter().any(recovers))
+            || matches!(
+                self,
+                Self::VolumeCheckpoints { .. }
+                    | Self::DecideReplica { decision: Decision::Discard, .. }
+            )
+        {
             LEVEL_OF_CHECKPOINTS
         } else if matches!(self, Self::VolumeDisk { .. } | Self::DecideReplica { .. }) {
             super::volumes::LEVEL_OF_REPLICAS

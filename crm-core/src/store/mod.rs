@@ -25,7 +25,7 @@ pub use level::{Build, LEVEL};
 pub use member_removal::NotRemoved;
 pub use members::{Certificate, Departed, Disarmed};
 pub use trial::{Trial, TrialStep};
-pub use volumes::{Decision, Replicas};
+pub use volumes::{Decision, Recovered, Replicas};
 
 /// Number of CIB revisions that are kept for `crm log`, and to show what changed since the base of
 /// an outdated commit.
@@ -132,6 +132,8 @@ pub enum Edit {
     },
     /// Adds a volume.
     AddVolume(Volume),
+    /// Adds a volume whose replicas hold its data already.
+    RecoverVolume(Recovered),
 }
 
 /// A command of the log.
@@ -718,6 +720,11 @@ impl State {
         if cib == *self.cib {
             return self.done();
         }
+        for edit in edits {
+            if let Edit::RecoverVolume(recovered) = edit {
+                self.restore_records(recovered);
+            }
+        }
         self.adopt(cib, author, message, when_ms)
     }
 
@@ -847,7 +854,7 @@ fn apply_edit(cib: &mut Cib, edit: &Edit) -> Result<(), String> {
                 return Err(format!("no resource called `{resource}`"));
             }
         }
-        Edit::AddVolume(volume) => {
+        Edit::AddVolume(volume) | Edit::RecoverVolume(Recovered { volume, .. }) => {
             if cib.volume(&volume.name).is_some() {
                 return Err(format!("volume `{}` exists already", volume.name));
             }

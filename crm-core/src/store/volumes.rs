@@ -48,6 +48,17 @@ pub enum Decision {
     Discard,
 }
 
+/// A volume that was found on the disks after the log was lost.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Recovered {
+    /// Its definition.
+    pub volume: Volume,
+    /// As [`Replicas::numbers`]. The metadata on the disks depends on them.
+    pub numbers: Vec<String>,
+    /// The nodes with the newest data.
+    pub in_sync: BTreeSet<String>,
+}
+
 impl Replicas {
     fn new(volume: &Volume) -> Self {
         let numbers = volume.replicas.iter().map(|r| r.node.clone()).collect();
@@ -159,6 +170,15 @@ impl State {
         self.replicas.retain(|name, _| cib.volume(name).is_some());
     }
 
+    /// Makes the records of a volume that is about to be added with its data. No replica is `first`,
+    /// so one that turns out to be empty is never taken for the data. The epoch is not the first
+    /// one either, so a later `assume-clean` has no effect.
+    pub(super) fn restore_records(&mut self, recovered: &Recovered) {
+        let Recovered { volume, numbers, in_sync } = recovered.clone();
+        self.volumes.insert(volume.name.clone(), VolumeRecord { epoch: 2, in_sync });
+        self.replicas.insert(volume.name, Replicas { numbers, ..Replicas::default() });
+    }
+
     pub(super) fn volume_in_sync(&mut self, volume: String, mut with: VolumeRecord) -> Outcome {
         let replicas = self.replicas.get(&volume);
         let leaves = |node: &String| {
@@ -260,7 +280,7 @@ impl State {
 mod tests {
     use super::*;
     use crate::cib::Replica;
-    use crate::store::{BEHIND_PREFIX, Build, Checkpoint, Command, Member};
+    use crate::store::{BEHIND_PREFIX, Build, Checkpoint, Command, Edit, Member};
     use std::sync::Arc;
 
     fn volume(nodes: &[&str]) -> Volume {
@@ -360,6 +380,26 @@ mod tests {
         state.apply(Command::SetAttrs { node: "beta".to_owned(), session: None, attrs });
         assert_eq!(state.up_to_date("r0"), BTreeSet::from(["alpha".to_owned()]));
         assert!(matches!(commit(&mut state, volume(&["beta"])), Outcome::Refused { .. }));
+    }
+
+    #[test]
+    fn a_recovered_volume_keeps_its_records_when_the_saved_configuration_is_applied() {
+        let mut state = state();
+        let numbers = ["", "beta", "alpha"].map(str::to_owned).to_vec();
+        let (volume_found, newest) = (volume(&["beta", "alpha"]), ["alpha".to_owned()].into());
+        let recovered =
+            Recovered { volume: volume_found, numbers: numbers.clone(), in_sync: newest };
+        let edits = vec![Edit::RecoverVolume(recovered)];
+        let command =
+            Command::Edit { edits, author: String::new(), message: String::new(), when_ms: 0 };
+        assert_eq!(command.level(), 5);
+        state.apply(command);
+        commit(&mut state, Volume { assume_clean: true, ..volume(&["alpha", "beta"]) });
+        disk(&mut state, "alpha", "a1", false);
+        disk(&mut state, "beta", "b1", false);
+        assert_eq!((in_sync(&state), &state.replicas["r0"].numbers), (vec!["alpha"], &numbers));
+        disk(&mut state, "alpha", "a1", true);
+        assert!(in_sync(&state).is_empty(), "a blank disk is not the data");
     }
 
     #[test]

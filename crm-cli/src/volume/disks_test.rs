@@ -1,0 +1,199 @@
+//! Tests of the commands that look at the disks of all nodes.
+
+use crate::test_bed::Bed;
+use crm_proto::block::{
+    DiskReport, DiskState, FoundReplica, MetadataPlace, ReplicaReport, ReplicaSpec, largest_volume,
+};
+use std::io::{Error, Result};
+
+const MIB: u64 = 1 << 20;
+const BOTH: &str = "--replica alpha:/dev/a --replica delta:/dev/d";
+
+fn crm(bed: &mut Bed, line: &str) -> (u8, String) {
+    let (code, out, said) = bed.crm(&line.split(' ').collect::<Vec<_>>());
+    (code, out + &said)
+}
+
+fn fit(bed: &mut Bed, (node, disk): (&str, &str), mib: u64, replica: Option<FoundReplica>) {
+    let bytes = mib * MIB;
+    let report = DiskReport { bytes, largest_volume_bytes: largest_volume(bytes), replica };
+    bed.disks.insert((node.to_owned(), disk.to_owned()), report);
+}
+
+/// Alpha has a blank disk of 100 MiB, and delta one of 64 MiB.
+fn bed() -> Bed {
+    let mut bed = Bed::new();
+    bed.state.level = 5;
+    fit(&mut bed, ("alpha", "/dev/a"), 100, None);
+    fit(&mut bed, ("delta", "/dev/d"), 64, None);
+    bed
+}
+
+/// As [`bed`], with a volume of 32 MiB that has its metadata on the disks.
+fn bed_with_volume(primary: &str) -> Bed {
+    let mut bed = bed();
+    assert_eq!(crm(&mut bed, &format!("volume create r0 32M {BOTH}")).0, 0);
+    for (node, mib) in [("alpha", 100), ("delta", 64)] {
+        let report = ReplicaReport {
+            disk_bytes: mib * MIB,
+            primary: node == primary,
+            metadata: Some(MetadataPlace::Disk),
+            lost_blocks: vec![8192],
+            ..ReplicaReport::new(DiskState::UpToDate, bed.state.cib.volumes[0].day0)
+        };
+        let attrs = &mut bed.state.status.nodes.entry(node.to_owned()).or_default().attrs;
+        attrs.insert(ReplicaReport::attribute("r0"), serde_json::to_string(&report).unwrap());
+    }
+    bed
+}
+
+#[test]
+fn max_takes_the_smallest_disk_and_a_size_without_room_gets_a_note() {
+    let mut bed = bed();
+    let (code, said) = crm(&mut bed, &format!("volume create r0 max {BOTH}"));
+    assert!(code == 0 && !said.contains("note"), "{said}");
+    assert_eq!(bed.state.cib.volumes[0].size_bytes, largest_volume(64 * MIB));
+    let (code, said) = crm(&mut bed, &format!("volume create r1 64M {BOTH}"));
+    let fits = format!("A size of {}KiB (`max`) would fit", largest_volume(64 * MIB) >> 10);
+    assert!(code == 0 && said.contains("disk of delta, so") && said.contains(&fits), "{said}");
+}
+
+#[test]
+fn a_volume_that_cannot_be_made_changes_nothing() {
+    let mut bed = bed();
+    fit(&mut bed, ("alpha", "/dev/old"), 100, Some(found("alpha", &[1], 0)));
+    let before = bed.state.clone();
+    for (rest, part) in [
+        (format!("65M {BOTH}"), "/dev/d on delta has 67108864 bytes only"),
+        ("max --replica delta:/dev/none".to_owned(), "`max` needs the size of each disk"),
+        ("8M --replica alpha:/dev/old".to_owned(), "crm volume recover alpha:/dev/old"),
+    ] {
+        let (code, said) = crm(&mut bed, &format!("volume create r0 {rest}"));
+        assert!(code == 1 && said.contains(part), "{said}");
+        assert_eq!(bed.state, before);
+    }
+}
+
+#[test]
+fn a_volume_does_not_grow_into_its_metadata() {
+    let mut bed = bed_with_volume("");
+    let (code, said) = crm(&mut bed, "volume resize r0 64M");
+    assert!(code == 1 && said.contains("the metadata needs the rest"), "{said}");
+    assert_eq!(crm(&mut bed, "volume resize r0 max").0, 0);
+    assert_eq!(bed.state.cib.volumes[0].size_bytes, largest_volume(64 * MIB));
+}
+
+#[test]
+fn the_status_names_the_place_of_the_metadata_and_lost_blocks() {
+    let (_, said) = crm(&mut bed_with_volume(""), "volume status");
+    assert!(said.contains("  metadata: on the disk of alpha, delta\n"), "{said}");
+    assert!(said.contains("no replica can supply the blocks at byte 8192\n"), "{said}");
+}
+
+#[test]
+fn migrate_does_what_it_can_and_names_what_is_left() {
+    let mut bed = bed_with_volume("");
+    bed.away = Some("delta".to_owned());
+    let (code, said) = crm(&mut bed, "volume migrate r0");
+    assert!(code == 1 && said.contains("alpha: the metadata of r0 is on /dev/a"), "{said}");
+    assert!(said.contains("left:\n  delta is not online"), "{said}");
+    bed.state.level = 4;
+    assert!(crm(&mut bed, "volume migrate r0").1.contains("needs feature level 5"));
+}
+
+/// A machine with XFS on the volume, whose growth fails with the arguments that it got.
+fn with_xfs(program: &str, args: &[&str]) -> Result<String> {
+    let mounts = r#"{"filesystems": [{"maj:min": "8:1", "fstype": "ext4", "target": "/"},
+        {"maj:min": "43:0", "fstype": "xfs", "target": "/srv"}]}"#;
+    match program {
+        "mountpoint" => Ok("43:0\n".to_owned()),
+        "findmnt" => Ok(mounts.to_owned()),
+        "test" => Ok(String::new()),
+        "/sbin/blockdev" => Ok(format!("{}\n", 48 * MIB)),
+        _ => Err(Error::other(format!("{program} {}: no", args.join(" ")))),
+    }
+}
+
+#[test]
+fn a_file_system_grows_where_it_is_mounted() {
+    let line = "volume resize r0 48M --grow-filesystem";
+    for (primary, part, size) in [
+        ("", "nothing was changed: r0 is not mounted on any node", 32),
+        ("delta", "run on delta: crm volume resize r0 48MiB --grow-filesystem", 32),
+        ("alpha", "has not grown: /usr/sbin/xfs_growfs /srv: no", 48),
+    ] {
+        let mut bed = bed_with_volume(primary);
+        bed.programs = with_xfs;
+        let (code, said) = crm(&mut bed, line);
+        assert!(code == 1 && said.contains(part), "{said}");
+        assert_eq!(bed.state.cib.volumes[0].size_bytes, size * MIB);
+    }
+}
+
+/// A replica with these generations, newest first. A removed replica has left number 0 free.
+fn found(node: &str, generations: &[u64], checkpoint: u64) -> FoundReplica {
+    let spec = |(node, disk): (&str, &str)| ReplicaSpec {
+        node: node.to_owned(),
+        address: format!("{node}:7795"),
+        disk: disk.to_owned(),
+    };
+    let mut history: Vec<String> = generations.iter().map(|g| format!("{g:016x}")).collect();
+    FoundReplica {
+        volume: "r0".to_owned(),
+        node: node.to_owned(),
+        day0: 77,
+        size_bytes: 32 * MIB,
+        small_sectors: false,
+        device: "/dev/drbd3".to_owned(),
+        replicas: [("", ""), ("delta", "/dev/d"), ("alpha", "/dev/a")].map(spec).to_vec(),
+        generation: history.remove(0),
+        history,
+        checkpoint,
+        consistent: true,
+        up_to_date: true,
+    }
+}
+
+/// A new cluster on the disks of an old one. `lsblk` has another name for the disk of alpha.
+fn reinstalled(delta: Option<FoundReplica>) -> Bed {
+    let mut bed = bed();
+    bed.programs = |_, _| Ok("/dev/sr0\n/dev/dm-1\n".to_owned());
+    for disk in ["/dev/a", "/dev/dm-1"] {
+        fit(&mut bed, ("alpha", disk), 100, Some(found("alpha", &[2, 1], 9)));
+    }
+    fit(&mut bed, ("delta", "/dev/d"), 64, delta);
+    bed
+}
+
+#[test]
+fn one_command_brings_a_volume_back_with_its_newest_replica() {
+    let mut bed = reinstalled(Some(found("delta", &[3, 2, 1], 12)));
+    let (code, said) = crm(&mut bed, "volume recover --dry-run");
+    assert!(code == 0 && said.contains("0000000000000003  12          newest"), "{said}");
+    assert!(bed.state.cib.volumes.is_empty());
+    assert_eq!(crm(&mut bed, "volume recover --yes").0, 0);
+    let volume = &bed.state.cib.volumes[0];
+    assert_eq!((volume.day0, volume.size_bytes, volume.port), (77, 32 * MIB, 7795));
+    assert_eq!(volume.replicas.iter().map(|r| &r.disk).collect::<Vec<_>>(), ["/dev/d", "/dev/a"]);
+    assert_eq!(bed.state.numbers(volume), ["", "delta", "alpha"]);
+    assert_eq!(Vec::from_iter(bed.state.up_to_date("r0")), ["delta"]);
+    let (code, said) = crm(&mut bed, "volume recover /dev/d --yes");
+    assert!(code == 0 && said.contains("r0 is in the configuration already"), "{said}");
+}
+
+#[test]
+fn recovery_does_not_guess() {
+    for (delta, away, part) in [
+        (Some(found("delta", &[3, 1], 12)), false, "have diverged"),
+        (Some(found("delta", &[1], 2)), true, "is missing: delta is not online"),
+        (None, false, "is missing: /dev/d on delta holds no metadata"),
+    ] {
+        let mut bed = reinstalled(delta);
+        bed.away = away.then(|| "delta".to_owned());
+        let (code, said) = crm(&mut bed, "volume recover --yes");
+        assert!(code == 1 && said.contains(part) && said.contains("--without"), "{said}");
+        assert!(bed.state.cib.volumes.is_empty());
+        assert_eq!(crm(&mut bed, "volume recover --yes --without delta").0, 0);
+        assert_eq!(bed.state.numbers(&bed.state.cib.volumes[0]), ["", "", "alpha"]);
+    }
+}

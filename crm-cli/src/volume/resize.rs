@@ -1,0 +1,133 @@
+//! `crm volume resize`: makes a volume larger, and on request the file system on it.
+
+use super::change::{can_resize, commit, followed, synced, volume_mut};
+use super::room::Disks;
+use crate::args::{VolumeResize, VolumeSize};
+use crate::fail::Fail;
+use crate::shell::Shell;
+use crate::{named, replica_reports};
+use crm_core::cib::{Volume, show_size};
+use crm_proto::local::StatusReply;
+
+/// How long the device may take to show its new size, in milliseconds.
+const DEVICE_MS: u64 = 10_000;
+
+/// The command that grows a mounted file system to the size of its device.
+#[derive(Debug, PartialEq, Eq)]
+struct Grower {
+    program: &'static str,
+    argument: String,
+}
+
+pub(super) fn run(shell: &mut Shell<'_>, args: &VolumeResize) -> Result<(), Fail> {
+    let (name, (_, cib)) = (&args.name, shell.daemon.cib()?);
+    let old = named::volume(&cib, name)?;
+    let disks = Disks::inspect(shell, &old.replicas, args.size)?;
+    let size = match args.size {
+        // A volume with its metadata in files may be larger than that already.
+        VolumeSize::Max => disks.bytes(VolumeSize::Max)?.max(old.size_bytes),
+        VolumeSize::Bytes(bytes) => bytes,
+    };
+    let status = disks.reported(shell, name)?;
+    can_resize(&status, old, size)?;
+    let new = Volume { size_bytes: size, ..old.clone() };
+    let grower = args.grow_filesystem.then(|| grower(shell, &status, &new)).transpose()?;
+    if size > old.size_bytes {
+        commit(shell, &format!("resize {name} {size}"), |cib| {
+            volume_mut(cib, name)?.size_bytes = size;
+            Ok(())
+        })?;
+        followed(shell, &new, 0)?;
+        disks.note_room(shell, size);
+    }
+    let when = if size > old.size_bytes { "now" } else { "already" };
+    let has = format!("{name} has {} {when}", show_size(size));
+    let done = match grower {
+        Some(grower) => {
+            grow(shell, &new, &grower).map_err(|why| {
+                let remedy = format!("when that is mended: {}", again(&new));
+                Fail::with_remedy(
+                    format!("{has}, but its file system has not grown: {why}"),
+                    remedy,
+                )
+            })?;
+            format!("{has}, and its file system fills it")
+        }
+        None => format!("{has}; to grow a mounted ext4 or XFS, too: {}", again(&new)),
+    };
+    synced(shell, name, args.wait, &done)
+}
+
+fn again(volume: &Volume) -> String {
+    format!("crm volume resize {} {} --grow-filesystem", volume.name, show_size(volume.size_bytes))
+}
+
+/// Returns how the file system on a volume grows. Refuses if that cannot be done from here.
+fn grower(shell: &mut Shell<'_>, status: &StatusReply, volume: &Volume) -> Result<Grower, Fail> {
+    let (name, run) = (&volume.name, shell.hooks.run_program);
+    let no = |why: String, remedy: &str| {
+        Fail::with_remedy(format!("nothing was changed: {why}"), remedy)
+    };
+    let plain = "leave out --grow-filesystem, and grow what is on the volume with its own tools";
+    let primary = |n: &&str| replica_reports::of(status, name, n).is_some_and(|r| r.primary);
+    match replica_reports::living(status, volume).into_iter().find(primary) {
+        Some(node) if node == status.me => {}
+        Some(node) => {
+            let remedy = format!("run on {node}: {}", again(volume));
+            return Err(no(format!("{name} is in use on {node}"), &remedy));
+        }
+        None => return Err(no(format!("{name} is not mounted on any node"), plain)),
+    }
+    // The device may be mounted under another of its names, so its number is compared.
+    let look = || {
+        let number = run("mountpoint", &["--devno", &volume.device])?;
+        let mounts = run("findmnt", &["--json", "--list", "--output", "MAJ:MIN,FSTYPE,TARGET"])?;
+        let mounts: serde_json::Value = serde_json::from_str(&mounts)?;
+        let text =
+            |mount: &serde_json::Value, key: &str| Some(mount[key].as_str()?.trim().to_owned());
+        let mut mounts = mounts["filesystems"].as_array().into_iter().flatten();
+        let own = mounts.find(|mount| text(mount, "maj:min").as_deref() == Some(number.trim()));
+        std::io::Result::Ok(own.and_then(|mount| text(mount, "fstype").zip(text(mount, "target"))))
+    };
+    let mount = look().map_err(|error| no(error.to_string(), plain))?;
+    let Some((kind, directory)) = mount else {
+        return Err(no(format!("{} is not mounted", volume.device), plain));
+    };
+    let (program, argument, package) = match kind.as_str() {
+        "ext3" | "ext4" => ("/sbin/resize2fs", volume.device.clone(), "e2fsprogs"),
+        "xfs" => ("/usr/sbin/xfs_growfs", directory, "xfsprogs"),
+        _ => return Err(no(format!("{directory} is {kind}, not ext4 or XFS"), plain)),
+    };
+    if run("test", &["-x", program]).is_err() {
+        return Err(no(format!("{program} is missing"), &format!("apt install {package}")));
+    }
+    let fixed = shell
+        .daemon
+        .volumes()?
+        .iter()
+        .any(|v| v.name == *name && v.front.as_deref() == Some("ublk"));
+    if fixed && device_bytes(shell, volume).map_err(Fail::refused)? < volume.size_bytes {
+        let remedy = "resize without --grow-filesystem, restart or move the service, and then run this command again";
+        return Err(no("a ublk device keeps its size until it is made again".to_owned(), remedy));
+    }
+    Ok(Grower { program, argument })
+}
+
+fn device_bytes(shell: &Shell<'_>, volume: &Volume) -> Result<u64, String> {
+    let said = (shell.hooks.run_program)("/sbin/blockdev", &["--getsize64", &volume.device]);
+    said.map_err(|e| e.to_string())?.trim().parse().map_err(|e| format!("blockdev: {e}"))
+}
+
+/// Grows the file system when the device has its new size. Before that, the programs would do
+/// nothing and report success.
+fn grow(shell: &Shell<'_>, volume: &Volume, grower: &Grower) -> Result<(), String> {
+    let end = std::time::Instant::now() + std::time::Duration::from_millis(DEVICE_MS);
+    while device_bytes(shell, volume)? < volume.size_bytes {
+        if std::time::Instant::now() >= end {
+            return Err(format!("{} keeps its old size until the service restarts", volume.device));
+        }
+        std::thread::park_timeout(std::time::Duration::from_millis(100));
+    }
+    let grown = (shell.hooks.run_program)(grower.program, &[&grower.argument]);
+    grown.map(drop).map_err(|error| error.to_string())
+}

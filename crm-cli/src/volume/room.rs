@@ -1,0 +1,146 @@
+//! Fits volumes to their disks. The metadata of a replica needs room at the end of its disk.
+
+use crate::args::VolumeSize;
+use crate::fail::Fail;
+use crate::replica_reports;
+use crate::shell::Shell;
+use crm_core::cib::{Cib, Replica, Volume, show_size};
+use crm_proto::block::{DiskReport, MetadataPlace, disk_bytes_for};
+use crm_proto::local::StatusReply;
+use crm_proto::peer::DiskWork;
+
+/// How long the nodes may take to report the new size of a disk, in milliseconds.
+const REPORT_MS: u64 = 5000;
+
+/// The disks of a volume that could be inspected.
+#[derive(Debug)]
+pub(crate) struct Disks<'a>(Vec<(&'a Replica, DiskReport)>);
+
+impl<'a> Disks<'a> {
+    /// Inspects the disks. For a given size, those without an answer are left out: a node may be
+    /// away or old, and blockd creates a file that is missing.
+    pub(crate) fn inspect(
+        shell: &mut Shell<'_>,
+        replicas: &'a [Replica],
+        size: VolumeSize,
+    ) -> Result<Self, Fail> {
+        let mut disks = Vec::new();
+        for replica in replicas {
+            match shell.daemon.inspect(&replica.node, &replica.disk) {
+                Ok(report) => disks.push((replica, report)),
+                Err(Fail::Refused { why, .. }) if size == VolumeSize::Max => {
+                    return Err(Fail::with_remedy(
+                        format!("`max` needs the size of each disk: {why}"),
+                        "check the name of the disk and `crm status`, or give a size",
+                    ));
+                }
+                Err(Fail::Refused { .. }) => {}
+                Err(fail @ (Fail::Said | Fail::Broken(_))) => return Err(fail),
+            }
+        }
+        Ok(Self(disks))
+    }
+
+    fn smallest(&self) -> Option<&(&'a Replica, DiskReport)> {
+        self.0.iter().min_by_key(|(_, report)| report.bytes)
+    }
+
+    /// Returns a size in bytes. Refuses one that a disk cannot hold.
+    pub(crate) fn bytes(&self, size: VolumeSize) -> Result<u64, Fail> {
+        let room = self.smallest().map_or(0, |(_, report)| report.largest_volume_bytes);
+        let bytes = match size {
+            VolumeSize::Max => room,
+            VolumeSize::Bytes(bytes) => bytes,
+        };
+        let short = |(_, report): &&(&Replica, DiskReport)| bytes == 0 || report.bytes < bytes;
+        let Some((Replica { node, disk }, report)) = self.smallest().filter(short) else {
+            return Ok(bytes);
+        };
+        Err(Fail::with_remedy(
+            format!("{disk} on {node} has {} bytes only", report.bytes),
+            "make the disk larger first, for example with lvextend, or give `max` as the size",
+        ))
+    }
+
+    /// Refuses disks that hold a replica of a volume that the cluster does not know. After a
+    /// reinstallation, that is the data to be kept. blockd guards those that it knows.
+    pub(crate) fn refuse_replicas(&self, cib: &Cib) -> Result<(), Fail> {
+        let mut held =
+            self.0.iter().filter_map(|(on, report)| Some((on, report.replica.as_ref()?)));
+        let held = held.find(|(_, found)| cib.volumes.iter().all(|v| v.day0 != found.day0));
+        let Some((Replica { node, disk }, found)) = held else { return Ok(()) };
+        Err(Fail::with_remedy(
+            format!("{disk} on {node} holds a replica of the volume `{}`", found.volume),
+            format!(
+                "choose another disk, or bring that volume back: crm volume recover {node}:{disk}; \
+                 `crm volume create --force` overwrites it"
+            ),
+        ))
+    }
+
+    /// Says which size would fit, if this one leaves no room for the metadata.
+    pub(crate) fn note_room(&self, shell: &mut Shell<'_>, size: u64) {
+        let tight = self.0.iter().filter(|(_, report)| report.largest_volume_bytes < size);
+        let nodes: Vec<&str> = tight.map(|(replica, _)| replica.node.as_str()).collect();
+        let Some((_, smallest)) = self.smallest().filter(|_| !nodes.is_empty()) else { return };
+        shell.ui.say(&format!(
+            "note: {} leaves no room for the metadata on the disk of {}, so it is kept under /var \
+             and lost with a reinstallation. A size of {} (`max`) would fit, or disks of {}",
+            show_size(size),
+            nodes.join(" and "),
+            show_size(smallest.largest_volume_bytes),
+            show_size(disk_bytes_for(size).next_multiple_of(1 << 20)),
+        ));
+    }
+
+    /// Returns the cluster's status as soon as it has the sizes that were inspected.
+    pub(super) fn reported(
+        &self,
+        shell: &mut Shell<'_>,
+        volume: &str,
+    ) -> Result<Box<StatusReply>, Fail> {
+        replica_reports::until(shell, REPORT_MS, |status| {
+            let known = |(replica, disk): &(&Replica, DiskReport)| {
+                let report = replica_reports::of(status, volume, &replica.node);
+                report.is_none_or(|report| [0, disk.bytes].contains(&report.disk_bytes))
+            };
+            self.0.iter().all(known).then_some(())
+        })?;
+        shell.daemon.status()
+    }
+}
+
+/// Returns the nodes that report their metadata in this place.
+pub(super) fn with_metadata<'a>(
+    status: &StatusReply,
+    volume: &'a Volume,
+    place: MetadataPlace,
+) -> Vec<&'a str> {
+    let there = |node: &&str| {
+        replica_reports::of(status, &volume.name, node).is_some_and(|r| r.metadata == Some(place))
+    };
+    volume.replicas.iter().map(|replica| replica.node.as_str()).filter(there).collect()
+}
+
+/// `crm volume migrate`. Each replica moves on its own, so one that cannot does not stop the rest.
+pub(super) fn migrate(shell: &mut Shell<'_>, name: &str) -> Result<(), Fail> {
+    let status = shell.daemon.status()?;
+    let volume = crate::named::volume(&status.state.cib, name)?;
+    super::change::needs_level_5(&status, "metadata on the disk")?;
+    let mut left = Vec::new();
+    for Replica { node, disk } in &volume.replicas {
+        match shell.daemon.on_disk(node, DiskWork::Migrate { volume: name.to_owned() }) {
+            Ok(_) => shell.ui.say(&format!("{node}: the metadata of {name} is on {disk}")),
+            Err(Fail::Refused { why, .. }) => left.push(why),
+            Err(fail @ (Fail::Said | Fail::Broken(_))) => return Err(fail),
+        }
+    }
+    if left.is_empty() {
+        return Ok(());
+    }
+    let needed = show_size(disk_bytes_for(volume.size_bytes).next_multiple_of(1 << 20));
+    Err(Fail::with_remedy(
+        format!("these replicas of {name} are left:\n  {}", left.join("\n  ")),
+        format!("run it again when the volume is up there, on disks of at least {needed}"),
+    ))
+}
