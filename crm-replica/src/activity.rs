@@ -37,11 +37,11 @@ impl Doubt {
     /// A write that this replica made as primary.
     pub const OWN: Self = Self { now: 0, crashed: u32::MAX };
 
-    /// Returns the doubt that a write of the primary `peer` leaves.
+    /// Returns the doubt that a write of the primary `peer` leaves, which went to the replicas in
+    /// `mask`. A primary without a disk is not among them, and keeps no marks.
     #[must_use]
-    pub fn of_primary(peer: u8) -> Self {
-        let all_but = !(1 << peer);
-        Self { now: all_but, crashed: all_but }
+    pub fn of_primary(peer: u8, mask: u32) -> Self {
+        Self { now: !(1 << peer), crashed: !(mask & 1 << peer) }
     }
 
     fn add(&mut self, more: Self) {
@@ -299,12 +299,12 @@ mod tests {
     #[test]
     fn a_new_doubt_about_a_hot_extent_is_stored_before_the_write() {
         let mut al = ActivityLog::new(4);
-        al.acquire(3, 3, Doubt::of_primary(1));
+        al.acquire(3, 3, Doubt::of_primary(1, 7));
         al.written(&al.fresh(), al.doubt());
-        assert_eq!(al.acquire(3, 3, Doubt::of_primary(1)), Acquired::Durable);
+        assert_eq!(al.acquire(3, 3, Doubt::of_primary(1, 7)), Acquired::Durable);
         assert_eq!((al.doubtful(1), al.doubtful(2)), (vec![], vec![3]));
         let (fresh, before) = (al.fresh(), al.doubt());
-        assert_eq!(al.acquire(3, 3, Doubt::of_primary(2)), Acquired::WriteFirst);
+        assert_eq!(al.acquire(3, 3, Doubt::of_primary(2, 7)), Acquired::WriteFirst);
         // A write of the log that was already in flight does not contain the new doubt.
         al.written(&fresh, before);
         assert!(!al.durable(3, 3));
@@ -318,7 +318,7 @@ mod tests {
         assert_eq!((al.doubtful(1), al.doubtful(2)), (vec![], vec![3]));
         al.same_as(2);
         assert_eq!(al.doubtful(2), vec![]);
-        al.acquire(3, 3, Doubt::of_primary(1));
+        al.acquire(3, 3, Doubt::of_primary(1, 7));
         al.noted();
         assert_eq!((al.doubtful(2), al.doubt()), (vec![], u32::MAX));
     }
@@ -327,7 +327,7 @@ mod tests {
     fn a_source_doubts_its_target_in_the_stored_log() {
         let mut al = ActivityLog::new(4);
         assert!(al.tells_of(1), "nothing is hot");
-        al.acquire(3, 3, Doubt::of_primary(1));
+        al.acquire(3, 3, Doubt::of_primary(1, 7));
         al.written(&al.fresh(), al.doubt());
         assert!(al.tells_of(1) && al.durable(3, 3));
         al.source_of(1);

@@ -1,5 +1,9 @@
 //! The state machine: its state, how it starts, and how it dispatches events.
 
+mod checkpoint;
+mod compare;
+mod failure;
+mod fill;
 mod io;
 mod link;
 mod log;
@@ -7,18 +11,19 @@ mod pace;
 mod read;
 mod role;
 mod shape;
+mod sweep;
 mod sync;
-mod verify;
 
+pub use compare::Found;
 pub use shape::Shape;
-pub use verify::Found;
 
 use crate::Config;
 use crate::activity::{ActivityLog, EXTENT_BLOCKS};
-use crate::bitmap::{Bitmap, PAGE_BLOCKS, index};
-use crate::event::{Effect, Event, Failure, Link, PeerView, Read, Refusal, Resume, View};
+use crate::bitmap::{BLOCK, Bitmap};
+use crate::blocks::BlockSet;
+use crate::event::{Effect, Event, Failure, Features, Link, PeerView, Refusal, Resume, View};
 use crate::lineage::{Disk, Hello, NEVER, Verdict, Why};
-use crate::meta::{self, Layout, MetaError, NOBODY, Piece, Super};
+use crate::meta::{self, Layout, MetaError, NOBODY, Piece, Source, Super};
 use crate::wire::Msg;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -101,15 +106,21 @@ pub struct Engine<D> {
     /// Why the disk here is not used any more.
     failure: Option<Failure>,
     /// Set while the failure of this primary's disk is not recorded everywhere yet.
-    leaving: Option<read::Leaving>,
-    /// Ranges that a peer supplied and that are being written back.
-    repairs: BTreeMap<u64, Read<D>>,
-    /// Ranges that are being compared.
-    comparisons: BTreeMap<u64, verify::Comparison>,
-    /// Blocks that could not be read for a resync.
-    unreadable: BTreeSet<u64>,
-    /// When the unreadable blocks are tried again.
-    retry_at: u64,
+    leaving: Option<failure::Leaving>,
+    /// Ranges that are being compared and repaired, by the id of their request.
+    comparisons: BTreeMap<u64, compare::Comparison>,
+    /// Blocks that no replica could supply.
+    unreadable: compare::Unreadable,
+    /// Checkpoints that are due or in progress.
+    checkpoints: checkpoint::Checkpoints,
+    /// The pass that makes added space equal on all replicas.
+    fill: Option<fill::Fill>,
+    /// Until this time, peers may take to follow a resize.
+    follow_until: Option<u64>,
+    /// Where the parts of the stored metadata are.
+    layout: Layout,
+    /// Writes of metadata that a primary without a disk has skipped. They end at once.
+    skipped: VecDeque<After>,
     /// Bitmap pages that were damaged when the volume was attached.
     damaged: usize,
     /// The speed limit of resyncs.
@@ -131,7 +142,7 @@ enum Stage {
 enum Sync {
     None,
     Starting,
-    Source { cursor: u64, flying: u32, wanted: Option<u64>, done: bool },
+    Source { sweep: sweep::Sweep, wanted: Option<u64>, done: bool },
     Target { done: bool },
 }
 
@@ -162,10 +173,22 @@ struct Peer {
     sees_primary: Option<u8>,
     /// Blocks that it may lack.
     bits: Bitmap,
-    /// Ranges that it has acknowledged but not flushed.
-    unflushed: Vec<(u64, u64)>,
-    /// Ranges that it has acknowledged and is flushing now.
-    flushing: Vec<(u64, u64)>,
+    /// Blocks that it has acknowledged but not flushed.
+    unflushed: BlockSet,
+    /// Number of writes in `unflushed`.
+    unflushed_writes: usize,
+    /// Blocks that it has acknowledged and is flushing now.
+    flushing: BlockSet,
+    /// Blocks that it got after its last confirmed checkpoint.
+    recent: checkpoint::Recent,
+    /// Id of the last round of a checkpoint that ended with it.
+    checkpointed: u64,
+    /// Size of the volume there in bytes, while it is connected.
+    size: u64,
+    /// This process has been connected to it.
+    known: bool,
+    /// It had every acknowledged write when this replica crashed, and has missed none since.
+    current: bool,
     /// Number of the last flush that it has acknowledged.
     flushed: u64,
     /// State of the resync with it.
@@ -175,8 +198,8 @@ struct Peer {
     /// Its bits mark only unacknowledged writes that it may lack, because the process of this
     /// primary died. They are sent again as ordinary writes, and the peer stays up to date.
     resends: bool,
-    /// It answers reads.
-    supplies: bool,
+    /// What it can do.
+    features: Features,
     /// The bits that were exchanged cover all extents in which the two may differ.
     compared: bool,
     /// Blocks copied since the resync began.
@@ -203,7 +226,10 @@ enum After {
     Rotated(u64),
     Committed(u64),
     Named(u32),
-    GivenUp,
+    CheckpointFlushed(checkpoint::Job),
+    CheckpointStored(checkpoint::Job),
+    PeerFlushStored { peer: u8, conn: u64, id: u64 },
+    SourceReady { peer: u8, conn: u64 },
     Trusted(u64),
     DemoteFlush,
     Demoted,
@@ -216,22 +242,22 @@ fn bit(peer: u8) -> u32 {
 }
 
 impl<D: Clone> Engine<D> {
-    /// Starts the engine from the bytes of the metadata file. `seed` starts the generator of
+    /// Starts the engine from the stored metadata. `seed` starts the generator of
     /// generation ids.
     ///
     /// # Errors
     /// When the metadata is damaged or belongs to another definition.
     pub fn attach(
         mut config: Config,
-        bytes: &[u8],
+        source: &(impl Source + ?Sized),
         resume: Option<Resume>,
         seed: u64,
         now: u64,
     ) -> Result<Self, MetaError> {
-        let mut stored = meta::read(&config, bytes)?;
+        let mut stored = meta::read(&config, source)?;
         let completion = std::mem::take(&mut stored.completion);
-        let Config { size, replicas, free, renewed, assume_clean, .. } = config;
-        let shape = Shape { size, replicas, free, renewed, assume_clean };
+        let Config { size, replicas, free, renewed, assume_clean, room, .. } = config;
+        let shape = Shape { size, replicas, free, renewed, assume_clean, room };
         (config.size, config.replicas) =
             (stored.head.size, u8::try_from(stored.bitmaps.len()).unwrap_or(replicas));
         let mut resume = resume.unwrap_or_default();
@@ -275,52 +301,69 @@ impl<D: Clone> Engine<D> {
             remote: false,
             failure: None,
             leaving: None,
-            repairs: BTreeMap::new(),
             comparisons: BTreeMap::new(),
-            unreadable: BTreeSet::new(),
-            retry_at: 0,
+            unreadable: compare::Unreadable::default(),
+            checkpoints: checkpoint::Checkpoints::default(),
+            fill: None,
+            follow_until: None,
+            layout: stored.layout,
+            skipped: VecDeque::new(),
             damaged: stored.damaged,
             pace: pace::Pace::default(),
             head: stored.head,
             config,
         };
-        engine.begin((&stored.hot, stored.doubt), resume, (shape, completion));
+        engine.disk = engine.first_disk_state(resume);
+        engine.store(completion, After::Nothing);
+        if !engine.head.clean {
+            engine.recover(&stored.hot, stored.doubt);
+        }
+        engine.begin(shape);
         Ok(engine)
     }
 
-    fn begin(
-        &mut self,
-        (hot, doubt): (&[u32], u32),
-        resume: Resume,
-        (shape, completion): (Shape, Vec<Piece>),
-    ) {
-        let old = (self.config.size, self.config.replicas, 0);
-        let reshaped = old != (shape.size, shape.replicas, shape.renewed);
-        let mut pieces = if reshaped { self.fit(shape) } else { completion };
-        let single = self.others().next().is_none();
-        let all_behind = self.others().all(|p| self.head.behind(usize::from(p)));
-        self.disk = if !self.head.consistent {
+    fn first_disk_state(&self, resume: Resume) -> Disk {
+        if !self.head.consistent {
             Disk::Inconsistent
         } else if !self.head.up_to_date {
             Disk::Outdated
-        } else if resume.up_to_date || single || all_behind {
+        } else if resume.up_to_date || self.is_only_copy() {
             Disk::UpToDate
         } else {
             Disk::Consistent
-        };
-        if !self.head.clean {
-            for p in self.others().filter(|p| doubt & bit(*p) != 0).collect::<Vec<_>>() {
-                for &extent in hot {
-                    self.mark_extent(p, extent);
+        }
+    }
+
+    /// Returns whether all other replicas are known to lack something. So none of them can have
+    /// gone on without this one.
+    fn is_only_copy(&self) -> bool {
+        let at = |p: u8| usize::from(p);
+        self.others().all(|p| self.head.behind(at(p)) || self.config.renewed >> p & 1 == 1)
+    }
+
+    /// Marks what a crash may have left different: the `hot` extents, for the replicas in `doubt`.
+    fn recover(&mut self, hot: &[u32], doubt: u32) {
+        for p in self.others() {
+            let at = usize::from(p);
+            for first in hot.iter().map(|extent| u64::from(*extent) * EXTENT_BLOCKS) {
+                let end = meta::blocks(self.head.size).min(first + EXTENT_BLOCKS);
+                if doubt & bit(p) != 0 {
+                    self.mark(p, first, end);
+                } else {
+                    // It was the primary and has marks of its own, unless it is restored.
+                    self.peers[at].recent.add(first, end);
                 }
             }
-            // The extents stay hot, because their last writes may still be in the cache of the
-            // disk.
-            self.al.noted();
-            for p in self.others().map(usize::from) {
-                self.peers[p].resends = self.primary && !self.head.behind(p) && !self.head.full[p];
-            }
+            self.peers[at].current = !self.head.behind(at);
+            self.peers[at].resends = self.primary && !self.head.behind(at);
         }
+        // The extents stay hot, because their last writes may still be in the cache of the disk.
+        self.al.noted();
+    }
+
+    fn begin(&mut self, shape: Shape) {
+        self.head.summed = true;
+        self.fit(shape);
         if self.disk == Disk::Inconsistent && self.head.current != NEVER {
             // Only the source of an interrupted resync knows which blocks were copied.
             for p in self
@@ -331,10 +374,9 @@ impl<D: Clone> Engine<D> {
                 self.mark(p, 0, u64::MAX);
             }
         }
-        pieces.extend(self.dirty_pages());
-        self.store(pieces, After::Nothing);
+        self.store_changed_bits();
         self.head.clean = false;
-        self.head.summed = true;
+        self.head.checkpoints = true;
         if self.head.disk == 0 {
             self.head.disk = self.fresh_generation();
         }
@@ -352,18 +394,23 @@ impl<D: Clone> Engine<D> {
     pub fn handle(&mut self, now: u64, event: Event<D>) {
         self.now = now;
         match event {
-            Event::PeerUp { peer, supplies } => {
+            Event::PeerUp { peer, features } => {
+                self.peer_down(peer);
                 if let Some(p) = self.peers.get_mut(usize::from(peer)) {
-                    p.supplies = supplies;
+                    p.features = features;
                 }
                 self.peer_up(peer);
             }
             Event::PeerDown { peer } => self.peer_down(peer),
             Event::PeerMsg { peer, msg } => self.message(peer, msg),
-            Event::Write { id, offset, len, data, fua } => self.write(id, (offset, len), data, fua),
+            Event::Write { id, offset, len, data, fua } => {
+                self.write(id, (offset, len), data.into(), fua);
+            }
+            Event::Trim { id, offset, len, fua } => self.trim(id, (offset, len), fua),
             Event::Read { id, offset, len } => self.read(id, (offset, len)),
             Event::Verify { id, offset, len } => self.verify(id, (offset, len)),
-            Event::Summed { op, sums } => self.summed(op, sums),
+            Event::Summed { op, blocks } => self.summed(op, blocks),
+            Event::Probed { op, hole } => self.probed(op, hole),
             Event::Flush { id } => self.app_flush(id),
             Event::DiskDone { op, ok } => self.disk_done(op, ok),
             Event::ReadDone { op, data } => self.read_done(op, data),
@@ -382,6 +429,10 @@ impl<D: Clone> Engine<D> {
             Event::Tick => {}
         }
         self.settle();
+        while let Some(after) = self.skipped.pop_front() {
+            self.continue_after(after);
+            self.settle();
+        }
     }
 
     /// Returns the next effect.
@@ -394,8 +445,9 @@ impl<D: Clone> Engine<D> {
     pub fn deadline(&self) -> Option<u64> {
         let quorum = self.quorum_lost.filter(|_| !self.quorum_failed).map(|at| at + QUORUM_FAIL_MS);
         let grace = (self.primary && self.grace_until > self.now).then_some(self.grace_until);
-        let retry = (!self.unreadable.is_empty()).then_some(self.retry_at);
-        quorum.into_iter().chain(grace).chain(retry).chain(self.pace.resume_at).min()
+        let (retry, checkpoint) = (self.unreadable.retry_at(), self.checkpoints.deadline(self.now));
+        let all = [quorum, grace, retry, checkpoint, self.follow_until, self.pace.resume_at];
+        all.into_iter().flatten().min()
     }
 
     /// Sets how many blocks per second a resync may copy from here; `None` = as many as it can.
@@ -441,7 +493,9 @@ impl<D: Clone> Engine<D> {
                 After::EvictFlush(extents, stamp) if self.is_last_copy() => {
                     self.evict_unflushed(extents, stamp);
                 }
+                After::CheckpointFlushed(_) if self.is_last_copy() => self.abort_checkpoint(),
                 After::Group
+                | After::CheckpointFlushed(_)
                 | After::EvictFlush(..)
                 | After::Cold(..)
                 | After::PeerFlush { .. }
@@ -451,10 +505,19 @@ impl<D: Clone> Engine<D> {
                     self.metadata_failed();
                     self.reply(id, Err(Refusal::Disk));
                 }
-                _ => self.metadata_failed(),
+                _ => {
+                    // A primary that goes on without its disk still has to take this step.
+                    self.after.insert(token, after);
+                    self.metadata_failed();
+                    self.after.remove(&token);
+                }
             }
             return;
         }
+        self.continue_after(after);
+    }
+
+    fn continue_after(&mut self, after: After) {
         match after {
             After::Nothing => {}
             After::Attached => self.attached_now(),
@@ -463,7 +526,17 @@ impl<D: Clone> Engine<D> {
             After::EvictBits(extents, stamp) => self.evicted(&extents, stamp),
             After::Log(extents, doubt) => self.log_written(&extents, doubt),
             After::Cold(extents, stamp) => self.cold_done(&extents, stamp),
-            After::PeerFlush { peer, conn, id } => self.send_if(peer, conn, Msg::FlushAck { id }),
+            After::PeerFlush { peer, conn, id } => self.flushed_for(peer, conn, id),
+            After::PeerFlushStored { peer, conn, id } => {
+                self.send_if(peer, conn, Msg::FlushAck { id });
+            }
+            After::CheckpointFlushed(job) => self.checkpoint_flushed(job),
+            After::CheckpointStored(job) => self.checkpoint_stored(job),
+            After::SourceReady { peer, conn } => {
+                if self.peers[usize::from(peer)].conn == conn {
+                    self.once_told(peer);
+                }
+            }
             After::Ready { peer, conn } => self.ready_stored(peer, conn),
             After::Started { peer, conn } => self.send_if(peer, conn, Msg::SyncStarted),
             After::SyncedIn { peer, conn, disk } => self.synced_in(peer, conn, disk),
@@ -471,7 +544,6 @@ impl<D: Clone> Engine<D> {
             After::Rotated(id) => self.rotation_stored(id),
             After::Committed(id) => self.rotation_committed(id),
             After::Named(peers) => self.named(peers),
-            After::GivenUp => self.given_up(),
             After::Trusted(id) => self.reply(id, Ok(())),
             After::DemoteFlush => self.demote_store(),
             After::Demoted => self.demoted(),
@@ -545,6 +617,11 @@ impl<D: Clone> Engine<D> {
             && self.peers[usize::from(peer)].disk == Some(Disk::UpToDate)
     }
 
+    /// Returns the mask of the connected peers that run a build without checkpoints.
+    fn old_builds(&self) -> u32 {
+        self.mask_of(|p| self.established(p) && !self.peers[usize::from(p)].features.checkpoints)
+    }
+
     fn mask_of(&self, test: impl Fn(u8) -> bool) -> u32 {
         self.others().filter(|p| test(*p)).fold(0, |m, p| m | bit(p))
     }
@@ -562,25 +639,27 @@ impl<D: Clone> Engine<D> {
         self.mark(peer, first, first + EXTENT_BLOCKS);
     }
 
+    /// Writes metadata. After a failure of the disk nothing is stored any more, so that the stored
+    /// state is that of a crash at this moment.
     fn store(&mut self, pieces: Vec<Piece>, after: After) {
-        let token = self.id();
-        self.after.insert(token, after);
-        self.out.push_back(Effect::MetaWrite { token, pieces });
-    }
-
-    fn layout(&self) -> Layout {
-        Layout::of(&self.config)
+        if self.disk == Disk::Diskless {
+            self.skipped.extend(self.remote.then_some(after));
+        } else if !pieces.is_empty() || !matches!(after, After::Nothing) {
+            let token = self.id();
+            self.after.insert(token, after);
+            self.out.push_back(Effect::MetaWrite { token, pieces });
+        }
     }
 
     fn store_head(&mut self, after: After) {
-        let pieces = self.head.next_write(self.layout());
+        let pieces = self.head.next_write(self.layout);
         self.store(pieces, after);
     }
 
     fn log_pieces(&mut self) -> Vec<Piece> {
         self.log_seq += 1;
         let doubt = self.al.doubt();
-        meta::encode_log(self.layout(), self.log_seq, &self.al.extents(), doubt)
+        meta::encode_log(self.layout, self.log_seq, &self.al.extents(), doubt)
     }
 
     fn disk_flush(&mut self, after: After) {
@@ -589,27 +668,32 @@ impl<D: Clone> Engine<D> {
         self.out.push_back(Effect::DiskFlush { token });
     }
 
-    fn page(&mut self, peer: usize, page: usize) -> [Piece; 2] {
-        let layout = self.layout();
-        let p = &mut self.peers[peer];
-        let extra: Vec<(u64, u64)> = p.unflushed.iter().chain(&p.flushing).copied().collect();
-        layout.bits(peer, page, p.bits.page_bytes(page, &extra))
+    /// Returns the pieces that store some pages of the bitmap for a peer. What the peer could lose
+    /// in a crash or a restore counts as marked.
+    fn pages(&mut self, peer: usize, pages: impl IntoIterator<Item = u64>) -> Vec<Piece> {
+        let Peer { bits, unflushed, flushing, recent, .. } = &mut self.peers[peer];
+        let extra = [&*unflushed, &*flushing, recent.parts()[0], recent.parts()[1]];
+        self.layout.bits(peer, pages.into_iter().map(|page| (page, bits.take_page(page, &extra))))
     }
 
-    /// Returns the bitmap pages that differ from their stored form. Ranges that a peer has
-    /// acknowledged but not flushed count as marked.
-    fn dirty_pages(&mut self) -> Vec<Piece> {
-        let mut wanted = Vec::new();
-        for (peer, p) in self.peers.iter().enumerate() {
-            let mut pages = p.bits.dirty_pages();
-            for (first, end) in p.unflushed.iter().chain(&p.flushing) {
-                pages.extend((first / PAGE_BLOCKS..=(end - 1) / PAGE_BLOCKS).map(index));
-            }
-            pages.sort_unstable();
-            pages.dedup();
-            wanted.extend(pages.into_iter().map(|page| (peer, page)));
+    /// Stores the bitmap pages that have changed.
+    fn store_changed_bits(&mut self) {
+        let mut pieces = Vec::new();
+        for peer in 0..self.peers.len() {
+            pieces.extend(self.pages(peer, self.peers[peer].bits.dirty_pages().clone()));
         }
-        wanted.into_iter().flat_map(|(peer, page)| self.page(peer, page)).collect()
+        self.store(pieces, After::Nothing);
+    }
+
+    /// Stores the bitmaps so that they are complete without the activity log.
+    fn store_all_bits(&mut self) {
+        let mut pieces = Vec::new();
+        for peer in 0..self.peers.len() {
+            let mut pages = self.peers[peer].bits.dirty_pages().clone();
+            pages.extend(self.peers[peer].unsafe_blocks().into_iter().flat_map(BlockSet::pages));
+            pieces.extend(self.pages(peer, pages));
+        }
+        self.store(pieces, After::Nothing);
     }
 
     /// Returns whether a connected peer has every acknowledged write.
@@ -673,7 +757,10 @@ impl<D: Clone> Engine<D> {
         self.log_step();
         self.flush_step();
         self.retry_unreadable();
+        self.drop_stragglers();
         self.sync_all();
+        self.fill_step();
+        self.checkpoint_step();
         self.retry_waiting();
         self.begin_together();
         let lost = self.lost();
@@ -715,7 +802,8 @@ impl<D: Clone> Engine<D> {
         }
         let mut seen =
             vec![told.3, told.4, u64::from(told.1), u64::from(self.suspended().is_some())];
-        seen.push(self.disk as u64);
+        let progress = &self.head.progress;
+        seen.extend([self.disk as u64, progress.checkpoint, progress.confirmed, self.unreadable()]);
         for p in &self.peers {
             seen.extend([
                 p.stage as u64,
@@ -782,11 +870,11 @@ impl<D: Clone> Engine<D> {
     #[must_use]
     pub fn doubts(&self, peer: u8, block: u64) -> bool {
         let Some(p) = self.peers.get(usize::from(peer)) else { return true };
-        let unflushed = p.unflushed.iter().chain(&p.flushing);
         p.bits.get(block)
             || self.head.full[usize::from(peer)]
             || self.al.is_hot(block / EXTENT_BLOCKS)
-            || unflushed.clone().any(|(first, end)| (*first..*end).contains(&block))
+            || block >= self.head.progress.filled / BLOCK
+            || p.unsafe_blocks().iter().any(|blocks| blocks.contains(block))
     }
 
     /// Returns the identity of the data disk. Each disk that this replica starts on gets a new one.
@@ -804,7 +892,36 @@ impl<D: Clone> Engine<D> {
     /// Returns the number of blocks that the disk here cannot read and no peer could supply.
     #[must_use]
     pub fn unreadable(&self) -> u64 {
-        crate::bitmap::number(self.unreadable.len())
+        self.unreadable.count()
+    }
+
+    /// Returns the numbers of these blocks, ascending.
+    pub fn lost_blocks(&self) -> impl Iterator<Item = u64> {
+        self.unreadable.blocks()
+    }
+
+    /// Returns the last checkpoint that this replica has stored.
+    #[must_use]
+    pub fn checkpoint(&self) -> u64 {
+        self.head.progress.checkpoint
+    }
+
+    /// Returns the last checkpoint that all replicas in sync are known to have stored.
+    #[must_use]
+    pub fn confirmed_checkpoint(&self) -> u64 {
+        self.head.progress.confirmed
+    }
+
+    /// Returns how many bytes that a resize has added are not equal on all replicas yet.
+    #[must_use]
+    pub fn unfilled(&self) -> u64 {
+        self.config.size - self.head.progress.filled
+    }
+
+    /// Returns whether the disk of a connected peer gains something from a discard.
+    #[must_use]
+    pub fn peer_discards(&self) -> bool {
+        self.others().any(|p| self.established(p) && self.peers[usize::from(p)].features.discards)
     }
 
     /// Returns the number of bitmap pages that were missing or damaged when the volume was
@@ -882,6 +999,11 @@ impl<D: Clone> Engine<D> {
 }
 
 impl Peer {
+    /// Returns the blocks that it has, but could lose in a crash or a restore.
+    fn unsafe_blocks(&self) -> [&BlockSet; 4] {
+        [&self.unflushed, &self.flushing, self.recent.parts()[0], self.recent.parts()[1]]
+    }
+
     fn new(bits: Bitmap) -> Self {
         Self {
             conn: 0,
@@ -896,13 +1018,19 @@ impl Peer {
             disk: None,
             sees_primary: None,
             bits,
-            unflushed: Vec::new(),
-            flushing: Vec::new(),
+            unflushed: BlockSet::default(),
+            unflushed_writes: 0,
+            flushing: BlockSet::default(),
+            recent: checkpoint::Recent::default(),
+            checkpointed: 0,
+            size: 0,
+            known: false,
+            current: false,
             flushed: 0,
             sync: Sync::None,
             untold: false,
             resends: false,
-            supplies: false,
+            features: Features::default(),
             compared: false,
             resynced: 0,
             why: None,

@@ -2,7 +2,7 @@
 
 use crate::engine::{Found, Shape};
 use crate::lineage::Disk;
-use crate::meta::Piece;
+use crate::meta::{Layout, Piece};
 use crate::wire::Msg;
 
 /// An input of the state machine. `D` is the payload of a write.
@@ -12,8 +12,8 @@ pub enum Event<D> {
     PeerUp {
         /// Index of the peer.
         peer: u8,
-        /// The peer answers [`Msg::ReadAsk`].
-        supplies: bool,
+        /// What the peer can do.
+        features: Features,
     },
     /// The connection to a peer is closed.
     PeerDown {
@@ -40,6 +40,18 @@ pub enum Event<D> {
         /// The write must be durable before it completes (force unit access).
         fua: bool,
     },
+    /// The application no longer needs a range. Like zeroes, it goes through the activity log: keep
+    /// each piece at 64 MiB or less, and only a few pieces in flight.
+    Trim {
+        /// For [`Effect::Complete`].
+        id: u64,
+        /// Byte offset.
+        offset: u64,
+        /// Length in bytes.
+        len: u64,
+        /// It must be durable before it completes.
+        fua: bool,
+    },
     /// The application reads a range that it cannot read directly from the local disk.
     Read {
         /// For [`Effect::Complete`] or [`Effect::CompleteRead`].
@@ -62,15 +74,22 @@ pub enum Event<D> {
     Summed {
         /// The `op` of the effect.
         op: u64,
-        /// A checksum for each block; 0 = damaged or not readable.
-        sums: Vec<u32>,
+        /// The state of each block.
+        blocks: Vec<Checked>,
+    },
+    /// [`Effect::DiskProbe`] ended.
+    Probed {
+        /// The `op` of the effect.
+        op: u64,
+        /// This many bytes at the start of the range are a hole. 0 = data, or not known.
+        hole: u64,
     },
     /// The application requests a flush.
     Flush {
         /// For [`Effect::Complete`].
         id: u64,
     },
-    /// [`Effect::DiskWrite`] or [`Effect::DiskZero`] ended.
+    /// An effect that changes blocks of the disk or their checksums ended.
     DiskDone {
         /// The `op` of the effect.
         op: u64,
@@ -84,7 +103,7 @@ pub enum Event<D> {
         /// What was read; `Err` = failed.
         data: Result<Read<D>, ()>,
     },
-    /// [`Effect::DiskFlush`] or [`Effect::MetaWrite`] ended.
+    /// [`Effect::DiskFlush`], [`Effect::MetaWrite`] or [`Effect::MetaMove`] ended.
     Stored {
         /// The `token` of the effect.
         token: u64,
@@ -135,12 +154,83 @@ pub enum Event<D> {
     /// The cluster log has recorded that this replica has lost its disk. Its primary may continue
     /// with the disks of its peers.
     Recorded,
-    /// The data disk does not answer.
+    /// The data disk, or the disk with the metadata, does not answer.
     DiskHangs,
     /// The definition of the volume has changed.
     Reshape(Shape),
     /// The time that [`Engine::deadline`](crate::Engine::deadline) returned has come.
     Tick,
+}
+
+/// What a replica can do. The greeting of a connection carries it.
+#[expect(clippy::struct_excessive_bools, reason = "independent bits of the greeting")]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Features {
+    /// It answers [`Msg::ReadAsk`] and [`Msg::SumAsk`].
+    pub supplies: bool,
+    /// It stores checkpoints, and knows all messages that came with them.
+    pub checkpoints: bool,
+    /// Its disk makes a large range zero without writing it.
+    pub zeroes_cheaply: bool,
+    /// Its disk gains something from a discard.
+    pub discards: bool,
+}
+
+impl Features {
+    /// This build, on a disk that can do everything.
+    pub const ALL: Self =
+        Self { supplies: true, checkpoints: true, zeroes_cheaply: true, discards: true };
+
+    /// Returns the number for the greeting.
+    #[must_use]
+    pub fn bits(self) -> u32 {
+        u32::from(self.supplies)
+            | u32::from(self.checkpoints) << 1
+            | u32::from(self.zeroes_cheaply) << 2
+            | u32::from(self.discards) << 3
+    }
+
+    /// Reads the number of a greeting. Unknown bits are ignored.
+    #[must_use]
+    pub fn from_bits(bits: u32) -> Self {
+        let has = |bit: u32| bits >> bit & 1 == 1;
+        Self { supplies: has(0), checkpoints: has(1), zeroes_cheaply: has(2), discards: has(3) }
+    }
+}
+
+/// A block of a disk, compared with its stored checksum. No checksum is 0.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Checked {
+    /// It has this checksum, as a certain checksum or a hint says.
+    Good(u32),
+    /// It has this checksum, and none is stored.
+    Unknown(u32),
+    /// It differs from a hint. Either it was written after the hint was stored, or it is damaged.
+    Suspect {
+        /// Checksum of what the block holds.
+        is: u32,
+        /// The hint.
+        hint: u32,
+    },
+    /// It differs from a certain checksum, cannot be read, or holds the mark of a lost block.
+    Damaged {
+        /// Checksum of what the block holds; `None` = it cannot be read, or holds the mark.
+        is: Option<u32>,
+        /// Its certain checksum. Never a hint, and never the checksum of the mark: the engine takes
+        /// the block from any replica that matches this, even from one that has old data.
+        expected: Option<u32>,
+    },
+}
+
+impl Checked {
+    /// Returns the checksum of what the block holds, if it holds data.
+    #[must_use]
+    pub fn sum(self) -> Option<u32> {
+        match self {
+            Self::Good(is) | Self::Unknown(is) | Self::Suspect { is, .. } => Some(is),
+            Self::Damaged { is, .. } => is,
+        }
+    }
 }
 
 /// What a resync read found.
@@ -185,7 +275,43 @@ pub enum Effect<D> {
         /// Length in bytes.
         len: u64,
     },
-    /// Read for a resync.
+    /// Give a range of the local disk back. It reads as zeroes afterwards. After a crash it may
+    /// hold its old data again.
+    DiskDiscard {
+        /// For [`Event::DiskDone`].
+        op: u64,
+        /// Byte offset.
+        offset: u64,
+        /// Length in bytes.
+        len: u64,
+    },
+    /// Overwrite one block with a mark, so that it is [`Checked::Damaged`] until it is written
+    /// again. No replica can supply its data, and what it holds here is out of date.
+    DiskLose {
+        /// For [`Event::DiskDone`].
+        op: u64,
+        /// Byte offset.
+        offset: u64,
+    },
+    /// Read whole blocks, and record the checksum of each that matches `sums` as certain.
+    DiskCertify {
+        /// For [`Event::DiskDone`].
+        op: u64,
+        /// Byte offset.
+        offset: u64,
+        /// The right checksum of each block; 0 = leave this block as it is.
+        sums: Vec<u32>,
+    },
+    /// Find out how much of the start of a range is a hole.
+    DiskProbe {
+        /// For [`Event::Probed`].
+        op: u64,
+        /// Byte offset.
+        offset: u64,
+        /// Length in bytes.
+        len: u64,
+    },
+    /// Read a range. The read fails if a block is [`Checked::Damaged`].
     DiskRead {
         /// For [`Event::ReadDone`].
         op: u64,
@@ -193,8 +319,10 @@ pub enum Effect<D> {
         offset: u64,
         /// Length in bytes.
         len: u64,
+        /// It also fails if a block is [`Checked::Suspect`].
+        strict: bool,
     },
-    /// Read a range and compute the checksum of each block.
+    /// Read whole blocks and compare each with its stored checksum. This changes no checksum.
     DiskSum {
         /// For [`Event::Summed`].
         op: u64,
@@ -220,6 +348,16 @@ pub enum Effect<D> {
         /// For [`Event::Stored`].
         token: u64,
         /// What to write.
+        pieces: Vec<Piece>,
+    },
+    /// Replace all metadata in one step: after a crash, either the old or the new one is there.
+    /// This keeps its order with `MetaWrite`, and later writes go to the new metadata.
+    MetaMove {
+        /// For [`Event::Stored`].
+        token: u64,
+        /// The new layout.
+        layout: Layout,
+        /// Its content. What lies between the pieces does not matter.
         pieces: Vec<Piece>,
     },
     /// A request of the application ended.

@@ -1,6 +1,7 @@
 //! Generations of data, and the function that decides which of two replicas is resynced from the
 //! other.
 
+use crate::progress::Progress;
 use serde::{Deserialize, Serialize};
 
 /// Generation of a replica that never held data.
@@ -56,9 +57,47 @@ pub struct Hello {
     /// The generation before `current`, until all replicas that take part are known to have stored
     /// `current`. 0 = they have.
     pub base: u64,
+    /// What it knows about checkpoints. `None` = one of the two is a build without them.
+    pub trail: Option<Trail>,
+}
+
+/// The part of a [`Hello`] that shows whether a replica has gone back in time.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Trail {
+    /// The checkpoints of the sender.
+    pub progress: Progress,
+    /// Identity of the unfinished full copy between the two, 0 = none.
+    pub copy: u64,
+    /// The sender's half of the identity of a new full copy.
+    pub offer: u64,
+    /// The sender's present process has been connected to the receiver. So the sender was not
+    /// restored from a snapshot since then.
+    pub unbroken: bool,
 }
 
 impl Hello {
+    fn progress(&self) -> Option<&Progress> {
+        self.trail.as_ref().map(|trail| &trail.progress)
+    }
+
+    /// Returns whether this replica lacks acknowledged writes of the generation that `other` is in,
+    /// although it is or was in that generation too. Only a restored snapshot leads to this.
+    #[must_use]
+    pub fn lacks_writes_of(&self, other: &Self) -> bool {
+        let (Some(mine), Some(theirs)) = (self.progress(), other.progress()) else { return false };
+        let same = self.current == other.current;
+        let reached = if same { Some(mine.checkpoint) } else { mine.end_of(other.current) };
+        other.current != NEVER && reached.is_some_and(|reached| reached < theirs.confirmed)
+    }
+
+    /// Returns whether this replica is older than `other` has seen it. The bitmaps of the two then
+    /// do not tell where they differ.
+    #[must_use]
+    pub fn went_back(&self, other: &Self) -> bool {
+        let (Some(mine), Some(theirs)) = (self.progress(), other.progress()) else { return false };
+        mine.checkpoint < theirs.floor(self.index) || self.lacks_writes_of(other)
+    }
+
     /// Returns whether it is unknown if the current generation took effect. The state of the peer
     /// decides it, and then the two connect again.
     #[must_use]
@@ -122,6 +161,13 @@ pub enum Why {
     /// A running primary has older data than its peer.
     #[error("split brain: the primary has older data than its peer")]
     StalePrimary,
+    /// One side was restored from a snapshot and then used. The other has acknowledged writes that
+    /// the snapshot lacks.
+    #[error(
+        "split brain: one side was restored from a snapshot and used, and the other has \
+         acknowledged writes that it lacks"
+    )]
+    Restored,
     /// The generations have nothing in common.
     #[error("unrelated data: the generations have nothing in common")]
     Unrelated,
@@ -218,6 +264,20 @@ pub fn compare(me: &Hello, peer: &Hello) -> Verdict {
 }
 
 fn lineage(me: &Hello, peer: &Hello) -> Verdict {
+    let verdict = by_generations(me, peer);
+    let (source, target) = match verdict {
+        Verdict::Differ(Direction::Source, _) => (me, peer),
+        Verdict::Differ(Direction::Target, _) => (peer, me),
+        Verdict::Equal(_) | Verdict::Wait | Verdict::Refuse(_) => return verdict,
+    };
+    if source.lacks_writes_of(target) && !target.discard {
+        Verdict::Refuse(Why::Restored)
+    } else {
+        verdict
+    }
+}
+
+fn by_generations(me: &Hello, peer: &Hello) -> Verdict {
     let (mine, theirs) = (me.tracked(peer.index), peer.tracked(me.index));
     if me.current == NEVER && peer.current == NEVER {
         return Verdict::Wait;
@@ -266,20 +326,23 @@ fn lineage(me: &Hello, peer: &Hello) -> Verdict {
 }
 
 /// Returns the direction for equal generations. The source is the replica that wins the first of
-/// these comparisons: primary, changes not discarded, consistent, up to date, crashed as primary,
-/// better disk state, smaller index.
+/// these comparisons: lacks no acknowledged write (unless the operator has discarded it), primary,
+/// changes not discarded, consistent, up to date, later checkpoint, crashed as primary, better disk
+/// state, smaller index.
 fn equal_direction(me: &Hello, peer: &Hello) -> Direction {
-    let key = |h: &Hello| {
+    let key = |h: &Hello, other: &Hello| {
         (
+            other.discard || !h.lacks_writes_of(other),
             h.primary,
             !h.discard,
             h.disk > Disk::Inconsistent,
             h.disk == Disk::UpToDate,
+            h.progress().map(|progress| progress.checkpoint),
             h.crashed,
             h.disk,
         )
     };
-    match key(me).cmp(&key(peer)) {
+    match key(me, peer).cmp(&key(peer, me)) {
         std::cmp::Ordering::Greater => Direction::Source,
         std::cmp::Ordering::Less => Direction::Target,
         std::cmp::Ordering::Equal if me.index < peer.index => Direction::Source,
@@ -308,6 +371,7 @@ mod tests {
             target_of: None,
             goal: 0,
             base: 0,
+            trail: None,
         }
     }
 
@@ -478,6 +542,25 @@ mod tests {
         }
     }
 
+    fn at(hello: Hello, checkpoint: u64, ends: &[(u64, u64)]) -> Hello {
+        let progress =
+            Progress { checkpoint, confirmed: checkpoint, ends: ends.to_vec(), ..Progress::new(1) };
+        Hello { trail: Some(Trail { progress, copy: 0, offer: 0, unbroken: false }), ..hello }
+    }
+
+    #[test]
+    fn a_replica_that_went_back_is_never_the_source() {
+        let whole = at(hello(1, 9), 8, &[]);
+        let restored = at(Hello { crashed: true, ..hello(0, 9) }, 5, &[]);
+        assert_eq!(compare(&restored, &whole), Verdict::Equal(Target));
+        let used = Hello { bitmap: vec![0, 9], history: vec![9], ..hello(0, 10) };
+        let (early, in_time) = (at(used.clone(), 20, &[(9, 5)]), at(used, 20, &[(9, 8)]));
+        assert_eq!(compare(&early, &whole), Verdict::Refuse(Why::Restored));
+        assert_eq!(compare(&in_time, &whole), Verdict::Differ(Source, Bitmap));
+        let discarded = Hello { discard: true, ..whole };
+        assert_eq!(compare(&early, &discarded), Verdict::Differ(Source, Full));
+    }
+
     fn any_hello(index: u8) -> impl Strategy<Value = Hello> {
         let disk = prop_oneof![
             Just(Disk::Inconsistent),
@@ -491,10 +574,17 @@ mod tests {
             proptest::collection::vec(1u64..5, 0..3),
             disk,
             any::<[bool; 3]>(),
-            0u64..5,
+            (0u64..5, 0u64..3, proptest::collection::vec((1u64..5, 0u64..3), 0..3)),
         )
             .prop_map(
-                move |(current, bitmap, history, disk, [primary, crashed, discard], base)| Hello {
+                move |(
+                    current,
+                    bitmap,
+                    history,
+                    disk,
+                    [primary, crashed, discard],
+                    (base, checkpoint, ends),
+                )| Hello {
                     base,
                     bitmap,
                     history,
@@ -502,7 +592,7 @@ mod tests {
                     primary,
                     crashed,
                     discard,
-                    ..hello(index, current)
+                    ..at(hello(index, current), checkpoint, &ends)
                 },
             )
     }

@@ -15,6 +15,9 @@
 //! again, because the second copy still holds the newest one. A bitmap page that does not match its
 //! checksum counts as full: its blocks are copied again.
 //!
+//! The checksums also summarise the bitmaps. A page whose checksum is that of an empty or a full
+//! page is neither written nor read, so the time to attach hardly depends on the size.
+//!
 //! Numbers are little endian. Superblock:
 //!
 //! | offset | what |
@@ -38,9 +41,15 @@
 //! | 392 | generation of which an inconsistent replica has parts u64, 0 = none |
 //! | 400 | mask of the peers that the in-sync record has left behind u8 |
 //! | 408 | identity of the data disk u64, 0 = not given yet |
+//! | 416 | last checkpoint u64 |
+//! | 424 | last confirmed checkpoint u64 |
+//! | 432 | start of the space that was added and is not equal yet u64, 0 = none |
+//! | 448 | last confirmed checkpoint in which each replica took part u64 × 8 |
+//! | 512 | identity of the unfinished full copy with each replica u64 × 8 |
+//! | 576 | earlier generations, each with its last checkpoint (u64, u64) × 40 |
 //!
 //! Flags: 1 consistent, 2 was up to date, 4 primary, 8 clean, 16 the pages have checksums, 32 the
-//! disk failed.
+//! disk failed, 64 the fields from offset 416 on are in use.
 //!
 //! Activity log:
 //!
@@ -58,7 +67,11 @@
 
 use crate::activity::MOST_HOT;
 use crate::bitmap::{BLOCK, Bitmap, PAGE, PAGE_BLOCKS, index, number};
+use crate::blocks::PageImage;
 use crate::lineage::HISTORY;
+use crate::progress::{MOST_ENDS, Progress};
+use std::borrow::Cow;
+use std::sync::LazyLock;
 
 /// Maximum number of replicas of a volume.
 pub const MOST_REPLICAS: usize = 8;
@@ -72,6 +85,21 @@ pub const NOBODY: u8 = 255;
 
 /// Bytes to write at an offset of the metadata file.
 pub type Piece = (u64, Vec<u8>);
+
+/// Stored metadata that can be read in parts.
+pub trait Source {
+    /// Returns `len` bytes at an offset, or fewer if the metadata ends there. What is missing counts
+    /// as damaged. So a source whose read has failed must report that to its own caller, who must
+    /// not use the result.
+    fn part(&self, at: u64, len: usize) -> Cow<'_, [u8]>;
+}
+
+impl<T: AsRef<[u8]> + ?Sized> Source for T {
+    fn part(&self, at: u64, len: usize) -> Cow<'_, [u8]> {
+        let rest = self.as_ref().get(index(at)..).unwrap_or_default();
+        Cow::Borrowed(&rest[..len.min(rest.len())])
+    }
+}
 
 /// Why metadata cannot be used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -132,10 +160,17 @@ pub struct Super {
     pub left: u8,
     /// The bitmap pages in the file have checksums.
     pub summed: bool,
-    /// The data disk failed, and its data must not be used.
+    /// The data disk failed, and its data must not be used. Only earlier builds store this.
     pub lost: bool,
     /// Identity of the data disk. Each disk that this replica starts on gets a new one.
     pub disk: u64,
+    /// A build that knows checkpoints has written the superblock.
+    pub checkpoints: bool,
+    /// How far the data has come.
+    pub progress: Progress,
+    /// For every replica: the identity of the unfinished full copy between it and this one, 0 =
+    /// none. If both have the same, their bitmaps tell what is left to copy.
+    pub copies: [u64; MOST_REPLICAS],
 }
 
 impl Super {
@@ -146,6 +181,14 @@ impl Super {
             self.history.insert(0, generation);
             self.history.truncate(HISTORY);
         }
+    }
+
+    /// Starts the next generation, and remembers where the present one has ended.
+    pub fn begin_generation(&mut self, generation: u64) {
+        let old = std::mem::replace(&mut self.current, generation);
+        self.remember(old);
+        let known = |g: u64| self.history.contains(&g) || self.bitmap.contains(&g);
+        self.progress.end_generation(old, known);
     }
 
     /// Returns whether the replica is known to lack something.
@@ -176,7 +219,8 @@ impl Super {
             | u32::from(self.primary) << 2
             | u32::from(self.clean) << 3
             | u32::from(self.summed) << 4
-            | u32::from(self.lost) << 5;
+            | u32::from(self.lost) << 5
+            | u32::from(self.checkpoints) << 6;
         put32(&mut bytes, 12, VERSION);
         for (at, value) in
             [(16, self.seq), (24, self.size), (32, self.day0), (40, self.current), (48, self.epoch)]
@@ -200,6 +244,13 @@ impl Super {
         put64(&mut bytes, 392, self.goal);
         bytes[400] = self.left;
         put64(&mut bytes, 408, self.disk);
+        let Progress { checkpoint, confirmed, filled, floors, ends } = &self.progress;
+        let unfilled = if *filled < self.size { *filled } else { 0 };
+        let ends = ends.iter().take(MOST_ENDS).flat_map(|(generation, end)| [*generation, *end]);
+        let numbers = [*checkpoint, *confirmed, unfilled, 0].into_iter();
+        for (i, value) in numbers.chain(*floors).chain(self.copies).chain(ends).enumerate() {
+            put64(&mut bytes, 416 + 8 * i, value);
+        }
         seal(&mut bytes);
         bytes
     }
@@ -217,6 +268,14 @@ impl Super {
             return Err(MetaError::NoSuperblock);
         }
         let flags = get32(bytes, 56);
+        let end = |i: usize| (get64(bytes, 576 + 16 * i), get64(bytes, 584 + 16 * i));
+        let progress = Progress {
+            checkpoint: get64(bytes, 416),
+            confirmed: get64(bytes, 424),
+            filled: get64(bytes, if get64(bytes, 432) == 0 { 24 } else { 432 }),
+            floors: std::array::from_fn(|i| get64(bytes, 448 + 8 * i)),
+            ends: (0..MOST_ENDS).map(end).filter(|(generation, _)| *generation != 0).collect(),
+        };
         Ok(Self {
             seq: get64(bytes, 16),
             size: get64(bytes, 24),
@@ -238,6 +297,9 @@ impl Super {
             summed: flags & 16 != 0,
             lost: flags & 32 != 0,
             disk: get64(bytes, 408),
+            checkpoints: flags & 64 != 0,
+            progress,
+            copies: std::array::from_fn(|i| get64(bytes, 512 + 8 * i)),
         })
     }
 }
@@ -341,17 +403,25 @@ impl Layout {
         Self { pages: pages(size), replicas: number(replicas) }
     }
 
+    /// Returns the layout that stays the same while a volume grows to `room` bytes and gets more
+    /// replicas.
+    #[must_use]
+    pub fn fixed(room: u64) -> Self {
+        Self::new(room, MOST_REPLICAS)
+    }
+
     /// Returns the layout for the volume of a replica.
     #[must_use]
     pub fn of(config: &crate::Config) -> Self {
-        Self::new(config.size, usize::from(config.replicas))
+        let fitted = || Self::new(config.size, usize::from(config.replicas));
+        config.room.map_or_else(fitted, Self::fixed)
     }
 
-    fn nth(self, replica: usize, page: usize) -> u64 {
-        number(replica) * self.pages + number(page)
+    fn nth(self, replica: usize, page: u64) -> u64 {
+        number(replica) * self.pages + page
     }
 
-    fn page(self, replica: usize, page: usize) -> u64 {
+    fn page(self, replica: usize, page: u64) -> u64 {
         BITMAPS + self.nth(replica, page) * number(PAGE)
     }
 
@@ -374,14 +444,45 @@ impl Layout {
         vec![(at, bytes.clone()), (self.copies() + at, bytes)]
     }
 
-    /// Returns the pieces that store one page of a bitmap and its checksum.
+    /// Returns the pieces that store pages of the bitmap of a replica, and their checksums. The
+    /// checksums of pages that follow each other are one piece.
     #[must_use]
-    pub fn bits(self, replica: usize, page: usize, bytes: Vec<u8>) -> [Piece; 2] {
-        let sum = page_sum(&bytes).to_le_bytes().to_vec();
-        let at = self.sums() + 4 * self.nth(replica, page);
-        [(self.page(replica, page), bytes), (at, sum)]
+    pub fn bits(
+        self,
+        replica: usize,
+        pages: impl IntoIterator<Item = (u64, PageImage)>,
+    ) -> Vec<Piece> {
+        let (mut pieces, mut sums) = (Vec::new(), Vec::<Piece>::new());
+        for (page, image) in pages.into_iter().filter(|(page, _)| *page < self.pages) {
+            let sum = match image {
+                PageImage::Empty => *EMPTY_SUM,
+                PageImage::Full => *FULL_SUM,
+                PageImage::Bits(bytes) => {
+                    // By chance it may have the checksum of an empty page. More marks do no harm.
+                    let sum = Some(page_sum(&bytes)).filter(|sum| *sum != *EMPTY_SUM);
+                    pieces.push((self.page(replica, page), bytes));
+                    sum.unwrap_or(*FULL_SUM)
+                }
+            };
+            let at = self.sums() + 4 * self.nth(replica, page);
+            match sums.last_mut().filter(|(from, bytes)| from + number(bytes.len()) == at) {
+                Some((_, bytes)) => bytes.extend(sum.to_le_bytes()),
+                None => sums.push((at, sum.to_le_bytes().to_vec())),
+            }
+        }
+        pieces.extend(sums);
+        pieces
+    }
+
+    /// Returns the piece that makes all bitmaps empty.
+    #[must_use]
+    pub fn no_bits(self) -> Piece {
+        (self.sums(), EMPTY_SUM.to_le_bytes().repeat(index(self.pages * self.replicas)))
     }
 }
+
+static EMPTY_SUM: LazyLock<u32> = LazyLock::new(|| page_sum(&[0; PAGE]));
+static FULL_SUM: LazyLock<u32> = LazyLock::new(|| page_sum(&[0xff; PAGE]));
 
 /// Returns the checksum of a bitmap page. It is never zero, because zero stands for a missing
 /// checksum.
@@ -394,6 +495,8 @@ fn page_sum(bytes: &[u8]) -> u32 {
 pub struct Stored {
     /// Superblock.
     pub head: Super,
+    /// Where its parts are.
+    pub layout: Layout,
     /// Sequence number of the activity log.
     pub log_seq: u64,
     /// Hot extents.
@@ -409,8 +512,8 @@ pub struct Stored {
     pub completion: Vec<Piece>,
 }
 
-/// Returns what to write into an empty metadata file (of [`Layout::length`], zero filled). `disk`
-/// is the identity of the data disk.
+/// Returns what to write to make new metadata of [`Layout::length`] bytes. What lies between the
+/// pieces does not matter. `disk` is the identity of the data disk.
 ///
 /// New metadata never claims to hold data. Which replica holds the first data of a volume is
 /// decided once: by the replicas when all of them are connected, or by the control plane
@@ -440,42 +543,43 @@ pub fn format(config: &crate::Config, disk: u64) -> Vec<Piece> {
         summed: true,
         lost: false,
         disk,
+        checkpoints: true,
+        progress: Progress::new(config.size),
+        copies: [0; MOST_REPLICAS],
     };
     let mut pieces = head.next_write(layout);
     pieces.extend(head.next_write(layout));
     pieces.extend(encode_log(layout, 0, &[], 0));
     pieces.extend(encode_log(layout, 1, &[], 0));
-    let sum = page_sum(&[0; PAGE]).to_le_bytes();
-    pieces.push((layout.sums(), sum.repeat(index(layout.pages * layout.replicas))));
+    pieces.push(layout.no_bits());
     pieces
 }
 
-/// Reads the metadata file.
+/// Reads the metadata. Of the bitmaps it reads only the pages that are neither empty nor full.
 ///
 /// # Errors
 /// When no superblock is valid or it belongs to another definition.
-pub fn read(config: &crate::Config, bytes: &[u8]) -> Result<Stored, MetaError> {
-    let part = |at: u64, len: usize| {
-        let at = index(at);
-        at.checked_add(len).and_then(|end| bytes.get(at..end)).unwrap_or(&[])
+pub fn read(config: &crate::Config, source: &(impl Source + ?Sized)) -> Result<Stored, MetaError> {
+    let layout_of = |head: &Super| {
+        config.room.map_or_else(|| Layout::new(head.size, head.bitmap.len()), Layout::fixed)
     };
-    // The volume may have grown, or got more replicas, between the writes of the two superblocks.
-    // The position of the second copies depends on that, so each superblock adds a place to look
-    // for them.
-    let first = [0, number(SLOT)].map(|at| Super::decode(part(at, SLOT)));
-    let shapes = first.iter().flatten().map(|head| (head.size, head.bitmap.len()));
+    // The position of the second copies depends on the size and the number of replicas. Earlier
+    // builds changed these in place, so the two superblocks may disagree about them.
+    let first = [0, number(SLOT)].map(|at| Super::decode(&source.part(at, SLOT)));
     let mut layouts = vec![Layout::of(config)];
-    layouts.extend(shapes.map(|(size, replicas)| Layout::new(size, replicas)));
-    let copies = |slot: u64| {
-        let places = layouts.iter().map(move |layout| layout.copies() + slot * number(SLOT));
-        std::iter::once(slot * number(SLOT)).chain(places).map(|at| part(at, SLOT))
-    };
+    layouts.extend(first.iter().flatten().map(layout_of));
+    layouts.dedup();
+    let slots = [0, 1, 2, 3].map(|slot| {
+        let places = std::iter::once(0).chain(layouts.iter().map(|layout| layout.copies()));
+        let copies = places.map(|at| source.part(at + slot * number(SLOT), SLOT));
+        copies.filter(|bytes| bytes.len() == SLOT).collect::<Vec<_>>()
+    });
     // A missing slot may have been the newest one.
-    if !(0..4).all(|slot| copies(slot).any(|bytes| bytes.iter().any(|byte| *byte != 0))) {
+    if !slots.iter().all(|copies| copies.iter().any(|bytes| bytes.iter().any(|byte| *byte != 0))) {
         return Err(MetaError::NoSuperblock);
     }
     let mut newest: Result<Super, MetaError> = Err(MetaError::NoSuperblock);
-    for found in (0..2).flat_map(copies).map(Super::decode) {
+    for found in slots[..2].iter().flatten().map(|bytes| Super::decode(bytes)) {
         newest = match (newest, found) {
             (Ok(a), Ok(b)) => Ok(if a.seq >= b.seq { a } else { b }),
             (Ok(one), Err(_)) | (Err(_), Ok(one)) => Ok(one),
@@ -483,51 +587,55 @@ pub fn read(config: &crate::Config, bytes: &[u8]) -> Result<Stored, MetaError> {
         };
     }
     let head = newest?;
-    let (size, replicas) = (head.size, head.bitmap.len());
-    let layout = Layout::new(size, replicas);
-    let differs = if size > config.size {
-        Some("size")
+    let replicas = head.bitmap.len();
+    if head.size > config.size {
+        return Err(MetaError::Contradicts("size"));
     } else if head.day0 != config.day0 {
-        Some("day-0 generation")
+        return Err(MetaError::Contradicts("day-0 generation"));
     } else if head.index != config.index || replicas > usize::from(config.replicas) {
-        Some("order or number of replicas")
-    } else {
-        None
-    };
-    if let Some(what) = differs {
-        return Err(MetaError::Contradicts(what));
+        return Err(MetaError::Contradicts("order or number of replicas"));
     }
-    let logs = (2..4).flat_map(copies).filter_map(decode_log);
+    let logs = slots[2..].iter().flatten().filter_map(|bytes| decode_log(bytes));
     let (log_seq, hot, doubt) = logs.max_by_key(|log| log.0).ok_or(MetaError::NoSuperblock)?;
     let extents = head.size.div_ceil(crate::activity::EXTENT);
     let hot = hot.into_iter().filter(|e| u64::from(*e) < extents).collect();
-    let mut stored =
-        Stored { head, log_seq, hot, doubt, bitmaps: vec![], damaged: 0, completion: vec![] };
-    let mut sums = Vec::new();
-    for replica in 0..replicas {
-        let (mut map, mut full) = (Vec::new(), Vec::new());
-        for page in 0..index(layout.pages) {
-            let stands = part(layout.page(replica, page), PAGE);
-            let sum = part(layout.sums() + 4 * layout.nth(replica, page), 4);
-            let is = page_sum(stands).to_le_bytes();
-            sums.extend(is);
-            if stands.is_empty() || (stored.head.summed && sum != is) {
-                full.push(number(page) * PAGE_BLOCKS);
-            }
-            map.extend_from_slice(stands);
-            map.resize((page + 1) * PAGE, 0);
-        }
-        let mut bitmap = Bitmap::from_bytes(blocks(size), &map);
-        stored.damaged += full.len();
-        for first in full {
-            bitmap.set(first, first + PAGE_BLOCKS);
-        }
-        stored.bitmaps.push(bitmap);
-    }
-    if !stored.head.summed {
-        stored.completion = vec![(layout.sums(), sums)];
-    }
+    let (layout, bitmaps, completion) = (layout_of(&head), Vec::new(), Vec::new());
+    let mut stored = Stored { head, layout, log_seq, hot, doubt, bitmaps, damaged: 0, completion };
+    (0..replicas).for_each(|replica| stored.read_bitmap(replica, source));
     Ok(stored)
+}
+
+impl Stored {
+    fn read_bitmap(&mut self, replica: usize, source: &(impl Source + ?Sized)) {
+        let (layout, count) = (self.layout, pages(self.head.size));
+        let table = layout.sums() + 4 * layout.nth(replica, 0);
+        let sums = source.part(table, 4 * index(count));
+        let mut bitmap = Bitmap::new(blocks(self.head.size));
+        let mut found = Vec::new();
+        for page in 0..count {
+            let sum = sums.as_chunks().0.get(index(page)).map(|raw| u32::from_le_bytes(*raw));
+            if self.head.summed && sum == Some(*EMPTY_SUM) {
+                continue;
+            }
+            if self.head.summed && sum == Some(*FULL_SUM) {
+                bitmap.load(page, &PageImage::Full);
+                continue;
+            }
+            let bytes = source.part(layout.page(replica, page), PAGE);
+            let is = page_sum(&bytes);
+            found.extend(is.to_le_bytes());
+            if bytes.len() == PAGE && (!self.head.summed || sum == Some(is)) {
+                bitmap.load(page, &PageImage::Bits(bytes.into_owned()));
+            } else {
+                self.damaged += 1;
+                bitmap.set(page * PAGE_BLOCKS, (page + 1) * PAGE_BLOCKS);
+            }
+        }
+        if !self.head.summed {
+            self.completion.push((table, found));
+        }
+        self.bitmaps.push(bitmap);
+    }
 }
 
 #[cfg(test)]
@@ -547,6 +655,8 @@ mod tests {
             renewed: 0,
             hot: 8,
             grace_ms: 0,
+            checkpoint_ms: 0,
+            room: None,
         }
     }
 
@@ -589,7 +699,7 @@ mod tests {
         let mut file = fresh();
         let mut map = Bitmap::new(blocks(config.size));
         map.set(3, 5);
-        apply(&mut file, &layout.bits(1, 0, map.page_bytes(0, &[])));
+        apply(&mut file, &layout.bits(1, [(0, map.take_page(0, &[]))]));
         let stored = read(&config, &file).unwrap();
         assert_eq!((stored.bitmaps[1].count(), stored.damaged), (2, 0));
         let all = blocks(config.size);
@@ -605,6 +715,34 @@ mod tests {
         zeroed[from..to].fill(0);
         assert_eq!(counts(&zeroed), (all, all, 2));
         assert_eq!(counts(&file[..index(BITMAPS)]), (all, all, 2), "cut off after the log");
+    }
+
+    /// Counts the bytes that are read.
+    struct Counted(Vec<u8>, std::cell::Cell<usize>);
+
+    impl Source for Counted {
+        fn part(&self, at: u64, len: usize) -> Cow<'_, [u8]> {
+            self.1.set(self.1.get() + len);
+            self.0.part(at, len)
+        }
+    }
+
+    #[test]
+    fn empty_and_full_pages_are_neither_written_nor_read() {
+        let config = crate::Config { size: 64 << 30, room: Some(65 << 30), ..config() };
+        let layout = Layout::of(&config);
+        let mut file = vec![0x55; index(layout.length())];
+        apply(&mut file, &format(&config, 5));
+        let mut map = Bitmap::new(blocks(config.size));
+        map.set(7, 300 * PAGE_BLOCKS);
+        let pieces = layout.bits(1, (0..512).map(|page| (page, map.take_page(page, &[]))));
+        assert_eq!(pieces.iter().map(|piece| piece.1.len()).collect::<Vec<_>>(), [PAGE, 4 * 512]);
+        apply(&mut file, &pieces);
+        let source = Counted(file, 0.into());
+        let stored = read(&config, &source).unwrap();
+        assert_eq!(stored.bitmaps[1].marked().runs().collect::<Vec<_>>(), [(7, 300 * PAGE_BLOCKS)]);
+        assert_eq!((stored.bitmaps[0].count(), stored.damaged), (0, 0));
+        assert_eq!(source.1.get(), 10 * SLOT + 2 * 4 * 512 + PAGE);
     }
 
     /// Without one of the slots, the newest superblock or log may be gone.
@@ -641,7 +779,7 @@ mod tests {
         let mut file = fresh();
         let mut map = Bitmap::new(blocks(config.size));
         map.set(3, 5);
-        apply(&mut file, &layout.bits(1, 0, map.page_bytes(0, &[])));
+        apply(&mut file, &layout.bits(1, [(0, map.take_page(0, &[]))]));
         let mut head = read(&config, &file).unwrap().head;
         (head.summed, head.disk) = (false, 0);
         apply(&mut file, &head.next_write(layout));
@@ -669,7 +807,9 @@ mod tests {
             history in proptest::collection::vec(1u64.., 0..=32)) {
             let full = gens.iter().map(|g| g % 2 == 0).collect();
             let head = Super { seq, size: 8192, day0: 1, current, epoch, index: 0, consistent: flags[0], up_to_date: flags[1], primary: flags[2],
-                clean: flags[3], sync_from: 3, bitmap: gens, full, history, base: current, goal: epoch, left: 5, summed: flags[0], lost: flags[1], disk: epoch };
+                clean: flags[3], sync_from: 3, bitmap: gens, full, history, base: current, goal: epoch, left: 5, summed: flags[0], lost: flags[1], disk: epoch,
+                checkpoints: flags[2], copies: [current; 8],
+                progress: Progress { checkpoint: epoch, confirmed: seq, filled: 4096 << (seq % 2), floors: [epoch; 8], ends: vec![(3, epoch); MOST_ENDS] } };
             prop_assert_eq!(Super::decode(&head.encode()), Ok(head));
         }
     }

@@ -14,10 +14,15 @@
 //! | 36 | bytes of the body u32 |
 //! | 40 | crc32c of the body u32 |
 //! | 44 | crc32c of bytes 0..44 u32 |
+//!
+//! The types from 33 on, and the trail at the end of a hello, go only to peers that have the
+//! feature [`crate::Features::checkpoints`].
 
 use crate::bitmap::{index, number};
-use crate::lineage::{Disk, HISTORY, Hello};
+use crate::event::Checked;
+use crate::lineage::{Disk, HISTORY, Hello, Trail};
 use crate::meta::MOST_REPLICAS;
+use crate::progress::{MOST_ENDS, Progress};
 use std::borrow::Cow;
 
 /// Size of a header in bytes.
@@ -242,6 +247,84 @@ pub enum Msg<D> {
         /// Length in bytes.
         len: u64,
     },
+    /// The application no longer needs a range. [`Msg::WriteAck`] answers it.
+    Trim {
+        /// Id that the reply repeats.
+        id: u64,
+        /// Byte offset.
+        offset: u64,
+        /// Length in bytes.
+        len: u64,
+        /// Mask of the replicas that get the request.
+        mask: u32,
+    },
+    /// The primary's content of space that a resize has added. [`Msg::WriteAck`] answers it.
+    Fill {
+        /// Id that the reply repeats.
+        id: u64,
+        /// Byte offset.
+        offset: u64,
+        /// Length in bytes.
+        len: u64,
+        /// Mask of the replicas that get it.
+        mask: u32,
+        /// Payload; `None` = zeroes.
+        data: Option<D>,
+    },
+    /// A block of a resync that no replica can supply. [`Msg::SyncAck`] answers it.
+    SyncLost {
+        /// Id that the reply repeats.
+        id: u64,
+        /// Byte offset.
+        offset: u64,
+    },
+    /// Requests to make all earlier writes durable, and then to store a checkpoint.
+    Checkpoint {
+        /// Id that the reply repeats.
+        id: u64,
+        /// Number of the checkpoint. 0 = the sender is not primary, and wants only the progress of
+        /// its resync stored.
+        number: u64,
+        /// [`Progress::filled`] of the sender.
+        filled: u64,
+    },
+    /// The checkpoint is stored.
+    CheckpointAck {
+        /// Id of the request.
+        id: u64,
+        /// The checkpoint that the sender had before.
+        before: u64,
+    },
+    /// All replicas in `mask` have stored the last checkpoint.
+    Confirmed {
+        /// Number of the checkpoint.
+        number: u64,
+        /// [`Progress::confirmed`] of the sender.
+        confirmed: u64,
+        /// [`Progress::filled`] of the sender.
+        filled: u64,
+        /// Mask of the replicas.
+        mask: u32,
+    },
+    /// The volume of the sender has grown.
+    Grown {
+        /// Size in bytes.
+        size: u64,
+    },
+    /// Reply to [`Msg::SumAsk`]. Empty = the sender cannot take part now.
+    Checks {
+        /// Id of the request.
+        id: u64,
+        /// The state of each block.
+        blocks: Vec<Checked>,
+    },
+    /// A comparison has found these checksums to be right.
+    Certify {
+        /// Byte offset.
+        offset: u64,
+        /// A checksum for each block; 0 = none.
+        sums: Vec<u32>,
+    },
 }
 
 /// Why received bytes are refused.
@@ -292,6 +375,7 @@ pub struct Frame<'a> {
 const WRITE: u8 = 4;
 const SYNC_DATA: u8 = 9;
 const READ_DATA: u8 = 27;
+const FILL_DATA: u8 = 34;
 
 impl Head {
     fn new(kind: u8) -> Self {
@@ -354,7 +438,7 @@ impl Head {
     /// [`Self::decode`].
     #[must_use]
     pub fn carries_data(&self) -> bool {
-        matches!(self.kind, WRITE | SYNC_DATA | READ_DATA)
+        matches!(self.kind, WRITE | SYNC_DATA | READ_DATA | FILL_DATA)
     }
 
     fn check(&self, body: &[u8]) -> Result<(), Bad> {
@@ -388,6 +472,13 @@ impl Head {
                 len: number(self.body_len()),
                 data,
             }),
+            FILL_DATA => Ok(Msg::Fill {
+                id: self.id,
+                offset: self.offset,
+                len: number(self.body_len()),
+                mask: self.mask,
+                data: Some(data),
+            }),
             READ_DATA => Ok(Msg::ReadData { id: self.id, data }),
             other => Err(Bad::Type(other)),
         }
@@ -400,22 +491,22 @@ impl Head {
     pub fn decode<D>(&self, body: &[u8]) -> Result<Msg<D>, Bad> {
         self.check(body)?;
         let mut input = Input(body);
-        let id = self.id;
+        let Self { id, offset, len, mask, .. } = *self;
         let flag = self.flags & 1 != 0;
         let msg = match self.kind {
             0 => Msg::Ping,
             1 => Msg::Hello(Box::new(hello(&mut input)?)),
             2 => Msg::Bits { runs: runs(&mut input)?, last: flag },
             3 => Msg::Ready { target: flag },
-            5 => Msg::Zero { id, offset: self.offset, len: self.len, mask: self.mask },
+            5 => Msg::Zero { id, offset, len, mask },
             6 => Msg::WriteAck { id },
             7 => Msg::Flush { id },
             8 => Msg::FlushAck { id },
-            10 => Msg::SyncZero { id, offset: self.offset, len: self.len },
+            10 => Msg::SyncZero { id, offset, len },
             11 => Msg::SyncAck { id },
             12 => Msg::SyncStart,
             13 => Msg::SyncStarted,
-            14 => Msg::SyncDone { hello: Box::new(hello(&mut input)?), full: self.mask },
+            14 => Msg::SyncDone { hello: Box::new(hello(&mut input)?), full: mask },
             15 => Msg::SyncDoneAck,
             16 => Msg::State {
                 disk: disk(input.u8()?)?,
@@ -423,21 +514,30 @@ impl Head {
                 sees_primary: node(input.u8()?),
                 current: id,
             },
-            17 => Msg::NewGen { id, generation: self.offset, behind: self.mask },
+            17 => Msg::NewGen { id, generation: offset, behind: mask },
             18 => Msg::GenAck { id },
             19 => Msg::OutOfSync { peer: input.u8()?, runs: runs(&mut input)? },
-            20 => Msg::Cold { extents: extents(&mut input)?, mask: self.mask },
-            21 => Msg::InSync { mask: self.mask },
+            20 => Msg::Cold { extents: extents(&mut input)?, mask },
+            21 => Msg::InSync { mask },
             22 => Msg::PromoteAsk { id },
             23 => Msg::PromoteAns { id, ok: flag, hot: extents(&mut input)? },
             24 => Msg::PromoteDone { ok: flag },
             25 => Msg::Leave,
-            26 => Msg::ReadAsk { id, offset: self.offset, len: self.len },
+            26 => Msg::ReadAsk { id, offset, len },
             28 => Msg::ReadZero { id },
             29 => Msg::ReadFail { id },
-            30 => Msg::SumAsk { id, offset: self.offset, len: self.len },
+            30 => Msg::SumAsk { id, offset, len },
             31 => Msg::Sums { id, sums: extents(&mut input)? },
-            32 => Msg::Repair { offset: self.offset, len: self.len },
+            32 => Msg::Repair { offset, len },
+            33 => Msg::Trim { id, offset, len, mask },
+            35 => Msg::Fill { id, offset, len, mask, data: None },
+            36 => Msg::SyncLost { id, offset },
+            37 => Msg::Checkpoint { id, number: offset, filled: len },
+            38 => Msg::CheckpointAck { id, before: offset },
+            39 => Msg::Confirmed { number: id, confirmed: offset, filled: len, mask },
+            40 => Msg::Grown { size: len },
+            41 => Msg::Checks { id, blocks: input.list(MOST_EXTENTS, checked)? },
+            42 => Msg::Certify { offset, sums: extents(&mut input)? },
             other => return Err(Bad::Type(other)),
         };
         if input.0.is_empty() { Ok(msg) } else { Err(Bad::Body) }
@@ -532,7 +632,32 @@ fn hello(input: &mut Input<'_>) -> Result<Hello, Bad> {
         base: input.u64()?,
         bitmap: input.list(MOST_REPLICAS, Input::u64)?,
         history: input.list(HISTORY, Input::u64)?,
+        trail: if input.0.is_empty() { None } else { Some(trail(input)?) },
     })
+}
+
+fn trail(input: &mut Input<'_>) -> Result<Trail, Bad> {
+    let (unbroken, copy, offer) = (input.u8()? != 0, input.u64()?, input.u64()?);
+    let progress = Progress {
+        checkpoint: input.u64()?,
+        confirmed: input.u64()?,
+        filled: input.u64()?,
+        floors: input.list(MOST_REPLICAS, Input::u64)?.try_into().map_err(|_| Bad::Body)?,
+        ends: input.list(MOST_ENDS, |i| Ok((i.u64()?, i.u64()?)))?,
+    };
+    Ok(Trail { progress, copy, offer, unbroken })
+}
+
+fn checked(input: &mut Input<'_>) -> Result<Checked, Bad> {
+    let (kind, is, stored) = (input.u8()?, input.u32()?, input.u32()?);
+    let known = |sum: u32| (sum != 0).then_some(sum);
+    match kind {
+        0 => Ok(Checked::Good(is)),
+        1 => Ok(Checked::Unknown(is)),
+        2 => Ok(Checked::Suspect { is, hint: stored }),
+        3 => Ok(Checked::Damaged { is: known(is), expected: known(stored) }),
+        _ => Err(Bad::Body),
+    }
 }
 
 #[derive(Default)]
@@ -563,6 +688,28 @@ impl Output {
             self.count(list.len());
             list.iter().for_each(|g| self.u64(*g));
         }
+        let Some(Trail { progress, copy, offer, unbroken }) = &h.trail else { return self.0 };
+        self.0.push(u8::from(*unbroken));
+        for value in [*copy, *offer, progress.checkpoint, progress.confirmed, progress.filled] {
+            self.u64(value);
+        }
+        self.count(progress.floors.len());
+        progress.floors.iter().for_each(|floor| self.u64(*floor));
+        self.runs(&progress.ends)
+    }
+
+    fn checks(mut self, blocks: &[Checked]) -> Vec<u8> {
+        self.count(blocks.len());
+        for block in blocks {
+            let (kind, stored) = match *block {
+                Checked::Good(_) => (0, 0),
+                Checked::Unknown(_) => (1, 0),
+                Checked::Suspect { hint, .. } => (2, hint),
+                Checked::Damaged { expected, .. } => (3, expected.unwrap_or(0)),
+            };
+            self.0.push(kind);
+            self.0.extend([block.sum().unwrap_or(0), stored].map(u32::to_le_bytes).as_flattened());
+        }
         self.0
     }
 
@@ -591,72 +738,81 @@ pub fn encode<'a, D>(msg: &'a Msg<D>, view: impl FnOnce(&'a D) -> &'a [u8]) -> F
 }
 
 fn parts<'a, D>(msg: &'a Msg<D>, view: impl FnOnce(&'a D) -> &'a [u8]) -> (Head, Cow<'a, [u8]>) {
-    let plain = |kind: u8, id: u64| (Head { id, ..Head::new(kind) }, Cow::Borrowed(&[][..]));
-    let flagged = |kind: u8, on: bool| Head { flags: u8::from(on), ..Head::new(kind) };
-    let range = |kind: u8, id: u64, offset: u64, len: u64| {
-        (Head { id, offset, len, ..Head::new(kind) }, Cow::Borrowed(&[][..]))
+    let out = Output::default();
+    let body = match msg {
+        Msg::Write { data, .. }
+        | Msg::SyncData { data, .. }
+        | Msg::ReadData { data, .. }
+        | Msg::Fill { data: Some(data), .. } => return (head(msg), Cow::Borrowed(view(data))),
+        Msg::Hello(hello) | Msg::SyncDone { hello, .. } => out.hello(hello),
+        Msg::Bits { runs, .. } => out.runs(runs),
+        Msg::State { disk, sees_primary, .. } => {
+            vec![disk_byte(*disk), sees_primary.unwrap_or(255)]
+        }
+        Msg::OutOfSync { peer, runs } => Output(vec![*peer]).runs(runs),
+        Msg::Cold { extents: list, .. }
+        | Msg::PromoteAns { hot: list, .. }
+        | Msg::Sums { sums: list, .. }
+        | Msg::Certify { sums: list, .. } => out.extents(list),
+        Msg::Checks { blocks, .. } => out.checks(blocks),
+        _ => Vec::new(),
     };
-    match msg {
+    (head(msg), Cow::Owned(body))
+}
+
+fn head<D>(msg: &Msg<D>) -> Head {
+    let plain = |kind: u8, id: u64| Head { id, ..Head::new(kind) };
+    let flagged = |kind: u8, id: u64, on: bool| Head { flags: u8::from(on), ..plain(kind, id) };
+    let range = |kind: u8, id: u64, offset: u64, len: u64| Head { offset, len, ..plain(kind, id) };
+    match *msg {
         Msg::Ping => plain(0, 0),
-        Msg::Hello(h) => (Head::new(1), Cow::Owned(Output::default().hello(h))),
-        Msg::Bits { runs, last } => (flagged(2, *last), Cow::Owned(Output::default().runs(runs))),
-        Msg::Ready { target } => (flagged(3, *target), Cow::Borrowed(&[])),
-        Msg::Write { id, offset, len, mask, data } => (
-            Head { id: *id, offset: *offset, len: *len, mask: *mask, ..Head::new(WRITE) },
-            Cow::Borrowed(view(data)),
-        ),
-        Msg::Zero { id, offset, len, mask } => (
-            Head { id: *id, offset: *offset, len: *len, mask: *mask, ..Head::new(5) },
-            Cow::Borrowed(&[]),
-        ),
-        Msg::WriteAck { id } => plain(6, *id),
-        Msg::Flush { id } => plain(7, *id),
-        Msg::FlushAck { id } => plain(8, *id),
-        Msg::SyncData { id, offset, len, data } => (
-            Head { id: *id, offset: *offset, len: *len, ..Head::new(SYNC_DATA) },
-            Cow::Borrowed(view(data)),
-        ),
-        Msg::SyncZero { id, offset, len } => range(10, *id, *offset, *len),
-        Msg::SyncAck { id } => plain(11, *id),
+        Msg::Hello(_) => plain(1, 0),
+        Msg::Bits { last, .. } => flagged(2, 0, last),
+        Msg::Ready { target } => flagged(3, 0, target),
+        Msg::Write { id, offset, len, mask, .. } => Head { mask, ..range(WRITE, id, offset, len) },
+        Msg::Zero { id, offset, len, mask } => Head { mask, ..range(5, id, offset, len) },
+        Msg::WriteAck { id } => plain(6, id),
+        Msg::Flush { id } => plain(7, id),
+        Msg::FlushAck { id } => plain(8, id),
+        Msg::SyncData { id, offset, len, .. } => range(SYNC_DATA, id, offset, len),
+        Msg::SyncZero { id, offset, len } => range(10, id, offset, len),
+        Msg::SyncAck { id } => plain(11, id),
         Msg::SyncStart => plain(12, 0),
         Msg::SyncStarted => plain(13, 0),
-        Msg::SyncDone { hello, full } => {
-            (Head { mask: *full, ..Head::new(14) }, Cow::Owned(Output::default().hello(hello)))
-        }
+        Msg::SyncDone { full, .. } => Head { mask: full, ..plain(14, 0) },
         Msg::SyncDoneAck => plain(15, 0),
-        Msg::State { disk, primary, sees_primary, current } => (
-            Head { id: *current, ..flagged(16, *primary) },
-            Cow::Owned(vec![disk_byte(*disk), sees_primary.unwrap_or(255)]),
-        ),
-        Msg::NewGen { id, generation, behind } => (
-            Head { id: *id, offset: *generation, mask: *behind, ..Head::new(17) },
-            Cow::Borrowed(&[]),
-        ),
-        Msg::GenAck { id } => plain(18, *id),
-        Msg::OutOfSync { peer, runs } => {
-            (Head::new(19), Cow::Owned(Output(vec![*peer]).runs(runs)))
+        Msg::State { primary, current, .. } => flagged(16, current, primary),
+        Msg::NewGen { id, generation, behind } => {
+            Head { mask: behind, ..range(17, id, generation, 0) }
         }
-        Msg::Cold { extents, mask } => {
-            (Head { mask: *mask, ..Head::new(20) }, Cow::Owned(Output::default().extents(extents)))
-        }
-        Msg::InSync { mask } => (Head { mask: *mask, ..Head::new(21) }, Cow::Borrowed(&[])),
-        Msg::PromoteAsk { id } => plain(22, *id),
-        Msg::PromoteAns { id, ok, hot } => {
-            (Head { id: *id, ..flagged(23, *ok) }, Cow::Owned(Output::default().extents(hot)))
-        }
-        Msg::PromoteDone { ok } => (flagged(24, *ok), Cow::Borrowed(&[])),
+        Msg::GenAck { id } => plain(18, id),
+        Msg::OutOfSync { .. } => plain(19, 0),
+        Msg::Cold { mask, .. } => Head { mask, ..plain(20, 0) },
+        Msg::InSync { mask } => Head { mask, ..plain(21, 0) },
+        Msg::PromoteAsk { id } => plain(22, id),
+        Msg::PromoteAns { id, ok, .. } => flagged(23, id, ok),
+        Msg::PromoteDone { ok } => flagged(24, 0, ok),
         Msg::Leave => plain(25, 0),
-        Msg::ReadAsk { id, offset, len } => range(26, *id, *offset, *len),
-        Msg::ReadData { id, data } => {
-            (Head { id: *id, ..Head::new(READ_DATA) }, Cow::Borrowed(view(data)))
+        Msg::ReadAsk { id, offset, len } => range(26, id, offset, len),
+        Msg::ReadData { id, .. } => plain(READ_DATA, id),
+        Msg::ReadZero { id } => plain(28, id),
+        Msg::ReadFail { id } => plain(29, id),
+        Msg::SumAsk { id, offset, len } => range(30, id, offset, len),
+        Msg::Sums { id, .. } => plain(31, id),
+        Msg::Repair { offset, len } => range(32, 0, offset, len),
+        Msg::Trim { id, offset, len, mask } => Head { mask, ..range(33, id, offset, len) },
+        Msg::Fill { id, offset, len, mask, ref data } => {
+            Head { mask, ..range(if data.is_some() { FILL_DATA } else { 35 }, id, offset, len) }
         }
-        Msg::ReadZero { id } => plain(28, *id),
-        Msg::ReadFail { id } => plain(29, *id),
-        Msg::SumAsk { id, offset, len } => range(30, *id, *offset, *len),
-        Msg::Sums { id, sums } => {
-            (Head { id: *id, ..Head::new(31) }, Cow::Owned(Output::default().extents(sums)))
+        Msg::SyncLost { id, offset } => range(36, id, offset, 0),
+        Msg::Checkpoint { id, number, filled } => range(37, id, number, filled),
+        Msg::CheckpointAck { id, before } => range(38, id, before, 0),
+        Msg::Confirmed { number, confirmed, filled, mask } => {
+            Head { mask, ..range(39, number, confirmed, filled) }
         }
-        Msg::Repair { offset, len } => range(32, 0, *offset, *len),
+        Msg::Grown { size } => range(40, 0, 0, size),
+        Msg::Checks { id, .. } => plain(41, id),
+        Msg::Certify { offset, .. } => range(42, 0, offset, 0),
     }
 }
 
@@ -704,6 +860,17 @@ mod tests {
                     discard: f[2],
                     sees_primary,
                     target_of,
+                    trail: f[0].then(|| {
+                        let (floors, ends) = ([n[3]; 8], vec![(n[0], n[1])]);
+                        let progress = Progress {
+                            checkpoint: n[0],
+                            confirmed: n[1],
+                            filled: n[2],
+                            floors,
+                            ends,
+                        };
+                        Trail { progress, copy: n[2], offer: n[3], unbroken: f[1] }
+                    }),
                 })
             },
         )
@@ -783,6 +950,40 @@ mod tests {
             any::<[u64; 3]>().prop_map(|[id, offset, len]| Msg::SumAsk { id, offset, len }),
             (any::<u64>(), extents()).prop_map(|(id, sums)| Msg::Sums { id, sums }),
             any::<[u64; 2]>().prop_map(|[offset, len]| Msg::Repair { offset, len }),
+            any::<(u64, u64, u64, u32)>().prop_map(|(id, offset, len, mask)| Msg::Trim {
+                id,
+                offset,
+                len,
+                mask
+            }),
+            (any::<(u64, u64, u32)>(), proptest::option::of(data())).prop_map(
+                |((id, offset, mask), data)| {
+                    let len = data.as_ref().map_or(1 << 30, |data| number(data.len()));
+                    Msg::Fill { id, offset, len, mask, data }
+                }
+            ),
+            any::<[u64; 2]>().prop_map(|[id, offset]| Msg::SyncLost { id, offset }),
+            any::<[u64; 3]>().prop_map(|[id, number, filled]| Msg::Checkpoint {
+                id,
+                number,
+                filled
+            }),
+            any::<[u64; 2]>().prop_map(|[id, before]| Msg::CheckpointAck { id, before }),
+            any::<([u64; 3], u32)>().prop_map(|([number, confirmed, filled], mask)| {
+                Msg::Confirmed { number, confirmed, filled, mask }
+            }),
+            any::<u64>().prop_map(|size| Msg::Grown { size }),
+            (any::<u64>(), 1u32.., 1u32..).prop_map(|(id, is, hint)| {
+                let damaged = Checked::Damaged { is: None, expected: Some(hint) };
+                let blocks = vec![
+                    Checked::Good(is),
+                    Checked::Unknown(is),
+                    Checked::Suspect { is, hint },
+                    damaged,
+                ];
+                Msg::Checks { id, blocks }
+            }),
+            (any::<u64>(), extents()).prop_map(|(offset, sums)| Msg::Certify { offset, sums }),
         ]
     }
 
@@ -798,7 +999,7 @@ mod tests {
     proptest! {
         #[test]
         fn whatever_a_peer_seals_is_refused_or_is_a_message_that_comes_back(
-            (kind, flags, numbers) in (0u8..30, any::<u8>(), any::<(u64, u64, u64, u32)>()),
+            (kind, flags, numbers) in (0u8..44, any::<u8>(), any::<(u64, u64, u64, u32)>()),
             counts in proptest::collection::vec(prop_oneof![0u32..9, any::<u32>()], 0..3),
             rest in proptest::collection::vec(prop_oneof![0u8..9, any::<u8>()], 0..200),
         ) {
@@ -853,7 +1054,7 @@ mod tests {
         fn garbage_never_panics(kind: u8, mut head: [u8; HEAD], body in proptest::collection::vec(any::<u8>(), 0..400)) {
             let _ = Head::parse(&head);
             head[..4].copy_from_slice(&MAGIC.to_le_bytes());
-            head[4] = kind % 27;
+            head[4] = kind % 44;
             head[36..40].copy_from_slice(&u32::try_from(body.len()).unwrap().to_le_bytes());
             head[40..44].copy_from_slice(&crc32c::crc32c(&body).to_le_bytes());
             let crc = crc32c::crc32c(&head[..44]);

@@ -18,6 +18,8 @@ fn metadata_of_81924d0_opens() {
         renewed: 0,
         hot: 16,
         grace_ms: 0,
+        checkpoint_ms: 0,
+        room: None,
     };
     let stored = meta::read(&config, bytes).unwrap();
     assert_eq!(stored.head.current, 0xfb28_0e5c_94d1_5aef);

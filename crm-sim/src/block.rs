@@ -5,7 +5,7 @@
 use crm_core::store::{Command, State};
 use crm_replica::bitmap::{index, number};
 use crm_replica::event::Read;
-use crm_replica::{Disk, Effect, Engine, Event, Msg, meta};
+use crm_replica::{Disk, Effect, Engine, Event, Features, Msg, meta};
 use std::collections::{BTreeMap, BTreeSet};
 
 mod client;
@@ -15,6 +15,7 @@ mod laws;
 mod medium;
 mod node;
 mod plant;
+mod restore;
 mod story;
 
 pub use client::Client;
@@ -55,6 +56,10 @@ pub struct Outcome {
     pub remote: u64,
     /// Times that the operator had to decide which replica counts.
     pub trusted: u64,
+    /// Machines that were put back to a snapshot.
+    pub restored: u64,
+    /// Ranges that were compared on request.
+    pub verified: u64,
 }
 
 #[derive(Debug, Clone)]
@@ -126,6 +131,10 @@ enum Item {
     Repair {
         medium: usize,
     },
+    /// A machine that stood still runs again.
+    Wake {
+        node: usize,
+    },
     Check,
 }
 
@@ -155,6 +164,8 @@ pub struct World {
     deposed: BTreeSet<usize>,
     last: BTreeMap<(usize, usize), u64>,
     log: State,
+    /// The last confirmed checkpoint that the log has recorded.
+    checkpoint: u64,
     primary: Option<usize>,
     asked: Option<control::Promotion>,
     /// Number of times in a row that the operator has found no replica that can serve.
@@ -211,6 +222,7 @@ impl World {
             deposed: BTreeSet::new(),
             last: BTreeMap::new(),
             log: State::default(),
+            checkpoint: 0,
             primary: None,
             asked: None,
             patience: 0,
@@ -309,6 +321,7 @@ impl World {
             Item::Rejoin { node } => self.rejoin(node),
             Item::Newcomer { node, tenant } => self.newcomer(node, tenant),
             Item::Repair { medium } => self.repair(medium),
+            Item::Wake { node } => self.wake(node)?,
             Item::Check => self.check()?,
         }
         Ok(())
@@ -330,7 +343,7 @@ impl World {
     }
 
     fn connect(&mut self, a: usize, b: usize) -> Result<(), String> {
-        let up = |n: &Node| n.engine.is_some() && !n.closing;
+        let up = |n: &Node| n.engine.is_some() && !n.closing && n.paused.is_none();
         let both = up(&self.nodes[a]) && up(&self.nodes[b]);
         let known = self.nodes[a].knows(b, self.nodes[b].tenant)
             && self.nodes[b].knows(a, self.nodes[a].tenant);
@@ -343,11 +356,16 @@ impl World {
         self.links.insert(pair(a, b), link);
         self.fading.remove(&(a, b));
         self.fading.remove(&(b, a));
-        self.event(a, Event::PeerUp { peer: small(b), supplies: true })?;
+        self.event(a, Event::PeerUp { peer: small(b), features: self.features(b) })?;
         if self.links.get(&pair(a, b)) == Some(&link) {
-            self.event(b, Event::PeerUp { peer: small(a), supplies: true })?;
+            self.event(b, Event::PeerUp { peer: small(a), features: self.features(a) })?;
         }
         Ok(())
+    }
+
+    /// Returns what a node announces. Some disks cannot make a range zero cheaply.
+    fn features(&self, node: usize) -> Features {
+        Features { zeroes_cheaply: self.nodes[node].medium % 3 != 1, ..Features::ALL }
     }
 
     /// Breaks a link. Each side notices this after its own delay. When one side has closed the
@@ -401,6 +419,7 @@ impl World {
         }
         if matches!(msg, Msg::SyncDone { .. }) {
             (self.nodes[to].lossy, self.nodes[to].synced) = (self.nodes[from].lossy, true);
+            self.nodes[to].restored = self.nodes[from].restored;
         }
         if matches!(msg, Msg::SyncData { .. } | Msg::SyncZero { .. }) {
             self.syncing = Some(to);
@@ -413,6 +432,10 @@ impl World {
     // ---- the state machine
 
     fn event(&mut self, node: usize, event: Event<Data>) -> Result<(), String> {
+        if let Some(backlog) = &mut self.nodes[node].paused {
+            backlog.push(event);
+            return Ok(());
+        }
         let now = self.now;
         if let Some(engine) = &mut self.nodes[node].engine {
             engine.handle(now, event);
@@ -442,10 +465,20 @@ impl World {
             Effect::Send { peer, msg } => self.post(node, usize::from(peer), msg),
             Effect::Disconnect { peer } => self.unlink(node, usize::from(peer), Some(node)),
             Effect::DiskWrite { op, offset, data } => self.disk_write(node, op, offset, data),
-            Effect::DiskZero { op, offset, len } => {
+            Effect::DiskZero { op, offset, len } | Effect::DiskDiscard { op, offset, len } => {
                 self.disk_write(node, op, offset, vec![0; index(len / BLOCK)]);
             }
-            Effect::DiskRead { op, offset, len } => {
+            Effect::DiskLose { op, offset } => {
+                self.disk_write(node, op, offset, vec![medium::LOST])
+            }
+            Effect::DiskCertify { op, .. } => self.disk_write(node, op, 0, Vec::new()),
+            Effect::DiskProbe { op, offset, len } => {
+                self.work(node, Work::Probe { op, first: offset / BLOCK, count: len / BLOCK });
+            }
+            Effect::DiskSum { op, offset, len } => {
+                self.work(node, Work::Sum { op, first: offset / BLOCK, count: len / BLOCK });
+            }
+            Effect::DiskRead { op, offset, len, .. } => {
                 self.work(node, Work::Read { op, first: offset / BLOCK, count: len / BLOCK });
             }
             Effect::DiskFlush { token } => {
@@ -453,7 +486,10 @@ impl World {
                 let blocks = self.media[medium].begin_flush();
                 self.work(node, Work::Flush { token, blocks });
             }
-            Effect::MetaWrite { token, pieces } => self.meta_write(node, token, pieces),
+            Effect::MetaWrite { token, pieces } => self.meta_write(node, token, None, pieces),
+            Effect::MetaMove { token, layout, pieces } => {
+                self.meta_write(node, token, Some(layout), pieces);
+            }
             Effect::Complete { id, result } => self.completed(id, result.is_ok()),
             Effect::CompleteRead { id, data, len } => {
                 let values = match data {
@@ -473,7 +509,11 @@ impl World {
                     }
                 }
             }
-            Effect::Changed | Effect::DiskSum { .. } | Effect::Verified { .. } => {}
+            Effect::Verified { found, .. } => {
+                self.nodes[node].verifying -= 1;
+                self.outcome.verified += u64::from(found.is_some());
+            }
+            Effect::Changed => {}
         }
         Ok(())
     }
@@ -553,6 +593,15 @@ impl World {
             Work::Read { op, first, count } => {
                 Some(Event::ReadDone { op, data: self.look(medium, first, count) })
             }
+            Work::Probe { op, first, count } => {
+                let medium = &self.media[medium];
+                let empty = |b: &u64| medium.value(*b) == 0 && !medium.is_bad(*b);
+                let hole = number((first..first + count).take_while(empty).count()) * BLOCK;
+                Some(Event::Probed { op, hole })
+            }
+            Work::Sum { op, first, count } => {
+                Some(Event::Summed { op, blocks: self.media[medium].check(first, count) })
+            }
             Work::Ask { .. } => None, // its process has died
             Work::Flush { token, blocks } => {
                 let ok = !self.media[medium].flushes.strikes();
@@ -568,7 +617,7 @@ impl World {
 
     fn look(&mut self, medium: usize, first: u64, count: u64) -> Result<Read<Data>, ()> {
         let medium = &mut self.media[medium];
-        if medium.reads.strikes() || medium.bad.range(first..first + count).next().is_some() {
+        if medium.reads.strikes() || (first..first + count).any(|b| medium.is_bad(b)) {
             return Err(());
         }
         let values = medium.values(first, count);

@@ -1,9 +1,10 @@
 //! Requests: locks on ranges, the path of a write, and flushes.
 
-use super::{After, Engine, Stage, Sync, bit};
+use super::{After, Engine, bit};
 use crate::activity::{Acquired, Doubt, EXTENT};
 use crate::bitmap::BLOCK;
-use crate::event::{Effect, Failure, Read};
+use crate::blocks::BlockSet;
+use crate::event::{Effect, Failure};
 use crate::lineage::Disk;
 use crate::wire::Msg;
 
@@ -22,15 +23,53 @@ pub(super) enum Kind {
     SyncIn { peer: u8, conn: u64, wid: u64 },
     /// A read of a resync, on the source: read, send, wait for the acknowledgement.
     SyncOut { peer: u8, conn: u64 },
-    /// A read of the application, or a repair if `id` is `None`. `from` = the peer that was asked,
-    /// `tried` = mask of the replicas that are not asked (again).
+    /// A read of added space, on the primary: read, send, wait for the acknowledgements.
+    FillOut { pass: u64 },
+    /// A write of added space, on a secondary.
+    FillIn { peer: u8, conn: u64, wid: u64, mask: u32 },
+    /// A read of the application; `None` = already answered (with an error). Without a local disk,
+    /// `from` is the peer that was asked, and `tried` the mask of those that are not asked again.
     Read { id: Option<u64>, from: Option<u8>, tried: u32 },
     /// A read that a peer has requested.
     Serve { peer: u8, conn: u64, wid: u64 },
-    /// A range that is compared with the peers.
-    Verify { id: u64 },
+    /// A range that is compared with the peers; `None` = nobody waits for the result.
+    Verify { id: Option<u64> },
+    /// A range that is wrong here, and is read from the peer that has found this.
+    Repair { from: u8 },
+    /// Checksums that a peer has found to be right.
+    Certify,
     /// Checksums of a range that a peer has requested.
     Sum { peer: u8, conn: u64, wid: u64 },
+}
+
+/// What a request does to the disk.
+#[derive(Debug, Clone)]
+pub(super) enum Body<D> {
+    /// It reads.
+    Read,
+    /// It first asks whether the range is a hole, and reads it if not.
+    Probe,
+    Data(D),
+    Zero,
+    Trim,
+    /// It marks a block as lost.
+    Lost,
+    Certify(Vec<u32>),
+}
+
+impl<D> From<Option<D>> for Body<D> {
+    fn from(data: Option<D>) -> Self {
+        data.map_or(Self::Zero, Self::Data)
+    }
+}
+
+/// Whether the range of a read that failed has been compared with the peers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mended {
+    No,
+    Yes,
+    /// Every connected peer has answered, and there is a block that none of them has.
+    Hopeless,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,11 +85,12 @@ pub(super) struct Op<D> {
     pub(super) kind: Kind,
     pub(super) offset: u64,
     pub(super) len: u64,
-    body: Option<D>,
+    body: Body<D>,
+    pub(super) mended: Mended,
     step: Step,
     logged: bool,
     pub(super) local: bool,
-    pending: u32,
+    pub(super) pending: u32,
     sent: u32,
 }
 
@@ -74,12 +114,13 @@ pub(super) struct Flushes {
 }
 
 impl<D> Op<D> {
-    pub(super) fn new(kind: Kind, (offset, len): (u64, u64), body: Option<D>) -> Self {
+    pub(super) fn new(kind: Kind, (offset, len): (u64, u64), body: Body<D>) -> Self {
         Self {
             kind,
             offset,
             len,
             body,
+            mended: Mended::No,
             step: Step::Queued,
             logged: false,
             local: false,
@@ -92,7 +133,16 @@ impl<D> Op<D> {
         self.step == Step::Begun
     }
 
-    fn blocks(&self) -> (u64, u64) {
+    /// Returns whether it is a read of one block that no replica can supply.
+    pub(super) fn is_hopeless(&self) -> bool {
+        self.mended == Mended::Hopeless && self.len == BLOCK
+    }
+
+    pub(super) fn overlaps(&self, first: u64, end: u64) -> bool {
+        self.blocks().0 < end && first < self.blocks().1
+    }
+
+    pub(super) fn blocks(&self) -> (u64, u64) {
         (self.offset / BLOCK, (self.offset + self.len).div_ceil(BLOCK))
     }
 
@@ -110,7 +160,7 @@ impl Flushes {
 }
 
 impl<D: Clone> Engine<D> {
-    pub(super) fn write(&mut self, id: u64, (offset, len): (u64, u64), data: Option<D>, fua: bool) {
+    pub(super) fn write(&mut self, id: u64, (offset, len): (u64, u64), data: Body<D>, fua: bool) {
         let failure = self
             .readable()
             .err()
@@ -121,6 +171,20 @@ impl<D: Clone> Engine<D> {
         }
         self.pace.app_works(self.now);
         self.add(Op::new(Kind::App { id: Some(id), fua }, (offset, len), data));
+    }
+
+    /// Discards a range. A discard is only advice, and a build without checkpoints would write it
+    /// out as zeroes. So it is dropped while such a peer is connected.
+    pub(super) fn trim(&mut self, id: u64, range: (u64, u64), fua: bool) {
+        if self.old_builds() == 0 {
+            return self.write(id, range, Body::Trim, fua);
+        }
+        self.out.push_back(Effect::Complete { id, result: self.readable() });
+    }
+
+    /// Returns the mask of this replica, or 0 if its disk has failed and so gets no writes.
+    pub(super) fn own_bit(&self) -> u32 {
+        if self.disk == Disk::Diskless { 0 } else { bit(self.config.index) }
     }
 
     pub(super) fn in_range(&self, offset: u64, len: u64) -> bool {
@@ -143,7 +207,24 @@ impl<D: Clone> Engine<D> {
         id
     }
 
-    pub(super) fn locked(&self, first: u64, end: u64) -> bool {
+    /// Returns the end of the blocks in `first..end` that are not locked. If `first` is locked,
+    /// returns the end of its lock as the error.
+    pub(super) fn unlocked_until(&self, first: u64, end: u64) -> Result<u64, u64> {
+        match self.locks.range(..=first).next_back() {
+            Some((_, (stop, _))) if *stop > first => Err(*stop),
+            _ => Ok(self.locks.range(first..end).next().map_or(end, |(start, _)| *start)),
+        }
+    }
+
+    /// Shortens a request that holds its lock to this many blocks.
+    pub(super) fn shorten(&mut self, id: u64, blocks: u64) {
+        let Some(op) = self.ops.get_mut(&id) else { return };
+        op.len = op.len.min(blocks * BLOCK);
+        self.locks.insert(op.blocks().0, (op.blocks().1, id));
+        self.pump = true;
+    }
+
+    fn locked(&self, first: u64, end: u64) -> bool {
         self.locks.range(..end).next_back().is_some_and(|(_, (stop, _))| *stop > first)
     }
 
@@ -153,14 +234,22 @@ impl<D: Clone> Engine<D> {
         let (first, end) = op.blocks();
         let (low, high) = op.extents();
         let app = matches!(op.kind, Kind::App { .. } | Kind::Read { .. });
-        if (app && gate_closed) || self.locked(first, end) {
+        let sends =
+            matches!(op.kind, Kind::App { .. } | Kind::SyncOut { .. } | Kind::FillOut { .. });
+        if (app && gate_closed) || (sends && !self.peers_have(end)) || self.locked(first, end) {
             return false;
         }
         let acquired = match op.kind {
             Kind::App { .. } if self.disk == Disk::Diskless => Acquired::Durable,
             Kind::App { .. } => self.al.acquire(low, high, Doubt::OWN),
-            Kind::Remote { peer, .. } => self.al.acquire(low, high, Doubt::of_primary(peer)),
+            Kind::Remote { peer, mask, .. } => {
+                self.al.acquire(low, high, Doubt::of_primary(peer, mask))
+            }
             Kind::SyncIn { .. }
+            | Kind::FillIn { .. }
+            | Kind::FillOut { .. }
+            | Kind::Repair { .. }
+            | Kind::Certify
             | Kind::SyncOut { .. }
             | Kind::Read { .. }
             | Kind::Serve { .. }
@@ -217,49 +306,63 @@ impl<D: Clone> Engine<D> {
     pub(super) fn issue(&mut self, id: u64) {
         let Some(op) = self.ops.get_mut(&id) else { return };
         op.step = Step::Begun;
-        let (kind, offset, len, body) = (op.kind, op.offset, op.len, op.body.take());
-        let (first, end) = op.blocks();
+        let body = std::mem::replace(&mut op.body, Body::Read);
+        let (kind, offset, len, (first, end)) = (op.kind, op.offset, op.len, op.blocks());
         match kind {
-            Kind::App { .. } => self.issue_app(id, (offset, len), body.as_ref()),
-            Kind::Remote { peer, mask, .. } => {
-                for q in self.others().filter(|q| *q != peer && mask & bit(*q) == 0) {
-                    self.mark(q, first, end);
-                }
+            Kind::App { .. } => self.issue_app(id, (offset, len), &body),
+            Kind::Remote { mask, .. } | Kind::FillIn { mask, .. } => {
+                self.others()
+                    .filter(|q| mask & bit(*q) == 0)
+                    .for_each(|q| self.mark(q, first, end));
             }
             Kind::SyncIn { peer, .. } => {
-                for q in self.others().filter(|q| *q != peer) {
-                    self.mark(q, first, end);
-                }
+                self.others().filter(|q| *q != peer).for_each(|q| self.mark(q, first, end));
             }
-            Kind::SyncOut { .. } | Kind::Serve { .. } => {
-                self.out.push_back(Effect::DiskRead { op: id, offset, len });
-                return;
-            }
-            Kind::Read { .. } => return self.issue_read(id, (offset, len)),
-            Kind::Verify { id: request } => return self.issue_verify(id, request, (offset, len)),
-            Kind::Sum { .. } => {
-                self.out.push_back(Effect::DiskSum { op: id, offset, len });
-                return;
-            }
+            Kind::Read { .. } if self.disk == Disk::Diskless => return self.read_remotely(id),
+            Kind::Verify { .. } => return self.begin_comparison(id),
+            Kind::Repair { from } => return self.begin_repair(id, from),
+            Kind::Sum { .. } => return self.out.push_back(Effect::DiskSum { op: id, offset, len }),
+            Kind::SyncOut { .. }
+            | Kind::FillOut { .. }
+            | Kind::Serve { .. }
+            | Kind::Read { .. }
+            | Kind::Certify => {}
         }
         if self.disk == Disk::Diskless {
             // A primary that uses the disks of its peers.
-            if let Some(op) = self.ops.get_mut(&id) {
-                op.local = true;
-            }
-            return self.try_finish(id);
+            return match self.ops.get_mut(&id) {
+                Some(op) if matches!(kind, Kind::App { .. }) => {
+                    op.local = true;
+                    self.try_finish(id);
+                }
+                _ => self.finish(id),
+            };
+        }
+        // A peer asks only for blocks whose checksum it knows, or when it has no disk to compare.
+        let strict = !matches!(kind, Kind::Serve { .. });
+        if matches!(body, Body::Data(_) | Body::Zero | Body::Trim) {
+            self.unreadable.forget(first, end);
         }
         self.out.push_back(match body {
-            Some(data) => Effect::DiskWrite { op: id, offset, data },
-            None => Effect::DiskZero { op: id, offset, len },
+            Body::Read => Effect::DiskRead { op: id, offset, len, strict },
+            Body::Probe => Effect::DiskProbe { op: id, offset, len },
+            Body::Data(data) => Effect::DiskWrite { op: id, offset, data },
+            Body::Zero => Effect::DiskZero { op: id, offset, len },
+            Body::Trim => Effect::DiskDiscard { op: id, offset, len },
+            Body::Certify(sums) => Effect::DiskCertify { op: id, offset, sums },
+            Body::Lost => {
+                self.unreadable.add(first, self.now);
+                Effect::DiskLose { op: id, offset }
+            }
         });
     }
 
-    fn issue_app(&mut self, id: u64, (offset, len): (u64, u64), body: Option<&D>) {
+    fn issue_app(&mut self, id: u64, (offset, len): (u64, u64), body: &Body<D>) {
         let (first, end) = (offset / BLOCK, (offset + len).div_ceil(BLOCK));
         let sent = self.mask_of(|p| self.established(p));
         let mut pending = sent;
-        let mask = sent | bit(self.config.index);
+        let mask = sent | self.own_bit();
+        self.note_recent(sent, (first, end));
         for p in self.others() {
             if sent & bit(p) == 0 {
                 self.mark(p, first, end);
@@ -271,13 +374,13 @@ impl<D: Clone> Engine<D> {
                     pending |= bit(p);
                 }
             } else {
-                self.send(
-                    p,
-                    match body {
-                        Some(data) => Msg::Write { id, offset, len, mask, data: data.clone() },
-                        None => Msg::Zero { id, offset, len, mask },
-                    },
-                );
+                let trims = self.peers[usize::from(p)].features.checkpoints;
+                let msg = match body {
+                    Body::Data(data) => Msg::Write { id, offset, len, mask, data: data.clone() },
+                    Body::Trim if trims => Msg::Trim { id, offset, len, mask },
+                    _ => Msg::Zero { id, offset, len, mask },
+                };
+                self.send(p, msg);
             }
         }
         if let Some(op) = self.ops.get_mut(&id) {
@@ -287,99 +390,66 @@ impl<D: Clone> Engine<D> {
     }
 
     pub(super) fn disk_done(&mut self, id: u64, ok: bool) {
+        if self.comparisons.contains_key(&id) {
+            return self.mend_step_done(id, ok);
+        }
         let Some(op) = self.ops.get_mut(&id) else { return };
-        op.local = true;
         let (kind, (first, end)) = (op.kind, op.blocks());
+        match kind {
+            Kind::App { .. } => op.local = true,
+            Kind::Remote { .. } | Kind::FillIn { .. } | Kind::SyncIn { .. } => {}
+            Kind::Certify => return self.finish(id),
+            _ => return, // a repair that the failure of the disk has interrupted
+        }
         if !ok && matches!(kind, Kind::App { .. }) && self.is_last_copy() {
             return self.write_failed(id);
         }
-        if !ok && !matches!(kind, Kind::Read { .. }) {
+        if !ok {
             self.disk_failed();
         }
-        if ok {
-            self.unreadable.retain(|block| !(first..end).contains(block));
-        }
         match kind {
-            Kind::Read { .. } => self.repaired(id, ok),
-            Kind::Serve { .. } | Kind::Verify { .. } | Kind::Sum { .. } => {}
-            Kind::App { .. } => self.try_finish(id),
-            Kind::Remote { peer, conn, wid, .. } => {
-                if ok {
-                    self.send_if(peer, conn, Msg::WriteAck { id: wid });
+            Kind::Remote { peer, conn, wid, .. } | Kind::FillIn { peer, conn, wid, .. } if ok => {
+                self.send_if(peer, conn, Msg::WriteAck { id: wid });
+            }
+            Kind::SyncIn { peer, conn, wid } if ok => {
+                let p = &mut self.peers[usize::from(peer)];
+                // After the connection has ended, no checkpoint will make the blocks durable.
+                if p.conn == conn {
+                    p.bits.clear(first, end);
+                    p.resynced += end - first;
+                    self.note_recent(bit(peer), (first, end));
+                    self.send(peer, Msg::SyncAck { id: wid });
                 }
-                self.finish(id);
             }
-            Kind::SyncIn { peer, conn, wid } => {
-                if ok {
-                    self.peers[usize::from(peer)].bits.clear(first, end);
-                    self.peers[usize::from(peer)].resynced += end - first;
-                    self.send_if(peer, conn, Msg::SyncAck { id: wid });
-                }
-                self.finish(id);
-            }
-            Kind::SyncOut { .. } => self.finish(id),
+            Kind::App { .. } => return self.try_finish(id),
+            _ => {}
         }
-    }
-
-    pub(super) fn read_done(&mut self, id: u64, data: Result<Read<D>, ()>) {
-        let Some(op) = self.ops.get_mut(&id) else { return };
-        let Kind::SyncOut { peer, conn } = op.kind else { return self.read_served(id, data) };
-        op.local = true;
-        let (offset, len, (first, end)) = (op.offset, op.len, op.blocks());
-        let p = &self.peers[usize::from(peer)];
-        if p.conn != conn || p.stage != Stage::Established {
-            self.finish(id);
-            return;
-        }
-        let mask = u32::MAX; // the others get it too, or were sent what the rest lacks
-        match data {
-            Ok(Read::Data(data)) if p.resends => {
-                self.send(peer, Msg::Write { id, offset, len, mask, data });
-            }
-            Ok(Read::Zero) if p.resends => self.send(peer, Msg::Zero { id, offset, len, mask }),
-            Ok(Read::Data(data)) => self.send(peer, Msg::SyncData { id, offset, len, data }),
-            Ok(Read::Zero) => self.send(peer, Msg::SyncZero { id, offset, len }),
-            Err(()) => {
-                // The bits stay set, and the resync continues with what can be read.
-                self.finish(id);
-                (first..end).for_each(|block| self.rescue(block));
-            }
-        }
+        self.finish(id);
     }
 
     /// Handles a peer's acknowledgement of a write.
     pub(super) fn write_acked(&mut self, peer: u8, id: u64) {
         let Some(op) = self.ops.get_mut(&id) else { return };
-        if matches!(op.kind, Kind::SyncOut { .. }) {
-            return self.sync_acked(peer, id);
+        match op.kind {
+            Kind::SyncOut { .. } => self.sync_acked(peer, id),
+            Kind::FillOut { .. } => self.fill_acked(peer, id),
+            Kind::App { .. } if op.pending & bit(peer) != 0 => {
+                op.pending &= !bit(peer);
+                op.sent &= !bit(peer);
+                let range = op.blocks();
+                self.note_unflushed(peer, range);
+                self.try_finish(id);
+            }
+            _ => {}
         }
-        if !matches!(op.kind, Kind::App { .. }) || op.pending & bit(peer) == 0 {
-            return;
-        }
-        op.pending &= !bit(peer);
-        op.sent &= !bit(peer);
-        let range = op.blocks();
-        let p = &mut self.peers[usize::from(peer)];
-        p.unflushed.push(range);
-        if p.unflushed.len() > MOST_UNFLUSHED {
-            self.flush.force = true;
-        }
-        self.try_finish(id);
     }
 
-    /// Handles the target's acknowledgement of a write of a resync.
-    pub(super) fn sync_acked(&mut self, peer: u8, id: u64) {
-        let Some(op) = self.ops.get(&id) else { return };
-        let (first, end) = op.blocks();
-        let conn = self.peers[usize::from(peer)].conn;
-        if op.kind != (Kind::SyncOut { peer, conn }) || !op.local {
-            return;
-        }
+    /// Records blocks that are in the cache of a peer's disk.
+    pub(super) fn note_unflushed(&mut self, peer: u8, (first, end): (u64, u64)) {
         let p = &mut self.peers[usize::from(peer)];
-        p.bits.clear(first, end);
-        p.unflushed.push((first, end));
-        p.resynced += end - first;
-        self.finish(id);
+        p.unflushed.insert(first, end);
+        p.unflushed_writes += 1;
+        self.flush.force |= p.unflushed_writes > MOST_UNFLUSHED;
     }
 
     /// Reports a failed write on the only up-to-date disk to the application. The peers that got
@@ -433,19 +503,15 @@ impl<D: Clone> Engine<D> {
     /// Removes a request, and releases its lock and its extents.
     pub(super) fn finish(&mut self, id: u64) {
         let Some(op) = self.ops.remove(&id) else { return };
-        if op.step == Step::Queued {
-            return;
+        if op.step != Step::Queued {
+            self.locks.remove(&op.blocks().0);
         }
-        self.locks.remove(&op.blocks().0);
         if op.logged {
             let (low, high) = op.extents();
             self.al.release(low, high);
         }
-        if let Kind::SyncOut { peer, conn } = op.kind {
-            let p = &mut self.peers[usize::from(peer)];
-            if let (true, Sync::Source { flying, .. }) = (p.conn == conn, &mut p.sync) {
-                *flying = flying.saturating_sub(1);
-            }
+        if let Some(sweep) = self.sweep_of(op.kind) {
+            sweep.ended();
         }
         self.pump |= !self.queue.is_empty();
     }
@@ -455,7 +521,9 @@ impl<D: Clone> Engine<D> {
     pub(super) fn forget_writes(&mut self, peer: u8) {
         let waits = |op: &Op<D>| {
             let from = match op.kind {
-                Kind::Remote { peer, .. } | Kind::SyncIn { peer, .. } => Some(peer),
+                Kind::Remote { peer, .. }
+                | Kind::SyncIn { peer, .. }
+                | Kind::FillIn { peer, .. } => Some(peer),
                 _ => None,
             };
             from == Some(peer) && op.step != Step::Begun
@@ -468,43 +536,33 @@ impl<D: Clone> Engine<D> {
 
     /// Returns whether writes of an earlier primary, or of a resync, are on their way to the disk.
     pub(super) fn has_remote_writes(&self) -> bool {
-        let remote = |op: &Op<D>| matches!(op.kind, Kind::Remote { .. } | Kind::SyncIn { .. });
+        let remote = |op: &Op<D>| {
+            matches!(op.kind, Kind::Remote { .. } | Kind::SyncIn { .. } | Kind::FillIn { .. })
+        };
         self.ops.values().any(remote)
     }
 
-    /// Marks what a peer may lack in its bitmap when it disconnects. Returns these ranges.
-    pub(super) fn lost_blocks(&mut self, peer: u8) -> Vec<(u64, u64)> {
+    /// Marks what a peer may lack in its bitmap when it disconnects. Returns these blocks.
+    pub(super) fn mark_unsafe(&mut self, peer: u8) -> BlockSet {
         let p = &mut self.peers[usize::from(peer)];
-        let mut ranges = std::mem::take(&mut p.unflushed);
-        ranges.append(&mut p.flushing);
-        let conn = p.conn;
+        let mut blocks = std::mem::take(&mut p.unflushed);
+        blocks.absorb(&std::mem::take(&mut p.flushing));
+        p.unflushed_writes = 0;
+        let resync = Kind::SyncOut { peer, conn: p.conn };
         let mut over = Vec::new();
         for (id, op) in &mut self.ops {
             if op.sent & bit(peer) != 0 {
                 op.sent &= !bit(peer);
-                ranges.push(op.blocks());
+                blocks.insert(op.blocks().0, op.blocks().1);
             }
-            match op.kind {
-                Kind::SyncOut { peer: to, conn: c } if to == peer && c == conn && op.local => {
-                    over.push(*id);
-                }
-                Kind::App { .. }
-                | Kind::Remote { .. }
-                | Kind::SyncIn { .. }
-                | Kind::SyncOut { .. }
-                | Kind::Read { .. }
-                | Kind::Serve { .. }
-                | Kind::Verify { .. }
-                | Kind::Sum { .. } => {}
+            if op.kind == resync && (op.local || !op.begun()) {
+                over.push(*id);
             }
         }
-        for id in over {
-            self.finish(id);
-        }
-        for (first, end) in &ranges {
-            self.mark(peer, *first, *end);
-        }
-        ranges
+        p.bits.set_all(&blocks);
+        over.into_iter().for_each(|id| self.finish(id));
+        self.pump = true;
+        blocks
     }
 
     /// Stops waiting for these peers. They are left behind, or have reconnected and the bitmaps
@@ -513,7 +571,9 @@ impl<D: Clone> Engine<D> {
         let ids: Vec<u64> = self
             .ops
             .iter()
-            .filter(|(_, op)| op.pending & peers & !op.sent != 0)
+            .filter(|(_, op)| {
+                matches!(op.kind, Kind::App { .. }) && op.pending & peers & !op.sent != 0
+            })
             .map(|(id, _)| *id)
             .collect();
         for id in ids {
@@ -567,7 +627,11 @@ impl<D: Clone> Engine<D> {
                 (!op.local && self.disk != Disk::Diskless) || self.any_there(op.pending)
             }
             Kind::Read { id, .. } => id.is_some(),
+            Kind::FillOut { .. } => op.begun(),
             Kind::Remote { .. }
+            | Kind::FillIn { .. }
+            | Kind::Repair { .. }
+            | Kind::Certify
             | Kind::SyncIn { .. }
             | Kind::SyncOut { .. }
             | Kind::Serve { .. }
@@ -633,6 +697,7 @@ impl<D: Clone> Engine<D> {
         for p in self.others().filter(|p| pending & bit(*p) != 0) {
             let peer = &mut self.peers[usize::from(p)];
             peer.flushing = std::mem::take(&mut peer.unflushed);
+            peer.unflushed_writes = 0;
             self.send(p, Msg::Flush { id: number });
         }
         let waiters = std::mem::take(&mut self.flush.next);
@@ -642,6 +707,17 @@ impl<D: Clone> Engine<D> {
             self.group_check();
         } else {
             self.disk_flush(After::Group);
+        }
+    }
+
+    /// Answers the flush of a peer, after the disk here is flushed.
+    pub(super) fn flushed_for(&mut self, peer: u8, conn: u64, id: u64) {
+        if self.disk == Disk::Inconsistent && self.old_builds() & bit(peer) != 0 {
+            // Such a source never sends these blocks again, so their checksums must be stored too.
+            // That happens with each superblock.
+            self.store_head(After::PeerFlushStored { peer, conn, id });
+        } else {
+            self.send_if(peer, conn, Msg::FlushAck { id });
         }
     }
 
@@ -658,7 +734,7 @@ impl<D: Clone> Engine<D> {
         {
             group.pending &= !bit(peer);
             let p = &mut self.peers[usize::from(peer)];
-            p.flushing.clear();
+            p.flushing = BlockSet::default();
             p.flushed = number;
             self.group_check();
         }

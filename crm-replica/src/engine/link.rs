@@ -2,15 +2,36 @@
 
 use super::{After, Engine, Peer, Stage, Sync, bit};
 use crate::bitmap::BLOCK;
+use crate::blocks::BlockSet;
 use crate::event::{Effect, Read};
-use crate::lineage::{Direction, Disk, Extent, Hello, NEVER, Verdict, Why, compare};
+use crate::lineage::{Direction, Disk, Extent, Hello, NEVER, Trail, Verdict, Why, compare};
 use crate::meta::NOBODY;
 use crate::wire::{MOST_RUNS, Msg};
 
-use super::io::{Kind, Op};
+use super::checkpoint::Confirmation;
+use super::io::{Body, Kind, Op};
+
+/// Returns blocks as the lists of `(first, length)` that messages carry.
+pub(super) fn run_lists(blocks: &BlockSet) -> Vec<Vec<(u64, u64)>> {
+    let runs: Vec<(u64, u64)> = blocks.runs().map(|(first, end)| (first, end - first)).collect();
+    runs.chunks(MOST_RUNS).map(<[_]>::to_vec).collect()
+}
 
 impl<D: Clone> Engine<D> {
-    pub(super) fn hello(&self) -> Hello {
+    /// Returns the state to send to a peer.
+    pub(super) fn hello_for(&mut self, peer: u8) -> Hello {
+        let at = usize::from(peer);
+        let trail = Trail {
+            progress: self.head.progress.clone(),
+            copy: self.head.copies[at],
+            offer: self.fresh_generation(),
+            unbroken: self.peers[at].known,
+        };
+        Hello { trail: self.peers[at].features.checkpoints.then_some(trail), ..self.hello() }
+    }
+
+    /// Returns the state that must not change during a handshake.
+    fn hello(&self) -> Hello {
         let target_of =
             self.others().find(|p| matches!(self.peers[usize::from(*p)].sync, Sync::Target { .. }));
         Hello {
@@ -28,6 +49,7 @@ impl<D: Clone> Engine<D> {
             target_of,
             goal: self.head.goal,
             base: self.head.base,
+            trail: None,
         }
     }
 
@@ -66,7 +88,7 @@ impl<D: Clone> Engine<D> {
             self.out.push_back(Effect::Disconnect { peer });
             return;
         }
-        let hello = self.hello();
+        let hello = self.hello_for(peer);
         let p = &mut self.peers[usize::from(peer)];
         p.stage = Stage::Hello;
         p.mine = Some(hello.clone());
@@ -85,6 +107,11 @@ impl<D: Clone> Engine<D> {
         let whole = p.sync == Sync::Starting || self.in_lineage(peer);
         let p = &mut self.peers[usize::from(peer)];
         p.resends &= !was_there; // from now on it may lack acknowledged writes
+        p.current &= !was_there;
+        if p.sync != Sync::None {
+            // The checksums of the last blocks of a resync are stored only with a checkpoint.
+            p.bits.set_all(&p.recent.take());
+        }
         p.stage = Stage::Down;
         p.sync = Sync::None;
         p.untold = false;
@@ -93,7 +120,7 @@ impl<D: Clone> Engine<D> {
         p.sees_primary = None;
         p.ready = (false, false);
         self.forget_writes(peer);
-        let runs = self.lost_blocks(peer);
+        let runs = self.mark_unsafe(peer);
         self.peers[usize::from(peer)].conn += 1;
         if self.primary && was_there {
             self.tell_out_of_sync(peer, &runs);
@@ -103,12 +130,14 @@ impl<D: Clone> Engine<D> {
                 self.want_rotation();
             }
         }
+        self.checkpoint_peer_down(peer, was_there);
         self.role_peer_down(peer);
         if self.primary && self.head.left(usize::from(peer)) {
             self.go_on_without(bit(peer)); // it was being resynced: no permission is needed
         }
         self.reads_lost(peer);
-        self.sums_lost(peer);
+        self.comparisons_lost(peer);
+        self.fills_lost(peer);
         if self.remote && !self.others().any(|p| self.can_supply(p)) {
             self.last_supplier_lost();
         }
@@ -127,17 +156,19 @@ impl<D: Clone> Engine<D> {
             return;
         }
         for q in self.others().filter(|q| *q != peer) {
-            for part in self.peers[usize::from(q)].bits.runs().chunks(MOST_RUNS) {
-                self.send(peer, Msg::OutOfSync { peer: q, runs: part.to_vec() });
+            let p = &self.peers[usize::from(q)];
+            let mut lists = run_lists(p.bits.marked());
+            if !self.established(q) {
+                lists.extend(p.recent.parts().into_iter().flat_map(run_lists));
             }
+            lists.into_iter().for_each(|runs| self.send(peer, Msg::OutOfSync { peer: q, runs }));
         }
     }
 
-    fn tell_out_of_sync(&mut self, peer: u8, runs: &[(u64, u64)]) {
-        let runs: Vec<(u64, u64)> = runs.iter().map(|(f, e)| (*f, e - f)).collect();
+    fn tell_out_of_sync(&mut self, peer: u8, blocks: &BlockSet) {
         for q in self.others().filter(|q| *q != peer && self.established(*q)).collect::<Vec<_>>() {
-            for part in runs.chunks(MOST_RUNS) {
-                self.send(q, Msg::OutOfSync { peer, runs: part.to_vec() });
+            for runs in run_lists(blocks) {
+                self.send(q, Msg::OutOfSync { peer, runs });
             }
         }
     }
@@ -170,6 +201,11 @@ impl<D: Clone> Engine<D> {
             self.hang_up(peer);
             return;
         }
+        let same_volume = theirs.index == peer && theirs.day0 == mine.day0;
+        if same_volume && self.finds_itself_restored(&mine, &theirs) {
+            self.hang_up(peer);
+            return;
+        }
         let verdict = if theirs.index != peer {
             Verdict::Refuse(Why::Definition)
         } else if self.starts_equal(&mine, &theirs) {
@@ -190,48 +226,74 @@ impl<D: Clone> Engine<D> {
         p.primary = theirs.primary;
         p.disk = Some(theirs.disk);
         p.sees_primary = theirs.sees_primary;
-        p.theirs = Some(theirs);
+        p.size = theirs.size;
         p.verdict = Some(verdict);
         p.compared = false;
         p.resynced = 0;
         p.stage = Stage::Bits;
         p.why = None;
         p.resends &= verdict == Verdict::Equal(Direction::Source) && p.disk == Some(Disk::UpToDate);
-        match verdict {
-            Verdict::Refuse(why) => {
-                self.hang_up(peer);
-                self.peers[usize::from(peer)].why = Some(why);
-                return;
-            }
-            Verdict::Differ(_, Extent::Full) => {
-                self.peers[usize::from(peer)].compared = true;
-                self.mark(peer, 0, u64::MAX);
-            }
-            // Two secondaries leave their hot extents to the next primary, which marks them.
-            Verdict::Equal(_) if !(self.primary || self.peers[usize::from(peer)].primary) => {}
-            Verdict::Differ(_, Extent::Bitmap) | Verdict::Equal(_) => {
-                // An earlier primary may have been lost. Which of its last writes each side has is
-                // not known.
-                self.peers[usize::from(peer)].compared = true;
-                for extent in self.al.doubtful(peer) {
-                    self.mark_extent(peer, extent);
-                }
-            }
-            Verdict::Wait => {}
+        // A peer that has booted may have lost writes that were not flushed. That matters only if
+        // they are still here.
+        let kept = theirs.disk == Disk::UpToDate || mine.disk != Disk::UpToDate;
+        p.current &=
+            matches!(verdict, Verdict::Equal(_)) && theirs.disk >= Disk::Consistent && kept;
+        p.theirs = Some(theirs.clone());
+        if let Verdict::Refuse(why) = verdict {
+            self.hang_up(peer);
+            self.peers[usize::from(peer)].why = Some(why);
+            return;
         }
-        if self.head.full[usize::from(peer)] && verdict != Verdict::Wait {
-            self.mark(peer, 0, u64::MAX);
-        }
-        let runs = if verdict == Verdict::Wait || self.peers[usize::from(peer)].resends {
-            Vec::new()
-        } else {
-            self.peers[usize::from(peer)].bits.runs()
-        };
-        let parts: Vec<_> = runs.chunks(MOST_RUNS).map(<[(u64, u64)]>::to_vec).collect();
-        for part in parts {
-            self.send(peer, Msg::Bits { runs: part, last: false });
+        self.mark_differences(verdict, &mine, &theirs);
+        let p = &self.peers[usize::from(peer)];
+        if verdict != Verdict::Wait && !p.resends {
+            for runs in run_lists(p.bits.marked()) {
+                self.send(peer, Msg::Bits { runs, last: false });
+            }
         }
         self.send(peer, Msg::Bits { runs: Vec::new(), last: true });
+    }
+
+    /// Makes this replica outdated if the peer shows that it lacks acknowledged writes of its own
+    /// generation. Returns whether it did. The two then have to connect again.
+    fn finds_itself_restored(&mut self, mine: &Hello, theirs: &Hello) -> bool {
+        let restored = mine.current == theirs.current && mine.lacks_writes_of(theirs);
+        if !restored || theirs.discard || self.primary || self.disk <= Disk::Outdated {
+            return false;
+        }
+        self.disk = Disk::Outdated;
+        self.head.up_to_date = false;
+        self.store_head(After::Nothing);
+        true
+    }
+
+    /// Marks the blocks in which the two may differ, as far as this side knows.
+    fn mark_differences(&mut self, verdict: Verdict, mine: &Hello, theirs: &Hello) {
+        let (peer, at) = (theirs.index, usize::from(theirs.index));
+        let equal = matches!(verdict, Verdict::Equal(_));
+        self.distrust_recent(theirs, equal);
+        if verdict == Verdict::Wait {
+            return;
+        }
+        // A build without checkpoints cannot show that it still has those that it had.
+        let source =
+            matches!(verdict, Verdict::Equal(d) | Verdict::Differ(d, _) if d == Direction::Source);
+        let downgraded = source && theirs.trail.is_none() && self.head.progress.floor(peer) != 0;
+        let restored = downgraded || mine.went_back(theirs) || theirs.went_back(mine);
+        let full = self.head.full[at] || matches!(verdict, Verdict::Differ(_, Extent::Full));
+        let p = &mut self.peers[at];
+        if restored || (full && resumed_copy(mine, theirs).is_none()) {
+            (p.compared, p.resends, p.current) = (true, false, false);
+            p.bits.set(0, u64::MAX);
+        } else if !equal || self.primary || p.primary {
+            // An earlier primary may have been lost. Which of its last writes each side has is not
+            // known. Two secondaries leave these extents to the next primary, which marks them.
+            p.compared = true;
+            self.al.doubtful(peer).into_iter().for_each(|extent| self.mark_extent(peer, extent));
+        }
+        if theirs.trail.is_none() {
+            self.fill_by_resync();
+        }
     }
 
     /// Returns whether a peer without data may have been primary without this replica before it
@@ -275,7 +337,7 @@ impl<D: Clone> Engine<D> {
         else {
             return;
         };
-        if now != mine {
+        if now != (Hello { trail: None, ..mine.clone() }) {
             // The state on which the decision was based has changed. Repeat the handshake.
             self.hang_up(peer);
             return;
@@ -297,16 +359,25 @@ impl<D: Clone> Engine<D> {
         if source {
             p.sync = Sync::Starting;
         }
-        let conn = p.conn;
-        if p.target {
+        let (conn, target) = (p.conn, p.target);
+        let full = matches!(verdict, Verdict::Differ(_, Extent::Full));
+        let copy = if full { copy_id(&mine, &theirs) } else { 0 };
+        if target {
             // Nothing is acknowledged in a generation that is not settled, so parts of it are worth
             // as much as parts of the previous one.
             let goal = if theirs.base == 0 { theirs.current } else { theirs.base };
             self.become_target(peer, &theirs, goal);
+            self.head.copies[usize::from(peer)] = copy;
             self.store_head(After::Ready { peer, conn });
         } else if source {
             self.al.source_of(peer);
-            self.once_told(peer);
+            // From now on the target stores checkpoints, so it cannot show again what it lacked.
+            self.store_changed_bits();
+            self.head.copies[usize::from(peer)] = copy;
+            if let Some(trail) = &theirs.trail {
+                self.outrank(&trail.progress, &theirs);
+            }
+            self.store_head(After::SourceReady { peer, conn });
         } else {
             self.ready_stored(peer, conn);
         }
@@ -332,10 +403,20 @@ impl<D: Clone> Engine<D> {
                 NEVER
             };
             self.head.bitmap[usize::from(peer)] = 0;
+            self.head.progress.confirmed = 0;
             if let Some(mine) = &mut self.peers[usize::from(peer)].mine {
                 mine.current = self.head.current;
             }
         }
+        // If another replica has to finish the resync, it must copy these blocks too.
+        let lacking = self.peers[usize::from(peer)].bits.marked().clone();
+        for q in self.others().filter(|q| *q != peer) {
+            self.peers[usize::from(q)].bits.set_all(&lacking);
+        }
+        self.store_changed_bits();
+        self.fill = None;
+        self.peers.iter_mut().for_each(|p| p.current = false);
+        self.head.copies.fill(0);
         self.head.consistent = false;
         self.head.up_to_date = false;
         self.head.sync_from = peer;
@@ -374,11 +455,13 @@ impl<D: Clone> Engine<D> {
             self.hang_up(peer); // the two were compared with another generation
             return;
         }
-        p.stage = Stage::Established;
+        (p.stage, p.known) = (Stage::Established, true);
         if p.sync == Sync::Starting {
-            p.sync = Sync::Source { cursor: 0, flying: 0, wanted: None, done: false };
             p.disk = Some(Disk::Inconsistent);
+            self.source_now(peer);
         }
+        self.checkpoint_peer_up(peer);
+        let p = &self.peers[usize::from(peer)];
         let equal = matches!(p.verdict, Some(Verdict::Equal(_)));
         let calm = p.sync == Sync::None;
         let fresh = p.disk == Some(Disk::UpToDate);
@@ -413,6 +496,7 @@ impl<D: Clone> Engine<D> {
             let old = std::mem::take(&mut self.head.bitmap[at]);
             self.head.remember(old);
             self.head.full[at] = false;
+            self.head.copies[at] = 0;
             self.store_head(After::Nothing);
         }
     }
@@ -477,10 +561,16 @@ impl<D: Clone> Engine<D> {
     fn established_message(&mut self, peer: u8, msg: Msg<D>) {
         match msg {
             Msg::Write { id, offset, len, mask, data } => {
-                self.remote_write(peer, id, (offset, len), mask, Some(data));
+                self.remote_write(peer, id, (offset, len), mask, Body::Data(data));
             }
             Msg::Zero { id, offset, len, mask } => {
-                self.remote_write(peer, id, (offset, len), mask, None);
+                self.remote_write(peer, id, (offset, len), mask, Body::Zero);
+            }
+            Msg::Trim { id, offset, len, mask } => {
+                self.remote_write(peer, id, (offset, len), mask, Body::Trim);
+            }
+            Msg::Fill { id, offset, len, mask, data } => {
+                self.fill_in(peer, id, (offset, len), mask, data.into());
             }
             Msg::WriteAck { id } => self.write_acked(peer, id),
             Msg::Flush { id } => {
@@ -489,9 +579,10 @@ impl<D: Clone> Engine<D> {
             }
             Msg::FlushAck { id } => self.flush_acked(peer, id),
             Msg::SyncData { id, offset, len, data } => {
-                self.sync_in(peer, id, (offset, len), Some(data));
+                self.sync_in(peer, id, (offset, len), Body::Data(data));
             }
-            Msg::SyncZero { id, offset, len } => self.sync_in(peer, id, (offset, len), None),
+            Msg::SyncZero { id, offset, len } => self.sync_in(peer, id, (offset, len), Body::Zero),
+            Msg::SyncLost { id, offset } => self.sync_in(peer, id, (offset, BLOCK), Body::Lost),
             Msg::SyncAck { id } => self.sync_acked(peer, id),
             Msg::SyncStart => self.sync_start(peer),
             Msg::SyncStarted => self.sync_started(peer),
@@ -520,8 +611,7 @@ impl<D: Clone> Engine<D> {
             }
             Msg::Leave => {
                 let p = &mut self.peers[usize::from(peer)];
-                p.unflushed.clear();
-                p.flushing.clear();
+                (p.unflushed, p.flushing) = Default::default();
                 self.hang_up(peer);
             }
             Msg::ReadAsk { id, offset, len } => self.read_asked(peer, id, (offset, len)),
@@ -529,13 +619,18 @@ impl<D: Clone> Engine<D> {
             Msg::ReadZero { id } => self.read_answered(peer, id, Some(Read::Zero)),
             Msg::ReadFail { id } => self.read_answered(peer, id, None),
             Msg::SumAsk { id, offset, len } => self.sum_asked(peer, id, (offset, len)),
-            Msg::Sums { id, sums } => self.compare(id, peer, sums),
-            Msg::Repair { offset, len } if self.in_range(offset, len) => {
-                for block in offset / BLOCK..(offset + len) / BLOCK {
-                    self.fetch(block, peer);
-                }
+            Msg::Sums { id, sums } => self.old_sums(id, peer, &sums),
+            Msg::Checks { id, blocks } => self.checks_arrived(id, peer, blocks),
+            Msg::Repair { offset, len } => self.repair_asked(peer, (offset, len)),
+            Msg::Certify { offset, sums } => self.certify_asked(offset, sums),
+            Msg::Checkpoint { id, number, filled } => {
+                self.checkpoint_asked(peer, id, number, filled)
             }
-            Msg::Repair { .. } => self.hang_up(peer),
+            Msg::CheckpointAck { id, before } => self.checkpoint_acked(peer, id, before),
+            Msg::Confirmed { number, confirmed, filled, mask } => {
+                self.confirmed(Confirmation { number, confirmed, filled, mask });
+            }
+            Msg::Grown { size } => self.peer_grown(peer, size),
             Msg::Ping => {}
             Msg::Hello(_) | Msg::Bits { .. } | Msg::Ready { .. } => self.hang_up(peer),
         }
@@ -547,18 +642,20 @@ impl<D: Clone> Engine<D> {
         wid: u64,
         (offset, len): (u64, u64),
         mask: u32,
-        data: Option<D>,
+        data: Body<D>,
     ) {
         let p = &self.peers[usize::from(peer)];
         if !p.primary || self.primary || !self.in_range(offset, len) {
             self.hang_up(peer);
             return;
         }
-        let conn = p.conn;
-        self.add(Op::new(Kind::Remote { peer, conn, wid, mask }, (offset, len), data));
+        let (conn, checkpoints) = (p.conn, p.features.checkpoints);
+        let op = Op::new(Kind::Remote { peer, conn, wid, mask }, (offset, len), data);
+        self.note_recent(if checkpoints { mask } else { 0 }, op.blocks());
+        self.add(op);
     }
 
-    fn sync_in(&mut self, peer: u8, wid: u64, (offset, len): (u64, u64), data: Option<D>) {
+    fn sync_in(&mut self, peer: u8, wid: u64, (offset, len): (u64, u64), data: Body<D>) {
         let p = &self.peers[usize::from(peer)];
         if p.sync != (Sync::Target { done: false }) || !self.in_range(offset, len) {
             self.hang_up(peer);
@@ -624,11 +721,22 @@ impl<D: Clone> Engine<D> {
                 self.equal_again(q);
             }
         }
-        let pages = self.dirty_pages();
-        self.store(pages, After::Nothing);
+        self.store_changed_bits();
         if self.head.sync_from != NOBODY {
             self.head.sync_from = NOBODY;
             self.store_head(After::Nothing);
         }
     }
+}
+
+/// Returns the identity of the full copy that the two have begun, if they both know of it.
+fn resumed_copy(mine: &Hello, theirs: &Hello) -> Option<u64> {
+    let (mine, theirs) = (mine.trail.as_ref()?.copy, theirs.trail.as_ref()?.copy);
+    (mine == theirs && mine != 0).then_some(mine)
+}
+
+/// Returns the identity of the full copy between the two. Both sides get the same.
+fn copy_id(mine: &Hello, theirs: &Hello) -> u64 {
+    let fresh = || Some(mine.trail.as_ref()?.offer ^ theirs.trail.as_ref()?.offer);
+    resumed_copy(mine, theirs).or_else(fresh).unwrap_or(0)
 }

@@ -3,10 +3,11 @@
 
 use super::{After, Engine, Stage, bit};
 use crate::activity::EXTENT_BLOCKS;
-use crate::bitmap::{PAGE_BLOCKS, index};
+use crate::bitmap::PAGE_BLOCKS;
 use crate::lineage::Disk;
 use crate::meta;
 use crate::wire::Msg;
+use std::collections::BTreeSet;
 
 /// What the engine is doing with the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -97,20 +98,15 @@ impl<D: Clone> Engine<D> {
 
     /// Returns the bitmap pages that cover the extents and differ from their stored form.
     fn pages_of(&mut self, extents: &[u32]) -> Vec<meta::Piece> {
-        let mut pages: Vec<usize> =
-            extents.iter().map(|e| index(u64::from(*e) * EXTENT_BLOCKS / PAGE_BLOCKS)).collect();
-        pages.dedup();
+        let pages: BTreeSet<u64> =
+            extents.iter().map(|e| u64::from(*e) * EXTENT_BLOCKS / PAGE_BLOCKS).collect();
         let mut pieces = Vec::new();
         for peer in self.others().map(usize::from) {
-            for &page in &pages {
-                let p = &self.peers[peer];
-                let (low, high) = (meta_low(page), meta_low(page + 1));
-                let hidden =
-                    p.unflushed.iter().chain(&p.flushing).any(|(f, e)| *f < high && low < *e);
-                if hidden || p.bits.is_dirty(page) {
-                    pieces.extend(self.page(peer, page));
-                }
-            }
+            let p = &self.peers[peer];
+            let hidden = |page: u64| p.unsafe_blocks().iter().any(|blocks| blocks.touches(page));
+            let differs = |page: &u64| p.bits.dirty_pages().contains(page) || hidden(*page);
+            let changed: Vec<u64> = pages.iter().copied().filter(differs).collect();
+            pieces.extend(self.pages(peer, changed));
         }
         pieces
     }
@@ -130,10 +126,7 @@ impl<D: Clone> Engine<D> {
     pub(super) fn tell_cold(&mut self, extents: &[u32]) {
         let peers = self.mask_of(|p| self.in_sync(p));
         for p in self.others().filter(|p| peers & bit(*p) != 0) {
-            self.send(
-                p,
-                Msg::Cold { extents: extents.to_vec(), mask: peers | bit(self.config.index) },
-            );
+            self.send(p, Msg::Cold { extents: extents.to_vec(), mask: peers | self.own_bit() });
         }
     }
 
@@ -168,7 +161,7 @@ impl<D: Clone> Engine<D> {
         let bits = &self.peers[usize::from(peer)].bits;
         let holds = |extent: &&u32| {
             let first = u64::from(**extent) * EXTENT_BLOCKS;
-            bits.next(first).is_some_and(|block| block < first + EXTENT_BLOCKS)
+            bits.marked().next(first).is_some_and(|block| block < first + EXTENT_BLOCKS)
         };
         let kept: Vec<u32> = self.cooled.iter().filter(holds).copied().collect();
         self.peers[usize::from(peer)].bits.clear(0, u64::MAX);
@@ -181,8 +174,4 @@ impl<D: Clone> Engine<D> {
         let stamp = self.al.stamp();
         self.log_stale |= !self.al.evict(&all, stamp).is_empty();
     }
-}
-
-fn meta_low(page: usize) -> u64 {
-    crate::bitmap::number(page) * PAGE_BLOCKS
 }

@@ -34,8 +34,16 @@ impl Pace {
 
     /// Returns how many requests may be in flight to one peer.
     pub(super) fn window(&self, now: u64) -> u32 {
-        let works = self.app_at.is_some_and(|at| now < at + WORKS_MS);
-        if works { POLITE } else { WINDOW }
+        if self.is_polite(now) { POLITE } else { WINDOW }
+    }
+
+    /// Returns whether the application uses the volume.
+    pub(super) fn is_polite(&self, now: u64) -> bool {
+        self.app_at.is_some_and(|at| now < at + WORKS_MS)
+    }
+
+    pub(super) fn is_limited(&self) -> bool {
+        self.limit.is_some()
     }
 
     /// Returns whether the next request may start now. If not, sets [`Self::resume_at`].

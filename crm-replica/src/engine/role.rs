@@ -1,12 +1,17 @@
 //! Roles and generations: promotion, demotion, continuing without a peer, detaching.
 
+use super::link::run_lists;
 use super::{After, Engine, Sync, bit};
 use crate::activity::EXTENT_BLOCKS;
 use crate::event::{Effect, Failure, Refusal};
 use crate::lineage::{Disk, Hello, NEVER, Verdict};
 use crate::meta;
+use crate::progress::Progress;
 use crate::wire::Msg;
 use std::collections::{BTreeMap, BTreeSet};
+
+/// The answer to a promotion lists at most this many marked extents.
+const MOST_LISTED: usize = 1 << 16;
 
 /// Commands and changes of the generation in progress.
 #[derive(Debug, Default)]
@@ -75,6 +80,8 @@ struct Demoting {
     id: u64,
     /// The flush of the whole replica set, which comes first, has been requested.
     flushed: bool,
+    /// The last checkpoint, which comes next, has been requested.
+    checkpointed: bool,
     begun: bool,
     cold: Vec<u32>,
 }
@@ -89,6 +96,16 @@ impl Change {
     /// Returns whether a demotion is in progress. New requests are refused then.
     pub(super) fn is_demoting(&self) -> bool {
         self.demoting.is_some()
+    }
+
+    /// Returns whether a promotion has not been answered yet.
+    pub(super) fn is_promoting(&self) -> bool {
+        self.promoting.is_some() || self.rotation.as_ref().is_some_and(|r| r.reply.is_some())
+    }
+
+    /// Returns whether a demotion has begun to store that this replica is secondary.
+    pub(super) fn is_stepping_down(&self) -> bool {
+        self.demoting.as_ref().is_some_and(|d| d.begun)
     }
 
     /// Returns whether a promotion, a detach or a new generation is in progress. New connections
@@ -228,6 +245,9 @@ impl<D: Clone> Engine<D> {
             self.head.history.clear();
             self.head.current = self.fresh_generation();
             self.head.consistent = true;
+            self.head.copies.fill(0);
+            let checkpoint = self.head.progress.checkpoint;
+            self.head.progress = Progress { checkpoint, ..Progress::new(self.config.size) };
             (self.head.sync_from, self.head.goal, self.head.base) = (meta::NOBODY, 0, 0);
             for p in self.others().collect::<Vec<_>>() {
                 self.head.bitmap[usize::from(p)] = 0;
@@ -247,6 +267,7 @@ impl<D: Clone> Engine<D> {
         self.head.consistent = true;
         self.head.sync_from = meta::NOBODY;
         self.head.goal = 0;
+        self.head.copies.fill(0);
         if !self.config.assume_clean {
             for p in self.others().collect::<Vec<_>>() {
                 self.head.full[usize::from(p)] = true;
@@ -272,6 +293,7 @@ impl<D: Clone> Engine<D> {
         self.excluded = true;
         self.disk = self.disk.min(Disk::Consistent); // others may have newer data now
         self.fail_app(Failure::Excluded);
+        self.abort_checkpoint();
         if self.change.rotation.is_some() {
             self.rotation_broken();
         }
@@ -299,15 +321,24 @@ impl<D: Clone> Engine<D> {
 
     /// Returns the extents in which the peer may differ from this replica. They are hot here
     /// because of a write of another replica, or marked in the bitmap (after a crash, for example)
-    /// and not resynced since.
-    fn may_differ(&self, peer: u8) -> Vec<u32> {
+    /// and not resynced since. Marks that are too many for the list are sent ahead of it.
+    fn may_differ(&mut self, peer: u8) -> Vec<u32> {
         let mut extents: BTreeSet<u32> = self.al.doubtful(peer).into_iter().collect();
-        let bits = &self.peers[usize::from(peer)].bits;
-        let mut at = 0;
-        while let Some(block) = bits.next(at) {
-            let extent = block / EXTENT_BLOCKS;
-            extents.extend(u32::try_from(extent));
-            at = (extent + 1) * EXTENT_BLOCKS;
+        let p = &self.peers[usize::from(peer)];
+        if matches!(p.sync, Sync::Target { .. }) {
+            return extents.into_iter().collect(); // the source has these marks itself
+        }
+        let marked = p.bits.marked();
+        let after =
+            |extent: &u64| marked.next((extent + 1) * EXTENT_BLOCKS).map(|b| b / EXTENT_BLOCKS);
+        let first = marked.next(0).map(|block| block / EXTENT_BLOCKS);
+        let listed: Vec<u64> = std::iter::successors(first, after).take(MOST_LISTED + 1).collect();
+        if listed.len() <= MOST_LISTED {
+            extents.extend(listed.into_iter().filter_map(|extent| u32::try_from(extent).ok()));
+        } else {
+            for runs in run_lists(marked) {
+                self.send(peer, Msg::OutOfSync { peer: self.config.index, runs });
+            }
         }
         extents.into_iter().collect()
     }
@@ -361,6 +392,7 @@ impl<D: Clone> Engine<D> {
         self.head.primary = true;
         self.head.left = self.mask_of(|p| promoting.lost & bit(p) != 0).to_le_bytes()[0];
         self.grace_until = 0;
+        self.checkpoints.want(self.now);
         for p in self.others().filter(|p| self.established(*p)).collect::<Vec<_>>() {
             self.tell_lacks(p);
         }
@@ -391,6 +423,7 @@ impl<D: Clone> Engine<D> {
         for p in self.others().filter(|p| self.meets(*p)).collect::<Vec<_>>() {
             self.hang_up(p);
         }
+        self.abort_checkpoint();
         let id = self.id();
         let reply = reply.or_else(|| self.change.rotation.take().and_then(|r| r.reply));
         let (mut pending, mut behind) = (0, 0);
@@ -402,9 +435,10 @@ impl<D: Clone> Engine<D> {
                     self.head.bitmap[usize::from(p)] = old;
                 }
             }
-            self.head.remember(old);
-            self.head.current = self.fresh_generation();
+            let generation = self.fresh_generation();
+            self.head.begin_generation(generation);
             behind = self.mask_of(|p| self.head.behind(usize::from(p)) && !self.in_lineage(p));
+            behind |= bit(self.config.index) & !self.own_bit();
             pending = self.mask_of(|p| self.in_lineage(p));
             if self.others().any(|p| self.established(p)) && self.head.base == 0 {
                 self.head.base = old;
@@ -536,6 +570,9 @@ impl<D: Clone> Engine<D> {
         let left = self.mask_of(|p| !self.established(p) && self.head.left(usize::from(p)));
         let back = std::mem::take(&mut self.change.back);
         self.forgive(back);
+        if rotation.fresh && !self.rotation_due() {
+            self.own_disk_left_behind();
+        }
         self.go_on_without(left);
         let promoted = rotation.reply.is_some();
         if let Some(id) = rotation.reply {
@@ -583,13 +620,13 @@ impl<D: Clone> Engine<D> {
             return;
         }
         let old = self.head.current;
-        self.head.remember(old);
-        for q in self.others().filter(|q| behind & bit(*q) != 0 && *q != peer) {
+        // The primary itself is among them if its disk has failed.
+        for q in self.others().filter(|q| behind & bit(*q) != 0) {
             if !self.head.behind(usize::from(q)) {
                 self.head.bitmap[usize::from(q)] = old;
             }
         }
-        self.head.current = generation;
+        self.head.begin_generation(generation);
         for q in self.others().filter(|q| behind & bit(*q) != 0 && *q != peer) {
             self.hang_up(q); // it must not get this generation from here
         }
@@ -632,7 +669,7 @@ impl<D: Clone> Engine<D> {
         }
         self.out.push_back(Effect::InSync { peers: all & peers });
         for p in self.others().filter(|p| all & bit(*p) != 0) {
-            self.send(p, Msg::InSync { mask: all | bit(self.config.index) });
+            self.send(p, Msg::InSync { mask: all | self.own_bit() });
         }
     }
 
@@ -744,7 +781,15 @@ impl<D: Clone> Engine<D> {
             self.flush_step();
             return;
         }
+        if whole && !std::mem::replace(&mut demoting.checkpointed, true) {
+            // Otherwise nothing would show that a snapshot lacks the last writes.
+            self.checkpoints.hurry(self.now);
+        }
+        if whole && self.checkpoints.is_busy(self.now) {
+            return;
+        }
         demoting.begun = true;
+        self.abort_checkpoint();
         self.abandon();
         self.disk_flush(After::DemoteFlush);
     }
@@ -764,14 +809,18 @@ impl<D: Clone> Engine<D> {
         } else if self.change.demoting.is_some() || self.change.busy() {
             self.reply(id, Err(Refusal::Busy));
         } else {
-            self.change.demoting =
-                Some(Demoting { id, flushed: false, begun: false, cold: Vec::new() });
+            self.change.demoting = Some(Demoting {
+                id,
+                flushed: false,
+                checkpointed: false,
+                begun: false,
+                cold: Vec::new(),
+            });
         }
     }
 
     pub(super) fn demote_store(&mut self) {
-        let pages = self.dirty_pages();
-        self.store(pages, After::Nothing);
+        self.store_all_bits();
         let all = self.al.extents();
         let stamp = self.al.stamp();
         let cold = self.al.evict(&all, stamp);
@@ -795,6 +844,8 @@ impl<D: Clone> Engine<D> {
     /// Clears the state that only a primary needs.
     fn forget_primary(&mut self) {
         self.excluded = false;
+        self.fill = None;
+        self.abort_checkpoint();
         self.change.back = 0;
         self.change.to_drop = 0;
         self.change.rotate = false;
@@ -822,6 +873,7 @@ impl<D: Clone> Engine<D> {
             if !self.established(p) || self.peers[usize::from(p)].sync != Sync::None {
                 self.hang_up(p);
             }
+            self.comparisons_lost(p);
         }
         // The others stay connected until `Msg::Leave` tells them what they need not send again.
         // Messages from them are ignored from now on.
@@ -831,10 +883,9 @@ impl<D: Clone> Engine<D> {
     pub(super) fn down_store(&mut self) {
         for p in self.others().filter(|p| self.established(*p)).collect::<Vec<_>>() {
             self.send(p, Msg::Leave);
-            self.lost_blocks(p);
+            self.mark_unsafe(p);
         }
-        let pages = self.dirty_pages();
-        self.store(pages, After::Nothing);
+        self.store_all_bits();
         let pieces = self.log_pieces();
         self.store(pieces, After::Nothing);
         self.head.clean = true;

@@ -1,9 +1,12 @@
 //! Changes of the definition while the volume is up: other nodes, more replicas, a larger size.
 
-use super::{After, Engine, Peer, bit};
-use crate::bitmap::{BLOCK, Bitmap, index};
-use crate::lineage::Verdict;
-use crate::meta::{self, Piece};
+use super::{After, Engine, Peer, Sync, bit};
+use crate::bitmap::{BLOCK, Bitmap};
+use crate::blocks::BlockSet;
+use crate::event::Effect;
+use crate::lineage::{Disk, Verdict};
+use crate::meta::{self, Layout};
+use crate::wire::Msg;
 
 /// How long, in milliseconds, a primary waits for peers that have to follow a change before it asks
 /// whether it may continue without them.
@@ -22,6 +25,9 @@ pub struct Shape {
     pub renewed: u8,
     /// The replicas start with the same data. False once one of them was left behind.
     pub assume_clean: bool,
+    /// See [`crate::Config::room`]. If the layout changes, the engine sends
+    /// [`Effect::MetaMove`], unless its disk has failed.
+    pub room: Option<u64>,
 }
 
 impl<D: Clone> Engine<D> {
@@ -32,61 +38,107 @@ impl<D: Clone> Engine<D> {
         // Pairs that waited for their first data have to compare their state again.
         let compare = shape.assume_clean != self.config.assume_clean;
         let waits = |p: u8| self.peers[usize::from(p)].verdict == Some(Verdict::Wait);
-        let hang_up = self.mask_of(|p| grows || gone & bit(p) != 0 || (compare && waits(p)));
-        for p in self.others().filter(|p| hang_up & bit(*p) != 0).collect::<Vec<_>>() {
-            self.hang_up(p);
+        // A build without checkpoints learns a new size only in the handshake.
+        let old_builds = if grows { self.old_builds() } else { 0 };
+        let stale = |p: u8| (grows && self.meets(p)) || (compare && waits(p));
+        let hang_up = gone | old_builds | self.mask_of(stale);
+        self.others().filter(|p| hang_up & bit(*p) != 0).for_each(|p| self.hang_up(p));
+        self.fit(shape);
+        if grows {
+            self.grace_until = if self.primary { self.now + FOLLOW_MS } else { 0 };
+            self.follow_until = Some(self.now + FOLLOW_MS);
+            self.checkpoints.want(self.now);
+            for p in self.others().filter(|p| self.established(*p)).collect::<Vec<_>>() {
+                self.send(p, Msg::Grown { size: shape.size });
+            }
         }
-        if self.primary && grows {
-            self.grace_until = self.now + FOLLOW_MS;
+        if old_builds != 0 {
+            self.fill_by_resync();
         }
-        let pieces = self.fit(shape);
-        self.store(pieces, After::Nothing);
+        self.store_changed_bits();
         self.store_head(After::Nothing);
         self.forgive(gone);
     }
 
-    /// Adapts the state to the new definition. Returns what to store.
-    pub(super) fn fit(&mut self, shape: Shape) -> Vec<Piece> {
-        let (old, new) = (self.config.size / BLOCK, shape.size / BLOCK);
+    /// Adapts the state to the new definition, and moves the metadata if its layout changes.
+    pub(super) fn fit(&mut self, shape: Shape) {
         self.config.size = shape.size;
         self.head.size = shape.size;
         self.config.replicas = shape.replicas.max(self.config.replicas);
         self.config.free = shape.free;
         self.config.assume_clean = shape.assume_clean;
+        self.config.room = shape.room;
         while self.peers.len() < usize::from(self.config.replicas) {
-            self.peers.push(Peer::new(Bitmap::new(old)));
+            self.peers.push(Peer::new(Bitmap::new(0)));
             self.head.bitmap.push(0);
             self.head.full.push(false);
         }
-        for p in 0..self.config.replicas {
-            let at = usize::from(p);
-            self.peers[at].bits.grow(meta::blocks(shape.size));
-            if p == self.config.index {
-                continue;
-            }
-            if u32::from(shape.free | shape.renewed) & bit(p) != 0 {
-                self.peers[at].bits.clear(0, u64::MAX);
-                self.head.bitmap[at] = 0;
-                self.head.full[at] = shape.free >> p & 1 == 0;
-                self.head.left |= 1 << p;
-                self.peers[at].why = None;
-            }
-            if self.head.full[at] {
-                self.mark(p, 0, u64::MAX);
-            } else if shape.free >> p & 1 == 0 {
-                // It is not known what the disks hold in the new space.
-                self.mark(p, old, new);
-            }
+        self.peers.iter_mut().for_each(|p| p.bits.grow(meta::blocks(shape.size)));
+        let gone = u32::from(shape.free | shape.renewed) & !bit(self.config.index);
+        for p in (0..self.config.replicas).filter(|p| gone & bit(*p) != 0) {
+            let (at, used) = (usize::from(p), shape.free >> p & 1 == 0);
+            let peer = &mut self.peers[at];
+            peer.recent.take();
+            peer.bits.clear(0, u64::MAX);
+            peer.bits.set(0, if used { u64::MAX } else { 0 });
+            (peer.why, peer.current, peer.resends) = (None, false, false);
+            self.head.bitmap[at] = 0;
+            self.head.full[at] = used;
+            self.head.left |= 1 << p;
+            self.head.copies[at] = 0;
+            self.head.progress.floors[at] = 0;
         }
-        let mut pieces = Vec::new();
+        let layout = Layout::of(&self.config);
+        if layout != self.layout && self.disk != Disk::Diskless {
+            self.move_metadata(layout);
+        }
+    }
+
+    /// Stores all metadata in another layout. It goes to a new place, because a crash between
+    /// writes in the old place would leave checksums of pages at the wrong offsets.
+    fn move_metadata(&mut self, layout: Layout) {
+        self.layout = layout;
+        let mut pieces = vec![layout.no_bits()];
         for peer in 0..self.peers.len() {
-            for page in 0..index(meta::pages(shape.size)) {
-                pieces.extend(self.page(peer, page));
+            let p = &self.peers[peer];
+            let sets = p.unsafe_blocks().into_iter().chain([p.bits.marked()]);
+            let pages: std::collections::BTreeSet<u64> = sets.flat_map(BlockSet::pages).collect();
+            pieces.extend(self.pages(peer, pages));
+        }
+        for _ in 0..2 {
+            pieces.extend(self.log_pieces());
+            pieces.extend(self.head.next_write(layout));
+        }
+        let token = self.id();
+        self.after.insert(token, After::Nothing);
+        self.out.push_back(Effect::MetaMove { token, layout, pieces });
+    }
+
+    /// Handles a peer's message that its volume has grown.
+    pub(super) fn peer_grown(&mut self, peer: u8, size: u64) {
+        self.peers[usize::from(peer)].size = size;
+        self.pump = true;
+    }
+
+    /// Returns whether all connected peers have the blocks before `end`.
+    pub(super) fn peers_have(&self, end: u64) -> bool {
+        let small = |p: u8| self.established(p) && self.peers[usize::from(p)].size < end * BLOCK;
+        !self.others().any(small)
+    }
+
+    /// Disconnects the peers that have not followed a resize in time, because requests for the new
+    /// space wait for them.
+    pub(super) fn drop_stragglers(&mut self) {
+        if self.follow_until.take_if(|until| *until <= self.now).is_none() {
+            return;
+        }
+        for p in self.others() {
+            let peer = &self.peers[usize::from(p)];
+            let served = self.primary || matches!(peer.sync, Sync::Source { .. });
+            if served && peer.size < self.config.size {
+                self.hang_up(p);
             }
         }
-        pieces.extend(self.log_pieces());
-        pieces.extend(self.log_pieces());
-        pieces.extend(self.head.next_write(self.layout()));
-        pieces
+        self.pump_queue();
     }
 }

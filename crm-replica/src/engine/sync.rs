@@ -1,17 +1,15 @@
 //! Resync: the source reads and sends blocks, and clears their bits. At the end, the target takes
 //! over the generation and the history of the source.
 
-use super::io::{Kind, Op};
+use super::io::Kind;
+use super::sweep::Sweep;
 use super::{After, Engine, Stage, Sync, bit};
 use crate::bitmap::BLOCK;
+use crate::event::Read;
 use crate::lineage::{Direction, Disk, Hello, Verdict};
 use crate::meta::NOBODY;
+use crate::progress::Progress;
 use crate::wire::Msg;
-
-/// Maximum number of blocks in one request.
-const CHUNK: u64 = 64;
-/// With this many unreadable blocks the source does not continue, because its disk has failed.
-const MOST_UNREADABLE: usize = 4096;
 
 impl<D: Clone> Engine<D> {
     /// Continues every resync of which this replica is the source.
@@ -27,83 +25,133 @@ impl<D: Clone> Engine<D> {
     fn sync_step(&mut self, peer: u8) {
         let mut wrapped = false;
         loop {
-            let p = &mut self.peers[usize::from(peer)];
-            let Sync::Source { cursor, flying, done, .. } = p.sync else { return };
-            if flying >= self.pace.window(self.now)
-                || done
-                || self.unreadable.len() >= MOST_UNREADABLE
+            let p = &self.peers[usize::from(peer)];
+            let Sync::Source { mut sweep, done: false, mut wanted } = p.sync else { return };
+            if !sweep.has_room(self.pace.window(self.now)) || self.unreadable.is_full() {
+                return;
+            }
+            let holes = p.features.zeroes_cheaply && !p.resends;
+            let longest = |first: u64| self.longest_piece(&sweep, first, holes);
+            let marked = p.bits.marked();
+            let run = marked.next(sweep.cursor).and_then(|first| marked.run(first, longest(first)));
+            let (kind, mut piece) = (Kind::SyncOut { peer, conn: p.conn }, None);
+            match run.map(|(first, end)| (first, self.free_run(first, end))) {
+                None if !sweep.is_idle() => return,
+                None if marked.count() == 0 => return self.sync_end(peer),
+                None if std::mem::replace(&mut wrapped, true) || sweep.cursor == 0 => return,
+                None => sweep.cursor = 0,
+                Some((_, Err(next))) => sweep.cursor = next,
+                Some((first, Ok(end))) => {
+                    if !self.pace.allows(self.now) {
+                        return;
+                    }
+                    piece = Some(self.next_piece(&mut sweep, kind, first, end));
+                    wanted = None;
+                }
+            }
+            self.peers[usize::from(peer)].sync = Sync::Source { sweep, wanted, done: false };
+            if let Some(op) = piece {
+                self.add(op);
+            }
+        }
+    }
+
+    /// Returns the end of the blocks from `first` on that can be read now, or else where to look
+    /// next. A block that could not be read is tried alone, and only from time to time.
+    fn free_run(&self, first: u64, end: u64) -> Result<u64, u64> {
+        let end = self.unlocked_until(first, end)?;
+        match self.unreadable.first_in(first, end) {
+            None => Ok(end),
+            Some(block) if block > first => Ok(block),
+            Some(_) if self.unreadable.is_due(first) => Ok(first + 1),
+            Some(_) => Err(first + 1),
+        }
+    }
+
+    /// Sends what a resync has read.
+    pub(super) fn sync_read(&mut self, id: u64, peer: u8, data: Result<Read<D>, ()>) {
+        let Some(op) = self.ops.get_mut(&id) else { return };
+        op.local = true;
+        let (offset, len, hopeless) = (op.offset, op.len, op.is_hopeless());
+        let p = &mut self.peers[usize::from(peer)];
+        let mask = u32::MAX; // the others get it too, or were sent what the rest lacks
+        let msg = match data {
+            Ok(Read::Data(data)) if p.resends => Msg::Write { id, offset, len, mask, data },
+            Ok(Read::Zero) if p.resends => Msg::Zero { id, offset, len, mask },
+            Ok(Read::Data(data)) => Msg::SyncData { id, offset, len, data },
+            Ok(Read::Zero) => Msg::SyncZero { id, offset, len },
+            // Twice, with a pause between, no replica could supply the block. The old data of the
+            // target must not pass for it, and the resync must end.
+            Err(())
+                if hopeless && p.features.checkpoints && self.unreadable.is_due(offset / BLOCK) =>
             {
-                return;
-            }
-            let Some((first, end)) = p.bits.run(cursor, CHUNK) else {
-                if cursor != 0 && flying == 0 && !wrapped && p.bits.count() != 0 {
-                    wrapped = true;
-                    self.set_source(peer, 0, 0);
-                    continue;
+                self.unreadable.tried(offset / BLOCK);
+                if p.resends {
+                    return self.sync_acked(peer, id); // it is damaged there, too
                 }
-                if flying == 0 && p.bits.count() == 0 {
-                    self.sync_end(peer);
-                }
-                return;
-            };
-            let readable = |b: &u64| !self.locked(*b, *b + 1) && !self.unreadable.contains(b);
-            let free = (first..end).take_while(readable).count();
-            let stop = first + crate::bitmap::number(free);
-            if free == 0 {
-                self.set_source(peer, first + 1, 0);
-                continue;
+                Msg::SyncLost { id, offset }
             }
-            if !self.pace.allows(self.now) {
-                return;
+            Err(()) => {
+                // The bits stay set, and the resync continues with what can be read.
+                self.unreadable.tried(offset / BLOCK);
+                return self.finish(id);
             }
-            self.pace.spend(stop - first);
-            self.set_source(peer, stop, 1);
-            let conn = self.peers[usize::from(peer)].conn;
-            self.add(Op::new(
-                Kind::SyncOut { peer, conn },
-                (first * BLOCK, (stop - first) * BLOCK),
-                None,
-            ));
-        }
+        };
+        self.send(peer, msg);
     }
 
-    fn set_source(&mut self, peer: u8, to: u64, more: u32) {
-        if let Sync::Source { cursor, flying, .. } = &mut self.peers[usize::from(peer)].sync {
-            *cursor = to;
-            *flying += more;
+    /// Handles the target's acknowledgement of a write of a resync.
+    pub(super) fn sync_acked(&mut self, peer: u8, id: u64) {
+        let Some(op) = self.ops.get(&id) else { return };
+        let (first, end) = op.blocks();
+        let p = &mut self.peers[usize::from(peer)];
+        if op.kind != (Kind::SyncOut { peer, conn: p.conn }) || !op.local {
+            return;
         }
+        p.bits.clear(first, end);
+        p.resynced += end - first;
+        if p.resends || !p.features.checkpoints {
+            self.note_unflushed(peer, (first, end));
+        }
+        self.note_recent(bit(peer), (first, end));
+        self.finish(id);
     }
 
-    /// Ends a resync when nothing is left to send: flushes both replicas, and then sends the
-    /// generation and the history to the target.
+    /// Ends a resync when nothing is left to send: makes it durable on both replicas, and then
+    /// sends the generation and the history to the target.
     fn sync_end(&mut self, peer: u8) {
-        let Sync::Source { wanted, .. } = self.peers[usize::from(peer)].sync else { return };
-        if std::mem::take(&mut self.peers[usize::from(peer)].resends) {
-            self.peers[usize::from(peer)].sync = Sync::None;
+        let at = usize::from(peer);
+        let Sync::Source { wanted, sweep, .. } = self.peers[at].sync else { return };
+        if std::mem::take(&mut self.peers[at].resends) {
+            (self.peers[at].sync, self.peers[at].current) = (Sync::None, false);
             self.announce(bit(peer));
             return;
         }
+        let checkpoints = self.peers[at].features.checkpoints;
         let Some(number) = wanted else {
-            let number = self.want_flush();
-            if let Sync::Source { wanted, .. } = &mut self.peers[usize::from(peer)].sync {
-                *wanted = Some(number);
-            }
+            let wanted =
+                Some(if checkpoints { self.checkpoints.next_round() } else { self.want_flush() });
+            self.peers[at].sync = Sync::Source { sweep, wanted, done: false };
             self.flush_step();
+            if checkpoints {
+                self.checkpoints.want(self.now);
+            }
             return;
         };
         let unsettled = self.change.rotation.is_some() || (self.primary && self.head.base != 0);
         // The target may have received data that is only in the cache of the disk here, so the
         // flush here must have ended too.
-        let durable = self.peers[usize::from(peer)].flushed >= number && self.flush.ended(number);
-        if !durable || unsettled {
+        let durable = if checkpoints {
+            self.peers[at].checkpointed >= number
+        } else {
+            self.peers[at].flushed >= number && self.flush.ended(number)
+        };
+        if !durable || unsettled || self.checkpoints.is_running() {
             return;
         }
-        let p = &mut self.peers[usize::from(peer)];
-        if let Sync::Source { done, .. } = &mut p.sync {
-            *done = true;
-        }
+        self.peers[at].sync = Sync::Source { sweep, wanted, done: true };
         let full = self.mask_of(|q| self.head.full[usize::from(q)] && q != peer);
-        let hello = Box::new(self.hello());
+        let hello = Box::new(self.hello_for(peer));
         self.send(peer, Msg::SyncDone { hello, full });
     }
 
@@ -118,6 +166,9 @@ impl<D: Clone> Engine<D> {
         }
         p.sync = Sync::Target { done: true };
         p.bits.clear(0, u64::MAX);
+        if !p.primary {
+            p.recent.take();
+        }
         let (conn, compared) = (p.conn, p.compared);
         if compared {
             self.al.same_as(peer);
@@ -133,6 +184,13 @@ impl<D: Clone> Engine<D> {
             }
         }
         self.head.current = hello.current;
+        self.head.copies.fill(0);
+        let (size, checkpoint) = (self.config.size, self.head.progress.checkpoint);
+        match &hello.trail {
+            Some(trail) => self.head.progress.adopt(&trail.progress),
+            None => self.head.progress = Progress { checkpoint, ..Progress::new(size) },
+        }
+        self.head.progress.filled = self.head.progress.filled.min(size);
         for q in self.others() {
             let at = usize::from(q);
             self.head.bitmap[at] = if q == peer { 0 } else { hello.bitmap[at] };
@@ -152,8 +210,7 @@ impl<D: Clone> Engine<D> {
         if self.others().count() == 1 {
             self.cool_all();
         }
-        let pages = self.dirty_pages();
-        self.store(pages, After::Nothing);
+        self.store_all_bits();
         self.store_head(After::SyncedIn { peer, conn, disk });
     }
 
@@ -189,11 +246,12 @@ impl<D: Clone> Engine<D> {
         let old = std::mem::take(&mut self.head.bitmap[at]);
         self.head.remember(old);
         self.head.full[at] = false;
+        self.head.copies[at] = 0;
+        self.peers[at].current = false;
         if self.others().count() == 1 && !self.primary {
             self.cool_all();
         }
-        let pages = self.dirty_pages();
-        self.store(pages, After::Nothing);
+        self.store_all_bits();
         self.store_head(After::Nothing);
         if self.primary {
             self.sync_again(peer);
@@ -250,6 +308,6 @@ impl<D: Clone> Engine<D> {
 
     pub(super) fn source_now(&mut self, peer: u8) {
         self.peers[usize::from(peer)].sync =
-            Sync::Source { cursor: 0, flying: 0, wanted: None, done: false };
+            Sync::Source { sweep: Sweep::default(), wanted: None, done: false };
     }
 }

@@ -1,8 +1,9 @@
 //! A simulation without randomness: disks and links act at once, and fail when the test says so.
 
-use crm_replica::event::Read;
+use crm_replica::event::{Checked, Read};
 use crm_replica::{
-    Config, Disk, Effect, Engine, Event, Found, Link, Msg, Refusal, Resume, Shape, bitmap, meta,
+    CHECKPOINT_MS, Config, Disk, Effect, Engine, Event, Features, Found, Link, Msg, Refusal,
+    Resume, Shape, bitmap, meta,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -11,9 +12,16 @@ pub(crate) const EXTENT_BLOCKS: u64 = 1024;
 pub(crate) const EXTENTS: u64 = 6;
 const BLOCK: u64 = bitmap::BLOCK;
 
+/// The value of a block that holds the mark of a lost one.
+const LOST: u64 = 1 << 30;
+
+/// The disk and the metadata of a node at one moment.
+pub(crate) struct Snapshot(BTreeMap<u64, u64>, Vec<u8>);
+
 #[derive(Default)]
 struct Node {
     engine: Option<Engine<Data>>,
+    size: u64,
     disk: BTreeMap<u64, u64>,
     file: Vec<u8>,
     tick: Option<u64>,
@@ -40,6 +48,12 @@ pub(crate) struct Stage {
     /// Nodes whose disk fails every request, and blocks that cannot be read.
     pub(crate) broken: BTreeSet<usize>,
     pub(crate) bad: BTreeSet<(usize, u64)>,
+    /// Blocks whose stored checksum is that of this value, and whether it is only a hint.
+    pub(crate) sums: BTreeMap<(usize, u64), (u64, bool)>,
+    /// Each node takes its peers for builds without checkpoints.
+    pub(crate) old_builds: bool,
+    /// Number of messages that resyncs have sent.
+    pub(crate) pieces: u64,
     /// Blocks copied by resyncs.
     pub(crate) copied: u64,
     /// Nodes whose metadata is not stored until [`Self::resume`].
@@ -76,10 +90,14 @@ fn mask(peers: &[usize]) -> u32 {
 impl Stage {
     /// Returns connected replicas that started with equal data.
     pub(crate) fn new(n: usize) -> Self {
+        Self::of_size(n, EXTENTS * EXTENT_BLOCKS * BLOCK)
+    }
+
+    pub(crate) fn of_size(n: usize, size: u64) -> Self {
         let mut stage = Self {
             now: 0,
             next: 0,
-            nodes: (0..n).map(|_| Node::default()).collect(),
+            nodes: (0..n).map(|_| Node { size, ..Node::default() }).collect(),
             links: BTreeSet::new(),
             cut: BTreeSet::new(),
             post: VecDeque::new(),
@@ -89,6 +107,9 @@ impl Stage {
             found: None,
             broken: BTreeSet::new(),
             bad: BTreeSet::new(),
+            sums: BTreeMap::new(),
+            old_builds: false,
+            pieces: 0,
             copied: 0,
             hangs: BTreeSet::new(),
             mute: BTreeSet::new(),
@@ -116,7 +137,7 @@ impl Stage {
         Config {
             index: small(at),
             replicas: small(self.nodes.len()),
-            size: EXTENTS * EXTENT_BLOCKS * BLOCK,
+            size: self.nodes[at].size,
             day0: 7,
             assume_clean: !self.left_behind,
             recorded: self.recorded,
@@ -124,6 +145,8 @@ impl Stage {
             renewed: 0,
             hot: 16,
             grace_ms: 0,
+            checkpoint_ms: CHECKPOINT_MS,
+            room: None,
         }
     }
 
@@ -216,9 +239,10 @@ impl Stage {
         if !up(a) || !up(b) || self.cut.contains(&pair(a, b)) || !self.links.insert(pair(a, b)) {
             return;
         }
-        self.event(a, Event::PeerUp { peer: small(b), supplies: true });
+        let features = if self.old_builds { Features::from_bits(1) } else { Features::ALL };
+        self.event(a, Event::PeerUp { peer: small(b), features });
         if self.links.contains(&pair(a, b)) {
-            self.event(b, Event::PeerUp { peer: small(a), supplies: true });
+            self.event(b, Event::PeerUp { peer: small(a), features });
         }
     }
 
@@ -317,6 +341,7 @@ impl Stage {
                 match &msg {
                     Msg::SyncData { len, .. } | Msg::SyncZero { len, .. } => {
                         self.copied += len / BLOCK;
+                        self.pieces += 1;
                     }
                     _ => {}
                 }
@@ -341,20 +366,20 @@ impl Stage {
             Effect::DiskFlush { .. } if self.stuck.contains(&at) => self.late.push((at, effect)),
             Effect::DiskWrite { .. }
             | Effect::DiskZero { .. }
+            | Effect::DiskDiscard { .. }
+            | Effect::DiskLose { .. }
+            | Effect::DiskCertify { .. }
+            | Effect::DiskProbe { .. }
+            | Effect::DiskSum { .. }
             | Effect::DiskRead { .. }
             | Effect::DiskFlush { .. } => self.disk_effect(at, effect),
             Effect::MetaWrite { .. } if self.hangs.contains(&at) => self.late.push((at, effect)),
             Effect::MetaWrite { token, .. } if self.mute.contains(&at) => {
                 self.event(at, Event::Stored { token, ok: false });
             }
-            Effect::DiskSum { op, offset, len } => {
-                let blocks = offset / BLOCK..(offset + len) / BLOCK;
-                let sum = |b: u64| {
-                    let value = u32::try_from(self.value(at, b)).unwrap();
-                    if self.bad.contains(&(at, b)) { 0 } else { value + 1 }
-                };
-                let sums = blocks.map(sum).collect();
-                self.event(at, Event::Summed { op, sums });
+            Effect::MetaMove { token, layout, pieces } => {
+                self.nodes[at].file = vec![0; bitmap::index(layout.length())];
+                self.effect(at, Effect::MetaWrite { token, pieces });
             }
             Effect::Verified { found, .. } => self.found = found,
             Effect::MetaWrite { token, pieces } => {
@@ -388,25 +413,65 @@ impl Stage {
             Effect::DiskWrite { op, offset, data } => {
                 for (block, value) in (offset / BLOCK..).zip(data).filter(|_| !broken) {
                     self.bad.remove(&(at, block)); // a block that is written can be read again
+                    self.sums.remove(&(at, block));
                     self.nodes[at].disk.insert(block, value);
                 }
                 self.event(at, Event::DiskDone { op, ok: !broken });
             }
-            Effect::DiskZero { op, offset, len } => {
-                for block in (offset / BLOCK..(offset + len) / BLOCK).filter(|_| !broken) {
-                    self.nodes[at].disk.insert(block, 0);
+            Effect::DiskZero { op, offset, len } | Effect::DiskDiscard { op, offset, len } => {
+                let kept =
+                    |b: u64| broken || !(offset / BLOCK..(offset + len) / BLOCK).contains(&b);
+                self.nodes[at].disk.retain(|b, _| kept(*b));
+                self.sums.retain(|(n, b), _| *n != at || kept(*b));
+                self.event(at, Event::DiskDone { op, ok: !broken });
+            }
+            Effect::DiskLose { op, offset } => {
+                self.disk_effect(at, Effect::DiskWrite { op, offset, data: vec![LOST] });
+            }
+            Effect::DiskCertify { op, offset, sums } => {
+                for (block, _) in (offset / BLOCK..).zip(sums).filter(|(_, sum)| *sum != 0) {
+                    self.sums.remove(&(at, block));
                 }
                 self.event(at, Event::DiskDone { op, ok: !broken });
             }
-            Effect::DiskRead { op, offset, len } => {
+            Effect::DiskProbe { op, offset, len } => {
+                let first = offset / BLOCK;
+                let data = self.nodes[at].disk.range(first..).next().map(|(block, _)| *block);
+                let hole = data.map_or(len, |block| len.min((block - first) * BLOCK));
+                self.event(at, Event::Probed { op, hole: if broken { 0 } else { hole } });
+            }
+            Effect::DiskSum { op, offset, len } => {
+                let blocks = (offset / BLOCK..(offset + len) / BLOCK).map(|b| self.check(at, b));
+                self.event(at, Event::Summed { op, blocks: blocks.collect() });
+            }
+            Effect::DiskRead { op, offset, len, strict } => {
                 let mut blocks = offset / BLOCK..(offset + len) / BLOCK;
                 let values = blocks.clone().map(|b| self.value(at, b)).collect();
-                let fails = broken || blocks.any(|b| self.bad.contains(&(at, b)));
+                let fails = blocks.any(|b| match self.check(at, b) {
+                    Checked::Damaged { .. } => true,
+                    Checked::Suspect { .. } => strict,
+                    Checked::Good(_) | Checked::Unknown(_) => false,
+                });
                 let data = if fails { Err(()) } else { Ok(Read::Data(values)) };
                 self.event(at, Event::ReadDone { op, data });
             }
             Effect::DiskFlush { token } => self.event(at, Event::Stored { token, ok: !broken }),
             _ => {}
+        }
+    }
+
+    fn check(&self, at: usize, block: u64) -> Checked {
+        let sum = |value: u64| u32::try_from(value).unwrap() + 1;
+        let value = self.value(at, block);
+        if self.broken.contains(&at) || self.bad.contains(&(at, block)) || value == LOST {
+            return Checked::Damaged { is: None, expected: None };
+        }
+        match self.sums.get(&(at, block)).filter(|(stored, _)| *stored != value) {
+            None => Checked::Good(sum(value)),
+            Some((hint, true)) => Checked::Suspect { is: sum(value), hint: sum(*hint) },
+            Some((certain, false)) => {
+                Checked::Damaged { is: Some(sum(value)), expected: Some(sum(*certain)) }
+            }
         }
     }
 
@@ -443,8 +508,7 @@ impl Stage {
 
     /// Compares some blocks on all replicas.
     pub(crate) fn verify(&mut self, at: usize, first: u64, count: u64) -> Option<Found> {
-        let id = self.id();
-        self.event(at, Event::Verify { id, offset: first * BLOCK, len: count * BLOCK });
+        self.begin_verify(at, first, count);
         self.settle();
         self.found.take()
     }
@@ -452,6 +516,43 @@ impl Stage {
     /// Damages a block so that no checksum notices it.
     pub(crate) fn change(&mut self, at: usize, block: u64, value: u64) {
         self.nodes[at].disk.insert(block, value);
+    }
+
+    /// Flips a bit of a block. Its checksum, or the `hint` of it, stays as it was.
+    pub(crate) fn rot(&mut self, at: usize, block: u64, hint: bool) {
+        let value = self.value(at, block);
+        self.sums.insert((at, block), (value, hint));
+        self.change(at, block, value ^ 1 << 20);
+    }
+
+    pub(crate) fn snapshot(&self, at: usize) -> Snapshot {
+        Snapshot(self.nodes[at].disk.clone(), self.nodes[at].file.clone())
+    }
+
+    /// Puts a node that is off back to a snapshot.
+    pub(crate) fn restore(&mut self, at: usize, snapshot: Snapshot) {
+        Snapshot(self.nodes[at].disk, self.nodes[at].file) = snapshot;
+    }
+
+    /// Tells a node that the volume has grown. Nothing is delivered yet.
+    pub(crate) fn grow(&mut self, at: usize, size: u64) {
+        self.nodes[at].size = size;
+        let Config { replicas, assume_clean, .. } = self.config(at);
+        let shape = Shape { size, replicas, free: 0, renewed: 0, assume_clean, room: None };
+        self.event(at, Event::Reshape(shape));
+    }
+
+    /// Starts a comparison. Nothing is delivered yet.
+    pub(crate) fn begin_verify(&mut self, at: usize, first: u64, count: u64) {
+        let id = self.id();
+        self.event(at, Event::Verify { id, offset: first * BLOCK, len: count * BLOCK });
+    }
+
+    /// Discards the changes of a node, as the operator would.
+    pub(crate) fn discard(&mut self, at: usize) {
+        let id = self.id();
+        self.event(at, Event::Discard { id });
+        assert_eq!(self.replies.get(&id), Some(&Ok(())));
     }
 
     /// Reports that the log has recorded the loss of the replica's disk.
@@ -500,7 +601,8 @@ impl Stage {
     /// Gives the place of a replica to another node.
     pub(crate) fn renew(&mut self, at: usize, renewed: usize) {
         let Config { size, replicas, assume_clean, .. } = self.config(at);
-        let shape = Shape { size, replicas, free: 0, renewed: 1 << renewed, assume_clean };
+        let shape =
+            Shape { size, replicas, free: 0, renewed: 1 << renewed, assume_clean, room: None };
         self.event(at, Event::Reshape(shape));
         self.settle();
     }
@@ -510,7 +612,7 @@ impl Stage {
         self.left_behind = true;
         for at in 0..self.nodes.len() {
             let Config { size, replicas, assume_clean, .. } = self.config(at);
-            let shape = Shape { size, replicas, free: 0, renewed: 0, assume_clean };
+            let shape = Shape { size, replicas, free: 0, renewed: 0, assume_clean, room: None };
             self.event(at, Event::Reshape(shape));
             self.settle();
         }
@@ -614,8 +716,8 @@ impl Stage {
             };
             let all = view.peers.iter().all(well) && view.suspended.is_none();
             assert!(all && view.disk == Disk::UpToDate, "node {at}: {view:#?}");
-            let differs =
-                (0..EXTENTS * EXTENT_BLOCKS).find(|b| self.value(at, *b) != self.value(0, *b));
+            let mut blocks = self.nodes[at].disk.keys().chain(self.nodes[0].disk.keys());
+            let differs = blocks.find(|b| self.value(at, **b) != self.value(0, **b));
             assert_eq!(differs, None, "first block in which node {at} differs from node 0");
         }
     }

@@ -72,6 +72,21 @@ pub struct Client {
     restore: Option<(usize, Ask)>,
 }
 
+impl Client {
+    /// Returns how far each block is flushed.
+    pub(super) fn flushed(&self) -> BTreeMap<u64, usize> {
+        self.past.iter().map(|(block, past)| (*block, past.flushed)).collect()
+    }
+
+    /// Withdraws the promises that were made after [`Self::flushed`] returned `then`.
+    pub(super) fn go_back(&mut self, then: &BTreeMap<u64, usize>) {
+        for (block, past) in &mut self.past {
+            past.flushed = past.flushed.min(then.get(block).copied().unwrap_or(0));
+            (past.acked, past.start) = (past.flushed, past.flushed);
+        }
+    }
+}
+
 impl World {
     pub(super) fn client_turn(&mut self) -> Result<(), String> {
         let delay = 1 + self.dice(12);
@@ -135,6 +150,9 @@ impl World {
 
     fn submit(&mut self, node: usize, id: u64, ask: &Ask) -> Result<(), String> {
         let event = match ask {
+            Ask::Write { first, count, zero: true, value, fua, .. } if value % 2 == 0 => {
+                Event::Trim { id, offset: first * BLOCK, len: count * BLOCK, fua: *fua }
+            }
             Ask::Write { first, count, zero, value, fua, .. } => Event::Write {
                 id,
                 offset: first * BLOCK,
@@ -288,7 +306,7 @@ impl World {
             return self.ask(node, &ask);
         }
         let medium = &self.media[self.nodes[node].medium];
-        let bad = medium.bad.first().copied().filter(|b| *b < self.size());
+        let bad = medium.first_bad(self.size());
         match bad.filter(|_| self.client.open.is_empty()) {
             Some(block) => self.ask(node, &self.read(block, 1)),
             None => Ok(()),
@@ -317,7 +335,7 @@ impl World {
                 past.acked = past.flushed;
             }
             (past.seen, past.start) = (0, 0);
-            if medium.bad.contains(block) {
+            if medium.is_bad(*block) {
                 continue; // a read of it gets an error
             }
             let value = medium.value(*block);
@@ -329,7 +347,8 @@ impl World {
                 ));
             };
             past.start = at;
-            if past.written.last() != Some(&value) {
+            // Replicas may differ in what nobody has written.
+            if past.written.last() != Some(&value) && (at > 0 || value == 0) {
                 past.written.push(value);
                 past.start = past.written.len() - 1;
             }
@@ -346,6 +365,8 @@ impl World {
             let written = vec![medium.stored(*block), medium.value(*block)];
             *past = Past { written, acked: 1, ..Past::default() };
         }
-        self.nodes[node].lossy = false;
+        (self.nodes[node].lossy, self.nodes[node].restored) = (false, false);
+        self.nodes.iter_mut().for_each(|node| node.snapshot = None);
+        self.checkpoint = 0;
     }
 }

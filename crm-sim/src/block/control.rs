@@ -160,7 +160,7 @@ impl World {
         self.mask(known)
     }
 
-    fn epoch(&self) -> u64 {
+    pub(super) fn epoch(&self) -> u64 {
         self.log.volumes.get(VOLUME).map_or(0, |record| record.epoch)
     }
 
@@ -217,9 +217,10 @@ impl World {
                 Ok(())
             };
         }
-        if !self.is_member(at) {
+        if !self.is_member(at) || self.nodes[at].paused.is_some() {
             return Ok(());
         }
+        self.log_checkpoint(at);
         self.define(at)?;
         let Some(engine) = &self.nodes[at].engine else { return Ok(()) };
         let (primary, diskless) = (engine.is_primary(), engine.disk() == Disk::Diskless);
@@ -288,7 +289,7 @@ impl World {
             node.renewed |= renewed;
             return Ok(());
         }
-        let shape = crm_replica::Shape { size, replicas, free, renewed, assume_clean };
+        let shape = crm_replica::Shape { size, replicas, free, renewed, assume_clean, room: None };
         self.event(at, Event::Reshape(shape))
     }
 
@@ -330,7 +331,7 @@ impl World {
         }
         if failed {
             self.event(at, Event::Recorded)?;
-        } else if (empty || unsure) && self.named() & bit(at) != 0 {
+        } else if (empty || unsure) && self.is_in_sync(at) {
             self.event(at, Event::Begin { id: BEGIN })?;
         }
         Ok(failed)
@@ -348,7 +349,7 @@ impl World {
     /// Returns whether the record names the replica, and it uses the disk that the log has
     /// recorded.
     fn is_in_sync(&self, at: usize) -> bool {
-        self.knows_disk(at) && self.named() & bit(at) != 0
+        self.knows_disk(at) && self.named() & bit(at) != 0 && !self.went_back(at)
     }
 
     /// Returns the mask of the peers that the data plane is not connected to.
@@ -500,6 +501,7 @@ impl World {
             (vote || self.is_in_sync(*n))
                 && self.is_member(*n)
                 && !node.closing
+                && node.paused.is_none()
                 && self.isolated != Some(*n)
                 && !self.deposed.contains(n)
                 && node.disk() >= Some(Disk::Consistent)
@@ -542,7 +544,7 @@ impl World {
             node.engine.as_ref().is_some_and(|e| old(e) && !e.is_empty())
         };
         let mut all = self.nodes.iter().enumerate().filter(|(n, _)| named & bit(*n) != 0);
-        all.any(|(at, node)| self.isolated == Some(at) || !torn(node))
+        all.any(|(at, node)| self.isolated == Some(at) || !(torn(node) || self.went_back(at)))
     }
 
     /// Decides for the operator which replica counts, after faults have destroyed all good ones:
@@ -554,7 +556,10 @@ impl World {
         // metadata cannot be stored, with all its data.
         let up = |n: &usize| {
             let node = &self.nodes[*n];
-            node.engine.is_some() && !node.closing && node.stores != Fail::Always
+            node.engine.is_some()
+                && !node.closing
+                && node.meta_hangs_until < self.now
+                && node.stores != Fail::Always
         };
         let there = |n: &usize| up(n) && self.isolated != Some(*n);
         let syncs = |n: &usize| {

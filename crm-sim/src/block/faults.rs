@@ -2,9 +2,9 @@
 
 use super::medium::Fail;
 use super::node::Node;
-use super::{EXTENT_BLOCKS, HANGS_MS, Item, World, bit, pair};
+use super::{BLOCK, EXTENT_BLOCKS, HANGS_MS, Item, World, bit, pair};
 use crm_replica::bitmap::{index, number};
-use crm_replica::{Disk, meta};
+use crm_replica::{Disk, Event, meta};
 
 /// Time without faults, in milliseconds, after which the cluster must have settled.
 const SETTLED_MS: u64 = 4000;
@@ -33,7 +33,14 @@ impl World {
             None => index(self.dice(count)),
         };
         let other = (node + 1 + index(self.dice(count - 1))) % self.nodes.len();
-        let kind = self.dice(if self.mild { 14 } else { 30 });
+        if self.dice(3) == 0 {
+            self.take_snapshot(other);
+        }
+        // Mild runs have the faults up to 13, and those from 30 on.
+        let kind = match self.dice(if self.mild { 20 } else { 36 }) {
+            kind @ 14.. if self.mild => kind + 16,
+            kind => kind,
+        };
         self.tell(|| format!("fault {kind} of node {node}, other {other}"));
         match kind {
             0..3 => self.unlink(node, other, None),
@@ -57,7 +64,11 @@ impl World {
             27 if self.is_spare(node) => self.replace_machine(node),
             27 => {}
             28 => self.add_replica(),
-            _ => self.grow(),
+            29 | 30 => self.grow(),
+            31 | 32 => self.restore_snapshot(),
+            33 => self.nodes[node].meta_hangs_until = self.now + self.dice(4 * HANGS_MS),
+            34 => self.pause(node),
+            _ => self.verify_everywhere()?,
         }
         if self.dice(3) == 0 {
             self.cut.clear();
@@ -107,6 +118,43 @@ impl World {
         }
         self.isolated = None;
         self.control_starts(node);
+    }
+
+    /// Stops a machine for a while. Its peers give up their connections if that takes long.
+    fn pause(&mut self, node: usize) {
+        // The primary would be replaced meanwhile, as in `isolate`.
+        let primary = self.nodes[node].engine.as_ref().is_none_or(crm_replica::Engine::is_primary);
+        if primary || self.nodes[node].paused.is_some() || self.asked.is_some() {
+            return;
+        }
+        self.nodes[node].paused = Some(Vec::new());
+        let delay = 1 + self.dice(2 * HANGS_MS);
+        if delay > HANGS_MS / 2 {
+            (0..self.nodes.len()).filter(|o| *o != node).for_each(|o| self.unlink(node, o, None));
+        }
+        self.at(delay, Item::Wake { node });
+    }
+
+    pub(super) fn wake(&mut self, node: usize) -> Result<(), String> {
+        let (life, backlog) = (self.nodes[node].life, self.nodes[node].paused.take());
+        for event in backlog.unwrap_or_default() {
+            if self.nodes[node].life == life {
+                self.event(node, event)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Has all nodes compare the same blocks at once. Each of them has to answer in the end.
+    fn verify_everywhere(&mut self) -> Result<(), String> {
+        let offset = self.dice(5) * EXTENT_BLOCKS * BLOCK;
+        for node in 0..self.nodes.len() {
+            if self.nodes[node].engine.is_some() {
+                self.nodes[node].verifying += 1;
+                self.event(node, Event::Verify { id: 0, offset, len: 16 * BLOCK })?;
+            }
+        }
+        Ok(())
     }
 
     // ---- disks

@@ -11,7 +11,7 @@ enum Knows<'a> {
     /// It is up.
     Live(&'a Engine<Data>),
     /// It is down: its stored state.
-    Stored { bitmaps: Vec<Bitmap>, full: Vec<bool>, hot: BTreeSet<u32>, doubt: u32 },
+    Stored { bitmaps: Vec<Bitmap>, full: Vec<bool>, hot: BTreeSet<u32>, doubt: u32, filled: u64 },
 }
 
 impl Knows<'_> {
@@ -19,12 +19,12 @@ impl Knows<'_> {
     fn doubts(&self, peer: usize, block: u64) -> bool {
         match self {
             Self::Live(engine) => engine.doubts(small(peer), block),
-            Self::Stored { bitmaps, full, hot, doubt } => {
+            Self::Stored { bitmaps, full, hot, doubt, filled } => {
                 let extent = u32::try_from(block / EXTENT_BLOCKS).unwrap_or(u32::MAX);
                 let is_hot = hot.contains(&extent) && doubt & bit(peer) != 0;
                 let marked =
                     bitmaps.get(peer).is_none_or(|bits| block >= bits.blocks() || bits.get(block));
-                is_hot || marked || full.get(peer) == Some(&true)
+                is_hot || marked || block >= *filled || full.get(peer) == Some(&true)
             }
         }
     }
@@ -49,7 +49,7 @@ impl World {
         let node = &self.nodes[at];
         let name = node.tenant.to_string();
         let given_up = self.log.replicas.values().any(|r| r.given_up.contains(&name));
-        if given_up || node.given_up || self.members() & bit(at) == 0 {
+        if given_up || node.given_up || node.restored || self.members() & bit(at) == 0 {
             return None;
         }
         if let Some(engine) = &node.engine {
@@ -64,8 +64,10 @@ impl World {
             return None;
         }
         let hot = stored.hot.into_iter().collect();
-        let (bitmaps, full, doubt) = (stored.bitmaps, stored.head.full, stored.doubt);
-        Some(Knows::Stored { bitmaps, full, hot, doubt })
+        // After a crash a secondary also doubts the primary, which may have been restored.
+        let doubt = if head.clean { stored.doubt } else { u32::MAX };
+        let filled = head.progress.filled / super::BLOCK;
+        Some(Knows::Stored { bitmaps: stored.bitmaps, full: stored.head.full, hot, doubt, filled })
     }
 
     /// Returns the mask of the replicas that this primary counts as equal, apart from writes in
@@ -108,7 +110,7 @@ impl World {
     }
 
     fn differ(&self, a: usize, b: usize, block: u64) -> bool {
-        let bad = |n: usize| self.media[self.nodes[n].medium].bad.contains(&block);
+        let bad = |n: usize| self.media[self.nodes[n].medium].is_bad(block);
         self.value(a, block) != self.value(b, block) && !bad(a) && !bad(b)
     }
 
@@ -137,7 +139,7 @@ impl World {
             let view = engine.view();
             let torn = view.disk != Disk::UpToDate
                 || view.peers.iter().any(|p| p.disk != Some(Disk::UpToDate));
-            if torn || view.suspended.is_some() {
+            if torn || view.suspended.is_some() || engine.unfilled() > 0 || node.verifying > 0 {
                 return Err(format!("node {i} is not in sync at the end: {view:#?}"));
             }
         }
@@ -147,8 +149,7 @@ impl World {
         if let Some(asks) = self.waiting() {
             return Err(format!("requests of the application are not answered at the end: {asks}"));
         }
-        let bad = &self.media[self.nodes[primary].medium].bad;
-        if let Some(block) = bad.first().filter(|b| **b < self.size()) {
+        if let Some(block) = self.media[self.nodes[primary].medium].first_bad(self.size()) {
             return Err(format!("block {block} of the primary cannot be read at the end"));
         }
         for other in (0..self.nodes.len()).filter(|n| *n != primary) {

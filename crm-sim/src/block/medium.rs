@@ -1,12 +1,15 @@
 //! A data disk: its content, what a power failure leaves of it, and how it fails.
 
 use crm_replica::bitmap::{index, number};
+use crm_replica::event::Checked;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Marks a block that was written only in part when the power failed.
 pub(super) const TORN: u64 = 1 << 62;
 /// Marks data that was on a disk before the volume used it.
 const WASTE: u64 = 1 << 61;
+/// The mark of a block that no replica could supply.
+pub(super) const LOST: u64 = 1 << 60;
 
 /// How requests of one kind fail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -40,6 +43,16 @@ pub(super) enum Work {
         values: Vec<u64>,
     },
     Read {
+        op: u64,
+        first: u64,
+        count: u64,
+    },
+    Probe {
+        op: u64,
+        first: u64,
+        count: u64,
+    },
+    Sum {
         op: u64,
         first: u64,
         count: u64,
@@ -86,6 +99,8 @@ pub(super) struct Medium {
     dirty: Vec<u64>,
     /// Blocks that cannot be read until they are written.
     pub(super) bad: BTreeSet<u64>,
+    /// Blocks that have held the mark of a lost one.
+    marked: BTreeSet<u64>,
     pub(super) writes: Fail,
     pub(super) reads: Fail,
     pub(super) flushes: Fail,
@@ -115,6 +130,39 @@ impl Medium {
         value == 0 || value & WASTE != 0
     }
 
+    /// Returns whether a block cannot be read, or holds the mark of a lost one.
+    pub(super) fn is_bad(&self, block: u64) -> bool {
+        self.value(block) & LOST != 0 || self.bad.contains(&block)
+    }
+
+    /// Returns the first such block among the first `size` ones.
+    pub(super) fn first_bad(&self, size: u64) -> Option<u64> {
+        let marked = self.marked.iter().copied().filter(|b| self.is_bad(*b));
+        self.bad.iter().copied().chain(marked).find(|b| *b < size)
+    }
+
+    /// Compares blocks with their checksums. Every other bad block has none.
+    pub(super) fn check(&mut self, first: u64, count: u64) -> Vec<Checked> {
+        let unreadable = self.reads.strikes();
+        let check = |block: u64| {
+            let value = self.value(block);
+            let sum = u32::try_from((value ^ value >> 32) & 0x7fff_ffff).unwrap_or(0) + 1;
+            let known = block.is_multiple_of(2) && value & LOST == 0;
+            if unreadable || self.is_bad(block) {
+                Checked::Damaged { is: None, expected: known.then_some(sum) }
+            } else {
+                Checked::Good(sum)
+            }
+        };
+        (first..first + count).map(check).collect()
+    }
+
+    /// Returns what a snapshot of the running machine holds of this disk.
+    pub(super) fn snapshot(&self) -> Self {
+        let (bad, marked) = (self.bad.clone(), self.marked.clone());
+        Self { copied: self.copied, bad, marked, ..self.copy() }
+    }
+
     pub(super) fn value(&self, block: u64) -> u64 {
         self.cache[index(block)]
     }
@@ -133,6 +181,9 @@ impl Medium {
         self.cache[at..at + values.len()].copy_from_slice(values);
         let end = first + number(values.len());
         self.dirty.extend(first..end);
+        if values == [LOST] {
+            self.marked.insert(first);
+        }
         if !self.bad.is_empty() {
             self.bad.retain(|b| !(first..end).contains(b));
         }
@@ -196,7 +247,7 @@ impl Medium {
                     }
                 }
                 Work::Flush { blocks, .. } => self.forget_flush(&blocks),
-                Work::Read { .. } | Work::Ask { .. } => {}
+                Work::Read { .. } | Work::Ask { .. } | Work::Probe { .. } | Work::Sum { .. } => {}
             }
         }
         for block in std::mem::take(&mut self.dirty).into_iter().map(index) {

@@ -2,9 +2,10 @@
 
 use super::control::Control;
 use super::medium::{Label, Medium};
+use super::restore::Snapshot;
 use super::{Data, HANGS_MS, Item, Plant, World, medium, roll};
 use crm_replica::bitmap::index;
-use crm_replica::meta::{self, MetaError, Piece};
+use crm_replica::meta::{self, Layout, MetaError, Piece};
 use crm_replica::{Config, Disk, Engine, Event, Resume};
 use std::collections::VecDeque;
 
@@ -34,6 +35,15 @@ impl Spec {
     }
 }
 
+/// A write of metadata.
+#[derive(Debug)]
+pub(super) struct MetaJob {
+    token: u64,
+    /// It replaces all metadata, with this layout.
+    moves: Option<Layout>,
+    pieces: Vec<Piece>,
+}
+
 /// A machine.
 #[expect(clippy::struct_excessive_bools, reason = "independent facts, not states of one thing")]
 #[derive(Debug)]
@@ -46,7 +56,16 @@ pub(super) struct Node {
     pub(super) medium: usize,
     /// The metadata file; `None` = lost.
     pub(super) file: Option<Vec<u8>>,
-    pub(super) meta: VecDeque<(u64, Vec<Piece>)>,
+    pub(super) meta: VecDeque<MetaJob>,
+    /// No write of metadata ends before this time.
+    pub(super) meta_hangs_until: u64,
+    /// The machine stands still. These events wait for it.
+    pub(super) paused: Option<Vec<Event<Data>>>,
+    pub(super) snapshot: Option<Snapshot>,
+    /// The data is from a snapshot that lacks confirmed writes, and no resync has replaced it yet.
+    pub(super) restored: bool,
+    /// Number of comparisons that this process has not answered.
+    pub(super) verifying: u32,
     pub(super) stores: medium::Fail,
     /// A write of the metadata has failed.
     pub(super) mute: bool,
@@ -78,6 +97,11 @@ impl Node {
             medium,
             file: None,
             meta: VecDeque::new(),
+            meta_hangs_until: 0,
+            paused: None,
+            snapshot: None,
+            restored: false,
+            verifying: 0,
             stores: medium::Fail::Never,
             mute: false,
             note: None,
@@ -115,7 +139,16 @@ impl Node {
             renewed: self.renewed,
             hot: 3,
             grace_ms: 50,
+            checkpoint_ms: 120,
+            room: None,
         }
+    }
+
+    fn carry_out(&mut self, job: &MetaJob) {
+        if let (Some(layout), Some(file)) = (job.moves, &mut self.file) {
+            *file = vec![0; index(layout.length())];
+        }
+        self.store(&job.pieces);
     }
 
     /// Writes pieces into the metadata file.
@@ -144,17 +177,22 @@ enum Found {
 impl World {
     // ---- metadata
 
-    pub(super) fn meta_write(&mut self, at: usize, token: u64, mut pieces: Vec<Piece>) {
+    pub(super) fn meta_write(
+        &mut self,
+        at: usize,
+        token: u64,
+        moves: Option<Layout>,
+        mut pieces: Vec<Piece>,
+    ) {
         let life = self.nodes[at].life;
-        if self.plant == Plant::LogAfterData && pieces.iter().any(|p| meta::logged(p).is_some()) {
+        if self.plant == Plant::LogAfterData
+            && moves.is_none()
+            && pieces.iter().any(|p| meta::logged(p).is_some())
+        {
             let pieces = std::mem::take(&mut pieces);
             self.at(60, Item::LateMeta { node: at, life, pieces });
         }
-        let gone = self.nodes[at].engine.as_ref().is_some_and(|e| e.is_primary() && e.is_empty());
-        if gone && self.plant == Plant::AckedTooEarly {
-            pieces.clear();
-        }
-        self.nodes[at].meta.push_back((token, pieces));
+        self.nodes[at].meta.push_back(MetaJob { token, moves, pieces });
         if self.nodes[at].meta.len() == 1 {
             let delay = 1 + self.dice(3);
             self.at(delay, Item::Meta { node: at, life });
@@ -166,12 +204,21 @@ impl World {
         if node.life != life {
             return Ok(());
         }
-        let Some((token, pieces)) = node.meta.pop_front() else { return Ok(()) };
+        if node.meta_hangs_until > self.now {
+            let wait = HANGS_MS.min(node.meta_hangs_until - self.now);
+            self.at(wait, Item::Meta { node: at, life });
+            if wait == HANGS_MS {
+                self.at(wait, Item::Tell { node: at, life, event: Event::DiskHangs });
+            }
+            return Ok(());
+        }
+        let Some(job) = node.meta.pop_front() else { return Ok(()) };
+        let token = job.token;
         // After a failed write, no other one is tried until the replica starts again.
         let ok = !node.mute && !node.stores.strikes();
         node.mute = !ok;
         if ok {
-            node.store(&pieces);
+            node.carry_out(&job);
         }
         if !node.meta.is_empty() {
             let delay = 1 + self.dice(3);
@@ -252,9 +299,10 @@ impl World {
         let config = Config { renewed: 0, ..self.nodes[at].config(at) };
         let claims = self.plant == Plant::FreshClaims && self.outcome.renewed >= 2;
         let node = &mut self.nodes[at];
-        node.file = Some(vec![0; index(meta::Layout::of(&config).length())]);
+        node.file = Some(vec![0; index(Layout::of(&config).length())]);
         node.store(&meta::format(&config, disk));
         (node.note, node.renewed, node.given_up) = (None, 0, false);
+        (node.snapshot, node.restored) = (None, false);
         let medium = &mut self.media[node.medium];
         (medium.label, medium.copied) = (Some(Label { owner: node.tenant, disk }), false);
         self.outcome.renewed += 1;
@@ -275,7 +323,7 @@ impl World {
         };
         let mut head = stored.head;
         change(&mut head);
-        let layout = meta::Layout::new(head.size, head.bitmap.len());
+        let layout = Layout::new(head.size, head.bitmap.len());
         for _ in 0..2 {
             let pieces = head.next_write(layout);
             node.store(&pieces);
@@ -311,7 +359,7 @@ impl World {
         let node = &mut self.nodes[at];
         let (life, medium) = (node.life, node.medium);
         node.life += 1;
-        node.engine = None;
+        (node.engine, node.paused, node.verifying) = (None, None, 0);
         if self.plant == Plant::LateWrites {
             let due = self.now + 3 * HANGS_MS;
             self.media[medium].jobs.values_mut().for_each(|job| job.due = due);
@@ -319,12 +367,16 @@ impl World {
             let random = &mut self.random;
             self.media[medium].cancel(at, life, |sides| roll(random, sides));
         }
-        if let Some((_, pieces)) = std::mem::take(&mut self.nodes[at].meta).pop_front() {
-            for piece in pieces {
-                if self.dice(2) == 0 {
-                    self.nodes[at].store(&[piece]);
+        match std::mem::take(&mut self.nodes[at].meta).pop_front() {
+            Some(job) if job.moves.is_none() => {
+                for piece in job.pieces {
+                    if self.dice(2) == 0 {
+                        self.nodes[at].store(&[piece]);
+                    }
                 }
             }
+            Some(job) if self.dice(2) == 0 => self.nodes[at].carry_out(&job),
+            _ => {}
         }
     }
 

@@ -1,6 +1,7 @@
 //! Deliberate mistakes, to test that the checks notice them.
 
-use super::{Data, Item, World, small};
+use super::{Data, Item, World, bit, small};
+use crm_replica::blocks::PageImage;
 use crm_replica::{Event, Msg, meta};
 
 /// A deliberate mistake.
@@ -51,12 +52,25 @@ pub enum Plant {
     AnyReplica,
     /// The data plane never gets the permission to continue without a lost peer.
     WaitsForGood,
+    /// Replicas do not compare their checkpoints when they meet.
+    CheckpointsIgnored,
+    /// The log does not record checkpoints.
+    CheckpointsNotLogged,
+    /// A replica that has booted says that it was not restored since it last saw its peer.
+    RecentWritesTrusted,
+    /// A checkpoint counts although the peer has not stored it.
+    UnstoredCheckpoint,
+    /// A block that no replica can supply is skipped, and the target keeps its old data.
+    LostBlockSkipped,
+    /// Added space counts as equal although it was not sent.
+    FillSkipped,
+    /// A replica that compares a range waits for a peer that compares it too, and the other way.
+    VerifyWaits,
 }
 
 impl World {
     /// Changes a message in flight, or answers it in place of the receiver.
     pub(super) fn tamper(&mut self, from: usize, to: usize, msg: Msg<Data>) -> Option<Msg<Data>> {
-        let life = self.nodes[from].life;
         let forgets = self.plant == Plant::DoubtsForgotten && self.nodes[from].synced;
         match (self.plant, msg) {
             (_, Msg::PromoteAns { id, ok, .. }) if forgets => {
@@ -67,17 +81,45 @@ impl World {
                 Some(Msg::Bits { runs: Vec::new(), last })
             }
             (Plant::UnstoredGeneration, Msg::NewGen { id, .. }) => {
-                let event = Event::PeerMsg { peer: small(to), msg: Msg::GenAck { id } };
-                self.at(1, Item::Tell { node: from, life, event });
-                None
+                self.answer_for(to, from, Msg::GenAck { id })
+            }
+            (Plant::AckedTooEarly, Msg::NewGen { id, behind, .. }) if behind & bit(from) != 0 => {
+                self.answer_for(to, from, Msg::GenAck { id })
             }
             (Plant::BitsClearedTooEarly, Msg::Flush { id }) => {
-                let event = Event::PeerMsg { peer: small(to), msg: Msg::FlushAck { id } };
-                self.at(1, Item::Tell { node: from, life, event });
-                None
+                self.answer_for(to, from, Msg::FlushAck { id })
             }
+            (Plant::CheckpointsIgnored | Plant::RecentWritesTrusted, Msg::Hello(mut hello)) => {
+                if let Some(trail) = &mut hello.trail {
+                    trail.unbroken |= self.plant == Plant::RecentWritesTrusted;
+                    if self.plant == Plant::CheckpointsIgnored {
+                        let progress = &mut trail.progress;
+                        (progress.checkpoint, progress.confirmed) = (1 << 20, 0);
+                        progress.floors.fill(0);
+                    }
+                }
+                Some(Msg::Hello(hello))
+            }
+            (Plant::UnstoredCheckpoint, Msg::Checkpoint { id, .. }) => {
+                self.answer_for(to, from, Msg::CheckpointAck { id, before: 0 })
+            }
+            (Plant::LostBlockSkipped, Msg::SyncLost { id, .. }) => {
+                self.answer_for(to, from, Msg::SyncAck { id })
+            }
+            (Plant::FillSkipped, Msg::Fill { id, .. }) => {
+                self.answer_for(to, from, Msg::WriteAck { id })
+            }
+            (Plant::VerifyWaits, Msg::SumAsk { .. }) if self.nodes[to].verifying > 0 => None,
             (_, msg) => Some(msg),
         }
+    }
+
+    /// Answers a message in place of its receiver, who never gets it.
+    fn answer_for(&mut self, receiver: usize, sender: usize, msg: Msg<Data>) -> Option<Msg<Data>> {
+        let (life, event) =
+            (self.nodes[sender].life, Event::PeerMsg { peer: small(receiver), msg });
+        self.at(1, Item::Tell { node: sender, life, event });
+        None
     }
 
     /// Changes the metadata of a replica that is about to start.
@@ -91,7 +133,7 @@ impl World {
             Plant::NoSecondaryLog if !stored.head.primary => forget(layout, stored.log_seq),
             Plant::DamagedPagesEmpty => {
                 // Each crash damages all of them.
-                let empty = |replica| layout.bits(replica, 0, vec![0; 4096]);
+                let empty = |replica| layout.bits(replica, [(0, PageImage::Empty)]);
                 let replicas = 0..stored.head.bitmap.len();
                 replicas.filter(|_| !stored.head.clean).flat_map(empty).collect()
             }

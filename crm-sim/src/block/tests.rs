@@ -19,7 +19,7 @@ fn run(seed: u64, n: usize, plant: Plant) -> Result<Outcome, String> {
 
 fn add(sum: &mut Outcome, one: Outcome) {
     let Outcome { acked, reads, asked, promotions, faults, .. } = one;
-    let Outcome { resynced, deposed, renewed, remote, trusted, .. } = one;
+    let Outcome { resynced, deposed, renewed, remote, trusted, restored, verified, .. } = one;
     for (sum, one) in [
         (&mut sum.acked, acked),
         (&mut sum.reads, reads),
@@ -31,6 +31,8 @@ fn add(sum: &mut Outcome, one: Outcome) {
         (&mut sum.renewed, renewed),
         (&mut sum.remote, remote),
         (&mut sum.trusted, trusted),
+        (&mut sum.restored, restored),
+        (&mut sum.verified, verified),
     ] {
         *sum += one;
     }
@@ -53,7 +55,7 @@ fn sweep(n: usize, seeds: std::ops::Range<u64>) {
     assert!(failed.is_empty(), "{} of {count} seeds failed: {}", failed.len(), failed[0]);
     assert!(sum.acked > count * 40 && sum.reads > count * 20, "the client works: {sum:?}");
     assert!(sum.promotions > count && sum.faults > count * 5, "the world does something: {sum:?}");
-    let rare = [sum.deposed, sum.remote, sum.trusted];
+    let rare = [sum.deposed, sum.remote, sum.trusted, sum.restored, sum.verified];
     assert!(rare.iter().all(|events| events * 200 > count), "rare faults happen: {sum:?}");
     assert!(sum.trusted * 20 < count, "a person has to decide only now and then: {sum:?}");
 }
@@ -113,6 +115,13 @@ plants! {
     equal_generations_taken_for_equal_data: EqualGenerations, 2;
     promotion_without_the_record: AnyReplica, 2;
     a_lost_peer_that_is_waited_for_as_long_as_it_is_away: WaitsForGood, 2;
+    a_restored_replica_that_counts_as_up_to_date_when_it_meets_its_peer: CheckpointsIgnored, 2;
+    a_restored_replica_that_is_promoted_alone: CheckpointsNotLogged, 2;
+    a_snapshot_that_lacks_only_the_writes_since_the_last_checkpoint: RecentWritesTrusted, 2;
+    a_checkpoint_that_the_peer_has_not_stored: UnstoredCheckpoint, 2;
+    old_data_in_the_place_of_a_lost_block: LostBlockSkipped, 2;
+    added_space_that_is_never_made_equal: FillSkipped, 2;
+    two_verifications_that_wait_for_each_other: VerifyWaits, 2;
 }
 
 /// Returns a number from the environment.

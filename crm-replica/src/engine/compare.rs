@@ -1,0 +1,408 @@
+//! Compares a range on all replicas and repairs it: for a verification, and for a read that failed.
+//!
+//! The primary drives it, or any replica with usable data while there is no primary. The range
+//! stays locked here during all steps, so that no replica writes to it:
+//!
+//! 1. Each replica compares its blocks with its stored checksums.
+//! 2. [`right_sum`] decides about each block.
+//! 3. Blocks that are wrong here are read from a peer and written back.
+//! 4. Checksums here that were unknown or wrong are set.
+//!
+//! Then the peers in sync are told to do steps 3 and 4 for their disks.
+
+use super::io::{Body, Kind, Mended, Op};
+use super::{Engine, bit};
+use crate::bitmap::{BLOCK, number};
+use crate::event::{Checked, Effect, Read};
+use crate::lineage::Disk;
+use crate::vote::{Standing, right_sum};
+use crate::wire::Msg;
+use std::collections::{BTreeMap, VecDeque};
+
+/// How long, in milliseconds, until a block that could not be read is tried again.
+const RETRY_MS: u64 = 5000;
+/// With this many unreadable blocks a resync does not continue, because the disk has failed.
+const MOST_UNREADABLE: usize = 4096;
+
+/// Result of comparing a range.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Found {
+    /// Mask of the replicas that were compared.
+    pub compared: u32,
+    /// Blocks that were wrong, by replica. They are being repaired.
+    pub wrong: BTreeMap<u8, u64>,
+    /// Blocks that are damaged on all replicas.
+    pub lost: u64,
+}
+
+/// A range that is being compared.
+#[derive(Debug, Default)]
+pub(super) struct Comparison {
+    /// This replica was primary when the comparison began.
+    as_primary: bool,
+    /// Mask of the replicas whose answers have not arrived yet.
+    pending: u32,
+    /// A peer that was asked could not take part.
+    incomplete: bool,
+    answers: BTreeMap<u8, Vec<Checked>>,
+    /// Blocks to read from a peer. The first one is in progress.
+    fetch: VecDeque<(u64, u8)>,
+    /// The first block of `fetch` has arrived, and is being written.
+    writing: bool,
+    /// Checksums to set here; empty = none.
+    certify: Vec<u32>,
+    /// What to send when the range is right here.
+    orders: Vec<(u8, Order)>,
+    found: Found,
+}
+
+#[derive(Debug)]
+enum Order {
+    Repair(u64),
+    Certify(Vec<u32>),
+}
+
+/// Blocks that are damaged here and that no peer could supply.
+#[derive(Debug, Default)]
+pub(super) struct Unreadable {
+    /// For each block: whether it is time to try it again.
+    blocks: BTreeMap<u64, bool>,
+    retry_at: u64,
+}
+
+impl Unreadable {
+    pub(super) fn add(&mut self, block: u64, now: u64) {
+        if self.blocks.is_empty() {
+            self.retry_at = now + RETRY_MS;
+        }
+        if !self.is_full() {
+            self.blocks.entry(block).or_insert(false);
+        }
+    }
+
+    pub(super) fn forget(&mut self, first: u64, end: u64) {
+        while let Some(block) = self.first_in(first, end) {
+            self.blocks.remove(&block);
+        }
+    }
+
+    pub(super) fn first_in(&self, first: u64, end: u64) -> Option<u64> {
+        self.blocks.range(first..end).next().map(|(block, _)| *block)
+    }
+
+    pub(super) fn is_due(&self, block: u64) -> bool {
+        self.blocks.get(&block) == Some(&true)
+    }
+
+    pub(super) fn tried(&mut self, block: u64) {
+        self.blocks.entry(block).and_modify(|due| *due = false);
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.blocks.len() >= MOST_UNREADABLE
+    }
+
+    pub(super) fn count(&self) -> u64 {
+        number(self.blocks.len())
+    }
+
+    pub(super) fn blocks(&self) -> impl Iterator<Item = u64> {
+        self.blocks.keys().copied()
+    }
+
+    pub(super) fn retry_at(&self) -> Option<u64> {
+        (!self.blocks.is_empty()).then_some(self.retry_at)
+    }
+}
+
+impl<D: Clone> Engine<D> {
+    fn may_drive(&self) -> bool {
+        (self.primary || self.sees_primary().is_none()) && !self.closing()
+    }
+
+    /// Starts to compare a range with all peers that can take part. Reports `found: None` if this
+    /// replica cannot drive it now.
+    pub(super) fn verify(&mut self, id: u64, (offset, len): (u64, u64)) {
+        if self.disk != Disk::UpToDate || !self.may_drive() || !self.in_range(offset, len) {
+            self.out.push_back(Effect::Verified { id, found: None });
+            return;
+        }
+        self.add(Op::new(Kind::Verify { id: Some(id) }, (offset, len), Body::Read));
+    }
+
+    /// Tries blocks again that no disk could supply. The error may have passed, or a peer may have
+    /// the data now.
+    pub(super) fn retry_unreadable(&mut self) {
+        if self.unreadable.retry_at().is_none_or(|at| self.now < at) {
+            return;
+        }
+        self.unreadable.retry_at = self.now + RETRY_MS;
+        self.unreadable.blocks.values_mut().for_each(|due| *due = true);
+        let retrying = self.ops.values().any(|op| op.kind == Kind::Verify { id: None });
+        if retrying || self.disk <= Disk::Inconsistent || !self.may_drive() {
+            return;
+        }
+        for block in self.unreadable.blocks().collect::<Vec<_>>() {
+            self.add(Op::new(Kind::Verify { id: None }, (block * BLOCK, BLOCK), Body::Read));
+        }
+    }
+
+    /// Returns what the content of a peer counts for.
+    fn standing(&self, peer: u8) -> Standing {
+        if self.in_sync(peer) {
+            Standing::InSync
+        } else if self.peers[usize::from(peer)].current {
+            Standing::Current
+        } else {
+            Standing::Behind
+        }
+    }
+
+    /// Reads the range of a request on all replicas. The request holds its lock.
+    pub(super) fn begin_comparison(&mut self, id: u64) {
+        let Some(op) = self.ops.get(&id) else { return };
+        let (first, end) = op.blocks();
+        let (offset, len) = (first * BLOCK, (end - first) * BLOCK);
+        let answers = |p: u8| self.established(p) && self.peers[usize::from(p)].features.supplies;
+        let peers = if self.closing() { 0 } else { self.mask_of(answers) };
+        let pending = peers | bit(self.config.index);
+        let comparison = Comparison { as_primary: self.primary, pending, ..Comparison::default() };
+        self.comparisons.insert(id, comparison);
+        for p in self.others().filter(|p| peers & bit(*p) != 0) {
+            self.send(p, Msg::SumAsk { id, offset, len });
+        }
+        self.out.push_back(Effect::DiskSum { op: id, offset, len });
+    }
+
+    /// Returns whether the peer refuses the requests of a comparison here while it compares the same
+    /// range itself. The primary comes first, and then the smaller index.
+    pub(super) fn yields_to(&self, id: u64, peer: u8) -> bool {
+        let first = self.peers[usize::from(peer)].primary || peer < self.config.index;
+        first && self.comparisons.get(&id).is_some_and(|comparison| !comparison.as_primary)
+    }
+
+    /// Handles a peer's request for the checksums of a range.
+    pub(super) fn sum_asked(&mut self, peer: u8, wid: u64, (offset, len): (u64, u64)) {
+        let p = &self.peers[usize::from(peer)];
+        let least = if p.features.checkpoints { Disk::Inconsistent } else { Disk::UpToDate };
+        let conn = p.conn;
+        if self.disk < least || !self.in_range(offset, len) || !self.may_wait(peer, offset, len) {
+            return self.answer_sums(peer, conn, wid, Vec::new());
+        }
+        self.add(Op::new(Kind::Sum { peer, conn, wid }, (offset, len), Body::Read));
+    }
+
+    fn answer_sums(&mut self, peer: u8, conn: u64, id: u64, blocks: Vec<Checked>) {
+        let old = |block: &Checked| match block {
+            Checked::Damaged { .. } => 0,
+            _ => block.sum().unwrap_or(0),
+        };
+        let msg = if self.peers[usize::from(peer)].features.checkpoints {
+            Msg::Checks { id, blocks }
+        } else {
+            Msg::Sums { id, sums: blocks.iter().map(old).collect() }
+        };
+        self.send_if(peer, conn, msg);
+    }
+
+    /// Handles the answer of a build that sends only checksums, with 0 for a damaged block.
+    pub(super) fn old_sums(&mut self, id: u64, peer: u8, sums: &[u32]) {
+        let block = |sum: &u32| match sum {
+            0 => Checked::Damaged { is: None, expected: None },
+            _ => Checked::Unknown(*sum),
+        };
+        self.checks_arrived(id, peer, sums.iter().map(block).collect());
+    }
+
+    /// Handles the checksums of the local disk.
+    pub(super) fn summed(&mut self, id: u64, blocks: Vec<Checked>) {
+        if let Some(Kind::Sum { peer, conn, wid }) = self.ops.get(&id).map(|op| op.kind) {
+            self.finish(id);
+            self.answer_sums(peer, conn, wid, blocks);
+        } else {
+            self.checks_arrived(id, self.config.index, blocks);
+        }
+    }
+
+    /// Records the answer of one replica, where empty means that it could not take part.
+    pub(super) fn checks_arrived(&mut self, id: u64, from: u8, blocks: Vec<Checked>) {
+        let waits = |c: &&mut Comparison| c.pending & bit(from) != 0;
+        let Some(comparison) = self.comparisons.get_mut(&id).filter(waits) else { return };
+        comparison.pending &= !bit(from);
+        if blocks.is_empty() {
+            comparison.incomplete = true;
+        } else {
+            comparison.answers.insert(from, blocks);
+        }
+        if comparison.pending == 0 {
+            self.judge_range(id);
+            self.mend_step(id);
+        }
+    }
+
+    /// Decides what has to be done about each block.
+    fn judge_range(&mut self, id: u64) {
+        let Some((first, _)) = self.ops.get(&id).map(Op::blocks) else { return };
+        let Some(mut c) = self.comparisons.remove(&id) else { return };
+        let me = self.config.index;
+        let own = c.answers.remove(&me).unwrap_or_default();
+        let answers = std::mem::take(&mut c.answers);
+        let answers = answers.into_iter().filter(|(_, blocks)| blocks.len() == own.len());
+        let peers: Vec<_> = answers.map(|(p, blocks)| (p, self.standing(p), blocks)).collect();
+        let in_sync = || peers.iter().filter(|(_, standing, _)| *standing == Standing::InSync);
+        c.found.compared = in_sync().fold(bit(me), |mask, (p, ..)| mask | bit(*p));
+        let mut certify: BTreeMap<u8, Vec<u32>> = BTreeMap::new();
+        for (at, block) in (first..first + number(own.len())).enumerate() {
+            // Blocks in added space may differ without any damage.
+            let sound = matches!(own[at], Checked::Good(_) | Checked::Unknown(_));
+            let unfilled = block >= self.head.progress.filled / BLOCK;
+            let votes: Vec<_> = peers.iter().map(|(_, standing, b)| (*standing, b[at])).collect();
+            let Some(right) = right_sum(own[at], &votes) else {
+                c.found.lost += 1;
+                self.unreadable.add(block, self.now);
+                continue;
+            };
+            if own[at].sum() == Some(right) {
+                self.unreadable.forget(block, block + 1);
+            }
+            let others = in_sync().map(|(p, _, blocks)| (*p, blocks[at])).filter(|_| !unfilled);
+            for (p, is) in others.chain((!unfilled || !sound).then_some((me, own[at]))) {
+                if is.sum() == Some(right) {
+                    if is != Checked::Good(right) {
+                        certify.entry(p).or_insert_with(|| vec![0; own.len()])[at] = right;
+                    }
+                    continue;
+                }
+                *c.found.wrong.entry(p).or_default() += 1;
+                if p != me {
+                    c.orders.push((p, Order::Repair(block)));
+                    continue;
+                }
+                // A peer does not serve a block that differs from its own checksum.
+                let holders = peers.iter().filter(|(.., blocks)| blocks[at].sum() == Some(right));
+                let best = holders.min_by_key(|(.., b)| matches!(b[at], Checked::Damaged { .. }));
+                c.fetch.extend(best.map(|(holder, ..)| (block, *holder)));
+            }
+        }
+        c.certify = certify.remove(&me).unwrap_or_default();
+        c.orders.extend(certify.into_iter().map(|(p, sums)| (p, Order::Certify(sums))));
+        self.comparisons.insert(id, c);
+    }
+
+    /// Starts the next step after the decision, or ends the comparison.
+    fn mend_step(&mut self, id: u64) {
+        let Some((first, _)) = self.ops.get(&id).map(Op::blocks) else { return };
+        let Some(c) = self.comparisons.get_mut(&id) else { return };
+        if let Some((block, from)) = c.fetch.front().copied() {
+            self.send(from, Msg::ReadAsk { id, offset: block * BLOCK, len: BLOCK });
+        } else if !c.certify.is_empty() {
+            let sums = std::mem::take(&mut c.certify);
+            self.out.push_back(Effect::DiskCertify { op: id, offset: first * BLOCK, sums });
+        } else {
+            self.end_comparison(id);
+        }
+    }
+
+    /// Writes back a block that a peer has supplied; `None` = it could not.
+    pub(super) fn fetched(&mut self, id: u64, peer: u8, data: Option<Read<D>>) {
+        let Some(c) = self.comparisons.get_mut(&id).filter(|c| !c.writing) else { return };
+        let Some((block, _)) = c.fetch.front().copied().filter(|(_, p)| *p == peer) else { return };
+        c.writing = true;
+        let (op, offset) = (id, block * BLOCK);
+        match data {
+            Some(Read::Data(data)) => self.out.push_back(Effect::DiskWrite { op, offset, data }),
+            Some(Read::Zero) => self.out.push_back(Effect::DiskZero { op, offset, len: BLOCK }),
+            None => {
+                (c.writing, c.incomplete) = (false, true);
+                c.fetch.pop_front();
+                self.mend_step(id);
+            }
+        }
+    }
+
+    /// Handles the end of a write back, or of setting checksums.
+    pub(super) fn mend_step_done(&mut self, id: u64, ok: bool) {
+        let Some(c) = self.comparisons.get_mut(&id) else { return };
+        let written = std::mem::take(&mut c.writing).then(|| c.fetch.pop_front()).flatten();
+        match written {
+            Some((block, _)) if ok => self.unreadable.forget(block, block + 1),
+            Some(_) if self.has_spare() => return self.disk_failed(),
+            _ => {}
+        }
+        self.mend_step(id);
+    }
+
+    fn end_comparison(&mut self, id: u64) {
+        let Some(Comparison { orders, found, incomplete, .. }) = self.comparisons.remove(&id)
+        else {
+            return;
+        };
+        let Some(op) = self.ops.get_mut(&id) else { return };
+        op.mended = if found.lost > 0 && !incomplete { Mended::Hopeless } else { Mended::Yes };
+        let (kind, offset, len, first) = (op.kind, op.offset, op.len, op.blocks().0);
+        for (peer, order) in orders {
+            let certifies = self.peers[usize::from(peer)].features.checkpoints;
+            match order {
+                Order::Repair(block) => {
+                    self.send(peer, Msg::Repair { offset: block * BLOCK, len: BLOCK })
+                }
+                Order::Certify(sums) if certifies => {
+                    self.send(peer, Msg::Certify { offset: first * BLOCK, sums });
+                }
+                Order::Certify(_) => {}
+            }
+        }
+        match kind {
+            Kind::Verify { id: Some(request) } => {
+                self.finish(id);
+                // A peer that did not answer may have the blocks.
+                let found = Found { lost: if incomplete { 0 } else { found.lost }, ..found };
+                self.out.push_back(Effect::Verified { id: request, found: Some(found) });
+            }
+            Kind::Verify { id: None } | Kind::Repair { .. } => self.finish(id),
+            _ => self.out.push_back(Effect::DiskRead { op: id, offset, len, strict: false }),
+        }
+    }
+
+    /// Handles a peer's message that a range is wrong here.
+    pub(super) fn repair_asked(&mut self, from: u8, (offset, len): (u64, u64)) {
+        if !self.in_range(offset, len) {
+            return self.hang_up(from);
+        }
+        self.add(Op::new(Kind::Repair { from }, (offset, len), Body::Read));
+    }
+
+    /// Reads the range of a repair from the peer. The request holds its lock.
+    pub(super) fn begin_repair(&mut self, id: u64, from: u8) {
+        let Some((first, end)) = self.ops.get(&id).map(Op::blocks) else { return };
+        if !self.can_supply(from) || self.closing() {
+            return self.finish(id);
+        }
+        let fetch = (first..end).map(|block| (block, from)).collect();
+        let as_primary = self.primary;
+        self.comparisons.insert(id, Comparison { as_primary, fetch, ..Comparison::default() });
+        self.mend_step(id);
+    }
+
+    /// Handles a peer's message that these checksums are right.
+    pub(super) fn certify_asked(&mut self, offset: u64, sums: Vec<u32>) {
+        let len = number(sums.len()) * BLOCK;
+        if self.in_range(offset, len) && offset.is_multiple_of(BLOCK) {
+            self.add(Op::new(Kind::Certify, (offset, len), Body::Certify(sums)));
+        }
+    }
+
+    /// Stops all comparisons from using a peer that has disconnected.
+    pub(super) fn comparisons_lost(&mut self, peer: u8) {
+        for id in self.comparisons.keys().copied().collect::<Vec<_>>() {
+            let Some(c) = self.comparisons.get_mut(&id) else { continue };
+            c.incomplete |= c.answers.remove(&peer).is_some();
+            c.orders.retain(|(p, _)| *p != peer);
+            let current = c.fetch.pop_front();
+            c.fetch.retain(|(_, p)| *p != peer);
+            current.into_iter().for_each(|first| c.fetch.push_front(first));
+            self.fetched(id, peer, None);
+            self.checks_arrived(id, peer, Vec::new());
+        }
+    }
+}

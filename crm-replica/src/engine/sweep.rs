@@ -1,0 +1,121 @@
+//! A pass over many blocks that reads them in pieces and skips holes. Resyncs use it, and so does
+//! the filling of added space.
+
+use super::io::{Body, Kind, Op};
+use super::{Engine, Sync};
+use crate::bitmap::BLOCK;
+use crate::event::{Effect, Read};
+
+/// Maximum number of blocks in one read: 256 KiB.
+const CHUNK: u64 = 64;
+/// Maximum number of blocks in one hole: 1 GiB. While the application works it is 64 MiB, because
+/// its writes there wait until the peer has made the range zero.
+const LONGEST_HOLES: (u64, u64) = (1 << 18, 1 << 14);
+/// With a limit on the rate, a hole is at most this part of the volume. So the limit also slows the
+/// zeroing on the target, and the holes of a huge volume still do not take days.
+const STEPS: u64 = 4096;
+/// Where there is data, this many blocks are read before the next look for a hole.
+const DATA: u64 = 1024;
+
+/// The position of a pass.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(super) struct Sweep {
+    /// The next block to look at.
+    pub(super) cursor: u64,
+    /// Number of pieces in progress.
+    flying: u32,
+    /// A piece looks for a hole. Its end is not known yet, so no other one may start.
+    probing: bool,
+    /// The next look for a hole is at this block or behind it.
+    probe_from: u64,
+}
+
+impl Sweep {
+    /// Returns a pass that starts at a block.
+    pub(super) fn from(cursor: u64) -> Self {
+        Self { cursor, ..Self::default() }
+    }
+
+    /// Returns whether another piece may start, if `window` of them may be in progress.
+    pub(super) fn has_room(&self, window: u32) -> bool {
+        !self.probing && self.flying < window
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.flying == 0
+    }
+
+    /// Records that a piece has ended.
+    pub(super) fn ended(&mut self) {
+        self.flying = self.flying.saturating_sub(1);
+    }
+}
+
+impl<D: Clone> Engine<D> {
+    /// Returns the pass to which a request belongs; `None` = that pass is over.
+    pub(super) fn sweep_of(&mut self, kind: Kind) -> Option<&mut Sweep> {
+        match kind {
+            Kind::SyncOut { peer, conn } => {
+                let p = &mut self.peers[usize::from(peer)];
+                match &mut p.sync {
+                    Sync::Source { sweep, .. } if p.conn == conn => Some(sweep),
+                    _ => None,
+                }
+            }
+            Kind::FillOut { pass } => self.fill.as_mut()?.sweep_of(pass),
+            _ => None,
+        }
+    }
+
+    /// Returns how many blocks a piece that starts at `first` may have. `holes` says that the
+    /// receivers make a range zero cheaply.
+    pub(super) fn longest_piece(&self, sweep: &Sweep, first: u64, holes: bool) -> u64 {
+        if !holes || first < sweep.probe_from {
+            return CHUNK;
+        }
+        let most = if self.pace.is_polite(self.now) { LONGEST_HOLES.1 } else { LONGEST_HOLES.0 };
+        if self.pace.is_limited() {
+            (self.config.size / BLOCK / STEPS).clamp(CHUNK, most)
+        } else {
+            most
+        }
+    }
+
+    /// Returns the request for the piece `first..end`. One that is too long to read looks for a
+    /// hole. It costs as much of the rate as one read.
+    pub(super) fn next_piece(
+        &mut self,
+        sweep: &mut Sweep,
+        kind: Kind,
+        first: u64,
+        end: u64,
+    ) -> Op<D> {
+        self.pace.spend(CHUNK.min(end - first));
+        (sweep.cursor, sweep.flying, sweep.probing) = (end, sweep.flying + 1, end - first > CHUNK);
+        let body = if sweep.probing { Body::Probe } else { Body::Read };
+        Op::new(kind, (first * BLOCK, (end - first) * BLOCK), body)
+    }
+
+    /// Shortens a piece to its hole and sends that, or else to one read.
+    pub(super) fn probed(&mut self, id: u64, hole: u64) {
+        let Some(op) = self.ops.get(&id) else { return };
+        let (kind, offset, hole) = (op.kind, op.offset, hole.min(op.len) / BLOCK);
+        let Some(sweep) = self.sweep_of(kind) else { return self.finish(id) };
+        let blocks = if hole > 0 { hole } else { CHUNK };
+        (sweep.cursor, sweep.probing) = (offset / BLOCK + blocks, false);
+        if hole < CHUNK {
+            sweep.probe_from = sweep.cursor + DATA;
+        }
+        self.shorten(id, blocks);
+        if hole > 0 {
+            self.read_done(id, Ok(Read::Zero));
+        } else {
+            self.out.push_back(Effect::DiskRead {
+                op: id,
+                offset,
+                len: CHUNK * BLOCK,
+                strict: true,
+            });
+        }
+    }
+}

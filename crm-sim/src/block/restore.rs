@@ -1,0 +1,89 @@
+//! Machines that are put back to a snapshot, and the checkpoint in the log that reveals them.
+
+use super::medium::Medium;
+use super::node::Spec;
+use super::{Plant, World, bit};
+use crm_replica::{Disk, meta};
+use std::collections::BTreeMap;
+
+/// A running machine at one moment: its disk, its metadata and its definition of the volume.
+#[derive(Debug)]
+pub(super) struct Snapshot {
+    /// Which disk it had.
+    medium: usize,
+    content: Medium,
+    file: Vec<u8>,
+    spec: Spec,
+    renewed: u8,
+    checkpoint: u64,
+    /// The epoch of the record, if the replica was in sync.
+    in_sync: Option<u64>,
+    /// How far each block was flushed.
+    flushed: BTreeMap<u64, usize>,
+}
+
+impl World {
+    /// Takes a snapshot. An older one is often kept, so that some are far behind.
+    pub(super) fn take_snapshot(&mut self, at: usize) {
+        let keep = self.dice(2) == 0;
+        let node = &self.nodes[at];
+        let (Some(file), Some(engine)) = (&node.file, &node.engine) else { return };
+        let Ok(stored) = meta::read(&node.config(at), file) else { return };
+        if node.restored || engine.is_empty() || (keep && node.snapshot.is_some()) {
+            return;
+        }
+        let in_sync = engine.disk() == Disk::UpToDate && self.named() & bit(at) != 0;
+        self.nodes[at].snapshot = Some(Snapshot {
+            medium: node.medium,
+            content: self.media[node.medium].snapshot(),
+            file: file.clone(),
+            spec: node.spec.clone(),
+            renewed: node.renewed,
+            checkpoint: stored.head.progress.checkpoint,
+            in_sync: in_sync.then(|| self.epoch()),
+            flushed: self.client.flushed(),
+        });
+    }
+
+    /// Puts a machine back to its snapshot. Sometimes all others lose power at the same moment.
+    pub(super) fn restore_snapshot(&mut self) {
+        let Some(at) = self.nodes.iter().position(|node| node.snapshot.is_some()) else { return };
+        let Some(snapshot) = self.nodes[at].snapshot.take() else { return };
+        let revealed = snapshot.checkpoint < self.checkpoint;
+        let recent = snapshot.in_sync == Some(self.epoch());
+        let only_fault = self.nodes.iter().all(|node| !node.restored);
+        if snapshot.medium != self.nodes[at].medium || !(revealed || recent) || !only_fault {
+            return;
+        }
+        if !self.is_spare(at) {
+            return;
+        }
+        let all = self.dice(3) == 0;
+        (0..self.nodes.len()).filter(|n| all || *n == at).for_each(|n| self.power_loss(n));
+        if !revealed {
+            // This is the window that remains. The writes since the snapshot may be lost, but the
+            // replicas must still become equal.
+            self.client.go_back(&snapshot.flushed);
+        }
+        self.tell(|| format!("node {at} is restored to checkpoint {}", snapshot.checkpoint));
+        self.outcome.restored += 1;
+        self.media[snapshot.medium] = snapshot.content;
+        let node = &mut self.nodes[at];
+        (node.file, node.spec, node.renewed) =
+            (Some(snapshot.file), snapshot.spec, snapshot.renewed);
+        (node.restored, node.wrecked) = (revealed, true);
+    }
+
+    /// Records in the log what a primary has confirmed.
+    pub(super) fn log_checkpoint(&mut self, at: usize) {
+        let primary = self.nodes[at].engine.as_ref().filter(|_| self.primary == Some(at));
+        self.checkpoint = self.checkpoint.max(primary.map_or(0, |e| e.confirmed_checkpoint()));
+    }
+
+    /// Returns whether the log shows that the replica lacks acknowledged writes.
+    pub(super) fn went_back(&self, at: usize) -> bool {
+        let engine = self.nodes[at].engine.as_ref().filter(|engine| !engine.is_primary());
+        let behind = engine.is_some_and(|engine| engine.checkpoint() < self.checkpoint);
+        behind && self.plant != Plant::CheckpointsNotLogged
+    }
+}
