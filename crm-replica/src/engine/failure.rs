@@ -49,7 +49,9 @@ impl<D: Clone> Engine<D> {
         self.disk = Disk::Diskless;
         self.failure = Some(failure);
         let supplied = self.others().any(|p| self.can_supply(p));
-        let changing = self.change.is_demoting() || self.change.is_promoting();
+        // A service must not start on a node that could not even store its promotion.
+        let unstored = failure == Failure::Metadata && self.change.is_promoting();
+        let changing = self.change.is_demoting() || unstored;
         if self.primary && supplied && !changing {
             self.go_on_remotely();
         } else {

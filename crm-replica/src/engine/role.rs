@@ -61,6 +61,8 @@ enum Spread {
     Store,
     /// It is sent to the replicas that are being resynced, because they will have parts of it.
     Targets,
+    /// A primary without a disk cannot store that all of them have it, so they store it.
+    Settle,
     /// The fact that all of them have it is being stored here.
     Commit,
 }
@@ -519,13 +521,17 @@ impl<D: Clone> Engine<D> {
     fn rotation_check(&mut self) {
         let targets = self.mask_of(|p| self.established(p) && !self.in_lineage(p));
         let lost = self.lost() != 0;
+        let settlers = if self.remote { self.mask_of(|p| self.in_lineage(p)) } else { 0 };
+        let settlers = settlers & !self.old_builds();
         let Some(rotation) = self.change.rotation.as_mut().filter(|r| r.stored && r.pending == 0)
         else {
             return;
         };
         let id = rotation.id;
         match rotation.stage {
-            Spread::Store | Spread::Targets if rotation.broken || lost => self.rotation_broken(),
+            Spread::Store | Spread::Targets | Spread::Settle if rotation.broken || lost => {
+                self.rotation_broken()
+            }
             Spread::Store => {
                 rotation.stage = Spread::Targets;
                 rotation.pending = if rotation.fresh { targets } else { 0 };
@@ -536,6 +542,14 @@ impl<D: Clone> Engine<D> {
                 self.rotation_check();
             }
             Spread::Targets => {
+                (rotation.stage, rotation.pending) = (Spread::Settle, settlers);
+                let (behind, generation) = (rotation.behind, self.head.current);
+                for p in self.others().filter(|p| settlers & bit(*p) != 0) {
+                    self.send(p, Msg::NewGen { id, generation, behind });
+                }
+                self.rotation_check();
+            }
+            Spread::Settle => {
                 rotation.stage = Spread::Commit;
                 if std::mem::take(&mut self.head.base) == 0 {
                     self.rotation_done();
@@ -620,7 +634,16 @@ impl<D: Clone> Engine<D> {
             return;
         }
         let old = self.head.current;
-        // The primary itself is among them if its disk has failed.
+        if generation == old {
+            self.head.base = 0;
+            return self.store_head(After::GenStored { peer, conn, id });
+        }
+        // The primary itself is left behind if its disk has failed. Then it will not remember this
+        // generation, which stays unsettled here until it is sent a second time.
+        let forgets = behind & bit(peer) != 0;
+        if forgets && self.head.base == 0 {
+            self.head.base = old;
+        }
         for q in self.others().filter(|q| behind & bit(*q) != 0) {
             if !self.head.behind(usize::from(q)) {
                 self.head.bitmap[usize::from(q)] = old;

@@ -442,18 +442,75 @@ fn a_write_leaves_a_failing_primary_only_when_something_stored_speaks_of_it() {
 }
 
 #[test]
-fn a_primary_that_cannot_store_its_metadata_leaves_the_good_peer_alone() {
+fn a_primary_that_cannot_store_its_metadata_goes_on_with_the_disk_of_its_peer() {
     let mut stage = Stage::new(2);
     stage.promote(0, &[]).unwrap();
     let generation = stage.engine(0).view().current;
     stage.mute.insert(0);
-    let failed = stage.begin_write(0, 4, 1);
-    stage.settle();
-    assert_eq!(stage.answer(failed), Some(false));
+    let write = stage.begin_write(0, 4, 1);
     stage.pass(5000);
-    assert_eq!((stage.asked.clone(), stage.engine(0).view().current), (vec![], generation));
+    assert_eq!(stage.answer(write), None, "the log still names the disk that lacks the write");
+    assert_eq!((stage.asked.clone(), stage.engine(1).view().current), (vec![], generation));
+    stage.recorded(0);
+    assert_eq!((stage.answer(write), stage.value(1, 4)), (Some(true), write));
     stage.demote(0);
     stage.promote(1, &[0]).unwrap();
+}
+
+#[test]
+fn a_primary_whose_disk_stalled_returns_through_the_bitmap() {
+    for replicas in [2, 3] {
+        let mut stage = Stage::new(replicas);
+        stage.promote(0, &[]).unwrap();
+        stage.write(0, 3, 1);
+        stage.hangs.insert(0);
+        stage.disk_hangs(0);
+        stage.recorded(0);
+        stage.write(0, 2 * EXTENT_BLOCKS, 5);
+        stage.demote(0);
+        stage.down(0);
+        stage.hangs.clear();
+        stage.promote(1, &[0]).unwrap();
+        stage.start(0);
+        stage.mend();
+        stage.assert_in_sync();
+        let resynced = stage.engine(0).view().peers.iter().map(|p| p.resynced).max();
+        assert_eq!(resynced, Some(EXTENT_BLOCKS + 5), "the hot extent, and what it missed");
+    }
+}
+
+#[test]
+fn a_generation_of_a_primary_without_a_disk_that_one_peer_missed_is_no_split_brain() {
+    let mut stage = Stage::new(3);
+    stage.promote(0, &[]).unwrap();
+    stage.cut(1, 2);
+    stage.disk_hangs(0);
+    stage.begin_recorded(0);
+    stage.deliver(0, 1);
+    stage.kill(0);
+    stage.start(0);
+    stage.cut(0, 1);
+    stage.join(0, 2);
+    stage.promote(2, &[1]).unwrap();
+    stage.write(2, 3, 1);
+    stage.mend();
+    stage.assert_in_sync();
+}
+
+#[test]
+fn a_target_whose_disk_hangs_does_not_hold_up_the_primary() {
+    let mut stage = Stage::new(2);
+    stage.promote(0, &[]).unwrap();
+    stage.cut(0, 1);
+    stage.allow(0, &[1], 1);
+    stage.write(0, 3, 1);
+    stage.slow.extend([(1, 3), (1, 9)]);
+    stage.mend();
+    let write = stage.begin_write(0, 9, 1);
+    stage.settle();
+    assert_eq!(stage.answer(write), None);
+    stage.disk_hangs(1);
+    assert_eq!(stage.answer(write), Some(true));
 }
 
 #[test]

@@ -2,11 +2,14 @@
 //! many blocks are copied.
 #![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 
+mod checksums;
 mod failures;
 mod outages;
+mod restores;
+mod size;
 mod stage;
 
-use crm_replica::{Disk, Link, Refusal};
+use crm_replica::{CHECKPOINT_MS, Disk, Link, Refusal};
 use stage::{EXTENT_BLOCKS, Stage};
 
 /// Writes one block in every extent of the volume, so that all of them are hot.
@@ -14,6 +17,7 @@ fn warm_up(stage: &mut Stage, at: usize) {
     for extent in 0..stage::EXTENTS {
         stage.write(at, extent * EXTENT_BLOCKS, 1);
     }
+    stage.pass(CHECKPOINT_MS);
 }
 
 // ---- a primary without its peers
@@ -482,6 +486,7 @@ fn a_primary_that_the_record_excludes_fails_its_requests_until_it_is_demoted() {
     stage.promote(0, &[]).unwrap();
     stage.write(0, 3, 1);
     stage.flush(0);
+    stage.pass(CHECKPOINT_MS);
     let waiting = stage.begin_write(0, 9, 2);
     stage.cut_off(0);
     stage.settle();

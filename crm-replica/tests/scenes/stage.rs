@@ -45,6 +45,8 @@ pub(crate) struct Stage {
     replies: BTreeMap<u64, Result<(), Refusal>>,
     reads: BTreeMap<u64, Data>,
     found: Option<Found>,
+    /// Number of comparisons that have ended.
+    pub(crate) verified: usize,
     /// Nodes whose disk fails every request, and blocks that cannot be read.
     pub(crate) broken: BTreeSet<usize>,
     pub(crate) bad: BTreeSet<(usize, u64)>,
@@ -52,6 +54,8 @@ pub(crate) struct Stage {
     pub(crate) sums: BTreeMap<(usize, u64), (u64, bool)>,
     /// Each node takes its peers for builds without checkpoints.
     pub(crate) old_builds: bool,
+    /// The most extents that an answer to a promotion has listed.
+    pub(crate) longest_list: usize,
     /// Number of messages that resyncs have sent.
     pub(crate) pieces: u64,
     /// Blocks copied by resyncs.
@@ -105,11 +109,13 @@ impl Stage {
             replies: BTreeMap::new(),
             reads: BTreeMap::new(),
             found: None,
+            verified: 0,
             broken: BTreeSet::new(),
             bad: BTreeSet::new(),
             sums: BTreeMap::new(),
             old_builds: false,
             pieces: 0,
+            longest_list: 0,
             copied: 0,
             hangs: BTreeSet::new(),
             mute: BTreeSet::new(),
@@ -343,6 +349,9 @@ impl Stage {
                         self.copied += len / BLOCK;
                         self.pieces += 1;
                     }
+                    Msg::PromoteAns { hot, .. } => {
+                        self.longest_list = self.longest_list.max(hot.len())
+                    }
                     _ => {}
                 }
                 if self.links.contains(&pair(at, to)) {
@@ -381,7 +390,9 @@ impl Stage {
                 self.nodes[at].file = vec![0; bitmap::index(layout.length())];
                 self.effect(at, Effect::MetaWrite { token, pieces });
             }
-            Effect::Verified { found, .. } => self.found = found,
+            Effect::Verified { found, .. } => {
+                (self.found, self.verified) = (found, self.verified + 1)
+            }
             Effect::MetaWrite { token, pieces } => {
                 write(&mut self.nodes[at].file, &pieces);
                 self.event(at, Event::Stored { token, ok: true });
@@ -556,8 +567,12 @@ impl Stage {
     }
 
     /// Reports that the log has recorded the loss of the replica's disk.
-    pub(crate) fn recorded(&mut self, at: usize) {
+    pub(crate) fn begin_recorded(&mut self, at: usize) {
         self.event(at, Event::Recorded);
+    }
+
+    pub(crate) fn recorded(&mut self, at: usize) {
+        self.begin_recorded(at);
         self.settle();
     }
 

@@ -1,0 +1,121 @@
+//! Blocks that differ from their checksums.
+
+use crate::stage::Stage;
+use crm_replica::{CHECKPOINT_MS, Disk};
+
+/// Node 0 is primary, and both have block 3. Returns its value.
+fn written() -> (Stage, u64) {
+    let mut stage = Stage::new(2);
+    stage.promote(0, &[]).unwrap();
+    stage.write(0, 3, 1);
+    stage.flush(0);
+    stage.pass(CHECKPOINT_MS);
+    let value = stage.value(0, 3);
+    (stage, value)
+}
+
+#[test]
+fn a_reload_does_not_send_a_flipped_bit_to_the_good_copy() {
+    let (mut stage, value) = written();
+    stage.rot(0, 3, true);
+    stage.replace(0);
+    stage.mend();
+    stage.assert_in_sync();
+    assert_eq!(stage.value(1, 3), value);
+}
+
+#[test]
+fn nor_does_a_power_cut_of_both() {
+    let (mut stage, value) = written();
+    stage.rot(0, 3, true);
+    (0..2).for_each(|node| stage.kill(node));
+    (0..2).for_each(|node| stage.start(node));
+    stage.mend();
+    stage.assert_in_sync();
+    assert_eq!(stage.value(1, 3), value);
+}
+
+#[test]
+fn an_old_hint_does_not_undo_a_write_that_the_peer_missed() {
+    let (mut stage, old) = written();
+    stage.cut(0, 1);
+    stage.allow(0, &[1], 1);
+    stage.write(0, 3, 1);
+    let new = stage.value(0, 3);
+    stage.sums.insert((0, 3), (old, true));
+    stage.replace(0);
+    stage.mend();
+    stage.assert_in_sync();
+    assert_eq!(stage.read(0, 3), Some(vec![new]));
+}
+
+#[test]
+fn a_block_that_differs_from_its_hint_is_no_error_without_a_peer() {
+    let (mut stage, value) = written();
+    stage.cut(0, 1);
+    stage.allow(0, &[1], 1);
+    stage.sums.insert((0, 3), (value + 1, true));
+    assert_eq!(stage.read(0, 3), Some(vec![value]));
+}
+
+#[test]
+fn the_target_of_a_resync_repairs_its_source() {
+    let (mut stage, value) = written();
+    stage.kill(0);
+    stage.promote(1, &[0]).unwrap();
+    stage.rot(1, 3, false);
+    stage.start(0);
+    stage.mend();
+    stage.assert_in_sync();
+    assert_eq!((stage.value(1, 3), stage.engine(1).unreadable()), (value, 0));
+}
+
+#[test]
+fn a_block_that_nobody_has_is_named_and_the_resync_ends() {
+    let (mut stage, _) = written();
+    stage.cut(0, 1);
+    stage.allow(0, &[1], 1);
+    stage.write(0, 0, 20);
+    stage.rot(0, 3, false);
+    stage.mend();
+    stage.pass(6000);
+    assert_eq!(stage.engine(1).disk(), Disk::UpToDate);
+    for node in 0..2 {
+        assert_eq!(stage.engine(node).lost_blocks().collect::<Vec<_>>(), [3]);
+    }
+    stage.demote(0);
+    stage.promote(1, &[]).unwrap();
+    assert_eq!(stage.read(1, 3), None, "its old data must not pass for the block");
+    stage.write(1, 3, 1);
+    stage.assert_in_sync();
+    assert_eq!((stage.engine(0).unreadable(), stage.engine(1).unreadable()), (0, 0));
+}
+
+#[test]
+fn equal_replicas_with_wrong_checksums_give_no_error() {
+    let (mut stage, value) = written();
+    stage.sums.extend([((0, 3), (value + 1, false)), ((1, 3), (value + 1, false))]);
+    assert_eq!(stage.read(0, 3), Some(vec![value]));
+    assert!(stage.sums.is_empty(), "both have corrected their checksums");
+}
+
+#[test]
+fn two_equal_replicas_outvote_the_primary() {
+    let mut stage = Stage::new(3);
+    stage.promote(0, &[]).unwrap();
+    stage.change(0, 3, 9);
+    assert_eq!(stage.verify(0, 0, 8).unwrap().wrong, [(0, 1)].into());
+    assert_eq!(stage.value(0, 3), 0);
+}
+
+#[test]
+fn verifications_from_all_nodes_at_once_end() {
+    for replicas in [2, 3] {
+        let mut stage = Stage::new(replicas);
+        (0..replicas).for_each(|node| stage.begin_verify(node, 0, 8));
+        stage.settle();
+        assert_eq!(stage.verified, replicas);
+        stage.promote(0, &[]).unwrap();
+        stage.write(0, 3, 1);
+    }
+}

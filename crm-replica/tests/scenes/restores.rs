@@ -1,0 +1,137 @@
+//! Machines that are put back to a snapshot.
+
+use crate::stage::{EXTENT_BLOCKS, EXTENTS, Snapshot, Stage};
+use crm_replica::{CHECKPOINT_MS, Disk, Link, Refusal};
+
+/// Node 0 is primary. Takes a snapshot of a node, and then writes and flushes for `ms`.
+fn written_after_a_snapshot_of(node: usize, ms: u64) -> (Stage, Snapshot, u64) {
+    let mut stage = Stage::new(2);
+    stage.promote(0, &[]).unwrap();
+    stage.write(0, 3, 1);
+    stage.pass(CHECKPOINT_MS);
+    let snapshot = stage.snapshot(node);
+    stage.write(0, 4 * EXTENT_BLOCKS, 1);
+    stage.flush(0);
+    stage.pass(ms);
+    let value = stage.value(0, 4 * EXTENT_BLOCKS);
+    (stage, snapshot, value)
+}
+
+#[test]
+fn a_restored_secondary_gets_everything() {
+    let (mut stage, snapshot, _) = written_after_a_snapshot_of(1, CHECKPOINT_MS);
+    stage.kill(1);
+    stage.allow(0, &[1], 1);
+    stage.restore(1, snapshot);
+    stage.start(1);
+    stage.mend();
+    stage.assert_in_sync();
+    assert_eq!(stage.copied, EXTENTS * EXTENT_BLOCKS);
+}
+
+#[test]
+fn a_snapshot_that_lacks_only_the_last_write_is_made_equal_too() {
+    for (restored, other) in [(1, 0), (0, 1)] {
+        let (mut stage, snapshot, value) = written_after_a_snapshot_of(restored, 0);
+        stage.kill(restored);
+        if other == 0 {
+            stage.allow(0, &[1], 1);
+        } else {
+            stage.promote(1, &[0]).unwrap();
+        }
+        stage.restore(restored, snapshot);
+        stage.start(restored);
+        stage.mend();
+        stage.assert_in_sync();
+        assert_eq!(stage.value(restored, 4 * EXTENT_BLOCKS), value);
+    }
+}
+
+#[test]
+fn after_a_power_cut_of_both_the_restored_one_is_the_target() {
+    for restored in [0, 1] {
+        let (mut stage, snapshot, value) = written_after_a_snapshot_of(restored, CHECKPOINT_MS);
+        (0..2).for_each(|node| stage.kill(node));
+        stage.restore(restored, snapshot);
+        (0..2).for_each(|node| stage.start(node));
+        let (old, whole) = (stage.engine(restored), stage.engine(1 - restored));
+        assert!(old.checkpoint() < whole.confirmed_checkpoint(), "the log can tell, too");
+        stage.mend();
+        stage.assert_in_sync();
+        assert_eq!(stage.value(restored, 4 * EXTENT_BLOCKS), value);
+    }
+}
+
+#[test]
+fn a_replica_that_has_learnt_that_it_went_back_is_not_promoted() {
+    let (mut stage, snapshot, _) = written_after_a_snapshot_of(1, CHECKPOINT_MS);
+    (0..2).for_each(|node| stage.kill(node));
+    stage.restore(1, snapshot);
+    (0..2).for_each(|node| stage.start(node));
+    stage.begin_join(0, 1);
+    stage.deliver(0, 1);
+    stage.kill(0);
+    stage.kill(1);
+    stage.start(1);
+    assert_eq!(stage.engine(1).disk(), Disk::Outdated);
+    assert_eq!(stage.promote(1, &[0]), Err(Refusal::NotUpToDate));
+}
+
+#[test]
+fn a_restored_replica_that_went_on_alone_overwrites_nothing_until_a_person_decides() {
+    let (mut stage, snapshot, value) = written_after_a_snapshot_of(1, CHECKPOINT_MS);
+    (0..2).for_each(|node| stage.kill(node));
+    stage.restore(1, snapshot);
+    stage.start(1);
+    stage.promote(1, &[0]).unwrap();
+    for block in 0..5 {
+        stage.write(1, block, 1);
+        stage.pass(CHECKPOINT_MS);
+    }
+    stage.start(0);
+    stage.mend();
+    let seen = &stage.engine(1).view().peers[0];
+    assert_eq!(seen.link, Link::StandAlone);
+    assert!(seen.why.as_ref().unwrap().contains("restored from a snapshot"));
+    assert_eq!(stage.value(0, 4 * EXTENT_BLOCKS), value);
+    stage.discard(0);
+    stage.mend();
+    stage.assert_in_sync();
+    assert_eq!(stage.value(0, 4 * EXTENT_BLOCKS), 0);
+}
+
+#[test]
+fn the_last_writes_before_a_demotion_are_in_a_checkpoint() {
+    let (mut stage, _, _) = written_after_a_snapshot_of(1, 0);
+    let before = stage.engine(1).confirmed_checkpoint();
+    stage.demote(0);
+    assert_eq!(stage.engine(1).confirmed_checkpoint(), before + 1);
+}
+
+#[test]
+fn an_idle_volume_stores_no_checkpoints() {
+    let (mut stage, _, _) = written_after_a_snapshot_of(1, CHECKPOINT_MS);
+    let before = stage.engine(0).checkpoint();
+    stage.pass(60_000);
+    assert_eq!((stage.engine(0).checkpoint(), stage.engine(0).deadline()), (before, None));
+}
+
+#[test]
+fn a_peer_that_was_upgraded_does_not_look_restored() {
+    let mut stage = Stage::new(2);
+    stage.old_builds = true;
+    stage.cut(0, 1);
+    stage.promote(0, &[1]).unwrap();
+    stage.write(0, 3, 1);
+    stage.pass(CHECKPOINT_MS);
+    stage.mend();
+    stage.write(0, 4, 1);
+    stage.pass(CHECKPOINT_MS);
+    stage.demote(0);
+    stage.down(1);
+    stage.old_builds = false;
+    stage.start(1);
+    stage.mend();
+    stage.assert_in_sync();
+    assert_eq!(stage.copied, 1);
+}
