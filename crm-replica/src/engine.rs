@@ -24,6 +24,7 @@ use crate::blocks::BlockSet;
 use crate::event::{Effect, Event, Failure, Features, Link, PeerView, Refusal, Resume, View};
 use crate::lineage::{Disk, Hello, NEVER, Verdict, Why};
 use crate::meta::{self, Layout, MetaError, NOBODY, Piece, Source, Super};
+use crate::progress::Progress;
 use crate::wire::Msg;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -185,7 +186,7 @@ struct Peer {
     checkpointed: u64,
     /// Size of the volume there in bytes, while it is connected.
     size: u64,
-    /// This process has been connected to it.
+    /// This machine has been connected to it since it booted.
     known: bool,
     /// It had every acknowledged write when this replica crashed, and has missed none since.
     current: bool,
@@ -315,6 +316,9 @@ impl<D: Clone> Engine<D> {
         };
         engine.disk = engine.first_disk_state(resume);
         engine.store(completion, After::Nothing);
+        for (at, peer) in engine.peers.iter_mut().enumerate() {
+            peer.known = resume.up_to_date && !engine.head.behind(at);
+        }
         if !engine.head.clean {
             engine.recover(&stored.hot, stored.doubt);
         }
@@ -898,6 +902,12 @@ impl<D: Clone> Engine<D> {
     /// Returns the numbers of these blocks, ascending.
     pub fn lost_blocks(&self) -> impl Iterator<Item = u64> {
         self.unreadable.blocks()
+    }
+
+    /// Returns what this replica knows about checkpoints.
+    #[must_use]
+    pub fn progress(&self) -> &Progress {
+        &self.head.progress
     }
 
     /// Returns the last checkpoint that this replica has stored.

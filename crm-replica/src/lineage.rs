@@ -70,8 +70,8 @@ pub struct Trail {
     pub copy: u64,
     /// The sender's half of the identity of a new full copy.
     pub offer: u64,
-    /// The sender's present process has been connected to the receiver. So the sender was not
-    /// restored from a snapshot since then.
+    /// The sender's machine has not booted since it was last connected to the receiver. So it was
+    /// not restored from a snapshot either.
     pub unbroken: bool,
 }
 

@@ -135,6 +135,8 @@ enum Item {
     Wake {
         node: usize,
     },
+    Verify,
+    Restore,
     Check,
 }
 
@@ -166,6 +168,8 @@ pub struct World {
     log: State,
     /// The last confirmed checkpoint that the log has recorded.
     checkpoint: u64,
+    /// A machine was restored to a snapshot that is newer than that checkpoint.
+    unrevealed: bool,
     primary: Option<usize>,
     asked: Option<control::Promotion>,
     /// Number of times in a row that the operator has found no replica that can serve.
@@ -223,6 +227,7 @@ impl World {
             last: BTreeMap::new(),
             log: State::default(),
             checkpoint: 0,
+            unrevealed: false,
             primary: None,
             asked: None,
             patience: 0,
@@ -264,12 +269,23 @@ impl World {
             self.go_on_without(absent)?;
         }
         self.heal();
+        self.settle()?;
+        if self.dice(8) == 0 {
+            // No fault can end a comparison that hangs any more.
+            self.verify_soon()?;
+            self.until(self.now + 100)?;
+            self.settle()?;
+        }
+        Ok(self.outcome)
+    }
+
+    /// Runs until all is well, for a limited time.
+    fn settle(&mut self) -> Result<(), String> {
         let end = self.now + 30_000;
         while self.now < end && self.check_end().is_err() {
             self.until(self.now + 250)?;
         }
-        self.check_end()?;
-        Ok(self.outcome)
+        self.check_end()
     }
 
     fn until(&mut self, end: u64) -> Result<(), String> {
@@ -322,6 +338,8 @@ impl World {
             Item::Newcomer { node, tenant } => self.newcomer(node, tenant),
             Item::Repair { medium } => self.repair(medium),
             Item::Wake { node } => self.wake(node)?,
+            Item::Verify => self.verify_everywhere()?,
+            Item::Restore => self.restore_snapshot(),
             Item::Check => self.check()?,
         }
         Ok(())

@@ -143,15 +143,12 @@ impl<D: Clone> Engine<D> {
         }
     }
 
-    /// Marks what a peer got since its last checkpoint, if it may have been restored since. `equal`
-    /// says that the two are in the same generation.
-    pub(super) fn distrust_recent(&mut self, theirs: &Hello, equal: bool) {
+    /// Marks what a peer got since its last checkpoint, if it may have been restored since.
+    pub(super) fn distrust_recent(&mut self, theirs: &Hello) {
         let p = &mut self.peers[usize::from(theirs.index)];
         let Some(trail) = &theirs.trail else { return drop(p.recent.take()) };
         self.checkpoints.highest = self.checkpoints.highest.max(trail.progress.checkpoint);
-        // A replica that has booted is not up to date before it has met the others.
-        let same_boot = trail.unbroken || (equal && theirs.disk == Disk::UpToDate);
-        if !same_boot {
+        if !trail.unbroken {
             p.bits.set_all(&p.recent.take());
         }
     }

@@ -19,8 +19,8 @@ use crate::vote::{Standing, right_sum};
 use crate::wire::Msg;
 use std::collections::{BTreeMap, VecDeque};
 
-/// How long, in milliseconds, until a block that could not be read is tried again.
-const RETRY_MS: u64 = 5000;
+/// A block that could not be read is tried again after the time of this many checkpoints.
+const RETRY_CHECKPOINTS: u64 = 2;
 /// With this many unreadable blocks a resync does not continue, because the disk has failed.
 const MOST_UNREADABLE: usize = 4096;
 
@@ -71,9 +71,10 @@ pub(super) struct Unreadable {
 }
 
 impl Unreadable {
-    pub(super) fn add(&mut self, block: u64, now: u64) {
+    /// Adds a block. If it is the first one, it is tried again at `retry_at`.
+    pub(super) fn add(&mut self, block: u64, retry_at: u64) {
         if self.blocks.is_empty() {
-            self.retry_at = now + RETRY_MS;
+            self.retry_at = retry_at;
         }
         if !self.is_full() {
             self.blocks.entry(block).or_insert(false);
@@ -116,6 +117,11 @@ impl Unreadable {
 }
 
 impl<D: Clone> Engine<D> {
+    /// Returns when to try a block again that cannot be read now.
+    pub(super) fn retry_at(&self) -> u64 {
+        self.now + RETRY_CHECKPOINTS * self.config.checkpoint_ms
+    }
+
     fn may_drive(&self) -> bool {
         (self.primary || self.sees_primary().is_none()) && !self.closing()
     }
@@ -136,7 +142,7 @@ impl<D: Clone> Engine<D> {
         if self.unreadable.retry_at().is_none_or(|at| self.now < at) {
             return;
         }
-        self.unreadable.retry_at = self.now + RETRY_MS;
+        self.unreadable.retry_at = self.retry_at();
         self.unreadable.blocks.values_mut().for_each(|due| *due = true);
         let retrying = self.ops.values().any(|op| op.kind == Kind::Verify { id: None });
         if retrying || self.disk <= Disk::Inconsistent || !self.may_drive() {
@@ -240,6 +246,13 @@ impl<D: Clone> Engine<D> {
         }
     }
 
+    /// Returns whether replicas in sync may differ in a block without any damage: in added space,
+    /// and where the last primary left writes that only the next one will make equal.
+    fn is_unsettled(&self, block: u64) -> bool {
+        let doubted = |p: u8| self.in_sync(p) && self.doubts(p, block);
+        block >= self.head.progress.filled / BLOCK || (!self.primary && self.others().any(doubted))
+    }
+
     /// Decides what has to be done about each block.
     fn judge_range(&mut self, id: u64) {
         let Some((first, _)) = self.ops.get(&id).map(Op::blocks) else { return };
@@ -253,20 +266,19 @@ impl<D: Clone> Engine<D> {
         c.found.compared = in_sync().fold(bit(me), |mask, (p, ..)| mask | bit(*p));
         let mut certify: BTreeMap<u8, Vec<u32>> = BTreeMap::new();
         for (at, block) in (first..first + number(own.len())).enumerate() {
-            // Blocks in added space may differ without any damage.
             let sound = matches!(own[at], Checked::Good(_) | Checked::Unknown(_));
-            let unfilled = block >= self.head.progress.filled / BLOCK;
+            let unsettled = self.is_unsettled(block);
             let votes: Vec<_> = peers.iter().map(|(_, standing, b)| (*standing, b[at])).collect();
             let Some(right) = right_sum(own[at], &votes) else {
                 c.found.lost += 1;
-                self.unreadable.add(block, self.now);
+                self.unreadable.add(block, self.retry_at());
                 continue;
             };
             if own[at].sum() == Some(right) {
                 self.unreadable.forget(block, block + 1);
             }
-            let others = in_sync().map(|(p, _, blocks)| (*p, blocks[at])).filter(|_| !unfilled);
-            for (p, is) in others.chain((!unfilled || !sound).then_some((me, own[at]))) {
+            let others = in_sync().map(|(p, _, blocks)| (*p, blocks[at])).filter(|_| !unsettled);
+            for (p, is) in others.chain((!unsettled || !sound).then_some((me, own[at]))) {
                 if is.sum() == Some(right) {
                     if is != Checked::Good(right) {
                         certify.entry(p).or_insert_with(|| vec![0; own.len()])[at] = right;
@@ -375,12 +387,13 @@ impl<D: Clone> Engine<D> {
     /// Reads the range of a repair from the peer. The request holds its lock.
     pub(super) fn begin_repair(&mut self, id: u64, from: u8) {
         let Some((first, end)) = self.ops.get(&id).map(Op::blocks) else { return };
-        if !self.can_supply(from) || self.closing() {
+        let leads = self.peers[usize::from(from)].primary;
+        let settled = || self.may_drive() && !(first..end).any(|block| self.is_unsettled(block));
+        if !self.can_supply(from) || self.closing() || self.primary || !(leads || settled()) {
             return self.finish(id);
         }
         let fetch = (first..end).map(|block| (block, from)).collect();
-        let as_primary = self.primary;
-        self.comparisons.insert(id, Comparison { as_primary, fetch, ..Comparison::default() });
+        self.comparisons.insert(id, Comparison { fetch, ..Comparison::default() });
         self.mend_step(id);
     }
 

@@ -9,7 +9,7 @@
 //! leaves the disk here behind, and mark what it misses. The order matters: until the log names
 //! another replica, the disk may hold the only valid data.
 
-use super::io::Kind;
+use super::io::{Body, Kind, Op};
 use super::{After, Engine, Sync};
 use crate::event::{Effect, Failure};
 use crate::lineage::Disk;
@@ -76,7 +76,14 @@ impl<D: Clone> Engine<D> {
         let ops: Vec<_> = self.ops.iter().map(|(id, op)| (*id, op.kind, op.begun())).collect();
         for (id, kind, begun) in ops {
             match kind {
-                Kind::Read { from: None, .. } if begun => self.read_remotely(id),
+                Kind::Read { from: None, .. } if begun => {
+                    // It gets a new id, because replies for its comparison may still arrive.
+                    let range = self.ops.get(&id).map(|op| (op.offset, op.len));
+                    self.finish(id);
+                    if let Some(range) = range {
+                        self.add(Op::new(kind, range, Body::Read));
+                    }
+                }
                 Kind::App { .. } | Kind::Read { .. } => {}
                 Kind::Verify { id: Some(request) } => {
                     self.finish(id);

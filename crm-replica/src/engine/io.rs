@@ -351,7 +351,7 @@ impl<D: Clone> Engine<D> {
             Body::Trim => Effect::DiskDiscard { op: id, offset, len },
             Body::Certify(sums) => Effect::DiskCertify { op: id, offset, sums },
             Body::Lost => {
-                self.unreadable.add(first, self.now);
+                self.unreadable.add(first, self.retry_at());
                 Effect::DiskLose { op: id, offset }
             }
         });
@@ -534,10 +534,16 @@ impl<D: Clone> Engine<D> {
         }
     }
 
-    /// Returns whether writes of an earlier primary, or of a resync, are on their way to the disk.
+    /// Returns whether writes that a peer has caused are on their way to the disk.
     pub(super) fn has_remote_writes(&self) -> bool {
         let remote = |op: &Op<D>| {
-            matches!(op.kind, Kind::Remote { .. } | Kind::SyncIn { .. } | Kind::FillIn { .. })
+            matches!(
+                op.kind,
+                Kind::Remote { .. }
+                    | Kind::SyncIn { .. }
+                    | Kind::FillIn { .. }
+                    | Kind::Repair { .. }
+            )
         };
         self.ops.values().any(remote)
     }

@@ -271,7 +271,7 @@ impl<D: Clone> Engine<D> {
     fn mark_differences(&mut self, verdict: Verdict, mine: &Hello, theirs: &Hello) {
         let (peer, at) = (theirs.index, usize::from(theirs.index));
         let equal = matches!(verdict, Verdict::Equal(_));
-        self.distrust_recent(theirs, equal);
+        self.distrust_recent(theirs);
         if verdict == Verdict::Wait {
             return;
         }

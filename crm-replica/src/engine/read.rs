@@ -41,8 +41,6 @@ impl<D: Clone> Engine<D> {
                 };
                 self.send_if(peer, conn, answer);
             }
-            // The disk failed in the meantime, and a peer was asked.
-            Kind::Read { from: Some(_), .. } => {}
             Kind::SyncOut { .. } | Kind::FillOut { .. } if self.sweep_of(kind).is_none() => {
                 self.finish(id);
             }
@@ -50,7 +48,7 @@ impl<D: Clone> Engine<D> {
             _ => {
                 if data.is_err() && self.unreadable.first_in(first, end).is_none() {
                     // The comparison has not found the fault. These blocks are tried one by one.
-                    (first..end).for_each(|block| self.unreadable.add(block, self.now));
+                    (first..end).for_each(|block| self.unreadable.add(block, self.retry_at()));
                 }
                 match kind {
                     Kind::SyncOut { peer, .. } => self.sync_read(id, peer, data),

@@ -640,8 +640,9 @@ impl<D: Clone> Engine<D> {
         }
         // The primary itself is left behind if its disk has failed. Then it will not remember this
         // generation, which stays unsettled here until it is sent a second time.
-        let forgets = behind & bit(peer) != 0;
-        if forgets && self.head.base == 0 {
+        if behind & bit(peer) == 0 {
+            self.head.base = 0;
+        } else if self.head.base == 0 {
             self.head.base = old;
         }
         for q in self.others().filter(|q| behind & bit(*q) != 0) {

@@ -205,7 +205,7 @@ impl<D: Clone> Engine<D> {
         self.head.up_to_date = disk >= Disk::Consistent;
         self.head.primary = false;
         self.head.sync_from = NOBODY;
-        self.head.goal = 0;
+        (self.head.goal, self.head.base) = (0, 0);
         self.crashed = false;
         if self.others().count() == 1 {
             self.cool_all();

@@ -65,7 +65,7 @@ pub struct Client {
     open: BTreeMap<u64, (usize, Ask)>,
     next: u64,
     /// The block that was written last.
-    last: u64,
+    pub(super) last: u64,
     /// The present primary has not acknowledged anything yet.
     fresh: bool,
     /// A write that restores data that no disk could read, and its node.

@@ -320,7 +320,7 @@ impl World {
                 self.nodes[at].control.told = new;
                 self.outcome.remote += u64::from(failed);
                 let volume = VOLUME.to_owned();
-                if !(self.plant == Plant::PeerThrownOut && failed) {
+                if !(failed && matches!(self.plant, Plant::PeerThrownOut | Plant::AckedTooEarly)) {
                     self.propose(at, Command::VolumeDisk { volume, node: name, disk, empty });
                 }
             }
@@ -490,6 +490,7 @@ impl World {
             return Ok(());
         }
         if let Some(node) = self.primary {
+            self.resolve(node)?;
             return self.watch(node);
         }
         if !self.can_serve() {

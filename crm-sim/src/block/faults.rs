@@ -65,10 +65,11 @@ impl World {
             27 => {}
             28 => self.add_replica(),
             29 | 30 => self.grow(),
-            31 | 32 => self.restore_snapshot(),
+            31 => self.restore_snapshot(),
+            32 => self.restore_soon(node),
             33 => self.nodes[node].meta_hangs_until = self.now + self.dice(4 * HANGS_MS),
             34 => self.pause(node),
-            _ => self.verify_everywhere()?,
+            _ => self.verify_soon()?,
         }
         if self.dice(3) == 0 {
             self.cut.clear();
@@ -76,13 +77,16 @@ impl World {
         Ok(())
     }
 
-    /// Returns whether another replica has the data too. (Now and then it returns true for the last
-    /// copy, so that this one is destroyed as well.)
-    pub(super) fn is_spare(&mut self, node: usize) -> bool {
+    /// Returns whether another replica has the data too.
+    pub(super) fn has_copy(&self, node: usize) -> bool {
         let named = self.named() & !bit(node);
-        let whole =
-            |n: usize| named & bit(n) != 0 && self.nodes[n].disk() >= Some(Disk::Consistent);
-        (0..self.nodes.len()).any(whole) || self.dice(16) == 0
+        let whole = |n: &Node| n.disk() >= Some(Disk::Consistent) && !n.restored;
+        self.nodes.iter().enumerate().any(|(at, n)| named & bit(at) != 0 && whole(n))
+    }
+
+    /// Returns whether a fault may destroy a replica. Now and then that is the last copy.
+    fn is_spare(&mut self, node: usize) -> bool {
+        self.has_copy(node) || self.dice(16) == 0
     }
 
     // ---- roles and links
@@ -145,8 +149,17 @@ impl World {
         Ok(())
     }
 
+    pub(super) fn verify_soon(&mut self) -> Result<(), String> {
+        if self.dice(2) == 0 {
+            self.hand_over()?; // secondaries compare only while there is no primary
+        }
+        let delay = self.dice(60);
+        self.at(delay, Item::Verify);
+        Ok(())
+    }
+
     /// Has all nodes compare the same blocks at once. Each of them has to answer in the end.
-    fn verify_everywhere(&mut self) -> Result<(), String> {
+    pub(super) fn verify_everywhere(&mut self) -> Result<(), String> {
         let offset = self.dice(5) * EXTENT_BLOCKS * BLOCK;
         for node in 0..self.nodes.len() {
             if self.nodes[node].engine.is_some() {
@@ -197,6 +210,8 @@ impl World {
     fn bad_blocks(&mut self, node: usize) {
         let first = self.dice(self.size() / EXTENT_BLOCKS) * EXTENT_BLOCKS;
         let (from, count) = (self.dice(10), 1 + self.dice(4));
+        // Often it hits the block that was written last, which may have no other copy.
+        let (first, from) = if self.dice(2) == 0 { (self.client.last, 0) } else { (first, from) };
         let medium = self.nodes[node].medium;
         self.media[medium].bad.extend(first + from..first + from + count);
     }

@@ -3,6 +3,7 @@
 use super::{Data, EXTENT_BLOCKS, Item, Node, World, bit, pair, small};
 use crm_replica::bitmap::{Bitmap, number};
 use crm_replica::lineage::NEVER;
+use crm_replica::progress::Progress;
 use crm_replica::{Disk, Engine, meta};
 use std::collections::BTreeSet;
 
@@ -11,20 +12,41 @@ enum Knows<'a> {
     /// It is up.
     Live(&'a Engine<Data>),
     /// It is down: its stored state.
-    Stored { bitmaps: Vec<Bitmap>, full: Vec<bool>, hot: BTreeSet<u32>, doubt: u32, filled: u64 },
+    Stored {
+        bitmaps: Vec<Bitmap>,
+        full: Vec<bool>,
+        hot: BTreeSet<u32>,
+        doubt: u32,
+        progress: Progress,
+    },
 }
 
 impl Knows<'_> {
+    fn progress(&self) -> &Progress {
+        match self {
+            Self::Live(engine) => engine.progress(),
+            Self::Stored { progress, .. } => progress,
+        }
+    }
+
+    /// Returns whether this replica would find that another one was restored, and copy everything.
+    fn reveals(&self, peer: usize, other: &Self) -> bool {
+        other.progress().checkpoint < self.progress().floor(small(peer))
+    }
+
     /// Returns whether a difference from the peer in this block would be found.
     fn doubts(&self, peer: usize, block: u64) -> bool {
         match self {
             Self::Live(engine) => engine.doubts(small(peer), block),
-            Self::Stored { bitmaps, full, hot, doubt, filled } => {
+            Self::Stored { bitmaps, full, hot, doubt, progress } => {
                 let extent = u32::try_from(block / EXTENT_BLOCKS).unwrap_or(u32::MAX);
                 let is_hot = hot.contains(&extent) && doubt & bit(peer) != 0;
                 let marked =
                     bitmaps.get(peer).is_none_or(|bits| block >= bits.blocks() || bits.get(block));
-                is_hot || marked || block >= *filled || full.get(peer) == Some(&true)
+                is_hot
+                    || marked
+                    || block >= progress.filled / super::BLOCK
+                    || full.get(peer) == Some(&true)
             }
         }
     }
@@ -66,8 +88,8 @@ impl World {
         let hot = stored.hot.into_iter().collect();
         // After a crash a secondary also doubts the primary, which may have been restored.
         let doubt = if head.clean { stored.doubt } else { u32::MAX };
-        let filled = head.progress.filled / super::BLOCK;
-        Some(Knows::Stored { bitmaps: stored.bitmaps, full: stored.head.full, hot, doubt, filled })
+        let meta::Super { full, progress, .. } = stored.head;
+        Some(Knows::Stored { bitmaps: stored.bitmaps, full, hot, doubt, progress })
     }
 
     /// Returns the mask of the replicas that this primary counts as equal, apart from writes in
@@ -89,6 +111,10 @@ impl World {
                 let (Some(knows_a), Some(knows_b)) = (knows_a, knows_b) else { continue };
                 let (leads_a, leads_b) =
                     (self.equals(a) & bit(b) != 0, self.equals(b) & bit(a) != 0);
+                let restored = knows_a.reveals(b, knows_b) || knows_b.reveals(a, knows_a);
+                if restored && !leads_a && !leads_b {
+                    continue;
+                }
                 let unknown = |block: &u64| {
                     self.differ(a, b, *block)
                         && (leads_b || !knows_a.doubts(b, *block))

@@ -33,8 +33,8 @@ pub enum Plant {
     ReadsAlone,
     /// A primary that is cut off does not notice it before the others continue.
     BlindMinority,
-    /// Writes are acknowledged before it is recorded that the data of the failed disk must not be
-    /// used.
+    /// A primary whose disk failed acknowledges writes although neither the log nor its peers have
+    /// left that disk behind.
     AckedTooEarly,
     /// The activity log reaches the disk after the data.
     LogAfterData,
@@ -64,7 +64,7 @@ pub enum Plant {
     LostBlockSkipped,
     /// Added space counts as equal although it was not sent.
     FillSkipped,
-    /// A replica that compares a range waits for a peer that compares it too, and the other way.
+    /// A replica never refuses to compare a range, not even while it waits for the one that asks.
     VerifyWaits,
 }
 
@@ -109,7 +109,7 @@ impl World {
             (Plant::FillSkipped, Msg::Fill { id, .. }) => {
                 self.answer_for(to, from, Msg::WriteAck { id })
             }
-            (Plant::VerifyWaits, Msg::SumAsk { .. }) if self.nodes[to].verifying > 0 => None,
+            (Plant::VerifyWaits, Msg::Checks { blocks, .. }) if blocks.is_empty() => None,
             (_, msg) => Some(msg),
         }
     }

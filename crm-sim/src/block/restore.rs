@@ -2,8 +2,9 @@
 
 use super::medium::Medium;
 use super::node::Spec;
-use super::{Plant, World, bit};
-use crm_replica::{Disk, meta};
+use super::{Item, Plant, World, bit};
+use crm_replica::lineage::Why;
+use crm_replica::{Disk, Event, meta};
 use std::collections::BTreeMap;
 
 /// A running machine at one moment: its disk, its metadata and its definition of the volume.
@@ -45,6 +46,14 @@ impl World {
         });
     }
 
+    /// Takes a snapshot, and goes back to it at about the next checkpoint.
+    pub(super) fn restore_soon(&mut self, at: usize) {
+        self.nodes.iter_mut().for_each(|node| node.snapshot = None);
+        self.take_snapshot(at);
+        let delay = self.dice(150);
+        self.at(delay, Item::Restore);
+    }
+
     /// Puts a machine back to its snapshot. Sometimes all others lose power at the same moment.
     pub(super) fn restore_snapshot(&mut self) {
         let Some(at) = self.nodes.iter().position(|node| node.snapshot.is_some()) else { return };
@@ -55,15 +64,16 @@ impl World {
         if snapshot.medium != self.nodes[at].medium || !(revealed || recent) || !only_fault {
             return;
         }
-        if !self.is_spare(at) {
+        if self.calm || !self.has_copy(at) {
             return;
         }
-        let all = self.dice(3) == 0;
+        let all = self.dice(2) == 0;
         (0..self.nodes.len()).filter(|n| all || *n == at).for_each(|n| self.power_loss(n));
         if !revealed {
             // This is the window that remains. The writes since the snapshot may be lost, but the
             // replicas must still become equal.
             self.client.go_back(&snapshot.flushed);
+            self.unrevealed = true;
         }
         self.tell(|| format!("node {at} is restored to checkpoint {}", snapshot.checkpoint));
         self.outcome.restored += 1;
@@ -72,6 +82,26 @@ impl World {
         (node.file, node.spec, node.renewed) =
             (Some(snapshot.file), snapshot.spec, snapshot.renewed);
         (node.restored, node.wrecked) = (revealed, true);
+    }
+
+    /// Decides for the operator that the primary counts, if it went on with a snapshot that the log
+    /// could not reveal, and a peer has refused to be overwritten.
+    pub(super) fn resolve(&mut self, primary: usize) -> Result<(), String> {
+        let Some(engine) = self.nodes[primary].engine.as_ref().filter(|_| self.unrevealed) else {
+            return Ok(());
+        };
+        let why = Some(Why::Restored.to_string());
+        for peer in engine.view().peers.into_iter().filter(|peer| peer.why == why) {
+            let at = usize::from(peer.index);
+            if self.nodes[at]
+                .engine
+                .as_ref()
+                .is_some_and(|e| e.view().peers.iter().any(|p| p.why == why))
+            {
+                self.event(at, Event::Discard { id: 0 })?;
+            }
+        }
+        Ok(())
     }
 
     /// Records in the log what a primary has confirmed.
@@ -84,6 +114,6 @@ impl World {
     pub(super) fn went_back(&self, at: usize) -> bool {
         let engine = self.nodes[at].engine.as_ref().filter(|engine| !engine.is_primary());
         let behind = engine.is_some_and(|engine| engine.checkpoint() < self.checkpoint);
-        behind && self.plant != Plant::CheckpointsNotLogged
+        behind && !matches!(self.plant, Plant::CheckpointsNotLogged | Plant::AckedTooEarly)
     }
 }

@@ -117,11 +117,16 @@ plants! {
     a_lost_peer_that_is_waited_for_as_long_as_it_is_away: WaitsForGood, 2;
     a_restored_replica_that_counts_as_up_to_date_when_it_meets_its_peer: CheckpointsIgnored, 2;
     a_restored_replica_that_is_promoted_alone: CheckpointsNotLogged, 2;
-    a_snapshot_that_lacks_only_the_writes_since_the_last_checkpoint: RecentWritesTrusted, 2;
     a_checkpoint_that_the_peer_has_not_stored: UnstoredCheckpoint, 2;
     old_data_in_the_place_of_a_lost_block: LostBlockSkipped, 2;
     added_space_that_is_never_made_equal: FillSkipped, 2;
     two_verifications_that_wait_for_each_other: VerifyWaits, 2;
+}
+
+/// This needs a restore within one checkpoint, and a power cut of the peer at the same moment.
+#[test]
+fn a_snapshot_that_lacks_only_the_writes_since_the_last_checkpoint() {
+    caught(Plant::RecentWritesTrusted, 2, 3000);
 }
 
 /// Returns a number from the environment.
