@@ -1,183 +1,184 @@
-//! Opens and prepares the files of a volume before it goes up: its data disk, metadata and
-//! checksums. Checks that they belong together.
+//! Brings the data disk and the metadata of a replica together before the volume goes up, and
+//! checks that they belong together. Also creates and releases them.
 
-use crate::daemon::No;
+use crate::area::{self, DiskArea};
+use crate::data::Data;
 use crate::disk::Disk;
-use crate::identity::{self, ExpectedDisk, Label, Memory, Verdict};
-use crate::store::{self, Places};
-use crate::sums::Sums;
-use crm_proto::block::VolumeSpec;
+use crate::files;
+use crate::identity::{self, Expected, Label, replica_name};
+use crate::ledger::{Home, Ledger};
+use crate::pins::{self, PinFile};
+use crate::refusal::No;
+use crate::region::Region;
+use crate::store::{self, Memory, Places, own_disk};
+use crate::sums::{Shelf, Sums};
+use crm_host::durable;
+use crm_proto::block::{VolumeSpec, disk_bytes_for};
 use crm_replica::Config;
+use crm_replica::identity::{Pins, Verdict};
 use crm_replica::lineage::NEVER;
-use crm_replica::meta::{self, MetaError, Stored};
+use crm_replica::meta::{self, Layout, MetaError, Stored};
 use std::collections::BTreeSet;
-use std::fs::File;
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
-/// The open files of a volume.
+/// A replica that is ready to go up.
 #[derive(Debug)]
 pub(crate) struct Attachment {
-    pub(crate) disk: Disk,
-    /// `None` when the file system has no room for checksums.
-    pub(crate) sums: Option<Sums>,
-    pub(crate) file: File,
-    /// The whole content of the metadata file.
-    pub(crate) bytes: Vec<u8>,
-    /// Extents in the stored activity log.
-    pub(crate) hot: BTreeSet<u32>,
-    /// Mask of replicas that belong to another node than when the volume was last up.
-    pub(crate) renewed: u8,
+    pub(crate) data: Arc<Data>,
+    pub(crate) ledger: Ledger,
+    /// Its size is the stored one if the area has to move before the volume can grow.
+    pub(crate) config: Config,
+    pub(crate) stored: Stored,
 }
 
-fn disk_of<'a>(spec: &'a VolumeSpec, config: &Config) -> &'a str {
-    &spec.replicas[usize::from(config.index)].disk
+/// Metadata that was found.
+struct Found {
+    home: Home,
+    meta: Region,
+    stored: Stored,
 }
 
-fn open_disk(spec: &VolumeSpec, config: &Config) -> Result<Disk, No> {
-    let path = disk_of(spec, config);
-    Disk::open(Path::new(path), spec.size_bytes).map_err(|e| No::new("disk", format!("{path} {e}")))
+/// The open disk of a replica, and what this node knows about it.
+struct Site<'a> {
+    places: &'a Places,
+    spec: &'a VolumeSpec,
+    config: Config,
+    disk: Arc<Disk>,
+    memory: Memory,
 }
 
-/// Prepares a volume that is new on this node: checks its disk and creates metadata of a replica
-/// without data.
-pub(crate) fn prepare(places: &Places, spec: &VolumeSpec, config: &Config) -> Result<(), No> {
-    let path = disk_of(spec, config);
-    if !Path::new(path).is_absolute() {
-        return Err(No::new("invalid", format!("disk `{path}` is not an absolute path")));
+/// Which layout a replica gets when it starts without data on a disk that has no area of it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Choice {
+    /// Files, because it has them.
+    Files,
+    /// An area if there is room, and the definition allows it.
+    Free,
+}
+
+/// Fails unless the disk holds `size` bytes. A file that this daemon has created is enlarged.
+pub(crate) fn need_length(disk: &Disk, memory: &Memory, size: u64) -> Result<(), No> {
+    if memory.has_created(disk) {
+        disk.extend(size)?;
     }
-    if spec.create {
-        Disk::create_missing(Path::new(path), spec.size_bytes)
-            .map_err(|e| No::new("disk", format!("{path}: {e}")))?;
+    let there = disk.length()?;
+    if there < size {
+        return Err(No::new("disk", format!("has {there} bytes, and the volume needs {size}")));
     }
-    let disk = open_disk(spec, config)?;
-    let label = Label::read(&disk, spec.size_bytes)?;
-    let own = |l: &Label| (&l.volume, &l.node, l.day0) == (&spec.name, &spec.me, spec.day0);
-    if !label.as_ref().is_some_and(own) {
-        // A deleted volume of this name may have left a label at its old end. It does not count.
-        let found = match label.filter(|l| (&l.volume, &l.node) != (&spec.name, &spec.me)) {
-            Some(l) => Some(format!("the replica of {} of the volume `{}`", l.node, l.volume)),
-            None => identity::signature(Path::new(path))?.map(|what| format!("a {what}")),
-        };
-        if let Some(what) = found.filter(|_| !spec.force) {
-            return Err(No::new("foreign-disk", format!("{path} holds {what}")));
+    Ok(())
+}
+
+/// Prepares a volume that this node does not know, or whose disk an administrator has decided to
+/// use. A replica that is found in its area goes on, unless it is to start `anew`.
+pub(crate) fn prepare(places: &Places, spec: &VolumeSpec, anew: bool) -> Result<(), No> {
+    let path = Path::new(own_disk(spec));
+    let named = |e: io::Error| No::new("disk", format!("{}: {e}", path.display()));
+    if !path.is_absolute() {
+        let why = format!("disk `{}` is not an absolute path", path.display());
+        return Err(No::new("invalid", why));
+    }
+    let size = spec.size_bytes;
+    let length = if spec.metadata_in_files { size } else { disk_bytes_for(size) };
+    let created = spec.create && Disk::create_missing(path, length).map_err(named)?;
+    let prepared = Site::open(places, spec).and_then(|mut site| {
+        if created {
+            site.memory = Memory { created, hardware: site.disk.hardware(), ..Memory::default() };
         }
+        site.prepare(anew)
+    });
+    if prepared.is_err() && created {
+        durable::remove(path).map_err(named)?;
     }
-    let needed = crate::sums::length(spec.size_bytes) >> 20;
-    Sums::open(&places.sums(&spec.name), spec.size_bytes).map_err(|e| {
-        let file = places.sums(&spec.name);
-        No::new("no-space", format!("{} needs {needed} MiB: {e}", file.display()))
-    })?;
-    renew(places, spec, config, &disk)
+    prepared
+}
+
+/// Fails if the stored metadata of a volume that is down contradicts a definition, or if the disk
+/// cannot hold its new size. Whatever else is wrong shows when the volume goes up.
+pub(crate) fn check(places: &Places, spec: &VolumeSpec) -> Result<(), No> {
+    let config = store::config(spec).map_err(|why| No::new("invalid", why))?;
+    let memory = places.memory(&spec.name);
+    if memory.area_end.is_none() {
+        let meta = files::open_meta(&places.meta(&spec.name))?;
+        return meta.map_or(Ok(()), |meta| read(&meta, &config).map(drop));
+    }
+    let Ok(disk) = Disk::open(Path::new(own_disk(spec))) else { return Ok(()) };
+    let site = Site { places, spec, config, disk: Arc::new(disk), memory };
+    let Some(Found { home: Home::Area(area), .. }) = site.find()? else { return Ok(()) };
+    if area.place().room < spec.size_bytes {
+        area::place_to_move(&site.disk, &site.memory, spec.size_bytes, Some(area.place()))?;
+    }
+    Ok(())
+}
+
+/// Opens the disk and the metadata. A replica that has lost either starts without data, and gets
+/// all of it from an up-to-date replica.
+pub(crate) fn open(places: &Places, spec: &VolumeSpec) -> Result<Attachment, No> {
+    let mut site = Site::open(places, spec)?;
+    let why = match site.find()? {
+        Some(found) => match site.attach(found)? {
+            Ok(attachment) => return Ok(attachment),
+            Err(why) => why,
+        },
+        None => site.without_metadata()?,
+    };
+    tracing::error!(
+        volume = spec.name,
+        path = own_disk(spec),
+        why,
+        "this replica has lost its data"
+    );
+    let blank = site.disk.used_blocks(spec.size_bytes).next().is_none();
+    site.renew(if blank { Choice::Free } else { site.as_before() })?;
+    let found = site.find()?.ok_or_else(|| No::new("io", "the new metadata cannot be read"))?;
+    site.attach(found)?.map_err(|why| No::new("io", why))
 }
 
 /// Discards the data of this replica.
 pub(crate) fn invalidate(places: &Places, spec: &VolumeSpec) -> Result<(), No> {
-    let config = store::config(spec).map_err(|why| No::new("invalid", why))?;
-    renew(places, spec, &config, &open_disk(spec, &config)?)
+    let mut site = Site::open(places, spec)?;
+    site.renew(site.as_before())
+}
+
+/// Removes the label or the area of a deleted volume, so that other volumes can use the disk.
+pub(crate) fn release(places: &Places, spec: &VolumeSpec) -> Result<(), No> {
+    let site = Site::open(places, spec)?;
+    site.own_area()?.map(DiskArea::release).transpose()?;
+    Ok(Label::remove(&site.disk, spec.size_bytes, &spec.name)?)
 }
 
 /// Writes the label to its new place when the volume grows. A disk without a label does not get
 /// one.
 pub(crate) fn relabel(places: &Places, spec: &VolumeSpec, disk: &Disk, id: u64) -> Result<(), No> {
-    let memory = places.memory(&spec.name);
-    if memory.labelled {
-        // Until the metadata has the new size, the label is still read from its old place.
-        let labelled = Label::of(spec, id).write(disk, spec.size_bytes)?;
-        places.remember(&spec.name, &Memory { labelled, ..memory })?;
-    }
-    Ok(())
-}
-
-/// Removes the label of a deleted volume, so that other volumes can use the disk.
-pub(crate) fn release(spec: &VolumeSpec) -> Result<(), No> {
-    let config = store::config(spec).map_err(|why| No::new("invalid", why))?;
-    let disk = open_disk(spec, &config)?;
-    if Label::read(&disk, spec.size_bytes)?.is_some_and(|l| l.volume == spec.name) {
-        disk.write(spec.size_bytes, &[0; 4096])?;
-        disk.flush()?;
-    }
-    Ok(())
-}
-
-/// Resets this replica to one without data on `disk`.
-fn renew(places: &Places, spec: &VolumeSpec, config: &Config, disk: &Disk) -> Result<(), No> {
-    let id = store::random()?.max(1);
-    // After a crash between these steps, the disk is taken for another one, never for this one.
-    places.create_meta(&spec.name, config, id)?;
-    places.drop_note(&spec.name)?;
-    if let Ok(sums) = Sums::open(&places.sums(&spec.name), spec.size_bytes) {
-        sums.forget_all()?;
-    }
-    let labelled = Label::of(spec, id).write(disk, spec.size_bytes)?;
-    let hardware = disk.hardware();
-    Ok(places.remember(&spec.name, &Memory { labelled, hardware, ..Memory::default() })?)
-}
-
-/// Opens all files and checks that the disk belongs to the metadata. A replica that has lost its
-/// disk or its metadata starts without data, and gets all of it from an up-to-date replica.
-pub(crate) fn open(places: &Places, spec: &VolumeSpec) -> Result<Attachment, No> {
-    let config = store::config(spec).map_err(|why| No::new("invalid", why))?;
-    let disk = open_disk(spec, &config)?;
-    let name = spec.name.as_str();
-    let sums = match Sums::open(&places.sums(name), spec.size_bytes) {
-        Ok(sums) => Some(sums),
-        Err(error) => {
-            tracing::warn!(volume = name, %error, "no checksums: damaged blocks will not be found");
-            None
-        }
-    };
-    let lost = match stored(places, name, &config)? {
-        None => {
-            let size = spec.size_bytes;
-            let wanted = ExpectedDisk { disk: 0, size, hot: BTreeSet::new(), written: true };
-            lost_disk(places, spec, (&disk, &wanted, sums.as_ref()))?;
-            Some("its metadata is lost".to_owned())
-        }
-        Some(stored) if stored.head.current == NEVER => None,
-        Some(stored) if stored.head.lost => {
-            let (disk_id, size) = (stored.head.disk, stored.head.size);
-            let wanted = ExpectedDisk { disk: disk_id, size, hot: BTreeSet::new(), written: true };
-            lost_disk(places, spec, (&disk, &wanted, sums.as_ref()))?;
-            Some("the disk failed when the volume was up last".to_owned())
-        }
-        Some(stored) => {
-            let Stored { head, hot, .. } = stored;
-            let written = head.current != spec.day0 || !hot.is_empty();
-            let hot = if head.clean { BTreeSet::new() } else { hot.into_iter().collect() };
-            let wanted = ExpectedDisk { disk: head.disk, size: head.size, hot, written };
-            let lost = lost_disk(places, spec, (&disk, &wanted, sums.as_ref()))?;
-            if lost.is_none() && head.size < spec.size_bytes {
-                relabel(places, spec, &disk, head.disk)?;
-            }
-            lost
-        }
-    };
-    if let Some(why) = lost {
-        let path = disk_of(spec, &config);
-        tracing::error!(volume = name, path, why, "this replica has lost its data");
-        renew(places, spec, &config, &disk)?;
-    }
-    let (file, bytes) = places.open_meta(name, &config)?;
-    let stored = meta::read(&config, &bytes).map_err(|e| No::new("invalid", e))?;
-    if let Some(sums) = &sums
-        && !stored.head.clean
+    let label = Label::of(spec, id);
+    if places.memory(&spec.name).labelled
+        && Label::read(disk, spec.size_bytes)?.as_ref() != Some(&label)
     {
-        // The checksums of the last writes may be missing. During a resync this can affect any
-        // block.
-        if stored.head.consistent { sums.forget(&stored.hot)? } else { sums.forget_all()? }
+        // Until the metadata has the new size, the label is still read from its old place.
+        let labelled = label.write(disk, spec.size_bytes)?;
+        places.remember(&spec.name, |memory| memory.labelled = labelled)?;
     }
-    let renewed = places.memory(name).renewed;
-    Ok(Attachment { disk, sums, file, bytes, hot: stored.hot.into_iter().collect(), renewed })
+    Ok(())
 }
 
-/// Reads the metadata; `None` when it is missing or has no valid superblock.
-fn stored(places: &Places, name: &str, config: &Config) -> Result<Option<Stored>, No> {
-    let (_, bytes) = match places.open_meta(name, config) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        other => other?,
-    };
-    match meta::read(config, &bytes) {
+/// Notes that the metadata is in an area that ends at `end`, and removes what it leaves behind.
+pub(crate) fn settle_in(
+    places: &Places,
+    spec: &VolumeSpec,
+    disk: &Disk,
+    end: u64,
+) -> io::Result<()> {
+    places.remove_metadata(&spec.name)?;
+    places.remember(&spec.name, |memory| {
+        memory.created = memory.has_created(disk);
+        (memory.labelled, memory.area_end, memory.hardware) = (false, Some(end), disk.hardware());
+    })
+}
+
+/// Reads metadata; `None` = it has no valid superblock.
+fn read(meta: &Region, config: &Config) -> Result<Option<Stored>, No> {
+    match meta.metadata(config)? {
         Ok(stored) => Ok(Some(stored)),
         Err(MetaError::NoSuperblock) => Ok(None),
         Err(error @ (MetaError::Version(_) | MetaError::Contradicts(_))) => {
@@ -186,26 +187,268 @@ fn stored(places: &Places, name: &str, config: &Config) -> Result<Option<Stored>
     }
 }
 
-/// Returns why the data on the disk is lost, if it is. Refuses a disk that holds other data.
-fn lost_disk(
-    places: &Places,
-    spec: &VolumeSpec,
-    (disk, wanted, sums): (&Disk, &ExpectedDisk, Option<&Sums>),
-) -> Result<Option<String>, No> {
-    let memory = places.memory(&spec.name);
-    match identity::recognise(disk, spec, (wanted, &memory, sums))? {
-        Verdict::Own => {
-            let hardware = disk.hardware();
-            if memory.hardware != hardware {
-                places.remember(&spec.name, &Memory { hardware, ..memory })?;
+impl<'a> Site<'a> {
+    fn open(places: &'a Places, spec: &'a VolumeSpec) -> Result<Self, No> {
+        let config = store::config(spec).map_err(|why| No::new("invalid", why))?;
+        let path = own_disk(spec);
+        let disk =
+            Disk::open(Path::new(path)).map_err(|e| No::new("disk", format!("{path} {e}")))?;
+        let site =
+            Self { places, spec, config, disk: disk.into(), memory: places.memory(&spec.name) };
+        site.need_length()?;
+        Ok(site)
+    }
+
+    fn need_length(&self) -> Result<(), No> {
+        let named = |no: No| No { why: format!("{} {no}", own_disk(self.spec)), ..no };
+        need_length(&self.disk, &self.memory, self.spec.size_bytes).map_err(named)
+    }
+
+    fn area(&self) -> io::Result<Option<DiskArea>> {
+        DiskArea::find(&self.disk, self.memory.area_end)
+    }
+
+    fn own_area(&self) -> io::Result<Option<DiskArea>> {
+        Ok(self.area()?.filter(|area| area.definition.is_of(self.spec)))
+    }
+
+    fn as_before(&self) -> Choice {
+        if self.places.meta(&self.spec.name).exists() { Choice::Files } else { Choice::Free }
+    }
+
+    fn in_files(&self) -> Result<Option<Found>, No> {
+        let path = self.places.meta(&self.spec.name);
+        let Some(meta) = files::open_meta(&path)? else { return Ok(None) };
+        Ok(read(&meta, &self.config)?.map(|stored| Found { home: Home::Files(path), meta, stored }))
+    }
+
+    /// Finds the metadata; `None` = it is missing or has no valid superblock.
+    fn find(&self) -> Result<Option<Found>, No> {
+        let area = match self.own_area() {
+            Ok(Some(area)) => area,
+            // A bad sector at the end of the disk is damage to the data of such a replica.
+            Err(_) if self.as_before() == Choice::Files => return self.in_files(),
+            Ok(None) => return self.in_files(),
+            Err(error) => return Err(error.into()),
+        };
+        let (meta, room) = (area.meta(), area.place().room);
+        let stored = read(&meta, &Config { room: Some(room), ..self.config.clone() })?;
+        // Files are left over from before the move to the area. Or an earlier build, which knows
+        // no areas, has started the replica again: then they are newer.
+        if let Ok(Some(files)) = self.in_files() {
+            let head = &files.stored.head;
+            let labelled = Label::read(&self.disk, head.size)?.is_some_and(|l| l.disk == head.disk);
+            let moved = stored.as_ref().is_some_and(|stored| stored.head.disk == head.disk);
+            if !moved && (labelled || head.size > room) {
+                self.give_up(area)?;
+                return Ok(Some(files));
             }
-            Ok(None)
         }
-        Verdict::Lost(why) => Ok(Some(why)),
-        Verdict::Foreign(what) => {
-            let path = spec.replicas.iter().find(|r| r.node == spec.me).map(|r| r.disk.as_str());
-            let path = path.unwrap_or_default();
-            Err(No::new("foreign-disk", format!("{path} is not the disk of this replica: {what}")))
+        Ok(stored.map(|stored| Found { home: Home::Area(area), meta, stored }))
+    }
+
+    /// Releases an area, unless its labels are data of the volume now.
+    fn give_up(&self, area: DiskArea) -> io::Result<()> {
+        if area.place().trailer().start < self.spec.size_bytes { Ok(()) } else { area.release() }
+    }
+
+    fn prepare(&mut self, anew: bool) -> Result<(), No> {
+        let spec = self.spec;
+        let area = self.area()?;
+        let own_area = area.as_ref().is_some_and(|area| area.definition.is_of(spec));
+        if own_area && !anew {
+            match self.find() {
+                Ok(Some(Found { home: Home::Area(area), .. })) => {
+                    tracing::info!(volume = spec.name, "the replica was found on its disk");
+                    return Ok(settle_in(self.places, spec, &self.disk, area.place().end)?);
+                }
+                Err(No { code: "invalid", why }) if !spec.force => {
+                    let why = format!("{} holds this volume, but its {why}", own_disk(spec));
+                    return Err(No::new("foreign-disk", why));
+                }
+                Ok(_) | Err(No { code: "invalid", .. }) => {}
+                Err(no) => return Err(no),
+            }
         }
+        let label = Label::read(&self.disk, spec.size_bytes)?;
+        if !(spec.force || own_area || label.as_ref().is_some_and(|label| label.is_of(spec))) {
+            let in_area = area.map(|area| (area.definition.volume, area.definition.node));
+            // A deleted volume of this name may have left its label or area. It does not count.
+            let mut owners = in_area.into_iter().chain(label.map(|l| (l.volume, l.node)));
+            let found = match owners.find(|(volume, node)| (volume, node) != (&spec.name, &spec.me))
+            {
+                Some((volume, node)) => Some(replica_name(&volume, &node)),
+                None => identity::signature(Path::new(own_disk(spec)))?.map(|s| format!("a {s}")),
+            };
+            if let Some(what) = found {
+                return Err(No::new("foreign-disk", format!("{} holds {what}", own_disk(spec))));
+            }
+        }
+        self.renew(Choice::Free)?;
+        if self.memory.area_end.is_none() {
+            files::open_sums(&self.places.sums(&spec.name), spec.size_bytes)?;
+        }
+        Ok(())
+    }
+
+    /// Resets this replica to one without data. After a crash between these steps, the disk is
+    /// taken for another one, never for this one.
+    fn renew(&mut self, choice: Choice) -> Result<(), No> {
+        let (places, spec, id) = (self.places, self.spec, store::random()?);
+        let old = self.area()?;
+        let had_area = old.as_ref().is_some_and(|old| old.definition.is_of(spec));
+        let wanted = had_area || choice == Choice::Free && !spec.metadata_in_files;
+        let place = area::place(self.disk.length()?, spec.size_bytes).filter(|_| wanted);
+        let area = place.map(|place| DiskArea::new(&self.disk, place, spec)).transpose()?;
+        places.drop_note(&spec.name)?;
+        places.remove_metadata(&spec.name)?;
+        old.map(|old| self.give_up(old)).transpose()?;
+        let hardware = self.disk.hardware();
+        let created = self.memory.has_created(&self.disk);
+        self.memory = Memory { hardware, created, ..Memory::default() };
+        if let Some(mut area) = area {
+            if Label::read(&self.disk, spec.size_bytes)?.is_some() {
+                self.disk.write(spec.size_bytes, &[0; 4096])?;
+            }
+            let config = Config { room: Some(area.place().room), ..self.config.clone() };
+            area.meta().store(&meta::format(&config, id), &|| {})?;
+            area.take_over(None)?;
+            self.memory.area_end = Some(area.place().end);
+        } else {
+            let pieces = meta::format(&self.config, id);
+            files::replace_meta(&places.meta(&spec.name), Layout::of(&self.config), &pieces)?;
+            self.memory.labelled = Label::of(spec, id).write(&self.disk, spec.size_bytes)?;
+        }
+        Ok(places.remember(&spec.name, |memory| memory.clone_from(&self.memory))?)
+    }
+
+    /// Opens the checksum file. Without room for it the volume runs without checksums, so the old
+    /// ones must be gone first.
+    fn sums_in_files(&self) -> io::Result<Option<Shelf>> {
+        let (volume, path) = (&self.spec.name, self.places.sums(&self.spec.name));
+        files::open_sums(&path, self.spec.size_bytes).map(Some).or_else(|error| {
+            tracing::warn!(volume, %error, "no checksums: damaged blocks will not be found");
+            durable::remove(&path).map(|()| None)
+        })
+    }
+
+    /// Returns why the data on the disk is lost, if it is. Refuses a disk that holds other data.
+    fn judge(
+        &self,
+        stored: Option<&Stored>,
+        sums: &Sums,
+        pins: Option<&Pins>,
+    ) -> Result<Option<&'static str>, No> {
+        let Self { spec, memory, .. } = self;
+        // An area inside of the volume may be data: that of a guest which keeps volumes itself.
+        let outside = |area: &DiskArea| area.place().trailer().start >= spec.size_bytes;
+        let other = self.area().ok().flatten().filter(outside).map(|area| area.definition);
+        let verdict = match other.filter(|other| !other.is_of(spec)) {
+            Some(other) => {
+                Verdict::Foreign(format!("it holds {}", replica_name(&other.volume, &other.node)))
+            }
+            None => Expected { spec, memory, stored, sums, pins }.recognise(&self.disk)?,
+        };
+        match verdict {
+            Verdict::Own => Ok(None),
+            Verdict::Lost(why) => Ok(Some(why)),
+            Verdict::Foreign(what) => {
+                let why = format!("{} is not the disk of this replica: {what}", own_disk(spec));
+                Err(No::new("foreign-disk", why))
+            }
+        }
+    }
+
+    /// Checks the disk of a replica whose metadata is gone, and returns what has happened.
+    fn without_metadata(&self) -> Result<&'static str, No> {
+        const LOST: &str = "its metadata is lost";
+        if self.own_area()?.is_some() {
+            return Ok(LOST);
+        }
+        let has_sums = self.places.sums(&self.spec.name).exists();
+        let shelf = if has_sums { self.sums_in_files()? } else { None };
+        let why = self.judge(None, &Sums::new(shelf, BTreeSet::new()), None)?;
+        Ok(why.filter(|_| self.memory.area_end.is_some()).unwrap_or(LOST))
+    }
+
+    /// Attaches with the metadata that was found. `Ok(Err)` says why it does not describe the disk.
+    fn attach(&self, found: Found) -> Result<Result<Attachment, &'static str>, No> {
+        let Found { home, meta, mut stored } = found;
+        let hot: BTreeSet<u32> = stored.hot.iter().copied().collect();
+        let doubted = if stored.head.clean { BTreeSet::new() } else { hot.clone() };
+        let mut config = Config { renewed: self.memory.renewed, ..self.config.clone() };
+        let shelf = match &home {
+            Home::Area(area) => Some(area.shelf()),
+            Home::Files(_) => self.sums_in_files()?,
+        };
+        let data = Data::new(Arc::clone(&self.disk), Sums::new(shelf, doubted), config.day0);
+        let head = &stored.head;
+        // Earlier builds stored no progress of a resync, which may have changed any block.
+        let mut void = !(head.clean || head.consistent || head.checkpoints);
+        if let Home::Area(area) = &home {
+            let place = area.place();
+            config.room = Some(place.room);
+            config.size = if config.size > place.room { head.size } else { config.size };
+            config.renewed |= store::renewed(&area.definition.replicas, &self.spec.replicas);
+            Label::remove(&self.disk, head.size, &self.spec.name)?;
+            if let Err(error) = settle_in(self.places, self.spec, &self.disk, place.end) {
+                tracing::warn!(volume = self.spec.name, %error, "cannot note the place of the area");
+            }
+        } else {
+            // Nothing describes the disk of a replica that no copy has begun on.
+            let empty = head.current == NEVER && head.copies.iter().all(|copy| *copy == 0);
+            void |= empty;
+            if let Some(why) = self.adopt(&data, &mut stored, empty)? {
+                return Ok(Err(why));
+            }
+            if let Region::File(file) = &meta {
+                store::reserve(file, stored.layout.length())?;
+            }
+        }
+        let data = Arc::new(data);
+        let mut ledger = Ledger::new(Arc::clone(&data), home, meta, hot);
+        if void {
+            ledger.void()?;
+        }
+        data.pin_something(stored.head.size);
+        Ok(Ok(Attachment { data, ledger, config, stored }))
+    }
+
+    /// Checks the disk against metadata in files, unless the replica is `empty`, and brings what
+    /// this node stores about the disk up to date. Returns why its data is lost, if it is.
+    fn adopt(
+        &self,
+        data: &Data,
+        stored: &mut Stored,
+        empty: bool,
+    ) -> Result<Option<&'static str>, No> {
+        let (places, volume) = (self.places, &self.spec.name);
+        let path = places.pins(volume);
+        // Earlier builds write to pinned blocks without removing the pins.
+        let pins = pins::read(&path, stored.head.disk).filter(|_| stored.head.checkpoints);
+        if !empty {
+            let failed = stored.head.lost.then_some("the disk failed when the volume was up last");
+            if let Some(why) = self.judge(Some(stored), &data.sums, pins.as_ref())?.or(failed) {
+                return Ok(Some(why));
+            }
+        }
+        if stored.head.disk == 0 {
+            stored.head.disk = store::random()?; // the first release gave disks no identity
+        }
+        relabel(places, self.spec, &self.disk, stored.head.disk)?;
+        if (&self.memory.hardware, self.memory.area_end) != (&self.disk.hardware(), None) {
+            places.remember(volume, |memory| {
+                (memory.hardware, memory.area_end) = (self.disk.hardware(), None);
+                memory.created = false;
+            })?;
+        }
+        match PinFile::open(&path, stored.head.disk, pins) {
+            Ok(file) => data.set_pins(Some(file)),
+            Err(error) => {
+                tracing::warn!(volume, %error, "no pins: a restored snapshot may go unnoticed");
+                durable::remove(&path)?;
+            }
+        }
+        Ok(None)
     }
 }

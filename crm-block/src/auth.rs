@@ -11,10 +11,6 @@ use std::io::{self, Read, Write};
 use std::path::Path;
 
 const MAGIC: &[u8; 8] = b"CRMBLK1\n";
-/// Features of this version: it answers reads.
-const FEATURES: u32 = SUPPLIES;
-/// Feature: this node answers reads from a primary whose own disk cannot serve them.
-pub(crate) const SUPPLIES: u32 = 1;
 const NONCE: usize = 32;
 const PROOF: usize = 32;
 const MOST_NAME: usize = 255;
@@ -108,14 +104,16 @@ fn features(bytes: &[u8]) -> u32 {
     bytes.iter().rev().fold(0, |all, byte| all << 8 | u32::from(*byte))
 }
 
-/// Runs the handshake on the calling side. Returns the features of the other side.
+/// Runs the handshake on the calling side, which has the features `own`. Returns those of the other
+/// side.
 pub(crate) fn call(
     stream: &mut (impl Read + Write),
     key: &hmac::Key,
     call: &Call,
+    own: u32,
 ) -> Result<u32, AuthError> {
     let mut said = MAGIC.to_vec();
-    said.extend_from_slice(&FEATURES.to_le_bytes());
+    said.extend_from_slice(&own.to_le_bytes());
     for name in [&call.volume, &call.from, &call.to] {
         put_name(&mut said, name)?;
     }
@@ -129,12 +127,12 @@ pub(crate) fn call(
     Ok(features(&answer[..4]))
 }
 
-/// Runs the handshake on the called side. `known` returns whether the call is expected. Returns the
-/// call and the features of the caller.
+/// Runs the handshake on the called side. `known` returns the features of this side if the call is
+/// expected. Returns the call and the features of the caller.
 pub(crate) fn answer(
     stream: &mut (impl Read + Write),
     key: &hmac::Key,
-    known: impl FnOnce(&Call) -> bool,
+    known: impl FnOnce(&Call) -> Option<u32>,
 ) -> Result<(Call, u32), AuthError> {
     let mut said = vec![0; MAGIC.len() + 4];
     stream.read_exact(&mut said)?;
@@ -149,10 +147,8 @@ pub(crate) fn answer(
     let mut theirs = [0; NONCE];
     stream.read_exact(&mut theirs)?;
     said.extend_from_slice(&theirs);
-    if !known(&call) {
-        return Err(AuthError::Volume(call.volume));
-    }
-    let mut reply = FEATURES.to_le_bytes().to_vec();
+    let Some(own) = known(&call) else { return Err(AuthError::Volume(call.volume)) };
+    let mut reply = own.to_le_bytes().to_vec();
     reply.extend_from_slice(&nonce()?);
     said.extend_from_slice(&reply);
     reply.extend_from_slice(proof(key, "called", &said).as_ref());
@@ -175,10 +171,11 @@ mod tests {
         let (mut a, mut b) = UnixStream::pair().unwrap();
         let thread = std::thread::spawn(move || {
             let words = Call { volume: "v".into(), from: "a".into(), to: "b".into() };
-            call(&mut a, &hmac::Key::new(hmac::HMAC_SHA256, &caller_key), &words)
+            call(&mut a, &hmac::Key::new(hmac::HMAC_SHA256, &caller_key), &words, 3)
         });
-        let answered =
-            answer(&mut b, &hmac::Key::new(hmac::HMAC_SHA256, &called_key), |c| c.volume == "v");
+        let answered = answer(&mut b, &hmac::Key::new(hmac::HMAC_SHA256, &called_key), |c| {
+            (c.volume == "v").then_some(5)
+        });
         drop(b);
         (thread.join().unwrap(), answered)
     }
@@ -186,9 +183,9 @@ mod tests {
     #[test]
     fn same_key_meets() {
         let (call, answer) = meet([7; 32], [7; 32]);
-        assert_eq!(call.unwrap(), FEATURES);
+        assert_eq!(call.unwrap(), 5);
         let (answer, features) = answer.unwrap();
-        assert_eq!((answer.from.as_str(), features), ("a", FEATURES));
+        assert_eq!((answer.from.as_str(), features), ("a", 3));
     }
 
     #[test]
@@ -208,7 +205,7 @@ mod tests {
         ) {
             let (mut stranger, mut server) = UnixStream::pair().unwrap();
             let mut said = if magic { MAGIC.to_vec() } else { Vec::new() };
-            said.extend(FEATURES.to_le_bytes());
+            said.extend([1, 0, 0, 0]);
             for name in &names {
                 put_name(&mut said, name).unwrap();
             }
@@ -216,7 +213,7 @@ mod tests {
             stranger.write_all(&said).unwrap();
             stranger.shutdown(std::net::Shutdown::Write).unwrap();
             let key = hmac::Key::new(hmac::HMAC_SHA256, &[1; 32]);
-            assert!(answer(&mut server, &key, |_| true).is_err());
+            assert!(answer(&mut server, &key, |_| Some(1)).is_err());
         }
     }
 }

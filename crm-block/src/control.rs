@@ -1,6 +1,7 @@
 //! The control socket: JSON, one request and one reply per line.
 
-use crate::daemon::{Daemon, No, reply};
+use crate::daemon::Daemon;
+use crate::refusal::{No, reply};
 use crm_proto::block::{Event, Reply, Request, socket_path};
 use crm_proto::connection;
 use serde::Serialize;
@@ -105,9 +106,9 @@ fn answer(daemon: &Daemon, request: Request) -> Reply {
         Request::Recorded { volume } => reply(daemon.recorded(&volume)),
         Request::Exclude { volume } => reply(daemon.exclude(&volume)),
         Request::DiscardMyData { volume } => reply(daemon.discard(&volume)),
-        Request::Migrate { .. } | Request::Inspect { .. } => {
-            reply(Err(No::new("invalid", "this build keeps all metadata in files")))
-        }
+        Request::Migrate { volume } => reply(daemon.migrate(&volume)),
+        Request::Inspect { disk } => crate::area::inspect(&disk)
+            .map_or_else(|no| reply(Err(no)), |report| Reply::Disk(Box::new(report))),
         Request::Status { volume } => {
             daemon.status(volume.as_deref()).map_or_else(|no| reply(Err(no)), Reply::Status)
         }

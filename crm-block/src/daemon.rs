@@ -3,20 +3,23 @@
 
 use crate::attach;
 use crate::front::{self, Front, FrontError, FrontSpec};
-use crate::identity::Memory;
 use crate::keeper::KeeperHandle;
 use crate::peers::Peers;
+use crate::refusal::No;
 use crate::store::{self, Places};
 use crate::volume::status::down as down_status;
-use crate::volume::{Bus, CommandError, Volume};
-use crm_proto::block::{Event, Reply, VolumeSpec, VolumeStatus};
-use crm_replica::Refusal;
-use crm_replica::meta::{self, MetaError};
+use crate::volume::{Bus, Volume};
+use crm_proto::block::{Event, VolumeSpec, VolumeStatus};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+mod revive;
+
+/// Number of volumes that are attached at once when the daemon starts.
+const STARTERS: usize = 16;
 
 /// All volumes of this node.
 pub(crate) struct Daemon {
@@ -24,6 +27,8 @@ pub(crate) struct Daemon {
     peers: Arc<Peers>,
     keeper: KeeperHandle,
     volumes: Mutex<BTreeMap<String, Arc<Entry>>>,
+    /// Held while a volume that is not in `volumes` is defined.
+    defining: Mutex<()>,
     watchers: Arc<Mutex<Vec<Sender<Event>>>>,
 }
 
@@ -35,6 +40,7 @@ struct Entry {
     front: Mutex<Option<Box<dyn Front>>>,
     /// Why the volume is down although it should be up.
     problem: Mutex<Option<String>>,
+    revival: Mutex<revive::Attempts>,
 }
 
 /// A volume that could not be taken down.
@@ -50,45 +56,6 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A refused request: a code and the reason, for the client.
-#[derive(Debug)]
-pub(crate) struct No {
-    code: &'static str,
-    why: String,
-}
-
-impl No {
-    pub(crate) fn new(code: &'static str, why: impl std::fmt::Display) -> Self {
-        Self { code, why: why.to_string() }
-    }
-}
-
-impl std::fmt::Display for No {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.why)
-    }
-}
-
-impl From<io::Error> for No {
-    fn from(error: io::Error) -> Self {
-        Self::new("io", error)
-    }
-}
-
-impl From<CommandError> for No {
-    fn from(error: CommandError) -> Self {
-        let code = match &error {
-            CommandError::Refused(Refusal::NotUpToDate) => "not-up-to-date",
-            CommandError::Refused(Refusal::PeerPrimary) => "peer-primary",
-            CommandError::Refused(Refusal::PeerUnknown) => "peer-unknown",
-            CommandError::Refused(Refusal::NoQuorum) => "no-quorum",
-            CommandError::Refused(Refusal::Busy) => "busy",
-            CommandError::Refused(Refusal::Disk) | CommandError::Late => "io",
-        };
-        Self::new(code, error)
-    }
-}
-
 fn front_error(error: &FrontError) -> No {
     let code = if matches!(error, FrontError::Busy { .. }) { "busy" } else { "io" };
     let mut why = error.to_string();
@@ -98,14 +65,6 @@ fn front_error(error: &FrontError) -> No {
         source = cause.source();
     }
     No::new(code, why)
-}
-
-/// Turns the outcome of a request into a reply.
-pub(crate) fn reply(outcome: Result<(), No>) -> Reply {
-    match outcome {
-        Ok(()) => Reply::Ok,
-        Err(No { code, why }) => Reply::Refused { code: code.to_owned(), why },
-    }
 }
 
 impl Daemon {
@@ -124,21 +83,34 @@ impl Daemon {
             places,
             keeper,
             volumes: Mutex::default(),
+            defining: Mutex::default(),
             watchers: Arc::default(),
         });
-        for (spec, up) in daemon.places.definitions()? {
-            let entry = daemon.remember(spec);
-            if up && let Err(No { code, why }) = daemon.bring_up(&entry) {
-                tracing::error!(
-                    volume = lock(&entry.spec).name,
-                    code,
-                    why,
-                    "cannot start the volume"
-                );
-            }
-        }
+        let all = daemon.places.definitions()?.into_iter();
+        let entries = all.map(|(spec, up)| (daemon.remember(spec), up));
+        daemon.bring_all_up(entries.filter_map(|(entry, up)| up.then_some(entry)).collect());
         daemon.drop_orphans();
+        let watcher = Arc::clone(&daemon);
+        std::thread::Builder::new().name("revive".into()).spawn(move || watcher.revive())?;
         Ok(daemon)
+    }
+
+    /// Attaches volumes in parallel, because the applications of a worker that was replaced wait.
+    fn bring_all_up(&self, entries: Vec<Arc<Entry>>) {
+        let (threads, entries) = (entries.len().min(STARTERS), Mutex::new(entries));
+        let next = || lock(&entries).pop();
+        std::thread::scope(|scope| {
+            for _ in 0..threads {
+                scope.spawn(|| {
+                    while let Some(entry) = next() {
+                        if let Err(No { code, why }) = self.bring_up(&entry) {
+                            let volume = lock(&entry.spec).name.clone();
+                            tracing::error!(volume, code, why, "cannot start the volume");
+                        }
+                    }
+                });
+            }
+        });
     }
 
     fn remember(&self, spec: VolumeSpec) -> Arc<Entry> {
@@ -148,6 +120,7 @@ impl Daemon {
             live: Mutex::new(None),
             front: Mutex::new(None),
             problem: Mutex::new(None),
+            revival: Mutex::default(),
         });
         lock(&self.volumes).insert(spec.name, Arc::clone(&entry));
         entry
@@ -192,7 +165,7 @@ impl Daemon {
     fn bring_up(&self, entry: &Entry) -> Result<(), No> {
         let spec = lock(&entry.spec).clone();
         let attached = attach::open(&self.places, &spec).and_then(|attachment| {
-            Ok(Volume::attach(spec.clone(), &self.places, attachment, self.bus())?)
+            Volume::attach(spec.clone(), &self.places, attachment, self.bus())
         });
         let problem = attached.as_ref().err().map(|no| no.why.clone());
         lock(&entry.problem).clone_from(&problem);
@@ -201,9 +174,9 @@ impl Daemon {
         }
         let volume = attached?;
         *lock(&entry.live) = Some(Arc::clone(&volume));
-        let memory = self.places.memory(&spec.name);
-        if memory.renewed != 0 {
-            self.places.remember(&spec.name, &Memory { renewed: 0, ..memory })?;
+        if self.places.memory(&spec.name).renewed != 0 {
+            volume.wait_for_metadata()?;
+            self.places.remember(&spec.name, |memory| memory.renewed = 0)?;
         }
         if volume.status().primary {
             self.show_again(entry, &volume)?;
@@ -252,44 +225,43 @@ impl Daemon {
     // ---- requests
 
     pub(crate) fn define(&self, spec: &VolumeSpec) -> Result<(), No> {
-        let config = store::config(spec).map_err(|why| No::new("invalid", why))?;
+        store::config(spec).map_err(|why| No::new("invalid", why))?;
         let told = spec;
         let spec = &VolumeSpec { create: true, force: false, ..told.clone() };
+        let defining = lock(&self.defining);
         let known = lock(&self.volumes).get(&spec.name).cloned();
-        let _serial = known.as_ref().map(|e| lock(&e.serial));
-        if let Some(entry) = &known {
-            self.redefine(entry, spec)?;
-        }
-        let stopped = known.as_ref().is_some_and(|entry| lock(&entry.live).is_none());
-        if known.is_none() && !self.places.meta(&spec.name).exists() {
-            attach::prepare(&self.places, told, &config)?;
-        } else if stopped && told.force {
+        let Some(entry) = known else { return self.define_new(told, spec) };
+        drop(defining);
+        let _serial = lock(&entry.serial);
+        self.redefine(&entry, spec, told.force)?;
+        let stopped = lock(&entry.live).is_none();
+        if stopped && told.force {
             // An administrator has decided to use this disk, whatever it holds.
-            attach::prepare(&self.places, told, &config)?;
-        } else if self.places.meta(&spec.name).exists() {
-            let (_, bytes) = self.places.open_meta(&spec.name, &config)?;
-            // Damaged metadata is handled when the volume is brought up.
-            if let Err(error @ (MetaError::Version(_) | MetaError::Contradicts(_))) =
-                meta::read(&config, &bytes)
-            {
-                return Err(No::new("invalid", error));
-            }
+            attach::prepare(&self.places, told, true)?;
         }
         self.places.save(spec)?;
-        match known {
-            Some(ref entry) => {
-                *lock(&entry.spec) = spec.clone();
-                if stopped && self.places.is_up(&spec.name) {
-                    self.bring_up(entry)?;
-                }
+        *lock(&entry.spec) = spec.clone();
+        if stopped && self.places.is_up(&spec.name) { self.bring_up(&entry) } else { Ok(()) }
+    }
+
+    /// Defines a volume that this node does not know. Leaves no files behind if it is refused.
+    fn define_new(&self, told: &VolumeSpec, spec: &VolumeSpec) -> Result<(), No> {
+        if self.places.meta(&spec.name).exists() {
+            attach::check(&self.places, spec)?;
+            self.places.save(spec)?;
+        } else {
+            let prepared = attach::prepare(&self.places, told, false);
+            if let Err(no) = prepared.and_then(|()| Ok(self.places.save(spec)?)) {
+                self.places.forget(&spec.name)?;
+                return Err(no);
             }
-            None => drop(self.remember(spec.clone())),
         }
+        self.remember(spec.clone());
         Ok(())
     }
 
     /// Applies a changed definition, also while the volume is up.
-    fn redefine(&self, entry: &Entry, new: &VolumeSpec) -> Result<(), No> {
+    fn redefine(&self, entry: &Entry, new: &VolumeSpec, force: bool) -> Result<(), No> {
         let old = lock(&entry.spec).clone();
         if old == *new {
             return Ok(());
@@ -307,15 +279,10 @@ impl Daemon {
         if own(&old) != own(new) {
             return refused("the number of the replica on this node has changed");
         }
-        let node = |spec: &VolumeSpec, i: usize| spec.replicas.get(i).map(|r| r.node.clone());
-        let is_new = |i: &usize| {
-            let (then, now) = (node(&old, *i).unwrap_or_default(), node(new, *i));
-            now.is_some_and(|now| !now.is_empty() && now != then)
-        };
-        let renewed = (0..new.replicas.len()).filter(is_new).fold(0_u8, |mask, i| mask | 1 << i);
+        let renewed = store::renewed(&old.replicas, &new.replicas);
         let live = lock(&entry.live).clone();
-        let VolumeSpec { verify_every_s, resync_rate, .. } = *new;
-        if (VolumeSpec { verify_every_s, resync_rate, ..old.clone() }) == *new {
+        let VolumeSpec { verify_every_s, resync_rate, metadata_in_files, .. } = *new;
+        if (VolumeSpec { verify_every_s, resync_rate, metadata_in_files, ..old.clone() }) == *new {
             if let Some(volume) = live {
                 volume.set_spec(new.clone());
             }
@@ -350,9 +317,10 @@ impl Daemon {
                 self.peers.join_as(&volume, moved)?;
             }
             None => {
-                let memory = self.places.memory(&new.name);
-                let renewed = memory.renewed | renewed;
-                self.places.remember(&new.name, &Memory { renewed, ..memory })?;
+                if !force {
+                    attach::check(&self.places, new)?;
+                }
+                self.places.remember(&new.name, |memory| memory.renewed |= renewed)?;
             }
         }
         Ok(())
@@ -364,7 +332,8 @@ impl Daemon {
         if lock(&entry.live).is_some() {
             return Err(No::new("busy", "the volume is up"));
         }
-        if let Err(No { why, .. }) = attach::release(&lock(&entry.spec)) {
+        let spec = lock(&entry.spec).clone();
+        if let Err(No { why, .. }) = attach::release(&self.places, &spec) {
             tracing::warn!(volume = name, why, "the disk keeps the label of the deleted volume");
         }
         self.places.forget(name)?;
@@ -455,6 +424,13 @@ impl Daemon {
     pub(crate) fn verify(&self, name: &str) -> Result<(), No> {
         let (_, volume) = self.live(name)?;
         volume.verify().map_err(|why| No::new("busy", why))
+    }
+
+    /// Moves the metadata of a volume from files to its disk.
+    pub(crate) fn migrate(&self, name: &str) -> Result<(), No> {
+        let (entry, volume) = self.live(name)?;
+        let _serial = lock(&entry.serial);
+        volume.migrate()
     }
 
     pub(crate) fn trust(&self, name: &str) -> Result<(), No> {

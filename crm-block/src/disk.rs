@@ -1,46 +1,77 @@
 //! The backing disk: a file or block device that is opened with `O_DIRECT` and used by one volume
 //! only.
 
+mod space;
+mod sys;
+
+pub(crate) use space::{Zeroed, hole_in};
+
 use crate::aligned::{ALIGNMENT, AlignedBuf};
-use crm_replica::bitmap::{BLOCK, index, number};
-use rustix::fs::{FallocateFlags, FlockOperation};
+use crm_replica::bitmap::{BLOCK, PAGE, index, number};
+use crm_replica::checksums::is_zero;
+use rustix::fs::FlockOperation;
+use space::Abilities;
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt, OpenOptionsExt};
-use std::path::Path;
-use std::sync::{Mutex, PoisonError};
+use std::path::{Path, PathBuf};
 
-/// Size of a write of zeroes, in bytes, where holes cannot be punched.
-const ZEROES: usize = 1 << 20;
 /// Number of blocks that are read to find out whether a disk is blank, besides its first and last
 /// MiB.
 const LOOKS: u64 = 256;
+
+/// Called whenever a part of a long request has ended, so that the disk does not count as hanging.
+pub(crate) type Progress<'a> = &'a dyn Fn();
 
 /// An open backing disk.
 #[derive(Debug)]
 pub(crate) struct Disk {
     file: File,
-    /// Held while a part of a block is replaced: `O_DIRECT` needs whole sectors, of up to 4096
-    /// bytes.
-    partial: Mutex<()>,
+    is_device: bool,
+    able: Abilities,
+}
+
+/// Opens a file for direct I/O, or for the page cache where there is none.
+fn open_direct(path: &Path, options: &mut OpenOptions, flags: i32) -> io::Result<File> {
+    match options.custom_flags(flags | nix::libc::O_DIRECT).open(path) {
+        Err(error) if error.raw_os_error() == Some(nix::libc::EINVAL) => {
+            tracing::warn!(path = %path.display(), "no direct I/O here: using the page cache");
+            options.custom_flags(flags).open(path)
+        }
+        other => other,
+    }
+}
+
+/// Returns whether `path` is a block device. Fails unless it is one or a regular file.
+fn is_device(path: &Path) -> io::Result<bool> {
+    let kind = std::fs::metadata(path)?.file_type();
+    if kind.is_block_device() || kind.is_file() {
+        return Ok(kind.is_block_device());
+    }
+    Err(io::Error::new(io::ErrorKind::InvalidInput, "is neither a block device nor a file"))
+}
+
+/// Returns the directories in `/sys` of a block device and of the whole disk that it is part of.
+fn sys_dirs(file: &File) -> Option<[PathBuf; 2]> {
+    let device = file.metadata().ok()?.rdev();
+    let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
+    let own = std::fs::canonicalize(format!("/sys/dev/block/{major}:{minor}")).ok()?;
+    let whole = if own.join("partition").exists() { own.parent()? } else { &own }.to_owned();
+    Some([own, whole])
+}
+
+fn attribute(dir: &Path, name: &str) -> Option<String> {
+    let text = std::fs::read_to_string(dir.join(name)).ok()?;
+    Some(text.trim().to_owned()).filter(|text| !text.is_empty())
 }
 
 impl Disk {
-    /// Opens `path`, which must hold at least `size` bytes and must not be in use.
-    pub(crate) fn open(path: &Path, size: u64) -> io::Result<Self> {
-        let is_device = std::fs::metadata(path)?.file_type().is_block_device();
+    /// Opens `path`, which must not be in use.
+    pub(crate) fn open(path: &Path) -> io::Result<Self> {
+        let is_device = is_device(path)?;
         // A block device that is mounted or part of LVM or RAID cannot be opened exclusively.
         let exclusive = if is_device { nix::libc::O_EXCL } else { 0 };
-        let direct = nix::libc::O_DIRECT;
-        let mut options = OpenOptions::new();
-        options.read(true).write(true);
-        let opened = match options.clone().custom_flags(direct | exclusive).open(path) {
-            Err(error) if error.raw_os_error() == Some(nix::libc::EINVAL) => {
-                tracing::warn!(path = %path.display(), "no direct I/O here: going through the page cache");
-                options.custom_flags(exclusive).open(path)
-            }
-            other => other,
-        };
+        let opened = open_direct(path, OpenOptions::new().read(true).write(true), exclusive);
         let in_use = || {
             let why = "is in use: mounted, or part of LVM, a RAID or another volume";
             io::Error::new(io::ErrorKind::ResourceBusy, why)
@@ -56,77 +87,77 @@ impl Disk {
                 Err(error) => return Err(error.into()),
             }
         }
-        let disk = Self { file, partial: Mutex::new(()) };
-        let there = disk.length()?;
-        if there < size {
-            let why = format!("has {there} bytes, and the volume needs {size}");
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, why));
-        }
+        let mut disk = Self { file, is_device, able: Abilities::default() };
+        disk.able = Abilities::of(&disk)?;
         Ok(disk)
     }
 
-    /// Creates a sparse file of `size` bytes if `path` does not exist. Creates nothing in `/dev`:
-    /// where a device is missing, that would make a file in memory.
-    pub(crate) fn create_missing(path: &Path, size: u64) -> io::Result<()> {
+    /// Opens `path` for reading, even if it is in use.
+    pub(crate) fn open_to_read(path: &Path) -> io::Result<Self> {
+        let is_device = is_device(path)?;
+        let file = open_direct(path, OpenOptions::new().read(true), 0)?;
+        Ok(Self { file, is_device, able: Abilities::default() })
+    }
+
+    /// Creates a sparse file of `size` bytes if `path` does not exist, and returns whether it did.
+    /// Creates nothing in `/dev`: where a device is missing, that would make a file in memory.
+    pub(crate) fn create_missing(path: &Path, size: u64) -> io::Result<bool> {
         if path.starts_with("/dev") {
-            return Ok(());
+            return Ok(false);
         }
-        match OpenOptions::new().write(true).create_new(true).open(path) {
-            Ok(file) => {
-                file.set_len(size)?;
-                file.sync_all()
-            }
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-            Err(error) => Err(error),
+        let file = match OpenOptions::new().write(true).create_new(true).open(path) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Ok(false),
+            other => other?,
+        };
+        let made = file.set_len(size).and_then(|()| file.sync_all());
+        if let Err(error) = made.and_then(|()| crm_host::durable::sync_dir(path)) {
+            std::fs::remove_file(path)?;
+            return Err(error);
         }
+        Ok(true)
     }
 
     /// Returns the length in bytes.
     pub(crate) fn length(&self) -> io::Result<u64> {
-        let meta = self.file.metadata()?;
-        if meta.file_type().is_block_device() {
-            use std::io::{Seek, SeekFrom};
-            let mut file = &self.file;
-            return file.seek(SeekFrom::End(0));
+        if self.is_device { sys::length(&self.file) } else { Ok(self.file.metadata()?.len()) }
+    }
+
+    /// Makes a file at least `length` bytes long. Does nothing to a block device.
+    pub(crate) fn extend(&self, length: u64) -> io::Result<()> {
+        if self.is_device || self.length()? >= length {
+            return Ok(());
         }
-        Ok(meta.len())
+        self.file.set_len(length)?;
+        self.file.sync_all()
     }
 
     /// Returns the hardware id of this disk, if it has one that stays the same after a reboot. For
     /// a file it is the inode and the time of creation.
     pub(crate) fn hardware(&self) -> Option<String> {
-        let meta = self.file.metadata().ok()?;
-        if !meta.file_type().is_block_device() {
+        if !self.is_device {
+            let meta = self.file.metadata().ok()?;
             let born = meta.created().ok()?.duration_since(std::time::UNIX_EPOCH).ok()?;
             return Some(format!("file {} {}", meta.ino(), born.as_nanos()));
         }
-        let device = meta.rdev();
-        let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
-        let place = std::fs::canonicalize(format!("/sys/dev/block/{major}:{minor}")).ok()?;
-        let read = |dir: &Path, name: &str| {
-            let text = std::fs::read_to_string(dir.join(name)).ok()?;
-            Some(text.trim().to_owned()).filter(|t| !t.is_empty())
-        };
+        let [own, whole] = sys_dirs(&self.file)?;
         let names = ["dm/uuid", "wwid", "device/wwid", "device/serial", "serial"];
-        let of = |dir: &Path| names.iter().find_map(|name| read(dir, name));
-        let part = read(&place, "partition");
-        let whole = if part.is_some() { place.parent()? } else { &place };
-        of(whole).map(|id| format!("{id} {}", part.unwrap_or_default()).trim_end().to_owned())
+        let id = names.iter().find_map(|name| attribute(&whole, name))?;
+        let part = attribute(&own, "partition").unwrap_or_default();
+        Some(format!("{id} {part}").trim_end().to_owned())
     }
 
-    /// Returns whether the first `size` bytes are zero, judged by samples.
-    pub(crate) fn is_blank(&self, size: u64) -> io::Result<bool> {
-        let ends = [0, size.saturating_sub(1 << 20)].into_iter().flat_map(|from| {
+    /// Samples the first `size` bytes, and returns the numbers of blocks that are not zero or
+    /// cannot be read. A disk that has none counts as blank.
+    pub(crate) fn used_blocks(&self, size: u64) -> impl Iterator<Item = u64> {
+        let ends = [0, size.saturating_sub(1 << 20)].into_iter().flat_map(move |from| {
             (from / BLOCK..(from + (1 << 20)).min(size) / BLOCK).step_by(16).map(|b| (b, 16))
         });
-        let spread = (0..LOOKS).map(|i| (size / BLOCK * i / LOOKS, 1));
-        for (block, count) in ends.chain(spread) {
+        let spread = (0..LOOKS).map(move |i| (size / BLOCK * i / LOOKS, 1));
+        ends.chain(spread).filter_map(move |(block, count)| {
             let len = (count * BLOCK).min(size - block * BLOCK);
-            if self.read(block * BLOCK, index(len))?.iter().any(|byte| *byte != 0) {
-                return Ok(false);
-            }
-        }
-        Ok(true)
+            let Ok(bytes) = self.read(block * BLOCK, index(len)) else { return Some(block) };
+            bytes.chunks(PAGE).position(|part| !is_zero(part)).map(|at| block + number(at))
+        })
     }
 
     pub(crate) fn read(&self, offset: u64, len: usize) -> io::Result<AlignedBuf> {
@@ -159,6 +190,8 @@ impl Disk {
         Ok(())
     }
 
+    /// Writes. A part of a block is read, changed and written back, so nobody else may write to
+    /// that block meanwhile.
     pub(crate) fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         let before = index(offset % number(ALIGNMENT));
         if before == 0 && data.len().is_multiple_of(ALIGNMENT) {
@@ -167,32 +200,11 @@ impl Disk {
             }
             return self.file.write_all_at(&AlignedBuf::from_slice(data), offset);
         }
-        let _guard = self.partial.lock().unwrap_or_else(PoisonError::into_inner);
         let mut whole = AlignedBuf::scratch((before + data.len()).next_multiple_of(ALIGNMENT));
         let start = offset - number(before);
         self.read_to_end(&mut whole, start)?;
         whole[before..before + data.len()].copy_from_slice(data);
         self.file.write_all_at(&whole, start)
-    }
-
-    /// Punches a hole where that works, else writes zeroes.
-    pub(crate) fn zero(&self, offset: u64, len: u64) -> io::Result<()> {
-        let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
-        match rustix::fs::fallocate(&self.file, flags, offset, len) {
-            Ok(()) => return Ok(()),
-            Err(
-                rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::NOSYS | rustix::io::Errno::INVAL,
-            ) => {}
-            Err(error) => return Err(error.into()),
-        }
-        let zeroes = AlignedBuf::zeroed(ZEROES);
-        let (mut at, end) = (offset, offset + len);
-        while at < end {
-            let part = usize::try_from(end - at).unwrap_or(ZEROES).min(ZEROES);
-            self.write(at, &zeroes[..part])?;
-            at += number(part);
-        }
-        Ok(())
     }
 
     pub(crate) fn flush(&self) -> io::Result<()> {
@@ -204,11 +216,11 @@ impl Disk {
 mod tests {
     use super::*;
 
-    fn disk(size: u64) -> (tempfile::TempDir, std::path::PathBuf, Disk) {
+    fn disk(size: u64) -> (tempfile::TempDir, PathBuf, Disk) {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("disk");
         Disk::create_missing(&path, size).unwrap();
-        let disk = Disk::open(&path, size).unwrap();
+        let disk = Disk::open(&path).unwrap();
         (dir, path, disk)
     }
 
@@ -228,7 +240,7 @@ mod tests {
             return eprintln!("SKIPPED: a loop device needs root");
         };
         let device = String::from_utf8(made.stdout).unwrap();
-        let disk = Disk::open(Path::new(device.trim()), 1 << 16);
+        let disk = Disk::open(Path::new(device.trim()));
         // The device goes away with its last user.
         assert!(losetup().args(["--detach", device.trim()]).status().unwrap().success());
         replace_parts(&disk.unwrap());
@@ -246,11 +258,10 @@ mod tests {
     #[test]
     fn a_disk_serves_one_volume_only() {
         let (_dir, path, disk) = disk(1 << 16);
-        let again = Disk::open(&path, 1 << 16).unwrap_err();
+        let again = Disk::open(&path).unwrap_err();
         assert_eq!(again.kind(), io::ErrorKind::ResourceBusy);
         drop(disk);
-        let small = Disk::open(&path, 1 << 20).unwrap_err().to_string();
-        assert!(small.contains("has 65536 bytes"), "{small}");
+        Disk::open(&path).unwrap();
     }
 
     #[test]
@@ -264,9 +275,9 @@ mod tests {
     fn a_disk_is_blank_until_it_is_written() {
         for at in [0, 4096 * 255, (32 << 20) - 512] {
             let (_dir, _, disk) = disk(32 << 20);
-            assert!(disk.is_blank(32 << 20).unwrap());
+            assert_eq!(disk.used_blocks(32 << 20).next(), None);
             disk.write(at, &[9; 512]).unwrap();
-            assert!(!disk.is_blank(32 << 20).unwrap(), "{at}");
+            assert_eq!(disk.used_blocks(32 << 20).next(), Some(at / BLOCK));
         }
     }
 }

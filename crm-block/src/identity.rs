@@ -1,23 +1,32 @@
-//! Recognises the data disk of a replica, so that a blank disk or one of another volume is never
-//! taken for it.
+//! Looks at the disk of a replica whose metadata is in files. [`crm_replica::identity`] judges what
+//! is found.
 //!
 //! A disk that is larger than the volume has a label behind it: the volume, the replica, and the id
-//! that the metadata has for this disk. If the volume fills the disk, no label is written. Such a
-//! disk is recognised by checksums of some of its blocks, or, without checksums, by its hardware
-//! id.
+//! that the metadata has for this disk. If the volume fills the disk, no label is written.
 
 use crate::disk::Disk;
+use crate::store::Memory;
 use crate::sums::Sums;
 use crm_proto::block::VolumeSpec;
-use crm_replica::bitmap::{index, number};
+use crm_replica::activity::EXTENT_BLOCKS;
+use crm_replica::bitmap::{BLOCK, PAGE, index, number};
+use crm_replica::checksums::{self, Record};
+use crm_replica::identity::{Evidence, Hardware, Labelled, Pins, Verdict};
+use crm_replica::meta::Stored;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 const MAGIC: &[u8; 8] = b"CRMDISK1";
 const LABEL: usize = 4096;
+/// Number of blocks that are compared with their checksums, and how many of them in one extent.
+const SAMPLES: usize = 256;
+const OF_AN_EXTENT: usize = 16;
+/// Number of extents that are searched for such blocks, besides the first [`FIRST`] ones, where
+/// file systems keep their own data.
+const LOOKS: u32 = 2048;
+const FIRST: u32 = 16;
 
 /// The label on a disk.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,47 +37,23 @@ pub(crate) struct Label {
     pub(crate) disk: u64,
 }
 
-/// What this node stores about the disk besides the metadata.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Memory {
-    /// The disk has a label.
-    pub(crate) labelled: bool,
-    /// [`Disk::hardware`].
-    pub(crate) hardware: Option<String>,
-    /// Mask of replicas that belong to another node than when the volume was last up.
-    #[serde(default)]
-    pub(crate) renewed: u8,
-    /// When each replica was last compared with this one, in milliseconds since the epoch, by node.
-    #[serde(default)]
-    pub(crate) verified: std::collections::BTreeMap<String, u64>,
-}
-
-/// What the metadata says about the disk that is expected.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct ExpectedDisk {
-    pub(crate) disk: u64,
-    /// Size of the volume in bytes when the disk was last used.
-    pub(crate) size: u64,
-    /// Extents that may have been written after their checksums were stored.
-    pub(crate) hot: BTreeSet<u32>,
-    /// The volume has been written to.
-    pub(crate) written: bool,
-}
-
-/// Whether a disk is the expected one.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Verdict {
-    /// The disk of this replica.
-    Own,
-    /// The disk is blank or holds an older state of this replica: the replica has lost its data.
-    Lost(String),
-    /// The disk holds other data.
-    Foreign(String),
-}
-
 impl Label {
     pub(crate) fn of(spec: &VolumeSpec, disk: u64) -> Self {
         Self { volume: spec.name.clone(), node: spec.me.clone(), day0: spec.day0, disk }
+    }
+
+    /// Returns whether it names the replica of this node.
+    pub(crate) fn is_of(&self, spec: &VolumeSpec) -> bool {
+        *self == Self::of(spec, self.disk)
+    }
+
+    /// Removes the label behind a volume of `size` bytes, if it is one of this volume.
+    pub(crate) fn remove(disk: &Disk, size: u64, volume: &str) -> io::Result<()> {
+        if Self::read(disk, size)?.is_some_and(|label| label.volume == volume) {
+            disk.write(size, &[0; LABEL])?;
+            disk.flush()?;
+        }
+        Ok(())
     }
 
     /// Reads the label of a disk, if it has one.
@@ -106,45 +91,87 @@ impl Label {
     }
 }
 
-/// Decides whether `disk` is the disk of this replica.
-pub(crate) fn recognise(
-    disk: &Disk,
-    spec: &VolumeSpec,
-    (wanted, memory, sums): (&ExpectedDisk, &Memory, Option<&Sums>),
-) -> io::Result<Verdict> {
-    let size = wanted.size;
-    if let Some(label) = Label::read(disk, size)? {
-        if label.disk == wanted.disk {
+/// Names a replica for people.
+pub(crate) fn replica_name(volume: &str, node: &str) -> String {
+    format!("the replica of {node} of the volume `{volume}`")
+}
+
+/// What this node knows about the disk that it expects.
+#[derive(Debug)]
+pub(crate) struct Expected<'a> {
+    pub(crate) spec: &'a VolumeSpec,
+    pub(crate) memory: &'a Memory,
+    /// `None` = the metadata is lost.
+    pub(crate) stored: Option<&'a Stored>,
+    pub(crate) sums: &'a Sums,
+    /// `None` = no pins were kept.
+    pub(crate) pins: Option<&'a Pins>,
+}
+
+impl Expected<'_> {
+    /// Returns the size of the volume when the disk was last used.
+    fn size(&self) -> u64 {
+        self.stored.map_or(self.spec.size_bytes, |stored| stored.head.size)
+    }
+
+    fn label(&self, disk: &Disk) -> io::Result<Labelled> {
+        Ok(match Label::read(disk, self.size())? {
+            Some(label) if self.stored.is_some_and(|s| s.head.disk == label.disk) => Labelled::Same,
+            Some(label) if label.is_of(self.spec) => Labelled::Earlier,
+            Some(label) => Labelled::Other(replica_name(&label.volume, &label.node)),
+            None if self.memory.labelled || self.memory.area_end.is_some() => Labelled::Missing,
+            None => Labelled::Never,
+        })
+    }
+
+    /// Decides whether `disk` is the disk of this replica.
+    pub(crate) fn recognise(&self, disk: &Disk) -> io::Result<Verdict> {
+        let hardware = match &self.memory.hardware {
+            None => Hardware::Unknown,
+            known if *known == disk.hardware() => Hardware::Same,
+            Some(_) => Hardware::Other,
+        };
+        let untouched = |s: &Stored| s.head.current == self.spec.day0 && s.hot.is_empty();
+        let mut evidence = Evidence {
+            label: self.label(disk)?,
+            hardware,
+            written: !self.stored.is_some_and(untouched),
+            pinned: self.pins.is_some(),
+            ..Evidence::default()
+        };
+        // A block that cannot be read says nothing. It is repaired later.
+        let sum_of = |block: u64| disk.read(block * BLOCK, PAGE).ok().map(|b| checksums::sum(&b));
+        for pin in self.pins.map(Pins::all).unwrap_or_default() {
+            sum_of(pin.block).into_iter().for_each(|is| evidence.pin(*pin, is));
+        }
+        if evidence.pins.same > 0 && evidence.pins.wrong == 0 && evidence.verdict() == Verdict::Own
+        {
             return Ok(Verdict::Own);
         }
-        let Label { volume, node, .. } = &label;
-        return Ok(if (volume, node, label.day0) == (&spec.name, &spec.me, spec.day0) {
-            Verdict::Lost("it holds an earlier state of this replica".to_owned())
-        } else {
-            Verdict::Foreign(format!("it holds the replica of {node} of the volume `{volume}`"))
-        });
+        for (block, record) in self.telling_blocks().take(SAMPLES) {
+            sum_of(block).into_iter().for_each(|is| evidence.sample(record, is));
+        }
+        evidence.blank = disk.used_blocks(self.size()).next().is_none();
+        Ok(evidence.verdict())
     }
-    let samples = sums.map(|sums| sums.sample(disk, &wanted.hot)).transpose()?.unwrap_or_default();
-    let (same, all) = (samples.firm.0 + samples.loose.0, samples.firm.1 + samples.loose.1);
-    if all > 0 && same * 2 >= all && !memory.labelled {
-        // A few damaged blocks are repaired later. More differences mean a copy from another time.
-        let wrong = samples.firm.1 - samples.firm.0;
-        return Ok(if wrong > 2 + samples.firm.1 / 20 {
-            Verdict::Lost("it holds an earlier state of this replica".to_owned())
-        } else {
-            Verdict::Own
-        });
+
+    /// Returns blocks from all over the volume that are known not to be zero.
+    fn telling_blocks(&self) -> impl Iterator<Item = (u64, Record)> {
+        // A resync that was cut off has changed blocks outside of the activity log.
+        let settled = self.stored.is_some_and(|s| s.head.clean || s.head.consistent);
+        let extents = checksums::extents(self.size());
+        let spread = (FIRST..extents).step_by(index(u64::from((extents / LOOKS).max(1))));
+        (0..FIRST.min(extents)).chain(spread).flat_map(move |extent| {
+            let first = u64::from(extent) * EXTENT_BLOCKS;
+            let records = (first..).zip(self.sums.get(first..first + EXTENT_BLOCKS));
+            let telling: Vec<_> = records.filter(|(_, record)| record.has_data()).collect();
+            let step = telling.len().div_ceil(OF_AN_EXTENT).max(1);
+            telling.into_iter().step_by(step).map(move |(block, record)| match record {
+                Record::Certain(sum) if !settled => (block, Record::Hint(sum)),
+                _ => (block, record),
+            })
+        })
     }
-    if disk.is_blank(size)? {
-        let lost = all > 0 || memory.labelled || wanted.written;
-        return Ok(if lost { Verdict::Lost("it is blank".to_owned()) } else { Verdict::Own });
-    }
-    let hardware = disk.hardware();
-    let moved = memory.hardware.is_some() && hardware != memory.hardware;
-    if all == 0 && !memory.labelled && !moved {
-        return Ok(Verdict::Own); // set up by an earlier build, which stored nothing to compare
-    }
-    Ok(Verdict::Foreign("it holds other data".to_owned()))
 }
 
 /// Returns what `blkid` finds on a disk: a file system, LVM, RAID or a partition table.
@@ -169,121 +196,6 @@ pub(crate) fn signature(path: &Path) -> io::Result<Option<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crm_proto::block::ReplicaSpec;
-
-    const SIZE: u64 = 8 << 20;
-
-    fn spec(name: &str) -> VolumeSpec {
-        VolumeSpec {
-            name: name.to_owned(),
-            size_bytes: SIZE,
-            device: "/dev/drbd0".to_owned(),
-            me: "alpha".to_owned(),
-            replicas: vec![ReplicaSpec {
-                node: "alpha".to_owned(),
-                address: "127.0.0.1:1".to_owned(),
-                disk: "/disk".to_owned(),
-            }],
-            day0: 7,
-            assume_clean: false,
-            small_sectors: false,
-            recorded: false,
-            create: true,
-            verify_every_s: None,
-            resync_rate: None,
-            force: false,
-            metadata_in_files: false,
-        }
-    }
-
-    struct Bed {
-        dir: tempfile::TempDir,
-        sums: Sums,
-        next: std::cell::Cell<u32>,
-    }
-
-    impl Bed {
-        fn new() -> Self {
-            let dir = tempfile::tempdir().unwrap();
-            let sums = Sums::open(&dir.path().join("sums"), SIZE).unwrap();
-            Self { dir, sums, next: std::cell::Cell::new(0) }
-        }
-
-        /// Creates a disk with `room` bytes behind the volume, filled with a pattern (0 = blank).
-        fn disk(&self, room: u64, pattern: u8) -> Disk {
-            self.next.set(self.next.get() + 1);
-            let path = self.dir.path().join(format!("disk{}", self.next.get()));
-            Disk::create_missing(&path, SIZE + room).unwrap();
-            let disk = Disk::open(&path, SIZE).unwrap();
-            for block in 0..if pattern == 0 { 0 } else { 64_u64 } {
-                disk.write(block * 4096, &[pattern.wrapping_add(block.to_le_bytes()[0]); 4096])
-                    .unwrap();
-            }
-            disk
-        }
-
-        fn sum(&self, disk: &Disk) {
-            for block in 0..64 {
-                self.sums.wrote(block * 4096, &disk.read(block * 4096, 4096).unwrap());
-            }
-            self.sums.store_cold(&BTreeSet::new()).unwrap();
-        }
-
-        fn judge(&self, disk: &Disk, memory: &Memory) -> Verdict {
-            let wanted = ExpectedDisk { disk: 5, size: SIZE, hot: BTreeSet::new(), written: true };
-            recognise(disk, &spec("r0"), (&wanted, memory, Some(&self.sums))).unwrap()
-        }
-    }
-
-    fn is_lost(verdict: &Verdict) -> bool {
-        matches!(verdict, Verdict::Lost(_))
-    }
-
-    fn is_foreign(verdict: &Verdict) -> bool {
-        matches!(verdict, Verdict::Foreign(_))
-    }
-
-    #[test]
-    fn a_label_decides() {
-        let bed = Bed::new();
-        let memory = Memory { labelled: true, ..Memory::default() };
-        let disk = bed.disk(8192, 3);
-        assert!(Label::of(&spec("r0"), 5).write(&disk, SIZE).unwrap());
-        assert_eq!(bed.judge(&disk, &memory), Verdict::Own);
-        Label::of(&spec("r0"), 4).write(&disk, SIZE).unwrap();
-        assert!(is_lost(&bed.judge(&disk, &memory)));
-        Label::of(&spec("r1"), 5 << 9).write(&disk, SIZE).unwrap();
-        assert!(is_foreign(&bed.judge(&disk, &memory)));
-        assert!(is_lost(&bed.judge(&bed.disk(8192, 0), &memory)), "blank");
-        assert!(is_foreign(&bed.judge(&bed.disk(8192, 3), &memory)), "no label, and not blank");
-    }
-
-    #[test]
-    fn a_disk_without_room_is_recognised_by_its_blocks() {
-        let bed = Bed::new();
-        let memory = Memory::default();
-        let disk = bed.disk(0, 3);
-        assert!(!Label::of(&spec("r0"), 5).write(&disk, SIZE).unwrap());
-        bed.sum(&disk);
-        assert_eq!(bed.judge(&disk, &memory), Verdict::Own);
-        disk.write(4096 * 4, &[77; 4096]).unwrap();
-        assert_eq!(bed.judge(&disk, &memory), Verdict::Own, "a damaged block is repaired");
-        for block in 0..20 {
-            disk.write(4096 * block, &[77; 4096]).unwrap();
-        }
-        assert!(is_lost(&bed.judge(&disk, &memory)), "a copy from another time");
-        assert!(is_lost(&bed.judge(&bed.disk(0, 0), &memory)), "blank");
-        assert!(is_foreign(&bed.judge(&bed.disk(0, 90), &memory)), "of another volume");
-    }
-
-    #[test]
-    fn a_disk_of_an_earlier_build_is_taken_as_it_is_unless_it_is_blank() {
-        let bed = Bed::new();
-        assert_eq!(bed.judge(&bed.disk(0, 3), &Memory::default()), Verdict::Own);
-        assert!(is_lost(&bed.judge(&bed.disk(0, 0), &Memory::default())));
-        let known = Memory { hardware: Some("another one".to_owned()), ..Memory::default() };
-        assert!(is_foreign(&bed.judge(&bed.disk(0, 3), &known)));
-    }
 
     #[test]
     fn signatures_are_named() {

@@ -2,16 +2,23 @@
 //! front ends.
 
 pub mod aligned;
+mod area;
 mod attach;
 mod auth;
 mod control;
 mod daemon;
+mod data;
 mod disk;
+mod files;
 pub mod front;
 mod identity;
 pub mod keeper;
+mod ledger;
 mod link;
 mod peers;
+mod pins;
+mod refusal;
+mod region;
 mod store;
 mod sums;
 mod udev;
@@ -80,6 +87,7 @@ fn work(keeper: KeeperHandle) -> io::Result<()> {
     if let Err(error) = rustix::mm::mlockall(Lock::CURRENT | Lock::FUTURE | Lock::ONFAULT) {
         tracing::debug!(%error, "memory is not locked");
     }
+    allow_many_files();
     let daemon = Daemon::start(keeper)?;
     let listener = control::open()?;
     let server = Arc::clone(&daemon);
@@ -88,6 +96,15 @@ fn work(keeper: KeeperHandle) -> io::Result<()> {
     tracing::info!("blockd serves");
     while !signal_within(&signals, PollTimeout::NONE)? {}
     end(&daemon, &signals)
+}
+
+/// Raises the limit of open files as far as it goes. The usual 1024 suffice for about 140 volumes.
+fn allow_many_files() {
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+    let most = getrlimit(Resource::Nofile).maximum;
+    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: most, maximum: most }) {
+        tracing::warn!(%error, "cannot raise the limit of open files");
+    }
 }
 
 /// Takes down all volumes whose device is free. Serves the others until they are free too, because

@@ -135,7 +135,7 @@ impl Peers {
     }
 
     fn answer(&self, mut socket: TcpStream) {
-        let known = |call: &Call| self.expected(call).is_some();
+        let known = |call: &Call| self.expected(call).map(|(volume, _)| volume.features());
         let met = greeting(&socket)
             .and_then(|()| auth::key(&self.places.key()))
             .and_then(|key| auth::answer(&mut socket, &key, known));
@@ -209,7 +209,7 @@ impl Peers {
         greeting(&socket)?;
         let call =
             Call { volume: spec.name.clone(), from: spec.me.clone(), to: replica.node.clone() };
-        let features = auth::call(&mut socket, &key, &call)?;
+        let features = auth::call(&mut socket, &key, &call, volume.features())?;
         Ok((socket, features))
     }
 }

@@ -1,20 +1,19 @@
 //! Files of the data plane: definitions, metadata, and run notes, which survive this process but
 //! not a reboot.
 
-use crate::identity::Memory;
+use crate::disk::Disk;
 use crm_host::{boot_id, durable, paths};
 use crm_proto::block::{ReplicaSpec, VolumeSpec};
-use crm_replica::bitmap::number;
 use crm_replica::{Config, Resume, meta};
 use ring::rand::{SecureRandom, SystemRandom};
 use serde::{Deserialize, Serialize};
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read};
-use std::os::unix::fs::FileExt;
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io;
 use std::path::{Path, PathBuf};
 
 /// Permissions of the files. They hold no secrets.
-const MODE: u32 = 0o644;
+pub(crate) const MODE: u32 = 0o644;
 /// How long a resumed primary waits for its peers before it asks whether it may continue without
 /// them, in milliseconds.
 const GRACE_MS: u64 = 2000;
@@ -24,6 +23,34 @@ const GRACE_MS: u64 = 2000;
 pub(crate) struct Places {
     data: PathBuf,
     run: PathBuf,
+}
+
+/// What this node stores about the disk besides the metadata.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Memory {
+    /// The disk has a label behind the volume.
+    pub(crate) labelled: bool,
+    /// The hardware id of the disk.
+    pub(crate) hardware: Option<String>,
+    /// Mask of replicas that belong to another node than when the volume was last up.
+    #[serde(default)]
+    pub(crate) renewed: u8,
+    /// When each replica was last compared with this one, in milliseconds since the epoch, by node.
+    #[serde(default)]
+    pub(crate) verified: BTreeMap<String, u64>,
+    /// Where the area with the metadata ends. It finds the area on a disk that was enlarged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) area_end: Option<u64>,
+    /// The disk is a file that this daemon has created, and it grows with the volume.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) created: bool,
+}
+
+impl Memory {
+    /// Returns whether `disk` is a file that this daemon has created.
+    pub(crate) fn has_created(&self, disk: &Disk) -> bool {
+        self.created && self.hardware == disk.hardware()
+    }
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -78,6 +105,11 @@ impl Places {
         self.data.join("block").join(format!("{volume}.sums"))
     }
 
+    /// Returns the path of the file with the pins.
+    pub(crate) fn pins(&self, volume: &str) -> PathBuf {
+        self.data.join("block").join(format!("{volume}.pins"))
+    }
+
     fn memory_of_disk(&self, volume: &str) -> PathBuf {
         self.data.join("block").join(format!("{volume}.disk"))
     }
@@ -96,8 +128,15 @@ impl Places {
         }
     }
 
-    pub(crate) fn remember(&self, volume: &str, memory: &Memory) -> io::Result<()> {
-        replace(&self.memory_of_disk(volume), &serde_json::to_vec(memory)?)
+    /// Changes what this node stores about the data disk.
+    pub(crate) fn remember(
+        &self,
+        volume: &str,
+        change: impl FnOnce(&mut Memory),
+    ) -> io::Result<()> {
+        let mut memory = self.memory(volume);
+        change(&mut memory);
+        replace(&self.memory_of_disk(volume), &serde_json::to_vec(&memory)?)
     }
 
     fn note(&self, volume: &str) -> PathBuf {
@@ -151,32 +190,17 @@ impl Places {
         let files = [
             self.up_mark(volume),
             self.definition(volume),
-            self.meta(volume),
-            self.sums(volume),
             self.memory_of_disk(volume),
             self.note(volume),
         ];
-        files.iter().try_for_each(|path| remove(path))
+        files.iter().try_for_each(|path| remove(path))?;
+        self.remove_metadata(volume)
     }
 
-    /// Creates metadata of a replica without data, and replaces existing metadata. `disk` is the id
-    /// of the data disk.
-    pub(crate) fn create_meta(&self, volume: &str, config: &Config, disk: u64) -> io::Result<()> {
-        durable::replace_with(&self.meta(volume), MODE, |file| {
-            reserve(file, meta::Layout::of(config).length())?;
-            let mut parts = meta::format(config, disk).into_iter();
-            parts.try_for_each(|(offset, bytes)| file.write_all_at(&bytes, offset))
-        })
-    }
-
-    /// Opens the metadata file and reads all of it. Allocates all the space that the file will ever
-    /// need, so that a full file system never stops a volume.
-    pub(crate) fn open_meta(&self, volume: &str, config: &Config) -> io::Result<(File, Vec<u8>)> {
-        let mut file = OpenOptions::new().read(true).write(true).open(self.meta(volume))?;
-        let mut bytes = Vec::new();
-        file.read_to_end(&mut bytes)?;
-        reserve(&file, meta::Layout::of(config).length())?;
-        Ok((file, bytes))
+    /// Removes the files with the metadata, the checksums and the pins of a volume.
+    pub(crate) fn remove_metadata(&self, volume: &str) -> io::Result<()> {
+        let files = [self.meta(volume), self.sums(volume), self.pins(volume)];
+        files.iter().filter(|path| path.exists()).try_for_each(|path| durable::remove(path))
     }
 
     /// Returns the state that the previous process left, if it ran since the last boot.
@@ -211,12 +235,26 @@ impl Places {
     }
 }
 
-/// Allocates the disk space of a file.
+/// Fails unless the file system of `file` has `bytes` free.
+pub(crate) fn need_space(file: &File, bytes: u64) -> io::Result<()> {
+    let system = rustix::fs::fstatvfs(file)?;
+    let free = system.f_bfree.saturating_mul(system.f_frsize);
+    if system.f_blocks > 0 && free < bytes {
+        let why = format!("it needs {} KiB more, and {} KiB are free", bytes >> 10, free >> 10);
+        return Err(io::Error::new(io::ErrorKind::StorageFull, why));
+    }
+    Ok(())
+}
+
+/// Allocates the first `len` bytes of a file, so that a full file system never stops a volume.
+/// Takes no space if it fails.
 pub(crate) fn reserve(file: &File, len: u64) -> io::Result<()> {
+    let before = file.metadata()?.len();
+    need_space(file, len.saturating_sub(before))?;
     match rustix::fs::fallocate(file, rustix::fs::FallocateFlags::empty(), 0, len) {
-        Err(rustix::io::Errno::OPNOTSUPP) if file.metadata()?.len() < len => file.set_len(len),
+        Err(rustix::io::Errno::OPNOTSUPP) if before < len => file.set_len(len),
         Ok(()) | Err(rustix::io::Errno::OPNOTSUPP) => Ok(()),
-        Err(error) => Err(error.into()),
+        Err(error) => file.set_len(before).and_then(|()| Err(error.into())),
     }
 }
 
@@ -227,7 +265,11 @@ fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
+/// Replaces a file unless it has this content, so that a repeated request needs no free space.
 fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    if fs::read(path).is_ok_and(|there| there == bytes) {
+        return Ok(());
+    }
     durable::replace(path, bytes, MODE)
 }
 
@@ -235,6 +277,20 @@ fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
 pub(crate) fn mask(spec: &VolumeSpec, so: impl Fn(&ReplicaSpec) -> bool) -> u8 {
     let all = spec.replicas.iter().take(meta::MOST_REPLICAS).enumerate();
     all.filter(|(_, r)| so(r)).fold(0, |mask, (i, _)| mask | 1 << i)
+}
+
+/// Returns the mask of the replica numbers that `new` gives to another node than `old`.
+pub(crate) fn renewed(old: &[ReplicaSpec], new: &[ReplicaSpec]) -> u8 {
+    let is_new = |i: usize, r: &ReplicaSpec| {
+        !r.node.is_empty() && old.get(i).is_none_or(|then| then.node != r.node)
+    };
+    let all = new.iter().take(meta::MOST_REPLICAS).enumerate();
+    all.filter(|(i, r)| is_new(*i, r)).fold(0, |mask, (i, _)| mask | 1 << i)
+}
+
+/// Returns the path of the data disk on this node.
+pub(crate) fn own_disk(spec: &VolumeSpec) -> &str {
+    spec.replicas.iter().find(|r| r.node == spec.me).map_or("", |r| &r.disk)
 }
 
 /// Makes the state machine's configuration from a definition. `Err` says what is wrong with the
@@ -269,33 +325,34 @@ pub(crate) fn config(spec: &VolumeSpec) -> Result<Config, String> {
         index: u8::try_from(me).map_err(|e| e.to_string())?,
         replicas: u8::try_from(count).map_err(|e| e.to_string())?,
         size: spec.size_bytes,
-        day0: spec.day0,
         assume_clean: spec.assume_clean,
         recorded: spec.recorded,
         free: mask(spec, |r| r.node.is_empty()),
-        renewed: 0,
-        hot: crm_replica::activity::MOST_HOT,
-        grace_ms: GRACE_MS,
+        ..plain_config(spec.day0)
     })
 }
 
-/// Returns a random number.
+/// Returns the configuration of a volume without size and replicas.
+pub(crate) const fn plain_config(day0: u64) -> Config {
+    Config {
+        index: 0,
+        replicas: 0,
+        size: 0,
+        day0,
+        assume_clean: false,
+        recorded: false,
+        free: 0,
+        renewed: 0,
+        hot: crm_replica::activity::MOST_HOT,
+        grace_ms: GRACE_MS,
+        checkpoint_ms: crm_replica::CHECKPOINT_MS,
+        room: None,
+    }
+}
+
+/// Returns a random number that is not zero.
 pub(crate) fn random() -> io::Result<u64> {
     let mut bytes = [0; 8];
     SystemRandom::new().fill(&mut bytes).map_err(|_| io::Error::other("no random bytes"))?;
-    Ok(u64::from_le_bytes(bytes))
-}
-
-/// Writes pieces of metadata and syncs them to disk.
-pub(crate) fn write_meta(file: &File, pieces: &[(u64, Vec<u8>)]) -> io::Result<()> {
-    if pieces.is_empty() {
-        return Ok(());
-    }
-    let mut written = 0;
-    for (offset, bytes) in pieces {
-        file.write_all_at(bytes, *offset)?;
-        written += number(bytes.len());
-    }
-    tracing::trace!(written, "metadata");
-    file.sync_data()
+    Ok(u64::from_le_bytes(bytes).max(1))
 }

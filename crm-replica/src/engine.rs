@@ -249,13 +249,25 @@ impl<D: Clone> Engine<D> {
     /// # Errors
     /// When the metadata is damaged or belongs to another definition.
     pub fn attach(
-        mut config: Config,
+        config: Config,
         source: &(impl Source + ?Sized),
         resume: Option<Resume>,
         seed: u64,
         now: u64,
     ) -> Result<Self, MetaError> {
-        let mut stored = meta::read(&config, source)?;
+        let stored = meta::read(&config, source)?;
+        Ok(Self::start(config, stored, resume, seed, now))
+    }
+
+    /// Like [`Self::attach`], with metadata that was read for this `config`.
+    #[must_use]
+    pub fn start(
+        mut config: Config,
+        mut stored: meta::Stored,
+        resume: Option<Resume>,
+        seed: u64,
+        now: u64,
+    ) -> Self {
         let completion = std::mem::take(&mut stored.completion);
         let Config { size, replicas, free, renewed, assume_clean, room, .. } = config;
         let shape = Shape { size, replicas, free, renewed, assume_clean, room };
@@ -323,7 +335,7 @@ impl<D: Clone> Engine<D> {
             engine.recover(&stored.hot, stored.doubt);
         }
         engine.begin(shape);
-        Ok(engine)
+        engine
     }
 
     fn first_disk_state(&self, resume: Resume) -> Disk {

@@ -46,8 +46,7 @@ pub enum Io {
     },
     /// Make all completed writes durable.
     Flush,
-    /// Discard the range. Until it is written again, reads may return anything (this program
-    /// returns zeroes).
+    /// Discard the range. Until it is written again, reads may return anything.
     Discard {
         /// Byte offset.
         offset: u64,
@@ -82,6 +81,10 @@ pub trait Target: Send + Sync {
     fn submit(&self, io: Io, done: Completion);
     /// Size in bytes.
     fn size_bytes(&self) -> u64;
+    /// Returns whether [`Io::Zero`] frees space instead of writing zeroes.
+    fn punches_holes(&self) -> bool {
+        true
+    }
 }
 
 /// The device to create.

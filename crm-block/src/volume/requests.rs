@@ -1,89 +1,177 @@
-//! Requests from the front end: reads, writes, flushes and zeroing.
+//! Requests from the front end: reads, writes, flushes, zeroing and discards.
 
-use super::{ASK, Here, Job, Volume, eio};
-use crate::aligned::AlignedBuf;
+use super::jobs::Job;
+use super::{Core, Here, Volume};
 use crate::front::{Buffer, Completion, Io, Target};
-use crm_replica::{Event, Failure, bitmap};
+use crm_replica::bitmap::{BLOCK, index, number};
+use crm_replica::{Engine, Event, Failure};
+use std::collections::{BTreeSet, VecDeque};
 use std::io;
+use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Largest piece, in bytes, into which zeroing and discard requests are split.
-const ZERO_PIECE: u64 = 64 << 20;
+const PIECE: u64 = 64 << 20;
+/// Number of such pieces that run at once. More would fill the activity log, and writes would wait.
+const PIECES: usize = 4;
+
+/// What happens to a read. It is known without the lock on the state machine.
+#[derive(Clone, Copy)]
+pub(super) enum Gate {
+    /// It goes to the disk.
+    Open,
+    /// It goes through the state machine.
+    Ask,
+    NotPrimary,
+    Disk,
+    NoQuorum,
+    Excluded,
+}
+
+impl Gate {
+    const ALL: [Self; 6] =
+        [Self::Open, Self::Ask, Self::NotPrimary, Self::Disk, Self::NoQuorum, Self::Excluded];
+
+    pub(super) fn of(engine: &Engine<Buffer>) -> Self {
+        match engine.readable() {
+            Ok(()) if engine.reads_locally() => Self::Open,
+            Ok(()) => Self::Ask,
+            Err(Failure::NotPrimary | Failure::Range) => Self::NotPrimary,
+            Err(Failure::Disk | Failure::Metadata) => Self::Disk,
+            Err(Failure::NoQuorum) => Self::NoQuorum,
+            Err(Failure::Excluded) => Self::Excluded,
+        }
+    }
+}
+
+/// A piece of a zeroing or discard request.
+struct Piece {
+    id: u64,
+    at: Range<u64>,
+    how: Emptying,
+}
+
+#[derive(Clone, Copy)]
+struct Emptying {
+    discard: bool,
+    fua: bool,
+}
+
+/// The pieces of long requests, which reach the state machine a few at a time.
+#[derive(Default)]
+pub(super) struct Pieces {
+    waiting: VecDeque<Piece>,
+    running: BTreeSet<u64>,
+}
+
+impl Pieces {
+    /// Returns the next piece if it may start.
+    pub(super) fn next(&mut self) -> Option<Event<Buffer>> {
+        if self.running.len() < PIECES { self.start() } else { None }
+    }
+
+    fn start(&mut self) -> Option<Event<Buffer>> {
+        let Piece { id, at, how: Emptying { discard, fua } } = self.waiting.pop_front()?;
+        let (offset, len) = (at.start, at.end - at.start);
+        self.running.insert(id);
+        Some(if discard {
+            Event::Trim { id, offset, len, fua }
+        } else {
+            Event::Write { id, offset, len, data: None, fua }
+        })
+    }
+
+    /// Returns the pieces that must start before a write to `range`, which came after them.
+    fn before(&mut self, range: &Range<u64>) -> Vec<Event<Buffer>> {
+        let overlaps = |piece: &Piece| piece.at.start < range.end && range.start < piece.at.end;
+        let count = self.waiting.iter().rposition(overlaps).map_or(0, |last| last + 1);
+        (0..count).filter_map(|_| self.start()).collect()
+    }
+
+    pub(super) fn ended(&mut self, id: u64) {
+        self.running.remove(&id);
+    }
+}
 
 impl Volume {
-    fn submit_write(
+    /// Hands a request to the state machine.
+    fn request(
         &self,
-        (offset, len): (u64, u64),
-        data: Option<Buffer>,
-        fua: bool,
+        mut core: MutexGuard<'_, Core>,
         done: Completion,
+        make: impl FnOnce(u64) -> Event<Buffer>,
     ) {
+        let id = core.id();
+        core.apps.insert(id, done);
+        self.drive(core, Some(make(id)), Here::Pool);
+    }
+
+    fn submit_write(&self, offset: u64, data: Buffer, fua: bool, done: Completion) {
+        let len = number(data.len());
         self.written.fetch_add(len, Ordering::Relaxed);
         let mut core = self.lock();
-        core.next += 1;
-        let id = core.next;
-        core.apps.insert(id, done);
-        self.drive(core, Some(Event::Write { id, offset, len, data, fua }), Here::Pool);
+        for piece in core.pieces.before(&(offset..offset.saturating_add(len))) {
+            core.engine.handle(self.now(), piece);
+        }
+        self.request(core, done, |id| Event::Write { id, offset, len, data: Some(data), fua });
     }
 
     fn submit_read(&self, offset: u64, len: u32, done: Completion) {
-        let gate = self.gate.load(Ordering::Acquire);
-        let failure = match gate {
-            0 | ASK => None,
-            1 => Some(Failure::NotPrimary),
-            2 => Some(Failure::Disk),
-            3 => Some(Failure::NoQuorum),
-            _ => Some(Failure::Excluded),
+        let failure = match Gate::ALL[usize::from(self.gate.load(Ordering::Acquire))] {
+            // Behind the volume lies its metadata.
+            _ if offset.saturating_add(u64::from(len)) > self.size_bytes() => Failure::Range,
+            gate @ (Gate::Open | Gate::Ask) => {
+                self.read.fetch_add(u64::from(len), Ordering::Relaxed);
+                return match gate {
+                    Gate::Open => self.post(Job::AppRead { offset, len, done }),
+                    _ => self.ask_for(offset, len, done),
+                };
+            }
+            Gate::NotPrimary => Failure::NotPrimary,
+            Gate::Disk => Failure::Disk,
+            Gate::NoQuorum => Failure::NoQuorum,
+            Gate::Excluded => Failure::Excluded,
         };
-        if let Some(failure) = failure {
-            done(Err(eio(failure)));
-            return;
-        }
-        self.read.fetch_add(u64::from(len), Ordering::Relaxed);
-        if gate == ASK {
-            self.ask_for(offset, len, done);
-        } else {
-            self.post(Job::AppRead { offset, len, done });
-        }
+        done(Err(io::Error::other(failure)));
     }
 
     /// Reads through the state machine. Such a read waits for writes to the same blocks and for
     /// lost peers, and a peer supplies data that the local disk does not have.
     pub(super) fn ask_for(&self, offset: u64, len: u32, done: Completion) {
-        let mut core = self.lock();
-        core.next += 1;
-        let id = core.next;
-        core.apps.insert(id, done);
-        self.drive(core, Some(Event::Read { id, offset, len: u64::from(len) }), Here::Pool);
+        self.request(self.lock(), done, |id| Event::Read { id, offset, len: u64::from(len) });
     }
 
-    /// Reads from the disk and checks the checksums. They also differ while a write to the same
-    /// blocks is in progress: the state machine then reads again after the write.
-    pub(super) fn read_checked(&self, offset: u64, len: usize) -> io::Result<AlignedBuf> {
-        let buf = self.disk()?.read(offset, len)?;
-        match self.sums.as_ref().and_then(|sums| sums.mismatch(offset, &buf)) {
-            None => Ok(buf),
-            Some(block) => Err(io::Error::other(format!("the checksum of block {block} differs"))),
+    /// Discards the whole blocks of a range, unless no disk gains anything from it.
+    fn submit_discard(&self, range: Range<u64>, fua: bool, done: Completion) {
+        let whole = range.start.div_ceil(BLOCK).saturating_mul(BLOCK)..range.end / BLOCK * BLOCK;
+        if self.features.discards || self.lock().engine.peer_discards() {
+            self.submit_pieces(whole, Emptying { discard: true, fua }, done);
+        } else {
+            done(Ok(None));
         }
     }
 
-    /// Submits a zeroing request in pieces, so that no piece needs more extents than the activity
-    /// log can hold.
-    fn submit_zero(&self, (offset, len): (u64, u64), fua: bool, done: Completion) {
-        let pieces = usize::try_from(len.div_ceil(ZERO_PIECE)).unwrap_or(1).max(1);
+    fn submit_pieces(&self, range: Range<u64>, how: Emptying, done: Completion) {
+        if range.is_empty() {
+            return done(Ok(None));
+        }
+        if range.end > self.size_bytes() {
+            return done(Err(io::Error::other(Failure::Range)));
+        }
+        self.written.fetch_add(range.end - range.start, Ordering::Relaxed);
         let sum = Arc::new(Sum {
-            left: AtomicUsize::new(pieces),
+            left: AtomicUsize::new(index((range.end - range.start).div_ceil(PIECE))),
             error: Mutex::new(None),
             done: Mutex::new(Some(done)),
         });
-        let (mut at, end) = (offset, offset.saturating_add(len));
-        for _ in 0..pieces {
-            let part = ZERO_PIECE.min(end - at);
-            let sum = Arc::clone(&sum);
-            self.submit_write((at, part), None, fua, Box::new(move |result| sum.one(result)));
-            at += part;
+        let mut core = self.lock();
+        for from in range.clone().step_by(index(PIECE)) {
+            let (id, sum) = (core.id(), Arc::clone(&sum));
+            core.apps.insert(id, Box::new(move |result| sum.one(result)));
+            core.pieces.waiting.push_back(Piece { id, at: from..range.end.min(from + PIECE), how });
         }
+        self.drive(core, None, Here::Pool);
     }
 }
 
@@ -113,24 +201,26 @@ impl Target for Volume {
     fn submit(&self, io: Io, done: Completion) {
         match io {
             Io::Read { offset, len } => self.submit_read(offset, len, done),
-            Io::Write { offset, data, fua } => {
-                let len = bitmap::number(data.len());
-                self.submit_write((offset, len), Some(data), fua, done);
+            Io::Write { offset, data, fua } => self.submit_write(offset, data, fua, done),
+            Io::Flush => self.request(self.lock(), done, |id| Event::Flush { id }),
+            Io::Discard { offset, len, fua } => {
+                self.submit_discard(offset..offset.saturating_add(len), fua, done);
             }
-            Io::Flush => {
-                let mut core = self.lock();
-                core.next += 1;
-                let id = core.next;
-                core.apps.insert(id, done);
-                self.drive(core, Some(Event::Flush { id }), Here::Pool);
-            }
-            Io::Discard { offset, len, fua } | Io::Zero { offset, len, fua } => {
-                self.submit_zero((offset, len), fua, done);
+            Io::Zero { offset, len, fua } => {
+                let how = Emptying { discard: false, fua };
+                self.submit_pieces(offset..offset.saturating_add(len), how, done);
             }
         }
     }
 
     fn size_bytes(&self) -> u64 {
         self.spec().size_bytes
+    }
+
+    fn punches_holes(&self) -> bool {
+        let core = self.lock();
+        let peers = core.links.iter().filter(|link| link.out.is_some()).map(|link| link.features);
+        // Earlier builds do not tell.
+        peers.chain([self.features]).all(|disk| disk.discards || !disk.checkpoints)
     }
 }

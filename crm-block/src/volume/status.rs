@@ -1,11 +1,22 @@
 //! The status of a volume, as the control socket reports it.
 
 use super::{Core, Volume};
-use crm_proto::block::{self as proto, Connection, Counters, DiskState, PeerStatus, VolumeStatus};
-use crm_replica::bitmap::BLOCK;
+use crate::store::own_disk;
+use crm_proto::block::{
+    self as proto, Connection, Counters, DiskState, MetadataPlace, PeerStatus, VolumeStatus,
+};
+use crm_replica::bitmap::{BLOCK, number};
 use crm_replica::{Disk, Failure, Link, PeerView};
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
+
+/// Number of lost blocks that the status lists, and that its problem names.
+const LOST_LISTED: usize = 16;
+const LOST_NAMED: usize = 3;
+
+fn lost_offsets(core: &Core) -> Vec<u64> {
+    core.engine.lost_blocks().take(LOST_LISTED).map(|block| block * BLOCK).collect()
+}
 
 fn disk(disk: Disk) -> DiskState {
     match disk {
@@ -107,13 +118,13 @@ impl Volume {
             score: view.score,
             disk_id: Some(format!("{:016x}", core.engine.disk_id())),
             empty: core.engine.is_empty(),
-            disk_bytes: self.disk_bytes(),
+            disk_bytes: self.data().and_then(|data| data.disk.length()).unwrap_or(0),
             verify: self.verify_status(),
             problem: self.problem(core),
-            checkpoint: 0,
-            confirmed_checkpoint: 0,
-            metadata: None,
-            lost_blocks: Vec::new(),
+            checkpoint: core.engine.checkpoint(),
+            confirmed_checkpoint: core.engine.confirmed_checkpoint(),
+            metadata: Some(core.area.map_or(MetadataPlace::Files, |_| MetadataPlace::Disk)),
+            lost_blocks: lost_offsets(core),
             counters: Counters {
                 written: self.written.load(Ordering::Relaxed),
                 read: self.read.load(Ordering::Relaxed),
@@ -126,22 +137,27 @@ impl Volume {
 
     /// Returns why the volume does not work as well as it should, if so.
     fn problem(&self, core: &Core) -> Option<String> {
-        let disk = || {
-            let spec = self.spec();
-            let here = spec.replicas.iter().find(|r| r.node == spec.me);
-            here.map(|r| r.disk.clone()).unwrap_or_default()
-        };
-        let unreadable = core.engine.unreadable();
-        if core.engine.view().disk == Disk::Diskless {
-            Some(if core.engine.failure() == Some(Failure::Metadata) {
+        let spec = self.spec();
+        let (disk, unreadable) = (own_disk(&spec), core.engine.unreadable());
+        if core.engine.disk() == Disk::Diskless {
+            let metadata = core.engine.failure() == Some(Failure::Metadata);
+            Some(if core.area.is_none() && (metadata || self.watch.files_have_stalled()) {
                 "the metadata in /var/lib/crm/block cannot be written".to_owned()
             } else {
-                format!("{} failed", disk())
+                format!("{disk} failed")
             })
         } else if unreadable > 0 {
-            Some(format!("{unreadable} blocks of {} cannot be read", disk()))
+            let offsets: Vec<String> = lost_offsets(core).iter().map(u64::to_string).collect();
+            let shown = &offsets[..offsets.len().min(LOST_NAMED)];
+            let more = if unreadable > number(shown.len()) { ", .." } else { "" };
+            Some(format!(
+                "{unreadable} blocks of {disk} cannot be read, at byte {}{more}: \
+                 restore the files that use them, or overwrite them",
+                shown.join(", ")
+            ))
         } else {
-            self.sums.is_none().then(|| "no room for checksums in /var/lib/crm/block".to_owned())
+            let without = self.data().is_ok_and(|data| data.sums.shelf().is_none());
+            without.then(|| "no room for checksums in /var/lib/crm/block".to_owned())
         }
     }
 

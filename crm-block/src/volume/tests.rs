@@ -3,11 +3,14 @@
 mod faults;
 
 use super::*;
+use crate::aligned::AlignedBuf;
+use crate::disk::Disk as BackingDisk;
 use crate::front::{Io, Target};
 use crate::peers::Peers;
 use crm_proto::block::{DiskState, ReplicaSpec};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 const KEY: &str = "000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f";
 
@@ -66,8 +69,8 @@ impl Node {
         fs::write(places.key(), KEY).unwrap();
         let disk = dir.join(format!("{}.img", spec.me));
         BackingDisk::create_missing(&disk, spec.size_bytes).unwrap();
-        if !places.meta(&spec.name).exists() {
-            crate::attach::prepare(&places, spec, &config(spec).unwrap()).unwrap();
+        if places.memory(&spec.name).hardware.is_none() && !places.meta(&spec.name).exists() {
+            crate::attach::prepare(&places, spec, false).unwrap();
         }
         let (sender, events) = channel();
         let bus: Bus = Arc::new(move |event| drop(sender.send(event)));
@@ -217,7 +220,7 @@ fn three_replicas_survive_the_loss_of_the_primary() {
     writes.iter().for_each(ok);
     // No demotion and no clean stop: the connections break, and the primary never returns.
     nodes[0].peers.leave("v");
-    nodes[0].volume.vanish();
+    nodes[0].volume.stop();
     for n in &nodes[1..] {
         n.wait("peer gone", |s| {
             s.peers.iter().any(|p| p.node == "alpha" && p.disk == DiskState::Unknown)

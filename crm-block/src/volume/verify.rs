@@ -1,15 +1,12 @@
 //! Verification of a volume: compares all replicas piece by piece while the volume is in use.
 
 use super::{Here, Volume};
-use crate::identity::Memory;
-use crate::sums;
 use crm_host::wall_ms;
 use crm_proto::block::VerifyStatus;
-use crm_replica::bitmap::{BLOCK, index, number};
 use crm_replica::{Disk, Event, Found};
 use std::collections::BTreeMap;
+use std::sync::PoisonError;
 use std::sync::mpsc::sync_channel;
-use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Bytes compared in one step. Writes to them wait until the step has ended.
@@ -32,7 +29,7 @@ pub(super) struct Run {
 impl Volume {
     /// Starts a verification. Refuses when another node is primary or the replica here is not up to
     /// date.
-    pub(crate) fn verify(self: &Arc<Self>) -> Result<(), String> {
+    pub(crate) fn verify(&self) -> Result<(), String> {
         let view = self.lock().engine.view();
         if let Some(primary) = view.peers.iter().find(|p| p.primary) {
             let node = self.names(1 << primary.index).join("");
@@ -55,10 +52,8 @@ impl Volume {
             lost: 0,
             problem: None,
         });
-        drop(verifying);
-        let volume = Arc::clone(self);
-        std::thread::spawn(move || volume.run_verify(total));
-        Ok(())
+        let started = self.spawn("verify", move |volume| volume.run_verify(total));
+        started.inspect_err(|_| *verifying = None).map_err(|error| error.to_string())
     }
 
     fn run_verify(&self, total: u64) {
@@ -81,7 +76,7 @@ impl Volume {
             // to the application.
             let rest = began.elapsed().min(Duration::from_secs(1));
             let core = self.lock();
-            drop(self.timer.wait_timeout(core, rest).unwrap_or_else(PoisonError::into_inner));
+            drop(self.ended.wait_timeout(core, rest).unwrap_or_else(PoisonError::into_inner));
         }
         let whole = problem.is_none();
         let mut verifying = self.verifying.lock().unwrap_or_else(PoisonError::into_inner);
@@ -95,9 +90,9 @@ impl Volume {
             let when = wall_ms();
             let mut verified = self.verified.lock().unwrap_or_else(PoisonError::into_inner);
             verified.extend(self.names(compared).into_iter().map(|node| (node, when)));
-            let memory = Memory { verified: verified.clone(), ..self.places.memory(&self.name) };
+            let times = verified.clone();
             drop(verified);
-            if let Err(error) = self.places.remember(&self.name, &memory) {
+            if let Err(error) = self.places.remember(&self.name, |memory| memory.verified = times) {
                 tracing::warn!(volume = self.name, %error, "cannot store the time of this check");
             }
         }
@@ -106,8 +101,7 @@ impl Volume {
     fn compare(&self, offset: u64, len: u64) -> Option<Found> {
         let (reply, answer) = sync_channel(1);
         let mut core = self.lock();
-        core.next += 1;
-        let id = core.next;
+        let id = core.id();
         core.comparisons.insert(id, reply);
         self.drive(core, Some(Event::Verify { id, offset, len }), Here::Pool);
         let found = answer.recv_timeout(PIECE_LIMIT).ok().flatten();
@@ -130,35 +124,6 @@ impl Volume {
         }
     }
 
-    /// Reads a range and returns the checksum of each block, 0 for a damaged one. Records checksums
-    /// that were not known yet: this is safe because writes to the range wait meanwhile.
-    pub(super) fn sums_of(&self, offset: u64, len: u64) -> Vec<u32> {
-        let count = index(len / BLOCK);
-        let known = self.sums.as_ref().map(|s| s.known(offset / BLOCK, count));
-        let known = known.unwrap_or_else(|| vec![0; count]);
-        let Ok(disk) = self.disk() else { return vec![0; count] };
-        let bytes = disk.read(offset, index(len));
-        (0..count)
-            .map(|at| {
-                let from = at * index(BLOCK);
-                let place = offset + number(from);
-                // One unreadable sector must not hide the blocks around it.
-                let block = match &bytes {
-                    Ok(all) => Some(all[from..from + index(BLOCK)].to_vec()),
-                    Err(_) => disk.read(place, index(BLOCK)).ok().map(|b| b.to_vec()),
-                };
-                let Some(block) = block else { return 0 };
-                let is = sums::sum(&block);
-                if known[at] == 0
-                    && let Some(sums) = &self.sums
-                {
-                    sums.wrote(place, &block);
-                }
-                if known[at] == 0 || known[at] == is { is } else { 0 }
-            })
-            .collect()
-    }
-
     /// Returns the progress of the running verification, or the result of the last one.
     pub(super) fn verify_status(&self) -> Option<VerifyStatus> {
         let run = self.verifying.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
@@ -174,13 +139,22 @@ impl Volume {
         })
     }
 
+    /// Returns whether scheduled verifications start here: on the primary, and without one on the
+    /// first replica that is up to date.
+    pub(super) fn verifies_by_schedule(&self) -> bool {
+        let (view, spec) = (self.lock().engine.view(), self.spec());
+        let own = spec.replicas.iter().position(|replica| replica.node == spec.me);
+        let mut before = view.peers.iter().filter(|peer| Some(usize::from(peer.index)) < own);
+        view.primary || !before.any(|peer| peer.disk == Some(Disk::UpToDate))
+    }
+
     /// Starts a verification if one is due by the schedule.
-    pub(super) fn verify_if_due(self: &Arc<Self>) {
+    pub(super) fn verify_if_due(&self) {
         let Some(every_s) = self.spec().verify_every_s else { return };
         let verified = self.verified.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let last = verified.values().max().copied().unwrap_or(0);
-        let first = self.places.created_ms(&self.name);
-        if wall_ms() >= last.max(first).saturating_add(every_s.saturating_mul(1000))
+        if wall_ms() >= last.max(self.created_ms).saturating_add(every_s.saturating_mul(1000))
+            && self.verifies_by_schedule()
             && let Err(why) = self.verify()
         {
             tracing::debug!(volume = self.name, why, "verification is due, but not by this node");

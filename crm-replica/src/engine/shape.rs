@@ -25,7 +25,7 @@ pub struct Shape {
     pub renewed: u8,
     /// The replicas start with the same data. False once one of them was left behind.
     pub assume_clean: bool,
-    /// See [`crate::Config::room`]. If the layout changes, the engine sends
+    /// See [`crate::Config::room`]. If it or the layout changes, the engine sends
     /// [`Effect::MetaMove`], unless its disk has failed.
     pub room: Option<u64>,
 }
@@ -67,7 +67,8 @@ impl<D: Clone> Engine<D> {
         self.config.replicas = shape.replicas.max(self.config.replicas);
         self.config.free = shape.free;
         self.config.assume_clean = shape.assume_clean;
-        self.config.room = shape.room;
+        // Two sizes of room may have the same layout, but never the same place on the disk.
+        let moves = std::mem::replace(&mut self.config.room, shape.room) != shape.room;
         while self.peers.len() < usize::from(self.config.replicas) {
             self.peers.push(Peer::new(Bitmap::new(0)));
             self.head.bitmap.push(0);
@@ -89,7 +90,7 @@ impl<D: Clone> Engine<D> {
             self.head.progress.floors[at] = 0;
         }
         let layout = Layout::of(&self.config);
-        if layout != self.layout && self.disk != Disk::Diskless {
+        if (moves || layout != self.layout) && self.disk != Disk::Diskless {
             self.move_metadata(layout);
         }
     }

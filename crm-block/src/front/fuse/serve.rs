@@ -89,14 +89,17 @@ impl Session {
             Call::Write { offset, len } => self.write(answer, offset, len, payload),
             Call::Fsync if !self.touched.load(Ordering::Acquire) => answer.data(&[]),
             Call::Fsync => self.change(answer, Io::Flush),
-            Call::PunchHole { offset, len } => match self.clip(offset, len) {
-                Some(len) => self.change(answer, Io::Discard { offset, len, fua: false }),
-                None => answer.error(EINVAL),
-            },
-            Call::ZeroRange { offset, len } => match self.clip(offset, len) {
-                Some(len) => self.change(answer, Io::Zero { offset, len, fua: false }),
-                None => answer.error(EINVAL),
-            },
+            // A hole must read as zeroes: the loop driver punches one both to discard and to zero.
+            // If that is refused, a discard is dropped, and zeroes come as writes.
+            Call::PunchHole { .. } if !self.target.punches_holes() => {
+                answer.error(nix::libc::EOPNOTSUPP);
+            }
+            Call::PunchHole { offset, len } | Call::ZeroRange { offset, len } => {
+                match self.clip(offset, len) {
+                    Some(len) => self.change(answer, Io::Zero { offset, len, fua: false }),
+                    None => answer.error(EINVAL),
+                }
+            }
             Call::Lookup { found: true } => answer.data(&wire::entry_answer(size)),
             Call::Lookup { found: false } => answer.error(ENOENT),
             Call::GetAttr => answer.data(&wire::attr_answer(request.node, size)),

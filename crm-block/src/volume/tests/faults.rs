@@ -1,6 +1,7 @@
 //! Tests with disks that are replaced, damaged or hanging, on real files.
 
 use super::*;
+use std::fs::File;
 use std::os::unix::fs::FileExt;
 
 const SIZE: u64 = 64 << 20;
@@ -70,8 +71,8 @@ fn a_damaged_block_is_read_from_the_peer_and_written_back() {
 fn a_disk_that_does_not_answer_is_given_up_and_the_volume_can_be_stopped() {
     let dir = tempfile::tempdir().unwrap();
     let (a, b) = pair(dir.path());
-    let long_ago = Instant::now().checked_sub(HANGS + Duration::from_secs(1)).unwrap();
-    b.volume.flying().insert(0, long_ago);
+    let _request = b.volume.watch.begin(watch::Lane::Data);
+    (0..61).for_each(|_| b.volume.watch.tick());
     b.wait("the disk is given up", |s| s.disk == DiskState::Diskless);
     assert!(b.volume.status().problem.is_some_and(|why| why.ends_with(" failed")));
     a.wait_question();
@@ -107,7 +108,7 @@ fn a_new_volume_takes_no_disk_that_holds_something() {
     let places = Places::at(dir.path().join("data"), dir.path().join("run"));
     places.prepare().unwrap();
     let prepare = |spec: &VolumeSpec| {
-        crate::attach::prepare(&places, spec, &config(spec).unwrap()).map_err(|no| no.to_string())
+        crate::attach::prepare(&places, spec, false).map_err(|no| no.to_string())
     };
     // A swap area, and room for a label behind the volume.
     let disk = File::create(dir.path().join("alpha.img")).unwrap();
@@ -134,7 +135,7 @@ fn metadata_has_its_space_from_the_start() {
     let places = Places::at(dir.path().join("data"), dir.path().join("run"));
     places.prepare().unwrap();
     BackingDisk::create_missing(&dir.path().join("alpha.img"), SIZE).unwrap();
-    crate::attach::prepare(&places, spec, &config(spec).unwrap()).unwrap();
+    crate::attach::prepare(&places, spec, false).unwrap();
     for file in [places.meta("v"), places.sums("v")] {
         let there = fs::metadata(&file).unwrap();
         assert!(there.len() > 0 && there.blocks() * 512 >= there.len(), "{}", file.display());
@@ -146,14 +147,13 @@ fn zeroing_with_fua_ends_when_it_is_durable() {
     let dir = tempfile::tempdir().unwrap();
     let node = single(dir.path());
     let len = 1 << 20;
-    let requests = |io: Io| {
-        let before = node.volume.requests.load(Ordering::Relaxed);
+    let durable = |io: Io| {
         ok(&node.io(io));
-        node.volume.requests.load(Ordering::Relaxed) - before
+        !node.volume.data().unwrap().sums.cache().take_cold(&[].into()).flush
     };
-    assert_eq!(requests(Io::Zero { offset: 0, len, fua: false }), 1);
-    assert_eq!(requests(Io::Zero { offset: 0, len, fua: true }), 2, "and a flush");
-    assert_eq!(requests(Io::Discard { offset: 0, len, fua: true }), 2);
+    assert!(!durable(Io::Zero { offset: 0, len, fua: false }));
+    assert!(durable(Io::Zero { offset: 0, len, fua: true }));
+    assert!(durable(Io::Discard { offset: 0, len, fua: true }));
     node.volume.demote().unwrap();
     node.stop();
 }

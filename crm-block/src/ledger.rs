@@ -1,0 +1,229 @@
+//! Stores everything that describes the data of a replica, in the order that a crash needs: first
+//! the data is flushed, then come checksums and pins, and last the metadata that relies on them.
+
+use crate::area::{Definition, DiskArea};
+use crate::data::Data;
+use crate::disk::Progress;
+use crate::files;
+use crate::region::Region;
+use crate::sums::Shelf;
+use crm_replica::area::Area;
+use crm_replica::bitmap::PAGE;
+use crm_replica::checksums::Batch;
+use crm_replica::meta::{self, Layout, Piece};
+use std::collections::BTreeSet;
+use std::io;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// Number of pages that one round stores as hints.
+const HINTS: usize = 64;
+/// Changed pages of cold extents are stored when there are this many, or after [`ROUNDS`] rounds.
+/// A resync and a verification make them.
+const COLD: usize = 256;
+const ROUNDS: u32 = 5;
+
+/// Where the metadata is.
+#[derive(Debug)]
+pub(crate) enum Home {
+    /// In the file at this path.
+    Files(PathBuf),
+    Area(DiskArea),
+}
+
+/// The metadata of a volume that is up. One thread uses it.
+#[derive(Debug)]
+pub(crate) struct Ledger {
+    data: Arc<Data>,
+    home: Home,
+    meta: Region,
+    /// Extents in the stored activity log.
+    hot: BTreeSet<u32>,
+    /// The area to which the metadata is about to move. It gets all checksums too.
+    next: Option<DiskArea>,
+    /// Checksums were written since they were last made durable.
+    unsynced: bool,
+    /// Rounds for which changed pages of cold extents have waited.
+    waited: u32,
+}
+
+impl Ledger {
+    pub(crate) const fn new(data: Arc<Data>, home: Home, meta: Region, hot: BTreeSet<u32>) -> Self {
+        Self { data, home, meta, hot, next: None, unsynced: false, waited: 0 }
+    }
+
+    /// Returns the place of the area, if the metadata is in one.
+    pub(crate) const fn area(&self) -> Option<Area> {
+        match &self.home {
+            Home::Files(_) => None,
+            Home::Area(area) => Some(area.place()),
+        }
+    }
+
+    /// Writes metadata durably.
+    pub(crate) fn write(&mut self, pieces: &[Piece], progress: Progress<'_>) -> io::Result<()> {
+        self.prepare(pieces, progress)?;
+        self.meta.store(pieces, progress)
+    }
+
+    /// Replaces all metadata in one step: by a new file, or by the area of [`Self::begin_move`].
+    pub(crate) fn replace(
+        &mut self,
+        layout: Layout,
+        pieces: &[Piece],
+        progress: Progress<'_>,
+    ) -> io::Result<()> {
+        self.prepare(pieces, progress)?;
+        let Some(mut next) = self.next.take() else {
+            let Home::Files(path) = &self.home else {
+                return Err(io::Error::other("the metadata has no new area to move to"));
+            };
+            self.meta = files::replace_meta(path, layout, pieces)?;
+            return Ok(());
+        };
+        next.meta().store(pieces, progress)?;
+        next.take_over(self.area())?;
+        self.data.sums.set_shelf(next.shelf());
+        self.data.set_pins(None);
+        (self.meta, self.home) = (next.meta(), Home::Area(next));
+        Ok(())
+    }
+
+    /// Stores what the pieces rely on. A new activity log no longer names some extents, and a new
+    /// superblock may record how far a resync has come: both need the checksums of all extents
+    /// outside the log.
+    fn prepare(&mut self, pieces: &[Piece], progress: Progress<'_>) -> io::Result<()> {
+        let logged = pieces.iter().find_map(meta::logged);
+        let head = pieces.iter().any(meta::is_head);
+        if logged.is_none() && !head {
+            return Ok(());
+        }
+        if let Some(extents) = logged {
+            self.hot = extents.into_iter().collect();
+        }
+        let pins = self.data.pins().filter(|file| head && file.pins().choose());
+        // After a clean stop, all checksums count as certain.
+        let clean = pieces.iter().any(meta::is_clean_head);
+        self.settle(Settle { all: clean, flush: pins.is_some() }, progress)?;
+        if let Some(file) = pins {
+            file.pins().flushed();
+            file.store()?;
+        }
+        Ok(())
+    }
+
+    /// Makes the stored checksums of the cold extents certain and durable.
+    fn settle(&mut self, how: Settle, progress: Progress<'_>) -> io::Result<()> {
+        let none = BTreeSet::new();
+        let hot = if how.all { &none } else { &self.hot };
+        let mut batch = self.data.sums.cache().take_cold(hot);
+        if (batch.flush || how.flush) && !self.data.flush_for_metadata() {
+            let mut cache = self.data.sums.cache();
+            cache.flush_failed();
+            batch = cache.take_cold(hot);
+        }
+        self.waited = 0;
+        self.apply(&batch, progress)?;
+        self.sync_sums()
+    }
+
+    fn apply(&mut self, batch: &Batch, progress: Progress<'_>) -> io::Result<()> {
+        if !(batch.clear.is_empty() && batch.pages.is_empty()) {
+            self.unsynced = true;
+            let next = self.next.as_ref().map(DiskArea::shelf);
+            let shelf = self.data.sums.shelf();
+            shelf.as_deref().into_iter().chain(&next).try_for_each(|s| s.apply(batch, progress))?;
+        }
+        self.data.sums.cache().stored(batch);
+        Ok(())
+    }
+
+    fn sync_sums(&mut self) -> io::Result<()> {
+        if let Some(shelf) = self.data.sums.shelf().filter(|_| self.unsynced) {
+            shelf.region.sync()?;
+        }
+        self.unsynced = false;
+        Ok(())
+    }
+
+    /// Does a round of the work that nobody waits for.
+    pub(crate) fn round(&mut self, progress: Progress<'_>) -> io::Result<()> {
+        let mut cache = self.data.sums.cache();
+        self.data.sums.keep_budget(&mut cache);
+        let (hints, cold) = (cache.take_hints(&self.hot, HINTS), cache.cold_pages(&self.hot));
+        drop(cache);
+        self.apply(&hints, progress)?;
+        self.waited += u32::from(cold > 0);
+        if cold >= COLD || self.waited >= ROUNDS {
+            self.settle(Settle { all: false, flush: false }, progress)?;
+        }
+        match &mut self.home {
+            Home::Files(_) => self.sync_sums(),
+            // Hints in an area are as durable as the data, with its next flush.
+            Home::Area(area) => area.keep_pointer(),
+        }
+    }
+
+    /// Discards all checksums and pins, durably.
+    pub(crate) fn void(&mut self) -> io::Result<()> {
+        let batch = self.data.sums.cache().forget_all();
+        match (&mut self.home, self.data.sums.shelf().as_deref()) {
+            (Home::Area(area), _) => {
+                area.void_sums()?;
+                self.data.sums.set_shelf(area.shelf());
+            }
+            (Home::Files(_), Some(Shelf { region: Region::File(file), .. })) => {
+                files::void_sums(file)?;
+            }
+            (Home::Files(_), _) => {}
+        }
+        self.data.sums.cache().stored(&batch);
+        self.data.pins().map_or(Ok(()), |pins| pins.release(&(0..u64::MAX)))
+    }
+
+    /// Stores a changed definition in the label of the area.
+    pub(crate) fn describe(&mut self, definition: Definition) -> io::Result<()> {
+        match &mut self.home {
+            Home::Files(_) => Ok(()),
+            Home::Area(area) => area.describe(definition),
+        }
+    }
+
+    /// Begins a move to a new area. [`Self::copy_sums`] and then [`Self::replace`] complete it.
+    pub(crate) fn begin_move(&mut self, next: DiskArea) -> io::Result<()> {
+        if let Home::Area(area) = &mut self.home {
+            area.keep_pointer()?;
+        }
+        self.next = Some(next);
+        Ok(())
+    }
+
+    /// Copies the stored checksums of some extents to the new area.
+    pub(crate) fn copy_sums(&self, extents: Range<u32>, progress: Progress<'_>) -> io::Result<()> {
+        match (self.data.sums.shelf(), &self.next) {
+            (Some(old), Some(next)) => next.shelf().save(&old.load(extents)?, progress),
+            _ => Ok(()),
+        }
+    }
+
+    /// Gives up a move that has not been completed. Returns the area that is in use.
+    pub(crate) fn end_move(&mut self) -> Option<Area> {
+        self.next = None;
+        self.area()
+    }
+
+    /// Reads the first block of the metadata and writes it back, to see whether it works again.
+    pub(crate) fn try_out(&self) -> io::Result<()> {
+        self.meta.store(&[(0, self.meta.read(0, PAGE)?)], &|| {})
+    }
+}
+
+/// What [`Ledger::settle`] does besides its least.
+#[derive(Clone, Copy)]
+struct Settle {
+    /// Also the extents in the activity log.
+    all: bool,
+    /// Flushes the data even if no checksum needs it.
+    flush: bool,
+}

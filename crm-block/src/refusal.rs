@@ -1,0 +1,38 @@
+//! Why a request of the control socket was not carried out.
+
+use crm_proto::block::Reply;
+use std::{fmt, io};
+
+/// A refused request: a code and the reason, for the client.
+#[derive(Debug)]
+pub(crate) struct No {
+    pub(crate) code: &'static str,
+    pub(crate) why: String,
+}
+
+impl No {
+    pub(crate) fn new(code: &'static str, why: impl fmt::Display) -> Self {
+        Self { code, why: why.to_string() }
+    }
+}
+
+impl fmt::Display for No {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.why)
+    }
+}
+
+impl From<io::Error> for No {
+    fn from(error: io::Error) -> Self {
+        let full = error.kind() == io::ErrorKind::StorageFull;
+        Self::new(if full { "no-space" } else { "io" }, error)
+    }
+}
+
+/// Turns the outcome of a request into a reply.
+pub(crate) fn reply(outcome: Result<(), No>) -> Reply {
+    match outcome {
+        Ok(()) => Reply::Ok,
+        Err(No { code, why }) => Reply::Refused { code: code.to_owned(), why },
+    }
+}

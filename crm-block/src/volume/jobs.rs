@@ -1,0 +1,191 @@
+//! Requests to the data disk, as the disk threads carry them out.
+
+use super::pool::Length;
+use super::watch::Lane;
+use super::{Here, Volume};
+use crate::data::{Data, ReadError, Reader};
+use crate::disk::Progress;
+use crate::front::{Buffer, Completion};
+use crm_replica::bitmap::{BLOCK, index};
+use crm_replica::checksums::{Record, is_zero};
+use crm_replica::event::Read;
+use crm_replica::{Disk, Event};
+use std::io;
+use std::ops::Range;
+use std::sync::{Arc, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+/// Zeroing or discarding more bytes than this is a long job.
+const LONG: u64 = 1 << 20;
+/// Errors of a disk are logged only after this time without one.
+const QUIET: Duration = Duration::from_secs(60);
+
+/// A job for the disk threads. All but one are effects of the state machine.
+pub(super) enum Job {
+    Write { op: u64, offset: u64, data: Buffer },
+    Zero { op: u64, at: Range<u64> },
+    Discard { op: u64, at: Range<u64> },
+    Lose { op: u64, offset: u64 },
+    Certify { op: u64, offset: u64, sums: Vec<u32> },
+    Probe { op: u64, at: Range<u64> },
+    Read { op: u64, offset: u64, len: u64, by: Reader },
+    Sum { op: u64, at: Range<u64> },
+    Flush { token: u64 },
+    AppRead { offset: u64, len: u32, done: Completion },
+}
+
+/// The last error of the disk.
+#[derive(Debug, Default)]
+pub(super) struct Trouble {
+    when: Option<Instant>,
+    /// The last request that has failed.
+    at: Range<u64>,
+}
+
+impl Job {
+    /// Returns whether a thread with other duties may carry it out.
+    pub(super) const fn is_short(&self) -> bool {
+        matches!(self, Self::Write { .. } | Self::Read { .. })
+    }
+
+    const fn length(&self) -> Length {
+        match self {
+            Self::Zero { at, .. } | Self::Discard { at, .. } if at.end - at.start > LONG => {
+                Length::Long
+            }
+            _ => Length::Short,
+        }
+    }
+}
+
+impl Volume {
+    /// Hands a job to the disk threads.
+    pub(super) fn post(&self, job: Job) {
+        let length = job.length();
+        if self.pool.push(job, length) {
+            self.start_disk_thread();
+        }
+    }
+
+    pub(super) fn start_disk_thread(&self) {
+        let started = self.spawn("disk", |volume| {
+            crate::front::mark_io_thread();
+            volume.pool.work(|job| volume.perform(job));
+        });
+        if let Err(error) = started {
+            tracing::debug!(volume = self.name, %error, "cannot start another disk thread");
+            self.pool.not_started();
+        }
+    }
+
+    /// Carries out a job and reports its outcome.
+    pub(super) fn perform(&self, job: Job) {
+        let event = match job {
+            Job::Write { op, offset, data } => {
+                let at = offset..offset + crm_replica::bitmap::number(data.len());
+                self.change(op, "write", &at, |disk, _| disk.write(offset, &data))
+            }
+            Job::Zero { op, at } => {
+                self.change(op, "zeroing", &at, |disk, step| disk.zero(&at, step))
+            }
+            Job::Discard { op, at } => {
+                self.change(op, "discard", &at, |disk, step| disk.discard(&at, step))
+            }
+            Job::Lose { op, offset } => {
+                tracing::error!(volume = self.name, offset, "no replica can supply this block");
+                self.change(op, "write", &(offset..offset + BLOCK), |disk, _| disk.lose(offset))
+            }
+            Job::Certify { op, offset, sums } => {
+                let ok = self.watched(|disk, _| disk.certify(offset, &sums)).is_ok();
+                Event::DiskDone { op, ok }
+            }
+            Job::Probe { op, at } => {
+                Event::Probed { op, hole: self.watched(|disk, _| disk.hole(&at)).unwrap_or(0) }
+            }
+            Job::Read { op, offset, len, by } => {
+                let found = |buf: Buffer| if is_zero(&buf) { Read::Zero } else { Read::Data(buf) };
+                Event::ReadDone { op, data: self.read(offset, len, by).map(found).ok_or(()) }
+            }
+            Job::Sum { op, at } => {
+                let none =
+                    |_| vec![Record::Unknown.unreadable(); index((at.end - at.start) / BLOCK)];
+                let blocks = self.watched(|disk, _| disk.check(&at)).unwrap_or_else(none);
+                Event::Summed { op, blocks }
+            }
+            Job::Flush { token } => {
+                let flushed = self.watched(|disk, _| disk.flush()).flatten();
+                let ok = flushed.inspect_err(|error| self.failed("flush", None, error)).is_ok();
+                Event::Stored { token, ok }
+            }
+            Job::AppRead { offset, len, done } => {
+                return match self.read(offset, u64::from(len), Reader::Application) {
+                    Some(buf) => done(Ok(Some(buf))),
+                    None => self.ask_for(offset, len, done),
+                };
+            }
+        };
+        self.drive(self.lock(), Some(event), Here::Pool);
+    }
+
+    /// Uses the disk so that it is noticed if it hangs.
+    fn watched<T>(&self, work: impl FnOnce(&Data, Progress<'_>) -> T) -> io::Result<T> {
+        let (data, flight) = (self.data()?, self.watch.begin(Lane::Data));
+        let outcome = work(&data, &|| flight.progress());
+        flight.progress();
+        Ok(outcome)
+    }
+
+    fn change(
+        &self,
+        op: u64,
+        what: &str,
+        at: &Range<u64>,
+        work: impl FnOnce(&Data, Progress<'_>) -> io::Result<()>,
+    ) -> Event<Buffer> {
+        let changed = self.watched(work).flatten();
+        let ok = changed.inspect_err(|error| self.failed(what, Some(at.clone()), error)).is_ok();
+        Event::DiskDone { op, ok }
+    }
+
+    fn read(&self, offset: u64, len: u64, by: Reader) -> Option<Buffer> {
+        match self.watched(|disk, _| disk.read(offset, index(len), by)).ok()? {
+            Ok(buf) => return Some(Arc::new(buf)),
+            Err(ReadError::Disk(error)) => self.failed("read", Some(offset..offset + len), &error),
+            // Only a read that no write overlaps tells damage.
+            Err(error @ ReadError::Damaged(_)) if by != Reader::Application => {
+                self.failed("read", None, &io::Error::other(error));
+            }
+            Err(error) => tracing::debug!(volume = self.name, %error, "a read is in doubt"),
+        }
+        None
+    }
+
+    fn trouble(&self) -> MutexGuard<'_, Trouble> {
+        self.trouble.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn failed(&self, what: &str, at: Option<Range<u64>>, error: &io::Error) {
+        let mut trouble = self.trouble();
+        trouble.at = at.unwrap_or_else(|| trouble.at.clone());
+        let news = trouble.when.replace(Instant::now()).is_none_or(|last| last.elapsed() > QUIET);
+        drop(trouble);
+        if news {
+            tracing::error!(volume = self.name, %error, "{what} of the backing disk failed");
+        }
+    }
+
+    /// Returns whether this replica has given up its disk, and nothing keeps it from attaching
+    /// again.
+    pub(crate) fn may_return(&self) -> bool {
+        let core = self.lock();
+        let failed = core.engine.disk() == Disk::Diskless && !core.engine.is_primary();
+        failed && !core.stopped && self.watch.is_idle() && self.pool.is_idle()
+    }
+
+    /// Tests a disk that was given up, at the place of its last error, and the metadata.
+    pub(crate) fn try_out(&self) -> io::Result<()> {
+        let at = self.trouble().at.clone();
+        self.watched(|disk, _| disk.try_out(&at))??;
+        self.with_ledger(|ledger, _| ledger.try_out())
+    }
+}

@@ -1,0 +1,113 @@
+//! Changes of the definition while the volume is up, and the moves of the metadata that they need.
+
+use super::links::Link;
+use super::{Here, Volume, resync_limit};
+use crate::area::{DiskArea, place_to_move};
+use crate::refusal::No;
+use crate::sums::AT_ONCE;
+use crate::{attach, files, store};
+use crm_proto::block::{self as proto, VolumeSpec};
+use crm_replica::area::Area;
+use crm_replica::bitmap::index;
+use crm_replica::meta::Layout;
+use crm_replica::{Disk, Event, Shape, checksums};
+use std::fs::File;
+use std::io;
+use std::sync::{Arc, PoisonError};
+
+impl Volume {
+    /// Applies a new definition that changes nothing that is stored with the data.
+    pub(crate) fn set_spec(&self, spec: VolumeSpec) {
+        self.lock().engine.set_resync_limit(resync_limit(&spec));
+        *self.spec.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(spec);
+    }
+
+    /// Applies a changed definition. `renewed` is the mask of replicas that belong to other nodes
+    /// than before.
+    pub(crate) fn reshape(&self, spec: VolumeSpec, renewed: u8) -> Result<(), No> {
+        // A disk that has failed is prepared when it is attached again.
+        if self.lock().engine.disk() != Disk::Diskless {
+            self.make_room(&spec)?;
+        }
+        let area = self.lock().area;
+        self.apply(spec, renewed, area)?;
+        self.describe();
+        Ok(())
+    }
+
+    fn apply(&self, spec: VolumeSpec, renewed: u8, area: Option<Area>) -> io::Result<()> {
+        let shape = Shape {
+            size: spec.size_bytes,
+            replicas: u8::try_from(spec.replicas.len()).map_err(io::Error::other)?,
+            free: store::mask(&spec, |r| r.node.is_empty()),
+            renewed,
+            assume_clean: spec.assume_clean,
+            room: area.map(|area| area.room),
+        };
+        let mut core = self.lock();
+        core.engine.set_resync_limit(resync_limit(&spec));
+        core.links.resize_with(spec.replicas.len(), Link::default);
+        *self.spec.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(spec);
+        self.drive(core, Some(Event::Reshape(shape)), Here::Pool);
+        Ok(())
+    }
+
+    /// Prepares the disk and the metadata for a new definition, or says why they cannot hold it.
+    fn make_room(&self, spec: &VolumeSpec) -> Result<(), No> {
+        let (data, size, area) = (self.data()?, spec.size_bytes, self.lock().area);
+        if area.is_some_and(|area| size <= area.room) {
+            return Ok(());
+        }
+        let memory = self.places.memory(&self.name);
+        if area.is_some() {
+            return self.move_to(place_to_move(&data.disk, &memory, size, area)?);
+        }
+        let fits = attach::need_length(&data.disk, &memory, size);
+        fits.map_err(|no| No::new("io", format!("the disk here {no}")))?;
+        let old = self.spec();
+        if data.sums.shelf().is_some() {
+            files::open_sums(&self.places.sums(&self.name), size)?;
+        }
+        let layout = Layout::new(size, spec.replicas.len());
+        if layout != Layout::new(old.size_bytes, old.replicas.len()) {
+            let path = self.places.meta(&self.name);
+            store::need_space(&File::open(&path)?, layout.length()).map_err(files::named(&path))?;
+        }
+        let id = self.lock().engine.disk_id();
+        attach::relabel(&self.places, spec, &data.disk, id)
+    }
+
+    /// Moves the metadata from files to the end of the disk.
+    pub(crate) fn migrate(&self) -> Result<(), No> {
+        if self.lock().area.is_some() {
+            return Ok(());
+        }
+        let (data, size) = (self.data()?, self.spec().size_bytes);
+        self.move_to(place_to_move(&data.disk, &self.places.memory(&self.name), size, None)?)?;
+        crate::identity::Label::remove(&data.disk, size, &self.name)?;
+        (self.bus)(proto::Event::Changed(Box::new(self.status())));
+        Ok(())
+    }
+
+    /// Moves the metadata to a new area while the volume is in use. The size stays, so that nothing
+    /// is written over an old area before the new one has taken over.
+    fn move_to(&self, area: Area) -> Result<(), No> {
+        let (data, spec) = (self.data()?, self.spec());
+        let next = DiskArea::new(&data.disk, area, &spec)?;
+        let moved = self.wait_for_metadata().and_then(|()| {
+            self.with_ledger(|ledger, _| ledger.begin_move(next))?;
+            let extents = checksums::extents(spec.size_bytes);
+            for from in (0..extents).step_by(index(u64::from(AT_ONCE))) {
+                let some = from..extents.min(from + AT_ONCE);
+                self.with_ledger(|ledger, progress| ledger.copy_sums(some, progress))?;
+            }
+            self.apply(VolumeSpec::clone(&spec), 0, Some(area))
+        });
+        let ended = self.with_ledger(|ledger, _| Ok(ledger.end_move()));
+        if moved.and(ended)? != Some(area) {
+            return Err(No::new("io", "the disk failed while the metadata was being moved"));
+        }
+        tracing::info!(volume = self.name, at = area.room, "the metadata has moved");
+        Ok(attach::settle_in(&self.places, &spec, &data.disk, area.end)?)
+    }
+}
