@@ -228,6 +228,7 @@ fn a_purge_deletes_the_state_of_the_node_and_no_disk() {
         "block/r0.meta",
         "block/r0.disk",
         "block/r0.sums",
+        "block/r0.pins",
     ];
     let state = state.map(|name| format!("var/lib/crm/{name}"));
     let settings = ["etc/crm/node.yaml", "etc/crm/tls/ca.key"].map(str::to_owned);
