@@ -92,7 +92,12 @@ fn promote(play: &mut Play, node: &str, volume: &str) -> Result<String, String> 
 
 /// Removes a volume that is primary on a node, and waits until its disks are free.
 fn delete(play: &mut Play, node: &str, volume: &str) -> Result<(), String> {
-    play.tell(node, &format!("crm volume demote {volume} && crm volume delete {volume}"))?;
+    play.tell(node, &format!("crm volume demote {volume}"))?;
+    // The cluster refuses until it has heard of the demotion.
+    play.until(
+        node,
+        &format!("! crm volume list | grep -qw {volume} || crm volume delete {volume}"),
+    )?;
     let all = r#"echo '{"Status":{}}' | nc -U -N /run/crm/blockd.sock"#;
     let gone = format!(r#"{all} | grep -qv '"name":"{volume}"'"#);
     NODES.iter().try_for_each(|node| play.until(node, &gone))
@@ -323,20 +328,19 @@ fn outage(play: &mut Play, outage: &Outage<'_>) -> Result<(), String> {
     delete(play, "alpha", name)
 }
 
-/// Shows every block device to udev as at a boot. Returns the nodes with an active logical volume.
+/// Shows every block device to udev as at a boot. Returns the nodes that have activated the guest's
+/// logical volume, and deactivates it.
 fn activated(play: &mut Play) -> Result<Vec<&'static str>, String> {
     let said = play.everywhere(
         "rm -rf /run/lvm/*_online /run/lvm/pvs_lookup; udevadm trigger -c add -s block \
          && udevadm settle && while pgrep -x lvm >/dev/null; do sleep 0.2; done; dmsetup ls",
     )?;
     let active = NODES.into_iter().zip(said).filter(|(_, list)| list.contains("guest-root"));
-    Ok(active.map(|(node, _)| node).collect())
-}
-
-/// Fails if a node activates the guest's logical volume.
-fn hidden(play: &mut Play, when: &str) -> Result<(), String> {
-    let nodes = activated(play)?;
-    if nodes.is_empty() { Ok(()) } else { Err(format!("{when}: LVM is active on {nodes:?}")) }
+    let nodes: Vec<_> = active.map(|(node, _)| node).collect();
+    nodes
+        .iter()
+        .try_for_each(|node| play.tell(node, "dmsetup remove --retry guest-root").map(drop))?;
+    Ok(nodes)
 }
 
 /// Puts a guest's volume group on a device of alpha, without activating it.
@@ -353,32 +357,37 @@ fn lvm(play: &mut Play) -> Result<(), String> {
     if activated(play)? != ["alpha"] {
         return Err("udev does not even activate LVM on a plain disk".to_owned());
     }
-    play.tell("alpha", "vgchange -q -an guest && wipefs -aq /dev/vdb")?;
+    play.tell("alpha", "wipefs -aq /dev/vdb")?;
     // LVM refuses a group that it sees twice. So this volume is in a file, which it does not see.
     pair::create(play, "inner", "32M", "/root/inner.img")?;
     let device = promote(play, "alpha", "inner")?;
     guest(play, &device)?;
-    hidden(play, "on the ublk device")?;
+    let ublk = activated(play)?;
     play.tell("alpha", &format!("dd if={device} of=/tmp/guest bs=1M count=1 status=none"))?;
     play.tell("alpha", "crm volume demote inner")?;
     promote(play, "delta", "inner")?;
-    hidden(play, "on the NBD device")?;
+    let nbd = activated(play)?;
     delete(play, "delta", "inner")?;
 
     pair::create(play, "outer", "32M", "/dev/vdb")?;
     let device = promote(play, "alpha", "outer")?;
     play.tell("alpha", &format!("dd if=/tmp/guest of={device} bs=1M conv=fsync status=none"))?;
-    play.tell("alpha", "udevadm settle; crm volume demote outer")?;
+    let in_use = activated(play)?;
+    play.tell("alpha", "crm volume demote outer")?;
     // At a boot udev sees the disk before the daemons run, and knows nothing from before.
     play.everywhere(
         "kill $(pgrep -of '^crm daemon') $(pgrep -of '^crm blockd'); \
          while pgrep -f '^crm (daemon|blockd)' >/dev/null; do sleep 0.2; done; \
          rm -rf /run/crm /run/udev/data/b$(cat /sys/block/vdb/dev)",
     )?;
-    let at_boot = hidden(play, "on the backing disk");
+    let disk = [in_use, activated(play)?].concat();
     play.everywhere(pair::START)?;
     pair::online(play)?;
-    at_boot?;
+    if [&ublk, &nbd, &disk].iter().any(|nodes| !nodes.is_empty()) {
+        return Err(format!(
+            "activated from ublk on {ublk:?}, NBD on {nbd:?}, the disk on {disk:?}"
+        ));
+    }
     pair::in_sync(play, "outer")?;
     play.find("a guest's LVM", "not activated from ublk, from NBD or from the backing disk");
     Ok(())

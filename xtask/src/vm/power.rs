@@ -171,7 +171,8 @@ fn finish(play: &mut Play, volumes: &mut [Volume]) -> Result<(), String> {
     progress(play, volumes, 1)?;
     recovered(play, volumes)?;
     for Volume { name, metadata, flushed, .. } in volumes {
-        play.tell("alpha", &format!("crm volume verify {name} --wait"))?;
+        let primary = format!("test -e /dev/crm/by-name/{name}");
+        play.everywhere(&format!("! {primary} || crm volume verify {name} --wait"))?;
         let all = pair::status(play, name)?;
         let equal = r#""wrong_blocks":{},"lost_blocks":0,"problem":null"#;
         if !all.iter().any(|status| status.0.contains(equal)) {
