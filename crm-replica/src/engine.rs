@@ -1,16 +1,69 @@
-//! The state machine: its state, how it starts, and how it dispatches events.
+//! The state machine of one replica.
+//!
+//! # Why it is safe
+//!
+//! The promise: a replica that may become primary has every acknowledged write. Five rules keep it.
+//!
+//! 1. **One primary orders all writes.** It locks the range, sends the write to all connected
+//!    peers, and acknowledges it when all disks have it. Overlapping writes never run side by side,
+//!    so they land in the same order everywhere.
+//! 2. **Nobody is left behind in silence.** When a peer is lost, writes wait. They go on only when
+//!    the cluster log has taken that peer out of the in-sync record, and the others have stored a
+//!    new *generation*. The record keeps the peer from being promoted. The generation tells later
+//!    which side is newer, or that both went on (a split brain, which only a person resolves).
+//! 3. **Every difference is written down before it can arise.** The *activity log* names an extent
+//!    before data goes there. The *bitmap* for a peer is stored before that extent leaves the log.
+//!    So after any crash, log and bitmaps of the two sides together cover all differing blocks.
+//! 4. **A target is inconsistent first.** It stores that before it gets the first block of a resync,
+//!    and takes over the generation only when the last block is durable on both sides.
+//! 5. **Stored state does not go back unnoticed.** Rules 2 to 4 trust the metadata, and a restored
+//!    snapshot breaks that trust. *Checkpoints* restore it ([`crate::progress`]).
+//!
+//! Without rule 2, a primary that is cut off would acknowledge writes that its successor lacks.
+//! Without rule 3, a write that reached one disk before a power cut would leave two replicas that
+//! differ and both count as up to date. Without rule 4, a crash in a resync would leave a mix of old
+//! and new blocks that can be promoted.
+//!
+//! # An example
+//!
+//! Alpha is primary in generation G. Beta loses power during a write.
+//!
+//! | step | alpha | cluster log |
+//! |---|---|---|
+//! | 1 | marks the write and beta's unflushed blocks, holds the acknowledgement, asks | |
+//! | 2 | | records that only alpha is in sync |
+//! | 3 | stores generation H, and that its bitmap for beta counts from G; acknowledges | |
+//! | 4 | beta returns with G and a checkpoint that is high enough; alpha sends the marked blocks | |
+//! | 5 | beta stores H; alpha stores that beta may be named again, and reports it | |
+//! | 6 | | records both as in sync |
+//!
+//! If alpha dies at any step from 2 to 5, beta is not promoted. It may lack a write, and the record
+//! says so.
 
 mod checkpoint;
 mod compare;
+mod demotion;
+mod effects;
 mod failure;
 mod fill;
+mod flush;
+mod generation;
+mod handshake;
+mod invariants;
 mod io;
 mod link;
+mod locks;
 mod log;
 mod pace;
+mod peer;
+mod promotion;
 mod read;
 mod role;
 mod shape;
+mod start;
+mod state;
+mod status;
+mod storing;
 mod sweep;
 mod sync;
 
@@ -19,20 +72,18 @@ pub use shape::Shape;
 
 use crate::Config;
 use crate::activity::{ActivityLog, EXTENT_BLOCKS};
-use crate::bitmap::{BLOCK, Bitmap};
-use crate::blocks::BlockSet;
-use crate::event::{Effect, Event, Failure, Features, Link, PeerView, Refusal, Resume, View};
-use crate::lineage::{Disk, Hello, NEVER, Verdict, Why};
-use crate::meta::{self, Layout, MetaError, NOBODY, Piece, Source, Super};
-use crate::progress::Progress;
+use crate::event::{Effect, Event, Failure, Refusal};
+use crate::lineage::Disk;
+use crate::meta::{self, Layout, NOBODY, Super};
 use crate::wire::Msg;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use peer::{Peer, Stage, Sync};
+use state::{Backing, Quorum, Role};
+use std::collections::{BTreeMap, VecDeque};
 
 /// How long, in milliseconds, a primary may be without a majority before it fails its I/O.
 pub const QUORUM_FAIL_MS: u64 = 3000;
 
 /// One volume on one node.
-#[expect(clippy::struct_excessive_bools, reason = "independent facts, not states of one thing")]
 #[derive(Debug)]
 pub struct Engine<D> {
     /// The definition of the volume and the number of this replica.
@@ -43,25 +94,18 @@ pub struct Engine<D> {
     random: u64,
     /// The superblock as it is stored, or is about to be.
     head: Super,
-    /// Number of the last activity log written.
-    log_seq: u64,
     /// Extents that may differ between replicas after a crash.
     al: ActivityLog,
-    /// What the engine is doing with the activity log.
-    al_busy: log::Busy,
-    /// The activity log is full, and a write waits for room.
-    want_evict: bool,
-    /// The stored activity log has extents that are not hot any more.
-    log_stale: bool,
-    /// Extents that this secondary evicted from its log before the primary reported them as equal
-    /// on all replicas. Their blocks are marked in the bitmaps.
-    cooled: BTreeSet<u32>,
+    /// The work of storing that log.
+    logging: log::Logging,
     /// One entry for each replica number, also for this one.
     peers: Vec<Peer>,
     /// State of the disk here.
     disk: Disk,
-    /// This replica is primary: the application uses the volume on this node.
-    primary: bool,
+    /// Whether the disk here is in use.
+    backing: Backing,
+    role: Role,
+    quorum: Quorum,
     /// This replica was primary when its machine died.
     crashed: bool,
     /// The first metadata of this run is stored: requests and connections are accepted.
@@ -72,18 +116,10 @@ pub struct Engine<D> {
     queue: VecDeque<u64>,
     /// Something has changed that may let queued requests continue.
     pump: bool,
-    /// Requests that wait until the activity log is stored.
-    log_waiting: Vec<u64>,
-    /// Locked ranges: first block, then end and request id.
-    locks: BTreeMap<u64, (u64, u64)>,
-    /// Last id that was given to a request or token.
-    next: u64,
+    locks: locks::Locks,
     /// Flushes of the whole replica set.
-    flush: io::Flushes,
-    /// What to do when a flush or a write of metadata ends, by its token.
-    after: BTreeMap<u64, After>,
-    /// Effects for the caller, in order.
-    out: VecDeque<Effect<D>>,
+    flush: flush::Flushes,
+    out: effects::Effects<D>,
     /// Changes of role and generation in progress.
     change: role::Change,
     /// Peers about which [`Effect::MayIDrop`] has asked.
@@ -91,23 +127,7 @@ pub struct Engine<D> {
     /// Until this time, a restarted primary waits for its peers before it asks to leave them
     /// behind.
     grace_until: u64,
-    /// When the connection to the majority of replicas was lost.
-    quorum_lost: Option<u64>,
-    /// Requests fail because the majority was away for longer than [`QUORUM_FAIL_MS`].
-    quorum_failed: bool,
-    /// The state that was last sent to the peers.
-    told: Option<ReportedState>,
-    /// The state at the last [`Effect::Changed`].
-    seen: Vec<u64>,
-    /// The in-sync record names other replicas and not this one: all I/O fails until the volume is
-    /// demoted.
-    excluded: bool,
-    /// The disk of this primary failed, and it uses the disks of its peers.
-    remote: bool,
-    /// Why the disk here is not used any more.
-    failure: Option<Failure>,
-    /// Set while the failure of this primary's disk is not recorded everywhere yet.
-    leaving: Option<failure::Leaving>,
+    reported: status::Reported,
     /// Ranges that are being compared and repaired, by the id of their request.
     comparisons: BTreeMap<u64, compare::Comparison>,
     /// Blocks that no replica could supply.
@@ -120,93 +140,10 @@ pub struct Engine<D> {
     follow_until: Option<u64>,
     /// Where the parts of the stored metadata are.
     layout: Layout,
-    /// Writes of metadata that a primary without a disk has skipped. They end at once.
-    skipped: VecDeque<After>,
     /// Bitmap pages that were damaged when the volume was attached.
     damaged: usize,
     /// The speed limit of resyncs.
     pace: pace::Pace,
-}
-
-type ReportedState = (Disk, bool, Option<u8>, u64, u64);
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Stage {
-    Down,
-    Hello,
-    Bits,
-    Ready,
-    Established,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Sync {
-    None,
-    Starting,
-    Source { sweep: sweep::Sweep, wanted: Option<u64>, done: bool },
-    Target { done: bool },
-}
-
-#[expect(clippy::struct_excessive_bools, reason = "independent facts, not states of one thing")]
-#[derive(Debug)]
-struct Peer {
-    /// Counts the connections. Work that was started on an earlier one is ignored.
-    conn: u64,
-    /// Progress of the handshake.
-    stage: Stage,
-    /// It connected before this replica was attached.
-    waiting: bool,
-    /// The state that this replica sent in the handshake.
-    mine: Option<Hello>,
-    /// The state that the peer sent.
-    theirs: Option<Hello>,
-    /// Result of comparing the two.
-    verdict: Option<Verdict>,
-    /// This replica will be resynced from the peer.
-    target: bool,
-    /// Whether this side and the peer have stored what the handshake decided.
-    ready: (bool, bool),
-    /// The peer is primary.
-    primary: bool,
-    /// State of its disk, while it is connected.
-    disk: Option<Disk>,
-    /// The primary that it is connected to.
-    sees_primary: Option<u8>,
-    /// Blocks that it may lack.
-    bits: Bitmap,
-    /// Blocks that it has acknowledged but not flushed.
-    unflushed: BlockSet,
-    /// Number of writes in `unflushed`.
-    unflushed_writes: usize,
-    /// Blocks that it has acknowledged and is flushing now.
-    flushing: BlockSet,
-    /// Blocks that it got after its last confirmed checkpoint.
-    recent: checkpoint::Recent,
-    /// Id of the last round of a checkpoint that ended with it.
-    checkpointed: u64,
-    /// Size of the volume there in bytes, while it is connected.
-    size: u64,
-    /// This machine has been connected to it since it booted.
-    known: bool,
-    /// It had every acknowledged write when this replica crashed, and has missed none since.
-    current: bool,
-    /// Number of the last flush that it has acknowledged.
-    flushed: u64,
-    /// State of the resync with it.
-    sync: Sync,
-    /// The resync waits until the stored activity log says that this peer may differ after a crash.
-    untold: bool,
-    /// Its bits mark only unacknowledged writes that it may lack, because the process of this
-    /// primary died. They are sent again as ordinary writes, and the peer stays up to date.
-    resends: bool,
-    /// What it can do.
-    features: Features,
-    /// The bits that were exchanged cover all extents in which the two may differ.
-    compared: bool,
-    /// Blocks copied since the resync began.
-    resynced: u64,
-    /// Why it was refused.
-    why: Option<Why>,
 }
 
 /// What to do when a flush or a write of metadata is done.
@@ -238,174 +175,18 @@ enum After {
     Closed,
 }
 
+impl After {
+    /// Returns whether a primary has to take this step even if it goes on without its disk.
+    fn is_awaited(&self) -> bool {
+        matches!(self, Self::Rotated(_) | Self::Committed(_) | Self::Named(_))
+    }
+}
+
 fn bit(peer: u8) -> u32 {
     1 << peer
 }
 
 impl<D: Clone> Engine<D> {
-    /// Starts the engine from the stored metadata. `seed` starts the generator of
-    /// generation ids.
-    ///
-    /// # Errors
-    /// When the metadata is damaged or belongs to another definition.
-    pub fn attach(
-        config: Config,
-        source: &(impl Source + ?Sized),
-        resume: Option<Resume>,
-        seed: u64,
-        now: u64,
-    ) -> Result<Self, MetaError> {
-        let stored = meta::read(&config, source)?;
-        Ok(Self::start(config, stored, resume, seed, now))
-    }
-
-    /// Like [`Self::attach`], with metadata that was read for this `config`.
-    #[must_use]
-    pub fn start(
-        mut config: Config,
-        mut stored: meta::Stored,
-        resume: Option<Resume>,
-        seed: u64,
-        now: u64,
-    ) -> Self {
-        let completion = std::mem::take(&mut stored.completion);
-        let Config { size, replicas, free, renewed, assume_clean, room, .. } = config;
-        let shape = Shape { size, replicas, free, renewed, assume_clean, room };
-        (config.size, config.replicas) =
-            (stored.head.size, u8::try_from(stored.bitmaps.len()).unwrap_or(replicas));
-        let mut resume = resume.unwrap_or_default();
-        // A primary whose requests failed at the end, because it had no disk or was excluded, must
-        // not continue as if nothing had happened.
-        resume.primary &= resume.up_to_date;
-        let mut al = ActivityLog::new(config.hot);
-        al.load(&stored.hot, stored.doubt);
-        let peers = stored.bitmaps.into_iter().map(Peer::new).collect();
-        let mut engine = Self {
-            now,
-            random: seed,
-            log_seq: stored.log_seq,
-            al,
-            al_busy: log::Busy::Idle,
-            want_evict: false,
-            log_stale: false,
-            cooled: BTreeSet::new(),
-            peers,
-            disk: Disk::Diskless,
-            primary: resume.primary,
-            crashed: !stored.head.clean && stored.head.primary && !resume.primary,
-            attached: false,
-            ops: BTreeMap::new(),
-            queue: VecDeque::new(),
-            pump: false,
-            log_waiting: Vec::new(),
-            locks: BTreeMap::new(),
-            next: 1,
-            flush: io::Flushes::default(),
-            after: BTreeMap::new(),
-            out: VecDeque::new(),
-            change: role::Change::default(),
-            asked: 0,
-            grace_until: if resume.primary { now + config.grace_ms } else { 0 },
-            quorum_lost: None,
-            quorum_failed: false,
-            told: None,
-            seen: Vec::new(),
-            excluded: false,
-            remote: false,
-            failure: None,
-            leaving: None,
-            comparisons: BTreeMap::new(),
-            unreadable: compare::Unreadable::default(),
-            checkpoints: checkpoint::Checkpoints::default(),
-            fill: None,
-            follow_until: None,
-            layout: stored.layout,
-            skipped: VecDeque::new(),
-            damaged: stored.damaged,
-            pace: pace::Pace::default(),
-            head: stored.head,
-            config,
-        };
-        engine.disk = engine.first_disk_state(resume);
-        engine.store(completion, After::Nothing);
-        for (at, peer) in engine.peers.iter_mut().enumerate() {
-            peer.known = resume.up_to_date && !engine.head.behind(at);
-        }
-        if !engine.head.clean {
-            engine.recover(&stored.hot, stored.doubt);
-        }
-        engine.begin(shape);
-        engine
-    }
-
-    fn first_disk_state(&self, resume: Resume) -> Disk {
-        if !self.head.consistent {
-            Disk::Inconsistent
-        } else if !self.head.up_to_date {
-            Disk::Outdated
-        } else if resume.up_to_date || self.is_only_copy() {
-            Disk::UpToDate
-        } else {
-            Disk::Consistent
-        }
-    }
-
-    /// Returns whether all other replicas are known to lack something. So none of them can have
-    /// gone on without this one.
-    fn is_only_copy(&self) -> bool {
-        let at = |p: u8| usize::from(p);
-        self.others().all(|p| self.head.behind(at(p)) || self.config.renewed >> p & 1 == 1)
-    }
-
-    /// Marks what a crash may have left different: the `hot` extents, for the replicas in `doubt`.
-    fn recover(&mut self, hot: &[u32], doubt: u32) {
-        for p in self.others() {
-            let at = usize::from(p);
-            for first in hot.iter().map(|extent| u64::from(*extent) * EXTENT_BLOCKS) {
-                let end = meta::blocks(self.head.size).min(first + EXTENT_BLOCKS);
-                if doubt & bit(p) != 0 {
-                    self.mark(p, first, end);
-                } else {
-                    // It was the primary and has marks of its own, unless it is restored.
-                    self.peers[at].recent.add(first, end);
-                }
-            }
-            self.peers[at].current = !self.head.behind(at);
-            self.peers[at].resends = self.primary && !self.head.behind(at);
-        }
-        // The extents stay hot, because their last writes may still be in the cache of the disk.
-        self.al.noted();
-    }
-
-    fn begin(&mut self, shape: Shape) {
-        self.head.summed = true;
-        self.fit(shape);
-        if self.disk == Disk::Inconsistent && self.head.current != NEVER {
-            // Only the source of an interrupted resync knows which blocks were copied.
-            for p in self
-                .others()
-                .filter(|p| *p != self.head.sync_from && self.others().count() > 1)
-                .collect::<Vec<_>>()
-            {
-                self.mark(p, 0, u64::MAX);
-            }
-        }
-        self.store_changed_bits();
-        self.head.clean = false;
-        self.head.checkpoints = true;
-        if self.head.disk == 0 {
-            self.head.disk = self.fresh_generation();
-        }
-        self.store_head(After::Attached);
-        // A peer that the in-sync record does not name may be consistent in this generation. Then a
-        // new one is needed.
-        let unsettled = self.head.base != 0 || self.others().any(|p| self.is_left(p));
-        if self.primary && unsettled {
-            self.want_rotation();
-        }
-        self.settle();
-    }
-
     /// Processes an event.
     pub fn handle(&mut self, now: u64, event: Event<D>) {
         self.now = now;
@@ -445,22 +226,25 @@ impl<D: Clone> Engine<D> {
             Event::Tick => {}
         }
         self.settle();
-        while let Some(after) = self.skipped.pop_front() {
+        while let Some(after) = self.out.next_skipped() {
             self.continue_after(after);
             self.settle();
+        }
+        if cfg!(debug_assertions) {
+            self.check_invariants();
         }
     }
 
     /// Returns the next effect.
     pub fn poll(&mut self) -> Option<Effect<D>> {
-        self.out.pop_front()
+        self.out.pop()
     }
 
     /// Returns when to send [`Event::Tick`].
     #[must_use]
     pub fn deadline(&self) -> Option<u64> {
-        let quorum = self.quorum_lost.filter(|_| !self.quorum_failed).map(|at| at + QUORUM_FAIL_MS);
-        let grace = (self.primary && self.grace_until > self.now).then_some(self.grace_until);
+        let quorum = self.quorum.deadline();
+        let grace = (self.is_primary() && self.grace_until > self.now).then_some(self.grace_until);
         let (retry, checkpoint) = (self.unreadable.retry_at(), self.checkpoints.deadline(self.now));
         let all = [quorum, grace, retry, checkpoint, self.follow_until, self.pace.resume_at];
         all.into_iter().flatten().min()
@@ -481,13 +265,13 @@ impl<D: Clone> Engine<D> {
     /// # Errors
     /// Returns the reason if it may not.
     pub fn readable(&self) -> Result<(), Failure> {
-        if !self.primary || self.change.is_demoting() {
+        if !self.is_primary() || self.change.is_demoting() {
             Err(Failure::NotPrimary)
-        } else if self.excluded {
+        } else if self.role == Role::Excluded {
             Err(Failure::Excluded)
-        } else if self.disk == Disk::Diskless && !self.remote {
+        } else if self.disk == Disk::Diskless && !self.backing.is_remote() {
             Err(Failure::Disk)
-        } else if self.quorum_failed {
+        } else if self.quorum == Quorum::Failed {
             Err(Failure::NoQuorum)
         } else {
             Ok(())
@@ -502,7 +286,7 @@ impl<D: Clone> Engine<D> {
     }
 
     fn stored(&mut self, token: u64, ok: bool) {
-        let Some(after) = self.after.remove(&token) else { return };
+        let Some(after) = self.out.ended(token) else { return };
         if !ok {
             match after {
                 After::Group if self.is_last_copy() => self.group_failed(),
@@ -522,10 +306,10 @@ impl<D: Clone> Engine<D> {
                     self.reply(id, Err(Refusal::Disk));
                 }
                 _ => {
-                    // A primary that goes on without its disk still has to take this step.
-                    self.after.insert(token, after);
                     self.metadata_failed();
-                    self.after.remove(&token);
+                    if self.backing.is_remote() && after.is_awaited() {
+                        self.out.skip(after);
+                    }
                 }
             }
             return;
@@ -568,22 +352,6 @@ impl<D: Clone> Engine<D> {
         }
     }
 
-    fn attached_now(&mut self) {
-        self.attached = true;
-        self.pump = true;
-        for p in self.others().collect::<Vec<_>>() {
-            if std::mem::take(&mut self.peers[usize::from(p)].waiting) {
-                self.peer_up(p);
-            }
-        }
-        for id in std::mem::take(&mut self.change.begins) {
-            self.begin_data(id);
-        }
-        if let Some((id, lost)) = self.change.early.take() {
-            self.promote(id, lost);
-        }
-    }
-
     // ---- helpers
 
     fn others(&self) -> impl Iterator<Item = u8> + use<D> {
@@ -593,8 +361,7 @@ impl<D: Clone> Engine<D> {
     }
 
     fn id(&mut self) -> u64 {
-        self.next += 1;
-        self.next
+        self.out.next_id()
     }
 
     fn fresh_generation(&mut self) -> u64 {
@@ -611,7 +378,7 @@ impl<D: Clone> Engine<D> {
     }
 
     fn send(&mut self, peer: u8, msg: Msg<D>) {
-        self.out.push_back(Effect::Send { peer, msg });
+        self.out.push(Effect::Send { peer, msg });
     }
 
     fn send_if(&mut self, peer: u8, conn: u64, msg: Msg<D>) {
@@ -655,63 +422,6 @@ impl<D: Clone> Engine<D> {
         self.mark(peer, first, first + EXTENT_BLOCKS);
     }
 
-    /// Writes metadata. After a failure of the disk nothing is stored any more, so that the stored
-    /// state is that of a crash at this moment.
-    fn store(&mut self, pieces: Vec<Piece>, after: After) {
-        if self.disk == Disk::Diskless {
-            self.skipped.extend(self.remote.then_some(after));
-        } else if !pieces.is_empty() || !matches!(after, After::Nothing) {
-            let token = self.id();
-            self.after.insert(token, after);
-            self.out.push_back(Effect::MetaWrite { token, pieces });
-        }
-    }
-
-    fn store_head(&mut self, after: After) {
-        let pieces = self.head.next_write(self.layout);
-        self.store(pieces, after);
-    }
-
-    fn log_pieces(&mut self) -> Vec<Piece> {
-        self.log_seq += 1;
-        let doubt = self.al.doubt();
-        meta::encode_log(self.layout, self.log_seq, &self.al.extents(), doubt)
-    }
-
-    fn disk_flush(&mut self, after: After) {
-        let token = self.id();
-        self.after.insert(token, after);
-        self.out.push_back(Effect::DiskFlush { token });
-    }
-
-    /// Returns the pieces that store some pages of the bitmap for a peer. What the peer could lose
-    /// in a crash or a restore counts as marked.
-    fn pages(&mut self, peer: usize, pages: impl IntoIterator<Item = u64>) -> Vec<Piece> {
-        let Peer { bits, unflushed, flushing, recent, .. } = &mut self.peers[peer];
-        let extra = [&*unflushed, &*flushing, recent.parts()[0], recent.parts()[1]];
-        self.layout.bits(peer, pages.into_iter().map(|page| (page, bits.take_page(page, &extra))))
-    }
-
-    /// Stores the bitmap pages that have changed.
-    fn store_changed_bits(&mut self) {
-        let mut pieces = Vec::new();
-        for peer in 0..self.peers.len() {
-            pieces.extend(self.pages(peer, self.peers[peer].bits.dirty_pages().clone()));
-        }
-        self.store(pieces, After::Nothing);
-    }
-
-    /// Stores the bitmaps so that they are complete without the activity log.
-    fn store_all_bits(&mut self) {
-        let mut pieces = Vec::new();
-        for peer in 0..self.peers.len() {
-            let mut pages = self.peers[peer].bits.dirty_pages().clone();
-            pages.extend(self.peers[peer].unsafe_blocks().into_iter().flat_map(BlockSet::pages));
-            pieces.extend(self.pages(peer, pages));
-        }
-        self.store(pieces, After::Nothing);
-    }
-
     /// Returns whether a connected peer has every acknowledged write.
     fn has_spare(&self) -> bool {
         self.others().any(|p| self.in_sync(p))
@@ -720,12 +430,12 @@ impl<D: Clone> Engine<D> {
     /// Returns whether the application uses the only good copy. Disk errors are then passed on to
     /// it, as with any disk.
     fn is_last_copy(&self) -> bool {
-        self.primary && !self.has_spare()
+        self.is_primary() && !self.has_spare()
     }
 
     /// Returns whether this replica is primary and can use its own disk or those of its peers.
     fn serves(&self) -> bool {
-        self.primary && (self.disk != Disk::Diskless || self.remote)
+        self.is_primary() && (self.disk != Disk::Diskless || self.backing.is_remote())
     }
 
     /// Returns the replicas that the in-sync record names, or may name, but that are not connected.
@@ -746,11 +456,11 @@ impl<D: Clone> Engine<D> {
     }
 
     fn suspended(&self) -> Option<&'static str> {
-        if !self.primary {
+        if !self.is_primary() {
             None
         } else if !self.attached {
             Some("attaching")
-        } else if self.leaving.is_some() {
+        } else if self.backing.is_leaving() {
             Some("the disk failed, and the cluster has not recorded it yet")
         } else if self.change.rotation.is_some() || (self.rotation_due() && self.lost() == 0) {
             Some("a new generation is being stored")
@@ -760,6 +470,17 @@ impl<D: Clone> Engine<D> {
             Some("the majority of replicas is not connected")
         } else {
             None
+        }
+    }
+
+    fn watch_quorum(&mut self) {
+        let before = self.quorum;
+        self.quorum = before.next(!self.is_primary() || self.majority(), self.now);
+        match self.quorum {
+            _ if self.quorum == before => {}
+            Quorum::Held => self.pump = true,
+            Quorum::Failed => self.fail_app(Failure::NoQuorum),
+            Quorum::LostAt(_) => {}
         }
     }
 
@@ -782,281 +503,14 @@ impl<D: Clone> Engine<D> {
         let lost = self.lost();
         if lost == 0 {
             self.asked = 0;
-        } else if lost != self.asked && self.now >= self.grace_until && !self.excluded {
+        } else if lost != self.asked && self.now >= self.grace_until && self.role != Role::Excluded
+        {
             // Ask also when there are fewer than before, because the control plane answers for all
             // of them or none.
             self.asked = lost;
-            self.out.push_back(Effect::MayIDrop { peers: lost });
+            self.out.push(Effect::MayIDrop { peers: lost });
         }
         self.tell();
-    }
-
-    fn watch_quorum(&mut self) {
-        if !self.primary || self.majority() {
-            if self.quorum_lost.take().is_some() {
-                self.pump = true;
-            }
-            self.quorum_failed = false;
-            return;
-        }
-        let since = *self.quorum_lost.get_or_insert(self.now);
-        if !self.quorum_failed && self.now >= since + QUORUM_FAIL_MS {
-            self.quorum_failed = true;
-            self.fail_app(Failure::NoQuorum);
-        }
-    }
-
-    /// Sends the changed state to the peers, and reports [`Effect::Changed`].
-    fn tell(&mut self) {
-        let told =
-            (self.disk, self.primary, self.sees_primary(), self.head.current, self.head.epoch);
-        if self.told != Some(told) {
-            self.told = Some(told);
-            for p in self.others().filter(|p| self.established(*p)).collect::<Vec<_>>() {
-                self.send_state(p);
-            }
-        }
-        let mut seen =
-            vec![told.3, told.4, u64::from(told.1), u64::from(self.suspended().is_some())];
-        let progress = &self.head.progress;
-        seen.extend([self.disk as u64, progress.checkpoint, progress.confirmed, self.unreadable()]);
-        for p in &self.peers {
-            seen.extend([
-                p.stage as u64,
-                p.disk.map_or(9, |d| d as u64),
-                u64::from(p.primary),
-                u64::from(p.why.is_some()),
-            ]);
-            seen.push(match p.sync {
-                Sync::None => 0,
-                Sync::Starting => 1,
-                Sync::Source { .. } => 2,
-                Sync::Target { .. } => 3,
-            });
-        }
-        if self.seen != seen {
-            self.seen = seen;
-            self.out.push_back(Effect::Changed);
-        }
-    }
-
-    fn send_state(&mut self, peer: u8) {
-        let msg = Msg::State {
-            disk: self.disk,
-            primary: self.primary,
-            sees_primary: self.sees_primary(),
-            current: self.head.current,
-        };
-        self.send(peer, msg);
-    }
-
-    // ---- queries
-
-    /// Returns the peers that writes wait for, and the peers that are in sync. A controller that
-    /// has just started needs both. Zero when not primary.
-    #[must_use]
-    pub fn questions(&self) -> (u32, u32) {
-        let said = |p: u8| self.in_sync(p) && !self.head.left(usize::from(p));
-        let in_sync = if self.primary { self.mask_of(said) } else { 0 };
-        (self.asked & self.lost(), in_sync)
-    }
-
-    /// Returns the epoch of the newest in-sync record under which this replica continued without
-    /// others. Only the control plane of this node sets it, because a permission for a peer says
-    /// nothing about this replica.
-    #[must_use]
-    pub fn epoch(&self) -> u64 {
-        self.head.epoch
-    }
-
-    /// Returns the state of the disk here.
-    #[must_use]
-    pub fn disk(&self) -> Disk {
-        self.disk
-    }
-
-    /// Returns why the disk here is not used any more: it failed, or the metadata cannot be stored.
-    #[must_use]
-    pub fn failure(&self) -> Option<Failure> {
-        self.failure
-    }
-
-    /// Returns whether a difference between the disk here and that of a peer would be found in this
-    /// block: the peer may lack something there, or the extent is hot.
-    #[must_use]
-    pub fn doubts(&self, peer: u8, block: u64) -> bool {
-        let Some(p) = self.peers.get(usize::from(peer)) else { return true };
-        p.bits.get(block)
-            || self.head.full[usize::from(peer)]
-            || self.al.is_hot(block / EXTENT_BLOCKS)
-            || block >= self.head.progress.filled / BLOCK
-            || p.unsafe_blocks().iter().any(|blocks| blocks.contains(block))
-    }
-
-    /// Returns the identity of the data disk. Each disk that this replica starts on gets a new one.
-    #[must_use]
-    pub fn disk_id(&self) -> u64 {
-        self.leaving.map_or(self.head.disk, |leaving| leaving.disk)
-    }
-
-    /// Returns whether the replica has never held data, or lost it with its disk or its metadata.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.head.current == NEVER || self.head.lost || self.leaving.is_some()
-    }
-
-    /// Returns the number of blocks that the disk here cannot read and no peer could supply.
-    #[must_use]
-    pub fn unreadable(&self) -> u64 {
-        self.unreadable.count()
-    }
-
-    /// Returns the numbers of these blocks, ascending.
-    pub fn lost_blocks(&self) -> impl Iterator<Item = u64> {
-        self.unreadable.blocks()
-    }
-
-    /// Returns what this replica knows about checkpoints.
-    #[must_use]
-    pub fn progress(&self) -> &Progress {
-        &self.head.progress
-    }
-
-    /// Returns the last checkpoint that this replica has stored.
-    #[must_use]
-    pub fn checkpoint(&self) -> u64 {
-        self.head.progress.checkpoint
-    }
-
-    /// Returns the last checkpoint that all replicas in sync are known to have stored.
-    #[must_use]
-    pub fn confirmed_checkpoint(&self) -> u64 {
-        self.head.progress.confirmed
-    }
-
-    /// Returns how many bytes that a resize has added are not equal on all replicas yet.
-    #[must_use]
-    pub fn unfilled(&self) -> u64 {
-        self.config.size - self.head.progress.filled
-    }
-
-    /// Returns whether the disk of a connected peer gains something from a discard.
-    #[must_use]
-    pub fn peer_discards(&self) -> bool {
-        self.others().any(|p| self.established(p) && self.peers[usize::from(p)].features.discards)
-    }
-
-    /// Returns the number of bitmap pages that were missing or damaged when the volume was
-    /// attached. They count as full.
-    #[must_use]
-    pub fn damaged_pages(&self) -> usize {
-        self.damaged
-    }
-
-    /// Returns whether a resync with the peer is in progress.
-    #[must_use]
-    pub fn syncs(&self, peer: u8) -> bool {
-        self.peers.get(usize::from(peer)).is_some_and(|p| p.sync != Sync::None)
-    }
-
-    /// Returns whether this replica is primary.
-    #[must_use]
-    pub fn is_primary(&self) -> bool {
-        self.primary
-    }
-
-    /// Returns the state that the next process needs if it starts in the same boot of the machine.
-    #[must_use]
-    pub fn resume(&self) -> Resume {
-        Resume { primary: self.primary, up_to_date: self.disk == Disk::UpToDate }
-    }
-
-    /// Returns the state to show to people and programs.
-    #[must_use]
-    pub fn view(&self) -> View {
-        let all_known = self.others().all(|p| self.established(p));
-        let score = match (self.primary, self.disk) {
-            // The service runs better on a node that has the data.
-            (true, Disk::Diskless) => Some(5),
-            (true, _) => Some(10_000),
-            (false, Disk::UpToDate) => Some(if all_known { 10_000 } else { 1000 }),
-            (false, Disk::Diskless | Disk::Inconsistent | Disk::Outdated | Disk::Consistent) => {
-                None
-            }
-        };
-        View {
-            primary: self.primary,
-            disk: self.disk,
-            suspended: self.suspended().map(str::to_owned),
-            current: self.head.current,
-            epoch: self.head.epoch,
-            score,
-            peers: self.others().map(|p| self.peer_view(p)).collect(),
-        }
-    }
-
-    fn peer_view(&self, peer: u8) -> PeerView {
-        let p = &self.peers[usize::from(peer)];
-        let link = match (p.stage, p.sync) {
-            (Stage::Established, Sync::None) => Link::Connected,
-            (Stage::Established, Sync::Starting | Sync::Source { .. }) => Link::SyncSource,
-            (Stage::Established, Sync::Target { .. }) => Link::SyncTarget,
-            (Stage::Down | Stage::Hello | Stage::Bits | Stage::Ready, _)
-                if p.why.is_some_and(|why| !why.passes()) =>
-            {
-                Link::StandAlone
-            }
-            (Stage::Down | Stage::Hello | Stage::Bits | Stage::Ready, _) => Link::Connecting,
-        };
-        PeerView {
-            index: peer,
-            link,
-            primary: p.primary && p.stage == Stage::Established,
-            disk: p.disk.filter(|_| p.stage == Stage::Established),
-            out_of_sync: p.bits.count(),
-            resynced: p.resynced,
-            why: p.why.map(|w| w.to_string()),
-        }
-    }
-}
-
-impl Peer {
-    /// Returns the blocks that it has, but could lose in a crash or a restore.
-    fn unsafe_blocks(&self) -> [&BlockSet; 4] {
-        [&self.unflushed, &self.flushing, self.recent.parts()[0], self.recent.parts()[1]]
-    }
-
-    fn new(bits: Bitmap) -> Self {
-        Self {
-            conn: 0,
-            stage: Stage::Down,
-            waiting: false,
-            mine: None,
-            theirs: None,
-            verdict: None,
-            target: false,
-            ready: (false, false),
-            primary: false,
-            disk: None,
-            sees_primary: None,
-            bits,
-            unflushed: BlockSet::default(),
-            unflushed_writes: 0,
-            flushing: BlockSet::default(),
-            recent: checkpoint::Recent::default(),
-            checkpointed: 0,
-            size: 0,
-            known: false,
-            current: false,
-            flushed: 0,
-            sync: Sync::None,
-            untold: false,
-            resends: false,
-            features: Features::default(),
-            compared: false,
-            resynced: 0,
-            why: None,
-        }
     }
 }
 

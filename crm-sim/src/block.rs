@@ -168,8 +168,8 @@ pub struct World {
     log: State,
     /// The last confirmed checkpoint that the log has recorded.
     checkpoint: u64,
-    /// A machine was restored to a snapshot that is newer than that checkpoint.
-    unrevealed: bool,
+    /// Number of restored snapshots that were as new as that checkpoint.
+    unrevealed: u32,
     primary: Option<usize>,
     asked: Option<control::Promotion>,
     /// Number of times in a row that the operator has found no replica that can serve.
@@ -227,7 +227,7 @@ impl World {
             last: BTreeMap::new(),
             log: State::default(),
             checkpoint: 0,
-            unrevealed: false,
+            unrevealed: 0,
             primary: None,
             asked: None,
             patience: 0,
@@ -487,7 +487,7 @@ impl World {
                 self.disk_write(node, op, offset, vec![0; index(len / BLOCK)]);
             }
             Effect::DiskLose { op, offset } => {
-                self.disk_write(node, op, offset, vec![medium::LOST])
+                self.disk_write(node, op, offset, vec![medium::LOST]);
             }
             Effect::DiskCertify { op, .. } => self.disk_write(node, op, 0, Vec::new()),
             Effect::DiskProbe { op, offset, len } => {

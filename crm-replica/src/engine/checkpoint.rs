@@ -15,7 +15,9 @@
 //! number for that.
 
 use super::io::Kind;
-use super::{After, Engine, Stage, Sync, bit};
+use super::peer::{Stage, Sync};
+use super::state::Role;
+use super::{After, Engine, bit};
 use crate::blocks::BlockSet;
 use crate::lineage::{Disk, Hello, Verdict};
 use crate::progress::Progress;
@@ -199,7 +201,7 @@ impl<D: Clone> Engine<D> {
     }
 
     fn drives_checkpoints(&self) -> bool {
-        self.primary || self.peers.iter().any(|p| matches!(p.sync, Sync::Source { .. }))
+        self.is_primary() || self.peers.iter().any(|p| matches!(p.sync, Sync::Source { .. }))
     }
 
     /// Returns the mask of the peers that take part in a round: those that follow this primary, and
@@ -208,7 +210,7 @@ impl<D: Clone> Engine<D> {
         self.mask_of(|p| {
             let peer = &self.peers[usize::from(p)];
             let target = matches!(peer.sync, Sync::Starting | Sync::Source { .. });
-            let follows = target || (self.primary && self.in_lineage(p));
+            let follows = target || (self.is_primary() && self.in_lineage(p));
             peer.stage == Stage::Established && peer.features.checkpoints && follows
         })
     }
@@ -218,8 +220,10 @@ impl<D: Clone> Engine<D> {
         if !self.drives_checkpoints() {
             self.checkpoints.due = None;
         }
-        let may = self.suspended().is_none() && !self.excluded && !self.change.is_stepping_down();
-        let usable = self.disk != Disk::Diskless || self.remote;
+        let may = self.suspended().is_none()
+            && self.role != Role::Excluded
+            && !self.change.is_stepping_down();
+        let usable = self.disk != Disk::Diskless || self.backing.is_remote();
         if may && usable && !self.checkpoints.is_running() && self.checkpoints.is_busy(self.now) {
             self.begin_round();
         }
@@ -231,8 +235,8 @@ impl<D: Clone> Engine<D> {
             });
             if writing {
                 self.checkpoints.waiting.push(job);
-            } else if self.remote {
-                self.skipped.push_back(After::CheckpointFlushed(job));
+            } else if self.backing.is_remote() {
+                self.out.skip(After::CheckpointFlushed(job));
             } else if usable && !self.closing() {
                 self.disk_flush(After::CheckpointFlushed(job));
             }
@@ -245,7 +249,7 @@ impl<D: Clone> Engine<D> {
         let state = &mut self.checkpoints;
         (state.due, state.rounds) = (None, state.rounds + 1);
         let mut number = 0;
-        if self.primary {
+        if self.role != Role::Secondary {
             state.highest = state.highest.max(before) + 1;
             number = state.highest;
         }
@@ -255,7 +259,7 @@ impl<D: Clone> Engine<D> {
             round: id,
             number,
             driver: None,
-            after_op: self.next + 1,
+            after_op: self.out.next_id(),
             before,
         });
         for p in self.others().filter(|p| peers & bit(*p) != 0) {
@@ -268,7 +272,7 @@ impl<D: Clone> Engine<D> {
     pub(super) fn checkpoint_asked(&mut self, peer: u8, round: u64, number: u64, filled: u64) {
         let p = &self.peers[usize::from(peer)];
         let driver = Some((peer, p.conn));
-        if self.primary || (number != 0 && !p.primary) {
+        if self.is_primary() || (number != 0 && !p.primary) {
             return self.hang_up(peer);
         }
         self.peers.iter_mut().for_each(|p| p.recent.seal());
@@ -277,7 +281,7 @@ impl<D: Clone> Engine<D> {
             // The primary fills from there on, so what is behind it changes again.
             progress.filled = progress.filled.min(filled.max(crate::bitmap::BLOCK));
         }
-        let (after_op, before) = (self.next + 1, progress.checkpoint);
+        let (after_op, before) = (self.out.next_id(), progress.checkpoint);
         self.checkpoints.waiting.push(Job { round, number, driver, after_op, before });
     }
 
@@ -327,7 +331,7 @@ impl<D: Clone> Engine<D> {
             self.peers[usize::from(p)].checkpointed = id;
             self.send(p, Msg::Confirmed { number, confirmed, filled, mask });
         }
-        if self.primary {
+        if self.is_primary() {
             self.begin_fill();
         }
     }

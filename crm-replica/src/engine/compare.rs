@@ -123,14 +123,14 @@ impl<D: Clone> Engine<D> {
     }
 
     fn may_drive(&self) -> bool {
-        (self.primary || self.sees_primary().is_none()) && !self.closing()
+        (self.is_primary() || self.sees_primary().is_none()) && !self.closing()
     }
 
     /// Starts to compare a range with all peers that can take part. Reports `found: None` if this
     /// replica cannot drive it now.
     pub(super) fn verify(&mut self, id: u64, (offset, len): (u64, u64)) {
         if self.disk != Disk::UpToDate || !self.may_drive() || !self.in_range(offset, len) {
-            self.out.push_back(Effect::Verified { id, found: None });
+            self.out.push(Effect::Verified { id, found: None });
             return;
         }
         self.add(Op::new(Kind::Verify { id: Some(id) }, (offset, len), Body::Read));
@@ -172,12 +172,13 @@ impl<D: Clone> Engine<D> {
         let answers = |p: u8| self.established(p) && self.peers[usize::from(p)].features.supplies;
         let peers = if self.closing() { 0 } else { self.mask_of(answers) };
         let pending = peers | bit(self.config.index);
-        let comparison = Comparison { as_primary: self.primary, pending, ..Comparison::default() };
+        let comparison =
+            Comparison { as_primary: self.is_primary(), pending, ..Comparison::default() };
         self.comparisons.insert(id, comparison);
         for p in self.others().filter(|p| peers & bit(*p) != 0) {
             self.send(p, Msg::SumAsk { id, offset, len });
         }
-        self.out.push_back(Effect::DiskSum { op: id, offset, len });
+        self.out.push(Effect::DiskSum { op: id, offset, len });
     }
 
     /// Returns whether the peer refuses the requests of a comparison here while it compares the same
@@ -250,7 +251,8 @@ impl<D: Clone> Engine<D> {
     /// and where the last primary left writes that only the next one will make equal.
     fn is_unsettled(&self, block: u64) -> bool {
         let doubted = |p: u8| self.in_sync(p) && self.doubts(p, block);
-        block >= self.head.progress.filled / BLOCK || (!self.primary && self.others().any(doubted))
+        block >= self.head.progress.filled / BLOCK
+            || (!self.is_primary() && self.others().any(doubted))
     }
 
     /// Decides what has to be done about each block.
@@ -309,7 +311,7 @@ impl<D: Clone> Engine<D> {
             self.send(from, Msg::ReadAsk { id, offset: block * BLOCK, len: BLOCK });
         } else if !c.certify.is_empty() {
             let sums = std::mem::take(&mut c.certify);
-            self.out.push_back(Effect::DiskCertify { op: id, offset: first * BLOCK, sums });
+            self.out.push(Effect::DiskCertify { op: id, offset: first * BLOCK, sums });
         } else {
             self.end_comparison(id);
         }
@@ -322,8 +324,8 @@ impl<D: Clone> Engine<D> {
         c.writing = true;
         let (op, offset) = (id, block * BLOCK);
         match data {
-            Some(Read::Data(data)) => self.out.push_back(Effect::DiskWrite { op, offset, data }),
-            Some(Read::Zero) => self.out.push_back(Effect::DiskZero { op, offset, len: BLOCK }),
+            Some(Read::Data(data)) => self.out.push(Effect::DiskWrite { op, offset, data }),
+            Some(Read::Zero) => self.out.push(Effect::DiskZero { op, offset, len: BLOCK }),
             None => {
                 (c.writing, c.incomplete) = (false, true);
                 c.fetch.pop_front();
@@ -356,7 +358,7 @@ impl<D: Clone> Engine<D> {
             let certifies = self.peers[usize::from(peer)].features.checkpoints;
             match order {
                 Order::Repair(block) => {
-                    self.send(peer, Msg::Repair { offset: block * BLOCK, len: BLOCK })
+                    self.send(peer, Msg::Repair { offset: block * BLOCK, len: BLOCK });
                 }
                 Order::Certify(sums) if certifies => {
                     self.send(peer, Msg::Certify { offset: first * BLOCK, sums });
@@ -369,10 +371,10 @@ impl<D: Clone> Engine<D> {
                 self.finish(id);
                 // A peer that did not answer may have the blocks.
                 let found = Found { lost: if incomplete { 0 } else { found.lost }, ..found };
-                self.out.push_back(Effect::Verified { id: request, found: Some(found) });
+                self.out.push(Effect::Verified { id: request, found: Some(found) });
             }
             Kind::Verify { id: None } | Kind::Repair { .. } => self.finish(id),
-            _ => self.out.push_back(Effect::DiskRead { op: id, offset, len, strict: false }),
+            _ => self.out.push(Effect::DiskRead { op: id, offset, len, strict: false }),
         }
     }
 
@@ -389,7 +391,7 @@ impl<D: Clone> Engine<D> {
         let Some((first, end)) = self.ops.get(&id).map(Op::blocks) else { return };
         let leads = self.peers[usize::from(from)].primary;
         let settled = || self.may_drive() && !(first..end).any(|block| self.is_unsettled(block));
-        if !self.can_supply(from) || self.closing() || self.primary || !(leads || settled()) {
+        if !self.can_supply(from) || self.closing() || self.is_primary() || !(leads || settled()) {
             return self.finish(id);
         }
         let fetch = (first..end).map(|block| (block, from)).collect();

@@ -10,17 +10,11 @@
 //! another replica, the disk may hold the only valid data.
 
 use super::io::{Body, Kind, Op};
-use super::{After, Engine, Sync};
+use super::peer::Sync;
+use super::state::Backing;
+use super::{After, Engine};
 use crate::event::{Effect, Failure};
 use crate::lineage::Disk;
-
-/// The disk of a primary failed, and this is not recorded everywhere yet.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Leaving {
-    /// Identity of the empty replica that is reported to the log.
-    pub(super) disk: u64,
-    recorded: bool,
-}
 
 impl<D: Clone> Engine<D> {
     /// Handles a failure of the data disk that cannot be passed on to the application.
@@ -47,13 +41,13 @@ impl<D: Clone> Engine<D> {
             return;
         }
         self.disk = Disk::Diskless;
-        self.failure = Some(failure);
+        self.backing = Backing::Failed(failure);
         let supplied = self.others().any(|p| self.can_supply(p));
         // A service must not start on a node that could not even store its promotion.
         let unstored = failure == Failure::Metadata && self.change.is_promoting();
         let changing = self.change.is_demoting() || unstored;
-        if self.primary && supplied && !changing {
-            self.go_on_remotely();
+        if self.is_primary() && supplied && !changing {
+            self.go_on_remotely(failure);
         } else {
             self.give_up(failure);
         }
@@ -87,7 +81,7 @@ impl<D: Clone> Engine<D> {
                 Kind::App { .. } | Kind::Read { .. } => {}
                 Kind::Verify { id: Some(request) } => {
                     self.finish(id);
-                    self.out.push_back(Effect::Verified { id: request, found: None });
+                    self.out.push(Effect::Verified { id: request, found: None });
                 }
                 Kind::Serve { peer, conn, wid } => {
                     self.finish(id);
@@ -99,15 +93,12 @@ impl<D: Clone> Engine<D> {
         }
     }
 
-    fn go_on_remotely(&mut self) {
+    fn go_on_remotely(&mut self, failure: Failure) {
         let disk = self.fresh_generation();
-        (self.remote, self.leaving) = (true, Some(Leaving { disk, recorded: false }));
+        self.backing = Backing::Unrecorded { failure, disk };
         // Writes of metadata that are under way may never end. Those that others wait for count as
         // done.
-        let awaited = |after: &After| {
-            matches!(after, After::Rotated(_) | After::Committed(_) | After::Named(_))
-        };
-        self.skipped.extend(std::mem::take(&mut self.after).into_values().filter(awaited));
+        self.out.skip_pending(After::is_awaited);
         self.drop_disk_work();
         for p in self.others() {
             let source =
@@ -126,27 +117,26 @@ impl<D: Clone> Engine<D> {
     /// this primary any more. What was acknowledged and not flushed may be lost with the peer, so
     /// requests fail even after a peer is back.
     pub(super) fn last_supplier_lost(&mut self) {
-        (self.remote, self.leaving) = (false, None);
-        self.skipped.clear();
+        self.backing.give_up();
+        self.out.forget_skipped();
         self.give_up(Failure::Disk);
     }
 
     /// Has the peers leave the disk here behind, after the cluster log has recorded its failure.
     pub(super) fn recorded(&mut self) {
-        if let Some(leaving) = self.leaving.as_mut().filter(|l| !l.recorded) {
-            leaving.recorded = true;
-            (self.head.disk, self.head.lost) = (leaving.disk, true);
+        if let Backing::Unrecorded { failure, disk } = self.backing {
+            self.backing = Backing::Recorded(failure);
+            (self.head.disk, self.head.lost) = (disk, true);
             self.want_rotation();
         }
     }
 
     /// Continues the requests that waited until the log and the peers had recorded the failure.
     pub(super) fn own_disk_left_behind(&mut self) {
-        if self.leaving.take_if(|leaving| leaving.recorded).is_none() {
-            return;
-        }
+        let Backing::Recorded(failure) = self.backing else { return };
+        self.backing = Backing::Remote(failure);
         // Requests that waited for the activity log do not need it any more.
-        for id in std::mem::take(&mut self.log_waiting) {
+        for id in self.logging.take_waiting() {
             self.issue(id);
         }
         self.pump = true;

@@ -7,6 +7,7 @@
 //! another primary, the pass starts there again.
 
 use super::io::{Body, Kind, Op};
+use super::state::Role;
 use super::sweep::Sweep;
 use super::{Engine, bit};
 use crate::bitmap::BLOCK;
@@ -48,7 +49,9 @@ impl<D: Clone> Engine<D> {
     pub(super) fn fill_step(&mut self) {
         let end = self.config.size / BLOCK;
         while let Some(Fill { pass, mut sweep }) = self.fill {
-            let stopped = self.suspended().is_some() || self.change.is_demoting() || self.excluded;
+            let stopped = self.suspended().is_some()
+                || self.change.is_demoting()
+                || self.role == Role::Excluded;
             if stopped || sweep.cursor >= end || !sweep.has_room(self.pace.window(self.now)) {
                 return;
             }
@@ -72,14 +75,14 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Sends what the pass has read.
-    pub(super) fn fill_read(&mut self, id: u64, data: Result<Read<D>, ()>) {
+    pub(super) fn fill_read(&mut self, id: u64, data: &Result<Read<D>, ()>) {
         let members = if data.is_ok() { self.checkpoint_members() } else { 0 };
         let Some(op) = self.ops.get_mut(&id) else { return };
         (op.local, op.pending) = (true, members);
         let (offset, len, (first, end)) = (op.offset, op.len, op.blocks());
         let mask = members | self.own_bit();
         for p in self.others() {
-            match &data {
+            match data {
                 Ok(read) if members & bit(p) != 0 => {
                     let data = if let Read::Data(data) = read { Some(data.clone()) } else { None };
                     self.send(p, Msg::Fill { id, offset, len, mask, data });
@@ -126,7 +129,7 @@ impl<D: Clone> Engine<D> {
         data: Body<D>,
     ) {
         let p = &self.peers[usize::from(peer)];
-        if !p.primary || self.primary || !self.in_range(range.0, range.1) {
+        if !p.primary || self.is_primary() || !self.in_range(range.0, range.1) {
             return self.hang_up(peer);
         }
         self.add(Op::new(Kind::FillIn { peer, conn: p.conn, wid, mask }, range, data));
@@ -142,7 +145,7 @@ impl<D: Clone> Engine<D> {
         self.store_changed_bits();
         self.abort_checkpoint();
         (self.head.progress.filled, self.fill) = (self.config.size, None);
-        if self.primary {
+        if self.is_primary() {
             self.others().for_each(|p| self.sync_again(p));
         }
     }

@@ -1,16 +1,12 @@
-//! Requests: locks on ranges, the path of a write, and flushes.
+//! Requests: their queue, and the path of a write.
 
-use super::{After, Engine, bit};
+use super::{Engine, bit};
 use crate::activity::{Acquired, Doubt, EXTENT};
 use crate::bitmap::BLOCK;
 use crate::blocks::BlockSet;
 use crate::event::{Effect, Failure};
 use crate::lineage::Disk;
 use crate::wire::Msg;
-
-/// The engine starts a flush when a peer has acknowledged more ranges than this without flushing
-/// them.
-const MOST_UNFLUSHED: usize = 2048;
 
 /// The origin of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -94,25 +90,6 @@ pub(super) struct Op<D> {
     sent: u32,
 }
 
-/// One flush of the whole replica set.
-#[derive(Debug)]
-struct Group {
-    number: u64,
-    local: bool,
-    pending: u32,
-    waiters: Vec<u64>,
-}
-
-/// The flush in progress, and the requests that wait for the next one.
-#[derive(Debug, Default)]
-pub(super) struct Flushes {
-    now: Option<Group>,
-    next: Vec<u64>,
-    force: bool,
-    /// Number of the last group that was started.
-    pub(super) number: u64,
-}
-
 impl<D> Op<D> {
     pub(super) fn new(kind: Kind, (offset, len): (u64, u64), body: Body<D>) -> Self {
         Self {
@@ -152,13 +129,6 @@ impl<D> Op<D> {
     }
 }
 
-impl Flushes {
-    /// Returns whether this group is durable here and on every peer that it waited for.
-    pub(super) fn ended(&self, number: u64) -> bool {
-        self.now.as_ref().is_none_or(|group| group.number > number)
-    }
-}
-
 impl<D: Clone> Engine<D> {
     pub(super) fn write(&mut self, id: u64, (offset, len): (u64, u64), data: Body<D>, fua: bool) {
         let failure = self
@@ -166,7 +136,7 @@ impl<D: Clone> Engine<D> {
             .err()
             .or_else(|| (!self.in_range(offset, len)).then_some(Failure::Range));
         if let Some(failure) = failure {
-            self.out.push_back(Effect::Complete { id, result: Err(failure) });
+            self.out.push(Effect::Complete { id, result: Err(failure) });
             return;
         }
         self.pace.app_works(self.now);
@@ -179,7 +149,7 @@ impl<D: Clone> Engine<D> {
         if self.old_builds() == 0 {
             return self.write(id, range, Body::Trim, fua);
         }
-        self.out.push_back(Effect::Complete { id, result: self.readable() });
+        self.out.push(Effect::Complete { id, result: self.readable() });
     }
 
     /// Returns the mask of this replica, or 0 if its disk has failed and so gets no writes.
@@ -207,25 +177,12 @@ impl<D: Clone> Engine<D> {
         id
     }
 
-    /// Returns the end of the blocks in `first..end` that are not locked. If `first` is locked,
-    /// returns the end of its lock as the error.
-    pub(super) fn unlocked_until(&self, first: u64, end: u64) -> Result<u64, u64> {
-        match self.locks.range(..=first).next_back() {
-            Some((_, (stop, _))) if *stop > first => Err(*stop),
-            _ => Ok(self.locks.range(first..end).next().map_or(end, |(start, _)| *start)),
-        }
-    }
-
     /// Shortens a request that holds its lock to this many blocks.
     pub(super) fn shorten(&mut self, id: u64, blocks: u64) {
         let Some(op) = self.ops.get_mut(&id) else { return };
         op.len = op.len.min(blocks * BLOCK);
-        self.locks.insert(op.blocks().0, (op.blocks().1, id));
+        self.locks.lock(op.blocks());
         self.pump = true;
-    }
-
-    fn locked(&self, first: u64, end: u64) -> bool {
-        self.locks.range(..end).next_back().is_some_and(|(_, (stop, _))| *stop > first)
     }
 
     fn admit(&mut self, id: u64) -> bool {
@@ -236,7 +193,10 @@ impl<D: Clone> Engine<D> {
         let app = matches!(op.kind, Kind::App { .. } | Kind::Read { .. });
         let sends =
             matches!(op.kind, Kind::App { .. } | Kind::SyncOut { .. } | Kind::FillOut { .. });
-        if (app && gate_closed) || (sends && !self.peers_have(end)) || self.locked(first, end) {
+        if (app && gate_closed)
+            || (sends && !self.peers_have(end))
+            || self.locks.overlap(first, end)
+        {
             return false;
         }
         let acquired = match op.kind {
@@ -257,10 +217,10 @@ impl<D: Clone> Engine<D> {
             | Kind::Sum { .. } => Acquired::Durable,
         };
         if acquired == Acquired::Full {
-            self.want_evict = true;
+            self.logging.make_room();
             return false;
         }
-        self.locks.insert(first, (end, id));
+        self.locks.lock((first, end));
         if let Some(op) = self.ops.get_mut(&id) {
             op.logged = match op.kind {
                 Kind::App { .. } => self.disk != Disk::Diskless,
@@ -272,7 +232,7 @@ impl<D: Clone> Engine<D> {
         if acquired == Acquired::WriteFirst {
             let extents = u32::try_from(self.config.size.div_ceil(EXTENT)).unwrap_or(u32::MAX);
             self.al.read_ahead(high, extents);
-            self.log_waiting.push(id);
+            self.logging.wait(id);
         } else {
             self.issue(id);
         }
@@ -321,7 +281,7 @@ impl<D: Clone> Engine<D> {
             Kind::Read { .. } if self.disk == Disk::Diskless => return self.read_remotely(id),
             Kind::Verify { .. } => return self.begin_comparison(id),
             Kind::Repair { from } => return self.begin_repair(id, from),
-            Kind::Sum { .. } => return self.out.push_back(Effect::DiskSum { op: id, offset, len }),
+            Kind::Sum { .. } => return self.out.push(Effect::DiskSum { op: id, offset, len }),
             Kind::SyncOut { .. }
             | Kind::FillOut { .. }
             | Kind::Serve { .. }
@@ -343,7 +303,7 @@ impl<D: Clone> Engine<D> {
         if matches!(body, Body::Data(_) | Body::Zero | Body::Trim) {
             self.unreadable.forget(first, end);
         }
-        self.out.push_back(match body {
+        self.out.push(match body {
             Body::Read => Effect::DiskRead { op: id, offset, len, strict },
             Body::Probe => Effect::DiskProbe { op: id, offset, len },
             Body::Data(data) => Effect::DiskWrite { op: id, offset, data },
@@ -444,14 +404,6 @@ impl<D: Clone> Engine<D> {
         }
     }
 
-    /// Records blocks that are in the cache of a peer's disk.
-    pub(super) fn note_unflushed(&mut self, peer: u8, (first, end): (u64, u64)) {
-        let p = &mut self.peers[usize::from(peer)];
-        p.unflushed.insert(first, end);
-        p.unflushed_writes += 1;
-        self.flush.force |= p.unflushed_writes > MOST_UNFLUSHED;
-    }
-
     /// Reports a failed write on the only up-to-date disk to the application. The peers that got
     /// the write may differ from this disk now.
     fn write_failed(&mut self, id: u64) {
@@ -463,18 +415,9 @@ impl<D: Clone> Engine<D> {
             return;
         };
         if let Some(id) = app.take() {
-            self.out.push_back(Effect::Complete { id, result: Err(Failure::Disk) });
+            self.out.push(Effect::Complete { id, result: Err(Failure::Disk) });
         }
         self.try_finish(id);
-    }
-
-    /// Reports a failed flush of the only up-to-date disk to the application.
-    pub(super) fn group_failed(&mut self) {
-        let waiters = self.flush.now.as_mut().map(|g| std::mem::take(&mut g.waiters));
-        for id in waiters.unwrap_or_default() {
-            self.out.push_back(Effect::Complete { id, result: Err(Failure::Disk) });
-        }
-        self.group_local_done();
     }
 
     /// Completes the requests that could not be answered while the failure of the disk was not
@@ -488,14 +431,14 @@ impl<D: Clone> Engine<D> {
 
     fn try_finish(&mut self, id: u64) {
         let Some(op) = self.ops.get(&id) else { return };
-        if op.step != Step::Begun || !op.local || op.pending != 0 || self.leaving.is_some() {
+        if op.step != Step::Begun || !op.local || op.pending != 0 || self.backing.is_leaving() {
             return;
         }
         let Kind::App { id: app, fua } = op.kind else { return };
         self.finish(id);
         match app {
-            Some(app) if fua => self.flush.next.push(app),
-            Some(app) => self.out.push_back(Effect::Complete { id: app, result: Ok(()) }),
+            Some(app) if fua => self.flush.join(app),
+            Some(app) => self.out.push(Effect::Complete { id: app, result: Ok(()) }),
             None => {}
         }
     }
@@ -504,7 +447,7 @@ impl<D: Clone> Engine<D> {
     pub(super) fn finish(&mut self, id: u64) {
         let Some(op) = self.ops.remove(&id) else { return };
         if op.step != Step::Queued {
-            self.locks.remove(&op.blocks().0);
+            self.locks.unlock(op.blocks().0);
         }
         if op.logged {
             let (low, high) = op.extents();
@@ -588,9 +531,7 @@ impl<D: Clone> Engine<D> {
             }
             self.try_finish(id);
         }
-        if let Some(group) = &mut self.flush.now {
-            group.pending &= !peers;
-        }
+        self.flush.forgive(peers);
         self.pump = true;
         self.group_check();
     }
@@ -610,27 +551,20 @@ impl<D: Clone> Engine<D> {
         for id in gone {
             self.ops.remove(&id);
         }
-        failed.append(&mut self.flush.next);
-        if let Some(group) = &mut self.flush.now {
-            failed.append(&mut group.waiters);
-        }
+        failed.extend(self.flush.take_waiters());
         for id in failed {
-            self.out.push_back(Effect::Complete { id, result: Err(failure) });
+            self.out.push(Effect::Complete { id, result: Err(failure) });
         }
     }
 
     /// Returns whether requests of the application are in progress. Those that were answered with a
     /// failure and wait only for lost peers do not count, because their blocks are marked.
     pub(super) fn app_busy(&self) -> bool {
-        let flushing = self
-            .flush
-            .now
-            .as_ref()
-            .is_some_and(|g| !g.local || !g.waiters.is_empty() || self.any_there(g.pending));
+        let connected = self.mask_of(|p| self.established(p));
         let working = |op: &Op<D>| match op.kind {
             Kind::App { id: Some(_), .. } => true,
             Kind::App { id: None, .. } => {
-                (!op.local && self.disk != Disk::Diskless) || self.any_there(op.pending)
+                (!op.local && self.disk != Disk::Diskless) || op.pending & connected != 0
             }
             Kind::Read { id, .. } => id.is_some(),
             Kind::FillOut { .. } => op.begun(),
@@ -644,11 +578,7 @@ impl<D: Clone> Engine<D> {
             | Kind::Verify { .. }
             | Kind::Sum { .. } => false,
         };
-        flushing || !self.flush.next.is_empty() || self.ops.values().any(working)
-    }
-
-    fn any_there(&self, peers: u32) -> bool {
-        self.others().any(|p| peers & bit(p) != 0 && self.established(p))
+        self.flush.is_busy(connected) || self.ops.values().any(working)
     }
 
     /// Drops what [`Self::app_busy`] does not count. It has been answered, and the bitmaps mark
@@ -663,7 +593,7 @@ impl<D: Clone> Engine<D> {
         for id in over {
             self.finish(id);
         }
-        self.flush.now = None;
+        self.flush.abandon();
     }
 
     /// Drops the queued requests, and returns whether the local disk is still in use.
@@ -672,86 +602,5 @@ impl<D: Clone> Engine<D> {
             self.ops.remove(&id);
         }
         !self.ops.is_empty()
-    }
-
-    // ---- flushes
-
-    pub(super) fn app_flush(&mut self, id: u64) {
-        if let Err(failure) = self.readable() {
-            self.out.push_back(Effect::Complete { id, result: Err(failure) });
-            return;
-        }
-        self.flush.next.push(id);
-    }
-
-    /// Requests a flush that starts later than now, and returns its number.
-    pub(super) fn want_flush(&mut self) -> u64 {
-        self.flush.force = true;
-        self.flush.number + 1
-    }
-
-    /// Starts the next group if one is wanted and none is in progress.
-    pub(super) fn flush_step(&mut self) {
-        let wanted = self.flush.force || !self.flush.next.is_empty();
-        if !wanted || self.flush.now.is_some() || self.suspended().is_some() || !self.attached {
-            return;
-        }
-        self.flush.force = false;
-        self.flush.number += 1;
-        let number = self.flush.number;
-        let pending = self.mask_of(|p| self.established(p));
-        for p in self.others().filter(|p| pending & bit(*p) != 0) {
-            let peer = &mut self.peers[usize::from(p)];
-            peer.flushing = std::mem::take(&mut peer.unflushed);
-            peer.unflushed_writes = 0;
-            self.send(p, Msg::Flush { id: number });
-        }
-        let waiters = std::mem::take(&mut self.flush.next);
-        let local = self.disk == Disk::Diskless;
-        self.flush.now = Some(Group { number, local, pending, waiters });
-        if local {
-            self.group_check();
-        } else {
-            self.disk_flush(After::Group);
-        }
-    }
-
-    /// Answers the flush of a peer, after the disk here is flushed.
-    pub(super) fn flushed_for(&mut self, peer: u8, conn: u64, id: u64) {
-        if self.disk == Disk::Inconsistent && self.old_builds() & bit(peer) != 0 {
-            // Such a source never sends these blocks again, so their checksums must be stored too.
-            // That happens with each superblock.
-            self.store_head(After::PeerFlushStored { peer, conn, id });
-        } else {
-            self.send_if(peer, conn, Msg::FlushAck { id });
-        }
-    }
-
-    pub(super) fn group_local_done(&mut self) {
-        if let Some(group) = &mut self.flush.now {
-            group.local = true;
-        }
-        self.group_check();
-    }
-
-    pub(super) fn flush_acked(&mut self, peer: u8, number: u64) {
-        if let Some(group) =
-            self.flush.now.as_mut().filter(|g| g.number == number && g.pending & bit(peer) != 0)
-        {
-            group.pending &= !bit(peer);
-            let p = &mut self.peers[usize::from(peer)];
-            p.flushing = BlockSet::default();
-            p.flushed = number;
-            self.group_check();
-        }
-    }
-
-    fn group_check(&mut self) {
-        let recorded = self.leaving.is_none();
-        if let Some(group) = self.flush.now.take_if(|g| recorded && g.local && g.pending == 0) {
-            for id in group.waiters {
-                self.out.push_back(Effect::Complete { id, result: Ok(()) });
-            }
-        }
     }
 }

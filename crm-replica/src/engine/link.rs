@@ -1,58 +1,20 @@
-//! Connections: the handshake, its result, and the dispatch of messages.
+//! Connections: their start and their end, and the dispatch of messages.
 
-use super::{After, Engine, Peer, Stage, Sync, bit};
+use super::peer::{Peer, Stage, Sync};
+use super::state::Role;
+use super::{After, Engine, bit};
 use crate::bitmap::BLOCK;
 use crate::blocks::BlockSet;
 use crate::event::{Effect, Read};
-use crate::lineage::{Direction, Disk, Extent, Hello, NEVER, Trail, Verdict, Why, compare};
+use crate::lineage::{Disk, Why};
 use crate::meta::NOBODY;
-use crate::wire::{MOST_RUNS, Msg};
+use crate::wire::Msg;
 
 use super::checkpoint::Confirmation;
+use super::handshake::run_lists;
 use super::io::{Body, Kind, Op};
 
-/// Returns blocks as the lists of `(first, length)` that messages carry.
-pub(super) fn run_lists(blocks: &BlockSet) -> Vec<Vec<(u64, u64)>> {
-    let runs: Vec<(u64, u64)> = blocks.runs().map(|(first, end)| (first, end - first)).collect();
-    runs.chunks(MOST_RUNS).map(<[_]>::to_vec).collect()
-}
-
 impl<D: Clone> Engine<D> {
-    /// Returns the state to send to a peer.
-    pub(super) fn hello_for(&mut self, peer: u8) -> Hello {
-        let at = usize::from(peer);
-        let trail = Trail {
-            progress: self.head.progress.clone(),
-            copy: self.head.copies[at],
-            offer: self.fresh_generation(),
-            unbroken: self.peers[at].known,
-        };
-        Hello { trail: self.peers[at].features.checkpoints.then_some(trail), ..self.hello() }
-    }
-
-    /// Returns the state that must not change during a handshake.
-    fn hello(&self) -> Hello {
-        let target_of =
-            self.others().find(|p| matches!(self.peers[usize::from(*p)].sync, Sync::Target { .. }));
-        Hello {
-            index: self.config.index,
-            size: self.config.size,
-            day0: self.config.day0,
-            current: self.head.current,
-            bitmap: self.head.bitmap.clone(),
-            history: self.head.history.clone(),
-            disk: self.disk,
-            primary: self.primary,
-            crashed: self.crashed,
-            discard: self.change.discard,
-            sees_primary: self.sees_primary(),
-            target_of,
-            goal: self.head.goal,
-            base: self.head.base,
-            trail: None,
-        }
-    }
-
     /// Returns whether the peer is behind, or the in-sync record does not name it. The primary
     /// continues without such a peer when it is away.
     pub(super) fn is_left(&self, peer: u8) -> bool {
@@ -68,7 +30,7 @@ impl<D: Clone> Engine<D> {
     /// Closes the connection.
     pub(super) fn hang_up(&mut self, peer: u8) {
         if self.peers[usize::from(peer)].stage != Stage::Down {
-            self.out.push_back(Effect::Disconnect { peer });
+            self.out.push(Effect::Disconnect { peer });
             self.peer_down(peer);
         }
     }
@@ -83,9 +45,9 @@ impl<D: Clone> Engine<D> {
             return;
         }
         // Without a usable disk, this replica cannot resync a peer.
-        let useless = self.disk == Disk::Diskless || self.excluded;
+        let useless = self.disk == Disk::Diskless || self.role == Role::Excluded;
         if useless || self.change.busy() || self.being_dropped(peer) {
-            self.out.push_back(Effect::Disconnect { peer });
+            self.out.push(Effect::Disconnect { peer });
             return;
         }
         let hello = self.hello_for(peer);
@@ -122,7 +84,7 @@ impl<D: Clone> Engine<D> {
         self.forget_writes(peer);
         let runs = self.mark_unsafe(peer);
         self.peers[usize::from(peer)].conn += 1;
-        if self.primary && was_there {
+        if self.is_primary() && was_there {
             self.tell_out_of_sync(peer, &runs);
             if whole && self.is_left(peer) {
                 // The peer is consistent in this generation, and the in-sync record may not name
@@ -132,13 +94,13 @@ impl<D: Clone> Engine<D> {
         }
         self.checkpoint_peer_down(peer, was_there);
         self.role_peer_down(peer);
-        if self.primary && self.head.left(usize::from(peer)) {
+        if self.is_primary() && self.head.left(usize::from(peer)) {
             self.go_on_without(bit(peer)); // it was being resynced: no permission is needed
         }
         self.reads_lost(peer);
         self.comparisons_lost(peer);
         self.fills_lost(peer);
-        if self.remote && !self.others().any(|p| self.can_supply(p)) {
+        if self.backing.is_remote() && !self.others().any(|p| self.can_supply(p)) {
             self.last_supplier_lost();
         }
         if was_primary && self.disk < Disk::UpToDate {
@@ -152,7 +114,7 @@ impl<D: Clone> Engine<D> {
     /// being resynced from it. The peer may have to resync them later.
     pub(super) fn tell_lacks(&mut self, peer: u8) {
         let source = matches!(self.peers[usize::from(peer)].sync, Sync::Source { .. });
-        if !self.primary && !source {
+        if !self.is_primary() && !source {
             return;
         }
         for q in self.others().filter(|q| *q != peer) {
@@ -180,7 +142,7 @@ impl<D: Clone> Engine<D> {
         }
         match (p.stage, msg) {
             (Stage::Down, _) | (_, Msg::Ping) => {}
-            (Stage::Hello, Msg::Hello(theirs)) => self.met(peer, *theirs),
+            (Stage::Hello, Msg::Hello(theirs)) => self.met(peer, &theirs),
             (Stage::Bits, Msg::Bits { runs, last }) => self.bits(peer, &runs, last),
             (Stage::Bits | Stage::Ready, Msg::Ready { target }) => {
                 self.ready_received(peer, target);
@@ -190,370 +152,10 @@ impl<D: Clone> Engine<D> {
         }
     }
 
-    fn met(&mut self, peer: u8, theirs: Hello) {
-        let Some(mine) = self.peers[usize::from(peer)].mine.clone() else { return };
-        if theirs.index == peer && theirs.day0 == mine.day0 && self.settle_generation(&theirs) {
-            // The peers were sent a state in which the generation was not settled.
-            self.others().for_each(|p| self.hang_up(p));
-            return;
-        }
-        if self.may_have_gone_on(peer, &theirs) {
-            self.hang_up(peer);
-            return;
-        }
-        let same_volume = theirs.index == peer && theirs.day0 == mine.day0;
-        if same_volume && self.finds_itself_restored(&mine, &theirs) {
-            self.hang_up(peer);
-            return;
-        }
-        let verdict = if theirs.index != peer {
-            Verdict::Refuse(Why::Definition)
-        } else if self.starts_equal(&mine, &theirs) {
-            Verdict::Wait
-        } else {
-            compare(&mine, &theirs)
-        };
-        let sink = matches!(verdict, Verdict::Equal(Direction::Target))
-            || matches!(verdict, Verdict::Differ(Direction::Target, _));
-        if let Some(source) = mine.target_of.filter(|source| sink && *source != peer) {
-            // What the present source still sends would arrive after this replica has sent which
-            // blocks may differ.
-            self.hang_up(source);
-            self.hang_up(peer);
-            return;
-        }
-        let p = &mut self.peers[usize::from(peer)];
-        p.primary = theirs.primary;
-        p.disk = Some(theirs.disk);
-        p.sees_primary = theirs.sees_primary;
-        p.size = theirs.size;
-        p.verdict = Some(verdict);
-        p.compared = false;
-        p.resynced = 0;
-        p.stage = Stage::Bits;
-        p.why = None;
-        p.resends &= verdict == Verdict::Equal(Direction::Source) && p.disk == Some(Disk::UpToDate);
-        // A peer that has booted may have lost writes that were not flushed. That matters only if
-        // they are still here.
-        let kept = theirs.disk == Disk::UpToDate || mine.disk != Disk::UpToDate;
-        p.current &=
-            matches!(verdict, Verdict::Equal(_)) && theirs.disk >= Disk::Consistent && kept;
-        p.theirs = Some(theirs.clone());
-        if let Verdict::Refuse(why) = verdict {
-            self.hang_up(peer);
-            self.peers[usize::from(peer)].why = Some(why);
-            return;
-        }
-        self.mark_differences(verdict, &mine, &theirs);
-        let p = &self.peers[usize::from(peer)];
-        if verdict != Verdict::Wait && !p.resends {
-            for runs in run_lists(p.bits.marked()) {
-                self.send(peer, Msg::Bits { runs, last: false });
-            }
-        }
-        self.send(peer, Msg::Bits { runs: Vec::new(), last: true });
-    }
-
-    /// Makes this replica outdated if the peer shows that it lacks acknowledged writes of its own
-    /// generation. Returns whether it did. The two then have to connect again.
-    fn finds_itself_restored(&mut self, mine: &Hello, theirs: &Hello) -> bool {
-        let restored = mine.current == theirs.current && mine.lacks_writes_of(theirs);
-        if !restored || theirs.discard || self.primary || self.disk <= Disk::Outdated {
-            return false;
-        }
-        self.disk = Disk::Outdated;
-        self.head.up_to_date = false;
-        self.store_head(After::Nothing);
-        true
-    }
-
-    /// Marks the blocks in which the two may differ, as far as this side knows.
-    fn mark_differences(&mut self, verdict: Verdict, mine: &Hello, theirs: &Hello) {
-        let (peer, at) = (theirs.index, usize::from(theirs.index));
-        let equal = matches!(verdict, Verdict::Equal(_));
-        self.distrust_recent(theirs);
-        if verdict == Verdict::Wait {
-            return;
-        }
-        // A build without checkpoints cannot show that it still has those that it had.
-        let source =
-            matches!(verdict, Verdict::Equal(d) | Verdict::Differ(d, _) if d == Direction::Source);
-        let downgraded = source && theirs.trail.is_none() && self.head.progress.floor(peer) != 0;
-        let restored = downgraded || mine.went_back(theirs) || theirs.went_back(mine);
-        let full = self.head.full[at] || matches!(verdict, Verdict::Differ(_, Extent::Full));
-        let p = &mut self.peers[at];
-        if restored || (full && resumed_copy(mine, theirs).is_none()) {
-            (p.compared, p.resends, p.current) = (true, false, false);
-            p.bits.set(0, u64::MAX);
-        } else if !equal || self.primary || p.primary {
-            // An earlier primary may have been lost. Which of its last writes each side has is not
-            // known. Two secondaries leave these extents to the next primary, which marks them.
-            p.compared = true;
-            self.al.doubtful(peer).into_iter().for_each(|extent| self.mark_extent(peer, extent));
-        }
-        if theirs.trail.is_none() {
-            self.fill_by_resync();
-        }
-    }
-
-    /// Returns whether a peer without data may have been primary without this replica before it
-    /// lost the data. Only the in-sync record can tell, and it may name the peer. Until the record
-    /// excludes the peer, this primary treats it as lost.
-    fn may_have_gone_on(&self, peer: u8, theirs: &Hello) -> bool {
-        let filled_here = theirs.goal == self.head.current
-            || theirs.goal != 0 && self.head.history.contains(&theirs.goal);
-        let empty = theirs.current == NEVER && !filled_here;
-        self.primary && self.config.recorded && empty && !self.head.left(usize::from(peer))
-    }
-
-    /// Returns whether one of two replicas that start with the same data has not started yet. It
-    /// needs no copy now. Either the control plane is about to confirm its data
-    /// ([`crate::Event::Begin`]), or the next primary resyncs it.
-    fn starts_equal(&self, mine: &Hello, theirs: &Hello) -> bool {
-        let new = |h: &Hello| h.current == NEVER && h.goal == 0;
-        let started = |h: &Hello| h.current == self.config.day0 && !h.primary;
-        self.config.assume_clean
-            && self.config.recorded
-            && mine.sees_primary.is_none()
-            && ((new(mine) && started(theirs)) || (new(theirs) && started(mine)))
-    }
-
-    fn bits(&mut self, peer: u8, runs: &[(u64, u64)], last: bool) {
-        if !runs.is_empty() && std::mem::take(&mut self.peers[usize::from(peer)].resends) {
-            // The peer has marked more blocks. Repeat the handshake with all bits.
-            self.hang_up(peer);
-            return;
-        }
-        for (first, len) in runs {
-            self.mark(peer, *first, first.saturating_add(*len));
-        }
-        if !last {
-            return;
-        }
-        let now = self.hello();
-        let p = &self.peers[usize::from(peer)];
-        let (Some(verdict), Some(mine), Some(theirs)) =
-            (p.verdict, p.mine.clone(), p.theirs.clone())
-        else {
-            return;
-        };
-        if now != (Hello { trail: None, ..mine.clone() }) {
-            // The state on which the decision was based has changed. Repeat the handshake.
-            self.hang_up(peer);
-            return;
-        }
-        let empty = p.bits.count() == 0 || p.resends;
-        let flow = match verdict {
-            Verdict::Equal(d) => {
-                let sink = if d == Direction::Target { self.disk } else { theirs.disk };
-                (!empty || sink == Disk::Inconsistent).then_some(d)
-            }
-            Verdict::Differ(d, _) => Some(d),
-            Verdict::Wait | Verdict::Refuse(_) => None,
-        };
-        let p = &mut self.peers[usize::from(peer)];
-        p.stage = Stage::Ready;
-        p.target = flow == Some(Direction::Target);
-        p.sync = Sync::None;
-        let source = flow == Some(Direction::Source);
-        if source {
-            p.sync = Sync::Starting;
-        }
-        let (conn, target) = (p.conn, p.target);
-        let full = matches!(verdict, Verdict::Differ(_, Extent::Full));
-        let copy = if full { copy_id(&mine, &theirs) } else { 0 };
-        if target {
-            // Nothing is acknowledged in a generation that is not settled, so parts of it are worth
-            // as much as parts of the previous one.
-            let goal = if theirs.base == 0 { theirs.current } else { theirs.base };
-            self.become_target(peer, &theirs, goal);
-            self.head.copies[usize::from(peer)] = copy;
-            self.store_head(After::Ready { peer, conn });
-        } else if source {
-            self.al.source_of(peer);
-            // From now on the target stores checkpoints, so it cannot show again what it lacked.
-            self.store_changed_bits();
-            self.head.copies[usize::from(peer)] = copy;
-            if let Some(trail) = &theirs.trail {
-                self.outrank(&trail.progress, &theirs);
-            }
-            self.store_head(After::SourceReady { peer, conn });
-        } else {
-            self.ready_stored(peer, conn);
-        }
-    }
-
-    /// Marks this replica as inconsistent until the resync from `peer` ends.
-    pub(super) fn become_target(&mut self, peer: u8, theirs: &Hello, goal: u64) {
-        for q in self.others().filter(|q| *q != peer).collect::<Vec<_>>() {
-            if self.meets(q) || self.peers[usize::from(q)].sync != Sync::None {
-                self.hang_up(q);
-            }
-        }
-        if std::mem::take(&mut self.change.discard) {
-            // From here on this counts as an old replica, also after a crash during the resync.
-            let parent = self.head.bitmap[usize::from(peer)];
-            let tracked =
-                parent != 0 && theirs.bitmap.get(usize::from(self.config.index)) == Some(&parent);
-            self.head.current = if theirs.current == self.head.current {
-                self.head.current
-            } else if tracked {
-                parent
-            } else {
-                NEVER
-            };
-            self.head.bitmap[usize::from(peer)] = 0;
-            self.head.progress.confirmed = 0;
-            if let Some(mine) = &mut self.peers[usize::from(peer)].mine {
-                mine.current = self.head.current;
-            }
-        }
-        // If another replica has to finish the resync, it must copy these blocks too.
-        let lacking = self.peers[usize::from(peer)].bits.marked().clone();
-        for q in self.others().filter(|q| *q != peer) {
-            self.peers[usize::from(q)].bits.set_all(&lacking);
-        }
-        self.store_changed_bits();
-        self.fill = None;
-        self.peers.iter_mut().for_each(|p| p.current = false);
-        self.head.copies.fill(0);
-        self.head.consistent = false;
-        self.head.up_to_date = false;
-        self.head.sync_from = peer;
-        self.head.goal = goal;
-        self.disk = Disk::Inconsistent;
-        self.peers[usize::from(peer)].sync = Sync::Target { done: false };
-    }
-
-    pub(super) fn ready_stored(&mut self, peer: u8, conn: u64) {
-        let p = &mut self.peers[usize::from(peer)];
-        if p.conn != conn || p.stage != Stage::Ready {
-            return;
-        }
-        p.ready.0 = true;
-        let target = p.target;
-        self.send(peer, Msg::Ready { target });
-        self.establish(peer);
-    }
-
-    fn ready_received(&mut self, peer: u8, target: bool) {
-        let p = &mut self.peers[usize::from(peer)];
-        if p.stage != Stage::Ready || target != (p.sync == Sync::Starting) || p.ready.1 {
-            self.hang_up(peer);
-            return;
-        }
-        p.ready.1 = true;
-        self.establish(peer);
-    }
-
-    fn establish(&mut self, peer: u8) {
-        let p = &mut self.peers[usize::from(peer)];
-        if p.ready != (true, true) {
-            return;
-        }
-        if p.mine.as_ref().is_none_or(|mine| mine.current != self.head.current) {
-            self.hang_up(peer); // the two were compared with another generation
-            return;
-        }
-        (p.stage, p.known) = (Stage::Established, true);
-        if p.sync == Sync::Starting {
-            p.disk = Some(Disk::Inconsistent);
-            self.source_now(peer);
-        }
-        self.checkpoint_peer_up(peer);
-        let p = &self.peers[usize::from(peer)];
-        let equal = matches!(p.verdict, Some(Verdict::Equal(_)));
-        let calm = p.sync == Sync::None;
-        let fresh = p.disk == Some(Disk::UpToDate);
-        if equal && calm {
-            if (self.disk == Disk::Consistent || self.disk == Disk::Outdated) && fresh {
-                self.become_up_to_date();
-            }
-            self.equal_again(peer);
-        }
-        self.judge();
-        if self.primary && self.others().any(|q| self.is_left(q) && !self.established(q)) {
-            // The peer may have resynced that replica in the meantime. Continue in another
-            // generation.
-            self.want_rotation();
-        }
-        self.back(peer);
-        self.send_state(peer);
-        self.tell_lacks(peer);
-        if self.primary {
-            // Writes may have been issued since the bits were exchanged.
-            self.sync_again(peer);
-        }
-        if self.announces() {
-            self.announce(bit(peer));
-        }
-    }
-
-    /// Clears what was recorded against a peer that has the same generation and no marked blocks.
-    fn equal_again(&mut self, peer: u8) {
-        let at = usize::from(peer);
-        if self.head.behind(at) {
-            let old = std::mem::take(&mut self.head.bitmap[at]);
-            self.head.remember(old);
-            self.head.full[at] = false;
-            self.head.copies[at] = 0;
-            self.store_head(After::Nothing);
-        }
-    }
-
-    /// Marks this replica as up to date if all others are connected and have the same or older
-    /// data. A replica that has lost its data does not count, because it may have been the newest.
-    fn judge(&mut self) {
-        let older = |p: u8| {
-            let peer = &self.peers[usize::from(p)];
-            let had = peer.theirs.as_ref().is_some_and(|t| t.current != NEVER);
-            self.established(p) && had && !matches!(peer.sync, Sync::Target { .. })
-        };
-        let best = self.disk == Disk::Consistent && self.others().all(older);
-        if best {
-            self.become_up_to_date();
-        }
-    }
-
-    /// Reconnects to a peer that could not resync this replica at the handshake, but may be able to
-    /// now.
-    pub(super) fn retry_waiting(&mut self) {
-        let torn = self.disk < Disk::UpToDate
-            && self.disk != Disk::Diskless
-            && self.sees_primary().is_none();
-        let served = self.peers.iter().any(|p| matches!(p.sync, Sync::Target { .. }));
-        if !torn || served {
-            return;
-        }
-        for q in self.others() {
-            let p = &self.peers[usize::from(q)];
-            let (Some(mine), Some(theirs)) = (&p.mine, &p.theirs) else { continue };
-            let passing = mine.target_of.is_some()
-                || mine.sees_primary.is_some()
-                || theirs.sees_primary.is_some()
-                || theirs.disk < Disk::UpToDate;
-            // Two new replicas start together, without a copy.
-            let starts =
-                self.config.assume_clean && self.head.current == NEVER && theirs.current == NEVER;
-            let waits = !starts
-                && p.stage == Stage::Established
-                && p.verdict == Some(Verdict::Wait)
-                && p.sync == Sync::None;
-            // It was inconsistent at the handshake, and is consistent now.
-            let mended = self.head.current != NEVER
-                && theirs.disk <= Disk::Inconsistent
-                && p.disk >= Some(Disk::Consistent);
-            let helps = (passing && p.disk == Some(Disk::UpToDate)) || mended;
-            if waits && helps && p.sees_primary.is_none() {
-                self.hang_up(q);
-            }
-        }
-    }
-
     pub(super) fn become_up_to_date(&mut self) {
         self.disk = Disk::UpToDate;
         self.crashed = false;
-        self.head.primary = self.primary;
+        self.head.primary = self.is_primary();
         self.head.up_to_date = true;
         self.store_head(After::Nothing);
     }
@@ -614,6 +216,22 @@ impl<D: Clone> Engine<D> {
                 (p.unflushed, p.flushing) = Default::default();
                 self.hang_up(peer);
             }
+            Msg::Checkpoint { id, number, filled } => {
+                self.checkpoint_asked(peer, id, number, filled);
+            }
+            Msg::CheckpointAck { id, before } => self.checkpoint_acked(peer, id, before),
+            Msg::Confirmed { number, confirmed, filled, mask } => {
+                self.confirmed(Confirmation { number, confirmed, filled, mask });
+            }
+            Msg::Grown { size } => self.peer_grown(peer, size),
+            Msg::Ping => {}
+            other => self.repair_message(peer, other),
+        }
+    }
+
+    /// Handles the messages of reads and comparisons.
+    fn repair_message(&mut self, peer: u8, msg: Msg<D>) {
+        match msg {
             Msg::ReadAsk { id, offset, len } => self.read_asked(peer, id, (offset, len)),
             Msg::ReadData { id, data } => self.read_answered(peer, id, Some(Read::Data(data))),
             Msg::ReadZero { id } => self.read_answered(peer, id, Some(Read::Zero)),
@@ -623,16 +241,7 @@ impl<D: Clone> Engine<D> {
             Msg::Checks { id, blocks } => self.checks_arrived(id, peer, blocks),
             Msg::Repair { offset, len } => self.repair_asked(peer, (offset, len)),
             Msg::Certify { offset, sums } => self.certify_asked(offset, sums),
-            Msg::Checkpoint { id, number, filled } => {
-                self.checkpoint_asked(peer, id, number, filled)
-            }
-            Msg::CheckpointAck { id, before } => self.checkpoint_acked(peer, id, before),
-            Msg::Confirmed { number, confirmed, filled, mask } => {
-                self.confirmed(Confirmation { number, confirmed, filled, mask });
-            }
-            Msg::Grown { size } => self.peer_grown(peer, size),
-            Msg::Ping => {}
-            Msg::Hello(_) | Msg::Bits { .. } | Msg::Ready { .. } => self.hang_up(peer),
+            _ => self.hang_up(peer), // it belongs to the handshake
         }
     }
 
@@ -645,7 +254,7 @@ impl<D: Clone> Engine<D> {
         data: Body<D>,
     ) {
         let p = &self.peers[usize::from(peer)];
-        if !p.primary || self.primary || !self.in_range(offset, len) {
+        if !p.primary || self.is_primary() || !self.in_range(offset, len) {
             self.hang_up(peer);
             return;
         }
@@ -677,7 +286,7 @@ impl<D: Clone> Engine<D> {
         p.sees_primary = sees_primary;
         let calm = p.sync == Sync::None && p.bits.count() == 0;
         let served = matches!(p.sync, Sync::Target { .. });
-        if primary && self.primary {
+        if primary && self.is_primary() {
             self.hang_up(peer);
             self.peers[usize::from(peer)].why = Some(Why::TwoPrimaries);
         } else if news && self.follows_other_than(peer) {
@@ -696,7 +305,7 @@ impl<D: Clone> Engine<D> {
             if matches!(self.disk, Disk::Consistent | Disk::Outdated) && self.same_data(peer) {
                 self.become_up_to_date();
             }
-            if !self.primary {
+            if !self.is_primary() {
                 self.equal_again(peer);
             }
             if self.announces() {
@@ -727,16 +336,4 @@ impl<D: Clone> Engine<D> {
             self.store_head(After::Nothing);
         }
     }
-}
-
-/// Returns the identity of the full copy that the two have begun, if they both know of it.
-fn resumed_copy(mine: &Hello, theirs: &Hello) -> Option<u64> {
-    let (mine, theirs) = (mine.trail.as_ref()?.copy, theirs.trail.as_ref()?.copy);
-    (mine == theirs && mine != 0).then_some(mine)
-}
-
-/// Returns the identity of the full copy between the two. Both sides get the same.
-fn copy_id(mine: &Hello, theirs: &Hello) -> u64 {
-    let fresh = || Some(mine.trail.as_ref()?.offer ^ theirs.trail.as_ref()?.offer);
-    resumed_copy(mine, theirs).or_else(fresh).unwrap_or(0)
 }

@@ -1,7 +1,8 @@
 //! Use of the activity log: it is written before the data, extents are evicted to make room, and
 //! the secondaries learn which extents are equal.
 
-use super::{After, Engine, Stage, bit};
+use super::peer::Stage;
+use super::{After, Engine, bit};
 use crate::activity::EXTENT_BLOCKS;
 use crate::bitmap::PAGE_BLOCKS;
 use crate::lineage::Disk;
@@ -11,31 +12,77 @@ use std::collections::BTreeSet;
 
 /// What the engine is doing with the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Busy {
+enum Busy {
     Idle,
     Evicting,
     Writing,
 }
 
+/// The work of storing the activity log.
+#[derive(Debug)]
+pub(super) struct Logging {
+    /// Number of the last log written.
+    seq: u64,
+    busy: Busy,
+    /// The log is full, and a write waits for room.
+    wants_room: bool,
+    /// The stored log has extents that are not hot any more.
+    stale: bool,
+    /// Extents that this secondary evicted before the primary reported them as equal on all
+    /// replicas. Their blocks are marked in the bitmaps.
+    cooled: BTreeSet<u32>,
+    /// Requests that wait until the log is stored.
+    waiting: Vec<u64>,
+}
+
+impl Logging {
+    pub(super) fn new(seq: u64) -> Self {
+        let (cooled, waiting) = (BTreeSet::new(), Vec::new());
+        Self { seq, busy: Busy::Idle, wants_room: false, stale: false, cooled, waiting }
+    }
+
+    /// Has extents evicted, because a write waits for room.
+    pub(super) fn make_room(&mut self) {
+        self.wants_room = true;
+    }
+
+    /// Has a request wait until the log is stored.
+    pub(super) fn wait(&mut self, id: u64) {
+        self.waiting.push(id);
+    }
+
+    /// Removes all requests that wait, and returns them.
+    pub(super) fn take_waiting(&mut self) -> Vec<u64> {
+        std::mem::take(&mut self.waiting)
+    }
+}
+
 impl<D: Clone> Engine<D> {
+    /// Returns the next write of the log.
+    pub(super) fn log_pieces(&mut self) -> Vec<meta::Piece> {
+        self.logging.seq += 1;
+        let doubt = self.al.doubt();
+        meta::encode_log(self.layout, self.logging.seq, &self.al.extents(), doubt)
+    }
+
     /// Starts the next step if none is in progress.
     pub(super) fn log_step(&mut self) {
-        if self.al_busy != Busy::Idle || !self.attached || self.disk == Disk::Diskless {
+        if self.logging.busy != Busy::Idle || !self.attached || self.disk == Disk::Diskless {
             return;
         }
-        if self.want_evict {
+        if self.logging.wants_room {
             let victims = self.al.victims();
             if !victims.is_empty() {
-                self.al_busy = Busy::Evicting;
+                self.logging.busy = Busy::Evicting;
                 let stamp = self.al.stamp();
                 self.disk_flush(After::EvictFlush(victims, stamp));
                 return;
             }
         }
         let fresh = self.al.fresh();
-        if !fresh.is_empty() || self.log_stale {
-            self.log_stale = false;
-            self.al_busy = Busy::Writing;
+        if !fresh.is_empty() || self.logging.stale {
+            self.logging.stale = false;
+            self.logging.busy = Busy::Writing;
             let doubt = self.al.doubt();
             let pieces = self.log_pieces();
             self.store(pieces, After::Log(fresh, doubt));
@@ -43,13 +90,13 @@ impl<D: Clone> Engine<D> {
     }
 
     pub(super) fn log_written(&mut self, extents: &[u32], doubt: u32) {
-        self.al_busy = Busy::Idle;
+        self.logging.busy = Busy::Idle;
         self.al.written(extents, doubt);
-        for id in std::mem::take(&mut self.log_waiting) {
+        for id in std::mem::take(&mut self.logging.waiting) {
             if self.log_holds(id) {
                 self.issue(id);
             } else {
-                self.log_waiting.push(id);
+                self.logging.waiting.push(id);
             }
         }
         for peer in self.others().collect::<Vec<_>>() {
@@ -89,7 +136,7 @@ impl<D: Clone> Engine<D> {
         for q in self.others().collect::<Vec<_>>() {
             for extent in self.al.doubtful(q).into_iter().filter(|e| extents.contains(e)) {
                 self.mark_extent(q, extent);
-                self.cooled.insert(extent);
+                self.logging.cooled.insert(extent);
             }
         }
         let pieces = self.pages_of(&extents);
@@ -112,10 +159,10 @@ impl<D: Clone> Engine<D> {
     }
 
     pub(super) fn evicted(&mut self, extents: &[u32], stamp: u64) {
-        self.al_busy = Busy::Idle;
-        self.want_evict = false;
+        self.logging.busy = Busy::Idle;
+        self.logging.wants_room = false;
         let extents = self.al.evict(extents, stamp);
-        if self.primary {
+        if self.is_primary() {
             self.tell_cold(&extents);
         }
         self.pump = true;
@@ -134,7 +181,7 @@ impl<D: Clone> Engine<D> {
     /// that are marked later, while the disk here is being flushed, stay marked.
     pub(super) fn cold(&mut self, extents: Vec<u32>, mask: u32) {
         for extent in &extents {
-            self.cooled.remove(extent);
+            self.logging.cooled.remove(extent);
             let first = u64::from(*extent) * EXTENT_BLOCKS;
             for q in self.others().filter(|q| mask & bit(*q) != 0) {
                 self.peers[usize::from(q)].bits.clear(first, first + EXTENT_BLOCKS);
@@ -150,7 +197,7 @@ impl<D: Clone> Engine<D> {
         // Store the other marks in these extents before the log forgets them.
         let pieces = self.pages_of(&gone);
         self.store(pieces, After::Nothing);
-        self.log_stale |= !gone.is_empty();
+        self.logging.stale |= !gone.is_empty();
         self.pump = true;
     }
 
@@ -163,7 +210,7 @@ impl<D: Clone> Engine<D> {
             let first = u64::from(**extent) * EXTENT_BLOCKS;
             bits.marked().next(first).is_some_and(|block| block < first + EXTENT_BLOCKS)
         };
-        let kept: Vec<u32> = self.cooled.iter().filter(holds).copied().collect();
+        let kept: Vec<u32> = self.logging.cooled.iter().filter(holds).copied().collect();
         self.peers[usize::from(peer)].bits.clear(0, u64::MAX);
         kept.into_iter().for_each(|extent| self.mark_extent(peer, extent));
     }
@@ -172,6 +219,6 @@ impl<D: Clone> Engine<D> {
     pub(super) fn cool_all(&mut self) {
         let all = self.al.extents();
         let stamp = self.al.stamp();
-        self.log_stale |= !self.al.evict(&all, stamp).is_empty();
+        self.logging.stale |= !self.al.evict(&all, stamp).is_empty();
     }
 }

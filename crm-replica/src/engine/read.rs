@@ -17,7 +17,7 @@ impl<D: Clone> Engine<D> {
     pub(super) fn read(&mut self, id: u64, (offset, len): (u64, u64)) {
         let range = (!self.in_range(offset, len)).then_some(Failure::Range);
         if let Some(failure) = self.readable().err().or(range) {
-            self.out.push_back(Effect::Complete { id, result: Err(failure) });
+            self.out.push(Effect::Complete { id, result: Err(failure) });
             return;
         }
         let kind = Kind::Read { id: Some(id), from: None, tried: 0 };
@@ -52,7 +52,7 @@ impl<D: Clone> Engine<D> {
                 }
                 match kind {
                     Kind::SyncOut { peer, .. } => self.sync_read(id, peer, data),
-                    Kind::FillOut { .. } => self.fill_read(id, data),
+                    Kind::FillOut { .. } => self.fill_read(id, &data),
                     _ => self.complete_read(id, data),
                 }
             }
@@ -115,7 +115,7 @@ impl<D: Clone> Engine<D> {
         let (kind, len) = (op.kind, op.len);
         self.finish(id);
         let Kind::Read { id: Some(id), .. } = kind else { return };
-        self.out.push_back(match data {
+        self.out.push(match data {
             Ok(data) => Effect::CompleteRead { id, len, data },
             Err(()) => Effect::Complete { id, result: Err(Failure::Disk) },
         });

@@ -1,6 +1,7 @@
 //! Changes of the definition while the volume is up: other nodes, more replicas, a larger size.
 
-use super::{After, Engine, Peer, Sync, bit};
+use super::peer::{Peer, Sync};
+use super::{After, Engine, bit};
 use crate::bitmap::{BLOCK, Bitmap};
 use crate::blocks::BlockSet;
 use crate::event::Effect;
@@ -45,7 +46,7 @@ impl<D: Clone> Engine<D> {
         self.others().filter(|p| hang_up & bit(*p) != 0).for_each(|p| self.hang_up(p));
         self.fit(shape);
         if grows {
-            self.grace_until = if self.primary { self.now + FOLLOW_MS } else { 0 };
+            self.grace_until = if self.is_primary() { self.now + FOLLOW_MS } else { 0 };
             self.follow_until = Some(self.now + FOLLOW_MS);
             self.checkpoints.want(self.now);
             for p in self.others().filter(|p| self.established(*p)).collect::<Vec<_>>() {
@@ -110,9 +111,8 @@ impl<D: Clone> Engine<D> {
             pieces.extend(self.log_pieces());
             pieces.extend(self.head.next_write(layout));
         }
-        let token = self.id();
-        self.after.insert(token, After::Nothing);
-        self.out.push_back(Effect::MetaMove { token, layout, pieces });
+        let token = self.out.expect(After::Nothing);
+        self.out.push(Effect::MetaMove { token, layout, pieces });
     }
 
     /// Handles a peer's message that its volume has grown.
@@ -135,7 +135,7 @@ impl<D: Clone> Engine<D> {
         }
         for p in self.others() {
             let peer = &self.peers[usize::from(p)];
-            let served = self.primary || matches!(peer.sync, Sync::Source { .. });
+            let served = self.is_primary() || matches!(peer.sync, Sync::Source { .. });
             if served && peer.size < self.config.size {
                 self.hang_up(p);
             }

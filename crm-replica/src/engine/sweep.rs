@@ -1,8 +1,9 @@
 //! A pass over many blocks that reads them in pieces and skips holes. Resyncs use it, and so does
 //! the filling of added space.
 
+use super::Engine;
 use super::io::{Body, Kind, Op};
-use super::{Engine, Sync};
+use super::peer::Sync;
 use crate::bitmap::BLOCK;
 use crate::event::{Effect, Read};
 
@@ -110,12 +111,7 @@ impl<D: Clone> Engine<D> {
         if hole > 0 {
             self.read_done(id, Ok(Read::Zero));
         } else {
-            self.out.push_back(Effect::DiskRead {
-                op: id,
-                offset,
-                len: CHUNK * BLOCK,
-                strict: true,
-            });
+            self.out.push(Effect::DiskRead { op: id, offset, len: CHUNK * BLOCK, strict: true });
         }
     }
 }

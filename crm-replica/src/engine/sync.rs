@@ -2,8 +2,9 @@
 //! over the generation and the history of the source.
 
 use super::io::Kind;
+use super::peer::{Stage, Sync};
 use super::sweep::Sweep;
-use super::{After, Engine, Stage, Sync, bit};
+use super::{After, Engine, bit};
 use crate::bitmap::BLOCK;
 use crate::event::Read;
 use crate::lineage::{Direction, Disk, Hello, Verdict};
@@ -59,7 +60,7 @@ impl<D: Clone> Engine<D> {
     /// Returns the end of the blocks from `first` on that can be read now, or else where to look
     /// next. A block that could not be read is tried alone, and only from time to time.
     fn free_run(&self, first: u64, end: u64) -> Result<u64, u64> {
-        let end = self.unlocked_until(first, end)?;
+        let end = self.locks.free_until(first, end)?;
         match self.unreadable.first_in(first, end) {
             None => Ok(end),
             Some(block) if block > first => Ok(block),
@@ -138,7 +139,8 @@ impl<D: Clone> Engine<D> {
             }
             return;
         };
-        let unsettled = self.change.rotation.is_some() || (self.primary && self.head.base != 0);
+        let unsettled =
+            self.change.rotation.is_some() || (self.is_primary() && self.head.base != 0);
         // The target may have received data that is only in the cache of the disk here, so the
         // flush here must have ended too.
         let durable = if checkpoints {
@@ -248,12 +250,12 @@ impl<D: Clone> Engine<D> {
         self.head.full[at] = false;
         self.head.copies[at] = 0;
         self.peers[at].current = false;
-        if self.others().count() == 1 && !self.primary {
+        if self.others().count() == 1 && !self.is_primary() {
             self.cool_all();
         }
         self.store_all_bits();
         self.store_head(After::Nothing);
-        if self.primary {
+        if self.is_primary() {
             self.sync_again(peer);
         }
         if self.announces() {
@@ -283,7 +285,8 @@ impl<D: Clone> Engine<D> {
     /// Handles the request of a new primary to resync blocks in which this replica may differ.
     pub(super) fn sync_start(&mut self, peer: u8) {
         let p = &self.peers[usize::from(peer)];
-        let (Some(theirs), true) = (p.theirs.clone(), p.sync == Sync::None && !self.primary) else {
+        let (Some(theirs), true) = (p.theirs.clone(), p.sync == Sync::None && !self.is_primary())
+        else {
             self.hang_up(peer);
             return;
         };

@@ -350,7 +350,7 @@ impl Stage {
                         self.pieces += 1;
                     }
                     Msg::PromoteAns { hot, .. } => {
-                        self.longest_list = self.longest_list.max(hot.len())
+                        self.longest_list = self.longest_list.max(hot.len());
                     }
                     _ => {}
                 }
@@ -391,7 +391,7 @@ impl Stage {
                 self.effect(at, Effect::MetaWrite { token, pieces });
             }
             Effect::Verified { found, .. } => {
-                (self.found, self.verified) = (found, self.verified + 1)
+                (self.found, self.verified) = (found, self.verified + 1);
             }
             Effect::MetaWrite { token, pieces } => {
                 write(&mut self.nodes[at].file, &pieces);

@@ -4,7 +4,7 @@ use super::medium::Medium;
 use super::node::Spec;
 use super::{Item, Plant, World, bit};
 use crm_replica::lineage::Why;
-use crm_replica::{Disk, Event, meta};
+use crm_replica::{Disk, Engine, Event, PeerView, meta};
 use std::collections::BTreeMap;
 
 /// A running machine at one moment: its disk, its metadata and its definition of the volume.
@@ -73,7 +73,7 @@ impl World {
             // This is the window that remains. The writes since the snapshot may be lost, but the
             // replicas must still become equal.
             self.client.go_back(&snapshot.flushed);
-            self.unrevealed = true;
+            self.unrevealed += 1;
         }
         self.tell(|| format!("node {at} is restored to checkpoint {}", snapshot.checkpoint));
         self.outcome.restored += 1;
@@ -87,17 +87,16 @@ impl World {
     /// Decides for the operator that the primary counts, if it went on with a snapshot that the log
     /// could not reveal, and a peer has refused to be overwritten.
     pub(super) fn resolve(&mut self, primary: usize) -> Result<(), String> {
-        let Some(engine) = self.nodes[primary].engine.as_ref().filter(|_| self.unrevealed) else {
+        let Some(engine) = self.nodes[primary].engine.as_ref().filter(|_| self.unrevealed > 0)
+        else {
             return Ok(());
         };
-        let why = Some(Why::Restored.to_string());
-        for peer in engine.view().peers.into_iter().filter(|peer| peer.why == why) {
+        let splits = [Why::Restored, Why::SplitBrain].map(|why| Some(why.to_string()));
+        let refused = |peer: &PeerView| splits.contains(&peer.why);
+        for peer in engine.view().peers.into_iter().filter(refused) {
             let at = usize::from(peer.index);
-            if self.nodes[at]
-                .engine
-                .as_ref()
-                .is_some_and(|e| e.view().peers.iter().any(|p| p.why == why))
-            {
+            let view = self.nodes[at].engine.as_ref().map(Engine::view);
+            if view.is_some_and(|view| view.peers.iter().any(refused)) {
                 self.event(at, Event::Discard { id: 0 })?;
             }
         }

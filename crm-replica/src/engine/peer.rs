@@ -1,0 +1,127 @@
+//! What a replica knows about one of its peers.
+
+use crate::bitmap::Bitmap;
+use crate::blocks::BlockSet;
+use crate::event::Features;
+use crate::lineage::{Disk, Hello, Verdict, Why};
+
+use super::checkpoint::Recent;
+use super::sweep::Sweep;
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stage {
+    Down,
+    Hello,
+    Bits,
+    Ready,
+    Established,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Sync {
+    None,
+    Starting,
+    Source { sweep: Sweep, wanted: Option<u64>, done: bool },
+    Target { done: bool },
+}
+
+#[expect(clippy::struct_excessive_bools, reason = "independent facts, not states of one thing")]
+#[derive(Debug)]
+pub(super) struct Peer {
+    /// Counts the connections. Work that was started on an earlier one is ignored.
+    pub(super) conn: u64,
+    /// Progress of the handshake.
+    pub(super) stage: Stage,
+    /// It connected before this replica was attached.
+    pub(super) waiting: bool,
+    /// The state that this replica sent in the handshake.
+    pub(super) mine: Option<Hello>,
+    /// The state that the peer sent.
+    pub(super) theirs: Option<Hello>,
+    /// Result of comparing the two.
+    pub(super) verdict: Option<Verdict>,
+    /// This replica will be resynced from the peer.
+    pub(super) target: bool,
+    /// Whether this side and the peer have stored what the handshake decided.
+    pub(super) ready: (bool, bool),
+    /// The peer is primary.
+    pub(super) primary: bool,
+    /// State of its disk, while it is connected.
+    pub(super) disk: Option<Disk>,
+    /// The primary that it is connected to.
+    pub(super) sees_primary: Option<u8>,
+    /// Blocks that it may lack.
+    pub(super) bits: Bitmap,
+    /// Blocks that it has acknowledged but not flushed.
+    pub(super) unflushed: BlockSet,
+    /// Number of writes in `unflushed`.
+    pub(super) unflushed_writes: usize,
+    /// Blocks that it has acknowledged and is flushing now.
+    pub(super) flushing: BlockSet,
+    /// Blocks that it got after its last confirmed checkpoint.
+    pub(super) recent: Recent,
+    /// Id of the last round of a checkpoint that ended with it.
+    pub(super) checkpointed: u64,
+    /// Size of the volume there in bytes, while it is connected.
+    pub(super) size: u64,
+    /// This machine has been connected to it since it booted.
+    pub(super) known: bool,
+    /// It had every acknowledged write when this replica crashed, and has missed none since.
+    pub(super) current: bool,
+    /// Number of the last flush that it has acknowledged.
+    pub(super) flushed: u64,
+    /// State of the resync with it.
+    pub(super) sync: Sync,
+    /// The resync waits until the stored activity log says that this peer may differ after a crash.
+    pub(super) untold: bool,
+    /// Its bits mark only unacknowledged writes that it may lack, because the process of this
+    /// primary died. They are sent again as ordinary writes, and the peer stays up to date.
+    pub(super) resends: bool,
+    /// What it can do.
+    pub(super) features: Features,
+    /// The bits that were exchanged cover all extents in which the two may differ.
+    pub(super) compared: bool,
+    /// Blocks copied since the resync began.
+    pub(super) resynced: u64,
+    /// Why it was refused.
+    pub(super) why: Option<Why>,
+}
+
+impl Peer {
+    /// Returns the blocks that it has, but could lose in a crash or a restore.
+    pub(super) fn unsafe_blocks(&self) -> [&BlockSet; 4] {
+        [&self.unflushed, &self.flushing, self.recent.parts()[0], self.recent.parts()[1]]
+    }
+
+    pub(super) fn new(bits: Bitmap) -> Self {
+        Self {
+            conn: 0,
+            stage: Stage::Down,
+            waiting: false,
+            mine: None,
+            theirs: None,
+            verdict: None,
+            target: false,
+            ready: (false, false),
+            primary: false,
+            disk: None,
+            sees_primary: None,
+            bits,
+            unflushed: BlockSet::default(),
+            unflushed_writes: 0,
+            flushing: BlockSet::default(),
+            recent: Recent::default(),
+            checkpointed: 0,
+            size: 0,
+            known: false,
+            current: false,
+            flushed: 0,
+            sync: Sync::None,
+            untold: false,
+            resends: false,
+            features: Features::default(),
+            compared: false,
+            resynced: 0,
+            why: None,
+        }
+    }
+}

@@ -1,0 +1,180 @@
+//! How a replica starts from its stored metadata, also after a crash.
+
+use super::peer::Peer;
+use super::state::{Backing, Quorum, Role};
+use super::{After, Engine, Shape, bit};
+use crate::Config;
+use crate::activity::{ActivityLog, EXTENT_BLOCKS};
+use crate::event::Resume;
+use crate::lineage::{Disk, NEVER};
+use crate::meta::{self, MetaError, Source};
+use std::collections::{BTreeMap, VecDeque};
+
+use super::{checkpoint, compare as comparing, effects, flush, locks, log, pace, role, status};
+impl<D: Clone> Engine<D> {
+    /// Starts the engine from the stored metadata. `seed` starts the generator of
+    /// generation ids.
+    ///
+    /// # Errors
+    /// When the metadata is damaged or belongs to another definition.
+    pub fn attach(
+        config: Config,
+        source: &(impl Source + ?Sized),
+        resume: Option<Resume>,
+        seed: u64,
+        now: u64,
+    ) -> Result<Self, MetaError> {
+        let stored = meta::read(&config, source)?;
+        Ok(Self::start(config, stored, resume, seed, now))
+    }
+
+    /// Like [`Self::attach`], with metadata that was read for this `config`.
+    #[must_use]
+    pub fn start(
+        mut config: Config,
+        mut stored: meta::Stored,
+        resume: Option<Resume>,
+        seed: u64,
+        now: u64,
+    ) -> Self {
+        let completion = std::mem::take(&mut stored.completion);
+        let Config { size, replicas, free, renewed, assume_clean, room, .. } = config;
+        let shape = Shape { size, replicas, free, renewed, assume_clean, room };
+        (config.size, config.replicas) =
+            (stored.head.size, u8::try_from(stored.bitmaps.len()).unwrap_or(replicas));
+        let mut resume = resume.unwrap_or_default();
+        // A primary whose requests failed at the end, because it had no disk or was excluded, must
+        // not continue as if nothing had happened.
+        resume.primary &= resume.up_to_date;
+        let mut al = ActivityLog::new(config.hot);
+        al.load(&stored.hot, stored.doubt);
+        let peers = stored.bitmaps.into_iter().map(Peer::new).collect();
+        let mut engine = Self {
+            now,
+            random: seed,
+            al,
+            logging: log::Logging::new(stored.log_seq),
+            peers,
+            disk: Disk::Diskless,
+            backing: Backing::Local,
+            role: if resume.primary { Role::Primary } else { Role::Secondary },
+            quorum: Quorum::Held,
+            crashed: !stored.head.clean && stored.head.primary && !resume.primary,
+            attached: false,
+            ops: BTreeMap::new(),
+            queue: VecDeque::new(),
+            pump: false,
+            locks: locks::Locks::default(),
+            flush: flush::Flushes::default(),
+            out: effects::Effects::new(),
+            change: role::Change::default(),
+            asked: 0,
+            grace_until: if resume.primary { now + config.grace_ms } else { 0 },
+            reported: status::Reported::default(),
+            comparisons: BTreeMap::new(),
+            unreadable: comparing::Unreadable::default(),
+            checkpoints: checkpoint::Checkpoints::default(),
+            fill: None,
+            follow_until: None,
+            layout: stored.layout,
+            damaged: stored.damaged,
+            pace: pace::Pace::default(),
+            head: stored.head,
+            config,
+        };
+        engine.disk = engine.first_disk_state(resume);
+        engine.store(completion, After::Nothing);
+        for (at, peer) in engine.peers.iter_mut().enumerate() {
+            peer.known = resume.up_to_date && !engine.head.behind(at);
+        }
+        if !engine.head.clean {
+            engine.recover(&stored.hot, stored.doubt);
+        }
+        engine.begin(shape);
+        engine
+    }
+
+    fn first_disk_state(&self, resume: Resume) -> Disk {
+        if !self.head.consistent {
+            Disk::Inconsistent
+        } else if !self.head.up_to_date {
+            Disk::Outdated
+        } else if resume.up_to_date || self.is_only_copy() {
+            Disk::UpToDate
+        } else {
+            Disk::Consistent
+        }
+    }
+
+    /// Returns whether all other replicas are known to lack something. So none of them can have
+    /// gone on without this one.
+    fn is_only_copy(&self) -> bool {
+        let at = |p: u8| usize::from(p);
+        self.others().all(|p| self.head.behind(at(p)) || self.config.renewed >> p & 1 == 1)
+    }
+
+    /// Marks what a crash may have left different: the `hot` extents, for the replicas in `doubt`.
+    fn recover(&mut self, hot: &[u32], doubt: u32) {
+        for p in self.others() {
+            let at = usize::from(p);
+            for first in hot.iter().map(|extent| u64::from(*extent) * EXTENT_BLOCKS) {
+                let end = meta::blocks(self.head.size).min(first + EXTENT_BLOCKS);
+                if doubt & bit(p) != 0 {
+                    self.mark(p, first, end);
+                } else {
+                    // It was the primary and has marks of its own, unless it is restored.
+                    self.peers[at].recent.add(first, end);
+                }
+            }
+            self.peers[at].current = !self.head.behind(at);
+            self.peers[at].resends = self.is_primary() && !self.head.behind(at);
+        }
+        // The extents stay hot, because their last writes may still be in the cache of the disk.
+        self.al.noted();
+    }
+
+    fn begin(&mut self, shape: Shape) {
+        self.head.summed = true;
+        self.fit(shape);
+        if self.disk == Disk::Inconsistent && self.head.current != NEVER {
+            // Only the source of an interrupted resync knows which blocks were copied.
+            for p in self
+                .others()
+                .filter(|p| *p != self.head.sync_from && self.others().count() > 1)
+                .collect::<Vec<_>>()
+            {
+                self.mark(p, 0, u64::MAX);
+            }
+        }
+        self.store_changed_bits();
+        self.head.clean = false;
+        self.head.checkpoints = true;
+        if self.head.disk == 0 {
+            self.head.disk = self.fresh_generation();
+        }
+        self.store_head(After::Attached);
+        // A peer that the in-sync record does not name may be consistent in this generation. Then a
+        // new one is needed.
+        let unsettled = self.head.base != 0 || self.others().any(|p| self.is_left(p));
+        if self.is_primary() && unsettled {
+            self.want_rotation();
+        }
+        self.settle();
+    }
+
+    pub(super) fn attached_now(&mut self) {
+        self.attached = true;
+        self.pump = true;
+        for p in self.others().collect::<Vec<_>>() {
+            if std::mem::take(&mut self.peers[usize::from(p)].waiting) {
+                self.peer_up(p);
+            }
+        }
+        for id in std::mem::take(&mut self.change.begins) {
+            self.begin_data(id);
+        }
+        if let Some((id, lost)) = self.change.early.take() {
+            self.promote(id, lost);
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! Writing the superblock and the bitmaps.
+
+use super::peer::Peer;
+use super::{After, Engine};
+use crate::blocks::BlockSet;
+use crate::event::Effect;
+use crate::lineage::Disk;
+use crate::meta::Piece;
+
+impl<D: Clone> Engine<D> {
+    /// Writes metadata. After a failure of the disk nothing is stored any more, so that the stored
+    /// state is that of a crash at this moment.
+    pub(super) fn store(&mut self, pieces: Vec<Piece>, after: After) {
+        if self.disk == Disk::Diskless {
+            if self.backing.is_remote() {
+                self.out.skip(after);
+            }
+        } else if !pieces.is_empty() || !matches!(after, After::Nothing) {
+            let token = self.out.expect(after);
+            self.out.push(Effect::MetaWrite { token, pieces });
+        }
+    }
+
+    pub(super) fn store_head(&mut self, after: After) {
+        let pieces = self.head.next_write(self.layout);
+        self.store(pieces, after);
+    }
+
+    pub(super) fn disk_flush(&mut self, after: After) {
+        let token = self.out.expect(after);
+        self.out.push(Effect::DiskFlush { token });
+    }
+
+    /// Returns the pieces that store some pages of the bitmap for a peer. What the peer could lose
+    /// in a crash or a restore counts as marked.
+    pub(super) fn pages(
+        &mut self,
+        peer: usize,
+        pages: impl IntoIterator<Item = u64>,
+    ) -> Vec<Piece> {
+        let Peer { bits, unflushed, flushing, recent, .. } = &mut self.peers[peer];
+        let extra = [&*unflushed, &*flushing, recent.parts()[0], recent.parts()[1]];
+        self.layout.bits(peer, pages.into_iter().map(|page| (page, bits.take_page(page, &extra))))
+    }
+
+    /// Stores the bitmap pages that have changed.
+    pub(super) fn store_changed_bits(&mut self) {
+        let mut pieces = Vec::new();
+        for peer in 0..self.peers.len() {
+            pieces.extend(self.pages(peer, self.peers[peer].bits.dirty_pages().clone()));
+        }
+        self.store(pieces, After::Nothing);
+    }
+
+    /// Stores the bitmaps so that they are complete without the activity log.
+    pub(super) fn store_all_bits(&mut self) {
+        let mut pieces = Vec::new();
+        for peer in 0..self.peers.len() {
+            let mut pages = self.peers[peer].bits.dirty_pages().clone();
+            pages.extend(self.peers[peer].unsafe_blocks().into_iter().flat_map(BlockSet::pages));
+            pieces.extend(self.pages(peer, pages));
+        }
+        self.store(pieces, After::Nothing);
+    }
+}
