@@ -9,10 +9,10 @@ use crate::sums::Shelf;
 use crm_proto::block::{
     DiskReport, FoundReplica, ReplicaSpec, VolumeSpec, disk_bytes_for, largest_volume,
 };
-use crm_replica::Config;
 use crm_replica::area::{self, Area, Label};
 use crm_replica::bitmap::{BLOCK, index};
 use crm_replica::meta::Piece;
+use crm_replica::{Config, Generation};
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::Path;
@@ -197,7 +197,7 @@ impl DiskArea {
             ..store::plain_config(day0)
         };
         let Ok(stored) = self.meta().metadata(&config)? else { return Ok(None) };
-        let (head, hex) = (stored.head, |generation: &u64| format!("{generation:016x}"));
+        let (head, hex) = (stored.head, |generation: &Generation| format!("{generation:016x}"));
         Ok(Some(FoundReplica {
             volume,
             node,

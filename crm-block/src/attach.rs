@@ -381,7 +381,7 @@ impl<'a> Site<'a> {
             Home::Area(area) => Some(area.shelf()),
             Home::Files(_) => self.sums_in_files()?,
         };
-        let data = Data::new(Arc::clone(&self.disk), Sums::new(shelf, doubted), config.day0);
+        let data = Data::new(Arc::clone(&self.disk), Sums::new(shelf, doubted), config.day0.0);
         let head = &stored.head;
         // Earlier builds stored no progress of a resync, which may have changed any block.
         let mut void = !(head.clean || head.consistent || head.checkpoints);

@@ -4,7 +4,7 @@
 use crate::disk::Disk;
 use crm_host::{boot_id, durable, paths};
 use crm_proto::block::{ReplicaSpec, VolumeSpec};
-use crm_replica::{Config, Resume, meta};
+use crm_replica::{Config, Generation, Resume, meta};
 use ring::rand::{SecureRandom, SystemRandom};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -338,7 +338,7 @@ pub(crate) const fn plain_config(day0: u64) -> Config {
         index: 0,
         replicas: 0,
         size: 0,
-        day0,
+        day0: Generation(day0),
         assume_clean: false,
         recorded: false,
         free: 0,

@@ -9,7 +9,7 @@ use crate::refusal::No;
 use crate::store::{Places, random};
 use crm_proto::block::{self as proto, VolumeSpec};
 use crm_replica::area::Area;
-use crm_replica::{Engine, Features, Found, Refusal, Resume, bitmap};
+use crm_replica::{Engine, Features, Found, Refusal, RequestId, Resume, bitmap};
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64};
@@ -39,10 +39,10 @@ pub(crate) type WeakVolume = Weak<Volume>;
 struct Core {
     engine: Engine<Buffer>,
     links: Vec<links::Link>,
-    apps: HashMap<u64, Completion>,
+    apps: HashMap<RequestId, Completion>,
     pieces: requests::Pieces,
-    replies: HashMap<u64, SyncSender<Result<(), Refusal>>>,
-    comparisons: HashMap<u64, SyncSender<Option<Found>>>,
+    replies: HashMap<RequestId, SyncSender<Result<(), Refusal>>>,
+    comparisons: HashMap<RequestId, SyncSender<Option<Found>>>,
     next: u64,
     /// Value of `Volume::read` at the last event, to tell the state machine about new reads.
     read: u64,
@@ -56,9 +56,9 @@ struct Core {
 
 impl Core {
     /// Returns a new id for a request to the state machine.
-    const fn id(&mut self) -> u64 {
+    const fn id(&mut self) -> RequestId {
         self.next += 1;
-        self.next
+        RequestId(self.next)
     }
 }
 

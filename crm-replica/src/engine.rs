@@ -73,6 +73,7 @@ pub use shape::Shape;
 use crate::Config;
 use crate::activity::{ActivityLog, EXTENT_BLOCKS};
 use crate::event::{Effect, Event, Failure, Refusal};
+use crate::ids::{Connection, OpId, RequestId, RoundId, Token};
 use crate::lineage::Disk;
 use crate::meta::{self, Layout, NOBODY, Super};
 use crate::wire::Msg;
@@ -90,7 +91,7 @@ pub struct Engine<D> {
     config: Config,
     /// Monotonic time of the last event, in milliseconds.
     now: u64,
-    /// State of the generator of generation ids.
+    /// State of the generator of random ids.
     random: u64,
     /// The superblock as it is stored, or is about to be.
     head: Super,
@@ -111,9 +112,9 @@ pub struct Engine<D> {
     /// The first metadata of this run is stored: requests and connections are accepted.
     attached: bool,
     /// Requests in progress, by id.
-    ops: BTreeMap<u64, io::Op<D>>,
+    ops: BTreeMap<OpId, io::Op<D>>,
     /// Requests that wait for a lock, for room in the log, or for a peer.
-    queue: VecDeque<u64>,
+    queue: VecDeque<OpId>,
     /// Something has changed that may let queued requests continue.
     pump: bool,
     locks: locks::Locks,
@@ -129,7 +130,7 @@ pub struct Engine<D> {
     grace_until: u64,
     reported: status::Reported,
     /// Ranges that are being compared and repaired, by the id of their request.
-    comparisons: BTreeMap<u64, compare::Comparison>,
+    comparisons: BTreeMap<OpId, compare::Comparison>,
     /// Blocks that no replica could supply.
     unreadable: compare::Unreadable,
     /// Checkpoints that are due or in progress.
@@ -156,19 +157,19 @@ enum After {
     EvictBits(Vec<u32>, u64),
     Log(Vec<u32>, u32),
     Cold(Vec<u32>, u64),
-    PeerFlush { peer: u8, conn: u64, id: u64 },
-    Ready { peer: u8, conn: u64 },
-    Started { peer: u8, conn: u64 },
-    SyncedIn { peer: u8, conn: u64, disk: Disk },
-    GenStored { peer: u8, conn: u64, id: u64 },
-    Rotated(u64),
-    Committed(u64),
+    PeerFlush { peer: u8, conn: Connection, id: RoundId },
+    Ready { peer: u8, conn: Connection },
+    Started { peer: u8, conn: Connection },
+    SyncedIn { peer: u8, conn: Connection, disk: Disk },
+    GenStored { peer: u8, conn: Connection, id: RoundId },
+    Rotated(RoundId),
+    Committed(RoundId),
     Named(u32),
     CheckpointFlushed(checkpoint::Job),
     CheckpointStored(checkpoint::Job),
-    PeerFlushStored { peer: u8, conn: u64, id: u64 },
-    SourceReady { peer: u8, conn: u64 },
-    Trusted(u64),
+    PeerFlushStored { peer: u8, conn: Connection, id: RoundId },
+    SourceReady { peer: u8, conn: Connection },
+    Trusted(RequestId),
     DemoteFlush,
     Demoted,
     DownFlush,
@@ -285,7 +286,7 @@ impl<D: Clone> Engine<D> {
         self.disk != Disk::Diskless && self.suspended().is_none()
     }
 
-    fn stored(&mut self, token: u64, ok: bool) {
+    fn stored(&mut self, token: Token, ok: bool) {
         let Some(after) = self.out.ended(token) else { return };
         if !ok {
             match after {
@@ -360,11 +361,8 @@ impl<D: Clone> Engine<D> {
         (0..self.config.replicas).filter(move |p| *p != me && free >> p & 1 == 0)
     }
 
-    fn id(&mut self) -> u64 {
-        self.out.next_id()
-    }
-
-    fn fresh_generation(&mut self) -> u64 {
+    /// Returns a random number that is not 0.
+    fn fresh_number(&mut self) -> u64 {
         loop {
             self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
             let mut z = self.random;
@@ -381,7 +379,7 @@ impl<D: Clone> Engine<D> {
         self.out.push(Effect::Send { peer, msg });
     }
 
-    fn send_if(&mut self, peer: u8, conn: u64, msg: Msg<D>) {
+    fn send_if(&mut self, peer: u8, conn: Connection, msg: Msg<D>) {
         let p = &self.peers[usize::from(peer)];
         if p.conn == conn && p.stage != Stage::Down {
             self.send(peer, msg);

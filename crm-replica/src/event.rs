@@ -1,6 +1,7 @@
 //! Events, which go into the state machine, and effects, which come out of it.
 
 use crate::engine::{Found, Shape};
+use crate::ids::{Generation, OpId, RequestId, Token};
 use crate::lineage::Disk;
 use crate::meta::{Layout, Piece};
 use crate::wire::Msg;
@@ -30,7 +31,7 @@ pub enum Event<D> {
     /// The application writes.
     Write {
         /// For [`Effect::Complete`].
-        id: u64,
+        id: RequestId,
         /// Byte offset.
         offset: u64,
         /// Length in bytes.
@@ -44,7 +45,7 @@ pub enum Event<D> {
     /// each piece at 64 MiB or less, and only a few pieces in flight.
     Trim {
         /// For [`Effect::Complete`].
-        id: u64,
+        id: RequestId,
         /// Byte offset.
         offset: u64,
         /// Length in bytes.
@@ -55,7 +56,7 @@ pub enum Event<D> {
     /// The application reads a range that it cannot read directly from the local disk.
     Read {
         /// For [`Effect::Complete`] or [`Effect::CompleteRead`].
-        id: u64,
+        id: RequestId,
         /// Byte offset.
         offset: u64,
         /// Length in bytes.
@@ -64,7 +65,7 @@ pub enum Event<D> {
     /// Compares a range on all replicas.
     Verify {
         /// For [`Effect::Verified`].
-        id: u64,
+        id: RequestId,
         /// Byte offset.
         offset: u64,
         /// Length in bytes.
@@ -73,59 +74,59 @@ pub enum Event<D> {
     /// [`Effect::DiskSum`] ended.
     Summed {
         /// The `op` of the effect.
-        op: u64,
+        op: OpId,
         /// The state of each block.
         blocks: Vec<Checked>,
     },
     /// [`Effect::DiskProbe`] ended.
     Probed {
         /// The `op` of the effect.
-        op: u64,
+        op: OpId,
         /// This many bytes at the start of the range are a hole. 0 = data, or not known.
         hole: u64,
     },
     /// The application requests a flush.
     Flush {
         /// For [`Effect::Complete`].
-        id: u64,
+        id: RequestId,
     },
     /// An effect that changes blocks of the disk or their checksums ended.
     DiskDone {
         /// The `op` of the effect.
-        op: u64,
+        op: OpId,
         /// Whether it succeeded.
         ok: bool,
     },
     /// [`Effect::DiskRead`] ended.
     ReadDone {
         /// The `op` of the effect.
-        op: u64,
+        op: OpId,
         /// What was read; `Err` = failed.
         data: Result<Read<D>, ()>,
     },
     /// [`Effect::DiskFlush`], [`Effect::MetaWrite`] or [`Effect::MetaMove`] ended.
     Stored {
         /// The `token` of the effect.
-        token: u64,
+        token: Token,
         /// Whether it succeeded.
         ok: bool,
     },
     /// Become primary.
     Promote {
         /// For [`Effect::Reply`].
-        id: u64,
+        id: RequestId,
         /// Mask of the peers that are known to be down or left behind.
         lost: u32,
     },
     /// Become secondary.
     Demote {
         /// For [`Effect::Reply`].
-        id: u64,
+        id: RequestId,
     },
     /// Detach cleanly.
     Down {
         /// For [`Effect::Reply`].
-        id: u64,
+        id: RequestId,
     },
     /// The control plane has left these peers behind, with the in-sync record of this epoch.
     Drop {
@@ -137,17 +138,17 @@ pub enum Event<D> {
     /// Discard the changes that were made on this replica, to resolve a split brain.
     Discard {
         /// For [`Effect::Reply`].
-        id: u64,
+        id: RequestId,
     },
     /// The control plane has recorded that this replica holds the first data of the volume.
     Begin {
         /// For [`Effect::Reply`].
-        id: u64,
+        id: RequestId,
     },
     /// The operator has decided that the data here is the data of the volume.
     Trust {
         /// For [`Effect::Reply`].
-        id: u64,
+        id: RequestId,
     },
     /// The committed in-sync record names other replicas and not this one.
     Exclude,
@@ -260,7 +261,7 @@ pub enum Effect<D> {
     /// Write to the local disk.
     DiskWrite {
         /// For [`Event::DiskDone`].
-        op: u64,
+        op: OpId,
         /// Byte offset.
         offset: u64,
         /// Payload.
@@ -269,7 +270,7 @@ pub enum Effect<D> {
     /// Make a range of the local disk zero.
     DiskZero {
         /// For [`Event::DiskDone`].
-        op: u64,
+        op: OpId,
         /// Byte offset.
         offset: u64,
         /// Length in bytes.
@@ -279,7 +280,7 @@ pub enum Effect<D> {
     /// hold its old data again.
     DiskDiscard {
         /// For [`Event::DiskDone`].
-        op: u64,
+        op: OpId,
         /// Byte offset.
         offset: u64,
         /// Length in bytes.
@@ -289,14 +290,14 @@ pub enum Effect<D> {
     /// again. No replica can supply its data, and what it holds here is out of date.
     DiskLose {
         /// For [`Event::DiskDone`].
-        op: u64,
+        op: OpId,
         /// Byte offset.
         offset: u64,
     },
     /// Read whole blocks, and record the checksum of each that matches `sums` as certain.
     DiskCertify {
         /// For [`Event::DiskDone`].
-        op: u64,
+        op: OpId,
         /// Byte offset.
         offset: u64,
         /// The right checksum of each block; 0 = leave this block as it is.
@@ -305,7 +306,7 @@ pub enum Effect<D> {
     /// Find out how much of the start of a range is a hole.
     DiskProbe {
         /// For [`Event::Probed`].
-        op: u64,
+        op: OpId,
         /// Byte offset.
         offset: u64,
         /// Length in bytes.
@@ -314,7 +315,7 @@ pub enum Effect<D> {
     /// Read a range. The read fails if a block is [`Checked::Damaged`].
     DiskRead {
         /// For [`Event::ReadDone`].
-        op: u64,
+        op: OpId,
         /// Byte offset.
         offset: u64,
         /// Length in bytes.
@@ -325,7 +326,7 @@ pub enum Effect<D> {
     /// Read whole blocks and compare each with its stored checksum. This changes no checksum.
     DiskSum {
         /// For [`Event::Summed`].
-        op: u64,
+        op: OpId,
         /// Byte offset.
         offset: u64,
         /// Length in bytes.
@@ -334,19 +335,19 @@ pub enum Effect<D> {
     /// A range has been compared.
     Verified {
         /// The `id` of the event.
-        id: u64,
+        id: RequestId,
         /// What was found; `None` = this replica cannot compare now.
         found: Option<Found>,
     },
     /// Flush the local disk: make all finished writes durable.
     DiskFlush {
         /// For [`Event::Stored`].
-        token: u64,
+        token: Token,
     },
     /// Write to the metadata file and flush it, in this order. Metadata writes keep their order.
     MetaWrite {
         /// For [`Event::Stored`].
-        token: u64,
+        token: Token,
         /// What to write.
         pieces: Vec<Piece>,
     },
@@ -354,7 +355,7 @@ pub enum Effect<D> {
     /// This keeps its order with `MetaWrite`, and later writes go to the new metadata.
     MetaMove {
         /// For [`Event::Stored`].
-        token: u64,
+        token: Token,
         /// The new layout.
         layout: Layout,
         /// Its content. What lies between the pieces does not matter.
@@ -363,14 +364,14 @@ pub enum Effect<D> {
     /// A request of the application ended.
     Complete {
         /// The `id` of the event.
-        id: u64,
+        id: RequestId,
         /// Outcome.
         result: Result<(), Failure>,
     },
     /// A read of the application succeeded.
     CompleteRead {
         /// The `id` of the event.
-        id: u64,
+        id: RequestId,
         /// Length in bytes.
         len: u64,
         /// What was read.
@@ -379,7 +380,7 @@ pub enum Effect<D> {
     /// A command ended.
     Reply {
         /// The `id` of the event.
-        id: u64,
+        id: RequestId,
         /// Outcome.
         result: Result<(), Refusal>,
     },
@@ -496,7 +497,7 @@ pub struct View {
     /// Why writes wait, `None` = they do not.
     pub suspended: Option<String>,
     /// Current generation.
-    pub current: u64,
+    pub current: Generation,
     /// Epoch of the newest in-sync record under which this replica continued without others.
     pub epoch: u64,
     /// Promotion score, `None` = must not be promoted.

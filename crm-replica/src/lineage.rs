@@ -1,11 +1,12 @@
 //! Generations of data, and the function that decides which of two replicas is resynced from the
 //! other.
 
+use crate::ids::Generation;
 use crate::progress::Progress;
 use serde::{Deserialize, Serialize};
 
 /// Generation of a replica that never held data.
-pub const NEVER: u64 = 0;
+pub const NEVER: Generation = Generation::NONE;
 /// Number of earlier generations that a replica remembers.
 pub const HISTORY: usize = 32;
 
@@ -32,14 +33,14 @@ pub struct Hello {
     /// Size of the volume in bytes.
     pub size: u64,
     /// Day-0 generation.
-    pub day0: u64,
+    pub day0: Generation,
     /// Current generation.
-    pub current: u64,
+    pub current: Generation,
     /// For every replica: the generation since which the sender tracks what that replica lacks, 0 =
     /// it lacks nothing.
-    pub bitmap: Vec<u64>,
+    pub bitmap: Vec<Generation>,
     /// Earlier generations, newest first.
-    pub history: Vec<u64>,
+    pub history: Vec<Generation>,
     /// State of its disk.
     pub disk: Disk,
     /// Whether it is primary now.
@@ -53,10 +54,10 @@ pub struct Hello {
     /// The replica that it is being resynced from.
     pub target_of: Option<u8>,
     /// While inconsistent: the generation of which it has parts, 0 = none.
-    pub goal: u64,
+    pub goal: Generation,
     /// The generation before `current`, until all replicas that take part are known to have stored
     /// `current`. 0 = they have.
-    pub base: u64,
+    pub base: Generation,
     /// What it knows about checkpoints. `None` = one of the two is a build without them.
     pub trail: Option<Trail>,
 }
@@ -102,15 +103,15 @@ impl Hello {
     /// decides it, and then the two connect again.
     #[must_use]
     pub fn undecided(&self) -> bool {
-        self.base != 0 && !self.primary
+        self.base != NEVER && !self.primary
     }
 
     /// Returns the generation since which this replica tracks what `peer` lacks, 0 = it lacks
     /// nothing. Until a new generation of a primary is settled, the replicas that take part in it
     /// may still have the previous one.
-    fn tracked(&self, peer: u8) -> u64 {
-        match self.bitmap.get(usize::from(peer)).copied().unwrap_or(0) {
-            0 if self.primary => self.base,
+    fn tracked(&self, peer: u8) -> Generation {
+        match self.bitmap.get(usize::from(peer)).copied().unwrap_or(NEVER) {
+            NEVER if self.primary => self.base,
             generation => generation,
         }
     }
@@ -243,8 +244,11 @@ pub fn compare(me: &Hello, peer: &Hello) -> Verdict {
         // that is known to be up to date may fill it.
         return Verdict::Wait;
     }
-    let knows = |g: u64| {
-        g == 0 || source.current == g || source.history.contains(&g) || source.bitmap.contains(&g)
+    let knows = |g: Generation| {
+        g == NEVER
+            || source.current == g
+            || source.history.contains(&g)
+            || source.bitmap.contains(&g)
     };
     if !target.discard && target.current != NEVER && !knows(target.goal) {
         // The target has parts of newer data, and older data would not make it consistent. It must
@@ -293,7 +297,7 @@ fn by_generations(me: &Hello, peer: &Hello) -> Verdict {
     }
     if me.discard != peer.discard {
         let direction = if me.discard { Direction::Target } else { Direction::Source };
-        let tracked = mine != 0 && mine == theirs;
+        let tracked = mine != NEVER && mine == theirs;
         return Verdict::Differ(direction, if tracked { Extent::Bitmap } else { Extent::Full });
     }
     let older = theirs == me.current;
@@ -321,7 +325,7 @@ fn by_generations(me: &Hello, peer: &Hello) -> Verdict {
         .history
         .iter()
         .chain(&me.bitmap)
-        .any(|g| *g != 0 && (peer.history.contains(g) || peer.bitmap.contains(g)));
+        .any(|g| *g != NEVER && (peer.history.contains(g) || peer.bitmap.contains(g)));
     Verdict::Refuse(if common { Why::SplitBrain } else { Why::Unrelated })
 }
 
@@ -359,9 +363,9 @@ mod tests {
         Hello {
             index,
             size: 1 << 20,
-            day0: 7,
-            current,
-            bitmap: vec![0; 2],
+            day0: Generation(7),
+            current: Generation(current),
+            bitmap: vec![NEVER; 2],
             history: vec![],
             disk: Disk::Consistent,
             primary: false,
@@ -369,10 +373,14 @@ mod tests {
             discard: false,
             sees_primary: None,
             target_of: None,
-            goal: 0,
-            base: 0,
+            goal: NEVER,
+            base: NEVER,
             trail: None,
         }
+    }
+
+    fn all(generations: &[u64]) -> Vec<Generation> {
+        generations.iter().copied().map(Generation).collect()
     }
 
     use Direction::{Source, Target};
@@ -430,31 +438,31 @@ mod tests {
             (
                 "peer tracks since my generation",
                 hello(0, 9),
-                Hello { bitmap: vec![9, 0], ..hello(1, 10) },
+                Hello { bitmap: all(&[9, 0]), ..hello(1, 10) },
                 Verdict::Differ(Target, Bitmap),
             ),
             (
                 "I track since peer's generation",
-                Hello { bitmap: vec![0, 9], ..hello(0, 10) },
+                Hello { bitmap: all(&[0, 9]), ..hello(0, 10) },
                 hello(1, 9),
                 Verdict::Differ(Source, Bitmap),
             ),
             (
                 "only in history",
-                Hello { history: vec![5, 9], ..hello(0, 10) },
+                Hello { history: all(&[5, 9]), ..hello(0, 10) },
                 hello(1, 9),
                 Verdict::Differ(Source, Full),
             ),
             (
                 "both rotated from one parent",
-                Hello { bitmap: vec![0, 9], history: vec![9], ..hello(0, 10) },
-                Hello { bitmap: vec![9, 0], history: vec![9], ..hello(1, 11) },
+                Hello { bitmap: all(&[0, 9]), history: all(&[9]), ..hello(0, 10) },
+                Hello { bitmap: all(&[9, 0]), history: all(&[9]), ..hello(1, 11) },
                 Verdict::Refuse(Why::SplitBrain),
             ),
             (
                 "split brain given up here",
-                Hello { discard: true, bitmap: vec![0, 9], ..hello(0, 10) },
-                Hello { bitmap: vec![9, 0], ..hello(1, 11) },
+                Hello { discard: true, bitmap: all(&[0, 9]), ..hello(0, 10) },
+                Hello { bitmap: all(&[9, 0]), ..hello(1, 11) },
                 Verdict::Differ(Target, Bitmap),
             ),
             ("nothing common", hello(0, 10), hello(1, 11), Verdict::Refuse(Why::Unrelated)),
@@ -467,13 +475,13 @@ mod tests {
             (
                 "two primaries, one of which went on without the other",
                 Hello { primary: true, ..hello(0, 9) },
-                Hello { primary: true, bitmap: vec![9, 0], history: vec![9], ..hello(1, 10) },
+                Hello { primary: true, bitmap: all(&[9, 0]), history: all(&[9]), ..hello(1, 10) },
                 Verdict::Refuse(Why::TwoPrimaries),
             ),
             (
                 "two primaries that both went on",
-                Hello { primary: true, bitmap: vec![0, 9], history: vec![9], ..hello(0, 10) },
-                Hello { primary: true, bitmap: vec![9, 0], history: vec![9], ..hello(1, 11) },
+                Hello { primary: true, bitmap: all(&[0, 9]), history: all(&[9]), ..hello(0, 10) },
+                Hello { primary: true, bitmap: all(&[9, 0]), history: all(&[9]), ..hello(1, 11) },
                 Verdict::Refuse(Why::SplitBrain),
             ),
             (
@@ -485,7 +493,7 @@ mod tests {
             (
                 "live primary is older",
                 Hello { primary: true, ..hello(0, 9) },
-                Hello { bitmap: vec![9, 0], ..hello(1, 10) },
+                Hello { bitmap: all(&[9, 0]), ..hello(1, 10) },
                 Verdict::Refuse(Why::StalePrimary),
             ),
             (
@@ -497,37 +505,37 @@ mod tests {
             (
                 "torn with parts of newer data than the source knows",
                 hello(0, 9),
-                Hello { disk: Disk::Inconsistent, goal: 11, ..hello(1, 9) },
+                Hello { disk: Disk::Inconsistent, goal: Generation(11), ..hello(1, 9) },
                 Verdict::Wait,
             ),
             (
                 "the same, and it never held data",
                 Hello { primary: true, ..hello(0, 9) },
-                Hello { disk: Disk::Inconsistent, goal: 11, ..hello(1, NEVER) },
+                Hello { disk: Disk::Inconsistent, goal: Generation(11), ..hello(1, 0) },
                 Verdict::Differ(Source, Full),
             ),
             (
                 "torn with parts of newer data, and the source is primary",
                 Hello { primary: true, ..hello(0, 9) },
-                Hello { disk: Disk::Inconsistent, goal: 11, ..hello(1, 9) },
+                Hello { disk: Disk::Inconsistent, goal: Generation(11), ..hello(1, 9) },
                 Verdict::Refuse(Why::StalePrimary),
             ),
             (
                 "was to take part in a generation that is not settled",
-                Hello { primary: true, base: 9, history: vec![9], ..hello(0, 10) },
+                Hello { primary: true, base: Generation(9), history: all(&[9]), ..hello(0, 10) },
                 hello(1, 9),
                 Verdict::Differ(Source, Bitmap),
             ),
             (
                 "does not know whether its generation came about",
-                Hello { base: 9, history: vec![9], ..hello(0, 10) },
+                Hello { base: Generation(9), history: all(&[9]), ..hello(0, 10) },
                 hello(1, 9),
                 Verdict::Wait,
             ),
             (
                 "one has undone the generation of the other",
-                Hello { history: vec![10], ..hello(0, 9) },
-                Hello { history: vec![9], ..hello(1, 10) },
+                Hello { history: all(&[10]), ..hello(0, 9) },
+                Hello { history: all(&[9]), ..hello(1, 10) },
                 Verdict::Differ(Source, Full),
             ),
             (
@@ -543,8 +551,12 @@ mod tests {
     }
 
     fn at(hello: Hello, checkpoint: u64, ends: &[(u64, u64)]) -> Hello {
-        let progress =
-            Progress { checkpoint, confirmed: checkpoint, ends: ends.to_vec(), ..Progress::new(1) };
+        let progress = Progress {
+            checkpoint,
+            confirmed: checkpoint,
+            ends: ends.iter().map(|(g, end)| (Generation(*g), *end)).collect(),
+            ..Progress::new(1)
+        };
         Hello { trail: Some(Trail { progress, copy: 0, offer: 0, unbroken: false }), ..hello }
     }
 
@@ -553,7 +565,7 @@ mod tests {
         let whole = at(hello(1, 9), 8, &[]);
         let restored = at(Hello { crashed: true, ..hello(0, 9) }, 5, &[]);
         assert_eq!(compare(&restored, &whole), Verdict::Equal(Target));
-        let used = Hello { bitmap: vec![0, 9], history: vec![9], ..hello(0, 10) };
+        let used = Hello { bitmap: all(&[0, 9]), history: all(&[9]), ..hello(0, 10) };
         let (early, in_time) = (at(used.clone(), 20, &[(9, 5)]), at(used, 20, &[(9, 8)]));
         assert_eq!(compare(&early, &whole), Verdict::Refuse(Why::Restored));
         assert_eq!(compare(&in_time, &whole), Verdict::Differ(Source, Bitmap));
@@ -585,9 +597,9 @@ mod tests {
                     [primary, crashed, discard],
                     (base, checkpoint, ends),
                 )| Hello {
-                    base,
-                    bitmap,
-                    history,
+                    base: Generation(base),
+                    bitmap: all(&bitmap),
+                    history: all(&history),
                     disk,
                     primary,
                     crashed,

@@ -68,7 +68,8 @@
 use crate::activity::MOST_HOT;
 use crate::bitmap::{BLOCK, Bitmap, PAGE, PAGE_BLOCKS, index, number};
 use crate::blocks::PageImage;
-use crate::lineage::HISTORY;
+use crate::ids::Generation;
+use crate::lineage::{HISTORY, NEVER};
 use crate::progress::{MOST_ENDS, Progress};
 use std::borrow::Cow;
 use std::sync::LazyLock;
@@ -124,9 +125,9 @@ pub struct Super {
     /// Size of the volume in bytes.
     pub size: u64,
     /// Day-0 generation.
-    pub day0: u64,
+    pub day0: Generation,
     /// Generation of the data.
-    pub current: u64,
+    pub current: Generation,
     /// Epoch of the newest in-sync record under which this replica continued without others.
     pub epoch: u64,
     /// Index of this replica.
@@ -143,17 +144,17 @@ pub struct Super {
     pub sync_from: u8,
     /// For every replica: the generation since which this replica tracks what that one lacks, 0 =
     /// it lacks nothing.
-    pub bitmap: Vec<u64>,
+    pub bitmap: Vec<Generation>,
     /// For every replica: whether it needs a full copy.
     pub full: Vec<bool>,
     /// Earlier generations, newest first.
-    pub history: Vec<u64>,
+    pub history: Vec<Generation>,
     /// The generation before `current`, until all replicas that take part have stored `current`. 0
     /// = they have.
-    pub base: u64,
+    pub base: Generation,
     /// While inconsistent: the generation of which it has parts, 0 = none. Only a replica that
     /// knows this generation may resync it.
-    pub goal: u64,
+    pub goal: Generation,
     /// While primary: mask of the peers that the in-sync record does not name. This is not the same
     /// as [`Self::behind`]: a peer that is being resynced lacks something, and the record may name
     /// it.
@@ -175,8 +176,8 @@ pub struct Super {
 
 impl Super {
     /// Adds a generation to the history.
-    pub fn remember(&mut self, generation: u64) {
-        if generation != 0 && self.history.first() != Some(&generation) {
+    pub fn remember(&mut self, generation: Generation) {
+        if generation != NEVER && self.history.first() != Some(&generation) {
             self.history.retain(|g| *g != generation);
             self.history.insert(0, generation);
             self.history.truncate(HISTORY);
@@ -184,17 +185,17 @@ impl Super {
     }
 
     /// Starts the next generation, and remembers where the present one has ended.
-    pub fn begin_generation(&mut self, generation: u64) {
+    pub fn begin_generation(&mut self, generation: Generation) {
         let old = std::mem::replace(&mut self.current, generation);
         self.remember(old);
-        let known = |g: u64| self.history.contains(&g) || self.bitmap.contains(&g);
+        let known = |g: Generation| self.history.contains(&g) || self.bitmap.contains(&g);
         self.progress.end_generation(old, known);
     }
 
     /// Returns whether the replica is known to lack something.
     #[must_use]
     pub fn behind(&self, peer: usize) -> bool {
-        self.bitmap.get(peer).is_some_and(|g| *g != 0)
+        self.bitmap.get(peer).is_some_and(|g| *g != NEVER)
             || self.full.get(peer).copied().unwrap_or(false)
     }
 
@@ -222,9 +223,13 @@ impl Super {
             | u32::from(self.lost) << 5
             | u32::from(self.checkpoints) << 6;
         put32(&mut bytes, 12, VERSION);
-        for (at, value) in
-            [(16, self.seq), (24, self.size), (32, self.day0), (40, self.current), (48, self.epoch)]
-        {
+        for (at, value) in [
+            (16, self.seq),
+            (24, self.size),
+            (32, self.day0.0),
+            (40, self.current.0),
+            (48, self.epoch),
+        ] {
             put64(&mut bytes, at, value);
         }
         put32(&mut bytes, 56, flags);
@@ -235,18 +240,18 @@ impl Super {
             bytes[63] |= u8::from(*full) << bit;
         }
         for (i, generation) in self.bitmap.iter().take(MOST_REPLICAS).enumerate() {
-            put64(&mut bytes, 64 + 8 * i, *generation);
+            put64(&mut bytes, 64 + 8 * i, generation.0);
         }
         for (i, generation) in self.history.iter().take(HISTORY).enumerate() {
-            put64(&mut bytes, 128 + 8 * i, *generation);
+            put64(&mut bytes, 128 + 8 * i, generation.0);
         }
-        put64(&mut bytes, 384, self.base);
-        put64(&mut bytes, 392, self.goal);
+        put64(&mut bytes, 384, self.base.0);
+        put64(&mut bytes, 392, self.goal.0);
         bytes[400] = self.left;
         put64(&mut bytes, 408, self.disk);
         let Progress { checkpoint, confirmed, filled, floors, ends } = &self.progress;
         let unfilled = if *filled < self.size { *filled } else { 0 };
-        let ends = ends.iter().take(MOST_ENDS).flat_map(|(generation, end)| [*generation, *end]);
+        let ends = ends.iter().take(MOST_ENDS).flat_map(|(generation, end)| [generation.0, *end]);
         let numbers = [*checkpoint, *confirmed, unfilled, 0].into_iter();
         for (i, value) in numbers.chain(*floors).chain(self.copies).chain(ends).enumerate() {
             put64(&mut bytes, 416 + 8 * i, value);
@@ -268,19 +273,20 @@ impl Super {
             return Err(MetaError::NoSuperblock);
         }
         let flags = get32(bytes, 56);
-        let end = |i: usize| (get64(bytes, 576 + 16 * i), get64(bytes, 584 + 16 * i));
+        let generation = |at: usize| Generation(get64(bytes, at));
+        let end = |i: usize| (generation(576 + 16 * i), get64(bytes, 584 + 16 * i));
         let progress = Progress {
             checkpoint: get64(bytes, 416),
             confirmed: get64(bytes, 424),
             filled: get64(bytes, if get64(bytes, 432) == 0 { 24 } else { 432 }),
             floors: std::array::from_fn(|i| get64(bytes, 448 + 8 * i)),
-            ends: (0..MOST_ENDS).map(end).filter(|(generation, _)| *generation != 0).collect(),
+            ends: (0..MOST_ENDS).map(end).filter(|(generation, _)| *generation != NEVER).collect(),
         };
         Ok(Self {
             seq: get64(bytes, 16),
             size: get64(bytes, 24),
-            day0: get64(bytes, 32),
-            current: get64(bytes, 40),
+            day0: generation(32),
+            current: generation(40),
             epoch: get64(bytes, 48),
             index: bytes[60],
             consistent: flags & 1 != 0,
@@ -288,11 +294,14 @@ impl Super {
             primary: flags & 4 != 0,
             clean: flags & 8 != 0,
             sync_from: bytes[62],
-            bitmap: (0..replicas).map(|i| get64(bytes, 64 + 8 * i)).collect(),
+            bitmap: (0..replicas).map(|i| generation(64 + 8 * i)).collect(),
             full: (0..replicas).map(|i| bytes[63] >> i & 1 == 1).collect(),
-            history: (0..HISTORY).map(|i| get64(bytes, 128 + 8 * i)).filter(|g| *g != 0).collect(),
-            base: get64(bytes, 384),
-            goal: get64(bytes, 392),
+            history: (0..HISTORY)
+                .map(|i| generation(128 + 8 * i))
+                .filter(|g| *g != NEVER)
+                .collect(),
+            base: generation(384),
+            goal: generation(392),
             left: bytes[400],
             summed: flags & 16 != 0,
             lost: flags & 32 != 0,
@@ -526,7 +535,7 @@ pub fn format(config: &crate::Config, disk: u64) -> Vec<Piece> {
         seq: 0,
         size: config.size,
         day0: config.day0,
-        current: crate::lineage::NEVER,
+        current: NEVER,
         epoch: 0,
         index: config.index,
         consistent: false,
@@ -534,11 +543,11 @@ pub fn format(config: &crate::Config, disk: u64) -> Vec<Piece> {
         primary: false,
         clean: true,
         sync_from: NOBODY,
-        bitmap: vec![0; n],
+        bitmap: vec![NEVER; n],
         full: vec![false; n],
         history: Vec::new(),
-        base: 0,
-        goal: 0,
+        base: NEVER,
+        goal: NEVER,
         left: 0,
         summed: true,
         lost: false,
@@ -648,7 +657,7 @@ mod tests {
             index: 0,
             replicas: 2,
             size: 64 << 20,
-            day0: 77,
+            day0: Generation(77),
             assume_clean: true,
             recorded: false,
             free: 0,
@@ -677,18 +686,18 @@ mod tests {
     fn the_newest_valid_slot_counts_and_its_copy_saves_it() {
         let (config, layout, mut file) = (config(), Layout::of(&config()), fresh());
         let mut head = read(&config, &file).unwrap().head;
-        assert_eq!((head.current, head.disk, head.consistent), (0, 5, false));
-        head.current = 99;
+        assert_eq!((head.current.0, head.disk, head.consistent), (0, 5, false));
+        head.current.0 = 99;
         let pieces = head.next_write(layout);
         let (first, second) = (index(pieces[0].0), index(pieces[1].0));
         apply(&mut file, &pieces);
         apply(&mut file, &encode_log(layout, 2, &[3, 5], 6));
         let stored = read(&config, &file).unwrap();
-        assert_eq!((stored.head.current, stored.hot, stored.doubt), (99, vec![3, 5], 6));
+        assert_eq!((stored.head.current.0, stored.hot, stored.doubt), (99, vec![3, 5], 6));
         file[first + 40] ^= 1;
-        assert_eq!(read(&config, &file).unwrap().head.current, 99, "the copy");
+        assert_eq!(read(&config, &file).unwrap().head.current.0, 99, "the copy");
         file[second + 40] ^= 1;
-        assert_eq!(read(&config, &file).unwrap().head.current, 0, "a write that was torn");
+        assert_eq!(read(&config, &file).unwrap().head.current.0, 0, "a write that was torn");
         file[index(3 * number(SLOT)) + 30] ^= 1;
         assert_eq!(read(&config, &file).unwrap().hot, vec![3, 5], "the copy of the log");
     }
@@ -766,11 +775,11 @@ mod tests {
         let layout = Layout::of(&grown);
         file.resize(index(layout.length()), 0);
         let mut head = read(&config, &file).unwrap().head;
-        (head.size, head.current) = (grown.size, 99);
+        (head.size, head.current.0) = (grown.size, 99);
         let pieces = head.next_write(layout);
         apply(&mut file, &pieces);
         file[index(pieces[0].0) + 40] ^= 1;
-        assert_eq!(read(&grown, &file).unwrap().head.current, 99, "from its copy");
+        assert_eq!(read(&grown, &file).unwrap().head.current.0, 99, "from its copy");
     }
 
     #[test]
@@ -806,10 +815,10 @@ mod tests {
         fn superblock_comes_back(seq in 0u64..9, current: u64, epoch: u64, flags: [bool; 4], gens in proptest::collection::vec(any::<u64>(), 1..=8),
             history in proptest::collection::vec(1u64.., 0..=32)) {
             let full = gens.iter().map(|g| g % 2 == 0).collect();
-            let head = Super { seq, size: 8192, day0: 1, current, epoch, index: 0, consistent: flags[0], up_to_date: flags[1], primary: flags[2],
-                clean: flags[3], sync_from: 3, bitmap: gens, full, history, base: current, goal: epoch, left: 5, summed: flags[0], lost: flags[1], disk: epoch,
+            let head = Super { seq, size: 8192, day0: Generation(1), current: Generation(current), epoch, index: 0, consistent: flags[0], up_to_date: flags[1], primary: flags[2],
+                clean: flags[3], sync_from: 3, bitmap: gens.into_iter().map(Generation).collect(), full, history: history.into_iter().map(Generation).collect(), base: Generation(current), goal: Generation(epoch), left: 5, summed: flags[0], lost: flags[1], disk: epoch,
                 checkpoints: flags[2], copies: [current; 8],
-                progress: Progress { checkpoint: epoch, confirmed: seq, filled: 4096 << (seq % 2), floors: [epoch; 8], ends: vec![(3, epoch); MOST_ENDS] } };
+                progress: Progress { checkpoint: epoch, confirmed: seq, filled: 4096 << (seq % 2), floors: [epoch; 8], ends: vec![(Generation(3), epoch); MOST_ENDS] } };
             prop_assert_eq!(Super::decode(&head.encode()), Ok(head));
         }
     }

@@ -9,6 +9,7 @@
 //! From then on every replica that may become primary has at least that number. One that shows a
 //! lower number has gone back in time.
 
+use crate::ids::Generation;
 use crate::lineage::HISTORY;
 use crate::meta::MOST_REPLICAS;
 
@@ -29,7 +30,7 @@ pub struct Progress {
     /// replica counts from there.
     pub floors: [u64; MOST_REPLICAS],
     /// Earlier generations, each with the checkpoint at which this data left it.
-    pub ends: Vec<(u64, u64)>,
+    pub ends: Vec<(Generation, u64)>,
 }
 
 impl Progress {
@@ -40,7 +41,7 @@ impl Progress {
     }
 
     /// Records that a generation ends now. Forgets the ends of those that are no longer `known`.
-    pub fn end_generation(&mut self, generation: u64, known: impl Fn(u64) -> bool) {
+    pub fn end_generation(&mut self, generation: Generation, known: impl Fn(Generation) -> bool) {
         self.ends.retain(|(g, _)| *g != generation && known(*g));
         self.ends.insert(0, (generation, self.checkpoint));
         self.ends.truncate(MOST_ENDS);
@@ -48,7 +49,7 @@ impl Progress {
 
     /// Returns the checkpoint at which this data left a generation, if that is known.
     #[must_use]
-    pub fn end_of(&self, generation: u64) -> Option<u64> {
+    pub fn end_of(&self, generation: Generation) -> Option<u64> {
         self.ends.iter().find(|(g, _)| *g == generation).map(|(_, end)| *end)
     }
 

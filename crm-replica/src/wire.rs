@@ -20,6 +20,7 @@
 
 use crate::bitmap::{index, number};
 use crate::event::Checked;
+use crate::ids::{Generation, OpId, RoundId};
 use crate::lineage::{Disk, HISTORY, Hello, Trail};
 use crate::meta::MOST_REPLICAS;
 use crate::progress::{MOST_ENDS, Progress};
@@ -57,7 +58,7 @@ pub enum Msg<D> {
     /// A write of the application.
     Write {
         /// Id that the reply repeats.
-        id: u64,
+        id: OpId,
         /// Byte offset.
         offset: u64,
         /// Length in bytes.
@@ -70,7 +71,7 @@ pub enum Msg<D> {
     /// The application writes zeroes.
     Zero {
         /// Id that the reply repeats.
-        id: u64,
+        id: OpId,
         /// Byte offset.
         offset: u64,
         /// Length in bytes.
@@ -81,22 +82,22 @@ pub enum Msg<D> {
     /// The write is on the disk of the sender (maybe only in its cache).
     WriteAck {
         /// Id of the request.
-        id: u64,
+        id: OpId,
     },
     /// Requests a flush of everything that was acknowledged.
     Flush {
         /// Id that the reply repeats.
-        id: u64,
+        id: RoundId,
     },
     /// The flush is done.
     FlushAck {
         /// Id of the request.
-        id: u64,
+        id: RoundId,
     },
     /// Data of a resync.
     SyncData {
         /// Id that the reply repeats.
-        id: u64,
+        id: OpId,
         /// Byte offset.
         offset: u64,
         /// Length in bytes.
@@ -107,7 +108,7 @@ pub enum Msg<D> {
     /// A range of a resync that is zero.
     SyncZero {
         /// Id that the reply repeats.
-        id: u64,
+        id: OpId,
         /// Byte offset.
         offset: u64,
         /// Length in bytes.
@@ -116,7 +117,7 @@ pub enum Msg<D> {
     /// The data of a resync is on the disk of the sender (maybe only in its cache).
     SyncAck {
         /// Id of the request.
-        id: u64,
+        id: OpId,
     },
     /// The receiver has to become the target of a resync from the sender, on the same connection.
     SyncStart,
@@ -141,21 +142,21 @@ pub enum Msg<D> {
         /// The primary that it is connected to.
         sees_primary: Option<u8>,
         /// Its generation.
-        current: u64,
+        current: Generation,
     },
     /// The primary continues without `behind`, in a new generation.
     NewGen {
         /// Id that the reply repeats.
-        id: u64,
+        id: RoundId,
         /// New generation.
-        generation: u64,
+        generation: Generation,
         /// Mask of the replicas that are left behind.
         behind: u32,
     },
     /// The new generation is stored.
     GenAck {
         /// Id of the request.
-        id: u64,
+        id: RoundId,
     },
     /// Blocks that another replica may lack, according to the sender.
     OutOfSync {
@@ -179,12 +180,12 @@ pub enum Msg<D> {
     /// Asks for permission to become primary.
     PromoteAsk {
         /// Id that the reply repeats.
-        id: u64,
+        id: RoundId,
     },
     /// Reply to [`Msg::PromoteAsk`].
     PromoteAns {
         /// Id of the request.
-        id: u64,
+        id: RoundId,
         /// Whether the permission is given.
         ok: bool,
         /// Extents in which the answering replica may differ from the asking one.
@@ -201,7 +202,7 @@ pub enum Msg<D> {
     /// support it ([`crate::Event::PeerUp`]).
     ReadAsk {
         /// Id that the reply repeats.
-        id: u64,
+        id: OpId,
         /// Byte offset.
         offset: u64,
         /// Length in bytes.
@@ -210,24 +211,24 @@ pub enum Msg<D> {
     /// The data of the range.
     ReadData {
         /// Id of the request.
-        id: u64,
+        id: OpId,
         /// Payload.
         data: D,
     },
     /// The range is zero.
     ReadZero {
         /// Id of the request.
-        id: u64,
+        id: OpId,
     },
     /// The range cannot be read here either.
     ReadFail {
         /// Id of the request.
-        id: u64,
+        id: OpId,
     },
     /// Requests the checksums of a range.
     SumAsk {
         /// Id that the reply repeats.
-        id: u64,
+        id: OpId,
         /// Byte offset.
         offset: u64,
         /// Length in bytes.
@@ -236,7 +237,7 @@ pub enum Msg<D> {
     /// A checksum for each block; 0 = damaged. Empty = the sender cannot take part now.
     Sums {
         /// Id of the request.
-        id: u64,
+        id: OpId,
         /// Checksums.
         sums: Vec<u32>,
     },
@@ -250,7 +251,7 @@ pub enum Msg<D> {
     /// The application no longer needs a range. [`Msg::WriteAck`] answers it.
     Trim {
         /// Id that the reply repeats.
-        id: u64,
+        id: OpId,
         /// Byte offset.
         offset: u64,
         /// Length in bytes.
@@ -261,7 +262,7 @@ pub enum Msg<D> {
     /// The primary's content of space that a resize has added. [`Msg::WriteAck`] answers it.
     Fill {
         /// Id that the reply repeats.
-        id: u64,
+        id: OpId,
         /// Byte offset.
         offset: u64,
         /// Length in bytes.
@@ -274,14 +275,14 @@ pub enum Msg<D> {
     /// A block of a resync that no replica can supply. [`Msg::SyncAck`] answers it.
     SyncLost {
         /// Id that the reply repeats.
-        id: u64,
+        id: OpId,
         /// Byte offset.
         offset: u64,
     },
     /// Requests to make all earlier writes durable, and then to store a checkpoint.
     Checkpoint {
         /// Id that the reply repeats.
-        id: u64,
+        id: RoundId,
         /// Number of the checkpoint. 0 = the sender is not primary, and wants only the progress of
         /// its resync stored.
         number: u64,
@@ -291,7 +292,7 @@ pub enum Msg<D> {
     /// The checkpoint is stored.
     CheckpointAck {
         /// Id of the request.
-        id: u64,
+        id: RoundId,
         /// The checkpoint that the sender had before.
         before: u64,
     },
@@ -314,7 +315,7 @@ pub enum Msg<D> {
     /// Reply to [`Msg::SumAsk`]. Empty = the sender cannot take part now.
     Checks {
         /// Id of the request.
-        id: u64,
+        id: OpId,
         /// The state of each block.
         blocks: Vec<Checked>,
     },
@@ -460,26 +461,26 @@ impl Head {
         }
         match self.kind {
             WRITE => Ok(Msg::Write {
-                id: self.id,
+                id: OpId(self.id),
                 offset: self.offset,
                 len: number(self.body_len()),
                 mask: self.mask,
                 data,
             }),
             SYNC_DATA => Ok(Msg::SyncData {
-                id: self.id,
+                id: OpId(self.id),
                 offset: self.offset,
                 len: number(self.body_len()),
                 data,
             }),
             FILL_DATA => Ok(Msg::Fill {
-                id: self.id,
+                id: OpId(self.id),
                 offset: self.offset,
                 len: number(self.body_len()),
                 mask: self.mask,
                 data: Some(data),
             }),
-            READ_DATA => Ok(Msg::ReadData { id: self.id, data }),
+            READ_DATA => Ok(Msg::ReadData { id: OpId(self.id), data }),
             other => Err(Bad::Type(other)),
         }
     }
@@ -491,7 +492,8 @@ impl Head {
     pub fn decode<D>(&self, body: &[u8]) -> Result<Msg<D>, Bad> {
         self.check(body)?;
         let mut input = Input(body);
-        let Self { id, offset, len, mask, .. } = *self;
+        let Self { offset, len, mask, .. } = *self;
+        let (id, round) = (OpId(self.id), RoundId(self.id));
         let flag = self.flags & 1 != 0;
         let msg = match self.kind {
             0 => Msg::Ping,
@@ -500,8 +502,8 @@ impl Head {
             3 => Msg::Ready { target: flag },
             5 => Msg::Zero { id, offset, len, mask },
             6 => Msg::WriteAck { id },
-            7 => Msg::Flush { id },
-            8 => Msg::FlushAck { id },
+            7 => Msg::Flush { id: round },
+            8 => Msg::FlushAck { id: round },
             10 => Msg::SyncZero { id, offset, len },
             11 => Msg::SyncAck { id },
             12 => Msg::SyncStart,
@@ -512,15 +514,15 @@ impl Head {
                 disk: disk(input.u8()?)?,
                 primary: flag,
                 sees_primary: node(input.u8()?),
-                current: id,
+                current: Generation(self.id),
             },
-            17 => Msg::NewGen { id, generation: offset, behind: mask },
-            18 => Msg::GenAck { id },
+            17 => Msg::NewGen { id: round, generation: Generation(offset), behind: mask },
+            18 => Msg::GenAck { id: round },
             19 => Msg::OutOfSync { peer: input.u8()?, runs: runs(&mut input)? },
             20 => Msg::Cold { extents: extents(&mut input)?, mask },
             21 => Msg::InSync { mask },
-            22 => Msg::PromoteAsk { id },
-            23 => Msg::PromoteAns { id, ok: flag, hot: extents(&mut input)? },
+            22 => Msg::PromoteAsk { id: round },
+            23 => Msg::PromoteAns { id: round, ok: flag, hot: extents(&mut input)? },
             24 => Msg::PromoteDone { ok: flag },
             25 => Msg::Leave,
             26 => Msg::ReadAsk { id, offset, len },
@@ -532,9 +534,9 @@ impl Head {
             33 => Msg::Trim { id, offset, len, mask },
             35 => Msg::Fill { id, offset, len, mask, data: None },
             36 => Msg::SyncLost { id, offset },
-            37 => Msg::Checkpoint { id, number: offset, filled: len },
-            38 => Msg::CheckpointAck { id, before: offset },
-            39 => Msg::Confirmed { number: id, confirmed: offset, filled: len, mask },
+            37 => Msg::Checkpoint { id: round, number: offset, filled: len },
+            38 => Msg::CheckpointAck { id: round, before: offset },
+            39 => Msg::Confirmed { number: self.id, confirmed: offset, filled: len, mask },
             40 => Msg::Grown { size: len },
             41 => Msg::Checks { id, blocks: input.list(MOST_EXTENTS, checked)? },
             42 => Msg::Certify { offset, sums: extents(&mut input)? },
@@ -570,6 +572,10 @@ impl Input<'_> {
         let mut raw = [0; 8];
         raw.copy_from_slice(self.take(8)?);
         Ok(u64::from_le_bytes(raw))
+    }
+
+    fn generation(&mut self) -> Result<Generation, Bad> {
+        self.u64().map(Generation)
     }
 
     fn list<T>(
@@ -626,12 +632,12 @@ fn hello(input: &mut Input<'_>) -> Result<Hello, Bad> {
         sees_primary,
         target_of,
         size: input.u64()?,
-        day0: input.u64()?,
-        current: input.u64()?,
-        goal: input.u64()?,
-        base: input.u64()?,
-        bitmap: input.list(MOST_REPLICAS, Input::u64)?,
-        history: input.list(HISTORY, Input::u64)?,
+        day0: input.generation()?,
+        current: input.generation()?,
+        goal: input.generation()?,
+        base: input.generation()?,
+        bitmap: input.list(MOST_REPLICAS, Input::generation)?,
+        history: input.list(HISTORY, Input::generation)?,
         trail: if input.0.is_empty() { None } else { Some(trail(input)?) },
     })
 }
@@ -643,7 +649,7 @@ fn trail(input: &mut Input<'_>) -> Result<Trail, Bad> {
         confirmed: input.u64()?,
         filled: input.u64()?,
         floors: input.list(MOST_REPLICAS, Input::u64)?.try_into().map_err(|_| Bad::Body)?,
-        ends: input.list(MOST_ENDS, |i| Ok((i.u64()?, i.u64()?)))?,
+        ends: input.list(MOST_ENDS, |i| Ok((i.generation()?, i.u64()?)))?,
     };
     Ok(Trail { progress, copy, offer, unbroken })
 }
@@ -681,12 +687,12 @@ impl Output {
             h.sees_primary.unwrap_or(255),
             h.target_of.unwrap_or(255),
         ]);
-        for value in [h.size, h.day0, h.current, h.goal, h.base] {
+        for value in [h.size, h.day0.0, h.current.0, h.goal.0, h.base.0] {
             self.u64(value);
         }
         for list in [&h.bitmap, &h.history] {
             self.count(list.len());
-            list.iter().for_each(|g| self.u64(*g));
+            list.iter().for_each(|g| self.u64(g.0));
         }
         let Some(Trail { progress, copy, offer, unbroken }) = &h.trail else { return self.0 };
         self.0.push(u8::from(*unbroken));
@@ -695,7 +701,7 @@ impl Output {
         }
         self.count(progress.floors.len());
         progress.floors.iter().for_each(|floor| self.u64(*floor));
-        self.runs(&progress.ends)
+        self.runs(&progress.ends.iter().map(|(g, end)| (g.0, *end)).collect::<Vec<_>>())
     }
 
     fn checks(mut self, blocks: &[Checked]) -> Vec<u8> {
@@ -769,49 +775,51 @@ fn head<D>(msg: &Msg<D>) -> Head {
         Msg::Hello(_) => plain(1, 0),
         Msg::Bits { last, .. } => flagged(2, 0, last),
         Msg::Ready { target } => flagged(3, 0, target),
-        Msg::Write { id, offset, len, mask, .. } => Head { mask, ..range(WRITE, id, offset, len) },
-        Msg::Zero { id, offset, len, mask } => Head { mask, ..range(5, id, offset, len) },
-        Msg::WriteAck { id } => plain(6, id),
-        Msg::Flush { id } => plain(7, id),
-        Msg::FlushAck { id } => plain(8, id),
-        Msg::SyncData { id, offset, len, .. } => range(SYNC_DATA, id, offset, len),
-        Msg::SyncZero { id, offset, len } => range(10, id, offset, len),
-        Msg::SyncAck { id } => plain(11, id),
+        Msg::Write { id, offset, len, mask, .. } => {
+            Head { mask, ..range(WRITE, id.0, offset, len) }
+        }
+        Msg::Zero { id, offset, len, mask } => Head { mask, ..range(5, id.0, offset, len) },
+        Msg::WriteAck { id } => plain(6, id.0),
+        Msg::Flush { id } => plain(7, id.0),
+        Msg::FlushAck { id } => plain(8, id.0),
+        Msg::SyncData { id, offset, len, .. } => range(SYNC_DATA, id.0, offset, len),
+        Msg::SyncZero { id, offset, len } => range(10, id.0, offset, len),
+        Msg::SyncAck { id } => plain(11, id.0),
         Msg::SyncStart => plain(12, 0),
         Msg::SyncStarted => plain(13, 0),
         Msg::SyncDone { full, .. } => Head { mask: full, ..plain(14, 0) },
         Msg::SyncDoneAck => plain(15, 0),
-        Msg::State { primary, current, .. } => flagged(16, current, primary),
+        Msg::State { primary, current, .. } => flagged(16, current.0, primary),
         Msg::NewGen { id, generation, behind } => {
-            Head { mask: behind, ..range(17, id, generation, 0) }
+            Head { mask: behind, ..range(17, id.0, generation.0, 0) }
         }
-        Msg::GenAck { id } => plain(18, id),
+        Msg::GenAck { id } => plain(18, id.0),
         Msg::OutOfSync { .. } => plain(19, 0),
         Msg::Cold { mask, .. } => Head { mask, ..plain(20, 0) },
         Msg::InSync { mask } => Head { mask, ..plain(21, 0) },
-        Msg::PromoteAsk { id } => plain(22, id),
-        Msg::PromoteAns { id, ok, .. } => flagged(23, id, ok),
+        Msg::PromoteAsk { id } => plain(22, id.0),
+        Msg::PromoteAns { id, ok, .. } => flagged(23, id.0, ok),
         Msg::PromoteDone { ok } => flagged(24, 0, ok),
         Msg::Leave => plain(25, 0),
-        Msg::ReadAsk { id, offset, len } => range(26, id, offset, len),
-        Msg::ReadData { id, .. } => plain(READ_DATA, id),
-        Msg::ReadZero { id } => plain(28, id),
-        Msg::ReadFail { id } => plain(29, id),
-        Msg::SumAsk { id, offset, len } => range(30, id, offset, len),
-        Msg::Sums { id, .. } => plain(31, id),
+        Msg::ReadAsk { id, offset, len } => range(26, id.0, offset, len),
+        Msg::ReadData { id, .. } => plain(READ_DATA, id.0),
+        Msg::ReadZero { id } => plain(28, id.0),
+        Msg::ReadFail { id } => plain(29, id.0),
+        Msg::SumAsk { id, offset, len } => range(30, id.0, offset, len),
+        Msg::Sums { id, .. } => plain(31, id.0),
         Msg::Repair { offset, len } => range(32, 0, offset, len),
-        Msg::Trim { id, offset, len, mask } => Head { mask, ..range(33, id, offset, len) },
+        Msg::Trim { id, offset, len, mask } => Head { mask, ..range(33, id.0, offset, len) },
         Msg::Fill { id, offset, len, mask, ref data } => {
-            Head { mask, ..range(if data.is_some() { FILL_DATA } else { 35 }, id, offset, len) }
+            Head { mask, ..range(if data.is_some() { FILL_DATA } else { 35 }, id.0, offset, len) }
         }
-        Msg::SyncLost { id, offset } => range(36, id, offset, 0),
-        Msg::Checkpoint { id, number, filled } => range(37, id, number, filled),
-        Msg::CheckpointAck { id, before } => range(38, id, before, 0),
+        Msg::SyncLost { id, offset } => range(36, id.0, offset, 0),
+        Msg::Checkpoint { id, number, filled } => range(37, id.0, number, filled),
+        Msg::CheckpointAck { id, before } => range(38, id.0, before, 0),
         Msg::Confirmed { number, confirmed, filled, mask } => {
             Head { mask, ..range(39, number, confirmed, filled) }
         }
         Msg::Grown { size } => range(40, 0, 0, size),
-        Msg::Checks { id, .. } => plain(41, id),
+        Msg::Checks { id, .. } => plain(41, id.0),
         Msg::Certify { offset, .. } => range(42, 0, offset, 0),
     }
 }
@@ -848,12 +856,12 @@ mod tests {
                 Box::new(Hello {
                     index: 1,
                     size: n[0],
-                    day0: n[1],
-                    current: n[2],
-                    goal: n[3],
-                    base: n[1],
-                    bitmap,
-                    history,
+                    day0: Generation(n[1]),
+                    current: Generation(n[2]),
+                    goal: Generation(n[3]),
+                    base: Generation(n[1]),
+                    bitmap: bitmap.into_iter().map(Generation).collect(),
+                    history: history.into_iter().map(Generation).collect(),
                     disk: disk(d).unwrap(),
                     primary: f[0],
                     crashed: f[1],
@@ -861,7 +869,7 @@ mod tests {
                     sees_primary,
                     target_of,
                     trail: f[0].then(|| {
-                        let (floors, ends) = ([n[3]; 8], vec![(n[0], n[1])]);
+                        let (floors, ends) = ([n[3]; 8], vec![(Generation(n[0]), n[1])]);
                         let progress = Progress {
                             checkpoint: n[0],
                             confirmed: n[1],
@@ -890,30 +898,30 @@ mod tests {
             (runs(), any::<bool>()).prop_map(|(runs, last)| Msg::Bits { runs, last }),
             any::<bool>().prop_map(|target| Msg::Ready { target }),
             (any::<(u64, u64, u32)>(), data()).prop_map(|((id, offset, mask), data)| Msg::Write {
-                id,
+                id: OpId(id),
                 offset,
                 len: number(data.len()),
                 mask,
                 data
             }),
             any::<(u64, u64, u64, u32)>().prop_map(|(id, offset, len, mask)| Msg::Zero {
-                id,
+                id: OpId(id),
                 offset,
                 len,
                 mask
             }),
-            any::<u64>().prop_map(|id| Msg::WriteAck { id }),
-            any::<u64>().prop_map(|id| Msg::Flush { id }),
-            any::<u64>().prop_map(|id| Msg::FlushAck { id }),
-            any::<u64>().prop_map(|id| Msg::SyncAck { id }),
+            any::<u64>().prop_map(|id| Msg::WriteAck { id: OpId(id) }),
+            any::<u64>().prop_map(|id| Msg::Flush { id: RoundId(id) }),
+            any::<u64>().prop_map(|id| Msg::FlushAck { id: RoundId(id) }),
+            any::<u64>().prop_map(|id| Msg::SyncAck { id: OpId(id) }),
             (any::<(u64, u64)>(), data()).prop_map(|((id, offset), data)| Msg::SyncData {
-                id,
+                id: OpId(id),
                 offset,
                 len: number(data.len()),
                 data
             }),
             any::<(u64, u64, u64)>().prop_map(|(id, offset, len)| Msg::SyncZero {
-                id,
+                id: OpId(id),
                 offset,
                 len
             }),
@@ -923,35 +931,43 @@ mod tests {
                     disk: disk(d).unwrap(),
                     primary,
                     sees_primary,
-                    current
+                    current: Generation(current)
                 }
             ),
             any::<(u64, u64, u32)>().prop_map(|(id, generation, behind)| Msg::NewGen {
-                id,
-                generation,
+                id: RoundId(id),
+                generation: Generation(generation),
                 behind
             }),
-            any::<u64>().prop_map(|id| Msg::GenAck { id }),
+            any::<u64>().prop_map(|id| Msg::GenAck { id: RoundId(id) }),
             (any::<u8>(), runs()).prop_map(|(peer, runs)| Msg::OutOfSync { peer, runs }),
             (extents(), any::<u32>()).prop_map(|(extents, mask)| Msg::Cold { extents, mask }),
             any::<u32>().prop_map(|mask| Msg::InSync { mask }),
-            any::<u64>().prop_map(|id| Msg::PromoteAsk { id }),
+            any::<u64>().prop_map(|id| Msg::PromoteAsk { id: RoundId(id) }),
             (any::<u64>(), any::<bool>(), extents()).prop_map(|(id, ok, hot)| Msg::PromoteAns {
-                id,
+                id: RoundId(id),
                 ok,
                 hot
             }),
             any::<bool>().prop_map(|ok| Msg::PromoteDone { ok }),
             Just(Msg::Leave),
-            any::<[u64; 3]>().prop_map(|[id, offset, len]| Msg::ReadAsk { id, offset, len }),
-            (any::<u64>(), data()).prop_map(|(id, data)| Msg::ReadData { id, data }),
-            any::<u64>().prop_map(|id| Msg::ReadZero { id }),
-            any::<u64>().prop_map(|id| Msg::ReadFail { id }),
-            any::<[u64; 3]>().prop_map(|[id, offset, len]| Msg::SumAsk { id, offset, len }),
-            (any::<u64>(), extents()).prop_map(|(id, sums)| Msg::Sums { id, sums }),
+            any::<[u64; 3]>().prop_map(|[id, offset, len]| Msg::ReadAsk {
+                id: OpId(id),
+                offset,
+                len
+            }),
+            (any::<u64>(), data()).prop_map(|(id, data)| Msg::ReadData { id: OpId(id), data }),
+            any::<u64>().prop_map(|id| Msg::ReadZero { id: OpId(id) }),
+            any::<u64>().prop_map(|id| Msg::ReadFail { id: OpId(id) }),
+            any::<[u64; 3]>().prop_map(|[id, offset, len]| Msg::SumAsk {
+                id: OpId(id),
+                offset,
+                len
+            }),
+            (any::<u64>(), extents()).prop_map(|(id, sums)| Msg::Sums { id: OpId(id), sums }),
             any::<[u64; 2]>().prop_map(|[offset, len]| Msg::Repair { offset, len }),
             any::<(u64, u64, u64, u32)>().prop_map(|(id, offset, len, mask)| Msg::Trim {
-                id,
+                id: OpId(id),
                 offset,
                 len,
                 mask
@@ -959,16 +975,17 @@ mod tests {
             (any::<(u64, u64, u32)>(), proptest::option::of(data())).prop_map(
                 |((id, offset, mask), data)| {
                     let len = data.as_ref().map_or(1 << 30, |data| number(data.len()));
-                    Msg::Fill { id, offset, len, mask, data }
+                    Msg::Fill { id: OpId(id), offset, len, mask, data }
                 }
             ),
-            any::<[u64; 2]>().prop_map(|[id, offset]| Msg::SyncLost { id, offset }),
+            any::<[u64; 2]>().prop_map(|[id, offset]| Msg::SyncLost { id: OpId(id), offset }),
             any::<[u64; 3]>().prop_map(|[id, number, filled]| Msg::Checkpoint {
-                id,
+                id: RoundId(id),
                 number,
                 filled
             }),
-            any::<[u64; 2]>().prop_map(|[id, before]| Msg::CheckpointAck { id, before }),
+            any::<[u64; 2]>()
+                .prop_map(|[id, before]| Msg::CheckpointAck { id: RoundId(id), before }),
             any::<([u64; 3], u32)>().prop_map(|([number, confirmed, filled], mask)| {
                 Msg::Confirmed { number, confirmed, filled, mask }
             }),
@@ -981,7 +998,7 @@ mod tests {
                     Checked::Suspect { is, hint },
                     damaged,
                 ];
-                Msg::Checks { id, blocks }
+                Msg::Checks { id: OpId(id), blocks }
             }),
             (any::<u64>(), extents()).prop_map(|(offset, sums)| Msg::Certify { offset, sums }),
         ]

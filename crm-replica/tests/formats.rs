@@ -1,7 +1,7 @@
 //! Metadata that released builds wrote can still be read. Each file is named after the commit of
 //! its build.
 
-use crm_replica::{Config, Disk, Engine, meta};
+use crm_replica::{Config, Disk, Engine, Generation, meta};
 
 /// This file was written by a primary that had continued alone. Its peer lacked 13.9 MiB.
 #[test]
@@ -11,7 +11,7 @@ fn metadata_of_81924d0_opens() {
         index: 0,
         replicas: 2,
         size: 192 << 20,
-        day0: 857_813_740_940_484_556,
+        day0: Generation(857_813_740_940_484_556),
         assume_clean: false,
         recorded: false,
         free: 0,
@@ -22,7 +22,7 @@ fn metadata_of_81924d0_opens() {
         room: None,
     };
     let stored = meta::read(&config, bytes).unwrap();
-    assert_eq!(stored.head.current, 0xfb28_0e5c_94d1_5aef);
+    assert_eq!(stored.head.current.0, 0xfb28_0e5c_94d1_5aef);
     assert!(stored.head.up_to_date && stored.head.behind(1) && !stored.head.behind(0));
     assert_eq!(stored.damaged, 0);
     let engine = Engine::<Vec<u8>>::attach(config, bytes, None, 1, 0).unwrap();

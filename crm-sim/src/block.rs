@@ -5,7 +5,7 @@
 use crm_core::store::{Command, State};
 use crm_replica::bitmap::{index, number};
 use crm_replica::event::Read;
-use crm_replica::{Disk, Effect, Engine, Event, Features, Msg, meta};
+use crm_replica::{Disk, Effect, Engine, Event, Features, Msg, OpId, RequestId, meta};
 use std::collections::{BTreeMap, BTreeSet};
 
 mod client;
@@ -508,8 +508,8 @@ impl World {
             Effect::MetaMove { token, layout, pieces } => {
                 self.meta_write(node, token, Some(layout), pieces);
             }
-            Effect::Complete { id, result } => self.completed(id, result.is_ok()),
-            Effect::CompleteRead { id, data, len } => {
+            Effect::Complete { id: RequestId(id), result } => self.completed(id, result.is_ok()),
+            Effect::CompleteRead { id: RequestId(id), data, len } => {
                 let values = match data {
                     Read::Data(values) => values,
                     Read::Zero => vec![0; index(len / BLOCK)],
@@ -538,7 +538,7 @@ impl World {
 
     // ---- disks
 
-    fn disk_write(&mut self, node: usize, op: u64, offset: u64, mut values: Data) {
+    fn disk_write(&mut self, node: usize, op: OpId, offset: u64, mut values: Data) {
         let mut first = offset / BLOCK;
         if self.plant == Plant::RoundedZeroes
             && self.syncing == Some(node)

@@ -3,7 +3,7 @@
 use super::{Here, Volume};
 use crate::front::Buffer;
 use crate::refusal::No;
-use crm_replica::{Disk, Event, Refusal};
+use crm_replica::{Disk, Event, Refusal, RequestId};
 use std::io;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::sync_channel;
@@ -45,7 +45,7 @@ impl From<CommandError> for No {
 }
 
 impl Volume {
-    fn command(&self, make: impl FnOnce(u64) -> Event<Buffer>) -> Result<(), CommandError> {
+    fn command(&self, make: impl FnOnce(RequestId) -> Event<Buffer>) -> Result<(), CommandError> {
         let (reply, answer) = sync_channel(1);
         let mut core = self.lock();
         let id = core.id();

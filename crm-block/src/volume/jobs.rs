@@ -9,7 +9,7 @@ use crate::front::{Buffer, Completion};
 use crm_replica::bitmap::{BLOCK, index};
 use crm_replica::checksums::{Record, is_zero};
 use crm_replica::event::Read;
-use crm_replica::{Disk, Event};
+use crm_replica::{Disk, Event, OpId, Token};
 use std::io;
 use std::ops::Range;
 use std::sync::{Arc, MutexGuard, PoisonError};
@@ -22,15 +22,15 @@ const QUIET: Duration = Duration::from_secs(60);
 
 /// A job for the disk threads. All but one are effects of the state machine.
 pub(super) enum Job {
-    Write { op: u64, offset: u64, data: Buffer },
-    Zero { op: u64, at: Range<u64> },
-    Discard { op: u64, at: Range<u64> },
-    Lose { op: u64, offset: u64 },
-    Certify { op: u64, offset: u64, sums: Vec<u32> },
-    Probe { op: u64, at: Range<u64> },
-    Read { op: u64, offset: u64, len: u64, by: Reader },
-    Sum { op: u64, at: Range<u64> },
-    Flush { token: u64 },
+    Write { op: OpId, offset: u64, data: Buffer },
+    Zero { op: OpId, at: Range<u64> },
+    Discard { op: OpId, at: Range<u64> },
+    Lose { op: OpId, offset: u64 },
+    Certify { op: OpId, offset: u64, sums: Vec<u32> },
+    Probe { op: OpId, at: Range<u64> },
+    Read { op: OpId, offset: u64, len: u64, by: Reader },
+    Sum { op: OpId, at: Range<u64> },
+    Flush { token: Token },
     AppRead { offset: u64, len: u32, done: Completion },
 }
 
@@ -137,7 +137,7 @@ impl Volume {
 
     fn change(
         &self,
-        op: u64,
+        op: OpId,
         what: &str,
         at: &Range<u64>,
         work: impl FnOnce(&Data, Progress<'_>) -> io::Result<()>,

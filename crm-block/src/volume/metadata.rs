@@ -7,7 +7,7 @@ use crate::area::Definition;
 use crate::disk::Progress;
 use crate::ledger::Ledger;
 use crm_replica::meta::{Layout, Piece};
-use crm_replica::{Disk, Event};
+use crm_replica::{Disk, Event, Token};
 use std::io;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
@@ -23,7 +23,7 @@ type Work = Box<dyn FnOnce(&mut Ledger, Progress<'_>) + Send>;
 pub(super) enum MetaJob {
     /// An effect of the state machine. With a `layout`, the pieces replace all metadata.
     Store {
-        token: u64,
+        token: Token,
         layout: Option<Layout>,
         pieces: Vec<Piece>,
     },

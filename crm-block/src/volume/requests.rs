@@ -4,7 +4,7 @@ use super::jobs::Job;
 use super::{Core, Here, Volume};
 use crate::front::{Buffer, Completion, Io, Target};
 use crm_replica::bitmap::{BLOCK, index, number};
-use crm_replica::{Engine, Event, Failure};
+use crm_replica::{Engine, Event, Failure, RequestId};
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::ops::Range;
@@ -47,7 +47,7 @@ impl Gate {
 
 /// A piece of a zeroing or discard request.
 struct Piece {
-    id: u64,
+    id: RequestId,
     at: Range<u64>,
     how: Emptying,
 }
@@ -62,7 +62,7 @@ struct Emptying {
 #[derive(Default)]
 pub(super) struct Pieces {
     waiting: VecDeque<Piece>,
-    running: BTreeSet<u64>,
+    running: BTreeSet<RequestId>,
 }
 
 impl Pieces {
@@ -89,7 +89,7 @@ impl Pieces {
         (0..count).filter_map(|_| self.start()).collect()
     }
 
-    pub(super) fn ended(&mut self, id: u64) {
+    pub(super) fn ended(&mut self, id: RequestId) {
         self.running.remove(&id);
     }
 }
@@ -100,7 +100,7 @@ impl Volume {
         &self,
         mut core: MutexGuard<'_, Core>,
         done: Completion,
-        make: impl FnOnce(u64) -> Event<Buffer>,
+        make: impl FnOnce(RequestId) -> Event<Buffer>,
     ) {
         let id = core.id();
         core.apps.insert(id, done);

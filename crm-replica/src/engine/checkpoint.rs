@@ -19,6 +19,7 @@ use super::peer::{Stage, Sync};
 use super::state::Role;
 use super::{After, Engine, bit};
 use crate::blocks::BlockSet;
+use crate::ids::{Connection, OpId, RoundId};
 use crate::lineage::{Disk, Hello, Verdict};
 use crate::progress::Progress;
 use crate::wire::Msg;
@@ -56,12 +57,12 @@ impl Recent {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Job {
     /// Id of the round.
-    round: u64,
+    round: RoundId,
     number: u64,
     /// The peer that drives the round, and its connection; `None` = this replica drives it.
-    driver: Option<(u8, u64)>,
+    driver: Option<(u8, Connection)>,
     /// The writes with smaller ids have to end first.
-    after_op: u64,
+    after_op: OpId,
     /// The checkpoint that this replica had before.
     before: u64,
 }
@@ -69,7 +70,7 @@ pub(super) struct Job {
 /// A round that this replica drives.
 #[derive(Debug)]
 struct Round {
-    id: u64,
+    id: RoundId,
     number: u64,
     /// Mask of the replicas that take part, with this one.
     members: u32,
@@ -114,8 +115,8 @@ impl Checkpoints {
     }
 
     /// Returns the id that the next round will have.
-    pub(super) fn next_round(&self) -> u64 {
-        self.rounds + 1
+    pub(super) fn next_round(&self) -> RoundId {
+        RoundId(self.rounds + 1)
     }
 
     pub(super) fn is_running(&self) -> bool {
@@ -253,13 +254,13 @@ impl<D: Clone> Engine<D> {
             state.highest = state.highest.max(before) + 1;
             number = state.highest;
         }
-        let (id, members) = (state.rounds, peers | bit(self.config.index));
+        let (id, members) = (RoundId(state.rounds), peers | bit(self.config.index));
         state.round = Some(Round { id, number, members, pending: members, filled });
         state.waiting.push(Job {
             round: id,
             number,
             driver: None,
-            after_op: self.out.next_id(),
+            after_op: OpId(self.out.next_id()),
             before,
         });
         for p in self.others().filter(|p| peers & bit(*p) != 0) {
@@ -269,7 +270,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Handles step 1 of a round that a peer drives.
-    pub(super) fn checkpoint_asked(&mut self, peer: u8, round: u64, number: u64, filled: u64) {
+    pub(super) fn checkpoint_asked(&mut self, peer: u8, round: RoundId, number: u64, filled: u64) {
         let p = &self.peers[usize::from(peer)];
         let driver = Some((peer, p.conn));
         if self.is_primary() || (number != 0 && !p.primary) {
@@ -281,7 +282,7 @@ impl<D: Clone> Engine<D> {
             // The primary fills from there on, so what is behind it changes again.
             progress.filled = progress.filled.min(filled.max(crate::bitmap::BLOCK));
         }
-        let (after_op, before) = (self.out.next_id(), progress.checkpoint);
+        let (after_op, before) = (OpId(self.out.next_id()), progress.checkpoint);
         self.checkpoints.waiting.push(Job { round, number, driver, after_op, before });
     }
 
@@ -307,7 +308,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Records that a replica has stored the checkpoint, and ends the round with the last one.
-    pub(super) fn checkpoint_acked(&mut self, replica: u8, id: u64, before: u64) {
+    pub(super) fn checkpoint_acked(&mut self, replica: u8, id: RoundId, before: u64) {
         let state = &mut self.checkpoints;
         let Some(round) = state.round.as_mut().filter(|round| round.id == id) else { return };
         if round.number != 0 && before >= round.number {

@@ -14,6 +14,7 @@ use super::io::{Body, Kind, Mended, Op};
 use super::{Engine, bit};
 use crate::bitmap::{BLOCK, number};
 use crate::event::{Checked, Effect, Read};
+use crate::ids::{Connection, OpId, RequestId};
 use crate::lineage::Disk;
 use crate::vote::{Standing, right_sum};
 use crate::wire::Msg;
@@ -128,7 +129,7 @@ impl<D: Clone> Engine<D> {
 
     /// Starts to compare a range with all peers that can take part. Reports `found: None` if this
     /// replica cannot drive it now.
-    pub(super) fn verify(&mut self, id: u64, (offset, len): (u64, u64)) {
+    pub(super) fn verify(&mut self, id: RequestId, (offset, len): (u64, u64)) {
         if self.disk != Disk::UpToDate || !self.may_drive() || !self.in_range(offset, len) {
             self.out.push(Effect::Verified { id, found: None });
             return;
@@ -165,7 +166,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Reads the range of a request on all replicas. The request holds its lock.
-    pub(super) fn begin_comparison(&mut self, id: u64) {
+    pub(super) fn begin_comparison(&mut self, id: OpId) {
         let Some(op) = self.ops.get(&id) else { return };
         let (first, end) = op.blocks();
         let (offset, len) = (first * BLOCK, (end - first) * BLOCK);
@@ -183,13 +184,13 @@ impl<D: Clone> Engine<D> {
 
     /// Returns whether the peer refuses the requests of a comparison here while it compares the same
     /// range itself. The primary comes first, and then the smaller index.
-    pub(super) fn yields_to(&self, id: u64, peer: u8) -> bool {
+    pub(super) fn yields_to(&self, id: OpId, peer: u8) -> bool {
         let first = self.peers[usize::from(peer)].primary || peer < self.config.index;
         first && self.comparisons.get(&id).is_some_and(|comparison| !comparison.as_primary)
     }
 
     /// Handles a peer's request for the checksums of a range.
-    pub(super) fn sum_asked(&mut self, peer: u8, wid: u64, (offset, len): (u64, u64)) {
+    pub(super) fn sum_asked(&mut self, peer: u8, wid: OpId, (offset, len): (u64, u64)) {
         let p = &self.peers[usize::from(peer)];
         let least = if p.features.checkpoints { Disk::Inconsistent } else { Disk::UpToDate };
         let conn = p.conn;
@@ -199,7 +200,7 @@ impl<D: Clone> Engine<D> {
         self.add(Op::new(Kind::Sum { peer, conn, wid }, (offset, len), Body::Read));
     }
 
-    fn answer_sums(&mut self, peer: u8, conn: u64, id: u64, blocks: Vec<Checked>) {
+    fn answer_sums(&mut self, peer: u8, conn: Connection, id: OpId, blocks: Vec<Checked>) {
         let old = |block: &Checked| match block {
             Checked::Damaged { .. } => 0,
             _ => block.sum().unwrap_or(0),
@@ -213,7 +214,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Handles the answer of a build that sends only checksums, with 0 for a damaged block.
-    pub(super) fn old_sums(&mut self, id: u64, peer: u8, sums: &[u32]) {
+    pub(super) fn old_sums(&mut self, id: OpId, peer: u8, sums: &[u32]) {
         let block = |sum: &u32| match sum {
             0 => Checked::Damaged { is: None, expected: None },
             _ => Checked::Unknown(*sum),
@@ -222,7 +223,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Handles the checksums of the local disk.
-    pub(super) fn summed(&mut self, id: u64, blocks: Vec<Checked>) {
+    pub(super) fn summed(&mut self, id: OpId, blocks: Vec<Checked>) {
         if let Some(Kind::Sum { peer, conn, wid }) = self.ops.get(&id).map(|op| op.kind) {
             self.finish(id);
             self.answer_sums(peer, conn, wid, blocks);
@@ -232,7 +233,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Records the answer of one replica, where empty means that it could not take part.
-    pub(super) fn checks_arrived(&mut self, id: u64, from: u8, blocks: Vec<Checked>) {
+    pub(super) fn checks_arrived(&mut self, id: OpId, from: u8, blocks: Vec<Checked>) {
         let waits = |c: &&mut Comparison| c.pending & bit(from) != 0;
         let Some(comparison) = self.comparisons.get_mut(&id).filter(waits) else { return };
         comparison.pending &= !bit(from);
@@ -256,7 +257,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Decides what has to be done about each block.
-    fn judge_range(&mut self, id: u64) {
+    fn judge_range(&mut self, id: OpId) {
         let Some((first, _)) = self.ops.get(&id).map(Op::blocks) else { return };
         let Some(mut c) = self.comparisons.remove(&id) else { return };
         let me = self.config.index;
@@ -304,7 +305,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Starts the next step after the decision, or ends the comparison.
-    fn mend_step(&mut self, id: u64) {
+    fn mend_step(&mut self, id: OpId) {
         let Some((first, _)) = self.ops.get(&id).map(Op::blocks) else { return };
         let Some(c) = self.comparisons.get_mut(&id) else { return };
         if let Some((block, from)) = c.fetch.front().copied() {
@@ -318,7 +319,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Writes back a block that a peer has supplied; `None` = it could not.
-    pub(super) fn fetched(&mut self, id: u64, peer: u8, data: Option<Read<D>>) {
+    pub(super) fn fetched(&mut self, id: OpId, peer: u8, data: Option<Read<D>>) {
         let Some(c) = self.comparisons.get_mut(&id).filter(|c| !c.writing) else { return };
         let Some((block, _)) = c.fetch.front().copied().filter(|(_, p)| *p == peer) else { return };
         c.writing = true;
@@ -335,7 +336,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Handles the end of a write back, or of setting checksums.
-    pub(super) fn mend_step_done(&mut self, id: u64, ok: bool) {
+    pub(super) fn mend_step_done(&mut self, id: OpId, ok: bool) {
         let Some(c) = self.comparisons.get_mut(&id) else { return };
         let written = std::mem::take(&mut c.writing).then(|| c.fetch.pop_front()).flatten();
         match written {
@@ -346,7 +347,7 @@ impl<D: Clone> Engine<D> {
         self.mend_step(id);
     }
 
-    fn end_comparison(&mut self, id: u64) {
+    fn end_comparison(&mut self, id: OpId) {
         let Some(Comparison { orders, found, incomplete, .. }) = self.comparisons.remove(&id)
         else {
             return;
@@ -387,7 +388,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Reads the range of a repair from the peer. The request holds its lock.
-    pub(super) fn begin_repair(&mut self, id: u64, from: u8) {
+    pub(super) fn begin_repair(&mut self, id: OpId, from: u8) {
         let Some((first, end)) = self.ops.get(&id).map(Op::blocks) else { return };
         let leads = self.peers[usize::from(from)].primary;
         let settled = || self.may_drive() && !(first..end).any(|block| self.is_unsettled(block));

@@ -4,12 +4,13 @@ use super::peer::Sync;
 use super::state::Role;
 use super::{After, Engine};
 use crate::event::{Failure, Refusal};
+use crate::ids::RequestId;
 use crate::lineage::Disk;
 use crate::wire::Msg;
 
 #[derive(Debug)]
 pub(super) struct Demoting {
-    pub(super) id: u64,
+    pub(super) id: RequestId,
     /// The flush of the whole replica set, which comes first, has been requested.
     pub(super) flushed: bool,
     /// The last checkpoint, which comes next, has been requested.
@@ -20,7 +21,7 @@ pub(super) struct Demoting {
 
 #[derive(Debug)]
 pub(super) struct Closing {
-    pub(super) id: u64,
+    pub(super) id: RequestId,
     pub(super) begun: bool,
 }
 
@@ -71,7 +72,7 @@ impl<D: Clone> Engine<D> {
         self.disk_flush(After::DemoteFlush);
     }
 
-    pub(super) fn demote(&mut self, id: u64) {
+    pub(super) fn demote(&mut self, id: RequestId) {
         if !self.is_primary() {
             self.reply(id, Ok(()));
         } else if self.disk == Disk::Diskless {
@@ -132,7 +133,7 @@ impl<D: Clone> Engine<D> {
         self.change.closing.is_some()
     }
 
-    pub(super) fn down(&mut self, id: u64) {
+    pub(super) fn down(&mut self, id: RequestId) {
         if self.is_primary() || self.change.busy() {
             self.reply(id, Err(Refusal::Busy));
             return;

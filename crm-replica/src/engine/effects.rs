@@ -2,6 +2,7 @@
 
 use super::After;
 use crate::event::Effect;
+use crate::ids::Token;
 use std::collections::{BTreeMap, VecDeque};
 
 /// The output of the engine.
@@ -10,7 +11,7 @@ pub(super) struct Effects<D> {
     /// For the caller, in order.
     queue: VecDeque<Effect<D>>,
     /// What to do when a flush or a write of metadata ends, by its token.
-    pending: BTreeMap<u64, After>,
+    pending: BTreeMap<Token, After>,
     /// Steps whose write a primary without a disk has skipped. They are taken at once.
     skipped: VecDeque<After>,
     /// The last number that was given to a request or a token.
@@ -42,14 +43,14 @@ impl<D> Effects<D> {
     }
 
     /// Returns the token for an effect after which a step is to be taken.
-    pub(super) fn expect(&mut self, after: After) -> u64 {
-        let token = self.next_id();
+    pub(super) fn expect(&mut self, after: After) -> Token {
+        let token = Token(self.next_id());
         self.pending.insert(token, after);
         token
     }
 
     /// Returns the step that waited for a token, if it is still wanted.
-    pub(super) fn ended(&mut self, token: u64) -> Option<After> {
+    pub(super) fn ended(&mut self, token: Token) -> Option<After> {
         self.pending.remove(&token)
     }
 

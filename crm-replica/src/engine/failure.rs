@@ -94,7 +94,7 @@ impl<D: Clone> Engine<D> {
     }
 
     fn go_on_remotely(&mut self, failure: Failure) {
-        let disk = self.fresh_generation();
+        let disk = self.fresh_number();
         self.backing = Backing::Unrecorded { failure, disk };
         // Writes of metadata that are under way may never end. Those that others wait for count as
         // done.

@@ -12,18 +12,19 @@ use super::sweep::Sweep;
 use super::{Engine, bit};
 use crate::bitmap::BLOCK;
 use crate::event::Read;
+use crate::ids::{OpId, RoundId};
 use crate::lineage::Disk;
 use crate::wire::Msg;
 
 /// A pass over the added space.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Fill {
-    pass: u64,
+    pass: RoundId,
     sweep: Sweep,
 }
 
 impl Fill {
-    pub(super) fn sweep_of(&mut self, pass: u64) -> Option<&mut Sweep> {
+    pub(super) fn sweep_of(&mut self, pass: RoundId) -> Option<&mut Sweep> {
         (self.pass == pass).then_some(&mut self.sweep)
     }
 }
@@ -34,7 +35,7 @@ impl<D: Clone> Engine<D> {
     pub(super) fn begin_fill(&mut self) {
         if self.fill.is_none() && self.unfilled() > 0 && self.disk != Disk::Diskless {
             let sweep = Sweep::from(self.head.progress.filled / BLOCK);
-            self.fill = Some(Fill { pass: self.id(), sweep });
+            self.fill = Some(Fill { pass: RoundId(self.out.next_id()), sweep });
         }
     }
 
@@ -75,7 +76,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Sends what the pass has read.
-    pub(super) fn fill_read(&mut self, id: u64, data: &Result<Read<D>, ()>) {
+    pub(super) fn fill_read(&mut self, id: OpId, data: &Result<Read<D>, ()>) {
         let members = if data.is_ok() { self.checkpoint_members() } else { 0 };
         let Some(op) = self.ops.get_mut(&id) else { return };
         (op.local, op.pending) = (true, members);
@@ -101,7 +102,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Stops a piece from waiting for a peer.
-    pub(super) fn fill_acked(&mut self, peer: u8, id: u64) {
+    pub(super) fn fill_acked(&mut self, peer: u8, id: OpId) {
         let Some(op) = self.ops.get_mut(&id).filter(|op| op.local) else { return };
         op.pending &= !bit(peer);
         if op.pending == 0 {
@@ -123,7 +124,7 @@ impl<D: Clone> Engine<D> {
     pub(super) fn fill_in(
         &mut self,
         peer: u8,
-        wid: u64,
+        wid: OpId,
         range: (u64, u64),
         mask: u32,
         data: Body<D>,

@@ -4,36 +4,37 @@
 use super::{After, Engine, bit};
 use crate::blocks::BlockSet;
 use crate::event::{Effect, Failure};
+use crate::ids::{Connection, RequestId, RoundId};
 use crate::lineage::Disk;
 use crate::wire::Msg;
 
 /// One flush of the whole replica set.
 #[derive(Debug)]
 struct Group {
-    number: u64,
+    number: RoundId,
     local: bool,
     pending: u32,
-    waiters: Vec<u64>,
+    waiters: Vec<RequestId>,
 }
 
 /// The flush in progress, and the requests that wait for the next one.
 #[derive(Debug, Default)]
 pub(super) struct Flushes {
     now: Option<Group>,
-    next: Vec<u64>,
+    next: Vec<RequestId>,
     force: bool,
     /// Number of the last group that was started.
-    number: u64,
+    number: RoundId,
 }
 
 impl Flushes {
     /// Has a request wait for the next flush.
-    pub(super) fn join(&mut self, id: u64) {
+    pub(super) fn join(&mut self, id: RequestId) {
         self.next.push(id);
     }
 
     /// Removes all requests that wait for a flush, and returns them.
-    pub(super) fn take_waiters(&mut self) -> Vec<u64> {
+    pub(super) fn take_waiters(&mut self) -> Vec<RequestId> {
         let mut all = std::mem::take(&mut self.next);
         all.extend(self.now.iter_mut().flat_map(|group| std::mem::take(&mut group.waiters)));
         all
@@ -56,7 +57,7 @@ impl Flushes {
     }
 
     /// Returns whether this group is durable here and on every peer that it waited for.
-    pub(super) fn ended(&self, number: u64) -> bool {
+    pub(super) fn ended(&self, number: RoundId) -> bool {
         self.now.as_ref().is_none_or(|group| group.number > number)
     }
 }
@@ -74,7 +75,7 @@ impl<D: Clone> Engine<D> {
         self.flush.force |= p.unflushed_writes > MOST_UNFLUSHED;
     }
 
-    pub(super) fn app_flush(&mut self, id: u64) {
+    pub(super) fn app_flush(&mut self, id: RequestId) {
         if let Err(failure) = self.readable() {
             self.out.push(Effect::Complete { id, result: Err(failure) });
             return;
@@ -83,9 +84,9 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Requests a flush that starts later than now, and returns its number.
-    pub(super) fn want_flush(&mut self) -> u64 {
+    pub(super) fn want_flush(&mut self) -> RoundId {
         self.flush.force = true;
-        self.flush.number + 1
+        RoundId(self.flush.number.0 + 1)
     }
 
     /// Starts the next group if one is wanted and none is in progress.
@@ -95,7 +96,7 @@ impl<D: Clone> Engine<D> {
             return;
         }
         self.flush.force = false;
-        self.flush.number += 1;
+        self.flush.number.0 += 1;
         let number = self.flush.number;
         let pending = self.mask_of(|p| self.established(p));
         for p in self.others().filter(|p| pending & bit(*p) != 0) {
@@ -115,7 +116,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Answers the flush of a peer, after the disk here is flushed.
-    pub(super) fn flushed_for(&mut self, peer: u8, conn: u64, id: u64) {
+    pub(super) fn flushed_for(&mut self, peer: u8, conn: Connection, id: RoundId) {
         if self.disk == Disk::Inconsistent && self.old_builds() & bit(peer) != 0 {
             // Such a source never sends these blocks again, so their checksums must be stored too.
             // That happens with each superblock.
@@ -141,7 +142,7 @@ impl<D: Clone> Engine<D> {
         self.group_local_done();
     }
 
-    pub(super) fn flush_acked(&mut self, peer: u8, number: u64) {
+    pub(super) fn flush_acked(&mut self, peer: u8, number: RoundId) {
         if let Some(group) =
             self.flush.now.as_mut().filter(|g| g.number == number && g.pending & bit(peer) != 0)
         {

@@ -3,13 +3,14 @@
 use super::peer::Sync;
 use super::{After, Engine, bit};
 use crate::event::Effect;
-use crate::lineage::{Disk, Hello};
+use crate::ids::{Generation, RequestId, RoundId};
+use crate::lineage::{Disk, Hello, NEVER};
 use crate::wire::Msg;
 
 /// A new generation that is being stored on all replicas that take part in it.
 #[derive(Debug)]
 pub(super) struct Rotation {
-    id: u64,
+    id: RoundId,
     pub(super) pending: u32,
     behind: u32,
     stage: Spread,
@@ -18,7 +19,7 @@ pub(super) struct Rotation {
     /// A replica that takes part has disconnected. Whether it has stored the generation is not
     /// known.
     pub(super) broken: bool,
-    pub(super) reply: Option<u64>,
+    pub(super) reply: Option<RequestId>,
 }
 
 /// Progress of a new generation.
@@ -51,12 +52,12 @@ impl<D: Clone> Engine<D> {
 
     /// Starts a new generation without the replicas that are not connected. `reply` is the id of a
     /// promotion, for which the generation changes only if `absent` is not zero.
-    pub(super) fn rotate(&mut self, absent: u32, reply: Option<u64>) {
+    pub(super) fn rotate(&mut self, absent: u32, reply: Option<RequestId>) {
         for p in self.others().filter(|p| self.meets(*p)).collect::<Vec<_>>() {
             self.hang_up(p);
         }
         self.abort_checkpoint();
-        let id = self.id();
+        let id = RoundId(self.out.next_id());
         let reply = reply.or_else(|| self.change.rotation.take().and_then(|r| r.reply));
         let (mut pending, mut behind) = (0, 0);
         let fresh = absent != 0 || reply.is_none();
@@ -67,12 +68,12 @@ impl<D: Clone> Engine<D> {
                     self.head.bitmap[usize::from(p)] = old;
                 }
             }
-            let generation = self.fresh_generation();
+            let generation = Generation(self.fresh_number());
             self.head.begin_generation(generation);
             behind = self.mask_of(|p| self.head.behind(usize::from(p)) && !self.in_lineage(p));
             behind |= bit(self.config.index) & !self.own_bit();
             pending = self.mask_of(|p| self.in_lineage(p));
-            if self.others().any(|p| self.established(p)) && self.head.base == 0 {
+            if self.others().any(|p| self.established(p)) && self.head.base == NEVER {
                 self.head.base = old;
             }
         }
@@ -94,7 +95,7 @@ impl<D: Clone> Engine<D> {
     /// decided now: then the two have to connect again.
     pub(super) fn settle_generation(&mut self, theirs: &Hello) -> bool {
         let (base, current) = (self.head.base, self.head.current);
-        if base == 0 || self.is_primary() {
+        if base == NEVER || self.is_primary() {
             return false;
         }
         let took_part = |p: u8| !self.head.behind(usize::from(p));
@@ -105,7 +106,7 @@ impl<D: Clone> Engine<D> {
             // part can tell.
             return false;
         }
-        self.head.base = 0;
+        self.head.base = NEVER;
         let known = [theirs.current, theirs.goal].contains(&current)
             || theirs.bitmap.contains(&current)
             || theirs.history.contains(&current);
@@ -120,14 +121,14 @@ impl<D: Clone> Engine<D> {
         self.head.history.retain(|g| *g != base);
         for p in self.others() {
             if self.head.bitmap[usize::from(p)] == base {
-                self.head.bitmap[usize::from(p)] = 0;
+                self.head.bitmap[usize::from(p)] = NEVER;
             }
         }
         self.store_head(After::Nothing);
         true
     }
 
-    pub(super) fn rotation_stored(&mut self, id: u64) {
+    pub(super) fn rotation_stored(&mut self, id: RoundId) {
         let generation = self.head.current;
         let Some(rotation) = self.change.rotation.as_mut().filter(|r| r.id == id) else { return };
         rotation.stored = true;
@@ -138,7 +139,7 @@ impl<D: Clone> Engine<D> {
         self.rotation_check();
     }
 
-    pub(super) fn generation_acked(&mut self, peer: u8, id: u64) {
+    pub(super) fn generation_acked(&mut self, peer: u8, id: RoundId) {
         if let Some(rotation) = self.change.rotation.as_mut().filter(|r| r.id == id) {
             rotation.pending &= !bit(peer);
             self.rotation_check();
@@ -182,7 +183,7 @@ impl<D: Clone> Engine<D> {
             }
             Spread::Settle => {
                 rotation.stage = Spread::Commit;
-                if std::mem::take(&mut self.head.base) == 0 {
+                if std::mem::take(&mut self.head.base) == NEVER {
                     self.rotation_done();
                 } else {
                     self.store_head(After::Committed(id));
@@ -192,7 +193,7 @@ impl<D: Clone> Engine<D> {
         }
     }
 
-    pub(super) fn rotation_committed(&mut self, id: u64) {
+    pub(super) fn rotation_committed(&mut self, id: RoundId) {
         if self.change.rotation.as_ref().is_some_and(|r| r.id == id && r.stage == Spread::Commit) {
             self.rotation_done();
         }
@@ -239,7 +240,7 @@ impl<D: Clone> Engine<D> {
     /// Stops waiting for a peer that has reconnected: the bitmap marks what it lacks. If the
     /// generation is not settled yet or another one is due, this is done later.
     pub(super) fn back(&mut self, peer: u8) {
-        if self.is_primary() && (self.head.base != 0 || self.rotation_due()) {
+        if self.is_primary() && (self.head.base != NEVER || self.rotation_due()) {
             self.change.back |= bit(peer);
         } else {
             self.forgive(bit(peer));
@@ -247,7 +248,13 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Stores a new generation of the primary, which continues without `behind`.
-    pub(super) fn new_generation(&mut self, peer: u8, id: u64, (generation, behind): (u64, u32)) {
+    pub(super) fn new_generation(
+        &mut self,
+        peer: u8,
+        id: RoundId,
+        generation: Generation,
+        behind: u32,
+    ) {
         let conn = self.peers[usize::from(peer)].conn;
         if behind & bit(self.config.index) != 0 || !self.head.consistent {
             if self.peers[usize::from(peer)].sync == (Sync::Target { done: false }) {
@@ -258,14 +265,14 @@ impl<D: Clone> Engine<D> {
         }
         let old = self.head.current;
         if generation == old {
-            self.head.base = 0;
+            self.head.base = NEVER;
             return self.store_head(After::GenStored { peer, conn, id });
         }
         // The primary itself is left behind if its disk has failed. Then it will not remember this
         // generation, which stays unsettled here until it is sent a second time.
         if behind & bit(peer) == 0 {
-            self.head.base = 0;
-        } else if self.head.base == 0 {
+            self.head.base = NEVER;
+        } else if self.head.base == NEVER {
             self.head.base = old;
         }
         for q in self.others().filter(|q| behind & bit(*q) != 0) {

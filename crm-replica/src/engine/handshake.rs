@@ -6,6 +6,7 @@
 use super::peer::{Stage, Sync};
 use super::{After, Engine, bit};
 use crate::blocks::BlockSet;
+use crate::ids::{Connection, Generation};
 use crate::lineage::{Direction, Disk, Extent, Hello, NEVER, Trail, Verdict, Why, compare};
 use crate::wire::{MOST_RUNS, Msg};
 
@@ -22,7 +23,7 @@ impl<D: Clone> Engine<D> {
         let trail = Trail {
             progress: self.head.progress.clone(),
             copy: self.head.copies[at],
-            offer: self.fresh_generation(),
+            offer: self.fresh_number(),
             unbroken: self.peers[at].known,
         };
         Hello { trail: self.peers[at].features.checkpoints.then_some(trail), ..self.hello() }
@@ -162,7 +163,7 @@ impl<D: Clone> Engine<D> {
     /// excludes the peer, this primary treats it as lost.
     fn may_have_gone_on(&self, peer: u8, theirs: &Hello) -> bool {
         let filled_here = theirs.goal == self.head.current
-            || theirs.goal != 0 && self.head.history.contains(&theirs.goal);
+            || theirs.goal != NEVER && self.head.history.contains(&theirs.goal);
         let empty = theirs.current == NEVER && !filled_here;
         self.is_primary() && self.config.recorded && empty && !self.head.left(usize::from(peer))
     }
@@ -171,7 +172,7 @@ impl<D: Clone> Engine<D> {
     /// needs no copy now. Either the control plane is about to confirm its data
     /// ([`crate::Event::Begin`]), or the next primary resyncs it.
     fn starts_equal(&self, mine: &Hello, theirs: &Hello) -> bool {
-        let new = |h: &Hello| h.current == NEVER && h.goal == 0;
+        let new = |h: &Hello| h.current == NEVER && h.goal == NEVER;
         let started = |h: &Hello| h.current == self.config.day0 && !h.primary;
         self.config.assume_clean
             && self.config.recorded
@@ -226,7 +227,7 @@ impl<D: Clone> Engine<D> {
         if target {
             // Nothing is acknowledged in a generation that is not settled, so parts of it are worth
             // as much as parts of the previous one.
-            let goal = if theirs.base == 0 { theirs.current } else { theirs.base };
+            let goal = if theirs.base == NEVER { theirs.current } else { theirs.base };
             self.become_target(peer, &theirs, goal);
             self.head.copies[usize::from(peer)] = copy;
             self.store_head(After::Ready { peer, conn });
@@ -245,7 +246,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Marks this replica as inconsistent until the resync from `peer` ends.
-    pub(super) fn become_target(&mut self, peer: u8, theirs: &Hello, goal: u64) {
+    pub(super) fn become_target(&mut self, peer: u8, theirs: &Hello, goal: Generation) {
         for q in self.others().filter(|q| *q != peer).collect::<Vec<_>>() {
             if self.meets(q) || self.peers[usize::from(q)].sync != Sync::None {
                 self.hang_up(q);
@@ -254,8 +255,8 @@ impl<D: Clone> Engine<D> {
         if std::mem::take(&mut self.change.discard) {
             // From here on this counts as an old replica, also after a crash during the resync.
             let parent = self.head.bitmap[usize::from(peer)];
-            let tracked =
-                parent != 0 && theirs.bitmap.get(usize::from(self.config.index)) == Some(&parent);
+            let tracked = parent != NEVER
+                && theirs.bitmap.get(usize::from(self.config.index)) == Some(&parent);
             self.head.current = if theirs.current == self.head.current {
                 self.head.current
             } else if tracked {
@@ -263,7 +264,7 @@ impl<D: Clone> Engine<D> {
             } else {
                 NEVER
             };
-            self.head.bitmap[usize::from(peer)] = 0;
+            self.head.bitmap[usize::from(peer)] = NEVER;
             self.head.progress.confirmed = 0;
             if let Some(mine) = &mut self.peers[usize::from(peer)].mine {
                 mine.current = self.head.current;
@@ -286,7 +287,7 @@ impl<D: Clone> Engine<D> {
         self.peers[usize::from(peer)].sync = Sync::Target { done: false };
     }
 
-    pub(super) fn ready_stored(&mut self, peer: u8, conn: u64) {
+    pub(super) fn ready_stored(&mut self, peer: u8, conn: Connection) {
         let p = &mut self.peers[usize::from(peer)];
         if p.conn != conn || p.stage != Stage::Ready {
             return;

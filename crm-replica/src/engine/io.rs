@@ -5,6 +5,7 @@ use crate::activity::{Acquired, Doubt, EXTENT};
 use crate::bitmap::BLOCK;
 use crate::blocks::BlockSet;
 use crate::event::{Effect, Failure};
+use crate::ids::{Connection, OpId, RequestId, RoundId};
 use crate::lineage::Disk;
 use crate::wire::Msg;
 
@@ -12,30 +13,30 @@ use crate::wire::Msg;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     /// A write of the application; `None` = already answered (with an error).
-    App { id: Option<u64>, fua: bool },
+    App { id: Option<RequestId>, fua: bool },
     /// A write that the primary has sent.
-    Remote { peer: u8, conn: u64, wid: u64, mask: u32 },
+    Remote { peer: u8, conn: Connection, wid: OpId, mask: u32 },
     /// A write of a resync, on the target.
-    SyncIn { peer: u8, conn: u64, wid: u64 },
+    SyncIn { peer: u8, conn: Connection, wid: OpId },
     /// A read of a resync, on the source: read, send, wait for the acknowledgement.
-    SyncOut { peer: u8, conn: u64 },
+    SyncOut { peer: u8, conn: Connection },
     /// A read of added space, on the primary: read, send, wait for the acknowledgements.
-    FillOut { pass: u64 },
+    FillOut { pass: RoundId },
     /// A write of added space, on a secondary.
-    FillIn { peer: u8, conn: u64, wid: u64, mask: u32 },
+    FillIn { peer: u8, conn: Connection, wid: OpId, mask: u32 },
     /// A read of the application; `None` = already answered (with an error). Without a local disk,
     /// `from` is the peer that was asked, and `tried` the mask of those that are not asked again.
-    Read { id: Option<u64>, from: Option<u8>, tried: u32 },
+    Read { id: Option<RequestId>, from: Option<u8>, tried: u32 },
     /// A read that a peer has requested.
-    Serve { peer: u8, conn: u64, wid: u64 },
+    Serve { peer: u8, conn: Connection, wid: OpId },
     /// A range that is compared with the peers; `None` = nobody waits for the result.
-    Verify { id: Option<u64> },
+    Verify { id: Option<RequestId> },
     /// A range that is wrong here, and is read from the peer that has found this.
     Repair { from: u8 },
     /// Checksums that a peer has found to be right.
     Certify,
     /// Checksums of a range that a peer has requested.
-    Sum { peer: u8, conn: u64, wid: u64 },
+    Sum { peer: u8, conn: Connection, wid: OpId },
 }
 
 /// What a request does to the disk.
@@ -130,7 +131,13 @@ impl<D> Op<D> {
 }
 
 impl<D: Clone> Engine<D> {
-    pub(super) fn write(&mut self, id: u64, (offset, len): (u64, u64), data: Body<D>, fua: bool) {
+    pub(super) fn write(
+        &mut self,
+        id: RequestId,
+        (offset, len): (u64, u64),
+        data: Body<D>,
+        fua: bool,
+    ) {
         let failure = self
             .readable()
             .err()
@@ -145,7 +152,7 @@ impl<D: Clone> Engine<D> {
 
     /// Discards a range. A discard is only advice, and a build without checkpoints would write it
     /// out as zeroes. So it is dropped while such a peer is connected.
-    pub(super) fn trim(&mut self, id: u64, range: (u64, u64), fua: bool) {
+    pub(super) fn trim(&mut self, id: RequestId, range: (u64, u64), fua: bool) {
         if self.old_builds() == 0 {
             return self.write(id, range, Body::Trim, fua);
         }
@@ -165,8 +172,8 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Starts a request, or puts it in the queue.
-    pub(super) fn add(&mut self, op: Op<D>) -> u64 {
-        let id = self.id();
+    pub(super) fn add(&mut self, op: Op<D>) -> OpId {
+        let id = OpId(self.out.next_id());
         self.ops.insert(id, op);
         if !self.queue.is_empty() {
             self.queue.push_back(id);
@@ -178,14 +185,14 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Shortens a request that holds its lock to this many blocks.
-    pub(super) fn shorten(&mut self, id: u64, blocks: u64) {
+    pub(super) fn shorten(&mut self, id: OpId, blocks: u64) {
         let Some(op) = self.ops.get_mut(&id) else { return };
         op.len = op.len.min(blocks * BLOCK);
         self.locks.lock(op.blocks());
         self.pump = true;
     }
 
-    fn admit(&mut self, id: u64) -> bool {
+    fn admit(&mut self, id: OpId) -> bool {
         let gate_closed = self.suspended().is_some() || !self.attached;
         let Some(op) = self.ops.get(&id) else { return true };
         let (first, end) = op.blocks();
@@ -241,7 +248,7 @@ impl<D: Clone> Engine<D> {
 
     /// Returns whether the stored activity log has what the request needs (true for one that is
     /// gone).
-    pub(super) fn log_holds(&self, id: u64) -> bool {
+    pub(super) fn log_holds(&self, id: OpId) -> bool {
         self.ops.get(&id).is_none_or(|op| {
             let (low, high) = op.extents();
             self.al.durable(low, high)
@@ -263,7 +270,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Sends a request to the disk and to the peers. The activity log already holds its extents.
-    pub(super) fn issue(&mut self, id: u64) {
+    pub(super) fn issue(&mut self, id: OpId) {
         let Some(op) = self.ops.get_mut(&id) else { return };
         op.step = Step::Begun;
         let body = std::mem::replace(&mut op.body, Body::Read);
@@ -317,7 +324,7 @@ impl<D: Clone> Engine<D> {
         });
     }
 
-    fn issue_app(&mut self, id: u64, (offset, len): (u64, u64), body: &Body<D>) {
+    fn issue_app(&mut self, id: OpId, (offset, len): (u64, u64), body: &Body<D>) {
         let (first, end) = (offset / BLOCK, (offset + len).div_ceil(BLOCK));
         let sent = self.mask_of(|p| self.established(p));
         let mut pending = sent;
@@ -349,7 +356,7 @@ impl<D: Clone> Engine<D> {
         }
     }
 
-    pub(super) fn disk_done(&mut self, id: u64, ok: bool) {
+    pub(super) fn disk_done(&mut self, id: OpId, ok: bool) {
         if self.comparisons.contains_key(&id) {
             return self.mend_step_done(id, ok);
         }
@@ -388,7 +395,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Handles a peer's acknowledgement of a write.
-    pub(super) fn write_acked(&mut self, peer: u8, id: u64) {
+    pub(super) fn write_acked(&mut self, peer: u8, id: OpId) {
         let Some(op) = self.ops.get_mut(&id) else { return };
         match op.kind {
             Kind::SyncOut { .. } => self.sync_acked(peer, id),
@@ -406,7 +413,7 @@ impl<D: Clone> Engine<D> {
 
     /// Reports a failed write on the only up-to-date disk to the application. The peers that got
     /// the write may differ from this disk now.
-    fn write_failed(&mut self, id: u64) {
+    fn write_failed(&mut self, id: OpId) {
         let Some((first, end)) = self.ops.get(&id).map(Op::blocks) else { return };
         for p in self.others() {
             self.mark(p, first, end);
@@ -429,7 +436,7 @@ impl<D: Clone> Engine<D> {
         self.group_check();
     }
 
-    fn try_finish(&mut self, id: u64) {
+    fn try_finish(&mut self, id: OpId) {
         let Some(op) = self.ops.get(&id) else { return };
         if op.step != Step::Begun || !op.local || op.pending != 0 || self.backing.is_leaving() {
             return;
@@ -444,7 +451,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Removes a request, and releases its lock and its extents.
-    pub(super) fn finish(&mut self, id: u64) {
+    pub(super) fn finish(&mut self, id: OpId) {
         let Some(op) = self.ops.remove(&id) else { return };
         if op.step != Step::Queued {
             self.locks.unlock(op.blocks().0);
@@ -517,7 +524,7 @@ impl<D: Clone> Engine<D> {
     /// Stops waiting for these peers. They are left behind, or have reconnected and the bitmaps
     /// mark what they lack.
     pub(super) fn forgive(&mut self, peers: u32) {
-        let ids: Vec<u64> = self
+        let ids: Vec<OpId> = self
             .ops
             .iter()
             .filter(|(_, op)| {
@@ -584,7 +591,7 @@ impl<D: Clone> Engine<D> {
     /// Drops what [`Self::app_busy`] does not count. It has been answered, and the bitmaps mark
     /// which replicas may lack it.
     pub(super) fn abandon(&mut self) {
-        let over: Vec<u64> = self
+        let over: Vec<OpId> = self
             .ops
             .iter()
             .filter(|(_, op)| matches!(op.kind, Kind::App { id: None, .. }))

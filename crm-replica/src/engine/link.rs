@@ -6,6 +6,7 @@ use super::{After, Engine, bit};
 use crate::bitmap::BLOCK;
 use crate::blocks::BlockSet;
 use crate::event::{Effect, Read};
+use crate::ids::{Generation, OpId};
 use crate::lineage::{Disk, Why};
 use crate::meta::NOBODY;
 use crate::wire::Msg;
@@ -83,7 +84,7 @@ impl<D: Clone> Engine<D> {
         p.ready = (false, false);
         self.forget_writes(peer);
         let runs = self.mark_unsafe(peer);
-        self.peers[usize::from(peer)].conn += 1;
+        self.peers[usize::from(peer)].conn.0 += 1;
         if self.is_primary() && was_there {
             self.tell_out_of_sync(peer, &runs);
             if whole && self.is_left(peer) {
@@ -194,7 +195,7 @@ impl<D: Clone> Engine<D> {
                 self.peer_state(peer, (disk, primary, sees_primary, current));
             }
             Msg::NewGen { id, generation, behind } => {
-                self.new_generation(peer, id, (generation, behind));
+                self.new_generation(peer, id, generation, behind);
             }
             Msg::GenAck { id } => self.generation_acked(peer, id),
             Msg::OutOfSync { peer: who, runs } => {
@@ -248,7 +249,7 @@ impl<D: Clone> Engine<D> {
     fn remote_write(
         &mut self,
         peer: u8,
-        wid: u64,
+        wid: OpId,
         (offset, len): (u64, u64),
         mask: u32,
         data: Body<D>,
@@ -264,7 +265,7 @@ impl<D: Clone> Engine<D> {
         self.add(op);
     }
 
-    fn sync_in(&mut self, peer: u8, wid: u64, (offset, len): (u64, u64), data: Body<D>) {
+    fn sync_in(&mut self, peer: u8, wid: OpId, (offset, len): (u64, u64), data: Body<D>) {
         let p = &self.peers[usize::from(peer)];
         if p.sync != (Sync::Target { done: false }) || !self.in_range(offset, len) {
             self.hang_up(peer);
@@ -277,7 +278,7 @@ impl<D: Clone> Engine<D> {
     fn peer_state(
         &mut self,
         peer: u8,
-        (disk, primary, sees_primary, current): (Disk, bool, Option<u8>, u64),
+        (disk, primary, sees_primary, current): (Disk, bool, Option<u8>, Generation),
     ) {
         let p: &mut Peer = &mut self.peers[usize::from(peer)];
         let news = primary && !p.primary;

@@ -5,6 +5,7 @@ use super::peer::Stage;
 use super::{After, Engine, bit};
 use crate::activity::EXTENT_BLOCKS;
 use crate::bitmap::PAGE_BLOCKS;
+use crate::ids::OpId;
 use crate::lineage::Disk;
 use crate::meta;
 use crate::wire::Msg;
@@ -32,7 +33,7 @@ pub(super) struct Logging {
     /// replicas. Their blocks are marked in the bitmaps.
     cooled: BTreeSet<u32>,
     /// Requests that wait until the log is stored.
-    waiting: Vec<u64>,
+    waiting: Vec<OpId>,
 }
 
 impl Logging {
@@ -47,12 +48,12 @@ impl Logging {
     }
 
     /// Has a request wait until the log is stored.
-    pub(super) fn wait(&mut self, id: u64) {
+    pub(super) fn wait(&mut self, id: OpId) {
         self.waiting.push(id);
     }
 
     /// Removes all requests that wait, and returns them.
-    pub(super) fn take_waiting(&mut self) -> Vec<u64> {
+    pub(super) fn take_waiting(&mut self) -> Vec<OpId> {
         std::mem::take(&mut self.waiting)
     }
 }

@@ -3,6 +3,7 @@
 use crate::bitmap::Bitmap;
 use crate::blocks::BlockSet;
 use crate::event::Features;
+use crate::ids::{Connection, RoundId};
 use crate::lineage::{Disk, Hello, Verdict, Why};
 
 use super::checkpoint::Recent;
@@ -20,15 +21,14 @@ pub(super) enum Stage {
 pub(super) enum Sync {
     None,
     Starting,
-    Source { sweep: Sweep, wanted: Option<u64>, done: bool },
+    Source { sweep: Sweep, wanted: Option<RoundId>, done: bool },
     Target { done: bool },
 }
 
 #[expect(clippy::struct_excessive_bools, reason = "independent facts, not states of one thing")]
 #[derive(Debug)]
 pub(super) struct Peer {
-    /// Counts the connections. Work that was started on an earlier one is ignored.
-    pub(super) conn: u64,
+    pub(super) conn: Connection,
     /// Progress of the handshake.
     pub(super) stage: Stage,
     /// It connected before this replica was attached.
@@ -60,7 +60,7 @@ pub(super) struct Peer {
     /// Blocks that it got after its last confirmed checkpoint.
     pub(super) recent: Recent,
     /// Id of the last round of a checkpoint that ended with it.
-    pub(super) checkpointed: u64,
+    pub(super) checkpointed: RoundId,
     /// Size of the volume there in bytes, while it is connected.
     pub(super) size: u64,
     /// This machine has been connected to it since it booted.
@@ -68,7 +68,7 @@ pub(super) struct Peer {
     /// It had every acknowledged write when this replica crashed, and has missed none since.
     pub(super) current: bool,
     /// Number of the last flush that it has acknowledged.
-    pub(super) flushed: u64,
+    pub(super) flushed: RoundId,
     /// State of the resync with it.
     pub(super) sync: Sync,
     /// The resync waits until the stored activity log says that this peer may differ after a crash.
@@ -94,7 +94,7 @@ impl Peer {
 
     pub(super) fn new(bits: Bitmap) -> Self {
         Self {
-            conn: 0,
+            conn: Connection(0),
             stage: Stage::Down,
             waiting: false,
             mine: None,
@@ -110,11 +110,11 @@ impl Peer {
             unflushed_writes: 0,
             flushing: BlockSet::default(),
             recent: Recent::default(),
-            checkpointed: 0,
+            checkpointed: RoundId(0),
             size: 0,
             known: false,
             current: false,
-            flushed: 0,
+            flushed: RoundId(0),
             sync: Sync::None,
             untold: false,
             resends: false,

@@ -6,6 +6,7 @@ use super::state::Role;
 use super::{After, Engine, bit};
 use crate::activity::EXTENT_BLOCKS;
 use crate::event::Refusal;
+use crate::ids::{Generation, RequestId, RoundId};
 use crate::lineage::{Disk, NEVER, Verdict};
 use crate::meta::{self};
 use crate::progress::Progress;
@@ -17,8 +18,8 @@ const MOST_LISTED: usize = 1 << 16;
 
 #[derive(Debug)]
 pub(super) struct Promoting {
-    pub(super) id: u64,
-    pub(super) ask: u64,
+    pub(super) id: RequestId,
+    pub(super) ask: RoundId,
     pub(super) lost: u32,
     pub(super) pending: u32,
     /// For every peer that has agreed: the extents in which it may differ from this replica.
@@ -26,7 +27,7 @@ pub(super) struct Promoting {
 }
 
 impl<D: Clone> Engine<D> {
-    pub(super) fn promote(&mut self, id: u64, lost: u32) {
+    pub(super) fn promote(&mut self, id: RequestId, lost: u32) {
         if !self.attached && self.disk != Disk::Diskless && self.change.early.is_none() {
             self.change.early = Some((id, lost));
             return;
@@ -61,7 +62,7 @@ impl<D: Clone> Engine<D> {
         if self.disk == Disk::Consistent {
             self.become_up_to_date();
         }
-        let ask = self.id();
+        let ask = RoundId(self.out.next_id());
         let pending = self.mask_of(|p| self.established(p));
         self.change.promoting = Some(Promoting { id, ask, lost, pending, hot: BTreeMap::new() });
         for p in self.others().filter(|p| pending & bit(*p) != 0) {
@@ -100,7 +101,8 @@ impl<D: Clone> Engine<D> {
     /// happens once all replicas are connected and none has ever held data. The first replica is
     /// chosen, or all of them with `assume_clean`.
     pub(super) fn begin_together(&mut self) {
-        let new = self.head.current == NEVER && self.head.goal == 0 && self.disk != Disk::Diskless;
+        let new =
+            self.head.current == NEVER && self.head.goal == NEVER && self.disk != Disk::Diskless;
         if !new || self.config.recorded || !self.attached || self.sees_primary().is_some() {
             return;
         }
@@ -113,7 +115,7 @@ impl<D: Clone> Engine<D> {
     /// Handles the message that the control plane has recorded this replica as the one that holds
     /// the data of the volume. That is the first data, or the newest data after a boot, because the
     /// record names no other replica.
-    pub(super) fn begin_data(&mut self, id: u64) {
+    pub(super) fn begin_data(&mut self, id: RequestId) {
         if !self.attached && self.disk != Disk::Diskless {
             self.change.begins.push(id);
             return;
@@ -138,7 +140,7 @@ impl<D: Clone> Engine<D> {
     /// Declares the data here to be the data of the volume, because the operator has decided so,
     /// whatever it lacks. The other replicas have to start without data: their generations have
     /// nothing in common with the new one.
-    pub(super) fn trust(&mut self, id: u64) {
+    pub(super) fn trust(&mut self, id: RequestId) {
         let refusal = if self.disk == Disk::Diskless {
             Refusal::Disk
         } else if self.is_primary()
@@ -149,14 +151,14 @@ impl<D: Clone> Engine<D> {
             Refusal::Busy
         } else {
             self.head.history.clear();
-            self.head.current = self.fresh_generation();
+            self.head.current = Generation(self.fresh_number());
             self.head.consistent = true;
             self.head.copies.fill(0);
             let checkpoint = self.head.progress.checkpoint;
             self.head.progress = Progress { checkpoint, ..Progress::new(self.config.size) };
-            (self.head.sync_from, self.head.goal, self.head.base) = (meta::NOBODY, 0, 0);
+            (self.head.sync_from, self.head.goal, self.head.base) = (meta::NOBODY, NEVER, NEVER);
             for p in self.others().collect::<Vec<_>>() {
-                self.head.bitmap[usize::from(p)] = 0;
+                self.head.bitmap[usize::from(p)] = NEVER;
                 self.head.full[usize::from(p)] = true;
                 self.hang_up(p);
             }
@@ -172,7 +174,7 @@ impl<D: Clone> Engine<D> {
         self.head.current = self.config.day0;
         self.head.consistent = true;
         self.head.sync_from = meta::NOBODY;
-        self.head.goal = 0;
+        self.head.goal = NEVER;
         self.head.copies.fill(0);
         if !self.config.assume_clean {
             for p in self.others().collect::<Vec<_>>() {
@@ -188,7 +190,7 @@ impl<D: Clone> Engine<D> {
         }
     }
 
-    pub(super) fn promote_asked(&mut self, peer: u8, id: u64) {
+    pub(super) fn promote_asked(&mut self, peer: u8, id: RoundId) {
         let rival = self.change.promoting.is_some();
         if rival && peer < self.config.index {
             self.promotion_over(Refusal::PeerPrimary);
@@ -229,7 +231,7 @@ impl<D: Clone> Engine<D> {
         extents.into_iter().collect()
     }
 
-    pub(super) fn promote_answered(&mut self, peer: u8, ask: u64, ok: bool, hot: Vec<u32>) {
+    pub(super) fn promote_answered(&mut self, peer: u8, ask: RoundId, ok: bool, hot: Vec<u32>) {
         let Some(promoting) = self.change.promoting.as_mut().filter(|p| p.ask == ask) else {
             return;
         };
@@ -288,7 +290,7 @@ impl<D: Clone> Engine<D> {
         self.rotate(without, Some(promoting.id));
     }
 
-    pub(super) fn promoted(&mut self, id: u64) {
+    pub(super) fn promoted(&mut self, id: RequestId) {
         for p in self.others().filter(|p| self.established(*p)).collect::<Vec<_>>() {
             self.send_state(p);
             self.send(p, Msg::PromoteDone { ok: true });

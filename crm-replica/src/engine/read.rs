@@ -9,12 +9,13 @@ use super::io::{Body, Kind, Mended, Op};
 use super::{Engine, bit};
 use crate::bitmap::BLOCK;
 use crate::event::{Effect, Failure, Read};
+use crate::ids::{OpId, RequestId};
 use crate::lineage::Disk;
 use crate::wire::Msg;
 
 impl<D: Clone> Engine<D> {
     /// Reads for the application.
-    pub(super) fn read(&mut self, id: u64, (offset, len): (u64, u64)) {
+    pub(super) fn read(&mut self, id: RequestId, (offset, len): (u64, u64)) {
         let range = (!self.in_range(offset, len)).then_some(Failure::Range);
         if let Some(failure) = self.readable().err().or(range) {
             self.out.push(Effect::Complete { id, result: Err(failure) });
@@ -25,7 +26,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Handles the end of a read of the local disk.
-    pub(super) fn read_done(&mut self, id: u64, data: Result<Read<D>, ()>) {
+    pub(super) fn read_done(&mut self, id: OpId, data: Result<Read<D>, ()>) {
         let Some(op) = self.ops.get(&id) else { return };
         let (kind, mended, (first, end)) = (op.kind, op.mended, op.blocks());
         if data.is_ok() {
@@ -61,7 +62,7 @@ impl<D: Clone> Engine<D> {
 
     /// Requests a range from the next peer that has the same data. Fails the request when none is
     /// left.
-    pub(super) fn read_remotely(&mut self, id: u64) {
+    pub(super) fn read_remotely(&mut self, id: OpId) {
         let Some(op) = self.ops.get(&id) else { return };
         let Kind::Read { id: app, tried, .. } = op.kind else { return };
         let (offset, len) = (op.offset, op.len);
@@ -79,7 +80,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Handles a peer's request for a range. The peer knows whether the data here is of use.
-    pub(super) fn read_asked(&mut self, peer: u8, wid: u64, (offset, len): (u64, u64)) {
+    pub(super) fn read_asked(&mut self, peer: u8, wid: OpId, (offset, len): (u64, u64)) {
         let p = &self.peers[usize::from(peer)];
         let least = if p.features.checkpoints { Disk::Inconsistent } else { Disk::Outdated };
         let conn = p.conn;
@@ -110,7 +111,7 @@ impl<D: Clone> Engine<D> {
         })
     }
 
-    fn complete_read(&mut self, id: u64, data: Result<Read<D>, ()>) {
+    fn complete_read(&mut self, id: OpId, data: Result<Read<D>, ()>) {
         let Some(op) = self.ops.get(&id) else { return };
         let (kind, len) = (op.kind, op.len);
         self.finish(id);
@@ -122,7 +123,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Handles a peer's reply to a read: the data, or `None` if it could not read it.
-    pub(super) fn read_answered(&mut self, peer: u8, id: u64, data: Option<Read<D>>) {
+    pub(super) fn read_answered(&mut self, peer: u8, id: OpId, data: Option<Read<D>>) {
         if self.comparisons.contains_key(&id) {
             return self.fetched(id, peer, data);
         }
@@ -137,7 +138,7 @@ impl<D: Clone> Engine<D> {
     /// Sends the reads that waited for a disconnected peer to the next one.
     pub(super) fn reads_lost(&mut self, peer: u8) {
         let asked = |op: &Op<D>| matches!(op.kind, Kind::Read { from: Some(p), .. } if p == peer);
-        let lost: Vec<u64> =
+        let lost: Vec<OpId> =
             self.ops.iter().filter(|(_, op)| asked(op)).map(|(id, _)| *id).collect();
         lost.into_iter().for_each(|id| self.read_remotely(id));
     }

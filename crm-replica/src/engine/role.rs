@@ -6,6 +6,7 @@ use super::promotion::Promoting;
 use super::state::Role;
 use super::{After, Engine, bit};
 use crate::event::{Effect, Refusal};
+use crate::ids::RequestId;
 
 /// Commands and changes of the generation in progress.
 #[derive(Debug, Default)]
@@ -27,9 +28,9 @@ pub(super) struct Change {
     /// peers.
     pub(super) naming: u32,
     /// A promotion that was requested while attaching: its id and the lost peers.
-    pub(super) early: Option<(u64, u32)>,
+    pub(super) early: Option<(RequestId, u32)>,
     /// Ids of the `Event::Begin` commands that came while attaching.
-    pub(super) begins: Vec<u64>,
+    pub(super) begins: Vec<RequestId>,
 }
 
 impl Change {
@@ -56,7 +57,7 @@ impl Change {
 }
 
 impl<D: Clone> Engine<D> {
-    pub(super) fn reply(&mut self, id: u64, result: Result<(), Refusal>) {
+    pub(super) fn reply(&mut self, id: RequestId, result: Result<(), Refusal>) {
         self.out.push(Effect::Reply { id, result });
     }
 
@@ -108,7 +109,7 @@ impl<D: Clone> Engine<D> {
         }
     }
 
-    pub(super) fn discard(&mut self, id: u64) {
+    pub(super) fn discard(&mut self, id: RequestId) {
         if self.is_primary() || self.change.busy() {
             self.reply(id, Err(Refusal::Busy));
             return;

@@ -5,7 +5,7 @@ use super::{After, Engine, bit};
 use crate::bitmap::{BLOCK, Bitmap};
 use crate::blocks::BlockSet;
 use crate::event::Effect;
-use crate::lineage::{Disk, Verdict};
+use crate::lineage::{Disk, NEVER, Verdict};
 use crate::meta::{self, Layout};
 use crate::wire::Msg;
 
@@ -72,7 +72,7 @@ impl<D: Clone> Engine<D> {
         let moves = std::mem::replace(&mut self.config.room, shape.room) != shape.room;
         while self.peers.len() < usize::from(self.config.replicas) {
             self.peers.push(Peer::new(Bitmap::new(0)));
-            self.head.bitmap.push(0);
+            self.head.bitmap.push(NEVER);
             self.head.full.push(false);
         }
         self.peers.iter_mut().for_each(|p| p.bits.grow(meta::blocks(shape.size)));
@@ -84,7 +84,7 @@ impl<D: Clone> Engine<D> {
             peer.bits.clear(0, u64::MAX);
             peer.bits.set(0, if used { u64::MAX } else { 0 });
             (peer.why, peer.current, peer.resends) = (None, false, false);
-            self.head.bitmap[at] = 0;
+            self.head.bitmap[at] = NEVER;
             self.head.full[at] = used;
             self.head.left |= 1 << p;
             self.head.copies[at] = 0;

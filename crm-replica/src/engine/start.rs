@@ -150,12 +150,12 @@ impl<D: Clone> Engine<D> {
         self.head.clean = false;
         self.head.checkpoints = true;
         if self.head.disk == 0 {
-            self.head.disk = self.fresh_generation();
+            self.head.disk = self.fresh_number();
         }
         self.store_head(After::Attached);
         // A peer that the in-sync record does not name may be consistent in this generation. Then a
         // new one is needed.
-        let unsettled = self.head.base != 0 || self.others().any(|p| self.is_left(p));
+        let unsettled = self.head.base != NEVER || self.others().any(|p| self.is_left(p));
         if self.is_primary() && unsettled {
             self.want_rotation();
         }

@@ -6,6 +6,7 @@ use super::state::Role;
 use crate::activity::EXTENT_BLOCKS;
 use crate::bitmap::BLOCK;
 use crate::event::{Effect, Failure, Link, PeerView, Resume, View};
+use crate::ids::Generation;
 use crate::lineage::{Disk, NEVER};
 use crate::progress::Progress;
 use crate::wire::Msg;
@@ -16,7 +17,7 @@ struct Told {
     disk: Disk,
     primary: bool,
     sees_primary: Option<u8>,
-    current: u64,
+    current: Generation,
 }
 
 /// The state as it was last reported, so that only changes are reported.
@@ -38,7 +39,7 @@ impl<D: Clone> Engine<D> {
             }
         }
         let mut seen = vec![
-            current,
+            current.0,
             self.head.epoch,
             u64::from(primary),
             u64::from(self.suspended().is_some()),

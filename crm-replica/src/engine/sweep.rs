@@ -6,6 +6,7 @@ use super::io::{Body, Kind, Op};
 use super::peer::Sync;
 use crate::bitmap::BLOCK;
 use crate::event::{Effect, Read};
+use crate::ids::OpId;
 
 /// Maximum number of blocks in one read: 256 KiB.
 const CHUNK: u64 = 64;
@@ -98,7 +99,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Shortens a piece to its hole and sends that, or else to one read.
-    pub(super) fn probed(&mut self, id: u64, hole: u64) {
+    pub(super) fn probed(&mut self, id: OpId, hole: u64) {
         let Some(op) = self.ops.get(&id) else { return };
         let (kind, offset, hole) = (op.kind, op.offset, hole.min(op.len) / BLOCK);
         let Some(sweep) = self.sweep_of(kind) else { return self.finish(id) };

@@ -7,7 +7,8 @@ use super::sweep::Sweep;
 use super::{After, Engine, bit};
 use crate::bitmap::BLOCK;
 use crate::event::Read;
-use crate::lineage::{Direction, Disk, Hello, Verdict};
+use crate::ids::{Connection, OpId};
+use crate::lineage::{Direction, Disk, Hello, NEVER, Verdict};
 use crate::meta::NOBODY;
 use crate::progress::Progress;
 use crate::wire::Msg;
@@ -70,7 +71,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Sends what a resync has read.
-    pub(super) fn sync_read(&mut self, id: u64, peer: u8, data: Result<Read<D>, ()>) {
+    pub(super) fn sync_read(&mut self, id: OpId, peer: u8, data: Result<Read<D>, ()>) {
         let Some(op) = self.ops.get_mut(&id) else { return };
         op.local = true;
         let (offset, len, hopeless) = (op.offset, op.len, op.is_hopeless());
@@ -102,7 +103,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Handles the target's acknowledgement of a write of a resync.
-    pub(super) fn sync_acked(&mut self, peer: u8, id: u64) {
+    pub(super) fn sync_acked(&mut self, peer: u8, id: OpId) {
         let Some(op) = self.ops.get(&id) else { return };
         let (first, end) = op.blocks();
         let p = &mut self.peers[usize::from(peer)];
@@ -140,7 +141,7 @@ impl<D: Clone> Engine<D> {
             return;
         };
         let unsettled =
-            self.change.rotation.is_some() || (self.is_primary() && self.head.base != 0);
+            self.change.rotation.is_some() || (self.is_primary() && self.head.base != NEVER);
         // The target may have received data that is only in the cache of the disk here, so the
         // flush here must have ended too.
         let durable = if checkpoints {
@@ -181,7 +182,7 @@ impl<D: Clone> Engine<D> {
             let newest = self.head.history.first().copied();
             if newest != Some(old) && !self.head.history.contains(&old) {
                 self.head.history.push(old);
-                self.head.history.retain(|g| *g != 0);
+                self.head.history.retain(|g| *g != NEVER);
                 self.head.history.truncate(crate::lineage::HISTORY);
             }
         }
@@ -195,7 +196,7 @@ impl<D: Clone> Engine<D> {
         self.head.progress.filled = self.head.progress.filled.min(size);
         for q in self.others() {
             let at = usize::from(q);
-            self.head.bitmap[at] = if q == peer { 0 } else { hello.bitmap[at] };
+            self.head.bitmap[at] = if q == peer { NEVER } else { hello.bitmap[at] };
             self.head.full[at] = q != peer && full & bit(q) != 0;
         }
         let disk = match hello.disk {
@@ -207,7 +208,7 @@ impl<D: Clone> Engine<D> {
         self.head.up_to_date = disk >= Disk::Consistent;
         self.head.primary = false;
         self.head.sync_from = NOBODY;
-        (self.head.goal, self.head.base) = (0, 0);
+        (self.head.goal, self.head.base) = (NEVER, NEVER);
         self.crashed = false;
         if self.others().count() == 1 {
             self.cool_all();
@@ -216,7 +217,7 @@ impl<D: Clone> Engine<D> {
         self.store_head(After::SyncedIn { peer, conn, disk });
     }
 
-    pub(super) fn synced_in(&mut self, peer: u8, conn: u64, disk: Disk) {
+    pub(super) fn synced_in(&mut self, peer: u8, conn: Connection, disk: Disk) {
         if self.disk == Disk::Inconsistent && self.head.consistent {
             self.disk = disk;
         }

@@ -2,8 +2,8 @@
 
 use crm_replica::event::{Checked, Read};
 use crm_replica::{
-    CHECKPOINT_MS, Config, Disk, Effect, Engine, Event, Features, Found, Link, Msg, Refusal,
-    Resume, Shape, bitmap, meta,
+    CHECKPOINT_MS, Config, Disk, Effect, Engine, Event, Features, Found, Generation, Link, Msg,
+    Refusal, RequestId, Resume, Shape, bitmap, meta,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -144,7 +144,7 @@ impl Stage {
             index: small(at),
             replicas: small(self.nodes.len()),
             size: self.nodes[at].size,
-            day0: 7,
+            day0: Generation(7),
             assume_clean: !self.left_behind,
             recorded: self.recorded,
             free: 0,
@@ -397,15 +397,15 @@ impl Stage {
                 write(&mut self.nodes[at].file, &pieces);
                 self.event(at, Event::Stored { token, ok: true });
             }
-            Effect::CompleteRead { id, data, .. } => {
+            Effect::CompleteRead { id: RequestId(id), data, .. } => {
                 let values = if let Read::Data(values) = data { values } else { vec![] };
                 self.completed.insert(id, true);
                 self.reads.insert(id, values);
             }
-            Effect::Complete { id, result } => {
+            Effect::Complete { id: RequestId(id), result } => {
                 self.completed.insert(id, result.is_ok());
             }
-            Effect::Reply { id, result } => {
+            Effect::Reply { id: RequestId(id), result } => {
                 self.replies.insert(id, result);
             }
             Effect::MayIDrop { peers } => self.asked.push((at, peers)),
@@ -498,7 +498,7 @@ impl Stage {
         let id = self.id();
         let data = Some(vec![id; bitmap::index(count)]);
         let (offset, len) = (first * BLOCK, count * BLOCK);
-        self.event(at, Event::Write { id, offset, len, data, fua: false });
+        self.event(at, Event::Write { id: RequestId(id), offset, len, data, fua: false });
         id
     }
 
@@ -512,7 +512,7 @@ impl Stage {
     /// Reads as the application does when the local disk cannot serve it.
     pub(crate) fn read(&mut self, at: usize, block: u64) -> Option<Vec<u64>> {
         let id = self.id();
-        self.event(at, Event::Read { id, offset: block * BLOCK, len: BLOCK });
+        self.event(at, Event::Read { id: RequestId(id), offset: block * BLOCK, len: BLOCK });
         self.settle();
         self.reads.remove(&id)
     }
@@ -556,13 +556,16 @@ impl Stage {
     /// Starts a comparison. Nothing is delivered yet.
     pub(crate) fn begin_verify(&mut self, at: usize, first: u64, count: u64) {
         let id = self.id();
-        self.event(at, Event::Verify { id, offset: first * BLOCK, len: count * BLOCK });
+        self.event(
+            at,
+            Event::Verify { id: RequestId(id), offset: first * BLOCK, len: count * BLOCK },
+        );
     }
 
     /// Discards the changes of a node, as the operator would.
     pub(crate) fn discard(&mut self, at: usize) {
         let id = self.id();
-        self.event(at, Event::Discard { id });
+        self.event(at, Event::Discard { id: RequestId(id) });
         assert_eq!(self.replies.get(&id), Some(&Ok(())));
     }
 
@@ -636,7 +639,7 @@ impl Stage {
 
     pub(crate) fn begin_flush(&mut self, at: usize) -> u64 {
         let id = self.id();
-        self.event(at, Event::Flush { id });
+        self.event(at, Event::Flush { id: RequestId(id) });
         id
     }
 
@@ -655,7 +658,7 @@ impl Stage {
 
     pub(crate) fn begin_promote(&mut self, at: usize, lost: &[usize]) -> u64 {
         let id = self.id();
-        self.event(at, Event::Promote { id, lost: mask(lost) });
+        self.event(at, Event::Promote { id: RequestId(id), lost: mask(lost) });
         id
     }
 
@@ -673,7 +676,7 @@ impl Stage {
     /// Reports that the log has recorded this replica as the one that holds the data.
     pub(crate) fn begin_data(&mut self, at: usize) {
         let id = self.id();
-        self.event(at, Event::Begin { id });
+        self.event(at, Event::Begin { id: RequestId(id) });
         self.settle();
         assert_eq!(self.replies.get(&id), Some(&Ok(())));
     }
@@ -681,14 +684,14 @@ impl Stage {
     /// Declares the data here to be the data of the volume, as the operator would.
     pub(crate) fn trust(&mut self, at: usize) -> Result<(), Refusal> {
         let id = self.id();
-        self.event(at, Event::Trust { id });
+        self.event(at, Event::Trust { id: RequestId(id) });
         self.settle();
         self.replies[&id]
     }
 
     pub(crate) fn begin_demote(&mut self, at: usize) -> u64 {
         let id = self.id();
-        self.event(at, Event::Demote { id });
+        self.event(at, Event::Demote { id: RequestId(id) });
         id
     }
 
@@ -700,7 +703,7 @@ impl Stage {
 
     pub(crate) fn begin_down(&mut self, at: usize) -> u64 {
         let id = self.id();
-        self.event(at, Event::Down { id });
+        self.event(at, Event::Down { id: RequestId(id) });
         id
     }
 

@@ -5,7 +5,7 @@ use super::medium::{Medium, TORN, Work};
 use super::{BLOCK, Data, EXTENT_BLOCKS, Item, Plant, World};
 use crm_replica::bitmap::index;
 use crm_replica::event::Read;
-use crm_replica::{Disk, Engine, Event};
+use crm_replica::{Disk, Engine, Event, RequestId};
 use std::collections::BTreeMap;
 
 /// The values of a block in the order in which they were written, and how far they must be there:
@@ -151,16 +151,21 @@ impl World {
     fn submit(&mut self, node: usize, id: u64, ask: &Ask) -> Result<(), String> {
         let event = match ask {
             Ask::Write { first, count, zero: true, value, fua, .. } if value % 2 == 0 => {
-                Event::Trim { id, offset: first * BLOCK, len: count * BLOCK, fua: *fua }
+                Event::Trim {
+                    id: RequestId(id),
+                    offset: first * BLOCK,
+                    len: count * BLOCK,
+                    fua: *fua,
+                }
             }
             Ask::Write { first, count, zero, value, fua, .. } => Event::Write {
-                id,
+                id: RequestId(id),
                 offset: first * BLOCK,
                 len: count * BLOCK,
                 data: (!zero).then(|| vec![*value; index(*count)]),
                 fua: *fua,
             },
-            Ask::Flush { .. } => Event::Flush { id },
+            Ask::Flush { .. } => Event::Flush { id: RequestId(id) },
             Ask::Read { first, least } => {
                 let (first, count) = (*first, least.len() as u64);
                 let engine = self.nodes[node].engine.as_ref();
@@ -171,7 +176,7 @@ impl World {
                         return Ok(());
                     }
                     Some((true, _)) => {
-                        Event::Read { id, offset: first * BLOCK, len: count * BLOCK }
+                        Event::Read { id: RequestId(id), offset: first * BLOCK, len: count * BLOCK }
                     }
                     _ => {
                         self.completed(id, false);
@@ -196,9 +201,10 @@ impl World {
         match self.look(medium, first, count) {
             Ok(Read::Data(values)) => self.read_returned(id, &values),
             Ok(Read::Zero) => self.read_returned(id, &vec![0; index(count)]),
-            Err(()) => {
-                self.event(node, Event::Read { id, offset: first * BLOCK, len: count * BLOCK })
-            }
+            Err(()) => self.event(
+                node,
+                Event::Read { id: RequestId(id), offset: first * BLOCK, len: count * BLOCK },
+            ),
         }
     }
 

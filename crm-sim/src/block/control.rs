@@ -9,14 +9,14 @@ use super::{BLOCK, EXTENT_BLOCKS, Item, Plant, World, bit, small};
 use crm_core::cib::{Cib, Replica, Volume};
 use crm_core::store::{Build, Command, Decision, Member, Outcome};
 use crm_replica::bitmap::index;
-use crm_replica::{Disk, Engine, Event, Link};
+use crm_replica::{Disk, Engine, Event, Link, RequestId};
 
 const VOLUME: &str = "v";
-const PROMOTE: u64 = 1 << 40;
-const DEMOTE: u64 = 1 << 41;
-const DOWN: u64 = 1 << 42;
-const BEGIN: u64 = 1 << 43;
-const TRUST: u64 = 1 << 44;
+const PROMOTE: RequestId = RequestId(1 << 40);
+const DEMOTE: RequestId = RequestId(1 << 41);
+const DOWN: RequestId = RequestId(1 << 42);
+const BEGIN: RequestId = RequestId(1 << 43);
+const TRUST: RequestId = RequestId(1 << 44);
 
 /// A promotion that the planner has ordered.
 #[derive(Debug)]
@@ -420,7 +420,7 @@ impl World {
 
     // ---- answers of the data plane
 
-    pub(super) fn replied(&mut self, node: usize, id: u64, ok: bool) -> Result<(), String> {
+    pub(super) fn replied(&mut self, node: usize, id: RequestId, ok: bool) -> Result<(), String> {
         match id {
             DOWN if ok => {
                 self.end_life(node);

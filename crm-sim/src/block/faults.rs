@@ -4,7 +4,7 @@ use super::medium::Fail;
 use super::node::Node;
 use super::{BLOCK, EXTENT_BLOCKS, HANGS_MS, Item, World, bit, pair};
 use crm_replica::bitmap::{index, number};
-use crm_replica::{Disk, Event, meta};
+use crm_replica::{Disk, Event, RequestId, meta};
 
 /// Time without faults, in milliseconds, after which the cluster must have settled.
 const SETTLED_MS: u64 = 4000;
@@ -164,7 +164,7 @@ impl World {
         for node in 0..self.nodes.len() {
             if self.nodes[node].engine.is_some() {
                 self.nodes[node].verifying += 1;
-                self.event(node, Event::Verify { id: 0, offset, len: 16 * BLOCK })?;
+                self.event(node, Event::Verify { id: RequestId(0), offset, len: 16 * BLOCK })?;
             }
         }
         Ok(())

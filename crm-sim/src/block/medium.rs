@@ -2,6 +2,7 @@
 
 use crm_replica::bitmap::{index, number};
 use crm_replica::event::Checked;
+use crm_replica::{OpId, Token};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Marks a block that was written only in part when the power failed.
@@ -38,22 +39,22 @@ impl Fail {
 #[derive(Debug, Clone)]
 pub(super) enum Work {
     Write {
-        op: u64,
+        op: OpId,
         first: u64,
         values: Vec<u64>,
     },
     Read {
-        op: u64,
+        op: OpId,
         first: u64,
         count: u64,
     },
     Probe {
-        op: u64,
+        op: OpId,
         first: u64,
         count: u64,
     },
     Sum {
-        op: u64,
+        op: OpId,
         first: u64,
         count: u64,
     },
@@ -65,7 +66,7 @@ pub(super) enum Work {
     },
     /// `blocks` are the blocks that it makes durable, with their values when it started.
     Flush {
-        token: u64,
+        token: Token,
         blocks: Vec<(u64, u64)>,
     },
 }

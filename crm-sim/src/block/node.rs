@@ -6,7 +6,7 @@ use super::restore::Snapshot;
 use super::{Data, HANGS_MS, Item, Plant, World, medium, roll};
 use crm_replica::bitmap::index;
 use crm_replica::meta::{self, Layout, MetaError, Piece};
-use crm_replica::{Config, Disk, Engine, Event, Resume};
+use crm_replica::{Config, Disk, Engine, Event, Generation, Resume, Token};
 use std::collections::VecDeque;
 
 /// The definition of the volume that a node has.
@@ -38,7 +38,7 @@ impl Spec {
 /// A write of metadata.
 #[derive(Debug)]
 pub(super) struct MetaJob {
-    token: u64,
+    token: Token,
     /// It replaces all metadata, with this layout.
     moves: Option<Layout>,
     pieces: Vec<Piece>,
@@ -132,7 +132,7 @@ impl Node {
             index: super::small(at),
             replicas: super::small(self.spec.tenants.len()),
             size: self.spec.size,
-            day0: 7,
+            day0: Generation(7),
             assume_clean: self.spec.assume_clean,
             recorded: true,
             free: self.spec.free(),
@@ -180,7 +180,7 @@ impl World {
     pub(super) fn meta_write(
         &mut self,
         at: usize,
-        token: u64,
+        token: Token,
         moves: Option<Layout>,
         mut pieces: Vec<Piece>,
     ) {

@@ -4,7 +4,7 @@ use super::medium::Medium;
 use super::node::Spec;
 use super::{Item, Plant, World, bit};
 use crm_replica::lineage::Why;
-use crm_replica::{Disk, Engine, Event, PeerView, meta};
+use crm_replica::{Disk, Engine, Event, PeerView, RequestId, meta};
 use std::collections::BTreeMap;
 
 /// A running machine at one moment: its disk, its metadata and its definition of the volume.
@@ -97,7 +97,7 @@ impl World {
             let at = usize::from(peer.index);
             let view = self.nodes[at].engine.as_ref().map(Engine::view);
             if view.is_some_and(|view| view.peers.iter().any(refused)) {
-                self.event(at, Event::Discard { id: 0 })?;
+                self.event(at, Event::Discard { id: RequestId(0) })?;
             }
         }
         Ok(())
