@@ -5,7 +5,8 @@
 mod world;
 
 use crm_core::store::{MemberRole, Outcome};
-use crm_membership::{Handle, Recovery};
+use crm_membership::{Handle, Recovery, Refused};
+use crm_quorum::lineage::How;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use world::*;
@@ -192,4 +193,34 @@ async fn a_forgetful_vote_does_not_elect_a_member_that_was_off() {
     let _one = reboots(&world, "n1").await;
     gets(&two, "without the witness").await;
     gets(&witness, "without the witness").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_operator_can_give_up_what_only_dead_members_have() {
+    let world = World::new();
+    let [one, two, witness] = with_witness(&world).await;
+    let two = snapshot(&world, two).await;
+    writes(&two, "forgotten").await;
+    spread(&two).await;
+    witness.shutdown().await;
+    drop((one, two));
+    let (witness, two) = (reboots(&world, "n3").await, restored(&world, "n2").await);
+    says(&two, "the log of this node went back").await;
+    let mut peers = two.peers();
+    within(LIMIT, "heartbeats", peers.wait_for(|p| p.get("n3").is_some_and(|w| w.alive)))
+        .await
+        .unwrap();
+    dies(witness, &two).await;
+    for dead in ["n1", "n3"] {
+        two.confirmed_off(
+            dead,
+            two.incarnation_of(dead),
+            How::Hand { operator: "test".to_owned() },
+            1,
+        );
+    }
+    assert_eq!(two.force("root", false), Err(Refused::MayMiss));
+    two.force("root", true).unwrap();
+    alone(&two).await;
+    writes(&two, "goes on").await;
 }

@@ -119,7 +119,7 @@ fn no_seed_breaks_consensus_under_crashes_cuts_losses_lost_writes_and_leaps_of_c
 }
 
 #[test]
-fn nodes_that_are_restored_from_snapshots_catch_up_and_break_nothing() {
+fn no_seed_breaks_consensus_when_nodes_are_restored_from_snapshots() {
     let seeds = std::env::var("CRM_SIM_SEEDS").map_or(4, |seeds| seeds.parse().unwrap());
     // From seed 5 on, larger clusters have a witness.
     let broken = sweep(4..4 + seeds, "restoring");
