@@ -63,7 +63,8 @@ fn salt(old: u32) -> io::Result<u32> {
     Ok(if random == old { !random } else { random }.max(1))
 }
 
-/// Returns the place for a new area on a disk of `length` bytes, if it has room behind `size` bytes.
+/// Returns the place for a new area on a disk of `length` bytes, if it has room behind `size`
+/// bytes.
 pub(crate) fn place(length: u64, size: u64) -> Option<Area> {
     let room = largest_volume(length);
     (room >= size).then_some(Area { room, end: length / BLOCK * BLOCK })

@@ -354,10 +354,13 @@ impl Controller {
     }
 
     /// Checks whether the data of the volume is here by the record, while the data plane cannot
-    /// know that: the replica is new, or it has booted and the record contains no other one.
+    /// know that: the replica is new, or the record contains no other one and it has either
+    /// booted or a peer to fill.
     fn holds_the_data(&self, volume: &str, empty: bool) -> bool {
         let in_sync = self.record(volume).in_sync;
-        let alone = in_sync.len() == 1 && self.volumes.undecided.contains(volume);
+        let fills = !self.volumes.primary.contains(volume)
+            && self.volumes.without_data.get(volume).is_some_and(|peers| !peers.is_empty());
+        let alone = in_sync.len() == 1 && (fills || self.volumes.undecided.contains(volume));
         (empty || alone) && in_sync.contains(&self.me) && self.has_every_write(volume)
     }
 

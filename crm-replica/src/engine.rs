@@ -14,15 +14,15 @@
 //! 3. **Every difference is written down before it can arise.** The *activity log* names an extent
 //!    before data goes there. The *bitmap* for a peer is stored before that extent leaves the log.
 //!    So after any crash, log and bitmaps of the two sides together cover all differing blocks.
-//! 4. **A target is inconsistent first.** It stores that before it gets the first block of a resync,
-//!    and takes over the generation only when the last block is durable on both sides.
+//! 4. **A target is inconsistent first.** It stores that before it gets the first block of a
+//!    resync, and takes over the generation only when the last block is durable on both sides.
 //! 5. **Stored state does not go back unnoticed.** Rules 2 to 4 trust the metadata, and a restored
 //!    snapshot breaks that trust. *Checkpoints* restore it ([`crate::progress`]).
 //!
 //! Without rule 2, a primary that is cut off would acknowledge writes that its successor lacks.
 //! Without rule 3, a write that reached one disk before a power cut would leave two replicas that
-//! differ and both count as up to date. Without rule 4, a crash in a resync would leave a mix of old
-//! and new blocks that can be promoted.
+//! differ and both count as up to date. Without rule 4, a crash in a resync would leave a mix of
+//! old and new blocks that can be promoted.
 //!
 //! # An example
 //!

@@ -74,6 +74,8 @@ pub struct Trail {
     /// The sender's machine has not booted since it was last connected to the receiver. So it was
     /// not restored from a snapshot either.
     pub unbroken: bool,
+    /// The receiver was primary when the sender lost it, so it may have gone on alone.
+    pub lost_as_primary: bool,
 }
 
 impl Hello {
@@ -97,6 +99,18 @@ impl Hello {
     pub fn went_back(&self, other: &Self) -> bool {
         let (Some(mine), Some(theirs)) = (self.progress(), other.progress()) else { return false };
         mine.checkpoint < theirs.floor(self.index) || self.lacks_writes_of(other)
+    }
+
+    /// Returns whether this replica cannot tell what it has held: its metadata is new, or restored.
+    #[must_use]
+    pub fn has_forgotten(&self, other: &Self) -> bool {
+        self.current == NEVER || self.went_back(other)
+    }
+
+    /// Returns whether this replica is known to have every write that the receiver acknowledged.
+    fn is_surely_newest(&self) -> bool {
+        let lost = self.trail.as_ref().is_some_and(|trail| trail.lost_as_primary);
+        self.primary || (self.disk == Disk::UpToDate && !lost)
     }
 
     /// Returns whether it is unknown if the current generation took effect. The state of the peer
@@ -239,9 +253,9 @@ pub fn compare(me: &Hello, peer: &Hello) -> Verdict {
     if source.disk <= Disk::Inconsistent {
         return Verdict::Wait;
     }
-    if target.current == NEVER && !source.primary && source.disk != Disk::UpToDate {
-        // The replica without data may have been the newest before it lost its disk. Only a replica
-        // that is known to be up to date may fill it.
+    if target.has_forgotten(source) && !target.discard && !source.is_surely_newest() {
+        // The target may have been the newest before it lost its metadata, and its disk may still
+        // be. Only a replica that is known to be up to date may overwrite it.
         return Verdict::Wait;
     }
     let knows = |g: Generation| {
@@ -557,14 +571,25 @@ mod tests {
             ends: ends.iter().map(|(g, end)| (Generation(*g), *end)).collect(),
             ..Progress::new(1)
         };
-        Hello { trail: Some(Trail { progress, copy: 0, offer: 0, unbroken: false }), ..hello }
+        Hello {
+            trail: Some(Trail {
+                progress,
+                copy: 0,
+                offer: 0,
+                unbroken: false,
+                lost_as_primary: false,
+            }),
+            ..hello
+        }
     }
 
     #[test]
     fn a_replica_that_went_back_is_never_the_source() {
         let whole = at(hello(1, 9), 8, &[]);
         let restored = at(Hello { crashed: true, ..hello(0, 9) }, 5, &[]);
-        assert_eq!(compare(&restored, &whole), Verdict::Equal(Target));
+        assert_eq!(compare(&restored, &whole), Verdict::Wait, "it may have been newer still");
+        let sure = Hello { disk: Disk::UpToDate, ..whole.clone() };
+        assert_eq!(compare(&restored, &sure), Verdict::Equal(Target));
         let used = Hello { bitmap: all(&[0, 9]), history: all(&[9]), ..hello(0, 10) };
         let (early, in_time) = (at(used.clone(), 20, &[(9, 5)]), at(used, 20, &[(9, 8)]));
         assert_eq!(compare(&early, &whole), Verdict::Refuse(Why::Restored));

@@ -89,9 +89,9 @@ pub type Piece = (u64, Vec<u8>);
 
 /// Stored metadata that can be read in parts.
 pub trait Source {
-    /// Returns `len` bytes at an offset, or fewer if the metadata ends there. What is missing counts
-    /// as damaged. So a source whose read has failed must report that to its own caller, who must
-    /// not use the result.
+    /// Returns `len` bytes at an offset, or fewer if the metadata ends there. What is missing
+    /// counts as damaged. So a source whose read has failed must report that to its own caller, who
+    /// must not use the result.
     fn part(&self, at: u64, len: usize) -> Cow<'_, [u8]>;
 }
 

@@ -643,7 +643,7 @@ fn hello(input: &mut Input<'_>) -> Result<Hello, Bad> {
 }
 
 fn trail(input: &mut Input<'_>) -> Result<Trail, Bad> {
-    let (unbroken, copy, offer) = (input.u8()? != 0, input.u64()?, input.u64()?);
+    let (flags, copy, offer) = (input.u8()?, input.u64()?, input.u64()?);
     let progress = Progress {
         checkpoint: input.u64()?,
         confirmed: input.u64()?,
@@ -651,7 +651,7 @@ fn trail(input: &mut Input<'_>) -> Result<Trail, Bad> {
         floors: input.list(MOST_REPLICAS, Input::u64)?.try_into().map_err(|_| Bad::Body)?,
         ends: input.list(MOST_ENDS, |i| Ok((i.generation()?, i.u64()?)))?,
     };
-    Ok(Trail { progress, copy, offer, unbroken })
+    Ok(Trail { progress, copy, offer, unbroken: flags & 1 != 0, lost_as_primary: flags & 2 != 0 })
 }
 
 fn checked(input: &mut Input<'_>) -> Result<Checked, Bad> {
@@ -694,8 +694,10 @@ impl Output {
             self.count(list.len());
             list.iter().for_each(|g| self.u64(g.0));
         }
-        let Some(Trail { progress, copy, offer, unbroken }) = &h.trail else { return self.0 };
-        self.0.push(u8::from(*unbroken));
+        let Some(Trail { progress, copy, offer, unbroken, lost_as_primary }) = &h.trail else {
+            return self.0;
+        };
+        self.0.push(u8::from(*unbroken) | u8::from(*lost_as_primary) << 1);
         for value in [*copy, *offer, progress.checkpoint, progress.confirmed, progress.filled] {
             self.u64(value);
         }
@@ -877,7 +879,13 @@ mod tests {
                             floors,
                             ends,
                         };
-                        Trail { progress, copy: n[2], offer: n[3], unbroken: f[1] }
+                        Trail {
+                            progress,
+                            copy: n[2],
+                            offer: n[3],
+                            unbroken: f[1],
+                            lost_as_primary: f[2],
+                        }
                     }),
                 })
             },

@@ -215,7 +215,10 @@ impl KnownVolumes {
         let away = peers.filter(|node| !connected.contains(node)).collect();
         let hollow = |p: &&PeerStatus| {
             connected.contains(&p.node)
-                && matches!(p.disk, DiskState::Inconsistent | DiskState::Diskless)
+                && matches!(
+                    p.disk,
+                    DiskState::Outdated | DiskState::Inconsistent | DiskState::Diskless
+                )
         };
         let without_data = status.peers.iter().filter(hollow).map(|p| p.node.clone()).collect();
         self.connected.insert(status.name.clone(), connected);

@@ -1,4 +1,5 @@
-//! The thread that keeps time for a volume. It does no I/O, because it has to notice I/O that hangs.
+//! The thread that keeps time for a volume. It does no I/O, because it has to notice I/O that
+//! hangs.
 
 use super::{Here, Volume};
 use crm_replica::{Disk, Event};

@@ -170,9 +170,9 @@ impl State {
         self.replicas.retain(|name, _| cib.volume(name).is_some());
     }
 
-    /// Makes the records of a volume that is about to be added with its data. No replica is `first`,
-    /// so one that turns out to be empty is never taken for the data. The epoch is not the first
-    /// one either, so a later `assume-clean` has no effect.
+    /// Makes the records of a volume that is about to be added with its data. No replica is
+    /// `first`, so one that turns out to be empty is never taken for the data. The epoch is not the
+    /// first one either, so a later `assume-clean` has no effect.
     pub(super) fn restore_records(&mut self, recovered: &Recovered) {
         let Recovered { volume, numbers, in_sync } = recovered.clone();
         self.volumes.insert(volume.name.clone(), VolumeRecord { epoch: 2, in_sync });

@@ -182,8 +182,8 @@ impl<D: Clone> Engine<D> {
         self.out.push(Effect::DiskSum { op: id, offset, len });
     }
 
-    /// Returns whether the peer refuses the requests of a comparison here while it compares the same
-    /// range itself. The primary comes first, and then the smaller index.
+    /// Returns whether the peer refuses the requests of a comparison here while it compares the
+    /// same range itself. The primary comes first, and then the smaller index.
     pub(super) fn yields_to(&self, id: OpId, peer: u8) -> bool {
         let first = self.peers[usize::from(peer)].primary || peer < self.config.index;
         first && self.comparisons.get(&id).is_some_and(|comparison| !comparison.as_primary)

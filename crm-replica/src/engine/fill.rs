@@ -1,10 +1,10 @@
 //! Makes the space that a resize has added equal on all replicas.
 //!
 //! The replicas differ there only in blocks that nobody has written, so any of them may take over
-//! at any time. That is why this is no resync, whose target would be inconsistent. The primary reads
-//! the space and sends it to all peers, as if the application wrote it again. Checkpoints store how
-//! far it has come ([`crate::progress::Progress::filled`]). After a lost connection or under
-//! another primary, the pass starts there again.
+//! at any time. That is why this is no resync, whose target would be inconsistent. The primary
+//! reads the space and sends it to all peers, as if the application wrote it again. Checkpoints
+//! store how far it has come ([`crate::progress::Progress::filled`]). After a lost connection or
+//! under another primary, the pass starts there again.
 
 use super::io::{Body, Kind, Op};
 use super::state::Role;

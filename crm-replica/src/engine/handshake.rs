@@ -25,6 +25,7 @@ impl<D: Clone> Engine<D> {
             copy: self.head.copies[at],
             offer: self.fresh_number(),
             unbroken: self.peers[at].known,
+            lost_as_primary: self.peers[at].lost_as_primary,
         };
         Hello { trail: self.peers[at].features.checkpoints.then_some(trail), ..self.hello() }
     }
@@ -116,10 +117,13 @@ impl<D: Clone> Engine<D> {
         self.send(peer, Msg::Bits { runs: Vec::new(), last: true });
     }
 
-    /// Makes this replica outdated if the peer shows that it lacks acknowledged writes of its own
-    /// generation. Returns whether it did. The two then have to connect again.
+    /// Makes this replica outdated if the peer shows that it was restored and is the older one.
+    /// Returns whether it did. The two then have to connect again.
     fn finds_itself_restored(&mut self, mine: &Hello, theirs: &Hello) -> bool {
-        let restored = mine.current == theirs.current && mine.lacks_writes_of(theirs);
+        let same = mine.current == theirs.current;
+        let older = [&theirs.history, &theirs.bitmap].iter().any(|all| all.contains(&mine.current));
+        let restored =
+            if same { mine.lacks_writes_of(theirs) } else { older && mine.went_back(theirs) };
         if !restored || theirs.discard || self.is_primary() || self.disk <= Disk::Outdated {
             return false;
         }
@@ -318,6 +322,7 @@ impl<D: Clone> Engine<D> {
             return;
         }
         (p.stage, p.known) = (Stage::Established, true);
+        p.lost_as_primary &= p.verdict == Some(Verdict::Wait);
         if p.sync == Sync::Starting {
             p.disk = Some(Disk::Inconsistent);
             self.source_now(peer);
@@ -364,17 +369,26 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Marks this replica as up to date if all others are connected and have the same or older
-    /// data. A replica that has lost its data does not count, because it may have been the newest.
+    /// data. A replica that was emptied or restored does not count, because it may have been the
+    /// newest.
     fn judge(&mut self) {
         let older = |p: u8| {
             let peer = &self.peers[usize::from(p)];
-            let had = peer.theirs.as_ref().is_some_and(|t| t.current != NEVER);
-            self.established(p) && had && !matches!(peer.sync, Sync::Target { .. })
+            self.established(p)
+                && !self.has_forgotten(p)
+                && !matches!(peer.sync, Sync::Target { .. })
         };
         let best = self.disk == Disk::Consistent && self.others().all(older);
         if best {
             self.become_up_to_date();
         }
+    }
+
+    /// Returns whether the peer is connected, and could not tell in the handshake what it has held.
+    pub(super) fn has_forgotten(&self, peer: u8) -> bool {
+        let p = &self.peers[usize::from(peer)];
+        let (Some(mine), Some(theirs)) = (&p.mine, &p.theirs) else { return false };
+        self.established(peer) && theirs.has_forgotten(mine) && !self.same_data(peer)
     }
 
     /// Reconnects to a peer that could not resync this replica at the handshake, but may be able to

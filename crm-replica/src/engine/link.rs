@@ -71,6 +71,7 @@ impl<D: Clone> Engine<D> {
         let p = &mut self.peers[usize::from(peer)];
         p.resends &= !was_there; // from now on it may lack acknowledged writes
         p.current &= !was_there;
+        p.lost_as_primary |= was_primary;
         if p.sync != Sync::None {
             // The checksums of the last blocks of a resync are stored only with a checkpoint.
             p.bits.set_all(&p.recent.take());

@@ -65,6 +65,9 @@ pub(super) struct Peer {
     pub(super) size: u64,
     /// This machine has been connected to it since it booted.
     pub(super) known: bool,
+    /// It was primary when its connection ended, and nothing has shown since that it did not go on
+    /// alone.
+    pub(super) lost_as_primary: bool,
     /// It had every acknowledged write when this replica crashed, and has missed none since.
     pub(super) current: bool,
     /// Number of the last flush that it has acknowledged.
@@ -113,6 +116,7 @@ impl Peer {
             checkpointed: RoundId(0),
             size: 0,
             known: false,
+            lost_as_primary: false,
             current: false,
             flushed: RoundId(0),
             sync: Sync::None,

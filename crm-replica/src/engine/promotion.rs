@@ -74,9 +74,11 @@ impl<D: Clone> Engine<D> {
     /// Returns whether a promotion may turn `Consistent` into `UpToDate`: this replica is
     /// consistent, and no other one can have newer data. The control plane has left the absent ones
     /// behind, and it promotes only a replica that its in-sync record names (ADR-0004). Each
-    /// connected one has the same data, is being resynced from here, or has none.
+    /// connected one has the same data, is being resynced from here, has none, or was restored.
     fn vouched(&self, absent: u32, lost: u32) -> bool {
-        let silent = self.mask_of(|p| absent & bit(p) != 0 || self.has_nothing(p));
+        let outdated = |p: u8| self.peers[usize::from(p)].disk <= Some(Disk::Outdated);
+        let restored = |p: u8| self.has_forgotten(p) && outdated(p);
+        let silent = self.mask_of(|p| absent & bit(p) != 0 || self.has_nothing(p) || restored(p));
         let served = |p: u8| matches!(self.peers[usize::from(p)].sync, Sync::Source { .. });
         let alike = |p| silent & bit(p) != 0 || self.same_data(p) || served(p);
         let alike = self.others().all(alike);
@@ -132,6 +134,11 @@ impl<D: Clone> Engine<D> {
                 // The others can be resynced from here now.
                 self.others().for_each(|p| self.hang_up(p));
             }
+            for p in self.others() {
+                if std::mem::take(&mut self.peers[usize::from(p)].lost_as_primary) {
+                    self.hang_up(p);
+                }
+            }
             Ok(())
         };
         self.reply(id, result);
@@ -151,6 +158,7 @@ impl<D: Clone> Engine<D> {
             Refusal::Busy
         } else {
             self.head.history.clear();
+            self.peers.iter_mut().for_each(|p| p.lost_as_primary = false);
             self.head.current = Generation(self.fresh_number());
             self.head.consistent = true;
             self.head.copies.fill(0);
@@ -277,6 +285,7 @@ impl<D: Clone> Engine<D> {
         }
         self.al.noted();
         self.role = Role::Primary;
+        self.peers.iter_mut().for_each(|p| p.lost_as_primary = false);
         self.head.primary = true;
         self.head.left = self.mask_of(|p| promoting.lost & bit(p) != 0).to_le_bytes()[0];
         self.grace_until = 0;

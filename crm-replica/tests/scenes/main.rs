@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 mod checksums;
+mod disks;
 mod failures;
 mod outages;
 mod restores;

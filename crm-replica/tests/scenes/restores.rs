@@ -57,6 +57,9 @@ fn after_a_power_cut_of_both_the_restored_one_is_the_target() {
         let (old, whole) = (stage.engine(restored), stage.engine(1 - restored));
         assert!(old.checkpoint() < whole.confirmed_checkpoint(), "the log can tell, too");
         stage.mend();
+        assert_eq!(stage.promote(restored, &[]), Err(Refusal::NotUpToDate));
+        stage.promote(1 - restored, &[]).unwrap();
+        stage.mend();
         stage.assert_in_sync();
         assert_eq!(stage.value(restored, 4 * EXTENT_BLOCKS), value);
     }
@@ -98,6 +101,36 @@ fn a_restored_replica_that_went_on_alone_overwrites_nothing_until_a_person_decid
     stage.mend();
     stage.assert_in_sync();
     assert_eq!(stage.value(0, 4 * EXTENT_BLOCKS), 0);
+}
+
+/// Only the metadata went back. The disk has the only copy of the newest writes.
+#[test]
+fn a_replica_that_was_left_behind_does_not_overwrite_one_that_has_forgotten_that() {
+    for (boots, loses_all) in [(false, false), (true, false), (false, true)] {
+        let (mut stage, snapshot, _) = written_after_a_snapshot_of(0, CHECKPOINT_MS);
+        stage.cut(0, 1);
+        stage.allow(0, &[1], 1);
+        stage.write(0, 9, 1);
+        let newest = stage.value(0, 9);
+        stage.kill(0);
+        if loses_all {
+            stage.blank(0);
+        } else {
+            stage.restore(0, snapshot);
+        }
+        stage.change(0, 9, newest);
+        stage.start(0);
+        if boots {
+            stage.kill(1);
+            stage.start(1);
+        }
+        stage.mend();
+        assert_eq!((stage.value(0, 9), stage.copied), (newest, 0));
+        // The record names the other one after all, or the operator has decided for it.
+        stage.begin_data(1);
+        stage.mend();
+        stage.assert_in_sync();
+    }
 }
 
 #[test]

@@ -303,7 +303,8 @@ impl World {
         let filled = !empty && self.empty() & bit(at) != 0;
         let known = self.log.replicas[VOLUME].disks.get(&name) == Some(&disk) && !filled;
         // After a boot the replica cannot know that no other one is newer, but the record can.
-        let unsure = engine.disk() == Disk::Consistent && self.named() == bit(at);
+        let fills = !engine.is_primary() && self.useless(at) & !self.away(at) != 0;
+        let unsure = (fills || engine.disk() == Disk::Consistent) && self.named() == bit(at);
         let failed = engine.is_primary() && empty && self.primary.is_none_or(|p| p == at);
         if !known {
             if failed && self.named() == bit(at) && self.plant != Plant::PeerThrownOut {
@@ -367,8 +368,9 @@ impl World {
     fn useless(&self, at: usize) -> u32 {
         let Some(engine) = &self.nodes[at].engine else { return 0 };
         let peers = engine.view().peers;
-        let torn =
-            peers.iter().filter(|p| matches!(p.disk, Some(Disk::Inconsistent | Disk::Diskless)));
+        let torn = peers.iter().filter(|p| {
+            matches!(p.disk, Some(Disk::Outdated | Disk::Inconsistent | Disk::Diskless))
+        });
         torn.fold(self.away(at), |mask, p| mask | 1 << p.index)
     }
 
