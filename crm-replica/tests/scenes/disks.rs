@@ -1,7 +1,7 @@
 //! Disks and metadata that fail or hang.
 
 use crate::stage::{EXTENT_BLOCKS, Stage};
-use crm_replica::{Disk, Refusal};
+use crm_replica::{Disk, Link, Refusal};
 
 #[test]
 fn a_primary_without_any_disk_fails_until_it_is_demoted() {

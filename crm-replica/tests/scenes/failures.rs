@@ -1,7 +1,7 @@
 //! Tests of disks and links that fail at a bad moment. The simulation found each of these cases.
 
 use crate::stage::{EXTENT_BLOCKS, Stage};
-use crm_replica::{Disk, Link, Refusal};
+use crm_replica::{Disk, Link};
 
 // ---- the only good copy
 
@@ -358,8 +358,6 @@ fn a_source_that_loses_power_remembers_what_was_not_flushed_in_its_last_life() {
     stage.mend();
     stage.assert_in_sync();
 }
-
-// ---- a primary without a disk
 
 // ---- the record
 
