@@ -4,13 +4,18 @@
 use crate::auth::{self, Call};
 use crate::store::Places;
 use crate::volume::{Volume, WeakVolume};
+use crm_proto::block::Connection;
+use history::History;
 use nix::sys::socket::{Shutdown, shutdown};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
 use std::os::fd::AsRawFd;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+mod history;
+mod probe;
 
 /// Time limit for each read and write of the handshake.
 const GREETING: Duration = Duration::from_secs(2);
@@ -32,6 +37,10 @@ struct State {
     volumes: BTreeMap<String, WeakVolume>,
     /// By address.
     listeners: BTreeMap<String, Listener>,
+    /// By volume and node.
+    histories: BTreeMap<(String, String), History>,
+    /// Calls that did not get through the handshake.
+    strangers: History,
 }
 
 /// A listening socket. Dropping it frees its port.
@@ -102,6 +111,7 @@ impl Peers {
     pub(crate) fn leave(&self, volume: &str) {
         let mut state = self.lock();
         state.volumes.remove(volume);
+        state.histories.retain(|(name, _), _| name != volume);
         state.release(volume, None);
         self.changed.notify_all();
     }
@@ -135,20 +145,71 @@ impl Peers {
     }
 
     fn answer(&self, mut socket: TcpStream) {
-        let known = |call: &Call| self.expected(call).map(|(volume, _)| volume.features());
+        let known = |call: &Call| self.expected(call).map(|(volume, _)| offer(&volume));
         let met = greeting(&socket)
             .and_then(|()| auth::key(&self.places.key()))
             .and_then(|key| auth::answer(&mut socket, &key, known));
         let (call, features) = match met {
             Ok(call) => call,
             Err(error) => {
-                tracing::info!(%error, "a call was not taken");
+                if self.lock().strangers.is_news(&error.to_string()) {
+                    tracing::info!(%error, "a call was not taken");
+                }
                 return;
             }
         };
-        if let Some((volume, peer)) = self.expected(&call) {
-            report(&volume, peer, volume.serve(peer, features, socket));
+        let Some((volume, peer)) = self.expected(&call) else { return };
+        if self.keeps_out(&volume, peer) {
+            return;
         }
+        match (features & probe::FEATURE != 0).then(|| probe::answer(&mut socket)) {
+            Some(Err(error)) => self.log(&volume, peer, "no connection", &error.to_string()),
+            Some(Ok(())) | None => self.serve(&volume, peer, features, socket),
+        }
+    }
+
+    fn history<T>(&self, volume: &Volume, peer: u8, work: impl FnOnce(&mut History) -> T) -> T {
+        let key = (volume.name().to_owned(), name(volume, peer));
+        work(self.lock().histories.entry(key).or_default())
+    }
+
+    /// Logs what is wrong with a peer, once. A machine that is off gives several errors in turn.
+    fn log(&self, volume: &Volume, peer: u8, what: &str, why: &str) {
+        if self.history(volume, peer, |history| history.is_news(&format!("{what}: {why}"))) {
+            tracing::warn!(volume = volume.name(), peer = name(volume, peer), why, "{what}");
+        }
+    }
+
+    /// Returns whether a peer has to wait, because its connections keep falling silent. Only a
+    /// primary that works without the peer has something to lose by trying.
+    fn keeps_out(&self, volume: &Volume, peer: u8) -> bool {
+        let out = self.history(volume, peer, |history| history.keeps_out(Instant::now())) && {
+            let status = volume.status();
+            status.primary && status.suspended.is_none()
+        };
+        if out {
+            let why = "its connections keep falling silent, and each holds up the writes";
+            self.log(volume, peer, "the peer is tried less often", why);
+        }
+        out
+    }
+
+    /// Serves a connection until it ends, and records how it ended.
+    fn serve(&self, volume: &Arc<Volume>, peer: u8, features: u32, socket: TcpStream) {
+        let began = Instant::now();
+        let ended = volume.serve(peer, features, socket);
+        let silent = ended.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock);
+        self.history(volume, peer, |h| h.ended(Instant::now(), began.elapsed(), silent));
+        let node = name(volume, peer);
+        let mut peers = volume.status().peers.into_iter();
+        let refused = peers.find(|p| p.node == node && p.connection == Connection::StandAlone);
+        let (what, why) = match (refused.and_then(|p| p.why), ended) {
+            (Some(why), _) => ("the peer is refused", why),
+            (None, Ok(())) => ("connection ended", "closed by this node".to_owned()),
+            (None, Err(_)) if silent => ("connection lost", "the peer fell silent".to_owned()),
+            (None, Err(error)) => ("connection lost", error.to_string()),
+        };
+        self.log(volume, peer, what, &why);
     }
 
     fn expected(&self, call: &Call) -> Option<(Arc<Volume>, u8)> {
@@ -166,32 +227,18 @@ impl Peers {
     /// another node.
     fn call_again(&self, volume: &Arc<Volume>, peer: u8, node: &str) {
         let mut pause = PAUSES.0;
-        // A machine that is off gives several errors in turn. Each is logged once.
-        let mut logged = BTreeSet::new();
         while !volume.is_stopped() && name(volume, peer) == node {
-            match self.call(volume, peer) {
-                Ok((socket, features)) => {
-                    logged.clear();
-                    let began = std::time::Instant::now();
-                    report(volume, peer, volume.serve(peer, features, socket));
-                    pause = if began.elapsed() > PAUSES.1 {
-                        PAUSES.0
-                    } else {
-                        (pause * 2).min(PAUSES.1)
-                    };
-                }
-                Err(error) => {
-                    let why = error.to_string();
-                    if logged.insert(why.clone()) {
-                        tracing::info!(
-                            volume = volume.name(),
-                            peer = name(volume, peer),
-                            why,
-                            "no connection"
-                        );
+            pause = (pause * 2).min(PAUSES.1);
+            match (!self.keeps_out(volume, peer)).then(|| self.call(volume, peer)) {
+                Some(Ok((socket, features))) => {
+                    let began = Instant::now();
+                    self.serve(volume, peer, features, socket);
+                    if began.elapsed() > PAUSES.1 {
+                        pause = PAUSES.0;
                     }
-                    pause = (pause * 2).min(PAUSES.1);
                 }
+                Some(Err(error)) => self.log(volume, peer, "no connection", &error.to_string()),
+                None => {}
             }
             let state = self.lock();
             if volume.is_stopped() || !state.volumes.contains_key(volume.name()) {
@@ -209,9 +256,17 @@ impl Peers {
         greeting(&socket)?;
         let call =
             Call { volume: spec.name.clone(), from: spec.me.clone(), to: replica.node.clone() };
-        let features = auth::call(&mut socket, &key, &call, volume.features())?;
+        let features = auth::call(&mut socket, &key, &call, offer(volume))?;
+        if features & probe::FEATURE != 0 {
+            probe::call(&mut socket)?;
+        }
         Ok((socket, features))
     }
+}
+
+/// Returns the features that this node offers in the handshake.
+fn offer(volume: &Volume) -> u32 {
+    volume.features() | probe::FEATURE
 }
 
 fn greeting(socket: &TcpStream) -> Result<(), auth::AuthError> {
@@ -234,12 +289,4 @@ fn connect(address: &str) -> io::Result<TcpStream> {
 fn name(volume: &Volume, peer: u8) -> String {
     let spec = volume.spec();
     spec.replicas.get(usize::from(peer)).map(|r| r.node.clone()).unwrap_or_default()
-}
-
-fn report(volume: &Volume, peer: u8, ended: io::Result<()>) {
-    let (volume, peer) = (volume.name(), name(volume, peer));
-    match ended {
-        Ok(()) => tracing::info!(volume, peer, "connection ended"),
-        Err(error) => tracing::warn!(volume, peer, %error, "connection lost"),
-    }
 }
