@@ -17,6 +17,7 @@ mod ledger;
 mod link;
 mod peers;
 mod pins;
+mod protection;
 mod refusal;
 mod region;
 mod store;
@@ -82,11 +83,7 @@ fn work(keeper: KeeperHandle) -> io::Result<()> {
     signals.add(Signal::SIGINT);
     signals.thread_block()?;
     let signals = SignalFd::with_flags(&signals, SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK)?;
-    front::mark_io_thread();
-    use rustix::mm::MlockAllFlags as Lock;
-    if let Err(error) = rustix::mm::mlockall(Lock::CURRENT | Lock::FUTURE | Lock::ONFAULT) {
-        tracing::debug!(%error, "memory is not locked");
-    }
+    protection::take();
     allow_many_files();
     let daemon = Daemon::start(keeper)?;
     let listener = control::open()?;

@@ -243,6 +243,7 @@ commit
             confirmed_checkpoint: 0,
             metadata: None,
             lost_blocks: Vec::new(),
+            unprotected: None,
             counters: Counters::default(),
             peers: vec![peer],
         }

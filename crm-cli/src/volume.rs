@@ -316,6 +316,12 @@ pub(crate) fn text(status: &StatusReply, volume: &Volume, seen: &[VolumeStatus])
     out.push_str(&table(&rows, "  "));
     out.push_str(&remarks(status, here));
     out.push_str(&metadata(status, volume));
+    if let Some(why) = here.and_then(|here| here.unprotected.as_ref()) {
+        let me = &status.me;
+        out.push_str(&format!(
+            "  WARNING on {me}: no protection against memory pressure ({why})\n"
+        ));
+    }
     for replica in volume.replicas.iter().filter(|r| r.node != status.me) {
         let report = replica_reports::of(status, &volume.name, &replica.node);
         if let Some(problem) = report.and_then(|r| r.problem) {
@@ -555,6 +561,7 @@ mod tests {
             confirmed_checkpoint: 0,
             metadata: None,
             lost_blocks: Vec::new(),
+            unprotected: None,
             counters: Counters { written: 4096, read: 0, sent: 1 << 20, received: 0 },
             peers: vec![peer],
         };
@@ -571,6 +578,9 @@ r0  1GiB  /dev/drbd0 (fuse+loop)
   written 4.0 KiB  read 0 B  sent 1.0 MiB  received 0 B  generation 00ff
 "
         );
+        let exposed = VolumeStatus { unprotected: Some("why".to_owned()), ..seen.clone() };
+        let got = text(&picture, volume, &[exposed]);
+        assert!(got.ends_with("WARNING on alpha: no protection against memory pressure (why)\n"));
         seen.peers[0].connection = Connection::StandAlone;
         seen.peers[0].why = Some("both sides have changes".to_owned());
         let got = text(&picture, volume, &[seen.clone()]);

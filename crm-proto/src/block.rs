@@ -220,11 +220,22 @@ pub struct VolumeStatus {
     /// Byte offsets of blocks that no replica can supply: the first 16, ascending.
     #[serde(default)]
     pub lost_blocks: Vec<u64>,
+    /// Why the daemon is not protected against memory pressure, if so.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unprotected: Option<String>,
     /// Bytes written and read by the application, sent to peers and received from peers, since the
     /// daemon's start.
     pub counters: Counters,
     /// Peers.
     pub peers: Vec<PeerStatus>,
+}
+
+impl VolumeStatus {
+    /// Checks whether this is a secondary that is up, and whose disk has failed.
+    #[must_use]
+    pub fn is_idle_without_disk(&self) -> bool {
+        self.up && !self.primary && self.disk == DiskState::Diskless
+    }
 }
 
 /// Byte counters since the daemon's start.

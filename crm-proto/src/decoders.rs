@@ -239,6 +239,7 @@ fn volume() -> block::VolumeStatus {
         confirmed_checkpoint: 0,
         metadata: None,
         lost_blocks: Vec::new(),
+        unprotected: None,
         counters: block::Counters::default(),
         peers: vec![peer],
     }

@@ -60,6 +60,7 @@ pub(crate) fn down(spec: &proto::VolumeSpec, problem: Option<String>) -> VolumeS
         confirmed_checkpoint: 0,
         metadata: None,
         lost_blocks: Vec::new(),
+        unprotected: crate::protection::missing(),
         counters: Counters::default(),
         peers: Vec::new(),
     }
@@ -125,6 +126,7 @@ impl Volume {
             confirmed_checkpoint: core.engine.confirmed_checkpoint(),
             metadata: Some(core.area.map_or(MetadataPlace::Files, |_| MetadataPlace::Disk)),
             lost_blocks: lost_offsets(core),
+            unprotected: crate::protection::missing(),
             counters: Counters {
                 written: self.written.load(Ordering::Relaxed),
                 read: self.read.load(Ordering::Relaxed),

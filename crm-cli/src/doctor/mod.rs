@@ -34,12 +34,14 @@ pub(crate) struct Facts {
     status: Option<Box<StatusReply>>,
     /// Why there is no status.
     silent: Option<String>,
+    /// Why crm-blockd is not protected against memory pressure.
+    unprotected: Option<String>,
     /// This machine.
     machine: Machine,
 }
 
 /// All checks, in the order in which their problems are reported.
-const CHECKS: [fn(&Facts) -> Vec<Problem>; 11] = [
+const CHECKS: [fn(&Facts) -> Vec<Problem>; 12] = [
     daemon,
     units,
     clock,
@@ -50,6 +52,7 @@ const CHECKS: [fn(&Facts) -> Vec<Problem>; 11] = [
     disks,
     contents,
     block_devices,
+    memory,
     watchdog,
 ];
 
@@ -94,7 +97,9 @@ fn facts(shell: &mut Shell<'_>) -> Facts {
         Err(fail) => (None, Some(fail.to_string())),
     };
     let machine = look(shell.hooks.run_program, settings.as_ref(), status.as_deref());
-    Facts { settings, invalid, status, silent, machine }
+    let volumes = status.as_ref().and_then(|_| shell.daemon.volumes().ok());
+    let unprotected = volumes.into_iter().flatten().find_map(|volume| volume.unprotected);
+    Facts { settings, invalid, status, silent, unprotected, machine }
 }
 
 fn find(facts: &Facts) -> Vec<Problem> {
@@ -293,6 +298,17 @@ fn block_devices(facts: &Facts) -> Vec<Problem> {
     )]
 }
 
+/// crm-blockd must not wait for memory that only its own writes can free.
+fn memory(facts: &Facts) -> Vec<Problem> {
+    let problem = |why| {
+        problem(
+            format!("volumes can hang this machine when memory is short ({why})"),
+            "run crm-blockd with these capabilities, outside of a container",
+        )
+    };
+    facts.unprotected.iter().map(problem).collect()
+}
+
 /// With watchdog fencing, this node needs a watchdog that crmd can open.
 fn watchdog(facts: &Facts) -> Vec<Problem> {
     let Some(settings) = &facts.settings else { return Vec::new() };
@@ -364,8 +380,12 @@ mod tests {
     #[expect(clippy::too_many_lines, reason = "one table")]
     fn every_problem_is_one_line_with_its_remedy() {
         type Change = fn(&mut Facts);
-        let cases: [(Change, &str); 15] = [
+        let cases: [(Change, &str); 16] = [
             (|_| {}, ""),
+            (
+                |f| f.unprotected = Some("mlockall needs CAP_IPC_LOCK".to_owned()),
+                "volumes can hang this machine when memory is short (mlockall needs CAP_IPC_LOCK); do this: run crm-blockd with these capabilities, outside of a container\n",
+            ),
             (
                 |f| (f.status, f.silent) = (None, Some("no answer from crmd".to_owned())),
                 "no answer from crmd; do this: crm cluster start, or `journalctl -u crmd` for the reason\n",
