@@ -2,6 +2,9 @@
 //! When the worker dies, the keeper starts a new one and passes the descriptors to it. Users of the
 //! devices see a pause and no error. The keeper never reads or writes data.
 //!
+//! A worker that hangs is killed, and so replaced. The next one starts only when the last thread of
+//! the old one has ended: until then it has its disks and ports open, and a write may still arrive.
+//!
 //! The worker also keeps running when the keeper dies. The next `crm blockd` then takes over the
 //! running worker instead of starting one. Two locks in the run directory ensure that there is at
 //! most one keeper and one worker, in whatever order they die:
@@ -23,6 +26,7 @@ use std::sync::Arc;
 mod handle;
 mod message;
 mod process;
+mod pulse;
 mod sys;
 
 pub use handle::KeeperHandle;

@@ -86,6 +86,9 @@ fn work(keeper: KeeperHandle) -> io::Result<()> {
     protection::take();
     allow_many_files();
     let daemon = Daemon::start(keeper)?;
+    // The status needs the lock of each volume, so a deadlock ends the signs of life.
+    let checked = Arc::clone(&daemon);
+    KeeperHandle::alive_while(move || drop(checked.status(None)));
     let listener = control::open()?;
     let server = Arc::clone(&daemon);
     std::thread::spawn(move || control::serve(&server, &listener));

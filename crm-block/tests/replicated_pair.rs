@@ -14,7 +14,8 @@ use crm_proto::block::{DiskState, Event, ReplicaSpec, Reply, Request, VolumeSpec
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::fs::{self, File, OpenOptions};
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::FileExt;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
@@ -46,7 +47,11 @@ fn able() -> bool {
     able
 }
 
-const TESTS: [common::Test; 3] = [
+const TESTS: [common::Test; 7] = [
+    ("a_worker_that_hangs_is_replaced", a_worker_that_hangs_is_replaced),
+    ("a_peer_behind_a_wrong_mtu_is_not_met", a_peer_behind_a_wrong_mtu_is_not_met),
+    ("a_refused_peer_is_logged_once", a_refused_peer_is_logged_once),
+    ("missing_protection_is_reported", missing_protection_is_reported),
     ("a_port_is_free_when_its_last_volume_is_down", a_port_is_free_when_its_last_volume_is_down),
     (
         "a_mounted_volume_outlives_its_keeper_and_a_request_to_end",
@@ -61,22 +66,46 @@ struct Daemon {
 }
 
 /// Starts the daemon, as a supervisor would.
-#[expect(clippy::disallowed_methods, reason = "the test starts the daemon itself")]
 fn spawn(dir: &Path) -> Child {
-    Command::new(std::env::current_exe().unwrap())
+    command(dir, &["env"]).spawn().unwrap()
+}
+
+/// Returns the command that runs the daemon through the program `through`.
+#[expect(clippy::disallowed_methods, reason = "the test starts the daemon itself")]
+fn command(dir: &Path, through: &[&str]) -> Command {
+    fs::create_dir_all(dir.join("data")).unwrap();
+    fs::write(dir.join("data/data.key"), "ab".repeat(32)).unwrap();
+    let mut command = Command::new(through[0]);
+    command
+        .args(&through[1..])
+        .arg(std::env::current_exe().unwrap())
         .env(CHILD, "1")
         .env("CRM_DATA_DIR", dir.join("data"))
         .env("CRM_RUN_DIR", dir.join("run"))
-        .env("CRM_BLOCKD_SOCKET", dir.join("sock"))
-        .spawn()
-        .unwrap()
+        .env("CRM_BLOCKD_SOCKET", dir.join("sock"));
+    command
 }
 
 impl Daemon {
     fn start(dir: &Path) -> Self {
-        fs::create_dir_all(dir.join("data")).unwrap();
-        fs::write(dir.join("data/data.key"), "ab".repeat(32)).unwrap();
         Self { dir: dir.to_owned(), child: spawn(dir) }
+    }
+
+    /// Starts a daemon that logs to a file, with the volume up.
+    fn with_log(dir: &Path, through: &[&str], spec: &VolumeSpec) -> Self {
+        let (dir, mut command) = (dir.join(&spec.me), command(&dir.join(&spec.me), through));
+        let log = File::create(dir.join("log")).unwrap();
+        let daemon =
+            Self { dir, child: command.env_remove("CRM_LOG").stderr(log).spawn().unwrap() };
+        daemon.must(&Request::Define(spec.clone()));
+        daemon.must(&Request::Up { volume: "v".into() });
+        daemon
+    }
+
+    /// Returns the number of lines in that log that contain `part`.
+    fn logged(&self, part: &str) -> usize {
+        let log = fs::read_to_string(self.dir.join("log")).unwrap();
+        log.lines().filter(|line| line.contains(part)).count()
     }
 
     fn socket(&self) -> UnixStream {
@@ -137,11 +166,14 @@ impl Daemon {
         });
     }
 
-    fn kill_worker(&self) {
+    fn worker(&self) -> Pid {
         let pid = self.child.id();
         let children = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap();
-        let worker: i32 = children.split_whitespace().next().unwrap().parse().unwrap();
-        kill(Pid::from_raw(worker), Signal::SIGKILL).unwrap();
+        Pid::from_raw(children.split_whitespace().next().unwrap().parse().unwrap())
+    }
+
+    fn kill_worker(&self) {
+        kill(self.worker(), Signal::SIGKILL).unwrap();
     }
 
     fn ask_to_end(&self) {
@@ -184,7 +216,7 @@ fn answer_questions(daemon: &Daemon, dir: PathBuf) {
 }
 
 fn free_port() -> u16 {
-    std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
+    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
 fn specs(dir: &Path, device: &str) -> Vec<VolumeSpec> {
@@ -405,7 +437,7 @@ fn small_sectors_are_written_one_by_one_and_survive_a_resync() {
 fn a_port_is_free_when_its_last_volume_is_down() {
     let dir = tempfile::tempdir_in("/var/tmp").unwrap();
     let spec = specs(dir.path(), &format!("{}/dev", dir.path().display())).remove(1);
-    let is_free = || std::net::TcpListener::bind(&spec.replicas[1].address).is_ok();
+    let is_free = || TcpListener::bind(&spec.replicas[1].address).is_ok();
     let daemon = Daemon::start(&dir.path().join("b"));
     let names = ["v", "w"];
     for name in names {
@@ -422,4 +454,149 @@ fn a_port_is_free_when_its_last_volume_is_down() {
         }
         assert!(is_free());
     }
+}
+
+/// A process that is stopped. Dropping it lets the process go on, if it still exists.
+struct Stopped(Pid);
+
+impl Stopped {
+    fn new(pid: Pid) -> Self {
+        kill(pid, Signal::SIGSTOP).unwrap();
+        Self(pid)
+    }
+}
+
+impl Drop for Stopped {
+    fn drop(&mut self) {
+        if let Err(error) = kill(self.0, Signal::SIGCONT) {
+            eprintln!("continue {}: {error}", self.0);
+        }
+    }
+}
+
+fn a_worker_that_hangs_is_replaced() {
+    if !able() {
+        return;
+    }
+    let dir = tempfile::tempdir_in("/var/tmp").unwrap();
+    let mut spec = specs(dir.path(), &format!("{}/dev", dir.path().display())).remove(0);
+    spec.replicas.truncate(1);
+    let daemon = Daemon::with_log(dir.path(), &["env"], &spec);
+    daemon.wait_in_sync();
+    daemon.must(&Request::Promote { volume: "v".into(), lost: vec![] });
+    let (stop, rounds) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+    let writer = load(&spec.device, Arc::clone(&stop), Arc::clone(&rounds));
+    let outcome = std::panic::catch_unwind(|| {
+        let worker = daemon.worker();
+        // The worker alone stands for 2 s, and between them the whole machine for 5 s.
+        let stopped = Stopped::new(worker);
+        common::pause(1000);
+        let keeper = Stopped::new(Pid::from_raw(i32::try_from(daemon.child.id()).unwrap()));
+        common::pause(5000);
+        drop(keeper);
+        common::pause(1000);
+        drop(stopped);
+        progress(&rounds);
+        assert_eq!(daemon.worker(), worker);
+        let _stopped = Stopped::new(worker);
+        common::eventually("the kill", Duration::from_secs(10), || daemon.logged("hangs") == 1);
+        progress(&rounds);
+        assert_ne!(daemon.worker(), worker);
+    });
+    stop.store(true, Ordering::Release);
+    assert!(writer.join().is_ok(), "the writer saw an error");
+    outcome.unwrap();
+}
+
+/// A network on the way to beta that counts connections, and can lose large packets.
+#[derive(Default)]
+struct Network {
+    calls: AtomicU64,
+    /// In the direction to beta, and in the one from it.
+    narrow: [AtomicBool; 2],
+}
+
+impl Network {
+    /// Returns the network, and alpha and beta at its ends.
+    fn between(
+        dir: &Path,
+        specs: &mut [VolumeSpec],
+        narrow: [bool; 2],
+    ) -> (Arc<Self>, [Daemon; 2]) {
+        let network = Arc::new(Self { narrow: narrow.map(AtomicBool::new), ..Self::default() });
+        let door = TcpListener::bind("127.0.0.1:0").unwrap();
+        let here = door.local_addr().unwrap().to_string();
+        let beta = std::mem::replace(&mut specs[0].replicas[1].address, here);
+        let shared = Arc::clone(&network);
+        std::thread::spawn(move || {
+            for near in door.incoming().flatten() {
+                let Ok(far) = TcpStream::connect(&beta) else { continue };
+                shared.calls.fetch_add(1, Ordering::Relaxed);
+                for (way, (from, to)) in [(&near, &far), (&far, &near)].into_iter().enumerate() {
+                    let (from, to) = (from.try_clone().unwrap(), to.try_clone().unwrap());
+                    let shared = Arc::clone(&shared);
+                    std::thread::spawn(move || Self::carry(from, to, &shared.narrow[way]));
+                }
+            }
+        });
+        (network, [0, 1].map(|i| Daemon::with_log(dir, &["env"], &specs[i])))
+    }
+
+    /// TCP delivers nothing after a lost packet, not even the end of the connection.
+    fn carry(mut from: TcpStream, mut to: TcpStream, narrow: &AtomicBool) -> std::io::Result<()> {
+        let mut bytes = vec![0; 1 << 16];
+        while let Ok(n @ 1..) = from.read(&mut bytes) {
+            if n > 1000 && narrow.load(Ordering::Relaxed) {
+                return std::io::copy(&mut from, &mut std::io::sink()).map(drop);
+            }
+            to.write_all(&bytes[..n])?;
+        }
+        to.shutdown(std::net::Shutdown::Write)
+    }
+
+    fn wait_for_calls(&self, more: u64) {
+        let wanted = self.calls.load(Ordering::Relaxed) + more;
+        common::eventually("calls", LIMIT, || self.calls.load(Ordering::Relaxed) >= wanted);
+    }
+}
+
+fn a_peer_behind_a_wrong_mtu_is_not_met() {
+    let test = |narrow| {
+        let dir = tempfile::tempdir_in("/var/tmp").unwrap();
+        let (network, both) = Network::between(dir.path(), &mut specs(dir.path(), "/no"), narrow);
+        network.wait_for_calls(3);
+        for daemon in &both {
+            assert_eq!(daemon.status().counters.sent, 0, "the state machine has met the peer");
+        }
+        assert_eq!(both[0].logged("check the MTU"), 1);
+        network.narrow.iter().for_each(|way| way.store(false, Ordering::Relaxed));
+        both.iter().for_each(Daemon::wait_in_sync);
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(|| test([true, false]));
+        test([false, true]);
+    });
+}
+
+fn a_refused_peer_is_logged_once() {
+    let dir = tempfile::tempdir_in("/var/tmp").unwrap();
+    let mut specs = specs(dir.path(), "/no");
+    specs[1].size_bytes *= 2;
+    specs[1].day0 += 1;
+    let (network, both) = Network::between(dir.path(), &mut specs, [false; 2]);
+    common::eventually("the refusal", LIMIT, || both[0].logged("the peer is refused") > 0);
+    network.wait_for_calls(4);
+    assert_eq!(both.each_ref().map(|daemon| daemon.logged("the peer is refused")), [1, 1]);
+}
+
+fn missing_protection_is_reported() {
+    if !able() {
+        return;
+    }
+    let dir = tempfile::tempdir_in("/var/tmp").unwrap();
+    let through = ["setpriv", "--bounding-set=-sys_resource", "--inh-caps=-sys_resource"];
+    let daemon = Daemon::with_log(dir.path(), &through, &specs(dir.path(), "/no")[0]);
+    let status = daemon.status();
+    assert!(status.unprotected.is_some_and(|why| why.contains("CAP_SYS_RESOURCE")));
+    assert_eq!((status.problem, daemon.logged("memory pressure")), (None, 1));
 }

@@ -1,7 +1,7 @@
 //! The worker's connection to its keeper: stores deposits, and passes them on to a new keeper.
 
 use super::message::{ToKeeper, ToWorker, receive, send};
-use super::{Deposit, KeeperError, MARK, is_final, socket_path, worker_lock};
+use super::{Deposit, KeeperError, MARK, is_final, pulse, socket_path, worker_lock};
 use nix::errno::Errno;
 use nix::poll::{PollTimeout, poll};
 use nix::sys::signal::{SigSet, Signal};
@@ -14,10 +14,13 @@ use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 /// Pause after a connection that could not be accepted, in milliseconds.
 const PAUSE_MS: u16 = 1000;
+
+/// What the worker has to get through before each sign of life.
+static CHECK: OnceLock<Box<dyn Fn() + Send + Sync>> = OnceLock::new();
 
 /// The worker's handle to its keeper. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -110,6 +113,12 @@ impl KeeperHandle {
         care.ask(&ToKeeper::Withdraw { label: label.to_owned() }, &[])
     }
 
+    /// Lets the worker count as alive only while `check` returns. It should take the locks that
+    /// serving needs, and never wait for a disk. Only the first call has an effect.
+    pub(crate) fn alive_while(check: impl Fn() + Send + Sync + 'static) {
+        CHECK.get_or_init(|| Box::new(check));
+    }
+
     /// Returns all deposits. At the start these are the ones that the previous worker left.
     #[must_use]
     pub fn inherited(&self) -> Vec<Deposit> {
@@ -146,7 +155,9 @@ impl KeeperHandle {
         care._lock =
             Some(lock.map_or_else(|| take_lock(&run_dir), Ok).map_err(KeeperError::Socket)?);
         let handle = Self(Arc::new(Mutex::new(care)));
-        // The new thread must not receive the signals, so it starts while they are blocked.
+        // The new threads must not receive the signals, so they start while these are blocked.
+        let check = || CHECK.get().into_iter().for_each(|check| check());
+        pulse::give(&run_dir, check).map_err(KeeperError::Socket)?;
         handle.listen(&run_dir).map_err(KeeperError::Socket)?;
         let others = Signal::iterator().filter(|signal| !is_final(*signal));
         let unblocked = others.collect::<SigSet>().thread_unblock();

@@ -1,7 +1,8 @@
 //! The keeper process: takes over or starts the worker, holds its descriptors, and starts a new
-//! worker when it dies.
+//! worker when it dies or hangs.
 
 use super::message::{ToKeeper, ToWorker, receive, send};
+use super::pulse::Watch;
 use super::{Deposit, KeeperError, MARK, chain, is_final, socket_path, worker_lock};
 use crm_proto::notify::ServiceManager;
 use nix::errno::Errno;
@@ -50,6 +51,7 @@ pub(super) struct Keeper {
 #[derive(Debug)]
 struct Worker {
     socket: OwnedFd,
+    pid: i32,
     /// The pidfd of the worker: readable when the worker has died.
     process: OwnedFd,
     /// `None` = an earlier keeper started the worker, so its exit status is not available here.
@@ -58,9 +60,9 @@ struct Worker {
 
 impl Worker {
     fn new(socket: OwnedFd, pid: i32, child: Option<Child>) -> io::Result<Self> {
-        let pid = rustix::process::Pid::from_raw(pid).ok_or(io::ErrorKind::NotFound)?;
-        let process = pidfd_open(pid, PidfdFlags::empty())?;
-        Ok(Self { socket, process, child })
+        let id = rustix::process::Pid::from_raw(pid).ok_or(io::ErrorKind::NotFound)?;
+        let process = pidfd_open(id, PidfdFlags::empty())?;
+        Ok(Self { socket, pid, process, child })
     }
 
     /// Sends a signal to the worker. A dead worker is no error.
@@ -191,9 +193,21 @@ impl Keeper {
     /// Holds the worker's descriptors and serves its requests until it has died.
     fn serve_to_the_end(&mut self, mut worker: Worker) -> io::Result<Option<ExitStatus>> {
         let mut listening = true;
+        // `None` = the worker has been killed.
+        let mut watch = Some(Watch::new(&self.run_dir, worker.pid));
         loop {
+            if watch.as_mut().is_some_and(Watch::hangs) {
+                tracing::error!(
+                    pid = worker.pid,
+                    "worker hangs; killing it, and waiting for its end"
+                );
+                worker.signal(Signal::SIGKILL)?;
+                watch = None;
+            }
+            // Also while a killed worker lingers: a new keeper could do no more, and the devices
+            // would be lost with this one.
             self.manager.alive();
-            let dead = self.wait(&worker, listening)?;
+            let dead = self.wait(&worker, listening, watch.as_ref().map(Watch::due_in))?;
             if let Some(signal) = self.read_signal()? {
                 worker.signal(signal)?;
             }
@@ -208,8 +222,8 @@ impl Keeper {
     }
 
     /// Waits for a signal, a message or the worker's death. Returns true for the latter, and false
-    /// also when the service manager expects a sign of life.
-    fn wait(&self, worker: &Worker, listening: bool) -> io::Result<bool> {
+    /// also after `limit`, or when the service manager expects a sign of life.
+    fn wait(&self, worker: &Worker, listening: bool, limit: Option<Duration>) -> io::Result<bool> {
         let mut fds = vec![
             PollFd::new(worker.process.as_fd(), PollFlags::POLLIN),
             PollFd::new(self.signals.as_fd(), PollFlags::POLLIN),
@@ -217,7 +231,9 @@ impl Keeper {
         if listening {
             fds.push(PollFd::new(worker.socket.as_fd(), PollFlags::POLLIN));
         }
-        let pace = self.manager.pace().map(PollTimeout::try_from);
+        // The limit of poll is rounded down to milliseconds.
+        let limit = limit.map(|limit| limit + Duration::from_millis(1));
+        let pace = self.manager.pace().into_iter().chain(limit).min().map(PollTimeout::try_from);
         match poll(&mut fds, pace.and_then(Result::ok).unwrap_or(PollTimeout::NONE)) {
             Ok(_) => {}
             Err(Errno::EINTR) => return Ok(false),
