@@ -31,6 +31,9 @@ pub struct VolumeSeen {
     pub disk: Option<String>,
     /// The replica holds no data.
     pub empty: bool,
+    /// The first report on a new connection. Earlier orders may be lost, and the questions that
+    /// are still open follow.
+    pub first: bool,
     /// The last checkpoint that the replica has stored; `None` if its data plane makes none.
     pub checkpoint: Option<u64>,
     /// The last checkpoint that all replicas in sync have stored.
@@ -98,6 +101,8 @@ pub(super) struct Volumes {
     remote: BTreeSet<String>,
     /// Volumes for which the data plane was ordered to fail all requests.
     excluded: BTreeSet<String>,
+    /// The epoch that the data plane was told after the promotion of each primary here.
+    promoted_in: BTreeMap<String, u64>,
     /// Volumes that this node continued alone, by a record of its own.
     alone: BTreeSet<String>,
 }
@@ -185,8 +190,12 @@ impl Controller {
         if !seen.primary {
             self.volumes.excluded.remove(&seen.name);
             self.volumes.alone.remove(&seen.name);
+            self.volumes.promoted_in.remove(&seen.name);
         }
         self.primary_seen(seen);
+        if seen.first {
+            self.order_again(&seen.name);
+        }
         if !seen.primary {
             // Only a primary asks to continue without peers.
             self.volumes.asks.remove(&seen.name);
@@ -205,6 +214,20 @@ impl Controller {
         }
         self.volumes.undecided.remove(&seen.name);
         self.score(&seen.name, if seen.up { seen.score } else { None });
+    }
+
+    /// Repeats the orders that still apply and that no report or question would bring about.
+    fn order_again(&mut self, volume: &str) {
+        self.volumes.asks.remove(volume);
+        if self.volumes.excluded.contains(volume)
+            && (self.is_left_behind(volume) || self.stops_without_quorum())
+        {
+            self.effects.push_back(Effect::ExcludeVolume { volume: volume.to_owned() });
+        }
+        if let Some(&epoch) = self.volumes.promoted_in.get(volume) {
+            let (volume, peers) = (volume.to_owned(), BTreeSet::new());
+            self.effects.push_back(Effect::DropPeers { volume, peers, epoch });
+        }
     }
 
     fn score(&mut self, volume: &str, score: Option<i32>) {
@@ -507,6 +530,7 @@ impl Controller {
         }
         if let Some(volume) = volume_of(&spec.agent, param).map(str::to_owned) {
             let (peers, epoch) = (BTreeSet::new(), self.record(&volume).epoch);
+            self.volumes.promoted_in.insert(volume.clone(), epoch);
             self.effects.push_back(Effect::DropPeers { volume, peers, epoch });
         }
     }

@@ -533,6 +533,60 @@ fn a_node_that_stops_for_lack_of_quorum_fails_writes_that_wait() {
     }
 }
 
+/// The first report after the connection to the data plane was made again.
+fn anew(primary: bool) -> Event {
+    let Event::Volume(seen) = seen(&["delta"], primary) else { unreachable!() };
+    Event::Volume(VolumeSeen { first: true, ..seen })
+}
+
+#[test]
+fn an_exclusion_is_ordered_again_until_the_demotion() {
+    let mut state = state(&["alpha", "delta"]);
+    let mut alpha = Alpha::new(&state);
+    alpha.happens(anew(true));
+    state.apply(Command::VolumeInSync {
+        volume: "r0".to_owned(),
+        epoch: 2,
+        in_sync: set(&["delta"]),
+    });
+    alpha.happens(Event::State(Arc::new(state)));
+    alpha.happens(seen(&["delta"], true));
+    assert_eq!(alpha.excluded, 1);
+    alpha.happens(anew(true));
+    assert_eq!(alpha.excluded, 2);
+    alpha.happens(anew(false));
+    assert_eq!(alpha.excluded, 2);
+}
+
+#[test]
+fn an_exclusion_for_lack_of_quorum_is_not_ordered_again_with_a_quorum() {
+    let mut alpha = Alpha::new(&managed(&["alpha", "delta", "gamma"]));
+    alpha.happens(seen(&["delta"], true));
+    alpha.happens(led(false));
+    alpha.happens(lost(&["delta"]));
+    alpha.happens(anew(true));
+    assert_eq!(alpha.excluded, 2);
+    alpha.happens(led(true));
+    alpha.happens(anew(true));
+    assert_eq!(alpha.excluded, 2);
+}
+
+#[test]
+fn a_new_data_plane_gets_answers_only_to_its_own_questions() {
+    let mut state = state(&["alpha", "delta"]);
+    let mut alpha = Alpha::new(&state);
+    alpha.happens(seen(&["delta"], true));
+    alpha.happens(lost(&["delta"]));
+    alpha.happens(anew(true));
+    state.apply(Command::VolumeInSync {
+        volume: "r0".to_owned(),
+        epoch: 2,
+        in_sync: set(&["alpha"]),
+    });
+    assert_eq!(alpha.happens(Event::State(Arc::new(state))), (vec![], vec![]));
+    assert_eq!(alpha.happens(lost(&["delta"])).0, [set(&["delta"])]);
+}
+
 /// The disk of the primary has failed, and this node can no longer write that to the log, for
 /// example because both are on one file system. The writes wait for the log, so the resources could
 /// not stop.

@@ -6,40 +6,35 @@ use anyhow::Context;
 use crm_controller::{Event, LocalVolumes, VolumeSeen};
 use crm_proto::block::{
     Connection, DiskState, Event as BlockEvent, PeerStatus, ReplicaReport, Reply, Request,
-    VolumeSpec, VolumeStatus, socket_path,
+    VolumeSpec, VolumeStatus,
 };
-use crm_proto::connection::DaemonConnection;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::mem::{Discriminant, discriminant};
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
+
+mod link;
+
+pub(crate) use link::Link;
 
 /// Pause before the next attempt to connect.
 const AGAIN: Duration = Duration::from_millis(100);
-/// Time limit of one request.
-const LIMIT: Duration = Duration::from_secs(30);
-
-/// Sends one request and waits for the reply.
-///
-/// # Errors
-/// When the data plane cannot be reached or does not answer.
-pub(crate) async fn call(request: Request) -> anyhow::Result<Reply> {
-    let answer = tokio::task::spawn_blocking(move || {
-        DaemonConnection::call(&socket_path(), Some(LIMIT), &request)
-    });
-    answer.await.context("ask crm-blockd")?.context("ask crm-blockd")
-}
+/// Pause before a change that was refused for the moment is tried again.
+const RETRY: Duration = Duration::from_secs(2);
 
 /// Keeps the connection to the data plane open as long as the daemon runs.
 pub(crate) async fn run(
+    link: Link,
     mut volumes: watch::Receiver<LocalVolumes>,
     events: mpsc::UnboundedSender<Input>,
 ) {
+    let mut holder = Holder::new(&link, &events);
     loop {
-        if let Err(error) = session(&mut volumes, &events).await {
-            tracing::debug!(error = format!("{error:#}"), "no link to crm-blockd");
-        }
+        let Err(error) = session(&mut holder, &mut volumes).await else { continue };
+        tracing::debug!(error = format!("{error:#}"), "no link to crm-blockd");
         // Without the connection, the state of the peers' data planes is unknown.
         if events.send(Input::Event(Event::DataPeers(BTreeSet::new()))).is_err() {
             return;
@@ -48,11 +43,14 @@ pub(crate) async fn run(
     }
 }
 
+/// Watches the data plane. Returns when an order has failed: each session begins with the whole
+/// state and all open questions.
 async fn session(
+    holder: &mut Holder<'_>,
     volumes: &mut watch::Receiver<LocalVolumes>,
-    events: &mpsc::UnboundedSender<Input>,
 ) -> anyhow::Result<()> {
-    let stream = UnixStream::connect(socket_path()).await.context("connect to crm-blockd")?;
+    let (link, events) = (holder.link, holder.events);
+    let stream = UnixStream::connect(&link.socket).await.context("connect to crm-blockd")?;
     let (read, mut write) = stream.into_split();
     let mut request = serde_json::to_vec(&Request::Watch)?;
     request.push(b'\n');
@@ -66,8 +64,7 @@ async fn session(
         }
     }
     let wanted = volumes.borrow_and_update().clone();
-    let mut holder = Holder::new(events);
-    holder.follow(&wanted).await?;
+    holder.follow(&wanted, None).await?;
     seen.specs = wanted.specs;
     loop {
         tokio::select! {
@@ -89,8 +86,13 @@ async fn session(
             changed = volumes.changed() => {
                 changed?;
                 let wanted = volumes.borrow_and_update().clone();
-                holder.follow(&wanted).await?;
+                holder.follow(&wanted, None).await?;
                 seen.specs = wanted.specs;
+            }
+            () = link.failed.notified() => return Ok(()),
+            () = tokio::time::sleep_until(holder.retry_at), if !holder.again.is_empty() => {
+                let (wanted, again) = (volumes.borrow().clone(), holder.again.clone());
+                holder.follow(&wanted, Some(&again)).await?;
             }
         }
     }
@@ -98,24 +100,42 @@ async fn session(
 
 /// Applies the wanted volumes to the data plane.
 struct Holder<'a> {
+    link: &'a Link,
     events: &'a mpsc::UnboundedSender<Input>,
     /// Volumes whose data was discarded on request of the log. They are kept until the log records
     /// it, so that it happens once.
     given_up: BTreeSet<String>,
     /// Volumes whose definition the data plane refused.
     refused: BTreeSet<String>,
+    /// Volumes for which something was refused for the moment, and when they are tried again.
+    again: BTreeSet<String>,
+    retry_at: Instant,
+    /// The last refusal of each kind of request, by volume, so that it is logged once.
+    logged: BTreeMap<String, HashMap<Discriminant<Request>, String>>,
 }
 
 impl<'a> Holder<'a> {
-    const fn new(events: &'a mpsc::UnboundedSender<Input>) -> Self {
-        Self { events, given_up: BTreeSet::new(), refused: BTreeSet::new() }
+    fn new(link: &'a Link, events: &'a mpsc::UnboundedSender<Input>) -> Self {
+        let (given_up, refused, again, logged) = Default::default();
+        Self { link, events, given_up, refused, again, retry_at: Instant::now(), logged }
     }
 
-    async fn follow(&mut self, wanted: &LocalVolumes) -> anyhow::Result<()> {
+    /// Applies what is wanted now. With `only`, other volumes are not defined again.
+    async fn follow(
+        &mut self,
+        wanted: &LocalVolumes,
+        only: Option<&BTreeSet<String>>,
+    ) -> anyhow::Result<()> {
+        self.again.clear();
         let mut refused = BTreeSet::new();
         for spec in &wanted.specs {
-            if let Reply::Refused { code, why } = call(Request::Define(spec.clone())).await? {
-                tracing::error!(volume = spec.name, code, why, "volume not defined");
+            let name = &spec.name;
+            if only.is_some_and(|only| !only.contains(name)) {
+                refused.extend(self.refused.get(name).cloned());
+                continue;
+            }
+            let stopped = spec.force && self.stop_without_disk(name).await?;
+            if let Some(why) = self.order(name, Request::Define(spec.clone())).await? {
                 let report = ReplicaReport {
                     problem: Some(why),
                     refused: true,
@@ -123,8 +143,8 @@ impl<'a> Holder<'a> {
                 };
                 self.events.send(Input::Event(told(&spec.name, Some(&report))?))?;
                 refused.insert(spec.name.clone());
-            } else if wanted.unmanaged.contains(&spec.name) {
-                self.order(Request::Up { volume: spec.name.clone() }).await?;
+            } else if stopped || wanted.unmanaged.contains(name) {
+                self.order(name, Request::Up { volume: spec.name.clone() }).await?;
             }
         }
         for gone in std::mem::replace(&mut self.refused, refused.clone()) {
@@ -134,12 +154,13 @@ impl<'a> Holder<'a> {
         }
         self.given_up.retain(|volume| wanted.given_up.contains(volume));
         for volume in &wanted.given_up {
-            if self.given_up.insert(volume.clone()) {
-                self.order(Request::Invalidate { volume: volume.clone() }).await?;
+            let request = Request::Invalidate { volume: volume.clone() };
+            if !self.given_up.contains(volume) && self.order(volume, request).await?.is_none() {
+                self.given_up.insert(volume.clone());
             }
         }
         let Some(keep) = &wanted.keep else { return Ok(()) };
-        let Reply::Status(all) = call(Request::Status { volume: None }).await? else {
+        let Reply::Status(all) = self.link.call(Request::Status { volume: None }).await? else {
             return Ok(());
         };
         let (kept, gone): (Vec<_>, Vec<_>) = all.into_iter().partition(|v| keep.contains(&v.name));
@@ -148,20 +169,45 @@ impl<'a> Holder<'a> {
                 .send(Input::Event(told(&status.name, Some(&report(status, &wanted.specs)))?))?;
         }
         for volume in gone.into_iter().map(|v| v.name) {
-            tracing::info!(volume, "removing the volume: this node has no replica any more");
-            self.order(Request::Down { volume: volume.clone() }).await?;
-            self.order(Request::Undefine { volume: volume.clone() }).await?;
+            let down = Request::Down { volume: volume.clone() };
+            let undefine = Request::Undefine { volume: volume.clone() };
+            if self.order(&volume, down).await?.is_none()
+                && self.order(&volume, undefine).await?.is_none()
+            {
+                tracing::info!(volume, "removed the volume: this node has no replica any more");
+                self.logged.remove(&volume);
+            }
             self.events.send(Input::Event(told(&volume, None)?))?;
         }
         Ok(())
     }
 
-    async fn order(&self, request: Request) -> anyhow::Result<()> {
-        let said = format!("{request:?}");
-        if let Reply::Refused { code, why } = call(request).await? {
-            tracing::error!(request = said, code, why, "refused by crm-blockd");
+    /// Stops a secondary whose disk has failed, because only a stopped replica takes another disk.
+    /// Returns whether it has done so.
+    async fn stop_without_disk(&mut self, volume: &str) -> anyhow::Result<bool> {
+        let reply = self.link.call(Request::Status { volume: Some(volume.to_owned()) }).await?;
+        let failed = matches!(reply, Reply::Status(all) if all.iter().any(VolumeStatus::is_idle_without_disk));
+        let down = Request::Down { volume: volume.to_owned() };
+        Ok(failed && self.order(volume, down).await?.is_none())
+    }
+
+    /// Sends a request. Returns the reason if it is refused.
+    async fn order(&mut self, volume: &str, request: Request) -> anyhow::Result<Option<String>> {
+        let (kind, said) = (discriminant(&request), format!("{request:?}"));
+        let reply = self.link.call(request).await?;
+        let logged = self.logged.entry(volume.to_owned()).or_default();
+        let Reply::Refused { code, why } = reply else {
+            logged.remove(&kind);
+            return Ok(None);
+        };
+        if logged.insert(kind, why.clone()).as_ref() != Some(&why) {
+            tracing::error!(volume, code, why, request = said, "refused by crm-blockd");
         }
-        Ok(())
+        if link::passes(&code) {
+            self.again.insert(volume.to_owned());
+            self.retry_at = Instant::now() + RETRY;
+        }
+        Ok(Some(why))
     }
 }
 
@@ -198,6 +244,8 @@ struct KnownVolumes {
     /// The definitions that the data plane has got.
     specs: Vec<VolumeSpec>,
     connected: BTreeMap<String, BTreeSet<String>>,
+    /// Volumes that are up without their disk.
+    diskless: BTreeSet<String>,
 }
 
 impl KnownVolumes {
@@ -221,7 +269,13 @@ impl KnownVolumes {
                 )
         };
         let without_data = status.peers.iter().filter(hollow).map(|p| p.node.clone()).collect();
-        self.connected.insert(status.name.clone(), connected);
+        let first = self.connected.insert(status.name.clone(), connected).is_none();
+        if !status.up || status.disk != DiskState::Diskless {
+            self.diskless.remove(&status.name);
+        } else if self.diskless.insert(status.name.clone()) {
+            let (volume, why) = (&status.name, status.problem.as_deref());
+            tracing::error!(volume, why, "the replica on this node has lost its disk");
+        }
         let known = self.specs.iter().any(|spec| spec.name == status.name);
         let report = known.then(|| report(&status, &self.specs));
         events.send(Input::Event(told(&status.name, report.as_ref())?))?;
@@ -237,6 +291,7 @@ impl KnownVolumes {
             without_data,
             disk: status.disk_id,
             empty: status.empty,
+            first,
             // A data plane of an older build reports neither.
             checkpoint: Some(status.checkpoint).filter(|n| *n > 0 || status.metadata.is_some()),
             confirmed_checkpoint: status.confirmed_checkpoint,
@@ -244,3 +299,6 @@ impl KnownVolumes {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -68,6 +68,7 @@ pub(crate) struct Daemon {
     proposals: mpsc::UnboundedSender<propose::Entry>,
     generation: watch::Sender<u64>,
     volumes: watch::Sender<LocalVolumes>,
+    blockd: block::Link,
     changes: watch::Sender<u64>,
     replies: BTreeMap<u64, oneshot::Sender<Result<(), String>>>,
     next_reply: u64,
@@ -117,7 +118,8 @@ pub(crate) async fn run() -> anyhow::Result<Ending> {
     let executor =
         Arc::new(Executor::new(ExecutorConfig::new(&run_dir)).context("set up the executor")?);
     tokio::spawn(propose::run(handle.clone(), queue, generation_seen, events.clone()));
-    tokio::spawn(block::run(volumes_seen, events.clone()));
+    let blockd = block::Link::new();
+    tokio::spawn(block::run(blockd.clone(), volumes_seen, events.clone()));
     tokio::spawn(crate::trial::watch(handle.clone()));
     forward(&handle, &events)?;
     let agents = Agents::new(handle.clone(), me.clone());
@@ -157,6 +159,7 @@ pub(crate) async fn run() -> anyhow::Result<Ending> {
         proposals,
         generation,
         volumes,
+        blockd,
         changes,
         replies: BTreeMap::new(),
         next_reply: 0,
@@ -516,25 +519,25 @@ impl Daemon {
             Effect::DropPeers { volume, peers, epoch } => {
                 tracing::warn!(volume, ?peers, epoch, "the volume continues without these peers");
                 let peers = peers.into_iter().collect();
-                order_blockd(wire::Request::Drop { volume, peers, epoch });
+                self.blockd.order(wire::Request::Drop { volume, peers, epoch });
             }
             Effect::BeginVolume { volume } => {
                 tracing::info!(volume, "the replica on this node holds the data of the volume");
-                order_blockd(wire::Request::Begin { volume });
+                self.blockd.order(wire::Request::Begin { volume });
             }
             Effect::VolumeRecorded { volume } => {
                 tracing::error!(
                     volume,
                     "the disk on this node failed: the volume uses the disks of its peers"
                 );
-                order_blockd(wire::Request::Recorded { volume });
+                self.blockd.order(wire::Request::Recorded { volume });
             }
             Effect::ExcludeVolume { volume } => {
                 tracing::error!(
                     volume,
                     "this node may not use the volume any more: all requests fail here"
                 );
-                order_blockd(wire::Request::Exclude { volume });
+                self.blockd.order(wire::Request::Exclude { volume });
             }
             Effect::Fence { call, node, task, limit_ms } => {
                 self.fencing_begins(task.target.as_deref());
@@ -623,25 +626,4 @@ impl Daemon {
             }
         });
     }
-}
-
-/// Sends an order to the data plane. If it is refused or lost, it is sent again after the data
-/// plane's next report about the volume.
-fn order_blockd(request: wire::Request) {
-    tokio::spawn(async move {
-        let said = format!("{request:?}");
-        match block::call(request).await {
-            Ok(wire::Reply::Ok | wire::Reply::Status(_) | wire::Reply::Disk(_)) => {}
-            Ok(wire::Reply::Refused { code, why }) => {
-                tracing::warn!(code, why, request = said, "refused by crm-blockd");
-            }
-            Err(error) => {
-                tracing::warn!(
-                    error = format!("{error:#}"),
-                    request = said,
-                    "cannot reach crm-blockd"
-                );
-            }
-        }
-    });
 }

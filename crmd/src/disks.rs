@@ -26,7 +26,8 @@ pub(crate) async fn serve(
             volumes.send_if_modified(|known| known.specs.iter().any(uses));
         }
         tokio::spawn(async move {
-            let answer = block::call(work.into()).await.map_err(|error| format!("{error:#}"));
+            let answer =
+                block::Link::new().call(work.into()).await.map_err(|error| format!("{error:#}"));
             if reply.send(answer).is_err() {
                 tracing::debug!("a node did not wait for the answer about a disk");
             }

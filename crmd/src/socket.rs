@@ -278,7 +278,7 @@ impl Connection {
 }
 
 async fn block_reply(request: crm_proto::block::Request) -> Reply {
-    match block::call(request).await {
+    match block::Link::new().call(request).await {
         Ok(reply) => Reply::Block(reply),
         Err(error) => {
             refused(&format!("{error:#}"), "start crm-blockd (`systemctl start crm-blockd`)")

@@ -1,0 +1,131 @@
+//! What the data plane and the controller get after an order has failed. A scripted data plane
+//! fails the orders, because the real one cannot be made to fail exactly one.
+
+use super::*;
+use std::io::{BufRead, Write};
+use std::os::unix::net::UnixListener;
+
+/// The daemon's side, with a data plane that has the volume r0, primary and waiting for delta.
+struct Bed {
+    link: Link,
+    wanted: watch::Sender<LocalVolumes>,
+    events: mpsc::UnboundedReceiver<Input>,
+    /// All requests but those for the status.
+    orders: mpsc::UnboundedReceiver<Request>,
+    _dir: tempfile::TempDir,
+}
+
+fn status(disk: DiskState) -> String {
+    let status = serde_json::json!({"Status": [{
+        "name": "r0", "up": true, "primary": disk != DiskState::Diskless, "disk": disk,
+        "generation": "1", "epoch": 1, "peers": [],
+        "counters": {"written": 0, "read": 0, "sent": 0, "received": 0},
+    }]});
+    status.to_string()
+}
+
+impl Bed {
+    /// `reply` gives the reply to each order; `None` closes the connection.
+    fn new(disk: DiskState, reply: fn(&Request) -> Option<Reply>) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let link = Link { socket: dir.path().join("sock"), ..Link::new() };
+        let listener = UnixListener::bind(&link.socket).unwrap();
+        let (heard, orders) = mpsc::unbounded_channel();
+        std::thread::spawn(move || {
+            let mut watchers = Vec::new();
+            for mut stream in listener.incoming().flatten() {
+                let mut line = String::new();
+                std::io::BufReader::new(&stream).read_line(&mut line)?;
+                match serde_json::from_str(&line)? {
+                    Request::Watch => {
+                        let (volume, peers) = ("r0".to_owned(), vec!["delta".to_owned()]);
+                        let asks = BlockEvent::MayIDrop { volume, peers, epoch: 1 };
+                        writeln!(stream, "{}\n{}", status(disk), serde_json::json!(asks))?;
+                        watchers.push(stream);
+                    }
+                    Request::Status { .. } => writeln!(stream, "{}", status(disk))?,
+                    order => {
+                        if let Some(reply) = reply(&order) {
+                            writeln!(stream, "{}", serde_json::json!(reply))?;
+                        }
+                        heard.send(order)?;
+                    }
+                }
+            }
+            anyhow::Ok(watchers)
+        });
+        let (wanted, volumes) = watch::channel(LocalVolumes::default());
+        let (sender, events) = mpsc::unbounded_channel();
+        tokio::spawn(run(link.clone(), volumes, sender));
+        Self { link, wanted, events, orders, _dir: dir }
+    }
+
+    async fn order(&mut self) -> Request {
+        within(self.orders.recv()).await.unwrap()
+    }
+
+    /// Waits for a first report and the question that follows it.
+    async fn reported_anew(&mut self) {
+        let mut first = false;
+        loop {
+            match within(self.events.recv()).await.unwrap() {
+                Input::Event(Event::Volume(seen)) => first = seen.first,
+                Input::Event(Event::MayDrop { .. }) => return assert!(first),
+                _ => {}
+            }
+        }
+    }
+}
+
+async fn within<T>(work: impl Future<Output = T>) -> T {
+    tokio::time::timeout(Duration::from_secs(20), work).await.unwrap()
+}
+
+fn busy() -> Reply {
+    Reply::Refused { code: "busy".to_owned(), why: "not now".to_owned() }
+}
+
+fn forced() -> VolumeSpec {
+    let spec = serde_json::json!({
+        "name": "r0", "size_bytes": 4096, "device": "/dev/drbd0", "me": "alpha", "replicas": [],
+        "day0": 1, "assume_clean": false, "force": true,
+    });
+    serde_json::from_value(spec).unwrap()
+}
+
+#[tokio::test]
+async fn after_a_failed_order_the_controller_decides_again() {
+    for reply in [|_: &Request| None, |_: &Request| Some(busy())] {
+        let mut bed = Bed::new(DiskState::UpToDate, reply);
+        bed.reported_anew().await;
+        let exclude = Request::Exclude { volume: "r0".to_owned() };
+        bed.link.order(exclude.clone());
+        assert_eq!(bed.order().await, exclude);
+        bed.reported_anew().await;
+        assert!(bed.orders.is_empty(), "only the controller knows whether it still applies");
+    }
+}
+
+#[tokio::test]
+async fn a_refused_change_is_tried_again_while_it_is_wanted() {
+    let mut bed = Bed::new(DiskState::UpToDate, |_| Some(busy()));
+    let (volume, given_up) = ("r0".to_owned(), ["r0".to_owned()].into());
+    bed.wanted.send_replace(LocalVolumes { specs: vec![forced()], given_up, ..Default::default() });
+    for _ in 0..2 {
+        assert_eq!(bed.order().await, Request::Define(forced()));
+        assert_eq!(bed.order().await, Request::Invalidate { volume: volume.clone() });
+    }
+    bed.wanted.send_replace(LocalVolumes { keep: Some([].into()), ..Default::default() });
+    for _ in 0..2 {
+        assert_eq!(bed.order().await, Request::Down { volume: volume.clone() });
+    }
+}
+
+#[tokio::test]
+async fn a_secondary_without_its_disk_is_stopped_to_take_another_one() {
+    let mut bed = Bed::new(DiskState::Diskless, |_| Some(Reply::Ok));
+    bed.wanted.send_replace(LocalVolumes { specs: vec![forced()], ..Default::default() });
+    assert_eq!(bed.order().await, Request::Down { volume: "r0".to_owned() });
+    assert_eq!(bed.order().await, Request::Define(forced()));
+    assert_eq!(bed.order().await, Request::Up { volume: "r0".to_owned() });
+}
