@@ -243,6 +243,43 @@ fn a_volume_without_its_daemon_is_stopped() {
     }
 }
 
+/// Answers the next requests to blockd with whether r0 is primary, and the state of its disk.
+/// `None` closes the connection, as a worker that dies.
+fn blockd(replies: Vec<Option<(bool, &'static str)>>) {
+    sh("mount -t tmpfs none /run && mkdir /run/crm");
+    let socket = UnixListener::bind(crm_proto::block::socket_path()).unwrap();
+    std::thread::spawn(move || {
+        for (reply, mut stream) in replies.into_iter().zip(socket.incoming().flatten()) {
+            BufReader::new(&stream).read_line(&mut String::new()).unwrap();
+            let Some((primary, disk)) = reply else { continue };
+            let status = serde_json::json!({"Status": [{
+                "name": "r0", "up": true, "primary": primary, "disk": disk, "device": "/dev/drbd0",
+                "generation": "1", "epoch": 1, "peers": [],
+                "counters": {"written": 0, "read": 0, "sent": 0, "received": 0},
+            }]});
+            writeln!(stream, "{status}").unwrap();
+        }
+    });
+}
+
+#[test]
+fn a_volume_is_not_restarted_for_a_dead_disk_or_a_replaced_worker() {
+    if !inside("a_volume_is_not_restarted_for_a_dead_disk_or_a_replaced_worker") {
+        return;
+    }
+    blockd(vec![
+        Some((false, "Diskless")),
+        Some((true, "Diskless")),
+        None,
+        Some((true, "UpToDate")),
+    ]);
+    let world = World::new();
+    let volume = Resource::new(&world, true, "ocf:crm:volume", &[("volume", "r0")]);
+    assert_eq!((volume.recurring().rc, world.score("r1")), (rc::OK, None));
+    assert_eq!(volume.recurring().rc, rc::FAILED_PROMOTED, "a primary that cannot work");
+    assert_eq!(volume.recurring().rc, rc::RUNNING_PROMOTED);
+}
+
 /// LVM needs the device mapper, so scripts stand in for its commands. Like them, they refuse to
 /// work while they see the physical volume both on the volume and on its disk.
 #[test]
@@ -250,19 +287,7 @@ fn a_volume_group_on_a_volume_is_activated_without_its_duplicate() {
     if !inside("a_volume_group_on_a_volume_is_activated_without_its_duplicate") {
         return;
     }
-    sh("mount -t tmpfs none /run && mkdir /run/crm");
-    let blockd = UnixListener::bind(crm_proto::block::socket_path()).unwrap();
-    std::thread::spawn(move || {
-        let status = serde_json::json!({"Status": [{
-            "name": "r0", "up": true, "primary": true, "disk": "UpToDate", "device": "/dev/drbd0",
-            "generation": "1", "epoch": 1, "peers": [],
-            "counters": {"written": 0, "read": 0, "sent": 0, "received": 0},
-        }]});
-        for mut stream in blockd.incoming().flatten() {
-            BufReader::new(&stream).read_line(&mut String::new()).unwrap();
-            writeln!(stream, "{status}").unwrap();
-        }
-    });
+    blockd(vec![Some((true, "UpToDate")); 2]);
     let world = World::new();
     let params = [("vgname", "vg"), ("vg_access_mode", "system_id")];
     let group = Resource::new(&world, true, "ocf:crm:LVM-activate", &params);

@@ -14,6 +14,8 @@ use std::time::{Duration, Instant};
 const SETTLE: Duration = Duration::from_secs(3);
 /// How long to wait for a blockd that is restarting before it counts as stopped.
 const AWAY: Duration = Duration::from_secs(2);
+/// How long to wait for the next worker of blockd, when one has died during a request.
+const REPLACED: Duration = Duration::from_secs(10);
 /// How long a demotion is repeated while the device is in use.
 const BUSY: Duration = Duration::from_secs(3);
 /// How long a start waits for the definition of its volume. Both follow from the same change of the
@@ -62,20 +64,36 @@ impl From<Refusal> for Failure {
 }
 
 /// Sends one request to blockd. If blockd is not running, waits for it up to `away`, because it may
-/// be restarting after a crash.
+/// be restarting after a crash. A request that is lost with a worker goes to the next one: all that
+/// this agent sends can be repeated.
 fn ask(context: &Context, request: &Request, away: Duration) -> Result<Reply, Refusal> {
-    let until = Instant::now() + away.min(context.left());
+    let mut until = Instant::now() + away.min(context.left());
+    let mut lost = false;
     loop {
         let limit = context.left().max(Duration::from_secs(1));
         match DaemonConnection::call(&socket_path(), Some(limit), request) {
             Ok(Reply::Refused { code, why }) => return Err(Refusal::No(code, why)),
             Ok(reply) => return Ok(reply),
+            Err(error) if is_broken(&error) && !lost => {
+                (lost, until) = (true, Instant::now() + REPLACED.min(context.left() / 2));
+            }
+            Err(error) if is_broken(&error) && Instant::now() < until => pause(),
             Err(CallError::Connect { .. }) if Instant::now() < until => pause(),
             Err(error) => {
                 let cause = std::error::Error::source(&error).map(|e| format!(": {e}"));
                 return Err(Refusal::Away(format!("{error}{}", cause.unwrap_or_default())));
             }
         }
+    }
+}
+
+/// Returns whether the other side of a connection has died.
+fn is_broken(error: &CallError) -> bool {
+    use std::io::ErrorKind::{BrokenPipe, ConnectionReset};
+    match error {
+        CallError::Closed => true,
+        CallError::Io(error) => matches!(error.kind(), BrokenPipe | ConnectionReset),
+        CallError::Connect { .. } | CallError::Decode(_) => false,
     }
 }
 
@@ -251,12 +269,17 @@ fn monitor(context: &Context, volume: &str) -> Result<i32, Failure> {
         return Ok(rc::NOT_RUNNING);
     }
     context.promotion_score(status.score)?;
+    // A secondary whose disk has failed has no promotion score, and the status names the disk. A
+    // restart would not repair it.
+    if !status.primary {
+        return Ok(rc::OK);
+    }
     // A primary whose disk has failed works with the disks of its peers. Its low promotion score
     // makes the cluster move it.
-    let works = status.primary && status.score.is_some() && status.suspended.is_none();
+    let works = status.score.is_some() && status.suspended.is_none();
     if status.disk == DiskState::Diskless && !works {
-        let code = if status.primary { rc::FAILED_PROMOTED } else { rc::ERR_GENERIC };
-        return Err(Failure::new(code, format!("volume `{volume}` has lost its disk")));
+        let why = format!("volume `{volume}` has lost its disk");
+        return Err(Failure::new(rc::FAILED_PROMOTED, why));
     }
-    Ok(if status.primary { rc::RUNNING_PROMOTED } else { rc::OK })
+    Ok(rc::RUNNING_PROMOTED)
 }

@@ -267,6 +267,12 @@ pub(super) fn replace(
     let target = with.map_or_else(|| node.to_owned(), |r| r.node);
     if force {
         decide(shell, name, &target, Decision::Take)?;
+    } else if target == shell.daemon.status()?.me
+        && shell.daemon.volumes()?.iter().any(|v| v.name == name && v.is_idle_without_disk())
+    {
+        // The new disk is in the place of the failed one, and has to be opened.
+        here(shell, block::Request::Down { volume: name.to_owned() })?;
+        here(shell, block::Request::Up { volume: name.to_owned() })?;
     }
     let (_, cib) = shell.daemon.cib()?;
     followed(shell, &named::volume(&cib, name)?.clone(), if force { FOLLOW_MS / 3 } else { 0 })?;
