@@ -205,7 +205,9 @@ impl<'a> Site<'a> {
     }
 
     fn area(&self) -> io::Result<Option<DiskArea>> {
-        DiskArea::find(&self.disk, self.memory.area_end)
+        // Without a note, a disk that was enlarged may once have had just the size for the volume.
+        let fitted = disk_bytes_for(self.spec.size_bytes);
+        DiskArea::find(&self.disk, self.memory.area_end.or(Some(fitted)))
     }
 
     fn own_area(&self) -> io::Result<Option<DiskArea>> {

@@ -42,7 +42,7 @@ pub(crate) struct Ledger {
     hot: BTreeSet<u32>,
     /// The area to which the metadata is about to move. It gets all checksums too.
     next: Option<DiskArea>,
-    /// Checksums were written since they were last made durable.
+    /// Checksums were written since they were last made durable, perhaps by an earlier process.
     unsynced: bool,
     /// Rounds for which changed pages of cold extents have waited.
     waited: u32,
@@ -50,7 +50,7 @@ pub(crate) struct Ledger {
 
 impl Ledger {
     pub(crate) const fn new(data: Arc<Data>, home: Home, meta: Region, hot: BTreeSet<u32>) -> Self {
-        Self { data, home, meta, hot, next: None, unsynced: false, waited: 0 }
+        Self { data, home, meta, hot, next: None, unsynced: true, waited: 0 }
     }
 
     /// Returns the place of the area, if the metadata is in one.

@@ -30,8 +30,9 @@ impl PinFile {
         crate::store::reserve(&file, BLOCK)?;
         let new = stored.is_none();
         let this = Self { pins: stored.unwrap_or_default().into(), file: file.into(), disk };
+        // Also if they were read: a process that was killed may have left them in the page cache.
+        this.store()?;
         if new {
-            this.store()?;
             crm_host::durable::sync_dir(path)?;
         }
         Ok(this)

@@ -33,18 +33,23 @@ fn inside(part: &Range<u64>, at: u64, len: u64) -> io::Result<Range<u64>> {
 }
 
 impl Region {
+    fn length(&self) -> io::Result<u64> {
+        match self {
+            Self::File(file) => Ok(file.metadata()?.len()),
+            Self::Disk(_, part) => Ok(part.end - part.start),
+        }
+    }
+
     /// Reads `len` bytes, or fewer if the region ends before.
     pub(crate) fn read(&self, at: u64, len: usize) -> io::Result<Vec<u8>> {
-        let there = |length: u64| len.min(index(length.saturating_sub(at)));
+        let len = len.min(index(self.length()?.saturating_sub(at)));
         match self {
             Self::File(file) => {
-                let mut bytes = vec![0; there(file.metadata()?.len())];
+                let mut bytes = vec![0; len];
                 file.read_exact_at(&mut bytes, at)?;
                 Ok(bytes)
             }
-            Self::Disk(disk, part) => {
-                Ok(disk.read(part.start + at, there(part.end - part.start))?.to_vec())
-            }
+            Self::Disk(disk, part) => Ok(disk.read(part.start + at, len)?.to_vec()),
         }
     }
 
@@ -86,7 +91,8 @@ impl Region {
 
     /// Makes a range zero. It takes no new space, and a file keeps what it has reserved.
     pub(crate) fn clear(&self, range: Range<u64>, progress: Progress<'_>) -> io::Result<()> {
-        if self.is_hole(&range) {
+        let range = range.start..range.end.min(self.length()?);
+        if range.is_empty() || self.is_hole(&range) {
             return Ok(());
         }
         let whole = range.start.next_multiple_of(BLOCK)..range.end / BLOCK * BLOCK;

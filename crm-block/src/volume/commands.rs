@@ -91,17 +91,13 @@ impl Volume {
     /// Declares, by an administrator's decision, that the data of this replica is the data of the
     /// volume.
     pub(crate) fn trust(&self) -> Result<(), CommandError> {
-        let core = self.lock();
-        let doubtful = !matches!(core.engine.disk(), Disk::UpToDate | Disk::Diskless);
-        drop(core);
-        // The checksums may describe what a resync that is now given up would have written.
-        if doubtful {
+        let view = self.lock().engine.view();
+        // The disk may have been changed by hand, or by a resync that is now given up.
+        if !view.primary && view.disk != Disk::Diskless {
             self.with_ledger(|ledger, _| ledger.void())?;
         }
         self.command(|id| Event::Trust { id })?;
-        if doubtful {
-            self.data()?.pin_something(self.spec().size_bytes);
-        }
+        self.data()?.pin_something(self.spec().size_bytes);
         Ok(())
     }
 

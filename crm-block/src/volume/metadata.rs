@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 /// Shortest pause between two rounds of background work.
 const ROUND: Duration = Duration::from_secs(1);
-/// The pause is at least this many times as long as the round, so a slow disk is not kept busy.
+/// The pause is this many times as long as a slow round, so that a slow disk is not kept busy.
 const REST: u32 = 10;
 
 type Work = Box<dyn FnOnce(&mut Ledger, Progress<'_>) + Send>;
@@ -117,7 +117,7 @@ impl Volume {
                     tracing::warn!(volume = self.name, %error, "checksums cannot be stored");
                 }
                 warned = outcome.is_err();
-                round = Instant::now() + ROUND.max(began.elapsed() * REST);
+                round = Instant::now() + (began.elapsed() * REST).clamp(ROUND, ROUND * REST);
             }
         }
     }

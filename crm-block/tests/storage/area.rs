@@ -27,6 +27,7 @@ pub(crate) fn a_reinstalled_node_finds_its_replica() {
     a.client().fill(8 * MIB, MIB, 2);
     reinstall(&mut b);
     let replica = found(&b).unwrap();
+    b.set_disk_length(2 * SIZE);
     assert_eq!((replica.size_bytes, &replica.replicas), (SIZE, &b.spec.replicas));
     assert!(replica.generation == before.generation && replica.checkpoint >= before.checkpoint);
     let other = crm_proto::block::VolumeSpec { name: "w".into(), ..b.spec.clone() };

@@ -86,3 +86,17 @@ pub(crate) fn two_verifications_at_once_both_end() {
     pair[0].promote();
     pair[0].client().fill(0, SIZE, 1);
 }
+
+pub(crate) fn data_that_a_person_declares_good_is_not_held_against_old_checksums() {
+    for_each(BOTH, |layout| {
+        let [a] = running(layout);
+        a.client().fill(0, MIB, 1);
+        a.order("Down");
+        a.put_on_disk(0, &pattern(0, MIB, 2));
+        a.order("Up");
+        a.order("Trust");
+        a.kill_worker();
+        a.promote();
+        a.client().expect(0, MIB, 2);
+    });
+}

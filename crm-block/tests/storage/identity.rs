@@ -1,8 +1,9 @@
 //! The right disk is never refused, and one that went back is never taken for the right one.
 
-use crate::bed::{Layout, MIB, SIZE, for_each, nodes, refusal, running};
+use crate::bed::{LIMIT, Layout, MIB, SIZE, for_each, nodes, refusal, running};
 use crate::client::pattern;
-use crm_proto::block::{DiskState, MetadataPlace};
+use crate::common::eventually;
+use crm_proto::block::{DiskState, MetadataPlace, Reply};
 use std::fs;
 use std::path::Path;
 
@@ -55,7 +56,7 @@ pub(crate) fn a_blank_volume_keeps_its_data() {
         let [a, b] = running(layout);
         b.order("Down");
         a.go_on_alone();
-        a.order("Down");
+        eventually("a new generation is stored", LIMIT, || a.request("Down") == Reply::Ok);
         a.order("Up");
         assert_eq!(a.status().disk, DiskState::UpToDate);
     });

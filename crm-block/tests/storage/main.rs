@@ -45,6 +45,7 @@ fn main() -> ExitCode {
         damage::a_block_that_nobody_has_does_not_hold_up_a_resync,
         damage::checksums_that_had_no_room_do_not_come_back,
         damage::two_verifications_at_once_both_end,
+        damage::data_that_a_person_declares_good_is_not_held_against_old_checksums,
         identity::old_hints_do_not_refuse_a_disk,
         identity::a_disk_that_went_back_gets_all_data,
         identity::a_blank_volume_keeps_its_data,
