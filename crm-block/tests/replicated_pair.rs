@@ -381,7 +381,9 @@ fn pair_survives_kills_of_its_workers() {
         fs::read(dir.path().join("alpha.img")).unwrap(),
         fs::read(dir.path().join("beta.img")).unwrap(),
     );
-    let differs = one.chunks(4096).zip(two.chunks(4096)).position(|(x, y)| x != y);
+    // Behind the volume, each disk has its own metadata.
+    let blocks = one.chunks(4096).zip(two.chunks(4096));
+    let differs = blocks.take(usize::try_from(SIZE / 4096).unwrap()).position(|(x, y)| x != y);
     assert_eq!(differs, None, "replicas differ");
     b.wait("no primary", |s| !s.peers[0].primary);
     b.must(&Request::Promote { volume: "v".into(), lost: vec![] });
