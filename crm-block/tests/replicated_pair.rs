@@ -47,7 +47,8 @@ fn able() -> bool {
     able
 }
 
-const TESTS: [common::Test; 7] = [
+const TESTS: [common::Test; 8] = [
+    ("a_primary_tries_a_silent_peer_less_often", a_primary_tries_a_silent_peer_less_often),
     ("a_worker_that_hangs_is_replaced", a_worker_that_hangs_is_replaced),
     ("a_peer_behind_a_wrong_mtu_is_not_met", a_peer_behind_a_wrong_mtu_is_not_met),
     ("a_refused_peer_is_logged_once", a_refused_peer_is_logged_once),
@@ -516,6 +517,8 @@ struct Network {
     calls: AtomicU64,
     /// In the direction to beta, and in the one from it.
     narrow: [AtomicBool; 2],
+    /// Each connection falls silent soon after it was made.
+    fades: AtomicBool,
 }
 
 impl Network {
@@ -537,7 +540,7 @@ impl Network {
                 for (way, (from, to)) in [(&near, &far), (&far, &near)].into_iter().enumerate() {
                     let (from, to) = (from.try_clone().unwrap(), to.try_clone().unwrap());
                     let shared = Arc::clone(&shared);
-                    std::thread::spawn(move || Self::carry(from, to, &shared.narrow[way]));
+                    std::thread::spawn(move || shared.carry(from, to, way));
                 }
             }
         });
@@ -545,10 +548,11 @@ impl Network {
     }
 
     /// TCP delivers nothing after a lost packet, not even the end of the connection.
-    fn carry(mut from: TcpStream, mut to: TcpStream, narrow: &AtomicBool) -> std::io::Result<()> {
-        let mut bytes = vec![0; 1 << 16];
+    fn carry(&self, mut from: TcpStream, mut to: TcpStream, way: usize) -> std::io::Result<()> {
+        let (began, mut bytes) = (Instant::now(), vec![0; 1 << 16]);
         while let Ok(n @ 1..) = from.read(&mut bytes) {
-            if n > 1000 && narrow.load(Ordering::Relaxed) {
+            let faded = began.elapsed().as_millis() > 500 && self.fades.load(Ordering::Relaxed);
+            if faded || (n > 1000 && self.narrow[way].load(Ordering::Relaxed)) {
                 return std::io::copy(&mut from, &mut std::io::sink()).map(drop);
             }
             to.write_all(&bytes[..n])?;
@@ -577,6 +581,31 @@ fn a_peer_behind_a_wrong_mtu_is_not_met() {
     std::thread::scope(|scope| {
         scope.spawn(|| test([true, false]));
         test([false, true]);
+    });
+}
+
+fn a_primary_tries_a_silent_peer_less_often() {
+    if !able() {
+        return;
+    }
+    let test = |primary: usize| {
+        let dir = tempfile::tempdir_in("/var/tmp").unwrap();
+        let mut specs = specs(dir.path(), &format!("{}/dev", dir.path().display()));
+        let (network, both) = Network::between(dir.path(), &mut specs, [false; 2]);
+        both.iter().for_each(Daemon::wait_in_sync);
+        let (primary, secondary) = (&both[primary], &both[1 - primary]);
+        primary.must(&Request::Promote { volume: "v".into(), lost: vec![] });
+        answer_questions(primary, primary.dir.clone());
+        network.fades.store(true, Ordering::Relaxed);
+        common::eventually("the pause", LIMIT, || primary.logged("tried less often") == 1);
+        assert_eq!(secondary.logged("tried less often"), 0);
+        network.fades.store(false, Ordering::Relaxed);
+        both.iter().for_each(Daemon::wait_in_sync);
+    };
+    // One of the two connects, the other one accepts.
+    std::thread::scope(|scope| {
+        scope.spawn(|| test(0));
+        test(1);
     });
 }
 
