@@ -11,6 +11,7 @@ use crm_proto::block::{
 };
 use crm_replica::area::{self, Area, Label};
 use crm_replica::bitmap::{BLOCK, index};
+use crm_replica::lineage::NEVER;
 use crm_replica::meta::Piece;
 use crm_replica::{Config, Generation};
 use serde::{Deserialize, Serialize};
@@ -199,6 +200,8 @@ impl DiskArea {
         };
         let Ok(stored) = self.meta().metadata(&config)? else { return Ok(None) };
         let (head, hex) = (stored.head, |generation: &Generation| format!("{generation:016x}"));
+        // A generation enters the history only when no replica is known to be still in it.
+        let earlier = [&head.base].into_iter().chain(&head.bitmap).chain(&head.history);
         Ok(Some(FoundReplica {
             volume,
             node,
@@ -208,7 +211,7 @@ impl DiskArea {
             device,
             replicas,
             generation: hex(&head.current),
-            history: head.history.iter().map(hex).collect(),
+            history: earlier.filter(|generation| **generation != NEVER).map(hex).collect(),
             checkpoint: head.progress.checkpoint,
             consistent: head.consistent,
             up_to_date: head.up_to_date,

@@ -412,7 +412,7 @@ pub struct FoundReplica {
     pub replicas: Vec<ReplicaSpec>,
     /// Data generation, hexadecimal.
     pub generation: String,
-    /// Earlier generations, hexadecimal, newest first.
+    /// The generations from which that one descends, hexadecimal.
     pub history: Vec<String>,
     /// Number of the last stored checkpoint.
     pub checkpoint: u64,

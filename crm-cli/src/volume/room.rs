@@ -9,7 +9,7 @@ use crm_proto::block::{DiskReport, MetadataPlace, disk_bytes_for};
 use crm_proto::local::StatusReply;
 use crm_proto::peer::DiskWork;
 
-/// How long the nodes may take to report the new size of a disk, in milliseconds.
+/// How long the nodes may take to report a change of a disk, in milliseconds.
 const REPORT_MS: u64 = 5000;
 
 /// The disks of a volume that could be inspected.
@@ -127,14 +127,22 @@ pub(super) fn migrate(shell: &mut Shell<'_>, name: &str) -> Result<(), Fail> {
     let status = shell.daemon.status()?;
     let volume = crate::named::volume(&status.state.cib, name)?;
     super::change::needs_level_5(&status, "metadata on the disk")?;
-    let mut left = Vec::new();
+    let (mut moved, mut left) = (Vec::new(), Vec::new());
     for Replica { node, disk } in &volume.replicas {
         match shell.daemon.on_disk(node, DiskWork::Migrate { volume: name.to_owned() }) {
-            Ok(_) => shell.ui.say(&format!("{node}: the metadata of {name} is on {disk}")),
+            Ok(_) => {
+                shell.ui.say(&format!("{node}: the metadata of {name} is on {disk}"));
+                moved.push(node.as_str());
+            }
             Err(Fail::Refused { why, .. }) => left.push(why),
             Err(fail @ (Fail::Said | Fail::Broken(_))) => return Err(fail),
         }
     }
+    // The next command may be a resize, whose check needs the new place.
+    replica_reports::until(shell, REPORT_MS, |status| {
+        let in_files = with_metadata(status, volume, MetadataPlace::Files);
+        moved.iter().all(|node| !in_files.contains(node)).then_some(())
+    })?;
     if left.is_empty() {
         return Ok(());
     }

@@ -156,28 +156,57 @@ fn a_saved_configuration_brings_the_service_back_on_new_machines() -> Result<()>
     let Some(share) = Share::new("restore")? else { return Ok(()) };
     share.in_sync()?;
     share.keep("old")?;
-    let [first, last] = [share.place()?, "cluster.yaml"];
     for typed in manual::commands(BACKUP, "# Back up and restore")? {
         share.enter(&typed.node, &typed.command)?;
     }
-    let saved = share.enter("alpha", &format!("cat {last}"))?;
+    let saved = share.enter("alpha", "cat cluster.yaml")?;
 
-    let restore = manual::commands(BACKUP, "## All nodes are lost")?;
-    let (apply, fill) = restore.split_first().context("a command that applies the file")?;
-    let apply_file = |text: &str| -> Result<()> {
+    let recover = manual::commands(BACKUP, "### The disks survived")?;
+    let apply = recover.last().context("a command that applies the file")?;
+    let fill = manual::commands(BACKUP, "### The disks are new")?;
+    let put_file = |text: &str| {
         node::exec_with_input(
             share.lab(),
             &apply.node,
             &["sh", "-c", "cat >/root/cluster.yaml"],
             text,
-        )?;
-        share.enter(&apply.node, &apply.command).map(drop)
+        )
+    };
+    let apply_file = |text: &str| {
+        put_file(text)?;
+        share.enter(&apply.node, &apply.command)
     };
 
-    // The disks survived.
+    // The disks survived. Only one of them has the last write.
+    let [first, behind] = if share.place()? == "alpha" { NODES } else { ["delta", "alpha"] };
+    share.enter(first, &format!("crm node standby {behind} --wait"))?;
+    share.keep("newer")?;
     share.lose_all_nodes(|| Ok(()))?;
-    apply_file(&with_first_replica(&saved, first)?)?;
-    share.check("old")?;
+    put_file(&saved)?;
+    for typed in &recover {
+        let said = share.enter(&typed.node, &typed.command)?;
+        let newest = said.lines().filter(|line| line.ends_with("  newest"));
+        let newest: Vec<_> = newest.filter_map(|line| line.split_whitespace().next()).collect();
+        ensure!(typed.command == apply.command || newest == [first], "{said}");
+    }
+    share.check("newer")?;
+    share.in_sync()?;
+
+    // Their metadata was lost, too.
+    share.lose_all_nodes(|| Ok(()))?;
+    for name in NODES {
+        share.enter(
+            name,
+            "dd if=/dev/zero of=/dev/vg/r0 bs=1M seek=48 count=16 conv=notrunc,fsync",
+        )?;
+    }
+    apply_file(&with_first_replica(&saved, first)?).or_else(|_refused| {
+        for name in [first, behind] {
+            share.enter("alpha", &format!("crm volume replace r0 {name} --force"))?;
+        }
+        share.enter("alpha", "crm resource cleanup")
+    })?;
+    share.check("newer")?;
     share.in_sync()?;
 
     // The disks are new.
