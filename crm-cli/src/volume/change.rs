@@ -275,7 +275,10 @@ pub(super) fn replace(
         here(shell, block::Request::Up { volume: name.to_owned() })?;
     }
     let (_, cib) = shell.daemon.cib()?;
-    followed(shell, &named::volume(&cib, name)?.clone(), if force { FOLLOW_MS / 3 } else { 0 })?;
+    // Another node may refuse its disk, too. That needs a decision of its own.
+    let mut replaced = named::volume(&cib, name)?.clone();
+    replaced.replicas.retain(|replica| replica.node == target);
+    followed(shell, &replaced, if force { FOLLOW_MS / 3 } else { 0 })?;
     synced(shell, name, wait, &format!("{target} copies the data of {name}"))
 }
 
