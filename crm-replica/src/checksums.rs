@@ -105,14 +105,21 @@ impl Record {
             return Self::Unknown.unreadable();
         }
         let is = sum(bytes);
+        let checked = self.judge(is);
+        if checked == Checked::Good(ZERO) && is != ZERO {
+            bytes.fill(0);
+        }
+        checked
+    }
+
+    /// Judges a block whose content has the checksum `is`.
+    #[must_use]
+    pub const fn judge(self, is: u32) -> Checked {
         match self {
             Self::Unknown => Checked::Unknown(is),
             Self::Hint(sum) | Self::Certain(sum) if sum == is => Checked::Good(is),
             Self::Hint(hint) => Checked::Suspect { is, hint },
-            Self::Certain(ZERO) => {
-                bytes.fill(0);
-                Checked::Good(ZERO)
-            }
+            Self::Certain(ZERO) => Checked::Good(ZERO),
             Self::Certain(sum) => Checked::Damaged { is: Some(is), expected: Some(sum) },
         }
     }

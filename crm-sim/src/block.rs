@@ -8,6 +8,7 @@ use crm_replica::event::Read;
 use crm_replica::{Disk, Effect, Engine, Event, Features, Msg, OpId, RequestId, meta};
 use std::collections::{BTreeMap, BTreeSet};
 
+mod checksums;
 mod client;
 mod control;
 mod faults;
@@ -454,6 +455,9 @@ impl World {
             backlog.push(event);
             return Ok(());
         }
+        if matches!(event, Event::Trust { .. }) {
+            self.nodes[node].sums.void();
+        }
         let now = self.now;
         if let Some(engine) = &mut self.nodes[node].engine {
             engine.handle(now, event);
@@ -489,15 +493,18 @@ impl World {
             Effect::DiskLose { op, offset } => {
                 self.disk_write(node, op, offset, vec![medium::LOST]);
             }
-            Effect::DiskCertify { op, .. } => self.disk_write(node, op, 0, Vec::new()),
+            Effect::DiskCertify { op, offset, sums } => {
+                self.work(node, Work::Certify { op, first: offset / BLOCK, sums });
+            }
             Effect::DiskProbe { op, offset, len } => {
                 self.work(node, Work::Probe { op, first: offset / BLOCK, count: len / BLOCK });
             }
             Effect::DiskSum { op, offset, len } => {
                 self.work(node, Work::Sum { op, first: offset / BLOCK, count: len / BLOCK });
             }
-            Effect::DiskRead { op, offset, len, .. } => {
-                self.work(node, Work::Read { op, first: offset / BLOCK, count: len / BLOCK });
+            Effect::DiskRead { op, offset, len, strict } => {
+                let (first, count) = (offset / BLOCK, len / BLOCK);
+                self.work(node, Work::Read { op, first, count, strict });
             }
             Effect::DiskFlush { token } => {
                 let medium = self.nodes[node].medium;
@@ -558,7 +565,14 @@ impl World {
 
     /// Sends a request to the disk.
     fn work(&mut self, node: usize, work: Work) {
-        let (life, medium) = (self.nodes[node].life, self.nodes[node].medium);
+        let Node { life, medium, ref mut sums, .. } = self.nodes[node];
+        match &work {
+            Work::Write { first, values, .. } => {
+                sums.release(&(*first..first + number(values.len())));
+            }
+            Work::Flush { token, .. } => sums.flush_begins(*token),
+            _ => {}
+        }
         let slow = self.media[medium].slow && self.dice(10) == 0;
         let delay = 1 + if slow { self.dice(2 * HANGS_MS) } else { self.dice(7) };
         let (since, due) = (self.now, self.now + delay);
@@ -587,60 +601,67 @@ impl World {
             format!("node {node} life {life} {lives}: {:?} since {}", job.work, job.since)
         });
         if let (Work::Ask { id, first, count }, true) = (&job.work, lives) {
-            return self.looked(*id, (*first, *count), medium);
+            return self.looked(*id, *first, *count);
         }
-        match self.carry_out(medium, id, job.work) {
-            Some(event) if lives => self.event(node, event),
-            _ => Ok(()),
-        }
+        let event = self.carry_out(medium, id, job.work, lives.then_some(node));
+        event.map_or(Ok(()), |event| self.event(node, event))
     }
 
-    /// Carries out a request to a disk. Returns the event for the state machine.
-    fn carry_out(&mut self, medium: usize, job: u64, work: Work) -> Option<Event<Data>> {
+    /// Carries out a request to a disk. Returns the event for the state machine of `node`, which is
+    /// `None` if the process that sent the request has died.
+    fn carry_out(
+        &mut self,
+        medium: usize,
+        job: u64,
+        work: Work,
+        node: Option<usize>,
+    ) -> Option<Event<Data>> {
+        let (medium, random) = (&mut self.media[medium], &mut self.random);
+        let sums = node.map(|node| &mut self.nodes[node].sums);
         match work {
             Work::Write { op, first, values } => {
-                let ok = !self.media[medium].writes.strikes();
+                let ok = !medium.writes.strikes();
                 for (block, value) in (first..).zip(&values) {
                     // A write that fails may have reached the disk, or a part of it.
-                    if ok || self.dice(2) == 0 {
-                        self.media[medium].write(block, &[*value]);
+                    if ok || roll(random, 2) == 0 {
+                        medium.write(block, &[*value]);
                     }
                 }
+                sums?.wrote(first, &values, ok);
                 Some(Event::DiskDone { op, ok })
             }
-            Work::Read { op, first, count } => {
-                Some(Event::ReadDone { op, data: self.look(medium, first, count) })
+            Work::Read { op, first, count, strict } => {
+                let sums = sums?;
+                let data = sums.read(medium, first..first + count, strict);
+                if strict && data.is_ok() {
+                    sums.confirm(first..first + count);
+                }
+                Some(Event::ReadDone { op, data })
             }
             Work::Probe { op, first, count } => {
-                let medium = &self.media[medium];
                 let empty = |b: &u64| medium.value(*b) == 0 && !medium.is_bad(*b);
                 let hole = number((first..first + count).take_while(empty).count()) * BLOCK;
                 Some(Event::Probed { op, hole })
             }
             Work::Sum { op, first, count } => {
-                Some(Event::Summed { op, blocks: self.media[medium].check(first, count) })
+                Some(Event::Summed { op, blocks: sums?.check(medium, first..first + count) })
+            }
+            Work::Certify { op, first, sums: right } => {
+                sums?.certify(medium, first, &right);
+                Some(Event::DiskDone { op, ok: true })
             }
             Work::Ask { .. } => None, // its process has died
             Work::Flush { token, blocks } => {
-                let ok = !self.media[medium].flushes.strikes();
+                let ok = !medium.flushes.strikes();
                 if ok && self.plant != Plant::LazyFlush {
-                    self.media[medium].harden(job, &blocks);
+                    medium.harden(job, &blocks);
                 } else {
-                    self.media[medium].forget_flush(&blocks);
+                    medium.forget_flush(&blocks);
                 }
+                sums?.flush_ends(token, ok);
                 Some(Event::Stored { token, ok })
             }
         }
-    }
-
-    fn look(&mut self, medium: usize, first: u64, count: u64) -> Result<Read<Data>, ()> {
-        let medium = &mut self.media[medium];
-        if medium.reads.strikes() || (first..first + count).any(|b| medium.is_bad(b)) {
-            return Err(());
-        }
-        let values = medium.values(first, count);
-        let zero = values.iter().all(|v| *v == 0);
-        Ok(if zero { Read::Zero } else { Read::Data(values.to_vec()) })
     }
 }
 

@@ -190,15 +190,11 @@ impl World {
 
     /// Handles a read of the local disk for the application. What the disk cannot read is requested
     /// from the state machine.
-    pub(super) fn looked(
-        &mut self,
-        id: u64,
-        (first, count): (u64, u64),
-        medium: usize,
-    ) -> Result<(), String> {
+    pub(super) fn looked(&mut self, id: u64, first: u64, count: u64) -> Result<(), String> {
         let Some((node, _)) = self.client.open.get(&id) else { return Ok(()) };
         let node = *node;
-        match self.look(medium, first, count) {
+        let machine = &mut self.nodes[node];
+        match machine.sums.read(&mut self.media[machine.medium], first..first + count, true) {
             Ok(Read::Data(values)) => self.read_returned(id, &values),
             Ok(Read::Zero) => self.read_returned(id, &vec![0; index(count)]),
             Err(()) => self.event(
@@ -335,7 +331,9 @@ impl World {
     /// kept as soon as something new is acknowledged.
     pub(super) fn check_promises(&mut self, node: usize) -> Result<(), String> {
         let lossy = std::mem::take(&mut self.nodes[node].lossy);
-        let medium = &self.media[self.nodes[self.supplier(node)].medium];
+        let supplier = self.supplier(node);
+        let (medium, sums) =
+            (&self.media[self.nodes[supplier].medium], &mut self.nodes[supplier].sums);
         for (block, past) in &mut self.client.past {
             if lossy {
                 past.acked = past.flushed;
@@ -352,11 +350,14 @@ impl World {
                     past.written[least], past.written
                 ));
             };
-            past.start = at;
+            // Nobody reads such a block before the peers were asked. They may have other data that
+            // keeps the promise as well.
+            let suspect = sums.is_suspect(*block, value);
+            past.start = if suspect { 0 } else { at };
             // Replicas may differ in what nobody has written.
             if past.written.last() != Some(&value) && (at > 0 || value == 0) {
                 past.written.push(value);
-                past.start = past.written.len() - 1;
+                past.start = if suspect { 0 } else { past.written.len() - 1 };
             }
         }
         self.client.fresh = true;

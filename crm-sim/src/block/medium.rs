@@ -1,7 +1,6 @@
 //! A data disk: its content, what a power failure leaves of it, and how it fails.
 
 use crm_replica::bitmap::{index, number};
-use crm_replica::event::Checked;
 use crm_replica::{OpId, Token};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,6 +46,12 @@ pub(super) enum Work {
         op: OpId,
         first: u64,
         count: u64,
+        strict: bool,
+    },
+    Certify {
+        op: OpId,
+        first: u64,
+        sums: Vec<u32>,
     },
     Probe {
         op: OpId,
@@ -142,22 +147,6 @@ impl Medium {
         self.bad.iter().copied().chain(marked).find(|b| *b < size)
     }
 
-    /// Compares blocks with their checksums. Every other bad block has none.
-    pub(super) fn check(&mut self, first: u64, count: u64) -> Vec<Checked> {
-        let unreadable = self.reads.strikes();
-        let check = |block: u64| {
-            let value = self.value(block);
-            let sum = u32::try_from((value ^ value >> 32) & 0x7fff_ffff).unwrap_or(0) + 1;
-            let known = block.is_multiple_of(2) && value & LOST == 0;
-            if unreadable || self.is_bad(block) {
-                Checked::Damaged { is: None, expected: known.then_some(sum) }
-            } else {
-                Checked::Good(sum)
-            }
-        };
-        (first..first + count).map(check).collect()
-    }
-
     /// Returns what a snapshot of the running machine holds of this disk.
     pub(super) fn snapshot(&self) -> Self {
         let (bad, marked) = (self.bad.clone(), self.marked.clone());
@@ -248,7 +237,11 @@ impl Medium {
                     }
                 }
                 Work::Flush { blocks, .. } => self.forget_flush(&blocks),
-                Work::Read { .. } | Work::Ask { .. } | Work::Probe { .. } | Work::Sum { .. } => {}
+                Work::Certify { .. }
+                | Work::Read { .. }
+                | Work::Ask { .. }
+                | Work::Probe { .. }
+                | Work::Sum { .. } => {}
             }
         }
         for block in std::mem::take(&mut self.dirty).into_iter().map(index) {

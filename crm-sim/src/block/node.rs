@@ -1,10 +1,12 @@
 //! A machine with a replica: how the replica starts, and what a crash leaves of it.
 
+use super::checksums::Checksums;
 use super::control::Control;
 use super::medium::{Label, Medium};
 use super::restore::Snapshot;
 use super::{Data, HANGS_MS, Item, Plant, World, medium, roll};
 use crm_replica::bitmap::index;
+use crm_replica::identity::Verdict;
 use crm_replica::meta::{self, Layout, MetaError, Piece};
 use crm_replica::{Config, Disk, Engine, Event, Generation, Resume, Token};
 use std::collections::VecDeque;
@@ -56,6 +58,7 @@ pub(super) struct Node {
     pub(super) medium: usize,
     /// The metadata file; `None` = lost.
     pub(super) file: Option<Vec<u8>>,
+    pub(super) sums: Checksums,
     pub(super) meta: VecDeque<MetaJob>,
     /// No write of metadata ends before this time.
     pub(super) meta_hangs_until: u64,
@@ -96,6 +99,7 @@ impl Node {
             life: 0,
             medium,
             file: None,
+            sums: Checksums::default(),
             meta: VecDeque::new(),
             meta_hangs_until: 0,
             paused: None,
@@ -218,9 +222,10 @@ impl World {
         let ok = !node.mute && !node.stores.strikes();
         node.mute = !ok;
         if ok {
-            node.carry_out(&job);
+            self.store_checksums(at, &job.pieces);
+            self.nodes[at].carry_out(&job);
         }
-        if !node.meta.is_empty() {
+        if !self.nodes[at].meta.is_empty() {
             let delay = 1 + self.dice(3);
             self.at(delay, Item::Meta { node: at, life });
         }
@@ -268,29 +273,29 @@ impl World {
     }
 
     /// Decides whether the replica may continue with the disk and the metadata that it finds.
-    fn found_at(&self, at: usize) -> Result<Found, String> {
+    fn found_at(&mut self, at: usize) -> Result<Found, String> {
         let node = &self.nodes[at];
         let Medium { label, copied, .. } = self.media[node.medium];
         let foreign = label.is_some_and(|label| label.owner != node.tenant);
-        let stored = node.file.as_ref().map(|file| meta::read(&node.config(at), file));
-        let stored = match stored {
-            None | Some(Err(MetaError::NoSuperblock)) => None,
-            Some(Ok(stored)) => Some(stored.head),
+        let stored = match node.file.as_ref().map(|file| meta::read(&node.config(at), file)) {
             Some(Err(error @ (MetaError::Version(_) | MetaError::Contradicts(_)))) => {
                 return Err(format!("node {at} refuses its metadata: {error}"));
             }
+            _ if node.given_up => return Ok(Found::Lost),
+            Some(Ok(stored)) => stored,
+            None | Some(Err(MetaError::NoSuperblock)) if foreign => return Ok(Found::Foreign),
+            None | Some(Err(MetaError::NoSuperblock)) => return Ok(Found::Lost),
         };
-        Ok(match stored {
-            _ if node.given_up => Found::Lost,
-            _ if foreign => Found::Foreign,
-            None => Found::Lost,
-            Some(head) if head.lost => Found::Lost,
-            Some(_) if self.plant == Plant::BlankCounts => Found::Own,
-            // The checksums of some blocks show that the disk is a copy from another time.
-            Some(_) if copied => Found::Lost,
-            Some(head) if label.is_some_and(|label| label.disk == head.disk) => Found::Own,
-            Some(_) => Found::Lost,
-        })
+        let own = !copied && label.is_some_and(|label| label.disk == stored.head.disk);
+        match self.recognise(at, &stored) {
+            _ if self.plant == Plant::BlankCounts && !foreign => Ok(Found::Own),
+            Verdict::Own if own => self.check_checksums(at, &stored).map(|()| Found::Own),
+            refused if own => Err(format!("node {at} does not know its own disk: {refused:?}")),
+            Verdict::Foreign(_) => Ok(Found::Foreign),
+            // Only pins can tell a copy from another time, and the newest writes have none. The
+            // snapshots of whole machines test what follows from that.
+            Verdict::Own | Verdict::Lost(_) => Ok(Found::Lost),
+        }
     }
 
     /// Starts the replica without data. Nothing on its disk is kept.
@@ -306,6 +311,10 @@ impl World {
         let medium = &mut self.media[node.medium];
         (medium.label, medium.copied) = (Some(Label { owner: node.tenant, disk }), false);
         self.outcome.renewed += 1;
+        node.sums.void();
+        if let Ok(stored) = meta::read(&config, node.file.as_deref().unwrap_or_default()) {
+            self.recognise(at, &stored);
+        }
         if claims {
             self.change_head(at, |head| {
                 head.current = head.day0;
@@ -367,7 +376,10 @@ impl World {
             let random = &mut self.random;
             self.media[medium].cancel(at, life, |sides| roll(random, sides));
         }
-        match std::mem::take(&mut self.nodes[at].meta).pop_front() {
+        let begun = std::mem::take(&mut self.nodes[at].meta).pop_front();
+        let begun = begun.filter(|_| self.dice(4) != 0);
+        begun.iter().for_each(|job| self.store_checksums(at, &job.pieces));
+        match begun {
             Some(job) if job.moves.is_none() => {
                 for piece in job.pieces {
                     if self.dice(2) == 0 {

@@ -66,6 +66,10 @@ pub enum Plant {
     FillSkipped,
     /// A replica never refuses to compare a range, not even while it waits for the one that asks.
     VerifyWaits,
+    /// The checksums of hot extents count as certain after a crash.
+    HintsCertain,
+    /// Checksums and pins are stored without a flush of their data.
+    ChecksumsBeforeData,
 }
 
 impl World {

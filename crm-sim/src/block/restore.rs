@@ -1,5 +1,6 @@
 //! Machines that are put back to a snapshot, and the checkpoint in the log that reveals them.
 
+use super::checksums::Shelf;
 use super::medium::Medium;
 use super::node::Spec;
 use super::{Item, Plant, World, bit};
@@ -14,6 +15,7 @@ pub(super) struct Snapshot {
     medium: usize,
     content: Medium,
     file: Vec<u8>,
+    sums: Shelf,
     spec: Spec,
     renewed: u8,
     checkpoint: u64,
@@ -38,6 +40,7 @@ impl World {
             medium: node.medium,
             content: self.media[node.medium].snapshot(),
             file: file.clone(),
+            sums: node.sums.shelf.clone(),
             spec: node.spec.clone(),
             renewed: node.renewed,
             checkpoint: stored.head.progress.checkpoint,
@@ -81,6 +84,7 @@ impl World {
         let node = &mut self.nodes[at];
         (node.file, node.spec, node.renewed) =
             (Some(snapshot.file), snapshot.spec, snapshot.renewed);
+        node.sums.shelf = snapshot.sums;
         (node.restored, node.wrecked) = (revealed, true);
     }
 

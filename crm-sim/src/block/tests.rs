@@ -121,6 +121,8 @@ plants! {
     old_data_in_the_place_of_a_lost_block: LostBlockSkipped, 2;
     added_space_that_is_never_made_equal: FillSkipped, 2;
     two_verifications_that_wait_for_each_other: VerifyWaits, 2;
+    hints_that_count_as_certain: HintsCertain, 2;
+    checksums_that_are_stored_before_their_data: ChecksumsBeforeData, 2;
 }
 
 /// This needs a restore within one checkpoint, and a power cut of the peer at the same moment.
