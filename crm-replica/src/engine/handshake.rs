@@ -97,8 +97,9 @@ impl<D: Clone> Engine<D> {
         p.why = None;
         p.resends &= verdict == Verdict::Equal(Direction::Source) && p.disk == Some(Disk::UpToDate);
         // A peer that has booted may have lost writes that were not flushed. That matters only if
-        // they are still here.
-        let kept = theirs.disk == Disk::UpToDate || mine.disk != Disk::UpToDate;
+        // they are still here. It is up to date after a boot too, if the record names only it.
+        let booted = theirs.trail.as_ref().is_some_and(|trail| !trail.unbroken);
+        let kept = (theirs.disk == Disk::UpToDate && !booted) || mine.disk != Disk::UpToDate;
         p.current &=
             matches!(verdict, Verdict::Equal(_)) && theirs.disk >= Disk::Consistent && kept;
         p.theirs = Some(theirs.clone());
