@@ -394,7 +394,7 @@ impl<'a> Site<'a> {
             config.renewed |= store::renewed(&area.definition.replicas, &self.spec.replicas);
             Label::remove(&self.disk, head.size, &self.spec.name)?;
             if let Err(error) = settle_in(self.places, self.spec, &self.disk, place.end) {
-                tracing::warn!(volume = self.spec.name, %error, "cannot note the place of the area");
+                tracing::warn!(volume = self.spec.name, %error, "cannot note where the area is");
             }
         } else {
             // Nothing describes the disk of a replica that no copy has begun on.

@@ -357,7 +357,8 @@ impl Daemon {
         if let Err(error) = self.places.mark_up(name, false) {
             // The volume is down. If the stop failed here, the service could not start on another
             // node.
-            tracing::warn!(volume = name, %error, "cannot store that the volume is down: the next start of this process attaches it again");
+            let then = "the next start of this process attaches it again";
+            tracing::warn!(volume = name, %error, "cannot store that the volume is down: {then}");
         }
         Ok(())
     }

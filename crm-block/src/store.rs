@@ -121,7 +121,8 @@ impl Places {
         match read {
             Ok(Ok(memory)) => memory,
             Ok(Err(error)) => {
-                tracing::warn!(path = %path.display(), %error, "cannot read the identity of the disk: it is recognised without it");
+                let what = "cannot read the identity of the disk: it is recognised without it";
+                tracing::warn!(path = %path.display(), %error, "{what}");
                 Memory::default()
             }
             Err(_) => Memory::default(),

@@ -83,7 +83,8 @@ impl Volume {
         if let Some(run) = verifying.as_mut() {
             run.running = false;
             run.problem.clone_from(&problem);
-            tracing::info!(volume = self.name, ?problem, wrong = ?run.wrong, lost = run.lost, "verified");
+            let Run { wrong, lost, .. } = run;
+            tracing::info!(volume = self.name, ?problem, ?wrong, lost, "verified");
         }
         drop(verifying);
         if whole {
