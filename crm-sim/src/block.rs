@@ -639,9 +639,7 @@ impl World {
                 Some(Event::ReadDone { op, data })
             }
             Work::Probe { op, first, count } => {
-                let empty = |b: &u64| medium.value(*b) == 0 && !medium.is_bad(*b);
-                let hole = number((first..first + count).take_while(empty).count()) * BLOCK;
-                Some(Event::Probed { op, hole })
+                Some(Event::Probed { op, hole: sums?.hole(medium, first..first + count) * BLOCK })
             }
             Work::Sum { op, first, count } => {
                 Some(Event::Summed { op, blocks: sums?.check(medium, first..first + count) })

@@ -185,6 +185,13 @@ impl Checksums {
         matches!(self.get(block..block + 1)[0].judge(sum(value)), Checked::Suspect { .. })
     }
 
+    /// Returns how many of the blocks are a hole, up to the first that is thought to have data.
+    pub(super) fn hole(&mut self, medium: &Medium, blocks: Range<u64>) -> u64 {
+        let empty = |block: &u64| medium.value(*block) == 0 && !medium.is_bad(*block);
+        let end = blocks.start + number(blocks.clone().take_while(empty).count());
+        number(self.get(blocks.start..end).iter().take_while(|record| !record.has_data()).count())
+    }
+
     /// Reads blocks. A `strict` read takes none that differs from a hint.
     pub(super) fn read(
         &mut self,
