@@ -302,7 +302,16 @@ fn outage(play: &mut Play, outage: &Outage<'_>) -> Result<(), String> {
     // A full sync must have much to copy, even if it skips zeroes.
     play.tell("alpha", &format!("dd if=/tmp/data of={disk} bs=1M oflag=direct status=none"))?;
     pair::create(play, name, "64M", disk)?;
-    let device = promote(play, "alpha", name)?;
+    // A primary takes its disk back only after a demotion, which the cluster does for a resource.
+    let resource = format!(
+        "primitive p_{name} ocf:linbit:drbd params drbd_resource={name} \
+         op monitor interval=5s role=Master op monitor interval=6s role=Slave\\n\
+         ms ms_{name} p_{name} meta master-max=1 clone-max=2 notify=true\\n\
+         location l_{name} ms_{name} role=Master 50: alpha\\ncommit\\n"
+    );
+    play.tell("alpha", &format!("printf '{resource}' | crm configure"))?;
+    let device = format!("/dev/crm/by-name/{name}");
+    play.until("alpha", &format!("test -e {device}"))?;
     let ids = pair::disk_ids(&pair::status(play, name)?)?;
     for (index, role, at) in [(1, "secondary", 40), (0, "primary", 48)] {
         let node = NODES[index];
@@ -325,7 +334,7 @@ fn outage(play: &mut Play, outage: &Outage<'_>) -> Result<(), String> {
             return Err(format!("the {role} did not return through its bitmap: {after:?}"));
         }
     }
-    delete(play, "alpha", name)
+    play.tell("alpha", &format!("crm resource stop ms_{name} --wait")).map(drop)
 }
 
 /// Shows every block device to udev as at a boot. Returns the nodes that have activated the guest's
