@@ -152,8 +152,9 @@ impl Volume {
             let offsets: Vec<String> = lost_offsets(core).iter().map(u64::to_string).collect();
             let shown = &offsets[..offsets.len().min(LOST_NAMED)];
             let more = if unreadable > number(shown.len()) { ", .." } else { "" };
+            let blocks = if unreadable == 1 { "block" } else { "blocks" };
             Some(format!(
-                "{unreadable} blocks of {disk} cannot be read, at byte {}{more}: \
+                "{unreadable} {blocks} of {disk} cannot be read, at byte {}{more}: \
                  restore the files that use them, or overwrite them",
                 shown.join(", ")
             ))

@@ -65,7 +65,7 @@ impl<D: Clone> Engine<D> {
             return;
         }
         let same_volume = theirs.index == peer && theirs.day0 == mine.day0;
-        if same_volume && self.finds_itself_restored(&mine, theirs) {
+        if same_volume && self.finds_itself_restored(theirs) {
             self.hang_up(peer);
             return;
         }
@@ -120,7 +120,9 @@ impl<D: Clone> Engine<D> {
 
     /// Makes this replica outdated if the peer shows that it was restored and is the older one.
     /// Returns whether it did. The two then have to connect again.
-    fn finds_itself_restored(&mut self, mine: &Hello, theirs: &Hello) -> bool {
+    fn finds_itself_restored(&mut self, theirs: &Hello) -> bool {
+        // A third replica may have resynced this one since it sent its own state.
+        let mine = self.hello_for(theirs.index);
         let same = mine.current == theirs.current;
         let older = [&theirs.history, &theirs.bitmap].iter().any(|all| all.contains(&mine.current));
         let restored =

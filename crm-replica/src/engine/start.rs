@@ -85,7 +85,8 @@ impl<D: Clone> Engine<D> {
         engine.disk = engine.first_disk_state(resume);
         engine.store(completion, After::Nothing);
         for (at, peer) in engine.peers.iter_mut().enumerate() {
-            peer.known = resume.up_to_date && !engine.head.behind(at);
+            // A primary has met each peer or left it behind. A secondary may have done neither.
+            peer.known = resume.primary && !engine.head.behind(at);
         }
         if !engine.head.clean {
             engine.recover(&stored.hot, stored.doubt);

@@ -48,6 +48,39 @@ fn a_snapshot_that_lacks_only_the_last_write_is_made_equal_too() {
 }
 
 #[test]
+fn a_new_process_does_not_hide_that_its_machine_has_booted() {
+    let (mut stage, snapshot, _) = written_after_a_snapshot_of(0, 0);
+    stage.kill(0);
+    stage.restore(0, snapshot);
+    stage.start(0);
+    stage.begin_data(0);
+    stage.settle();
+    assert_eq!(stage.engine(0).disk(), Disk::UpToDate);
+    stage.replace(0);
+    stage.mend();
+    stage.assert_in_sync();
+}
+
+#[test]
+fn a_replica_that_is_filled_during_a_handshake_does_not_look_restored() {
+    let mut stage = Stage::new(3);
+    stage.promote(0, &[]).unwrap();
+    stage.write(0, 3, 1);
+    stage.pass(CHECKPOINT_MS);
+    stage.kill(2);
+    stage.allow(0, &[2], 1);
+    stage.blank(2);
+    stage.start(2);
+    stage.recorded(2);
+    stage.begin_join(0, 2);
+    stage.until(|stage| stage.copied > 0);
+    stage.join_slowly(1, 2);
+    assert_eq!(stage.engine(2).disk(), Disk::UpToDate);
+    stage.deliver(1, 2);
+    assert_eq!(stage.engine(2).disk(), Disk::UpToDate);
+}
+
+#[test]
 fn after_a_power_cut_of_both_the_restored_one_is_the_target() {
     for restored in [0, 1] {
         let (mut stage, snapshot, value) = written_after_a_snapshot_of(restored, CHECKPOINT_MS);

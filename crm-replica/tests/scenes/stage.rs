@@ -298,6 +298,15 @@ impl Stage {
         }
     }
 
+    /// Restores one link, and delivers only the messages of the other links.
+    pub(crate) fn join_slowly(&mut self, a: usize, b: usize) {
+        let earlier = std::mem::take(&mut self.post);
+        self.begin_join(a, b);
+        let held = std::mem::replace(&mut self.post, earlier);
+        self.settle();
+        self.post = held;
+    }
+
     /// Delivers messages until the condition holds. What is sent after that is not delivered yet.
     pub(crate) fn until(&mut self, so: impl Fn(&Self) -> bool) {
         while !so(self) {

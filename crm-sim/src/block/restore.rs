@@ -95,7 +95,8 @@ impl World {
         else {
             return Ok(());
         };
-        let splits = [Why::Restored, Why::SplitBrain].map(|why| Some(why.to_string()));
+        let splits = [Why::Restored, Why::SplitBrain, Why::StalePrimary];
+        let splits = splits.map(|why| Some(why.to_string()));
         let refused = |peer: &PeerView| splits.contains(&peer.why);
         for peer in engine.view().peers.into_iter().filter(refused) {
             let at = usize::from(peer.index);
