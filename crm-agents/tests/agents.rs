@@ -438,6 +438,29 @@ fn a_file_system_that_fsck_could_not_repair_is_not_mounted() {
 }
 
 #[test]
+fn an_ext4_with_a_recorded_error_is_repaired_if_possible_and_mounted() {
+    if !inside("an_ext4_with_a_recorded_error_is_repaired_if_possible_and_mounted") {
+        return;
+    }
+    let mut world = World::new();
+    let device = world.loop_device();
+    let point = world.path("mnt").display().to_string();
+    let dir = world.dir.path().display().to_string();
+    let params = [("device", device.as_str()), ("directory", &point), ("fstype", "ext4")];
+    let fs = Resource::new(&world, true, "ocf:heartbeat:Filesystem", &params);
+    let mount_with_error = || {
+        sh(&format!("debugfs -w -R 'ssv state 3' {device}"));
+        fs.expect("start", rc::OK);
+        fs.expect("stop", rc::OK);
+    };
+    mount_with_error();
+    sh(&format!("dumpe2fs -h {device} | grep -x 'Filesystem state: *clean'"));
+    sh(&format!("D={dir} T=ext4; {DAMAGE}"));
+    mount_with_error();
+    sh(&format!("dumpe2fs -h {device} | grep 'with errors'"));
+}
+
+#[test]
 fn a_held_file_system_names_its_holder_or_ends_it() {
     if !inside("a_held_file_system_names_its_holder_or_ends_it") {
         return;

@@ -36,7 +36,7 @@ pub(super) static AGENT: Agent = Agent {
         param("fstype", true, "Type of the file system"),
         param("options", false, "Mount options, as for mount -o"),
         param("statusfile_prefix", false, "Prefix of the file that OCF_CHECK_LEVEL 20 writes"),
-        param("run_fsck", false, "auto, force or no: check before mounting"),
+        param("run_fsck", false, "force, no, or auto: check ext2, and ext4 after an I/O error"),
         param("fast_stop", false, "No effect: holders get two seconds after each signal"),
         param("force_clones", false, "No effect: a clone is never refused"),
         param("force_unmount", false, "true (default), safe or false: may holders be killed"),
@@ -132,18 +132,20 @@ fn start(context: &Context, wanted: &Parameters) -> Result<i32, Failure> {
     Ok(rc::OK)
 }
 
-/// Checks ext2, which has no journal that the mount could replay. `run_fsck=force` checks every
-/// type.
+/// Checks ext2, which has no journal that the mount could replay, and ext3 or ext4 with a recorded
+/// error. `run_fsck=force` checks every type.
 fn check_file_system(context: &Context, wanted: &Parameters) -> Result<(), Failure> {
-    let check = match context.get("run_fsck").as_deref() {
-        Some("force") => true,
-        Some("no") => false,
-        _ => wanted.fstype == "ext2",
-    };
-    if !check {
-        return Ok(());
+    match (context.get("run_fsck").as_deref(), wanted.fstype.as_str()) {
+        (Some("no"), _) => Ok(()),
+        (Some("force"), _) | (_, "ext2") => {
+            fsck::repair(context, "fsck", &["-t", &wanted.fstype, "-a"], &wanted.device)
+        }
+        (_, "ext3" | "ext4") => {
+            fsck::mend_recorded_errors(context, &wanted.device);
+            Ok(())
+        }
+        _ => Ok(()),
     }
-    fsck::repair(context, "fsck", &["-t", &wanted.fstype, "-a"], &wanted.device)
 }
 
 /// Returns the mounts to undo, in order: those below `directory`, bind mounts of the same device
