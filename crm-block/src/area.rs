@@ -180,7 +180,7 @@ impl DiskArea {
     }
 
     /// Removes the labels, so that the area is not found any more.
-    pub(crate) fn release(self) -> io::Result<()> {
+    pub(crate) fn release(&self) -> io::Result<()> {
         let trailer = self.place().trailer();
         self.put(&(trailer.start, vec![0; index(trailer.end - trailer.start)]))
     }

@@ -105,11 +105,8 @@ pub(crate) fn check(places: &Places, spec: &VolumeSpec) -> Result<(), No> {
     }
     let Ok(disk) = Disk::open(Path::new(own_disk(spec))) else { return Ok(()) };
     let site = Site { places, spec, config, disk: Arc::new(disk), memory };
-    let Some(Found { home: Home::Area(area), .. }) = site.find()? else { return Ok(()) };
-    if area.place().room < spec.size_bytes {
-        area::place_to_move(&site.disk, &site.memory, spec.size_bytes, Some(area.place()))?;
-    }
-    Ok(())
+    site.find()?;
+    site.need_length()
 }
 
 /// Opens the disk and the metadata. A replica that has lost either starts without data, and gets
@@ -144,7 +141,7 @@ pub(crate) fn invalidate(places: &Places, spec: &VolumeSpec) -> Result<(), No> {
 /// Removes the label or the area of a deleted volume, so that other volumes can use the disk.
 pub(crate) fn release(places: &Places, spec: &VolumeSpec) -> Result<(), No> {
     let site = Site::open(places, spec)?;
-    site.own_area()?.map(DiskArea::release).transpose()?;
+    site.own_area()?.as_ref().map(DiskArea::release).transpose()?;
     Ok(Label::remove(&site.disk, spec.size_bytes, &spec.name)?)
 }
 
@@ -242,7 +239,7 @@ impl<'a> Site<'a> {
             let labelled = Label::read(&self.disk, head.size)?.is_some_and(|l| l.disk == head.disk);
             let moved = stored.as_ref().is_some_and(|stored| stored.head.disk == head.disk);
             if !moved && (labelled || head.size > room) {
-                self.give_up(area)?;
+                self.give_up(&area)?;
                 return Ok(Some(files));
             }
         }
@@ -250,7 +247,7 @@ impl<'a> Site<'a> {
     }
 
     /// Releases an area, unless its labels are data of the volume now.
-    fn give_up(&self, area: DiskArea) -> io::Result<()> {
+    fn give_up(&self, area: &DiskArea) -> io::Result<()> {
         if area.place().trailer().start < self.spec.size_bytes { Ok(()) } else { area.release() }
     }
 
@@ -304,7 +301,7 @@ impl<'a> Site<'a> {
         let area = place.map(|place| DiskArea::new(&self.disk, place, spec)).transpose()?;
         places.drop_note(&spec.name)?;
         places.remove_metadata(&spec.name)?;
-        old.map(|old| self.give_up(old)).transpose()?;
+        old.map(|old| self.give_up(&old)).transpose()?;
         let hardware = self.disk.hardware();
         let created = self.memory.has_created(&self.disk);
         self.memory = Memory { hardware, created, ..Memory::default() };

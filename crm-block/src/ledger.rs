@@ -32,6 +32,13 @@ pub(crate) enum Home {
     Area(DiskArea),
 }
 
+/// Where the metadata is about to move, and where its checksums go.
+#[derive(Debug)]
+pub(crate) struct Next {
+    pub(crate) home: Home,
+    pub(crate) shelf: Shelf,
+}
+
 /// The metadata of a volume that is up. One thread uses it.
 #[derive(Debug)]
 pub(crate) struct Ledger {
@@ -40,8 +47,8 @@ pub(crate) struct Ledger {
     meta: Region,
     /// Extents in the stored activity log.
     hot: BTreeSet<u32>,
-    /// The area to which the metadata is about to move. It gets all checksums too.
-    next: Option<DiskArea>,
+    /// During a move, both places get all checksums.
+    next: Option<Next>,
     /// Checksums were written since they were last made durable, perhaps by an earlier process.
     unsynced: bool,
     /// Rounds for which changed pages of cold extents have waited.
@@ -67,7 +74,7 @@ impl Ledger {
         self.meta.store(pieces, progress)
     }
 
-    /// Replaces all metadata in one step: by a new file, or by the area of [`Self::begin_move`].
+    /// Replaces all metadata in one step: by a new file, or in the place of [`Self::begin_move`].
     pub(crate) fn replace(
         &mut self,
         layout: Layout,
@@ -75,18 +82,32 @@ impl Ledger {
         progress: Progress<'_>,
     ) -> io::Result<()> {
         self.prepare(pieces, progress)?;
-        let Some(mut next) = self.next.take() else {
+        let Some(Next { mut home, shelf }) = self.next.take() else {
             let Home::Files(path) = &self.home else {
                 return Err(io::Error::other("the metadata has no new area to move to"));
             };
             self.meta = files::replace_meta(path, layout, pieces)?;
             return Ok(());
         };
-        next.meta().store(pieces, progress)?;
-        next.take_over(self.area())?;
-        self.data.sums.set_shelf(next.shelf());
+        self.meta = match &mut home {
+            Home::Area(area) => {
+                area.meta().store(pieces, progress)?;
+                area.take_over(self.area())?;
+                area.meta()
+            }
+            Home::Files(path) => {
+                shelf.region.sync()?;
+                let meta = files::replace_meta(path, layout, pieces)?;
+                // An area counts before files, so this is the switch.
+                if let Home::Area(old) = &self.home {
+                    old.release()?;
+                }
+                meta
+            }
+        };
+        self.data.sums.set_shelf(shelf);
         self.data.set_pins(None);
-        (self.meta, self.home) = (next.meta(), Home::Area(next));
+        self.home = home;
         Ok(())
     }
 
@@ -131,9 +152,9 @@ impl Ledger {
     fn apply(&mut self, batch: &Batch, progress: Progress<'_>) -> io::Result<()> {
         if !(batch.clear.is_empty() && batch.pages.is_empty()) {
             self.unsynced = true;
-            let next = self.next.as_ref().map(DiskArea::shelf);
+            let next = self.next.as_ref().map(|next| &next.shelf);
             let shelf = self.data.sums.shelf();
-            shelf.as_deref().into_iter().chain(&next).try_for_each(|s| s.apply(batch, progress))?;
+            shelf.as_deref().into_iter().chain(next).try_for_each(|s| s.apply(batch, progress))?;
         }
         self.data.sums.cache().stored(batch);
         Ok(())
@@ -190,8 +211,8 @@ impl Ledger {
         }
     }
 
-    /// Begins a move to a new area. [`Self::copy_sums`] and then [`Self::replace`] complete it.
-    pub(crate) fn begin_move(&mut self, next: DiskArea) -> io::Result<()> {
+    /// Begins a move to another place. [`Self::copy_sums`] and then [`Self::replace`] complete it.
+    pub(crate) fn begin_move(&mut self, next: Next) -> io::Result<()> {
         if let Home::Area(area) = &mut self.home {
             area.keep_pointer()?;
         }
@@ -199,10 +220,10 @@ impl Ledger {
         Ok(())
     }
 
-    /// Copies the stored checksums of some extents to the new area.
+    /// Copies the stored checksums of some extents to the new place.
     pub(crate) fn copy_sums(&self, extents: Range<u32>, progress: Progress<'_>) -> io::Result<()> {
         match (self.data.sums.shelf(), &self.next) {
-            (Some(old), Some(next)) => next.shelf().save(&old.load(extents)?, progress),
+            (Some(old), Some(next)) => next.shelf.save(&old.load(extents)?, progress),
             _ => Ok(()),
         }
     }

@@ -1,7 +1,7 @@
 //! Reads the nodes' reports about their replicas from the replicated state, and checks new sizes of
 //! volumes against them. The command line and the daemon both use this check.
 
-use crate::block::{MetadataPlace, ReplicaReport, largest_volume};
+use crate::block::ReplicaReport;
 use crm_core::cib::{Cib, Volume, show_size};
 use crm_core::store::State;
 
@@ -46,7 +46,6 @@ pub fn refused_size(state: &State, volume: &Volume, size: u64) -> Option<SizeRef
     volume.replicas.iter().find_map(|replica| {
         let (node, disk) = (&replica.node, &replica.disk);
         let report = report(state, &volume.name, node);
-        let shares = report.as_ref().is_some_and(|r| r.metadata == Some(MetadataPlace::Disk));
         match report.map_or(0, |r| r.disk_bytes) {
             0 => Some(SizeRefusal {
                 why: format!("{node} has not reported the size of {disk}"),
@@ -55,16 +54,6 @@ pub fn refused_size(state: &State, volume: &Volume, size: u64) -> Option<SizeRef
             known if known < size => Some(SizeRefusal {
                 why: format!("{disk} on {node} has {known} bytes only"),
                 remedy: "make the disk larger first, for example with lvextend".to_owned(),
-            }),
-            known if shares && largest_volume(known) < size => Some(SizeRefusal {
-                why: format!(
-                    "{disk} on {node} has room for {}: the metadata needs the rest",
-                    show_size(largest_volume(known))
-                ),
-                remedy: format!(
-                    "make the disk larger, or run: crm volume resize {} max",
-                    volume.name
-                ),
             }),
             _ => None,
         }

@@ -2,7 +2,9 @@
 
 use super::links::Link;
 use super::{Here, Volume, resync_limit};
-use crate::area::{DiskArea, place_to_move};
+use crate::area::{self, DiskArea, place_to_move};
+use crate::ledger::{Home, Next};
+use crate::pins::PinFile;
 use crate::refusal::No;
 use crate::sums::AT_ONCE;
 use crate::{attach, files, store};
@@ -25,12 +27,17 @@ impl Volume {
     /// Applies a changed definition. `renewed` is the mask of replicas that belong to other nodes
     /// than before.
     pub(crate) fn reshape(&self, spec: VolumeSpec, renewed: u8) -> Result<(), No> {
+        let (size, had_area) = (spec.size_bytes, self.lock().area.is_some());
         // A disk that has failed is prepared when it is attached again.
         if self.lock().engine.disk() != Disk::Diskless {
             self.make_room(&spec)?;
         }
         let area = self.lock().area;
         self.apply(spec, renewed, area)?;
+        // A disk that has grown only a little cannot hold the old and the new area at once.
+        if had_area && area.is_none() && area::place(self.data()?.disk.length()?, size).is_some() {
+            self.migrate()?;
+        }
         self.describe();
         Ok(())
     }
@@ -60,10 +67,17 @@ impl Volume {
         }
         let memory = self.places.memory(&self.name);
         if area.is_some() {
-            return self.move_to(place_to_move(&data.disk, &memory, size, area)?);
+            match place_to_move(&data.disk, &memory, size, area) {
+                Ok(place) => return self.move_to(place),
+                Err(No { code: "no-space", .. }) => {}
+                Err(no) => return Err(no),
+            }
         }
         let fits = attach::need_length(&data.disk, &memory, size);
         fits.map_err(|no| No::new("io", format!("the disk here {no}")))?;
+        if let Some(area) = area {
+            return self.move_to_files(area, spec);
+        }
         let old = self.spec();
         if data.sums.shelf().is_some() {
             files::open_sums(&self.places.sums(&self.name), size)?;
@@ -89,25 +103,62 @@ impl Volume {
         Ok(())
     }
 
-    /// Moves the metadata to a new area while the volume is in use. The size stays, so that nothing
-    /// is written over an old area before the new one has taken over.
+    /// Moves the metadata to a new area.
     fn move_to(&self, area: Area) -> Result<(), No> {
         let (data, spec) = (self.data()?, self.spec());
         let next = DiskArea::new(&data.disk, area, &spec)?;
-        let moved = self.wait_for_metadata().and_then(|()| {
-            self.with_ledger(|ledger, _| ledger.begin_move(next))?;
-            let extents = checksums::extents(spec.size_bytes);
-            for from in (0..extents).step_by(index(u64::from(AT_ONCE))) {
-                let some = from..extents.min(from + AT_ONCE);
-                self.with_ledger(|ledger, progress| ledger.copy_sums(some, progress))?;
+        self.begin_move(Next { shelf: next.shelf(), home: Home::Area(next) })?;
+        self.finish_move(Some(area))?;
+        Ok(attach::settle_in(&self.places, &spec, &data.disk, area.end)?)
+    }
+
+    /// Moves the metadata from its area to files, because the volume of `wanted` needs that space.
+    fn move_to_files(&self, area: Area, wanted: &VolumeSpec) -> Result<(), No> {
+        let (data, places, name) = (self.data()?, &self.places, &self.name);
+        let move_it = || {
+            places.remove_metadata(name)?;
+            let path = places.sums(name);
+            let shelf = files::open_sums(&path, wanted.size_bytes)?;
+            let needed = Layout::new(wanted.size_bytes, wanted.replicas.len()).length();
+            store::need_space(&File::open(&path)?, 2 * needed).map_err(files::named(&path))?;
+            let pins = PinFile::open(&places.pins(name), self.lock().engine.disk_id(), None)?;
+            self.begin_move(Next { home: Home::Files(places.meta(name)), shelf })?;
+            // Until the switch, the last block of the disk leads to the area.
+            let forgotten = places.remember(name, |memory| memory.area_end = None);
+            if let Err(error) = forgotten {
+                self.with_ledger(|ledger, _| Ok(ledger.end_move()))?;
+                return Err(error.into());
             }
-            self.apply(VolumeSpec::clone(&spec), 0, Some(area))
+            self.finish_move(None).map(|()| data.set_pins(Some(pins)))
+        };
+        let moved = move_it();
+        // If the disk has failed, the next attach finds out which place counts.
+        if moved.is_err() && self.wait_for_metadata().is_ok() && self.lock().area.is_some() {
+            attach::settle_in(places, &self.spec(), &data.disk, area.end)?;
+        }
+        moved
+    }
+
+    fn begin_move(&self, next: Next) -> io::Result<()> {
+        self.wait_for_metadata()?;
+        self.with_ledger(|ledger, _| ledger.begin_move(next))
+    }
+
+    /// Copies the checksums and then the metadata while the volume is in use. The size stays, so
+    /// that nothing is written over an old area before the new place has taken over.
+    fn finish_move(&self, area: Option<Area>) -> Result<(), No> {
+        let spec = self.spec();
+        let extents = checksums::extents(spec.size_bytes);
+        let copied = (0..extents).step_by(index(u64::from(AT_ONCE))).try_for_each(|from| {
+            let some = from..extents.min(from + AT_ONCE);
+            self.with_ledger(|ledger, progress| ledger.copy_sums(some, progress))
         });
+        let moved = copied.and_then(|()| self.apply(VolumeSpec::clone(&spec), 0, area));
         let ended = self.with_ledger(|ledger, _| Ok(ledger.end_move()));
-        if moved.and(ended)? != Some(area) {
+        if moved.and(ended)? != area {
             return Err(No::new("io", "the disk failed while the metadata was being moved"));
         }
-        tracing::info!(volume = self.name, at = area.room, "the metadata has moved");
-        Ok(attach::settle_in(&self.places, &spec, &data.disk, area.end)?)
+        tracing::info!(volume = self.name, ?area, "the metadata has moved");
+        Ok(())
     }
 }

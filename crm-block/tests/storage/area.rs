@@ -102,15 +102,56 @@ pub(crate) fn the_area_moves_when_the_volume_outgrows_it() {
     });
 }
 
-pub(crate) fn a_stopped_volume_grows_only_if_its_disk_has_room() {
+/// Returns a primary whose disk was made for it, as a logical volume is.
+fn on_a_disk_of(length: u64) -> Node {
     let [mut a] = crate::bed::nodes(Layout::Area, SIZE);
-    a.set_disk_length(SIZE + MIB);
+    a.set_disk_length(length);
     crate::bed::serve(std::slice::from_mut(&mut a));
+    a
+}
+
+pub(crate) fn the_area_moves_on_a_disk_that_has_grown_only_a_little() {
+    survives(on_a_disk_of(disk_bytes_for(SIZE)), |a| {
+        a.spec.size_bytes = SIZE + 8192;
+        a.set_disk_length(disk_bytes_for(a.spec.size_bytes));
+        assert_eq!(a.define(), Reply::Ok);
+        assert_eq!(a.status().metadata, Some(MetadataPlace::Disk));
+    });
+}
+
+pub(crate) fn a_volume_that_grows_to_the_end_of_its_disk_goes_on_with_files() {
+    for stopped in [false, true] {
+        let mut a = on_a_disk_of(2 * SIZE);
+        a.write_for_good(0, MIB, 1);
+        a.order("Down");
+        if !stopped {
+            a.order("Up");
+        }
+        a.spec.size_bytes = 2 * SIZE;
+        assert_eq!(a.define(), Reply::Ok);
+        a.order("Up");
+        assert_eq!((a.status().metadata, found(&a)), (Some(MetadataPlace::Files), None));
+        a.promote();
+        a.write_for_good(2 * SIZE - MIB, MIB, 2);
+        a.cut_power();
+        a.put_on_disk(4096, b"rot");
+        a.start();
+        a.order("Up");
+        a.promote();
+        let mut client = a.client();
+        assert_eq!(client.read(4096, 4096), None, "the checksums have moved too");
+        client.expect(8192, MIB - 8192, 1);
+        client.expect(2 * SIZE - MIB, MIB, 2);
+    }
+}
+
+pub(crate) fn a_stopped_volume_grows_only_if_its_disk_has_room() {
+    let mut a = on_a_disk_of(SIZE + MIB);
     a.client().fill(0, SIZE, 1);
     a.order("Down");
     a.spec.size_bytes = 2 * SIZE;
     let refused = refusal(a.define());
-    assert!(refused.contains(&disk_bytes_for(2 * SIZE).to_string()), "{refused}");
+    assert!(refused.contains(&(2 * SIZE).to_string()), "{refused}");
     a.set_disk_length(3 * SIZE);
     assert_eq!(a.define(), Reply::Ok);
     a.order("Up");

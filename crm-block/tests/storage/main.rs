@@ -40,6 +40,8 @@ fn main() -> ExitCode {
         area::a_reinstalled_node_finds_its_replica,
         area::files_move_into_an_area_while_the_volume_is_written,
         area::the_area_moves_when_the_volume_outgrows_it,
+        area::the_area_moves_on_a_disk_that_has_grown_only_a_little,
+        area::a_volume_that_grows_to_the_end_of_its_disk_goes_on_with_files,
         area::a_stopped_volume_grows_only_if_its_disk_has_room,
         damage::a_new_worker_does_not_spread_damage,
         damage::a_block_that_nobody_has_does_not_hold_up_a_resync,

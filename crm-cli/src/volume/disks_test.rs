@@ -75,12 +75,12 @@ fn a_volume_that_cannot_be_made_changes_nothing() {
 }
 
 #[test]
-fn a_volume_does_not_grow_into_its_metadata() {
+fn a_volume_that_grows_into_its_metadata_says_where_that_goes() {
     let mut bed = bed_with_volume("");
-    let (code, said) = crm(&mut bed, "volume resize r0 64M");
-    assert!(code == 1 && said.contains("the metadata needs the rest"), "{said}");
     assert_eq!(crm(&mut bed, "volume resize r0 max").0, 0);
     assert_eq!(bed.state.cib.volumes[0].size_bytes, largest_volume(64 * MIB));
+    let (code, said) = crm(&mut bed, "volume resize r0 64M");
+    assert!(code == 0 && said.contains("it is kept under /var"), "{said}");
 }
 
 #[test]
