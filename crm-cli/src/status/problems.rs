@@ -1,7 +1,8 @@
 //! Finds resources that do not run as they should, and replicas that are not up to date.
 
 use super::picture::{Picture, Prim, Tree};
-use crate::{replica_reports, volume_troubles};
+use crate::replica_reports;
+use crate::volume_troubles;
 use crm_core::cib::Role;
 
 /// Returns the resources that should run and do not, or that are promoted nowhere.
