@@ -23,6 +23,13 @@ fn names(volume: &Volume) -> String {
     volume.replicas.iter().map(|r| r.node.as_str()).collect::<Vec<_>>().join(", ")
 }
 
+/// Returns the nodes whose replica is up to date. The record alone does not tell: it keeps a node
+/// that cannot attach its disk for as long as nothing is written.
+fn up_to_date(status: &StatusReply, name: &str) -> Vec<String> {
+    let recorded = status.state.up_to_date(name).into_iter();
+    recorded.filter(|node| replica_reports::up_to_date(status, name, node)).collect()
+}
+
 /// Commits the configuration with one change. Returns the new version.
 pub(super) fn commit(
     shell: &mut Shell<'_>,
@@ -209,6 +216,7 @@ pub(super) fn add_replica(
 
 /// `crm volume remove-replica`.
 pub(super) fn remove_replica(shell: &mut Shell<'_>, name: &str, node: &str) -> Result<(), Fail> {
+    let good = up_to_date(&*shell.daemon.status()?, name);
     commit(shell, &format!("remove-replica {name} {node}"), |cib| {
         let volume = volume_mut(cib, name)?;
         let before = volume.replicas.len();
@@ -221,6 +229,12 @@ pub(super) fn remove_replica(shell: &mut Shell<'_>, name: &str, node: &str) -> R
             return Err(Fail::with_remedy(
                 format!("{node} has the only replica of {name}"),
                 format!("crm volume delete {name}"),
+            ));
+        }
+        if good == [node] {
+            return Err(Fail::with_remedy(
+                format!("{node} has the only up-to-date replica of {name}"),
+                format!("repair another replica first: crm volume status {name}"),
             ));
         }
         Ok(())
@@ -324,10 +338,14 @@ pub(super) fn verify(shell: &mut Shell<'_>, name: &str, wait: WaitArgs) -> Resul
     let end = Instant::now() + Duration::from_millis(wait.timeout);
     loop {
         let all = shell.daemon.volumes()?;
-        let seen = all.into_iter().find(|v| v.name == name).and_then(|v| v.verify);
-        let Some(seen) = seen else { return Err(Fail::refused("the volume was stopped")) };
+        let seen =
+            all.into_iter().find(|v| v.name == name).and_then(|v| v.verify.zip(Some(v.peers)));
+        let Some((seen, peers)) = seen else { return Err(Fail::refused("the volume was stopped")) };
         if !seen.running {
-            let words = verified(&seen);
+            let mut words = verified(&seen);
+            for peer in peers.iter().filter(|peer| peer.disk != block::DiskState::UpToDate) {
+                words = format!("{words}; NOT COMPARED: {} is not in sync", peer.node);
+            }
             let bad = seen.problem.is_some() || seen.lost_blocks > 0;
             if bad {
                 return Err(Fail::refused(words));
@@ -350,7 +368,7 @@ pub(super) fn verify(shell: &mut Shell<'_>, name: &str, wait: WaitArgs) -> Resul
 pub(super) fn invalidate(shell: &mut Shell<'_>, name: &str, wait: WaitArgs) -> Result<(), Fail> {
     on_this_node(shell, name, "invalidate")?;
     let status = shell.daemon.status()?;
-    let good = status.state.up_to_date(name);
+    let good = up_to_date(&status, name);
     let other = |n: &String| *n != status.me && status.nodes.get(n).is_some_and(|l| l.alive);
     if !good.iter().any(other) {
         return Err(Fail::with_remedy(

@@ -79,8 +79,25 @@ fn a_volume_that_grows_into_its_metadata_says_where_that_goes() {
     let mut bed = bed_with_volume("");
     assert_eq!(crm(&mut bed, "volume resize r0 max").0, 0);
     assert_eq!(bed.state.cib.volumes[0].size_bytes, largest_volume(64 * MIB));
-    let (code, said) = crm(&mut bed, "volume resize r0 64M");
+    let (code, said) = crm(&mut bed_with_volume(""), "volume resize r0 64M");
     assert!(code == 0 && said.contains("it is kept under /var"), "{said}");
+}
+
+#[test]
+fn the_last_good_replica_stays_although_the_record_names_one_without_a_disk() {
+    let mut bed = bed_with_volume("");
+    let in_sync = ["alpha", "delta"].map(str::to_owned).into();
+    bed.state.volumes.entry("r0".to_owned()).or_default().in_sync = in_sync;
+    let report = ReplicaReport::new(DiskState::Diskless, bed.state.cib.volumes[0].day0);
+    let attrs = &mut bed.state.status.nodes.entry("delta".to_owned()).or_default().attrs;
+    attrs.insert(ReplicaReport::attribute("r0"), serde_json::to_string(&report).unwrap());
+    for (line, part) in [
+        ("volume remove-replica r0 alpha", "alpha has the only up-to-date replica"),
+        ("volume invalidate r0", "no other replica of r0 that is up to date"),
+    ] {
+        let (code, said) = crm(&mut bed, line);
+        assert!(code == 1 && said.contains(part), "{said}");
+    }
 }
 
 #[test]
