@@ -72,8 +72,8 @@ pub(crate) fn place(length: u64, size: u64) -> Option<Area> {
 }
 
 /// Returns where the metadata can move to for a volume of `size` bytes. An `old` area must stay
-/// whole until the new one is in use. A file is enlarged for that if it holds the volume itself, or
-/// if this daemon has created it.
+/// whole until the new one is in use. A file is enlarged for its first area if it holds the volume
+/// itself, and for every area if this daemon has created it.
 pub(crate) fn place_to_move(
     disk: &Disk,
     memory: &Memory,
@@ -82,7 +82,7 @@ pub(crate) fn place_to_move(
 ) -> Result<Area, No> {
     let from = size.max(old.map_or(0, |old| old.end));
     let needed = disk_bytes_for(from);
-    if disk.length()? >= size || memory.has_created(disk) {
+    if (old.is_none() && disk.length()? >= size) || memory.has_created(disk) {
         disk.extend(needed)?;
     }
     let there = disk.length()?;
