@@ -222,6 +222,16 @@ impl Daemon {
         Ok(())
     }
 
+    /// Stores the checksums that are only in memory, as hints.
+    pub(crate) fn store_hints(&self) {
+        let entries: Vec<_> = lock(&self.volumes).values().cloned().collect();
+        for volume in entries.iter().filter_map(|entry| lock(&entry.live).clone()) {
+            if let Err(error) = volume.store_hints() {
+                tracing::warn!(volume = volume.name(), %error, "checksums cannot be stored");
+            }
+        }
+    }
+
     // ---- requests
 
     pub(crate) fn define(&self, spec: &VolumeSpec) -> Result<(), No> {

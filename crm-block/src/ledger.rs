@@ -186,6 +186,12 @@ impl Ledger {
         }
     }
 
+    /// Stores all hints at once, for the next process.
+    pub(crate) fn store_hints(&mut self, progress: Progress<'_>) -> io::Result<()> {
+        let hints = self.data.sums.cache().take_hints(&self.hot, self.hot.len());
+        self.apply(&hints, progress)
+    }
+
     /// Discards all checksums and pins, durably.
     pub(crate) fn void(&mut self) -> io::Result<()> {
         let batch = self.data.sums.cache().forget_all();

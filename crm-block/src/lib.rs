@@ -36,6 +36,9 @@ use std::os::fd::AsFd;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+/// How long a reload waits for a slow disk to store checksums.
+const MAKE_WAY: std::time::Duration = std::time::Duration::from_secs(1);
+
 /// Pause between two checks of devices that are in use while the daemon ends, in milliseconds. No
 /// event reports that the last user of a block device has closed it.
 const LOOK_MS: u16 = 1000;
@@ -81,6 +84,7 @@ fn work(keeper: KeeperHandle) -> io::Result<()> {
     let mut signals = SigSet::empty();
     signals.add(Signal::SIGTERM);
     signals.add(Signal::SIGINT);
+    signals.add(Signal::SIGHUP);
     signals.thread_block()?;
     let signals = SignalFd::with_flags(&signals, SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK)?;
     protection::take();
@@ -94,7 +98,7 @@ fn work(keeper: KeeperHandle) -> io::Result<()> {
     std::thread::spawn(move || control::serve(&server, &listener));
     udev::follow(Arc::clone(&daemon))?;
     tracing::info!("blockd serves");
-    while !signal_within(&signals, PollTimeout::NONE)? {}
+    while !signal_within(&daemon, &signals, PollTimeout::NONE)? {}
     end(&daemon, &signals)
 }
 
@@ -109,7 +113,7 @@ fn allow_many_files() {
 
 /// Takes down all volumes whose device is free. Serves the others until they are free too, because
 /// a file system that is mounted on them would be lost. A further signal logs their names again.
-fn end(daemon: &Daemon, signals: &SignalFd) -> io::Result<()> {
+fn end(daemon: &Arc<Daemon>, signals: &SignalFd) -> io::Result<()> {
     let mut named = Vec::new();
     loop {
         let left = daemon.end();
@@ -124,16 +128,36 @@ fn end(daemon: &Daemon, signals: &SignalFd) -> io::Result<()> {
             return Ok(());
         }
         named = left;
-        if signal_within(signals, PollTimeout::from(LOOK_MS))? {
+        if signal_within(daemon, signals, PollTimeout::from(LOOK_MS))? {
             named.clear();
         }
     }
 }
 
-/// Returns whether a signal arrived within `limit`.
-fn signal_within(signals: &SignalFd, limit: PollTimeout) -> io::Result<bool> {
+/// Dies of SIGHUP, so that the keeper starts the next worker. That one copies the hot extents to
+/// the peers, and needs their newest checksums to tell damage from data.
+fn make_way(daemon: &Arc<Daemon>) -> io::Result<()> {
+    let (daemon, (done, stored)) = (Arc::clone(daemon), std::sync::mpsc::channel());
+    std::thread::spawn(move || {
+        daemon.store_hints();
+        done.send(())
+    });
+    if stored.recv_timeout(MAKE_WAY).is_err() {
+        tracing::warn!("the reload does not wait for the newest checksums any longer");
+    }
+    SigSet::from(Signal::SIGHUP).thread_unblock()?;
+    Ok(nix::sys::signal::raise(Signal::SIGHUP)?)
+}
+
+/// Returns whether a signal to end arrived within `limit`.
+fn signal_within(daemon: &Arc<Daemon>, signals: &SignalFd, limit: PollTimeout) -> io::Result<bool> {
     match poll(&mut [PollFd::new(signals.as_fd(), PollFlags::POLLIN)], limit) {
-        Ok(_) | Err(Errno::EINTR) => Ok(signals.read_signal()?.is_some()),
+        Ok(_) | Err(Errno::EINTR) => match signals.read_signal()? {
+            Some(signal) if signal.ssi_signo == Signal::SIGHUP as u32 => {
+                make_way(daemon).map(|()| false)
+            }
+            signal => Ok(signal.is_some()),
+        },
         Err(error) => Err(error.into()),
     }
 }

@@ -71,6 +71,14 @@ impl Volume {
         self.lock().engine.failure().map_or(Ok(()), |failure| Err(io::Error::other(failure)))
     }
 
+    /// Stores the newest checksums of all hot extents.
+    pub(crate) fn store_hints(&self) -> io::Result<()> {
+        if self.lock().engine.disk() == Disk::Diskless {
+            return Ok(());
+        }
+        self.with_ledger(Ledger::store_hints)
+    }
+
     /// Stores the definition in the label of the area, after the metadata that it has changed.
     pub(super) fn describe(&self) {
         let (volume, definition) = (self.name.clone(), Definition::of(&self.spec()));

@@ -188,8 +188,13 @@ impl Node {
 
     /// Kills the worker, which the keeper then replaces.
     pub(crate) fn kill_worker(&self) {
+        self.signal_worker(Signal::SIGKILL);
+    }
+
+    /// Sends the worker a signal that ends it, and waits for the next one.
+    pub(crate) fn signal_worker(&self, signal: Signal) {
         let old = self.worker().unwrap();
-        kill(old, Signal::SIGKILL).unwrap();
+        kill(old, signal).unwrap();
         eventually("a new worker", LIMIT, || self.worker().is_some_and(|new| new != old));
         self.wait_for_worker();
     }

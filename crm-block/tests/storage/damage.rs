@@ -4,6 +4,7 @@ use crate::bed::{LIMIT, Layout, MIB, SIZE, for_each, may_mount, nodes, running, 
 use crate::client::pattern;
 use crate::common::{eventually, must};
 use crm_proto::block::{DiskState, Reply};
+use nix::sys::signal::Signal;
 
 const BOTH: &[Layout] = &[Layout::Area, Layout::Labelled];
 
@@ -23,6 +24,18 @@ pub(crate) fn a_new_worker_does_not_spread_damage() {
         a.wait_in_sync();
         a.client().expect(8192, 4096, 1);
         assert!(a.on_disk(8192, 4096) == good && b.on_disk(8192, 4096) == good);
+    });
+}
+
+pub(crate) fn a_reload_right_after_a_write_does_not_spread_damage() {
+    for_each(BOTH, |layout| {
+        let [a, b] = running(layout);
+        a.client().fill(8192, 4096, 1);
+        a.put_on_disk(9000, b"rot");
+        a.signal_worker(Signal::SIGHUP);
+        a.wait_in_sync();
+        a.client().expect(8192, 4096, 1);
+        assert_eq!(b.on_disk(8192, 4096), pattern(8192, 4096, 1));
     });
 }
 

@@ -44,6 +44,7 @@ fn main() -> ExitCode {
         area::a_volume_that_grows_to_the_end_of_its_disk_goes_on_with_files,
         area::a_stopped_volume_grows_only_if_its_disk_has_room,
         damage::a_new_worker_does_not_spread_damage,
+        damage::a_reload_right_after_a_write_does_not_spread_damage,
         damage::a_block_that_nobody_has_does_not_hold_up_a_resync,
         damage::checksums_that_had_no_room_do_not_come_back,
         damage::two_verifications_at_once_both_end,
