@@ -23,6 +23,7 @@ mod jobs;
 mod links;
 mod metadata;
 mod pool;
+mod reads;
 mod requests;
 mod shape;
 pub(crate) mod status;
@@ -82,6 +83,7 @@ pub(crate) struct Volume {
     ended: Condvar,
     metadata: Sender<metadata::MetaJob>,
     pool: pool::Pool<jobs::Job>,
+    reads: Mutex<reads::Reads>,
     watch: watch::Watch,
     trouble: Mutex<jobs::Trouble>,
     /// A [`requests::Gate`].
@@ -164,6 +166,7 @@ impl Volume {
             ended: Condvar::new(),
             metadata,
             pool: pool::Pool::default(),
+            reads: Mutex::default(),
             watch: watch::Watch::default(),
             trouble: Mutex::default(),
             gate: AtomicU8::new(requests::Gate::NotPrimary as u8),

@@ -5,11 +5,11 @@ use super::watch::Lane;
 use super::{Here, Volume};
 use crate::data::{Data, ReadError, Reader};
 use crate::disk::Progress;
-use crate::front::{Buffer, Completion};
+use crate::front::Buffer;
 use crm_replica::bitmap::{BLOCK, index};
 use crm_replica::checksums::{Record, is_zero};
 use crm_replica::event::Read;
-use crm_replica::{Disk, Event, OpId, Token};
+use crm_replica::{Disk, Event, OpId, RequestId, Token};
 use std::io;
 use std::ops::Range;
 use std::sync::{Arc, MutexGuard, PoisonError};
@@ -31,7 +31,7 @@ pub(super) enum Job {
     Read { op: OpId, offset: u64, len: u64, by: Reader },
     Sum { op: OpId, at: Range<u64> },
     Flush { token: Token },
-    AppRead { offset: u64, len: u32, done: Completion },
+    AppRead { id: RequestId, offset: u64, len: u32 },
 }
 
 /// The last error of the disk.
@@ -117,11 +117,8 @@ impl Volume {
                 let ok = flushed.inspect_err(|error| self.failed("flush", None, error)).is_ok();
                 Event::Stored { token, ok }
             }
-            Job::AppRead { offset, len, done } => {
-                return match self.read(offset, u64::from(len), Reader::Application) {
-                    Some(buf) => done(Ok(Some(buf))),
-                    None => self.ask_for(offset, len, done),
-                };
+            Job::AppRead { id, offset, len } => {
+                return self.end_read(id, self.read(offset, u64::from(len), Reader::Application));
             }
         };
         self.drive(self.lock(), Some(event), Here::Pool);

@@ -1,6 +1,5 @@
 //! Requests from the front end: reads, writes, flushes, zeroing and discards.
 
-use super::jobs::Job;
 use super::{Core, Here, Volume};
 use crate::front::{Buffer, Completion, Io, Target};
 use crm_replica::bitmap::{BLOCK, index, number};
@@ -124,7 +123,7 @@ impl Volume {
             gate @ (Gate::Open | Gate::Ask) => {
                 self.read.fetch_add(u64::from(len), Ordering::Relaxed);
                 return match gate {
-                    Gate::Open => self.post(Job::AppRead { offset, len, done }),
+                    Gate::Open => self.begin_read(offset, len, done),
                     _ => self.ask_for(offset, len, done),
                 };
             }

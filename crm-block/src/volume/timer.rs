@@ -51,7 +51,10 @@ impl Volume {
         }
         // The state machine keeps a disk with the only good copy, so it is told again and again.
         let core = self.lock();
-        if core.engine.disk() != Disk::Diskless {
+        if core.engine.disk() == Disk::Diskless {
+            drop(core);
+            self.redirect_reads();
+        } else {
             self.drive(core, Some(Event::DiskHangs), Here::Pool);
         }
         true

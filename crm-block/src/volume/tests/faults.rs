@@ -81,6 +81,25 @@ fn a_disk_that_does_not_answer_is_given_up_and_the_volume_can_be_stopped() {
     end(&a, &b);
 }
 
+#[test]
+fn a_read_that_hangs_on_the_disk_is_answered_by_the_peer() {
+    let dir = tempfile::tempdir().unwrap();
+    let (a, b) = pair(dir.path());
+    ok(&a.write(0, 7, 8192));
+    let data = a.volume.data().unwrap();
+    let (hangs, (sender, answer)) = (data.sums.cache(), channel());
+    let done = move |read: io::Result<_>| sender.send(read.unwrap()).unwrap();
+    a.volume.submit(Io::Read { offset: 0, len: 8192 }, Box::new(done));
+    let request = a.volume.watch.begin(watch::Lane::Data);
+    (0..61).for_each(|_| a.volume.watch.tick());
+    a.wait("the disk is given up", |s| s.disk == DiskState::Diskless);
+    a.volume.recorded();
+    let read: Option<Buffer> = answer.recv_timeout(Duration::from_secs(20)).unwrap();
+    assert_eq!(read.unwrap()[..], [7; 8192]);
+    drop((hangs, request));
+    end(&a, &b);
+}
+
 /// A slow request must not delay later requests from the same device.
 #[test]
 fn no_request_is_carried_out_on_the_thread_that_hands_it_over() {
