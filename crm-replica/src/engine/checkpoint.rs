@@ -333,7 +333,22 @@ impl<D: Clone> Engine<D> {
             self.send(p, Msg::Confirmed { number, confirmed, filled, mask });
         }
         if self.is_primary() {
+            self.repeat_in_sync(members);
             self.begin_fill();
+        }
+    }
+
+    /// Tells the members of a round again that all are in sync. A secondary that met another one
+    /// after that was first said has marked its recent writes, and nothing else would clear them.
+    fn repeat_in_sync(&mut self, members: u32) {
+        let whole =
+            |p: u8| members & bit(p) != 0 && self.in_sync(p) && !self.head.left(usize::from(p));
+        let peers = self.mask_of(whole);
+        if peers.count_ones() < 2 || self.change.naming != 0 {
+            return;
+        }
+        for p in self.others().filter(|p| peers & bit(*p) != 0) {
+            self.send(p, Msg::InSync { mask: peers | self.own_bit() });
         }
     }
 

@@ -81,6 +81,20 @@ fn a_replica_that_is_filled_during_a_handshake_does_not_look_restored() {
 }
 
 #[test]
+fn a_secondary_that_meets_a_booted_one_late_keeps_no_marks_against_it() {
+    let mut stage = Stage::new(3);
+    stage.promote(0, &[]).unwrap();
+    stage.kill(2);
+    stage.allow(0, &[2], 1);
+    stage.start(2);
+    stage.join(0, 2);
+    stage.write(0, 3, 1);
+    stage.join(1, 2);
+    stage.pass(CHECKPOINT_MS);
+    assert!(stage.engine(1).view().peers.iter().all(|peer| peer.out_of_sync == 0));
+}
+
+#[test]
 fn after_a_power_cut_of_both_the_restored_one_is_the_target() {
     for restored in [0, 1] {
         let (mut stage, snapshot, value) = written_after_a_snapshot_of(restored, CHECKPOINT_MS);
