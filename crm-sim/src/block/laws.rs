@@ -4,7 +4,7 @@ use super::{Data, EXTENT_BLOCKS, Item, Node, World, bit, pair, small};
 use crm_replica::bitmap::{Bitmap, number};
 use crm_replica::lineage::NEVER;
 use crm_replica::progress::Progress;
-use crm_replica::{Disk, Engine, meta};
+use crm_replica::{Disk, Engine, Generation, meta};
 use std::collections::BTreeSet;
 
 /// The state in which a replica records its differences from others.
@@ -18,6 +18,7 @@ enum Knows<'a> {
         hot: BTreeSet<u32>,
         doubt: u32,
         progress: Progress,
+        current: Generation,
     },
 }
 
@@ -31,14 +32,21 @@ impl Knows<'_> {
 
     /// Returns whether this replica would find that another one was restored, and copy everything.
     fn reveals(&self, peer: usize, other: &Self) -> bool {
-        other.progress().checkpoint < self.progress().floor(small(peer))
+        let (mine, theirs) = (self.progress(), other.progress());
+        let current = match self {
+            Self::Live(engine) => engine.view().current,
+            Self::Stored { current, .. } => *current,
+        };
+        // One that went on alone has new checkpoints, but it left this generation too early.
+        let left_early = theirs.end_of(current).is_some_and(|end| end < mine.confirmed);
+        left_early || theirs.checkpoint < mine.floor(small(peer))
     }
 
     /// Returns whether a difference from the peer in this block would be found.
     fn doubts(&self, peer: usize, block: u64) -> bool {
         match self {
             Self::Live(engine) => engine.doubts(small(peer), block),
-            Self::Stored { bitmaps, full, hot, doubt, progress } => {
+            Self::Stored { bitmaps, full, hot, doubt, progress, .. } => {
                 let extent = u32::try_from(block / EXTENT_BLOCKS).unwrap_or(u32::MAX);
                 let is_hot = hot.contains(&extent) && doubt & bit(peer) != 0;
                 let marked =
@@ -88,8 +96,8 @@ impl World {
         let hot = stored.hot.into_iter().collect();
         // After a crash a secondary also doubts the primary, which may have been restored.
         let doubt = if head.clean { stored.doubt } else { u32::MAX };
-        let meta::Super { full, progress, .. } = stored.head;
-        Some(Knows::Stored { bitmaps: stored.bitmaps, full, hot, doubt, progress })
+        let meta::Super { full, progress, current, .. } = stored.head;
+        Some(Knows::Stored { bitmaps: stored.bitmaps, full, hot, doubt, progress, current })
     }
 
     /// Returns the mask of the replicas that this primary counts as equal, apart from writes in
