@@ -366,7 +366,9 @@ impl World {
 
     /// Accepts the data of a node as it is, because the operator has decided that it counts.
     pub(super) fn forgive(&mut self, node: usize) {
+        // Requests name positions in the histories, which begin again.
         self.client.open.clear();
+        self.client.restore = None;
         let medium = &self.media[self.nodes[node].medium];
         for (block, past) in &mut self.client.past {
             let written = vec![medium.stored(*block), medium.value(*block)];

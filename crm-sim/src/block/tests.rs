@@ -14,7 +14,9 @@ use super::*;
 const FAULTS_MS: u64 = 3000;
 
 fn run(seed: u64, n: usize, plant: Plant) -> Result<Outcome, String> {
-    World::new(seed, n, plant).run(FAULTS_MS).map_err(|e| format!("seed {seed}, {n} replicas: {e}"))
+    let ran = std::panic::catch_unwind(|| World::new(seed, n, plant).run(FAULTS_MS));
+    let ran = ran.unwrap_or_else(|_| Err("it panicked".to_owned()));
+    ran.map_err(|e| format!("seed {seed}, {n} replicas: {e}"))
 }
 
 fn add(sum: &mut Outcome, one: Outcome) {
