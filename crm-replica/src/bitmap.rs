@@ -3,7 +3,8 @@
 
 pub use crate::blocks::PAGE_BLOCKS;
 use crate::blocks::{BlockSet, PageImage};
-use std::collections::BTreeSet;
+use crate::ranges::Ranges;
+use std::ops::Range;
 
 /// Size of a block in bytes.
 pub const BLOCK: u64 = 4096;
@@ -15,7 +16,7 @@ pub const PAGE: usize = 4096;
 pub struct Bitmap {
     set: BlockSet,
     blocks: u64,
-    dirty: BTreeSet<u64>,
+    dirty: Ranges<u64>,
 }
 
 /// Converts a number to a size in memory. Volumes of this crate fit, so a failure would be a
@@ -35,7 +36,7 @@ impl Bitmap {
     /// Returns an empty bitmap for this number of blocks.
     #[must_use]
     pub fn new(blocks: u64) -> Self {
-        Self { set: BlockSet::default(), blocks, dirty: BTreeSet::new() }
+        Self { set: BlockSet::default(), blocks, dirty: Ranges::default() }
     }
 
     /// Adds a page as it is stored. Bits behind the end are ignored.
@@ -68,9 +69,7 @@ impl Bitmap {
 
     /// Sets `first..end`.
     pub fn set(&mut self, first: u64, end: u64) {
-        self.set.insert_with(first, end.min(self.blocks), |page| {
-            self.dirty.insert(page);
-        });
+        self.set.change(first..end.min(self.blocks), true, |pages| self.dirty.insert(pages));
     }
 
     /// Sets the bits of all these blocks.
@@ -80,9 +79,7 @@ impl Bitmap {
 
     /// Clears `first..end`.
     pub fn clear(&mut self, first: u64, end: u64) {
-        self.set.remove_with(first, end, |page| {
-            self.dirty.insert(page);
-        });
+        self.set.change(first..end, false, |pages| self.dirty.insert(pages));
     }
 
     /// Returns whether the bit of a block is set.
@@ -91,20 +88,33 @@ impl Bitmap {
         self.set.contains(block)
     }
 
-    /// Returns what to store for a page, with the blocks of the `extra` sets marked as well. The
-    /// page then counts as equal to its stored form, unless an `extra` set touched it.
-    pub fn take_page(&mut self, page: u64, extra: &[&BlockSet]) -> PageImage {
-        if extra.iter().any(|set| set.touches(page)) {
-            self.dirty.insert(page);
-        } else {
-            self.dirty.remove(&page);
+    /// Returns what to store for some pages, in runs of equal ones, with the blocks of the `extra`
+    /// sets marked as well. A page then counts as equal to its stored form, unless an `extra` set
+    /// touches it.
+    pub fn take_pages(
+        &mut self,
+        pages: Range<u64>,
+        extra: &[&BlockSet],
+    ) -> Vec<(Range<u64>, PageImage)> {
+        let sets: Vec<&BlockSet> = extra.iter().copied().chain([&self.set]).collect();
+        let (mut runs, mut page) = (Vec::new(), pages.start);
+        while page < pages.end {
+            let (image, end) = BlockSet::image(&sets, page);
+            let run = page..end.min(pages.end);
+            if extra.iter().any(|set| set.touches(page)) {
+                self.dirty.insert(run.clone());
+            } else {
+                self.dirty.remove(run.clone());
+            }
+            page = run.end;
+            runs.push((run, image));
         }
-        BlockSet::image(extra.iter().copied().chain([&self.set]), page)
+        runs
     }
 
     /// Returns the pages that may differ from their stored form.
     #[must_use]
-    pub fn dirty_pages(&self) -> &BTreeSet<u64> {
+    pub fn dirty_pages(&self) -> &Ranges<u64> {
         &self.dirty
     }
 }
@@ -119,11 +129,11 @@ mod tests {
             (Bitmap::new(100), BlockSet::default(), Bitmap::new(100));
         map.set(3, 5);
         extra.insert(10, 12);
-        back.load(0, &map.take_page(0, &[&extra]));
+        back.load(0, &map.take_pages(0..1, &[&extra])[0].1);
         assert_eq!(back.marked().runs().collect::<Vec<_>>(), [(3, 5), (10, 12)]);
         assert_eq!(map.marked().runs().collect::<Vec<_>>(), [(3, 5)]);
-        assert!(map.dirty_pages().contains(&0));
-        map.take_page(0, &[]);
-        assert!(map.dirty_pages().is_empty());
+        assert!(map.dirty_pages().contains(0));
+        map.take_pages(0..1, &[]);
+        assert!(!map.dirty_pages().contains(0));
     }
 }

@@ -1,9 +1,12 @@
 //! A set of blocks whose memory depends on its content, and not on the size of the volume.
 //!
-//! The blocks are grouped in pages of 128 MiB. An empty page takes no memory, and a page with few
-//! runs takes four bytes for each. No page takes more than its 4 KiB of bits.
+//! The blocks are grouped in pages of 128 MiB. Empty and full pages take no memory or time of their
+//! own, and a page with few runs takes four bytes for each. No page takes more than its 4 KiB of
+//! bits.
 
+use crate::ranges::Ranges;
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 /// Blocks covered by one page.
 pub const PAGE_BLOCKS: u64 = 32768;
@@ -16,7 +19,6 @@ type Run = (u16, u16);
 
 #[derive(Debug, Clone)]
 enum Page {
-    Full,
     /// Ascending, with a gap between any two.
     Runs(Vec<Run>),
     Bits(Box<[u64; WORDS]>),
@@ -64,7 +66,6 @@ fn change_runs(runs: &mut Vec<Run>, (first, end): Run, on: bool) -> u64 {
 impl Page {
     fn words(&self) -> Box<[u64; WORDS]> {
         match self {
-            Self::Full => Box::new([u64::MAX; WORDS]),
             Self::Bits(words) => words.clone(),
             Self::Runs(runs) => {
                 let mut words = Box::new([0; WORDS]);
@@ -78,28 +79,21 @@ impl Page {
 
     /// Sets or clears a run. Returns how many blocks changed.
     fn change(&mut self, run: Run, on: bool) -> u64 {
-        let changed = match self {
-            Self::Full if on => 0,
-            Self::Full => {
-                *self = Self::Runs(vec![(0, END)]);
-                return self.change(run, on);
-            }
-            Self::Runs(runs) => change_runs(runs, run, on),
-            Self::Bits(words) => change_bits(words, run, on),
-        };
         match self {
-            Self::Runs(runs) if runs[..] == [(0, END)] => *self = Self::Full,
-            Self::Runs(runs) if runs.len() > MOST_RUNS => *self = Self::Bits(self.words()),
-            Self::Bits(words) if on && words.iter().all(|w| *w == u64::MAX) => *self = Self::Full,
-            Self::Full | Self::Runs(_) | Self::Bits(_) => {}
+            Self::Bits(words) => change_bits(words, run, on),
+            Self::Runs(runs) => {
+                let changed = change_runs(runs, run, on);
+                if runs.len() > MOST_RUNS {
+                    *self = Self::Bits(self.words());
+                }
+                changed
+            }
         }
-        changed
     }
 
     /// Returns the first block at or after `from` that is in the set (`on`), or that is not.
     fn find(&self, from: u16, on: bool) -> Option<u16> {
         let found = match self {
-            Self::Full => on.then_some(from),
             Self::Runs(runs) => {
                 let next = runs.get(runs.partition_point(|r| r.1 <= from));
                 match next {
@@ -132,8 +126,10 @@ pub enum PageImage {
 /// A set of block numbers.
 #[derive(Debug, Clone, Default)]
 pub struct BlockSet {
-    /// No page in here is empty.
-    pages: BTreeMap<u64, Page>,
+    /// The pages that have all their blocks.
+    full: Ranges<u64>,
+    /// The pages that are neither empty nor full.
+    partial: BTreeMap<u64, Page>,
     count: u64,
 }
 
@@ -144,47 +140,72 @@ impl BlockSet {
         self.count
     }
 
-    /// Adds `first..end`, and calls `changed` with each page that changes.
-    pub fn insert_with(&mut self, first: u64, end: u64, mut changed: impl FnMut(u64)) {
-        let mut at = first;
-        while at < end {
-            let (page, low) = (at / PAGE_BLOCKS, at / PAGE_BLOCKS * PAGE_BLOCKS);
-            let content = self.pages.entry(page).or_insert_with(|| Page::Runs(Vec::new()));
-            let added = content.change((within(at - low), within(end - low)), true);
-            if added > 0 {
-                self.count += added;
-                changed(page);
-            }
-            at = low + PAGE_BLOCKS;
-        }
-    }
-
     /// Adds `first..end`.
     pub fn insert(&mut self, first: u64, end: u64) {
-        self.insert_with(first, end, |_| {});
+        self.change(first..end, true, |_| {});
     }
 
-    /// Removes `first..end`, and calls `changed` with each page that changes.
-    pub fn remove_with(&mut self, first: u64, end: u64, mut changed: impl FnMut(u64)) {
-        if first >= end {
-            return;
-        }
-        let mut emptied = Vec::new();
-        for (page, content) in self.pages.range_mut(first / PAGE_BLOCKS..=(end - 1) / PAGE_BLOCKS) {
+    /// Adds blocks (`on`) or removes them, and calls `changed` with the pages that change.
+    pub fn change(&mut self, blocks: Range<u64>, on: bool, mut changed: impl FnMut(Range<u64>)) {
+        let mut at = blocks.start;
+        while at < blocks.end {
+            let (page, whole) = (at / PAGE_BLOCKS, blocks.end / PAGE_BLOCKS);
             let low = page * PAGE_BLOCKS;
-            let run = (within(first.saturating_sub(low)), within(end - low));
-            let removed = content.change(run, false);
-            if removed > 0 {
-                self.count -= removed;
-                changed(*page);
-            }
-            if content.find(0, true).is_none() {
-                emptied.push(*page);
+            if at == low && page < whole {
+                self.change_pages(page..whole, on, &mut changed);
+                at = whole * PAGE_BLOCKS;
+            } else {
+                if self.change_part(page, (within(at - low), within(blocks.end - low)), on) {
+                    changed(page..page + 1);
+                }
+                at = low.saturating_add(PAGE_BLOCKS);
             }
         }
-        for page in emptied {
-            self.pages.remove(&page);
+    }
+
+    fn change_pages(&mut self, pages: Range<u64>, on: bool, changed: &mut impl FnMut(Range<u64>)) {
+        for (page, mut content) in self.partial.extract_if(pages.clone(), |_, _| true) {
+            self.count -= content.change((0, END), false);
+            if !on {
+                changed(page..page + 1);
+            }
         }
+        let were_full = self.full.remove(pages.clone());
+        self.count -= were_full.iter().map(|run| run.end - run.start).sum::<u64>() * PAGE_BLOCKS;
+        if !on {
+            return were_full.into_iter().for_each(changed);
+        }
+        let mut from = pages.start;
+        for run in were_full.into_iter().chain(std::iter::once(pages.end..pages.end)) {
+            if from < run.start {
+                changed(from..run.start);
+            }
+            from = run.end;
+        }
+        self.count += (pages.end - pages.start) * PAGE_BLOCKS;
+        self.full.insert(pages);
+    }
+
+    /// Changes a run within a page. Returns whether a block has changed.
+    fn change_part(&mut self, page: u64, run: Run, on: bool) -> bool {
+        let full = self.full.contains(page);
+        if full == on && !self.partial.contains_key(&page) {
+            return false;
+        }
+        if full {
+            self.full.remove(page..page + 1);
+        }
+        let before = || Page::Runs(if full { vec![(0, END)] } else { Vec::new() });
+        let content = self.partial.entry(page).or_insert_with(before);
+        let changed = content.change(run, on);
+        self.count = if on { self.count + changed } else { self.count - changed };
+        if content.find(0, !on).is_none() {
+            self.partial.remove(&page);
+            if on {
+                self.full.insert(page..page + 1);
+            }
+        }
+        changed > 0
     }
 
     /// Adds all blocks of another set.
@@ -195,17 +216,20 @@ impl BlockSet {
     /// Returns whether a block is in the set.
     #[must_use]
     pub fn contains(&self, block: u64) -> bool {
-        let at = within(block % PAGE_BLOCKS);
-        self.pages.get(&(block / PAGE_BLOCKS)).is_some_and(|page| page.find(at, true) == Some(at))
+        let (page, at) = (block / PAGE_BLOCKS, within(block % PAGE_BLOCKS));
+        let partly = self.partial.get(&page).is_some_and(|page| page.find(at, true) == Some(at));
+        partly || self.full.contains(page)
     }
 
     /// Returns the first block of the set at or after `from`.
     #[must_use]
     pub fn next(&self, from: u64) -> Option<u64> {
-        self.pages.range(from / PAGE_BLOCKS..).find_map(|(page, content)| {
+        let partly = self.partial.range(from / PAGE_BLOCKS..).find_map(|(page, content)| {
             let low = page * PAGE_BLOCKS;
             Some(low + u64::from(content.find(within(from.saturating_sub(low)), true)?))
-        })
+        });
+        let fully = self.full.next(from / PAGE_BLOCKS).map(|page| from.max(page * PAGE_BLOCKS));
+        partly.into_iter().chain(fully).min()
     }
 
     /// Returns the first run at or after `from` as `first..end`, at most `limit` blocks long. The
@@ -214,15 +238,18 @@ impl BlockSet {
     pub fn run(&self, from: u64, limit: u64) -> Option<(u64, u64)> {
         let first = self.next(from)?;
         let (mut end, most) = (first, first.saturating_add(limit));
-        while end < most
-            && let Some(content) = self.pages.get(&(end / PAGE_BLOCKS))
-        {
-            let low = end / PAGE_BLOCKS * PAGE_BLOCKS;
-            if let Some(gap) = content.find(within(end - low), false) {
-                end = low + u64::from(gap);
+        while end < most {
+            let page = end / PAGE_BLOCKS;
+            if let Some(behind) = self.full.end_of(page) {
+                end = behind * PAGE_BLOCKS;
+                continue;
+            }
+            let Some(content) = self.partial.get(&page) else { break };
+            let gap = content.find(within(end % PAGE_BLOCKS), false);
+            end = page * PAGE_BLOCKS + gap.map_or(PAGE_BLOCKS, u64::from);
+            if gap.is_some() {
                 break;
             }
-            end = low + PAGE_BLOCKS;
         }
         Some((first, end.min(most)))
     }
@@ -233,30 +260,37 @@ impl BlockSet {
     }
 
     /// Returns the pages that hold blocks.
-    pub fn pages(&self) -> impl Iterator<Item = u64> {
-        self.pages.keys().copied()
+    pub fn pages(&self) -> impl Iterator<Item = Range<u64>> {
+        self.partial.keys().map(|page| *page..page + 1).chain(self.full.runs())
     }
 
     /// Returns whether a page holds blocks.
     #[must_use]
     pub fn touches(&self, page: u64) -> bool {
-        self.pages.contains_key(&page)
+        self.partial.contains_key(&page) || self.full.contains(page)
     }
 
-    /// Returns one page of the union of some sets.
-    pub fn image<'a>(sets: impl IntoIterator<Item = &'a Self>, page: u64) -> PageImage {
-        let parts: Vec<&Page> = sets.into_iter().filter_map(|set| set.pages.get(&page)).collect();
-        if parts.is_empty() {
-            return PageImage::Empty;
+    /// Returns what a page of the union of some sets holds, and the end of the pages from there on
+    /// that hold the same in each set.
+    #[must_use]
+    pub fn image(sets: &[&Self], page: u64) -> (PageImage, u64) {
+        let same_until = |set: &&Self| {
+            let touched = || set.next(page * PAGE_BLOCKS).map_or(u64::MAX, |at| at / PAGE_BLOCKS);
+            set.full.end_of(page).unwrap_or_else(touched).max(page + 1)
+        };
+        let end = sets.iter().map(same_until).min().unwrap_or(u64::MAX);
+        let parts: Vec<&Page> = sets.iter().filter_map(|set| set.partial.get(&page)).collect();
+        if sets.iter().any(|set| set.full.contains(page)) {
+            return (PageImage::Full, end);
         }
-        if parts.iter().any(|part| matches!(part, Page::Full)) {
-            return PageImage::Full;
+        if parts.is_empty() {
+            return (PageImage::Empty, end);
         }
         let mut all = [0; WORDS];
         for part in parts {
             all.iter_mut().zip(*part.words()).for_each(|(all, word)| *all |= word);
         }
-        PageImage::Bits(all.iter().flat_map(|word| word.to_le_bytes()).collect())
+        (PageImage::Bits(all.iter().flat_map(|word| word.to_le_bytes()).collect()), end)
     }
 
     /// Adds the blocks of a stored page, up to the block `end`.
@@ -306,8 +340,7 @@ mod tests {
             for (first, len, on) in changes {
                 let end = (first + len).min(BLOCKS);
                 let (mut named, mut changed) = (BTreeSet::new(), BTreeSet::new());
-                let name = |page| named.extend([page]);
-                if on { set.insert_with(first, end, name) } else { set.remove_with(first, end, name) }
+                set.change(first..end, on, |pages| named.extend(pages));
                 for b in first..end {
                     if if on { plain.insert(b) } else { plain.remove(&b) } {
                         changed.insert(b / PAGE_BLOCKS);
@@ -319,7 +352,12 @@ mod tests {
             prop_assert_eq!(set.count(), plain.len() as u64);
             prop_assert!(set.runs().flat_map(|(first, end)| first..end).eq(plain.iter().copied()));
             let mut back = BlockSet::default();
-            (0..3).for_each(|page| back.load(page, &BlockSet::image([&set], page), BLOCKS));
+            let mut page = 0;
+            while page < 3 {
+                let (image, end) = BlockSet::image(&[&set], page);
+                (page..end.min(3)).for_each(|page| back.load(page, &image, BLOCKS));
+                page = end;
+            }
             prop_assert!(back.runs().eq(set.runs()));
         }
     }
@@ -328,7 +366,7 @@ mod tests {
     fn all_of_64_tib_is_one_run_without_a_page_of_bits() {
         let mut set = BlockSet::default();
         set.insert(0, 1 << 34);
-        assert!(set.pages.values().all(|page| matches!(page, Page::Full)));
+        assert_eq!(set.pages().count(), 1);
         assert_eq!(set.runs().collect::<Vec<_>>(), [(0, 1 << 34)]);
         assert_eq!(set.run(5, 64), Some((5, 69)));
     }

@@ -72,6 +72,7 @@ use crate::ids::Generation;
 use crate::lineage::{HISTORY, NEVER};
 use crate::progress::{MOST_ENDS, Progress};
 use std::borrow::Cow;
+use std::ops::Range;
 use std::sync::LazyLock;
 
 /// Maximum number of replicas of a volume.
@@ -459,24 +460,25 @@ impl Layout {
     pub fn bits(
         self,
         replica: usize,
-        pages: impl IntoIterator<Item = (u64, PageImage)>,
+        pages: impl IntoIterator<Item = (Range<u64>, PageImage)>,
     ) -> Vec<Piece> {
         let (mut pieces, mut sums) = (Vec::new(), Vec::<Piece>::new());
-        for (page, image) in pages.into_iter().filter(|(page, _)| *page < self.pages) {
+        for (run, image) in pages.into_iter().filter(|(run, _)| run.start < self.pages) {
+            let (page, count) = (run.start, index(run.end.min(self.pages) - run.start));
             let sum = match image {
                 PageImage::Empty => *EMPTY_SUM,
                 PageImage::Full => *FULL_SUM,
                 PageImage::Bits(bytes) => {
                     // By chance it may have the checksum of an empty page. More marks do no harm.
                     let sum = Some(page_sum(&bytes)).filter(|sum| *sum != *EMPTY_SUM);
-                    pieces.push((self.page(replica, page), bytes));
+                    pieces.push((self.page(replica, page), bytes.repeat(count)));
                     sum.unwrap_or(*FULL_SUM)
                 }
             };
             let at = self.sums() + 4 * self.nth(replica, page);
             match sums.last_mut().filter(|(from, bytes)| from + number(bytes.len()) == at) {
-                Some((_, bytes)) => bytes.extend(sum.to_le_bytes()),
-                None => sums.push((at, sum.to_le_bytes().to_vec())),
+                Some((_, bytes)) => bytes.extend(sum.to_le_bytes().repeat(count)),
+                None => sums.push((at, sum.to_le_bytes().repeat(count))),
             }
         }
         pieces.extend(sums);
@@ -708,7 +710,7 @@ mod tests {
         let mut file = fresh();
         let mut map = Bitmap::new(blocks(config.size));
         map.set(3, 5);
-        apply(&mut file, &layout.bits(1, [(0, map.take_page(0, &[]))]));
+        apply(&mut file, &layout.bits(1, map.take_pages(0..1, &[])));
         let stored = read(&config, &file).unwrap();
         assert_eq!((stored.bitmaps[1].count(), stored.damaged), (2, 0));
         let all = blocks(config.size);
@@ -744,7 +746,7 @@ mod tests {
         apply(&mut file, &format(&config, 5));
         let mut map = Bitmap::new(blocks(config.size));
         map.set(7, 300 * PAGE_BLOCKS);
-        let pieces = layout.bits(1, (0..512).map(|page| (page, map.take_page(page, &[]))));
+        let pieces = layout.bits(1, map.take_pages(0..512, &[]));
         assert_eq!(pieces.iter().map(|piece| piece.1.len()).collect::<Vec<_>>(), [PAGE, 4 * 512]);
         apply(&mut file, &pieces);
         let source = Counted(file, 0.into());
@@ -788,7 +790,7 @@ mod tests {
         let mut file = fresh();
         let mut map = Bitmap::new(blocks(config.size));
         map.set(3, 5);
-        apply(&mut file, &layout.bits(1, [(0, map.take_page(0, &[]))]));
+        apply(&mut file, &layout.bits(1, map.take_pages(0..1, &[])));
         let mut head = read(&config, &file).unwrap().head;
         (head.summed, head.disk) = (false, 0);
         apply(&mut file, &head.next_write(layout));

@@ -3,9 +3,10 @@
 //! One thread stores: it takes a [`Batch`], carries it out, and reports it before it takes the
 //! next. Any thread may load and change checksums meanwhile.
 
-use super::Record;
+use super::{Record, ZERO};
 use crate::activity::EXTENT_BLOCKS;
 use crate::bitmap::index;
+use crate::ranges::Ranges;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
@@ -24,9 +25,9 @@ pub struct Cache {
     /// Extents that have hints. Their pages stay in memory, because only they tell which.
     doubted: BTreeSet<u32>,
     /// Extents whose stored checksums are void but still there.
-    forgotten: Ranges,
+    forgotten: Ranges<u32>,
     /// Those of them that the batch in progress removes.
-    clearing: Ranges,
+    clearing: Ranges<u32>,
     loading: BTreeMap<u32, u64>,
     /// The extent at which the next batch of hints begins, so that each gets its turn.
     turn: u32,
@@ -60,25 +61,6 @@ pub struct Batch {
     /// Extents that this batch makes certain; `None` = it stores hints.
     settles: Option<Vec<u32>>,
     at: u64,
-}
-
-#[derive(Debug, Default)]
-struct Ranges(BTreeMap<u32, u32>);
-
-impl Ranges {
-    fn contains(&self, extent: u32) -> bool {
-        self.0.range(..=extent).next_back().is_some_and(|(_, end)| extent < *end)
-    }
-
-    fn insert(&mut self, Range { mut start, mut end }: Range<u32>) {
-        while let Some((&from, &to)) = self.0.range(..=end).next_back()
-            && to >= start
-        {
-            self.0.remove(&from);
-            (start, end) = (start.min(from), end.max(to));
-        }
-        self.0.insert(start, end);
-    }
 }
 
 impl Page {
@@ -183,6 +165,17 @@ impl Cache {
         self.dirty.insert(extent);
     }
 
+    /// Records that a whole extent is zero. Its page need not be loaded.
+    pub fn put_zeroes(&mut self, extent: u32) {
+        let (sums, now) = (vec![ZERO; index(EXTENT_BLOCKS)], self.tick());
+        if self.pages.get(&extent).is_some_and(|page| page.hints.is_empty() && page.sums == sums) {
+            return;
+        }
+        self.loading.remove(&extent);
+        self.pages.insert(extent, Page { sums, hints: Vec::new(), changed: now, used: now });
+        self.dirty.insert(extent);
+    }
+
     /// Makes all checksums of these extents unknown.
     pub fn forget(&mut self, extents: Range<u32>) {
         if extents.is_empty() {
@@ -260,13 +253,11 @@ impl Cache {
     }
 
     fn batch(&mut self, extents: &[u32], settles: Option<Vec<u32>>) -> Batch {
-        for (start, end) in std::mem::take(&mut self.forgotten).0 {
-            self.clearing.insert(start..end);
-        }
+        self.clearing.extend(std::mem::take(&mut self.forgotten).runs());
         let page = |extent: &u32| Some((*extent, self.pages.get(extent)?.sums.clone()));
         Batch {
             flush: false,
-            clear: self.clearing.0.iter().map(|(start, end)| *start..*end).collect(),
+            clear: self.clearing.runs().collect(),
             pages: extents.iter().filter_map(page).collect(),
             settles,
             at: self.clock,
@@ -360,7 +351,7 @@ mod tests {
     proptest! {
         #[test]
         fn a_certain_checksum_is_always_right(
-            steps in proptest::collection::vec((0..10_u8, 0..EXTENTS, 0..2_usize), 0..80),
+            steps in proptest::collection::vec((0..11_u8, 0..EXTENTS, 0..2_usize), 0..80),
         ) {
             let mut model = Model::default();
             for (content, (step, extent, block)) in (1..).zip(steps) {
@@ -385,6 +376,11 @@ mod tests {
                     8 => {
                         model.written = model.durable.clone();
                         model.cache.flush_failed();
+                    }
+                    9 => {
+                        model.hot.insert(extent);
+                        model.written.extend([0, 1].map(|block| ((extent, block), ZERO)));
+                        model.cache.put_zeroes(extent);
                     }
                     _ => {}
                 }

@@ -461,7 +461,7 @@ impl<D: Clone> Engine<D> {
             self.al.release(low, high);
         }
         if let Some(sweep) = self.sweep_of(op.kind) {
-            sweep.ended();
+            sweep.ended(op.len / BLOCK);
         }
         self.pump |= !self.queue.is_empty();
     }

@@ -27,7 +27,9 @@ pub(super) struct Logging {
     busy: Busy,
     /// The log is full, and a write waits for room.
     wants_room: bool,
-    /// The stored log has extents that are not hot any more.
+    /// The stored log has extents that are not hot any more, or is from before this start. Then one
+    /// of its two copies may be torn or damaged, and the loss of the other would bring an older log
+    /// back.
     stale: bool,
     /// Extents that this secondary evicted before the primary reported them as equal on all
     /// replicas. Their blocks are marked in the bitmaps.
@@ -39,7 +41,7 @@ pub(super) struct Logging {
 impl Logging {
     pub(super) fn new(seq: u64) -> Self {
         let (cooled, waiting) = (BTreeSet::new(), Vec::new());
-        Self { seq, busy: Busy::Idle, wants_room: false, stale: false, cooled, waiting }
+        Self { seq, busy: Busy::Idle, wants_room: false, stale: true, cooled, waiting }
     }
 
     /// Has extents evicted, because a write waits for room.
@@ -152,9 +154,9 @@ impl<D: Clone> Engine<D> {
         for peer in self.others().map(usize::from) {
             let p = &self.peers[peer];
             let hidden = |page: u64| p.unsafe_blocks().iter().any(|blocks| blocks.touches(page));
-            let differs = |page: &u64| p.bits.dirty_pages().contains(page) || hidden(*page);
-            let changed: Vec<u64> = pages.iter().copied().filter(differs).collect();
-            pieces.extend(self.pages(peer, changed));
+            let differs = |page: &u64| p.bits.dirty_pages().contains(*page) || hidden(*page);
+            let changed = pages.iter().copied().filter(differs).map(|at| at..at + 1).collect();
+            pieces.extend(self.pages(peer, &changed));
         }
         pieces
     }

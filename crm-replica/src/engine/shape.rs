@@ -104,8 +104,8 @@ impl<D: Clone> Engine<D> {
         for peer in 0..self.peers.len() {
             let p = &self.peers[peer];
             let sets = p.unsafe_blocks().into_iter().chain([p.bits.marked()]);
-            let pages: std::collections::BTreeSet<u64> = sets.flat_map(BlockSet::pages).collect();
-            pieces.extend(self.pages(peer, pages));
+            let pages = sets.flat_map(BlockSet::pages).collect();
+            pieces.extend(self.pages(peer, &pages));
         }
         for _ in 0..2 {
             pieces.extend(self.log_pieces());

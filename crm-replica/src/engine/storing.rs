@@ -6,6 +6,7 @@ use crate::blocks::BlockSet;
 use crate::event::Effect;
 use crate::lineage::Disk;
 use crate::meta::Piece;
+use crate::ranges::Ranges;
 
 impl<D: Clone> Engine<D> {
     /// Writes metadata. After a failure of the disk nothing is stored any more, so that the stored
@@ -33,21 +34,17 @@ impl<D: Clone> Engine<D> {
 
     /// Returns the pieces that store some pages of the bitmap for a peer. What the peer could lose
     /// in a crash or a restore counts as marked.
-    pub(super) fn pages(
-        &mut self,
-        peer: usize,
-        pages: impl IntoIterator<Item = u64>,
-    ) -> Vec<Piece> {
+    pub(super) fn pages(&mut self, peer: usize, pages: &Ranges<u64>) -> Vec<Piece> {
         let Peer { bits, unflushed, flushing, recent, .. } = &mut self.peers[peer];
         let extra = [&*unflushed, &*flushing, recent.parts()[0], recent.parts()[1]];
-        self.layout.bits(peer, pages.into_iter().map(|page| (page, bits.take_page(page, &extra))))
+        self.layout.bits(peer, pages.runs().flat_map(|run| bits.take_pages(run, &extra)))
     }
 
     /// Stores the bitmap pages that have changed.
     pub(super) fn store_changed_bits(&mut self) {
         let mut pieces = Vec::new();
         for peer in 0..self.peers.len() {
-            pieces.extend(self.pages(peer, self.peers[peer].bits.dirty_pages().clone()));
+            pieces.extend(self.pages(peer, &self.peers[peer].bits.dirty_pages().clone()));
         }
         self.store(pieces, After::Nothing);
     }
@@ -58,7 +55,7 @@ impl<D: Clone> Engine<D> {
         for peer in 0..self.peers.len() {
             let mut pages = self.peers[peer].bits.dirty_pages().clone();
             pages.extend(self.peers[peer].unsafe_blocks().into_iter().flat_map(BlockSet::pages));
-            pieces.extend(self.pages(peer, pages));
+            pieces.extend(self.pages(peer, &pages));
         }
         self.store(pieces, After::Nothing);
     }

@@ -4,15 +4,21 @@
 use super::Engine;
 use super::io::{Body, Kind, Op};
 use super::peer::Sync;
+use crate::activity::EXTENT_BLOCKS;
 use crate::bitmap::BLOCK;
 use crate::event::{Effect, Read};
 use crate::ids::OpId;
 
 /// Maximum number of blocks in one read: 256 KiB.
 const CHUNK: u64 = 64;
-/// Maximum number of blocks in one hole: 1 GiB. While the application works it is 64 MiB, because
-/// its writes there wait until the peer has made the range zero.
-const LONGEST_HOLES: (u64, u64) = (1 << 18, 1 << 14);
+/// Maximum number of blocks in one hole while the application works: 64 MiB. Its writes there wait
+/// until the peer has made the range zero.
+const POLITE_HOLE: u64 = 1 << 14;
+/// The same while it is idle: 1 GiB.
+const HOLE: u64 = 1 << 18;
+/// A hole may be longer while all pieces in progress together stay below 256 GiB. That bounds the
+/// wait of an application that wakes up, and terabytes of holes still take few messages.
+const LOCKED: u64 = 1 << 26;
 /// With a limit on the rate, a hole is at most this part of the volume. So the limit also slows the
 /// zeroing on the target, and the holes of a huge volume still do not take days.
 const STEPS: u64 = 4096;
@@ -26,6 +32,8 @@ pub(super) struct Sweep {
     pub(super) cursor: u64,
     /// Number of pieces in progress.
     flying: u32,
+    /// Number of blocks in them.
+    blocks: u64,
     /// A piece looks for a hole. Its end is not known yet, so no other one may start.
     probing: bool,
     /// The next look for a hole is at this block or behind it.
@@ -47,8 +55,9 @@ impl Sweep {
         self.flying == 0
     }
 
-    /// Records that a piece has ended.
-    pub(super) fn ended(&mut self) {
+    /// Records that a piece of this many blocks has ended.
+    pub(super) fn ended(&mut self, blocks: u64) {
+        self.blocks = self.blocks.saturating_sub(blocks);
         self.flying = self.flying.saturating_sub(1);
     }
 }
@@ -75,11 +84,13 @@ impl<D: Clone> Engine<D> {
         if !holes || first < sweep.probe_from {
             return CHUNK;
         }
-        let most = if self.pace.is_polite(self.now) { LONGEST_HOLES.1 } else { LONGEST_HOLES.0 };
+        let idle = HOLE.max(LOCKED.saturating_sub(sweep.blocks) / 2);
+        let most = if self.pace.is_polite(self.now) { POLITE_HOLE } else { idle };
         if self.pace.is_limited() {
             (self.config.size / BLOCK / STEPS).clamp(CHUNK, most)
         } else {
-            most
+            // The receivers store checksums for each extent in which a hole begins or ends.
+            most - (first + most) % EXTENT_BLOCKS
         }
     }
 
@@ -94,6 +105,7 @@ impl<D: Clone> Engine<D> {
     ) -> Op<D> {
         self.pace.spend(CHUNK.min(end - first));
         (sweep.cursor, sweep.flying, sweep.probing) = (end, sweep.flying + 1, end - first > CHUNK);
+        sweep.blocks += end - first;
         let body = if sweep.probing { Body::Probe } else { Body::Read };
         Op::new(kind, (first * BLOCK, (end - first) * BLOCK), body)
     }
@@ -101,10 +113,12 @@ impl<D: Clone> Engine<D> {
     /// Shortens a piece to its hole and sends that, or else to one read.
     pub(super) fn probed(&mut self, id: OpId, hole: u64) {
         let Some(op) = self.ops.get(&id) else { return };
-        let (kind, offset, hole) = (op.kind, op.offset, hole.min(op.len) / BLOCK);
+        let (kind, offset, len) = (op.kind, op.offset, op.len);
+        let hole = hole.min(len) / BLOCK;
         let Some(sweep) = self.sweep_of(kind) else { return self.finish(id) };
         let blocks = if hole > 0 { hole } else { CHUNK };
         (sweep.cursor, sweep.probing) = (offset / BLOCK + blocks, false);
+        sweep.blocks = sweep.blocks.saturating_sub(len / BLOCK - blocks);
         if hole < CHUNK {
             sweep.probe_from = sweep.cursor + DATA;
         }

@@ -119,3 +119,14 @@ fn verifications_from_all_nodes_at_once_end() {
         stage.write(0, 3, 1);
     }
 }
+
+/// With an older log, the checksums of a hot extent would count as certain.
+#[test]
+fn a_start_mends_a_damaged_copy_of_the_activity_log() {
+    let (mut stage, _) = written();
+    stage.kill(1);
+    assert_eq!(stage.damage_log(1, false), Ok(vec![0]));
+    stage.start(1);
+    stage.kill(1);
+    assert_eq!(stage.damage_log(1, true), Ok(vec![0]));
+}

@@ -545,6 +545,21 @@ impl Stage {
         self.change(at, block, value ^ 1 << 20);
     }
 
+    /// Damages the first or the second copy of the activity log of a node that is off. Returns
+    /// the extents that are hot in what is left.
+    pub(crate) fn damage_log(
+        &mut self,
+        at: usize,
+        second: bool,
+    ) -> Result<Vec<u32>, meta::MetaError> {
+        let config = self.config(at);
+        let file = &mut self.nodes[at].file;
+        let from = if second { file.len() - 8192 } else { 8192 };
+        let newest = meta::read(&config, file)?.log_seq;
+        file[from + 4096 * usize::from(newest % 2 == 1) + 30] ^= 1;
+        Ok(meta::read(&config, file)?.hot)
+    }
+
     pub(crate) fn snapshot(&self, at: usize) -> Snapshot {
         Snapshot(self.nodes[at].disk.clone(), self.nodes[at].file.clone())
     }

@@ -137,7 +137,7 @@ impl World {
             Plant::NoSecondaryLog if !stored.head.primary => forget(layout, stored.log_seq),
             Plant::DamagedPagesEmpty => {
                 // Each crash damages all of them.
-                let empty = |replica| layout.bits(replica, [(0, PageImage::Empty)]);
+                let empty = |replica| layout.bits(replica, [(0..1, PageImage::Empty)]);
                 let replicas = 0..stored.head.bitmap.len();
                 replicas.filter(|_| !stored.head.clean).flat_map(empty).collect()
             }
