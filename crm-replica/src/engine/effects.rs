@@ -54,6 +54,11 @@ impl<D> Effects<D> {
         self.pending.remove(&token)
     }
 
+    /// Returns whether such a step waits for its effect.
+    pub(super) fn awaits(&self, such: impl Fn(&After) -> bool) -> bool {
+        self.pending.values().any(such)
+    }
+
     pub(super) fn skip(&mut self, after: After) {
         self.skipped.push_back(after);
     }

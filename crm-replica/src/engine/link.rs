@@ -47,7 +47,10 @@ impl<D: Clone> Engine<D> {
         }
         // Without a usable disk, this replica cannot resync a peer.
         let useless = self.disk == Disk::Diskless || self.role == Role::Excluded;
-        if useless || self.change.busy() || self.being_dropped(peer) {
+        // A crash would take a generation back that is not stored. A target that was told to need
+        // it would then accept no source any more.
+        let unstored = self.out.awaits(|after| matches!(after, After::GenStored { .. }));
+        if useless || unstored || self.change.busy() || self.being_dropped(peer) {
             self.out.push(Effect::Disconnect { peer });
             return;
         }

@@ -35,3 +35,22 @@ fn a_primary_that_is_cut_off_serves_no_reads() {
     assert!(stage.engine(0).reads_locally());
     assert_eq!(stage.read(0, 3), Some(vec![value]));
 }
+
+#[test]
+fn a_generation_that_is_not_stored_is_not_passed_on() {
+    let mut stage = Stage::new(3);
+    stage.promote(0, &[]).unwrap();
+    stage.write(0, 3, 1);
+    stage.kill(2);
+    stage.hangs.insert(1);
+    stage.allow(0, &[2], 1);
+    stage.kill(0);
+    stage.start(2);
+    stage.join(1, 2);
+    assert_eq!(stage.engine(2).disk(), Disk::Consistent, "it is no target yet");
+    stage.hangs.clear();
+    stage.resume();
+    stage.mend();
+    assert_eq!(stage.value(2, 3), stage.value(1, 3));
+    assert_eq!(stage.engine(2).view().current, stage.engine(1).view().current);
+}
