@@ -22,6 +22,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// A block that could not be read is tried again after the time of this many checkpoints.
 const RETRY_CHECKPOINTS: u64 = 2;
+/// Up to this many neighbours are tried again in one comparison.
+const RETRIED_TOGETHER: u64 = 64;
 /// With this many unreadable blocks a resync does not continue, because the disk has failed.
 const MOST_UNREADABLE: usize = 4096;
 
@@ -149,8 +151,10 @@ impl<D: Clone> Engine<D> {
         if retrying || self.disk <= Disk::Inconsistent || !self.may_drive() {
             return;
         }
-        for block in self.unreadable.blocks().collect::<Vec<_>>() {
-            self.add(Op::new(Kind::Verify { id: None }, (block * BLOCK, BLOCK), Body::Read));
+        let blocks: Vec<u64> = self.unreadable.blocks().collect();
+        for run in blocks.chunk_by(|a, b| a + 1 == *b && !b.is_multiple_of(RETRIED_TOGETHER)) {
+            let range = (run[0] * BLOCK, number(run.len()) * BLOCK);
+            self.add(Op::new(Kind::Verify { id: None }, range, Body::Read));
         }
     }
 

@@ -264,7 +264,7 @@ impl<D: Clone> Engine<D> {
     /// Becomes primary once all peers have agreed and no write of an earlier primary is on its way
     /// to the disk. The promotion is confirmed when it is stored.
     pub(super) fn promotion_check(&mut self) {
-        if self.has_remote_writes() {
+        if self.change.promoting.is_none() || self.has_remote_writes() {
             return;
         }
         let Some(promoting) = self.change.promoting.take_if(|p| p.pending == 0) else { return };
