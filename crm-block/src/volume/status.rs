@@ -148,6 +148,10 @@ impl Volume {
             } else {
                 format!("{disk} failed")
             })
+        } else if self.watch.is_stalled() {
+            let files = core.area.is_none() && self.watch.files_have_stalled();
+            let what = if files { "the file system of /var/lib/crm/block" } else { disk };
+            Some(format!("{what} does not answer, and requests wait for it"))
         } else if unreadable > 0 {
             let offsets: Vec<String> = lost_offsets(core).iter().map(u64::to_string).collect();
             let shown = &offsets[..offsets.len().min(LOST_NAMED)];

@@ -2,6 +2,7 @@
 //! hangs.
 
 use super::{Here, Volume};
+use crm_proto::block as proto;
 use crm_replica::{Disk, Event};
 use std::sync::PoisonError;
 use std::time::Duration;
@@ -41,7 +42,13 @@ impl Volume {
             self.start_disk_thread();
         }
         self.watch.tick();
-        if !self.watch.is_stalled() {
+        let stalled = self.watch.is_stalled();
+        if stalled != known {
+            // Under the lock, so that the report cannot overtake a newer one.
+            let core = self.lock();
+            (self.bus)(proto::Event::Changed(Box::new(self.status_of(&core))));
+        }
+        if !stalled {
             return false;
         }
         if !known {

@@ -68,6 +68,21 @@ fn primary_stalls() {
     assert!(a.on_disk(0, SIZE) == b.on_disk(0, SIZE));
 }
 
+/// The only good disk stops. Requests wait for it, and the status says so meanwhile.
+fn last_disk_stalls() {
+    let mut one = nodes::<1>(Layout::Area, SIZE);
+    one[0].mount("disks", "ext4", 2 * SIZE);
+    serve(&mut one);
+    let [a] = &one;
+    let mut client = a.client();
+    freeze(a, "disks", "--freeze");
+    client.begin_write(0, 4096, 2);
+    a.wait("the stall shows", |s| s.problem.as_ref().is_some_and(|p| p.contains("not answer")));
+    freeze(a, "disks", "--unfreeze");
+    assert!(client.succeeds());
+    a.wait("the problem ends", |s| s.problem.is_none() && s.disk == DiskState::UpToDate);
+}
+
 /// The cases run at once, because each takes the 10 s after which a disk is given up.
 pub(crate) fn a_stalled_disk_is_given_up_and_returns_through_the_bitmap() {
     if !may_mount() {
@@ -75,6 +90,7 @@ pub(crate) fn a_stalled_disk_is_given_up_and_returns_through_the_bitmap() {
     }
     std::thread::scope(|scope| {
         scope.spawn(primary_stalls);
+        scope.spawn(last_disk_stalls);
         scope.spawn(|| secondary_stalls(Layout::Area, "disks"));
         for_each(&[Layout::Area, Layout::Filled], |layout| secondary_stalls(layout, "data"));
     });
