@@ -78,15 +78,19 @@ impl Region {
         }
     }
 
-    /// Returns whether a range is known to be zero without reading it.
-    pub(crate) fn is_hole(&self, range: &Range<u64>) -> bool {
-        let len = range.end - range.start;
+    /// Returns how many bytes at the start of a range are known to be zero without reading them.
+    pub(crate) fn hole(&self, range: &Range<u64>) -> u64 {
         match self {
-            Self::File(file) => hole_in(file, range) == len,
+            Self::File(file) => hole_in(file, range),
             Self::Disk(disk, part) => {
-                inside(part, range.start, len).is_ok_and(|range| disk.hole(&range) == len)
+                inside(part, range.start, range.end - range.start).map_or(0, |at| disk.hole(&at))
             }
         }
+    }
+
+    /// Returns whether that is the whole range.
+    pub(crate) fn is_hole(&self, range: &Range<u64>) -> bool {
+        self.hole(range) == range.end - range.start
     }
 
     /// Makes a range zero. It takes no new space, and a file keeps what it has reserved.

@@ -4,7 +4,7 @@ use crate::disk::Progress;
 use crate::region::Region;
 use crm_replica::activity::EXTENT_BLOCKS;
 use crm_replica::bitmap::{index, number};
-use crm_replica::checksums::{self, Batch, Cache, Record, STORED, place};
+use crm_replica::checksums::{self, Batch, Cache, Record, STORED, ZERO, place};
 use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
@@ -39,6 +39,20 @@ impl Shelf {
         let bytes = self.region.read(range.start, index(range.end - range.start))?;
         let page = |(extent, stored)| Some((extent, checksums::decode(stored, self.salt)?));
         Ok(extents.zip(bytes.chunks(STORED)).filter_map(page).collect())
+    }
+
+    /// Returns those of the extents that have checksums. Holes are not read.
+    fn stored(&self, Range { mut start, end }: Range<u32>) -> io::Result<Vec<u32>> {
+        let mut found = Vec::new();
+        while start < end {
+            start += extent_number(self.region.hole(&(place(start)..place(end))) / number(STORED));
+            let stop = end.min(start.saturating_add(AT_ONCE));
+            if start < stop {
+                found.extend(self.load(start..stop)?.into_iter().map(|page| page.0));
+            }
+            start = stop;
+        }
+        Ok(found)
     }
 
     /// Writes the checksums of extents, which are in ascending order.
@@ -165,7 +179,13 @@ impl Sums {
     /// Gives all blocks the same record.
     pub(crate) fn fill(&self, blocks: Range<u64>, record: Record) {
         for (extent, part) in by_extent(blocks) {
-            self.with_page(extent).put(extent, part.start, &vec![record; part.len()]);
+            if record == Record::Certain(ZERO) && number(part.len()) == EXTENT_BLOCKS {
+                let mut cache = self.cache();
+                cache.put_zeroes(extent);
+                self.keep_budget(&mut cache);
+            } else {
+                self.with_page(extent).put(extent, part.start, &vec![record; part.len()]);
+            }
         }
     }
 
@@ -188,10 +208,7 @@ impl Sums {
         // In this order, a page that is stored and dropped meanwhile is not missed.
         let mut known = BTreeSet::from_iter(self.cache().held(extents.clone()));
         if let Some(shelf) = self.shelf() {
-            for from in extents.step_by(index(u64::from(AT_ONCE))) {
-                let pages = shelf.load(from..end.min(from + AT_ONCE))?;
-                known.extend(pages.into_iter().map(|page| page.0));
-            }
+            known.extend(shelf.stored(extents)?);
         }
         Ok(known.into_iter().find_map(|extent| {
             let first = u64::from(extent) * EXTENT_BLOCKS;

@@ -2,7 +2,7 @@
 
 use super::{Disk, Progress, attribute, sys, sys_dirs};
 use crate::aligned::AlignedBuf;
-use crm_replica::bitmap::{PAGE, index, number};
+use crm_replica::bitmap::{BLOCK, PAGE, index, number};
 use crm_replica::checksums::is_zero;
 use nix::errno::Errno;
 use rustix::fs::FallocateFlags;
@@ -10,8 +10,10 @@ use std::fs::File;
 use std::io;
 use std::ops::Range;
 
-/// Bytes that a block device zeroes or discards in one request.
+/// Bytes that a block device zeroes in one request.
 const STEP: u64 = 32 << 20;
+/// Bytes that it discards in one request. ext4 trims this much at a time.
+const DISCARD_STEP: u64 = 128 << 20;
 /// Bytes of zeroes that are written or read in one request.
 const ZEROES: u64 = 1 << 20;
 
@@ -81,6 +83,18 @@ impl Disk {
         if self.is_device { 0 } else { hole_in(&self.file, range) }
     }
 
+    /// Splits a range into steps, and leaves out the holes between them.
+    fn outside_holes(
+        &self,
+        Range { mut start, end }: Range<u64>,
+    ) -> impl Iterator<Item = Range<u64>> {
+        std::iter::from_fn(move || {
+            let from = start + self.hole(&(start..end)) / BLOCK * BLOCK;
+            start = end.min(from.saturating_add(STEP));
+            (from < end).then_some(from..start)
+        })
+    }
+
     /// Punches a hole into a file, or lets a block device zero a range. Returns false if the disk
     /// cannot do that.
     fn punch(&self, range: Range<u64>) -> io::Result<bool> {
@@ -108,7 +122,7 @@ impl Disk {
     /// Makes a range zero, and takes as little space for it as the disk allows.
     pub(crate) fn zero(&self, range: Range<u64>, progress: Progress<'_>) -> io::Result<Zeroed> {
         let mut how = Zeroed::Firmly;
-        for piece in pieces(range, STEP) {
+        for piece in self.outside_holes(range) {
             if !(self.able.zeroes && self.punch(piece.clone())?) {
                 let discarded = self.trim(&piece)?;
                 for part in pieces(piece, ZEROES) {
@@ -145,7 +159,7 @@ impl Disk {
     /// afterwards unless it is zeroed [`Zeroed::Firmly`].
     pub(crate) fn discard(&self, range: Range<u64>, progress: Progress<'_>) -> io::Result<Zeroed> {
         let mut how = Zeroed::Firmly;
-        for piece in pieces(range, STEP) {
+        for piece in pieces(range, DISCARD_STEP) {
             if !(self.zeroes_cheaply() && self.punch(piece.clone())?) {
                 self.trim(&piece)?;
                 how = Zeroed::Loosely;

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Largest piece, in bytes, into which zeroing and discard requests are split.
-const PIECE: u64 = 64 << 20;
+const PIECE: u64 = 128 << 20;
 /// Number of such pieces that run at once. More would fill the activity log, and writes would wait.
 const PIECES: usize = 4;
 
