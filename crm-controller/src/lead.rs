@@ -2,9 +2,10 @@
 //! plans again.
 
 use super::{Controller, Effect, Mode, RECHECK_MS, RETRY_MS};
+use crm_core::cib::volume_of;
 use crm_core::status::{Status, Token};
 use crm_core::store::State;
-use crm_policy::plan::{ActionId, ActionKind, NodeView, Plan};
+use crm_policy::plan::{Action, ActionId, ActionKind, NodeView, Plan};
 use crm_policy::transition::{self, Limits, Transition};
 use crm_quorum::mode::Decision;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,6 +31,8 @@ struct Active {
     plan: Plan,
     basis: Basis,
     fed: BTreeSet<ActionId>,
+    /// The promotions of volumes on other nodes, each with its volume and node.
+    promotions: Vec<(ActionId, String, String)>,
     aborted: bool,
 }
 
@@ -144,6 +147,12 @@ impl Controller {
                 }
             }
         }
+        // Such a node drops a promotion that it has held back, and reports no result for it.
+        for (action, volume, node) in &active.promotions {
+            if !state.up_to_date(volume).contains(node) {
+                active.transition.handle(now_ms, transition::Event::Refused { action: *action });
+            }
+        }
         for (node, view) in &basis.nodes {
             if !view.online && active.basis.nodes.get(node).is_some_and(|v| v.online) {
                 let node = node.clone();
@@ -229,13 +238,27 @@ impl Controller {
         let id = (self.term(), self.lead.number);
         let limits = Limits::of(&self.state.cib);
         let transition = Transition::new(plan.clone(), id, limits);
-        let fed = BTreeSet::new();
-        self.lead.active = Some(Active { id, transition, plan, basis, fed, aborted: false });
+        let (fed, promotions) = (BTreeSet::new(), self.promotions(&plan));
+        self.lead.active =
+            Some(Active { id, transition, plan, basis, fed, promotions, aborted: false });
         self.feed();
         if self.pump() && self.lead.not_before_ms == 0 {
             // It ended at once, with pseudo actions only: pause, to avoid a busy loop.
             self.lead.not_before_ms = self.now_ms + RETRY_MS;
         }
+    }
+
+    fn promotions(&self, plan: &Plan) -> Vec<(ActionId, String, String)> {
+        let promotion = |(at, action): (u32, &Action)| {
+            let ActionKind::Op(spec) = &action.kind else { return None };
+            if spec.op != "promote" || spec.node == self.me {
+                return None;
+            }
+            let volume = volume_of(&spec.agent, |name| spec.params.get(name).map(String::as_str))?;
+            self.state.cib.volume(volume)?;
+            Some((ActionId(at), volume.to_owned(), spec.node.clone()))
+        };
+        (0..).zip(&plan.actions).filter_map(promotion).collect()
     }
 
     /// Returns the term for new plans. When consensus has failed, raft may report no term, but this

@@ -4,7 +4,7 @@
 use crm_controller::{Controller, Effect, Event, Leadership, Peer, Start, VolumeSeen};
 use crm_core::cib::{AgentName, Cib, NvSet, Primitive, Replica, Resource, Role, Volume};
 use crm_core::status::{ExecStatus, NodeStatus, OpResult, ResourceHistory, Token};
-use crm_core::store::{Build, Checkpoint, Command, Member, State, VolumeRecord};
+use crm_core::store::{BEHIND_PREFIX, Build, Checkpoint, Command, Member, State, VolumeRecord};
 use crm_policy::plan::{ActionKind, OpSpec};
 use crm_quorum::takeover::Service;
 use std::collections::{BTreeMap, BTreeSet};
@@ -371,6 +371,35 @@ fn a_promotion_that_waited_too_long_changes_nothing() {
     assert_eq!(alpha.happens(Event::State(Arc::new(state))).1, vec![]);
     assert_eq!(alpha.happens(Event::Tick).1, vec![]);
     assert_eq!(alpha.begun, vec![]);
+}
+
+#[test]
+fn a_leader_does_not_wait_for_a_promotion_that_another_node_has_dropped() {
+    let mut state = state(&["alpha", "delta"]);
+    let text = "property stonith-enabled=false\nprimitive drbd ocf:crm:volume params volume=r0\n\
+                ms both drbd\nlocation only both resource-discovery=never -inf: alpha\n";
+    let mut session = crm_core::text::Session::new(Cib::clone(&state.cib), state.version);
+    crm_core::text::read("test", text, &mut session).unwrap();
+    state.cib = Arc::new(session.cib().clone());
+    let history = ResourceHistory { role: Some(Role::Started), ..ResourceHistory::default() };
+    let mut delta = NodeStatus { session: 1, ..NodeStatus::default() };
+    delta.resources.insert("drbd".to_owned(), history);
+    delta.attrs.insert("master-drbd".to_owned(), "100".to_owned());
+    state.status.nodes.insert("delta".to_owned(), delta);
+    let mut alpha = Alpha::quick(&state);
+    let Event::Leadership(follows) = led(true) else { panic!() };
+    let leader = Some("alpha".to_owned());
+    alpha.happens(Event::Leadership(Leadership { leader, me_leader: true, term: 2, ..follows }));
+    alpha.happens(Event::State(Arc::new(state.clone())));
+    let promotes = |alpha: &Alpha| {
+        let mut actions = alpha.controller.active_plan().into_iter().flat_map(|plan| &plan.actions);
+        actions.any(|action| matches!(&action.kind, ActionKind::Op(spec) if spec.op == "promote"))
+    };
+    assert!(promotes(&alpha), "{:?}", alpha.controller.active_plan());
+    let attrs = vec![(format!("{BEHIND_PREFIX}r0"), Some("true".to_owned()))];
+    state.apply(Command::SetAttrs { node: "delta".to_owned(), session: None, attrs });
+    alpha.happens(Event::State(Arc::new(state)));
+    assert!(!promotes(&alpha));
 }
 
 #[test]
