@@ -49,7 +49,7 @@ pub(crate) fn commit(
     if !errors.is_empty() {
         return Err(refuse(&errors));
     }
-    volume::check_sizes(shell, base, &cib)?;
+    volume::check_disks(shell, base, &cib)?;
     brief_lint(shell, base, &cib);
     // An older daemon would leave out what it does not know.
     if let Err(part) = cib.fits_level_3()

@@ -49,11 +49,11 @@ pub(crate) fn until<T>(
     }
 }
 
-/// Returns the node and the reason, if blockd on a node refuses the volume.
-pub(crate) fn refusal(status: &StatusReply, volume: &Volume) -> Option<(String, String)> {
+/// Returns the node and its report, if blockd on a node refuses the volume.
+pub(crate) fn refusal(status: &StatusReply, volume: &Volume) -> Option<(String, ReplicaReport)> {
     living(status, volume).into_iter().find_map(|node| {
         let report = of(status, &volume.name, node).filter(|r| r.refused)?;
-        Some((node.to_owned(), report.problem.unwrap_or_default()))
+        Some((node.to_owned(), report))
     })
 }
 

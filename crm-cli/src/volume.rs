@@ -20,7 +20,7 @@ use std::time::Duration;
 use words::{bytes, verified};
 
 mod change;
-pub(crate) use change::{check_sizes, follow};
+pub(crate) use change::{check_disks, follow};
 #[cfg(test)]
 mod disks_test;
 mod recover;
@@ -123,18 +123,24 @@ pub(crate) fn add(shell: &mut Shell<'_>, args: VolumeCreate, size: u64) -> Resul
         volume.port
     );
     let version = shell.daemon.edit(vec![Edit::AddVolume(volume.clone())], words)?;
-    let mut taken = volume.replicas.iter().filter(|_| force);
-    let accepted = taken
+    let mut forced = volume.replicas.iter().filter(|_| force);
+    let accepted = forced
         .try_for_each(|replica| change::decide(shell, &name, &replica.node, Decision::Take))
         .and_then(|()| change::followed(shell, &volume, if force { FORCED_MS } else { 0 }));
     if let Err(refusal) = accepted {
+        let report = replica_reports::refusal(&*shell.daemon.status()?, &volume);
+        let taken = report.is_some_and(|(_, report)| report.is_about_content());
         if !change::remove(shell, &name, &format!("create {name}: taken back"))? {
             shell.ui.say("some nodes have not released their disk yet");
         }
         return Err(match refusal {
             Fail::Refused { why, .. } => Fail::with_remedy(
                 format!("{name} is not created: {why}"),
-                "choose another disk, or add --force if what it holds may be lost",
+                if taken {
+                    "choose another disk, or add --force if what it holds may be lost"
+                } else {
+                    "mend that, or choose another disk"
+                },
             ),
             other => other,
         });

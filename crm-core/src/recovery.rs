@@ -29,7 +29,8 @@ pub enum Doubt {
 impl Lineage {
     /// Checks that this replica has come at least as far as `other`, on the same path. A replica
     /// that was restored and then went on alone has the path, but not the checkpoint.
-    fn includes(&self, other: &Self) -> bool {
+    #[must_use]
+    pub fn includes(&self, other: &Self) -> bool {
         let path = self.generation == other.generation || self.history.contains(&other.generation);
         other.generation == 0 || (path && self.checkpoint >= other.checkpoint)
     }

@@ -113,6 +113,9 @@ pub struct ReplicaReport {
     pub problem: Option<String>,
     /// The data plane refused the volume's definition and uses no part of it on this node.
     pub refused: bool,
+    /// The code of that refusal. Earlier builds do not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub code: Option<String>,
     /// This node is primary.
     #[serde(default)]
     pub primary: bool,
@@ -142,6 +145,7 @@ impl ReplicaReport {
             disk_bytes: 0,
             problem: None,
             refused: false,
+            code: None,
             primary: false,
             day0,
             size_bytes: None,
@@ -149,6 +153,12 @@ impl ReplicaReport {
             metadata: None,
             lost_blocks: Vec::new(),
         }
+    }
+
+    /// Checks whether the disk may have been refused for what it holds.
+    #[must_use]
+    pub fn is_about_content(&self) -> bool {
+        self.code.as_deref().is_none_or(|code| matches!(code, "foreign-disk" | "invalid"))
     }
 
     /// Returns the name of the node attribute for a volume.

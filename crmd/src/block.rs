@@ -98,6 +98,12 @@ async fn session(
     }
 }
 
+/// Why the data plane has refused a request.
+struct Refusal {
+    code: String,
+    why: String,
+}
+
 /// Applies the wanted volumes to the data plane.
 struct Holder<'a> {
     link: &'a Link,
@@ -135,10 +141,13 @@ impl<'a> Holder<'a> {
                 continue;
             }
             let stopped = spec.force && self.stop_without_disk(name).await?;
-            if let Some(why) = self.order(name, Request::Define(spec.clone())).await? {
+            if let Some(Refusal { code, why }) =
+                self.order(name, Request::Define(spec.clone())).await?
+            {
                 let report = ReplicaReport {
                     problem: Some(why),
                     refused: true,
+                    code: Some(code),
                     ..ReplicaReport::new(DiskState::Diskless, spec.day0)
                 };
                 self.events.send(Input::Event(told(&spec.name, Some(&report))?))?;
@@ -192,7 +201,7 @@ impl<'a> Holder<'a> {
     }
 
     /// Sends a request. Returns the reason if it is refused.
-    async fn order(&mut self, volume: &str, request: Request) -> anyhow::Result<Option<String>> {
+    async fn order(&mut self, volume: &str, request: Request) -> anyhow::Result<Option<Refusal>> {
         let (kind, said) = (discriminant(&request), format!("{request:?}"));
         let reply = self.link.call(request).await?;
         let logged = self.logged.entry(volume.to_owned()).or_default();
@@ -207,7 +216,7 @@ impl<'a> Holder<'a> {
             self.again.insert(volume.to_owned());
             self.retry_at = Instant::now() + RETRY;
         }
-        Ok(Some(why))
+        Ok(Some(Refusal { code, why }))
     }
 }
 
@@ -223,6 +232,7 @@ fn report(status: &VolumeStatus, specs: &[VolumeSpec]) -> ReplicaReport {
         disk_bytes,
         problem,
         refused: false,
+        code: None,
         primary,
         day0,
         size_bytes,

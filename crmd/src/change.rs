@@ -103,6 +103,9 @@ pub(crate) async fn invalid(state: Arc<State>, command: Command) -> Option<Strin
         if let Some(SizeRefusal { why, remedy }) = size {
             return Some(format!("{why}: {remedy}"));
         }
+        if let Some(why) = state.refused_port(&cib) {
+            return Some(why);
+        }
         let catalog = Catalog::installed();
         let Findings { errors, .. } = findings(&state.cib, &cib, &Spans::new(), &catalog);
         if errors.is_empty() {

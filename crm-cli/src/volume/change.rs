@@ -1,6 +1,7 @@
 //! `crm volume`: the commands that change a volume.
 
 use super::words::verified;
+use super::{recover, room};
 use crate::args::WaitArgs;
 use crate::fail::{Fail, version_of};
 use crate::named;
@@ -72,13 +73,17 @@ pub(super) fn followed(
         }
     })?;
     match outcome {
-        Some(Err((node, why))) => Err(Fail::with_remedy(
-            format!("{node}: {why}"),
-            format!(
-                "if the data on that disk may be lost: crm volume replace {} {node} --force",
-                volume.name
-            ),
-        )),
+        Some(Err((node, report))) => {
+            let (name, why) = (&volume.name, report.problem.as_deref().unwrap_or_default());
+            let remedy = if report.is_about_content() {
+                format!(
+                    "if the data on that disk may be lost: crm volume replace {name} {node} --force"
+                )
+            } else {
+                format!("when that is mended: crm volume replace {name} {node}")
+            };
+            Err(Fail::with_remedy(format!("{node}: {why}"), remedy))
+        }
         Some(Ok(())) => Ok(()),
         None => {
             shell.ui.say("some nodes have not answered yet: see `crm volume status`");
@@ -116,9 +121,12 @@ pub(super) fn delete(shell: &mut Shell<'_>, name: &str) -> Result<(), Fail> {
     let status = shell.daemon.status()?;
     let volume = named::volume(&status.state.cib, name)?;
     if let Some(user) = manager(&status.state.cib, name) {
+        let top = status.state.cib.top_of(&user).map_or(user.as_str(), |top| top.id());
         return Err(Fail::with_remedy(
             format!("the resource `{user}` manages `{name}`"),
-            format!("crm resource stop {user}, then crm configure delete {user}"),
+            format!(
+                "crm resource stop {top} --wait, then delete it and what depends on it: crm configure delete {top}"
+            ),
         ));
     }
     let primary = |n: &&str| replica_reports::of(&status, name, n).is_some_and(|r| r.primary);
@@ -168,8 +176,11 @@ pub(super) fn can_resize(status: &StatusReply, volume: &Volume, size: u64) -> Re
     refusal.map_or(Ok(()), |refusal| Err(Fail::with_remedy(refusal.why, refusal.remedy)))
 }
 
-/// Refuses a configuration that gives a volume a size that it cannot get.
-pub(crate) fn check_sizes(shell: &mut Shell<'_>, base: &Cib, cib: &Cib) -> Result<(), Fail> {
+/// Refuses a configuration that gives a volume a size or a disk that it cannot get.
+pub(crate) fn check_disks(shell: &mut Shell<'_>, base: &Cib, cib: &Cib) -> Result<(), Fail> {
+    if shell.options.shadow.is_none() {
+        room::refuse_unknown(shell, base, cib)?;
+    }
     resized(base, cib).try_for_each(|(old, size)| can_resize(&*shell.daemon.status()?, old, size))
 }
 
@@ -197,6 +208,7 @@ pub(super) fn add_replica(
     wait: WaitArgs,
 ) -> Result<(), Fail> {
     let node = new.node.clone();
+    room::check_new_disk(shell, name, &new)?;
     commit(shell, &format!("add-replica {name} {node}"), |cib| {
         named::known_node(cib, &node)?;
         let volume = volume_mut(cib, name)?;
@@ -258,6 +270,7 @@ pub(super) fn replace(
     wait: WaitArgs,
 ) -> Result<(), Fail> {
     let new = with.clone();
+    new.as_ref().map(|new| room::check_new_disk(shell, name, new)).transpose()?;
     commit(shell, &format!("replace {name} {node}"), |cib| {
         if let Some(new) = &new {
             named::known_node(cib, &new.node)?;
@@ -293,7 +306,20 @@ pub(super) fn replace(
     let mut replaced = named::volume(&cib, name)?.clone();
     replaced.replicas.retain(|replica| replica.node == target);
     followed(shell, &replaced, if force { FOLLOW_MS / 3 } else { 0 })?;
+    forget_failures(shell, name, &target)?;
     synced(shell, name, wait, &format!("{target} copies the data of {name}"))
+}
+
+/// Lets the cluster start a replica again whose start has failed because of its disk.
+fn forget_failures(shell: &mut Shell<'_>, name: &str, node: &str) -> Result<(), Fail> {
+    let state = shell.daemon.status()?.state;
+    let Some(resource) = manager(&state.cib, name) else { return Ok(()) };
+    let history = state.status.nodes.get(node).and_then(|node| node.resources.get(&resource));
+    if history.is_some_and(|history| history.fail_count > 0) {
+        let request = Request::Cleanup { resource: Some(resource), node: Some(node.to_owned()) };
+        version_of(shell.daemon.change(&request)?)?;
+    }
+    Ok(())
 }
 
 /// Records a decision about a replica in the replicated log.
@@ -396,6 +422,7 @@ pub(super) fn promote(shell: &mut Shell<'_>, name: &str, force: bool) -> Result<
                 format!("promote it there: crm volume promote {name}, or let the cluster do it"),
             ));
         }
+        recover::refuse_older(shell, &status, name)?;
         here(shell, block::Request::Trust { volume: name.to_owned() })?;
         decide(shell, name, &status.me, Decision::Trust)?;
         let missing =

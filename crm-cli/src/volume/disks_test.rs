@@ -214,3 +214,50 @@ fn recovery_does_not_guess() {
         assert_eq!(bed.state.numbers(&bed.state.cib.volumes[0]), ["", "", "alpha"]);
     }
 }
+
+#[test]
+fn a_saved_configuration_does_not_take_the_disks_of_a_volume_to_recover() {
+    let mut bed = reinstalled(Some(found("delta", &[3, 2, 1], 12)));
+    let line = "configure volume r0 size=16MiB replica=alpha:/dev/a replica=delta:/dev/d";
+    let (code, said) = crm(&mut bed, line);
+    assert!(code == 1 && said.contains("crm volume recover alpha:/dev/a"), "{said}");
+    assert!(bed.state.cib.volumes.is_empty() && !said.contains("replace"), "{said}");
+    let (code, said) = crm(&mut bed, "volume recover --yes --without detla");
+    assert!(code == 1 && said.contains("their replicas are on: alpha, delta"), "{said}");
+}
+
+#[test]
+fn a_new_disk_that_is_missing_or_too_small_changes_nothing() {
+    let mut bed = bed_with_volume("");
+    fit(&mut bed, ("delta", "/dev/small"), 8, None);
+    let before = bed.state.clone();
+    for (disk, part) in [("/dev/none", "no such file"), ("/dev/small", "8388608 bytes only")] {
+        let (code, said) = crm(&mut bed, &format!("volume replace r0 delta --with delta:{disk}"));
+        assert!(code == 1 && said.contains(part) && !said.contains("--force"), "{said}");
+        assert_eq!(bed.state, before);
+    }
+}
+
+#[test]
+fn a_replica_is_not_forced_on_a_newer_one_that_can_be_reached() {
+    for (checkpoint, away, refused) in [(12, false, true), (12, true, false), (4, false, false)] {
+        let mut bed = bed_with_volume("");
+        bed.state.volumes.entry("r0".to_owned()).or_default().in_sync.clear();
+        let day0 = bed.state.cib.volumes[0].day0;
+        for (place, checkpoint) in [(("alpha", "/dev/a"), 9), (("delta", "/dev/d"), checkpoint)] {
+            fit(
+                &mut bed,
+                place,
+                64,
+                Some(FoundReplica { day0, ..found(place.0, &[1], checkpoint) }),
+            );
+        }
+        bed.away = away.then(|| "delta".to_owned());
+        let (code, said) = crm(&mut bed, "volume promote r0 --force");
+        assert_eq!(
+            (code == 1, said.contains("delta has newer data")),
+            (refused, refused),
+            "{said}"
+        );
+    }
+}

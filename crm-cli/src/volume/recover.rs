@@ -1,9 +1,10 @@
 //! `crm volume recover`: brings back the volumes that the disks hold, after the log was lost.
 
 use super::change::followed;
-use crate::args::{DiskPlace, VolumeRecover};
+use super::room::Disks;
+use crate::args::{DiskPlace, VolumeRecover, VolumeSize};
 use crate::fail::Fail;
-use crate::named::known_node;
+use crate::named::{self, known_node};
 use crate::shell::Shell;
 use crate::source::confirmed;
 use crate::ui::table;
@@ -30,6 +31,7 @@ pub(super) fn run(shell: &mut Shell<'_>, args: &VolumeRecover) -> Result<(), Fai
     super::change::needs_level_5(&status, "recovery")?;
     let mut cib = Cib::clone(&status.state.cib);
     let seen = search(shell, &status, &args.disks)?;
+    args.without.iter().try_for_each(|node| had_replica(&seen, node))?;
     let mut all = Vec::new();
     for name in seen.iter().map(|s| &s.found.volume).collect::<BTreeSet<_>>() {
         let own: Vec<&Sighting> = seen.iter().filter(|s| s.found.volume == *name).collect();
@@ -65,6 +67,34 @@ pub(super) fn run(shell: &mut Shell<'_>, args: &VolumeRecover) -> Result<(), Fai
     }
     shell.ui.say("next, apply the saved configuration: crm apply FILE");
     Ok(())
+}
+
+/// Refuses to go on with the replica on this node if one that can be reached has all of its data
+/// and more.
+pub(super) fn refuse_older(
+    shell: &mut Shell<'_>,
+    status: &StatusReply,
+    name: &str,
+) -> Result<(), Fail> {
+    let volume = named::volume(&status.state.cib, name)?;
+    let disks = Disks::inspect(shell, &volume.replicas, VolumeSize::Bytes(0))?;
+    let whole = disks.found().filter(|(on, found)| {
+        found.day0 == volume.day0 && (found.consistent || on.node == status.me)
+    });
+    let all = whole.map(|(on, found)| Ok((on.node.as_str(), lineage(found)?)));
+    let all: BTreeMap<&str, Lineage> = all.collect::<Result<_, Fail>>()?;
+    let Some(own) = all.get(status.me.as_str()) else { return Ok(()) };
+    let newer = all.iter().filter(|(_, other)| other.includes(own) && !own.includes(other));
+    let Some((node, other)) = newer.max_by_key(|(_, other)| other.checkpoint) else {
+        return Ok(());
+    };
+    Err(Fail::with_remedy(
+        format!(
+            "{node} has newer data of {name}: checkpoint {} there, and {} here",
+            other.checkpoint, own.checkpoint
+        ),
+        format!("run this command on {node}; to use the older data, stop the cluster there first"),
+    ))
 }
 
 /// Returns the replicas on the given disks, or on the block devices of this node.
@@ -107,6 +137,20 @@ fn search(
         ));
     }
     Ok(seen)
+}
+
+/// Refuses a name of a node that none of the volumes has a replica on.
+fn had_replica(seen: &[Sighting], node: &str) -> Result<(), Fail> {
+    let replicas = seen.iter().flat_map(|sighting| &sighting.found.replicas);
+    let nodes: BTreeSet<&str> =
+        replicas.map(|r| r.node.as_str()).filter(|n| !n.is_empty()).collect();
+    if nodes.contains(node) {
+        return Ok(());
+    }
+    Err(Fail::with_remedy(
+        format!("--without {node}: no volume that was found has a replica there"),
+        format!("their replicas are on: {}", Vec::from_iter(nodes).join(", ")),
+    ))
 }
 
 /// Returns the replica on a disk. Refuses if it has none, or one of another node.

@@ -28,6 +28,9 @@ pub(super) fn run(shell: &mut Shell<'_>, args: &VolumeResize) -> Result<(), Fail
         VolumeSize::Max => disks.bytes(VolumeSize::Max)?.max(old.size_bytes),
         VolumeSize::Bytes(bytes) => bytes,
     };
+    if args.size == VolumeSize::Max {
+        disks.note_limit(shell);
+    }
     let status = disks.reported(shell, name)?;
     can_resize(&status, old, size)?;
     let new = Volume { size_bytes: size, ..old.clone() };

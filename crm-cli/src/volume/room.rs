@@ -5,7 +5,8 @@ use crate::fail::Fail;
 use crate::replica_reports;
 use crate::shell::Shell;
 use crm_core::cib::{Cib, Replica, Volume, show_size};
-use crm_proto::block::{DiskReport, MetadataPlace, disk_bytes_for};
+use crm_core::store::LEVEL_OF_CHECKPOINTS;
+use crm_proto::block::{DiskReport, FoundReplica, MetadataPlace, disk_bytes_for};
 use crm_proto::local::StatusReply;
 use crm_proto::peer::DiskWork;
 
@@ -62,12 +63,15 @@ impl<'a> Disks<'a> {
         ))
     }
 
+    /// Returns the replicas that the disks hold, by node.
+    pub(super) fn found(&self) -> impl Iterator<Item = (&'a Replica, &FoundReplica)> {
+        self.0.iter().filter_map(|(on, report)| Some((*on, report.replica.as_ref()?)))
+    }
+
     /// Refuses disks that hold a replica of a volume that the cluster does not know. After a
     /// reinstallation, that is the data to be kept. blockd guards those that it knows.
     pub(crate) fn refuse_replicas(&self, cib: &Cib) -> Result<(), Fail> {
-        let mut held =
-            self.0.iter().filter_map(|(on, report)| Some((on, report.replica.as_ref()?)));
-        let held = held.find(|(_, found)| cib.volumes.iter().all(|v| v.day0 != found.day0));
+        let held = self.found().find(|(_, found)| cib.volumes.iter().all(|v| v.day0 != found.day0));
         let Some((Replica { node, disk }, found)) = held else { return Ok(()) };
         Err(Fail::with_remedy(
             format!("{disk} on {node} holds a replica of the volume `{}`", found.volume),
@@ -76,6 +80,15 @@ impl<'a> Disks<'a> {
                  `crm volume create --force` overwrites it"
             ),
         ))
+    }
+
+    /// Says which disk limits `max`, if the disks differ.
+    pub(crate) fn note_limit(&self, shell: &mut Shell<'_>) {
+        let Some((Replica { node, disk }, least)) = self.smallest() else { return };
+        if self.0.iter().any(|(_, report)| report.bytes > least.bytes) {
+            let size = show_size(least.bytes);
+            shell.ui.say(&format!("the smallest disk is {disk} on {node}, with {size}"));
+        }
     }
 
     /// Says which size would fit, if this one leaves no room for the metadata.
@@ -107,6 +120,49 @@ impl<'a> Disks<'a> {
             self.0.iter().all(known).then_some(())
         })?;
         shell.daemon.status()
+    }
+}
+
+/// Refuses a configuration whose new volumes would take the disks of a volume that the cluster does
+/// not know. Only `crm volume recover` finds out which of its replicas is the newest.
+pub(super) fn refuse_unknown(shell: &mut Shell<'_>, base: &Cib, cib: &Cib) -> Result<(), Fail> {
+    for volume in cib.volumes.iter().filter(|volume| base.volume(&volume.name).is_none()) {
+        let mut disks = Disks::inspect(shell, &volume.replicas, VolumeSize::Bytes(0))?;
+        if disks.found().next().is_some() {
+            // A node may not have released the disk of a volume that was just deleted.
+            let status = shell.daemon.status()?;
+            let in_use = |node: &str, found: &FoundReplica| {
+                let report = replica_reports::of(&status, &found.volume, node);
+                report.is_some_and(|report| report.day0 == found.day0)
+            };
+            disks
+                .0
+                .retain(|(on, disk)| disk.replica.as_ref().is_some_and(|f| !in_use(&on.node, f)));
+            disks.refuse_replicas(base)?;
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a disk for a new replica of a volume if the device is missing or too small.
+pub(super) fn check_new_disk(
+    shell: &mut Shell<'_>,
+    volume: &str,
+    new: &Replica,
+) -> Result<(), Fail> {
+    let status = shell.daemon.status()?;
+    let size = VolumeSize::Bytes(crate::named::volume(&status.state.cib, volume)?.size_bytes);
+    let answers = status.state.feature_level() >= LEVEL_OF_CHECKPOINTS
+        && status.nodes.get(&new.node).is_some_and(|node| node.online);
+    // blockd creates a missing file only for the first disk of a replica.
+    let known = status.state.replicas.get(volume).is_some_and(|r| r.disks.contains_key(&new.node));
+    match shell.daemon.inspect(&new.node, &new.disk) {
+        Ok(report) => Disks(vec![(new, report)]).bytes(size).map(drop),
+        Err(Fail::Refused { why, .. }) if answers && (known || new.disk.starts_with("/dev/")) => {
+            Err(Fail::with_remedy(why, "check the name of the disk; nothing was changed"))
+        }
+        Err(Fail::Refused { .. }) => Ok(()),
+        Err(fail @ (Fail::Said | Fail::Broken(_))) => Err(fail),
     }
 }
 

@@ -107,6 +107,19 @@ impl State {
         known.unwrap_or_else(|| Replicas::new(volume)).numbers
     }
 
+    /// Returns why a configuration is refused because it gives a volume the port of the cluster.
+    #[must_use]
+    pub fn refused_port(&self, cib: &Cib) -> Option<String> {
+        let changed =
+            |new: &&Volume| self.cib.volume(&new.name).is_none_or(|old| old.port != new.port);
+        cib.volumes.iter().filter(changed).find_map(|Volume { name, port, replicas, .. }| {
+            let mut members = replicas.iter().filter_map(|r| self.members.get(&r.node));
+            members.any(|member| member.address.ends_with(&format!(":{port}"))).then(|| {
+                format!("volume `{name}`: the cluster itself uses port {port}: choose another one")
+            })
+        })
+    }
+
     /// Returns why a configuration is refused because a volume would lose data.
     pub(super) fn loses_data(&self, cib: &Cib) -> Option<String> {
         if !self.keeps_replicas() {
@@ -334,6 +347,14 @@ mod tests {
     fn reaches(number: u64, day0: u64, epoch: u64) -> Command {
         let checkpoints = [("r0".to_owned(), Checkpoint { number, day0, epoch })].into();
         Command::VolumeCheckpoints { checkpoints }
+    }
+
+    #[test]
+    fn the_port_of_the_cluster_is_not_for_volumes() {
+        let with =
+            |port| Cib { volumes: vec![Volume { port, ..volume(&["beta"]) }], ..Cib::default() };
+        assert!(state().refused_port(&with(1)).is_some_and(|why| why.contains("uses port 1")));
+        assert_eq!(state().refused_port(&with(11)), None);
     }
 
     #[test]
