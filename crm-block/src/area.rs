@@ -192,7 +192,7 @@ impl DiskArea {
         let Some(index) = replicas.iter().position(|r| r.node == node) else { return Ok(None) };
         let room = self.place().room;
         let config = Config {
-            index: u8::try_from(index).map_err(io::Error::other)?,
+            index: crm_replica::ReplicaId(u8::try_from(index).map_err(io::Error::other)?),
             replicas: u8::MAX,
             size: room,
             room: Some(room),

@@ -5,6 +5,7 @@ use crate::auth::{self, Call};
 use crate::store::Places;
 use crate::volume::{Volume, WeakVolume};
 use crm_proto::block::Connection;
+use crm_replica::ReplicaId;
 use history::History;
 use nix::sys::socket::{Shutdown, shutdown};
 use std::collections::{BTreeMap, BTreeSet};
@@ -98,7 +99,7 @@ impl Peers {
                     self.listen(&spec.name, &replica.address)?;
                 }
             } else if which >> index & 1 == 1 && spec.me < replica.node {
-                let peer = u8::try_from(index).map_err(io::Error::other)?;
+                let peer = ReplicaId(u8::try_from(index).map_err(io::Error::other)?);
                 let (peers, volume) = (Arc::clone(self), Arc::clone(volume));
                 let node = replica.node.clone();
                 std::thread::spawn(move || peers.call_again(&volume, peer, &node));
@@ -168,13 +169,18 @@ impl Peers {
         }
     }
 
-    fn history<T>(&self, volume: &Volume, peer: u8, work: impl FnOnce(&mut History) -> T) -> T {
+    fn history<T>(
+        &self,
+        volume: &Volume,
+        peer: ReplicaId,
+        work: impl FnOnce(&mut History) -> T,
+    ) -> T {
         let key = (volume.name().to_owned(), name(volume, peer));
         work(self.lock().histories.entry(key).or_default())
     }
 
     /// Logs what is wrong with a peer, once. A machine that is off gives several errors in turn.
-    fn log(&self, volume: &Volume, peer: u8, what: &str, why: &str) {
+    fn log(&self, volume: &Volume, peer: ReplicaId, what: &str, why: &str) {
         if self.history(volume, peer, |history| history.is_news(&format!("{what}: {why}"))) {
             tracing::warn!(volume = volume.name(), peer = name(volume, peer), why, "{what}");
         }
@@ -182,7 +188,7 @@ impl Peers {
 
     /// Returns whether a peer has to wait, because its connections keep falling silent. Only a
     /// primary that works without the peer has something to lose by trying.
-    fn keeps_out(&self, volume: &Volume, peer: u8) -> bool {
+    fn keeps_out(&self, volume: &Volume, peer: ReplicaId) -> bool {
         let out = self.history(volume, peer, |history| history.keeps_out(Instant::now())) && {
             let status = volume.status();
             status.primary && status.suspended.is_none()
@@ -195,7 +201,7 @@ impl Peers {
     }
 
     /// Serves a connection until it ends, and records how it ended.
-    fn serve(&self, volume: &Arc<Volume>, peer: u8, features: u32, socket: TcpStream) {
+    fn serve(&self, volume: &Arc<Volume>, peer: ReplicaId, features: u32, socket: TcpStream) {
         let began = Instant::now();
         let ended = volume.serve(peer, features, socket);
         let silent = ended.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock);
@@ -212,20 +218,20 @@ impl Peers {
         self.log(volume, peer, what, &why);
     }
 
-    fn expected(&self, call: &Call) -> Option<(Arc<Volume>, u8)> {
+    fn expected(&self, call: &Call) -> Option<(Arc<Volume>, ReplicaId)> {
         let volume = self.lock().volumes.get(&call.volume)?.upgrade()?;
         let spec = volume.spec();
         if call.to != spec.me || call.from >= spec.me || volume.is_stopped() {
             return None;
         }
         let index = spec.replicas.iter().position(|r| r.node == call.from)?;
-        let peer = u8::try_from(index).ok()?;
+        let peer = ReplicaId(u8::try_from(index).ok()?);
         Some((volume, peer))
     }
 
     /// Connects to a replica again and again, until the volume is down or the replica has moved to
     /// another node.
-    fn call_again(&self, volume: &Arc<Volume>, peer: u8, node: &str) {
+    fn call_again(&self, volume: &Arc<Volume>, peer: ReplicaId, node: &str) {
         let mut pause = PAUSES.0;
         while !volume.is_stopped() && name(volume, peer) == node {
             pause = (pause * 2).min(PAUSES.1);
@@ -248,7 +254,7 @@ impl Peers {
         }
     }
 
-    fn call(&self, volume: &Volume, peer: u8) -> Result<(TcpStream, u32), auth::AuthError> {
+    fn call(&self, volume: &Volume, peer: ReplicaId) -> Result<(TcpStream, u32), auth::AuthError> {
         let key = auth::key(&self.places.key())?;
         let spec = volume.spec();
         let replica = spec.replicas.get(usize::from(peer)).ok_or(auth::AuthError::Protocol)?;
@@ -286,7 +292,7 @@ fn connect(address: &str) -> io::Result<TcpStream> {
     Err(last)
 }
 
-fn name(volume: &Volume, peer: u8) -> String {
+fn name(volume: &Volume, peer: ReplicaId) -> String {
     let spec = volume.spec();
     spec.replicas.get(usize::from(peer)).map(|r| r.node.clone()).unwrap_or_default()
 }

@@ -323,7 +323,7 @@ pub(crate) fn config(spec: &VolumeSpec) -> Result<Config, String> {
     }
     let me = me.ok_or_else(|| format!("node `{}` has no replica of this volume", spec.me))?;
     Ok(Config {
-        index: u8::try_from(me).map_err(|e| e.to_string())?,
+        index: crm_replica::ReplicaId(u8::try_from(me).map_err(|e| e.to_string())?),
         replicas: u8::try_from(count).map_err(|e| e.to_string())?,
         size: spec.size_bytes,
         assume_clean: spec.assume_clean,
@@ -336,7 +336,7 @@ pub(crate) fn config(spec: &VolumeSpec) -> Result<Config, String> {
 /// Returns the configuration of a volume without size and replicas.
 pub(crate) const fn plain_config(day0: u64) -> Config {
     Config {
-        index: 0,
+        index: crm_replica::ReplicaId(0),
         replicas: 0,
         size: 0,
         day0: Generation(day0),

@@ -1,6 +1,7 @@
 //! The activity log: the extents of 4 MiB that may differ between replicas after a crash, and the
 //! replicas from which they may differ.
 
+use crate::ids::ReplicaId;
 use std::collections::BTreeMap;
 
 /// Size of an extent in bytes.
@@ -40,8 +41,8 @@ impl Doubt {
     /// Returns the doubt that a write of the primary `peer` leaves, which went to the replicas in
     /// `mask`. A primary without a disk is not among them, and keeps no marks.
     #[must_use]
-    pub fn of_primary(peer: u8, mask: u32) -> Self {
-        Self { now: !(1 << peer), crashed: !(mask & 1 << peer) }
+    pub fn of_primary(peer: ReplicaId, mask: u32) -> Self {
+        Self { now: !peer.bit(), crashed: !(mask & peer.bit()) }
     }
 
     fn add(&mut self, more: Self) {
@@ -185,22 +186,22 @@ impl ActivityLog {
     /// Returns the hot extents in which `peer` may differ from this replica although no bit says
     /// so.
     #[must_use]
-    pub fn doubtful(&self, peer: u8) -> Vec<u32> {
-        self.hot.iter().filter(|(_, h)| h.doubt.now >> peer & 1 == 1).map(|(e, _)| *e).collect()
+    pub fn doubtful(&self, peer: ReplicaId) -> Vec<u32> {
+        self.hot.iter().filter(|(_, h)| peer.is_in(h.doubt.now)).map(|(e, _)| *e).collect()
     }
 
     /// Records that this replica is about to resync `peer`. The peer then clears its own marks
     /// about the two, so only the log here can tell what a crash here may lose.
-    pub fn source_of(&mut self, peer: u8) {
+    pub fn source_of(&mut self, peer: ReplicaId) {
         for hot in self.hot.values_mut() {
-            hot.doubt.crashed |= 1 << peer;
+            hot.doubt.crashed |= peer.bit();
         }
     }
 
     /// Returns whether the stored log contains the doubt about this replica, if there is any.
     #[must_use]
-    pub fn tells_of(&self, peer: u8) -> bool {
-        self.stored >> peer & 1 == 1 || self.doubt() >> peer & 1 == 0
+    pub fn tells_of(&self, peer: ReplicaId) -> bool {
+        peer.is_in(self.stored) || !peer.is_in(self.doubt())
     }
 
     /// Clears the present doubt, because the bitmaps in memory now mark it.
@@ -211,9 +212,9 @@ impl ActivityLog {
     }
 
     /// Clears the present doubt about a replica that has the same data.
-    pub fn same_as(&mut self, peer: u8) {
+    pub fn same_as(&mut self, peer: ReplicaId) {
         for hot in self.hot.values_mut() {
-            hot.doubt.now &= !(1 << peer);
+            hot.doubt.now &= !peer.bit();
         }
     }
 
@@ -299,41 +300,41 @@ mod tests {
     #[test]
     fn a_new_doubt_about_a_hot_extent_is_stored_before_the_write() {
         let mut al = ActivityLog::new(4);
-        al.acquire(3, 3, Doubt::of_primary(1, 7));
+        al.acquire(3, 3, Doubt::of_primary(ReplicaId(1), 7));
         al.written(&al.fresh(), al.doubt());
-        assert_eq!(al.acquire(3, 3, Doubt::of_primary(1, 7)), Acquired::Durable);
-        assert_eq!((al.doubtful(1), al.doubtful(2)), (vec![], vec![3]));
+        assert_eq!(al.acquire(3, 3, Doubt::of_primary(ReplicaId(1), 7)), Acquired::Durable);
+        assert_eq!((al.doubtful(ReplicaId(1)), al.doubtful(ReplicaId(2))), (vec![], vec![3]));
         let (fresh, before) = (al.fresh(), al.doubt());
-        assert_eq!(al.acquire(3, 3, Doubt::of_primary(2, 7)), Acquired::WriteFirst);
+        assert_eq!(al.acquire(3, 3, Doubt::of_primary(ReplicaId(2), 7)), Acquired::WriteFirst);
         // A write of the log that was already in flight does not contain the new doubt.
         al.written(&fresh, before);
         assert!(!al.durable(3, 3));
         al.written(&al.fresh(), al.doubt());
         assert!(al.durable(3, 3));
-        assert_eq!((al.doubtful(1), al.doubtful(2)), (vec![3], vec![3]));
+        assert_eq!((al.doubtful(ReplicaId(1)), al.doubtful(ReplicaId(2))), (vec![3], vec![3]));
         al.release(3, 3);
         al.release(3, 3);
         al.release(3, 3);
         al.agreed(&[3], 0b10);
-        assert_eq!((al.doubtful(1), al.doubtful(2)), (vec![], vec![3]));
-        al.same_as(2);
-        assert_eq!(al.doubtful(2), vec![]);
-        al.acquire(3, 3, Doubt::of_primary(1, 7));
+        assert_eq!((al.doubtful(ReplicaId(1)), al.doubtful(ReplicaId(2))), (vec![], vec![3]));
+        al.same_as(ReplicaId(2));
+        assert_eq!(al.doubtful(ReplicaId(2)), vec![]);
+        al.acquire(3, 3, Doubt::of_primary(ReplicaId(1), 7));
         al.noted();
-        assert_eq!((al.doubtful(2), al.doubt()), (vec![], u32::MAX));
+        assert_eq!((al.doubtful(ReplicaId(2)), al.doubt()), (vec![], u32::MAX));
     }
 
     #[test]
     fn a_source_doubts_its_target_in_the_stored_log() {
         let mut al = ActivityLog::new(4);
-        assert!(al.tells_of(1), "nothing is hot");
-        al.acquire(3, 3, Doubt::of_primary(1, 7));
+        assert!(al.tells_of(ReplicaId(1)), "nothing is hot");
+        al.acquire(3, 3, Doubt::of_primary(ReplicaId(1), 7));
         al.written(&al.fresh(), al.doubt());
-        assert!(al.tells_of(1) && al.durable(3, 3));
-        al.source_of(1);
-        assert!(!al.tells_of(1) && al.doubtful(1).is_empty());
+        assert!(al.tells_of(ReplicaId(1)) && al.durable(3, 3));
+        al.source_of(ReplicaId(1));
+        assert!(!al.tells_of(ReplicaId(1)) && al.doubtful(ReplicaId(1)).is_empty());
         al.written(&al.fresh(), al.doubt());
-        assert!(al.tells_of(1) && al.durable(3, 3));
+        assert!(al.tells_of(ReplicaId(1)) && al.durable(3, 3));
     }
 
     #[test]

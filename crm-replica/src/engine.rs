@@ -73,7 +73,7 @@ pub use shape::Shape;
 use crate::Config;
 use crate::activity::{ActivityLog, EXTENT_BLOCKS};
 use crate::event::{Effect, Event, Failure, Refusal};
-use crate::ids::{Connection, OpId, RequestId, RoundId, Token};
+use crate::ids::{Connection, OpId, ReplicaId, RequestId, RoundId, Token};
 use crate::lineage::Disk;
 use crate::meta::{self, Layout, NOBODY, Super};
 use crate::wire::Msg;
@@ -157,18 +157,18 @@ enum After {
     EvictBits(Vec<u32>, u64),
     Log(Vec<u32>, u32),
     Cold(Vec<u32>, u64),
-    PeerFlush { peer: u8, conn: Connection, id: RoundId },
-    Ready { peer: u8, conn: Connection },
-    Started { peer: u8, conn: Connection },
-    SyncedIn { peer: u8, conn: Connection, disk: Disk },
-    GenStored { peer: u8, conn: Connection, id: RoundId },
+    PeerFlush { peer: ReplicaId, conn: Connection, id: RoundId },
+    Ready { peer: ReplicaId, conn: Connection },
+    Started { peer: ReplicaId, conn: Connection },
+    SyncedIn { peer: ReplicaId, conn: Connection, disk: Disk },
+    GenStored { peer: ReplicaId, conn: Connection, id: RoundId },
     Rotated(RoundId),
     Committed(RoundId),
     Named(u32),
     CheckpointFlushed(checkpoint::Job),
     CheckpointStored(checkpoint::Job),
-    PeerFlushStored { peer: u8, conn: Connection, id: RoundId },
-    SourceReady { peer: u8, conn: Connection },
+    PeerFlushStored { peer: ReplicaId, conn: Connection, id: RoundId },
+    SourceReady { peer: ReplicaId, conn: Connection },
     Trusted(RequestId),
     DemoteFlush,
     Demoted,
@@ -181,10 +181,6 @@ impl After {
     fn is_awaited(&self) -> bool {
         matches!(self, Self::Rotated(_) | Self::Committed(_) | Self::Named(_))
     }
-}
-
-fn bit(peer: u8) -> u32 {
-    1 << peer
 }
 
 impl<D: Clone> Engine<D> {
@@ -355,10 +351,10 @@ impl<D: Clone> Engine<D> {
 
     // ---- helpers
 
-    fn others(&self) -> impl Iterator<Item = u8> + use<D> {
+    fn others(&self) -> impl Iterator<Item = ReplicaId> + use<D> {
         let me = self.config.index;
         let free = self.config.free;
-        (0..self.config.replicas).filter(move |p| *p != me && free >> p & 1 == 0)
+        ReplicaId::all(self.config.replicas).filter(move |p| *p != me && !p.is_in(free))
     }
 
     /// Returns a random number that is not 0.
@@ -375,23 +371,23 @@ impl<D: Clone> Engine<D> {
         }
     }
 
-    fn send(&mut self, peer: u8, msg: Msg<D>) {
+    fn send(&mut self, peer: ReplicaId, msg: Msg<D>) {
         self.out.push(Effect::Send { peer, msg });
     }
 
-    fn send_if(&mut self, peer: u8, conn: Connection, msg: Msg<D>) {
+    fn send_if(&mut self, peer: ReplicaId, conn: Connection, msg: Msg<D>) {
         let p = &self.peers[usize::from(peer)];
         if p.conn == conn && p.stage != Stage::Down {
             self.send(peer, msg);
         }
     }
 
-    fn established(&self, peer: u8) -> bool {
+    fn established(&self, peer: ReplicaId) -> bool {
         self.peers[usize::from(peer)].stage == Stage::Established
     }
 
     /// Returns whether the peer is connected and lacks nothing.
-    fn in_sync(&self, peer: u8) -> bool {
+    fn in_sync(&self, peer: ReplicaId) -> bool {
         self.established(peer)
             && self.peers[usize::from(peer)].sync == Sync::None
             && !self.head.behind(usize::from(peer))
@@ -403,19 +399,19 @@ impl<D: Clone> Engine<D> {
         self.mask_of(|p| self.established(p) && !self.peers[usize::from(p)].features.checkpoints)
     }
 
-    fn mask_of(&self, test: impl Fn(u8) -> bool) -> u32 {
-        self.others().filter(|p| test(*p)).fold(0, |m, p| m | bit(p))
+    fn mask_of(&self, test: impl Fn(ReplicaId) -> bool) -> u32 {
+        self.others().filter(|p| test(*p)).fold(0, |m, p| m | p.bit())
     }
 
-    fn sees_primary(&self) -> Option<u8> {
+    fn sees_primary(&self) -> Option<ReplicaId> {
         self.others().find(|p| self.established(*p) && self.peers[usize::from(*p)].primary)
     }
 
-    fn mark(&mut self, peer: u8, first: u64, end: u64) {
+    fn mark(&mut self, peer: ReplicaId, first: u64, end: u64) {
         self.peers[usize::from(peer)].bits.set(first, end);
     }
 
-    fn mark_extent(&mut self, peer: u8, extent: u32) {
+    fn mark_extent(&mut self, peer: ReplicaId, extent: u32) {
         let first = u64::from(extent) * EXTENT_BLOCKS;
         self.mark(peer, first, first + EXTENT_BLOCKS);
     }
@@ -512,4 +508,4 @@ impl<D: Clone> Engine<D> {
     }
 }
 
-const _: () = assert!(NOBODY as usize > meta::MOST_REPLICAS);
+const _: () = assert!(NOBODY.0 as usize > meta::MOST_REPLICAS);

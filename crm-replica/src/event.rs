@@ -1,7 +1,7 @@
 //! Events, which go into the state machine, and effects, which come out of it.
 
 use crate::engine::{Found, Shape};
-use crate::ids::{Generation, OpId, RequestId, Token};
+use crate::ids::{Generation, OpId, ReplicaId, RequestId, Token};
 use crate::lineage::Disk;
 use crate::meta::{Layout, Piece};
 use crate::wire::Msg;
@@ -12,19 +12,19 @@ pub enum Event<D> {
     /// A peer is connected and authenticated.
     PeerUp {
         /// Index of the peer.
-        peer: u8,
+        peer: ReplicaId,
         /// What the peer can do.
         features: Features,
     },
     /// The connection to a peer is closed.
     PeerDown {
         /// Index of the peer.
-        peer: u8,
+        peer: ReplicaId,
     },
     /// A peer has sent a message on the current connection.
     PeerMsg {
         /// Index of the peer.
-        peer: u8,
+        peer: ReplicaId,
         /// Message.
         msg: Msg<D>,
     },
@@ -249,14 +249,14 @@ pub enum Effect<D> {
     /// Send a message. Messages keep their order.
     Send {
         /// Index of the peer.
-        peer: u8,
+        peer: ReplicaId,
         /// Message.
         msg: Msg<D>,
     },
     /// Close the connection. The state machine already treats it as closed.
     Disconnect {
         /// Index of the peer.
-        peer: u8,
+        peer: ReplicaId,
     },
     /// Write to the local disk.
     DiskWrite {
@@ -472,7 +472,7 @@ pub enum Link {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerView {
     /// Index.
-    pub index: u8,
+    pub index: ReplicaId,
     /// State of the connection.
     pub link: Link,
     /// Whether it is primary.

@@ -25,6 +25,34 @@ ids! {
     Generation;
 }
 
+/// The number of a replica among those of its volume. It stays the same while its node has one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ReplicaId(pub u8);
+
+impl ReplicaId {
+    /// Returns the first `count` numbers.
+    pub fn all(count: u8) -> impl Iterator<Item = Self> {
+        (0..count).map(Self)
+    }
+
+    /// Returns the mask that has only this replica.
+    #[must_use]
+    pub const fn bit(self) -> u32 {
+        1 << self.0
+    }
+
+    /// Returns whether a mask has this replica.
+    pub fn is_in(self, mask: impl Into<u32>) -> bool {
+        mask.into() & self.bit() != 0
+    }
+}
+
+impl From<ReplicaId> for usize {
+    fn from(replica: ReplicaId) -> Self {
+        Self::from(replica.0)
+    }
+}
+
 impl Generation {
     /// No generation. A replica that has this one never held data.
     pub const NONE: Self = Self(0);

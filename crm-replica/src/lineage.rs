@@ -1,7 +1,7 @@
 //! Generations of data, and the function that decides which of two replicas is resynced from the
 //! other.
 
-use crate::ids::Generation;
+use crate::ids::{Generation, ReplicaId};
 use crate::progress::Progress;
 use serde::{Deserialize, Serialize};
 
@@ -29,7 +29,7 @@ pub enum Disk {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Hello {
     /// Index of the sender among the replicas.
-    pub index: u8,
+    pub index: ReplicaId,
     /// Size of the volume in bytes.
     pub size: u64,
     /// Day-0 generation.
@@ -50,9 +50,9 @@ pub struct Hello {
     /// The operator has discarded its changes.
     pub discard: bool,
     /// The primary that it is connected to.
-    pub sees_primary: Option<u8>,
+    pub sees_primary: Option<ReplicaId>,
     /// The replica that it is being resynced from.
-    pub target_of: Option<u8>,
+    pub target_of: Option<ReplicaId>,
     /// While inconsistent: the generation of which it has parts, 0 = none.
     pub goal: Generation,
     /// The generation before `current`, until all replicas that take part are known to have stored
@@ -123,7 +123,7 @@ impl Hello {
     /// Returns the generation since which this replica tracks what `peer` lacks, 0 = it lacks
     /// nothing. Until a new generation of a primary is settled, the replicas that take part in it
     /// may still have the previous one.
-    fn tracked(&self, peer: u8) -> Generation {
+    fn tracked(&self, peer: ReplicaId) -> Generation {
         match self.bitmap.get(usize::from(peer)).copied().unwrap_or(NEVER) {
             NEVER if self.primary => self.base,
             generation => generation,
@@ -375,7 +375,7 @@ mod tests {
 
     fn hello(index: u8, current: u64) -> Hello {
         Hello {
-            index,
+            index: ReplicaId(index),
             size: 1 << 20,
             day0: Generation(7),
             current: Generation(current),
@@ -501,7 +501,7 @@ mod tests {
             (
                 "a primary, and one that follows another",
                 Hello { primary: true, ..hello(0, 9) },
-                Hello { sees_primary: Some(2), ..hello(1, 9) },
+                Hello { sees_primary: Some(ReplicaId(2)), ..hello(1, 9) },
                 Verdict::Refuse(Why::TwoPrimaries),
             ),
             (
@@ -512,7 +512,7 @@ mod tests {
             ),
             (
                 "secondaries leave it to the primary",
-                Hello { sees_primary: Some(2), ..hello(0, 9) },
+                Hello { sees_primary: Some(ReplicaId(2)), ..hello(0, 9) },
                 hello(1, 9),
                 Verdict::Wait,
             ),

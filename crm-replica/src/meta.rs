@@ -68,7 +68,7 @@
 use crate::activity::MOST_HOT;
 use crate::bitmap::{BLOCK, Bitmap, PAGE, PAGE_BLOCKS, index, number};
 use crate::blocks::PageImage;
-use crate::ids::Generation;
+use crate::ids::{Generation, ReplicaId};
 use crate::lineage::{HISTORY, NEVER};
 use crate::progress::{MOST_ENDS, Progress};
 use std::borrow::Cow;
@@ -83,7 +83,7 @@ const SUPER_MAGIC: &[u8; 8] = b"CRMBLK01";
 const LOG_MAGIC: &[u8; 8] = b"CRMALOG1";
 const VERSION: u32 = 1;
 /// Stands for no replica: no resync was in progress.
-pub const NOBODY: u8 = 255;
+pub const NOBODY: ReplicaId = ReplicaId(255);
 
 /// Bytes to write at an offset of the metadata file.
 pub type Piece = (u64, Vec<u8>);
@@ -132,7 +132,7 @@ pub struct Super {
     /// Epoch of the newest in-sync record under which this replica continued without others.
     pub epoch: u64,
     /// Index of this replica.
-    pub index: u8,
+    pub index: ReplicaId,
     /// The data is consistent, not a mix left by an unfinished resync.
     pub consistent: bool,
     /// The replica had every acknowledged write when the superblock was written.
@@ -142,7 +142,7 @@ pub struct Super {
     /// Detached cleanly: the bitmaps are exact.
     pub clean: bool,
     /// The replica that is the source of the resync here ([`NOBODY`] = none).
-    pub sync_from: u8,
+    pub sync_from: ReplicaId,
     /// For every replica: the generation since which this replica tracks what that one lacks, 0 =
     /// it lacks nothing.
     pub bitmap: Vec<Generation>,
@@ -234,9 +234,9 @@ impl Super {
             put64(&mut bytes, at, value);
         }
         put32(&mut bytes, 56, flags);
-        bytes[60] = self.index;
+        bytes[60] = self.index.0;
         bytes[61] = u8::try_from(self.bitmap.len()).unwrap_or(u8::MAX);
-        bytes[62] = self.sync_from;
+        bytes[62] = self.sync_from.0;
         for (bit, full) in self.full.iter().take(MOST_REPLICAS).enumerate() {
             bytes[63] |= u8::from(*full) << bit;
         }
@@ -289,12 +289,12 @@ impl Super {
             day0: generation(32),
             current: generation(40),
             epoch: get64(bytes, 48),
-            index: bytes[60],
+            index: ReplicaId(bytes[60]),
             consistent: flags & 1 != 0,
             up_to_date: flags & 2 != 0,
             primary: flags & 4 != 0,
             clean: flags & 8 != 0,
-            sync_from: bytes[62],
+            sync_from: ReplicaId(bytes[62]),
             bitmap: (0..replicas).map(|i| generation(64 + 8 * i)).collect(),
             full: (0..replicas).map(|i| bytes[63] >> i & 1 == 1).collect(),
             history: (0..HISTORY)
@@ -656,7 +656,7 @@ mod tests {
 
     fn config() -> crate::Config {
         crate::Config {
-            index: 0,
+            index: ReplicaId(0),
             replicas: 2,
             size: 64 << 20,
             day0: Generation(77),
@@ -817,8 +817,8 @@ mod tests {
         fn superblock_comes_back(seq in 0u64..9, current: u64, epoch: u64, flags: [bool; 4], gens in proptest::collection::vec(any::<u64>(), 1..=8),
             history in proptest::collection::vec(1u64.., 0..=32)) {
             let full = gens.iter().map(|g| g % 2 == 0).collect();
-            let head = Super { seq, size: 8192, day0: Generation(1), current: Generation(current), epoch, index: 0, consistent: flags[0], up_to_date: flags[1], primary: flags[2],
-                clean: flags[3], sync_from: 3, bitmap: gens.into_iter().map(Generation).collect(), full, history: history.into_iter().map(Generation).collect(), base: Generation(current), goal: Generation(epoch), left: 5, summed: flags[0], lost: flags[1], disk: epoch,
+            let head = Super { seq, size: 8192, day0: Generation(1), current: Generation(current), epoch, index: ReplicaId(0), consistent: flags[0], up_to_date: flags[1], primary: flags[2],
+                clean: flags[3], sync_from: ReplicaId(3), bitmap: gens.into_iter().map(Generation).collect(), full, history: history.into_iter().map(Generation).collect(), base: Generation(current), goal: Generation(epoch), left: 5, summed: flags[0], lost: flags[1], disk: epoch,
                 checkpoints: flags[2], copies: [current; 8],
                 progress: Progress { checkpoint: epoch, confirmed: seq, filled: 4096 << (seq % 2), floors: [epoch; 8], ends: vec![(Generation(3), epoch); MOST_ENDS] } };
             prop_assert_eq!(Super::decode(&head.encode()), Ok(head));

@@ -9,7 +9,7 @@
 //! From then on every replica that may become primary has at least that number. One that shows a
 //! lower number has gone back in time.
 
-use crate::ids::Generation;
+use crate::ids::{Generation, ReplicaId};
 use crate::lineage::HISTORY;
 use crate::meta::MOST_REPLICAS;
 
@@ -55,7 +55,7 @@ impl Progress {
 
     /// Returns the last confirmed checkpoint in which a replica took part.
     #[must_use]
-    pub fn floor(&self, replica: u8) -> u64 {
+    pub fn floor(&self, replica: ReplicaId) -> u64 {
         self.floors.get(usize::from(replica)).copied().unwrap_or(0)
     }
 

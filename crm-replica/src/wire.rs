@@ -20,9 +20,10 @@
 
 use crate::bitmap::{index, number};
 use crate::event::Checked;
-use crate::ids::{Generation, OpId, RoundId};
+use crate::ids::{Generation, OpId, ReplicaId, RoundId};
 use crate::lineage::{Disk, HISTORY, Hello, Trail};
 use crate::meta::MOST_REPLICAS;
+use crate::meta::NOBODY;
 use crate::progress::{MOST_ENDS, Progress};
 use std::borrow::Cow;
 
@@ -140,7 +141,7 @@ pub enum Msg<D> {
         /// Whether it is primary.
         primary: bool,
         /// The primary that it is connected to.
-        sees_primary: Option<u8>,
+        sees_primary: Option<ReplicaId>,
         /// Its generation.
         current: Generation,
     },
@@ -161,7 +162,7 @@ pub enum Msg<D> {
     /// Blocks that another replica may lack, according to the sender.
     OutOfSync {
         /// The replica.
-        peer: u8,
+        peer: ReplicaId,
         /// `(first, length)`.
         runs: Vec<(u64, u64)>,
     },
@@ -518,7 +519,7 @@ impl Head {
             },
             17 => Msg::NewGen { id: round, generation: Generation(offset), behind: mask },
             18 => Msg::GenAck { id: round },
-            19 => Msg::OutOfSync { peer: input.u8()?, runs: runs(&mut input)? },
+            19 => Msg::OutOfSync { peer: ReplicaId(input.u8()?), runs: runs(&mut input)? },
             20 => Msg::Cold { extents: extents(&mut input)?, mask },
             21 => Msg::InSync { mask },
             22 => Msg::PromoteAsk { id: round },
@@ -599,8 +600,8 @@ fn extents(input: &mut Input<'_>) -> Result<Vec<u32>, Bad> {
     input.list(MOST_EXTENTS, Input::u32)
 }
 
-fn node(byte: u8) -> Option<u8> {
-    (byte != 255).then_some(byte)
+fn node(byte: u8) -> Option<ReplicaId> {
+    Some(ReplicaId(byte)).filter(|replica| *replica != NOBODY)
 }
 
 fn disk(byte: u8) -> Result<Disk, Bad> {
@@ -624,7 +625,7 @@ fn hello(input: &mut Input<'_>) -> Result<Hello, Bad> {
     let (index, disk_now, flags) = (input.u8()?, disk(input.u8()?)?, input.u8()?);
     let (sees_primary, target_of) = (node(input.u8()?), node(input.u8()?));
     Ok(Hello {
-        index,
+        index: ReplicaId(index),
         disk: disk_now,
         primary: flags & 1 != 0,
         crashed: flags & 2 != 0,
@@ -681,11 +682,11 @@ impl Output {
     fn hello(mut self, h: &Hello) -> Vec<u8> {
         let flags = u8::from(h.primary) | u8::from(h.crashed) << 1 | u8::from(h.discard) << 2;
         self.0.extend_from_slice(&[
-            h.index,
+            h.index.0,
             disk_byte(h.disk),
             flags,
-            h.sees_primary.unwrap_or(255),
-            h.target_of.unwrap_or(255),
+            h.sees_primary.unwrap_or(NOBODY).0,
+            h.target_of.unwrap_or(NOBODY).0,
         ]);
         for value in [h.size, h.day0.0, h.current.0, h.goal.0, h.base.0] {
             self.u64(value);
@@ -755,9 +756,9 @@ fn parts<'a, D>(msg: &'a Msg<D>, view: impl FnOnce(&'a D) -> &'a [u8]) -> (Head,
         Msg::Hello(hello) | Msg::SyncDone { hello, .. } => out.hello(hello),
         Msg::Bits { runs, .. } => out.runs(runs),
         Msg::State { disk, sees_primary, .. } => {
-            vec![disk_byte(*disk), sees_primary.unwrap_or(255)]
+            vec![disk_byte(*disk), sees_primary.unwrap_or(NOBODY).0]
         }
-        Msg::OutOfSync { peer, runs } => Output(vec![*peer]).runs(runs),
+        Msg::OutOfSync { peer, runs } => Output(vec![peer.0]).runs(runs),
         Msg::Cold { extents: list, .. }
         | Msg::PromoteAns { hot: list, .. }
         | Msg::Sums { sums: list, .. }
@@ -856,7 +857,7 @@ mod tests {
         (any::<[u64; 4]>(), 0u8..5, any::<[bool; 3]>(), node(), node(), lists).prop_map(
             |(n, d, f, sees_primary, target_of, (bitmap, history))| {
                 Box::new(Hello {
-                    index: 1,
+                    index: ReplicaId(1),
                     size: n[0],
                     day0: Generation(n[1]),
                     current: Generation(n[2]),
@@ -868,8 +869,8 @@ mod tests {
                     primary: f[0],
                     crashed: f[1],
                     discard: f[2],
-                    sees_primary,
-                    target_of,
+                    sees_primary: sees_primary.map(ReplicaId),
+                    target_of: target_of.map(ReplicaId),
                     trail: f[0].then(|| {
                         let (floors, ends) = ([n[3]; 8], vec![(Generation(n[0]), n[1])]);
                         let progress = Progress {
@@ -938,7 +939,7 @@ mod tests {
                 |(d, primary, sees_primary, current)| Msg::State {
                     disk: disk(d).unwrap(),
                     primary,
-                    sees_primary,
+                    sees_primary: sees_primary.map(ReplicaId),
                     current: Generation(current)
                 }
             ),
@@ -948,7 +949,8 @@ mod tests {
                 behind
             }),
             any::<u64>().prop_map(|id| Msg::GenAck { id: RoundId(id) }),
-            (any::<u8>(), runs()).prop_map(|(peer, runs)| Msg::OutOfSync { peer, runs }),
+            (any::<u8>(), runs())
+                .prop_map(|(peer, runs)| Msg::OutOfSync { peer: ReplicaId(peer), runs }),
             (extents(), any::<u32>()).prop_map(|(extents, mask)| Msg::Cold { extents, mask }),
             any::<u32>().prop_map(|mask| Msg::InSync { mask }),
             any::<u64>().prop_map(|id| Msg::PromoteAsk { id: RoundId(id) }),

@@ -8,7 +8,7 @@ use crm_replica::{Config, Disk, Engine, Generation, meta};
 fn metadata_of_81924d0_opens() {
     let bytes = include_bytes!("formats/81924d0-r0.meta");
     let config = Config {
-        index: 0,
+        index: crm_replica::ReplicaId(0),
         replicas: 2,
         size: 192 << 20,
         day0: Generation(857_813_740_940_484_556),

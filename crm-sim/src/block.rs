@@ -5,7 +5,7 @@
 use crm_core::store::{Command, State};
 use crm_replica::bitmap::{index, number};
 use crm_replica::event::Read;
-use crm_replica::{Disk, Effect, Engine, Event, Features, Msg, OpId, RequestId, meta};
+use crm_replica::{Disk, Effect, Engine, Event, Features, Msg, OpId, ReplicaId, RequestId, meta};
 use std::collections::{BTreeMap, BTreeSet};
 
 mod checksums;
@@ -196,8 +196,8 @@ fn pair(a: usize, b: usize) -> (usize, usize) {
     (a.min(b), a.max(b))
 }
 
-fn small(n: usize) -> u8 {
-    u8::try_from(n).unwrap_or(u8::MAX)
+fn replica(n: usize) -> ReplicaId {
+    ReplicaId(u8::try_from(n).unwrap_or(u8::MAX))
 }
 
 fn bit(n: usize) -> u32 {
@@ -311,7 +311,7 @@ impl World {
                     self.fading.remove(&(at, peer));
                 }
                 if !self.links.contains_key(&pair(at, peer)) && self.last_link(at, peer) == link {
-                    self.event(at, Event::PeerDown { peer: small(peer) })?;
+                    self.event(at, Event::PeerDown { peer: replica(peer) })?;
                 }
             }
             Item::Meet => self.meet()?,
@@ -375,9 +375,9 @@ impl World {
         self.links.insert(pair(a, b), link);
         self.fading.remove(&(a, b));
         self.fading.remove(&(b, a));
-        self.event(a, Event::PeerUp { peer: small(b), features: self.features(b) })?;
+        self.event(a, Event::PeerUp { peer: replica(b), features: self.features(b) })?;
         if self.links.get(&pair(a, b)) == Some(&link) {
-            self.event(b, Event::PeerUp { peer: small(a), features: self.features(a) })?;
+            self.event(b, Event::PeerUp { peer: replica(a), features: self.features(a) })?;
         }
         Ok(())
     }
@@ -443,7 +443,7 @@ impl World {
         if matches!(msg, Msg::SyncData { .. } | Msg::SyncZero { .. }) {
             self.syncing = Some(to);
         }
-        let done = self.event(to, Event::PeerMsg { peer: small(from), msg });
+        let done = self.event(to, Event::PeerMsg { peer: replica(from), msg });
         self.syncing = None;
         done
     }

@@ -9,7 +9,7 @@ use crate::data::Reader;
 use crate::front::{Buffer, Completion};
 use crm_proto::block as proto;
 use crm_replica::event::Read;
-use crm_replica::{Effect, Event, bitmap};
+use crm_replica::{Effect, Event, ReplicaId, bitmap};
 use std::collections::VecDeque;
 use std::io;
 use std::sync::atomic::Ordering;
@@ -71,7 +71,7 @@ impl Volume {
             }
         }
         self.gate.store(Gate::of(&core.engine) as u8, Ordering::Release);
-        for (link, peer) in core.links.iter_mut().zip(0..) {
+        for (link, peer) in core.links.iter_mut().zip((0..).map(ReplicaId)) {
             if core.engine.syncs(peer) {
                 link.syncs.get_or_insert_with(Instant::now);
             } else {

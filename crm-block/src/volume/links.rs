@@ -2,7 +2,7 @@
 
 use super::{Here, Volume};
 use crate::link::{Inbox, Outbox, tune};
-use crm_replica::{Event, Features};
+use crm_replica::{Event, Features, ReplicaId};
 use std::io;
 use std::net::TcpStream;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ impl Volume {
     /// Serves an authenticated connection to replica `peer` until it ends.
     pub(crate) fn serve(
         self: &Arc<Self>,
-        peer: u8,
+        peer: ReplicaId,
         features: u32,
         socket: TcpStream,
     ) -> io::Result<()> {
@@ -72,7 +72,7 @@ impl Volume {
         ended
     }
 
-    fn listen(&self, peer: u8, number: u64, inbox: &mut Inbox) -> io::Result<()> {
+    fn listen(&self, peer: ReplicaId, number: u64, inbox: &mut Inbox) -> io::Result<()> {
         loop {
             let msg = inbox.read(&self.received)?;
             if matches!(msg, crm_replica::Msg::Ping) {

@@ -32,7 +32,7 @@ impl Volume {
     pub(crate) fn verify(&self) -> Result<(), String> {
         let view = self.lock().engine.view();
         if let Some(primary) = view.peers.iter().find(|p| p.primary) {
-            let node = self.names(1 << primary.index).join("");
+            let node = self.names(primary.index.bit()).join("");
             return Err(format!("{node} is primary of `{}`: run it there", self.name));
         }
         if view.disk != Disk::UpToDate {
@@ -112,7 +112,7 @@ impl Volume {
 
     fn note(&self, done: u64, found: &Found) {
         for (replica, blocks) in &found.wrong {
-            let node = self.names(1 << replica);
+            let node = self.names(replica.bit());
             tracing::warn!(volume = self.name, ?node, blocks, "wrong blocks found: repairing them");
         }
         let mut verifying = self.verifying.lock().unwrap_or_else(PoisonError::into_inner);
@@ -120,7 +120,7 @@ impl Volume {
         run.done = done;
         run.lost += found.lost;
         for (replica, blocks) in &found.wrong {
-            let node = self.names(1 << replica).join("");
+            let node = self.names(replica.bit()).join("");
             *run.wrong.entry(node).or_default() += blocks;
         }
     }

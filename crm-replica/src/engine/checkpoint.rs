@@ -17,9 +17,9 @@
 use super::io::Kind;
 use super::peer::{Stage, Sync};
 use super::state::Role;
-use super::{After, Engine, bit};
+use super::{After, Engine};
 use crate::blocks::BlockSet;
-use crate::ids::{Connection, OpId, RoundId};
+use crate::ids::{Connection, OpId, ReplicaId, RoundId};
 use crate::lineage::{Disk, Hello, Verdict};
 use crate::progress::Progress;
 use crate::wire::Msg;
@@ -60,7 +60,7 @@ pub(super) struct Job {
     round: RoundId,
     number: u64,
     /// The peer that drives the round, and its connection; `None` = this replica drives it.
-    driver: Option<(u8, Connection)>,
+    driver: Option<(ReplicaId, Connection)>,
     /// The writes with smaller ids have to end first.
     after_op: OpId,
     /// The checkpoint that this replica had before.
@@ -138,7 +138,7 @@ impl<D: Clone> Engine<D> {
     /// Records blocks that the replicas in `mask` get now.
     pub(super) fn note_recent(&mut self, mask: u32, (first, end): (u64, u64)) {
         let old_builds = self.old_builds();
-        for p in self.others().filter(|p| mask & !old_builds & bit(*p) != 0) {
+        for p in self.others().filter(|p| mask & !old_builds & p.bit() != 0) {
             self.peers[usize::from(p)].recent.add(first, end);
         }
         if self.drives_checkpoints() {
@@ -168,7 +168,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Handles a peer whose handshake has ended.
-    pub(super) fn checkpoint_peer_up(&mut self, peer: u8) {
+    pub(super) fn checkpoint_peer_up(&mut self, peer: ReplicaId) {
         self.checkpoints.want(self.now + self.config.checkpoint_ms);
         let waits = self.peers[usize::from(peer)].verdict == Some(Verdict::Wait);
         let progress = &mut self.head.progress;
@@ -181,13 +181,13 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Handles a peer that has disconnected.
-    pub(super) fn checkpoint_peer_down(&mut self, peer: u8, was_established: bool) {
+    pub(super) fn checkpoint_peer_down(&mut self, peer: ReplicaId, was_established: bool) {
         self.checkpoints.waiting.retain(|job| job.driver.is_none_or(|(driver, _)| driver != peer));
         if was_established && self.drives_checkpoints() {
             self.abort_checkpoint();
             // What it has acknowledged since the last round may not be durable.
             self.fill = None;
-        } else if self.checkpoints.round.as_ref().is_some_and(|r| r.members & bit(peer) != 0) {
+        } else if self.checkpoints.round.as_ref().is_some_and(|r| peer.is_in(r.members)) {
             self.abort_checkpoint();
         }
     }
@@ -254,7 +254,7 @@ impl<D: Clone> Engine<D> {
             state.highest = state.highest.max(before) + 1;
             number = state.highest;
         }
-        let (id, members) = (RoundId(state.rounds), peers | bit(self.config.index));
+        let (id, members) = (RoundId(state.rounds), peers | self.config.index.bit());
         state.round = Some(Round { id, number, members, pending: members, filled });
         state.waiting.push(Job {
             round: id,
@@ -263,14 +263,20 @@ impl<D: Clone> Engine<D> {
             after_op: OpId(self.out.next_id()),
             before,
         });
-        for p in self.others().filter(|p| peers & bit(*p) != 0) {
+        for p in self.others().filter(|p| p.is_in(peers)) {
             self.peers[usize::from(p)].recent.seal();
             self.send(p, Msg::Checkpoint { id, number, filled: self.head.progress.filled });
         }
     }
 
     /// Handles step 1 of a round that a peer drives.
-    pub(super) fn checkpoint_asked(&mut self, peer: u8, round: RoundId, number: u64, filled: u64) {
+    pub(super) fn checkpoint_asked(
+        &mut self,
+        peer: ReplicaId,
+        round: RoundId,
+        number: u64,
+        filled: u64,
+    ) {
         let p = &self.peers[usize::from(peer)];
         let driver = Some((peer, p.conn));
         if self.is_primary() || (number != 0 && !p.primary) {
@@ -308,7 +314,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Records that a replica has stored the checkpoint, and ends the round with the last one.
-    pub(super) fn checkpoint_acked(&mut self, replica: u8, id: RoundId, before: u64) {
+    pub(super) fn checkpoint_acked(&mut self, replica: ReplicaId, id: RoundId, before: u64) {
         let state = &mut self.checkpoints;
         let Some(round) = state.round.as_mut().filter(|round| round.id == id) else { return };
         if round.number != 0 && before >= round.number {
@@ -317,18 +323,18 @@ impl<D: Clone> Engine<D> {
             self.abort_checkpoint();
             return self.checkpoints.want(self.now);
         }
-        round.pending &= !bit(replica);
+        round.pending &= !replica.bit();
         let Some(Round { number, members, filled, .. }) = state.round.take_if(|r| r.pending == 0)
         else {
             return;
         };
         // A replica that may be in this generation without the number must not look restored.
-        let all = self.others().all(|p| members & bit(p) != 0 || self.head.behind(usize::from(p)));
+        let all = self.others().all(|p| p.is_in(members) || self.head.behind(usize::from(p)));
         let counts = number != 0 && all && self.old_builds() == 0;
         let confirmed = if counts { number } else { self.head.progress.confirmed };
-        let mask = members & !bit(self.config.index) | self.own_bit();
+        let mask = members & !self.config.index.bit() | self.own_bit();
         self.confirmed(Confirmation { number, confirmed, filled, mask });
-        for p in self.others().filter(|p| members & bit(*p) != 0) {
+        for p in self.others().filter(|p| p.is_in(members)) {
             self.peers[usize::from(p)].checkpointed = id;
             self.send(p, Msg::Confirmed { number, confirmed, filled, mask });
         }
@@ -342,12 +348,12 @@ impl<D: Clone> Engine<D> {
     /// after that was first said has marked its recent writes, and nothing else would clear them.
     fn repeat_in_sync(&mut self, members: u32) {
         let whole =
-            |p: u8| members & bit(p) != 0 && self.in_sync(p) && !self.head.left(usize::from(p));
+            |p: ReplicaId| p.is_in(members) && self.in_sync(p) && !self.head.left(usize::from(p));
         let peers = self.mask_of(whole);
         if peers.count_ones() < 2 || self.change.naming != 0 {
             return;
         }
-        for p in self.others().filter(|p| peers & bit(*p) != 0) {
+        for p in self.others().filter(|p| p.is_in(peers)) {
             self.send(p, Msg::InSync { mask: peers | self.own_bit() });
         }
     }
@@ -359,7 +365,7 @@ impl<D: Clone> Engine<D> {
             let at = usize::from(q);
             let gone = self.head.behind(at) || !self.established(q);
             let p = &mut self.peers[at];
-            if mask & bit(q) != 0 || (number != 0 && !gone) {
+            if mask & q.bit() != 0 || (number != 0 && !gone) {
                 p.recent.sealed = BlockSet::default();
             } else if number != 0 {
                 p.bits.set_all(&p.recent.take());
@@ -367,7 +373,9 @@ impl<D: Clone> Engine<D> {
         }
         if number != 0 {
             let progress = &mut self.head.progress;
-            for (_, floor) in (0..).zip(&mut progress.floors).filter(|(q, _)| mask & bit(*q) != 0) {
+            for (_, floor) in
+                (0..).map(ReplicaId).zip(&mut progress.floors).filter(|(q, _)| q.is_in(mask))
+            {
                 *floor = number;
             }
             // The target of a resync is still in its old generation.

@@ -10,11 +10,11 @@
 //!
 //! Then the peers in sync are told to do steps 3 and 4 for their disks.
 
+use super::Engine;
 use super::io::{Body, Kind, Mended, Op};
-use super::{Engine, bit};
 use crate::bitmap::{BLOCK, number};
 use crate::event::{Checked, Effect, Read};
-use crate::ids::{Connection, OpId, RequestId};
+use crate::ids::{Connection, OpId, ReplicaId, RequestId};
 use crate::lineage::Disk;
 use crate::vote::{Standing, right_sum};
 use crate::wire::Msg;
@@ -33,7 +33,7 @@ pub struct Found {
     /// Mask of the replicas that were compared.
     pub compared: u32,
     /// Blocks that were wrong, by replica. They are being repaired.
-    pub wrong: BTreeMap<u8, u64>,
+    pub wrong: BTreeMap<ReplicaId, u64>,
     /// Blocks that are damaged on all replicas.
     pub lost: u64,
 }
@@ -47,15 +47,15 @@ pub(super) struct Comparison {
     pending: u32,
     /// A peer that was asked could not take part.
     incomplete: bool,
-    answers: BTreeMap<u8, Vec<Checked>>,
+    answers: BTreeMap<ReplicaId, Vec<Checked>>,
     /// Blocks to read from a peer. The first one is in progress.
-    fetch: VecDeque<(u64, u8)>,
+    fetch: VecDeque<(u64, ReplicaId)>,
     /// The first block of `fetch` has arrived, and is being written.
     writing: bool,
     /// Checksums to set here; empty = none.
     certify: Vec<u32>,
     /// What to send when the range is right here.
-    orders: Vec<(u8, Order)>,
+    orders: Vec<(ReplicaId, Order)>,
     found: Found,
 }
 
@@ -159,7 +159,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Returns what the content of a peer counts for.
-    fn standing(&self, peer: u8) -> Standing {
+    fn standing(&self, peer: ReplicaId) -> Standing {
         if self.in_sync(peer) {
             Standing::InSync
         } else if self.peers[usize::from(peer)].current {
@@ -174,13 +174,14 @@ impl<D: Clone> Engine<D> {
         let Some(op) = self.ops.get(&id) else { return };
         let (first, end) = op.blocks();
         let (offset, len) = (first * BLOCK, (end - first) * BLOCK);
-        let answers = |p: u8| self.established(p) && self.peers[usize::from(p)].features.supplies;
+        let answers =
+            |p: ReplicaId| self.established(p) && self.peers[usize::from(p)].features.supplies;
         let peers = if self.closing() { 0 } else { self.mask_of(answers) };
-        let pending = peers | bit(self.config.index);
+        let pending = peers | self.config.index.bit();
         let comparison =
             Comparison { as_primary: self.is_primary(), pending, ..Comparison::default() };
         self.comparisons.insert(id, comparison);
-        for p in self.others().filter(|p| peers & bit(*p) != 0) {
+        for p in self.others().filter(|p| p.is_in(peers)) {
             self.send(p, Msg::SumAsk { id, offset, len });
         }
         self.out.push(Effect::DiskSum { op: id, offset, len });
@@ -188,13 +189,13 @@ impl<D: Clone> Engine<D> {
 
     /// Returns whether the peer refuses the requests of a comparison here while it compares the
     /// same range itself. The primary comes first, and then the smaller index.
-    pub(super) fn yields_to(&self, id: OpId, peer: u8) -> bool {
+    pub(super) fn yields_to(&self, id: OpId, peer: ReplicaId) -> bool {
         let first = self.peers[usize::from(peer)].primary || peer < self.config.index;
         first && self.comparisons.get(&id).is_some_and(|comparison| !comparison.as_primary)
     }
 
     /// Handles a peer's request for the checksums of a range.
-    pub(super) fn sum_asked(&mut self, peer: u8, wid: OpId, (offset, len): (u64, u64)) {
+    pub(super) fn sum_asked(&mut self, peer: ReplicaId, wid: OpId, (offset, len): (u64, u64)) {
         let p = &self.peers[usize::from(peer)];
         let least = if p.features.checkpoints { Disk::Inconsistent } else { Disk::UpToDate };
         let conn = p.conn;
@@ -204,7 +205,7 @@ impl<D: Clone> Engine<D> {
         self.add(Op::new(Kind::Sum { peer, conn, wid }, (offset, len), Body::Read));
     }
 
-    fn answer_sums(&mut self, peer: u8, conn: Connection, id: OpId, blocks: Vec<Checked>) {
+    fn answer_sums(&mut self, peer: ReplicaId, conn: Connection, id: OpId, blocks: Vec<Checked>) {
         let old = |block: &Checked| match block {
             Checked::Damaged { .. } => 0,
             _ => block.sum().unwrap_or(0),
@@ -218,7 +219,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Handles the answer of a build that sends only checksums, with 0 for a damaged block.
-    pub(super) fn old_sums(&mut self, id: OpId, peer: u8, sums: &[u32]) {
+    pub(super) fn old_sums(&mut self, id: OpId, peer: ReplicaId, sums: &[u32]) {
         let block = |sum: &u32| match sum {
             0 => Checked::Damaged { is: None, expected: None },
             _ => Checked::Unknown(*sum),
@@ -237,10 +238,10 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Records the answer of one replica, where empty means that it could not take part.
-    pub(super) fn checks_arrived(&mut self, id: OpId, from: u8, blocks: Vec<Checked>) {
-        let waits = |c: &&mut Comparison| c.pending & bit(from) != 0;
+    pub(super) fn checks_arrived(&mut self, id: OpId, from: ReplicaId, blocks: Vec<Checked>) {
+        let waits = |c: &&mut Comparison| from.is_in(c.pending);
         let Some(comparison) = self.comparisons.get_mut(&id).filter(waits) else { return };
-        comparison.pending &= !bit(from);
+        comparison.pending &= !from.bit();
         if blocks.is_empty() {
             comparison.incomplete = true;
         } else {
@@ -255,7 +256,7 @@ impl<D: Clone> Engine<D> {
     /// Returns whether replicas in sync may differ in a block without any damage: in added space,
     /// and where the last primary left writes that only the next one will make equal.
     fn is_unsettled(&self, block: u64) -> bool {
-        let doubted = |p: u8| self.in_sync(p) && self.doubts(p, block);
+        let doubted = |p: ReplicaId| self.in_sync(p) && self.doubts(p, block);
         block >= self.head.progress.filled / BLOCK
             || (!self.is_primary() && self.others().any(doubted))
     }
@@ -270,8 +271,8 @@ impl<D: Clone> Engine<D> {
         let answers = answers.into_iter().filter(|(_, blocks)| blocks.len() == own.len());
         let peers: Vec<_> = answers.map(|(p, blocks)| (p, self.standing(p), blocks)).collect();
         let in_sync = || peers.iter().filter(|(_, standing, _)| *standing == Standing::InSync);
-        c.found.compared = in_sync().fold(bit(me), |mask, (p, ..)| mask | bit(*p));
-        let mut certify: BTreeMap<u8, Vec<u32>> = BTreeMap::new();
+        c.found.compared = in_sync().fold(me.bit(), |mask, (p, ..)| mask | p.bit());
+        let mut certify: BTreeMap<ReplicaId, Vec<u32>> = BTreeMap::new();
         for (at, block) in (first..first + number(own.len())).enumerate() {
             let sound = matches!(own[at], Checked::Good(_) | Checked::Unknown(_));
             let unsettled = self.is_unsettled(block);
@@ -323,7 +324,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Writes back a block that a peer has supplied; `None` = it could not.
-    pub(super) fn fetched(&mut self, id: OpId, peer: u8, data: Option<Read<D>>) {
+    pub(super) fn fetched(&mut self, id: OpId, peer: ReplicaId, data: Option<Read<D>>) {
         let Some(c) = self.comparisons.get_mut(&id).filter(|c| !c.writing) else { return };
         let Some((block, _)) = c.fetch.front().copied().filter(|(_, p)| *p == peer) else { return };
         c.writing = true;
@@ -384,7 +385,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Handles a peer's message that a range is wrong here.
-    pub(super) fn repair_asked(&mut self, from: u8, (offset, len): (u64, u64)) {
+    pub(super) fn repair_asked(&mut self, from: ReplicaId, (offset, len): (u64, u64)) {
         if !self.in_range(offset, len) {
             return self.hang_up(from);
         }
@@ -392,7 +393,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Reads the range of a repair from the peer. The request holds its lock.
-    pub(super) fn begin_repair(&mut self, id: OpId, from: u8) {
+    pub(super) fn begin_repair(&mut self, id: OpId, from: ReplicaId) {
         let Some((first, end)) = self.ops.get(&id).map(Op::blocks) else { return };
         let leads = self.peers[usize::from(from)].primary;
         let settled = || self.may_drive() && !(first..end).any(|block| self.is_unsettled(block));
@@ -413,7 +414,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Stops all comparisons from using a peer that has disconnected.
-    pub(super) fn comparisons_lost(&mut self, peer: u8) {
+    pub(super) fn comparisons_lost(&mut self, peer: ReplicaId) {
         for id in self.comparisons.keys().copied().collect::<Vec<_>>() {
             let Some(c) = self.comparisons.get_mut(&id) else { continue };
             c.incomplete |= c.answers.remove(&peer).is_some();

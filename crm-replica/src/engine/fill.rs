@@ -6,13 +6,13 @@
 //! store how far it has come ([`crate::progress::Progress::filled`]). After a lost connection or
 //! under another primary, the pass starts there again.
 
+use super::Engine;
 use super::io::{Body, Kind, Op};
 use super::state::Role;
 use super::sweep::Sweep;
-use super::{Engine, bit};
 use crate::bitmap::BLOCK;
 use crate::event::Read;
-use crate::ids::{OpId, RoundId};
+use crate::ids::{OpId, ReplicaId, RoundId};
 use crate::lineage::Disk;
 use crate::wire::Msg;
 
@@ -84,7 +84,7 @@ impl<D: Clone> Engine<D> {
         let mask = members | self.own_bit();
         for p in self.others() {
             match data {
-                Ok(read) if members & bit(p) != 0 => {
+                Ok(read) if members & p.bit() != 0 => {
                     let data = if let Read::Data(data) = read { Some(data.clone()) } else { None };
                     self.send(p, Msg::Fill { id, offset, len, mask, data });
                 }
@@ -102,9 +102,9 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Stops a piece from waiting for a peer.
-    pub(super) fn fill_acked(&mut self, peer: u8, id: OpId) {
+    pub(super) fn fill_acked(&mut self, peer: ReplicaId, id: OpId) {
         let Some(op) = self.ops.get_mut(&id).filter(|op| op.local) else { return };
-        op.pending &= !bit(peer);
+        op.pending &= !peer.bit();
         if op.pending == 0 {
             self.finish(id);
             self.checkpoints.want(self.now + self.config.checkpoint_ms);
@@ -112,7 +112,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Stops all pieces from waiting for a disconnected peer.
-    pub(super) fn fills_lost(&mut self, peer: u8) {
+    pub(super) fn fills_lost(&mut self, peer: ReplicaId) {
         let pieces = self.ops.iter().filter(|(_, op)| matches!(op.kind, Kind::FillOut { .. }));
         for id in pieces.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.fill_acked(peer, id);
@@ -123,7 +123,7 @@ impl<D: Clone> Engine<D> {
     /// written, and after a crash it is sent again.
     pub(super) fn fill_in(
         &mut self,
-        peer: u8,
+        peer: ReplicaId,
         wid: OpId,
         range: (u64, u64),
         mask: u32,

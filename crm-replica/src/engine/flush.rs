@@ -1,10 +1,10 @@
 //! Flushes of the whole replica set. One is in progress at a time, and the requests that arrive
 //! meanwhile share the next one.
 
-use super::{After, Engine, bit};
+use super::{After, Engine};
 use crate::blocks::BlockSet;
 use crate::event::{Effect, Failure};
-use crate::ids::{Connection, RequestId, RoundId};
+use crate::ids::{Connection, ReplicaId, RequestId, RoundId};
 use crate::lineage::Disk;
 use crate::wire::Msg;
 
@@ -68,7 +68,7 @@ const MOST_UNFLUSHED: usize = 2048;
 
 impl<D: Clone> Engine<D> {
     /// Records blocks that are in the cache of a peer's disk.
-    pub(super) fn note_unflushed(&mut self, peer: u8, (first, end): (u64, u64)) {
+    pub(super) fn note_unflushed(&mut self, peer: ReplicaId, (first, end): (u64, u64)) {
         let p = &mut self.peers[usize::from(peer)];
         p.unflushed.insert(first, end);
         p.unflushed_writes += 1;
@@ -99,7 +99,7 @@ impl<D: Clone> Engine<D> {
         self.flush.number.0 += 1;
         let number = self.flush.number;
         let pending = self.mask_of(|p| self.established(p));
-        for p in self.others().filter(|p| pending & bit(*p) != 0) {
+        for p in self.others().filter(|p| p.is_in(pending)) {
             let peer = &mut self.peers[usize::from(p)];
             peer.flushing = std::mem::take(&mut peer.unflushed);
             peer.unflushed_writes = 0;
@@ -116,8 +116,8 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Answers the flush of a peer, after the disk here is flushed.
-    pub(super) fn flushed_for(&mut self, peer: u8, conn: Connection, id: RoundId) {
-        if self.disk == Disk::Inconsistent && self.old_builds() & bit(peer) != 0 {
+    pub(super) fn flushed_for(&mut self, peer: ReplicaId, conn: Connection, id: RoundId) {
+        if self.disk == Disk::Inconsistent && self.old_builds() & peer.bit() != 0 {
             // Such a source never sends these blocks again, so their checksums must be stored too.
             // That happens with each superblock.
             self.store_head(After::PeerFlushStored { peer, conn, id });
@@ -142,11 +142,11 @@ impl<D: Clone> Engine<D> {
         self.group_local_done();
     }
 
-    pub(super) fn flush_acked(&mut self, peer: u8, number: RoundId) {
+    pub(super) fn flush_acked(&mut self, peer: ReplicaId, number: RoundId) {
         if let Some(group) =
-            self.flush.now.as_mut().filter(|g| g.number == number && g.pending & bit(peer) != 0)
+            self.flush.now.as_mut().filter(|g| g.number == number && g.pending & peer.bit() != 0)
         {
-            group.pending &= !bit(peer);
+            group.pending &= !peer.bit();
             let p = &mut self.peers[usize::from(peer)];
             p.flushing = BlockSet::default();
             p.flushed = number;

@@ -1,9 +1,9 @@
 //! New generations: how a primary leaves peers behind, and reports those that are back.
 
 use super::peer::Sync;
-use super::{After, Engine, bit};
+use super::{After, Engine};
 use crate::event::Effect;
-use crate::ids::{Generation, RequestId, RoundId};
+use crate::ids::{Generation, ReplicaId, RequestId, RoundId};
 use crate::lineage::{Disk, Hello, NEVER};
 use crate::wire::Msg;
 
@@ -38,7 +38,7 @@ enum Spread {
 
 impl<D: Clone> Engine<D> {
     /// Returns whether the peer takes part in the current generation.
-    pub(super) fn in_lineage(&self, peer: u8) -> bool {
+    pub(super) fn in_lineage(&self, peer: ReplicaId) -> bool {
         self.established(peer)
             && match self.peers[usize::from(peer)].sync {
                 Sync::None => {
@@ -71,7 +71,7 @@ impl<D: Clone> Engine<D> {
             let generation = Generation(self.fresh_number());
             self.head.begin_generation(generation);
             behind = self.mask_of(|p| self.head.behind(usize::from(p)) && !self.in_lineage(p));
-            behind |= bit(self.config.index) & !self.own_bit();
+            behind |= self.config.index.bit() & !self.own_bit();
             pending = self.mask_of(|p| self.in_lineage(p));
             if self.others().any(|p| self.established(p)) && self.head.base == NEVER {
                 self.head.base = old;
@@ -98,7 +98,7 @@ impl<D: Clone> Engine<D> {
         if base == NEVER || self.is_primary() {
             return false;
         }
-        let took_part = |p: u8| !self.head.behind(usize::from(p));
+        let took_part = |p: ReplicaId| !self.head.behind(usize::from(p));
         let older = theirs.current == base || self.head.history.contains(&theirs.current);
         let others = self.others().any(|p| p != theirs.index && took_part(p));
         if !took_part(theirs.index) && older && others {
@@ -133,15 +133,15 @@ impl<D: Clone> Engine<D> {
         let Some(rotation) = self.change.rotation.as_mut().filter(|r| r.id == id) else { return };
         rotation.stored = true;
         let (pending, behind) = (rotation.pending, rotation.behind);
-        for p in self.others().filter(|p| pending & bit(*p) != 0) {
+        for p in self.others().filter(|p| p.is_in(pending)) {
             self.send(p, Msg::NewGen { id, generation, behind });
         }
         self.rotation_check();
     }
 
-    pub(super) fn generation_acked(&mut self, peer: u8, id: RoundId) {
+    pub(super) fn generation_acked(&mut self, peer: ReplicaId, id: RoundId) {
         if let Some(rotation) = self.change.rotation.as_mut().filter(|r| r.id == id) {
-            rotation.pending &= !bit(peer);
+            rotation.pending &= !peer.bit();
             self.rotation_check();
         }
     }
@@ -168,15 +168,15 @@ impl<D: Clone> Engine<D> {
                 rotation.stage = Spread::Targets;
                 rotation.pending = if rotation.fresh { targets } else { 0 };
                 let (told, generation) = (rotation.pending, self.head.current);
-                for p in self.others().filter(|p| told & bit(*p) != 0) {
-                    self.send(p, Msg::NewGen { id, generation, behind: bit(p) });
+                for p in self.others().filter(|p| p.is_in(told)) {
+                    self.send(p, Msg::NewGen { id, generation, behind: p.bit() });
                 }
                 self.rotation_check();
             }
             Spread::Targets => {
                 (rotation.stage, rotation.pending) = (Spread::Settle, settlers);
                 let (behind, generation) = (rotation.behind, self.head.current);
-                for p in self.others().filter(|p| settlers & bit(*p) != 0) {
+                for p in self.others().filter(|p| p.is_in(settlers)) {
                     self.send(p, Msg::NewGen { id, generation, behind });
                 }
                 self.rotation_check();
@@ -239,24 +239,24 @@ impl<D: Clone> Engine<D> {
 
     /// Stops waiting for a peer that has reconnected: the bitmap marks what it lacks. If the
     /// generation is not settled yet or another one is due, this is done later.
-    pub(super) fn back(&mut self, peer: u8) {
+    pub(super) fn back(&mut self, peer: ReplicaId) {
         if self.is_primary() && (self.head.base != NEVER || self.rotation_due()) {
-            self.change.back |= bit(peer);
+            self.change.back |= peer.bit();
         } else {
-            self.forgive(bit(peer));
+            self.forgive(peer.bit());
         }
     }
 
     /// Stores a new generation of the primary, which continues without `behind`.
     pub(super) fn new_generation(
         &mut self,
-        peer: u8,
+        peer: ReplicaId,
         id: RoundId,
         generation: Generation,
         behind: u32,
     ) {
         let conn = self.peers[usize::from(peer)].conn;
-        if behind & bit(self.config.index) != 0 || !self.head.consistent {
+        if behind & self.config.index.bit() != 0 || !self.head.consistent {
             if self.peers[usize::from(peer)].sync == (Sync::Target { done: false }) {
                 self.head.goal = generation;
             }
@@ -270,18 +270,18 @@ impl<D: Clone> Engine<D> {
         }
         // The primary itself is left behind if its disk has failed. Then it will not remember this
         // generation, which stays unsettled here until it is sent a second time.
-        if behind & bit(peer) == 0 {
+        if behind & peer.bit() == 0 {
             self.head.base = NEVER;
         } else if self.head.base == NEVER {
             self.head.base = old;
         }
-        for q in self.others().filter(|q| behind & bit(*q) != 0) {
+        for q in self.others().filter(|q| q.is_in(behind)) {
             if !self.head.behind(usize::from(q)) {
                 self.head.bitmap[usize::from(q)] = old;
             }
         }
         self.head.begin_generation(generation);
-        for q in self.others().filter(|q| behind & bit(*q) != 0 && *q != peer) {
+        for q in self.others().filter(|q| q.is_in(behind) && *q != peer) {
             self.hang_up(q); // it must not get this generation from here
         }
         self.store_head(After::GenStored { peer, conn, id });
@@ -296,8 +296,8 @@ impl<D: Clone> Engine<D> {
 
     /// Reports peers that are in sync (again) to the control plane and to the other replicas.
     pub(super) fn announce(&mut self, peers: u32) {
-        let news = self.mask_of(|p| peers & bit(p) != 0 && self.in_sync(p));
-        let left = self.mask_of(|p| news & bit(p) != 0 && self.head.left(usize::from(p)));
+        let news = self.mask_of(|p| p.is_in(peers) && self.in_sync(p));
+        let left = self.mask_of(|p| p.is_in(news) && self.head.left(usize::from(p)));
         if left == 0 && self.change.naming == 0 {
             self.say_in_sync(news);
         } else {
@@ -322,7 +322,7 @@ impl<D: Clone> Engine<D> {
             return;
         }
         self.out.push(Effect::InSync { peers: all & peers });
-        for p in self.others().filter(|p| all & bit(*p) != 0) {
+        for p in self.others().filter(|p| p.is_in(all)) {
             self.send(p, Msg::InSync { mask: all | self.own_bit() });
         }
     }
@@ -335,11 +335,11 @@ impl<D: Clone> Engine<D> {
         let before = (self.head.epoch, self.head.left);
         self.head.epoch = self.head.epoch.max(epoch);
         if self.is_primary() {
-            for p in self.others().filter(|p| peers & bit(*p) != 0) {
+            for p in self.others().filter(|p| p.is_in(peers)) {
                 self.hang_up(p);
-                self.head.left |= bit(p).to_le_bytes()[0];
+                self.head.left |= p.bit().to_le_bytes()[0];
                 if !self.head.behind(usize::from(p)) {
-                    self.change.to_drop |= bit(p);
+                    self.change.to_drop |= p.bit();
                 }
             }
             self.go_on_without(peers);
@@ -368,7 +368,7 @@ impl<D: Clone> Engine<D> {
 
     /// Returns whether the peer has to wait for the generation that leaves it behind before it may
     /// connect.
-    pub(super) fn being_dropped(&self, peer: u8) -> bool {
-        self.change.to_drop & bit(peer) != 0 && self.majority()
+    pub(super) fn being_dropped(&self, peer: ReplicaId) -> bool {
+        peer.is_in(self.change.to_drop) && self.majority()
     }
 }

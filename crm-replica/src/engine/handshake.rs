@@ -4,9 +4,9 @@
 //! state of one side changes before the end, it hangs up and the two begin again.
 
 use super::peer::{Stage, Sync};
-use super::{After, Engine, bit};
+use super::{After, Engine};
 use crate::blocks::BlockSet;
-use crate::ids::{Connection, Generation};
+use crate::ids::{Connection, Generation, ReplicaId};
 use crate::lineage::{Direction, Disk, Extent, Hello, NEVER, Trail, Verdict, Why, compare};
 use crate::wire::{MOST_RUNS, Msg};
 
@@ -18,7 +18,7 @@ pub(super) fn run_lists(blocks: &BlockSet) -> Vec<Vec<(u64, u64)>> {
 
 impl<D: Clone> Engine<D> {
     /// Returns the state to send to a peer.
-    pub(super) fn hello_for(&mut self, peer: u8) -> Hello {
+    pub(super) fn hello_for(&mut self, peer: ReplicaId) -> Hello {
         let at = usize::from(peer);
         let trail = Trail {
             progress: self.head.progress.clone(),
@@ -53,7 +53,7 @@ impl<D: Clone> Engine<D> {
         }
     }
 
-    pub(super) fn met(&mut self, peer: u8, theirs: &Hello) {
+    pub(super) fn met(&mut self, peer: ReplicaId, theirs: &Hello) {
         let Some(mine) = self.peers[usize::from(peer)].mine.clone() else { return };
         if theirs.index == peer && theirs.day0 == mine.day0 && self.settle_generation(theirs) {
             // The peers were sent a state in which the generation was not settled.
@@ -168,7 +168,7 @@ impl<D: Clone> Engine<D> {
     /// Returns whether a peer without data may have been primary without this replica before it
     /// lost the data. Only the in-sync record can tell, and it may name the peer. Until the record
     /// excludes the peer, this primary treats it as lost.
-    fn may_have_gone_on(&self, peer: u8, theirs: &Hello) -> bool {
+    fn may_have_gone_on(&self, peer: ReplicaId, theirs: &Hello) -> bool {
         let filled_here = theirs.goal == self.head.current
             || theirs.goal != NEVER && self.head.history.contains(&theirs.goal);
         let empty = theirs.current == NEVER && !filled_here;
@@ -187,7 +187,7 @@ impl<D: Clone> Engine<D> {
             && ((new(mine) && started(theirs)) || (new(theirs) && started(mine)))
     }
 
-    pub(super) fn bits(&mut self, peer: u8, runs: &[(u64, u64)], last: bool) {
+    pub(super) fn bits(&mut self, peer: ReplicaId, runs: &[(u64, u64)], last: bool) {
         if !runs.is_empty() && std::mem::take(&mut self.peers[usize::from(peer)].resends) {
             // The peer has marked more blocks. Repeat the handshake with all bits.
             self.hang_up(peer);
@@ -253,7 +253,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Marks this replica as inconsistent until the resync from `peer` ends.
-    pub(super) fn become_target(&mut self, peer: u8, theirs: &Hello, goal: Generation) {
+    pub(super) fn become_target(&mut self, peer: ReplicaId, theirs: &Hello, goal: Generation) {
         for q in self.others().filter(|q| *q != peer).collect::<Vec<_>>() {
             if self.meets(q) || self.peers[usize::from(q)].sync != Sync::None {
                 self.hang_up(q);
@@ -294,7 +294,7 @@ impl<D: Clone> Engine<D> {
         self.peers[usize::from(peer)].sync = Sync::Target { done: false };
     }
 
-    pub(super) fn ready_stored(&mut self, peer: u8, conn: Connection) {
+    pub(super) fn ready_stored(&mut self, peer: ReplicaId, conn: Connection) {
         let p = &mut self.peers[usize::from(peer)];
         if p.conn != conn || p.stage != Stage::Ready {
             return;
@@ -305,7 +305,7 @@ impl<D: Clone> Engine<D> {
         self.establish(peer);
     }
 
-    pub(super) fn ready_received(&mut self, peer: u8, target: bool) {
+    pub(super) fn ready_received(&mut self, peer: ReplicaId, target: bool) {
         let p = &mut self.peers[usize::from(peer)];
         if p.stage != Stage::Ready || target != (p.sync == Sync::Starting) || p.ready.1 {
             self.hang_up(peer);
@@ -315,7 +315,7 @@ impl<D: Clone> Engine<D> {
         self.establish(peer);
     }
 
-    fn establish(&mut self, peer: u8) {
+    fn establish(&mut self, peer: ReplicaId) {
         let p = &mut self.peers[usize::from(peer)];
         if p.ready != (true, true) {
             return;
@@ -355,12 +355,12 @@ impl<D: Clone> Engine<D> {
             self.sync_again(peer);
         }
         if self.announces() {
-            self.announce(bit(peer));
+            self.announce(peer.bit());
         }
     }
 
     /// Clears what was recorded against a peer that has the same generation and no marked blocks.
-    pub(super) fn equal_again(&mut self, peer: u8) {
+    pub(super) fn equal_again(&mut self, peer: ReplicaId) {
         let at = usize::from(peer);
         if self.head.behind(at) {
             let old = std::mem::take(&mut self.head.bitmap[at]);
@@ -375,7 +375,7 @@ impl<D: Clone> Engine<D> {
     /// data. A replica that was emptied or restored does not count, because it may have been the
     /// newest.
     fn judge(&mut self) {
-        let older = |p: u8| {
+        let older = |p: ReplicaId| {
             let peer = &self.peers[usize::from(p)];
             self.established(p)
                 && !self.has_forgotten(p)
@@ -388,7 +388,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Returns whether the peer is connected, and could not tell in the handshake what it has held.
-    pub(super) fn has_forgotten(&self, peer: u8) -> bool {
+    pub(super) fn has_forgotten(&self, peer: ReplicaId) -> bool {
         let p = &self.peers[usize::from(peer)];
         let (Some(mine), Some(theirs)) = (&p.mine, &p.theirs) else { return false };
         self.established(peer) && theirs.has_forgotten(mine) && !self.same_data(peer)

@@ -1,11 +1,11 @@
 //! Requests: their queue, and the path of a write.
 
-use super::{Engine, bit};
+use super::Engine;
 use crate::activity::{Acquired, Doubt, EXTENT};
 use crate::bitmap::BLOCK;
 use crate::blocks::BlockSet;
 use crate::event::{Effect, Failure};
-use crate::ids::{Connection, OpId, RequestId, RoundId};
+use crate::ids::{Connection, OpId, ReplicaId, RequestId, RoundId};
 use crate::lineage::Disk;
 use crate::wire::Msg;
 
@@ -15,28 +15,28 @@ pub(super) enum Kind {
     /// A write of the application; `None` = already answered (with an error).
     App { id: Option<RequestId>, fua: bool },
     /// A write that the primary has sent.
-    Remote { peer: u8, conn: Connection, wid: OpId, mask: u32 },
+    Remote { peer: ReplicaId, conn: Connection, wid: OpId, mask: u32 },
     /// A write of a resync, on the target.
-    SyncIn { peer: u8, conn: Connection, wid: OpId },
+    SyncIn { peer: ReplicaId, conn: Connection, wid: OpId },
     /// A read of a resync, on the source: read, send, wait for the acknowledgement.
-    SyncOut { peer: u8, conn: Connection },
+    SyncOut { peer: ReplicaId, conn: Connection },
     /// A read of added space, on the primary: read, send, wait for the acknowledgements.
     FillOut { pass: RoundId },
     /// A write of added space, on a secondary.
-    FillIn { peer: u8, conn: Connection, wid: OpId, mask: u32 },
+    FillIn { peer: ReplicaId, conn: Connection, wid: OpId, mask: u32 },
     /// A read of the application; `None` = already answered (with an error). Without a local disk,
     /// `from` is the peer that was asked, and `tried` the mask of those that are not asked again.
-    Read { id: Option<RequestId>, from: Option<u8>, tried: u32 },
+    Read { id: Option<RequestId>, from: Option<ReplicaId>, tried: u32 },
     /// A read that a peer has requested.
-    Serve { peer: u8, conn: Connection, wid: OpId },
+    Serve { peer: ReplicaId, conn: Connection, wid: OpId },
     /// A range that is compared with the peers; `None` = nobody waits for the result.
     Verify { id: Option<RequestId> },
     /// A range that is wrong here, and is read from the peer that has found this.
-    Repair { from: u8 },
+    Repair { from: ReplicaId },
     /// Checksums that a peer has found to be right.
     Certify,
     /// Checksums of a range that a peer has requested.
-    Sum { peer: u8, conn: Connection, wid: OpId },
+    Sum { peer: ReplicaId, conn: Connection, wid: OpId },
 }
 
 /// What a request does to the disk.
@@ -161,7 +161,7 @@ impl<D: Clone> Engine<D> {
 
     /// Returns the mask of this replica, or 0 if its disk has failed and so gets no writes.
     pub(super) fn own_bit(&self) -> u32 {
-        if self.disk == Disk::Diskless { 0 } else { bit(self.config.index) }
+        if self.disk == Disk::Diskless { 0 } else { self.config.index.bit() }
     }
 
     pub(super) fn in_range(&self, offset: u64, len: u64) -> bool {
@@ -278,9 +278,7 @@ impl<D: Clone> Engine<D> {
         match kind {
             Kind::App { .. } => self.issue_app(id, (offset, len), &body),
             Kind::Remote { mask, .. } | Kind::FillIn { mask, .. } => {
-                self.others()
-                    .filter(|q| mask & bit(*q) == 0)
-                    .for_each(|q| self.mark(q, first, end));
+                self.others().filter(|q| !q.is_in(mask)).for_each(|q| self.mark(q, first, end));
             }
             Kind::SyncIn { peer, .. } => {
                 self.others().filter(|q| *q != peer).for_each(|q| self.mark(q, first, end));
@@ -331,14 +329,14 @@ impl<D: Clone> Engine<D> {
         let mask = sent | self.own_bit();
         self.note_recent(sent, (first, end));
         for p in self.others() {
-            if sent & bit(p) == 0 {
+            if sent & p.bit() == 0 {
                 self.mark(p, first, end);
                 // Wait also while a new generation is being stored because this peer is gone. If
                 // the write were acknowledged before that, a crash could leave the two with the
                 // same generation and different data.
                 let unsettled = self.rotation_due() || self.change.rotation.is_some();
                 if unsettled || !self.head.left(usize::from(p)) {
-                    pending |= bit(p);
+                    pending |= p.bit();
                 }
             } else {
                 let trims = self.peers[usize::from(p)].features.checkpoints;
@@ -384,7 +382,7 @@ impl<D: Clone> Engine<D> {
                 if p.conn == conn {
                     p.bits.clear(first, end);
                     p.resynced += end - first;
-                    self.note_recent(bit(peer), (first, end));
+                    self.note_recent(peer.bit(), (first, end));
                     self.send(peer, Msg::SyncAck { id: wid });
                 }
             }
@@ -395,14 +393,14 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Handles a peer's acknowledgement of a write.
-    pub(super) fn write_acked(&mut self, peer: u8, id: OpId) {
+    pub(super) fn write_acked(&mut self, peer: ReplicaId, id: OpId) {
         let Some(op) = self.ops.get_mut(&id) else { return };
         match op.kind {
             Kind::SyncOut { .. } => self.sync_acked(peer, id),
             Kind::FillOut { .. } => self.fill_acked(peer, id),
-            Kind::App { .. } if op.pending & bit(peer) != 0 => {
-                op.pending &= !bit(peer);
-                op.sent &= !bit(peer);
+            Kind::App { .. } if op.pending & peer.bit() != 0 => {
+                op.pending &= !peer.bit();
+                op.sent &= !peer.bit();
                 let range = op.blocks();
                 self.note_unflushed(peer, range);
                 self.try_finish(id);
@@ -468,7 +466,7 @@ impl<D: Clone> Engine<D> {
 
     /// Drops the writes of a disconnected peer that have not started. They were never acknowledged,
     /// and must not overwrite what the next primary writes.
-    pub(super) fn forget_writes(&mut self, peer: u8) {
+    pub(super) fn forget_writes(&mut self, peer: ReplicaId) {
         let waits = |op: &Op<D>| {
             let from = match op.kind {
                 Kind::Remote { peer, .. }
@@ -499,7 +497,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Marks what a peer may lack in its bitmap when it disconnects. Returns these blocks.
-    pub(super) fn mark_unsafe(&mut self, peer: u8) -> BlockSet {
+    pub(super) fn mark_unsafe(&mut self, peer: ReplicaId) -> BlockSet {
         let p = &mut self.peers[usize::from(peer)];
         let mut blocks = std::mem::take(&mut p.unflushed);
         blocks.absorb(&std::mem::take(&mut p.flushing));
@@ -507,8 +505,8 @@ impl<D: Clone> Engine<D> {
         let resync = Kind::SyncOut { peer, conn: p.conn };
         let mut over = Vec::new();
         for (id, op) in &mut self.ops {
-            if op.sent & bit(peer) != 0 {
-                op.sent &= !bit(peer);
+            if op.sent & peer.bit() != 0 {
+                op.sent &= !peer.bit();
                 blocks.insert(op.blocks().0, op.blocks().1);
             }
             if op.kind == resync && (op.local || !op.begun()) {

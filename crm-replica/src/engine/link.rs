@@ -2,11 +2,11 @@
 
 use super::peer::{Peer, Stage, Sync};
 use super::state::Role;
-use super::{After, Engine, bit};
+use super::{After, Engine};
 use crate::bitmap::BLOCK;
 use crate::blocks::BlockSet;
 use crate::event::{Effect, Read};
-use crate::ids::{Generation, OpId};
+use crate::ids::{Generation, OpId, ReplicaId};
 use crate::lineage::{Disk, Why};
 use crate::meta::NOBODY;
 use crate::wire::Msg;
@@ -18,25 +18,25 @@ use super::io::{Body, Kind, Op};
 impl<D: Clone> Engine<D> {
     /// Returns whether the peer is behind, or the in-sync record does not name it. The primary
     /// continues without such a peer when it is away.
-    pub(super) fn is_left(&self, peer: u8) -> bool {
+    pub(super) fn is_left(&self, peer: ReplicaId) -> bool {
         self.head.behind(usize::from(peer)) || self.head.left(usize::from(peer))
     }
 
     /// Returns whether the handshake with the peer is in progress. A change of the state that was
     /// sent in it aborts it.
-    pub(super) fn meets(&self, peer: u8) -> bool {
+    pub(super) fn meets(&self, peer: ReplicaId) -> bool {
         matches!(self.peers[usize::from(peer)].stage, Stage::Hello | Stage::Bits | Stage::Ready)
     }
 
     /// Closes the connection.
-    pub(super) fn hang_up(&mut self, peer: u8) {
+    pub(super) fn hang_up(&mut self, peer: ReplicaId) {
         if self.peers[usize::from(peer)].stage != Stage::Down {
             self.out.push(Effect::Disconnect { peer });
             self.peer_down(peer);
         }
     }
 
-    pub(super) fn peer_up(&mut self, peer: u8) {
+    pub(super) fn peer_up(&mut self, peer: ReplicaId) {
         if peer == self.config.index || usize::from(peer) >= self.peers.len() {
             return;
         }
@@ -61,7 +61,7 @@ impl<D: Clone> Engine<D> {
         self.send(peer, Msg::Hello(Box::new(hello)));
     }
 
-    pub(super) fn peer_down(&mut self, peer: u8) {
+    pub(super) fn peer_down(&mut self, peer: ReplicaId) {
         let Some(p) = self.peers.get_mut(usize::from(peer)) else { return };
         p.waiting = false;
         if p.stage == Stage::Down {
@@ -100,7 +100,7 @@ impl<D: Clone> Engine<D> {
         self.checkpoint_peer_down(peer, was_there);
         self.role_peer_down(peer);
         if self.is_primary() && self.head.left(usize::from(peer)) {
-            self.go_on_without(bit(peer)); // it was being resynced: no permission is needed
+            self.go_on_without(peer.bit()); // it was being resynced: no permission is needed
         }
         self.reads_lost(peer);
         self.comparisons_lost(peer);
@@ -117,7 +117,7 @@ impl<D: Clone> Engine<D> {
 
     /// Sends the blocks that the other replicas lack to a peer that follows this replica or is
     /// being resynced from it. The peer may have to resync them later.
-    pub(super) fn tell_lacks(&mut self, peer: u8) {
+    pub(super) fn tell_lacks(&mut self, peer: ReplicaId) {
         let source = matches!(self.peers[usize::from(peer)].sync, Sync::Source { .. });
         if !self.is_primary() && !source {
             return;
@@ -132,7 +132,7 @@ impl<D: Clone> Engine<D> {
         }
     }
 
-    fn tell_out_of_sync(&mut self, peer: u8, blocks: &BlockSet) {
+    fn tell_out_of_sync(&mut self, peer: ReplicaId, blocks: &BlockSet) {
         for q in self.others().filter(|q| *q != peer && self.established(*q)).collect::<Vec<_>>() {
             for runs in run_lists(blocks) {
                 self.send(q, Msg::OutOfSync { peer, runs });
@@ -140,7 +140,7 @@ impl<D: Clone> Engine<D> {
         }
     }
 
-    pub(super) fn message(&mut self, peer: u8, msg: Msg<D>) {
+    pub(super) fn message(&mut self, peer: ReplicaId, msg: Msg<D>) {
         let Some(p) = self.peers.get(usize::from(peer)) else { return };
         if self.closing() {
             return;
@@ -165,7 +165,7 @@ impl<D: Clone> Engine<D> {
         self.store_head(After::Nothing);
     }
 
-    fn established_message(&mut self, peer: u8, msg: Msg<D>) {
+    fn established_message(&mut self, peer: ReplicaId, msg: Msg<D>) {
         match msg {
             Msg::Write { id, offset, len, mask, data } => {
                 self.remote_write(peer, id, (offset, len), mask, Body::Data(data));
@@ -235,7 +235,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Handles the messages of reads and comparisons.
-    fn repair_message(&mut self, peer: u8, msg: Msg<D>) {
+    fn repair_message(&mut self, peer: ReplicaId, msg: Msg<D>) {
         match msg {
             Msg::ReadAsk { id, offset, len } => self.read_asked(peer, id, (offset, len)),
             Msg::ReadData { id, data } => self.read_answered(peer, id, Some(Read::Data(data))),
@@ -252,7 +252,7 @@ impl<D: Clone> Engine<D> {
 
     fn remote_write(
         &mut self,
-        peer: u8,
+        peer: ReplicaId,
         wid: OpId,
         (offset, len): (u64, u64),
         mask: u32,
@@ -269,7 +269,7 @@ impl<D: Clone> Engine<D> {
         self.add(op);
     }
 
-    fn sync_in(&mut self, peer: u8, wid: OpId, (offset, len): (u64, u64), data: Body<D>) {
+    fn sync_in(&mut self, peer: ReplicaId, wid: OpId, (offset, len): (u64, u64), data: Body<D>) {
         let p = &self.peers[usize::from(peer)];
         if p.sync != (Sync::Target { done: false }) || !self.in_range(offset, len) {
             self.hang_up(peer);
@@ -281,8 +281,8 @@ impl<D: Clone> Engine<D> {
 
     fn peer_state(
         &mut self,
-        peer: u8,
-        (disk, primary, sees_primary, current): (Disk, bool, Option<u8>, Generation),
+        peer: ReplicaId,
+        (disk, primary, sees_primary, current): (Disk, bool, Option<ReplicaId>, Generation),
     ) {
         let p: &mut Peer = &mut self.peers[usize::from(peer)];
         let news = primary && !p.primary;
@@ -314,21 +314,21 @@ impl<D: Clone> Engine<D> {
                 self.equal_again(peer);
             }
             if self.announces() {
-                self.announce(bit(peer));
+                self.announce(peer.bit());
             }
         }
     }
 
-    fn follows_other_than(&self, peer: u8) -> bool {
+    fn follows_other_than(&self, peer: ReplicaId) -> bool {
         self.others()
             .any(|q| q != peer && self.established(q) && self.peers[usize::from(q)].primary)
     }
 
-    fn all_in_sync(&mut self, peer: u8, mask: u32) {
+    fn all_in_sync(&mut self, peer: ReplicaId, mask: u32) {
         if self.disk != Disk::UpToDate || !self.peers[usize::from(peer)].primary {
             return;
         }
-        for q in self.others().filter(|q| mask & bit(*q) != 0) {
+        for q in self.others().filter(|q| q.is_in(mask)) {
             let at = usize::from(q);
             if self.peers[at].sync == Sync::None {
                 self.forget_lacks(q);

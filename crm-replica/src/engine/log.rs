@@ -2,10 +2,10 @@
 //! the secondaries learn which extents are equal.
 
 use super::peer::Stage;
-use super::{After, Engine, bit};
+use super::{After, Engine};
 use crate::activity::EXTENT_BLOCKS;
 use crate::bitmap::PAGE_BLOCKS;
-use crate::ids::OpId;
+use crate::ids::{OpId, ReplicaId};
 use crate::lineage::Disk;
 use crate::meta;
 use crate::wire::Msg;
@@ -111,7 +111,7 @@ impl<D: Clone> Engine<D> {
 
     /// Continues as the source of a resync once the stored log says that the target may differ
     /// after a crash.
-    pub(super) fn once_told(&mut self, peer: u8) {
+    pub(super) fn once_told(&mut self, peer: ReplicaId) {
         let told = self.al.tells_of(peer);
         let p = &mut self.peers[usize::from(peer)];
         p.untold = !told;
@@ -175,7 +175,7 @@ impl<D: Clone> Engine<D> {
     /// Reports to all peers in sync that they have the same data in these extents.
     pub(super) fn tell_cold(&mut self, extents: &[u32]) {
         let peers = self.mask_of(|p| self.in_sync(p));
-        for p in self.others().filter(|p| peers & bit(*p) != 0) {
+        for p in self.others().filter(|p| p.is_in(peers)) {
             self.send(p, Msg::Cold { extents: extents.to_vec(), mask: peers | self.own_bit() });
         }
     }
@@ -186,7 +186,7 @@ impl<D: Clone> Engine<D> {
         for extent in &extents {
             self.logging.cooled.remove(extent);
             let first = u64::from(*extent) * EXTENT_BLOCKS;
-            for q in self.others().filter(|q| mask & bit(*q) != 0) {
+            for q in self.others().filter(|q| q.is_in(mask)) {
                 self.peers[usize::from(q)].bits.clear(first, first + EXTENT_BLOCKS);
             }
         }
@@ -207,7 +207,7 @@ impl<D: Clone> Engine<D> {
     /// Clears the bitmap of a peer that has every acknowledged write. Extents in `cooled` stay
     /// marked: a write that is still on its way to the peer may be here already, in an extent that
     /// is not hot any more.
-    pub(super) fn forget_lacks(&mut self, peer: u8) {
+    pub(super) fn forget_lacks(&mut self, peer: ReplicaId) {
         let bits = &self.peers[usize::from(peer)].bits;
         let holds = |extent: &&u32| {
             let first = u64::from(**extent) * EXTENT_BLOCKS;

@@ -3,7 +3,7 @@
 use crate::bitmap::Bitmap;
 use crate::blocks::BlockSet;
 use crate::event::Features;
-use crate::ids::{Connection, RoundId};
+use crate::ids::{Connection, ReplicaId, RoundId};
 use crate::lineage::{Disk, Hello, Verdict, Why};
 
 use super::checkpoint::Recent;
@@ -48,7 +48,7 @@ pub(super) struct Peer {
     /// State of its disk, while it is connected.
     pub(super) disk: Option<Disk>,
     /// The primary that it is connected to.
-    pub(super) sees_primary: Option<u8>,
+    pub(super) sees_primary: Option<ReplicaId>,
     /// Blocks that it may lack.
     pub(super) bits: Bitmap,
     /// Blocks that it has acknowledged but not flushed.

@@ -3,10 +3,10 @@
 use super::handshake::run_lists;
 use super::peer::Sync;
 use super::state::Role;
-use super::{After, Engine, bit};
+use super::{After, Engine};
 use crate::activity::EXTENT_BLOCKS;
 use crate::event::Refusal;
-use crate::ids::{Generation, RequestId, RoundId};
+use crate::ids::{Generation, ReplicaId, RequestId, RoundId};
 use crate::lineage::{Disk, NEVER, Verdict};
 use crate::meta::{self};
 use crate::progress::Progress;
@@ -23,7 +23,7 @@ pub(super) struct Promoting {
     pub(super) lost: u32,
     pub(super) pending: u32,
     /// For every peer that has agreed: the extents in which it may differ from this replica.
-    pub(super) hot: BTreeMap<u8, Vec<u32>>,
+    pub(super) hot: BTreeMap<ReplicaId, Vec<u32>>,
 }
 
 impl<D: Clone> Engine<D> {
@@ -56,7 +56,7 @@ impl<D: Clone> Engine<D> {
             self.reply(id, Err(refusal));
             return;
         }
-        for p in self.others().filter(|p| absent & bit(*p) != 0) {
+        for p in self.others().filter(|p| p.is_in(absent)) {
             self.hang_up(p);
         }
         if self.disk == Disk::Consistent {
@@ -65,7 +65,7 @@ impl<D: Clone> Engine<D> {
         let ask = RoundId(self.out.next_id());
         let pending = self.mask_of(|p| self.established(p));
         self.change.promoting = Some(Promoting { id, ask, lost, pending, hot: BTreeMap::new() });
-        for p in self.others().filter(|p| pending & bit(*p) != 0) {
+        for p in self.others().filter(|p| p.is_in(pending)) {
             self.send(p, Msg::PromoteAsk { id: ask });
         }
         self.promotion_check();
@@ -76,17 +76,17 @@ impl<D: Clone> Engine<D> {
     /// behind, and it promotes only a replica that its in-sync record names (ADR-0004). Each
     /// connected one has the same data, is being resynced from here, has none, or was restored.
     fn vouched(&self, absent: u32, lost: u32) -> bool {
-        let outdated = |p: u8| self.peers[usize::from(p)].disk <= Some(Disk::Outdated);
-        let restored = |p: u8| self.has_forgotten(p) && outdated(p);
-        let silent = self.mask_of(|p| absent & bit(p) != 0 || self.has_nothing(p) || restored(p));
-        let served = |p: u8| matches!(self.peers[usize::from(p)].sync, Sync::Source { .. });
-        let alike = |p| silent & bit(p) != 0 || self.same_data(p) || served(p);
+        let outdated = |p: ReplicaId| self.peers[usize::from(p)].disk <= Some(Disk::Outdated);
+        let restored = |p: ReplicaId| self.has_forgotten(p) && outdated(p);
+        let silent = self.mask_of(|p| p.is_in(absent) || self.has_nothing(p) || restored(p));
+        let served = |p: ReplicaId| matches!(self.peers[usize::from(p)].sync, Sync::Source { .. });
+        let alike = |p: ReplicaId| p.is_in(silent) || self.same_data(p) || served(p);
         let alike = self.others().all(alike);
         self.disk == Disk::Consistent && silent != 0 && absent & !lost == 0 && alike
     }
 
     /// Returns whether the peer is connected and was found to hold the same data.
-    pub(super) fn same_data(&self, peer: u8) -> bool {
+    pub(super) fn same_data(&self, peer: ReplicaId) -> bool {
         let p = &self.peers[usize::from(peer)];
         self.established(peer)
             && matches!(p.verdict, Some(Verdict::Equal(_)))
@@ -94,7 +94,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Returns whether the peer is connected and holds no data.
-    fn has_nothing(&self, peer: u8) -> bool {
+    fn has_nothing(&self, peer: ReplicaId) -> bool {
         let theirs = self.peers[usize::from(peer)].theirs.as_ref();
         self.established(peer) && theirs.is_some_and(|t| t.current == NEVER)
     }
@@ -108,7 +108,7 @@ impl<D: Clone> Engine<D> {
         if !new || self.config.recorded || !self.attached || self.sees_primary().is_some() {
             return;
         }
-        let may = self.config.assume_clean || self.config.index == 0;
+        let may = self.config.assume_clean || self.config.index == ReplicaId(0);
         if may && self.others().all(|p| self.has_nothing(p)) {
             self.hold_data();
         }
@@ -198,7 +198,7 @@ impl<D: Clone> Engine<D> {
         }
     }
 
-    pub(super) fn promote_asked(&mut self, peer: u8, id: RoundId) {
+    pub(super) fn promote_asked(&mut self, peer: ReplicaId, id: RoundId) {
         let rival = self.change.promoting.is_some();
         if rival && peer < self.config.index {
             self.promotion_over(Refusal::PeerPrimary);
@@ -218,7 +218,7 @@ impl<D: Clone> Engine<D> {
     /// Returns the extents in which the peer may differ from this replica. They are hot here
     /// because of a write of another replica, or marked in the bitmap (after a crash, for example)
     /// and not resynced since. Marks that are too many for the list are sent ahead of it.
-    fn may_differ(&mut self, peer: u8) -> Vec<u32> {
+    fn may_differ(&mut self, peer: ReplicaId) -> Vec<u32> {
         let mut extents: BTreeSet<u32> = self.al.doubtful(peer).into_iter().collect();
         let p = &self.peers[usize::from(peer)];
         if matches!(p.sync, Sync::Target { .. }) {
@@ -239,7 +239,13 @@ impl<D: Clone> Engine<D> {
         extents.into_iter().collect()
     }
 
-    pub(super) fn promote_answered(&mut self, peer: u8, ask: RoundId, ok: bool, hot: Vec<u32>) {
+    pub(super) fn promote_answered(
+        &mut self,
+        peer: ReplicaId,
+        ask: RoundId,
+        ok: bool,
+        hot: Vec<u32>,
+    ) {
         let Some(promoting) = self.change.promoting.as_mut().filter(|p| p.ask == ask) else {
             return;
         };
@@ -247,7 +253,7 @@ impl<D: Clone> Engine<D> {
             self.promotion_over(Refusal::PeerPrimary);
             return;
         }
-        promoting.pending &= !bit(peer);
+        promoting.pending &= !peer.bit();
         promoting.hot.insert(peer, hot);
         self.promotion_check();
     }
@@ -287,7 +293,7 @@ impl<D: Clone> Engine<D> {
         self.role = Role::Primary;
         self.peers.iter_mut().for_each(|p| p.lost_as_primary = false);
         self.head.primary = true;
-        self.head.left = self.mask_of(|p| promoting.lost & bit(p) != 0).to_le_bytes()[0];
+        self.head.left = self.mask_of(|p| p.is_in(promoting.lost)).to_le_bytes()[0];
         self.grace_until = 0;
         self.checkpoints.want(self.now);
         for p in self.others().filter(|p| self.established(*p)).collect::<Vec<_>>() {

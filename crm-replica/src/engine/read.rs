@@ -5,11 +5,11 @@
 //! holds the newest data. A read that fails keeps its lock, has its range compared with the peers
 //! and repaired (`compare.rs`), and is then tried once more.
 
+use super::Engine;
 use super::io::{Body, Kind, Mended, Op};
-use super::{Engine, bit};
 use crate::bitmap::BLOCK;
 use crate::event::{Effect, Failure, Read};
-use crate::ids::{OpId, RequestId};
+use crate::ids::{OpId, ReplicaId, RequestId};
 use crate::lineage::Disk;
 use crate::wire::Msg;
 
@@ -66,21 +66,21 @@ impl<D: Clone> Engine<D> {
         let Some(op) = self.ops.get(&id) else { return };
         let Kind::Read { id: app, tried, .. } = op.kind else { return };
         let (offset, len) = (op.offset, op.len);
-        let able = |p: &u8| tried & bit(*p) == 0 && self.can_supply(*p);
+        let able = |p: &ReplicaId| !p.is_in(tried) && self.can_supply(*p);
         let Some(peer) = self.others().find(able) else { return self.complete_read(id, Err(())) };
         if let Some(op) = self.ops.get_mut(&id) {
-            op.kind = Kind::Read { id: app, from: Some(peer), tried: tried | bit(peer) };
+            op.kind = Kind::Read { id: app, from: Some(peer), tried: tried | peer.bit() };
         }
         self.send(peer, Msg::ReadAsk { id, offset, len });
     }
 
     /// Returns whether the peer holds every acknowledged write and answers reads.
-    pub(super) fn can_supply(&self, peer: u8) -> bool {
+    pub(super) fn can_supply(&self, peer: ReplicaId) -> bool {
         self.in_sync(peer) && self.peers[usize::from(peer)].features.supplies
     }
 
     /// Handles a peer's request for a range. The peer knows whether the data here is of use.
-    pub(super) fn read_asked(&mut self, peer: u8, wid: OpId, (offset, len): (u64, u64)) {
+    pub(super) fn read_asked(&mut self, peer: ReplicaId, wid: OpId, (offset, len): (u64, u64)) {
         let p = &self.peers[usize::from(peer)];
         let least = if p.features.checkpoints { Disk::Inconsistent } else { Disk::Outdated };
         let conn = p.conn;
@@ -94,7 +94,7 @@ impl<D: Clone> Engine<D> {
     /// Returns whether a peer's request may wait for the requests here that overlap it. The peer
     /// holds a lock meanwhile. So none of them may wait for that peer, unless the peer is sure to
     /// refuse it.
-    pub(super) fn may_wait(&self, peer: u8, offset: u64, len: u64) -> bool {
+    pub(super) fn may_wait(&self, peer: ReplicaId, offset: u64, len: u64) -> bool {
         let (first, end) = (offset / BLOCK, (offset + len).div_ceil(BLOCK));
         let mut overlapping = self.ops.iter().filter(|(_, op)| op.overlaps(first, end));
         overlapping.all(|(id, op)| match op.kind {
@@ -123,7 +123,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Handles a peer's reply to a read: the data, or `None` if it could not read it.
-    pub(super) fn read_answered(&mut self, peer: u8, id: OpId, data: Option<Read<D>>) {
+    pub(super) fn read_answered(&mut self, peer: ReplicaId, id: OpId, data: Option<Read<D>>) {
         if self.comparisons.contains_key(&id) {
             return self.fetched(id, peer, data);
         }
@@ -136,7 +136,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Sends the reads that waited for a disconnected peer to the next one.
-    pub(super) fn reads_lost(&mut self, peer: u8) {
+    pub(super) fn reads_lost(&mut self, peer: ReplicaId) {
         let asked = |op: &Op<D>| matches!(op.kind, Kind::Read { from: Some(p), .. } if p == peer);
         let lost: Vec<OpId> =
             self.ops.iter().filter(|(_, op)| asked(op)).map(|(id, _)| *id).collect();

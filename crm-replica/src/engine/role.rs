@@ -4,9 +4,9 @@ use super::demotion::{Closing, Demoting};
 use super::generation::Rotation;
 use super::promotion::Promoting;
 use super::state::Role;
-use super::{After, Engine, bit};
+use super::{After, Engine};
 use crate::event::{Effect, Refusal};
-use crate::ids::RequestId;
+use crate::ids::{ReplicaId, RequestId};
 
 /// Commands and changes of the generation in progress.
 #[derive(Debug, Default)]
@@ -14,7 +14,7 @@ pub(super) struct Change {
     pub(super) rotation: Option<Rotation>,
     pub(super) promoting: Option<Promoting>,
     /// The peer that has this replica's permission to become primary.
-    pub(super) granted: Option<u8>,
+    pub(super) granted: Option<ReplicaId>,
     pub(super) demoting: Option<Demoting>,
     pub(super) closing: Option<Closing>,
     /// The operator has discarded the changes of this replica.
@@ -61,22 +61,21 @@ impl<D: Clone> Engine<D> {
         self.out.push(Effect::Reply { id, result });
     }
 
-    pub(super) fn role_peer_down(&mut self, peer: u8) {
+    pub(super) fn role_peer_down(&mut self, peer: ReplicaId) {
         self.change.granted = self.change.granted.filter(|g| *g != peer);
         if let Some(promoting) = &mut self.change.promoting
-            && (promoting.pending & bit(peer) != 0 || promoting.lost & bit(peer) == 0)
+            && (peer.is_in(promoting.pending) || !peer.is_in(promoting.lost))
         {
-            if promoting.lost & bit(peer) != 0 {
-                promoting.pending &= !bit(peer);
+            if promoting.lost & peer.bit() != 0 {
+                promoting.pending &= !peer.bit();
                 self.promotion_check();
             } else {
                 self.promotion_over(Refusal::PeerUnknown);
             }
         }
-        self.change.back &= !bit(peer);
-        if let Some(rotation) = self.change.rotation.as_mut().filter(|r| r.pending & bit(peer) != 0)
-        {
-            rotation.pending &= !bit(peer);
+        self.change.back &= !peer.bit();
+        if let Some(rotation) = self.change.rotation.as_mut().filter(|r| peer.is_in(r.pending)) {
+            rotation.pending &= !peer.bit();
             rotation.broken = true;
             self.rotation_check();
         }

@@ -1,10 +1,11 @@
 //! Changes of the definition while the volume is up: other nodes, more replicas, a larger size.
 
 use super::peer::{Peer, Sync};
-use super::{After, Engine, bit};
+use super::{After, Engine};
 use crate::bitmap::{BLOCK, Bitmap};
 use crate::blocks::BlockSet;
 use crate::event::Effect;
+use crate::ids::ReplicaId;
 use crate::lineage::{Disk, NEVER, Verdict};
 use crate::meta::{self, Layout};
 use crate::wire::Msg;
@@ -38,12 +39,12 @@ impl<D: Clone> Engine<D> {
         let gone = u32::from(shape.free | shape.renewed);
         // Pairs that waited for their first data have to compare their state again.
         let compare = shape.assume_clean != self.config.assume_clean;
-        let waits = |p: u8| self.peers[usize::from(p)].verdict == Some(Verdict::Wait);
+        let waits = |p: ReplicaId| self.peers[usize::from(p)].verdict == Some(Verdict::Wait);
         // A build without checkpoints learns a new size only in the handshake.
         let old_builds = if grows { self.old_builds() } else { 0 };
-        let stale = |p: u8| (grows && self.meets(p)) || (compare && waits(p));
+        let stale = |p: ReplicaId| (grows && self.meets(p)) || (compare && waits(p));
         let hang_up = gone | old_builds | self.mask_of(stale);
-        self.others().filter(|p| hang_up & bit(*p) != 0).for_each(|p| self.hang_up(p));
+        self.others().filter(|p| p.is_in(hang_up)).for_each(|p| self.hang_up(p));
         self.fit(shape);
         if grows {
             self.grace_until = if self.is_primary() { self.now + FOLLOW_MS } else { 0 };
@@ -76,9 +77,9 @@ impl<D: Clone> Engine<D> {
             self.head.full.push(false);
         }
         self.peers.iter_mut().for_each(|p| p.bits.grow(meta::blocks(shape.size)));
-        let gone = u32::from(shape.free | shape.renewed) & !bit(self.config.index);
-        for p in (0..self.config.replicas).filter(|p| gone & bit(*p) != 0) {
-            let (at, used) = (usize::from(p), shape.free >> p & 1 == 0);
+        let gone = u32::from(shape.free | shape.renewed) & !self.config.index.bit();
+        for p in ReplicaId::all(self.config.replicas).filter(|p| p.is_in(gone)) {
+            let (at, used) = (usize::from(p), !p.is_in(shape.free));
             let peer = &mut self.peers[at];
             peer.recent.take();
             peer.bits.clear(0, u64::MAX);
@@ -86,7 +87,7 @@ impl<D: Clone> Engine<D> {
             (peer.why, peer.current, peer.resends) = (None, false, false);
             self.head.bitmap[at] = NEVER;
             self.head.full[at] = used;
-            self.head.left |= 1 << p;
+            self.head.left |= 1 << p.0;
             self.head.copies[at] = 0;
             self.head.progress.floors[at] = 0;
         }
@@ -116,14 +117,15 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Handles a peer's message that its volume has grown.
-    pub(super) fn peer_grown(&mut self, peer: u8, size: u64) {
+    pub(super) fn peer_grown(&mut self, peer: ReplicaId, size: u64) {
         self.peers[usize::from(peer)].size = size;
         self.pump = true;
     }
 
     /// Returns whether all connected peers have the blocks before `end`.
     pub(super) fn peers_have(&self, end: u64) -> bool {
-        let small = |p: u8| self.established(p) && self.peers[usize::from(p)].size < end * BLOCK;
+        let small =
+            |p: ReplicaId| self.established(p) && self.peers[usize::from(p)].size < end * BLOCK;
         !self.others().any(small)
     }
 

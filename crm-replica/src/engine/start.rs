@@ -2,10 +2,11 @@
 
 use super::peer::Peer;
 use super::state::{Backing, Quorum, Role};
-use super::{After, Engine, Shape, bit};
+use super::{After, Engine, Shape};
 use crate::Config;
 use crate::activity::{ActivityLog, EXTENT_BLOCKS};
 use crate::event::Resume;
+use crate::ids::ReplicaId;
 use crate::lineage::{Disk, NEVER};
 use crate::meta::{self, MetaError, Source};
 use std::collections::{BTreeMap, VecDeque};
@@ -110,8 +111,8 @@ impl<D: Clone> Engine<D> {
     /// Returns whether all other replicas are known to lack something. So none of them can have
     /// gone on without this one.
     fn is_only_copy(&self) -> bool {
-        let at = |p: u8| usize::from(p);
-        self.others().all(|p| self.head.behind(at(p)) || self.config.renewed >> p & 1 == 1)
+        let at = |p: ReplicaId| usize::from(p);
+        self.others().all(|p| self.head.behind(at(p)) || p.is_in(self.config.renewed))
     }
 
     /// Marks what a crash may have left different: the `hot` extents, for the replicas in `doubt`.
@@ -120,7 +121,7 @@ impl<D: Clone> Engine<D> {
             let at = usize::from(p);
             for first in hot.iter().map(|extent| u64::from(*extent) * EXTENT_BLOCKS) {
                 let end = meta::blocks(self.head.size).min(first + EXTENT_BLOCKS);
-                if doubt & bit(p) != 0 {
+                if doubt & p.bit() != 0 {
                     self.mark(p, first, end);
                 } else {
                     // It was the primary and has marks of its own, unless it is restored.

@@ -6,7 +6,7 @@ use super::state::Role;
 use crate::activity::EXTENT_BLOCKS;
 use crate::bitmap::BLOCK;
 use crate::event::{Effect, Failure, Link, PeerView, Resume, View};
-use crate::ids::Generation;
+use crate::ids::{Generation, ReplicaId};
 use crate::lineage::{Disk, NEVER};
 use crate::progress::Progress;
 use crate::wire::Msg;
@@ -16,7 +16,7 @@ use crate::wire::Msg;
 struct Told {
     disk: Disk,
     primary: bool,
-    sees_primary: Option<u8>,
+    sees_primary: Option<ReplicaId>,
     current: Generation,
 }
 
@@ -66,7 +66,7 @@ impl<D: Clone> Engine<D> {
         }
     }
 
-    pub(super) fn send_state(&mut self, peer: u8) {
+    pub(super) fn send_state(&mut self, peer: ReplicaId) {
         let msg = Msg::State {
             disk: self.disk,
             primary: self.is_primary(),
@@ -80,7 +80,7 @@ impl<D: Clone> Engine<D> {
     /// has just started needs both. Zero when not primary.
     #[must_use]
     pub fn questions(&self) -> (u32, u32) {
-        let said = |p: u8| self.in_sync(p) && !self.head.left(usize::from(p));
+        let said = |p: ReplicaId| self.in_sync(p) && !self.head.left(usize::from(p));
         let in_sync = if self.is_primary() { self.mask_of(said) } else { 0 };
         (self.asked & self.lost(), in_sync)
     }
@@ -108,7 +108,7 @@ impl<D: Clone> Engine<D> {
     /// Returns whether a difference between the disk here and that of a peer would be found in this
     /// block: the peer may lack something there, or the extent is hot.
     #[must_use]
-    pub fn doubts(&self, peer: u8, block: u64) -> bool {
+    pub fn doubts(&self, peer: ReplicaId, block: u64) -> bool {
         let Some(p) = self.peers.get(usize::from(peer)) else { return true };
         p.bits.get(block)
             || self.head.full[usize::from(peer)]
@@ -179,7 +179,7 @@ impl<D: Clone> Engine<D> {
 
     /// Returns whether a resync with the peer is in progress.
     #[must_use]
-    pub fn syncs(&self, peer: u8) -> bool {
+    pub fn syncs(&self, peer: ReplicaId) -> bool {
         self.peers.get(usize::from(peer)).is_some_and(|p| p.sync != Sync::None)
     }
 
@@ -219,7 +219,7 @@ impl<D: Clone> Engine<D> {
         }
     }
 
-    fn peer_view(&self, peer: u8) -> PeerView {
+    fn peer_view(&self, peer: ReplicaId) -> PeerView {
         let p = &self.peers[usize::from(peer)];
         let link = match (p.stage, p.sync) {
             (Stage::Established, Sync::None) => Link::Connected,

@@ -4,10 +4,10 @@
 use super::io::Kind;
 use super::peer::{Stage, Sync};
 use super::sweep::Sweep;
-use super::{After, Engine, bit};
+use super::{After, Engine};
 use crate::bitmap::BLOCK;
 use crate::event::Read;
-use crate::ids::{Connection, OpId};
+use crate::ids::{Connection, OpId, ReplicaId};
 use crate::lineage::{Direction, Disk, Hello, NEVER, Verdict};
 use crate::meta::NOBODY;
 use crate::progress::Progress;
@@ -24,7 +24,7 @@ impl<D: Clone> Engine<D> {
         }
     }
 
-    fn sync_step(&mut self, peer: u8) {
+    fn sync_step(&mut self, peer: ReplicaId) {
         let mut wrapped = false;
         loop {
             let p = &self.peers[usize::from(peer)];
@@ -71,7 +71,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Sends what a resync has read.
-    pub(super) fn sync_read(&mut self, id: OpId, peer: u8, data: Result<Read<D>, ()>) {
+    pub(super) fn sync_read(&mut self, id: OpId, peer: ReplicaId, data: Result<Read<D>, ()>) {
         let Some(op) = self.ops.get_mut(&id) else { return };
         op.local = true;
         let (offset, len, hopeless) = (op.offset, op.len, op.is_hopeless());
@@ -103,7 +103,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Handles the target's acknowledgement of a write of a resync.
-    pub(super) fn sync_acked(&mut self, peer: u8, id: OpId) {
+    pub(super) fn sync_acked(&mut self, peer: ReplicaId, id: OpId) {
         let Some(op) = self.ops.get(&id) else { return };
         let (first, end) = op.blocks();
         let p = &mut self.peers[usize::from(peer)];
@@ -115,18 +115,18 @@ impl<D: Clone> Engine<D> {
         if p.resends || !p.features.checkpoints {
             self.note_unflushed(peer, (first, end));
         }
-        self.note_recent(bit(peer), (first, end));
+        self.note_recent(peer.bit(), (first, end));
         self.finish(id);
     }
 
     /// Ends a resync when nothing is left to send: makes it durable on both replicas, and then
     /// sends the generation and the history to the target.
-    fn sync_end(&mut self, peer: u8) {
+    fn sync_end(&mut self, peer: ReplicaId) {
         let at = usize::from(peer);
         let Sync::Source { wanted, sweep, .. } = self.peers[at].sync else { return };
         if std::mem::take(&mut self.peers[at].resends) {
             (self.peers[at].sync, self.peers[at].current) = (Sync::None, false);
-            self.announce(bit(peer));
+            self.announce(peer.bit());
             return;
         }
         let checkpoints = self.peers[at].features.checkpoints;
@@ -160,7 +160,7 @@ impl<D: Clone> Engine<D> {
 
     /// Ends a resync on the target: takes over the generation, the history and the disk state of
     /// the source.
-    pub(super) fn sync_done(&mut self, peer: u8, hello: &Hello, full: u32) {
+    pub(super) fn sync_done(&mut self, peer: ReplicaId, hello: &Hello, full: u32) {
         let p = &mut self.peers[usize::from(peer)];
         if p.sync != (Sync::Target { done: false }) || hello.bitmap.len() != self.head.bitmap.len()
         {
@@ -197,7 +197,7 @@ impl<D: Clone> Engine<D> {
         for q in self.others() {
             let at = usize::from(q);
             self.head.bitmap[at] = if q == peer { NEVER } else { hello.bitmap[at] };
-            self.head.full[at] = q != peer && full & bit(q) != 0;
+            self.head.full[at] = q != peer && full & q.bit() != 0;
         }
         let disk = match hello.disk {
             Disk::UpToDate => Disk::UpToDate,
@@ -217,7 +217,7 @@ impl<D: Clone> Engine<D> {
         self.store_head(After::SyncedIn { peer, conn, disk });
     }
 
-    pub(super) fn synced_in(&mut self, peer: u8, conn: Connection, disk: Disk) {
+    pub(super) fn synced_in(&mut self, peer: ReplicaId, conn: Connection, disk: Disk) {
         if self.disk == Disk::Inconsistent && self.head.consistent {
             self.disk = disk;
         }
@@ -235,7 +235,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Handles the target's confirmation that it has stored the end of the resync.
-    pub(super) fn sync_done_acked(&mut self, peer: u8) {
+    pub(super) fn sync_done_acked(&mut self, peer: ReplicaId) {
         let at = usize::from(peer);
         if !matches!(self.peers[at].sync, Sync::Source { done: true, .. }) {
             self.hang_up(peer);
@@ -260,13 +260,13 @@ impl<D: Clone> Engine<D> {
             self.sync_again(peer);
         }
         if self.announces() {
-            self.announce(bit(peer));
+            self.announce(peer.bit());
         }
     }
 
     /// Starts another resync if the peer is connected and consistent, but may differ in some
     /// blocks.
-    pub(super) fn sync_again(&mut self, peer: u8) {
+    pub(super) fn sync_again(&mut self, peer: ReplicaId) {
         if self.disk == Disk::Diskless {
             return; // nothing is left here that could be copied
         }
@@ -284,7 +284,7 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Handles the request of a new primary to resync blocks in which this replica may differ.
-    pub(super) fn sync_start(&mut self, peer: u8) {
+    pub(super) fn sync_start(&mut self, peer: ReplicaId) {
         let p = &self.peers[usize::from(peer)];
         let (Some(theirs), true) = (p.theirs.clone(), p.sync == Sync::None && !self.is_primary())
         else {
@@ -298,7 +298,7 @@ impl<D: Clone> Engine<D> {
         self.store_head(After::Started { peer, conn });
     }
 
-    pub(super) fn sync_started(&mut self, peer: u8) {
+    pub(super) fn sync_started(&mut self, peer: ReplicaId) {
         let p = &mut self.peers[usize::from(peer)];
         if p.sync == Sync::Starting && !p.untold {
             p.disk = Some(Disk::Inconsistent);
@@ -310,7 +310,7 @@ impl<D: Clone> Engine<D> {
         }
     }
 
-    pub(super) fn source_now(&mut self, peer: u8) {
+    pub(super) fn source_now(&mut self, peer: ReplicaId) {
         self.peers[usize::from(peer)].sync =
             Sync::Source { sweep: Sweep::default(), wanted: None, done: false };
     }

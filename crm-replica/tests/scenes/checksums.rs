@@ -1,7 +1,7 @@
 //! Blocks that differ from their checksums.
 
 use crate::stage::Stage;
-use crm_replica::{CHECKPOINT_MS, Disk};
+use crm_replica::{CHECKPOINT_MS, Disk, ReplicaId};
 
 /// Node 0 is primary, and both have block 3. Returns its value.
 fn written() -> (Stage, u64) {
@@ -104,7 +104,7 @@ fn two_equal_replicas_outvote_the_primary() {
     let mut stage = Stage::new(3);
     stage.promote(0, &[]).unwrap();
     stage.change(0, 3, 9);
-    assert_eq!(stage.verify(0, 0, 8).unwrap().wrong, [(0, 1)].into());
+    assert_eq!(stage.verify(0, 0, 8).unwrap().wrong, [(ReplicaId(0), 1)].into());
     assert_eq!(stage.value(0, 3), 0);
 }
 

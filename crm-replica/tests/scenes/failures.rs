@@ -813,7 +813,7 @@ fn a_promotion_while_a_replica_is_filled_begins_a_generation() {
     stage.slow.insert((0, 3));
     stage.join(2, 0);
     stage.join(1, 0);
-    assert!(stage.engine(2).syncs(0));
+    assert!(stage.engine(2).syncs(crm_replica::ReplicaId(0)));
     let before = stage.engine(1).view().current;
     stage.promote(1, &[0]).unwrap();
     assert_ne!(stage.engine(1).view().current, before);

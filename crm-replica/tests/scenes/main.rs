@@ -10,7 +10,7 @@ mod restores;
 mod size;
 mod stage;
 
-use crm_replica::{CHECKPOINT_MS, Disk, Link, Refusal};
+use crm_replica::{CHECKPOINT_MS, Disk, Link, Refusal, ReplicaId};
 use stage::{EXTENT_BLOCKS, Stage};
 
 /// Writes one block in every extent of the volume, so that all of them are hot.
@@ -635,12 +635,12 @@ fn verifying_finds_the_wrong_copy_and_repairs_it() {
     stage.change(2, 3, 77);
     stage.bad.extend([(1, 5), (0, 6)]);
     let found = stage.verify(1, 0, 8).unwrap();
-    assert_eq!(found.wrong, [(0, 1), (1, 1), (2, 1)].into());
+    assert_eq!(found.wrong, [(ReplicaId(0), 1), (ReplicaId(1), 1), (ReplicaId(2), 1)].into());
     assert_eq!((stage.value(2, 3), stage.bad.len()), (right, 0));
     assert!(stage.verify(1, 0, 8).unwrap().wrong.is_empty());
     assert!(stage.verify(0, 0, 8).is_none(), "a secondary leaves it to the primary");
     stage.demote(1);
     stage.change(2, 4, 77);
-    assert_eq!(stage.verify(0, 0, 8).unwrap().wrong, [(2, 1)].into());
+    assert_eq!(stage.verify(0, 0, 8).unwrap().wrong, [(ReplicaId(2), 1)].into());
     stage.assert_in_sync();
 }

@@ -3,7 +3,7 @@
 use crm_replica::event::{Checked, Read};
 use crm_replica::{
     CHECKPOINT_MS, Config, Disk, Effect, Engine, Event, Features, Found, Generation, Link, Msg,
-    Refusal, RequestId, Resume, Shape, bitmap, meta,
+    Refusal, ReplicaId, RequestId, Resume, Shape, bitmap, meta,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -83,8 +83,8 @@ fn pair(a: usize, b: usize) -> (usize, usize) {
     (a.min(b), a.max(b))
 }
 
-fn small(n: usize) -> u8 {
-    u8::try_from(n).unwrap()
+fn replica(n: usize) -> ReplicaId {
+    ReplicaId(u8::try_from(n).unwrap())
 }
 
 fn mask(peers: &[usize]) -> u32 {
@@ -141,8 +141,8 @@ impl Stage {
 
     fn config(&self, at: usize) -> Config {
         Config {
-            index: small(at),
-            replicas: small(self.nodes.len()),
+            index: replica(at),
+            replicas: u8::try_from(self.nodes.len()).unwrap(),
             size: self.nodes[at].size,
             day0: Generation(7),
             assume_clean: !self.left_behind,
@@ -223,8 +223,8 @@ impl Stage {
             return;
         }
         self.post.retain(|l| pair(l.from, l.to) != pair(a, b));
-        self.event(a, Event::PeerDown { peer: small(b) });
-        self.event(b, Event::PeerDown { peer: small(a) });
+        self.event(a, Event::PeerDown { peer: replica(b) });
+        self.event(b, Event::PeerDown { peer: replica(a) });
     }
 
     /// Cuts a link. Messages in flight on it are lost.
@@ -246,9 +246,9 @@ impl Stage {
             return;
         }
         let features = if self.old_builds { Features::from_bits(1) } else { Features::ALL };
-        self.event(a, Event::PeerUp { peer: small(b), features });
+        self.event(a, Event::PeerUp { peer: replica(b), features });
         if self.links.contains(&pair(a, b)) {
-            self.event(b, Event::PeerUp { peer: small(a), features });
+            self.event(b, Event::PeerUp { peer: replica(a), features });
         }
     }
 
@@ -284,7 +284,7 @@ impl Stage {
 
     pub(crate) fn settle(&mut self) {
         while let Some(Letter { from, to, msg }) = self.post.pop_front() {
-            self.event(to, Event::PeerMsg { peer: small(from), msg });
+            self.event(to, Event::PeerMsg { peer: replica(from), msg });
         }
     }
 
@@ -294,7 +294,7 @@ impl Stage {
             std::mem::take(&mut self.post).into_iter().partition(|l| (l.from, l.to) == (from, to));
         self.post = others.into();
         for letter in these {
-            self.event(to, Event::PeerMsg { peer: small(from), msg: letter.msg });
+            self.event(to, Event::PeerMsg { peer: replica(from), msg: letter.msg });
         }
     }
 
@@ -311,7 +311,7 @@ impl Stage {
     pub(crate) fn until(&mut self, so: impl Fn(&Self) -> bool) {
         while !so(self) {
             let Letter { from, to, msg } = self.post.pop_front().unwrap();
-            self.event(to, Event::PeerMsg { peer: small(from), msg });
+            self.event(to, Event::PeerMsg { peer: replica(from), msg });
         }
     }
 
@@ -376,9 +376,9 @@ impl Stage {
                         .partition(|l| pair(l.from, l.to) == pair(at, other));
                     self.post = post.into();
                     for letter in ours.into_iter().filter(|l| l.from == at) {
-                        self.event(other, Event::PeerMsg { peer: small(at), msg: letter.msg });
+                        self.event(other, Event::PeerMsg { peer: replica(at), msg: letter.msg });
                     }
-                    self.event(other, Event::PeerDown { peer: small(at) });
+                    self.event(other, Event::PeerDown { peer: replica(at) });
                 }
             }
             Effect::DiskFlush { .. } if self.stuck.contains(&at) => self.late.push((at, effect)),

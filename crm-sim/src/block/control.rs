@@ -5,7 +5,7 @@
 
 use super::medium::{Fail, Label, Medium};
 use super::node::{Node, Spec};
-use super::{BLOCK, EXTENT_BLOCKS, Item, Plant, World, bit, small};
+use super::{BLOCK, EXTENT_BLOCKS, Item, Plant, World, bit, replica};
 use crm_core::cib::{Cib, Replica, Volume};
 use crm_core::store::{Build, Command, Decision, Member, Outcome};
 use crm_replica::bitmap::index;
@@ -282,7 +282,7 @@ impl World {
             return Ok(());
         }
         let renewed = new.renewed(&node.spec);
-        let replicas = small(new.tenants.len());
+        let replicas = u8::try_from(new.tenants.len()).unwrap_or(u8::MAX);
         let (size, free, assume_clean) = (new.size, new.free(), new.assume_clean);
         node.spec = new;
         if node.engine.is_none() {
@@ -361,7 +361,7 @@ impl World {
             Link::Connecting | Link::StandAlone => false,
         };
         let peers = engine.view().peers;
-        peers.iter().filter(|p| !connected(p.link)).fold(0, |mask, p| mask | 1 << p.index)
+        peers.iter().filter(|p| !connected(p.link)).fold(0, |mask, p| mask | p.index.bit())
     }
 
     /// Returns the mask of the peers that are away or hold no usable data.
@@ -371,7 +371,7 @@ impl World {
         let torn = peers.iter().filter(|p| {
             matches!(p.disk, Some(Disk::Outdated | Disk::Inconsistent | Disk::Diskless))
         });
-        torn.fold(self.away(at), |mask, p| mask | 1 << p.index)
+        torn.fold(self.away(at), |mask, p| mask | p.index.bit())
     }
 
     /// Changes the record for a primary that waits for lost peers, or whose peers are in sync
@@ -567,7 +567,7 @@ impl World {
         let there = |n: &usize| up(n) && self.isolated != Some(*n);
         let syncs = |n: &usize| {
             let engine = self.nodes[*n].engine.as_ref();
-            engine.is_some_and(|e| (0..small(self.nodes.len())).any(|peer| e.syncs(peer)))
+            engine.is_some_and(|e| (0..self.nodes.len()).any(|peer| e.syncs(replica(peer))))
         };
         let stuck = |n: &usize| self.nodes[*n].engine.as_ref().is_some_and(|e| e.unreadable() > 0);
         let stuck = all.iter().any(stuck);

@@ -1,6 +1,6 @@
 //! Checks: what must always hold, and what must hold after everything is repaired.
 
-use super::{Data, EXTENT_BLOCKS, Item, Node, World, bit, pair, small};
+use super::{Data, EXTENT_BLOCKS, Item, Node, World, bit, pair, replica};
 use crm_replica::bitmap::{Bitmap, number};
 use crm_replica::lineage::NEVER;
 use crm_replica::progress::Progress;
@@ -39,13 +39,13 @@ impl Knows<'_> {
         };
         // One that went on alone has new checkpoints, but it left this generation too early.
         let left_early = theirs.end_of(current).is_some_and(|end| end < mine.confirmed);
-        left_early || theirs.checkpoint < mine.floor(small(peer))
+        left_early || theirs.checkpoint < mine.floor(replica(peer))
     }
 
     /// Returns whether a difference from the peer in this block would be found.
     fn doubts(&self, peer: usize, block: u64) -> bool {
         match self {
-            Self::Live(engine) => engine.doubts(small(peer), block),
+            Self::Live(engine) => engine.doubts(replica(peer), block),
             Self::Stored { bitmaps, full, hot, doubt, progress, .. } => {
                 let extent = u32::try_from(block / EXTENT_BLOCKS).unwrap_or(u32::MAX);
                 let is_hot = hot.contains(&extent) && doubt & bit(peer) != 0;

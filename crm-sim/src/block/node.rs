@@ -133,8 +133,8 @@ impl Node {
 
     pub(super) fn config(&self, at: usize) -> Config {
         Config {
-            index: super::small(at),
-            replicas: super::small(self.spec.tenants.len()),
+            index: super::replica(at),
+            replicas: u8::try_from(self.spec.tenants.len()).unwrap_or(u8::MAX),
             size: self.spec.size,
             day0: Generation(7),
             assume_clean: self.spec.assume_clean,

@@ -1,6 +1,6 @@
 //! Deliberate mistakes, to test that the checks notice them.
 
-use super::{Data, Item, World, bit, small};
+use super::{Data, Item, World, bit, replica};
 use crm_replica::blocks::PageImage;
 use crm_replica::{Event, Msg, meta};
 
@@ -121,7 +121,7 @@ impl World {
     /// Answers a message in place of its receiver, who never gets it.
     fn answer_for(&mut self, receiver: usize, sender: usize, msg: Msg<Data>) -> Option<Msg<Data>> {
         let (life, event) =
-            (self.nodes[sender].life, Event::PeerMsg { peer: small(receiver), msg });
+            (self.nodes[sender].life, Event::PeerMsg { peer: replica(receiver), msg });
         self.at(1, Item::Tell { node: sender, life, event });
         None
     }
