@@ -421,7 +421,7 @@ impl<D: Clone> Engine<D> {
             // It was inconsistent at the handshake, and is consistent now.
             let mended = self.head.current != NEVER
                 && theirs.disk <= Disk::Inconsistent
-                && p.disk >= Some(Disk::Consistent);
+                && p.disk > Some(Disk::Inconsistent);
             let helps = (passing && p.disk == Some(Disk::UpToDate)) || mended;
             if waits && helps && p.sees_primary.is_none() {
                 self.hang_up(q);

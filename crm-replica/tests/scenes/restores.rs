@@ -215,3 +215,34 @@ fn a_peer_that_was_upgraded_does_not_look_restored() {
     stage.assert_in_sync();
     assert_eq!(stage.copied, 1);
 }
+
+/// The newest replica meets a third one while the restored one resyncs it.
+#[test]
+fn a_replica_that_a_restored_one_has_filled_does_not_keep_the_newest_from_serving() {
+    let mut stage = Stage::new(3);
+    stage.promote(1, &[]).unwrap();
+    stage.kill(2);
+    stage.allow(1, &[2], 1);
+    stage.write(1, 3, 1);
+    stage.pass(CHECKPOINT_MS);
+    let snapshot = stage.snapshot(0);
+    stage.write(1, 4, 1);
+    stage.pass(CHECKPOINT_MS);
+    let value = stage.value(1, 4);
+    (0..2).for_each(|at| stage.kill(at));
+    stage.restore(0, snapshot);
+    (0..3).for_each(|at| stage.start(at));
+    stage.slow.insert((2, 3));
+    stage.join(0, 2);
+    stage.join(1, 2);
+    stage.join(0, 1);
+    stage.release(2, 3);
+    stage.mend();
+    // The others connect again when they hear that this one is up to date.
+    assert_eq!(stage.promote(1, &[2]), Err(Refusal::PeerUnknown));
+    stage.mend();
+    stage.promote(1, &[2]).unwrap();
+    stage.mend();
+    stage.assert_in_sync();
+    assert_eq!(stage.value(0, 4), value);
+}
