@@ -459,7 +459,7 @@ impl<D: Clone> Engine<D> {
             self.al.release(low, high);
         }
         if let Some(sweep) = self.sweep_of(op.kind) {
-            sweep.ended(op.len / BLOCK);
+            sweep.ended();
         }
         self.pump |= !self.queue.is_empty();
     }

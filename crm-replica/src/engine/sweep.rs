@@ -14,11 +14,9 @@ const CHUNK: u64 = 64;
 /// Maximum number of blocks in one hole while the application works: 64 MiB. Its writes there wait
 /// until the peer has made the range zero.
 const POLITE_HOLE: u64 = 1 << 14;
-/// The same while it is idle: 1 GiB.
-const HOLE: u64 = 1 << 18;
-/// A hole may be longer while all pieces in progress together stay below 256 GiB. That bounds the
-/// wait of an application that wakes up, and terabytes of holes still take few messages.
-const LOCKED: u64 = 1 << 26;
+/// The same while it is idle: 16 GiB. So terabytes of holes take few messages, and an application
+/// that wakes up still does not wait long.
+const HOLE: u64 = 1 << 22;
 /// With a limit on the rate, a hole is at most this part of the volume. So the limit also slows the
 /// zeroing on the target, and the holes of a huge volume still do not take days.
 const STEPS: u64 = 4096;
@@ -32,8 +30,6 @@ pub(super) struct Sweep {
     pub(super) cursor: u64,
     /// Number of pieces in progress.
     flying: u32,
-    /// Number of blocks in them.
-    blocks: u64,
     /// A piece looks for a hole. Its end is not known yet, so no other one may start.
     probing: bool,
     /// The next look for a hole is at this block or behind it.
@@ -55,9 +51,8 @@ impl Sweep {
         self.flying == 0
     }
 
-    /// Records that a piece of this many blocks has ended.
-    pub(super) fn ended(&mut self, blocks: u64) {
-        self.blocks = self.blocks.saturating_sub(blocks);
+    /// Records that a piece has ended.
+    pub(super) fn ended(&mut self) {
         self.flying = self.flying.saturating_sub(1);
     }
 }
@@ -84,14 +79,11 @@ impl<D: Clone> Engine<D> {
         if !holes || first < sweep.probe_from {
             return CHUNK;
         }
-        let idle = HOLE.max(LOCKED.saturating_sub(sweep.blocks) / 2);
-        let most = if self.pace.is_polite(self.now) { POLITE_HOLE } else { idle };
-        if self.pace.is_limited() {
-            (self.config.size / BLOCK / STEPS).clamp(CHUNK, most)
-        } else {
-            // The receivers store checksums for each extent in which a hole begins or ends.
-            most - (first + most) % EXTENT_BLOCKS
-        }
+        let most = if self.pace.is_polite(self.now) { POLITE_HOLE } else { HOLE };
+        let share = (self.config.size / BLOCK / STEPS).clamp(CHUNK, most);
+        let most = if self.pace.is_limited() { share } else { most };
+        // The receivers store checksums for each extent in which a hole begins or ends.
+        if most < EXTENT_BLOCKS { most } else { most - (first + most) % EXTENT_BLOCKS }
     }
 
     /// Returns the request for the piece `first..end`. One that is too long to read looks for a
@@ -105,7 +97,6 @@ impl<D: Clone> Engine<D> {
     ) -> Op<D> {
         self.pace.spend(CHUNK.min(end - first));
         (sweep.cursor, sweep.flying, sweep.probing) = (end, sweep.flying + 1, end - first > CHUNK);
-        sweep.blocks += end - first;
         let body = if sweep.probing { Body::Probe } else { Body::Read };
         Op::new(kind, (first * BLOCK, (end - first) * BLOCK), body)
     }
@@ -113,12 +104,10 @@ impl<D: Clone> Engine<D> {
     /// Shortens a piece to its hole and sends that, or else to one read.
     pub(super) fn probed(&mut self, id: OpId, hole: u64) {
         let Some(op) = self.ops.get(&id) else { return };
-        let (kind, offset, len) = (op.kind, op.offset, op.len);
-        let hole = hole.min(len) / BLOCK;
+        let (kind, offset, hole) = (op.kind, op.offset, hole.min(op.len) / BLOCK);
         let Some(sweep) = self.sweep_of(kind) else { return self.finish(id) };
         let blocks = if hole > 0 { hole } else { CHUNK };
         (sweep.cursor, sweep.probing) = (offset / BLOCK + blocks, false);
-        sweep.blocks = sweep.blocks.saturating_sub(len / BLOCK - blocks);
         if hole < CHUNK {
             sweep.probe_from = sweep.cursor + DATA;
         }

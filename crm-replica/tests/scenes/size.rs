@@ -20,7 +20,7 @@ fn a_full_copy_of_64_tib_sends_each_hole_in_few_pieces() {
     stage.mend();
     stage.assert_in_sync();
     assert_eq!(stage.copied, 1 << 34);
-    assert!(stage.pieces < 2000, "{} pieces", stage.pieces);
+    assert!(stage.pieces < (1 << 12) + 20, "{} pieces", stage.pieces);
 }
 
 #[test]
