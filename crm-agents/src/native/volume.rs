@@ -16,6 +16,8 @@ const SETTLE: Duration = Duration::from_secs(3);
 const AWAY: Duration = Duration::from_secs(2);
 /// How long to wait for the next worker of blockd, when one has died during a request.
 const REPLACED: Duration = Duration::from_secs(10);
+/// How long a promotion waits for a peer that connects again.
+const RECONNECT: Duration = Duration::from_secs(2);
 /// How long a demotion is repeated while the device is in use.
 const BUSY: Duration = Duration::from_secs(3);
 /// How long a start waits for the definition of its volume. Both follow from the same change of the
@@ -130,9 +132,7 @@ fn run(context: &Context, action: Action) -> Result<i32, Failure> {
         Action::Start => start(context, &volume),
         Action::Stop => stop(context, volume),
         Action::Promote => {
-            let lost = context.meta("lost_peers").unwrap_or_default();
-            let lost = lost.split_whitespace().map(str::to_owned).collect();
-            ask(context, &Request::Promote { volume: volume.clone(), lost }, AWAY)?;
+            promote(context, &volume)?;
             context.promotion_score(status(context, &volume, Duration::ZERO)?.score)?;
             Ok(rc::OK)
         }
@@ -163,6 +163,23 @@ fn bring_up(context: &Context, volume: &str) -> Result<(), Refusal> {
         // After a boot, crm-blockd may not be listening yet.
         match ask(context, &request, context.left() / 2) {
             Err(Refusal::No(code, _)) if code == "unknown-volume" && Instant::now() < until => {
+                pause();
+            }
+            outcome => return outcome.map(drop),
+        }
+    }
+}
+
+/// Promotes the volume. A peer that was connected when this was ordered may be connecting again:
+/// replicas do so after one of them has found that it went back in time.
+fn promote(context: &Context, volume: &str) -> Result<(), Refusal> {
+    let until = Instant::now() + RECONNECT.min(context.left() / 2);
+    let lost = context.meta("lost_peers").unwrap_or_default();
+    let lost = lost.split_whitespace().map(str::to_owned).collect();
+    let request = Request::Promote { volume: volume.to_owned(), lost };
+    loop {
+        match ask(context, &request, AWAY) {
+            Err(Refusal::No(code, _)) if code == "peer-unknown" && Instant::now() < until => {
                 pause();
             }
             outcome => return outcome.map(drop),
