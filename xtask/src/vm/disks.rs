@@ -18,11 +18,12 @@ const SLOWER: f64 = 2.0;
 
 /// A part of the test, and its name on the command line.
 pub(super) type Scene = (&'static str, fn(&mut Play) -> Result<(), String>);
-const SCENES: [Scene; 6] = [
+const SCENES: [Scene; 7] = [
     ("slow", slow),
     ("thin", thin),
     ("stall", stall),
     ("flakey", flakey),
+    ("grow", grow),
     ("lvm", lvm),
     ("memory", memory),
 ];
@@ -335,6 +336,31 @@ fn outage(play: &mut Play, outage: &Outage<'_>) -> Result<(), String> {
         }
     }
     play.tell("alpha", &format!("crm resource stop ms_{name} --wait")).map(drop)
+}
+
+/// A mounted ext4 grows with its volume and its disks, and the metadata moves to their new end.
+fn grow(play: &mut Play) -> Result<(), String> {
+    data(play)?;
+    let place = format!("linear {}", fast(1700));
+    let disk = map(play, "grow", 48, &place)?;
+    pair::create(play, "grow", "max", &disk)?;
+    // A ublk device would keep its size.
+    let device = promote(play, "delta", "grow")?;
+    play.tell("delta", &format!("mkfs.ext4 -q {device} && mount {device} /mnt"))?;
+    let table = format!("dmsetup load grow --table '0 {} {place}'", 128 << 11);
+    play.everywhere(&format!("{table} && dmsetup resume --nolockfs grow"))?;
+    play.tell("delta", "crm volume resize grow max --grow-filesystem --wait")?;
+    let fill = "head -c 80M /dev/zero | tr '\\0' x >/mnt/file && sync /mnt/file";
+    let written = play.tell("delta", &format!("{fill} && cksum </mnt/file && umount /mnt"))?;
+    play.tell("delta", "crm volume demote grow")?;
+    play.until("alpha", "crm volume promote grow")?;
+    let check = format!("e2fsck -fn {device} >/dev/null 2>&1 && mount -r {device} /mnt");
+    let read = play.tell("alpha", &format!("{check} && cksum </mnt/file && umount /mnt"))?;
+    if read != written {
+        return Err(format!("delta wrote a file with the sum {written}, and alpha reads {read}"));
+    }
+    play.find("grow", "a mounted ext4 grew from 48 to 128 MiB, and the other node has its data");
+    delete(play, "alpha", "grow")
 }
 
 /// Shows every block device to udev as at a boot. Returns the nodes that have activated the guest's
