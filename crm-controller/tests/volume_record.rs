@@ -386,6 +386,7 @@ fn a_leader_does_not_wait_for_a_promotion_that_another_node_has_dropped() {
     delta.resources.insert("drbd".to_owned(), history);
     delta.attrs.insert("master-drbd".to_owned(), "100".to_owned());
     state.status.nodes.insert("delta".to_owned(), delta);
+    state.replicas.entry("r0".to_owned()).or_default().checkpoint = 9;
     let mut alpha = Alpha::quick(&state);
     let Event::Leadership(follows) = led(true) else { panic!() };
     let leader = Some("alpha".to_owned());
