@@ -352,7 +352,12 @@ impl<'a> Site<'a> {
             Verdict::Own => Ok(None),
             Verdict::Lost(why) => Ok(Some(why)),
             Verdict::Foreign(what) => {
-                let why = format!("{} is not the disk of this replica: {what}", own_disk(spec));
+                let VolumeSpec { name, me, .. } = spec;
+                let why = format!(
+                    "{} is not the disk of this replica: {what}; \
+                     `crm volume replace {name} {me} --force` overwrites it",
+                    own_disk(spec)
+                );
                 Err(No::new("foreign-disk", why))
             }
         }

@@ -23,6 +23,7 @@ mod change;
 pub(crate) use change::{check_disks, follow};
 #[cfg(test)]
 mod disks_test;
+mod newest;
 mod recover;
 mod resize;
 mod room;
@@ -342,6 +343,9 @@ pub(crate) fn text(status: &StatusReply, volume: &Volume, seen: &[VolumeStatus])
             "  NO UP-TO-DATE REPLICA IS LEFT. To continue with the data of one node, run on that node: crm volume promote {} --force\n",
             volume.name
         ));
+        if let Some(caution) = volume_troubles::caution(status, volume) {
+            out.push_str(&format!("    {caution}\n"));
+        }
     }
     out
 }
@@ -445,7 +449,12 @@ fn remarks(status: &StatusReply, here: Option<&VolumeStatus>) -> String {
     }
     for peer in &here.peers {
         let Some(why) = &peer.why else { continue };
-        if peer.connection == Connection::StandAlone {
+        if peer.has_other_definition() {
+            out.push_str(&format!(
+                "  {} is StandAlone: {why}\n    one of the two has not taken the present definition: is its disk large enough?\n",
+                peer.node
+            ));
+        } else if peer.connection == Connection::StandAlone {
             out.push_str(&format!(
                 "  {} is StandAlone: {why}\n    run this on the node whose changes are to be discarded: crm volume resolve {} --discard NODE ({} or {})\n",
                 peer.node, here.name, status.me, peer.node
@@ -591,6 +600,9 @@ r0  1GiB  /dev/drbd0 (fuse+loop)
         seen.peers[0].why = Some("both sides have changes".to_owned());
         let got = text(&picture, volume, &[seen.clone()]);
         assert!(got.contains("crm volume resolve r0 --discard NODE (alpha or delta)"), "{got}");
+        seen.peers[0].why = Some("unrelated data: size, day-0 generation or order".to_owned());
+        let got = text(&picture, volume, &[seen.clone()]);
+        assert!(got.contains("disk large enough?") && !got.contains("--discard"), "{got}");
         seen.peers[0].connection = Connection::Connecting;
         seen.peers[0].why = Some("two replicas are primary".to_owned());
         let got = text(&picture, volume, &[seen]);

@@ -2,6 +2,7 @@
 
 use crate::replica_reports;
 use crm_core::cib::Volume;
+use crm_proto::block::{DiskState, MetadataPlace};
 use crm_proto::local::StatusReply;
 use std::collections::BTreeSet;
 
@@ -42,13 +43,28 @@ pub(crate) fn behind<'a>(
     nodes.filter(|node| status.state.is_behind(&volume.name, node))
 }
 
+/// Returns a warning for a person who has to choose a replica, if the states may be misleading.
+pub(crate) fn caution(status: &StatusReply, volume: &Volume) -> Option<&'static str> {
+    let mut reports =
+        volume.replicas.iter().filter_map(|r| replica_reports::of(status, &volume.name, &r.node));
+    reports.any(|report| report.metadata == Some(MetadataPlace::Files)).then_some(
+        "With metadata under /var, a disk can be newer than its state says: compare the files first (see \"A replica went back in time\" in the manual)",
+    )
+}
+
 /// Describes the replicas that are below the recorded checkpoint.
 fn gone_back(status: &StatusReply, volume: &Volume) -> Vec<Trouble> {
-    let good = Vec::from_iter(status.state.up_to_date(&volume.name));
+    let mut good = Vec::from_iter(status.state.up_to_date(&volume.name));
+    // Without a quorum, the log does not learn that another one went back too.
+    good.retain(|node| {
+        replica_reports::of(status, &volume.name, node)
+            .is_none_or(|r| r.disk != DiskState::Outdated)
+    });
     let reached = replica_reports::living(status, volume);
     let source = good.iter().find(|node| reached.contains(&node.as_str()));
     let trouble = |node: &str| {
-        let force = format!("run on {node}: crm volume promote {} --force", volume.name);
+        let caution = caution(status, volume).map(|words| format!(". {words}")).unwrap_or_default();
+        let force = format!("run on {node}: crm volume promote {} --force{caution}", volume.name);
         let remedy = match source {
             Some(source) => format!("it copies the data of {source} when they are connected"),
             None if good.is_empty() => format!("to go on without these writes, {force}"),
@@ -122,6 +138,18 @@ commit
         }
         let (code, _, err) = bed.crm(&["volume", "promote", "r0"]);
         assert!(code == 1 && err.contains("lacks acknowledged writes"), "{err}");
+    }
+
+    #[test]
+    fn an_outdated_replica_is_no_source_and_files_under_var_get_a_caution() {
+        let mut bed = bed(|_| (format!("{BEHIND_PREFIX}r0"), "true".to_owned()));
+        let outdated = ReplicaReport::new(DiskState::Outdated, bed.state.cib.volumes[0].day0);
+        let metadata = Some(crm_proto::block::MetadataPlace::Files);
+        let report = serde_json::to_string(&ReplicaReport { metadata, ..outdated }).ok();
+        let attrs = vec![(ReplicaReport::attribute("r0"), report)];
+        bed.state.apply(Command::SetAttrs { node: "delta".to_owned(), session: None, attrs });
+        let (_, out, _) = bed.crm(&["volume", "status"]);
+        assert!(!out.contains("data of delta") && out.contains("compare the files first"), "{out}");
     }
 
     #[test]

@@ -81,6 +81,12 @@ impl PeerStatus {
         self.connection == Connection::StandAlone
             && self.why.as_ref().is_some_and(|why| why.starts_with("split brain"))
     }
+
+    /// Checks whether the peer has another definition of the volume, for example an earlier size.
+    #[must_use]
+    pub fn has_other_definition(&self) -> bool {
+        self.why.as_ref().is_some_and(|why| why.starts_with("unrelated data: size"))
+    }
 }
 
 /// Progress and result of a volume's verification.

@@ -40,7 +40,7 @@ pub fn refused_size(state: &State, volume: &Volume, size: u64) -> Option<SizeRef
         let (name, now) = (&volume.name, show_size(volume.size_bytes));
         return Some(SizeRefusal {
             why: format!("{name} has {now}: a volume can grow, not shrink"),
-            remedy: "create a smaller volume, and copy the files".to_owned(),
+            remedy: "write `auto` as its size to keep it; or create a smaller volume, and copy the files".to_owned(),
         });
     }
     volume.replicas.iter().find_map(|replica| {

@@ -144,12 +144,15 @@ impl<'a> Holder<'a> {
             if let Some(Refusal { code, why }) =
                 self.order(name, Request::Define(spec.clone())).await?
             {
-                let report = ReplicaReport {
-                    problem: Some(why),
-                    refused: true,
-                    code: Some(code),
-                    ..ReplicaReport::new(DiskState::Diskless, spec.day0)
-                };
+                let mut now = ReplicaReport::new(DiskState::Diskless, spec.day0);
+                // A volume that is busy goes on with its old definition.
+                if code == "busy"
+                    && let Some(status) = self.status(name).await?
+                {
+                    now = ReplicaReport { size_bytes: None, ..report(&status, &wanted.specs) };
+                }
+                let report =
+                    ReplicaReport { problem: Some(why), refused: true, code: Some(code), ..now };
                 self.events.send(Input::Event(told(&spec.name, Some(&report))?))?;
                 refused.insert(spec.name.clone());
             } else if stopped || wanted.unmanaged.contains(name) {
@@ -191,11 +194,15 @@ impl<'a> Holder<'a> {
         Ok(())
     }
 
+    async fn status(&self, volume: &str) -> anyhow::Result<Option<VolumeStatus>> {
+        let reply = self.link.call(Request::Status { volume: Some(volume.to_owned()) }).await?;
+        Ok(if let Reply::Status(all) = reply { all.into_iter().next() } else { None })
+    }
+
     /// Stops a secondary whose disk has failed, because only a stopped replica takes another disk.
     /// Returns whether it has done so.
     async fn stop_without_disk(&mut self, volume: &str) -> anyhow::Result<bool> {
-        let reply = self.link.call(Request::Status { volume: Some(volume.to_owned()) }).await?;
-        let failed = matches!(reply, Reply::Status(all) if all.iter().any(VolumeStatus::is_idle_without_disk));
+        let failed = self.status(volume).await?.is_some_and(|status| status.is_idle_without_disk());
         let down = Request::Down { volume: volume.to_owned() };
         Ok(failed && self.order(volume, down).await?.is_none())
     }

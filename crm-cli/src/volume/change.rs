@@ -1,7 +1,7 @@
 //! `crm volume`: the commands that change a volume.
 
 use super::words::verified;
-use super::{recover, room};
+use super::{newest, room};
 use crate::args::WaitArgs;
 use crate::fail::{Fail, version_of};
 use crate::named;
@@ -37,8 +37,10 @@ pub(super) fn commit(
     words: &str,
     change: impl FnOnce(&mut Cib) -> Result<(), Fail>,
 ) -> Result<u64, Fail> {
-    let (base, mut cib) = shell.daemon.cib()?;
+    let (base, before) = shell.daemon.cib()?;
+    let mut cib = before.clone();
     change(&mut cib)?;
+    keep_newest(shell, &before, &cib)?;
     let message = format!("crm volume {words}");
     version_of(shell.daemon.change(&Request::Commit { base, cib: Box::new(cib), message })?)
 }
@@ -78,6 +80,10 @@ pub(super) fn followed(
             let remedy = if report.is_about_content() {
                 format!(
                     "if the data on that disk may be lost: crm volume replace {name} {node} --force"
+                )
+            } else if report.code.as_deref() == Some("busy") {
+                format!(
+                    "crm node standby {node} --wait && crm volume replace {name} {node} && crm node online {node}"
                 )
             } else {
                 format!("when that is mended: crm volume replace {name} {node}")
@@ -180,8 +186,14 @@ pub(super) fn can_resize(status: &StatusReply, volume: &Volume, size: u64) -> Re
 pub(crate) fn check_disks(shell: &mut Shell<'_>, base: &Cib, cib: &Cib) -> Result<(), Fail> {
     if shell.options.shadow.is_none() {
         room::refuse_unknown(shell, base, cib)?;
+        keep_newest(shell, base, cib)?;
     }
     resized(base, cib).try_for_each(|(old, size)| can_resize(&*shell.daemon.status()?, old, size))
+}
+
+fn keep_newest(shell: &mut Shell<'_>, base: &Cib, cib: &Cib) -> Result<(), Fail> {
+    let mut kept = base.volumes.iter().filter_map(|old| Some((old, cib.volume(&old.name)?)));
+    kept.try_for_each(|(old, new)| newest::keep(shell, old, new))
 }
 
 /// Waits until the nodes have applied the volumes that a commit has created or changed. Returns the
@@ -228,7 +240,11 @@ pub(super) fn add_replica(
 
 /// `crm volume remove-replica`.
 pub(super) fn remove_replica(shell: &mut Shell<'_>, name: &str, node: &str) -> Result<(), Fail> {
-    let good = up_to_date(&*shell.daemon.status()?, name);
+    let status = shell.daemon.status()?;
+    let good = up_to_date(&status, name);
+    let serves = status.nodes.get(node).is_some_and(|line| line.alive)
+        && replica_reports::of(&status, name, node).is_some_and(|report| report.primary)
+        && manager(&status.state.cib, name).is_some();
     commit(shell, &format!("remove-replica {name} {node}"), |cib| {
         let volume = volume_mut(cib, name)?;
         let before = volume.replicas.len();
@@ -247,6 +263,12 @@ pub(super) fn remove_replica(shell: &mut Shell<'_>, name: &str, node: &str) -> R
             return Err(Fail::with_remedy(
                 format!("{node} has the only up-to-date replica of {name}"),
                 format!("repair another replica first: crm volume status {name}"),
+            ));
+        }
+        if serves {
+            return Err(Fail::with_remedy(
+                format!("{name} is in use on {node}, and its requests would fail"),
+                format!("move its services first: crm node standby {node} --wait"),
             ));
         }
         Ok(())
@@ -305,21 +327,37 @@ pub(super) fn replace(
     // Another node may refuse its disk, too. That needs a decision of its own.
     let mut replaced = named::volume(&cib, name)?.clone();
     replaced.replicas.retain(|replica| replica.node == target);
-    followed(shell, &replaced, if force { FOLLOW_MS / 3 } else { 0 })?;
+    // The node may still report that it has refused the disk before.
+    let stale = force || replica_reports::refusal(&*shell.daemon.status()?, &replaced).is_some();
+    followed(shell, &replaced, if stale { FOLLOW_MS / 3 } else { 0 })?;
     forget_failures(shell, name, &target)?;
-    synced(shell, name, wait, &format!("{target} copies the data of {name}"))
+    let good = shell.daemon.status()?.state.up_to_date(name);
+    let done = if good.len() == 1 && good.contains(&target) {
+        format!("{target} keeps its data of {name}, and the other replicas get a copy of it")
+    } else if good.is_empty() {
+        format!("no replica of {name} is up to date: see `crm volume status {name}`")
+    } else {
+        let sources = Vec::from_iter(good.into_iter().filter(|node| *node != target)).join(" or ");
+        format!("{target} copies the data of {name} that it lacks from {sources}")
+    };
+    synced(shell, name, wait, &done)
 }
 
-/// Lets the cluster start a replica again whose start has failed because of its disk.
+/// Lets the cluster start a replica again whose start has failed because of its disk. Returns an
+/// error if it still cannot use the disk.
 fn forget_failures(shell: &mut Shell<'_>, name: &str, node: &str) -> Result<(), Fail> {
     let state = shell.daemon.status()?.state;
     let Some(resource) = manager(&state.cib, name) else { return Ok(()) };
     let history = state.status.nodes.get(node).and_then(|node| node.resources.get(&resource));
-    if history.is_some_and(|history| history.fail_count > 0) {
-        let request = Request::Cleanup { resource: Some(resource), node: Some(node.to_owned()) };
-        version_of(shell.daemon.change(&request)?)?;
+    if history.is_none_or(|history| history.fail_count == 0) {
+        return Ok(());
     }
-    Ok(())
+    let request = Request::Cleanup { resource: Some(resource), node: Some(node.to_owned()) };
+    let version = version_of(shell.daemon.change(&request)?)?;
+    shell.daemon.wait_idle(version, FOLLOW_MS)?;
+    let report = replica_reports::of(&*shell.daemon.status()?, name, node);
+    let problem = report.filter(|r| r.disk == block::DiskState::Diskless).and_then(|r| r.problem);
+    problem.map_or(Ok(()), |why| Err(Fail::refused(format!("{node}: {why}"))))
 }
 
 /// Records a decision about a replica in the replicated log.
@@ -422,7 +460,7 @@ pub(super) fn promote(shell: &mut Shell<'_>, name: &str, force: bool) -> Result<
                 format!("promote it there: crm volume promote {name}, or let the cluster do it"),
             ));
         }
-        recover::refuse_older(shell, &status, name)?;
+        newest::may_trust(shell, &status, name)?;
         here(shell, block::Request::Trust { volume: name.to_owned() })?;
         decide(shell, name, &status.me, Decision::Trust)?;
         let missing =

@@ -261,3 +261,52 @@ fn a_replica_is_not_forced_on_a_newer_one_that_can_be_reached() {
         );
     }
 }
+
+#[test]
+fn the_disk_with_the_newest_data_stays_in_use() {
+    let mut bed = bed_with_volume("");
+    let day0 = bed.state.cib.volumes[0].day0;
+    let at = |checkpoint| Some(FoundReplica { day0, ..found("alpha", &[1], checkpoint) });
+    for (disk, replica) in [("a", at(9)), ("blank", None), ("retired", at(3)), ("link", at(9))] {
+        fit(&mut bed, ("alpha", &format!("/dev/{disk}")), 100, replica);
+    }
+    for (disk, code) in [("blank", 1), ("retired", 1), ("link", 0)] {
+        let said = crm(&mut bed, &format!("volume replace r0 alpha --with alpha:/dev/{disk}"));
+        let named = said.1.contains("the newest data of r0 is on alpha:/dev/a");
+        assert_eq!((said.0, named), (code, code == 1), "{}", said.1);
+    }
+}
+
+#[test]
+fn a_blank_replica_is_not_forced_on_one_that_is_away() {
+    let mut bed = bed_with_volume("");
+    let day0 = bed.state.cib.volumes[0].day0;
+    fit(&mut bed, ("alpha", "/dev/a"), 100, Some(FoundReplica { day0, ..found("alpha", &[0], 0) }));
+    bed.state.volumes.entry("r0".to_owned()).or_default().in_sync.clear();
+    let known = bed.state.replicas.entry("r0".to_owned()).or_default();
+    known.disks.insert("delta".to_owned(), "d1".to_owned());
+    bed.away = Some("delta".to_owned());
+    let (code, said) = crm(&mut bed, "volume promote r0 --force");
+    assert!(code == 1 && said.contains("crm volume remove-replica r0 delta"), "{said}");
+}
+
+#[test]
+fn recovery_follows_a_retired_disk_to_its_successor() {
+    let mut bed = reinstalled(Some(found("delta", &[3, 2, 1], 12)));
+    fit(&mut bed, ("delta", "/dev/old"), 64, Some(found("delta", &[1], 2)));
+    assert_eq!(crm(&mut bed, "volume recover delta:/dev/old --yes").0, 0);
+    assert_eq!(bed.state.cib.volumes[0].replicas[0].disk, "/dev/d");
+    assert_eq!(Vec::from_iter(bed.state.up_to_date("r0")), ["delta"]);
+}
+
+#[test]
+fn the_replica_under_a_running_service_stays() {
+    let mut bed = bed_with_volume("delta");
+    let line = "configure primitive disk ocf:linbit:drbd params drbd_resource=r0";
+    let reports = bed.state.status.clone();
+    assert_eq!(crm(&mut bed, "configure property stonith-enabled=false").0, 0);
+    assert_eq!(crm(&mut bed, line).0, 0);
+    bed.state.status = reports;
+    let (code, said) = crm(&mut bed, "volume remove-replica r0 delta");
+    assert!(code == 1 && said.contains("crm node standby delta --wait"), "{said}");
+}

@@ -1,20 +1,23 @@
 //! `crm volume recover`: brings back the volumes that the disks hold, after the log was lost.
 
 use super::change::followed;
-use super::room::Disks;
-use crate::args::{DiskPlace, VolumeRecover, VolumeSize};
+use super::newest::lineage;
+use crate::args::{DiskPlace, VolumeRecover};
 use crate::fail::Fail;
-use crate::named::{self, known_node};
+use crate::named::known_node;
 use crate::shell::Shell;
 use crate::source::confirmed;
 use crate::ui::table;
 use crm_core::cib::{Cib, Replica, Volume, show_size};
-use crm_core::recovery::{Doubt, Lineage, newest};
+use crm_core::recovery::{Doubt, newest};
 use crm_core::store::{Edit, Recovered};
 use crm_core::text::FIRST_VOLUME_PORT;
 use crm_proto::block::FoundReplica;
 use crm_proto::local::StatusReply;
 use std::collections::{BTreeMap, BTreeSet};
+
+/// The advice for a disk that holds the replica of another node.
+const RENAME: &str = "give the nodes the names that they had";
 
 /// A replica, and the disk on which it was found.
 #[derive(Debug, Clone)]
@@ -69,34 +72,6 @@ pub(super) fn run(shell: &mut Shell<'_>, args: &VolumeRecover) -> Result<(), Fai
     Ok(())
 }
 
-/// Refuses to go on with the replica on this node if one that can be reached has all of its data
-/// and more.
-pub(super) fn refuse_older(
-    shell: &mut Shell<'_>,
-    status: &StatusReply,
-    name: &str,
-) -> Result<(), Fail> {
-    let volume = named::volume(&status.state.cib, name)?;
-    let disks = Disks::inspect(shell, &volume.replicas, VolumeSize::Bytes(0))?;
-    let whole = disks.found().filter(|(on, found)| {
-        found.day0 == volume.day0 && (found.consistent || on.node == status.me)
-    });
-    let all = whole.map(|(on, found)| Ok((on.node.as_str(), lineage(found)?)));
-    let all: BTreeMap<&str, Lineage> = all.collect::<Result<_, Fail>>()?;
-    let Some(own) = all.get(status.me.as_str()) else { return Ok(()) };
-    let newer = all.iter().filter(|(_, other)| other.includes(own) && !own.includes(other));
-    let Some((node, other)) = newer.max_by_key(|(_, other)| other.checkpoint) else {
-        return Ok(());
-    };
-    Err(Fail::with_remedy(
-        format!(
-            "{node} has newer data of {name}: checkpoint {} there, and {} here",
-            other.checkpoint, own.checkpoint
-        ),
-        format!("run this command on {node}; to use the older data, stop the cluster there first"),
-    ))
-}
-
 /// Returns the replicas on the given disks, or on the block devices of this node.
 fn search(
     shell: &mut Shell<'_>,
@@ -121,20 +96,23 @@ fn search(
         places.extend(names.lines().map(|disk| (status.me.clone(), disk.trim().to_owned())));
     }
     let (mut seen, mut reasons) = (Vec::new(), String::new());
+    let mut advice = "name a disk: crm volume recover NODE:DISK. A volume that had its metadata under /var comes back with `crm apply`: see \"Back up and restore\" in the manual";
     for (node, disk) in places {
         let named = disks.iter().any(|d| d.node.as_ref() == Some(&node) && d.disk == disk);
         match look(shell, Replica { node, disk }) {
             Ok(sighting) => seen.push(sighting),
             // A node need not have a disk that was named for all, and a drive may have no medium.
-            Err(Fail::Refused { why, .. }) if !named => reasons += &format!("\n  {why}"),
+            Err(Fail::Refused { why, remedy }) if !named => {
+                reasons += &format!("\n  {why}");
+                if remedy == RENAME {
+                    advice = RENAME;
+                }
+            }
             Err(fail) => return Err(fail),
         }
     }
     if seen.is_empty() {
-        return Err(Fail::with_remedy(
-            format!("no volume was found:{reasons}"),
-            "name a disk: crm volume recover NODE:DISK. A volume that had its metadata under /var comes back with `crm apply`: see \"Back up and restore\" in the manual",
-        ));
+        return Err(Fail::with_remedy(format!("no volume was found:{reasons}"), advice));
     }
     Ok(seen)
 }
@@ -160,7 +138,7 @@ fn look(shell: &mut Shell<'_>, place: Replica) -> Result<Sighting, Fail> {
         Some(found) if found.node == *node => Ok(Sighting { place, found }),
         Some(found) => Err(Fail::with_remedy(
             format!("{disk} on {node} holds the replica of {}", found.node),
-            "give the nodes the names that they had",
+            RENAME,
         )),
         None => Err(Fail::refused(format!("{disk} on {node} holds no metadata of a volume"))),
     }
@@ -200,6 +178,10 @@ fn gather(
     // An old replica may name one that was removed since. Only the latest list counts.
     loop {
         let Some(latest) = latest(&replicas).cloned() else { return Ok(replicas) };
+        if let Some(newer) = successor(shell, &replicas)? {
+            replicas.insert(newer.place.node.clone(), newer);
+            continue;
+        }
         let open = |node: &String| {
             !node.is_empty() && !without.contains(node) && !replicas.contains_key(node)
         };
@@ -230,6 +212,24 @@ fn gather(
     }
 }
 
+/// Returns a replica that has replaced one of these. A disk that was replaced keeps its metadata,
+/// and only the other replicas know of the new one.
+fn successor(shell: &mut Shell<'_>, replicas: &Sightings) -> Result<Option<Sighting>, Fail> {
+    for named in replicas.values().flat_map(|sighting| &sighting.found.replicas) {
+        let Some(known) = replicas.get(&named.node).filter(|s| s.place.disk != named.disk) else {
+            continue;
+        };
+        match look(shell, Replica { node: named.node.clone(), disk: named.disk.clone() }) {
+            Ok(s) if s.found.day0 == known.found.day0 && age(&s.found) > age(&known.found) => {
+                return Ok(Some(s));
+            }
+            Ok(_) | Err(Fail::Refused { .. }) => {}
+            Err(fail @ (Fail::Said | Fail::Broken(_))) => return Err(fail),
+        }
+    }
+    Ok(None)
+}
+
 /// Returns the sighting with the path that the replica had, if that still leads to it. Such a path
 /// was chosen to be stable, and the saved configuration has it.
 fn under_old_name(shell: &mut Shell<'_>, sighting: &Sighting) -> Result<Sighting, Fail> {
@@ -245,23 +245,12 @@ fn under_old_name(shell: &mut Shell<'_>, sighting: &Sighting) -> Result<Sighting
 
 /// Returns the replica that has the latest definition of the volume.
 fn latest(replicas: &Sightings) -> Option<&FoundReplica> {
-    let found = replicas.values().map(|sighting| &sighting.found);
-    found.max_by_key(|f| (f.checkpoint, f.history.len(), f.size_bytes, f.replicas.len()))
+    replicas.values().map(|sighting| &sighting.found).max_by_key(|found| age(found))
 }
 
-fn lineage(found: &FoundReplica) -> Result<Lineage, Fail> {
-    let number = |hex: &String| {
-        u64::from_str_radix(hex, 16).map_err(|e| {
-            Fail::refused(format!("{} reports the generation `{hex}`: {e}", found.node))
-        })
-    };
-    Ok(Lineage {
-        generation: number(&found.generation)?,
-        history: found.history.iter().map(number).collect::<Result<_, _>>()?,
-        checkpoint: found.checkpoint,
-        consistent: found.consistent,
-        up_to_date: found.up_to_date,
-    })
+/// Returns what grows in the life of a replica.
+fn age(found: &FoundReplica) -> (u64, usize, u64, usize) {
+    (found.checkpoint, found.history.len(), found.size_bytes, found.replicas.len())
 }
 
 /// Returns the volume as it comes back. Refuses if no replica is certainly the newest.

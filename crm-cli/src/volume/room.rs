@@ -151,17 +151,20 @@ pub(super) fn check_new_disk(
     new: &Replica,
 ) -> Result<(), Fail> {
     let status = shell.daemon.status()?;
-    let size = VolumeSize::Bytes(crate::named::volume(&status.state.cib, volume)?.size_bytes);
+    let size = crate::named::volume(&status.state.cib, volume)?.size_bytes;
     let answers = status.state.feature_level() >= LEVEL_OF_CHECKPOINTS
         && status.nodes.get(&new.node).is_some_and(|node| node.online);
     // blockd creates a missing file only for the first disk of a replica.
     let known = status.state.replicas.get(volume).is_some_and(|r| r.disks.contains_key(&new.node));
     match shell.daemon.inspect(&new.node, &new.disk) {
-        Ok(report) => Disks(vec![(new, report)]).bytes(size).map(drop),
+        Ok(report) if report.bytes < size => Err(Fail::with_remedy(
+            format!("{} on {} has {} bytes only", new.disk, new.node, report.bytes),
+            format!("give a disk of at least {}", show_size(disk_bytes_for(size))),
+        )),
         Err(Fail::Refused { why, .. }) if answers && (known || new.disk.starts_with("/dev/")) => {
             Err(Fail::with_remedy(why, "check the name of the disk; nothing was changed"))
         }
-        Err(Fail::Refused { .. }) => Ok(()),
+        Ok(_) | Err(Fail::Refused { .. }) => Ok(()),
         Err(fail @ (Fail::Said | Fail::Broken(_))) => Err(fail),
     }
 }

@@ -1,7 +1,7 @@
 //! The replicas of volumes in the log: which of them have every acknowledged write, on which disks
 //! they are, and their numbers in the data plane.
 
-use super::{Outcome, State, VolumeRecord};
+use super::{LEVEL_OF_CHECKPOINTS, Outcome, State, VolumeRecord};
 use crate::cib::{Cib, Volume};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -151,6 +151,7 @@ impl State {
     /// Updates the records of volumes for a configuration that is about to replace the present one.
     pub(super) fn adopt_volumes(&mut self, cib: &Cib) {
         let keeps = self.keeps_replicas();
+        let reorders = self.feature_level() >= LEVEL_OF_CHECKPOINTS;
         for volume in &cib.volumes {
             let old = self.cib.volume(&volume.name).cloned();
             let anew = keeps && old.as_ref().is_some_and(|old| old.day0 != volume.day0);
@@ -171,6 +172,18 @@ impl State {
                 self.replicas.entry(volume.name.clone()).or_insert_with(|| Replicas::new(of));
             if new {
                 *replicas = Replicas { first: first(volume), ..Replicas::new(volume) };
+            }
+            // Until the first data is in use, another order of the replicas chooses other data.
+            let unused = replicas.first == first(of)
+                && replicas.first == record.in_sync
+                && replicas.first.iter().all(|node| !replicas.disks.contains_key(node));
+            let head = |volume: &Volume| volume.replicas.first().map(|r| r.node.clone());
+            let alike = of.assume_clean || volume.assume_clean;
+            let listed = head(volume).is_some_and(|node| replicas.numbers.contains(&node));
+            if reorders && unused && listed && !alike && head(of) != head(volume) {
+                replicas.first = first(volume);
+                replicas.empty.retain(|node| !replicas.first.contains(node));
+                *record = VolumeRecord { epoch: record.epoch + 1, in_sync: first(volume) };
             }
             replicas.renumber(volume);
             let named = record.in_sync.len();
@@ -421,6 +434,19 @@ mod tests {
         assert_eq!((in_sync(&state), &state.replicas["r0"].numbers), (vec!["alpha"], &numbers));
         disk(&mut state, "alpha", "a1", true);
         assert!(in_sync(&state).is_empty(), "a blank disk is not the data");
+    }
+
+    #[test]
+    fn the_order_of_the_replicas_can_be_corrected_until_the_first_data_is_in_use() {
+        let mut state = state();
+        commit(&mut state, volume(&["alpha", "beta"]));
+        disk(&mut state, "beta", "b1", true);
+        commit(&mut state, volume(&["beta", "alpha"]));
+        disk(&mut state, "alpha", "a1", true);
+        disk(&mut state, "beta", "b1", true);
+        assert_eq!(in_sync(&state), ["beta"]);
+        commit(&mut state, volume(&["alpha", "beta"]));
+        assert_eq!(in_sync(&state), ["beta"]);
     }
 
     #[test]
