@@ -440,6 +440,12 @@ impl World {
             (self.nodes[to].lossy, self.nodes[to].synced) = (self.nodes[from].lossy, true);
             self.nodes[to].restored = self.nodes[from].restored;
         }
+        // After a crash a replica cannot tell a damaged block from its last write. Unless it still
+        // serves, it takes the block of a peer, which may have lost that write with its cache.
+        let repairs = matches!(msg, Msg::ReadData { .. } | Msg::ReadZero { .. });
+        if repairs && self.nodes[to].engine.as_ref().is_some_and(|engine| !engine.is_primary()) {
+            self.nodes[to].lossy |= self.nodes[from].lossy;
+        }
         if matches!(msg, Msg::SyncData { .. } | Msg::SyncZero { .. }) {
             self.syncing = Some(to);
         }
