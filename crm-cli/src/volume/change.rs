@@ -185,7 +185,9 @@ pub(super) fn can_resize(status: &StatusReply, volume: &Volume, size: u64) -> Re
 /// Refuses a configuration that gives a volume a size or a disk that it cannot get.
 pub(crate) fn check_disks(shell: &mut Shell<'_>, base: &Cib, cib: &Cib) -> Result<(), Fail> {
     if shell.options.shadow.is_none() {
-        room::refuse_unknown(shell, base, cib)?;
+        let force = shell.force;
+        let mut new = cib.volumes.iter().filter(|new| !force && base.volume(&new.name).is_none());
+        new.try_for_each(|new| newest::adopt(shell, base, new))?;
         keep_newest(shell, base, cib)?;
     }
     resized(base, cib).try_for_each(|(old, size)| can_resize(&*shell.daemon.status()?, old, size))

@@ -216,14 +216,22 @@ fn recovery_does_not_guess() {
 }
 
 #[test]
-fn a_saved_configuration_does_not_take_the_disks_of_a_volume_to_recover() {
+fn a_saved_configuration_takes_old_disks_only_with_their_newest_data() {
     let mut bed = reinstalled(Some(found("delta", &[3, 2, 1], 12)));
-    let line = "configure volume r0 size=16MiB replica=alpha:/dev/a replica=delta:/dev/d";
-    let (code, said) = crm(&mut bed, line);
-    assert!(code == 1 && said.contains("crm volume recover alpha:/dev/a"), "{said}");
-    assert!(bed.state.cib.volumes.is_empty() && !said.contains("replace"), "{said}");
+    let (older, newer) = ("replica=alpha:/dev/a", "replica=delta:/dev/d");
+    for wrong in [
+        format!("r0 size=16MiB {newer} {older}"),
+        format!("r0 size=32MiB {older} {newer}"),
+        format!("r0 size=32MiB {newer} {older} assume-clean=true"),
+        format!("r1 size=32MiB {newer} {older}"),
+    ] {
+        let (code, said) = crm(&mut bed, &format!("configure volume {wrong}"));
+        assert!(code == 1 && said.contains("crm volume recover "), "{wrong}: {said}");
+        assert!(bed.state.cib.volumes.is_empty() && !said.contains("replace"), "{said}");
+    }
     let (code, said) = crm(&mut bed, "volume recover --yes --without detla");
     assert!(code == 1 && said.contains("their replicas are on: alpha, delta"), "{said}");
+    assert_eq!(crm(&mut bed, &format!("configure volume r0 size=32MiB {newer} {older}")).0, 0);
 }
 
 #[test]

@@ -5,10 +5,11 @@ use super::room::Disks;
 use crate::args::VolumeSize;
 use crate::fail::Fail;
 use crate::named;
+use crate::replica_reports;
 use crate::shell::Shell;
-use crm_core::cib::{Replica, Volume};
-use crm_core::recovery::Lineage;
-use crm_proto::block::FoundReplica;
+use crm_core::cib::{Cib, Replica, Volume};
+use crm_core::recovery::{Lineage, newest};
+use crm_proto::block::{FoundReplica, ReplicaSpec};
 use crm_proto::local::StatusReply;
 use std::collections::BTreeMap;
 
@@ -36,6 +37,45 @@ fn lineages(
     let disks = Disks::inspect(shell, replicas, VolumeSize::Bytes(0))?;
     let own = disks.found().filter(|(on, found)| found.day0 == day0 && found.node == on.node);
     own.map(|(on, found)| Ok((on.node.clone(), lineage(found)?))).collect()
+}
+
+/// Refuses a new volume on the disks of one that the cluster does not know, unless it goes on with
+/// the newest data of that volume. That is so for a fitting export after a reinstallation.
+pub(super) fn adopt(shell: &mut Shell<'_>, base: &Cib, new: &Volume) -> Result<(), Fail> {
+    let disks = Disks::inspect(shell, &new.replicas, VolumeSize::Bytes(0))?;
+    let mut held: Vec<_> = disks.found().collect();
+    if held.is_empty() {
+        return Ok(());
+    }
+    // blockd guards the volumes that it knows, also one that was deleted just now.
+    let status = shell.daemon.status()?;
+    held.retain(|(on, found)| {
+        let report = replica_reports::of(&status, &found.volume, &on.node);
+        base.volumes.iter().all(|volume| volume.day0 != found.day0)
+            && report.is_none_or(|report| report.day0 != found.day0)
+    });
+    let Some((Replica { node, disk }, found)) = held.first() else { return Ok(()) };
+    let listed = |old: &ReplicaSpec| {
+        old.node.is_empty() || new.replicas.iter().any(|r| r.node == old.node && r.disk == old.disk)
+    };
+    let fits = held.iter().all(|(on, found)| {
+        (&found.volume, &found.node) == (&new.name, &on.node)
+            && found.size_bytes <= new.size_bytes
+            && found.replicas.iter().all(listed)
+    });
+    let all = held.iter().map(|(on, found)| Ok((on.node.clone(), lineage(found)?)));
+    let best = newest(&all.collect::<Result<_, Fail>>()?).unwrap_or_default();
+    let sources = if new.assume_clean { new.replicas.len() } else { 1 };
+    if fits && new.replicas.iter().take(sources).all(|replica| best.contains(&replica.node)) {
+        return Ok(());
+    }
+    Err(Fail::with_remedy(
+        format!(
+            "nothing was changed: {disk} on {node} holds a replica of `{}`, and this definition of `{}` would not keep its newest data",
+            found.volume, new.name
+        ),
+        format!("bring that volume back first: crm volume recover {node}:{disk}"),
+    ))
 }
 
 /// Refuses a change that takes the disks of all up-to-date replicas out of use. Another path of the

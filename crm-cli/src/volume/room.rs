@@ -123,27 +123,6 @@ impl<'a> Disks<'a> {
     }
 }
 
-/// Refuses a configuration whose new volumes would take the disks of a volume that the cluster does
-/// not know. Only `crm volume recover` finds out which of its replicas is the newest.
-pub(super) fn refuse_unknown(shell: &mut Shell<'_>, base: &Cib, cib: &Cib) -> Result<(), Fail> {
-    for volume in cib.volumes.iter().filter(|volume| base.volume(&volume.name).is_none()) {
-        let mut disks = Disks::inspect(shell, &volume.replicas, VolumeSize::Bytes(0))?;
-        if disks.found().next().is_some() {
-            // A node may not have released the disk of a volume that was just deleted.
-            let status = shell.daemon.status()?;
-            let in_use = |node: &str, found: &FoundReplica| {
-                let report = replica_reports::of(&status, &found.volume, node);
-                report.is_some_and(|report| report.day0 == found.day0)
-            };
-            disks
-                .0
-                .retain(|(on, disk)| disk.replica.as_ref().is_some_and(|f| !in_use(&on.node, f)));
-            disks.refuse_replicas(base)?;
-        }
-    }
-    Ok(())
-}
-
 /// Refuses a disk for a new replica of a volume if the device is missing or too small.
 pub(super) fn check_new_disk(
     shell: &mut Shell<'_>,
