@@ -255,7 +255,7 @@ impl Controller {
                 return None;
             }
             let volume = volume_of(&spec.agent, |name| spec.params.get(name).map(String::as_str))?;
-            self.state.cib.volume(volume)?;
+            self.state.volumes.get(volume)?;
             Some((ActionId(at), volume.to_owned(), spec.node.clone()))
         };
         (0..).zip(&plan.actions).filter_map(promotion).collect()

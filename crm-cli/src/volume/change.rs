@@ -294,6 +294,8 @@ pub(super) fn replace(
     wait: WaitArgs,
 ) -> Result<(), Fail> {
     let new = with.clone();
+    // For a replica in use, the decision would wait until it is stopped and then discard its data.
+    let force = force && (with.is_some() || newest::may_take(shell, name, node)?);
     new.as_ref().map(|new| room::check_new_disk(shell, name, new)).transpose()?;
     commit(shell, &format!("replace {name} {node}"), |cib| {
         if let Some(new) = &new {

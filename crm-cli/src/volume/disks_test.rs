@@ -318,3 +318,16 @@ fn the_replica_under_a_running_service_stays() {
     let (code, said) = crm(&mut bed, "volume remove-replica r0 delta");
     assert!(code == 1 && said.contains("crm node standby delta --wait"), "{said}");
 }
+
+#[test]
+fn force_does_not_discard_a_good_replica_later() {
+    let mut bed = bed_with_volume("alpha");
+    assert_eq!(crm(&mut bed, "volume replace r0 alpha --force").0, 0);
+    let day0 = bed.state.cib.volumes[0].day0;
+    fit(&mut bed, ("alpha", "/dev/a"), 100, Some(FoundReplica { day0, ..found("alpha", &[1], 9) }));
+    bed.state.replicas.entry("r0".to_owned()).or_default().first.clear();
+    bed.report("r0", "alpha", DiskState::Diskless, None);
+    let (code, said) = crm(&mut bed, "volume replace r0 alpha --force");
+    assert!(code == 1 && said.contains("only up-to-date replica"), "{said}");
+    assert!(bed.state.replicas["r0"].taken.is_empty());
+}

@@ -9,7 +9,7 @@ use crate::replica_reports;
 use crate::shell::Shell;
 use crm_core::cib::{Cib, Replica, Volume};
 use crm_core::recovery::{Lineage, newest};
-use crm_proto::block::{FoundReplica, ReplicaSpec};
+use crm_proto::block::{DiskState, FoundReplica, ReplicaSpec};
 use crm_proto::local::StatusReply;
 use std::collections::BTreeMap;
 
@@ -149,4 +149,28 @@ pub(super) fn may_trust(
             ),
         ))
     })
+}
+
+/// Returns whether the present disk of a replica has to be taken by force. That is not so while it
+/// is in use. Refuses if it has the only up-to-date data.
+pub(super) fn may_take(shell: &mut Shell<'_>, name: &str, node: &str) -> Result<bool, Fail> {
+    let status = shell.daemon.status()?;
+    let volume = named::volume(&status.state.cib, name)?;
+    let report = replica_reports::of(&status, name, node).filter(|report| !report.refused);
+    let alive = status.nodes.get(node).is_some_and(|line| line.alive);
+    if alive && report.is_some_and(|report| report.disk > DiskState::Inconsistent) {
+        return Ok(false);
+    }
+    let good = status.state.up_to_date(name);
+    let started = status.state.replicas.get(name).is_some_and(|r| !r.first.contains(node));
+    if started && good.len() == 1 && good.contains(node) {
+        let all = lineages(shell, volume.day0, &volume.replicas)?;
+        if all.get(node).is_some_and(|own| own.consistent && own.up_to_date) {
+            return Err(Fail::with_remedy(
+                format!("nothing was changed: {node} has the only up-to-date replica of {name}"),
+                "leave out --force",
+            ));
+        }
+    }
+    Ok(true)
 }
