@@ -70,7 +70,9 @@ impl Volume {
                 break;
             }
         }
-        self.gate.store(Gate::of(&core.engine) as u8, Ordering::Release);
+        self.gate.store(Gate::of(&core.engine, &core.pieces) as u8, Ordering::Release);
+        let due = core.pieces.take_due().into_iter().filter_map(|id| core.apps.remove(&id));
+        todo.extend(due.map(|done| Later::Done(done, Ok(None))));
         for (link, peer) in core.links.iter_mut().zip((0..).map(ReplicaId)) {
             if core.engine.syncs(peer) {
                 link.syncs.get_or_insert_with(Instant::now);

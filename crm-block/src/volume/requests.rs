@@ -32,9 +32,9 @@ impl Gate {
     const ALL: [Self; 6] =
         [Self::Open, Self::Ask, Self::NotPrimary, Self::Disk, Self::NoQuorum, Self::Excluded];
 
-    pub(super) fn of(engine: &Engine<Buffer>) -> Self {
+    pub(super) fn of(engine: &Engine<Buffer>, pieces: &Pieces) -> Self {
         match engine.readable() {
-            Ok(()) if engine.reads_locally() => Self::Open,
+            Ok(()) if engine.reads_locally() && pieces.answered.is_empty() => Self::Open,
             Ok(()) => Self::Ask,
             Err(Failure::NotPrimary | Failure::Range) => Self::NotPrimary,
             Err(Failure::Disk | Failure::Metadata) => Self::Disk,
@@ -62,6 +62,12 @@ struct Emptying {
 pub(super) struct Pieces {
     waiting: VecDeque<Piece>,
     running: BTreeSet<RequestId>,
+    /// The running discards that count as done. A file system sends one after the other, and would
+    /// otherwise wait for the network each time. Later reads and writes wait for them in the state
+    /// machine. A crash may lose them, which a discard allows.
+    answered: BTreeSet<RequestId>,
+    /// Those of them whose answer is still to be given.
+    due: Vec<RequestId>,
 }
 
 impl Pieces {
@@ -74,6 +80,10 @@ impl Pieces {
         let Piece { id, at, how: Emptying { discard, fua } } = self.waiting.pop_front()?;
         let (offset, len) = (at.start, at.end - at.start);
         self.running.insert(id);
+        if discard && !fua {
+            self.answered.insert(id);
+            self.due.push(id);
+        }
         Some(if discard {
             Event::Trim { id, offset, len, fua }
         } else {
@@ -90,6 +100,12 @@ impl Pieces {
 
     pub(super) fn ended(&mut self, id: RequestId) {
         self.running.remove(&id);
+        self.answered.remove(&id);
+    }
+
+    /// Returns the discards to answer now.
+    pub(super) fn take_due(&mut self) -> Vec<RequestId> {
+        std::mem::take(&mut self.due)
     }
 }
 

@@ -8,6 +8,7 @@ use std::path::Path;
 const READ: u16 = 0;
 const WRITE: u16 = 1;
 const FLUSH: u16 = 3;
+const TRIM: u16 = 4;
 
 pub(crate) struct Client(UnixStream);
 
@@ -60,8 +61,24 @@ impl Client {
         assert!(self.succeeds(), "flush");
     }
 
+    pub(crate) fn discard(&mut self, offset: u64, len: u64) {
+        self.send(TRIM, offset, len, &[]);
+        assert!(self.succeeds(), "discard");
+    }
+
     pub(crate) fn read(&mut self, offset: u64, len: u64) -> Option<Vec<u8>> {
+        self.read_during(offset, len, || {})
+    }
+
+    /// Reads, and does something between the request and its reply.
+    pub(crate) fn read_during(
+        &mut self,
+        offset: u64,
+        len: u64,
+        meanwhile: impl FnOnce(),
+    ) -> Option<Vec<u8>> {
         self.send(READ, offset, len, &[]);
+        meanwhile();
         self.succeeds().then(|| self.take(len))
     }
 

@@ -113,3 +113,24 @@ pub(crate) fn a_full_thin_disk_returns_when_it_has_room() {
     a.wait_in_sync();
     assert!(a.on_disk(0, SIZE) == b.on_disk(0, SIZE));
 }
+
+pub(crate) fn a_discard_is_answered_at_once_and_later_requests_wait_for_it() {
+    if !may_mount() {
+        return;
+    }
+    let mut pair = nodes::<2>(Layout::Area, SIZE);
+    pair[0].mount("disks", "ext4", 2 * SIZE);
+    serve(&mut pair);
+    let [a, b] = &pair;
+    let mut client = a.client();
+    client.fill(0, 2 * MIB, 1);
+    // Reads still work on a frozen file system, and would find the old data.
+    freeze(a, "disks", "--freeze");
+    client.discard(0, 2 * MIB);
+    let read = client.read_during(0, MIB, || freeze(a, "disks", "--unfreeze"));
+    assert!(read.is_some_and(|bytes| bytes.iter().all(|byte| *byte == 0)));
+    client.discard(0, 2 * MIB);
+    client.fill(0, 2 * MIB, 2);
+    client.expect(0, 2 * MIB, 2);
+    assert!(a.on_disk(0, SIZE) == b.on_disk(0, SIZE));
+}
