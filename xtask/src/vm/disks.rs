@@ -388,6 +388,8 @@ fn guest(play: &mut Play, device: &str) -> Result<(), String> {
 
 /// The nodes activate a guest's LVM neither from the backing disk nor from the volume's device.
 fn lvm(play: &mut Play) -> Result<(), String> {
+    // An earlier scene has left a file system there, and LVM would ask before it wipes that.
+    play.tell("alpha", "wipefs -aq /dev/vdb")?;
     guest(play, "/dev/vdb")?;
     if activated(play)? != ["alpha"] {
         return Err("udev does not even activate LVM on a plain disk".to_owned());
