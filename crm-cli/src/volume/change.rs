@@ -1,7 +1,8 @@
 //! `crm volume`: the commands that change a volume.
 
+use super::newest;
+use super::room;
 use super::words::verified;
-use super::{newest, room};
 use crate::args::WaitArgs;
 use crate::fail::{Fail, version_of};
 use crate::named;
