@@ -179,6 +179,8 @@ pub struct World {
     /// Only links, processes and machines fail, and not disks, so that the replicas are equal when
     /// the next one fails.
     mild: bool,
+    /// Every other fault is of this kind, so that a rare case is met in few runs.
+    favoured: Option<u64>,
     /// The next fault is injected at the next write.
     armed: bool,
     /// No more faults.
@@ -234,6 +236,7 @@ impl World {
             patience: 0,
             client: Client::default(),
             mild: seed % 3 == 1,
+            favoured: None,
             armed: false,
             calm: false,
             absent: None,

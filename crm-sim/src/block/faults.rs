@@ -8,6 +8,9 @@ use crm_replica::{Disk, Event, RequestId, meta};
 
 /// Time without faults, in milliseconds, after which the cluster must have settled.
 const SETTLED_MS: u64 = 4000;
+/// Kinds of faults that a run may favour.
+pub(super) const BAD_BLOCKS: u64 = 20;
+pub(super) const RESTORE_SOON: u64 = 32;
 
 impl World {
     pub(super) fn fault(&mut self) -> Result<(), String> {
@@ -41,6 +44,7 @@ impl World {
             kind @ 14.. if self.mild => kind + 16,
             kind => kind,
         };
+        let kind = self.favoured.filter(|_| self.dice(2) == 0).unwrap_or(kind);
         self.tell(|| format!("fault {kind} of node {node}, other {other}"));
         match kind {
             0..3 => self.unlink(node, other, None),
@@ -57,7 +61,7 @@ impl World {
             13 => self.clean_stop(node)?,
             14 => self.control_starts(node),
             15..20 => self.disk_fault(node),
-            20 | 21 => self.bad_blocks(node),
+            BAD_BLOCKS | 21 => self.bad_blocks(node),
             22 | 23 => self.swap_disk(node),
             24 | 25 => self.damage_metadata(node),
             26 => self.nodes[node].stores = self.how_often(node),
@@ -66,7 +70,7 @@ impl World {
             28 => self.add_replica(),
             29 | 30 => self.grow(),
             31 => self.restore_snapshot(),
-            32 => self.restore_soon(node),
+            RESTORE_SOON => self.restore_soon(node),
             33 => self.nodes[node].meta_hangs_until = self.now + self.dice(4 * HANGS_MS),
             34 => self.pause(node),
             _ => self.verify_soon()?,

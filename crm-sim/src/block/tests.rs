@@ -12,9 +12,16 @@ use super::*;
 
 /// How long, in milliseconds, faults are injected. Then everything is repaired.
 const FAULTS_MS: u64 = 3000;
+/// A deliberate mistake must be found within this many runs.
+const PLANT_RUNS: u64 = 300;
 
 fn run(seed: u64, n: usize, plant: Plant) -> Result<Outcome, String> {
-    let ran = std::panic::catch_unwind(|| World::new(seed, n, plant).run(FAULTS_MS));
+    favouring(None, seed, n, plant)
+}
+
+fn favouring(favoured: Option<u64>, seed: u64, n: usize, plant: Plant) -> Result<Outcome, String> {
+    let world = || World { favoured, ..World::new(seed, n, plant) };
+    let ran = std::panic::catch_unwind(|| world().run(FAULTS_MS));
     let ran = ran.unwrap_or_else(|_| Err("it panicked".to_owned()));
     ran.map_err(|e| format!("seed {seed}, {n} replicas: {e}"))
 }
@@ -79,9 +86,10 @@ fn same_seed_same_run() {
 
 /// Checks that a deliberate mistake is found in one of a few runs, and that the same run succeeds
 /// without it.
-fn caught(plant: Plant, n: usize, seeds: u64) {
-    let found = (0..seeds).find_map(|seed| Some((seed, run(seed, n, plant).err()?)));
-    let Some((seed, why)) = found else { panic!("{plant:?} was not noticed in {seeds} runs") };
+fn caught(plant: Plant, n: usize, favoured: Option<u64>) {
+    let run = |seed, n, plant| favouring(favoured, seed, n, plant);
+    let found = (0..PLANT_RUNS).find_map(|seed| Some((seed, run(seed, n, plant).err()?)));
+    let Some((seed, why)) = found else { panic!("{plant:?} was not noticed in {PLANT_RUNS} runs") };
     eprintln!("{plant:?}: {}", why.chars().take(200).collect::<String>());
     assert_eq!(run(seed, n, Plant::Nothing).err(), None, "the run fails without the plant too");
 }
@@ -90,7 +98,7 @@ macro_rules! plants {
     ($($name:ident: $plant:ident, $replicas:literal;)*) => {
         $(#[test]
         fn $name() {
-            caught(Plant::$plant, $replicas, 300);
+            caught(Plant::$plant, $replicas, None);
         })*
     };
 }
@@ -120,7 +128,6 @@ plants! {
     a_restored_replica_that_counts_as_up_to_date_when_it_meets_its_peer: CheckpointsIgnored, 2;
     a_restored_replica_that_is_promoted_alone: CheckpointsNotLogged, 2;
     a_checkpoint_that_the_peer_has_not_stored: UnstoredCheckpoint, 2;
-    old_data_in_the_place_of_a_lost_block: LostBlockSkipped, 2;
     added_space_that_is_never_made_equal: FillSkipped, 2;
     two_verifications_that_wait_for_each_other: VerifyWaits, 2;
     hints_that_count_as_certain: HintsCertain, 2;
@@ -130,7 +137,13 @@ plants! {
 /// This needs a restore within one checkpoint, and a power cut of the peer at the same moment.
 #[test]
 fn a_snapshot_that_lacks_only_the_writes_since_the_last_checkpoint() {
-    caught(Plant::RecentWritesTrusted, 2, 3000);
+    caught(Plant::RecentWritesTrusted, 2, Some(faults::RESTORE_SOON));
+}
+
+/// This needs a block that is damaged on all replicas, and then a resync.
+#[test]
+fn old_data_in_the_place_of_a_lost_block() {
+    caught(Plant::LostBlockSkipped, 2, Some(faults::BAD_BLOCKS));
 }
 
 /// Returns a number from the environment.
