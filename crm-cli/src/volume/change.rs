@@ -10,7 +10,7 @@ use crate::replica_reports;
 use crate::shell::Shell;
 use crm_core::cib::volume_of;
 use crm_core::cib::{Cib, Replica, Volume};
-use crm_core::store::{Decision, LEVEL_OF_CHECKPOINTS};
+use crm_core::store::Decision;
 use crm_proto::block;
 use crm_proto::local::{Request, StatusReply};
 use crm_proto::replicas::{refused_size, resized};
@@ -164,17 +164,6 @@ pub(super) fn remove(shell: &mut Shell<'_>, name: &str, words: &str) -> Result<b
         (!status.state.status.nodes.values().any(holds)).then_some(())
     })?;
     Ok(gone.is_some())
-}
-
-/// Refuses what members below feature level 5 would not understand.
-pub(super) fn needs_level_5(status: &StatusReply, what: &str) -> Result<(), Fail> {
-    if status.state.feature_level() >= LEVEL_OF_CHECKPOINTS {
-        return Ok(());
-    }
-    Err(Fail::with_remedy(
-        format!("{what} needs feature level {LEVEL_OF_CHECKPOINTS}"),
-        "upgrade crm on all members first; `crm cluster status` shows which are left",
-    ))
 }
 
 /// Checks that all disks of a volume are large enough for a new size.

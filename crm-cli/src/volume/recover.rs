@@ -31,7 +31,7 @@ type Sightings = BTreeMap<String, Sighting>;
 
 pub(super) fn run(shell: &mut Shell<'_>, args: &VolumeRecover) -> Result<(), Fail> {
     let status = shell.daemon.status()?;
-    super::change::needs_level_5(&status, "recovery")?;
+    super::room::needs_level_5(&status, "recovery")?;
     let mut cib = Cib::clone(&status.state.cib);
     let seen = search(shell, &status, &args.disks)?;
     args.without.iter().try_for_each(|node| had_replica(&seen, node))?;

@@ -160,11 +160,22 @@ pub(super) fn with_metadata<'a>(
     volume.replicas.iter().map(|replica| replica.node.as_str()).filter(there).collect()
 }
 
+/// Refuses what members below feature level 5 would not understand.
+pub(super) fn needs_level_5(status: &StatusReply, what: &str) -> Result<(), Fail> {
+    if status.state.feature_level() >= LEVEL_OF_CHECKPOINTS {
+        return Ok(());
+    }
+    Err(Fail::with_remedy(
+        format!("{what} needs feature level {LEVEL_OF_CHECKPOINTS}"),
+        "upgrade crm on all members first; `crm cluster status` shows which are left",
+    ))
+}
+
 /// `crm volume migrate`. Each replica moves on its own, so one that cannot does not stop the rest.
 pub(super) fn migrate(shell: &mut Shell<'_>, name: &str) -> Result<(), Fail> {
     let status = shell.daemon.status()?;
     let volume = crate::named::volume(&status.state.cib, name)?;
-    super::change::needs_level_5(&status, "metadata on the disk")?;
+    needs_level_5(&status, "metadata on the disk")?;
     let (mut moved, mut left) = (Vec::new(), Vec::new());
     for Replica { node, disk } in &volume.replicas {
         match shell.daemon.on_disk(node, DiskWork::Migrate { volume: name.to_owned() }) {
