@@ -331,3 +331,13 @@ fn force_does_not_discard_a_good_replica_later() {
     assert!(code == 1 && said.contains("only up-to-date replica"), "{said}");
     assert!(bed.state.replicas["r0"].taken.is_empty());
 }
+
+#[test]
+fn force_applies_a_file_that_does_not_fit_the_old_disks() {
+    let mut bed = reinstalled(Some(found("delta", &[3, 2, 1], 12)));
+    let text = "volume r0 size=32MiB replica=alpha:/dev/a replica=delta:/dev/d\n";
+    let file = crate::test_bed::Scratch::new("old-disks.crm", text);
+    assert_eq!(bed.crm(&["apply", &file.path()]).0, 1);
+    let (code, _, said) = bed.crm(&["-F", "apply", &file.path()]);
+    assert!(code == 0 && bed.state.cib.volume("r0").is_some(), "{said}");
+}
