@@ -12,7 +12,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// Returns a node's report about its replica of a volume.
 pub(crate) fn of(status: &StatusReply, volume: &str, node: &str) -> Option<ReplicaReport> {
-    crm_proto::replicas::report(&status.state, volume, node)
+    crm_core::report::replicas::report(&status.state, volume, node)
 }
 
 /// Returns whether a node's replica is up to date. The cluster's record names the replicas that

@@ -18,6 +18,7 @@ pub mod merge;
 pub mod plan;
 pub mod recovery;
 pub mod reload;
+pub mod report;
 pub mod secret;
 pub mod status;
 pub mod store;

@@ -9,7 +9,6 @@ mod decoders;
 pub mod local;
 pub mod notify;
 pub mod peer;
-pub mod replicas;
 pub mod role;
 pub mod tools;
 

@@ -3,10 +3,10 @@
 use crate::input::{Call, Input};
 use crm_agents::catalog::Catalog;
 use crm_core::check::{Diagnostic, Findings, Spans, findings};
+use crm_core::report::replicas::{SizeRefusal, refused_size, resized};
 use crm_core::store::{Command, Outcome, State};
 use crm_membership::{Handle, ProposeError};
 use crm_proto::local::{self, Reply, Request};
-use crm_proto::replicas::{SizeRefusal, refused_size, resized};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};

@@ -10,10 +10,10 @@ use crate::replica_reports;
 use crate::shell::Shell;
 use crm_core::cib::volume_of;
 use crm_core::cib::{Cib, Replica, Volume};
+use crm_core::report::replicas::{refused_size, resized};
 use crm_core::store::Decision;
 use crm_proto::block;
 use crm_proto::local::{Request, StatusReply};
-use crm_proto::replicas::{refused_size, resized};
 use std::time::{Duration, Instant};
 
 /// How long the nodes may take to apply a change, in milliseconds.

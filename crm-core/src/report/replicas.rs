@@ -1,9 +1,9 @@
 //! Reads the nodes' reports about their replicas from the replicated state, and checks new sizes of
 //! volumes against them. The command line and the daemon both use this check.
 
-use crate::block::ReplicaReport;
-use crm_core::cib::{Cib, Volume, show_size};
-use crm_core::store::State;
+use super::volume::ReplicaReport;
+use crate::cib::{Cib, Volume, show_size};
+use crate::store::State;
 
 /// Why a volume cannot get a size.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,0 +1,296 @@
+//! A volume and its disks as one node sees them.
+
+use crate::volume_spec::ReplicaSpec;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// Disk state of a replica, with DRBD's names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum DiskState {
+    /// There is no backing disk, or it failed.
+    Diskless,
+    /// A sync is not complete: the disk holds a mixture of old and new data.
+    Inconsistent,
+    /// The data is consistent, but known to be old.
+    Outdated,
+    /// The peer is not connected, so its state is not known.
+    Unknown,
+    /// The data is consistent; whether it is the newest is not known yet.
+    Consistent,
+    /// Has every acknowledged write.
+    UpToDate,
+}
+
+/// State of a connection to a peer, with DRBD's names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Connection {
+    /// Not connecting any more (split brain, unrelated data): an operator must decide.
+    StandAlone,
+    /// Trying to connect.
+    Connecting,
+    /// Connected, replicating.
+    Connected,
+    /// Connected, sending the data that the peer lacks.
+    SyncSource,
+    /// Connected, receiving the data that this node lacks.
+    SyncTarget,
+}
+
+/// State of a peer in [`VolumeStatus`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PeerStatus {
+    /// Node name.
+    pub node: String,
+    /// State of the connection.
+    pub connection: Connection,
+    /// The peer is primary, as far as this node knows.
+    pub primary: bool,
+    /// Peer's disk.
+    pub disk: DiskState,
+    /// Bytes still out of sync.
+    pub out_of_sync_bytes: u64,
+    /// Bytes sent or received by the current or last resync.
+    pub resynced_bytes: u64,
+    /// Bytes per second of the current resync.
+    #[serde(default)]
+    pub resync_rate: u64,
+    /// When this node and the peer were last compared and made equal, in milliseconds since the
+    /// epoch.
+    #[serde(default)]
+    pub verified_ms: Option<u64>,
+    /// Reason for `StandAlone`.
+    pub why: Option<String>,
+}
+
+impl PeerStatus {
+    /// Checks whether both this node and the peer have writes that the other one lacks.
+    #[must_use]
+    pub fn is_split_brain(&self) -> bool {
+        self.connection == Connection::StandAlone
+            && self.why.as_ref().is_some_and(|why| why.starts_with("split brain"))
+    }
+
+    /// Checks whether the peer has another definition of the volume, for example an earlier size.
+    #[must_use]
+    pub fn has_other_definition(&self) -> bool {
+        self.why.as_ref().is_some_and(|why| why.starts_with("unrelated data: size"))
+    }
+}
+
+/// Progress and result of a volume's verification.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct VerifyStatus {
+    /// The verification is still running.
+    pub running: bool,
+    /// Bytes compared so far.
+    pub done_bytes: u64,
+    /// Size of the volume in bytes.
+    pub total_bytes: u64,
+    /// Current speed in bytes per second.
+    pub rate: u64,
+    /// Blocks that differed and were repaired, by node.
+    pub wrong_blocks: BTreeMap<String, u64>,
+    /// Blocks that are damaged on all replicas.
+    pub lost_blocks: u64,
+    /// Why the verification ended early.
+    pub problem: Option<String>,
+}
+
+/// A node's report about its replica. It reaches the cluster as a node attribute in JSON.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaReport {
+    /// State of the node's disk.
+    pub disk: DiskState,
+    /// Size of the data disk in bytes; 0 = unknown.
+    pub disk_bytes: u64,
+    /// Description of a problem, if there is one.
+    pub problem: Option<String>,
+    /// The data plane refused the volume's definition and uses no part of it on this node.
+    pub refused: bool,
+    /// The code of that refusal. Earlier builds do not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub code: Option<String>,
+    /// This node is primary.
+    #[serde(default)]
+    pub primary: bool,
+    /// Day-0 generation of the volume. It tells this volume from an earlier one with the same name.
+    #[serde(default)]
+    pub day0: u64,
+    /// Size of the volume in the last definition that the node has handled.
+    #[serde(default)]
+    pub size_bytes: Option<u64>,
+    /// Peers with which this replica has a split brain.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub split_brain: Vec<String>,
+    /// Where the metadata and the checksums are; `None` = not known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metadata: Option<MetadataPlace>,
+    /// As [`VolumeStatus::lost_blocks`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lost_blocks: Vec<u64>,
+}
+
+impl ReplicaReport {
+    /// Creates a report that gives only the state of the disk.
+    #[must_use]
+    pub const fn new(disk: DiskState, day0: u64) -> Self {
+        Self {
+            disk,
+            disk_bytes: 0,
+            problem: None,
+            refused: false,
+            code: None,
+            primary: false,
+            day0,
+            size_bytes: None,
+            split_brain: Vec::new(),
+            metadata: None,
+            lost_blocks: Vec::new(),
+        }
+    }
+
+    /// Checks whether the disk may have been refused for what it holds.
+    #[must_use]
+    pub fn is_about_content(&self) -> bool {
+        self.code.as_deref().is_none_or(|code| matches!(code, "foreign-disk" | "invalid"))
+    }
+
+    /// Returns the name of the node attribute for a volume.
+    #[must_use]
+    pub fn attribute(volume: &str) -> String {
+        format!("#volume-{volume}")
+    }
+}
+
+/// Where a replica keeps its metadata and its checksums.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MetadataPlace {
+    /// At the end of the data disk.
+    Disk,
+    /// In files in the data directory of the node.
+    Files,
+}
+
+/// State of a volume on this node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeStatus {
+    /// Name.
+    pub name: String,
+    /// The disk is attached, and the peers are connected or connecting.
+    pub up: bool,
+    /// This node is primary.
+    pub primary: bool,
+    /// State of this node's disk.
+    pub disk: DiskState,
+    /// Device path, while this node is primary.
+    pub device: Option<String>,
+    /// Driver that provides the device: `ublk`, `nbd`, `fuse+loop`, `fuse`, `socket`.
+    pub front: Option<String>,
+    /// Why I/O is suspended: a peer was lost and the control plane has not yet allowed going on
+    /// without it, or volume quorum was lost.
+    pub suspended: Option<String>,
+    /// Current data generation, hexadecimal.
+    pub generation: String,
+    /// Epoch of the newest in-sync record known to this node.
+    pub epoch: u64,
+    /// Promotion score, as `ocf:linbit:drbd` would set it; `None` = must not be promoted.
+    pub score: Option<i32>,
+    /// Identity of the data disk, hexadecimal. It changes when the replica starts on another disk.
+    #[serde(default)]
+    pub disk_id: Option<String>,
+    /// The replica holds no data: it is new, or lost its disk or its metadata.
+    #[serde(default)]
+    pub empty: bool,
+    /// Size of the data disk in bytes, while the volume is up.
+    #[serde(default)]
+    pub disk_bytes: u64,
+    /// The running verification, or the last one since the volume came up.
+    #[serde(default)]
+    pub verify: Option<VerifyStatus>,
+    /// Why the volume is not up, or runs with reduced function.
+    #[serde(default)]
+    pub problem: Option<String>,
+    /// Number of the last checkpoint that this replica has stored. It rises while the volume is
+    /// written to. 0 = none yet.
+    #[serde(default)]
+    pub checkpoint: u64,
+    /// Number of the last checkpoint that all replicas in sync are known to have stored. A replica
+    /// whose `checkpoint` is lower than this number of any other one lacks acknowledged writes.
+    #[serde(default)]
+    pub confirmed_checkpoint: u64,
+    /// Where the metadata and the checksums are; `None` = not known.
+    #[serde(default)]
+    pub metadata: Option<MetadataPlace>,
+    /// Byte offsets of blocks that no replica can supply: the first 16, ascending.
+    #[serde(default)]
+    pub lost_blocks: Vec<u64>,
+    /// Why the daemon is not protected against memory pressure, if so.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unprotected: Option<String>,
+    /// Bytes written and read by the application, sent to peers and received from peers, since the
+    /// daemon's start.
+    pub counters: Counters,
+    /// Peers.
+    pub peers: Vec<PeerStatus>,
+}
+
+impl VolumeStatus {
+    /// Checks whether this is a secondary that is up, and whose disk has failed.
+    #[must_use]
+    pub fn is_idle_without_disk(&self) -> bool {
+        self.up && !self.primary && self.disk == DiskState::Diskless
+    }
+}
+
+/// Byte counters since the daemon's start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Counters {
+    /// Written by the application.
+    pub written: u64,
+    /// Read by the application.
+    pub read: u64,
+    /// Sent to peers (replication and resync).
+    pub sent: u64,
+    /// Received from peers.
+    pub received: u64,
+}
+
+/// What a disk holds.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DiskReport {
+    /// Size of the disk in bytes.
+    pub bytes: u64,
+    /// Size of the largest volume that fits on the disk together with its metadata.
+    pub largest_volume_bytes: u64,
+    /// The replica whose metadata is on this disk. Metadata in files is not found.
+    pub replica: Option<FoundReplica>,
+}
+
+/// A replica, as the metadata on its disk describes it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FoundReplica {
+    /// Name of the volume.
+    pub volume: String,
+    /// The node that the replica belongs to.
+    pub node: String,
+    /// Day-0 generation of the volume.
+    pub day0: u64,
+    /// Size of the volume in bytes.
+    pub size_bytes: u64,
+    /// Sectors of the device have 512 bytes instead of 4096.
+    pub small_sectors: bool,
+    /// Path of the device that applications use.
+    pub device: String,
+    /// All replicas in their order. An unused replica number has an empty `node`.
+    pub replicas: Vec<ReplicaSpec>,
+    /// Data generation, hexadecimal.
+    pub generation: String,
+    /// The generations from which that one descends, hexadecimal.
+    pub history: Vec<String>,
+    /// Number of the last stored checkpoint.
+    pub checkpoint: u64,
+    /// The data is no mixture that an unfinished sync has left.
+    pub consistent: bool,
+    /// The replica had every acknowledged write when it last stored its state.
+    pub up_to_date: bool,
+}

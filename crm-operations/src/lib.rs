@@ -1,0 +1,5 @@
+//! Defines what people can ask of a cluster: the operations with their guards and previews, and
+//! the status with its problems.
+//!
+//! `crmd` and its clients share this package, so that all of them judge alike. It uses no clock,
+//! files, sockets, threads or randomness, and it prints nothing.
