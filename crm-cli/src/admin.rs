@@ -1,12 +1,10 @@
 //! Commands for the cluster itself: remove a node, leave, renew certificates, disarm and arm.
 
 use crate::args::DisarmArgs;
-use crate::clock;
 use crate::fail::{Fail, version_of};
 use crate::shell::Shell;
-use crm_core::store::Disarmed;
+use crm_operations::status::picture::disarmed_words;
 use crm_proto::local::Request;
-use jiff::tz::TimeZone;
 
 /// `crm cluster remove`.
 pub(crate) fn remove(shell: &mut Shell<'_>, node: String, force: bool) -> Result<(), Fail> {
@@ -62,7 +60,7 @@ pub(crate) fn disarm(shell: &mut Shell<'_>, args: DisarmArgs) -> Result<(), Fail
     version_of(shell.daemon.change(&request)?)?;
     let status = shell.daemon.status()?;
     match status.state.disarmed_at(status.now_ms) {
-        Some(disarmed) => shell.ui.say(&words(disarmed, &shell.zone)),
+        Some(disarmed) => shell.ui.say(&disarmed_words(disarmed, &shell.zone)),
         None => shell.ui.say("not disarmed: the given time has already ended"),
     }
     Ok(())
@@ -81,19 +79,6 @@ pub(crate) fn arm(shell: &mut Shell<'_>) -> Result<(), Fail> {
         "nothing to do: it was not disarmed"
     });
     Ok(())
-}
-
-/// Describes the disarmed state: until when, by whom, and its effect.
-pub(crate) fn words(disarmed: &Disarmed, zone: &TimeZone) -> String {
-    let why = match disarmed.reason.as_str() {
-        "" => String::new(),
-        reason => format!(" ({reason})"),
-    };
-    format!(
-        "DISARMED until {} by {}{why}: nothing is fenced, recovered or started; `crm arm` ends it",
-        clock::sortable(disarmed.until_ms, zone),
-        disarmed.by
-    )
 }
 
 #[cfg(test)]

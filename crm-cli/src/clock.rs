@@ -1,6 +1,6 @@
-//! Formats times for the operator.
+//! Finds the time zone in which times are shown.
 
-use jiff::Timestamp;
+pub(crate) use crm_operations::time::{long, offset_s, sortable, span};
 use jiff::tz::TimeZone;
 
 /// Returns the time zone of this machine. `TimeZone::system` first lists all zones, which takes a
@@ -8,44 +8,4 @@ use jiff::tz::TimeZone;
 pub(crate) fn local_zone() -> TimeZone {
     let file = std::fs::read("/etc/localtime").ok().filter(|_| std::env::var_os("TZ").is_none());
     file.and_then(|bytes| TimeZone::tzif("localtime", &bytes).ok()).unwrap_or_else(TimeZone::system)
-}
-
-/// Formats milliseconds since the epoch as `Mon Dec 10 13:53:21 2018`.
-#[must_use]
-pub fn long(when_ms: u64, zone: &TimeZone) -> String {
-    moment(when_ms).map_or_else(
-        || format!("{when_ms} ms since the epoch"),
-        |t| t.to_zoned(zone.clone()).strftime("%a %b %e %H:%M:%S %Y").to_string(),
-    )
-}
-
-/// Formats milliseconds since the epoch as `2018-12-10 13:53:21`, or as `-` if the time is not
-/// known (0).
-pub(crate) fn sortable(when_ms: u64, zone: &TimeZone) -> String {
-    if when_ms == 0 {
-        return "-".to_owned();
-    }
-    moment(when_ms).map_or_else(
-        || format!("{when_ms} ms"),
-        |t| t.to_zoned(zone.clone()).strftime("%Y-%m-%d %H:%M:%S").to_string(),
-    )
-}
-
-/// Formats a duration as `5s`, `20ms` or `2m`.
-pub(crate) fn span(ms: u64) -> String {
-    match ms {
-        _ if ms >= 60_000 && ms.is_multiple_of(60_000) => format!("{}m", ms / 60_000),
-        _ if ms >= 1_000 && ms.is_multiple_of(1_000) => format!("{}s", ms / 1_000),
-        _ if ms >= 1_000 => format!("{}.{:03}s", ms / 1_000, ms % 1_000),
-        _ => format!("{ms}ms"),
-    }
-}
-
-/// Returns by how many seconds a zone is ahead of UTC at a time.
-pub(crate) fn offset_s(when_ms: u64, zone: &TimeZone) -> i32 {
-    moment(when_ms).map_or(0, |at| zone.to_offset(at).seconds())
-}
-
-fn moment(when_ms: u64) -> Option<Timestamp> {
-    Timestamp::from_millisecond(i64::try_from(when_ms).ok()?).ok()
 }

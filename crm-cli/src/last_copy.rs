@@ -1,87 +1,24 @@
-//! Prevents `standby` from taking away the last up-to-date copy of a volume in use.
+//! Waits until no volume in use needs a node, and shows how far the copies have come.
 
 use crate::args::WaitArgs;
 use crate::fail::Fail;
 use crate::shell::Shell;
-use crate::status::picture::{Picture, Tree};
 use crate::volume::words::bytes;
-use crm_core::cib::volume_of;
+use crm_operations::safety::last_copy::{Lacking, lacking, remedy, why};
 use crm_proto::block::{Connection, VolumeStatus};
-use crm_proto::local::{Reply, Request, StatusReply};
-use std::collections::BTreeSet;
+use crm_proto::local::{Reply, Request};
 use std::time::{Duration, Instant};
 
 /// How long the speed of a copy is measured before a refusal.
 const MEASURE: Duration = Duration::from_secs(1);
-
-/// A replica that cannot take over from the node that is drained.
-#[derive(Debug, PartialEq, Eq)]
-struct Lacking {
-    volume: String,
-    node: String,
-    away: bool,
-}
-
-/// Returns the replicas that keep `node` from being drained; none if every volume in use can go on
-/// without it. For that another copy must be up to date and, of three or more replicas, most must
-/// be in service.
-///
-/// Replicas on nodes in standby do not count, nor does a volume that has no other replica: waiting
-/// would not help, and the whole cluster can be drained node by node.
-fn lacking(status: &StatusReply, node: &str) -> Vec<Lacking> {
-    let serves = |name: &str| status.nodes.get(name).is_some_and(|n| n.online && !n.standby);
-    let standby = |name: &str| status.nodes.get(name).is_some_and(|n| n.standby);
-    let mut out = Vec::new();
-    for volume in status.state.cib.volumes.iter().filter(|_| serves(node)) {
-        let good = status.state.up_to_date(&volume.name);
-        if !used(status, &volume.name).contains(node) {
-            continue;
-        }
-        let others = volume.replicas.iter().map(|replica| replica.node.as_str());
-        let others: Vec<&str> = others.filter(|name| *name != node && !standby(name)).collect();
-        let serving: Vec<&str> = others.iter().copied().filter(|name| serves(name)).collect();
-        let last = good.contains(node) && !serving.iter().any(|name| good.contains(*name));
-        let replicas = volume.replicas.len();
-        let minority = replicas >= 3 && serving.len() <= replicas / 2;
-        let lacks =
-            |name: &&str| (last || minority) && !serves(name) || last && !good.contains(*name);
-        out.extend(others.into_iter().filter(lacks).map(|name| Lacking {
-            volume: volume.name.clone(),
-            node: name.to_owned(),
-            away: !serves(name),
-        }));
-    }
-    out
-}
-
-/// Returns the nodes on which a resource that manages the volume is active.
-fn used(status: &StatusReply, volume: &str) -> BTreeSet<String> {
-    let picture = Picture::new(status);
-    let manages = |agent: &str, params: &crm_core::cib::NvSet| {
-        volume_of(agent, |name| params.get(name)) == Some(volume)
-    };
-    let prims = picture.resources.iter().flat_map(Tree::prims);
-    let managing = prims.filter(|p| manages(&p.primitive.agent.to_string(), &p.primitive.params));
-    managing.flat_map(|p| p.active.iter().map(|(node, _)| node.clone())).collect()
-}
 
 /// Refuses to put `node` into standby if that takes away a last copy. With `--wait`, waits until it
 /// does not.
 pub(crate) fn check(shell: &mut Shell<'_>, node: &str, wait: WaitArgs) -> Result<(), Fail> {
     match need(shell, node, wait)? {
         None => Ok(()),
-        Some(need) => Err(Fail::with_remedy(
-            format!("{node} was not put into standby: a volume in use still needs it{need}"),
-            format!(
-                "crm node standby {node} --wait --timeout 1h waits until it is safe; --force stops what uses the volume"
-            ),
-        )),
+        Some(need) => Err(Fail::with_remedy(why(node, &need), remedy(node))),
     }
-}
-
-/// Returns whether a volume in use needs `node` until a copy that is under way has ended.
-pub(crate) fn copying(status: &StatusReply, node: &str) -> bool {
-    lacking(status, node).iter().any(|lacking| !lacking.away)
 }
 
 /// Returns which volumes in use need `node`: a line for each replica that cannot take over. `None`
@@ -141,11 +78,8 @@ fn words(
 ) -> String {
     let line = |lacking: &Lacking| {
         let Lacking { volume, node, away } = lacking;
-        if *away {
-            return format!("\n  {volume}: {node} is offline");
-        }
-        let Some((done, todo)) = copied(now, lacking, from) else {
-            return format!("\n  {volume}: {node} is not up to date");
+        let Some((done, todo)) = copied(now, lacking, from).filter(|_| !away) else {
+            return format!("\n  {}", lacking.words());
         };
         let percent = done.saturating_mul(100) / done.saturating_add(todo).max(1);
         let earlier = before.and_then(|(seen, took)| Some((copied(seen, lacking, from)?.1, took)));

@@ -70,7 +70,6 @@ mod unknown;
 mod verbs;
 mod versions;
 mod volume;
-mod volume_troubles;
 mod wait;
 mod why;
 mod xml_file;
@@ -91,18 +90,6 @@ mod temporary_test;
 mod test_bed;
 #[cfg(test)]
 mod workflow_test;
-
-/// What `crm status` shows, for tools that write it in other formats.
-pub mod view {
-    pub use crate::clock::long as time;
-    pub use crate::scene::of_reply as document;
-    pub use crate::status::attributes::section as attributes;
-    pub use crate::status::picture::{
-        CloneRow, FailCount, Flags, GroupRow, NodeKind, NodeRow, NodeState, Picture, Prim, Tree,
-        exec_word, rc_word, role_word,
-    };
-    pub use crate::status::text::{Grouping, Parts, node_words, render_parts as text, resources};
-}
 
 pub use shell::{FenceAgent, FenceParameter, FenceTrial, Hooks, InitArgs, JoinArgs, NodeSettings};
 

@@ -3,32 +3,13 @@
 use crate::fail::Fail;
 use crate::shell::Shell;
 use crm_core::cib::Volume;
+pub(crate) use crm_operations::status::replicas::{living, of, up_to_date};
 use crm_proto::block::{DiskState, ReplicaReport};
 use crm_proto::local::StatusReply;
 use std::time::{Duration, Instant};
 
 /// Time between two requests for the reports.
 const PAUSE: Duration = Duration::from_millis(100);
-
-/// Returns a node's report about its replica of a volume.
-pub(crate) fn of(status: &StatusReply, volume: &str, node: &str) -> Option<ReplicaReport> {
-    crm_core::report::replicas::report(&status.state, volume, node)
-}
-
-/// Returns whether a node's replica is up to date. The cluster's record names the replicas that
-/// have every write; the nodes report the present state of their disks.
-pub(crate) fn up_to_date(status: &StatusReply, volume: &str, node: &str) -> bool {
-    let recorded = status.state.up_to_date(volume).contains(node);
-    let good =
-        |report: ReplicaReport| matches!(report.disk, DiskState::UpToDate | DiskState::Consistent);
-    recorded && of(status, volume, node).is_none_or(good)
-}
-
-/// Returns the nodes of a volume that are alive.
-pub(crate) fn living<'a>(status: &'a StatusReply, volume: &'a Volume) -> Vec<&'a str> {
-    let alive = |n: &&str| status.nodes.get(*n).is_some_and(|line| line.alive);
-    volume.replicas.iter().map(|r| r.node.as_str()).filter(alive).collect()
-}
 
 /// Polls the cluster's status until `done` returns a value. Returns `None` if the time is up.
 pub(crate) fn until<T>(

@@ -10,13 +10,12 @@ use crate::xml_file::findings;
 use crm_core::check::{Diagnostic, Severity};
 use crm_core::cib::{Cib, Node};
 use crm_core::status::{NodeStatus, Status};
-use crm_core::store::State;
 use crm_core::xml::{self, Document};
-use crm_policy::plan::{NodeView, Situation};
+pub(crate) use crm_operations::status::scene::{of_reply, situation};
+use crm_policy::plan::NodeView;
 use crm_policy::simulate::{
     Change, Impossible, Mind, NodeChange, TicketChange, assume, parse_failure, parse_outcome,
 };
-use crm_proto::local::{Mode, StatusReply};
 use std::path::Path;
 
 /// A cluster to examine.
@@ -147,39 +146,6 @@ fn live(shell: &mut Shell<'_>, args: &SceneArgs, at: Option<u64>) -> Result<Docu
     let mut document = of_reply(&reply);
     document.now_ms = at.unwrap_or(document.now_ms);
     Ok(document)
-}
-
-/// Converts the daemon's status to a document.
-#[must_use]
-pub fn of_reply(reply: &StatusReply) -> Document {
-    let State { cib, status, .. } = &reply.state;
-    let document = crm_policy::simulate::live(cib, status, situation(reply), reply.now_ms);
-    Document { coordinator: reply.leader.clone(), ..document }
-}
-
-/// Returns the input that the daemon gives to its planner. Older daemons do not send it, so it is
-/// derived from their status.
-pub(crate) fn situation(reply: &StatusReply) -> Situation {
-    if let Some(situation) = &reply.situation {
-        return situation.clone();
-    }
-    let fencing = reply.state.cib.fencing_enabled();
-    let views = reply.nodes.iter().map(|(name, line)| {
-        let session = reply.state.status.nodes.get(name).map_or(0, |s| s.session);
-        let view = match (line.online, line.alive) {
-            (true, _) => NodeView::ONLINE,
-            (false, true) => NodeView::PENDING,
-            (false, false) if session != 0 && fencing => NodeView::LOST,
-            (false, false) => NodeView::GONE,
-        };
-        (name.clone(), view)
-    });
-    let quorate = match reply.mode {
-        Mode::Alone => true,
-        Mode::Leader | Mode::Follower => reply.may_run(),
-        Mode::NoQuorum | Mode::Joining => false,
-    };
-    Situation { nodes: views.collect(), quorate, ..Situation::default() }
 }
 
 /// Chooses whose decisions are predicted for a file. Prints a note if the operator has not chosen.

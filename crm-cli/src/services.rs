@@ -7,6 +7,7 @@ use crate::shell::Shell;
 use crate::status::picture::{Picture, Tree};
 use crate::{clock, last_copy, remote_run};
 use crm_core::plan::{Action, ActionKind};
+use crm_operations::safety::last_copy::copying;
 use crm_proto::connection::CallError;
 use crm_proto::local::{Mode, Reply, Request, StatusReply};
 use std::io::ErrorKind;
@@ -310,7 +311,7 @@ fn spare_last_copy(
         return Ok(());
     }
     let me = &status.me;
-    let helps = !args.keep_daemons || last_copy::copying(status, me);
+    let helps = !args.keep_daemons || copying(status, me);
     let wait = args.timeout.is_some() && helps;
     let wait = WaitArgs { wait, timeout: args.timeout.unwrap_or_default() };
     let Some(need) = last_copy::need(shell, me, wait)? else { return Ok(()) };

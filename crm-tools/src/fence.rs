@@ -6,11 +6,12 @@ use crate::cluster::{Cluster, known};
 use crate::fail::Fail;
 use crate::mon::xml;
 use crate::options::{Opt, Options, flag, refused, value};
-use crm_cli::view::{Picture, time};
 use crm_core::cib::parse_duration_ms;
 use crm_core::fencing::{Action, Reached};
 use crm_core::store::FenceRequest;
 use crm_core::xml::Tag;
+use crm_operations::status::picture::Picture;
+use crm_operations::time::long as time;
 use crm_proto::local::StatusReply;
 use jiff::tz::TimeZone;
 

@@ -1,12 +1,13 @@
 //! `crm status`: shows which resources run on which nodes, from the daemon's status.
 
-pub(crate) mod attributes;
 mod check;
-pub(crate) mod json;
-pub(crate) mod picture;
 pub(crate) mod print;
-pub(crate) mod problems;
-pub(crate) mod text;
+
+pub(crate) use crm_operations::status::{attributes, json, picture, problems, text};
 
 #[cfg(test)]
+mod attributes_test;
+#[cfg(test)]
 mod golden_test;
+#[cfg(test)]
+mod volume_troubles_test;

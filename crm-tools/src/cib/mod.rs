@@ -12,9 +12,10 @@ use crate::cluster::Cluster;
 use crate::fail::Fail;
 use crate::given;
 use crate::options::{Opt, Options, flag, refused, value};
-use crm_cli::view;
 use crm_core::cib::Cib;
 use crm_core::xml::{Document, Tag, write};
+use crm_operations::status::scene;
+use crm_operations::time;
 use crm_proto::local::StatusReply;
 
 pub(crate) const TOOL: Tool = Tool {
@@ -117,11 +118,11 @@ fn input(options: &Options, command: &str) -> Result<Option<Tag>, Fail> {
 
 /// Returns the CIB of the running cluster with its status.
 fn live(reply: &StatusReply) -> Tag {
-    let mut root = write(&view::document(reply));
+    let mut root = write(&scene::of_reply(reply));
     root.set("epoch", &reply.state.version.to_string());
     if let Some(last) = reply.state.revisions.last() {
         if last.when_ms > 0 {
-            root.set("cib-last-written", &view::time(last.when_ms, &jiff::tz::TimeZone::system()));
+            root.set("cib-last-written", &time::long(last.when_ms, &jiff::tz::TimeZone::system()));
         }
         let (user, origin) = last.author.split_once('@').unwrap_or((&last.author, ""));
         root.set("update-origin", origin);

@@ -1,6 +1,6 @@
 //! `crm_mon -s`: one line for monitoring systems.
 
-use crm_cli::view::{NodeState, Picture};
+use crm_operations::status::picture::{NodeState, Picture};
 
 /// Returns the line. As in Pacemaker, it is about the nodes only: `crm status --check` also looks
 /// at resources, volumes and quorum.

@@ -10,8 +10,10 @@ use crate::answer::{Answer, Call, Format};
 use crate::cluster::Cluster;
 use crate::fail::Fail;
 use crate::options::{Opt, Options, flag, maybe, refused, value};
-use crm_cli::view::{self, Grouping, Parts, Picture};
 use crm_core::xml::Tag;
+use crm_operations::status::attributes;
+use crm_operations::status::picture::Picture;
+use crm_operations::status::text::{Grouping, Parts, render_parts};
 use jiff::tz::TimeZone;
 use sections::{Section, Shown};
 
@@ -101,7 +103,7 @@ fn text(options: &Options, picture: &Picture<'_>, zone: &TimeZone) -> Vec<Sectio
         if options.has("group-by-node") { Grouping::ByNode } else { Grouping::ByResource };
     let parts =
         Parts { hide_inactive: !options.has("inactive"), detail: options.has("show-detail") };
-    let mut text = view::text(picture, grouping, parts, zone);
-    text.push_str(&view::attributes(picture.reply));
+    let mut text = render_parts(picture, grouping, parts, zone);
+    text.push_str(&attributes::section(picture.reply));
     sections::split(&text)
 }

@@ -1,9 +1,5 @@
 //! The status as the elements of Pacemaker's schema `crm_mon-2.25.rng`.
 
-use crm_cli::view::{
-    CloneRow, GroupRow, NodeKind, NodeRow, NodeState, Picture, Prim, Tree, document, exec_word,
-    rc_word, role_word, time,
-};
 use crm_core::cib::{
     Bundle, BundleReplica, Constraint, LocationTarget, Parts, Primitive, Resource, Role, Score,
     parse_duration_ms,
@@ -11,6 +7,12 @@ use crm_core::cib::{
 use crm_core::fencing::{Verb, Verdict};
 use crm_core::status::OpResult;
 use crm_core::xml::{FEATURE_SET, Tag, is_internal};
+use crm_operations::status::picture::{
+    CloneRow, GroupRow, NodeKind, NodeRow, NodeState, Picture, Prim, Tree, exec_word, rc_word,
+    role_word,
+};
+use crm_operations::status::scene::of_reply as document;
+use crm_operations::time::long as time;
 use jiff::tz::TimeZone;
 use std::collections::BTreeMap;
 
@@ -168,7 +170,7 @@ fn bundle(picture: &Picture<'_>, row: &GroupRow<'_>, bundle: &Bundle) -> Tag {
         .containing(Parts::of(bundle).replicas.iter().enumerate().map(replica))
 }
 
-fn group(id: &str, members: usize, flags: crm_cli::view::Flags) -> Tag {
+fn group(id: &str, members: usize, flags: crm_operations::status::picture::Flags) -> Tag {
     Tag::new("group")
         .with("id", id)
         .with("number_resources", members)

@@ -5,10 +5,12 @@ use crate::answer::Answer;
 use crate::cluster::Cluster;
 use crate::fail::Fail;
 use crate::mon::xml;
-use crm_cli::view::{self, Picture, Tree, role_word, time};
 use crm_core::cib::Role;
 use crm_core::lrm::{Exec, OpRecord};
 use crm_core::xml::{Tag, configuration as written};
+use crm_operations::status::picture::{Picture, Tree, role_word};
+use crm_operations::status::{scene, text};
+use crm_operations::time::long as time;
 use jiff::tz::TimeZone;
 use std::collections::BTreeMap;
 
@@ -21,7 +23,7 @@ pub(super) fn all(cluster: &mut Cluster<'_>, raw: bool) -> Result<Answer, Fail> 
         let ids: Vec<&str> = ids.map(|prim| prim.primitive.id.as_str()).collect();
         return Ok(list("Resources", &ids));
     }
-    let text = format!("Full List of Resources:\n{}", view::resources(&picture));
+    let text = format!("Full List of Resources:\n{}", text::resources(&picture));
     let xml = Tag::new("resources").containing(xml::resources(&picture));
     Ok(Answer::Both { text, xml: vec![xml] })
 }
@@ -113,7 +115,7 @@ pub(super) fn operations(
     let zone = TimeZone::system();
     let mut text = String::new();
     let mut list = Tag::new("operations");
-    for record in view::document(&reply).records {
+    for record in scene::of_reply(&reply).records {
         if node.is_some_and(|node| node != record.name) {
             continue;
         }

@@ -5,8 +5,8 @@ use super::picture::{
     CloneRow, Flags, NodeKind, NodeRow, NodeState, Picture, Prim, Tree, exec_word, rc_word,
     role_word,
 };
-use crate::clock;
-use crate::replica_reports;
+use super::replicas;
+use crate::time;
 use crm_core::cib::Role;
 use crm_core::status::{ExecStatus, OpResult};
 use jiff::tz::TimeZone;
@@ -31,7 +31,7 @@ pub struct Parts {
 }
 
 /// Returns the complete status as text.
-pub(crate) fn render(picture: &Picture<'_>, grouping: Grouping, zone: &TimeZone) -> String {
+pub fn render(picture: &Picture<'_>, grouping: Grouping, zone: &TimeZone) -> String {
     render_parts(picture, grouping, Parts::default(), zone)
 }
 
@@ -119,11 +119,11 @@ fn summary(page: &mut Page, picture: &Picture<'_>, zone: &TimeZone) {
         }
         None => page.item(1, "Current DC: NONE"),
     }
-    page.item(1, &format!("Last updated: {} on {}", clock::long(reply.now_ms, zone), reply.me));
+    page.item(1, &format!("Last updated: {} on {}", time::long(reply.now_ms, zone), reply.me));
     if let Some(last) = reply.state.revisions.last() {
         let when = match last.when_ms {
             0 => String::new(),
-            ms => format!("{} ", clock::long(ms, zone)),
+            ms => format!("{} ", time::long(ms, zone)),
         };
         page.item(1, &format!("Last change:  {when}by {} via {}", last.author, last.message));
     }
@@ -379,7 +379,7 @@ fn volumes(page: &mut Page, picture: &Picture<'_>) {
     }
     page.section("Replicated Volumes:");
     for volume in &state.cib.volumes {
-        let good = |node: &str| replica_reports::up_to_date(picture.reply, &volume.name, node);
+        let good = |node: &str| replicas::up_to_date(picture.reply, &volume.name, node);
         let (fresh, stale): (Vec<&str>, Vec<&str>) =
             volume.replicas.iter().map(|r| r.node.as_str()).partition(|n| good(n));
         let mut words =
@@ -389,11 +389,11 @@ fn volumes(page: &mut Page, picture: &Picture<'_>) {
             words.push_str(&list(&stale));
         }
         page.item(1, &words);
-        for trouble in crate::volume_troubles::all(picture.reply, volume) {
+        for trouble in super::volume_troubles::all(picture.reply, volume) {
             page.item(2, &format!("{} ({})", trouble.what, trouble.remedy));
         }
         for replica in &volume.replicas {
-            let report = replica_reports::of(picture.reply, &volume.name, &replica.node);
+            let report = replicas::of(picture.reply, &volume.name, &replica.node);
             if let Some(problem) = report.and_then(|r| r.problem) {
                 page.item(2, &format!("{}: {problem}", replica.node));
             }
@@ -411,7 +411,7 @@ fn failures(page: &mut Page, picture: &Picture<'_>, zone: &TimeZone) {
                 page.item(1, &format!("Node: {node}:"));
             }
             let count = if entry.fatal { "1000000".to_owned() } else { entry.count.to_string() };
-            let last = clock::long(entry.last_ms, zone);
+            let last = time::long(entry.last_ms, zone);
             page.item(
                 2,
                 &format!(
@@ -430,10 +430,10 @@ fn failures(page: &mut Page, picture: &Picture<'_>, zone: &TimeZone) {
 }
 
 /// `nfs 5s-interval monitor on alpha returned 'not running' (reason) at TIME after 20ms`.
-pub(crate) fn failure_words(node: &str, failure: &OpResult, zone: &TimeZone) -> String {
+pub fn failure_words(node: &str, failure: &OpResult, zone: &TimeZone) -> String {
     let interval = match failure.interval_ms {
         0 => String::new(),
-        ms => format!("{}-interval ", clock::span(ms)),
+        ms => format!("{}-interval ", time::span(ms)),
     };
     let probe = failure.op == "monitor" && failure.interval_ms == 0;
     let op = if probe { "probe" } else { failure.op.as_str() };
@@ -444,10 +444,10 @@ pub(crate) fn failure_words(node: &str, failure: &OpResult, zone: &TimeZone) -> 
         (status, "") => format!("could not be executed ({})", exec_word(status)),
         (status, _) => format!("could not be executed ({}: {reason})", exec_word(status)),
     };
-    let when = clock::long(failure.when_ms, zone);
+    let when = time::long(failure.when_ms, zone);
     let took = match failure.exec_ms {
         0 => String::new(),
-        ms => format!(" after {}", clock::span(ms)),
+        ms => format!(" after {}", time::span(ms)),
     };
     format!("{} {interval}{op} on {node} {result} at {when}{took}", failure.resource)
 }
@@ -467,7 +467,8 @@ fn pending(page: &mut Page, picture: &Picture<'_>) {
     }
 }
 
-pub(super) fn count(number: usize, noun: &str) -> String {
+/// Returns a number with its noun: `1 node`, `2 nodes`.
+pub fn count(number: usize, noun: &str) -> String {
     let plural = if number == 1 { "" } else { "s" };
     format!("{number} {noun}{plural}")
 }

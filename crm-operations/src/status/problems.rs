@@ -1,12 +1,12 @@
 //! Finds resources that do not run as they should, and replicas that are not up to date.
 
 use super::picture::{Picture, Prim, Tree};
-use crate::replica_reports;
-use crate::volume_troubles;
+use super::replicas;
+use super::volume_troubles;
 use crm_core::cib::Role;
 
 /// Returns the resources that should run and do not, or that are promoted nowhere.
-pub(crate) fn services(picture: &Picture<'_>) -> Vec<String> {
+pub fn services(picture: &Picture<'_>) -> Vec<String> {
     let cib = &picture.reply.state.cib;
     if picture.flag("maintenance-mode", false) {
         return Vec::new();
@@ -39,7 +39,7 @@ pub(crate) fn services(picture: &Picture<'_>) -> Vec<String> {
 }
 
 /// Returns the replicas that are not up to date.
-pub(crate) fn replicas(picture: &Picture<'_>) -> Vec<String> {
+pub fn replicas(picture: &Picture<'_>) -> Vec<String> {
     let mut out = Vec::new();
     for volume in &picture.reply.state.cib.volumes {
         let troubles = volume_troubles::all(picture.reply, volume);
@@ -48,9 +48,9 @@ pub(crate) fn replicas(picture: &Picture<'_>) -> Vec<String> {
         );
         for replica in &volume.replicas {
             let node = &replica.node;
-            let report = replica_reports::of(picture.reply, &volume.name, node);
+            let report = replicas::of(picture.reply, &volume.name, node);
             let problem = report.and_then(|report| report.problem);
-            let good = replica_reports::up_to_date(picture.reply, &volume.name, node);
+            let good = replicas::up_to_date(picture.reply, &volume.name, node);
             match problem {
                 Some(problem) => out.push(format!("volume {}: {node}: {problem}", volume.name)),
                 None if good || picture.reply.state.is_behind(&volume.name, node) => {}

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 const LAYOUT: u32 = 1;
 
 /// Returns the complete status.
-pub(crate) fn render(picture: &Picture<'_>) -> Value {
+pub fn render(picture: &Picture<'_>) -> Value {
     let reply = picture.reply;
     json!({
         "layout": LAYOUT,
@@ -48,7 +48,7 @@ pub(crate) fn render(picture: &Picture<'_>) -> Value {
 }
 
 /// Returns only the resources.
-pub(crate) fn resources(picture: &Picture<'_>) -> Value {
+pub fn resources(picture: &Picture<'_>) -> Value {
     Value::Array(picture.resources.iter().map(|t| top(t, picture)).collect())
 }
 

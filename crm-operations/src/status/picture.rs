@@ -1,12 +1,14 @@
 //! The data that `crm status` shows: nodes and a tree of resources, made from one [`StatusReply`].
 //! The text and JSON output both use it.
 
+use crate::time;
 use crm_core::cib::{
     Bundle, Cib, CloneResource, NvSet, Parts, Primitive, Resource, Role, parse_bool,
 };
+use crm_core::report::{Mode, StatusReply};
 use crm_core::status::{ExecStatus, NodeView, OpResult, split_key};
+use crm_core::store::Disarmed;
 use crm_policy::plan::ActionKind;
-use crm_proto::local::{Mode, StatusReply};
 use jiff::tz::TimeZone;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -248,7 +250,7 @@ impl<'a> Picture<'a> {
         }
         out.extend(trial_notice(self.reply, zone));
         if let Some(disarmed) = self.reply.state.disarmed_at(self.reply.now_ms) {
-            out.push(crate::admin::words(disarmed, zone));
+            out.push(disarmed_words(disarmed, zone));
         }
         if let Some(waiting) = &self.reply.waiting {
             out.push(format!("WAITING: {waiting}"));
@@ -267,10 +269,23 @@ impl<'a> Picture<'a> {
     }
 }
 
+/// Describes the disarmed state: until when, by whom, and its effect.
+pub fn disarmed_words(disarmed: &Disarmed, zone: &TimeZone) -> String {
+    let why = match disarmed.reason.as_str() {
+        "" => String::new(),
+        reason => format!(" ({reason})"),
+    };
+    format!(
+        "DISARMED until {} by {}{why}: nothing is fenced, recovered or started; `crm arm` ends it",
+        time::sortable(disarmed.until_ms, zone),
+        disarmed.by
+    )
+}
+
 /// Returns the line of the status for a change that waits for its confirmation.
 fn trial_notice(status: &StatusReply, zone: &TimeZone) -> Option<String> {
     let trial = status.state.trial.as_ref()?;
-    let (version, time) = (trial.version, crate::clock::sortable(trial.until_ms, zone));
+    let (version, time) = (trial.version, time::sortable(trial.until_ms, zone));
     Some(if status.now_ms <= trial.until_ms {
         format!("version {version} is taken back at {time}, unless you run `crm confirm`")
     } else {

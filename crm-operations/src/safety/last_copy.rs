@@ -1,0 +1,130 @@
+//! Keeps a standby from taking away the last up-to-date copy of a volume in use.
+
+use crate::status::picture::{Picture, Tree};
+use crm_core::cib::volume_of;
+use crm_core::report::StatusReply;
+use std::collections::BTreeSet;
+
+/// A replica that cannot take over from the node that is drained.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Lacking {
+    /// The volume.
+    pub volume: String,
+    /// The node of the replica.
+    pub node: String,
+    /// The node is offline. Otherwise its copy is not up to date.
+    pub away: bool,
+}
+
+/// Why a node cannot be put into standby: a volume in use needs it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Needed {
+    /// The node.
+    pub node: String,
+    /// The replicas that cannot take over. There is at least one.
+    pub lacking: Vec<Lacking>,
+}
+
+impl Lacking {
+    /// Returns what is wrong with the replica.
+    #[must_use]
+    pub fn words(&self) -> String {
+        let how = if self.away { "is offline" } else { "is not up to date" };
+        format!("{}: {} {how}", self.volume, self.node)
+    }
+}
+
+impl Needed {
+    /// Returns the reason of the refusal, with a line for each replica.
+    #[must_use]
+    pub fn why(&self) -> String {
+        let lines = self.lacking.iter().map(|lacking| format!("\n  {}", lacking.words()));
+        why(&self.node, &lines.collect::<Vec<_>>().concat())
+    }
+
+    /// Returns what to do.
+    #[must_use]
+    pub fn remedy(&self) -> String {
+        remedy(&self.node)
+    }
+}
+
+/// Returns the reason of the refusal, for a caller that knows more about the replicas.
+#[must_use]
+pub fn why(node: &str, lines: &str) -> String {
+    format!("{node} was not put into standby: a volume in use still needs it{lines}")
+}
+
+/// Returns what to do about the refusal.
+#[must_use]
+pub fn remedy(node: &str) -> String {
+    format!(
+        "crm node standby {node} --wait --timeout 1h waits until it is safe; --force stops what uses the volume"
+    )
+}
+
+/// Checks that every volume in use can go on when these nodes are put into standby.
+///
+/// Replicas on nodes in standby do not count, nor do those of the other `nodes`, nor does a volume
+/// that has no other replica. Waiting would not help, and so the whole cluster can be drained.
+///
+/// # Errors
+/// Returns the first node that a volume in use still needs.
+pub fn check(status: &StatusReply, nodes: &[&str]) -> Result<(), Needed> {
+    nodes.iter().try_for_each(|node| match lacking_among(status, node, nodes) {
+        lacking if lacking.is_empty() => Ok(()),
+        lacking => Err(Needed { node: (*node).to_owned(), lacking }),
+    })
+}
+
+/// Returns the replicas that keep `node` from being drained; none if every volume in use can go on
+/// without it. For that another copy must be up to date and, of three or more replicas, most must
+/// be in service.
+#[must_use]
+pub fn lacking(status: &StatusReply, node: &str) -> Vec<Lacking> {
+    lacking_among(status, node, &[node])
+}
+
+/// Returns whether a volume in use needs `node` until a copy that is under way has ended.
+#[must_use]
+pub fn copying(status: &StatusReply, node: &str) -> bool {
+    lacking(status, node).iter().any(|lacking| !lacking.away)
+}
+
+fn lacking_among(status: &StatusReply, node: &str, drained: &[&str]) -> Vec<Lacking> {
+    let serves = |name: &str| status.nodes.get(name).is_some_and(|n| n.online && !n.standby);
+    let standby = |name: &str| status.nodes.get(name).is_some_and(|n| n.standby);
+    if !serves(node) || status.state.cib.volumes.is_empty() {
+        return Vec::new();
+    }
+    let used = used_on(&Picture::new(status), node);
+    let mut out = Vec::new();
+    for volume in status.state.cib.volumes.iter().filter(|volume| used.contains(&volume.name)) {
+        let good = status.state.up_to_date(&volume.name);
+        let others = volume.replicas.iter().map(|replica| replica.node.as_str());
+        let others: Vec<&str> =
+            others.filter(|name| !drained.contains(name) && !standby(name)).collect();
+        let serving: Vec<&str> = others.iter().copied().filter(|name| serves(name)).collect();
+        let last = good.contains(node) && !serving.iter().any(|name| good.contains(*name));
+        let replicas = volume.replicas.len();
+        let minority = replicas >= 3 && serving.len() <= replicas / 2;
+        let lacks =
+            |name: &&str| (last || minority) && !serves(name) || last && !good.contains(*name);
+        out.extend(others.into_iter().filter(lacks).map(|name| Lacking {
+            volume: volume.name.clone(),
+            node: name.to_owned(),
+            away: !serves(name),
+        }));
+    }
+    out
+}
+
+/// Returns the volumes that an active resource on `node` manages.
+fn used_on(picture: &Picture<'_>, node: &str) -> BTreeSet<String> {
+    let prims = picture.resources.iter().flat_map(Tree::prims);
+    let here = prims.filter(|prim| prim.role_on(node).is_some()).map(|prim| &prim.primitive);
+    here.filter_map(|p| {
+        volume_of(&p.agent.to_string(), |name| p.params.get(name)).map(str::to_owned)
+    })
+    .collect()
+}

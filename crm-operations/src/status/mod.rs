@@ -1,0 +1,10 @@
+//! The status of the cluster, made from a daemon's reply: as data, as text and as JSON.
+
+pub mod attributes;
+pub mod json;
+pub mod picture;
+pub mod problems;
+pub mod replicas;
+pub mod scene;
+pub mod text;
+pub mod volume_troubles;

@@ -1,0 +1,24 @@
+//! Reads from the status how the replicas of a volume are.
+
+use crm_core::cib::Volume;
+use crm_core::report::{DiskState, ReplicaReport, StatusReply};
+
+/// Returns a node's report about its replica of a volume.
+pub fn of(status: &StatusReply, volume: &str, node: &str) -> Option<ReplicaReport> {
+    crm_core::report::replicas::report(&status.state, volume, node)
+}
+
+/// Returns whether a node's replica is up to date. The cluster's record names the replicas that
+/// have every write; the nodes report the present state of their disks.
+pub fn up_to_date(status: &StatusReply, volume: &str, node: &str) -> bool {
+    let recorded = status.state.up_to_date(volume).contains(node);
+    let good =
+        |report: ReplicaReport| matches!(report.disk, DiskState::UpToDate | DiskState::Consistent);
+    recorded && of(status, volume, node).is_none_or(good)
+}
+
+/// Returns the nodes of a volume that are alive.
+pub fn living<'a>(status: &'a StatusReply, volume: &'a Volume) -> Vec<&'a str> {
+    let alive = |n: &&str| status.nodes.get(*n).is_some_and(|line| line.alive);
+    volume.replicas.iter().map(|r| r.node.as_str()).filter(alive).collect()
+}
