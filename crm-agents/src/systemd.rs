@@ -19,6 +19,8 @@ use tokio::time::{Instant, sleep};
 
 /// Name of the drop-in.
 const DROP_IN: &str = "50-crm.conf";
+/// The unit that moves the services away at shutdown.
+const DRAIN: &str = "crm-drain.service";
 /// Pause between two questions for the state of a unit that is changing.
 const PAUSE: Duration = Duration::from_millis(200);
 /// How long systemd may take to say whether it has a unit.
@@ -83,7 +85,7 @@ impl Systemd {
             };
         }
         match spec.op.as_str() {
-            "monitor" => self.state_answer(unit, until).await,
+            "monitor" => self.monitor(unit, until).await,
             "start" => self.start(unit, until).await,
             "stop" => self.stop(unit, until).await,
             "reload" | "reload-agent" => answer(self.call(&["reload", "--", unit], until).await),
@@ -94,9 +96,17 @@ impl Systemd {
         }
     }
 
-    async fn state_answer(&self, unit: &str, until: Instant) -> Verdict {
+    async fn monitor(&self, unit: &str, until: Instant) -> Verdict {
         match self.settled(unit, until).await {
-            Unit::Active => success(),
+            Unit::Active => {
+                // A unit that ran before the cluster knew it gets no start.
+                if !self.drop_in(unit).exists()
+                    && let Err(error) = self.take_over(unit, until).await
+                {
+                    tracing::warn!(unit, %error, "cannot add the drop-in");
+                }
+                success()
+            }
             Unit::Stopped => (ExecStatus::Complete, rc::NOT_RUNNING, String::new()),
             Unit::Missing => missing(unit),
             Unit::Changing(why) | Unit::Unknown(why) => {
@@ -117,21 +127,35 @@ impl Systemd {
     }
 
     async fn stop(&self, unit: &str, until: Instant) -> Verdict {
-        let stopped = self.call(&["stop", "--", unit], until).await;
+        // At shutdown the drop-in would make this stop wait for the drain, which waits for it.
+        if let Err(error) = self.hand_back(unit, until).await {
+            tracing::warn!(unit, %error, "cannot remove the drop-in");
+        }
+        let words: &[&str] = if self.waits_for_drain(unit, until).await {
+            &["stop", "--job-mode=ignore-dependencies", "--", unit]
+        } else {
+            &["stop", "--", unit]
+        };
+        let stopped = self.call(words, until).await;
         // systemctl fails for a unit that is not loaded. Only the state counts.
         match self.settled(unit, until).await {
-            Unit::Stopped | Unit::Missing => {
-                if let Err(error) = self.hand_back(unit, until).await {
-                    tracing::warn!(unit, %error, "cannot remove the drop-in");
-                }
-                success()
-            }
+            Unit::Stopped | Unit::Missing => success(),
             Unit::Active if matches!(stopped.ended, Ended::Exit(0)) => {
                 let text = format!("{unit} is active again after it was stopped");
                 (ExecStatus::Complete, rc::ERR_GENERIC, text)
             }
             _ => answer(stopped),
         }
+    }
+
+    /// Returns whether the machine shuts down, and systemd stops the unit only after the drain.
+    /// That is so for the daemons that the drain's own unit names, such as `nfs-server`.
+    async fn waits_for_drain(&self, unit: &str, until: Instant) -> bool {
+        if self.call(&["is-system-running"], until).await.stdout.trim() != "stopping" {
+            return false;
+        }
+        let before = self.call(&["show", "--property=Before", "--value", "--", unit], until).await;
+        before.stdout.split_whitespace().any(|other| other == DRAIN)
     }
 
     /// Waits until the unit is neither starting nor stopping. At the time limit, the last state is
@@ -259,10 +283,11 @@ fn full_name(unit: &str) -> String {
 fn drop_in_text(unit: &str) -> String {
     // Units stop in the reverse order: first the cluster drains this node, then systemd stops what
     // is left.
-    let order = "# The cluster runs this unit. It removes this file when it stops the unit.\n\
-        [Unit]\nBefore=crm-drain.service\n";
     let restart = if unit.ends_with(".service") { "[Service]\nRestart=no\n" } else { "" };
-    format!("{order}{restart}")
+    format!(
+        "# The cluster runs this unit. It removes this file when it stops the unit.\n\
+         [Unit]\nBefore={DRAIN}\n{restart}"
+    )
 }
 
 #[cfg(test)]
@@ -363,7 +388,20 @@ mod tests {
         assert!(fs::read_to_string(&path).unwrap().contains("Restart=no"));
         assert_eq!(machine.run("stop").await, OK);
         assert!(!path.parent().unwrap().exists());
-        assert_eq!(machine.calls(), "show daemon-reload start stop show daemon-reload ");
+        assert_eq!(
+            machine.calls(),
+            "show daemon-reload start daemon-reload is-system-running stop show "
+        );
+    }
+
+    #[tokio::test]
+    async fn a_unit_that_is_found_active_gets_the_drop_in_once() {
+        let machine = Machine::new(&["inactive loaded", "active loaded"], 0);
+        let path = machine.at("booted/web.service.d/50-crm.conf");
+        assert_eq!((machine.run("monitor").await, path.exists()), (STOPPED, false));
+        assert_eq!((machine.run("monitor").await, path.exists()), (OK, true));
+        assert_eq!(machine.run("monitor").await, OK);
+        assert_eq!(machine.calls(), "show show daemon-reload show ");
     }
 
     /// The first start ended after it had written the drop-in, and systemd has not read it.

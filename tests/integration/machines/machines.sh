@@ -4,6 +4,8 @@
 #   machines.sh DIR up NAME..            makes and boots them; `hosts` has the possible names
 #   machines.sh DIR run NAME COMMAND..   runs a command as root
 #   machines.sh DIR off|on NAME          cuts or restores the power
+#   machines.sh DIR await-off NAME       waits until a machine has shut down
+#   machines.sh DIR switched             lists what the fence agent has asked for
 #   machines.sh DIR unplug|plug NAME     pulls or restores the cable
 #   machines.sh DIR new-disk NAME        replaces /dev/sdb of a machine that is off by a blank disk
 #   machines.sh DIR down                 removes everything
@@ -120,6 +122,8 @@ off)
     switch link delete "$name"
     ip netns delete "$tag-$name"
     ;;
+await-off) await grep -q 'populated 0' "$groups/$name/cgroup.events" ;;
+switched) cat "$dir/strip.log" ;;
 unplug) switch link set "$name" down ;;
 plug) switch link set "$name" up ;;
 serve-strip)
@@ -144,5 +148,5 @@ down)
     [ ! -e "/run/netns/$tag" ] || ip netns delete "$tag"
     rm -rf "$dir"
     ;;
-*) sed -n '2,11s/^# \?//p' "$script" >&2 && exit 2 ;;
+*) sed -n '2,13s/^# \?//p' "$script" >&2 && exit 2 ;;
 esac

@@ -194,7 +194,8 @@ fn cuts(play: &mut Play, from: usize) -> Vec<String> {
 
 fn shut_down(play: &mut Play) -> Result<(), String> {
     let (here, other) = places(play)?;
-    play.scene(&format!("{here} has the share and shuts down"));
+    play.scene(&format!("{here} has the share and the unit, and shuts down"));
+    unit::bring(play, here)?;
     play.hear_all();
     let mark = play.heard.len();
     let start = Instant::now();
@@ -202,6 +203,7 @@ fn shut_down(play: &mut Play) -> Result<(), String> {
     play.shut_down(here)?;
     play.find("shutdown with the share", format!("{} s", start.elapsed().as_secs()));
     play.until(other, "ip -o address | grep -q 192.168.7.200/")?;
+    play.until(other, "systemctl is-active --quiet beat")?;
     write(play, "third")?;
     let cuts = cuts(play, mark);
     if !cuts.is_empty() {

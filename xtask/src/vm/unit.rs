@@ -9,7 +9,7 @@ const CONFIGURE: &str = "crm configure primitive beat systemd:beat meta resource
      op monitor interval=2s op start timeout=60s op stop timeout=60s";
 
 /// Lets the cluster run the unit: a mistyped name is refused, the unit runs on one node, a dead one
-/// is started again by the cluster and not by systemd, and it moves.
+/// is started again by the cluster and not by systemd, and it moves. It stays, for the shutdown.
 pub(super) fn run(play: &mut Play, nodes: [&'static str; 2]) -> Result<(), String> {
     play.scene("the cluster runs a systemd unit");
     let [one, other] = nodes;
@@ -41,9 +41,14 @@ pub(super) fn run(play: &mut Play, nodes: [&'static str; 2]) -> Result<(), Strin
     if left != "Restart=always" {
         return Err(format!("{here}: the drop-in was left behind: {left}"));
     }
-    play.tell(one, "crm resource stop beat --wait && crm configure delete beat")?;
     play.find("systemd unit", "runs on one node, is monitored there, and moves");
     Ok(())
+}
+
+/// Moves the unit to a node, unless it runs there.
+pub(super) fn bring(play: &mut Play, node: &'static str) -> Result<(), String> {
+    let line = format!("systemctl is-active --quiet beat || crm resource move beat {node}");
+    play.tell(node, &line).map(drop)
 }
 
 /// Returns the only node on which the unit is active.

@@ -8,3 +8,4 @@ mod reader;
 mod recipes;
 mod remote;
 mod services;
+mod shutdown;
