@@ -15,7 +15,10 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 const SIZE_MAX: u64 = 15_000_000;
 
 /// The files that are copied: the name in `packaging/`, and the path on the machine.
-const FILES: [(&str, &str); 10] = [
+const FILES: [(&str, &str); 13] = [
+    ("needrestart/crm.conf", "etc/needrestart/conf.d/crm.conf"),
+    ("systemd/container.conf", "usr/lib/systemd/system/docker-.scope.d/50-crm.conf"),
+    ("systemd/container.conf", "usr/lib/systemd/system/libpod-.scope.d/50-crm.conf"),
     ("systemd/crm-remote.service", "usr/lib/systemd/system/crm-remote.service"),
     ("systemd/crmd.service", "usr/lib/systemd/system/crmd.service"),
     ("systemd/crm-blockd.service", "usr/lib/systemd/system/crm-blockd.service"),
@@ -182,7 +185,9 @@ fn lay_out(tree: &Path, made: &Made<'_>) -> Result<(), String> {
     for name in SCRIPTS {
         put(tree, &format!("DEBIAN/{name}"), &source(&format!("debian/{name}"))?, 0o755)?;
     }
-    put(tree, "DEBIAN/triggers", &source("debian/triggers")?, 0o644)?;
+    for name in ["triggers", "conffiles"] {
+        put(tree, &format!("DEBIAN/{name}"), &source(&format!("debian/{name}"))?, 0o644)?;
+    }
     let control = String::from_utf8(source("debian/control")?).map_err(|e| e.to_string())?;
     let control = control
         .replace("{version}", VERSION)

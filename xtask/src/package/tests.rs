@@ -33,12 +33,15 @@ fn the_package_has_these_files_with_these_modes() {
     let rows: Vec<String> = listed.lines().filter(|l| !l.starts_with('d')).map(row).collect();
     let unit = "-rw-r--r-- root/root ./usr/lib/systemd/system";
     let expected = [
+        "-rw-r--r-- root/root ./etc/needrestart/conf.d/crm.conf".to_owned(),
         "-rwxr-xr-x root/root ./usr/bin/crm".to_owned(),
         format!("{unit}/crm-blockd.service"),
         format!("{unit}/crm-drain.service"),
         format!("{unit}/crm-initramfs.service"),
         format!("{unit}/crm-remote.service"),
         format!("{unit}/crmd.service"),
+        format!("{unit}/docker-.scope.d/50-crm.conf"),
+        format!("{unit}/libpod-.scope.d/50-crm.conf"),
         "-rw-r--r-- root/root ./usr/lib/udev/rules.d/64-20-crm.rules".to_owned(),
         "-rw-r--r-- root/root ./usr/share/ansible/plugins/modules/crm_config.py".to_owned(),
         "-rw-r--r-- root/root ./usr/share/bash-completion/completions/crm.bash".to_owned(),
@@ -144,7 +147,10 @@ fn units_restart_the_daemons_and_nothing_else() {
     }
     let blockd = unit("crm-blockd.service");
     assert_eq!(blockd["Service.RestartKillSignal"], ["SIGKILL"]);
-    assert_eq!(blockd["Service.ExecReload"], ["/bin/kill -HUP $MAINPID"]);
+    assert_eq!(blockd["Service.ExecReload"], ["/bin/sh -c 'kill -HUP ${MAINPID}'"]);
+    for name in ["crmd.service", "crm-remote.service"] {
+        assert_eq!(unit(name)["Service.LimitNOFILE"], ["1024:524288"], "{name}");
+    }
     // With the defaults of systemd, a node cannot have more than about 140 volumes.
     assert_eq!(blockd["Service.LimitNOFILE"], ["524288"]);
     assert_eq!(blockd["Service.TasksMax"], ["infinity"]);
@@ -158,6 +164,7 @@ fn services_leave_before_daemons_network_and_file_systems_stop() {
     for unit in ["crmd.service", "crm-blockd.service", "network-online.target", "local-fs.target"] {
         assert!(after.contains(&unit), "{unit}");
     }
+    assert!(after.contains(&"blk-availability.service"));
     assert!(drain["Service.ExecStop"][0].contains("cluster stop --keep-daemons"));
     assert_eq!(drain["Service.RemainAfterExit"], ["yes"]);
     // A restart of crmd must not move services.
@@ -165,6 +172,19 @@ fn services_leave_before_daemons_network_and_file_systems_stop() {
         assert!(!drain.contains_key(key), "{key}");
     }
     assert!(unit("crmd.service")["Unit.Wants"][0].contains("crm-drain.service"));
+}
+
+/// needrestart reads its configuration as Perl, and matches the names of units against the keys.
+#[test]
+fn needrestart_leaves_the_daemons_alone() {
+    let script = r#"do $ARGV[0]; die $@ if $@;
+        for $unit (qw(crmd crm-blockd crm-remote cron)) {
+            print "$unit " if grep { "$unit.service" =~ /$_/ && !$nrconf{override_rc}{$_} }
+                keys %{$nrconf{override_rc}};
+        }"#;
+    let file = root().join("packaging/needrestart/crm.conf");
+    let spared = read(command("perl").args(["-e", script]).arg(file)).unwrap();
+    assert_eq!(spared.trim(), "crmd crm-blockd crm-remote");
 }
 
 #[test]
@@ -231,7 +251,8 @@ fn a_purge_deletes_the_state_of_the_node_and_no_disk() {
         "block/r0.pins",
     ];
     let state = state.map(|name| format!("var/lib/crm/{name}"));
-    let settings = ["etc/crm/node.yaml", "etc/crm/tls/ca.key"].map(str::to_owned);
+    let enabled = "etc/systemd/system/multi-user.target.wants/crm-remote.service";
+    let settings = ["etc/crm/node.yaml", "etc/crm/tls/ca.key", enabled].map(str::to_owned);
     let disks = ["disks/r0.img", "volumes/r1.img", "r2"].map(|name| format!("var/lib/crm/{name}"));
     let purge = || {
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../packaging/debian/postrm");
@@ -246,7 +267,7 @@ fn a_purge_deletes_the_state_of_the_node_and_no_disk() {
     write(&state);
     write(&settings);
     assert!(purge().contains("crm cluster remove"));
-    assert!(!at("var/lib/crm").exists() && !at("etc/crm").exists());
+    assert!(!at("var/lib/crm").exists() && !at("etc/crm").exists() && !at(enabled).exists());
     write(&state);
     write(&disks);
     purge();

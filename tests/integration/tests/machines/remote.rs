@@ -28,6 +28,14 @@ fn a_remote_node_outlives_its_member_and_is_fenced_when_it_is_lost() -> Result<(
     machines.run("gamma", "attrd_updater -n site -U cellar; crm_node -n | grep -x gamma")?;
     machines.run("delta", "attrd_updater -Q -N gamma -n site | grep cellar")?;
 
+    let daemon = || machines.run("gamma", "systemctl show -p MainPID crm-remote");
+    let old = daemon()?;
+    machines.run("gamma", "dpkg -i /lab/crm.deb")?;
+    ensure!(daemon()? != old, "the upgrade has left the old daemon");
+    machines.until("gamma", "crm_node -n")?;
+    machines.run("alpha", "crm resource cleanup --wait")?;
+    ensure!(process()? == first, "the upgrade has restarted the service");
+
     let holder = machines.place("alpha", "gamma")?;
     let other = if holder == "alpha" { "delta" } else { "alpha" };
     machines.control(&["off", &holder])?;
