@@ -4,6 +4,7 @@
 use crate::auth::{self, Call};
 use crate::store::Places;
 use crate::volume::{Volume, WeakVolume};
+use crm_host::lobby::{Lobby, Place};
 use crm_proto::block::Connection;
 use crm_replica::ReplicaId;
 use history::History;
@@ -31,6 +32,8 @@ pub(crate) struct Peers {
     places: Places,
     state: Mutex<State>,
     changed: Condvar,
+    /// Calls that are in the handshake, to all listeners.
+    lobby: Arc<Lobby>,
 }
 
 #[derive(Debug, Default)]
@@ -75,7 +78,12 @@ impl State {
 
 impl Peers {
     pub(crate) fn new(places: Places) -> Arc<Self> {
-        Arc::new(Self { places, state: Mutex::default(), changed: Condvar::new() })
+        Arc::new(Self {
+            places,
+            state: Mutex::default(),
+            changed: Condvar::new(),
+            lobby: Arc::default(),
+        })
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -129,27 +137,41 @@ impl Peers {
         let kept = Listener { socket: listener.try_clone()?, volumes: [volume.to_owned()].into() };
         state.listeners.insert(address.to_owned(), kept);
         let peers = Arc::clone(self);
-        std::thread::spawn(move || {
-            for socket in listener.incoming() {
-                match socket {
-                    Ok(socket) => {
-                        let peers = Arc::clone(&peers);
-                        std::thread::spawn(move || peers.answer(socket));
-                    }
-                    // It has been shut down.
-                    Err(error) if error.kind() == io::ErrorKind::InvalidInput => return,
-                    Err(error) => tracing::warn!(%error, "a call could not be taken"),
-                }
-            }
-        });
+        std::thread::spawn(move || peers.take_calls(&listener));
         Ok(())
     }
 
-    fn answer(&self, mut socket: TcpStream) {
+    /// Starts a thread for each call, until the listener is shut down.
+    fn take_calls(self: &Arc<Self>, listener: &TcpListener) {
+        for socket in listener.incoming() {
+            let taken = socket.and_then(|socket| {
+                let (place, peers) = (self.lobby.enter(&socket)?, Arc::clone(self));
+                std::thread::Builder::new().spawn(move || peers.answer(socket, place))
+            });
+            match taken {
+                Ok(_) => self.lobby.settle(),
+                Err(error) if error.kind() == io::ErrorKind::InvalidInput => return,
+                // The caller has gone already.
+                Err(error) if error.kind() == io::ErrorKind::NotConnected => {}
+                Err(error) => {
+                    let mut state = self.lock();
+                    if state.strangers.is_news(&error.to_string()) {
+                        tracing::warn!(%error, "a call could not be taken");
+                    }
+                    // Descriptors or threads are short, and nothing tells when that is over.
+                    let waited = self.changed.wait_timeout(state, PAUSES.0);
+                    drop(waited.unwrap_or_else(PoisonError::into_inner));
+                }
+            }
+        }
+    }
+
+    fn answer(&self, mut socket: TcpStream, place: Place) {
         let known = |call: &Call| self.expected(call).map(|(volume, _)| offer(&volume));
         let met = greeting(&socket)
             .and_then(|()| auth::key(&self.places.key()))
             .and_then(|key| auth::answer(&mut socket, &key, known));
+        drop(place);
         let (call, features) = match met {
             Ok(call) => call,
             Err(error) => {

@@ -1,7 +1,8 @@
 //! What every process of `crm` needs from its machine: directories, the wall clock, the id of the
-//! boot, and files that survive a crash.
+//! boot, files that survive a crash, and a bound on the connections of strangers.
 
 pub mod durable;
+pub mod lobby;
 pub mod paths;
 
 use std::time::{SystemTime, UNIX_EPOCH};

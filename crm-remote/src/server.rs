@@ -5,14 +5,19 @@ use crate::wire::{self, Answer, Asker, Question, SILENCE};
 use crate::{PORT, key_file, tls};
 use anyhow::{Context, Result, ensure};
 use crm_agents::{Executor, ExecutorConfig};
+use crm_host::lobby::{Lobby, Place};
 use crm_proto::local::{Reply, socket_path};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::io::BufReader;
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::sync::{Mutex, OnceCell, watch};
+
+/// Pause after a connection could not be accepted for lack of descriptors or memory.
+const PAUSE: Duration = Duration::from_millis(50);
 
 /// What all connections share.
 #[derive(Debug)]
@@ -61,7 +66,7 @@ impl Server {
     /// Serves members, and agents at `socket`.
     ///
     /// # Errors
-    /// The socket cannot be opened, or no more connections can be accepted.
+    /// The socket cannot be opened.
     pub async fn run(self: Arc<Self>, members: TcpListener, socket: &Path) -> Result<()> {
         ensure!(
             UnixStream::connect(socket).await.is_err(),
@@ -71,23 +76,39 @@ impl Server {
         let tools =
             UnixListener::bind(socket).with_context(|| format!("open {}", socket.display()))?;
         std::fs::set_permissions(socket, std::fs::Permissions::from_mode(0o600))?;
+        let lobby = Arc::new(Lobby::default());
         loop {
             let server = Arc::clone(&self);
-            tokio::select! {
+            let taken = tokio::select! {
                 biased;
-                accepted = tools.accept() => tokio::spawn(logged("an agent".to_owned(), server.tool(accepted?.0))),
-                accepted = members.accept() => {
-                    let (stream, from) = accepted?;
-                    tokio::spawn(logged(from.to_string(), server.member(stream)))
-                }
+                accepted = tools.accept() => accepted.map(|(stream, _)| {
+                    tokio::spawn(logged("an agent".to_owned(), server.tool(stream)))
+                }),
+                accepted = members.accept() => accepted.and_then(|(stream, from)| {
+                    let place = lobby.enter(&stream)?;
+                    Ok(tokio::spawn(logged(from.to_string(), server.member(stream, place))))
+                }),
             };
+            match taken {
+                Err(error) if error.kind() != std::io::ErrorKind::NotConnected => {
+                    tracing::warn!(%error, "a connection could not be accepted");
+                    tokio::time::sleep(PAUSE).await;
+                }
+                // Lets a connection that was pushed out of the lobby end before the next arrives.
+                Ok(_) | Err(_) => tokio::task::yield_now().await,
+            }
         }
     }
 
-    async fn member(self: Arc<Self>, stream: TcpStream) -> Result<()> {
+    async fn member(self: Arc<Self>, stream: TcpStream, place: Place) -> Result<()> {
         stream.set_nodelay(true)?;
+        // A caller that says nothing is worth neither a new certificate nor a line in the log.
+        if !matches!(tokio::time::timeout(SILENCE, stream.peek(&mut [0])).await, Ok(Ok(1..))) {
+            return Ok(());
+        }
         let stream =
             tokio::time::timeout(SILENCE, tls::acceptor(&self.key_file)?.accept(stream)).await??;
+        drop(place);
         let turn = Arc::new(OnceCell::new());
         let (asker, serve) = wire::open(Box::new(stream), |question| {
             let (server, turn) = (Arc::clone(&self), Arc::clone(&turn));

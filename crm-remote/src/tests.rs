@@ -101,3 +101,16 @@ async fn a_new_member_waits_for_the_operations_of_the_old_one() {
     drop(held);
     assert_eq!(new.operate(&start, 2).await.rc, rc::OK);
 }
+
+#[tokio::test]
+async fn silent_callers_make_room_for_the_member() {
+    let remote = Remote::start().await;
+    let mut silent = Vec::new();
+    for _ in 0..crm_host::lobby::ROOM * 2 {
+        silent.push(TcpStream::connect(("127.0.0.1", remote.port)).await.unwrap());
+    }
+    assert_eq!(remote.member("key").0.operate(&remote.spec("start"), 1).await.rc, rc::OK);
+    let is_open = |stream: TcpStream| stream.into_std().unwrap().peek(&mut [0]).is_err();
+    let open = silent.into_iter().map(is_open).filter(|open| *open).count();
+    assert!(open <= crm_host::lobby::ROOM, "{open}");
+}
