@@ -3,6 +3,8 @@
 #![expect(clippy::disallowed_methods, reason = "this module is where processes are started")]
 
 use crate::sys;
+use nix::libc::rlimit;
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use rustix::event::{PollFd, PollFlags};
@@ -11,6 +13,7 @@ use std::io::{self, Write as _};
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::Stdio;
+use std::sync::OnceLock;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -24,6 +27,21 @@ const TERM_GRACE_MIN: Duration = Duration::from_millis(200);
 /// Time to wait for more output after a process has ended, in case its children still hold its
 /// pipes.
 const PIPE_GRACE: Duration = Duration::from_millis(200);
+
+/// The limit of open files with which this process was started, if it has raised it since.
+static FILES_AT_START: OnceLock<rlimit> = OnceLock::new();
+
+/// Raises the limit of open files of this process as far as it goes, so that clients cannot use up
+/// what agents need. Children keep the old limit: programs that use select(2) fail beyond 1024.
+pub fn allow_many_files() {
+    let raised = getrlimit(Resource::RLIMIT_NOFILE).and_then(|(rlim_cur, rlim_max)| {
+        FILES_AT_START.get_or_init(|| rlimit { rlim_cur, rlim_max });
+        setrlimit(Resource::RLIMIT_NOFILE, rlim_max, rlim_max)
+    });
+    if let Err(error) = raised {
+        tracing::warn!(%error, "cannot raise the limit of open files");
+    }
+}
 
 /// A program to run.
 #[derive(Debug, Clone, Default)]
@@ -77,7 +95,7 @@ pub async fn run_with(job: &Job, input: String, limit: Duration) -> Outcome {
         .stdin(if input.is_empty() { Stdio::null() } else { Stdio::piped() })
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());
-    sys::own_session(&mut command);
+    sys::own_session(&mut command, FILES_AT_START.get().copied());
     let mut child = match tokio::process::Command::from(command).spawn() {
         Ok(child) => child,
         Err(error) => {
@@ -341,7 +359,7 @@ pub fn daemon(program: &str, args: &[&str], log: &Path) -> io::Result<()> {
     let log = std::fs::OpenOptions::new().create(true).append(true).open(log)?;
     let mut command = std::process::Command::new(program);
     command.args(args).current_dir("/").stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-    sys::own_session(&mut command);
+    sys::own_session(&mut command, FILES_AT_START.get().copied());
     let status = command.status()?;
     if status.success() {
         Ok(())
@@ -365,7 +383,7 @@ pub fn detach(program: &Path, args: &[&str], log: Option<&Path>) -> io::Result<u
     };
     let mut command = std::process::Command::new(program);
     command.args(args).current_dir("/").stdin(Stdio::null()).stdout(output()?).stderr(output()?);
-    sys::own_session(&mut command);
+    sys::own_session(&mut command, FILES_AT_START.get().copied());
     command.spawn().map(|child| child.id())
 }
 

@@ -1,6 +1,6 @@
 //! System calls that have no safe wrapper: the setup of a child between fork and exec, and raw
 //! packets.
-#![expect(unsafe_code, reason = "setsid(2) before exec; sendto(2) with a sockaddr_ll")]
+#![expect(unsafe_code, reason = "setsid(2) before exec; bind(2) and sendto(2) with a sockaddr_ll")]
 
 use nix::libc;
 use std::io;
@@ -9,15 +9,18 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 /// Makes the child the leader of its own session, with default nice and OOM values, because the
-/// daemon's own may differ. Sets no parent-death signal: if the daemon dies, a running stop
-/// operation continues.
-pub(crate) fn own_session(command: &mut Command) {
+/// daemon's own may differ. `files` is its limit of open files, if the daemon has raised its own.
+/// Sets no parent-death signal: if the daemon dies, a running stop operation continues.
+pub(crate) fn own_session(command: &mut Command, files: Option<libc::rlimit>) {
     // SAFETY: between fork and exec only async-signal-safe calls are made: setsid, setpriority,
-    // open, write, close.
+    // setrlimit, open, write, close.
     unsafe {
-        command.pre_exec(|| {
+        command.pre_exec(move || {
             if libc::setsid() == -1 {
                 return Err(io::Error::last_os_error());
+            }
+            if let Some(files) = &files {
+                libc::setrlimit(libc::RLIMIT_NOFILE, files);
             }
             // An ordinary user may not be allowed to change them. The child then keeps the daemon's
             // values.
@@ -42,8 +45,35 @@ pub(crate) fn send_packet(
     to: [u8; 6],
     frame: &[u8],
 ) -> io::Result<()> {
-    let [a, b, c, d, e, f] = to;
-    let mut address = libc::sockaddr_ll {
+    let (address, length) = link_address(index, ethertype, to)?;
+    // SAFETY: the address and the frame are valid during the call, and the lengths are correct.
+    let sent = unsafe {
+        libc::sendto(
+            socket.as_raw_fd(),
+            frame.as_ptr().cast(),
+            frame.len(),
+            0,
+            (&raw const address).cast(),
+            length,
+        )
+    };
+    if sent < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
+}
+
+/// Lets a packet socket receive the payloads of this type that arrive on interface `index`.
+pub(crate) fn bind_packets(socket: &OwnedFd, index: i32, ethertype: u16) -> io::Result<()> {
+    let (address, length) = link_address(index, ethertype, [0; 6])?;
+    // SAFETY: the address is valid during the call, and its length is correct.
+    let bound = unsafe { libc::bind(socket.as_raw_fd(), (&raw const address).cast(), length) };
+    if bound < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
+}
+
+fn link_address(
+    index: i32,
+    ethertype: u16,
+    [a, b, c, d, e, f]: [u8; 6],
+) -> io::Result<(libc::sockaddr_ll, libc::socklen_t)> {
+    let address = libc::sockaddr_ll {
         sll_family: u16::try_from(libc::AF_PACKET).unwrap_or(17),
         sll_protocol: ethertype.to_be(),
         sll_ifindex: index,
@@ -52,18 +82,6 @@ pub(crate) fn send_packet(
         sll_halen: 6,
         sll_addr: [a, b, c, d, e, f, 0, 0],
     };
-    let length = libc::socklen_t::try_from(size_of::<libc::sockaddr_ll>())
-        .map_err(|e| io::Error::other(e.to_string()))?;
-    // SAFETY: the address and the frame are valid during the call, and the lengths are correct.
-    let sent = unsafe {
-        libc::sendto(
-            socket.as_raw_fd(),
-            frame.as_ptr().cast(),
-            frame.len(),
-            0,
-            (&raw mut address).cast(),
-            length,
-        )
-    };
-    if sent < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
+    let length = libc::socklen_t::try_from(size_of::<libc::sockaddr_ll>());
+    Ok((address, length.map_err(io::Error::other)?))
 }

@@ -550,11 +550,39 @@ fn neighbours_learn_the_new_place_of_an_ipv6_address() {
 }
 
 #[test]
+fn a_probe_finds_who_has_an_address() {
+    if !inside("a_probe_finds_who_has_an_address") {
+        return;
+    }
+    let (own, far) = ("02:00:00:00:00:01", "02:00:00:00:00:0a");
+    sh(&format!(
+        "mount -t tmpfs none /run; ip netns add far
+         ip link add v0 address {own} up type veth peer name v1 address {far} netns far
+         ip addr add 10.9.0.1/24 dev v0; ip addr add fd09::1/64 dev v0 nodad
+         ip -n far addr add 10.9.0.2/24 dev v1; ip -n far addr add fd09::2/64 dev v1 nodad
+         ip -n far link set v1 up"
+    ));
+    wait_until(|| sh("ip -n far -6 addr show dev v1 scope link -tentative").contains("fe80"));
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    for (ip, owner) in [
+        ("10.9.0.2", Some(far)),
+        ("fd09::2", Some(far)),
+        ("10.9.0.1", Some(own)),
+        ("10.9.0.3", None),
+        ("fd09::3", None),
+        ("10.8.0.2", None),
+    ] {
+        let found = runtime.block_on(crm_agents::native::probe::owner(ip.parse().unwrap()));
+        assert_eq!(found.unwrap().as_deref(), owner, "{ip}");
+    }
+}
+
+#[test]
 fn an_address_leaves_the_others_of_its_network() {
     if !inside("an_address_leaves_the_others_of_its_network") {
         return;
     }
-    sh("ip link add v0 type veth peer name v1 && ip link set v0 up");
+    sh("ip link add v0 type veth peer name v1 && ip link set v0 up && ip link set v1 up");
     sh("mount -o remount,rw /proc && echo 0 >/proc/sys/net/ipv4/conf/v0/promote_secondaries");
     let world = World::new();
     let [first, second] = ["10.8.0.50", "10.8.0.51"].map(|ip| {

@@ -271,6 +271,7 @@ fn unexpected(reply: &Reply) -> Fail {
         Reply::FenceAnswer(_) => "a fence device's answer",
         Reply::Divergence(_) => "a divergence",
         Reply::MissingAgents(_) => "missing agents",
+        Reply::AddressOwner(_) => "the owner of an address",
         Reply::Said(_) => "a text",
         Reply::Block(_) => "blockd's answer",
         Reply::Refused { .. } => "a refusal",

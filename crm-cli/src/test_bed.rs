@@ -483,6 +483,7 @@ impl Bed {
                 }
                 None => Reply::Refused { why: "unknown variant".to_owned(), remedy: String::new() },
             },
+            Request::ProbeAddress { .. } => Reply::AddressOwner(None),
             Request::SetAttr { name, value } => {
                 self.set_attribute("alpha", name, value.as_deref());
                 Reply::Waited { idle: true }

@@ -68,8 +68,11 @@ impl DaemonConnection {
     pub fn send<T: Serialize>(&mut self, message: &T) -> Result<(), CallError> {
         let mut bytes = serde_json::to_vec(message)?;
         bytes.push(b'\n');
-        self.stream.get_mut().write_all(&bytes)?;
-        Ok(())
+        let Err(error) = self.stream.get_mut().write_all(&bytes) else { return Ok(()) };
+        // A daemon that turns a client away says why, and closes at once.
+        let closed = error.kind() == io::ErrorKind::BrokenPipe;
+        let told = closed && self.stream.fill_buf().is_ok_and(|said| !said.is_empty());
+        if told { Ok(()) } else { Err(error.into()) }
     }
 
     /// Receives one message.
@@ -124,7 +127,19 @@ pub fn too_long(most: usize) -> io::Error {
 
 #[cfg(test)]
 mod tests {
-    use super::read;
+    use super::*;
+
+    #[test]
+    fn a_refusal_is_read_although_the_daemon_has_closed_before_the_request() {
+        for said in ["\"no\"\n", ""] {
+            let (client, mut daemon) = UnixStream::pair().unwrap();
+            daemon.write_all(said.as_bytes()).unwrap();
+            drop(daemon);
+            let mut line = DaemonConnection { stream: BufReader::new(client) };
+            let reply = line.send(&"Status").and_then(|()| line.receive::<String>());
+            assert_eq!(reply.ok().as_deref(), (!said.is_empty()).then_some("no"));
+        }
+    }
 
     #[test]
     fn a_line_without_an_end_is_read_up_to_the_limit_only() {

@@ -178,6 +178,7 @@ fn requests() -> Vec<local::Request> {
         R::MissingAgents { agents: BTreeSet::from([words()]) },
         R::Block(block::Request::Promote { volume: words(), lost: vec![words()] }),
         R::Watch,
+        R::ProbeAddress { address: words() },
     ]
 }
 

@@ -234,6 +234,12 @@ pub enum Request {
     },
     /// Sends a [`Reply::Status`] now and after every change.
     Watch,
+    /// Asks the network of this node who has an address. The reply is [`Reply::AddressOwner`], and
+    /// takes up to a second.
+    ProbeAddress {
+        /// IPv4 or IPv6 address, without a prefix length.
+        address: String,
+    },
 }
 
 /// A reply of crmd.
@@ -289,4 +295,7 @@ pub enum Reply {
         /// Command or action that resolves the problem.
         remedy: String,
     },
+    /// The hardware address of the machine that has the address. `None`: nobody answers for it, or
+    /// this node is not on its network.
+    AddressOwner(Option<String>),
 }

@@ -93,6 +93,7 @@ impl Role {
             | Request::Disarm { .. }
             | Request::MissingAgents { .. }
             | Request::OnDisk { .. }
+            | Request::ProbeAddress { .. }
             | Request::Block(_) => Self::Admin,
         }
     }
@@ -209,6 +210,7 @@ pub fn hide_secrets(reply: &mut Reply) {
         | Reply::Fencing { .. }
         | Reply::FenceAnswer(_)
         | Reply::MissingAgents(_)
+        | Reply::AddressOwner(_)
         | Reply::Said(_)
         // Only admins get this reply, so nothing is hidden.
         | Reply::Divergence(_)

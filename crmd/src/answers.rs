@@ -107,6 +107,7 @@ impl Daemon {
             | Request::Volumes
             | Request::Block(_)
             | Request::OnDisk { .. }
+            | Request::ProbeAddress { .. }
             | Request::Watch => refused("not for the daemon's task", "report this as a bug"),
         };
         if reply.send(answer).is_err() {

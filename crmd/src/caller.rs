@@ -8,11 +8,16 @@ use std::ffi::CString;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use tokio::net::UnixStream;
+use tokio::net::unix::UCred;
 use tokio::sync::watch;
 
 /// Maximum length of a line, in bytes, from users who may not write whole configurations.
 const EVERYDAY_MAX: usize = 1 << 20;
+
+/// Returns whether the user is root or the daemon's own, who need no role.
+pub(crate) fn is_master(uid: u32) -> bool {
+    uid == 0 || uid == nix::unistd::geteuid().as_raw()
+}
 
 /// The user at the other end of a local connection.
 #[derive(Debug, Clone)]
@@ -25,8 +30,7 @@ pub(crate) struct Caller {
 
 impl Caller {
     /// Identifies the user by the credentials that the kernel reports.
-    pub(crate) fn of(stream: &UnixStream, node: &str) -> std::io::Result<Self> {
-        let credentials = stream.peer_cred()?;
+    pub(crate) fn of(credentials: UCred, node: &str) -> std::io::Result<Self> {
         let (uid, gid) = (credentials.uid(), Gid::from_raw(credentials.gid()));
         let user = User::from_uid(Uid::from_raw(uid))?;
         let login = user.map_or_else(|| uid.to_string(), |u| u.name);
@@ -40,14 +44,9 @@ impl Caller {
         Ok(Self { uid, name: format!("{login}@{node}"), groups })
     }
 
-    /// Returns whether the user is root or the daemon's own, who need no role.
-    fn is_master(&self) -> bool {
-        self.uid == 0 || self.uid == nix::unistd::geteuid().as_raw()
-    }
-
     /// Returns the user's role. Call it for each request, because the configuration may change.
     pub(crate) fn role(&self, state: &State) -> Option<Role> {
-        if self.is_master() {
+        if is_master(self.uid) {
             Some(Role::Admin)
         } else {
             Role::of(&state.cib, &self.groups).max(self.access(state).role())
@@ -76,6 +75,20 @@ impl Caller {
         }
     }
 
+    /// Returns the refusal for a user who may send nothing at all.
+    pub(crate) fn without_role(&self, state: &State) -> Option<Reply> {
+        let properties = [Role::ReadOnly, Role::Operator, Role::Admin].map(Role::property);
+        self.role(state).is_none().then(|| Reply::Refused {
+            why: format!("{} has no role in this cluster", self.name),
+            remedy: self.remedy(&properties.join(" or ")),
+        })
+    }
+
+    fn remedy(&self, property: &str) -> String {
+        let groups = self.groups.join(" ");
+        format!("run it as root, or name one of your groups ({groups}) in the property {property}")
+    }
+
     /// Returns the refusal if the user's role does not allow the request.
     pub(crate) fn refusal(&self, state: &State, request: &Request) -> Option<Reply> {
         let needed = Role::needed(request);
@@ -88,12 +101,7 @@ impl Caller {
             Some(has) => format!("{who} has the role {has}; this needs {needed}"),
             None => format!("{who} has no role in this cluster; this needs {needed}"),
         };
-        let property = needed.property();
-        let remedy = format!(
-            "run it as root, or name one of your groups ({}) in the property {property}",
-            self.groups.join(" ")
-        );
-        Some(Reply::Refused { why, remedy })
+        Some(Reply::Refused { why, remedy: self.remedy(needed.property()) })
     }
 }
 

@@ -22,6 +22,7 @@ use crm_proto::block as wire;
 use crm_proto::notify::ServiceManager;
 use crm_proto::peer::{Order, PlanId, Work};
 use crm_quorum::lineage::How;
+use futures::future::join;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -120,7 +121,7 @@ pub(crate) async fn run() -> anyhow::Result<Ending> {
     tokio::spawn(propose::run(handle.clone(), queue, generation_seen, events.clone()));
     let blockd = block::Link::new();
     tokio::spawn(block::run(blockd.clone(), volumes_seen, events.clone()));
-    tokio::spawn(crate::trial::watch(handle.clone()));
+    tokio::spawn(join(crate::trial::watch(handle.clone()), crate::carrier::watch(handle.clone())));
     forward(&handle, &events)?;
     let agents = Agents::new(handle.clone(), me.clone());
     tokio::spawn(agents.clone().watch(events.clone()));

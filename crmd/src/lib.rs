@@ -7,6 +7,7 @@ mod answers;
 mod block;
 mod boot;
 mod caller;
+mod carrier;
 mod change;
 mod daemon;
 mod decisions;
@@ -18,6 +19,7 @@ mod missing_agents;
 mod operations;
 mod propose;
 mod proposed;
+mod seats;
 mod socket;
 mod sys;
 mod trial;
@@ -29,6 +31,7 @@ use std::process::ExitCode;
 #[must_use]
 pub fn main() -> ExitCode {
     boot::log();
+    crm_agents::exec::allow_many_files();
     loop {
         match live() {
             Ok(daemon::Ending::Over) => return ExitCode::SUCCESS,
@@ -46,6 +49,7 @@ pub fn main() -> ExitCode {
 pub fn remote() -> ExitCode {
     boot::log();
     let serve = || {
+        crm_agents::exec::allow_many_files();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         runtime.block_on(crm_remote::serve())
     };

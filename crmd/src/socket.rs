@@ -5,6 +5,7 @@ use crate::block;
 use crate::caller::{self, Caller};
 use crate::change::{AGAIN, Client, refused};
 use crate::input::Input;
+use crate::seats::{Seat, Seats};
 use anyhow::Context;
 use crm_core::cib::Cib;
 use crm_core::store::{Command, TrialStep};
@@ -12,7 +13,7 @@ use crm_membership::{Addresses, Handle};
 use crm_proto::local::{self, Reply, Request};
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{mpsc, watch};
@@ -70,15 +71,26 @@ pub(crate) fn listen(
         .context("restrict the socket")?;
     tokio::spawn(caller::guard(path, handle.state()));
     tokio::spawn(async move {
+        let seats = Seats::default();
         loop {
             match listener.accept().await {
-                Ok((stream, _)) => {
+                Ok((mut stream, _)) => {
+                    let seat = match seat(&seats, &stream) {
+                        Ok(seat) => seat,
+                        Err(why) => {
+                            turn_away(&mut stream, &why).await;
+                            continue;
+                        }
+                    };
                     let connection = Connection {
                         client: Client { handle: handle.clone(), events: events.clone() },
                         changes: changes.clone(),
                         answers: answers.clone(),
                     };
-                    tokio::spawn(connection.serve(stream));
+                    tokio::spawn(async move {
+                        connection.serve(stream).await;
+                        drop(seat);
+                    });
                 }
                 Err(error) => {
                     tracing::warn!(%error, "accept on the local socket");
@@ -88,6 +100,20 @@ pub(crate) fn listen(
         }
     });
     Ok(())
+}
+
+/// Counts the connection among those of its user. Root always gets in.
+fn seat(seats: &Seats, stream: &UnixStream) -> Result<Option<Seat>, String> {
+    let uid = stream.peer_cred().map_err(|error| error.to_string())?.uid();
+    if caller::is_master(uid) { Ok(None) } else { seats.take(uid).map(Some) }
+}
+
+/// Tells a client that there is no room for it. The line fits into the buffer of a new connection,
+/// so this does not wait for the client.
+async fn turn_away(stream: &mut UnixStream, why: &str) {
+    if let Err(error) = send(stream, &refused(why, "close some of them, or run it as root")).await {
+        tracing::debug!(error = format!("{error:#}"), "a local client went away");
+    }
 }
 
 /// A client of the local socket.
@@ -105,9 +131,15 @@ impl Connection {
     }
 
     async fn talk(&mut self, stream: UnixStream) -> anyhow::Result<()> {
-        let caller =
-            Caller::of(&stream, self.client.handle.name()).context("ask who the client is")?;
+        let (credentials, node) = (stream.peer_cred()?, self.client.handle.name().to_owned());
+        // The database of users may be on the network.
+        let asked = tokio::task::spawn_blocking(move || Caller::of(credentials, &node));
+        let caller = asked.await?.context("ask who the client is")?;
         let (read, mut write) = stream.into_split();
+        let stranger = caller.without_role(&self.client.handle.state().borrow().clone());
+        if let Some(refusal) = stranger {
+            return send(&mut write, &refusal).await;
+        }
         let mut lines = BufReader::new(read);
         loop {
             let most = caller.line_max(&self.client.handle.state().borrow().clone());
@@ -259,6 +291,7 @@ impl Connection {
             }
             Request::OnDisk { node, work } => self.client.on_disk(&node, work).await,
             Request::Block(request) => block_reply(request).await,
+            Request::ProbeAddress { address } => address_owner(&address).await,
             // This need not wait for the daemon's task, which is busy during a large transition.
             Request::Cib | Request::Text => {
                 let state = self.client.handle.state().borrow().clone();
@@ -274,6 +307,19 @@ impl Connection {
             | Request::FenceCheck { .. }
             | Request::Watch => self.client.ask_daemon(request).await,
         }
+    }
+}
+
+async fn address_owner(address: &str) -> Reply {
+    let Ok(ip) = address.parse() else {
+        return refused(
+            &format!("{address:?} is not an IP address"),
+            "leave the prefix length out",
+        );
+    };
+    match crm_agents::native::probe::owner(ip).await {
+        Ok(owner) => Reply::AddressOwner(owner),
+        Err(why) => refused(&format!("cannot ask who has {ip}: {why}"), "see the log of crmd"),
     }
 }
 
@@ -301,7 +347,7 @@ async fn next_line(
     Ok(Some(if fits { Ok(line) } else { Err(crm_proto::connection::too_long(most)) }))
 }
 
-async fn send(write: &mut OwnedWriteHalf, reply: &Reply) -> anyhow::Result<()> {
+async fn send(write: &mut (impl AsyncWrite + Unpin), reply: &Reply) -> anyhow::Result<()> {
     let mut bytes = serde_json::to_vec(reply).context("encode the reply")?;
     bytes.push(b'\n');
     write.write_all(&bytes).await.context("send the reply")

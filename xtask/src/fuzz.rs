@@ -145,6 +145,8 @@ pub(crate) fn nightly() -> Result<(), String> {
         let long = ["test", "--locked", "--package", package, "--no-fail-fast", "--", "--ignored"];
         step(name, exec::run(&mut cargo(&long)));
     }
+    let flood = ["test", "--locked", "--workspace", "--test", "flood"];
+    step("silent connections", exec::run(cargo(&flood).env("CRM_FLOOD_SECONDS", "60")));
     step("the package on machines", crate::machines::run(&[]));
     step("the first hour in virtual machines", crate::vm::install());
     step("volumes on real disks", crate::vm::disks(&[]));

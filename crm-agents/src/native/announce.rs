@@ -9,14 +9,14 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 /// Number of announcements, sent without a pause.
 const ROUNDS: usize = 5;
 /// Ethernet types.
-const ARP: u16 = 0x0806;
-const IPV6: u16 = 0x86dd;
-const BROADCAST: [u8; 6] = [0xff; 6];
+pub(super) const ARP: u16 = 0x0806;
+pub(super) const IPV6: u16 = 0x86dd;
+pub(super) const BROADCAST: [u8; 6] = [0xff; 6];
 /// All nodes of the link: the IPv6 address and its Ethernet address.
 const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
 const ALL_NODES_MAC: [u8; 6] = [0x33, 0x33, 0, 0, 0, 1];
 /// Protocol number of `ICMPv6`.
-const ICMPV6: u8 = 58;
+pub(super) const ICMPV6: u8 = 58;
 
 /// Announces the address on interface `index`, whose Ethernet address is `mac`. Does nothing on an
 /// interface without one.
@@ -63,18 +63,17 @@ fn advertisement(mac: [u8; 6], ip: Ipv6Addr) -> Vec<u8> {
     message.extend(ip.octets());
     message.extend([2, 1]);
     message.extend(mac);
-    let length = [0, 32];
-    let mut pseudo = [ip.octets(), ALL_NODES.octets()].concat();
-    pseudo.extend([0, 0, length[0], length[1], 0, 0, 0, ICMPV6]);
-    pseudo.extend(&message);
-    let sum = checksum(&pseudo).to_be_bytes();
-    message.splice(2..4, sum);
+    in_ipv6(ip, ALL_NODES, message)
+}
+
+/// Puts an IPv6 header before a short message of neighbour discovery, and fills in its checksum.
+pub(super) fn in_ipv6(from: Ipv6Addr, to: Ipv6Addr, mut message: Vec<u8>) -> Vec<u8> {
+    let length = u8::try_from(message.len()).unwrap_or(u8::MAX);
+    let addresses = [from.octets(), to.octets()].concat();
+    let pseudo = [&addresses[..], &[0, 0, 0, length, 0, 0, 0, ICMPV6], &message].concat();
+    message.splice(2..4, checksum(&pseudo).to_be_bytes());
     // Version 6, length, next header, hop limit 255: others are ignored.
-    let mut packet = vec![0x60, 0, 0, 0, length[0], length[1], ICMPV6, 255];
-    packet.extend(ip.octets());
-    packet.extend(ALL_NODES.octets());
-    packet.extend(message);
-    packet
+    [&[0x60, 0, 0, 0, 0, length, ICMPV6, 255], &addresses[..], &message].concat()
 }
 
 /// Returns the Internet checksum (RFC 1071) of an even number of bytes.

@@ -5,6 +5,7 @@
 //! exit code, and one line with the reason on stderr.
 
 mod announce;
+pub mod carrier;
 mod connections;
 mod context;
 mod dummy;
@@ -15,6 +16,7 @@ mod filesystem;
 mod fsck;
 mod fuse2fs;
 mod holders;
+mod interfaces;
 mod iscsi;
 mod lvm;
 pub(crate) mod metadata;
@@ -26,6 +28,7 @@ mod nfs_kernel;
 mod nfs_own;
 mod nfs_process;
 mod nfs_tree;
+pub mod probe;
 mod rpc;
 mod vip;
 mod volume;

@@ -3,12 +3,15 @@
 
 use super::announce::announce;
 use super::context::{self, Context, Failure};
-use super::{Action, Agent, NO, connections, limited, param};
+use super::interfaces::{
+    address_of, addresses, find_address, hardware_address, link_name, links, netlink, network_of,
+};
+use super::{Action, Agent, NO, carrier, connections, limited, param};
 use crm_core::status::rc;
 use futures::TryStreamExt;
 use rtnetlink::RouteMessageBuilder;
-use rtnetlink::packet_route::address::{AddressAttribute, AddressHeaderFlags, AddressMessage};
-use rtnetlink::packet_route::link::{LinkAttribute, LinkFlags, LinkMessage};
+use rtnetlink::packet_route::address::{AddressHeaderFlags, AddressMessage};
+use rtnetlink::packet_route::link::LinkFlags;
 use rtnetlink::packet_route::route::{RouteProtocol, RouteScope, RouteType};
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
@@ -20,7 +23,7 @@ const LOCAL_TABLE: u32 = 255;
 pub(super) static AGENT: Agent = Agent {
     name: "VIP",
     replaces: &["ocf:heartbeat:IPaddr2"],
-    about: "Service address: added to an interface, announced to the neighbours; its connections are reset when it leaves",
+    about: "Service address: added to an interface, announced to the neighbours; its connections are reset when it leaves; moves when the interface has had no carrier for 5 s",
     promotable: false,
     migratable: false,
     params: &[
@@ -107,17 +110,11 @@ fn run(context: &Context, action: Action) -> Result<i32, Failure> {
         .enable_all()
         .build()
         .map_err(|e| Failure::io("start a runtime", &e))?;
-    runtime.block_on(async {
-        let (connection, handle, _) =
-            rtnetlink::new_connection().map_err(|e| Failure::io("open netlink", &e))?;
-        let task = tokio::spawn(connection);
-        let result = act(&handle, &wanted, action).await;
-        task.abort();
-        result
-    })
+    runtime.block_on(async { act(context, &netlink()?, &wanted, action).await })
 }
 
 async fn act(
+    context: &Context,
     handle: &rtnetlink::Handle,
     wanted: &Parameters,
     action: Action,
@@ -126,6 +123,10 @@ async fn act(
     match action {
         Action::Start => {
             let place = place(handle, wanted).await?;
+            set_up(handle, &place).await?;
+            // A card that was down has yet to agree on a speed with its switch.
+            let patience = if place.up { carrier::FLAP } else { context.left() };
+            carrier::require(context, handle, place.index, patience).await?;
             if present.is_none() {
                 add(handle, wanted, &place).await?;
             }
@@ -154,16 +155,17 @@ async fn act(
             Ok(rc::OK)
         }
         Action::Monitor | Action::Notify | Action::Promote | Action::Demote => {
-            Ok(if present.is_some() { rc::OK } else { rc::NOT_RUNNING })
+            let Some(message) = present else { return Ok(rc::NOT_RUNNING) };
+            // A probe only asks whether the address is here.
+            if context.meta("interval").is_some_and(|interval| interval != "0") {
+                carrier::require(context, handle, message.header.index, carrier::FLAP).await?;
+            }
+            Ok(rc::OK)
         }
     }
 }
 
-async fn add(
-    handle: &rtnetlink::Handle,
-    wanted: &Parameters,
-    place: &Place,
-) -> Result<(), Failure> {
+async fn set_up(handle: &rtnetlink::Handle, place: &Place) -> Result<(), Failure> {
     if !place.up {
         let up = rtnetlink::LinkUnspec::new_with_index(place.index).up().build();
         handle
@@ -173,6 +175,14 @@ async fn add(
             .await
             .map_err(|e| Failure::io("set the interface up", &e))?;
     }
+    Ok(())
+}
+
+async fn add(
+    handle: &rtnetlink::Handle,
+    wanted: &Parameters,
+    place: &Place,
+) -> Result<(), Failure> {
     let mut request = handle.address().add(place.index, wanted.ip, place.prefix);
     if wanted.ip.is_ipv6() && !wanted.detect {
         request.message_mut().header.flags |= AddressHeaderFlags::Nodad;
@@ -243,59 +253,10 @@ async fn keep_others(
     Ok(())
 }
 
-fn link_name(link: &LinkMessage) -> Option<String> {
-    link.attributes.iter().find_map(|a| match a {
-        LinkAttribute::IfName(name) => Some(name.clone()),
-        _ => None,
-    })
-}
-
-fn address_of(message: &AddressMessage) -> Option<IpAddr> {
-    let local = message.attributes.iter().find_map(|a| match a {
-        AddressAttribute::Local(ip) => Some(*ip),
-        _ => None,
-    });
-    local.or_else(|| {
-        message.attributes.iter().find_map(|a| match a {
-            AddressAttribute::Address(ip) => Some(*ip),
-            _ => None,
-        })
-    })
-}
-
-async fn addresses(handle: &rtnetlink::Handle) -> Result<Vec<AddressMessage>, Failure> {
-    handle
-        .address()
-        .get()
-        .execute()
-        .try_collect()
-        .await
-        .map_err(|e| Failure::io("list addresses", &e))
-}
-
-async fn find_address(
-    handle: &rtnetlink::Handle,
-    ip: IpAddr,
-) -> Result<Option<AddressMessage>, Failure> {
-    Ok(addresses(handle).await?.into_iter().find(|m| address_of(m) == Some(ip)))
-}
-
 /// Returns interface and prefix for the address.
 async fn place(handle: &rtnetlink::Handle, wanted: &Parameters) -> Result<Place, Failure> {
-    let links: Vec<LinkMessage> = handle
-        .link()
-        .get()
-        .execute()
-        .try_collect()
-        .await
-        .map_err(|e| Failure::io("list interfaces", &e))?;
-    let networks = addresses(handle).await?;
-    let holds = |m: &&AddressMessage| {
-        address_of(m).is_some_and(|own| {
-            own != wanted.ip && same_network(own, wanted.ip, m.header.prefix_len)
-        })
-    };
-    let network = networks.iter().filter(holds).max_by_key(|m| m.header.prefix_len);
+    let (links, networks) = (links(handle).await?, addresses(handle).await?);
+    let network = network_of(&networks, wanted.ip);
     let index = match &wanted.nic {
         Some(nic) => {
             links.iter().find(|l| link_name(l).as_ref() == Some(nic)).map(|l| l.header.index)
@@ -311,36 +272,13 @@ async fn place(handle: &rtnetlink::Handle, wanted: &Parameters) -> Result<Place,
     };
     let widest = if wanted.ip.is_ipv4() { 32 } else { 128 };
     let prefix = wanted.prefix.or_else(|| network.map(|m| m.header.prefix_len)).unwrap_or(widest);
-    let mac = link.attributes.iter().find_map(|a| match a {
-        LinkAttribute::Address(mac) => Some(mac.clone()),
-        _ => None,
-    });
     let up = link.header.flags.contains(LinkFlags::Up);
-    Ok(Place { index: link.header.index, mac: mac.unwrap_or_default(), prefix, up })
-}
-
-fn same_network(a: IpAddr, b: IpAddr, prefix: u8) -> bool {
-    let bits = |ip: IpAddr| match ip {
-        IpAddr::V4(ip) => (u128::from(u32::from(ip)) << 96, 32),
-        IpAddr::V6(ip) => (u128::from(ip), 128),
-    };
-    let ((a, wide_a), (b, wide_b)) = (bits(a), bits(b));
-    let mask = if prefix == 0 { 0 } else { u128::MAX << (128 - u32::from(prefix.min(128))) };
-    wide_a == wide_b && a & mask == b & mask
+    Ok(Place { index: link.header.index, mac: hardware_address(link), prefix, up })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn an_address_belongs_to_the_network_of_its_prefix() {
-        let ip = |t: &str| t.parse::<IpAddr>().unwrap();
-        assert!(same_network(ip("192.168.7.123"), ip("192.168.7.200"), 24));
-        assert!(!same_network(ip("192.168.7.123"), ip("192.168.8.200"), 24));
-        assert!(!same_network(ip("192.168.7.123"), ip("fd00::1"), 0));
-        assert!(same_network(ip("fd00::1"), ip("fd00::2"), 64));
-    }
 
     #[test]
     fn a_mask_is_a_prefix_when_its_ones_are_together() {

@@ -88,6 +88,7 @@ pub(crate) fn follow(
             | Reply::FenceAnswer(_)
             | Reply::Divergence(_)
             | Reply::MissingAgents(_)
+            | Reply::AddressOwner(_)
             | Reply::Said(_)
             | Reply::Block(_) => {}
         }
