@@ -3,6 +3,7 @@
 
 mod catalog;
 mod diagnostic;
+mod environment;
 pub(crate) mod known;
 pub(crate) mod loops;
 mod metadata;
@@ -16,8 +17,8 @@ pub use metadata::{AgentMetadata, AgentOperation, AgentParameter};
 pub use nearest::{Risk, nearest, safest};
 
 use crate::cib::{
-    Cib, Constraint, FencingTarget, INSTANCES_MAX, NvSet, Primitive, QUORUM_OPTIONS, Resource,
-    Role, parse_bool, parse_duration_ms, parse_size,
+    Bundle, Cib, Constraint, FencingTarget, INSTANCES_MAX, LocationTarget, NvSet, Primitive,
+    QUORUM_OPTIONS, Resource, Role, parse_bool, parse_duration_ms, parse_size,
 };
 use crate::fencing::is_own_parameter;
 use crate::xml::ON_FAIL;
@@ -70,6 +71,7 @@ pub fn validate(cib: &Cib, spans: &Spans, catalog: &dyn AgentCatalog) -> Vec<Dia
     cib.rsc_tickets.iter().for_each(|ticket| check.exist(&ticket.id, ticket.resources()));
     check.references();
     check.names();
+    check.environments();
     check.definitions();
     check.rules();
     check.ids();
@@ -95,6 +97,16 @@ pub fn validate(cib: &Cib, spans: &Spans, catalog: &dyn AgentCatalog) -> Vec<Dia
         (b.severity, &a.file, a.line, a.column).cmp(&(a.severity, &b.file, b.line, b.column))
     });
     found
+}
+
+const INSTANCES: &str = "a whole number, at most 1000";
+
+/// Returns whether a value is a number of instances beyond the bound.
+fn too_many(value: &str) -> bool {
+    match value.parse::<u32>() {
+        Ok(count) => count > INSTANCES_MAX,
+        Err(error) => *error.kind() == std::num::IntErrorKind::PosOverflow,
+    }
 }
 
 struct Check<'a> {
@@ -338,6 +350,7 @@ impl Check<'_> {
                         .help("use podman or docker");
                     self.add(Severity::Error, finding);
                 }
+                self.replicas(bundle);
                 allowed.extend(known::CLONE_META);
                 if let Some(child) = &bundle.child {
                     self.meta(&child.id, &child.meta, known::META);
@@ -352,6 +365,17 @@ impl Check<'_> {
             allowed.extend(known::CLONE_META);
         }
         self.meta(resource.id(), resource.meta(), &allowed);
+    }
+
+    /// Checks the numbers from which that of a bundle's containers follows.
+    fn replicas(&mut self, bundle: &Bundle) {
+        for name in ["replicas", "promoted-max", "masters"] {
+            if let Some(value) = bundle.container.attrs.get(name).filter(|n| too_many(n)) {
+                let message = format!("`{value}` is not a valid value for `{name}`");
+                let finding = Finding::new("CRM0031", &bundle.id, "", message);
+                self.add(Severity::Error, finding.expected(INSTANCES));
+            }
+        }
     }
 
     fn meta(&mut self, id: &str, set: &NvSet, allowed: &[&str]) {
@@ -406,9 +430,7 @@ impl Check<'_> {
                 {
                     "true or false"
                 }
-                "clone-max" if value.parse::<u32>().is_ok_and(|n| n > INSTANCES_MAX) => {
-                    "a whole number, at most 1000"
-                }
+                "clone-max" | "clone_max" if too_many(value) => INSTANCES,
                 "clone-max" | "clone-node-max" | "master-max" | "master-node-max"
                 | "promoted-max" | "promoted-node-max" | "clone-min"
                     if value.parse::<u32>().is_err() =>
@@ -505,6 +527,14 @@ impl Check<'_> {
                 Severity::Error,
                 Finding::new("CRM0021", id, &format!("ref/{}", c.rsc), message),
             );
+        }
+        if let Constraint::Location(c) = constraint
+            && let LocationTarget::Pattern(pattern) = &c.target
+            && crate::cib::matches(pattern).is_none()
+        {
+            let message =
+                format!("the pattern of `{id}` is not a regular expression, or too large");
+            self.add(Severity::Error, Finding::new("CRM0031", id, "", message));
         }
         if let Constraint::Location(c) = constraint
             && c.rules.is_empty()

@@ -246,3 +246,63 @@ fn the_unit_of_a_duration_may_be_spelled_out_in_any_case() {
     let wanted = [30_000, 120_000, 10_800_000, 4_000, 5].map(Some).into_iter().chain([None; 2]);
     assert!(texts.into_iter().map(crate::cib::parse_duration_ms).eq(wanted));
 }
+
+/// Returns the codes of the errors.
+fn refused(text: &str) -> Vec<String> {
+    wrong(text).into_iter().filter(Diagnostic::is_error).map(|d| d.code).collect()
+}
+
+#[test]
+fn what_no_agent_could_be_given_is_refused() {
+    let (fits, long) = ("x".repeat(120_000), "x".repeat(131_072));
+    let several = |names: &str| names.chars().map(|c| format!(" {c}={fits}")).collect::<String>();
+    for text in [
+        format!("primitive a Dummy params fake={long}"),
+        format!("primitive a Dummy params rule #uname eq n fake={long}"),
+        format!("primitive a Dummy op stop timeout=5s op_params more={long}"),
+        format!("primitive a Dummy\ngroup g a meta note={long}"),
+        format!("rsc_defaults note={long}"),
+        format!("bundle b podman image=i options={long}"),
+        format!("primitive {long} Dummy"),
+        format!("primitive a Dummy meta{}\nclone c a meta{}", several("abcde"), several("fghij")),
+        "primitive a Dummy params fake=$'a\\u{0}b'".to_owned(),
+    ] {
+        assert_eq!(refused(&text), ["CRM0033"], "{}", text.replace("xx", ""));
+    }
+    assert!(
+        refused(&format!("primitive a Dummy params fake={fits} meta{}", several("ab"))).is_empty()
+    );
+    assert!(refused(&format!("node n attributes note={long}")).is_empty());
+}
+
+#[test]
+fn wrong_patterns_and_too_many_instances_are_refused() {
+    let base = "node n\nprimitive a Dummy\n";
+    for line in [
+        "location l /(/ -inf: n",
+        "location l /!(/ rule -inf: #uname eq n",
+        "location l /(a{1000}){1000}/ -inf: n",
+        "clone c a meta clone_max=100000000",
+        "clone c a meta clone_max=100000000000",
+        "bundle b podman image=i replicas=1001",
+        "bundle b podman image=i promoted-max=1001",
+    ] {
+        assert_eq!(refused(&format!("{base}{line}")), ["CRM0031"], "{line}");
+    }
+    let good = "location l /!^a(.*)/ -inf: n\nbundle b podman image=i replicas=1000";
+    assert!(refused(&format!("{base}{good}")).is_empty());
+}
+
+#[test]
+fn a_stored_configuration_beyond_the_bounds_can_be_changed() {
+    let stored = |bytes: usize, more: &str| {
+        let long = "x".repeat(bytes);
+        super::cib(&format!(
+            "node n\nprimitive a Dummy params fake={long}\nlocation l /(/ -inf: n\n\
+             clone c a meta clone_max=5000\n{more}"
+        ))
+    };
+    let (before, after) = (stored(150_000, ""), stored(140_000, "primitive b Dummy"));
+    let found = crate::check::findings(&before, &after, &crate::check::Spans::new(), &catalog());
+    assert_eq!(found.errors, []);
+}
