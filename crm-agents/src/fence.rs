@@ -8,7 +8,7 @@ use crate::exec::{self, Ended, Job};
 use crate::secret::{self, Secrets, hide};
 use crm_core::check::nearest;
 use crm_core::cib::Cib;
-use crm_core::fencing::{Abilities, Answer, Call, Params, Verb, is_own_parameter, is_secret};
+use crm_core::fencing::{Abilities, Answer, Call, Params, Verb, is_own_parameter};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -226,8 +226,7 @@ pub async fn run(dir: &Path, call: &Call) -> Answer {
     tracing::debug!(agent = call.agent, action = call.action, params = ?call.params, "fence agent");
     let left = limit.saturating_sub(begun.elapsed());
     let mut outcome = exec::run_with(&job(&path), input, left).await;
-    let named = params.into_iter().filter(|(name, _)| is_secret(name)).map(|(_, value)| value);
-    let hidden: Vec<String> = named.chain(secrets.known).collect();
+    let hidden = secrets.known;
     let list = std::mem::take(&mut outcome.stdout);
     if call.verb == Verb::List {
         return Answer { stdout: list, ..told(outcome, &hidden, limit) };

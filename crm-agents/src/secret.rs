@@ -3,7 +3,8 @@
 
 use crate::exec::{self, Ended, Job, OUTPUT_MAX};
 use crate::executor::plain_environment;
-use crm_core::secret::{Reference, locate};
+use crm_core::cib::parse_bool;
+use crm_core::secret::{Reference, locate, passwords};
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -23,7 +24,7 @@ fn last() -> MutexGuard<'static, BTreeMap<String, String>> {
 /// The secrets of one call. It has no `Debug`, which would show them.
 #[derive(Default)]
 pub(crate) struct Secrets {
-    /// The secrets that the agent gets by reference, for [`hide`].
+    /// The secrets that the agent gets, by reference or in plain text, for [`hide`].
     pub(crate) known: Vec<String>,
     /// Why secrets could not be read now.
     unread: Vec<String>,
@@ -68,6 +69,9 @@ impl Secrets {
                 }
             }
         }
+        let plain = params.iter().flat_map(|(name, value)| passwords(name, value));
+        // Some switches are named like passwords, such as `check_passwd_use_empty`.
+        secrets.known.extend(plain.filter(|value| parse_bool(value).is_none()).map(str::to_owned));
         secrets
     }
 

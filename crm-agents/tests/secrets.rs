@@ -49,6 +49,10 @@ impl World {
     }
 
     async fn run(&self, op: &str, value: &str) -> OpResult {
+        self.run_with(op, [("pw", value)]).await
+    }
+
+    async fn run_with<const N: usize>(&self, op: &str, params: [(&str, &str); N]) -> OpResult {
         let config = ExecutorConfig {
             run_dir: self.0.path().to_owned(),
             self_exe: self.path("agent"),
@@ -62,7 +66,7 @@ impl World {
             interval_ms: 0,
             timeout_ms: 20_000,
             expected_rc: rc::OK,
-            params: [("pw".to_owned(), value.to_owned())].into(),
+            params: params.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
             digest: 7,
         };
         Executor::new(config).unwrap().run(&spec, 1).await
@@ -103,6 +107,10 @@ async fn an_agent_gets_the_secret_and_its_messages_lose_it() {
     world.put("code", "1", 0o644);
     let result = world.run("start", &file).await;
     assert_eq!((result.rc, result.reason.as_str()), (rc::ERR_GENERIC, "login with (hidden)"));
+    let result = world.run("start", "user=u,password=geheim").await;
+    assert_eq!(result.reason, "login with user=u,password=(hidden)");
+    let result = world.run_with("start", [("pw", "geheim"), ("password", "geheim")]).await;
+    assert_eq!(result.reason, "login with (hidden)");
 }
 
 #[tokio::test]

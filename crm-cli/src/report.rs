@@ -11,7 +11,7 @@ use crate::{cluster, doctor, random, volume};
 use anyhow::Context;
 use crm_core::cib::Cib;
 use crm_core::fencing::is_secret;
-use crm_core::secret::plain_values;
+use crm_core::secret::{embedded, plain_values};
 use crm_core::store::REVISIONS_KEPT;
 use crm_core::text::show;
 use regex::Regex;
@@ -140,6 +140,7 @@ impl Report {
             self.secrets.extend(named.filter_map(|pair| pair.value.replace(MASK.to_owned())));
         }
         for value in plain_values(cib) {
+            self.secrets.extend(embedded(value).map(str::to_owned));
             self.secrets.insert(std::mem::replace(value, MASK.to_owned()));
         }
     }
@@ -154,7 +155,7 @@ impl Report {
                 let end = value.strip_prefix(value.trim_end()).unwrap_or_default();
                 format!("{name}={MASK}{end}")
             }
-            _ => word.to_owned(),
+            _ => embedded(word).fold(word.to_owned(), |word, secret| word.replace(secret, MASK)),
         };
         let text: String = text.split_inclusive(char::is_whitespace).map(mask).collect();
         let long = self.secrets.iter().filter(|secret| secret.len() >= SHORT);
@@ -223,7 +224,8 @@ mod tests {
         bed.programs = fake_machine::run;
         let device = Arc::make_mut(&mut bed.state.cib).primitive_mut("nfs").unwrap();
         device.params.set("password", "geheim");
-        device.description = Some("the password is geheim".to_owned());
+        device.params.set("options", "user=u,password=inside");
+        device.description = Some("the password is geheim, or inside".to_owned());
         let file = Scratch::new("report.tar.gz", "");
         std::fs::remove_file(file.path()).unwrap();
         let (code, out, words) = bed.crm(&["report", "-f", "2h", &file.path()]);
@@ -244,7 +246,7 @@ mod tests {
         ] {
             assert!(text.contains(part), "no `{part}` in {text}");
         }
-        assert!(!text.contains("geheim"), "{text}");
+        assert!(!text.contains("geheim") && !text.contains("inside"), "{text}");
     }
 
     #[test]
@@ -266,5 +268,6 @@ mod tests {
         let text = "login with geheim failed\npasswd=other ip=10.0.0.9\nabc";
         let masked = "login with *** failed\npasswd=*** ip=10.0.0.9\nabc";
         assert_eq!(report.masked(text), masked);
+        assert_eq!(report.masked("-o user=u,password=old,ro"), "-o user=u,password=***,ro");
     }
 }

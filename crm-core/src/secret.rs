@@ -65,10 +65,40 @@ pub fn is_reference(value: &str) -> bool {
     value == OF_PACEMAKER || Reference::parse(value).is_some()
 }
 
-/// Returns whether a parameter holds a password in plain text.
+/// Returns whether a parameter is a password in plain text, or contains one.
 #[must_use]
 pub fn is_plain(name: &str, value: &str) -> bool {
-    is_secret(name) && !value.is_empty() && !is_reference(value)
+    passwords(name, value).next().is_some() && !is_reference(value)
+}
+
+/// Returns the passwords in a parameter: its value if the name says so, and those inside it.
+pub fn passwords<'a>(name: &str, value: &'a str) -> impl Iterator<Item = &'a str> + use<'a> {
+    (is_secret(name) && !value.is_empty()).then_some(value).into_iter().chain(embedded(value))
+}
+
+/// Returns the passwords inside a text: in lists of options such as `user=u,password=X`, and in
+/// URLs. Options such as `password-file` only say where one is.
+pub fn embedded(text: &str) -> impl Iterator<Item = &str> {
+    let words = text.split(|c: char| c.is_whitespace() || matches!(c, ',' | ';' | '&'));
+    let found = words.filter_map(|word| in_option(word).or_else(|| in_url(word)));
+    found.map(|password| password.trim_matches(['"', '\''])).filter(|password| !password.is_empty())
+}
+
+fn in_option(word: &str) -> Option<&str> {
+    const ENDS: [&str; 5] = ["password", "password2", "passwd", "secret", "token"];
+    // `--env=DB_PASSWORD=X` has two names.
+    let mut splits = word.match_indices('=').filter_map(|(at, _)| word.split_at_checked(at));
+    let (_, value) = splits.find(|(before, _)| {
+        let name = before.rsplit(|c: char| !c.is_ascii_alphanumeric()).next().unwrap_or_default();
+        let name = name.to_ascii_lowercase();
+        name == "pass" || ENDS.iter().any(|end| name.ends_with(end))
+    })?;
+    value.strip_prefix('=').filter(|value| !is_reference(value))
+}
+
+fn in_url(word: &str) -> Option<&str> {
+    let (user, _host) = word.split_once("://")?.1.split('/').next()?.rsplit_once('@')?;
+    Some(user.split_once(':')?.1)
 }
 
 /// Replaces Pacemaker's references by references to the files that they mean. These depend on the
@@ -156,5 +186,23 @@ mod tests {
         ");
         let found: Vec<String> = plain_values(&mut cib).map(std::mem::take).collect();
         assert_eq!(found, ["five", "four", "three", "one", "two"]);
+    }
+
+    #[test]
+    fn passwords_are_found_inside_options_and_urls() {
+        let cases: [(&str, &str, &[&str]); 8] = [
+            ("options", "user=u,password=a=b,ro", &["a=b"]),
+            ("options", "pass=one,bypass=1,credentials=/etc/c", &["one"]),
+            ("run_opts", "--env=DB_PASSWORD='one' --password-file=/etc/p", &["one"]),
+            ("url", "https://u:one@host:80/a@b", &["one"]),
+            ("url", "https://u@host:80/a:b@c", &[]),
+            ("erlang_cookie", "one", &["one"]),
+            ("test_pass", "one", &["one"]),
+            ("erlang_cookie_file", "/etc/c", &[]),
+        ];
+        for (name, value, found) in cases {
+            assert_eq!(passwords(name, value).collect::<Vec<_>>(), found, "{value}");
+            assert_eq!(is_plain(name, value), !found.is_empty(), "{value}");
+        }
     }
 }

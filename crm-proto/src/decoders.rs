@@ -419,3 +419,17 @@ proptest! {
         prop_assert!(!ended || out == bytes);
     }
 }
+
+#[test]
+fn a_status_for_a_reader_lacks_the_passwords_of_deleted_resources() {
+    let mut status = picture();
+    let mut primitive = cib().primitives()[0].clone();
+    primitive.params.set("password", "geheim");
+    primitive.params.set("options", "user=u,password=geheim");
+    let removed = crm_core::status::Removed { primitive, cloned: false, promotable: false };
+    status.state.status.removed.insert("gone".to_owned(), removed);
+    let mut reply = local::Reply::Status(Box::new(status));
+    crate::role::hide_secrets(&mut reply);
+    let sent = serde_json::to_string(&reply).unwrap();
+    assert!(sent.contains("gone") && !sent.contains("geheim"), "{sent}");
+}

@@ -4,7 +4,7 @@
 //! Pacemaker's access rules give roles, too, but never more than they allow.
 
 use crate::local::{Reply, Request};
-use crm_core::cib::{AclKind, Cib, Permission};
+use crm_core::cib::{AclKind, Cib, Permission, Resource};
 use crm_core::plan::ActionKind;
 use crm_core::secret::{is_plain, plain_values};
 use crm_core::store::Edit;
@@ -182,13 +182,21 @@ fn everyday(edit: &Edit) -> bool {
 
 const HIDDEN: &str = "********";
 
-/// Hides the values of parameters that are passwords by their name. References to secrets stay.
+/// Hides the values of parameters that are passwords or contain one. References to secrets stay.
 pub fn hide_secrets(reply: &mut Reply) {
     match reply {
         Reply::Status(status) => {
             hide(Arc::make_mut(&mut status.state.cib));
             for revision in &mut status.state.revisions {
                 hide(Arc::make_mut(&mut Arc::make_mut(revision).cib));
+            }
+            for removed in status.state.status.removed.values_mut() {
+                let mut alone = Cib::default();
+                alone.resources.push(Resource::Primitive(removed.primitive.clone()));
+                hide(&mut alone);
+                if let Some(Resource::Primitive(hidden)) = alone.resources.pop() {
+                    removed.primitive = hidden;
+                }
             }
             for action in &mut status.plan.actions {
                 let ActionKind::Op(spec) = &mut action.kind else { continue };

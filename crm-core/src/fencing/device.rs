@@ -125,7 +125,8 @@ pub struct Params(pub BTreeMap<String, String>);
 impl fmt::Debug for Params {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let shown = |(name, value): (&'_ String, &'_ String)| {
-            let value = if is_secret(name) { "(hidden)" } else { value.as_str() };
+            let value =
+                if crate::secret::is_plain(name, value) { "(hidden)" } else { value.as_str() };
             (name.clone(), value.to_owned())
         };
         f.debug_map().entries(self.0.iter().map(shown)).finish()
@@ -159,7 +160,10 @@ pub fn is_secret(name: &str) -> bool {
     const WORDS: [&str; 7] =
         ["passw", "secret", "token", "community", "api_key", "apikey", "hexadecimal_kg"];
     let name = name.to_ascii_lowercase();
-    WORDS.iter().any(|word| name.contains(word)) && !name.ends_with("_script")
+    let last_word = name.rsplit(['_', '-']).next();
+    (WORDS.iter().any(|word| name.contains(word)) && !name.ends_with("_script"))
+        || last_word == Some("pass")
+        || name == "erlang_cookie"
 }
 
 /// Returns true for a parameter that the cluster reads itself and does not pass to agents.
