@@ -681,7 +681,7 @@ fn nfs_serves_exports_and_lets_go_of_the_file_system() {
         &[
             ("directory", "/srv/sub"),
             ("clientspec", "*"),
-            ("options", "rw,no_root_squash"),
+            ("options", "rw,no_root_squash,anonuid=33,anongid=33"),
             ("fsid", "42"),
         ],
     );
@@ -699,6 +699,7 @@ fn nfs_serves_exports_and_lets_go_of_the_file_system() {
     share.expect("start", rc::OK);
     share.expect("monitor", rc::OK);
     a_client_lists_both_exports();
+    options_restrict_access_or_are_refused(&world, &share);
     let killed = sh(&format!("cat {}", world.path("ganesha/pid").display()));
     the_stop_waits_for_a_slow_server(&share, &killed);
     sh(&format!("kill -9 {killed}"));
@@ -712,6 +713,20 @@ fn nfs_serves_exports_and_lets_go_of_the_file_system() {
     nfs.expect("monitor", rc::NOT_RUNNING);
     assert!(!null_call(2049, 100_003, 3));
     assert_eq!(sh("pidof rpcbind ganesha.nfsd || true"), "", "left behind");
+}
+
+fn options_restrict_access_or_are_refused(world: &World, share: &Resource<'_>) {
+    assert!(
+        sh(&format!("cat {}/*", world.path("ganesha/exports").display())).contains("Privileged")
+    );
+    let params = [("directory", "/srv"), ("clientspec", "*"), ("options", "sec=krb5p,fsid=7")];
+    let kerberos = Resource::new(world, true, "ocf:heartbeat:exportfs", &params);
+    assert!(kerberos.expect("start", rc::ERR_CONFIGURED).reason.contains("sec=krb5p"));
+    // A wrong line of the machine's own table stops no other export from stopping.
+    sh("cp /etc/exports /run/good; echo '/tmp *(sec=krb5p)' >>/etc/exports");
+    share.expect("stop", rc::OK);
+    sh("cat /run/good >/etc/exports");
+    share.expect("start", rc::OK);
 }
 
 fn the_stop_waits_for_a_slow_server(share: &Resource<'_>, pid: &str) {

@@ -2,7 +2,8 @@
 //! `ocf:heartbeat:exportfs`.
 
 use super::context::{self, Context, Failure};
-use super::exports_table::{Export, METADATA_ONLY};
+use super::export_options::METADATA_ONLY;
+use super::exports_table::Export;
 use super::{Action, Agent, etab, nfs, nfs_ganesha, nfs_kernel, nfs_own, param, rpc};
 use crate::exec;
 use crm_core::status::rc;
@@ -25,7 +26,11 @@ pub(super) static AGENT: Agent = Agent {
             true,
             "Clients: addresses, networks, names or *, with spaces between them",
         ),
-        param("options", false, "Export options, as in exports(5); default rw"),
+        param(
+            "options",
+            false,
+            "Export options, as in exports(5); default rw. NFS-Ganesha refuses those that it cannot honour, such as sec=krb5",
+        ),
         param(
             "fsid",
             false,
@@ -225,13 +230,7 @@ fn ganesha(context: &Context, wanted: &Parameters, action: Action) -> Result<i32
 /// Returns the export as an EXPORT block of Ganesha.
 fn ganesha_block(wanted: &Parameters) -> Result<String, Failure> {
     let id = number(&wanted.fsid)?;
-    let options = if wanted.options.contains("insecure") || wanted.options.contains("secure") {
-        wanted.options.clone()
-    } else {
-        // User-space clients have no privileged port. The option `secure` excludes them.
-        format!("{},insecure", wanted.options)
-    };
-    let clients = wanted.clients.iter().map(|client| (client.clone(), options.clone()));
+    let clients = wanted.clients.iter().map(|client| (client.clone(), wanted.options.clone()));
     Export {
         directory: wanted.directory.clone(),
         id: Some(id.max(1)),

@@ -2,15 +2,13 @@
 //! `exportfs` resources.
 
 use super::context::Failure;
+use super::export_options::{Access, Options};
 use crm_core::status::rc;
 use std::path::PathBuf;
 
 /// Exports that the administrator of the machine has defined.
 const TABLE: &str = "/etc/exports";
 const TABLE_DIR: &str = "/etc/exports.d";
-
-/// An option of a client that may list the export and read attributes, but no data.
-pub(super) const METADATA_ONLY: &str = "metadata-only";
 
 /// An exported directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -105,21 +103,26 @@ impl Export {
             if client.contains(['"', '\n', ';', '}', '{', ' ']) {
                 return Err(Failure::new(rc::ERR_CONFIGURED, format!("{client}: odd characters")));
             }
-            let has = |word: &str| options.split(',').any(|o| o.trim() == word);
-            // exports(5): read-only is the default.
-            let access = match (has(METADATA_ONLY), has("rw")) {
-                (true, _) => "MDONLY_RO",
-                (false, true) => "RW",
-                (false, false) => "RO",
+            let options = Options::parse(options)
+                .map_err(|wrong| Failure::new(wrong.code, format!("{directory}: {}", wrong.why)))?;
+            let access = match options.access {
+                Access::Metadata => "MDONLY_RO",
+                Access::Write => "RW",
+                Access::Read => "RO",
             };
-            let squash = match (has("all_squash"), has("no_root_squash")) {
+            let squash = match (options.all_squash, options.root_squash) {
                 (true, _) => "All_Squash",
-                (false, true) => "No_Root_Squash",
-                (false, false) => "Root_Squash",
+                (false, false) => "No_Root_Squash",
+                (false, true) => "Root_Squash",
             };
-            let port = if has("insecure") { "" } else { " PrivilegedPort = true;" };
+            let more = [
+                options.secure.then(|| " PrivilegedPort = true;".to_owned()),
+                options.anonymous_uid.map(|id| format!(" Anonymous_Uid = {id};")),
+                options.anonymous_gid.map(|id| format!(" Anonymous_Gid = {id};")),
+            ];
+            let more: String = more.into_iter().flatten().collect();
             text += &format!(
-                "  CLIENT {{ Clients = {client}; Access_Type = {access}; Squash = {squash};{port} }}\n"
+                "  CLIENT {{ Clients = {client}; Access_Type = {access}; Squash = {squash};{more} }}\n"
             );
         }
         Ok(text + "  FSAL { Name = VFS; }\n}\n")
@@ -160,5 +163,23 @@ mod tests {
                 .contains("Clients = 10.0.0.2; Access_Type = RW; Squash = No_Root_Squash")
         );
         assert!(all[1].block().unwrap().contains("Clients = *; Access_Type = RO"));
+    }
+
+    #[test]
+    fn an_option_is_honoured_or_refused() {
+        let block = |options: &str| parse(&format!("/srv *({options})"))[0].block();
+        for (options, part) in [
+            ("rw,ro", "Access_Type = RO;"),
+            ("no_root_squash,root_squash", "Squash = Root_Squash;"),
+            ("insecure,secure", "PrivilegedPort = true;"),
+            ("all_squash,anonuid=33,anongid=34,sec=sys", "Anonymous_Uid = 33; Anonymous_Gid = 34;"),
+        ] {
+            assert!(block(options).unwrap().contains(part), "{options}");
+        }
+        for option in ["sec=krb5p", "sec=krb5:sys", "xprtsec=tls", "all_sqash", "anonuid=www", "mp"]
+        {
+            let failure = block(&format!("rw,{option}")).unwrap_err();
+            assert!(failure.code == rc::ERR_CONFIGURED && failure.why.contains(option), "{option}");
+        }
     }
 }

@@ -11,6 +11,7 @@ mod context;
 mod dummy;
 mod etab;
 mod export;
+mod export_options;
 mod exports_table;
 mod filesystem;
 mod fsck;

@@ -3,7 +3,7 @@
 //! Ganesha 4 registers with a port mapper for NFS 3, and exits if there is none. So rpcbind is
 //! started if it is not running.
 
-use super::context::{Context, Failure};
+use super::context::{self, Context, Failure};
 use super::nfs::{MOUNT_PORT, PORT, scope, seconds};
 use super::nfs_process::Server;
 use super::{Action, exports_table, holders, rpc};
@@ -72,7 +72,9 @@ fn start(context: &Context) -> Result<i32, Failure> {
             .map_err(|e| Failure::io(&format!("create {}", dir.display()), &e))?;
     }
     let config = directory.join("ganesha.conf");
-    write_exports(context)?;
+    if let Some(failure) = write_exports(context)? {
+        return Err(failure);
+    }
     std::fs::write(&config, configuration(context, scope(context)?.as_deref()))
         .map_err(|e| Failure::io("write ganesha.conf", &e))?;
     let [config, pid, log] =
@@ -116,8 +118,9 @@ fn configuration(context: &Context, scope: Option<&str>) -> String {
 }
 
 /// Writes the file that the configuration includes: the EXPORT blocks of `exportfs` resources, and
-/// the exports of `/etc/exports`.
-pub(super) fn write_exports(context: &Context) -> Result<(), Failure> {
+/// the exports of `/etc/exports`. One of those that cannot be honoured is left out, and the reason
+/// is returned: it must not make the stop of another export fail.
+pub(super) fn write_exports(context: &Context) -> Result<Option<Failure>, Failure> {
     let mut blocks: Vec<PathBuf> = std::fs::read_dir(exports_dir(context))
         .into_iter()
         .flatten()
@@ -131,14 +134,22 @@ pub(super) fn write_exports(context: &Context) -> Result<(), Failure> {
         text += &std::fs::read_to_string(&block).map_err(|e| Failure::io("read an export", &e))?;
     }
     text += "# exports of /etc/exports\n";
+    let mut left_out = None;
     for export in exports_table::read()? {
         // An `exportfs` resource has priority over `/etc/exports` for the same directory.
         if !text.contains(&format!("Path = \"{}\"", export.directory)) {
-            text += &export.block()?;
+            match export.block() {
+                Ok(block) => text += &block,
+                Err(Failure { code, why }) => {
+                    context::note(&format!("not exported: {why}"));
+                    left_out = Some(Failure::new(code, format!("/etc/exports: {why}")));
+                }
+            }
         }
     }
     let path = SERVER.directory(context).join("exports.conf");
-    std::fs::write(&path, text).map_err(|e| Failure::io("write exports.conf", &e))
+    std::fs::write(&path, text).map_err(|e| Failure::io("write exports.conf", &e))?;
+    Ok(left_out)
 }
 
 /// Makes a running Ganesha read its exports again. Returns false if it is not running.

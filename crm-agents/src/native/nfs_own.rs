@@ -5,6 +5,7 @@
 //! as. It does not read `/etc/exports`.
 
 use super::context::{Context, Failure};
+use super::export_options::{Access, Options};
 use super::nfs::{MOUNT_PORT, PORT};
 use super::nfs_process::Server;
 use super::nfs_tree::Tree;
@@ -45,17 +46,17 @@ impl Export {
         options: &str,
         id: u16,
     ) -> Result<Self, Failure> {
-        let has = |word: &str| options.split(',').any(|o| o.trim() == word);
+        let options = Options::parse(options)?;
         let refuse = |why: &str| Err(Failure::new(rc::ERR_CONFIGURED, why));
         if clients != "*" {
             return refuse(
                 "the NFS server of a user namespace serves all clients: clientspec=\"*\"",
             );
         }
-        if !has("no_root_squash") {
+        if options.root_squash || options.all_squash {
             return refuse("the NFS server of a user namespace has one user: no_root_squash");
         }
-        let read_only = !has("rw");
+        let read_only = options.access != Access::Write;
         Ok(Self { directory: PathBuf::from(directory), id: u64::from(id), read_only })
     }
 
