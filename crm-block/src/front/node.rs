@@ -139,11 +139,25 @@ pub(super) fn is_replaceable(device: &Path) -> Result<bool, FrontError> {
         Err(error) => return Err(step("look at", device)(error)),
     };
     let kind = found.file_type();
-    let ours = kind.is_symlink() || (kind.is_block_device() && is_our_major(found.rdev()));
+    let ours = if kind.is_symlink() {
+        is_our_target(&fs::read_link(device).map_err(step("look at", device))?)
+    } else {
+        kind.is_block_device() && is_our_major(found.rdev())
+    };
     if !ours {
         return Err(FrontError::Taken { device: device.to_owned() });
     }
     Ok(true)
+}
+
+/// Returns whether this program makes links with this target: the kernel's node of a front end, or
+/// the file of FUSE. Those of LVM and udev are relative, or lead elsewhere.
+fn is_our_target(target: &Path) -> bool {
+    let text = target.to_string_lossy();
+    let kernel = text.trim_end_matches(|c: char| c.is_ascii_digit());
+    let in_fuse = target.ancestors().nth(2).is_some_and(|mounts| mounts.ends_with("fuse"));
+    matches!(kernel, "/dev/loop" | "/dev/nbd" | "/dev/ublkb")
+        || (in_fuse && target.ends_with("disk"))
 }
 
 /// Returns whether the number belongs to loop, NBD or ublk. ublk uses the dynamic major number 259,
@@ -178,5 +192,23 @@ mod tests {
     fn nothing_to_remove_is_fine() {
         let dir = tempfile::tempdir().unwrap();
         remove_node(&dir.path().join("drbd0")).unwrap();
+    }
+
+    #[test]
+    fn only_links_that_this_program_makes_are_removed() {
+        for (target, ours) in [
+            ("/dev/loop3", true),
+            ("/dev/ublkb0", true),
+            ("/run/crm/fuse/r0/disk", true),
+            ("../dm-3", false),
+            ("/dev/mapper/vg-other", false),
+            ("../../loop3", false),
+            ("/dev/loop3p1", false),
+        ] {
+            let dir = tempfile::tempdir().unwrap();
+            let path = dir.path().join("other");
+            std::os::unix::fs::symlink(target, &path).unwrap();
+            assert_eq!((remove_node(&path).is_ok(), path.is_symlink()), (ours, !ours), "{target}");
+        }
     }
 }
