@@ -86,8 +86,27 @@ pub(super) fn vm(shell: &Shell<'_>, args: &VmArgs) -> Result<u64, Fail> {
     let remedy = "name the disk image of a machine that is shut down";
     let text = need(shell, ("qemu-img", &info), "cannot read the image", remedy)?;
     let info = serde_json::from_str::<serde_json::Value>(&text).ok();
+    if let Some(other) = info.as_ref().and_then(other_file) {
+        let image = &args.image;
+        return Err(Fail::with_remedy(
+            format!("{image} looks like an image that takes data from the file {other:?}"),
+            format!(
+                "a guest can make its raw disk look so. Name the real format, and use the new file: \
+                 qemu-img convert -f FORMAT -O qcow2 {image} NEW.qcow2"
+            ),
+        ));
+    }
     let size = info.and_then(|info| info["virtual-size"].as_u64()).filter(|size| *size > 0);
     size.ok_or_else(|| Fail::with_remedy(format!("{} has no disk", args.image), remedy))
+}
+
+/// Returns a further file that `qemu-img` would read with an image. It guesses the format from
+/// bytes that a guest may have written, so such a file could be any of this node.
+fn other_file(info: &serde_json::Value) -> Option<&str> {
+    let data = &info["format-specific"]["data"];
+    let extents = data["extents"].as_array().into_iter().flatten().map(|part| &part["filename"]);
+    let named = [&info["backing-filename"], &data["data-file"]].into_iter().chain(extents);
+    named.filter(|file| **file != info["filename"]).find_map(serde_json::Value::as_str)
 }
 
 /// Returns the output of a program. Its failure means `problem`.
@@ -99,4 +118,35 @@ fn need(
 ) -> Result<String, Fail> {
     (shell.hooks.run_program)(program, args)
         .map_err(|error| Fail::with_remedy(format!("{problem} ({error})"), remedy))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::test_bed::Bed;
+
+    /// Answers as `qemu-img info` does. The name of the image is a part of its description.
+    fn machine(program: &str, args: &[&str]) -> std::io::Result<String> {
+        let more = match (program, args.last().copied()) {
+            ("qemu-img", Some("backed")) => r#""backing-filename": "/etc/key""#,
+            ("qemu-img", Some("split")) => {
+                r#""format-specific": {"data": {"data-file": "/etc/key"}}"#
+            }
+            ("qemu-img", Some("flat")) => {
+                r#""format-specific": {"data": {"extents": [{"filename": "/etc/key"}]}}"#
+            }
+            _ => r#""format-specific": {"data": {"extents": [{"filename": "whole"}]}}"#,
+        };
+        let name = args.last().unwrap_or(&"");
+        Ok(format!(r#"{{"filename": "{name}", "virtual-size": 4096, {more}}}"#))
+    }
+
+    #[test]
+    fn an_image_that_refers_to_another_file_is_refused() {
+        for image in ["backed", "split", "flat", "whole"] {
+            let mut bed = Bed::seeded();
+            bed.programs = machine;
+            let (_, _, words) = bed.crm(&["create", "vm", "1G", "--image", image]);
+            assert_eq!(words.contains("/etc/key"), image != "whole", "{image}: {words}");
+        }
+    }
 }
