@@ -169,3 +169,46 @@ fn an_import_reads_no_break_spaces_and_names_an_empty_file() {
         done"#);
     assert!(sh("crm import /dev/null 2>&1").contains("/dev/null is empty"));
 }
+
+#[test]
+fn endless_input_is_refused() {
+    // Without the bound, the limit on memory ends the program.
+    let said = sh("ulimit -v 2000000; ! crm verify /dev/zero 2>&1; ! crm verify - </dev/zero 2>&1");
+    for name in ["/dev/zero", "<stdin>"] {
+        assert!(said.contains(&format!("cannot read {name}: it has more than 256 MiB")), "{said}");
+    }
+}
+
+#[test]
+fn an_error_in_a_long_line_shows_only_the_part_around_it() {
+    for (file, text, marked) in [
+        (
+            "a.crm",
+            "primitive a Dummy params fake=$long meta priority=much a=$long",
+            "priority=much",
+        ),
+        ("b.crm", "primitive a Dummy meta priority=$long", "priority=xx"),
+        ("c.yaml", "resources: [{primitive: a, description: $long, agnet: $long}]", "agnet"),
+    ] {
+        let said = sh(&format!(
+            "long=$(head -c 9000 /dev/zero | tr '\\0' x); echo \"{text}\" >$T/{file}; ! crm verify $T/{file} 2>&1"
+        ));
+        assert!(said.len() < 2000, "{file}: {} bytes", said.len());
+        let lines: Vec<&str> = said.lines().collect();
+        let pair = lines.windows(2).find(|pair| pair[1].contains('^')).unwrap();
+        assert_eq!(pair[0].find(marked), pair[1].find('^'), "{said}");
+    }
+}
+
+#[test]
+fn the_bounds_of_yaml_have_plain_messages() {
+    for (text, message) in [
+        ("'cluster: ' + '{<<: ' * 70 + '{}' + '}' * 70", "more than 64 levels"),
+        ("'tags: {t: [' + 'a,' * 250000 + ']}'", "more than 250000 keys and values"),
+        ("'tags: {t: [&a a, ' + '*a,' * 200 + ']}'", "more than 10 aliases for each anchor"),
+    ] {
+        let said =
+            sh(&format!("python3 -c \"print({text})\" >$T/f.yaml; ! crm verify $T/f.yaml 2>&1"));
+        assert!(said.contains(&format!("the document has {message}")), "{said:.900}");
+    }
+}

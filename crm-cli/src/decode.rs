@@ -3,8 +3,9 @@
 use crate::fail::Fail;
 use crate::ui::Ui;
 use anyhow::Context;
+use crm_host::input;
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
-use std::io::Read;
+use std::io::{ErrorKind, Read};
 use std::path::Path;
 
 /// Some editors begin a file with it.
@@ -26,14 +27,22 @@ pub(crate) fn read_text(ui: &mut Ui, path: &Path) -> Result<String, Fail> {
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, Fail> {
-    if path.as_os_str() == "-" {
+    let is_stdin = path.as_os_str() == "-";
+    let read = if is_stdin {
         let mut bytes = Vec::new();
-        std::io::stdin().read_to_end(&mut bytes).context("read standard input")?;
-        return Ok(bytes);
-    }
-    std::fs::read(path).map_err(|error| {
-        let remedy = "name a file that you may read, or `-` for standard input";
-        Fail::with_remedy(format!("cannot read {}: {error}", path.display()), remedy)
+        input::Bounded::new(std::io::stdin()).read_to_end(&mut bytes).map(|_| bytes)
+    } else {
+        input::read(path)
+    };
+    let remedy = match &read {
+        Err(error) if error.kind() == ErrorKind::FileTooLarge => {
+            "name another file, or compress it with gzip if it really is a configuration"
+        }
+        Ok(_) | Err(_) if is_stdin => return Ok(read.context("read standard input")?),
+        Ok(_) | Err(_) => "name a file that you may read, or `-` for standard input",
+    };
+    read.map_err(|error| {
+        Fail::with_remedy(format!("cannot read {}: {error}", name_of(path)), remedy)
     })
 }
 

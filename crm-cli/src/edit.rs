@@ -118,7 +118,7 @@ impl Draft {
     fn text(&self) -> Result<String, Fail> {
         let wrong =
             |error: io::Error| Fail::refused(format!("cannot read {}: {error}", self.name()));
-        std::fs::read_to_string(&self.0).map_err(wrong)
+        crm_host::input::read_to_string(&self.0).map_err(wrong)
     }
 
     fn delete(self, shell: &mut Shell<'_>) {

@@ -48,7 +48,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &ReportArgs) -> Result<(), Fail> 
     }
     report.log(shell, &args.from, args.to.as_deref())?;
     if let Some(file) = &args.log {
-        match std::fs::read(file) {
+        match crm_host::input::read(file) {
             Ok(bytes) => report.parts.push(("other.log", String::from_utf8_lossy(&bytes).into())),
             Err(error) => report.left_out.push(format!("{} ({error})", file.display())),
         }

@@ -3,6 +3,7 @@
 use crate::decode::{BYTE_ORDER_MARK, read_text};
 use crate::fail::Fail;
 use anyhow::Context;
+use crm_host::input::Bounded;
 use rustyline::completion::{Completer, Pair};
 use rustyline::error::ReadlineError;
 use rustyline::highlight::Highlighter;
@@ -62,7 +63,7 @@ impl Source {
             editor.set_helper(Some(Words::default()));
             From::Terminal(Box::new(editor))
         } else {
-            From::Reader(Box::new(BufReader::new(std::io::stdin())))
+            From::Reader(Box::new(BufReader::new(Bounded::new(std::io::stdin()))))
         };
         Ok(Self { name: "<stdin>".to_owned(), lines: 0, from })
     }

@@ -1,6 +1,6 @@
 //! Gives the findings about a CIB in XML their places in the file.
 
-use crm_core::check::{Diagnostic, Place, Severity, Spans};
+use crm_core::check::{Diagnostic, LINE_MAX, Place, Severity, Spans};
 use crm_core::xml;
 
 /// Returns the places of the objects that begin at these bytes.
@@ -38,20 +38,14 @@ fn diagnostic(
     let number = usize::try_from(problem.line).unwrap_or(1).max(1);
     let line = lines.get(number - 1).copied().unwrap_or_default();
     let column = usize::try_from(problem.column).unwrap_or(1).max(1);
-    // Of a long line, only the part around the problem is shown. Some documents are a single line.
-    let cut = if line.chars().nth(LINE_MAX).is_some() { column.saturating_sub(60) } else { 0 };
-    let source: String = line.chars().skip(cut).take(LINE_MAX).collect();
-    let source = source.as_str().into();
+    let source = line.into();
     let place = Place { file: name.into(), line: number, column, length: 1, source };
     let mut out = Diagnostic::new(severity, problem.code, Some(&place), problem.text.clone());
-    out.cut = cut;
     out.expected.clone_from(&problem.expected);
     out.help.clone_from(&problem.help);
     out
 }
 
-/// Longest line that is shown completely, in characters.
-const LINE_MAX: usize = 120;
 /// Maximum of findings that are shown. Later ones mostly result from the first ones.
 const SHOWN: usize = 20;
 

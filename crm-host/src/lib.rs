@@ -1,7 +1,8 @@
 //! What every process of `crm` needs from its machine: directories, the wall clock, the id of the
-//! boot, files that survive a crash, and a bound on the connections of strangers.
+//! boot, files that survive a crash, and bounds on input and on the connections of strangers.
 
 pub mod durable;
+pub mod input;
 pub mod lobby;
 pub mod paths;
 

@@ -4,7 +4,7 @@
 use crate::plan::{ActionKind, Plan};
 use crate::simulate::{Ask, Mind, run_as};
 use crate::why::{Facts, why};
-use crm_core::cib::{Role, volume_of};
+use crm_core::cib::{Index, Role, volume_of};
 use crm_core::status::Status;
 use crm_core::xml::Document;
 use serde::Serialize;
@@ -69,15 +69,17 @@ pub fn forecast(mut document: Document) -> Forecast {
 
 /// Sets the promotion score that the agent of a started instance would set.
 fn offer_promotions(document: &mut Document, plan: &Plan) {
+    let index = Index::of(&document.cib);
+    let volumes: BTreeMap<_, _> =
+        document.cib.volumes.iter().map(|v| (v.name.as_str(), v)).collect();
     for started in plan.placements.iter().filter(|p| p.role == Role::Unpromoted && p.now.is_empty())
     {
         let (id, Some(node)) = (&started.instance.resource, &started.node) else { continue };
-        let volume = document
-            .cib
-            .primitive(id)
+        let volume = index
+            .primitive(&document.cib, id)
             .and_then(|p| volume_of(&p.agent.to_string(), |name| p.params.get(name)));
         if volume
-            .and_then(|name| document.cib.volume(name))
+            .and_then(|name| volumes.get(name))
             .is_none_or(|v| v.replicas.iter().any(|r| r.node == *node))
         {
             let attributes = &mut document.status.nodes.entry(node.clone()).or_default().attrs;
@@ -88,6 +90,7 @@ fn offer_promotions(document: &mut Document, plan: &Plan) {
 
 fn interruptions(plan: &Plan, status: &Status) -> BTreeMap<String, Option<Downtime>> {
     let (mut down, mut up) = (BTreeMap::new(), BTreeMap::new());
+    let (mut stopped, mut migrates) = (BTreeSet::new(), BTreeSet::new());
     let mut ends: Vec<[u64; 2]> = Vec::new();
     for action in &plan.actions {
         let before = action.needs.iter().filter_map(|id| ends.get(usize::try_from(id.0).ok()?));
@@ -97,6 +100,9 @@ fn interruptions(plan: &Plan, status: &Status) -> BTreeMap<String, Option<Downti
         {
             if matches!(spec.op.as_str(), "stop" | "demote") {
                 down.entry(&spec.resource).or_insert(at);
+                stopped.insert((&spec.resource, &spec.node));
+            } else if spec.op == "migrate_from" {
+                migrates.insert(&spec.resource);
             }
             let last = status
                 .nodes
@@ -112,18 +118,16 @@ fn interruptions(plan: &Plan, status: &Status) -> BTreeMap<String, Option<Downti
         }
         ends.push(at);
     }
+    let mut active: BTreeMap<&String, Vec<&(String, Role)>> = BTreeMap::new();
+    for placement in &plan.placements {
+        active.entry(&placement.instance.resource).or_default().extend(&placement.now);
+    }
     // What migrates, or has other instances, goes on.
     let goes_on = |id: &String| {
-        let own = || plan.placements.iter().filter(|p| p.instance.resource == *id);
-        let best = own().flat_map(|p| &p.now).map(|(_, role)| *role).max();
-        let stopped = |node: &String| {
-            plan.actions.iter().any(|a| matches!(&a.kind, ActionKind::Op(s) if s.resource == *id && s.node == *node && matches!(s.op.as_str(), "stop" | "demote")))
-        };
-        let migrates = plan.actions.iter().any(
-            |a| matches!(&a.kind, ActionKind::Op(s) if s.resource == *id && s.op == "migrate_from"),
-        );
-        migrates
-            || own().flat_map(|p| &p.now).any(|(node, role)| Some(*role) == best && !stopped(node))
+        let now = || active.get(id).into_iter().flatten();
+        let best = now().map(|(_, role)| *role).max();
+        migrates.contains(id)
+            || now().any(|(node, role)| Some(*role) == best && !stopped.contains(&(id, node)))
     };
     let between = |from: [u64; 2], to: &[u64; 2]| Downtime {
         expected_ms: to[0].saturating_sub(from[0]),

@@ -26,7 +26,7 @@ struct Identity {
 
 fn identity(file: &Path) -> Result<Identity> {
     let name = file.display();
-    let shared = std::fs::read(file).with_context(|| {
+    let shared = crm_host::input::read(file).with_context(|| {
         format!("cannot read {name}, the key that all nodes need for remote nodes and bundles")
     })?;
     ensure!(

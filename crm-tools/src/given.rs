@@ -3,6 +3,7 @@
 use crate::fail::Fail;
 use crate::options::Options;
 use crm_core::xml::Tag;
+use crm_host::input;
 use std::io::Read as _;
 
 /// Returns the text with a name for messages; `None` if the call gives none. The options are
@@ -14,13 +15,13 @@ pub(crate) fn xml(options: &Options) -> Result<Option<(String, String)>, Fail> {
         Some("xml-text") => Some(("--xml-text".to_owned(), value("xml-text"))),
         Some("xml-file") => {
             let path = value("xml-file");
-            let text = std::fs::read_to_string(&path).map_err(|error| unreadable(&path, error))?;
+            let text = input::read_to_string(&path).map_err(|error| unreadable(&path, error))?;
             Some((path, text))
         }
         Some(_) => {
             let name = "standard input".to_owned();
             let mut text = String::new();
-            let read = std::io::stdin().read_to_string(&mut text);
+            let read = input::Bounded::new(std::io::stdin()).read_to_string(&mut text);
             read.map_err(|error| unreadable(&name, error))?;
             Some((name, text))
         }
@@ -30,7 +31,7 @@ pub(crate) fn xml(options: &Options) -> Result<Option<(String, String)>, Fail> {
 
 /// Reads a file with a whole CIB.
 pub(crate) fn cib(path: &str) -> Result<Tag, Fail> {
-    let text = std::fs::read_to_string(path).map_err(|e| Fail::no_such(format!("{path}: {e}")))?;
+    let text = input::read_to_string(path).map_err(|e| Fail::no_such(format!("{path}: {e}")))?;
     let root = Tag::parse(&text).map_err(|problem| Fail::config(format!("{path}:{problem}")))?;
     if root.name != "cib" {
         return Err(Fail::config(format!("{path}: expected `<cib>`, as `cibadmin -Q` writes it")));

@@ -6,6 +6,20 @@ use std::fmt;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
+/// Longest line, and longest quotation in a message, that is shown completely, in characters.
+pub const LINE_MAX: usize = 200;
+
+/// Shortens the long quotations of a message. They stand between backticks.
+fn shortened(message: &str) -> String {
+    let part = |(number, text): (usize, &str)| match text.chars().nth(LINE_MAX) {
+        Some(_) if number % 2 == 1 => {
+            text.chars().take(LINE_MAX / 2).chain("...".chars()).collect()
+        }
+        Some(_) | None => text.to_owned(),
+    };
+    message.split('`').enumerate().map(part).collect::<Vec<String>>().join("`")
+}
+
 /// A range of characters in one line of a file. Lines and columns count from 1, in characters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Place {
@@ -102,10 +116,13 @@ impl Diagnostic {
 
     pub(crate) fn placed(mut self, place: &Place) -> Self {
         place.file.as_ref().clone_into(&mut self.file);
-        place.source.as_ref().clone_into(&mut self.source);
+        // Of a long line, only the part around the place is kept. Some documents are a single line.
+        let is_long = place.source.chars().nth(LINE_MAX).is_some();
+        self.cut = if is_long { place.column.saturating_sub(LINE_MAX / 2) } else { 0 };
+        self.source = place.source.chars().skip(self.cut).take(LINE_MAX).collect();
         self.line = place.line;
         self.column = place.column;
-        self.length = place.length;
+        self.length = place.length.min(if is_long { LINE_MAX / 2 } else { LINE_MAX });
         self
     }
 
@@ -140,7 +157,7 @@ impl Diagnostic {
     /// with a line feed.
     #[must_use]
     pub fn render(&self) -> String {
-        let mut out = format!("{}[{}]: {}\n", self.severity, self.code, self.message);
+        let mut out = format!("{}[{}]: {}\n", self.severity, self.code, shortened(&self.message));
         let number = self.line.to_string();
         let pad = " ".repeat(number.len());
         if self.line > 0 {
@@ -171,7 +188,7 @@ impl fmt::Display for Diagnostic {
         if self.line > 0 {
             write!(f, "{}:{}:{}: ", self.file, self.line, self.column)?;
         }
-        write!(f, "{}[{}]: {}", self.severity, self.code, self.message)?;
+        write!(f, "{}[{}]: {}", self.severity, self.code, shortened(&self.message))?;
         if let Some(help) = &self.help {
             write!(f, " ({help})")?;
         }

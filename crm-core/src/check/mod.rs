@@ -11,13 +11,13 @@ mod nearest;
 mod references;
 
 pub use catalog::{AgentCatalog, AgentInfo, ListedAgents, new_agents, resolve};
-pub use diagnostic::{Diagnostic, Place, Severity, Spans};
+pub use diagnostic::{Diagnostic, LINE_MAX, Place, Severity, Spans};
 pub use known::{VERBS, VERIFY_SCHEDULES};
 pub use metadata::{AgentMetadata, AgentOperation, AgentParameter};
 pub use nearest::{Risk, nearest, safest};
 
 use crate::cib::{
-    Bundle, Cib, Constraint, FencingTarget, INSTANCES_MAX, LocationTarget, NvSet, Primitive,
+    Bundle, Cib, Constraint, FencingTarget, INSTANCES_MAX, Index, LocationTarget, NvSet, Primitive,
     QUORUM_OPTIONS, Resource, Role, parse_bool, parse_duration_ms, parse_size,
 };
 use crate::fencing::is_own_parameter;
@@ -36,8 +36,8 @@ pub fn findings(base: &Cib, cib: &Cib, spans: &Spans, catalog: &dyn AgentCatalog
         return Findings::default();
     }
     let before = validate(base, &Spans::new(), catalog);
-    let known = |d: &Diagnostic| before.iter().any(|b| b.code == d.code && b.message == d.message);
-    let new = found.into_iter().filter(|d| !known(d));
+    let known: BTreeSet<_> = before.iter().map(|d| (&d.code, &d.message)).collect();
+    let new = found.into_iter().filter(|d| !known.contains(&(&d.code, &d.message)));
     let (errors, warnings) = new.partition(Diagnostic::is_error);
     Findings { errors, warnings }
 }
@@ -57,7 +57,9 @@ pub struct Findings {
 pub fn validate(cib: &Cib, spans: &Spans, catalog: &dyn AgentCatalog) -> Vec<Diagnostic> {
     let several = cib.templates().map(|t| t.id.clone()).chain(cib.tags().map(|tag| tag.0.clone()));
     let resources: BTreeSet<String> = cib.resource_ids().into_iter().chain(several).collect();
-    let mut check = Check { cib, spans, resources, found: Vec::new() };
+    let remotes = cib.remote_nodes().into_iter().map(|(name, _)| name).collect();
+    let index = Index::of(cib);
+    let mut check = Check { cib, index, spans, resources, remotes, found: Vec::new() };
     let mut agents = BTreeMap::new();
     for primitive in cib.primitives() {
         let info = agents.entry(&primitive.agent).or_insert_with_key(|name| catalog.agent(name));
@@ -111,8 +113,11 @@ fn too_many(value: &str) -> bool {
 
 struct Check<'a> {
     cib: &'a Cib,
+    index: Index,
     spans: &'a Spans,
     resources: BTreeSet<String>,
+    /// The names of remote nodes, guest nodes and nodes in bundles.
+    remotes: BTreeSet<String>,
     found: Vec<Diagnostic>,
 }
 
@@ -257,7 +262,7 @@ impl Check<'_> {
             );
         }
         let mut out = Vec::new();
-        if let Some(top) = self.cib.top_of(id) {
+        if let Some(top) = self.index.top_of(self.cib, id) {
             visit(top, &mut out);
         }
         out
@@ -511,8 +516,9 @@ impl Check<'_> {
                 format!("instance numbers have no effect: `{id}` applies to all instances");
             self.add(Severity::Warning, Finding::new("CRM0018", id, "", message));
         }
-        let several =
-            |name: &String| self.resources.contains(name) && self.cib.top_of(name).is_none();
+        let several = |name: &String| {
+            self.resources.contains(name) && self.index.top_of(self.cib, name).is_none()
+        };
         if matches!(constraint, Constraint::Colocation(c) if !self.cib.definitions.is_empty() && several(&c.rsc) && several(&c.with))
         {
             let message = format!("`{id}` has a tag or template on both sides; it has no effect");
@@ -538,7 +544,7 @@ impl Check<'_> {
         }
         if let Constraint::Location(c) = constraint
             && c.rules.is_empty()
-            && !self.cib.is_remote_node(&c.node)
+            && !self.remotes.contains(&c.node)
         {
             self.node(id, &c.node);
         }
@@ -575,7 +581,7 @@ impl Check<'_> {
             primitives.iter().filter(of_class).map(|p| p.id.as_str()).collect();
         for rule in &self.cib.fencing {
             match &rule.target {
-                FencingTarget::Node(name) if self.cib.is_remote_node(name) => {}
+                FencingTarget::Node(name) if self.remotes.contains(name) => {}
                 FencingTarget::Node(name) => self.node(known::FENCING, name),
                 FencingTarget::Pattern(regex) if regex::Regex::new(regex).is_err() => {
                     let message = format!("`{regex}` is not a regular expression");

@@ -32,8 +32,12 @@ where
         3..=5 => 2,
         _ => 3,
     };
+    let length = |text: &str| text.chars().flat_map(char::to_lowercase).count();
+    let own = length(word);
     known
         .into_iter()
+        // Each character more or less is an edit. So a very long word is compared with nothing.
+        .filter(|name| length(name).abs_diff(own) <= limit)
         .map(|name| (distance(word, name), name))
         .filter(|(far, name)| *far <= limit && *far < name.chars().count())
         .min()

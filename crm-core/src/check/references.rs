@@ -77,11 +77,11 @@ impl Check<'_> {
     }
 
     pub(super) fn definitions(&mut self) {
-        let (cib, ids) = (self.cib, self.cib.ids());
+        let (cib, ids) = (self.cib, BTreeSet::from_iter(self.cib.ids()));
         for (tag, members) in cib.tags() {
             self.exist(
                 tag,
-                members.iter().filter(|id| !ids.contains(id)).map(String::as_str).collect(),
+                members.iter().filter(|id| !ids.contains(*id)).map(String::as_str).collect(),
             );
         }
         for acl in cib.acls() {
@@ -156,7 +156,7 @@ impl Check<'_> {
                 let owners = [
                     Some(p.id.as_str()),
                     p.shared.template.as_deref(),
-                    cib.top_of(&p.id).map(|top| top.id()),
+                    self.index.top_of(cib, &p.id).map(|top| top.id()),
                 ];
                 let own = sets
                     .iter()

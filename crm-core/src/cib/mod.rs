@@ -9,6 +9,7 @@ mod bundle;
 mod constraint;
 mod definition;
 mod fencing;
+mod index;
 mod link;
 mod notation;
 mod nv;
@@ -31,6 +32,7 @@ pub use constraint::{
 };
 pub use definition::{Alert, AlertPart, Definition};
 pub use fencing::{FencingRule, FencingTarget};
+pub use index::Index;
 pub use link::Link;
 pub(crate) use link::numbered;
 pub use notation::Notation;
@@ -198,17 +200,8 @@ impl Cib {
     /// Returns the ids of all resources, including those inside groups and clones.
     #[must_use]
     pub fn resource_ids(&self) -> Vec<String> {
-        fn visit(resource: &Resource, out: &mut Vec<String>) {
-            out.push(resource.id().to_owned());
-            match resource {
-                Resource::Primitive(_) => {}
-                Resource::Group(group) => out.extend(group.members.iter().map(|m| m.id.clone())),
-                Resource::Clone(clone) => visit(&clone.child, out),
-                Resource::Bundle(bundle) => out.extend(bundle.child.iter().map(|p| p.id.clone())),
-            }
-        }
         let mut out = Vec::new();
-        self.resources.iter().for_each(|resource| visit(resource, &mut out));
+        self.resources.iter().for_each(|top| top.visit_ids(&mut |id| out.push(id.to_owned())));
         out
     }
 

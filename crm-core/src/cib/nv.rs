@@ -2,7 +2,7 @@
 
 use super::block::{self, Block};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A name with its value. `None` means that there is no value attribute.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,10 +47,14 @@ impl NvSet {
 
     /// Adds the pairs whose names are missing.
     pub fn fill(&mut self, more: impl IntoIterator<Item = Nv>) {
-        for pair in more {
-            if !self.pairs.iter().any(|own| own.name == pair.name) {
-                self.pairs.push(pair);
-            }
+        let own = self.pairs.len();
+        self.pairs.extend(more);
+        if self.pairs.len() > own.max(1) {
+            let mut seen = BTreeSet::new();
+            let names = self.pairs.iter().map(|pair| &pair.name).enumerate();
+            let keep: Vec<bool> = names.map(|(at, name)| seen.insert(name) || at < own).collect();
+            let mut keep = keep.into_iter();
+            self.pairs.retain(|_| keep.next() == Some(true));
         }
     }
 

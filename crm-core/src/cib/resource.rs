@@ -279,6 +279,17 @@ impl Resource {
         }
     }
 
+    /// Calls `visit` with its id, and then with those of the resources inside it.
+    pub(super) fn visit_ids(&self, visit: &mut dyn FnMut(&str)) {
+        visit(self.id());
+        match self {
+            Self::Primitive(_) => {}
+            Self::Group(g) => g.members.iter().for_each(|p| visit(&p.id)),
+            Self::Clone(c) => c.child.visit_ids(visit),
+            Self::Bundle(b) => b.child.iter().for_each(|p| visit(&p.id)),
+        }
+    }
+
     /// Adds the primitives of this resource to `out`, in order.
     pub fn collect_primitives<'a>(&'a self, out: &mut Vec<&'a Primitive>) {
         match self {

@@ -1,12 +1,15 @@
 //! LINT020: an address that waits for a promotion, but may run on another node.
 
 use super::{Lint, resource_primitives};
-use crate::cib::{Constraint, OrderAction, Role, Score};
-use std::collections::BTreeSet;
+use crate::cib::{Colocation, Constraint, OrderAction, Role, Score};
+use std::collections::{BTreeMap, BTreeSet};
 
-impl Lint<'_> {
+/// The colocations with a positive score, by the top-level resources that they name.
+type Colocations<'a> = BTreeMap<&'a str, Vec<&'a Colocation>>;
+
+impl<'a> Lint<'a> {
     pub(super) fn address_without_colocation(&mut self) {
-        let cib = self.cib;
+        let (cib, colocations) = (self.cib, self.colocations_by_top());
         for constraint in &cib.constraints {
             let Constraint::Order(order) = constraint else { continue };
             let sets = order
@@ -22,18 +25,19 @@ impl Lint<'_> {
                 continue;
             };
             for (id, _) in steps.filter(|(_, action)| *action != Some(OrderAction::Stop)) {
-                let mut inner = cib
-                    .resource(id)
+                let mut inner = self
+                    .index
+                    .resource(cib, id)
                     .into_iter()
                     .flat_map(resource_primitives)
-                    .chain(cib.primitive(id));
+                    .chain(self.index.primitive(cib, id));
                 let address = inner.any(|p| {
                     matches!(
                         p.agent.kind.as_str(),
                         "IPaddr" | "IPaddr2" | "IPv6addr" | "VIP" | "vip"
                     )
                 });
-                if address && !self.tied(id, promoted) {
+                if address && !self.tied(&colocations, id, promoted) {
                     self.add(
                         "LINT020",
                         &order.id,
@@ -45,27 +49,42 @@ impl Lint<'_> {
         }
     }
 
+    fn top(&self, id: &str) -> Option<&'a str> {
+        self.index.top_of(self.cib, id).map(|top| top.id())
+    }
+
+    fn colocations_by_top(&self) -> Colocations<'a> {
+        let mut out = Colocations::new();
+        for constraint in &self.cib.constraints {
+            if let Constraint::Colocation(c) = constraint
+                && c.score > Score::ZERO
+            {
+                let tops = constraint.resources().into_iter().filter_map(|id| self.top(id));
+                tops.for_each(|top| out.entry(top).or_default().push(c));
+            }
+        }
+        out
+    }
+
     /// Returns whether colocations lead from a resource to an instance of a clone in a named role.
-    fn tied(&self, from: &str, clone: &str) -> bool {
-        let top = |id: &str| self.cib.top_of(id).map(|top| top.id());
-        let mut links: Vec<BTreeSet<_>> = Vec::new();
-        let all = self
-            .cib
-            .constraints
-            .iter()
-            .filter_map(|c| if let Constraint::Colocation(c) = c { Some(c) } else { None });
-        for c in all.filter(|c| c.score > Score::ZERO) {
-            let sets =
-                c.sets.iter().flat_map(|set| set.members.iter().map(|m| (&m.resource, set.role)));
-            let members = [(&c.rsc, c.rsc_role), (&c.with, c.with_role)].into_iter().chain(sets);
-            let counts =
-                members.filter(|(id, role)| top(id) != top(clone) || *role > Some(Role::Started));
-            links.push(counts.filter_map(|(id, _)| top(id)).collect());
+    fn tied(&self, colocations: &Colocations<'a>, from: &str, clone: &str) -> bool {
+        let Some(clone) = self.top(clone) else { return true };
+        let mut open = Vec::from_iter(self.top(from));
+        let mut reached = BTreeSet::from_iter(self.top(from));
+        while let Some(at) = open.pop().filter(|_| !reached.contains(clone)) {
+            for c in colocations.get(at).into_iter().flatten() {
+                let sets = c
+                    .sets
+                    .iter()
+                    .flat_map(|set| set.members.iter().map(|m| (&m.resource, set.role)));
+                let members =
+                    [(&c.rsc, c.rsc_role), (&c.with, c.with_role)].into_iter().chain(sets);
+                let counts = |(id, role): (&String, Option<Role>)| {
+                    self.top(id).filter(|top| *top != clone || role > Some(Role::Started))
+                };
+                open.extend(members.filter_map(counts).filter(|top| reached.insert(*top)));
+            }
         }
-        let mut reached = BTreeSet::from_iter(top(from));
-        while let Some(at) = links.iter().position(|link| !link.is_disjoint(&reached)) {
-            reached.extend(links.swap_remove(at));
-        }
-        top(clone).is_none_or(|id| reached.contains(id))
+        reached.contains(clone)
     }
 }

@@ -5,12 +5,13 @@ mod access;
 mod address;
 
 use crate::cib::{
-    Cib, Colocation, Constraint, LocationTarget, OrderKind, Primitive, Resource, Role, Score,
+    Cib, Colocation, Constraint, Index, LocationTarget, Nv, OrderKind, Primitive, Resource, Role,
+    Score,
 };
 use crate::fencing;
 use crate::secret::is_plain;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// One finding.
@@ -39,11 +40,11 @@ impl fmt::Display for Finding {
 /// Returns all findings, sorted by code.
 #[must_use]
 pub fn lint(cib: &Cib) -> Vec<Finding> {
-    let mut lint = Lint { cib, found: Vec::new() };
+    let mut lint = Lint { cib, index: Index::default(), found: Vec::new() };
     lint.access();
     lint.left_over_moves();
     let cib = &*cib.evaluated(crate::xml::Facts::default());
-    lint.cib = cib;
+    (lint.cib, lint.index) = (cib, Index::of(cib));
     lint.address_without_colocation();
     lint.reversed_colocation();
     lint.failback();
@@ -62,6 +63,8 @@ pub fn lint(cib: &Cib) -> Vec<Finding> {
 
 struct Lint<'a> {
     cib: &'a Cib,
+    /// Of the configuration with its rules evaluated.
+    index: Index,
     found: Vec<Finding>,
 }
 
@@ -78,8 +81,8 @@ impl Lint<'_> {
             let reversed = c.score > Score::ZERO
                 && c.rsc_role == Some(Role::Promoted)
                 && c.with_role != Some(Role::Promoted)
-                && matches!(cib.resource(&c.rsc), Some(Resource::Clone(_)))
-                && !matches!(cib.resource(&c.with), Some(Resource::Clone(_)));
+                && matches!(self.index.resource(cib, &c.rsc), Some(Resource::Clone(_)))
+                && !matches!(self.index.resource(cib, &c.with), Some(Resource::Clone(_)));
             if reversed {
                 self.add(
                     "LINT001",
@@ -104,7 +107,9 @@ impl Lint<'_> {
         for constraint in &cib.constraints {
             let Constraint::Location(c) = constraint else { continue };
             let LocationTarget::Resource(resource) = &c.target else { continue };
-            if c.score <= Score::ZERO || stickiness(cib, resource) >= c.score {
+            if c.score <= Score::ZERO
+                || stickiness(cib, self.index.top_of(cib, resource)) >= c.score
+            {
                 continue;
             }
             self.add(
@@ -247,8 +252,8 @@ impl Lint<'_> {
 
     /// LINT019: passwords in plain text.
     fn passwords(&mut self, p: &Primitive) {
-        let plain = |name: &str| p.params.get(name).is_some_and(|value| is_plain(name, value));
-        for name in p.params.pairs.iter().map(|pair| &pair.name).filter(|name| plain(name)) {
+        let plain = |nv: &&Nv| nv.value.as_ref().is_some_and(|value| is_plain(&nv.name, value));
+        for Nv { name, .. } in p.params.pairs.iter().filter(plain) {
             self.add(
                 "LINT019",
                 &p.id,
@@ -304,27 +309,28 @@ impl Lint<'_> {
     /// LINT014: colocated with an infinite score, but without an order between them.
     fn colocation_without_order(&mut self) {
         let cib = self.cib;
+        // The numbers of the mandatory orders that name a top-level resource or a part of it.
+        let mut orders: BTreeMap<&str, BTreeSet<usize>> = BTreeMap::new();
+        for (number, constraint) in cib.constraints.iter().enumerate() {
+            if matches!(constraint, Constraint::Order(o) if o.kind == OrderKind::Mandatory) {
+                for top in constraint.resources().iter().filter_map(|id| self.index.top_of(cib, id))
+                {
+                    orders.entry(top.id()).or_default().insert(number);
+                }
+            }
+        }
         for c in colocations(cib) {
             if c.score != Score::INF {
                 continue;
             }
-            let (Some(a), Some(b)) = (cib.top_of(&c.rsc), cib.top_of(&c.with)) else { continue };
+            let tops = [&c.rsc, &c.with].map(|id| self.index.top_of(cib, id));
+            let [Some(a), Some(b)] = tops else { continue };
             let promoted = c.rsc_role.max(c.with_role) == Some(Role::Promoted);
             if !promoted || a.id() == b.id() {
                 continue;
             }
-            let ordered = cib.constraints.iter().any(|constraint| match constraint {
-                Constraint::Order(o) if o.kind == OrderKind::Mandatory => {
-                    let mut tops: Vec<&str> = vec![&o.first, &o.then];
-                    tops.extend(
-                        o.sets.iter().flat_map(|s| &s.members).map(|m| m.resource.as_str()),
-                    );
-                    let has =
-                        |id: &str| tops.iter().any(|t| cib.top_of(t).is_some_and(|r| r.id() == id));
-                    has(a.id()) && has(b.id())
-                }
-                Constraint::Order(_) | Constraint::Location(_) | Constraint::Colocation(_) => false,
-            });
+            let both = orders.get(a.id()).zip(orders.get(b.id()));
+            let ordered = both.is_some_and(|(a, b)| !a.is_disjoint(b));
             if !ordered {
                 let (leader, follower) = if c.with_role == Some(Role::Promoted) {
                     (&c.with, &c.rsc)
@@ -358,14 +364,12 @@ impl Lint<'_> {
 
     /// LINT016: two file systems on one device or one directory.
     fn duplicate_devices(&mut self) {
-        let all = self.cib.primitives();
-        let mounts: Vec<&&Primitive> =
-            all.iter().filter(|p| p.agent.kind == "Filesystem").collect();
-        for (index, p) in mounts.iter().enumerate() {
+        let (cib, mut users) = (self.cib, BTreeMap::new());
+        for p in cib.primitives().into_iter().filter(|p| p.agent.kind == "Filesystem") {
             for name in ["device", "directory"] {
                 let Some(value) = p.params.get(name) else { continue };
-                let first = mounts.iter().take(index).find(|o| o.params.get(name) == Some(value));
-                if let Some(first) = first {
+                let first = *users.entry((name, value)).or_insert(p);
+                if !std::ptr::eq(first, p) {
                     self.add(
                         "LINT016",
                         &p.id,
@@ -393,10 +397,10 @@ fn resource_primitives(resource: &Resource) -> Vec<&Primitive> {
 }
 
 /// Returns the effective stickiness of a resource: its own, that of its parts, or the default.
-fn stickiness(cib: &Cib, id: &str) -> Score {
+fn stickiness(cib: &Cib, top: Option<&Resource>) -> Score {
     let read = |text: Option<&str>| text.and_then(Score::parse);
     let default = read(cib.rsc_defaults.get("resource-stickiness"));
-    let Some(top) = cib.top_of(id) else { return default.unwrap_or(Score::ZERO) };
+    let Some(top) = top else { return default.unwrap_or(Score::ZERO) };
     let own = read(top.meta().get("resource-stickiness"));
     let parts = resource_primitives(top)
         .iter()

@@ -1,8 +1,9 @@
 //! Fills in what a new CIB leaves out, from the CIB that it replaces: node numbers, and ports and
 //! first data generations of volumes.
 
-use super::session::free_port;
-use crate::cib::{Cib, NvSet};
+use super::session::free_ports;
+use crate::cib::{Cib, NvSet, Volume};
+use std::collections::BTreeMap;
 
 /// Fills in what `wanted` leaves out: node numbers, nodes that it does not mention (a node is
 /// removed by `crm cluster remove`, not by a text), and ports and first data generations of
@@ -25,24 +26,27 @@ pub fn complete(base: &Cib, wanted: &mut Cib, fresh: &mut dyn FnMut() -> u64) {
             }),
         }
     }
-    // Existing volumes come first, so that a new one does not take their port.
-    let mut order = Vec::from_iter(0..wanted.volumes.len());
-    order.sort_by_key(|index| base.volume(&wanted.volumes[*index].name).is_none());
-    for index in order {
-        let old = base.volume(&wanted.volumes[index].name);
-        if wanted.volumes[index].size_bytes == 0 {
-            wanted.volumes[index].size_bytes = old.map_or(0, |v| v.size_bytes);
-        }
-        if wanted.volumes[index].day0 == 0 {
-            let mut day0 = old.map_or(0, |v| v.day0);
-            while day0 == 0 {
-                day0 = fresh();
+    let existing: BTreeMap<&str, &Volume> =
+        base.volumes.iter().map(|volume| (volume.name.as_str(), volume)).collect();
+    for volume in &mut wanted.volumes {
+        if let Some(old) = existing.get(volume.name.as_str()) {
+            if volume.size_bytes == 0 {
+                volume.size_bytes = old.size_bytes;
             }
-            wanted.volumes[index].day0 = day0;
+            if volume.day0 == 0 {
+                volume.day0 = old.day0;
+            }
+            if volume.port == 0 {
+                volume.port = old.port;
+            }
         }
-        if wanted.volumes[index].port == 0 {
-            let port = old.map(|v| v.port).or_else(|| free_port(wanted));
-            wanted.volumes[index].port = port.unwrap_or_default();
+        while volume.day0 == 0 {
+            volume.day0 = fresh();
         }
+    }
+    // Existing volumes have their ports now, so a new one does not take one of them.
+    let mut ports = free_ports(wanted);
+    for volume in wanted.volumes.iter_mut().filter(|volume| volume.port == 0) {
+        volume.port = ports.next().unwrap_or_default();
     }
 }

@@ -58,7 +58,7 @@ pub struct Session {
     catalog: Option<Box<dyn AgentCatalog>>,
     /// The agents of the types without a provider, in the text that is being read.
     resolved: BTreeMap<String, AgentName>,
-    /// Contains all ids of `cib`, and may have more. It saves a search for each new object.
+    /// Contains the [`claims`] of `cib`, and may have more. It saves a search for each new object.
     ids: BTreeSet<String>,
 }
 
@@ -70,7 +70,7 @@ impl Session {
     pub fn new(base: Cib, version: u64) -> Self {
         Self {
             resolved: BTreeMap::new(),
-            ids: base.ids().into_iter().collect(),
+            ids: claims(&base).collect(),
             cib: base.clone(),
             base,
             version,
@@ -222,7 +222,7 @@ impl Session {
     /// Continues from a newer version after a commit.
     pub fn committed(&mut self, cib: Cib, version: u64) {
         self.base = cib.clone();
-        self.ids.extend(cib.ids());
+        self.ids.extend(claims(&cib));
         self.cib = cib;
         self.version = version;
         self.forced.clear();
@@ -230,7 +230,7 @@ impl Session {
 
     /// Replaces the session's CIB, as `edit` and `load` of YAML do.
     pub fn replace(&mut self, cib: Cib, spans: Spans) {
-        self.ids.extend(cib.ids());
+        self.ids.extend(claims(&cib));
         self.cib = cib;
         self.cib.link();
         self.spans = spans;
@@ -507,24 +507,22 @@ impl Session {
     fn volume(&mut self, volume: VolumeStatement, at: &dyn Fn(&str, &str) -> Place) -> Done {
         let object = format!("volume:{}", volume.name);
         let place = at(&object, "");
-        if self.cib.volume(&volume.name).is_some() {
+        if self.ids.contains(&object) && self.cib.volume(&volume.name).is_some() {
             let message = format!("the volume `{}` exists already", volume.name);
             return Err(Diagnostic::error("CRM0010", &place, message));
         }
         let port = match volume.port {
             Some(port) => port,
             None if self.open_ports => 0,
-            None => free_port(&self.cib).ok_or_else(|| {
+            None => free_ports(&self.cib).next().ok_or_else(|| {
                 Diagnostic::error("CRM0025", &place, "no port is free for the volume")
             })?,
         };
         let device = volume.device.unwrap_or_else(|| format!("/dev/crm/by-name/{}", volume.name));
-        let taken = self
-            .cib
-            .volumes
-            .iter()
-            .find(|other| (port != 0 && other.port == port) || other.device == device);
-        if let Some(other) = taken {
+        let known = claims_of(&volume.name, &device, port).any(|claim| self.ids.contains(&claim));
+        self.ids.extend(claims_of(&volume.name, &device, port));
+        let same = |other: &&Volume| (port != 0 && other.port == port) || other.device == device;
+        if known && let Some(other) = self.cib.volumes.iter().find(same) {
             let what = if other.device == device { "device" } else { "port" };
             let message = format!("the volume `{}` has the same {what}", other.name);
             return Err(Diagnostic::error("CRM0025", &at(&object, what), message));
@@ -543,9 +541,23 @@ impl Session {
     }
 }
 
-/// Returns the lowest port from [`FIRST_VOLUME_PORT`] that no volume uses.
-pub(crate) fn free_port(cib: &Cib) -> Option<u16> {
-    (FIRST_VOLUME_PORT..=u16::MAX).find(|port| cib.volumes.iter().all(|v| v.port != *port))
+/// Returns the ports from [`FIRST_VOLUME_PORT`] that no volume uses, the lowest first.
+pub(crate) fn free_ports(cib: &Cib) -> impl Iterator<Item = u16> + use<> {
+    let used: BTreeSet<u16> = cib.volumes.iter().map(|volume| volume.port).collect();
+    (FIRST_VOLUME_PORT..=u16::MAX).filter(move |port| !used.contains(port))
+}
+
+/// Returns what no other volume may have. The port 0 is not chosen yet.
+fn claims_of(name: &str, device: &str, port: u16) -> impl Iterator<Item = String> + use<> {
+    let port = (port != 0).then(|| format!("port:{port}"));
+    [format!("volume:{name}"), format!("device:{device}")].into_iter().chain(port)
+}
+
+/// Returns the ids of a configuration, and the claims of its volumes.
+fn claims(cib: &Cib) -> impl Iterator<Item = String> {
+    cib.ids()
+        .into_iter()
+        .chain(cib.volumes.iter().flat_map(|v| claims_of(&v.name, &v.device, v.port)))
 }
 
 /// Adds a statement's options to the set with its id, or as a new set.

@@ -166,7 +166,7 @@ impl<'a> Reader<'a> {
         let fixed = self.score(rule, "score");
         let values: Option<(NvSet, NvSet)> = match target {
             LocationTarget::Resource(id) => {
-                let prim = self.out.cib.primitive(id);
+                let prim = self.index.primitive(&self.out.cib, id);
                 prim.map(|p| (p.params.clone(), p.meta.clone()))
             }
             LocationTarget::Pattern(_) | LocationTarget::Sets(_) => None,
@@ -321,7 +321,8 @@ impl<'a> Reader<'a> {
 
     /// Converts an order of two resources with `require-all=false` to sets with one member each.
     fn any_of(&self, element: Element<'_>, order: Order) -> Order {
-        let clone = matches!(self.out.cib.resource(&order.first), Some(Resource::Clone(_)));
+        let clone =
+            matches!(self.index.resource(&self.out.cib, &order.first), Some(Resource::Clone(_)));
         if element.flag("require-all") != Some(false) || !clone {
             return order;
         }

@@ -172,6 +172,8 @@ struct Reader<'a> {
     cut: BTreeMap<usize, Vec<RscRecord>>,
     /// Ids that constraints may refer to.
     known: BTreeSet<String>,
+    /// Of the resources, once all are read.
+    index: crate::cib::Index,
     /// True for schemas before 3.0, whose old names are translated.
     old: bool,
     /// Old cluster options that are now defaults: of resources, and of operations.
@@ -467,6 +469,7 @@ impl<'a> Reader<'a> {
         }
         known.extend(self.remotes.iter().map(|(name, _)| name.clone()));
         self.known = known;
+        self.index = crate::cib::Index::of(cib);
     }
 
     fn knows(&self, id: &str) -> bool {

@@ -7,7 +7,7 @@ mod tests;
 use crate::plan::{Placement, Plan, plan};
 use crate::simulate::{Change, NodeChange, assume, input_for};
 use crate::why::{Facts, Failure, Instance, amounts, why};
-use crm_core::cib::{Role, Score};
+use crm_core::cib::{Index, Role, Score};
 use crm_core::lint::{Finding, lint};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -228,10 +228,11 @@ fn summary(plan: &Plan) -> BTreeMap<String, Places> {
 fn capacity(facts: &Facts<'_>) -> Vec<Capacity> {
     let cib = &facts.document.cib;
     let strategy = cib.properties.get("placement-strategy").unwrap_or("default");
+    let index = Index::of(cib);
     let mut used: BTreeMap<(&str, &str), i64> = BTreeMap::new();
     for placement in &facts.explained.plan.placements {
         let (Some(node), Some(primitive)) =
-            (&placement.node, cib.primitive(&placement.instance.resource))
+            (&placement.node, index.primitive(cib, &placement.instance.resource))
         else {
             continue;
         };

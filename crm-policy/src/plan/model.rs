@@ -477,6 +477,7 @@ pub(super) struct Properties {
 #[derive(Debug)]
 pub(super) struct Model<'a> {
     pub(super) cib: &'a Cib,
+    pub(super) cib_index: crm_core::cib::Index,
     pub(super) status: &'a Status,
     pub(super) quorate: bool,
     /// Set when the status was recorded by nodes of Pacemaker.

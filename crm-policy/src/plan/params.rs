@@ -59,7 +59,7 @@ impl<'a> Model<'a> {
         }
         let mut at = self.rscs[r].parent;
         while let Some(parent) = at {
-            match self.cib.resource(self.rscs[parent].id) {
+            match self.cib_index.resource(self.cib, self.rscs[parent].id) {
                 Some(crm_core::cib::Resource::Group(g)) => chain.push(there(&g.id, &g.params)),
                 Some(crm_core::cib::Resource::Clone(c)) => chain.push(there(&c.id, &c.params)),
                 Some(

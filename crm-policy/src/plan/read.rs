@@ -26,6 +26,7 @@ pub(super) fn read<'a>(input: &Input<'a>, implicit: &'a Implicit) -> Model<'a> {
     let mut builder = Builder {
         model: Model {
             cib: input.cib,
+            cib_index: crm_core::cib::Index::of(input.cib),
             status: input.status,
             quorate: input.quorate,
             recorded: input.recorded,

@@ -5,7 +5,9 @@ use crate::plan::{
     ScorePhase, explain, picture,
 };
 use crate::simulate::{Mind, Run, input_for};
-use crm_core::cib::{Constraint, Group, LocationTarget, NvSet, Resource, Role, Score};
+use crm_core::cib::{
+    Constraint, Group, Index, LocationTarget, NvSet, Primitive, Resource, Role, Score,
+};
 use crm_core::status::ResourceHistory;
 use crm_core::xml::Document;
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,6 +37,16 @@ pub struct Facts<'a> {
     operations: BTreeMap<String, Vec<usize>>,
     /// Nodes that the plan fences.
     fenced: BTreeSet<String>,
+    index: Index,
+    /// Indices of the constraints that name a resource.
+    constraints: BTreeMap<String, Vec<usize>>,
+    /// Nodes that a location with a pattern or with sets names.
+    located: BTreeSet<String>,
+    /// Indices of the observed top-level resources, by the labels of their primitives with and
+    /// without the number of the instance.
+    observed: BTreeMap<String, BTreeSet<usize>>,
+    /// What the planned instances need of each capacity, by node, then name.
+    used: BTreeMap<String, BTreeMap<String, i64>>,
 }
 
 impl<'a> Facts<'a> {
@@ -68,6 +80,11 @@ impl<'a> Facts<'a> {
             instances: BTreeMap::new(),
             operations: BTreeMap::new(),
             fenced: BTreeSet::new(),
+            index: Index::default(),
+            constraints: BTreeMap::new(),
+            located: BTreeSet::new(),
+            observed: BTreeMap::new(),
+            used: BTreeMap::new(),
             explained,
         };
         for row in &facts.explained.scores {
@@ -102,23 +119,71 @@ impl<'a> Facts<'a> {
                 | ActionKind::Pseudo { .. } => {}
             }
         }
+        facts.index_resources();
         facts
+    }
+
+    fn index_resources(&mut self) {
+        self.index = Index::of(&self.cib);
+        for (index, constraint) in self.cib.constraints.iter().enumerate() {
+            for id in constraint.resources() {
+                self.constraints.entry(id.to_owned()).or_default().push(index);
+            }
+            if let Constraint::Location(location) = constraint
+                && !matches!(location.target, LocationTarget::Resource(_))
+            {
+                self.located.insert(location.node.clone());
+            }
+        }
+        for (index, top) in self.picture.resources.iter().enumerate() {
+            for name in top.leaves().into_iter().flat_map(names_of) {
+                self.observed.entry(name.to_owned()).or_default().insert(index);
+            }
+        }
+        for placement in &self.explained.plan.placements {
+            let primitive = self.index.primitive(&self.cib, &placement.instance.resource);
+            let Some((node, primitive)) = placement.node.as_ref().zip(primitive) else { continue };
+            for (name, amount) in amounts(&primitive.utilization) {
+                let used = self.used.entry(node.clone()).or_default();
+                *used.entry(name.to_owned()).or_default() += amount;
+            }
+        }
+    }
+
+    /// Returns the primitive with this id, at any level.
+    pub(super) fn primitive(&self, id: &str) -> Option<&Primitive> {
+        self.index.primitive(&self.cib, id)
+    }
+
+    /// Finds a top-level resource or a clone's child.
+    pub(super) fn resource(&self, id: &str) -> Option<&Resource> {
+        self.index.resource(&self.cib, id)
+    }
+
+    /// Returns the top-level resource that is or contains `id`.
+    pub(super) fn top_of(&self, id: &str) -> Option<&Resource> {
+        self.index.top_of(&self.cib, id)
+    }
+
+    /// Returns the constraints that name any of these resources, in document order.
+    pub(super) fn constraints(&self, chain: &[String]) -> impl Iterator<Item = &Constraint> {
+        let indices = chain.iter().filter_map(|id| self.constraints.get(id)).flatten();
+        BTreeSet::from_iter(indices).into_iter().filter_map(|i| self.cib.constraints.get(*i))
     }
 
     /// Returns the primitives that an id stands for: itself, or those inside it.
     #[must_use]
     pub fn primitives(&self, id: &str) -> Vec<String> {
-        let cib = &self.cib;
-        if cib.primitive(id).is_some() {
+        if self.primitive(id).is_some() {
             return vec![id.to_owned()];
         }
-        if let Some(Resource::Bundle(bundle)) = cib.resource(id)
+        if let Some(Resource::Bundle(bundle)) = self.resource(id)
             && bundle.child.is_none()
         {
             let head = format!("{id}-{}-", bundle.container.engine.name());
             return self.instances.keys().filter(|own| own.starts_with(&head)).cloned().collect();
         }
-        if let Some(resource) = cib.resource(id) {
+        if let Some(resource) = self.resource(id) {
             let mut inner = Vec::new();
             resource.collect_primitives(&mut inner);
             return inner.iter().map(|p| p.id.clone()).collect();
@@ -137,7 +202,7 @@ impl<'a> Facts<'a> {
     #[must_use]
     pub fn chain(&self, primitive: &str) -> Vec<String> {
         let mut out = vec![primitive.to_owned()];
-        let mut at = self.cib.top_of(primitive);
+        let mut at = self.top_of(primitive);
         let mut outer = Vec::new();
         while let Some(resource) = at {
             outer.push(resource.id().to_owned());
@@ -152,12 +217,8 @@ impl<'a> Facts<'a> {
     /// several resources counts for all.
     pub(super) fn has_location(&self, primitive: &str, node: &str) -> bool {
         let chain = self.chain(primitive);
-        self.cib.constraints.iter().any(|constraint| {
-            let Constraint::Location(location) = constraint else { return false };
-            let other =
-                matches!(&location.target, LocationTarget::Resource(id) if !chain.contains(id));
-            location.node == node && !other
-        })
+        let names = |c: &Constraint| matches!(c, Constraint::Location(l) if l.node == node);
+        self.located.contains(node) || self.constraints(&chain).any(names)
     }
 
     /// Returns the reasons about any of these resources.
@@ -193,11 +254,10 @@ impl<'a> Facts<'a> {
     /// there.
     #[must_use]
     pub fn seen(&self, primitive: &str, node: &str) -> Option<&RscPicture> {
-        let leaves = self.picture.resources.iter().flat_map(RscPicture::leaves);
-        let named = |label: &str| {
-            label == primitive || label.rsplit_once(':').is_some_and(|(id, _)| id == primitive)
-        };
-        let mut mine = leaves.filter(|l| named(&l.label));
+        let tops =
+            self.observed.get(primitive)?.iter().filter_map(|i| self.picture.resources.get(*i));
+        let leaves = tops.flat_map(RscPicture::leaves);
+        let mut mine = leaves.filter(|leaf| names_of(leaf).any(|name| name == primitive));
         mine.find(|l| l.active.iter().any(|(n, _)| n == node))
     }
 
@@ -302,7 +362,7 @@ impl<'a> Facts<'a> {
     }
 
     fn group_of(&self, primitive: &str) -> Option<&Group> {
-        let mut at = self.cib.top_of(primitive)?;
+        let mut at = self.top_of(primitive)?;
         while let Resource::Clone(clone) = at {
             at = &clone.child;
         }
@@ -319,14 +379,11 @@ impl<'a> Facts<'a> {
             return None;
         }
         let has = cib.node(node).map(|n| amounts(&n.utilization)).unwrap_or_default();
-        let needs = amounts(&cib.primitive(primitive)?.utilization);
+        let needs = amounts(&self.primitive(primitive)?.utilization);
         for (name, need) in needs.into_iter().filter(|(_, need)| *need > 0) {
-            let others =
-                self.explained.plan.placements.iter().filter(|p| {
-                    p.node.as_deref() == Some(node) && p.instance.resource != primitive
-                });
-            let taken = others.filter_map(|p| cib.primitive(&p.instance.resource));
-            let taken: i64 = taken.filter_map(|p| amounts(&p.utilization).remove(name)).sum();
+            let own = self.placements(primitive).filter(|p| p.node.as_deref() == Some(node));
+            let used = self.used.get(node).and_then(|used| used.get(name)).copied().unwrap_or(0);
+            let taken = used - own.map(|_| need).sum::<i64>();
             let free = has.get(name).copied().unwrap_or(0) - taken;
             if need > free {
                 return Some(format!("needs {need} of {name}, {free} are free"));
@@ -334,6 +391,11 @@ impl<'a> Facts<'a> {
         }
         None
     }
+}
+
+/// Returns the label of an observed primitive, and for an instance also that without its number.
+fn names_of(leaf: &RscPicture) -> impl Iterator<Item = &str> {
+    leaf.label.rsplit_once(':').map(|(id, _)| id).into_iter().chain([leaf.label.as_str()])
 }
 
 /// Returns the numbers in a set of capacities.

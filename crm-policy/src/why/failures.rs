@@ -4,6 +4,7 @@ use super::{Facts, Failure};
 use crm_core::cib::{Resource, parse_duration_ms};
 use crm_core::lrm::{Exec, OpRecord};
 use crm_core::status::{ExecStatus, OpResult, ResourceHistory};
+use std::collections::BTreeMap;
 
 /// Returns the failures of these primitives, newest first.
 pub(super) fn of(facts: &Facts<'_>, primitives: &[String], node: Option<&str>) -> Vec<Failure> {
@@ -21,7 +22,7 @@ fn all_of(facts: &Facts<'_>, primitive: &str) -> Vec<Failure> {
     }
     let mut out = Vec::new();
     for (node, status) in &facts.document.status.nodes {
-        for (key, history) in &status.resources {
+        for (key, history) in beginning_with(&status.resources, primitive) {
             let mine = same(key, primitive);
             if mine && (history.fail_count > 0 || history.failure.is_some()) {
                 out.push(failure(facts, (node, key), history, timeout));
@@ -29,6 +30,14 @@ fn all_of(facts: &Facts<'_>, primitive: &str) -> Vec<Failure> {
         }
     }
     out
+}
+
+/// Returns the entries whose keys begin with a text.
+fn beginning_with<'a, T>(
+    map: &'a BTreeMap<String, T>,
+    text: &str,
+) -> impl Iterator<Item = (&'a String, &'a T)> {
+    map.range(text.to_owned()..).take_while(move |(key, _)| key.starts_with(text))
 }
 
 /// Returns whether a recorded name, possibly with an instance number, is that of the primitive.
@@ -45,7 +54,7 @@ fn recorded(facts: &Facts<'_>, primitive: &str, timeout: u64) -> Vec<Failure> {
         let value = |prefix: &str, rest: &str| {
             status.attrs.get(&format!("{prefix}{rest}")).map(String::as_str)
         };
-        for name in status.attrs.keys() {
+        for (name, _) in beginning_with(&status.attrs, &format!("fail-count-{primitive}")) {
             let Some(rest) = name.strip_prefix("fail-count-") else { continue };
             let (key, op) = rest.split_once('#').unwrap_or((rest, ""));
             if !same(key, primitive) {
@@ -151,9 +160,9 @@ fn failure(
 /// Returns the effective `failure-timeout`; 0 = never.
 fn timeout_ms(facts: &Facts<'_>, primitive: &str) -> u64 {
     let cib = &facts.cib;
-    let own = cib.primitive(primitive).and_then(|p| p.meta.get("failure-timeout"));
+    let own = facts.primitive(primitive).and_then(|p| p.meta.get("failure-timeout"));
     let outer = || {
-        let mut at = cib.top_of(primitive);
+        let mut at = facts.top_of(primitive);
         let mut found = None;
         while let Some(resource) = at {
             found = resource.meta().get("failure-timeout").or(found);

@@ -210,8 +210,7 @@ fn restart(facts: &Facts<'_>, placement: &Placement, chain: &[String]) -> Option
     if let Some((mate, group)) = facts.group_mate(id).filter(|(mate, _)| acted(mate)) {
         return Some(format!("{mate} before it changes (group {group})"));
     }
-    let mut constraints = facts.cib.constraints.iter();
-    constraints.find_map(|constraint| {
+    facts.constraints(chain).find_map(|constraint| {
         let Constraint::Order(order) = constraint else { return None };
         let mine = |id: &String| chain.contains(id);
         let sets: Vec<&String> =

@@ -13,7 +13,7 @@ pub(super) fn before(facts: &Facts<'_>, primitive: &str) -> Option<(String, Stri
     {
         return Some((mate.clone(), format!("{mate} before it {state} (group {group})")));
     }
-    mandatory(facts).find_map(|order| {
+    mandatory(facts, &chain).find_map(|order| {
         let promoted = promotes(order);
         let (first, promoted) = if chain.contains(&order.then) {
             (order.first.clone(), promoted)
@@ -41,7 +41,7 @@ pub(super) fn above(facts: &Facts<'_>, primitive: &str) -> Option<(String, Strin
         let text = format!("{mate} above it does not stop (group {group})");
         return Some((mate, text));
     }
-    mandatory(facts).find_map(|order| {
+    mandatory(facts, &chain).find_map(|order| {
         let members = members(order);
         let then = if chain.contains(&order.first) {
             order.then.clone()
@@ -54,9 +54,9 @@ pub(super) fn above(facts: &Facts<'_>, primitive: &str) -> Option<(String, Strin
     })
 }
 
-fn mandatory<'a>(facts: &'a Facts<'_>) -> impl Iterator<Item = &'a Order> {
-    let all = facts.cib.constraints.iter();
-    all.filter_map(|constraint| match constraint {
+/// Returns the mandatory orders that name any of these resources.
+fn mandatory<'a>(facts: &'a Facts<'_>, chain: &'a [String]) -> impl Iterator<Item = &'a Order> {
+    facts.constraints(chain).filter_map(|constraint| match constraint {
         Constraint::Order(order) if order.kind == OrderKind::Mandatory => Some(order),
         Constraint::Order(_) | Constraint::Location(_) | Constraint::Colocation(_) => None,
     })

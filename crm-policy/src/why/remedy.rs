@@ -58,10 +58,9 @@ fn of_resource(code: &str, resource: &str, text: &str, facts: &Facts<'_>) -> Opt
         }
         "unmanaged" => {
             // A group or clone may have the setting for its members.
-            let cib = &facts.cib;
             let is_it = |id: &String| {
-                let own = cib.resource(id).map(|r| r.meta().get("is-managed"));
-                let own = own.or_else(|| cib.primitive(id).map(|p| p.meta.get("is-managed")));
+                let own = facts.resource(id).map(|r| r.meta().get("is-managed"));
+                let own = own.or_else(|| facts.primitive(id).map(|p| p.meta.get("is-managed")));
                 own.flatten().and_then(parse_bool) == Some(false)
             };
             let chain = facts.chain(resource);
@@ -132,9 +131,10 @@ fn of_wait(cause: &Cause) -> Option<Remedy> {
 fn missing_attributes(facts: &Facts<'_>, cause: &Cause, node: &str) -> Vec<Remedy> {
     let (cib, status) = (&facts.document.cib, facts.document.status.nodes.get(node));
     let forbids = cause.code == "location" && cause.score.is_some_and(|s| s < Score::ZERO);
-    let rules = cib.constraints.iter().filter_map(|constraint| {
+    let searched = if forbids { cib.constraints.as_slice() } else { &[] };
+    let rules = searched.iter().filter_map(|constraint| {
         let Constraint::Location(location) = constraint else { return None };
-        (forbids && cause.by.as_ref() == Some(&location.id)).then_some(&location.rules)
+        (cause.by.as_ref() == Some(&location.id)).then_some(&location.rules)
     });
     let names = rules.flatten().flat_map(|rule| &rule.terms).filter_map(|term| {
         let Term::Attribute(test) = term else { return None };

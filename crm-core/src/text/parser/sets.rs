@@ -4,6 +4,7 @@ use super::{Cursor, Parsed, check_id, none_of, rule, unexpected};
 use crate::check::{Diagnostic, Place};
 use crate::cib::{Block, Nv, NvSet, Options, Pair, Score};
 use crate::text::StatementKind;
+use std::collections::BTreeSet;
 
 /// The object and part that pairs belong to, and the words that end the section.
 pub(super) struct Section<'s> {
@@ -46,6 +47,7 @@ pub(crate) fn pair(key: &str, value: Option<String>, place: &Place) -> Parsed<Pa
 
 /// Reads pairs into a block, up to the next section.
 fn pairs(cursor: &mut Cursor<'_>, block: &mut Block, section: &Section<'_>) -> Parsed<()> {
+    let mut names = BTreeSet::new();
     while let Some(token) = cursor.peek().filter(|t| !section.ends.iter().any(|end| t.is(end))) {
         if let Some(id) = cursor.id_after("$id=")? {
             block.id = Some(id);
@@ -61,7 +63,7 @@ fn pairs(cursor: &mut Cursor<'_>, block: &mut Block, section: &Section<'_>) -> P
             Some((key, value)) => pair(key, Some(value.to_owned()), &token.place)?,
             None => pair(&token.text, None, &token.place)?,
         };
-        if !pair.name.is_empty() && block.has(&pair.name) {
+        if !pair.name.is_empty() && !names.insert(pair.name.clone()) {
             let text = format!(
                 "`{}` is given twice in `{}`",
                 pair.name,

@@ -24,6 +24,7 @@ impl<'a> Loader<'a> {
         }
         (out.id, out.score) = (self.kept_id(element), element.attr("score").and_then(Score::parse));
         out.rules = self.rules(element);
+        let mut names = std::collections::BTreeSet::new();
         for pair in element.named("nvpair") {
             let (name, reference) = (pair.word("name").to_owned(), pair.owned("id-ref"));
             let value = pair.owned("value").filter(|_| reference.is_none());
@@ -31,7 +32,7 @@ impl<'a> Loader<'a> {
                 self.reader.wrong(pair, "`nvpair` without a name".to_owned());
             } else if value.as_deref() == Some("#default") && self.kept_id(pair).is_none() {
                 self.left_out(pair, &format!("`{name}=#default`"));
-            } else if !name.is_empty() && out.has(&name) {
+            } else if !name.is_empty() && !names.insert(name.clone()) {
                 self.left_out(pair, &format!("the second `{name}` of this set"));
             } else {
                 out.pairs.push(Pair { id: self.kept_id(pair), reference, name, value });

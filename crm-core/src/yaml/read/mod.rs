@@ -1,5 +1,6 @@
 //! Converts YAML to a CIB. Serde checks the structure, and this module checks the values.
 
+mod bounds;
 mod constraints;
 mod definitions;
 mod resources;
@@ -44,7 +45,7 @@ pub(super) fn placed(
     let mut reader = Reader {
         starts: Starts::new(),
         file: Arc::from(file),
-        lines: text.lines().collect(),
+        lines: text.lines().map(Arc::from).collect(),
         catalog,
         spans: Spans::new(),
         wrong: Vec::new(),
@@ -52,14 +53,15 @@ pub(super) fn placed(
     let document: raw::Document =
         serde_saphyr::from_str(text).map_err(|error| vec![reader.shape(&error)])?;
     let mut cib = reader.document(document);
-    comments::collect(&reader.lines, &reader.starts, &mut cib);
+    comments::collect(&Vec::from_iter(text.lines()), &reader.starts, &mut cib);
     cib.link();
     if reader.wrong.is_empty() { Ok((cib, reader.spans, reader.starts)) } else { Err(reader.wrong) }
 }
 
 struct Reader<'a> {
     file: Arc<str>,
-    lines: Vec<&'a str>,
+    /// All places in a line share it.
+    lines: Vec<Arc<str>>,
     catalog: Option<&'a dyn AgentCatalog>,
     spans: Spans,
     starts: Starts,
@@ -70,13 +72,13 @@ impl Reader<'_> {
     fn place(&self, at: serde_saphyr::Location, length: usize) -> Place {
         let number = |n: u64| usize::try_from(n).unwrap_or(usize::MAX);
         let line = number(at.line());
-        let source = line.checked_sub(1).and_then(|i| self.lines.get(i)).copied();
+        let source = line.checked_sub(1).and_then(|i| self.lines.get(i)).cloned();
         Place {
             file: Arc::clone(&self.file),
             line,
             column: number(at.column()),
             length: length.max(1),
-            source: Arc::from(source.unwrap_or_default()),
+            source: source.unwrap_or_default(),
         }
     }
 
@@ -100,6 +102,8 @@ impl Reader<'_> {
             out.expected = Some(expected.join(", "));
             let near = nearest(word, expected.iter().copied());
             out.help = near.map(|near| format!("did you mean `{near}`?"));
+        } else if let Some((message, help)) = bounds::exceeded(error) {
+            (out.message, out.help) = (message, Some(help.to_owned()));
         } else {
             // The place is shown on a separate line.
             let text = error.to_string();
