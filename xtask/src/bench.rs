@@ -1,6 +1,6 @@
 //! `cargo xtask bench`: measures service gaps, disk speed and commits, or only the policy engine,
-//! the commits of the CIB, large volumes, or the failover in comparison with Pacemaker. The results
-//! are JSON files that also describe the machine.
+//! the commits of the CIB, large configurations, large volumes, or the failover in comparison with
+//! Pacemaker. The results are JSON files that also describe the machine.
 //!
 //! `crm demo --bench` does the measuring. This module adds the machine and stores the results.
 
@@ -8,6 +8,7 @@ mod cib;
 mod cost;
 mod failover;
 mod figures;
+mod growth;
 mod probe;
 mod side;
 mod volumes;
@@ -33,7 +34,7 @@ fn machine() -> Result<String, String> {
     Ok(format!("{model}, {cores} cores, {} GiB, Linux {}", kib >> 20, kernel.trim()))
 }
 
-/// `cargo xtask bench [scheduler [EXECUTABLE] | cib [DIRECTORY] | failover ... | volumes]`.
+/// `cargo xtask bench [scheduler [EXECUTABLE] | cib [DIRECTORY] | failover ... | growth | volumes]`.
 pub(crate) fn run(words: &[String]) -> Result<(), String> {
     let rest = words.get(1..).unwrap_or_default();
     match words.first().map(String::as_str) {
@@ -41,11 +42,12 @@ pub(crate) fn run(words: &[String]) -> Result<(), String> {
         Some("scheduler") => scheduler(words.get(1).map(PathBuf::from)),
         Some("cib") => cib::run(words.get(1)),
         Some("failover") => failover::run(rest),
+        Some("growth") => growth::run(),
         Some("volumes") => volumes::run(),
         Some("volumes-inside") => volumes::inside(rest),
         Some(other) => failover::part(other, rest).unwrap_or_else(|| {
             Err(format!(
-                "there is no bench `{other}`: `cargo xtask bench [scheduler|cib|failover|volumes]`"
+                "there is no bench `{other}`: `cargo xtask bench [scheduler|cib|failover|growth|volumes]`"
             ))
         }),
     }

@@ -151,6 +151,7 @@ pub(crate) fn nightly() -> Result<(), String> {
     step("the first hour in virtual machines", crate::vm::install());
     step("volumes on real disks", crate::vm::disks(&[]));
     step("power cuts", crate::vm::power(None));
+    step("large configurations", crate::bench::run(&["growth".to_owned()]));
     step("large volumes", crate::bench::run(&["volumes".to_owned()]));
     step("clients of NFS", crate::vm::nfs());
     step("the adoption of Pacemaker and DRBD", crate::vm::adopt());
