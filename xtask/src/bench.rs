@@ -34,7 +34,7 @@ fn machine() -> Result<String, String> {
     Ok(format!("{model}, {cores} cores, {} GiB, Linux {}", kib >> 20, kernel.trim()))
 }
 
-/// `cargo xtask bench [scheduler [EXECUTABLE] | cib [DIRECTORY] | failover ... | growth | volumes]`.
+/// Runs `cargo xtask bench`. The first word chooses the benchmark.
 pub(crate) fn run(words: &[String]) -> Result<(), String> {
     let rest = words.get(1..).unwrap_or_default();
     match words.first().map(String::as_str) {

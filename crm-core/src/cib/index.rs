@@ -54,7 +54,7 @@ mod tests {
     #[test]
     fn the_index_answers_like_a_search_also_if_an_id_is_used_twice() {
         let text = "primitive a Dummy\nprimitive b Dummy\nprimitive c Dummy\nprimitive d Dummy
-            group g a b\nclone k g\nbundle box podman image=x primitive c\n";
+            group g a b\nclone k g\nbundle box podman image=x network control-port=1 primitive c\n";
         let mut session = Session::for_file();
         read("t", text, &mut session).unwrap();
         let mut cib = session.finish().0;
