@@ -8,7 +8,8 @@ use crm_proto::local::Request;
 
 /// `crm cluster remove`.
 pub(crate) fn remove(shell: &mut Shell<'_>, node: String, force: bool) -> Result<(), Fail> {
-    let state = shell.daemon.status()?.state;
+    let status = shell.daemon.status()?;
+    let state = &status.state;
     if state.cib.node(&node).is_some() && !state.needs_node(&node) {
         shell.daemon.amend(format!("crm cluster remove {node}"), |cib| {
             cib.nodes.retain(|other| other.name != node);
@@ -17,8 +18,10 @@ pub(crate) fn remove(shell: &mut Shell<'_>, node: String, force: bool) -> Result
         shell.ui.say(&format!("{node} was not a member; it is deleted from the configuration"));
         return Ok(());
     }
+    let needed = crm_operations::safety::after_removal(&status, &node);
     let words = shell.daemon.done(&Request::RemoveNode { node, force })?;
     shell.ui.say(&words);
+    shell.ui.say(&needed.map(|words| format!("warning: from now on, {words}")).unwrap_or_default());
     Ok(())
 }
 

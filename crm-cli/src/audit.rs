@@ -2,16 +2,19 @@
 
 use crate::args::{AuditArgs, Format};
 use crate::fail::Fail;
+use crate::safe::{self, Row};
 use crate::scene::{Extent, load};
 use crate::shell::Shell;
 use crate::ui::table;
 use crate::why::failure_words;
 use crm_core::cib::Role;
+use crm_operations::safety::{Answer, Lack};
 use crm_policy::audit::{Audit, Decision, audit};
 use crm_policy::simulate::Mind;
 use crm_policy::why::Facts;
 use jiff::tz::TimeZone;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 /// Version of the JSON layout. It increases when a field is removed or changes its meaning.
@@ -22,12 +25,17 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &AuditArgs) -> Result<(), Fail> {
     let scene = load(shell, &args.scene, Extent::All)?;
     let facts = Facts::new(&scene.document, scene.mind);
     let audit = audit(&facts);
+    // Only a live cluster has votes, fence devices and copies to count.
+    let live = args.scene.cib.is_none() && !args.scene.pipe && scene.assumed.is_empty();
+    let safety = if live { safe::rows(&*shell.daemon.status()?, None) } else { None };
+    let safety = safety.unwrap_or_default();
     match args.output {
         Format::Json => {
             let mut value = serde_json::to_value(&audit)
                 .map_err(|e| Fail::Broken(anyhow::Error::new(e).context("write JSON")))?;
             if let Value::Object(map) = &mut value {
                 map.insert("layout".to_owned(), LAYOUT.into());
+                map.insert("safety".to_owned(), json!(safety));
                 map.insert("assumed".to_owned(), json!(scene.assumed));
                 map.insert("warnings".to_owned(), json!(scene.warnings));
                 let mind = if scene.mind == Mind::Crm { "crm" } else { "pacemaker" };
@@ -36,14 +44,14 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &AuditArgs) -> Result<(), Fail> {
             shell.json(&value)
         }
         Format::Text => {
-            let text = render(&audit, &shell.zone);
+            let text = render(&audit, &safety, &shell.zone);
             shell.ui.data(&text);
             Ok(())
         }
     }
 }
 
-fn render(audit: &Audit, zone: &TimeZone) -> String {
+fn render(audit: &Audit, safety: &[Row], zone: &TimeZone) -> String {
     let mut out = String::from("Decisions:\n");
     let mut rows =
         vec![["RESOURCE", "NODE", "SCORE", "NEXT BEST", "WHY"].map(str::to_owned).to_vec()];
@@ -53,7 +61,7 @@ fn render(audit: &Audit, zone: &TimeZone) -> String {
     } else {
         table(&rows, "  ")
     });
-    losses(&mut out, audit);
+    losses(&mut out, audit, safety);
     if !audit.capacity.is_empty() {
         let unused = audit.capacity.iter().any(|c| !c.counts);
         let note = if unused { " (not counted: placement-strategy=default)" } else { "" };
@@ -96,10 +104,18 @@ fn render(audit: &Audit, zone: &TimeZone) -> String {
     out
 }
 
-fn losses(out: &mut String, audit: &Audit) {
+fn losses(out: &mut String, audit: &Audit, safety: &[Row]) {
     out.push_str("If a node is lost:\n");
     let mut rows = Vec::new();
-    for loss in &audit.losses {
+    // The planner alone knows nothing of these reasons, so its answer would be wrong.
+    let mut hindered: BTreeMap<&str, &Answer> = safety.iter().map(Row::loss).collect();
+    hindered.retain(|_, answer| answer.reasons.iter().any(|reason| reason.code != Lack::Place));
+    for (member, answer) in &hindered {
+        let reasons: Vec<&str> = answer.reasons.iter().map(|reason| reason.text.as_str()).collect();
+        let words = format!("STOPS {}: {}", answer.stops.join(", "), reasons.join("; "));
+        rows.push(vec![(*member).to_owned(), words]);
+    }
+    for loss in audit.losses.iter().filter(|loss| !hindered.contains_key(loss.node.as_str())) {
         let mut words = Vec::new();
         if !loss.stops.is_empty() {
             words.push(format!("STOPS, no other node can run it: {}", loss.stops.join(", ")));

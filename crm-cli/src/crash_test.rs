@@ -5,8 +5,8 @@ use crate::fail::Fail;
 use crate::shell::Shell;
 use crate::source::confirmed;
 use crate::status::picture::Picture;
-use crate::status::problems;
 use crate::{fence, replica_reports, services};
+use crm_operations::problem;
 use std::time::Instant;
 
 /// Time limit for the fencing, and then for the recovery, in milliseconds.
@@ -16,7 +16,8 @@ const LIMIT_MS: u64 = 300_000;
 pub(crate) fn run(shell: &mut Shell<'_>, args: CrashTestArgs) -> Result<(), Fail> {
     let status = shell.daemon.status()?;
     let picture = Picture::new(&status);
-    let mut found = [problems::services(&picture), problems::replicas(&picture)].concat();
+    let found = [problem::services(&picture), problem::volumes(&picture)].concat();
+    let mut found: Vec<String> = found.into_iter().map(|problem| problem.text).collect();
     let away = status.nodes.iter().filter(|(_, line)| !line.online);
     found.extend(away.map(|(node, _)| format!("{node} is offline")));
     if !found.is_empty() {
@@ -40,7 +41,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: CrashTestArgs) -> Result<(), Fail
     }
     let recovered = replica_reports::until(shell, LIMIT_MS, |status| {
         let idle = !status.busy && status.plan.is_empty();
-        (idle && problems::services(&Picture::new(status)).is_empty()).then_some(())
+        (idle && problem::services(&Picture::new(status)).is_empty()).then_some(())
     })?;
     recovered
         .ok_or_else(|| Fail::with_remedy("some services did not recover", "see `crm status`"))?;

@@ -3,7 +3,7 @@
 use crate::fail::Fail;
 use crate::replica_reports;
 use crate::shell::Shell;
-use crate::status::picture::{NodeState, Picture, Tree, role_word};
+use crate::status::picture::{NodeState, Picture, Tree};
 use crate::status::print::follow;
 use crm_proto::local::StatusReply;
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, more: bool) -> Result<(), Fail> {
         changes(&before, &known, reply.now_ms)
     };
     if more {
-        return follow(shell, news);
+        return follow(shell, |ui, reply| ui.data(&news(reply)));
     }
     let text = news(&*shell.daemon.status()?);
     shell.ui.data(&text);
@@ -67,7 +67,7 @@ fn states(reply: &StatusReply) -> BTreeMap<Subject, String> {
     }
     for prim in picture.resources.iter().flat_map(Tree::prims) {
         for (node, role) in &prim.active {
-            put("resource", &prim.primitive.id, Some(node), role_word(*role));
+            put("resource", &prim.primitive.id, Some(node), prim.state_word(node, *role));
         }
     }
     for count in &picture.counts {

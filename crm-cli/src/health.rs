@@ -2,40 +2,29 @@
 
 use crate::fail::Fail;
 use crate::shell::Shell;
-use crate::status::picture::{NodeState, Picture};
-use crate::status::problems::{replicas, services};
-use crate::status::text::{failure_words, node_words};
+use crate::status::picture::Picture;
+use crate::status::print::ask;
+use crm_operations::problem::{self, Code, Problem, Subject};
 
 /// Prints the problems. Refuses (exit code 1) if there is any.
 pub(crate) fn run(shell: &mut Shell<'_>) -> Result<(), Fail> {
-    let status = shell.daemon.status()?;
-    let picture = Picture::new(&status);
-    let mut problems = picture.alarms(&shell.zone);
-    problems.extend(nodes(&picture));
-    let failures = picture.failures.iter();
-    problems.extend(failures.map(|(node, failure)| failure_words(node, failure, &shell.zone)));
-    problems.extend(services(&picture));
-    problems.extend(replicas(&picture));
+    let status = ask(shell)?;
+    let mut problems = problem::all(&Picture::new(&status), &shell.zone);
+    problems.retain(|problem| !problem.code.is_chosen());
     if status.state.cib.fencing_enabled() {
+        // Only the daemon knows which nodes the devices have listed.
         let (coverage, ..) = shell.daemon.fencing()?;
-        problems.extend(coverage.findings.iter().map(|finding| format!("fencing: {finding}")));
-    } else {
-        problems.push("fencing is off (stonith-enabled=false)".to_owned());
+        problems.extend(coverage.findings.iter().map(|finding| {
+            Problem::new(Code::FencingGap, Subject::Cluster, format!("fencing: {finding}"))
+                .remedy("crm fence status")
+        }));
     }
     if problems.is_empty() {
         shell.ui.data("no problems");
         return Ok(());
     }
-    shell.ui.data(&problems.join("\n"));
+    shell.ui.data(&problems.iter().map(Problem::line).collect::<Vec<_>>().join("\n"));
     Err(Fail::Said)
-}
-
-/// Returns the members that are not online.
-fn nodes(picture: &Picture<'_>) -> Vec<String> {
-    let away = picture.nodes.iter().filter(|node| node.state != NodeState::Online);
-    let away = away.map(|node| format!("node {}: {}", node.name, node_words(node)));
-    let witnesses = picture.reply.witnesses.iter().filter(|(_, alive)| !**alive);
-    away.chain(witnesses.map(|(name, _)| format!("witness {name}: OFFLINE"))).collect()
 }
 
 #[cfg(test)]
@@ -89,10 +78,10 @@ commit
         let in_sync = ["alpha".to_owned()].into();
         bed.state.apply(Command::VolumeInSync { volume: "r0".to_owned(), epoch: 3, in_sync });
         let want = "\
+resource disk: promoted nowhere; do this: crm why disk
+resource web: not running; do this: crm why web
 node delta: OFFLINE
-resource disk: promoted nowhere
-resource web: not running
-volume r0: delta is not up to date
+volume r0: delta is not up to date; do this: crm volume status r0
 ";
         assert_eq!(health(&mut bed), (1, want.to_owned()));
     }

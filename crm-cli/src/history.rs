@@ -10,6 +10,7 @@ use crm_core::diff::{diff, render};
 use crm_core::status::{ExecStatus, OpResult};
 use crm_core::store::{Revision, State};
 use crm_core::text::show;
+use crm_operations::printable;
 use std::collections::BTreeSet;
 
 /// Something that has happened.
@@ -91,7 +92,10 @@ fn timeline(shell: &mut Shell<'_>, names: &[String]) -> Result<String, Fail> {
     }
     let wanted = |name: &String| names.contains(name) || members.iter().any(|p| p.id == *name);
     let events = events.iter().filter(|event| names.is_empty() || event.names.iter().any(wanted));
-    Ok(events.map(|e| format!("{:<19}  {}\n", sortable(e.when_ms, &shell.zone), e.text)).collect())
+    let line = |e: &Event| {
+        format!("{:<19}  {}\n", sortable(e.when_ms, &shell.zone), printable::line(&e.text))
+    };
+    Ok(events.map(line).collect())
 }
 
 /// Returns the stored changes of the configuration.
@@ -117,23 +121,34 @@ fn observed(state: &State) -> BTreeSet<Event> {
     let mut events = BTreeSet::new();
     for record in state.fencing.history.records() {
         let names = vec![record.target.clone()];
+        if record.automatic {
+            let text = format!("fencing of {} begins, because {}", record.target, record.reason);
+            events.insert(Event { when_ms: record.begun_ms, text, names: names.clone() });
+        }
         events.insert(Event { when_ms: record.ended_ms, text: record.sentence(), names });
     }
     for (node, status) in &state.status.nodes {
-        let results = status.resources.values().flat_map(|h| h.last.iter().chain(&h.last_failure));
-        let changes = results.filter(|result| result.op != "monitor" || result.failed());
-        events.extend(changes.map(|result| operation(node, result)));
+        for history in status.resources.values() {
+            let results = history.last.iter().chain(&history.last_failure);
+            let changes = results.filter(|result| result.op != "monitor" || result.failed());
+            events.extend(changes.map(|result| operation(node, result, history.fail_count)));
+        }
     }
     events
 }
 
-fn operation(node: &str, result: &OpResult) -> Event {
+fn operation(node: &str, result: &OpResult, failures: u32) -> Event {
     let OpResult { resource, op, reason, .. } = result;
     let ended = result.status == ExecStatus::Complete;
     let how = if ended { rc_word(result.rc) } else { exec_word(result.status) };
     let why =
         if result.failed() && !reason.is_empty() { format!(" ({reason})") } else { String::new() };
-    let text = format!("{op} of {resource} on {node}: {how}{why}");
+    let times = if result.failed() && failures > 1 {
+        format!("; the last of {failures} failures")
+    } else {
+        String::new()
+    };
+    let text = format!("{op} of {resource} on {node}: {how}{why}{times}");
     Event { when_ms: result.when_ms, text, names: vec![resource.clone(), node.to_owned()] }
 }
 

@@ -55,6 +55,7 @@ mod report;
 mod resource;
 mod revisions;
 mod running;
+mod safe;
 mod scene;
 mod select;
 mod services;
@@ -82,6 +83,8 @@ mod help_test;
 mod resource_test;
 #[cfg(test)]
 mod running_test;
+#[cfg(test)]
+mod safe_test;
 #[cfg(test)]
 mod session_test;
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use crate::fail::Fail;
 use crm_core::check::nearest;
 use crm_core::cib::{Cib, Volume};
+use crm_core::store::State;
 
 /// Refuses a node that is not configured.
 pub(crate) fn known_node(cib: &Cib, node: &str) -> Result<(), Fail> {
@@ -15,6 +16,18 @@ pub(crate) fn known_node(cib: &Cib, node: &str) -> Result<(), Fail> {
         None => format!("the nodes are: {}", names.join(", ")),
     };
     Err(Fail::with_remedy(format!("there is no node `{node}`"), remedy))
+}
+
+/// Refuses a witness where a node for resources is needed.
+pub(crate) fn no_witness(state: &State, name: &str) -> Result<(), Fail> {
+    if !state.is_witness(name) {
+        return Ok(());
+    }
+    let names: Vec<&str> = state.nodes().map(String::as_str).collect();
+    Err(Fail::with_remedy(
+        format!("{name} is a witness: it only votes, and runs no resources"),
+        format!("name one of the nodes: {}", names.join(", ")),
+    ))
 }
 
 /// Refuses a volume that is not configured.

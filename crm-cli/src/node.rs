@@ -4,17 +4,22 @@
 use crate::args::{FenceArgs, NodeArgs, NodeCmd, StandbyArgs, WaitArgs};
 use crate::attributes::{self, Kind};
 use crate::fail::{Fail, version_of};
-use crate::named::known_node;
+use crate::named::{known_node, no_witness};
 use crate::shell::Shell;
 use crate::source::confirmed;
 use crate::status::picture::{Picture, Tree, role_word};
 use crate::wait::{idle, settled};
-use crate::{admin, last_copy, replica_reports};
+use crate::{admin, last_copy, replica_reports, safe};
 use crm_core::store::Edit;
-use crm_proto::local::Request;
+use crm_operations::safety::{Way, stopped_since};
+use crm_proto::local::{Reply, Request, StatusReply};
+use std::time::{Duration, Instant};
 
 /// How long this node may take to see a change that the log has, in milliseconds.
 const FOLLOW_MS: u64 = 10_000;
+/// The cluster is idle for a moment while it waits for a new promotion score. A service may arrive
+/// this much later.
+const LATE: Duration = Duration::from_secs(5);
 
 /// Carries out one command.
 pub(crate) fn run(shell: &mut Shell<'_>, command: NodeCmd) -> Result<(), Fail> {
@@ -63,6 +68,9 @@ fn standby(shell: &mut Shell<'_>, args: StandbyArgs) -> Result<(), Fail> {
             last_copy::check(shell, node, args.wait)?;
         }
     }
+    let before = shell.daemon.status()?;
+    let names: Vec<&str> = nodes.iter().map(String::as_str).collect();
+    let agreed = safe::consent(shell, &before, &names, Way::Standby, force || shell.force)?;
     let version = if lifetime.as_deref() == Some("reboot") {
         until_restart(shell, &nodes)?
     } else {
@@ -71,7 +79,31 @@ fn standby(shell: &mut Shell<'_>, args: StandbyArgs) -> Result<(), Fail> {
     for node in &nodes {
         drained(shell, node, version, args.wait)?;
     }
-    Ok(())
+    if args.wait.wait { arrived(shell, &before, &agreed) } else { Ok(()) }
+}
+
+/// Fails if a service that ran before a drain runs nowhere now. The operator may have `agreed` to
+/// that, or have drained all nodes.
+fn arrived(shell: &mut Shell<'_>, before: &StatusReply, agreed: &[String]) -> Result<(), Fail> {
+    let missing = |now: &StatusReply| {
+        let mut stopped = stopped_since(before, now);
+        stopped.retain(|id| !agreed.contains(id) && !now.nodes.values().all(|line| line.standby));
+        stopped
+    };
+    let mut stopped = missing(&*shell.daemon.status()?);
+    if !stopped.is_empty() {
+        shell.daemon.stream(&Request::Watch, Some(Instant::now() + LATE), &mut |reply| {
+            if let Reply::Status(now) = reply {
+                stopped = missing(&now);
+            }
+            !stopped.is_empty()
+        })?;
+    }
+    let Some(first) = stopped.first() else { return Ok(()) };
+    Err(Fail::with_remedy(
+        format!("the standby stays, but these services do not run now: {}", stopped.join(", ")),
+        format!("see `crm why {first}`; `crm node online NODE` lets them return"),
+    ))
 }
 
 /// Puts nodes into a standby that ends when their crmd starts again. Returns the CIB's version.
@@ -160,7 +192,8 @@ fn named(shell: &mut Shell<'_>, args: &NodeArgs) -> Result<Vec<String>, Fail> {
         [] => vec![shell.daemon.status()?.me],
         nodes => nodes.to_vec(),
     };
-    for node in &nodes {
+    for node in nodes.iter().filter(|node| cib.node(node).is_none()) {
+        no_witness(&shell.daemon.status()?.state, node)?;
         known_node(&cib, node)?;
     }
     Ok(nodes)

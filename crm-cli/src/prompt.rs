@@ -120,6 +120,7 @@ fn dispatch(shell: &mut Shell<'_>, command: Cmd) -> Result<(), Fail> {
         Cmd::Verify { file } => offline::verify(shell, file),
         Cmd::Why(args) => why::run(shell, &args),
         Cmd::Audit(args) => audit::run(shell, &args),
+        Cmd::Safe(args) => crate::safe::run(shell, &args),
         Cmd::Log { version, output } => versions::log(shell, version, output),
         Cmd::History(command) => crate::history::run(shell, command),
         Cmd::Events { follow } => crate::events::run(shell, follow),

@@ -5,8 +5,9 @@ use crate::args::{Members, StopArgs, WaitArgs};
 use crate::fail::Fail;
 use crate::shell::Shell;
 use crate::status::picture::{Picture, Tree};
-use crate::{clock, last_copy, remote_run};
+use crate::{clock, last_copy, remote_run, safe};
 use crm_core::plan::{Action, ActionKind};
+use crm_operations::safety::Way;
 use crm_operations::safety::last_copy::copying;
 use crm_proto::connection::CallError;
 use crm_proto::local::{Mode, Reply, Request, StatusReply};
@@ -101,6 +102,12 @@ pub(crate) fn stop_on(
 ) -> Result<(), Fail> {
     if !members.all && members.nodes.is_empty() {
         return stop(shell, args);
+    }
+    if !members.all {
+        // There is no terminal on the other side.
+        let status = shell.daemon.status()?;
+        let names: Vec<&str> = members.nodes.iter().map(String::as_str).collect();
+        safe::consent(shell, &status, &names, Way::Stop, shell.force)?;
     }
     let force = if shell.force || members.all { "--force " } else { "" };
     let limit = args.timeout.map_or_else(String::new, |ms| format!(" --timeout {ms}ms"));
@@ -242,6 +249,8 @@ fn drain(shell: &mut Shell<'_>, args: StopArgs) -> Result<(), Fail> {
     let status = decided(shell)?;
     let me = status.me.clone();
     if let Some(why) = unmoved(&status) {
+        // The others may need its vote.
+        safe::consent(shell, &status, &[&me], Way::Stop, shell.force)?;
         shell.ui.say(&format!("no service is moved: {why}"));
         return Ok(());
     }
@@ -264,6 +273,9 @@ fn drain(shell: &mut Shell<'_>, args: StopArgs) -> Result<(), Fail> {
         return Ok(());
     }
     spare_last_copy(shell, &status, args)?;
+    // That may have taken long.
+    let status = shell.daemon.status()?;
+    safe::consent(shell, &status, &[&me], Way::Stop, shell.force)?;
     hold(shell, Some("on"))?;
     leave(shell, &me, args.timeout.unwrap_or(LEAVE_MS))
 }

@@ -136,6 +136,10 @@ pub(crate) struct Bed {
     pub(crate) away: Option<String>,
     /// The agents that each node lacks. `None`: the daemon is too old to say.
     pub(crate) missing_agents: Option<BTreeMap<String, BTreeSet<String>>>,
+    /// The commands run on a terminal, and the operator gives this answer.
+    pub(crate) terminal: Option<bool>,
+    /// Changes each status before it is sent.
+    pub(crate) retouch: fn(&mut StatusReply),
     /// crmd does not run on this node.
     pub(crate) down: bool,
     /// The agents that are known on this machine (`Hooks::agent_catalog`).
@@ -179,6 +183,8 @@ impl Bed {
             later: Vec::new(),
             away: None,
             missing_agents: Some(BTreeMap::new()),
+            terminal: None,
+            retouch: |_| {},
             down: false,
             agents: catalog,
             programs: |program, _| Err(std::io::Error::other(format!("{program} is not there"))),
@@ -215,7 +221,7 @@ impl Bed {
             secret_check: readable,
         };
         let options = self.options.clone();
-        let mut ui = Ui::memory();
+        let mut ui = Ui::memory_with(self.terminal);
         let mut args = vec![OsString::from("crm")];
         args.extend(words.iter().map(OsString::from));
         let code = {
@@ -363,7 +369,7 @@ impl Bed {
             let instance = Instance { resource: primitive.id.clone(), number: 0 };
             plan.placements.push(Placement { instance, now, node, role: Role::Started });
         }
-        StatusReply {
+        let mut reply = StatusReply {
             situation: None,
             me: "alpha".to_owned(),
             mode: self.mode,
@@ -382,7 +388,9 @@ impl Bed {
             plan,
             busy: false,
             now_ms: 1_544_450_001_000,
-        }
+        };
+        (self.retouch)(&mut reply);
+        reply
     }
 
     #[expect(clippy::too_many_lines, reason = "one table")]

@@ -1,5 +1,9 @@
 //! All output of the command: data on standard output, messages on standard error.
+//!
+//! No control character reaches a terminal. Data for a file or a pipe is not changed here, so that
+//! a saved configuration can be loaded again.
 
+use crm_operations::printable;
 use std::io::{ErrorKind, IsTerminal, Write};
 
 /// Destination of the output.
@@ -9,7 +13,7 @@ enum Sink {
     Process,
     /// Kept in memory (tests).
     #[cfg(test)]
-    Memory { out: String, err: String },
+    Memory { out: String, err: String, terminal: Option<bool> },
 }
 
 /// Output of the command.
@@ -31,8 +35,14 @@ impl Ui {
     /// Keeps everything in memory.
     #[cfg(test)]
     pub(crate) const fn memory() -> Self {
+        Self::memory_with(None)
+    }
+
+    /// The same. With `terminal`, it stands for a terminal at which a person gives this answer.
+    #[cfg(test)]
+    pub(crate) const fn memory_with(terminal: Option<bool>) -> Self {
         Self {
-            sink: Sink::Memory { out: String::new(), err: String::new() },
+            sink: Sink::Memory { out: String::new(), err: String::new(), terminal },
             broken: None,
             closed: false,
         }
@@ -43,12 +53,26 @@ impl Ui {
     pub(crate) fn taken(&mut self) -> (String, String) {
         match &mut self.sink {
             Sink::Process => (String::new(), String::new()),
-            Sink::Memory { out, err } => (std::mem::take(out), std::mem::take(err)),
+            Sink::Memory { out, err, .. } => (std::mem::take(out), std::mem::take(err)),
         }
     }
 
     /// Prints data, and adds a missing final newline.
     pub(crate) fn data(&mut self, text: &str) {
+        if self.out_is_terminal() {
+            self.write(&printable::text(text));
+        } else {
+            self.write(text);
+        }
+    }
+
+    /// Replaces what a terminal shows.
+    pub(crate) fn screen(&mut self, text: &str) {
+        // Move the cursor home, print the text, then clear what is left below it.
+        self.write(&format!("\x1b[H{}\x1b[J", printable::text(text).replace('\n', "\x1b[K\n")));
+    }
+
+    fn write(&mut self, text: &str) {
         if text.is_empty() || self.closed {
             return;
         }
@@ -74,6 +98,7 @@ impl Ui {
 
     /// Prints a message for the operator.
     pub(crate) fn say(&mut self, text: &str) {
+        let text = &*printable::text(text);
         if text.is_empty() {
             return;
         }
@@ -102,7 +127,22 @@ impl Ui {
         match &self.sink {
             Sink::Process => std::io::stdout().is_terminal(),
             #[cfg(test)]
-            Sink::Memory { .. } => false,
+            Sink::Memory { terminal, .. } => terminal.is_some(),
+        }
+    }
+
+    /// Asks a question to which the answer is yes or no. Returns `None` if there is no terminal.
+    pub(crate) fn ask(&mut self, question: &str) -> std::io::Result<Option<bool>> {
+        match &self.sink {
+            Sink::Process if std::io::stdin().is_terminal() && self.out_is_terminal() => {
+                write!(std::io::stderr(), "{} (yes or no) ", printable::text(question))?;
+                let mut answer = String::new();
+                std::io::stdin().read_line(&mut answer)?;
+                Ok(Some(matches!(answer.trim(), "y" | "yes")))
+            }
+            Sink::Process => Ok(None),
+            #[cfg(test)]
+            Sink::Memory { terminal, .. } => Ok(*terminal),
         }
     }
 
@@ -113,15 +153,17 @@ impl Ui {
 }
 
 /// Formats rows as columns separated by two blanks. The first row is the heading. Lines have no
-/// trailing blanks.
+/// trailing blanks, and no cell can begin a new one.
 pub(crate) fn table(rows: &[Vec<String>], indent: &str) -> String {
+    let rows: Vec<Vec<_>> =
+        rows.iter().map(|row| row.iter().map(|cell| printable::line(cell)).collect()).collect();
     let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
     let width = |column: usize| {
         rows.iter().filter_map(|r| r.get(column)).map(|c| c.chars().count()).max().unwrap_or(0)
     };
     let widths: Vec<usize> = (0..columns).map(width).collect();
     let mut text = String::new();
-    for row in rows {
+    for row in &rows {
         let mut line = indent.to_owned();
         for (cell, width) in row.iter().zip(&widths) {
             line.push_str(cell);

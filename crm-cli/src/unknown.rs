@@ -58,6 +58,7 @@ pub(crate) fn risk(level: &str, name: &str) -> Risk {
         | ("", "export" | "diff" | "lint" | "verify" | "why" | "audit" | "log" | "simulate")
         | ("", "monitor" | "watch" | "doctor" | "report" | "history" | "top" | "explain")
         | ("" | "volume", "events")
+        | ("", "safe")
         | ("ra" | "history", _)
         | ("cib", "diff")
         | ("cluster", "health" | "wait_for_startup" | "diff")

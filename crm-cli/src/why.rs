@@ -11,6 +11,7 @@ use crate::status::picture::rc_word;
 use crate::ui::table;
 use crm_core::check::nearest;
 use crm_core::cib::{Role, volume_of};
+use crm_operations::printable;
 use crm_operations::status::volume_troubles;
 use crm_policy::why::{Answer, Cause, Facts, Failure, Remedy, Standing, Verdict, why};
 use crm_proto::local::StatusReply;
@@ -47,7 +48,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &WhyArgs) -> Result<(), Fail> {
             shell.json(&value)
         }
         Format::Text => {
-            let text = render(&answer, args.node.is_some(), &shell.zone);
+            let text = render(&answer, args.node.is_some(), &facts, &shell.zone);
             shell.ui.data(&text);
             Ok(())
         }
@@ -99,15 +100,15 @@ fn known_node(scene: &Scene, name: &str) -> Result<(), Fail> {
 }
 
 /// Returns the whole answer as text.
-fn render(answer: &Answer, about_node: bool, zone: &TimeZone) -> String {
-    let mut out = format!("{}\n", answer.answer);
+fn render(answer: &Answer, about_node: bool, facts: &Facts<'_>, zone: &TimeZone) -> String {
+    let mut out = format!("{}\n", printable::line(&answer.answer));
     let told = |text: &str| text == answer.answer;
     if answer.instances.len() > 1 && !about_node {
         for instance in answer.instances.iter().filter(|i| !told(&i.answer)) {
             let _infallible = writeln!(out, "  {}", instance.answer);
         }
     }
-    let rows: Vec<Vec<String>> = answer.nodes.iter().map(row).collect();
+    let rows: Vec<Vec<String>> = answer.nodes.iter().map(|verdict| row(verdict, facts)).collect();
     out.push_str(&table(&rows, "  "));
     for cause in &answer.waits {
         let line = format!("{}: {}", cause.resource, cause.text);
@@ -134,8 +135,10 @@ fn render(answer: &Answer, about_node: bool, zone: &TimeZone) -> String {
 }
 
 /// Returns a table row: the node, its role for the resource, its score and the parts of the score.
-fn row(verdict: &Verdict) -> Vec<String> {
+fn row(verdict: &Verdict, facts: &Facts<'_>) -> Vec<String> {
+    let silent = facts.node(&verdict.node).is_some_and(|node| !node.online);
     let word = match verdict.standing {
+        Standing::Runs | Standing::Leaves if silent => "last seen",
         Standing::Runs => "runs here",
         Standing::Leaves => "leaves",
         Standing::Chosen => "chosen",
@@ -177,7 +180,7 @@ pub(crate) fn failure_words(failure: &Failure, zone: &TimeZone) -> String {
     };
     let reason = match failure.reason.trim() {
         "" => String::new(),
-        reason => format!(": {reason}"),
+        reason => format!(": {}", printable::line(reason)),
     };
     let count = match failure.fail_count {
         0 => "not counted".to_owned(),

@@ -4,6 +4,8 @@
 //! `crmd` and its clients share this package, so that all of them judge alike. It uses no clock,
 //! files, sockets, threads or randomness, and it prints nothing.
 
+pub mod printable;
+pub mod problem;
 pub mod safety;
 pub mod status;
 pub mod time;

@@ -27,10 +27,11 @@ mod schema_test;
 use answer::{Answer, Call, Format};
 use cluster::{Ask, Cluster};
 use crm_core::xml::Tag;
+use crm_operations::printable;
 use fail::Fail;
 use options::{COMMON, OUTPUT, Opt, Options};
 use std::ffi::OsString;
-use std::io::{ErrorKind, Write};
+use std::io::{ErrorKind, IsTerminal, Write};
 use std::process::ExitCode;
 
 /// A tool.
@@ -77,9 +78,14 @@ pub fn main(name: &str, args: &[String], crm: fn(Vec<OsString>) -> ExitCode) -> 
     if let Some(words) = done.crm {
         return crm(std::iter::once("crm".to_owned()).chain(words).map(OsString::from).collect());
     }
+    let out = if std::io::stdout().is_terminal() {
+        printable::text(&done.out)
+    } else {
+        (&done.out).into()
+    };
     let written = match &done.file {
         Some(path) => std::fs::write(path, &done.out).map_err(|e| format!("{path}: {e}")),
-        None => match std::io::stdout().write_all(done.out.as_bytes()) {
+        None => match std::io::stdout().write_all(out.as_bytes()) {
             // The reader has enough (`| head`).
             Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error.to_string()),
             _ => Ok(()),
@@ -91,7 +97,7 @@ pub fn main(name: &str, args: &[String], crm: fn(Vec<OsString>) -> ExitCode) -> 
         err.push_str(&format!("{name}: cannot write the output: {why}\n"));
         code = code.max(1);
     }
-    match std::io::stderr().write_all(err.as_bytes()) {
+    match std::io::stderr().write_all(printable::text(&err).as_bytes()) {
         Ok(()) => ExitCode::from(code),
         Err(_) => ExitCode::from(code.max(1)),
     }

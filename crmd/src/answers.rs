@@ -266,6 +266,8 @@ impl Daemon {
         if let Some(last) = state.revisions.pop() {
             state.revisions = vec![last];
         }
+        // A node that is alone cannot write its failed attempts to the log.
+        state.fencing.history = self.controller.fencing_history();
         let leadership = self.handle.leadership().borrow().clone();
         let peers = self.handle.peers().borrow().clone();
         let mut links = self.handle.links();

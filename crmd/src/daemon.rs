@@ -107,6 +107,7 @@ pub(crate) async fn run() -> anyhow::Result<Ending> {
     let (me, data_dir) = (settings.name.clone(), settings.data_dir.clone());
     let raft_id = settings.raft_id;
     let feeder = Feeder::new(settings.watchdog.clone());
+    let self_check = crate::self_check::SelfCheck::new(&settings);
     let run_dir = crm_host::paths::run_dir();
     std::fs::create_dir_all(&run_dir).with_context(|| format!("create {}", run_dir.display()))?;
     let handle =
@@ -122,15 +123,13 @@ pub(crate) async fn run() -> anyhow::Result<Ending> {
     let blockd = block::Link::new();
     tokio::spawn(block::run(blockd.clone(), volumes_seen, events.clone()));
     tokio::spawn(join(crate::trial::watch(handle.clone()), crate::carrier::watch(handle.clone())));
+    tokio::spawn(self_check.run(handle.clone(), events.clone()));
     forward(&handle, &events)?;
     let agents = Agents::new(handle.clone(), me.clone());
     tokio::spawn(agents.clone().watch(events.clone()));
     let wanted = handle.fencing().context("the fence agents are asked for already")?;
     tokio::spawn(agents.clone().serve(wanted));
-    let queries = handle.agent_queries().context("the agent queries are taken already")?;
-    tokio::spawn(missing_agents::serve(Arc::clone(&executor), queries));
-    let queries = handle.disk_queries().context("the disk queries are taken already")?;
-    tokio::spawn(crate::disks::serve(volumes.clone(), queries));
+    serve_queries(&handle, &executor, &volumes)?;
     let answers = Answers::default();
     socket::listen(handle.clone(), events.clone(), changes_seen, answers.clone())
         .context("open the local socket")?;
@@ -170,6 +169,19 @@ pub(crate) async fn run() -> anyhow::Result<Ending> {
         fencing_of: BTreeMap::new(),
     };
     daemon.work(inputs).await
+}
+
+/// Answers the questions of other nodes about the agents and disks of this one.
+fn serve_queries(
+    handle: &Handle,
+    executor: &Arc<Executor>,
+    volumes: &watch::Sender<LocalVolumes>,
+) -> anyhow::Result<()> {
+    let queries = handle.agent_queries().context("the agent queries are taken already")?;
+    tokio::spawn(missing_agents::serve(Arc::clone(executor), queries));
+    let queries = handle.disk_queries().context("the disk queries are taken already")?;
+    tokio::spawn(crate::disks::serve(volumes.clone(), queries));
+    Ok(())
 }
 
 fn new_controller(me: &str, data_dir: &Path) -> anyhow::Result<Controller> {

@@ -20,6 +20,7 @@ mod operations;
 mod propose;
 mod proposed;
 mod seats;
+mod self_check;
 mod socket;
 mod sys;
 mod trial;

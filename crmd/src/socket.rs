@@ -287,10 +287,10 @@ impl Connection {
             }
             Request::MissingAgents { agents } => self.client.missing_agents(agents).await,
             Request::Volumes => {
-                block_reply(crm_proto::block::Request::Status { volume: None }).await
+                block_reply(&self.client, crm_proto::block::Request::Status { volume: None }).await
             }
             Request::OnDisk { node, work } => self.client.on_disk(&node, work).await,
-            Request::Block(request) => block_reply(request).await,
+            Request::Block(request) => block_reply(&self.client, request).await,
             Request::ProbeAddress { address } => address_owner(&address).await,
             // This need not wait for the daemon's task, which is busy during a large transition.
             Request::Cib | Request::Text => {
@@ -323,7 +323,10 @@ async fn address_owner(address: &str) -> Reply {
     }
 }
 
-async fn block_reply(request: crm_proto::block::Request) -> Reply {
+async fn block_reply(client: &Client, request: crm_proto::block::Request) -> Reply {
+    if client.handle.state().borrow().is_witness(client.handle.name()) {
+        return refused("this member is a witness: it has no volumes", "run it on a node");
+    }
     match block::Link::new().call(request).await {
         Ok(reply) => Reply::Block(reply),
         Err(error) => {

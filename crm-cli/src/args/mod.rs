@@ -48,7 +48,7 @@ pub(crate) use simulate::{
     AuditArgs, Decider, FileFormat, SceneArgs, SimulateArgs, Style, WhyArgs,
 };
 pub(crate) use site::{SiteCmd, TicketVerb};
-pub(crate) use status::{StatusArgs, StatusWord};
+pub(crate) use status::{SafeArgs, StatusArgs, StatusWord};
 pub(crate) use volume::{
     DiskPlace, VolumeCmd, VolumeCreate, VolumeRecover, VolumeResize, VolumeSize,
 };
@@ -199,6 +199,8 @@ pub(crate) enum Cmd {
     Why(Box<WhyArgs>),
     /// Explain where every resource runs, and show what would stop if a node were lost.
     Audit(Box<AuditArgs>),
+    /// Show which services would stop if a member stopped, or failed.
+    Safe(SafeArgs),
     /// List who changed the configuration, when and how.
     Log {
         /// Show the configuration as of this version instead.

@@ -103,3 +103,18 @@ impl StatusArgs {
         }
     }
 }
+
+/// `crm safe`.
+#[derive(Debug, Args)]
+#[command(
+    after_help = "It counts votes, fence devices, good copies of volumes, capacity, constraints and missing agents.\n\
+    With NODE, the exit code is 0 if that member can stop cleanly: crm safe alpha && reboot\n\
+    Without NODE, it is 0 if any one member can stop or fail."
+)]
+pub(crate) struct SafeArgs {
+    /// A node or witness. Default: all that are alive.
+    pub(crate) node: Option<String>,
+    /// Output format.
+    #[arg(short, long, value_enum, default_value_t)]
+    pub(crate) output: Format,
+}

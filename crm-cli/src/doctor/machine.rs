@@ -4,9 +4,10 @@
 use super::udev::{self, Exposure, Run};
 use crate::networks;
 use crate::shell::NodeSettings;
+use crm_operations::status::node_report::Room;
 use crm_proto::local::StatusReply;
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 /// The daemons' systemd units.
 pub(super) const DAEMONS: [&str; 2] = ["crmd", "crm-blockd"];
@@ -20,6 +21,12 @@ pub(crate) struct Machine {
     pub(super) clock: Option<bool>,
     /// The first address that other machines can reach.
     pub(super) address: Option<IpAddr>,
+    /// The addresses in the node's settings that no interface has.
+    pub(super) lost_addresses: Vec<IpAddr>,
+    /// The space in the directory of the daemons' data.
+    pub(super) rooms: BTreeMap<String, Room>,
+    /// The path of `crm`, if that is crmsh.
+    pub(super) crmsh: Option<String>,
     /// The host names by which the others reach this node, with the addresses that they have here.
     pub(super) names: BTreeMap<String, Vec<IpAddr>>,
     /// `UnitFileState` of the units above. Empty if systemd does not run.
@@ -67,8 +74,15 @@ pub(super) fn look(
         address: networks.first().map(|network| network.ip),
         names: names(run, settings),
         units: units(run),
+        rooms: rooms(run),
+        crmsh: crmsh(run),
         ..Machine::default()
     };
+    let addresses = settings.iter().filter(|_| !networks.is_empty()).flat_map(|s| &s.addresses);
+    let ips = addresses.filter_map(|address| address.parse::<SocketAddr>().ok()).map(|a| a.ip());
+    let lost =
+        ips.filter(|ip| !ip.is_loopback() && networks.iter().all(|network| network.ip != *ip));
+    machine.lost_addresses = lost.collect();
     if settings.is_none_or(|settings| !settings.witness) {
         machine.no_block_device = !shows_volumes(run);
     }
@@ -87,6 +101,19 @@ pub(super) fn look(
         machine.exposure = udev::look(run, machine.disks.keys());
     }
     machine
+}
+
+fn rooms(run: Run) -> BTreeMap<String, Room> {
+    let directory = crm_host::paths::data_dir().display().to_string();
+    let args = [&Room::STAT[..], &[directory.as_str()]].concat();
+    Room::read(&run("stat", &args).unwrap_or_default())
+}
+
+/// Returns the path of `crm` if it is crmsh, which is a script that names itself.
+fn crmsh(run: Run) -> Option<String> {
+    let path = run("sh", &["-c", "command -v crm"]).ok()?.trim().to_owned();
+    let start = run("head", &["--bytes=4096", "--", &path]).ok()?;
+    (start.starts_with("#!") && start.contains("crmsh")).then_some(path)
 }
 
 /// Returns whether the kernel considers the clock synchronised. This is the same for all time

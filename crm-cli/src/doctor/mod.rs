@@ -7,21 +7,17 @@ mod udev;
 use crate::args::{DoctorArgs, Format};
 use crate::fail::Fail;
 use crate::shell::{NodeSettings, Shell};
+use crate::status::picture::Picture;
+use crate::status::print::ask;
 use crm_core::cib::show_size;
 use crm_core::fencing::watchdog_timeout_ms;
 use crm_host::paths::UDEV_RULES;
+use crm_operations::problem::{self, Code, Problem, Subject};
+use crm_operations::status::node_report::{Finding, Kind, Place, findings};
 use crm_proto::local::StatusReply;
+use jiff::tz::TimeZone;
 use machine::{DAEMONS, Machine, RIVALS, look};
 use std::collections::BTreeSet;
-
-/// A problem of this machine.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Problem {
-    /// What is wrong, and its effect.
-    what: String,
-    /// The command that corrects it, or what else to do.
-    remedy: String,
-}
 
 /// What the checks look at.
 #[derive(Debug, Clone, Default)]
@@ -41,8 +37,12 @@ pub(crate) struct Facts {
 }
 
 /// All checks, in the order in which their problems are reported.
-const CHECKS: [fn(&Facts) -> Vec<Problem>; 12] = [
+const CHECKS: [fn(&Facts) -> Vec<Problem>; 16] = [
     daemon,
+    reported,
+    space,
+    addresses,
+    other_crm,
     units,
     clock,
     names,
@@ -62,7 +62,11 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &DoctorArgs) -> Result<(), Fail> 
     let problems = find(&facts);
     match args.output {
         Format::Json => {
-            let json = |p: &Problem| serde_json::json!({"problem": p.what, "remedy": p.remedy});
+            let json = |p: &Problem| {
+                let mut value = serde_json::json!(p);
+                value["problem"] = p.text.as_str().into();
+                value
+            };
             shell.json(&problems.iter().map(json).collect())?;
         }
         Format::Text => shell.ui.data(&text(&problems)),
@@ -84,7 +88,7 @@ pub(crate) fn report(shell: &mut Shell<'_>) -> String {
 
 /// Returns the problems as text, a line each.
 fn text(problems: &[Problem]) -> String {
-    problems.iter().map(|p| format!("{}; do this: {}\n", p.what, p.remedy)).collect()
+    problems.iter().map(|p| format!("{}\n", p.line())).collect()
 }
 
 fn facts(shell: &mut Shell<'_>) -> Facts {
@@ -92,31 +96,83 @@ fn facts(shell: &mut Shell<'_>) -> Facts {
         Ok(settings) => (settings, None),
         Err(error) => (None, Some(format!("{error:#}"))),
     };
-    let (status, silent) = match shell.daemon.status() {
+    let (status, silent) = match ask(shell) {
         Ok(status) => (Some(status), None),
         Err(fail) => (None, Some(fail.to_string())),
     };
     let machine = look(shell.hooks.run_program, settings.as_ref(), status.as_deref());
-    let volumes = status.as_ref().and_then(|_| shell.daemon.volumes().ok());
+    // A call to a crm-blockd that hangs would take long.
+    let answers = |status: &&StatusReply| {
+        findings(&status.state, &status.me).iter().all(|finding| finding.kind != Kind::BlockdSilent)
+    };
+    let volumes = status.as_deref().filter(answers).and_then(|_| shell.daemon.volumes().ok());
     let unprotected = volumes.into_iter().flatten().find_map(|volume| volume.unprotected);
     Facts { settings, invalid, status, silent, unprotected, machine }
 }
 
 fn find(facts: &Facts) -> Vec<Problem> {
-    CHECKS.iter().flat_map(|check| check(facts)).collect()
+    let mut told = BTreeSet::new();
+    let all = CHECKS.iter().flat_map(|check| check(facts));
+    // crmd reports some of the things that are also checked here.
+    all.filter(|problem| told.insert(problem.text.clone())).collect()
 }
 
-fn problem(what: impl Into<String>, remedy: impl Into<String>) -> Problem {
-    Problem { what: what.into(), remedy: remedy.into() }
+fn problem(code: Code, what: impl Into<String>, remedy: impl Into<String>) -> Problem {
+    Problem::new(code, Subject::Machine, what).remedy(remedy)
+}
+
+/// Returns the name of this node, as far as it is known.
+fn me(facts: &Facts) -> &str {
+    facts.status.as_ref().map_or("this machine", |status| &status.me)
+}
+
+/// What crmd has found on this machine.
+fn reported(facts: &Facts) -> Vec<Problem> {
+    let Some(status) = &facts.status else { return Vec::new() };
+    let mut all = problem::all(&Picture::new(status), &TimeZone::UTC);
+    all.retain(|p| p.code.is_of_machine() && p.subject == Subject::Node(status.me.clone()));
+    all
+}
+
+/// The daemons need room for their data. Without it, crmd may not run to report that.
+fn space(facts: &Facts) -> Vec<Problem> {
+    let short = facts.machine.rooms.iter().filter_map(|(name, room)| {
+        let kind = room.judge(Place::Data, None)?;
+        problem::of_finding(me(facts), &Finding { kind, name: name.clone(), since_ms: 0 })
+    });
+    short.map(|problem| Problem { since_ms: None, ..problem }).collect()
+}
+
+/// The machine must have the addresses in its settings. Without them, crmd may not run either.
+fn addresses(facts: &Facts) -> Vec<Problem> {
+    let lost = facts.machine.lost_addresses.iter().filter(|_| facts.status.is_none());
+    lost.map(|ip| problem::of_address(me(facts), &ip.to_string())).collect()
+}
+
+/// `crm` must be this program.
+fn other_crm(facts: &Facts) -> Vec<Problem> {
+    let crmsh = |path: &String| {
+        problem(
+            Code::OtherCrm,
+            format!("`crm` on the PATH is crmsh ({path}), which works with Pacemaker only"),
+            "type crmx for this program, or: apt remove crmsh",
+        )
+    };
+    facts.machine.crmsh.iter().map(crmsh).collect()
 }
 
 /// The settings must be valid, and the daemon must answer.
 fn daemon(facts: &Facts) -> Vec<Problem> {
     let invalid = facts.invalid.iter();
-    let mut out: Vec<Problem> =
-        invalid.map(|why| problem(why, "correct the file, then: crm cluster start")).collect();
+    let mut out: Vec<Problem> = invalid
+        .map(|why| problem(Code::Settings, why, "correct the file, then: crm cluster start"))
+        .collect();
     if let Some(why) = facts.silent.as_ref().filter(|_| facts.settings.is_some()) {
-        out.push(problem(why, "crm cluster start, or `journalctl -u crmd` for the reason"));
+        out.push(problem(
+            Code::DaemonSilent,
+            why,
+            "crm cluster start, or `journalctl -u crmd` for the reason",
+        ));
     }
     out
 }
@@ -127,12 +183,14 @@ fn units(facts: &Facts) -> Vec<Problem> {
     let state = |unit: &str| facts.machine.units.get(unit).map(String::as_str);
     for unit in RIVALS.iter().filter(|unit| state(unit) == Some("enabled")) {
         out.push(problem(
+            Code::Units,
             format!("{unit} starts at boot and would act beside crm on the same resources"),
             format!("systemctl disable --now {unit} (this stops what it runs)"),
         ));
     }
     for unit in &facts.machine.doubles {
         out.push(problem(
+            Code::Units,
             format!("{unit} starts at boot, and the cluster may run it on another node then"),
             format!("systemctl disable {unit}"),
         ));
@@ -142,11 +200,16 @@ fn units(facts: &Facts) -> Vec<Problem> {
         match state(unit) {
             Some("enabled") | None => {}
             Some("") => out.push(problem(
+                Code::Units,
                 format!("the systemd unit {unit} is missing, so nothing starts it at boot"),
                 "install the package crm, or supervise `crm daemon` and `crm blockd` yourself",
             )),
             Some(_) => {
-                out.push(problem(format!("{unit} does not start at boot"), "crm cluster enable"));
+                out.push(problem(
+                    Code::Units,
+                    format!("{unit} does not start at boot"),
+                    "crm cluster enable",
+                ));
             }
         }
     }
@@ -159,6 +222,7 @@ fn clock(facts: &Facts) -> Vec<Problem> {
         return Vec::new();
     }
     vec![problem(
+        Code::Clock,
         "the clock is not synchronised, so certificates and logs may have wrong times",
         "apt install systemd-timesyncd && timedatectl set-ntp true",
     )]
@@ -171,7 +235,11 @@ fn names(facts: &Facts) -> Vec<Problem> {
     for (name, found) in &facts.machine.names {
         if found.is_empty() {
             let remedy = format!("echo '{own} {name}' >> /etc/hosts (on all nodes)");
-            out.push(problem(format!("the host name {name} has no address"), remedy));
+            out.push(problem(
+                Code::Network,
+                format!("the host name {name} has no address"),
+                remedy,
+            ));
         } else if let Some(inside) = found.iter().find(|ip| ip.is_loopback()) {
             // Debian gives the host name a line of its own with this address.
             let remedy = match inside.to_string().as_str() {
@@ -179,7 +247,7 @@ fn names(facts: &Facts) -> Vec<Problem> {
                 _ => format!("write in /etc/hosts: {own} {name}"),
             };
             let what = format!("{name} is {inside} here, where no other node can reach crmd");
-            out.push(problem(what, remedy));
+            out.push(problem(Code::Network, what, remedy));
         }
     }
     out
@@ -191,12 +259,14 @@ fn ports(facts: &Facts) -> Vec<Problem> {
     let closed = |(node, address): &(String, String)| {
         if me == Some(node.as_str()) {
             return problem(
+                Code::Network,
                 format!("crmd does not answer at this node's own address {address}"),
                 format!("correct the address: crm cluster address {node} ADDRESS:PORT"),
             );
         }
         let port = address.rsplit_once(':').map_or("", |(_, port)| port);
         problem(
+            Code::Network,
             format!("heartbeats of {node} arrive, but no connection to {address} is possible"),
             format!("open TCP port {port} in the firewall of {node}"),
         )
@@ -209,6 +279,7 @@ fn packets(facts: &Facts) -> Vec<Problem> {
     let narrow = |path: &machine::NarrowPath| {
         let machine::NarrowPath { node, ip, interface, mtu } = path;
         problem(
+            Code::Network,
             format!("packets of {mtu} bytes from {interface} do not reach {node} at {ip}"),
             format!("ip link set dev {interface} mtu 1500 (on all nodes), or correct the switch"),
         )
@@ -226,7 +297,11 @@ fn versions(facts: &Facts) -> Vec<Problem> {
     }
     let each: Vec<String> = builds.iter().map(|(n, b)| format!("{n} {}", b.version)).collect();
     let what = format!("the members have different versions: {}", each.join(", "));
-    vec![problem(what, "install the newest version on all, one node after the other")]
+    vec![problem(
+        Code::Versions,
+        what,
+        "install the newest version on all, one node after the other",
+    )]
 }
 
 /// The disks of this node's replicas must be there and large enough.
@@ -238,12 +313,14 @@ fn disks(facts: &Facts) -> Vec<Problem> {
         let (name, disk) = (&volume.name, &replica.disk);
         match facts.machine.disks.get(disk) {
             Some(None) => out.push(problem(
+                Code::Disk,
                 format!("the disk {disk} of volume {name} is missing"),
                 format!("crm volume replace {name} {me} --with {me}:DISK"),
             )),
             Some(Some(bytes)) if *bytes < volume.size_bytes => {
                 let needed = show_size(volume.size_bytes);
                 out.push(problem(
+                    Code::Disk,
                     format!("{disk} has {bytes} bytes, and volume {name} needs {needed}"),
                     format!("lvextend --size {}b {disk}", volume.size_bytes),
                 ));
@@ -260,24 +337,28 @@ fn contents(facts: &Facts) -> Vec<Problem> {
     let mut out = Vec::new();
     if found.no_rules {
         out.push(problem(
+            Code::Disk,
             format!("{UDEV_RULES} is missing, so LVM and mdadm may take the disks of volumes"),
             "install the package crm, then: systemctl reload crm-blockd",
         ));
     }
     for disk in found.unknown.iter().filter(|_| !found.no_rules) {
         out.push(problem(
+            Code::Disk,
             format!("udev does not know that {disk} has a volume, so LVM and mdadm may take it"),
             "start the volume; if it runs, give the disk a serial number, or use a logical volume",
         ));
     }
     if found.old_initramfs {
         out.push(problem(
+            Code::Disk,
             "the initramfs has an old list of the disks of volumes, for LVM and mdadm at boot",
             "update-initramfs -u -k all",
         ));
     }
     for disk in &found.physical_volumes {
         out.push(problem(
+            Code::Disk,
             format!("LVM's commands see a physical volume inside the volume on {disk}"),
             format!(
                 "add \"r|^{disk}(p?[0-9]+|-part[0-9]+)?$|\" to global_filter in /etc/lvm/lvm.conf"
@@ -293,6 +374,7 @@ fn block_devices(facts: &Facts) -> Vec<Problem> {
         return Vec::new();
     }
     vec![problem(
+        Code::Kernel,
         "this kernel has neither ublk, NBD nor FUSE, so volumes cannot be used here",
         "apt install linux-image-amd64, then reboot (kernels for clouds lack these modules)",
     )]
@@ -302,6 +384,7 @@ fn block_devices(facts: &Facts) -> Vec<Problem> {
 fn memory(facts: &Facts) -> Vec<Problem> {
     let problem = |why| {
         problem(
+            Code::Kernel,
             format!("volumes can hang this machine when memory is short ({why})"),
             "run crm-blockd with these capabilities, outside of a container",
         )
@@ -318,18 +401,21 @@ fn watchdog(facts: &Facts) -> Vec<Problem> {
             return Vec::new();
         }
         return vec![problem(
+            Code::Watchdog,
             "the cluster relies on watchdogs, and this node has none configured",
             "echo 'watchdog: {device: /dev/watchdog, timeout: 5s}' >> /etc/crm/node.yaml && crm cluster restart",
         )];
     };
     if facts.machine.no_watchdog {
         return vec![problem(
+            Code::Watchdog,
             format!("the watchdog {device} is missing, so this node cannot reset itself"),
             "modprobe softdog && echo softdog > /etc/modules-load.d/softdog.conf",
         )];
     }
     if facts.machine.watchdog_taken {
         return vec![problem(
+            Code::Watchdog,
             format!("systemd uses the watchdog {device}, so crmd cannot"),
             "set RuntimeWatchdogSec=off in /etc/systemd/system.conf, then: systemctl daemon-reexec",
         )];
@@ -474,6 +560,30 @@ mod tests {
             let mut facts = healthy();
             change(&mut facts);
             assert_eq!(text(&find(&facts)), wanted);
+        }
+    }
+
+    #[test]
+    fn crmsh_a_full_disk_and_a_lost_address_are_found_without_crmd() {
+        let mut bed = Bed::new();
+        bed.down = true;
+        bed.settings = || {
+            let addresses = vec!["192.168.7.20:7631".to_owned()];
+            Ok(Some(crate::shell::NodeSettings { addresses, ..Default::default() }))
+        };
+        bed.programs = |program, args| match (program, args) {
+            ("sh", [_, "command -v crm"]) => Ok("/usr/sbin/crm\n".to_owned()),
+            ("head", [.., "/usr/sbin/crm"]) => Ok("#!/usr/bin/python3\n# crmsh\n".to_owned()),
+            ("stat", ["--file-system", ..]) => Ok("4096 9000 0 0 9 9 /var/lib/crm\n".to_owned()),
+            _ => fake_machine::run(program, args),
+        };
+        let (_, out, _) = bed.crm(&["doctor"]);
+        for told in [
+            "is crmsh (/usr/sbin/crm)",
+            "/var/lib/crm on this machine is full",
+            "address 192.168.7.20",
+        ] {
+            assert!(out.contains(told), "{out}");
         }
     }
 

@@ -8,7 +8,7 @@ use super::lookup::known;
 use crate::args::{BanArgs, MoveArgs, PlaceArgs, WaitArgs};
 use crate::clock;
 use crate::fail::Fail;
-use crate::named::known_node;
+use crate::named::{known_node, no_witness};
 use crate::shell::Shell;
 use crate::wait::settled;
 use crm_core::cib::{Cib, Constraint, Location, LocationTarget, Role, Score, parse_duration_ms};
@@ -66,6 +66,7 @@ pub(super) fn relocate(shell: &mut Shell<'_>, args: &MoveArgs) -> Result<(), Fai
     let cib: &Cib = &status.state.cib;
     let id = args.place.resource.as_str();
     known(cib, id)?;
+    args.place.node.iter().try_for_each(|word| no_witness(&status.state, word))?;
     let (node, force) = rest(cib, &args.place)?;
     let subject = Subject::of(cib, id);
     let present = document(&status, cib);

@@ -37,7 +37,9 @@ pub(super) fn run(
 
 /// Prints where one resource runs.
 fn one(shell: &mut Shell<'_>, picture: &Picture<'_>, id: &str, output: Format) -> Result<(), Fail> {
-    let at = running_on(picture, id);
+    let (at, unsure): (Vec<_>, Vec<_>) = shown(picture, id).map_or_else(Default::default, |prim| {
+        prim.active.iter().cloned().partition(|(node, _)| !prim.unsure.contains_key(node))
+    });
     match output {
         Format::Json => {
             let entries: Vec<_> = at
@@ -45,6 +47,9 @@ fn one(shell: &mut Shell<'_>, picture: &Picture<'_>, id: &str, output: Format) -
                 .map(|(node, role)| serde_json::json!({ "node": node, "promoted": role == &Role::Promoted }))
                 .collect();
             shell.json(&serde_json::json!({ "id": id, "running_on": entries }))?;
+        }
+        Format::Text if at.is_empty() && !unsure.is_empty() => {
+            shell.ui.data(&format!("resource {id} is NOT KNOWN to run: see `crm why {id}`"));
         }
         Format::Text if at.is_empty() => {
             shell.ui.data(&format!("resource {id} is NOT running"));
@@ -61,22 +66,21 @@ fn one(shell: &mut Shell<'_>, picture: &Picture<'_>, id: &str, output: Format) -
     Ok(())
 }
 
-/// Returns the nodes on which `id` runs: for a group those of its first member, for a clone those
-/// of any instance.
-fn running_on(picture: &Picture<'_>, id: &str) -> Vec<(String, Role)> {
+/// Returns the primitive that shows where `id` runs: of a group or clone, the first one.
+fn shown<'p>(picture: &'p Picture<'_>, id: &str) -> Option<&'p Prim<'p>> {
     for top in &picture.resources {
         if let Some(prim) = top.prims().find(|p| p.primitive.id == id) {
-            return prim.active.clone();
+            return Some(prim);
         }
         let inner = match top {
             Tree::Clone(c) => c.clone.child.id() == id,
             Tree::Prim(_) | Tree::Group(_) => false,
         };
         if top.id() == id || inner {
-            return top.prims().next().map(|p| p.active.clone()).unwrap_or_default();
+            return top.prims().next();
         }
     }
-    Vec::new()
+    None
 }
 
 /// Says what does not run as it should, and returns an error (exit code 1) if there is anything.
@@ -112,7 +116,7 @@ fn runs_well(facts: &Facts<'_>, prim: &Prim<'_>) -> bool {
         ([(node, role)], Some(to)) => node == to && *role == p.role && !facts.acts_on(p),
         _ => false,
     };
-    let failed = prim.active.iter().any(|(node, _)| prim.failed.contains(node));
+    let failed = prim.serving().count() < prim.active.len();
     if failed || !placements.iter().all(in_place) {
         return false;
     }

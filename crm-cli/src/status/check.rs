@@ -1,74 +1,18 @@
 //! `crm status --check`: one line and an exit code for monitoring systems.
 
-use super::picture::{Picture, Tree};
-use super::problems::{replicas, services};
-use super::text::{count, node_words};
+use super::picture::Picture;
+use super::print::ask;
 use crate::shell::Shell;
+use crm_operations::problem::check::verdict;
 
 /// Prints the line and sets the exit code: 0 well, 1 warning, 2 critical, 3 unknown.
 pub(super) fn run(shell: &mut Shell<'_>) {
-    let (exit, line) = match shell.daemon.status() {
-        Ok(reply) => verdict(&Picture::new(&reply)),
-        Err(fail) => (3, format!("CLUSTER UNKNOWN: {fail}")),
+    let (exit, line) = match ask(shell) {
+        Ok(reply) => verdict(&Picture::new(&reply), &shell.zone),
+        Err(fail) => (3, format!("CLUSTER UNKNOWN: {fail}").replace('\n', " ")),
     };
-    shell.ui.data(&line.replace('\n', " "));
+    shell.ui.data(&line);
     shell.options.exit = exit;
-}
-
-fn verdict(picture: &Picture<'_>) -> (u8, String) {
-    let mut critical = Vec::new();
-    if !picture.reply.may_run() {
-        critical.push("no quorum".to_owned());
-    }
-    critical.extend(services(picture));
-    let warnings = warnings(picture);
-    if !critical.is_empty() {
-        critical.extend(warnings);
-        return (2, format!("CLUSTER CRITICAL: {}", critical.join("; ")));
-    }
-    if !warnings.is_empty() {
-        return (1, format!("CLUSTER WARNING: {}", warnings.join("; ")));
-    }
-    let running: usize =
-        picture.resources.iter().flat_map(Tree::prims).map(|p| p.active.len()).sum();
-    let (nodes, running) =
-        (count(picture.nodes.len(), "node"), count(running, "resource instance"));
-    (0, format!("CLUSTER OK: {nodes} online, {running} running"))
-}
-
-/// Returns what limits the cluster while all services run.
-fn warnings(picture: &Picture<'_>) -> Vec<String> {
-    let reply = picture.reply;
-    let mut out = Vec::new();
-    for node in &picture.nodes {
-        let state = node_words(node);
-        if state != "online" {
-            out.push(format!("node {}: {state}", node.name));
-        }
-    }
-    let witnesses = reply.witnesses.iter().filter(|(_, alive)| !**alive);
-    out.extend(witnesses.map(|(name, _)| format!("witness {name}: OFFLINE")));
-    let behind = reply.reversions.iter().filter(|(_, line)| line.caught_up_ms.is_none());
-    out.extend(
-        behind.map(|(name, _)| format!("the log of {name} went back and has not caught up")),
-    );
-    for (name, line) in reply.nodes.iter().filter(|(_, line)| line.alive) {
-        if line.links.len() > 1 && line.links.iter().any(|link| !link.up) {
-            out.push(format!("a link to {name} is down"));
-        }
-    }
-    out.extend(replicas(picture));
-    let failures = picture.failures.iter();
-    out.extend(
-        failures.map(|(node, failure)| format!("{} has failed on {node}", failure.resource)),
-    );
-    if reply.state.disarmed_at(reply.now_ms).is_some() {
-        out.push("fencing and recovery are suspended (`crm arm` resumes them)".to_owned());
-    }
-    if picture.flag("maintenance-mode", false) {
-        out.push("maintenance-mode is on".to_owned());
-    }
-    out
 }
 
 #[cfg(test)]

@@ -34,6 +34,7 @@ Cluster Summary:
   * Last change:  Mon Dec 10 13:40:23 2018 by root@alpha via crm configure
   * 2 nodes configured
   * 4 resource instances configured
+  * Safe: yes, any one member can stop or fail
   * Fencing: OFF (stonith-enabled=false): a node that hangs is not stopped before its resources are taken over
 
 ";

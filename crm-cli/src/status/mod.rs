@@ -3,11 +3,13 @@
 mod check;
 pub(crate) mod print;
 
-pub(crate) use crm_operations::status::{attributes, json, picture, problems, text};
+pub(crate) use crm_operations::status::{attributes, json, picture, text};
 
 #[cfg(test)]
 mod attributes_test;
 #[cfg(test)]
 mod golden_test;
+#[cfg(test)]
+mod truth_test;
 #[cfg(test)]
 mod volume_troubles_test;

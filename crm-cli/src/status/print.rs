@@ -6,7 +6,32 @@ use super::{attributes, check, json};
 use crate::args::{Format, StatusArgs, StatusWord};
 use crate::fail::Fail;
 use crate::shell::Shell;
+use crate::ui::Ui;
 use crm_proto::local::{Reply, Request, StatusReply};
+use std::time::{Duration, Instant};
+
+/// How long a person or a monitoring system waits for the status. NRPE gives up after 10 s.
+const PATIENCE: Duration = Duration::from_secs(8);
+
+/// Returns the status, or says soon that crmd does not answer.
+pub(crate) fn ask(shell: &mut Shell<'_>) -> Result<Box<StatusReply>, Fail> {
+    if shell.options.shadow.is_some() {
+        return shell.daemon.status();
+    }
+    let mut answer = None;
+    shell.daemon.stream(&Request::Status, Some(Instant::now() + PATIENCE), &mut |reply| {
+        answer = Some(reply);
+        false
+    })?;
+    match answer {
+        Some(Reply::Status(status)) => Ok(status),
+        Some(Reply::Refused { why, remedy }) => Err(Fail::Refused { why, remedy }),
+        Some(_) | None => Err(Fail::Broken(anyhow::anyhow!(
+            "crmd on this node has sent no status within {} s: ask another node, and see `journalctl -u crmd`",
+            PATIENCE.as_secs()
+        ))),
+    }
+}
 
 /// `crm status`.
 pub(crate) fn run(shell: &mut Shell<'_>, args: &StatusArgs) -> Result<(), Fail> {
@@ -15,7 +40,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &StatusArgs) -> Result<(), Fail> 
         check::run(shell);
         return Ok(());
     }
-    let reply = shell.daemon.status()?;
+    let reply = ask(shell)?;
     let by_node = args.by_node || args.words.contains(&StatusWord::Bynode);
     let grouping = if by_node { Grouping::ByNode } else { Grouping::ByResource };
     show(shell, &reply, grouping, args.output)?;
@@ -27,7 +52,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &StatusArgs) -> Result<(), Fail> 
 
 /// `status` inside a session.
 pub(crate) fn print(shell: &mut Shell<'_>) -> Result<(), Fail> {
-    let reply = shell.daemon.status()?;
+    let reply = ask(shell)?;
     show(shell, &reply, Grouping::ByResource, Format::Text)
 }
 
@@ -52,30 +77,28 @@ fn show(
 /// the other (JSON: one document a line).
 pub(crate) fn monitor(shell: &mut Shell<'_>, output: Format) -> Result<(), Fail> {
     let (terminal, zone) = (shell.ui.out_is_terminal(), shell.zone.clone());
-    follow(shell, |reply| {
+    follow(shell, |ui, reply| {
         let picture = Picture::new(reply);
         match output {
-            Format::Json => json::render(&picture).to_string(),
-            Format::Text if terminal => {
-                // Move the cursor home, print the status, then clear what is left below it.
-                let body = render(&picture, Grouping::ByResource, &zone);
-                format!("\x1b[H{}\x1b[J", body.replace('\n', "\x1b[K\n"))
+            Format::Json => ui.data(&json::render(&picture).to_string()),
+            Format::Text if terminal => ui.screen(&render(&picture, Grouping::ByResource, &zone)),
+            Format::Text => {
+                ui.data(&format!("{}\n", render(&picture, Grouping::ByResource, &zone)));
             }
-            Format::Text => format!("{}\n", render(&picture, Grouping::ByResource, &zone)),
         }
     })
 }
 
-/// Prints what `text` makes of the status, now and after every change.
+/// Has `print` show the status, now and after every change.
 pub(crate) fn follow(
     shell: &mut Shell<'_>,
-    mut text: impl FnMut(&StatusReply) -> String,
+    mut print: impl FnMut(&mut Ui, &StatusReply),
 ) -> Result<(), Fail> {
     let ui = &mut *shell.ui;
     let mut refused = None;
     shell.daemon.stream(&Request::Watch, None, &mut |reply| {
         match reply {
-            Reply::Status(reply) => ui.data(&text(&reply)),
+            Reply::Status(reply) => print(ui, &reply),
             Reply::Refused { why, remedy } => refused = Some(Fail::Refused { why, remedy }),
             Reply::Cib { .. }
             | Reply::Outcome(_)

@@ -71,7 +71,8 @@ pub fn remedy(node: &str) -> String {
 /// # Errors
 /// Returns the first node that a volume in use still needs.
 pub fn check(status: &StatusReply, nodes: &[&str]) -> Result<(), Needed> {
-    nodes.iter().try_for_each(|node| match lacking_among(status, node, nodes) {
+    let picture = Picture::new(status);
+    nodes.iter().try_for_each(|node| match lacking_in(&picture, node, nodes) {
         lacking if lacking.is_empty() => Ok(()),
         lacking => Err(Needed { node: (*node).to_owned(), lacking }),
     })
@@ -82,7 +83,7 @@ pub fn check(status: &StatusReply, nodes: &[&str]) -> Result<(), Needed> {
 /// be in service.
 #[must_use]
 pub fn lacking(status: &StatusReply, node: &str) -> Vec<Lacking> {
-    lacking_among(status, node, &[node])
+    lacking_in(&Picture::new(status), node, &[node])
 }
 
 /// Returns whether a volume in use needs `node` until a copy that is under way has ended.
@@ -91,13 +92,14 @@ pub fn copying(status: &StatusReply, node: &str) -> bool {
     lacking(status, node).iter().any(|lacking| !lacking.away)
 }
 
-fn lacking_among(status: &StatusReply, node: &str, drained: &[&str]) -> Vec<Lacking> {
+pub(super) fn lacking_in(picture: &Picture<'_>, node: &str, drained: &[&str]) -> Vec<Lacking> {
+    let status = picture.reply;
     let serves = |name: &str| status.nodes.get(name).is_some_and(|n| n.online && !n.standby);
     let standby = |name: &str| status.nodes.get(name).is_some_and(|n| n.standby);
     if !serves(node) || status.state.cib.volumes.is_empty() {
         return Vec::new();
     }
-    let used = used_on(&Picture::new(status), node);
+    let used = used_on(picture, node);
     let mut out = Vec::new();
     for volume in status.state.cib.volumes.iter().filter(|volume| used.contains(&volume.name)) {
         let good = status.state.up_to_date(&volume.name);

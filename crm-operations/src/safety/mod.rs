@@ -1,3 +1,275 @@
-//! Answers the question "what would stop?" before a node is taken out of service.
+//! Answers the question "what would stop?" before a node is taken out of service (ADR-0035).
+//!
+//! The planner gives the answer, so placement, capacity and missing agents count as they do in the
+//! cluster. Votes, fencing and the copies of volumes change its input first.
 
+mod fencing;
 pub mod last_copy;
+mod overview;
+mod votes;
+
+pub use overview::{after_removal, line};
+
+use crate::problem::few;
+use crate::status::picture::{Picture, Prim, Tree};
+use crate::status::scene;
+use crm_core::cib::{Role, volume_of};
+use crm_core::report::StatusReply;
+use crm_core::status::{NodeStatus, NodeView, Status};
+use crm_policy::plan::{Plan, Situation, plan_in};
+use crm_policy::simulate::{Mind, live};
+use crm_policy::why::{Facts, why};
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The planner's reasons are given for this many services.
+const EXPLAINED: usize = 3;
+
+/// How a member goes out of service.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Way {
+    /// It runs no resources any more, but keeps its vote.
+    Standby,
+    /// Its services move away, then its daemons stop.
+    Stop,
+    /// It fails without a warning.
+    Loss,
+}
+
+/// What is lacking without a member.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Lack {
+    /// The others have no quorum.
+    Votes,
+    /// The others cannot fence the member.
+    Fencing,
+    /// A volume has too few good copies.
+    Copies,
+    /// No other node may or can run a service.
+    Place,
+}
+
+/// A reason why services would stop.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Reason {
+    /// Its kind.
+    pub code: Lack,
+    /// The reason, in one clause.
+    pub text: String,
+}
+
+/// What happens without some members.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
+pub struct Answer {
+    /// The top-level resources that run now, and would stop or be promoted nowhere.
+    pub stops: Vec<String>,
+    /// Why. Empty if nothing stops.
+    pub reasons: Vec<Reason>,
+}
+
+impl Answer {
+    /// Returns whether all services go on, perhaps after a move.
+    #[must_use]
+    pub const fn is_safe(&self) -> bool {
+        self.stops.is_empty()
+    }
+
+    /// Returns the services that stop, and an indented line for each reason.
+    #[must_use]
+    pub fn words(&self) -> String {
+        let reasons = self.reasons.iter().map(|reason| format!("\n  {}", reason.text));
+        std::iter::once(few(&self.stops)).chain(reasons).collect()
+    }
+}
+
+/// A part of a service: the top-level resource, and a primitive in it.
+type Part<'p> = (&'p str, &'p str);
+
+/// The highest role of each part of a service.
+type Roles<'p> = BTreeMap<Part<'p>, Role>;
+
+/// Returns the primitives that serve clients. A fence device does not, and it may well have no
+/// place while a node is away. The replicas of a bundle stand in for each other.
+fn parts<'p>(picture: &'p Picture<'_>) -> impl Iterator<Item = (Part<'p>, &'p Prim<'p>)> {
+    picture.resources.iter().flat_map(|top| {
+        let bundle = matches!(top, Tree::Group(row) if row.bundle.is_some());
+        let services = top.prims().filter(|p| p.primitive.agent.class != "stonith" && !p.orphaned);
+        services.map(move |prim| {
+            ((top.id(), if bundle { top.id() } else { prim.primitive.id.as_str() }), prim)
+        })
+    })
+}
+
+/// Returns what is known to serve now, on the nodes that `counts` accepts.
+fn serving<'p>(picture: &'p Picture<'_>, counts: impl Fn(&str) -> bool) -> Roles<'p> {
+    let mut roles = Roles::new();
+    for (part, prim) in parts(picture) {
+        for (_, role) in prim.serving().filter(|(node, _)| counts(node)) {
+            raise(&mut roles, part, *role);
+        }
+    }
+    roles
+}
+
+fn raise<K: Ord>(roles: &mut BTreeMap<K, Role>, key: K, role: Role) {
+    // Only a promotion is a difference for clients.
+    let role = if role == Role::Unpromoted { Role::Started } else { role };
+    let best = roles.entry(key).or_insert(role);
+    *best = role.max(*best);
+}
+
+fn planned<'p>(picture: &'p Picture<'_>, plan: &Plan) -> Roles<'p> {
+    let mut placed = BTreeMap::new();
+    for placement in plan.placements.iter().filter(|p| p.node.is_some()) {
+        raise(&mut placed, placement.instance.resource.as_str(), placement.role);
+    }
+    let mut roles = Roles::new();
+    for (part, prim) in parts(picture) {
+        if let Some(role) = placed.get(prim.primitive.id.as_str()) {
+            raise(&mut roles, part, *role);
+        }
+    }
+    roles
+}
+
+/// Returns the parts that have a lower role afterwards, or none.
+fn lost<'p>(before: &Roles<'p>, after: &Roles<'_>) -> Vec<Part<'p>> {
+    let lower = |part: &Part<'_>, role: &Role| after.get(part).is_none_or(|then| then < role);
+    before.iter().filter(|(part, role)| lower(part, role)).map(|(part, _)| *part).collect()
+}
+
+fn services(parts: &[Part<'_>]) -> Vec<String> {
+    let tops: BTreeSet<&str> = parts.iter().map(|(top, _)| *top).collect();
+    tops.into_iter().map(str::to_owned).collect()
+}
+
+/// Returns the services that ran `before`, and do not run `now` although they should. This is how
+/// the end of a drain is judged.
+#[must_use]
+pub fn stopped_since(before: &StatusReply, now: &StatusReply) -> Vec<String> {
+    let (before, now) = (Picture::new(before), Picture::new(now));
+    let meant: BTreeSet<Part<'_>> =
+        parts(&now).filter(|(_, prim)| !prim.flags.disabled).map(|(part, _)| part).collect();
+    let mut stopped = lost(&serving(&before, |_| true), &serving(&now, |_| true));
+    stopped.retain(|part| meant.contains(part));
+    services(&stopped)
+}
+
+/// The planner's input without some members.
+struct Without {
+    situation: Situation,
+    status: Status,
+    reasons: Vec<Reason>,
+}
+
+/// Answers questions about one status. Each question costs one plan.
+#[derive(Debug)]
+pub struct Safety<'p> {
+    picture: &'p Picture<'p>,
+    situation: Situation,
+    /// What runs now, and would go on if nothing happened.
+    running: Roles<'p>,
+}
+
+impl<'p> Safety<'p> {
+    /// Returns `None` if the node that has answered has no quorum: it does not know what runs.
+    #[must_use]
+    pub fn new(picture: &'p Picture<'p>) -> Option<Self> {
+        let reply = picture.reply;
+        let situation = Some(scene::situation(reply)).filter(|situation| situation.quorate)?;
+        let plan = plan_in(&situation, &reply.state.cib, &reply.state.status, reply.now_ms);
+        let (mut running, planned) = (serving(picture, |_| true), planned(picture, &plan));
+        running.retain(|part, role| {
+            planned.get(part).inspect(|then| *role = (*role).min(**then)).is_some()
+        });
+        Some(Self { picture, situation, running })
+    }
+
+    /// Returns the members that are alive: the nodes, then the witnesses.
+    #[must_use]
+    pub fn members(&self) -> Vec<&'p str> {
+        votes::alive(self.picture.reply)
+    }
+
+    /// Returns what would stop without these members, and why.
+    #[must_use]
+    pub fn without(&self, members: &[&str], way: Way) -> Answer {
+        let (parts, Without { situation, status, mut reasons }) = self.stopping(members, way);
+        if parts.is_empty() {
+            return Answer::default();
+        }
+        if reasons.is_empty() {
+            let reply = self.picture.reply;
+            let document = live(&reply.state.cib, &status, situation, reply.now_ms);
+            let facts = Facts::new(&document, Mind::Crm);
+            let mut told = BTreeSet::new();
+            let firsts = parts.iter().filter(|(top, _)| told.insert(*top)).take(EXPLAINED);
+            let answers = firsts.filter_map(|(_, id)| why(&facts, id, None));
+            reasons.extend(answers.map(|answer| Reason { code: Lack::Place, text: answer.answer }));
+        }
+        Answer { stops: services(&parts), reasons }
+    }
+
+    fn stopping(&self, members: &[&str], way: Way) -> (Vec<Part<'p>>, Without) {
+        let reply = self.picture.reply;
+        let mut input = self.input(members, way);
+        let plan = plan_in(&input.situation, &reply.state.cib, &input.status, reply.now_ms);
+        let mut parts = lost(&self.running, &planned(self.picture, &plan));
+        let unfenced = members.iter().filter(|_| way == Way::Loss);
+        let unfenced: Vec<Reason> =
+            unfenced.filter_map(|m| fencing::lack(self.picture, m)).collect();
+        if !unfenced.is_empty() {
+            // Nothing is taken over from a node that is not known to be off.
+            let others = serving(self.picture, |node| !members.contains(&node));
+            parts.extend(lost(&self.running, &others));
+            input.reasons.extend(unfenced);
+        }
+        (parts, input)
+    }
+
+    fn input(&self, members: &[&str], way: Way) -> Without {
+        let reply = self.picture.reply;
+        let (mut situation, mut status) = (self.situation.clone(), reply.state.status.clone());
+        let mut reasons = Vec::new();
+        for node in members.iter().filter(|member| !reply.state.is_witness(member)) {
+            let observed = status.nodes.entry((*node).to_owned()).or_default();
+            if way == Way::Loss {
+                *observed = NodeStatus::default();
+                situation.nodes.insert((*node).to_owned(), NodeView::GONE);
+            } else {
+                observed.attrs.insert("standby".to_owned(), "on".to_owned());
+            }
+        }
+        if let Some(outcome) = votes::without(reply, members, way) {
+            // Before a clean stop, the services move while there is still a quorum.
+            if way == Way::Loss || !outcome.keeps_running {
+                situation.quorate = false;
+                situation.rules.without_quorum = outcome.rule;
+            }
+            reasons.push(Reason { code: Lack::Votes, text: outcome.text });
+        }
+        for node in members {
+            for lacking in last_copy::lacking_in(self.picture, node, members) {
+                self.withhold_scores(&mut status, &lacking.volume);
+                reasons.push(Reason {
+                    code: Lack::Copies,
+                    text: format!("volume {}", lacking.words()),
+                });
+            }
+        }
+        Without { situation, status, reasons }
+    }
+
+    /// Keeps the planner from promoting a volume that cannot go on.
+    fn withhold_scores(&self, status: &mut Status, volume: &str) {
+        for primitive in parts(self.picture).map(|(_, prim)| &prim.primitive) {
+            if volume_of(&primitive.agent.to_string(), |n| primitive.params.get(n)) == Some(volume)
+            {
+                let score = format!("master-{}", primitive.id);
+                status.nodes.values_mut().for_each(|node| drop(node.attrs.remove(&score)));
+            }
+        }
+    }
+}

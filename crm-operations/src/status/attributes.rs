@@ -1,5 +1,6 @@
 //! `crm status -A`: the attributes of nodes, in the layout of `crm_mon`.
 
+use crate::printable;
 use crm_core::report::StatusReply;
 use std::collections::BTreeMap;
 
@@ -25,6 +26,7 @@ pub fn section(reply: &StatusReply) -> String {
         }
         text.push_str(&format!("  * Node: {}:\n", node.name));
         for (name, value) in all {
+            let (name, value) = (printable::line(name), printable::line(value));
             text.push_str(&format!("    * {name:<32}\t: {value:<10}\n"));
         }
     }

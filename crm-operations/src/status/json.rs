@@ -2,11 +2,13 @@
 //! Additions of crm are under `crm`.
 
 use super::picture::{CloneRow, Flags, NodeState, Picture, Prim, Tree, rc_word, role_word};
+use crate::problem;
 use crm_core::cib::Role;
 use crm_core::status::{ExecStatus, OpResult};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 /// Version of the layout. It increases when a field is removed or changes its meaning.
 const LAYOUT: u32 = 1;
@@ -124,7 +126,12 @@ fn clone(row: &CloneRow<'_>, picture: &Picture<'_>) -> Value {
 fn primitive(prim: &Prim<'_>, picture: &Picture<'_>, only: Option<&str>) -> Value {
     let at: Vec<&(String, Role)> =
         prim.active.iter().filter(|(n, _)| only.is_none_or(|o| o == n)).collect();
-    let role = at.iter().map(|(_, r)| *r).max().unwrap_or(Role::Stopped);
+    let sure = at.iter().filter(|(node, _)| !prim.unsure.contains_key(node));
+    let role = match sure.map(|(_, role)| *role).max() {
+        Some(role) => role_word(role),
+        None if at.is_empty() => role_word(Role::Stopped),
+        None => "Unknown",
+    };
     let failed = match only {
         Some(node) => prim.failed.contains(node),
         None => !prim.failed.is_empty(),
@@ -135,7 +142,7 @@ fn primitive(prim: &Prim<'_>, picture: &Picture<'_>, only: Option<&str>) -> Valu
             "kind": "resource",
             "id": prim.primitive.id,
             "resource_agent": prim.primitive.agent.to_string(),
-            "role": role_word(role),
+            "role": role,
             "target_role": prim.target_role,
             "active": !at.is_empty(),
             "orphaned": prim.orphaned,
@@ -157,6 +164,8 @@ fn with_flags(mut value: Value, flags: Flags) -> Value {
 }
 
 fn history(picture: &Picture<'_>) -> Value {
+    let primitives = picture.reply.state.cib.primitives();
+    let configured: BTreeSet<&str> = primitives.iter().map(|p| p.id.as_str()).collect();
     let mut nodes = Vec::new();
     for (name, status) in &picture.reply.state.status.nodes {
         let mut entries = Vec::new();
@@ -164,7 +173,7 @@ fn history(picture: &Picture<'_>) -> Value {
             let results = h.last.iter().chain(h.monitors.values().flatten());
             entries.push(json!({
                 "id": id,
-                "orphan": picture.reply.state.cib.primitive(id).is_none(),
+                "orphan": !configured.contains(id.as_str()),
                 "role": h.role.map(role_word),
                 "fail-count": h.fail_count,
                 "start_failed": h.start_failed,
@@ -225,6 +234,7 @@ fn ours(picture: &Picture<'_>) -> Value {
         "mode": reply.mode,
         "waiting": reply.waiting,
         "alarms": picture.alarms(&TimeZone::UTC),
+        "problems": problem::all(picture, &TimeZone::UTC),
         "busy": reply.busy,
         "cib_version": reply.state.version,
         "pending_actions": picture.pending(),

@@ -2,8 +2,8 @@
 
 pub mod attributes;
 pub mod json;
+pub mod node_report;
 pub mod picture;
-pub mod problems;
 pub mod replicas;
 pub mod scene;
 pub mod text;

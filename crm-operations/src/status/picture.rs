@@ -8,7 +8,7 @@ use crm_core::cib::{
 use crm_core::report::{Mode, StatusReply};
 use crm_core::status::{ExecStatus, NodeView, OpResult, split_key};
 use crm_core::store::Disarmed;
-use crm_policy::plan::ActionKind;
+use crm_policy::plan::{ActionKind, Placement};
 use jiff::tz::TimeZone;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -97,6 +97,8 @@ pub struct Prim<'a> {
     pub primitive: Cow<'a, Primitive>,
     /// Nodes on which it is active, with its role there.
     pub active: Vec<(String, Role)>,
+    /// Those of these nodes that do not report any more, so that it may have stopped there.
+    pub unsure: BTreeMap<String, NodeState>,
     /// Nodes on which its last failure is not cleared.
     pub failed: BTreeSet<String>,
     /// Flags that apply to it, including those of its group or clone.
@@ -162,10 +164,11 @@ impl<'a> Picture<'a> {
     /// Makes the data from a daemon's reply.
     pub fn new(reply: &'a StatusReply) -> Self {
         let cib = &reply.state.cib;
-        let mut resources: Vec<Tree<'a>> = cib.resources.iter().map(|r| tree(reply, r)).collect();
+        let index = Index::new(reply);
+        let mut resources: Vec<Tree<'a>> = cib.resources.iter().map(|r| tree(&index, r)).collect();
         for left in reply.state.status.removed.values() {
             let p = &left.primitive;
-            let row = prim(reply, p, &[&p.meta], left.promotable);
+            let row = prim(&index, p, &[&p.meta], left.promotable);
             resources.push(Tree::Prim(Prim { orphaned: true, ..row }));
         }
         let mut running: BTreeMap<&str, usize> = BTreeMap::new();
@@ -174,7 +177,7 @@ impl<'a> Picture<'a> {
                 *running.entry(node.as_str()).or_default() += 1;
             }
         }
-        let nodes = node_rows(reply, &running);
+        let nodes = node_rows(&index, &running);
         let mut failures = Vec::new();
         let mut counts = Vec::new();
         for (node, status) in &reply.state.status.nodes {
@@ -283,7 +286,7 @@ pub fn disarmed_words(disarmed: &Disarmed, zone: &TimeZone) -> String {
 }
 
 /// Returns the line of the status for a change that waits for its confirmation.
-fn trial_notice(status: &StatusReply, zone: &TimeZone) -> Option<String> {
+pub(crate) fn trial_notice(status: &StatusReply, zone: &TimeZone) -> Option<String> {
     let trial = status.state.trial.as_ref()?;
     let (version, time) = (trial.version, time::sortable(trial.until_ms, zone));
     Some(if status.now_ms <= trial.until_ms {
@@ -334,6 +337,21 @@ impl CloneRow<'_> {
 }
 
 impl Prim<'_> {
+    /// Returns the nodes on which it is known to work, with its role there.
+    pub fn serving(&self) -> impl Iterator<Item = &(String, Role)> {
+        let works = |node: &String| !self.unsure.contains_key(node) && !self.failed.contains(node);
+        self.active.iter().filter(move |(node, _)| works(node))
+    }
+
+    /// Returns the word for its state on a node on which it is active in this role.
+    pub fn state_word(&self, node: &str, role: Role) -> &'static str {
+        match self.unsure.get(node) {
+            Some(NodeState::Unclean) => "UNCLEAN",
+            Some(_) => "UNKNOWN",
+            None => role_word(role),
+        }
+    }
+
     /// Returns its role on a node, if it is active there.
     pub fn role_on(&self, node: &str) -> Option<Role> {
         self.active.iter().find(|(n, _)| n == node).map(|(_, role)| *role)
@@ -386,27 +404,59 @@ fn node_kinds(cib: &Cib) -> BTreeMap<String, NodeKind> {
     cib.nodes.iter().map(|node| (node.name.clone(), NodeKind::Member)).chain(remotes).collect()
 }
 
-fn node_rows(reply: &StatusReply, running: &BTreeMap<&str, usize>) -> Vec<NodeRow> {
+/// What is looked up for every resource. A search for each would take quadratic time.
+struct Index<'a> {
+    reply: &'a StatusReply,
+    kinds: BTreeMap<String, NodeKind>,
+    /// By primitive id.
+    placements: BTreeMap<&'a str, Vec<&'a Placement>>,
+    /// The nodes with a failure that is not cleared, by primitive id and by `ID:NUMBER`.
+    failed: BTreeMap<&'a str, BTreeSet<String>>,
+}
+
+impl<'a> Index<'a> {
+    fn new(reply: &'a StatusReply) -> Self {
+        let mut placements: BTreeMap<&str, Vec<&Placement>> = BTreeMap::new();
+        for placement in &reply.plan.placements {
+            placements.entry(&placement.instance.resource).or_default().push(placement);
+        }
+        let mut failed: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
+        for (node, status) in &reply.state.status.nodes {
+            for (key, _) in status.resources.iter().filter(|(_, h)| h.failure.is_some()) {
+                for id in [key, split_key(key).0] {
+                    failed.entry(id).or_default().insert(node.clone());
+                }
+            }
+        }
+        Self { reply, kinds: node_kinds(&reply.state.cib), placements, failed }
+    }
+
+    /// Returns the state of a node. `used`: a resource is active there.
+    fn state(&self, name: &str, used: bool) -> NodeState {
+        let seen = self.reply.nodes.get(name).map(|line| (line.alive, line.online));
+        let view = self.reply.situation.as_ref().and_then(|s| s.nodes.get(name)).copied();
+        let member = self.kinds.get(name).is_none_or(|kind| *kind == NodeKind::Member);
+        match (seen, view) {
+            (Some((true, true)), _) | (None, Some(NodeView::ONLINE)) => NodeState::Online,
+            (Some((true, false)), _) => NodeState::Pending,
+            (None, Some(NodeView::PENDING)) if !member => NodeState::Unclean,
+            (Some((false, true)), _) | (_, Some(NodeView::LOST)) => NodeState::Unclean,
+            (_, Some(NodeView::PENDING)) if used => NodeState::Unclean,
+            _ => NodeState::Offline,
+        }
+    }
+}
+
+fn node_rows(index: &Index<'_>, running: &BTreeMap<&str, usize>) -> Vec<NodeRow> {
+    let (reply, mut kinds) = (index.reply, index.kinds.clone());
     let cib = &reply.state.cib;
-    let mut kinds = node_kinds(cib);
     kinds.extend(reply.nodes.keys().map(|name| (name.clone(), NodeKind::Member)));
     let row = |(name, kind): (String, NodeKind)| {
-        let seen = reply.nodes.get(&name);
-        let view = reply.situation.as_ref().and_then(|s| s.nodes.get(&name)).copied();
         let flag = |key| cib.node(&name).and_then(|n| n.attributes.flag(key)).unwrap_or(false);
         NodeRow {
             id: cib.node(&name).map_or(0, |n| n.id),
-            state: match (seen.map(|n| (n.alive, n.online)), view) {
-                (Some((true, true)), _) | (None, Some(NodeView::ONLINE)) => NodeState::Online,
-                (Some((true, false)), _) => NodeState::Pending,
-                (None, Some(NodeView::PENDING)) if kind != NodeKind::Member => NodeState::Unclean,
-                (Some((false, true)), _) | (_, Some(NodeView::LOST)) => NodeState::Unclean,
-                (_, Some(NodeView::PENDING)) if running.contains_key(name.as_str()) => {
-                    NodeState::Unclean
-                }
-                _ => NodeState::Offline,
-            },
-            standby: flag("standby") || seen.is_some_and(|n| n.standby),
+            state: index.state(&name, running.contains_key(name.as_str())),
+            standby: flag("standby") || reply.nodes.get(&name).is_some_and(|n| n.standby),
             maintenance: flag("maintenance"),
             leader: reply.leader.as_ref() == Some(&name),
             running: running.get(name.as_str()).copied().unwrap_or(0),
@@ -417,16 +467,16 @@ fn node_rows(reply: &StatusReply, running: &BTreeMap<&str, usize>) -> Vec<NodeRo
     kinds.into_iter().map(row).collect()
 }
 
-fn tree<'a>(reply: &'a StatusReply, resource: &'a Resource) -> Tree<'a> {
+fn tree<'a>(index: &Index<'a>, resource: &'a Resource) -> Tree<'a> {
     match resource {
-        Resource::Primitive(p) => Tree::Prim(prim(reply, p, &[&p.meta], false)),
+        Resource::Primitive(p) => Tree::Prim(prim(index, p, &[&p.meta], false)),
         Resource::Group(g) => Tree::Group(GroupRow {
             bundle: None,
             id: &g.id,
-            flags: flags(reply, &[&g.meta]),
-            members: g.members.iter().map(|p| prim(reply, p, &[&p.meta, &g.meta], false)).collect(),
+            flags: flags(index.reply, &[&g.meta]),
+            members: g.members.iter().map(|p| prim(index, p, &[&p.meta, &g.meta], false)).collect(),
         }),
-        Resource::Bundle(b) => Tree::Group(bundle(reply, b)),
+        Resource::Bundle(b) => Tree::Group(bundle(index, b)),
         Resource::Clone(c) => {
             let promotable = c.promotable();
             let mut members = Vec::new();
@@ -436,23 +486,23 @@ fn tree<'a>(reply: &'a StatusReply, resource: &'a Resource) -> Tree<'a> {
             }
             match child {
                 Resource::Primitive(p) => {
-                    members.push(prim(reply, p, &[&p.meta, &c.meta], promotable));
+                    members.push(prim(index, p, &[&p.meta, &c.meta], promotable));
                 }
                 Resource::Group(g) => members.extend(
                     g.members
                         .iter()
-                        .map(|p| prim(reply, p, &[&p.meta, &g.meta, &c.meta], promotable)),
+                        .map(|p| prim(index, p, &[&p.meta, &g.meta, &c.meta], promotable)),
                 ),
                 // The loop above has unpacked nested clones, and a clone cannot contain a bundle.
                 Resource::Clone(_) | Resource::Bundle(_) => {}
             }
-            let nodes = node_kinds(&reply.state.cib).len();
+            let nodes = index.kinds.len();
             let max = c.meta.get("clone-max").and_then(|v| v.parse().ok()).unwrap_or(nodes);
             let per_node =
                 c.meta.get("clone-node-max").and_then(|v| v.parse().ok()).unwrap_or(1_usize);
             let instances = max.min(nodes.max(1).saturating_mul(per_node));
             let unique =
-                members.iter().any(|m| reply.state.cib.is_globally_unique(&m.primitive.id));
+                members.iter().any(|m| index.reply.state.cib.is_globally_unique(&m.primitive.id));
             let instance = |number| {
                 let one = |m: &Prim<'a>| {
                     let id = format!("{}:{number}", m.primitive.id);
@@ -460,7 +510,7 @@ fn tree<'a>(reply: &'a StatusReply, resource: &'a Resource) -> Tree<'a> {
                     Prim {
                         flags: m.flags,
                         target_role: m.target_role,
-                        ..row(reply, primitive, &[], promotable)
+                        ..row(index, primitive, &[], promotable)
                     }
                 };
                 members.iter().map(one).collect()
@@ -468,7 +518,7 @@ fn tree<'a>(reply: &'a StatusReply, resource: &'a Resource) -> Tree<'a> {
             let numbered = (0..if unique { instances } else { 0 }).map(instance).collect();
             Tree::Clone(CloneRow {
                 clone: c,
-                flags: flags(reply, &[&c.meta]),
+                flags: flags(index.reply, &[&c.meta]),
                 members,
                 instances,
                 numbered,
@@ -477,58 +527,56 @@ fn tree<'a>(reply: &'a StatusReply, resource: &'a Resource) -> Tree<'a> {
     }
 }
 
-fn bundle<'a>(reply: &'a StatusReply, bundle: &'a Bundle) -> GroupRow<'a> {
+fn bundle<'a>(index: &Index<'a>, bundle: &'a Bundle) -> GroupRow<'a> {
     let (meta, parts) = (&bundle.meta, Parts::of(bundle));
-    let inside = bundle.child.iter().map(|p| prim(reply, p, &[&p.meta, meta], bundle.promotable()));
-    let around = parts.primitives().map(|p| row(reply, Cow::Owned(p.clone()), &[meta], false));
+    let inside = bundle.child.iter().map(|p| prim(index, p, &[&p.meta, meta], bundle.promotable()));
+    let around = parts.primitives().map(|p| row(index, Cow::Owned(p.clone()), &[meta], false));
     let members = around.chain(inside).collect();
-    GroupRow { bundle: Some(bundle), id: &bundle.id, flags: flags(reply, &[meta]), members }
+    GroupRow { bundle: Some(bundle), id: &bundle.id, flags: flags(index.reply, &[meta]), members }
 }
 
 fn prim<'a>(
-    reply: &'a StatusReply,
+    index: &Index<'a>,
     primitive: &'a Primitive,
     chain: &[&'a NvSet],
     promotable: bool,
 ) -> Prim<'a> {
-    row(reply, Cow::Borrowed(primitive), chain, promotable)
+    row(index, Cow::Borrowed(primitive), chain, promotable)
 }
 
 fn row<'a>(
-    reply: &'a StatusReply,
+    index: &Index<'a>,
     primitive: Cow<'a, Primitive>,
     chain: &[&'a NvSet],
     promotable: bool,
 ) -> Prim<'a> {
-    let mut active = active_on(reply, &primitive.id);
+    let mut active = active_on(index, &primitive.id);
     for (_, role) in &mut active {
         if promotable && *role == Role::Started {
             *role = Role::Unpromoted;
         }
     }
-    let failed_on = |(node, status): (&String, &crm_core::status::NodeStatus)| {
-        let mut failed = status.resources.iter().filter(|(_, history)| history.failure.is_some());
-        failed
-            .any(|(key, _)| *key == primitive.id || split_key(key).0 == primitive.id)
-            .then(|| node.clone())
-    };
+    let states = active.iter().map(|(node, _)| (node, index.state(node, true)));
+    let unsure =
+        states.filter(|(_, state)| matches!(state, NodeState::Unclean | NodeState::Pending));
     Prim {
-        failed: reply.state.status.nodes.iter().filter_map(failed_on).collect(),
+        unsure: unsure.map(|(node, state)| (node.clone(), state)).collect(),
+        failed: index.failed.get(primitive.id.as_str()).cloned().unwrap_or_default(),
         primitive,
         active,
-        flags: flags(reply, chain),
-        target_role: lookup(reply, chain, "target-role"),
+        flags: flags(index.reply, chain),
+        target_role: lookup(index.reply, chain, "target-role"),
         orphaned: false,
     }
 }
 
 /// Returns where a primitive is active, according to the plan. Without a plan the histories of the
 /// available nodes are used.
-fn active_on(reply: &StatusReply, id: &str) -> Vec<(String, Role)> {
+fn active_on(index: &Index<'_>, id: &str) -> Vec<(String, Role)> {
     let mut out: BTreeMap<String, Role> = BTreeMap::new();
     let mut planned = false;
     let (resource, number) = split_key(id);
-    let instances = reply.plan.placements.iter().filter(|p| p.instance.resource == resource);
+    let (reply, instances) = (index.reply, index.placements.get(resource).into_iter().flatten());
     for placement in instances.filter(|p| number.is_none_or(|n| n == p.instance.number)) {
         planned = true;
         for (node, role) in &placement.now {

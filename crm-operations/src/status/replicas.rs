@@ -1,5 +1,6 @@
 //! Reads from the status how the replicas of a volume are.
 
+use super::node_report::{Kind, findings};
 use crm_core::cib::Volume;
 use crm_core::report::{DiskState, ReplicaReport, StatusReply};
 
@@ -15,6 +16,35 @@ pub fn up_to_date(status: &StatusReply, volume: &str, node: &str) -> bool {
     let good =
         |report: ReplicaReport| matches!(report.disk, DiskState::UpToDate | DiskState::Consistent);
     recorded && of(status, volume, node).is_none_or(good)
+}
+
+/// What the status says of a replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Condition {
+    /// It has every write, and its node says so.
+    UpToDate,
+    /// It lacks writes.
+    Behind,
+    /// It has every write by the record, but its node or its crm-blockd does not answer.
+    Unknown,
+    /// It has every write by the record, but crm-blockd on its node has not loaded the volume.
+    NotLoaded,
+}
+
+/// Returns the condition of a node's replica.
+#[must_use]
+pub fn condition(status: &StatusReply, volume: &str, node: &str) -> Condition {
+    let online = status.nodes.get(node).is_some_and(|line| line.online);
+    let silent = || findings(&status.state, node).iter().any(|f| f.kind == Kind::BlockdSilent);
+    if !up_to_date(status, volume, node) {
+        Condition::Behind
+    } else if !online || silent() {
+        Condition::Unknown
+    } else if of(status, volume, node).is_none() {
+        Condition::NotLoaded
+    } else {
+        Condition::UpToDate
+    }
 }
 
 /// Returns the nodes of a volume that are alive.

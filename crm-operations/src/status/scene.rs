@@ -17,7 +17,10 @@ pub fn of_reply(reply: &StatusReply) -> Document {
 /// derived from their status.
 pub fn situation(reply: &StatusReply) -> Situation {
     if let Some(situation) = &reply.situation {
-        return situation.clone();
+        // A witness that answers counts itself among the nodes.
+        let mut situation = situation.clone();
+        situation.nodes.retain(|name, _| !reply.state.is_witness(name));
+        return situation;
     }
     let fencing = reply.state.cib.fencing_enabled();
     let views = reply.nodes.iter().map(|(name, line)| {

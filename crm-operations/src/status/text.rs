@@ -5,12 +5,13 @@ use super::picture::{
     CloneRow, Flags, NodeKind, NodeRow, NodeState, Picture, Prim, Tree, exec_word, rc_word,
     role_word,
 };
-use super::replicas;
-use crate::time;
+use super::replicas::{self, Condition};
+use crate::problem::{self, Code};
+use crate::{printable, safety, time};
 use crm_core::cib::Role;
 use crm_core::status::{ExecStatus, OpResult};
 use jiff::tz::TimeZone;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How to show the resources.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,18 +22,20 @@ pub enum Grouping {
     ByNode,
 }
 
-/// What is left out of the status or added to it. By default it is complete.
+/// What is left out of the status or added to it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Parts {
     /// Leave out resources that are not active.
     pub hide_inactive: bool,
     /// Show ids of nodes and single instances of clones.
     pub detail: bool,
+    /// Say whether a member can go without stopping a service.
+    pub safety: bool,
 }
 
 /// Returns the complete status as text.
 pub fn render(picture: &Picture<'_>, grouping: Grouping, zone: &TimeZone) -> String {
-    render_parts(picture, grouping, Parts::default(), zone)
+    render_parts(picture, grouping, Parts { safety: true, ..Parts::default() }, zone)
 }
 
 /// Returns these parts of the status as text.
@@ -60,6 +63,7 @@ pub fn render_parts(
     }
     volumes(&mut page, picture);
     failures(&mut page, picture, zone);
+    problems(&mut page, picture, zone);
     pending(&mut page, picture);
     page.text
 }
@@ -87,7 +91,7 @@ struct Page {
 impl Page {
     fn line(&mut self, depth: usize, text: &str) {
         self.text.extend(std::iter::repeat_n(' ', depth * 2));
-        self.text.push_str(text);
+        self.text.push_str(&printable::line(text));
         self.text.push('\n');
     }
 
@@ -131,6 +135,9 @@ fn summary(page: &mut Page, picture: &Picture<'_>, zone: &TimeZone) {
     let (all, disabled) = picture.instances();
     let off = if disabled > 0 { format!(" ({disabled} DISABLED)") } else { String::new() };
     page.item(1, &format!("{} configured{off}", count(all, "resource instance")));
+    if let Some(line) = page.parts.safety.then(|| safety::line(picture)).flatten() {
+        page.item(1, &line);
+    }
     if picture.flag("maintenance-mode", false) {
         page.line(0, "");
         page.line(7, "*** Resource management is DISABLED ***");
@@ -225,7 +232,7 @@ fn node_with_resources(page: &mut Page, node: &NodeRow, picture: &Picture<'_>) {
         let failed = if prim.failed.contains(&node.name) { "FAILED " } else { "" };
         let agent = &prim.primitive.agent;
         let id = &prim.primitive.id;
-        page.item(3, &format!("{id}\t({agent}):\t {failed}{}", role_word(role)));
+        page.item(3, &format!("{id}\t({agent}):\t {failed}{}", prim.state_word(&node.name, role)));
     }
 }
 
@@ -283,15 +290,14 @@ fn prim_words(prim: &Prim<'_>) -> String {
     let state = match prim.active.as_slice() {
         [] if prim.failed.is_empty() => "Stopped".to_owned(),
         [] => format!("Stopped (failed on {})", join(prim.failed.iter().map(String::as_str))),
-        [(node, role)] => format!("{}{} {node}", failed(prim, node), role_word(*role)),
+        [(node, role)] => format!("{}{} {node}", failed(prim, node), prim.state_word(node, *role)),
         many => {
-            let roles: BTreeSet<Role> = many.iter().map(|(_, role)| *role).collect();
-            let words = |role| {
-                let names: Vec<&str> =
-                    many.iter().filter(|(_, r)| *r == role).map(|(n, _)| n.as_str()).collect();
-                format!("{} {}", role_word(role), list(&names))
-            };
-            roles.into_iter().rev().map(words).collect::<Vec<_>>().join(" ")
+            let mut by_word: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+            for (node, role) in many {
+                by_word.entry(prim.state_word(node, *role)).or_default().push(node);
+            }
+            let words = by_word.iter().map(|(word, names)| format!("{word} {}", list(names)));
+            words.collect::<Vec<_>>().join(" ")
         }
     };
     let orphaned = if prim.orphaned { "ORPHANED " } else { "" };
@@ -328,17 +334,19 @@ fn clone_set(page: &mut Page, depth: usize, row: &CloneRow<'_>, picture: &Pictur
         return;
     }
     let whole = row.whole();
-    let is_failed = |node: &str| row.members.iter().any(|p| p.failed.contains(node));
+    let is_odd = |node: &str| {
+        row.members.iter().any(|p| p.failed.contains(node) || p.unsure.contains_key(node))
+    };
     let whole_names: BTreeSet<&str> = whole.iter().map(|(n, _)| n.as_str()).collect();
     let touched = row.touched();
     let detail = page.parts.detail;
-    for node in touched.iter().filter(|n| detail || is_failed(n) || !whole_names.contains(*n)) {
+    for node in touched.iter().filter(|n| detail || is_odd(n) || !whole_names.contains(*n)) {
         odd_instance(page, depth + 1, row, node);
     }
     let with = |wanted: Role| -> Vec<&str> {
         whole
             .iter()
-            .filter(|(n, role)| *role == wanted && !is_failed(n))
+            .filter(|(n, role)| *role == wanted && !is_odd(n))
             .map(|(n, _)| n.as_str())
             .collect()
     };
@@ -362,11 +370,12 @@ fn clone_set(page: &mut Page, depth: usize, row: &CloneRow<'_>, picture: &Pictur
     }
 }
 
-/// Shows each member of an instance, for details or because one has failed or is not active.
+/// Shows each member of an instance, for details or because one has failed, is not active or
+/// is on a node that does not report.
 fn odd_instance(page: &mut Page, depth: usize, row: &CloneRow<'_>, node: &str) {
     for member in &row.members {
         let agent = &member.primitive.agent;
-        let role = member.role_on(node).map_or("Stopped", role_word);
+        let role = member.role_on(node).map_or("Stopped", |role| member.state_word(node, role));
         let failed = failed(member, node);
         page.item(depth, &format!("{}\t({agent}):\t {failed}{role} {node}", member.primitive.id));
     }
@@ -379,14 +388,23 @@ fn volumes(page: &mut Page, picture: &Picture<'_>) {
     }
     page.section("Replicated Volumes:");
     for volume in &state.cib.volumes {
-        let good = |node: &str| replicas::up_to_date(picture.reply, &volume.name, node);
-        let (fresh, stale): (Vec<&str>, Vec<&str>) =
-            volume.replicas.iter().map(|r| r.node.as_str()).partition(|n| good(n));
-        let mut words =
-            format!("{}\t({}):\t UpToDate: {}", volume.name, volume.device, list(&fresh));
-        if !stale.is_empty() {
-            words.push_str("  not in sync: ");
-            words.push_str(&list(&stale));
+        let having = |wanted: Condition| -> Vec<&str> {
+            let nodes = volume.replicas.iter().map(|replica| replica.node.as_str());
+            nodes
+                .filter(|n| replicas::condition(picture.reply, &volume.name, n) == wanted)
+                .collect()
+        };
+        let fresh = list(&having(Condition::UpToDate));
+        let mut words = format!("{}\t({}):\t UpToDate: {fresh}", volume.name, volume.device);
+        for (condition, word) in [
+            (Condition::Behind, "not in sync"),
+            (Condition::NotLoaded, "not loaded"),
+            (Condition::Unknown, "unknown"),
+        ] {
+            let nodes = having(condition);
+            if !nodes.is_empty() {
+                words.push_str(&format!("  {word}: {}", list(&nodes)));
+            }
         }
         page.item(1, &words);
         for trouble in super::volume_troubles::all(picture.reply, volume) {
@@ -450,6 +468,35 @@ pub fn failure_words(node: &str, failure: &OpResult, zone: &TimeZone) -> String 
         ms => format!(" after {}", time::span(ms)),
     };
     format!("{} {interval}{op} on {node} {result} at {when}{took}", failure.resource)
+}
+
+/// Lists the problems that the other sections do not explain.
+fn problems(page: &mut Page, picture: &Picture<'_>, zone: &TimeZone) {
+    let mut problems = problem::all(picture, zone);
+    problems.retain(|problem| {
+        problem.code.is_of_machine()
+            || matches!(
+                problem.code,
+                Code::FencingFailed
+                    | Code::NodePending
+                    | Code::LogBehind
+                    | Code::ResourceCrashing
+                    | Code::VolumeSuspended
+                    | Code::ReplicaNotLoaded
+            )
+    });
+    if !problems.is_empty() {
+        page.section("Problems:");
+    }
+    for problem in problems {
+        page.item(1, &problem.text);
+        if let Some(since_ms) = problem.since_ms {
+            page.line(2, &format!("since: {}", time::long(since_ms, zone)));
+        }
+        if !problem.remedy.is_empty() {
+            page.line(2, &format!("do this: {}", problem.remedy));
+        }
+    }
 }
 
 fn pending(page: &mut Page, picture: &Picture<'_>) {

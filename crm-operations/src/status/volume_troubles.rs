@@ -76,7 +76,8 @@ fn gone_back(status: &StatusReply, volume: &Volume) -> Vec<Trouble> {
     behind(status, volume).map(trouble).collect()
 }
 
-fn split_brain(status: &StatusReply, volume: &Volume) -> Option<Trouble> {
+/// Returns the split brain of a volume, if a node reports one.
+pub fn split_brain(status: &StatusReply, volume: &Volume) -> Option<Trouble> {
     let mut nodes = BTreeSet::new();
     for replica in &volume.replicas {
         let report = replicas::of(status, &volume.name, &replica.node);

@@ -132,6 +132,15 @@ pub(super) fn of_instance(facts: &Facts<'_>, placement: &Placement) -> Sentence 
     }
 }
 
+/// Returns whether a node does not report any more, so that what ran there may have stopped.
+fn is_silent(facts: &Facts<'_>, node: &str) -> bool {
+    facts.node(node).is_some_and(|node| !node.online)
+}
+
+fn runs(facts: &Facts<'_>, node: &str) -> &'static str {
+    if is_silent(facts, node) { "was last seen" } else { "runs" }
+}
+
 /// Describes an instance that is active on one node.
 fn of_active(
     facts: &Facts<'_>,
@@ -143,11 +152,12 @@ fn of_active(
     let picture = facts.seen(&placement.instance.resource, at);
     let note = role_note(role);
     if picture.is_some_and(|s| s.blocked) {
-        let what = format!("{name} is blocked on {at}{note}");
+        let how = if is_silent(facts, at) { "is blocked, and was last seen" } else { "is blocked" };
+        let what = format!("{name} {how} on {at}{note}");
         return Sentence::new(what, blocked(facts, placement, at));
     }
     let failed = picture.is_some_and(|s| s.failed);
-    let verb = if failed { "has failed" } else { "runs" };
+    let verb = if failed { "has failed" } else { runs(facts, at) };
     let acts = facts.acts(placement);
     match to {
         Some(_) if acts.down && !acts.up => {
@@ -170,6 +180,10 @@ fn of_active(
         Some(_) if failed => {
             let what = format!("{name} has failed on {at}{note} and is recovered there");
             Sentence::new(what, failure(facts, placement, at))
+        }
+        Some(_) if is_silent(facts, at) => {
+            let why = facts.closed(at).map(|(_, words)| format!("the state of {at} is: {words}"));
+            Sentence::new(format!("{name} {verb} on {at}{note}"), why)
         }
         Some(_) => staying(facts, placement, (name, at, role)),
     }
@@ -383,7 +397,8 @@ fn of_several(facts: &Facts<'_>, resource: &str, placements: &[&Placement]) -> S
             format!("{resource}: {text}")
         };
     }
-    let odd: Vec<&&Placement> = placements.iter().filter(|p| !settled(p)).collect();
+    let unsure = |p: &Placement| p.now.iter().any(|(node, _)| is_silent(facts, node));
+    let odd: Vec<&&Placement> = placements.iter().filter(|p| !settled(p) || unsure(p)).collect();
     if let Some(first) = odd.first() {
         let more = match odd.len() {
             1 => String::new(),

@@ -101,8 +101,11 @@ fn run(call: &Call, cluster: &mut Cluster<'_>) -> Result<Answer, Fail> {
 fn text(options: &Options, picture: &Picture<'_>, zone: &TimeZone) -> Vec<Section> {
     let grouping =
         if options.has("group-by-node") { Grouping::ByNode } else { Grouping::ByResource };
-    let parts =
-        Parts { hide_inactive: !options.has("inactive"), detail: options.has("show-detail") };
+    let parts = Parts {
+        hide_inactive: !options.has("inactive"),
+        detail: options.has("show-detail"),
+        safety: false,
+    };
     let mut text = render_parts(picture, grouping, parts, zone);
     text.push_str(&attributes::section(picture.reply));
     sections::split(&text)

@@ -1,0 +1,53 @@
+//! The problems of volumes and their replicas.
+
+use super::{Code, Problem, Severity, Subject};
+use crate::status::picture::Picture;
+use crate::status::replicas::{self, Condition};
+use crate::status::volume_troubles::{self, Trouble};
+use crm_core::report::StatusReply;
+
+fn problem(code: Code, volume: &str, what: &str) -> Problem {
+    Problem::new(code, Subject::Volume(volume.to_owned()), format!("volume {volume}: {what}"))
+}
+
+/// Returns the volumes that need a person, and the replicas that are not up to date.
+#[must_use]
+pub fn volumes(picture: &Picture<'_>) -> Vec<Problem> {
+    let reply = picture.reply;
+    let mut out = Vec::new();
+    for volume in &reply.state.cib.volumes {
+        let name = &volume.name;
+        let of = |code, trouble: Trouble| problem(code, name, &trouble.what).remedy(trouble.remedy);
+        let split = volume_troubles::split_brain(reply, volume);
+        out.extend(split.map(|trouble| of(Code::SplitBrain, trouble).severity(Severity::Critical)));
+        let missing = volume_troubles::of_data(reply, volume);
+        out.extend(missing.into_iter().map(|trouble| of(Code::DataMissing, trouble)));
+        out.extend(volume.replicas.iter().filter_map(|r| replica(reply, name, &r.node)));
+    }
+    out
+}
+
+fn replica(reply: &StatusReply, volume: &str, node: &str) -> Option<Problem> {
+    let look = format!("crm volume status {volume}");
+    if let Some(fault) = replicas::of(reply, volume, node).and_then(|report| report.problem) {
+        return Some(problem(Code::ReplicaFault, volume, &format!("{node}: {fault}")).remedy(look));
+    }
+    match replicas::condition(reply, volume, node) {
+        // The node has a problem of its own.
+        Condition::UpToDate | Condition::Unknown => None,
+        Condition::NotLoaded => {
+            let what = format!("crm-blockd on {node} has not loaded it");
+            let remedy = format!("see `journalctl -u crm-blockd -u crmd` on {node}");
+            Some(problem(Code::ReplicaNotLoaded, volume, &what).remedy(remedy))
+        }
+        Condition::Behind if reply.state.is_behind(volume, node) => None,
+        Condition::Behind => {
+            let behind = problem(Code::ReplicaBehind, volume, &format!("{node} is not up to date"));
+            Some(behind.remedy(if reply.state.in_standby(node) {
+                format!("crm node online {node} (standby stops the replica, too)")
+            } else {
+                look
+            }))
+        }
+    }
+}
