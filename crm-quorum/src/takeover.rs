@@ -209,6 +209,8 @@ pub enum Event {
     },
     /// Whether this node can rely on its log has changed (ADR-0031).
     Log(Trust),
+    /// This member is the only witness. It cannot commit without a node.
+    Witness(RaftId),
     /// The work requested by [`Effect::Yield`] is done.
     Stopped,
     /// Time has passed. Steps that are still due are requested again.
@@ -379,6 +381,7 @@ pub struct Takeover {
     learner: Option<RaftId>,
     /// The member that was last asked for readmission.
     turned_to: Option<RaftId>,
+    witness: Option<RaftId>,
     #[cfg(test)]
     flaw: Option<Flaw>,
 }
@@ -417,6 +420,7 @@ impl Takeover {
             log: Trust::Sound,
             learner: None,
             turned_to: None,
+            witness: None,
             #[cfg(test)]
             flaw: None,
         };
@@ -481,7 +485,11 @@ impl Takeover {
     #[must_use]
     pub fn may_elect(&self) -> bool {
         let alone = self.effective.only(self.me.id) && self.durable.intent.is_none();
-        self.stale.is_none() && !self.outside() && (!alone || self.log == Trust::Sound)
+        // A node that is gaining or losing its vote serves nothing. But it may have entries that
+        // the leader has lost in a crash, and then nobody else can be elected.
+        let named = self.effective.all().contains(&self.me.id);
+        let stands = !self.outside() || (named && self.effective.at >= self.durable.since);
+        self.stale.is_none() && stands && (!alone || self.log == Trust::Sound)
     }
 
     /// Returns whether this node has been in a quorum since it booted. If not, the others may have
@@ -569,6 +577,7 @@ impl Takeover {
                     self.unmark(&mut out);
                 }
             }
+            Event::Witness(id) => self.witness = Some(id),
             Event::Stopped => {
                 if let Some(stale) = &mut self.stale {
                     stale.stopped = true;
@@ -657,6 +666,12 @@ impl Takeover {
         !votes && self.durable.intent.is_none()
     }
 
+    /// Checks whether this node's log ends in the change that takes its vote (ADR-0033).
+    fn resigned(&self) -> bool {
+        let voted = self.effective.sets.first().is_some_and(|set| set.contains(&self.me.id));
+        self.outside() && voted && self.effective.at >= self.durable.since
+    }
+
     fn voters(&mut self, effective: Voters, committed: Voters, out: &mut Vec<Effect>) {
         self.effective = effective;
         let highest =
@@ -729,14 +744,16 @@ impl Takeover {
 
     fn forced(&self, operator: String, accept: bool) -> Result<Cause, Refused> {
         self.without_quorum()?;
-        if self.outside() {
+        if self.outside() && !self.resigned() {
             return Err(Refused::NotVoter);
         }
         let mut others = self.effective.all();
         others.extend(self.durable.committed.all());
         others.remove(&self.me.id);
-        let living: BTreeSet<RaftId> =
-            others.iter().filter(|id| !self.confirmed.contains_key(id)).copied().collect();
+        // Nobody can confirm that a witness is off, and without the nodes it does no harm.
+        let harmless = |id: &RaftId| others.len() > 1 && self.witness == Some(*id);
+        let may_live = |id: &&RaftId| !self.confirmed.contains_key(id) && !harmless(id);
+        let living: BTreeSet<RaftId> = others.iter().filter(may_live).copied().collect();
         let off = self.pair().and_then(|peer| self.confirmed.get(&peer));
         match off {
             Some((evidence, _)) if self.stale.is_none() && self.log != Trust::Behind => {

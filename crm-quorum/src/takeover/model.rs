@@ -179,6 +179,11 @@ fn recover(mut world: World, first: usize, bounds: &Bounds) -> bool {
         for n in [0, 1] {
             if world.nodes[n].role == Role::Leader {
                 world.act(Act::Append(n, Way::Heard), bounds);
+                let (node, other) = (&world.nodes[n], &world.nodes[1 - n]);
+                // A leader that has lost its vote hands over (ADR-0033).
+                if !node.votes() && other.votes() && node.log == other.log {
+                    world.act(Act::Campaign(1 - n, Some(Way::Heard)), bounds);
+                }
             }
         }
         if world.watch.broken.is_none() && is_well(&world) {
@@ -243,8 +248,16 @@ fn told(bounds: &Bounds, acts: &[Act]) -> String {
     text
 }
 
-const NONE: Left =
-    Left { fencings: 0, boots: [0; 2], restarts: 0, late: 0, forces: 0, wipes: 0, writes: 0 };
+const NONE: Left = Left {
+    fencings: 0,
+    boots: [0; 2],
+    restarts: 0,
+    late: 0,
+    forces: 0,
+    wipes: 0,
+    writes: 0,
+    shrinks: 0,
+};
 const BOUNDS: Bounds = Bounds {
     terms: 3,
     left: NONE,
@@ -290,6 +303,15 @@ fn restarts_of_the_daemons_hold_every_law() {
 fn a_late_message_holds_every_law() {
     let left = Left { fencings: 1, boots: [0, 1], late: 1, ..NONE };
     holds("one fencing, reboot and late message", &Bounds { terms: 2, left, ..BOUNDS });
+}
+
+#[test]
+fn a_vote_that_is_given_up_holds_every_law() {
+    for boots in [[0, 1], [1, 0]] {
+        let left = Left { fencings: 1, boots, shrinks: 1, ..NONE };
+        holds("a vote is given up, one fencing, one reboot", &Bounds { terms: 2, left, ..BOUNDS });
+    }
+    walk(&Bounds { terms: 12, left: Left { shrinks: 3, ..FAR }, ..BOUNDS }, 800..1200);
 }
 
 #[test]
@@ -362,8 +384,7 @@ fn wide_forces_and_emptied_nodes_hold_every_law() {
 }
 
 /// Bounds that are too wide for a full search: everything may happen several times.
-const FAR: Left =
-    Left { fencings: 6, boots: [6, 6], restarts: 3, late: 4, forces: 0, wipes: 0, writes: 6 };
+const FAR: Left = Left { fencings: 6, boots: [6, 6], restarts: 3, late: 4, writes: 6, ..NONE };
 
 /// Tries random sequences of a hundred acts. If a law is broken, the sequence is printed.
 fn walk(bounds: &Bounds, seeds: std::ops::Range<u64>) {

@@ -19,6 +19,8 @@ pub enum Wait {
     Majority,
     /// It is not a voter, or not yet.
     NoVoter,
+    /// It gave up its vote when it stopped.
+    Resigned,
 }
 
 /// The state of a node. Nodes are given by name.
@@ -122,6 +124,7 @@ impl fmt::Display for Wait {
         f.write_str(match self {
             Self::NotUp => "this node was not up when the cluster last had quorum",
             Self::Unsettled => "the last change of the members may be complete there only",
+            Self::Resigned => "this node gave up its vote when it stopped",
             Self::Majority => "a majority of the voters is needed",
             Self::NoVoter => "this node does not vote yet",
         })
@@ -208,6 +211,11 @@ impl Takeover {
     }
 
     fn waiting(&self, name: impl Fn(RaftId) -> String) -> State {
+        if self.resigned() {
+            let stayed = self.effective.sets.last().into_iter().flatten();
+            let missing = stayed.map(|id| name(*id)).collect();
+            return State::Waiting { missing, why: Wait::Resigned };
+        }
         let mut others = self.effective.all();
         others.remove(&self.me.id);
         let missing = others.iter().map(|id| name(*id)).collect();

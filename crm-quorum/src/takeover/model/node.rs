@@ -250,7 +250,7 @@ impl Node {
         };
         self.commit_to(end, watch);
         let (sets, at) = self.masks(self.log.len());
-        if sets[1] != 0 && at <= self.commit {
+        if sets[1] & bit(self.id) != 0 && at <= self.commit {
             self.append(Kind::Members([sets[1], 0]), watch);
         }
     }
@@ -339,11 +339,11 @@ impl Node {
     }
 
     /// Changes the members like openraft: by a joint membership, one change at a time.
-    fn change_members(&mut self, new: u8, watch: &mut Watch) {
+    pub(super) fn change_members(&mut self, new: u8, watch: &mut Watch) {
         let (sets, at) = self.masks(self.log.len());
         let next = match sets {
-            [old, 0] if old == new => return,
-            [_, last] if last == new => [new, 0],
+            [old, 0] if old == new && at as u64 > self.core.durable().since => return,
+            [last, 0] | [_, last] if last == new => [new, 0],
             [old, 0] | [_, old] => [old, new],
         };
         if self.role == Role::Leader && at <= self.commit {

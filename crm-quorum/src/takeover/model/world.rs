@@ -38,6 +38,8 @@ pub(super) enum Act {
     Arrives(usize),
     /// A client's write.
     Write(usize),
+    /// The leader takes the vote of its peer, which has announced its stop (ADR-0033).
+    Shrink(usize),
     /// The node no longer hears its peer.
     Lost(usize),
     /// The fencing that the node ordered takes effect.
@@ -117,6 +119,7 @@ pub(super) struct Left {
     pub(super) forces: u8,
     pub(super) wipes: u8,
     pub(super) writes: u8,
+    pub(super) shrinks: u8,
 }
 
 #[derive(Debug, Clone)]
@@ -213,6 +216,9 @@ impl World {
             }
             if self.left.writes > 0 {
                 acts.push(Act::Write(n));
+            }
+            if self.left.shrinks > 0 && node.core.service() == Service::Full {
+                acts.push(Act::Shrink(n));
             }
         }
         // A reply has the same effect as a heartbeat in the other direction.
@@ -323,13 +329,8 @@ impl World {
                 node.append(Kind::Write(write), watch);
                 node.sync(watch);
             }
-            Act::Lost(n) => {
-                let (node, watch) = self.node(n);
-                let peer = node.peer();
-                let out = node.core.handle(Event::Lost { peer });
-                node.apply(out, watch);
-                node.sync(watch);
-            }
+            Act::Shrink(n) => self.shrink(n),
+            Act::Lost(n) => self.lose_peer(n),
             Act::Step(n) => {
                 let (node, watch) = self.node(n);
                 node.take_step(watch);
@@ -354,6 +355,20 @@ impl World {
 
     pub(super) fn node(&mut self, n: usize) -> (&mut Node, &mut Watch) {
         (Rc::make_mut(&mut self.nodes[n]), &mut self.watch)
+    }
+
+    fn shrink(&mut self, n: usize) {
+        self.left.shrinks -= 1;
+        let (node, watch) = self.node(n);
+        node.change_members(bit(node.id), watch);
+    }
+
+    fn lose_peer(&mut self, n: usize) {
+        let (node, watch) = self.node(n);
+        let peer = node.peer();
+        let out = node.core.handle(Event::Lost { peer });
+        node.apply(out, watch);
+        node.sync(watch);
     }
 
     fn fault(&mut self, act: Act, bounds: &Bounds) {
@@ -417,6 +432,7 @@ impl World {
             | Act::Rejoin(_)
             | Act::Arrives(_)
             | Act::Write(_)
+            | Act::Shrink(_)
             | Act::Lost(_)
             | Act::Step(_) => {}
         }
