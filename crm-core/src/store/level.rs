@@ -22,7 +22,8 @@ use serde::{Deserialize, Serialize};
 /// comments. Changes can be on trial.
 ///
 /// 5: the log records checkpoints of volumes. New replicas keep their metadata on their disk,
-/// from which a volume can be recovered.
+/// from which a volume can be recovered. Members announce a clean stop, a new witness changes
+/// nothing, and certificates are compared with the reported ones.
 pub const LEVEL: u32 = 5;
 
 /// The build that a member reports.
@@ -59,6 +60,8 @@ impl Command {
             )
         {
             LEVEL_OF_CHECKPOINTS
+        } else if matches!(self, Self::Stopping { .. }) {
+            super::voting::LEVEL_OF_STOPS
         } else if matches!(self, Self::VolumeDisk { .. } | Self::DecideReplica { .. }) {
             super::volumes::LEVEL_OF_REPLICAS
         } else if matches!(self, Self::Rename { .. } | Self::SyncRemote { .. }) {

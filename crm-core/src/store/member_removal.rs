@@ -47,6 +47,12 @@ impl State {
             ));
         }
         let left: BTreeSet<&String> = voters.iter().filter(|voter| *voter != node).collect();
+        if left.is_empty() && voters.contains(node) {
+            return Err(NotRemoved::new(
+                format!("only {node} has a vote now"),
+                "start another member, and wait until `crm cluster status` shows its vote",
+            ));
+        }
         let (live, dead): (Vec<&String>, Vec<&String>) =
             left.iter().copied().partition(|voter| alive.contains(*voter));
         if !left.is_empty() && live.len() <= dead.len() {
@@ -104,6 +110,8 @@ mod tests {
     fn a_member_is_removed_only_when_the_others_can_go_on_without_it() {
         let state = cluster();
         let all = names("alpha delta gamma");
+        let last = state.removal("gamma", true, &names("gamma"), &names("gamma")).unwrap_err();
+        assert_eq!(last.why, "only gamma has a vote now");
         // node, force, alive -> raft id or reason
         for (node, force, alive, want) in [
             ("gamma", false, "alpha delta gamma", Ok(7)),

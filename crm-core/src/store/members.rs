@@ -5,6 +5,9 @@ use crate::cib::{Cib, Constraint, FencingTarget, Role, parse_bool};
 use crate::status::{NodeStatus, ResourceHistory};
 use serde::{Deserialize, Serialize};
 
+/// The feature level from which every renewed certificate proves which one it replaces.
+const LEVEL_OF_PINS: u32 = 5;
+
 /// A member that was removed. Its raft id is never reused, and the other members refuse its
 /// connections.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -250,6 +253,23 @@ impl State {
 }
 
 impl State {
+    /// Forgets what an earlier member of this name has reported about itself.
+    pub(super) fn forget_reports(&mut self, name: &str, raft_id: u64) {
+        let replaced = self.members.get(name).is_some_and(|old| old.raft_id != raft_id);
+        if replaced && self.feature_level() >= LEVEL_OF_PINS {
+            self.certificates.remove(name);
+            self.builds.remove(name);
+        }
+    }
+
+    /// Returns the fingerprint of the certificate that a member has to show, unless it shows one
+    /// that was renewed from it.
+    #[must_use]
+    pub fn pinned(&self, node: &str) -> Option<&str> {
+        let known = self.certificates.get(node).filter(|_| self.feature_level() >= LEVEL_OF_PINS);
+        known.map(|certificate| certificate.fingerprint.as_str())
+    }
+
     /// Returns whether a certificate for the name `node` is no longer accepted: it was replaced, or
     /// it belonged to a removed node whose name is in use again.
     #[must_use]

@@ -12,6 +12,8 @@ mod removed;
 mod trial;
 mod unfenced;
 mod volumes;
+mod voting;
+mod witness;
 
 use crate::cib::{Cib, Volume};
 use crate::fencing::{Action, History, Record};
@@ -70,13 +72,20 @@ pub struct Member {
     /// `HOST:PORT` of each further link, in link order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub links: Vec<String>,
+    /// The incarnation of its daemon that has announced a clean stop (ADR-0033).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stopped: Option<u64>,
+    /// It is a witness that may change nothing (ADR-0034).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub restricted: bool,
 }
 
 impl Member {
     /// Creates a member with one link that votes and runs resources.
     #[must_use]
     pub const fn new(raft_id: u64, address: String) -> Self {
-        Self { raft_id, address, role: MemberRole::Node, links: Vec::new() }
+        let role = MemberRole::Node;
+        Self { raft_id, address, role, links: Vec::new(), stopped: None, restricted: false }
     }
 
     /// Returns its addresses, one for each link.
@@ -378,6 +387,15 @@ pub enum Command {
         /// Wall clock, milliseconds since the epoch.
         when_ms: u64,
     },
+    /// Records that a member stops cleanly, so that it may lose its vote, or that it is back.
+    Stopping {
+        /// Node name.
+        node: String,
+        /// Its raft id.
+        raft_id: u64,
+        /// The incarnation of its daemon that stops; `None` when it is back.
+        incarnation: Option<u64>,
+    },
 }
 
 /// An operator's request to fence a node, or confirmation that it is off.
@@ -492,6 +510,9 @@ impl State {
                 self.certificate(&node, raft_id, certificate)
             }
             Command::Build { node, raft_id, build } => self.build(&node, raft_id, build),
+            Command::Stopping { node, raft_id, incarnation } => {
+                self.stopping(&node, raft_id, incarnation)
+            }
             Command::Disarm { disarmed } => {
                 self.disarmed = disarmed;
                 self.done()
@@ -676,6 +697,7 @@ impl State {
             );
             return Outcome::Refused { why };
         }
+        self.forget_reports(name, member.raft_id);
         self.members.insert(name.to_owned(), member);
         if !witness && self.cib.node(name).is_none() {
             let mut cib = Cib::clone(&self.cib);
