@@ -326,7 +326,8 @@ pub fn call_with(program: &str, args: &[&str], input: &str) -> io::Result<String
 
 /// Returns the last lines of a program's messages as one line. Many programs end with a general
 /// hint, and name the cause before it.
-fn last_message(text: &str) -> String {
+#[must_use]
+pub fn last_message(text: &str) -> String {
     const LINES: usize = 3;
     let lines: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
     lines.rchunks(LINES).next().map_or_else(|| "no message".to_owned(), |last| last.join(" "))

@@ -233,7 +233,12 @@ pub(crate) fn inspect(path: &str) -> Result<DiskReport, No> {
         let disk = Arc::new(Disk::open_to_read(Path::new(path))?);
         let replica = DiskArea::find(&disk, None)?.map(DiskArea::replica).transpose()?.flatten();
         let bytes = disk.length()?;
-        Ok(DiskReport { bytes, largest_volume_bytes: largest_volume(bytes), replica })
+        Ok(DiskReport {
+            bytes,
+            largest_volume_bytes: largest_volume(bytes),
+            replica,
+            untouched: None,
+        })
     };
     look().map_err(|error: io::Error| No::new("disk", format!("{path}: {error}")))
 }

@@ -107,7 +107,8 @@ fn answer(daemon: &Daemon, request: Request) -> Reply {
         Request::Exclude { volume } => reply(daemon.exclude(&volume)),
         Request::DiscardMyData { volume } => reply(daemon.discard(&volume)),
         Request::Migrate { volume } => reply(daemon.migrate(&volume)),
-        Request::Inspect { disk } => crate::area::inspect(&disk)
+        Request::Inspect { disk } => daemon
+            .inspect(&disk)
             .map_or_else(|no| reply(Err(no)), |report| Reply::Disk(Box::new(report))),
         Request::Status { volume } => {
             daemon.status(volume.as_deref()).map_or_else(|no| reply(Err(no)), Reply::Status)

@@ -9,7 +9,7 @@ use crate::refusal::No;
 use crate::store::{self, Places};
 use crate::volume::status::down as down_status;
 use crate::volume::{Bus, Volume};
-use crm_proto::block::{Event, VolumeSpec, VolumeStatus};
+use crm_proto::block::{DiskReport, Event, VolumeSpec, VolumeStatus};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
@@ -346,9 +346,18 @@ impl Daemon {
         if let Err(No { why, .. }) = attach::release(&self.places, &spec) {
             tracing::warn!(volume = name, why, "the disk keeps the label of the deleted volume");
         }
+        if let Err(error) = crate::released::note(&self.places, &spec) {
+            tracing::warn!(volume = name, %error, "this disk cannot bring the deleted volume back");
+        }
         self.places.forget(name)?;
         lock(&self.volumes).remove(name);
         Ok(())
+    }
+
+    /// Reports what a disk holds. It only reads.
+    pub(crate) fn inspect(&self, disk: &str) -> Result<DiskReport, No> {
+        let report = crate::area::inspect(disk)?;
+        Ok(DiskReport { untouched: crate::released::untouched(&self.places, disk), ..report })
     }
 
     pub(crate) fn up(&self, name: &str) -> Result<(), No> {

@@ -20,6 +20,7 @@ mod pins;
 mod protection;
 mod refusal;
 mod region;
+mod released;
 mod store;
 mod sums;
 mod udev;

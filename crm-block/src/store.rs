@@ -88,6 +88,11 @@ impl Places {
         self.data.join("data.key")
     }
 
+    /// Returns the path of the notes about the disks of deleted volumes.
+    pub(crate) fn released(&self) -> PathBuf {
+        self.data.join("block").join("released.json")
+    }
+
     fn definition(&self, volume: &str) -> PathBuf {
         self.data.join("volumes").join(format!("{volume}.json"))
     }

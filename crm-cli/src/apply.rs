@@ -41,7 +41,11 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &ApplyArgs) -> Result<(), Fail> {
         _ => whole(shell, &files, &base, args.input.no_prune.then_some(&base))?,
     };
     let message = files.iter().fold(APPLIED.to_owned(), |words, (name, _)| words + " " + name);
-    change(shell, NewConfiguration { base: &base, version, cib, spans: &spans, message }, args.how)
+    change(
+        shell,
+        NewConfiguration { base: &base, version, cib, spans: &spans, message, force: false },
+        args.how,
+    )
 }
 
 /// Returns the present configuration with the changes of a saved plan.
@@ -99,11 +103,11 @@ pub(crate) fn change(
     let changes = diff(base, cib);
     shell.ui.data(&render(&changes));
     let (force, some) = (how.force || shell.force, !cib.resources.is_empty());
-    let allowed = |loss: &running::Loss| force || (some && !loss.torn);
+    let allowed = |loss: &_| running::Consent::of(loss, force, some);
     if how.dry_run {
         verify(shell, base, cib, wanted.spans)?;
         preview::say(shell, cib)?;
-        if let Err(fail) = running::check(shell, base, cib, &allowed) {
+        if let Err(fail) = running::warn(shell, base, cib, &allowed) {
             shell.ui.say(&format!("warning: without --dry-run, the answer is: {fail}"));
         }
         shell.ui.say(&format!("{} change(s); nothing was changed (--dry-run)", changes.len()));
@@ -125,9 +129,12 @@ pub(crate) fn change(
         }
         return Ok(());
     }
-    running::check(shell, base, cib, &allowed)?;
+    match force {
+        true => running::warn(shell, base, cib, &allowed).map(drop)?,
+        false => running::check(shell, base, cib, &allowed)?,
+    }
     shell.options.trial_ms = how.confirm;
-    let done = commit(shell, wanted);
+    let done = commit(shell, NewConfiguration { force, ..wanted });
     shell.options.trial_ms = None;
     let (new, made) = done?;
     volume::follow(shell, base, &new)?;

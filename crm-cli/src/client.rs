@@ -4,6 +4,7 @@
 use crate::fail::{Fail, version_of};
 use crm_core::cib::Cib;
 use crm_core::fencing::{Answer, Coverage, History, Record, Task};
+use crm_core::operation::Operation;
 use crm_core::store::{Edit, FenceRequest, Outcome, Revision};
 use crm_proto::connection::{CallError, DaemonConnection};
 use crm_proto::local::{Divergence, Reply, Request, StatusReply};
@@ -54,6 +55,8 @@ impl Daemon for Socket {
                 Duration::from_millis(*timeout_ms)
             }
             Request::FenceCheck { timeout_ms, .. } => Duration::from_millis(*timeout_ms),
+            // The guards may wait for the disks of other nodes.
+            Request::Operate { .. } | Request::Commit { .. } => 2 * ANSWER_LIMIT,
             _ => Duration::ZERO,
         };
         DaemonConnection::call(&self.path, Some(ANSWER_LIMIT + extra), request)
@@ -95,9 +98,11 @@ impl Daemon for Socket {
 }
 
 impl dyn Daemon + '_ {
-    fn ask(&mut self, request: &Request) -> Result<Reply, Fail> {
+    /// Sends a request. A refusal becomes an error.
+    pub(crate) fn ask(&mut self, request: &Request) -> Result<Reply, Fail> {
         match self.call(request)? {
             Reply::Refused { why, remedy } => Err(Fail::Refused { why, remedy }),
+            Reply::Denied(refusal) => Err(refusal.into()),
             reply => Ok(reply),
         }
     }
@@ -131,6 +136,37 @@ impl dyn Daemon + '_ {
         match self.ask(request)? {
             Reply::Outcome(outcome) => Ok(outcome),
             other => Err(unexpected(&other)),
+        }
+    }
+
+    /// Replaces the configuration of version `base`.
+    pub(crate) fn commit(
+        &mut self,
+        base: u64,
+        cib: Cib,
+        message: String,
+        force: bool,
+    ) -> Result<Outcome, Fail> {
+        let cib = Box::new(cib);
+        if force {
+            let operation = Operation::Configure { base, cib: cib.clone() };
+            match self.call(&Request::Operate { operation, force, message: message.clone() })? {
+                Reply::Outcome(outcome) => return Ok(outcome),
+                Reply::Denied(refusal) => return Err(refusal.into()),
+                // Older daemons and shadows do not know the request, and need no force.
+                _ => {}
+            }
+        }
+        self.change(&Request::Commit { base, cib, message })
+    }
+
+    /// Gives an order to blockd on this node.
+    pub(crate) fn order(&mut self, request: crm_proto::block::Request) -> Result<(), Fail> {
+        match self.block(&Request::Block(request))? {
+            crm_proto::block::Reply::Refused { code, why } => {
+                Err(Fail::refused(format!("{why} ({code})")))
+            }
+            _ => Ok(()),
         }
     }
 
@@ -274,7 +310,8 @@ fn unexpected(reply: &Reply) -> Fail {
         Reply::AddressOwner(_) => "the owner of an address",
         Reply::Said(_) => "a text",
         Reply::Block(_) => "blockd's answer",
-        Reply::Refused { .. } => "a refusal",
+        Reply::Job(_) => "a job",
+        Reply::Refused { .. } | Reply::Denied(_) => "a refusal",
     };
     Fail::Broken(anyhow::anyhow!(
         "crmd sent {kind}, which does not answer the request (do crm and crmd have the same version?)"

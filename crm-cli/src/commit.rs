@@ -1,6 +1,7 @@
 //! Commits a new configuration: completes it, checks it, and applies all of it or nothing.
 
 use crate::fail::{Fail, version_of};
+use crate::running::Consent;
 use crate::shell::Shell;
 use crate::text_file::{fill_in, refuse};
 use crate::{missing_agents, running, volume};
@@ -25,6 +26,8 @@ pub(crate) struct NewConfiguration<'a> {
     pub(crate) spans: &'a Spans,
     /// Message for the history: the command that was used.
     pub(crate) message: String,
+    /// It may delete a volume in use.
+    pub(crate) force: bool,
 }
 
 /// Checks and commits a configuration. Returns what was committed and its version. The caller then
@@ -33,7 +36,7 @@ pub(crate) fn commit(
     shell: &mut Shell<'_>,
     wanted: NewConfiguration<'_>,
 ) -> Result<(Cib, u64), Fail> {
-    let NewConfiguration { base, version, mut cib, spans, message } = wanted;
+    let NewConfiguration { base, version, mut cib, spans, message, force } = wanted;
     let names = base.nodes.iter().map(|node| &node.name);
     let deleted: Vec<&String> = names.filter(|name| cib.node(name).is_none()).collect();
     fill_in(base, &mut cib)?;
@@ -49,24 +52,20 @@ pub(crate) fn commit(
     if !errors.is_empty() {
         return Err(refuse(&errors));
     }
-    volume::check_disks(shell, base, &cib)?;
+    volume::check_sizes(shell, base, &cib)?;
     brief_lint(shell, base, &cib);
-    // An older daemon would leave out what it does not know.
-    if let Err(part) = cib.fits_level_3()
-        && shell.options.shadow.is_none()
-        && shell.daemon.status()?.state.builds.values().any(|build| build.level < 4)
-    {
-        return Err(Fail::with_remedy(
-            format!("{part} needs feature level 4"),
-            "upgrade crm on all members first",
-        ));
-    }
-    let (sent, words) = (Box::new(cib.clone()), message.clone());
-    let request = match shell.options.trial_ms {
-        Some(for_ms) => Request::CommitOnTrial { base: version, cib: sent, message: words, for_ms },
-        None => Request::Commit { base: version, cib: sent, message: words },
+    fits_members(shell, &cib)?;
+    let (sent, words) = (cib.clone(), message.clone());
+    let outcome = match shell.options.trial_ms {
+        Some(for_ms) => shell.daemon.change(&Request::CommitOnTrial {
+            base: version,
+            cib: Box::new(sent),
+            message: words,
+            for_ms,
+        })?,
+        None => shell.daemon.commit(version, sent, words, force || shell.force)?,
     };
-    match shell.daemon.change(&request)? {
+    match outcome {
         Outcome::Outdated { version: now } => {
             let (newest, current) = shell.daemon.cib()?;
             // Two new volumes may have the same port or disk.
@@ -78,11 +77,19 @@ pub(crate) fn commit(
                 return Err(outdated(base, (version, now), &current, &cib));
             };
             // The other change may have put a volume to use that this one deletes.
-            running::check(shell, &current, &merged, &|loss| !loss.torn)?;
+            let consent = |loss: &_| Consent::of(loss, force, true);
+            running::warn(shell, &current, &merged, &consent)?;
             shell.ui.say(&format!("merged with version {newest}, which has changed other objects"));
             commit(
                 shell,
-                NewConfiguration { base: &current, version: newest, cib: merged, spans, message },
+                NewConfiguration {
+                    base: &current,
+                    version: newest,
+                    cib: merged,
+                    spans,
+                    message,
+                    force,
+                },
             )
         }
         outcome @ (Outcome::Done { .. } | Outcome::Refused { .. } | Outcome::Stale) => {
@@ -98,6 +105,20 @@ pub(crate) fn commit(
             Ok((cib, made))
         }
     }
+}
+
+/// Refuses what an older daemon would leave out, because it does not know it.
+fn fits_members(shell: &mut Shell<'_>, cib: &Cib) -> Result<(), Fail> {
+    if let Err(part) = cib.fits_level_3()
+        && shell.options.shadow.is_none()
+        && shell.daemon.status()?.state.builds.values().any(|build| build.level < 4)
+    {
+        return Err(Fail::with_remedy(
+            format!("{part} needs feature level 4"),
+            "upgrade crm on all members first",
+        ));
+    }
+    Ok(())
 }
 
 /// Returns the problems of a new configuration that the present one does not have.

@@ -356,14 +356,17 @@ impl Level {
         let (forced, left_out, force) = (self.session.forced(), &self.left_out, self.force);
         running::check(shell, self.session.base(), self.session.cib(), &|loss| {
             let id = &loss.object;
-            force || forced.contains(id) || (!loss.torn && left_out.contains(id))
+            running::Consent::of(loss, force || forced.contains(id), left_out.contains(id))
         })?;
+        let volumes = self.session.base().volumes.iter();
+        let force = force || volumes.map(|volume| &volume.name).any(|name| forced.contains(name));
         let wanted = NewConfiguration {
             base: self.session.base(),
             version: self.session.version(),
             cib: self.session.cib().clone(),
             spans: self.session.spans(),
             message: self.message.clone(),
+            force,
         };
         let before = self.session.base().clone();
         let (cib, version) = commit(shell, wanted)?;

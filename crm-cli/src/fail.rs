@@ -1,5 +1,6 @@
 //! The errors of a command: refused (exit code 1) or failed (exit code 2).
 
+use crm_core::refusal::{Code, Refusal};
 use crm_core::store::Outcome;
 use crm_proto::connection::CallError;
 use std::fmt::Write as _;
@@ -34,6 +35,12 @@ impl Fail {
         Self::Refused { why: why.into(), remedy: remedy.into() }
     }
 
+    /// Returns the refusal that this is; any other error stays one.
+    pub(crate) fn into_refusal(self) -> Result<Refusal, Self> {
+        let Self::Refused { why, remedy } = self else { return Err(self) };
+        Ok(Refusal::new(Code::Failed, why).remedy(remedy))
+    }
+
     /// Returns the exit code.
     pub(crate) const fn code(&self) -> u8 {
         match self {
@@ -55,6 +62,12 @@ impl Fail {
             }
             Self::Broken(error) => format!("crm: {error:#}"),
         }
+    }
+}
+
+impl From<Refusal> for Fail {
+    fn from(Refusal { why, remedy, .. }: Refusal) -> Self {
+        Self::Refused { why, remedy }
     }
 }
 

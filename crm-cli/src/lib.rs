@@ -32,6 +32,7 @@ mod graph;
 mod health;
 mod help;
 mod history;
+mod job;
 mod last_copy;
 mod levels;
 mod maintenance;

@@ -10,6 +10,7 @@ use crate::source::confirmed;
 use crate::status::picture::{Picture, Tree, role_word};
 use crate::wait::{idle, settled};
 use crate::{admin, last_copy, replica_reports, safe};
+use crm_core::operation::Operation;
 use crm_core::store::Edit;
 use crm_operations::safety::{Way, stopped_since};
 use crm_proto::local::{Reply, Request, StatusReply};
@@ -74,7 +75,12 @@ fn standby(shell: &mut Shell<'_>, args: StandbyArgs) -> Result<(), Fail> {
     let version = if lifetime.as_deref() == Some("reboot") {
         until_restart(shell, &nodes)?
     } else {
-        set(shell, &nodes, "standby", "on", "standby")?
+        let (operation, command) = (
+            Operation::Drain { nodes: nodes.clone() },
+            format!("crm node standby {}", nodes.join(" ")),
+        );
+        crate::job::begin(shell, operation, &command, force || shell.force)?;
+        shell.daemon.cib()?.0
     };
     for node in &nodes {
         drained(shell, node, version, args.wait)?;

@@ -88,6 +88,8 @@ fn dispatch(shell: &mut Shell<'_>, command: Cmd) -> Result<(), Fail> {
         Cmd::Node(command) => node::run(shell, command),
         Cmd::Resource(command) => resource::run(shell, command),
         Cmd::Create(command) => crate::create::run(shell, &command),
+        Cmd::Delete(args) => crate::job::commands::delete(shell, &args),
+        Cmd::Job(command) => crate::job::commands::run(shell, &command),
         Cmd::Volume(command) => volume::run(shell, command),
         Cmd::Doctor(args) => crate::doctor::run(shell, &args),
         Cmd::Report(args) => crate::report::run(shell, &args),

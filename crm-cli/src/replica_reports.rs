@@ -4,7 +4,7 @@ use crate::fail::Fail;
 use crate::shell::Shell;
 use crm_core::cib::Volume;
 pub(crate) use crm_operations::status::replicas::{living, of, up_to_date};
-use crm_proto::block::{DiskState, ReplicaReport};
+use crm_proto::block::DiskState;
 use crm_proto::local::StatusReply;
 use std::time::{Duration, Instant};
 
@@ -28,14 +28,6 @@ pub(crate) fn until<T>(
         }
         std::thread::park_timeout(PAUSE);
     }
-}
-
-/// Returns the node and its report, if blockd on a node refuses the volume.
-pub(crate) fn refusal(status: &StatusReply, volume: &Volume) -> Option<(String, ReplicaReport)> {
-    living(status, volume).into_iter().find_map(|node| {
-        let report = of(status, &volume.name, node).filter(|r| r.refused)?;
-        Some((node.to_owned(), report))
-    })
 }
 
 /// Returns whether all replicas are up to date, according to their nodes.

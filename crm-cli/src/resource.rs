@@ -2,7 +2,6 @@
 //! are in files of their own.
 
 mod cleanup;
-mod forecast;
 mod lookup;
 mod overview;
 mod placement;
@@ -17,8 +16,10 @@ use crate::args::{ResourceArgs, ResourceCmd, WaitArgs};
 use crate::fail::Fail;
 use crate::shell::Shell;
 use crate::wait::{idle, settled};
-use crm_core::cib::{Cib, CloneResource, Resource};
+use crm_core::cib::{Cib, Resource};
+use crm_core::operation::Operation;
 use crm_core::store::Edit;
+use crm_operations::named::carrier;
 use values::Kind;
 
 /// Carries out one command.
@@ -69,23 +70,6 @@ pub(crate) fn run(shell: &mut Shell<'_>, mut command: ResourceCmd) -> Result<(),
         ResourceCmd::Scores { resource } => overview::scores(shell, resource.as_deref()),
         ResourceCmd::Trace(args) => trace::begin(shell, &args),
         ResourceCmd::Untrace(args) => trace::end(shell, &args),
-    }
-}
-
-/// Returns the object whose `target-role` applies to `id`: the clone for a cloned resource, else
-/// the resource itself.
-fn carrier<'a>(cib: &'a Cib, id: &'a str) -> &'a str {
-    match cib.top_of(id) {
-        Some(Resource::Clone(clone)) if !in_cloned_group(clone, id) => &clone.id,
-        Some(Resource::Bundle(bundle)) => &bundle.id,
-        Some(Resource::Clone(_) | Resource::Group(_) | Resource::Primitive(_)) | None => id,
-    }
-}
-
-fn in_cloned_group(clone: &CloneResource, id: &str) -> bool {
-    match clone.child.as_ref() {
-        Resource::Group(group) => group.members.iter().any(|m| m.id == id),
-        Resource::Primitive(_) | Resource::Clone(_) | Resource::Bundle(_) => false,
     }
 }
 
@@ -183,39 +167,12 @@ fn maintenance(shell: &mut Shell<'_>, id: &str, on: bool, wait: WaitArgs) -> Res
     settled(shell, version, wait, &format!("{id}: maintenance={value}"))
 }
 
-/// Stops the resources and waits, then restores the old `target-role` of each (even if the stop did
-/// not finish) and waits again.
+/// `crm resource restart`.
 fn restart(shell: &mut Shell<'_>, args: &ResourceArgs) -> Result<(), Fail> {
-    let (_, cib) = shell.daemon.cib()?;
-    args.resources.iter().try_for_each(|id| known(&cib, id))?;
-    let mut targets: Vec<String> = Vec::new();
-    let mut restored = Vec::new();
-    for id in &args.resources {
-        let target = carrier(&cib, id);
-        if targets.iter().any(|known| known == target) {
-            continue;
-        }
-        let meta = match cib.resource(target) {
-            Some(resource) => Some(resource.meta()),
-            None => cib.primitive(target).map(|p| &p.meta),
-        };
-        let before = meta.and_then(|m| m.get("target-role"));
-        if before.is_some_and(|r| r.eq_ignore_ascii_case("stopped")) {
-            return Err(Fail::with_remedy(
-                format!("`{target}` is stopped (target-role=Stopped)"),
-                format!("crm resource start {target}"),
-            ));
-        }
-        restored.push(edit(target, "target-role", before));
-        targets.push(target.to_owned());
-    }
-    let what = format!("restart {}", args.resources.join(" "));
-    let version = set(shell, &targets, "target-role", Some("Stopped"), &what)?;
-    let stopped = idle(shell, version, args.wait);
-    let version = shell.daemon.edit(restored, format!("crm resource {what}"))?;
-    stopped?;
-    idle(shell, version, args.wait)?;
-    let were = if targets.len() == 1 { "was" } else { "were" };
-    shell.ui.say(&format!("{} {were} stopped and started again", targets.join(", ")));
-    Ok(())
+    let operation = Operation::Restart { resources: args.resources.clone() };
+    let command = format!("crm resource restart {}", args.resources.join(" "));
+    crate::job::begin(shell, operation, &command, false)?.finish(shell, args.wait.timeout)?;
+    // What depends on the resources starts again, too.
+    let (version, _) = shell.daemon.cib()?;
+    idle(shell, version, args.wait)
 }

@@ -181,7 +181,7 @@ fn a_move_that_fails_leaves_no_location_and_one_that_lasts_too_long_does() {
 
     let mut bed = self::bed();
     let (code, _, said) = crm(&mut bed, "move web delta --timeout 2s");
-    assert!(code == 1 && said.contains("has not moved within 2s"), "{said}");
+    assert!(code == 1 && said.contains("not done within 2s"), "{said}");
     assert!(said.contains("cli-prefer-web stays until: crm resource clear web"), "{said}");
     assert_eq!(constraints(&bed), ["cli-prefer-web"]);
 }
@@ -243,6 +243,8 @@ fn several_resources_change_together_or_not_at_all() {
     let (code, _, said) = crm(&mut bed, "restart a web");
     assert!(code == 1 && said.contains("crm resource start web"), "{said}");
     done(&mut bed, "start web db both");
+    let ops = [("web", "stop"), ("db", "stop"), ("web", "start"), ("db", "start")];
+    bed.later = (1..).zip(ops).map(|(seq, (id, op))| report("alpha", seq, id, op, 0)).collect();
     let said = done(&mut bed, "restart web db");
     assert_eq!(said, "web, db were stopped and started again\n");
     assert_eq!(shown(&bed.state.cib).matches("target-role=Started").count(), 3);

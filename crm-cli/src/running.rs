@@ -1,103 +1,80 @@
-//! Refuses a new configuration that would delete what is in use.
+//! Tells a person what a new configuration would stop or delete, and gets the consent for it.
 
 use crate::fail::Fail;
 use crate::shell::Shell;
-use crate::status::picture::{Picture, Tree};
-use crm_core::cib::volume_of;
-use crm_core::cib::{Cib, Resource};
-use crm_proto::local::StatusReply;
+use anyhow::Context;
+use crm_core::cib::Cib;
+use crm_operations::admission::losses::{Loss, losses};
+use crm_operations::preview::side_effects;
 use std::collections::BTreeSet;
 
-/// Something in use that the new configuration no longer contains.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Loss {
-    /// The object that is deleted.
-    pub(crate) object: String,
-    /// Whether it is a volume whose resource stays: the resource would lose its disk while it runs.
-    pub(crate) torn: bool,
-    /// What runs on which nodes, as text.
-    words: String,
-    /// The resource to stop first.
-    stop: String,
+/// What the command says about something in use that is deleted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Consent {
+    /// The person has asked for just that.
+    Forced,
+    /// It follows from a file that lacks it. A person at a terminal is asked.
+    Implied,
+    /// Nothing.
+    Missing,
 }
 
-/// Refuses to replace `base` by `wanted` if that would delete something in use. What `allowed`
-/// accepts is only reported.
+impl Consent {
+    /// Returns the consent of a command. A volume in use is never deleted without `force`.
+    pub(crate) const fn of(loss: &Loss, force: bool, implied: bool) -> Self {
+        match (force, implied && !loss.volume) {
+            (true, _) => Self::Forced,
+            (false, true) => Self::Implied,
+            (false, false) => Self::Missing,
+        }
+    }
+}
+
+/// As [`warn`]. At a terminal it then asks whether to go on, if the person may not expect what
+/// stops.
 pub(crate) fn check(
     shell: &mut Shell<'_>,
     base: &Cib,
     wanted: &Cib,
-    allowed: &dyn Fn(&Loss) -> bool,
+    consent: &dyn Fn(&Loss) -> Consent,
 ) -> Result<(), Fail> {
-    if shell.options.shadow.is_some() {
-        return Ok(()); // The commit of the shadow configuration checks this.
+    let ask = warn(shell, base, wanted, consent)? && !shell.force;
+    if ask && shell.ui.ask("go on?").context("ask on the terminal")? == Some(false) {
+        return Err(Fail::refused("nothing was changed"));
     }
-    let kept: BTreeSet<String> = wanted.keys().into_iter().collect();
-    if base.keys().iter().all(|key| kept.contains(key)) {
-        return Ok(());
+    Ok(())
+}
+
+/// Refuses to replace `base` by `wanted` if that deletes something in use without consent. Warns of
+/// all else that stops. Returns whether something stops that the person has not named.
+pub(crate) fn warn(
+    shell: &mut Shell<'_>,
+    base: &Cib,
+    wanted: &Cib,
+    consent: &dyn Fn(&Loss) -> Consent,
+) -> Result<bool, Fail> {
+    if shell.options.shadow.is_some() {
+        return Ok(false); // The commit of the shadow configuration checks this.
     }
     let status = shell.daemon.status()?;
-    let (named, refused): (Vec<Loss>, Vec<Loss>) =
-        losses(&status, base, wanted).into_iter().partition(allowed);
-    if refused.is_empty() {
-        for loss in named {
-            shell.ui.say(&format!("{}: it will be stopped and deleted", loss.words));
-        }
-        return Ok(());
+    let all = losses(&status, base, wanted);
+    let refused: Vec<&Loss> = all.iter().filter(|loss| consent(loss) == Consent::Missing).collect();
+    if !refused.is_empty() {
+        let lines: String = refused.iter().map(|loss| format!("\n  {}", loss.words)).collect();
+        let stops: BTreeSet<&str> = refused.iter().map(|loss| loss.stop.as_str()).collect();
+        let stops: Vec<String> =
+            stops.into_iter().map(|id| format!("crm resource stop {id} --wait")).collect();
+        return Err(Fail::with_remedy(
+            format!("not committed: this would delete what is in use{lines}"),
+            format!("{}; or delete it while it runs with --force", stops.join(" && ")),
+        ));
     }
-    let lines: String = refused.iter().map(|loss| format!("\n  {}", loss.words)).collect();
-    let stops: BTreeSet<&str> = refused.iter().map(|loss| loss.stop.as_str()).collect();
-    let stops: Vec<String> =
-        stops.into_iter().map(|id| format!("crm resource stop {id} --wait")).collect();
-    Err(Fail::with_remedy(
-        format!("not committed: this would delete what is in use{lines}"),
-        format!("{}; or delete it while it runs with --force", stops.join(" && ")),
-    ))
-}
-
-fn losses(status: &StatusReply, base: &Cib, wanted: &Cib) -> Vec<Loss> {
-    let picture = Picture::new(status);
-    let mut out = Vec::new();
-    for top in &picture.resources {
-        for prim in top.prims().filter(|p| !p.orphaned && !p.active.is_empty()) {
-            let id = prim.primitive.id.as_str();
-            let nodes: Vec<&str> = prim.active.iter().map(|(node, _)| node.as_str()).collect();
-            let runs = format!("{id} runs on {}", nodes.join(" and "));
-            // The parts of a bundle come and go with it.
-            let part = base.primitive(id).is_none() && wanted.resource(top.id()).is_some();
-            let stays = part || wanted.primitive(id).is_some();
-            // Without its clone, only one instance of it keeps running.
-            let single = stays && cloned(base, id) && !cloned(wanted, id);
-            let whole = matches!(top, Tree::Clone(_)) || wanted.resource(top.id()).is_none();
-            let stop = if whole { top.id() } else { id }.to_owned();
-            let unmanaged = !prim.flags.managed || prim.flags.maintenance;
-            if (!stays || single) && !(unmanaged && same_defaults(base, wanted) || paused(wanted)) {
-                let object = if single { top.id() } else { id }.to_owned();
-                out.push(Loss { object, torn: false, words: runs.clone(), stop: stop.clone() });
-            }
-            let params = &prim.primitive.params;
-            let volume = volume_of(&prim.primitive.agent.to_string(), |name| params.get(name));
-            let gone = |name: &&str| base.volume(name).is_some() && wanted.volume(name).is_none();
-            if let Some(volume) = volume.filter(gone) {
-                let words = format!("the volume {volume} is in use: {runs}");
-                out.push(Loss { object: volume.to_owned(), torn: stays, words, stop });
-            }
-        }
+    for loss in &all {
+        shell.ui.say(&format!("{}: it will be stopped and deleted", loss.words));
     }
-    out
-}
-
-fn cloned(cib: &Cib, id: &str) -> bool {
-    matches!(cib.top_of(id), Some(Resource::Clone(_)))
-}
-
-/// Returns whether the cluster manages nothing. Deleted resources then keep running.
-fn paused(cib: &Cib) -> bool {
-    cib.properties.flag("maintenance-mode") == Some(true)
-}
-
-/// Returns whether the defaults that make resources unmanaged stay the same.
-fn same_defaults(base: &Cib, wanted: &Cib) -> bool {
-    let same = |name: &&str| base.rsc_defaults.get(name) == wanted.rsc_defaults.get(name);
-    ["is-managed", "maintenance"].iter().all(same)
+    let stopped = side_effects(&status, wanted);
+    if !stopped.is_empty() {
+        shell.ui.say(&format!("warning: this stops {}", stopped.join(", ")));
+    }
+    Ok(!stopped.is_empty() || all.iter().any(|loss| consent(loss) == Consent::Implied))
 }

@@ -131,11 +131,16 @@ fn erase_takes_no_other_words() {
 #[test]
 fn a_file_is_the_whole_configuration_but_an_empty_one_is_a_mistake() {
     let file = |text: &str| Scratch::new("whole.crm", text);
-    let whole = shown(&bed().state.cib);
+    // Each cluster below has another first generation of the volume.
+    let mut cib = crm_core::cib::Cib::clone(&bed().state.cib);
+    let other = file(&shown(&cib));
+    cib.volumes[0].day0 = 0;
+    let whole = shown(&cib);
     let part = |from: &str| whole.split_inclusive('\n').filter(|l| !l.contains(from)).collect();
     let less: String = part("primitive db ");
     let less = file(&less.replace("group both web db", "group both web"));
     let torn = file(&whole.replace("volume r0", "volume r1").replace("drbd0", "drbd1"));
+    let forgotten = file("primitive extra Dummy\n");
     let empty = file("# nothing\n");
     let load = ["configure", "load", "replace"];
     for command in [&["apply"][..], &load] {
@@ -143,7 +148,14 @@ fn a_file_is_the_whole_configuration_but_an_empty_one_is_a_mistake() {
         let (code, _, words) = bed.crm(&[command, &[&less.path()]].concat());
         assert!(code == 0 && words.contains("db runs on alpha: it will be stopped"), "{words}");
         let before = bed.state.clone();
-        for (file, says) in [(&torn, "the volume r0 is in use"), (&empty, "web runs on alpha")] {
+        let in_use = "the volume r0 is in use";
+        let wrong = [
+            (&torn, in_use),
+            (&other, in_use),
+            (&forgotten, in_use),
+            (&empty, "web runs on alpha"),
+        ];
+        for (file, says) in wrong {
             let (code, _, words) = bed.crm(&[command, &[&file.path()]].concat());
             assert!(code == 1 && words.contains(says), "{command:?}: {words}");
             assert!(bed.state == before);
@@ -151,4 +163,28 @@ fn a_file_is_the_whole_configuration_but_an_empty_one_is_a_mistake() {
         let (code, _, words) = bed.crm(&[&["--force"], command, &[&empty.path()]].concat());
         assert!(code == 0 && bed.state.cib.resources.is_empty(), "{words}");
     }
+}
+
+#[test]
+fn a_person_is_asked_before_a_service_stops_as_a_side_effect_and_a_script_is_warned() {
+    let less =
+        shown(&bed().state.cib).replace("primitive db Dummy\n", "").replace(" web db", " web");
+    let less =
+        Scratch::new("less.crm", &regex::Regex::new("day0=\\w+").unwrap().replace(&less, ""));
+    let ban = "configure location never web rule -inf: defined #uname".split(' ').collect();
+    for (words, says) in
+        [(vec!["apply", &less.path()], "db runs on alpha"), (ban, "this stops db, web")]
+    {
+        for (answer, code) in [(Some(false), 1), (Some(true), 0), (None, 0)] {
+            let mut bed = bed();
+            bed.terminal = answer;
+            let (version, (got, _, said)) = (bed.state.version, bed.crm(&words));
+            assert!(got == code && said.contains(says), "{words:?}: {said}");
+            assert_eq!(bed.state.version == version, code == 1);
+        }
+    }
+    let mut bed = bed();
+    bed.terminal = Some(false);
+    assert_eq!(bed.crm(&["resource", "meta", "both", "set", "target-role", "Stopped"]).0, 0);
+    assert_eq!(bed.crm(&["configure", "property", "stop-all-resources=true"]).0, 0);
 }

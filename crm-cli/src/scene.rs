@@ -11,7 +11,7 @@ use crm_core::check::{Diagnostic, Severity};
 use crm_core::cib::{Cib, Node};
 use crm_core::status::{NodeStatus, Status};
 use crm_core::xml::{self, Document};
-pub(crate) use crm_operations::status::scene::{of_reply, situation};
+pub(crate) use crm_operations::status::scene::of_reply;
 use crm_policy::plan::NodeView;
 use crm_policy::simulate::{
     Change, Impossible, Mind, NodeChange, TicketChange, assume, parse_failure, parse_outcome,

@@ -221,10 +221,10 @@ fn commit_shadow(shell: &mut Shell<'_>, name: &str) -> Result<(), Fail> {
         return Ok(());
     }
     let force = shell.force;
-    running::check(shell, &base, &shadow.cib, &|_| force)?;
+    running::check(shell, &base, &shadow.cib, &|loss| running::Consent::of(loss, force, false))?;
     let (cib, spans) = (shadow.cib, Spans::new());
     let message = format!("crm cib commit {name}");
-    let wanted = NewConfiguration { base: &base, version, cib, spans: &spans, message };
+    let wanted = NewConfiguration { base: &base, version, cib, spans: &spans, message, force };
     let (cib, version) = commit(shell, wanted)?;
     Shadow { copied: version, version, cib: cib.clone() }.write(&shell.options, name)?;
     volume::follow(shell, &base, &cib)

@@ -5,8 +5,10 @@ use crate::fail::Fail;
 use crate::ui::Ui;
 use anyhow::Context;
 use crm_core::check::AgentCatalog;
-use crm_core::cib::AgentName;
+use crm_core::cib::{AgentName, Replica};
+use crm_core::refusal::Refusal;
 use crm_host::paths;
+use crm_operations::admission::Facts;
 use jiff::tz::TimeZone;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -168,6 +170,18 @@ impl Options {
 }
 
 impl Shell<'_> {
+    /// Runs a guard here, for a preview or for a cluster whose daemons are too old to run it.
+    pub(crate) fn judge<T>(
+        &mut self,
+        force: bool,
+        guard: impl FnOnce(&mut Facts<'_>) -> Result<T, Refusal>,
+    ) -> Result<T, Fail> {
+        let catalog = (self.hooks.agent_catalog)();
+        let mut inspect =
+            |on: &Replica| self.daemon.inspect(&on.node, &on.disk).map_err(|e| e.to_string());
+        Ok(guard(&mut Facts { catalog: catalog.as_ref(), inspect: &mut inspect, force })?)
+    }
+
     /// Prints a JSON document.
     pub(crate) fn json(&mut self, value: &serde_json::Value) -> Result<(), Fail> {
         let text = serde_json::to_string_pretty(value).context("write JSON")?;

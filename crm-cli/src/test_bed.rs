@@ -8,10 +8,12 @@ use crate::shell::{
 };
 use crate::ui::Ui;
 use crm_core::check::{AgentCatalog, AgentInfo, ListedAgents};
-use crm_core::cib::{AgentName, Cib, Role};
+use crm_core::cib::{AgentName, Cib, Replica, Role};
 use crm_core::fencing::{Answer, Answers, Config};
+use crm_core::operation::Operation;
 use crm_core::status::{NodeStatus, ResourceHistory};
 use crm_core::store::{Command, Disarmed, Member, Outcome, State, TrialStep};
+use crm_operations::admission::{Facts, admit};
 use crm_policy::plan::{Instance, Placement, Plan};
 use crm_proto::block::{DiskState, ReplicaReport};
 use crm_proto::connection::CallError;
@@ -130,7 +132,7 @@ pub(crate) struct Bed {
     pub(crate) divergence: Option<Divergence>,
     /// The last merge request: both versions and the merged configuration.
     pub(crate) merged: Option<(u64, u64, Cib)>,
-    /// Commands that are applied while a stream is read, one before each further reply.
+    /// Commands that are applied while a command waits, one before each further reply.
     pub(crate) later: Vec<Command>,
     /// A node that is offline.
     pub(crate) away: Option<String>,
@@ -267,7 +269,9 @@ impl Bed {
     ) {
         let day0 = self.state.cib.volume(volume).map_or(0, |v| v.day0);
         let (problem, refused) = (problem.map(str::to_owned), self.refuses.is_some());
-        let report = ReplicaReport { problem, refused, ..ReplicaReport::new(disk, day0) };
+        let primary = crm_core::report::replicas::report(&self.state, volume, node)
+            .is_some_and(|r| r.primary);
+        let report = ReplicaReport { problem, refused, primary, ..ReplicaReport::new(disk, day0) };
         let text = serde_json::to_string(&report).unwrap();
         let status: &mut NodeStatus = self.state.status.nodes.entry(node.to_owned()).or_default();
         status.attrs.insert(ReplicaReport::attribute(volume), text);
@@ -304,6 +308,24 @@ impl Bed {
             Some(report) => Disk(Box::new(report.clone())),
             None => Refused { code: "disk".to_owned(), why: format!("{disk}: no such file") },
         })
+    }
+
+    /// Admits a change as the daemon does, and applies it.
+    fn write(&mut self, command: Command, force: bool) -> Reply {
+        let mut inspect = |on: &Replica| match self
+            .on_disk(&on.node, &DiskWork::Inspect { disk: on.disk.clone() })
+        {
+            Reply::Block(crm_proto::block::Reply::Disk(report)) => Ok(*report),
+            other => Err(format!("{other:?}")),
+        };
+        let catalog = (self.agents)();
+        let mut facts = Facts { catalog: catalog.as_ref(), inspect: &mut inspect, force };
+        let outcome = match admit(&self.state, command, &mut facts) {
+            Ok(command) => self.state.apply(command),
+            Err(refusal) => return Reply::Denied(refusal),
+        };
+        self.follow_volumes();
+        Reply::Outcome(outcome)
     }
 
     fn fencing(&self, now_ms: u64) -> Reply {
@@ -408,21 +430,16 @@ impl Bed {
                 if let Some(command) = self.meanwhile.take() {
                     self.state.apply(command);
                 }
-                let outcome = self.state.apply(Command::CommitCib {
-                    base: *base,
-                    cib: cib.clone(),
-                    author,
-                    message: message.clone(),
-                    when_ms,
-                });
-                self.follow_volumes();
-                Reply::Outcome(outcome)
+                let (base, cib, message) = (*base, cib.clone(), message.clone());
+                self.write(Command::CommitCib { base, cib, author, message, when_ms }, false)
+            }
+            Request::Operate { operation: Operation::Configure { base, cib }, force, message } => {
+                let (base, cib, message) = (*base, cib.clone(), message.clone());
+                self.write(Command::CommitCib { base, cib, author, message, when_ms }, *force)
             }
             Request::Edit { edits, message } => {
                 let (edits, message) = (edits.clone(), message.clone());
-                let done = self.state.apply(Command::Edit { edits, author, message, when_ms });
-                self.follow_volumes();
-                Reply::Outcome(done)
+                self.write(Command::Edit { edits, author, message, when_ms }, false)
             }
             Request::Cleanup { resource, node } => Reply::Outcome(
                 self.state
@@ -436,7 +453,9 @@ impl Bed {
                 }))
             }
             Request::WaitIdle { version, .. } => {
-                Reply::Waited { idle: *version <= self.state.version }
+                let next = (!self.later.is_empty()).then(|| self.later.remove(0));
+                let moved = next.map(|next| self.state.apply(next)).is_some();
+                Reply::Waited { idle: !moved && *version <= self.state.version }
             }
             Request::CommitOnTrial { base, cib, message, for_ms } => {
                 let (cib, author, message) = (cib.clone(), String::new(), message.clone());
@@ -499,7 +518,10 @@ impl Bed {
             Request::SetNodeAttr { node, name, value } => {
                 Reply::Outcome(self.set_attribute(node, name, value.as_deref()))
             }
-            Request::GetAttr { .. }
+            // The commands make the steps of their jobs themselves, as with an older daemon.
+            Request::Operate { .. }
+            | Request::CancelJob(_)
+            | Request::GetAttr { .. }
             | Request::RemoveNode { .. }
             | Request::CancelWait
             | Request::Leave

@@ -11,8 +11,11 @@ use crate::ui::table;
 use crm_core::check::Spans;
 use crm_core::cib::Cib;
 use crm_core::merge::{Choices, merge};
+use crm_core::refusal::Refusal;
 use crm_core::temporary;
 use crm_core::text::show;
+use crm_operations::admission::restore::{self, Restored};
+use crm_operations::named::manager;
 use crm_proto::local::Request;
 use std::ops::RangeInclusive;
 
@@ -30,15 +33,28 @@ pub(crate) fn undo(
     };
     let (number, now) = (made.version, shell.daemon.cib()?);
     shell.ui.say(&format!("undoing version {number} by {}: {}", made.author, made.message));
-    let before = stored(shell, number.saturating_sub(1))?;
-    let cib =
-        merge(Some(&made.cib), &now.1, &before.cib, &Choices::default()).map_err(|trouble| {
-            let why = format!("version {number} and a later one overlap: {trouble}");
-            Fail::with_remedy(
-                why,
-                format!("`crm revert {}` takes back all of them", before.version),
-            )
-        })?;
+    // The versions of a job are one change.
+    let jobs = shell.daemon.status()?.state.jobs;
+    let job = jobs.all.iter().find(|job| job.versions.contains(&number));
+    if let Some(job) = job.filter(|job| job.is_open() && !job.task.claims().is_empty()) {
+        let why = format!("job {} has made version {number}, and has not ended", job.id);
+        return Err(Fail::with_remedy(
+            why,
+            format!("crm job cancel {0}, or crm job wait {0}", job.id),
+        ));
+    }
+    let mut cib = now.1.clone();
+    for number in job.map_or_else(|| vec![number], |job| job.versions.clone()).into_iter().rev() {
+        let (made, before) = (stored(shell, number)?, stored(shell, number.saturating_sub(1))?);
+        cib =
+            merge(Some(&made.cib), &cib, &before.cib, &Choices::default()).map_err(|trouble| {
+                let why = format!("version {number} and a later one overlap: {trouble}");
+                Fail::with_remedy(
+                    why,
+                    format!("`crm revert {}` takes back all of them", before.version),
+                )
+            })?;
+    }
     go_back(shell, &now, (cib, number..=number), (format!("crm undo {number}"), how))
 }
 
@@ -52,27 +68,57 @@ pub(crate) fn revert(shell: &mut Shell<'_>, version: u64, how: ChangeArgs) -> Re
 }
 
 /// Commits an earlier configuration, with the volumes and members of today: a disk that was
-/// replaced since holds old data. `undone` are the versions that it takes back.
+/// replaced since holds old data. Only a deleted volume comes back. `undone` are the versions that
+/// it takes back.
 fn go_back(
     shell: &mut Shell<'_>,
     (version, base): &(u64, Cib),
     (mut cib, undone): (Cib, RangeInclusive<u64>),
     (message, how): (String, ChangeArgs),
 ) -> Result<(), Fail> {
-    if cib.volumes != base.volumes {
-        shell.ui.say("volumes stay as they are: `crm volume` changes them");
-        cib.volumes.clone_from(&base.volumes);
+    let state = shell.daemon.status()?.state;
+    let mut volumes = base.volumes.clone();
+    for old in cib.volumes.iter().filter(|old| base.volume(&old.name).is_none()) {
+        match shell.judge(false, |facts| restore::check(&state, old, facts.inspect)) {
+            Ok(Restored { source, .. }) => {
+                shell
+                    .ui
+                    .say(&format!("the volume {} comes back with the data on {source}", old.name));
+                volumes.push(old.clone());
+            }
+            // Its resources would come back without it.
+            Err(fail)
+                if manager(&cib, &old.name).is_some()
+                    && manager(base, &old.name).is_none()
+                    && !how.force =>
+            {
+                let Refusal { why, remedy, .. } = fail.into_refusal()?;
+                let rest = "--force takes the change back without the volume";
+                return Err(Fail::with_remedy(why, if remedy.is_empty() { rest } else { &remedy }));
+            }
+            Err(fail) => shell.ui.say(&fail.into_refusal()?.why),
+        }
     }
+    if base.volumes.iter().any(|volume| cib.volume(&volume.name) != Some(volume)) {
+        shell.ui.say("volumes stay as they are: `crm volume` changes them");
+    }
+    cib.volumes = volumes;
     let then = |node: &crm_core::cib::Node| crm_core::cib::Node {
         id: node.id,
         ..cib.node(&node.name).unwrap_or(node).clone()
     };
-    let state = shell.daemon.status()?.state;
     let stays = |name: &str| cib.node(name).is_some() || state.needs_node(name);
     cib.nodes = base.nodes.iter().filter(|node| stays(&node.name)).map(then).collect();
     apply::change(
         shell,
-        NewConfiguration { base, version: *version, cib, spans: &Spans::new(), message },
+        NewConfiguration {
+            base,
+            version: *version,
+            cib,
+            spans: &Spans::new(),
+            message,
+            force: false,
+        },
         how,
     )?;
     // Nothing is left of that trial, so it must not hold up the next one.

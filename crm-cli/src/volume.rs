@@ -9,21 +9,20 @@ use crate::shell::Shell;
 use crate::ui::table;
 use crate::wait::settled;
 use crm_core::cib::show_size;
-use crm_core::cib::{Cib, Volume};
-use crm_core::store::{Decision, Edit, LEVEL_OF_CHECKPOINTS};
+use crm_core::cib::{Cib, Replica, Volume};
+use crm_core::operation::{Operation, Service};
+use crm_core::store::{Decision, LEVEL_OF_CHECKPOINTS};
 use crm_core::text::FIRST_VOLUME_PORT;
 use crm_operations::status::volume_troubles;
 use crm_proto::block::{self, Connection, DiskState, MetadataPlace, VolumeStatus};
 use crm_proto::local::{Request, StatusReply};
-use std::collections::BTreeSet;
 use std::time::Duration;
 use words::{bytes, verified};
 
 mod change;
-pub(crate) use change::{check_disks, follow};
+pub(crate) use change::{check_sizes, follow};
 #[cfg(test)]
 mod disks_test;
-mod newest;
 mod recover;
 mod resize;
 mod room;
@@ -32,13 +31,11 @@ pub(crate) mod words;
 
 /// Time between two requests for the state of the volumes.
 const LOOK: Duration = Duration::from_millis(500);
-/// How long refusals are ignored after disks were taken with `--force`, in milliseconds.
-const FORCED_MS: u64 = 5000;
 
 /// Carries out one command.
 pub(crate) fn run(shell: &mut Shell<'_>, command: VolumeCmd) -> Result<(), Fail> {
     match command {
-        VolumeCmd::Create(args) => create(shell, args),
+        VolumeCmd::Create(args) => create(shell, &args),
         VolumeCmd::Status { name, output } => status(shell, name.as_deref(), output),
         VolumeCmd::List => list(shell),
         VolumeCmd::Delete { name } => change::delete(shell, &name),
@@ -94,74 +91,37 @@ fn events(shell: &mut Shell<'_>) -> Result<(), Fail> {
     }
 }
 
-fn create(shell: &mut Shell<'_>, args: VolumeCreate) -> Result<(), Fail> {
+fn create(shell: &mut Shell<'_>, args: &VolumeCreate) -> Result<(), Fail> {
     // Mistakes in the arguments are named before those in the disks.
     let (_, cib) = shell.daemon.cib()?;
-    definition(&cib, args.clone(), 0, 0)?;
+    let mut volume = definition(&cib, args)?;
     let disks = Disks::inspect(shell, &args.replicas, args.size)?;
-    let size = disks.bytes(args.size)?;
-    if !args.force {
-        disks.refuse_replicas(&cib)?;
-    }
-    disks.note_room(shell, size);
-    add(shell, args, size)
-}
-
-/// Adds a volume of `size` bytes. If a node refuses it, all nodes release their disks again.
-pub(crate) fn add(shell: &mut Shell<'_>, args: VolumeCreate, size: u64) -> Result<(), Fail> {
-    let (wait, force) = (args.wait, args.force);
-    let (_, cib) = shell.daemon.cib()?;
-    let day0 = crate::random::nonzero()?;
-    let volume = definition(&cib, args, size, day0)?;
-    let words = format!("crm volume create {}", volume.name);
-    let name = volume.name.clone();
+    volume.size_bytes = disks.bytes(args.size)?;
+    let name = &args.name;
     let replicas: Vec<&str> = volume.replicas.iter().map(|r| r.node.as_str()).collect();
+    let (size, device, port) = (volume.size_bytes, &volume.device, volume.port);
     let done = format!(
-        "volume {name}: {} on {}, device {}, port {}",
-        show_size(volume.size_bytes),
-        replicas.join(" and "),
-        volume.device,
-        volume.port
+        "volume {name}: {} on {}, device {device}, port {port}",
+        show_size(size),
+        replicas.join(" and ")
     );
-    let version = shell.daemon.edit(vec![Edit::AddVolume(volume.clone())], words)?;
-    let mut forced = volume.replicas.iter().filter(|_| force);
-    let accepted = forced
-        .try_for_each(|replica| change::decide(shell, &name, &replica.node, Decision::Take))
-        .and_then(|()| change::followed(shell, &volume, if force { FORCED_MS } else { 0 }));
-    if let Err(refusal) = accepted {
-        let report = replica_reports::refusal(&*shell.daemon.status()?, &volume);
-        let taken = report.is_some_and(|(_, report)| report.is_about_content());
-        if !change::remove(shell, &name, &format!("create {name}: taken back"))? {
-            shell.ui.say("some nodes have not released their disk yet");
-        }
-        return Err(match refusal {
-            Fail::Refused { why, .. } => Fail::with_remedy(
-                format!("{name} is not created: {why}"),
-                if taken {
-                    "choose another disk, or add --force if what it holds may be lost"
-                } else {
-                    "mend that, or choose another disk"
-                },
-            ),
-            other => other,
-        });
-    }
-    settled(shell, version, wait, &done)
+    let service = Service {
+        name: name.clone(),
+        statements: String::new(),
+        volume: Some(volume),
+        files: None,
+    };
+    let command = format!("crm volume create {name}");
+    let job = crate::job::begin(shell, Operation::Create(Box::new(service)), &command, args.force)?;
+    disks.note_room(shell, size);
+    job.finish(shell, change::JOB_MS)?;
+    let (version, _) = shell.daemon.cib()?;
+    settled(shell, version, args.wait, &done)
 }
 
-/// Checks the arguments against the configuration and fills in the defaults.
-fn definition(cib: &Cib, args: VolumeCreate, size: u64, day0: u64) -> Result<Volume, Fail> {
-    let VolumeCreate {
-        name,
-        size: _,
-        replicas,
-        device,
-        assume_clean,
-        small_sectors,
-        port,
-        force: _,
-        wait: _,
-    } = args;
+/// Returns the definition of a new volume, with the defaults filled in and without a size.
+fn definition(cib: &Cib, args: &VolumeCreate) -> Result<Volume, Fail> {
+    let name = &args.name;
     let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.');
     if !name.starts_with(|c: char| c.is_ascii_alphanumeric()) || !name.chars().all(plain) {
         return Err(Fail::with_remedy(
@@ -169,34 +129,35 @@ fn definition(cib: &Cib, args: VolumeCreate, size: u64, day0: u64) -> Result<Vol
             "use letters, digits, `_`, `-` and `.`",
         ));
     }
-    if cib.volume(&name).is_some() {
-        return Err(Fail::with_remedy(
-            format!("the volume `{name}` exists already"),
-            format!("crm volume status {name}"),
-        ));
-    }
-    let mut nodes = BTreeSet::new();
-    for replica in &replicas {
-        known_node(cib, &replica.node)?;
-        if !nodes.insert(replica.node.as_str()) {
-            return Err(Fail::refused(format!("node `{}` has two replicas", replica.node)));
-        }
-    }
-    let free = (FIRST_VOLUME_PORT..=u16::MAX).find(|p| cib.volumes.iter().all(|v| v.port != *p));
-    let port = port.or(free).ok_or_else(|| Fail::refused("no TCP port is free for the volume"))?;
-    let device = device.unwrap_or_else(|| format!("/dev/crm/by-name/{name}"));
+    args.replicas.iter().try_for_each(|replica| known_node(cib, &replica.node))?;
+    let usual = plain_volume(cib, name, 0, args.replicas.clone())?;
+    let device = args.device.clone().unwrap_or(usual.device);
     if !device.starts_with("/dev/") {
         return Err(Fail::refused(format!("`{device}` is not a path under /dev")));
     }
-    for other in &cib.volumes {
-        if other.port == port {
-            return Err(Fail::refused(format!("volume `{}` uses port {port}", other.name)));
-        }
-        if other.device == device {
-            return Err(Fail::refused(format!("volume `{}` uses the device {device}", other.name)));
-        }
-    }
-    Ok(Volume { name, size_bytes: size, device, replicas, port, day0, assume_clean, small_sectors })
+    let VolumeCreate { assume_clean, small_sectors, .. } = *args;
+    let port = args.port.unwrap_or(usual.port);
+    Ok(Volume { device, port, assume_clean, small_sectors, ..usual })
+}
+
+/// Returns a new volume with the usual device, and the first free port.
+pub(crate) fn plain_volume(
+    cib: &Cib,
+    name: &str,
+    size: u64,
+    replicas: Vec<Replica>,
+) -> Result<Volume, Fail> {
+    let free = (FIRST_VOLUME_PORT..=u16::MAX).find(|p| cib.volumes.iter().all(|v| v.port != *p));
+    Ok(Volume {
+        name: name.to_owned(),
+        size_bytes: size,
+        device: format!("/dev/crm/by-name/{name}"),
+        replicas,
+        port: free.ok_or_else(|| Fail::refused("no TCP port is free for the volume"))?,
+        day0: crate::random::nonzero()?,
+        assume_clean: false,
+        small_sectors: false,
+    })
 }
 
 /// How long to wait until a node no longer uses a volume whose changes are discarded, in
@@ -241,7 +202,7 @@ fn resolve(shell: &mut Shell<'_>, name: &str, discard: &str) -> Result<(), Fail>
                 change::decide(shell, name, discard, Decision::Discard)?;
             }
             shell.ui.say(&format!(
-                "{name}: the changes of {discard} are discarded; it copies the data of the peer"
+                "{name}: the changes of {discard} are discarded; the data of the peer is copied to it"
             ));
             Ok(())
         }

@@ -67,6 +67,8 @@ impl Controller {
             level: self.state.level,
             disarmed: self.state.disarmed.clone(),
             trial: None,
+            jobs: self.state.jobs.clone(),
+            retired: self.state.retired.clone(),
             revisions: Vec::new(),
         };
         if !self.leadership.quorate || !self.published {

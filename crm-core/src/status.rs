@@ -486,4 +486,7 @@ pub struct Removed {
     pub cloned: bool,
     /// The clone was promotable.
     pub promotable: bool,
+    /// The primitives that it was started after. It stops before them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub needs: Vec<String>,
 }

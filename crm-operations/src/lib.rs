@@ -4,6 +4,11 @@
 //! `crmd` and its clients share this package, so that all of them judge alike. It uses no clock,
 //! files, sockets, threads or randomness, and it prints nothing.
 
+pub mod admission;
+pub mod job;
+pub mod named;
+pub mod placement;
+pub mod preview;
 pub mod printable;
 pub mod problem;
 pub mod safety;

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A change takes several plans, because promotion scores come with the starts.
 const ROUNDS: usize = 4;
 /// The reasons for which a resource is stopped on purpose.
-const WANTED: [&str; 6] =
+pub const WANTED: [&str; 6] =
     ["target-role", "stop-all-resources", "orphan", "unmanaged", "maintenance", "ticket"];
 
 /// How long a running resource does not serve.

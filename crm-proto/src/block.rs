@@ -1,6 +1,7 @@
 //! The protocol of `crm-blockd`'s control socket (`/run/crm/blockd.sock`): JSON lines, one request
 //! per line, one reply per line.
 
+use crm_core::operation::Order;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
@@ -128,6 +129,22 @@ pub enum Request {
     /// Keeps the connection open: sends the current [`Reply::Status`] of all volumes, then an
     /// [`Event`] line for every event.
     Watch,
+}
+
+/// Returns the requests that carry out an order of a job, on a node that has these volumes.
+#[must_use]
+pub fn requests_for(order: &Order, volumes: &[VolumeStatus]) -> Vec<Request> {
+    let is = |name: &String, so: fn(&VolumeStatus) -> bool| {
+        volumes.iter().any(|v| v.name == *name && so(v))
+    };
+    match order.clone() {
+        Order::Promote(volume) => vec![Request::Promote { volume, lost: Vec::new() }],
+        Order::Demote(volume) if is(&volume, |v| v.primary) => vec![Request::Demote { volume }],
+        Order::Reopen(volume) if is(&volume, VolumeStatus::is_idle_without_disk) => {
+            vec![Request::Down { volume: volume.clone() }, Request::Up { volume }]
+        }
+        Order::Demote(_) | Order::Reopen(_) | Order::Run(_) => Vec::new(),
+    }
 }
 
 /// Reply to a [`Request`].

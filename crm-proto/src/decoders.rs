@@ -426,7 +426,12 @@ fn a_status_for_a_reader_lacks_the_passwords_of_deleted_resources() {
     let mut primitive = cib().primitives()[0].clone();
     primitive.params.set("password", "geheim");
     primitive.params.set("options", "user=u,password=geheim");
-    let removed = crm_core::status::Removed { primitive, cloned: false, promotable: false };
+    let removed = crm_core::status::Removed {
+        primitive,
+        cloned: false,
+        promotable: false,
+        needs: Vec::new(),
+    };
     status.state.status.removed.insert("gone".to_owned(), removed);
     let mut reply = local::Reply::Status(Box::new(status));
     crate::role::hide_secrets(&mut reply);

@@ -4,6 +4,8 @@
 use crate::peer::{DiskWork, DivergedSide};
 use crm_core::cib::Cib;
 use crm_core::fencing::{Answer, Coverage, History, Record, Task};
+use crm_core::operation::{JobId, Operation};
+use crm_core::refusal::Refusal;
 use crm_core::store::{Decision, Edit, FenceRequest, Outcome, Revision};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -232,6 +234,19 @@ pub enum Request {
         /// The request.
         work: DiskWork,
     },
+    /// Carries out an operation. The reply is [`Reply::Job`], [`Reply::Outcome`] for a new
+    /// configuration, or [`Reply::Denied`].
+    Operate {
+        /// What is to be done.
+        operation: Operation,
+        /// Do it even if that stops services or gives up data, where a guard allows that.
+        force: bool,
+        /// The command, for the history.
+        message: String,
+    },
+    /// Undoes an open job, as far as that loses nothing. The reply is [`Reply::Job`] or
+    /// [`Reply::Denied`].
+    CancelJob(JobId),
     /// Sends a [`Reply::Status`] now and after every change.
     Watch,
     /// Asks the network of this node who has an address. The reply is [`Reply::AddressOwner`], and
@@ -288,6 +303,10 @@ pub enum Reply {
     Said(String),
     /// Reply of blockd.
     Block(crate::block::Reply),
+    /// The job is in the log.
+    Job(JobId),
+    /// The operation is refused. Older requests get [`Self::Refused`] or an outcome instead.
+    Denied(Refusal),
     /// The request is not possible now.
     Refused {
         /// Reason.

@@ -5,6 +5,7 @@
 
 use crate::local::{Reply, Request};
 use crm_core::cib::{AclKind, Cib, Permission, Resource};
+use crm_core::operation::Operation;
 use crm_core::plan::ActionKind;
 use crm_core::secret::{is_plain, plain_values};
 use crm_core::store::Edit;
@@ -68,7 +69,12 @@ impl Role {
             | Request::Volumes
             | Request::Watch => Self::ReadOnly,
             Request::Edit { edits, .. } if edits.iter().all(everyday) => Self::Operator,
-            Request::Cleanup { .. } => Self::Operator,
+            Request::Cleanup { .. }
+            | Request::Operate {
+                operation:
+                    Operation::Restart { .. } | Operation::Move { .. } | Operation::Drain { .. },
+                ..
+            } => Self::Operator,
             Request::SetNodeAttr { name, .. } if name == "standby" => Self::Operator,
             Request::Edit { .. }
             | Request::Commit { .. }
@@ -94,6 +100,8 @@ impl Role {
             | Request::MissingAgents { .. }
             | Request::OnDisk { .. }
             | Request::ProbeAddress { .. }
+            | Request::Operate { .. }
+            | Request::CancelJob(_)
             | Request::Block(_) => Self::Admin,
         }
     }
@@ -223,6 +231,8 @@ pub fn hide_secrets(reply: &mut Reply) {
         // Only admins get this reply, so nothing is hidden.
         | Reply::Divergence(_)
         | Reply::Block(_)
+        | Reply::Job(_)
+        | Reply::Denied(_)
         | Reply::Refused { .. } => {}
     }
 }

@@ -108,6 +108,8 @@ impl Daemon {
             | Request::Block(_)
             | Request::OnDisk { .. }
             | Request::ProbeAddress { .. }
+            | Request::Operate { .. }
+            | Request::CancelJob(_)
             | Request::Watch => refused("not for the daemon's task", "report this as a bug"),
         };
         if reply.send(answer).is_err() {

@@ -1,12 +1,15 @@
-//! Writes the changes that clients of the local socket request to the log.
+//! Admits the changes that clients of the local socket request, and writes them to the log.
 
 use crate::input::{Call, Input};
 use crm_agents::catalog::Catalog;
-use crm_core::check::{Diagnostic, Findings, Spans, findings};
-use crm_core::report::replicas::{SizeRefusal, refused_size, resized};
+use crm_core::cib::Replica;
+use crm_core::refusal::{Code, Refusal};
+use crm_core::report::DiskReport;
 use crm_core::store::{Command, Outcome, State};
 use crm_membership::{Handle, ProposeError};
+use crm_operations::admission::{Facts, admit};
 use crm_proto::local::{self, Reply, Request};
+use crm_proto::peer::DiskWork;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
@@ -17,6 +20,7 @@ const CHANGE_LIMIT: Duration = Duration::from_secs(10);
 pub(crate) const AGAIN: Duration = Duration::from_millis(50);
 
 /// Carries out the requests of a client of the local socket.
+#[derive(Clone)]
 pub(crate) struct Client {
     pub(crate) handle: Handle,
     pub(crate) events: mpsc::UnboundedSender<Input>,
@@ -34,34 +38,76 @@ impl Client {
         answered.unwrap_or_else(|| refused("crmd is stopping", "try again when it runs again"))
     }
 
-    /// Writes a change to the log. Waits for a leader, up to a time limit.
-    pub(crate) async fn change(&self, command: Command) -> Reply {
+    /// Runs a guard on a thread of its own, because it may take a while: agents are asked for their
+    /// parameters, and nodes for their disks.
+    pub(crate) async fn judge<T: Send + 'static>(
+        &self,
+        force: bool,
+        guard: impl FnOnce(&mut Facts<'_>) -> Result<T, Refusal> + Send + 'static,
+    ) -> Result<T, Refusal> {
+        let (questions, mut asked) = mpsc::channel(1);
+        let verdict = tokio::task::spawn_blocking(move || {
+            let mut inspect = |replica: &Replica| {
+                let (answer, answered) = oneshot::channel();
+                questions.blocking_send((replica.clone(), answer)).map_err(|e| e.to_string())?;
+                answered.blocking_recv().map_err(|e| e.to_string())?
+            };
+            guard(&mut Facts { catalog: &Catalog::installed(), inspect: &mut inspect, force })
+        });
+        while let Some((replica, answer)) = asked.recv().await {
+            if answer.send(self.inspect(replica).await).is_err() {
+                tracing::debug!("a guard did not wait for the answer about a disk");
+            }
+        }
+        verdict.await.map_err(|error| Refusal::new(Code::Unavailable, error.to_string()))?
+    }
+
+    async fn inspect(&self, Replica { node, disk }: Replica) -> Result<DiskReport, String> {
+        use crm_proto::block::Reply::{Disk, Refused};
+        match self.on_disk(&node, DiskWork::Inspect { disk }).await {
+            Reply::Block(Disk(report)) => Ok(*report),
+            Reply::Block(Refused { why, .. }) => Err(format!("{node}: {why}")),
+            Reply::Refused { why, .. } => Err(why),
+            _ => Err(format!("{node} has answered another question")),
+        }
+    }
+
+    /// Admits a change and writes it to the log. Waits for a leader, up to a time limit. The outcome
+    /// is never a refusal.
+    pub(crate) async fn write(&self, command: Command, force: bool) -> Result<Outcome, Refusal> {
         let state = self.handle.state().borrow().clone();
-        let wrong = state.refused_removal(&command).or_else(|| state.refused_quorum(&command));
-        if let Some(why) = wrong {
-            return Reply::Outcome(Outcome::Refused { why });
-        }
-        if let Some(why) = invalid(Arc::clone(&state), command.clone()).await {
-            return Reply::Outcome(Outcome::Refused { why });
-        }
+        let seen = Arc::clone(&state);
+        let command = self.judge(force, move |facts| admit(&seen, command, facts)).await?;
         if let Some(why) = self.unknown_unit(&state, &command).await {
-            return Reply::Outcome(Outcome::Refused { why });
+            return Err(Refusal::new(Code::Invalid, why));
         }
         let until = Instant::now() + CHANGE_LIMIT;
         loop {
             match self.handle.propose(command.clone()).await {
-                Ok(outcome) => return Reply::Outcome(outcome),
+                Ok(Outcome::Refused { why }) => return Err(Refusal::new(Code::Invalid, why)),
+                Ok(outcome) => return Ok(outcome),
                 Err(ProposeError::NoLeader { .. }) if Instant::now() < until => {
-                    if let Some(refusal) = self.read_only().await {
-                        return refusal;
-                    }
+                    self.has_hope().await?;
                     new_leadership(&self.handle).await;
                 }
                 Err(error) => {
-                    let state = self.ask_daemon(Request::Status).await;
-                    return refused(&error.to_string(), &remedy(&state));
+                    let status = self.ask_daemon(Request::Status).await;
+                    return Err(
+                        Refusal::new(Code::Unavailable, error.to_string()).remedy(remedy(&status))
+                    );
                 }
             }
+        }
+    }
+
+    /// As [`Self::write`], for the requests whose replies have no code.
+    pub(crate) async fn change(&self, command: Command) -> Reply {
+        match self.write(command, false).await {
+            Ok(outcome) => Reply::Outcome(outcome),
+            Err(Refusal { why, remedy, .. }) if remedy.is_empty() => {
+                Reply::Outcome(Outcome::Refused { why })
+            }
+            Err(Refusal { why, remedy, .. }) => refused(&why, &remedy),
         }
     }
 
@@ -75,44 +121,24 @@ impl Client {
         reply
     }
 
-    /// Returns a refusal if this node knows that there will be no leader soon.
-    async fn read_only(&self) -> Option<Reply> {
-        let Reply::Status(status) = self.ask_daemon(Request::Status).await else { return None };
+    /// Refuses if this node knows that there will be no leader soon.
+    async fn has_hope(&self) -> Result<(), Refusal> {
+        let Reply::Status(status) = self.ask_daemon(Request::Status).await else { return Ok(()) };
         match status.mode {
-            local::Mode::Alone | local::Mode::NoQuorum => Some(refused(
-                &status.waiting.clone().unwrap_or_else(|| "no quorum".to_owned()),
-                &remedy(&Reply::Status(status)),
-            )),
-            local::Mode::Joining | local::Mode::Leader | local::Mode::Follower => None,
+            local::Mode::Alone | local::Mode::NoQuorum => {
+                let why = status.waiting.clone().unwrap_or_else(|| "no quorum".to_owned());
+                Err(Refusal::new(Code::Unavailable, why).remedy(remedy(&Reply::Status(status))))
+            }
+            local::Mode::Joining | local::Mode::Leader | local::Mode::Follower => Ok(()),
         }
     }
 }
 
-/// Returns the errors in the configuration that a command would create. This may take a while,
-/// because agents may have to be asked for their parameters.
+/// Returns the errors in the configuration that the cluster itself is about to commit.
 pub(crate) async fn invalid(state: Arc<State>, command: Command) -> Option<String> {
     let check = move || {
         let cib = state.cib_after(&command)?;
-        if let Some(volume) = cib.volumes.iter().find(|volume| volume.size_bytes == 0) {
-            return Some(format!(
-                "the new volume `{}` needs a size: only an existing one can have `auto`",
-                volume.name
-            ));
-        }
-        let size = resized(&state.cib, &cib).find_map(|(old, to)| refused_size(&state, old, to));
-        if let Some(SizeRefusal { why, remedy }) = size {
-            return Some(format!("{why}: {remedy}"));
-        }
-        if let Some(why) = state.refused_port(&cib) {
-            return Some(why);
-        }
-        let catalog = Catalog::installed();
-        let Findings { errors, .. } = findings(&state.cib, &cib, &Spans::new(), &catalog);
-        if errors.is_empty() {
-            return state.refused_on_trial(&cib, &catalog);
-        }
-        let words: Vec<String> = errors.iter().map(Diagnostic::render).collect();
-        Some(words.concat().trim_end().to_owned())
+        crm_operations::admission::valid(&state, &cib, &Catalog::installed()).err()
     };
     tokio::task::spawn_blocking(check).await.unwrap_or_else(|error| Some(error.to_string()))
 }

@@ -1,6 +1,7 @@
 //! The daemon's main task: it passes events to the controller and carries out the resulting
 //! effects. All other tasks send it events or work for it.
 
+use crate::change::Client;
 use crate::decisions::Decisions;
 use crate::fencing::{Agents, Runs};
 use crate::input::{FenceWaiter, Input, Waiter};
@@ -22,7 +23,6 @@ use crm_proto::block as wire;
 use crm_proto::notify::ServiceManager;
 use crm_proto::peer::{Order, PlanId, Work};
 use crm_quorum::lineage::How;
-use futures::future::join;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -122,7 +122,7 @@ pub(crate) async fn run() -> anyhow::Result<Ending> {
     tokio::spawn(propose::run(handle.clone(), queue, generation_seen, events.clone()));
     let blockd = block::Link::new();
     tokio::spawn(block::run(blockd.clone(), volumes_seen, events.clone()));
-    tokio::spawn(join(crate::trial::watch(handle.clone()), crate::carrier::watch(handle.clone())));
+    watch_the_log(&handle, &events);
     tokio::spawn(self_check.run(handle.clone(), events.clone()));
     forward(&handle, &events)?;
     let agents = Agents::new(handle.clone(), me.clone());
@@ -182,6 +182,13 @@ fn serve_queries(
     let queries = handle.disk_queries().context("the disk queries are taken already")?;
     tokio::spawn(crate::disks::serve(volumes.clone(), queries));
     Ok(())
+}
+
+/// Starts the tasks that act on the replicated state by themselves.
+fn watch_the_log(handle: &Handle, events: &mpsc::UnboundedSender<Input>) {
+    tokio::spawn(crate::trial::watch(handle.clone()));
+    tokio::spawn(crate::carrier::watch(handle.clone()));
+    tokio::spawn(crate::jobs::run(Client { handle: handle.clone(), events: events.clone() }));
 }
 
 fn new_controller(me: &str, data_dir: &Path) -> anyhow::Result<Controller> {

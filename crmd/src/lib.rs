@@ -14,6 +14,7 @@ mod decisions;
 mod disks;
 mod fencing;
 mod input;
+mod jobs;
 mod merge;
 mod missing_agents;
 mod operations;

@@ -10,6 +10,7 @@ use anyhow::Context;
 use crm_core::cib::Cib;
 use crm_core::store::{Command, TrialStep};
 use crm_membership::{Addresses, Handle};
+use crm_operations::job::Asker;
 use crm_proto::local::{self, Reply, Request};
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
@@ -237,6 +238,7 @@ impl Connection {
         self.client.change(command).await
     }
 
+    #[expect(clippy::too_many_lines, reason = "one table, which has to name every request")]
     async fn answer(&self, request: Request, by: &str) -> Reply {
         match request {
             Request::Commit { base, cib, message } => {
@@ -244,6 +246,13 @@ impl Connection {
             }
             Request::CommitOnTrial { base, cib, message, for_ms } => {
                 self.commit(base, *cib, (by, message), Some(for_ms)).await
+            }
+            Request::Operate { operation, force, message } => {
+                let asker = Asker { author: by, command: &message, now_ms: crm_host::wall_ms() };
+                self.client.operate(operation, force, asker).await.unwrap_or_else(Reply::Denied)
+            }
+            Request::CancelJob(id) => {
+                self.client.cancel_job(id).await.unwrap_or_else(Reply::Denied)
             }
             Request::Confirm => self.client.change(Command::Trial(TrialStep::Confirm)).await,
             Request::Ticket { name, ticket } => {

@@ -199,7 +199,7 @@ impl Takeover {
                     .replicas
                     .iter()
                     .all(|r| replica_reports::of(status, &volume.name, &r.node).is_some())
-                    && replica_reports::refusal(status, volume).is_none()
+                    && crm_operations::job::acceptance(status, volume).is_ok()
             };
             if replica_reports::until(shell, CONNECT_MS, |status| ready(status).then_some(()))?
                 .is_none()

@@ -134,9 +134,12 @@ pub(crate) struct StorageArgs {
     #[arg(value_parser = volume_size)]
     pub(crate) size: VolumeSize,
     /// An unused disk, partition or logical volume; repeat the option for each node. A disk that
-    /// holds data is refused.
+    /// holds data is refused without --force.
     #[arg(long = "disk", value_name = "NODE:DISK", value_parser = replica)]
     pub(crate) disks: Vec<Replica>,
+    /// Use the disks whatever they hold. Their data is lost.
+    #[arg(long)]
+    pub(crate) force: bool,
 }
 
 /// How clients reach a service.

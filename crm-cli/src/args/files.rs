@@ -9,7 +9,7 @@ use std::path::PathBuf;
 #[derive(Debug, Args)]
 #[command(
     after_help = format!("A resource that runs and is not in the file is stopped and deleted. Refused without --force: a file without any \
-    resource while something runs, and a file without a volume that a resource in it is using.\n\n{TEMPORARY}")
+    resource while something runs, and a file without a volume that is in use.\n\n{TEMPORARY}")
 )]
 pub(crate) struct ApplyArgs {
     #[command(flatten)]

@@ -10,6 +10,7 @@ mod fence;
 mod files;
 mod global;
 mod history;
+mod job;
 mod node;
 mod options;
 mod ra;
@@ -27,12 +28,13 @@ pub(crate) use cluster::{
 };
 pub(crate) use configure::ConfigureArgs;
 pub(crate) use create::{
-    CommonArgs, CreateCmd, NfsArgs, ServerArgs, ServiceAddress, StorageArgs, VipArgs, VmArgs,
+    CreateCmd, NfsArgs, ServerArgs, ServiceAddress, StorageArgs, VipArgs, VmArgs,
 };
 pub(crate) use doctor::DoctorArgs;
 pub(crate) use fence::{FenceAction, FenceArgs, FenceCmd, FenceSetupArgs, FenceTestArgs};
 pub(crate) use files::{ApplyArgs, ChangeArgs, ConvertArgs, ImportArgs, PlanArgs, trial_ms};
 pub(crate) use history::HistoryCmd;
+pub(crate) use job::{DeleteArgs, JobCmd};
 pub(crate) use node::{
     AttributeArgs, AttributeVerb, DisarmArgs, MaintenanceArgs, NodeArgs, NodeCmd, StandbyArgs,
     Switch,
@@ -119,6 +121,11 @@ pub(crate) enum Cmd {
     /// Create a whole service: its volume, file system, address and server.
     #[command(subcommand)]
     Create(CreateCmd),
+    /// Stop a service, and delete its resources, constraints and volumes.
+    Delete(DeleteArgs),
+    /// List, show, await and cancel operations of several steps.
+    #[command(subcommand)]
+    Job(JobCmd),
     /// Create, change, show and repair replicated volumes.
     #[command(subcommand)]
     Volume(VolumeCmd),
@@ -144,7 +151,7 @@ pub(crate) enum Cmd {
         #[command(flatten)]
         how: ChangeArgs,
     },
-    /// Return to an earlier version of the configuration. Volumes and nodes stay as they are.
+    /// Return to an earlier version of the configuration. No volume or node is deleted.
     Revert {
         /// The version, from `crm log`.
         version: u64,

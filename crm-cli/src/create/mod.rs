@@ -1,5 +1,5 @@
-//! `crm create`: makes a whole service with one command. First it shows what it will do. If a step
-//! fails, the earlier ones are undone.
+//! `crm create`: makes a whole service with one command. It checks this machine and shows what it
+//! will do; a job of the cluster does it.
 
 mod guest;
 mod installed;
@@ -7,10 +7,8 @@ mod recipe;
 #[cfg(test)]
 mod recipe_test;
 
-use crate::args::{
-    CommonArgs, CreateCmd, ServiceAddress, VolumeCmd, VolumeCreate, VolumeSize, WaitArgs,
-};
-use crate::commit::{NewConfiguration, check, commit};
+use crate::args::{CreateCmd, ServiceAddress};
+use crate::commit::check;
 use crate::fail::Fail;
 use crate::named::known_node;
 use crate::networks::{self, Network};
@@ -18,21 +16,15 @@ use crate::shell::Shell;
 use crate::source::confirmed;
 use crate::text_file::refuse;
 use crate::volume::Disks;
-use crate::{preview, replica_reports, volume, wait};
+use crate::{job, missing_agents, preview};
 use crm_core::check::{Findings, Spans};
-use crm_core::cib::{Cib, Role, show_size};
+use crm_core::cib::{Cib, show_size};
 use crm_core::diff::{diff, render};
-use crm_core::status::NodeStatus;
-use crm_proto::block::{self, DiskState};
-use crm_proto::local::{Request, StatusReply};
-use recipe::{ClusterView, NewVolume, Recipe};
+use crm_core::operation::{Operation, Service};
+use crm_operations::job::{Asker, start, with_service};
+use crm_proto::local::{Reply, Request, StatusReply};
+use recipe::ClusterView;
 use std::net::IpAddr;
-use std::time::{Duration, Instant};
-
-/// How long a new device may still be open after its file system was unmounted: udev reads it.
-const RELEASE: Duration = Duration::from_secs(10);
-/// How long the nodes may take to report that a volume is secondary, in milliseconds.
-const REPORT_MS: u64 = 10_000;
 
 /// Carries out one recipe.
 pub(crate) fn run(shell: &mut Shell<'_>, command: &CreateCmd) -> Result<(), Fail> {
@@ -83,8 +75,9 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: &CreateCmd) -> Result<(), Fail
         }
         CreateCmd::Vm(args) => (recipe::vm(view, args, installed::vm(shell, args)?)?, &args.common),
     };
-    disks.iter().try_for_each(|disks| disks.refuse_replicas(&status.state.cib))?;
-    check_possible(shell, &status, &recipe)?;
+    let service = recipe.service(&status.state.cib)?;
+    let force = shell.force || command.storage().is_some_and(|storage| storage.force);
+    let wanted = check_possible(shell, &status, &service, force)?;
     if let Some(disks) = &disks {
         disks.note_room(shell, size);
     }
@@ -92,14 +85,18 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: &CreateCmd) -> Result<(), Fail
         shell.ui.say("nothing was changed");
         return Ok(());
     }
-    let version = build(shell, &recipe)?;
-    finish(shell, &recipe, version, common)
+    let job = job::begin(shell, Operation::Create(Box::new(service)), &recipe.command, force)?;
+    job.announce(shell);
+    missing_agents::warn(shell, &status.state.cib, &wanted);
+    job.finish(shell, common.timeout)?;
+    shell.ui.data(&recipe.usage);
+    Ok(())
 }
 
 /// Returns the service address with its network, which is taken from this node's interfaces if it
-/// was not given. Refuses an address that the cluster uses already.
+/// was not given. Refuses an address that is in use already.
 fn free_address(
-    shell: &Shell<'_>,
+    shell: &mut Shell<'_>,
     status: &StatusReply,
     given: ServiceAddress,
 ) -> Result<Network, Fail> {
@@ -118,6 +115,15 @@ fn free_address(
     let primitives = status.state.cib.primitives();
     if let Some(user) = primitives.iter().find(|p| p.params.get("ip").is_some_and(is_it)) {
         return Err(Fail::refused(format!("`{}` has the address {} already", user.id, given.ip)));
+    }
+    // An older daemon cannot ask the network.
+    if let Reply::AddressOwner(Some(owner)) =
+        shell.daemon.call(&Request::ProbeAddress { address: given.ip.to_string() })?
+    {
+        return Err(Fail::with_remedy(
+            format!("another machine has the address {} (its network card is {owner})", given.ip),
+            "choose a free address, or take this one off that machine first",
+        ));
     }
     if let Some(network) = given.network {
         return Ok(network);
@@ -166,31 +172,25 @@ fn collect_unused(devices: &serde_json::Value, size: u64, out: &mut Vec<String>)
     }
 }
 
-/// Shows what will be done. Refuses a service that cannot be completed, before anything is changed.
+/// Shows what will be done. Refuses a service that cannot be completed, before anything is asked.
+/// Returns the configuration with the service.
 fn check_possible(
     shell: &mut Shell<'_>,
     status: &StatusReply,
-    recipe: &Recipe,
-) -> Result<(), Fail> {
+    service: &Service,
+    force: bool,
+) -> Result<Cib, Fail> {
     let base: &Cib = &status.state.cib;
-    let wanted = recipe.added_to(base)?;
+    let wanted = with_service(base, service)?;
     let Findings { errors, warnings } = check(shell, base, &wanted, &Spans::new());
     if !errors.is_empty() {
         return Err(refuse(&errors));
     }
-    if let Some(why) = wanted.unfenced_storage() {
-        return Err(Fail::refused(why));
-    }
-    if let Some(volume) = &recipe.volume {
-        let away = |node: &&str| status.nodes.get(*node).is_none_or(|line| !line.online);
-        if let Some(node) = volume.replicas.iter().map(|r| r.node.as_str()).find(away) {
-            return Err(Fail::with_remedy(
-                format!("{node} is not online, so its disk cannot be checked"),
-                "start the daemons there; `crm status` shows when it is online",
-            ));
-        }
-    }
-    if let Some(volume @ NewVolume { files: Some(files), .. }) = &recipe.volume {
+    let asker = Asker { author: "", command: "", now_ms: status.now_ms };
+    shell.judge(force, |facts| {
+        start(Operation::Create(Box::new(service.clone())), status, asker, facts)
+    })?;
+    if let (Some(volume), Some(files)) = (&service.volume, &service.files) {
         let old = (shell.hooks.run_program)("ls", &["-A", &files.directory]).unwrap_or_default();
         if !old.trim().is_empty() {
             return Err(Fail::with_remedy(
@@ -204,7 +204,7 @@ fn check_possible(
         shell.ui.say(&format!(
             "the volume {} with {} gets an ext4 file system, mounted at {}",
             volume.name,
-            show_size(volume.size),
+            show_size(volume.size_bytes),
             files.directory
         ));
     }
@@ -213,144 +213,12 @@ fn check_possible(
     for warning in &warnings {
         shell.ui.say(&warning.render());
     }
-    preview::say(shell, &wanted)
-}
-
-/// Makes the volume with its file system, and commits the configuration. Returns its version. After
-/// an error, the volume is deleted again.
-fn build(shell: &mut Shell<'_>, recipe: &Recipe) -> Result<u64, Fail> {
-    let Some(new) = &recipe.volume else { return configure(shell, recipe) };
-    let wait = WaitArgs { wait: false, timeout: 0 };
-    let create = VolumeCreate {
-        name: new.name.clone(),
-        size: VolumeSize::Bytes(new.size),
-        replicas: new.replicas.clone(),
-        device: Some(new.device()),
-        assume_clean: false,
-        small_sectors: false,
-        force: false,
-        port: None,
-        wait,
-    };
-    volume::add(shell, create, new.size)?;
-    let built = fill(shell, new).and_then(|()| configure(shell, recipe));
-    if built.is_err() {
-        match undo(shell, new) {
-            Ok(()) => shell.ui.say(&format!("undone: the volume {} was deleted", new.name)),
-            Err(fail) => {
-                shell.ui.say(&fail.words());
-                shell.ui.say(&format!("the volume {} is left: see `crm volume status`", new.name));
-            }
-        }
-    }
-    built
-}
-
-/// Makes the file system on this node and fills it.
-fn fill(shell: &mut Shell<'_>, new: &NewVolume) -> Result<(), Fail> {
-    // The log first has to record that the new replica here holds the data.
-    replica_reports::until(shell, REPORT_MS, |status| {
-        replica_reports::up_to_date(status, &new.name, &status.me)
-            .then(|| replica_reports::of(status, &new.name, &status.me))
-            .flatten()
-            .filter(|report| report.disk == DiskState::UpToDate)
-    })?;
-    let Some(files) = &new.files else { return Ok(()) };
-    volume::run(shell, VolumeCmd::Promote { name: new.name.clone(), force: false })?;
-    let (device, directory) = (new.device(), files.directory.as_str());
-    program(shell, &["/sbin/mkfs.ext4", "-q", &device])?;
-    program(shell, &["mkdir", "-p", directory])?;
-    program(shell, &["mount", &device, directory])?;
-    let filled = files.fill.iter().try_for_each(|words| {
-        let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        program(shell, &words)
-    });
-    let unmounted = program(shell, &["umount", directory]);
-    filled.and(unmounted)?;
-    demote(shell, &new.name)
-}
-
-fn program(shell: &Shell<'_>, words: &[&str]) -> Result<(), Fail> {
-    let [program, args @ ..] = words else { return Ok(()) };
-    match (shell.hooks.run_program)(program, args) {
-        Ok(_) => Ok(()),
-        Err(error) => Err(Fail::refused(error.to_string())),
-    }
-}
-
-/// Makes the volume secondary on this node, as soon as its device is no longer open.
-fn demote(shell: &mut Shell<'_>, name: &str) -> Result<(), Fail> {
-    let end = Instant::now() + RELEASE;
-    let request = Request::Block(block::Request::Demote { volume: name.to_owned() });
-    loop {
-        match shell.daemon.block(&request)? {
-            block::Reply::Refused { code, .. } if code == "busy" && Instant::now() < end => {
-                std::thread::park_timeout(Duration::from_millis(200));
-            }
-            block::Reply::Refused { code, why } => {
-                return Err(Fail::refused(format!("{why} ({code})")));
-            }
-            block::Reply::Ok | block::Reply::Status(_) | block::Reply::Disk(_) => return Ok(()),
-        }
-    }
-}
-
-/// Deletes the volume of a service that was not completed.
-fn undo(shell: &mut Shell<'_>, new: &NewVolume) -> Result<(), Fail> {
-    demote(shell, &new.name)?;
-    replica_reports::until(shell, REPORT_MS, |status| {
-        let report = replica_reports::of(status, &new.name, &status.me);
-        report.is_none_or(|r| !r.primary).then_some(())
-    })?;
-    volume::run(shell, VolumeCmd::Delete { name: new.name.clone() })
-}
-
-/// Commits the resources and constraints, and returns the new version.
-fn configure(shell: &mut Shell<'_>, recipe: &Recipe) -> Result<u64, Fail> {
-    let (version, base) = shell.daemon.cib()?;
-    let (cib, spans) = (recipe.added_to(&base)?, Spans::new());
-    let message = recipe.command.clone();
-    let wanted = NewConfiguration { base: &base, version, cib, spans: &spans, message };
-    commit(shell, wanted).map(|(_, version)| version)
-}
-
-/// Waits until the service runs, and prints how to use it.
-fn finish(
-    shell: &mut Shell<'_>,
-    recipe: &Recipe,
-    version: u64,
-    common: &CommonArgs,
-) -> Result<(), Fail> {
-    wait::idle(shell, version, WaitArgs { wait: true, timeout: common.timeout })?;
-    let status = shell.daemon.status()?;
-    if let Some(stopped) = not_running(&status, &recipe.name) {
-        return Err(Fail::with_remedy(
-            format!("{} is configured, but {stopped} does not run", recipe.name),
-            format!("crm why {stopped}"),
-        ));
-    }
-    shell.ui.say(&format!("{} runs", recipe.name));
-    shell.ui.data(&recipe.usage);
-    Ok(())
-}
-
-/// Returns the first part of a resource that is not active on any node.
-fn not_running<'a>(status: &'a StatusReply, id: &str) -> Option<&'a str> {
-    let active = |id: &str| {
-        let on = |node: &NodeStatus| {
-            let role = node.resources.get(id).and_then(|history| history.role);
-            role.is_some_and(|role| role != Role::Stopped)
-        };
-        status.state.status.nodes.values().any(on)
-    };
-    let mut parts = Vec::new();
-    status.state.cib.resource(id)?.collect_primitives(&mut parts);
-    parts.into_iter().map(|part| part.id.as_str()).find(|id| !active(id))
+    preview::say(shell, &wanted)?;
+    Ok(wanted)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::not_running;
     use crate::fake_machine;
     use crate::test_bed::Bed;
     use crm_core::cib::Role;
@@ -395,8 +263,12 @@ mod tests {
     fn a_size_of_max_leaves_room_for_the_metadata() {
         let mut bed = bed();
         for node in ["alpha", "delta"] {
-            let disk =
-                DiskReport { bytes: 1 << 30, largest_volume_bytes: 1000 << 20, replica: None };
+            let disk = DiskReport {
+                bytes: 1 << 30,
+                largest_volume_bytes: 1000 << 20,
+                replica: None,
+                untouched: None,
+            };
             bed.disks.insert((node.to_owned(), "/dev/sdb".to_owned()), disk);
         }
         assert!(crm(&mut bed, NFS).2.contains("A size of 1000MiB (`max`) would fit"));
@@ -409,9 +281,6 @@ mod tests {
         let mut bed = bed();
         let (code, _, words) = crm(&mut bed, "create vip 192.168.7.201 --yes");
         assert!(code == 1 && words.contains("do this: crm why vip"), "{words}");
-        assert_eq!(not_running(&bed.picture(), "vip"), Some("vip"));
-        bed.runs("delta", "vip", Role::Started);
-        assert_eq!(not_running(&bed.picture(), "vip"), None);
         let (code, _, words) = crm(&mut bed, "create vip 192.168.7.201 --yes");
         assert!(code == 1 && words.contains("`vip` has the address 192.168.7.201"), "{words}");
     }

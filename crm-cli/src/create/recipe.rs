@@ -5,10 +5,14 @@ use crate::args::{NfsArgs, ServerArgs, StorageArgs, VipArgs, VmArgs, VolumeSize}
 use crate::fail::Fail;
 use crate::named::known_node;
 use crate::networks::Network;
-use crate::text_file::refuse;
-use crm_core::cib::{Cib, Replica, Volume, show_size};
-use crm_core::text::{Session, read};
+use crate::volume::plain_volume;
+use crm_core::cib::{Cib, Replica, show_size};
+use crm_core::operation::{Files, Service};
 use std::net::IpAddr;
+
+/// A service stays where it is. One that fails three times moves to another node, and its failures
+/// are forgotten after ten quiet minutes, so that no node stays banned.
+const SERVICE_META: &str = "resource-stickiness=200 migration-threshold=3 failure-timeout=10min";
 
 /// The cluster in which a service is created, and this node.
 #[derive(Debug, Clone, Copy)]
@@ -50,16 +54,7 @@ pub(crate) struct NewVolume {
     /// Its replicas. That of this node is the first one.
     pub(crate) replicas: Vec<Replica>,
     /// Its file system. `None` if the service uses the device itself.
-    pub(crate) files: Option<NewFiles>,
-}
-
-/// The file system of a new volume.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct NewFiles {
-    /// Where the file system is mounted.
-    pub(crate) directory: String,
-    /// Programs that run while the new file system is mounted on this node.
-    pub(crate) fill: Vec<Vec<String>>,
+    pub(crate) files: Option<Files>,
 }
 
 impl NewVolume {
@@ -70,25 +65,15 @@ impl NewVolume {
 }
 
 impl Recipe {
-    /// Returns the configuration with the service, and with its volume if `base` does not have it
-    /// yet.
-    pub(crate) fn added_to(&self, base: &Cib) -> Result<Cib, Fail> {
-        let mut session = Session::new(base.clone(), 0);
-        read(&self.command, &self.statements, &mut session).map_err(|wrong| refuse(&wrong))?;
-        let mut cib = session.cib().clone();
-        if let Some(new) = self.volume.as_ref().filter(|new| base.volume(&new.name).is_none()) {
-            cib.volumes.push(Volume {
-                name: new.name.clone(),
-                size_bytes: new.size,
-                device: new.device(),
-                replicas: new.replicas.clone(),
-                port: 0,
-                day0: 0,
-                assume_clean: false,
-                small_sectors: false,
-            });
-        }
-        Ok(cib)
+    /// Returns what the cluster has to make.
+    pub(crate) fn service(&self, cib: &Cib) -> Result<Service, Fail> {
+        let volume = |new: &NewVolume| plain_volume(cib, &new.name, new.size, new.replicas.clone());
+        Ok(Service {
+            name: self.name.clone(),
+            statements: self.statements.clone(),
+            volume: self.volume.as_ref().map(volume).transpose()?,
+            files: self.volume.as_ref().and_then(|new| new.files.clone()),
+        })
     }
 }
 
@@ -116,7 +101,7 @@ pub(crate) fn nfs(view: ClusterView<'_>, args: &NfsArgs, ip: Network) -> Result<
         view,
         &args.storage,
         &name,
-        Some(NewFiles { directory: directory.clone(), fill }),
+        Some(Files { directory: directory.clone(), fill }),
         &command,
     )?;
     let primitives = format!(
@@ -149,7 +134,7 @@ pub(crate) fn vip(view: ClusterView<'_>, args: &VipArgs, ip: Network) -> Result<
     Ok(Recipe {
         command: format!("crm create vip {ip}"),
         volume: None,
-        statements: address(&name, ip, "meta resource-stickiness=200"),
+        statements: address(&name, ip, &format!("meta {SERVICE_META}")),
         usage: format!("on a client: ping {}", ip.ip),
         name,
     })
@@ -167,7 +152,7 @@ pub(crate) fn haproxy(view: ClusterView<'_>, args: &VipArgs, ip: Network) -> Res
             "{address}\
              primitive {name}-server systemd:haproxy \
                op start timeout=60s op stop timeout=60s op monitor interval=5s\n\
-             group {name} {name}-ip {name}-server meta resource-stickiness=200\n"
+             group {name} {name}-ip {name}-server meta {SERVICE_META}\n"
         ),
         usage: format!("its clients connect to {}", ip.ip),
         name,
@@ -195,8 +180,7 @@ pub(crate) fn postgres(
     let clients = if clients == "*" { "all".to_owned() } else { clients };
     let command = format!("crm create postgres {size} --ip {ip}");
     let fill = database(&data, &programs, &clients);
-    let volume =
-        new_volume(view, &args.storage, &name, Some(NewFiles { directory, fill }), &command)?;
+    let volume = new_volume(view, &args.storage, &name, Some(Files { directory, fill }), &command)?;
     let primitives = format!(
         "primitive {name}-server ocf:heartbeat:pgsql \
            params pgctl=\"{programs}/pg_ctl\" psql=\"{programs}/psql\" pgdata=\"{data}\" \
@@ -308,23 +292,17 @@ pub(crate) fn vm(view: ClusterView<'_>, args: &VmArgs, image_bytes: u64) -> Resu
     let directory = format!("/var/lib/libvirt/images/{name}");
     let (disk, config) = (format!("{directory}/disk.img"), format!("{directory}/domain.xml"));
     let domain = guest::domain(&name, &disk, args, view.unique);
+    // The daemon copies the image, and has another current directory.
+    let image = std::path::absolute(&args.image)
+        .map_err(|e| Fail::refused(format!("{}: {e}", args.image)))?;
+    let image = image.to_string_lossy();
     let fill = vec![
         strings(&["install", "-m", "600", "/dev/null", &disk]),
         strings(&["fallocate", "-l", &size, &disk]),
-        strings(&[
-            "qemu-img",
-            "convert",
-            "-n",
-            "--target-is-zero",
-            "-Oraw",
-            "--",
-            &args.image,
-            &disk,
-        ]),
+        strings(&["qemu-img", "convert", "-n", "--target-is-zero", "-Oraw", "--", &image, &disk]),
         strings(&["sh", "-c", r#"printf %s "$1" >"$0""#, &config, &domain]),
     ];
-    let volume =
-        new_volume(view, &args.storage, &name, Some(NewFiles { directory, fill }), &command)?;
+    let volume = new_volume(view, &args.storage, &name, Some(Files { directory, fill }), &command)?;
     // Without `autoset_*`, the agent would change the configuration at its first monitor.
     let primitives = format!(
         "primitive {name}-guest ocf:heartbeat:VirtualDomain \
@@ -367,7 +345,7 @@ fn on_volume(
 ) -> String {
     let (device, copies, data) = (volume.device(), volume.replicas.len(), &volume.name);
     let (mut parts, mut ends) = (String::new(), ends.to_vec());
-    if let Some(NewFiles { directory, .. }) = &volume.files {
+    if let Some(Files { directory, .. }) = &volume.files {
         ends.insert(0, "files");
         parts += &format!(
             "primitive {name}-files ocf:heartbeat:Filesystem \
@@ -387,7 +365,7 @@ fn on_volume(
          ms {name}-disks {name}-disk \
            meta master-max=1 clone-max={copies} notify=true resource-stickiness=200\n\
          {parts}\
-         group {name} {members}meta resource-stickiness=200\n\
+         group {name} {members}meta {SERVICE_META}\n\
          colocation {name}-with-disk inf: {name} {name}-disks:Master\n\
          order {name}-after-disk Mandatory: {name}-disks:promote {name}:start\n"
     );
@@ -448,7 +426,7 @@ fn new_volume(
     view: ClusterView<'_>,
     storage: &StorageArgs,
     name: &str,
-    files: Option<NewFiles>,
+    files: Option<Files>,
     command: &str,
 ) -> Result<NewVolume, Fail> {
     for disk in &storage.disks {

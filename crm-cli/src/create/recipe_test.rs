@@ -45,7 +45,8 @@ fn made(base: &Cib, line: &str) -> Result<(Recipe, Cib), Fail> {
         CreateCmd::Iscsi(args) => recipe::iscsi(view, args, ip)?,
         CreateCmd::Vm(args) => recipe::vm(view, args, 2 << 30)?,
     };
-    let cib = recipe.added_to(base)?;
+    let mut cib = crm_operations::job::with_service(base, &recipe.service(base)?)?;
+    cib.volumes.iter_mut().for_each(|volume| (volume.port, volume.day0) = (0, 0));
     Ok((recipe, cib))
 }
 
@@ -65,7 +66,7 @@ fn a_share_is_a_volume_with_a_group_on_its_primary() {
 + primitive nfs-files Filesystem params device=\"/dev/crm/by-name/nfs-data\" directory=\"/srv\" fstype=ext4 op start timeout=60s interval=0 op stop timeout=60s interval=0 op monitor interval=20s timeout=40s
 + primitive nfs-ip IPaddr2 params ip=192.168.7.200 cidr_netmask=24 op monitor interval=10s
 + primitive nfs-server nfsserver params nfs_shared_infodir=\"/srv/.nfs\" nfs_ip=192.168.7.200 op start timeout=60s interval=0 op stop timeout=60s interval=0 op monitor interval=10s
-+ group nfs nfs-files nfs-server nfs-export nfs-ip meta resource-stickiness=200
++ group nfs nfs-files nfs-server nfs-export nfs-ip meta resource-stickiness=200 migration-threshold=3 failure-timeout=10min
 + ms nfs-disks nfs-disk meta master-max=1 clone-max=2 notify=true resource-stickiness=200
 + order nfs-after-disk Mandatory: nfs-disks:promote nfs:start
 + colocation nfs-with-disk inf: nfs nfs-disks:Master

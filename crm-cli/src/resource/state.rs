@@ -1,6 +1,5 @@
 //! `crm resource status`: where resources run, and with `--check` whether they run as they should.
 
-use super::forecast::document;
 use super::lookup::{known, primitives};
 use crate::args::Format;
 use crate::fail::Fail;
@@ -8,6 +7,7 @@ use crate::shell::Shell;
 use crate::status::picture::{Picture, Prim, Tree};
 use crate::status::{json, text};
 use crm_core::cib::{Cib, Resource, Role};
+use crm_operations::placement::document;
 use crm_policy::plan::Placement;
 use crm_policy::simulate::Mind;
 use crm_policy::why::{Facts, why};

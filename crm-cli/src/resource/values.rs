@@ -1,6 +1,5 @@
 //! `crm resource param`, `meta` and `utilization`: the values that a resource sets.
 
-use super::forecast::consequences;
 use super::lookup::{chain, known};
 use crate::args::{AttributeVerb, ValueArgs};
 use crate::commit::{NewConfiguration, check, commit};
@@ -9,6 +8,7 @@ use crate::shell::Shell;
 use crate::wait::settled;
 use crm_core::check::Spans;
 use crm_core::cib::{Cib, NvSet, Resource};
+use crm_operations::preview::consequences;
 
 /// A kind of values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -103,8 +103,14 @@ pub(super) fn change(
         shell.ui.say(&consequences);
     }
     let message = format!("crm resource {what}");
-    let wanted =
-        NewConfiguration { base, version: status.state.version, cib, spans: &spans, message };
+    let wanted = NewConfiguration {
+        base,
+        version: status.state.version,
+        cib,
+        spans: &spans,
+        message,
+        force: false,
+    };
     commit(shell, wanted).map(|(_, version)| version)
 }
 

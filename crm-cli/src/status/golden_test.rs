@@ -111,7 +111,7 @@ fn what_is_not_configured_any_more_is_shown_as_long_as_it_runs() {
     bed.history("delta").insert("old".to_owned(), history);
     let mut old = bed.state.cib.primitive("nfs").unwrap().clone();
     old.id = "old".to_owned();
-    let removed = Removed { primitive: old, cloned: false, promotable: false };
+    let removed = Removed { primitive: old, cloned: false, promotable: false, needs: Vec::new() };
     bed.state.status.removed.insert("old".to_owned(), removed);
     let got = status(&mut bed, &[]);
     assert!(

@@ -113,6 +113,8 @@ pub(crate) fn follow(
             | Reply::MissingAgents(_)
             | Reply::AddressOwner(_)
             | Reply::Said(_)
+            | Reply::Job(_)
+            | Reply::Denied(_)
             | Reply::Block(_) => {}
         }
         refused.is_none() && !ui.closed()

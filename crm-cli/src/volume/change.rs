@@ -1,23 +1,28 @@
 //! `crm volume`: the commands that change a volume.
 
-use super::newest;
-use super::room;
 use super::words::verified;
 use crate::args::WaitArgs;
 use crate::fail::{Fail, version_of};
+use crate::job::{self, Begun};
 use crate::named;
 use crate::replica_reports;
 use crate::shell::Shell;
-use crm_core::cib::volume_of;
 use crm_core::cib::{Cib, Replica, Volume};
+use crm_core::operation::Operation;
 use crm_core::report::replicas::{refused_size, resized};
 use crm_core::store::Decision;
+use crm_operations::admission::newest;
+use crm_operations::job::acceptance;
+use crm_operations::named::manager;
 use crm_proto::block;
 use crm_proto::local::{Request, StatusReply};
 use std::time::{Duration, Instant};
 
 /// How long the nodes may take to apply a change, in milliseconds.
 const FOLLOW_MS: u64 = 15_000;
+/// How long a command waits for a job that changes a volume, in milliseconds. The job ends before
+/// the data is copied.
+pub(super) const JOB_MS: u64 = 600_000;
 /// How long a promotion waits for replicas to connect.
 const MEET: Duration = Duration::from_secs(10);
 
@@ -33,20 +38,15 @@ fn up_to_date(status: &StatusReply, name: &str) -> Vec<String> {
 }
 
 /// Commits the configuration with one change. Returns the new version.
-pub(super) fn commit(
+fn commit(
     shell: &mut Shell<'_>,
     words: &str,
     change: impl FnOnce(&mut Cib) -> Result<(), Fail>,
 ) -> Result<u64, Fail> {
-    let (base, before) = shell.daemon.cib()?;
-    let mut cib = before.clone();
-    change(&mut cib)?;
-    keep_newest(shell, &before, &cib)?;
-    let message = format!("crm volume {words}");
-    version_of(shell.daemon.change(&Request::Commit { base, cib: Box::new(cib), message })?)
+    shell.daemon.amend(format!("crm volume {words}"), change)
 }
 
-pub(super) fn volume_mut<'a>(cib: &'a mut Cib, name: &str) -> Result<&'a mut Volume, Fail> {
+fn volume_mut<'a>(cib: &'a mut Cib, name: &str) -> Result<&'a mut Volume, Fail> {
     named::volume(cib, name)?;
     let found = cib.volumes.iter_mut().find(|v| v.name == name);
     found.ok_or_else(|| Fail::refused(format!("there is no volume `{name}`")))
@@ -61,37 +61,14 @@ pub(super) fn followed(
 ) -> Result<(), Fail> {
     let end = Instant::now() + Duration::from_millis(patience_ms);
     let outcome = replica_reports::until(shell, FOLLOW_MS.max(patience_ms), |status| {
-        let waits = Instant::now() < end;
-        match replica_reports::refusal(status, volume) {
-            Some(_) if waits => None,
-            Some(refusal) => Some(Err(refusal)),
-            None => {
-                let grown = |r: block::ReplicaReport| {
-                    r.size_bytes.is_none_or(|size| size >= volume.size_bytes)
-                };
-                let told =
-                    |n: &&str| replica_reports::of(status, &volume.name, n).is_some_and(grown);
-                replica_reports::living(status, volume).iter().all(told).then_some(Ok(()))
-            }
+        match acceptance(status, volume) {
+            Err(_) if Instant::now() < end => None,
+            Ok(false) => None,
+            verdict => Some(verdict),
         }
     })?;
     match outcome {
-        Some(Err((node, report))) => {
-            let (name, why) = (&volume.name, report.problem.as_deref().unwrap_or_default());
-            let remedy = if report.is_about_content() {
-                format!(
-                    "if the data on that disk may be lost: crm volume replace {name} {node} --force"
-                )
-            } else if report.code.as_deref() == Some("busy") {
-                format!(
-                    "crm node standby {node} --wait && crm volume replace {name} {node} && crm node online {node}"
-                )
-            } else {
-                format!("when that is mended: crm volume replace {name} {node}")
-            };
-            Err(Fail::with_remedy(format!("{node}: {why}"), remedy))
-        }
-        Some(Ok(())) => Ok(()),
+        Some(verdict) => Ok(verdict.map(drop)?),
         None => {
             shell.ui.say("some nodes have not answered yet: see `crm volume status`");
             Ok(())
@@ -128,11 +105,11 @@ pub(super) fn delete(shell: &mut Shell<'_>, name: &str) -> Result<(), Fail> {
     let status = shell.daemon.status()?;
     let volume = named::volume(&status.state.cib, name)?;
     if let Some(user) = manager(&status.state.cib, name) {
-        let top = status.state.cib.top_of(&user).map_or(user.as_str(), |top| top.id());
+        let top = status.state.cib.top_of(user).map_or(user, |top| top.id());
         return Err(Fail::with_remedy(
             format!("the resource `{user}` manages `{name}`"),
             format!(
-                "crm resource stop {top} --wait, then delete it and what depends on it: crm configure delete {top}"
+                "`crm delete SERVICE` deletes a service with its volume; or: crm resource stop {top} --wait && crm configure delete {top}"
             ),
         ));
     }
@@ -153,7 +130,7 @@ pub(super) fn delete(shell: &mut Shell<'_>, name: &str) -> Result<(), Fail> {
 }
 
 /// Removes a volume from the configuration. Returns whether all nodes have released their disks.
-pub(super) fn remove(shell: &mut Shell<'_>, name: &str, words: &str) -> Result<bool, Fail> {
+fn remove(shell: &mut Shell<'_>, name: &str, words: &str) -> Result<bool, Fail> {
     commit(shell, words, |cib| {
         cib.volumes.retain(|v| v.name != name);
         Ok(())
@@ -172,20 +149,9 @@ pub(super) fn can_resize(status: &StatusReply, volume: &Volume, size: u64) -> Re
     refusal.map_or(Ok(()), |refusal| Err(Fail::with_remedy(refusal.why, refusal.remedy)))
 }
 
-/// Refuses a configuration that gives a volume a size or a disk that it cannot get.
-pub(crate) fn check_disks(shell: &mut Shell<'_>, base: &Cib, cib: &Cib) -> Result<(), Fail> {
-    if shell.options.shadow.is_none() {
-        let force = shell.force;
-        let mut new = cib.volumes.iter().filter(|new| !force && base.volume(&new.name).is_none());
-        new.try_for_each(|new| newest::adopt(shell, base, new))?;
-        keep_newest(shell, base, cib)?;
-    }
+/// Refuses a configuration that gives a volume a size that it cannot get.
+pub(crate) fn check_sizes(shell: &mut Shell<'_>, base: &Cib, cib: &Cib) -> Result<(), Fail> {
     resized(base, cib).try_for_each(|(old, size)| can_resize(&*shell.daemon.status()?, old, size))
-}
-
-fn keep_newest(shell: &mut Shell<'_>, base: &Cib, cib: &Cib) -> Result<(), Fail> {
-    let mut kept = base.volumes.iter().filter_map(|old| Some((old, cib.volume(&old.name)?)));
-    kept.try_for_each(|(old, new)| newest::keep(shell, old, new))
 }
 
 /// Waits until the nodes have applied the volumes that a commit has created or changed. Returns the
@@ -194,11 +160,25 @@ pub(crate) fn follow(shell: &mut Shell<'_>, base: &Cib, cib: &Cib) -> Result<(),
     if shell.options.shadow.is_some() {
         return Ok(()); // The nodes do not see a shadow configuration.
     }
+    let deleted = |name: &&str| base.volume(name).is_some() && cib.volume(name).is_none();
+    if base.volumes.iter().any(|volume| deleted(&&*volume.name)) {
+        let jobs = shell.daemon.status()?.state.jobs;
+        for job in jobs.open().filter(|job| job.task.claims().iter().any(deleted)) {
+            shell.ui.say(&format!(
+                "job {} deletes the volumes when their resources have stopped",
+                job.id
+            ));
+            // The commit is made, whatever becomes of that.
+            if let Err(fail) = Begun::Recorded(job.id).finish(shell, 4 * FOLLOW_MS) {
+                shell.ui.say(&fail.words());
+            }
+        }
+    }
     let changed = |v: &&Volume| base.volume(&v.name).is_none_or(|old| old.replicas != v.replicas);
     for volume in cib.volumes.iter().filter(changed) {
         let status = shell.daemon.status()?;
         // A node may still report its refusal of the old definition, which does not count.
-        let stale = replica_reports::refusal(&status, volume).is_some();
+        let stale = acceptance(&status, volume).is_err();
         followed(shell, volume, if stale { FOLLOW_MS / 3 } else { 0 })?;
     }
     Ok(())
@@ -212,7 +192,8 @@ pub(super) fn add_replica(
     wait: WaitArgs,
 ) -> Result<(), Fail> {
     let node = new.node.clone();
-    room::check_new_disk(shell, name, &new)?;
+    let status = shell.daemon.status()?;
+    shell.judge(false, |facts| newest::new_disk(&status, name, &new, facts.inspect))?;
     commit(shell, &format!("add-replica {name} {node}"), |cib| {
         named::known_node(cib, &node)?;
         let volume = volume_mut(cib, name)?;
@@ -225,7 +206,7 @@ pub(super) fn add_replica(
     let (_, cib) = shell.daemon.cib()?;
     followed(shell, &named::volume(&cib, name)?.clone(), 0)?;
     let done = format!(
-        "{node} copies the data of {name} (to run there, its resource may need a higher clone-max)"
+        "the data of {name} is copied to {node} (to run there, its resource may need a higher clone-max)"
     );
     synced(shell, name, wait, &done)
 }
@@ -283,75 +264,10 @@ pub(super) fn replace(
     force: bool,
     wait: WaitArgs,
 ) -> Result<(), Fail> {
-    let new = with.clone();
-    // For a replica in use, the decision would wait until it is stopped and then discard its data.
-    let force = force && (with.is_some() || newest::may_take(shell, name, node)?);
-    new.as_ref().map(|new| room::check_new_disk(shell, name, new)).transpose()?;
-    commit(shell, &format!("replace {name} {node}"), |cib| {
-        if let Some(new) = &new {
-            named::known_node(cib, &new.node)?;
-        }
-        let volume = volume_mut(cib, name)?;
-        let taken =
-            |n: &Replica| n.node != node && volume.replicas.iter().any(|r| r.node == n.node);
-        if let Some(new) = new.as_ref().filter(|n| taken(n)) {
-            return Err(Fail::refused(format!("{name} has a replica on {} already", new.node)));
-        }
-        let others = names(volume);
-        let old = volume.replicas.iter_mut().find(|r| r.node == node).ok_or_else(|| {
-            let remedy = format!("its replicas are on: {others}");
-            Fail::with_remedy(format!("{name} has no replica on {node}"), remedy)
-        })?;
-        if let Some(new) = new {
-            *old = new;
-        }
-        Ok(())
-    })?;
-    let target = with.map_or_else(|| node.to_owned(), |r| r.node);
-    if force {
-        decide(shell, name, &target, Decision::Take)?;
-    } else if target == shell.daemon.status()?.me
-        && shell.daemon.volumes()?.iter().any(|v| v.name == name && v.is_idle_without_disk())
-    {
-        // The new disk is in the place of the failed one, and has to be opened.
-        here(shell, block::Request::Down { volume: name.to_owned() })?;
-        here(shell, block::Request::Up { volume: name.to_owned() })?;
-    }
-    let (_, cib) = shell.daemon.cib()?;
-    // Another node may refuse its disk, too. That needs a decision of its own.
-    let mut replaced = named::volume(&cib, name)?.clone();
-    replaced.replicas.retain(|replica| replica.node == target);
-    // The node may still report that it has refused the disk before.
-    let stale = force || replica_reports::refusal(&*shell.daemon.status()?, &replaced).is_some();
-    followed(shell, &replaced, if stale { FOLLOW_MS / 3 } else { 0 })?;
-    forget_failures(shell, name, &target)?;
-    let good = shell.daemon.status()?.state.up_to_date(name);
-    let done = if good.len() == 1 && good.contains(&target) {
-        format!("{target} keeps its data of {name}, and the other replicas get a copy of it")
-    } else if good.is_empty() {
-        format!("no replica of {name} is up to date: see `crm volume status {name}`")
-    } else {
-        let sources = Vec::from_iter(good.into_iter().filter(|node| *node != target)).join(" or ");
-        format!("{target} copies the data of {name} that it lacks from {sources}")
-    };
-    synced(shell, name, wait, &done)
-}
-
-/// Lets the cluster start a replica again whose start has failed because of its disk. Returns an
-/// error if it still cannot use the disk.
-fn forget_failures(shell: &mut Shell<'_>, name: &str, node: &str) -> Result<(), Fail> {
-    let state = shell.daemon.status()?.state;
-    let Some(resource) = manager(&state.cib, name) else { return Ok(()) };
-    let history = state.status.nodes.get(node).and_then(|node| node.resources.get(&resource));
-    if history.is_none_or(|history| history.fail_count == 0) {
-        return Ok(());
-    }
-    let request = Request::Cleanup { resource: Some(resource), node: Some(node.to_owned()) };
-    let version = version_of(shell.daemon.change(&request)?)?;
-    shell.daemon.wait_idle(version, FOLLOW_MS)?;
-    let report = replica_reports::of(&*shell.daemon.status()?, name, node);
-    let problem = report.filter(|r| r.disk == block::DiskState::Diskless).and_then(|r| r.problem);
-    problem.map_or(Ok(()), |why| Err(Fail::refused(format!("{node}: {why}"))))
+    let command = format!("crm volume replace {name} {node}");
+    let operation = Operation::Replace { volume: name.to_owned(), node: node.to_owned(), with };
+    job::begin(shell, operation, &command, force)?.finish(shell, JOB_MS)?;
+    synced(shell, name, wait, "")
 }
 
 /// Records a decision about a replica in the replicated log.
@@ -363,14 +279,6 @@ pub(super) fn decide(
 ) -> Result<(), Fail> {
     let (volume, node) = (volume.to_owned(), node.to_owned());
     version_of(shell.daemon.change(&Request::DecideReplica { volume, node, decision })?).map(drop)
-}
-
-/// Sends a request to blockd on this node.
-fn here(shell: &mut Shell<'_>, request: block::Request) -> Result<(), Fail> {
-    match shell.daemon.block(&Request::Block(request))? {
-        block::Reply::Ok | block::Reply::Status(_) | block::Reply::Disk(_) => Ok(()),
-        block::Reply::Refused { code, why } => Err(Fail::refused(format!("{why} ({code})"))),
-    }
 }
 
 fn on_this_node(shell: &mut Shell<'_>, name: &str, verb: &str) -> Result<Volume, Fail> {
@@ -388,7 +296,7 @@ fn on_this_node(shell: &mut Shell<'_>, name: &str, verb: &str) -> Result<Volume,
 /// `crm volume verify`.
 pub(super) fn verify(shell: &mut Shell<'_>, name: &str, wait: WaitArgs) -> Result<(), Fail> {
     on_this_node(shell, name, "verify")?;
-    here(shell, block::Request::Verify { volume: name.to_owned() })?;
+    shell.daemon.order(block::Request::Verify { volume: name.to_owned() })?;
     if !wait.wait {
         shell.ui.say(&format!("comparing the replicas of {name}: see `crm volume status {name}`"));
         return Ok(());
@@ -434,8 +342,8 @@ pub(super) fn invalidate(shell: &mut Shell<'_>, name: &str, wait: WaitArgs) -> R
             format!("crm volume status {name}"),
         ));
     }
-    here(shell, block::Request::Invalidate { volume: name.to_owned() })?;
-    synced(shell, name, wait, &format!("{} copies all data of {name} again", status.me))
+    shell.daemon.order(block::Request::Invalidate { volume: name.to_owned() })?;
+    synced(shell, name, wait, &format!("all data of {name} is copied to {} again", status.me))
 }
 
 /// `crm volume promote`: makes the volume primary on this node, with `--force` even if its data is
@@ -454,8 +362,8 @@ pub(super) fn promote(shell: &mut Shell<'_>, name: &str, force: bool) -> Result<
                 format!("promote it there: crm volume promote {name}, or let the cluster do it"),
             ));
         }
-        newest::may_trust(shell, &status, name)?;
-        here(shell, block::Request::Trust { volume: name.to_owned() })?;
+        shell.judge(force, |facts| newest::may_trust(&status, name, facts.inspect))?;
+        shell.daemon.order(block::Request::Trust { volume: name.to_owned() })?;
         decide(shell, name, &status.me, Decision::Trust)?;
         let missing =
             if nodes.is_empty() { "another replica".to_owned() } else { nodes.join(", ") };
@@ -522,15 +430,7 @@ pub(super) fn demote(shell: &mut Shell<'_>, name: &str) -> Result<(), Fail> {
             "crm node standby NODE --wait, or crm resource stop RESOURCE",
         ));
     }
-    here(shell, block::Request::Demote { volume: name.to_owned() })?;
+    shell.daemon.order(block::Request::Demote { volume: name.to_owned() })?;
     shell.ui.say(&format!("{name} is secondary"));
     Ok(())
-}
-
-/// Returns the resource that manages a volume.
-fn manager(cib: &Cib, name: &str) -> Option<String> {
-    let manages = |p: &&crm_core::cib::Primitive| {
-        volume_of(&p.agent.to_string(), |key| p.params.get(key)) == Some(name)
-    };
-    cib.primitives().into_iter().find(manages).map(|p| p.id.clone())
 }

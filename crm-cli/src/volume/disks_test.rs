@@ -16,7 +16,8 @@ fn crm(bed: &mut Bed, line: &str) -> (u8, String) {
 
 fn fit(bed: &mut Bed, (node, disk): (&str, &str), mib: u64, replica: Option<FoundReplica>) {
     let bytes = mib * MIB;
-    let report = DiskReport { bytes, largest_volume_bytes: largest_volume(bytes), replica };
+    let report =
+        DiskReport { bytes, largest_volume_bytes: largest_volume(bytes), replica, untouched: None };
     bed.disks.insert((node.to_owned(), disk.to_owned()), report);
 }
 
@@ -53,7 +54,7 @@ fn max_takes_the_smallest_disk_and_a_size_without_room_gets_a_note() {
     let (code, said) = crm(&mut bed, &format!("volume create r0 max {BOTH}"));
     assert!(code == 0 && !said.contains("note"), "{said}");
     assert_eq!(bed.state.cib.volumes[0].size_bytes, largest_volume(64 * MIB));
-    let (code, said) = crm(&mut bed, &format!("volume create r1 64M {BOTH}"));
+    let (code, said) = crm(&mut self::bed(), &format!("volume create r1 64M {BOTH}"));
     let fits = format!("A size of {}KiB (`max`) would fit", largest_volume(64 * MIB) >> 10);
     assert!(code == 0 && said.contains("disk of delta, so") && said.contains(&fits), "{said}");
 }
@@ -125,7 +126,7 @@ fn with_xfs(program: &str, args: &[&str]) -> Result<String> {
     match program {
         "mountpoint" => Ok("43:0\n".to_owned()),
         "findmnt" => Ok(mounts.to_owned()),
-        "test" => Ok(String::new()),
+        "test" | "sh" => Ok(String::new()),
         "/sbin/blockdev" => Ok(format!("{}\n", 48 * MIB)),
         _ => Err(Error::other(format!("{program} {}: no", args.join(" ")))),
     }

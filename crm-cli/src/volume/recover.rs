@@ -1,7 +1,6 @@
 //! `crm volume recover`: brings back the volumes that the disks hold, after the log was lost.
 
 use super::change::followed;
-use super::newest::lineage;
 use crate::args::{DiskPlace, VolumeRecover};
 use crate::fail::Fail;
 use crate::named::known_node;
@@ -12,6 +11,7 @@ use crm_core::cib::{Cib, Replica, Volume, show_size};
 use crm_core::recovery::{Doubt, newest};
 use crm_core::store::{Edit, Recovered};
 use crm_core::text::FIRST_VOLUME_PORT;
+use crm_operations::admission::newest::lineage;
 use crm_proto::block::FoundReplica;
 use crm_proto::local::StatusReply;
 use std::collections::{BTreeMap, BTreeSet};

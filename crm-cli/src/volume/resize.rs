@@ -1,23 +1,14 @@
 //! `crm volume resize`: makes a volume larger, and on request the file system on it.
 
-use super::change::{can_resize, commit, followed, synced, volume_mut};
+use super::change::{JOB_MS, can_resize, synced};
 use super::room::Disks;
 use crate::args::{VolumeResize, VolumeSize};
 use crate::fail::Fail;
 use crate::shell::Shell;
 use crate::{named, replica_reports};
 use crm_core::cib::{Volume, show_size};
+use crm_core::operation::{Operation, Program, Resize};
 use crm_proto::local::StatusReply;
-
-/// How long the device may take to show its new size, in milliseconds.
-const DEVICE_MS: u64 = 10_000;
-
-/// The command that grows a mounted file system to the size of its device.
-#[derive(Debug, PartialEq, Eq)]
-struct Grower {
-    program: &'static str,
-    argument: String,
-}
 
 pub(super) fn run(shell: &mut Shell<'_>, args: &VolumeResize) -> Result<(), Fail> {
     let (name, (_, cib)) = (&args.name, shell.daemon.cib()?);
@@ -34,29 +25,18 @@ pub(super) fn run(shell: &mut Shell<'_>, args: &VolumeResize) -> Result<(), Fail
     let status = disks.reported(shell, name)?;
     can_resize(&status, old, size)?;
     let new = Volume { size_bytes: size, ..old.clone() };
-    let grower = args.grow_filesystem.then(|| grower(shell, &status, &new)).transpose()?;
+    let grow = args.grow_filesystem.then(|| grower(shell, &status, &new)).transpose()?;
+    let (grows, command) = (grow.is_some(), format!("crm volume resize {name} {size}"));
+    let operation = Operation::Resize(Resize { volume: name.clone(), size_bytes: size, grow });
+    crate::job::begin(shell, operation, &command, false)?.finish(shell, JOB_MS)?;
     if size > old.size_bytes {
-        commit(shell, &format!("resize {name} {size}"), |cib| {
-            volume_mut(cib, name)?.size_bytes = size;
-            Ok(())
-        })?;
-        followed(shell, &new, 0)?;
         disks.note_room(shell, size);
     }
     let when = if size > old.size_bytes { "now" } else { "already" };
     let has = format!("{name} has {} {when}", show_size(size));
-    let done = match grower {
-        Some(grower) => {
-            grow(shell, &new, &grower).map_err(|why| {
-                let remedy = format!("when that is mended: {}", again(&new));
-                Fail::with_remedy(
-                    format!("{has}, but its file system has not grown: {why}"),
-                    remedy,
-                )
-            })?;
-            format!("{has}, and its file system fills it")
-        }
-        None => format!("{has}; to grow a mounted ext4 or XFS, too: {}", again(&new)),
+    let done = match grows {
+        true => format!("{has}, and its file system fills it"),
+        false => format!("{has}; to grow a mounted ext4 or XFS, too: {}", again(&new)),
     };
     synced(shell, name, args.wait, &done)
 }
@@ -65,8 +45,8 @@ fn again(volume: &Volume) -> String {
     format!("crm volume resize {} {} --grow-filesystem", volume.name, show_size(volume.size_bytes))
 }
 
-/// Returns how the file system on a volume grows. Refuses if that cannot be done from here.
-fn grower(shell: &mut Shell<'_>, status: &StatusReply, volume: &Volume) -> Result<Grower, Fail> {
+/// Returns the program that grows a volume's file system. Refuses if that cannot be done from here.
+fn grower(shell: &mut Shell<'_>, status: &StatusReply, volume: &Volume) -> Result<Program, Fail> {
     let (name, run) = (&volume.name, shell.hooks.run_program);
     let no = |why: String, remedy: &str| {
         Fail::with_remedy(format!("nothing was changed: {why}"), remedy)
@@ -113,24 +93,10 @@ fn grower(shell: &mut Shell<'_>, status: &StatusReply, volume: &Volume) -> Resul
         let remedy = "resize without --grow-filesystem, restart or move the service, and then run this command again";
         return Err(no("a ublk device keeps its size until it is made again".to_owned(), remedy));
     }
-    Ok(Grower { program, argument })
+    Ok(vec![program.to_owned(), argument])
 }
 
 fn device_bytes(shell: &Shell<'_>, volume: &Volume) -> Result<u64, String> {
     let said = (shell.hooks.run_program)("/sbin/blockdev", &["--getsize64", &volume.device]);
     said.map_err(|e| e.to_string())?.trim().parse().map_err(|e| format!("blockdev: {e}"))
-}
-
-/// Grows the file system when the device has its new size. Before that, the programs would do
-/// nothing and report success.
-fn grow(shell: &Shell<'_>, volume: &Volume, grower: &Grower) -> Result<(), String> {
-    let end = std::time::Instant::now() + std::time::Duration::from_millis(DEVICE_MS);
-    while device_bytes(shell, volume)? < volume.size_bytes {
-        if std::time::Instant::now() >= end {
-            return Err(format!("{} keeps its old size until the service restarts", volume.device));
-        }
-        std::thread::park_timeout(std::time::Duration::from_millis(100));
-    }
-    let grown = (shell.hooks.run_program)(grower.program, &[&grower.argument]);
-    grown.map(drop).map_err(|error| error.to_string())
 }

@@ -4,9 +4,9 @@ use crate::args::VolumeSize;
 use crate::fail::Fail;
 use crate::replica_reports;
 use crate::shell::Shell;
-use crm_core::cib::{Cib, Replica, Volume, show_size};
+use crm_core::cib::{Replica, Volume, show_size};
 use crm_core::store::LEVEL_OF_CHECKPOINTS;
-use crm_proto::block::{DiskReport, FoundReplica, MetadataPlace, disk_bytes_for};
+use crm_proto::block::{DiskReport, MetadataPlace, disk_bytes_for};
 use crm_proto::local::StatusReply;
 use crm_proto::peer::DiskWork;
 
@@ -63,25 +63,6 @@ impl<'a> Disks<'a> {
         ))
     }
 
-    /// Returns the replicas that the disks hold, by node.
-    pub(super) fn found(&self) -> impl Iterator<Item = (&'a Replica, &FoundReplica)> {
-        self.0.iter().filter_map(|(on, report)| Some((*on, report.replica.as_ref()?)))
-    }
-
-    /// Refuses disks that hold a replica of a volume that the cluster does not know. After a
-    /// reinstallation, that is the data to be kept. blockd guards those that it knows.
-    pub(crate) fn refuse_replicas(&self, cib: &Cib) -> Result<(), Fail> {
-        let held = self.found().find(|(_, found)| cib.volumes.iter().all(|v| v.day0 != found.day0));
-        let Some((Replica { node, disk }, found)) = held else { return Ok(()) };
-        Err(Fail::with_remedy(
-            format!("{disk} on {node} holds a replica of the volume `{}`", found.volume),
-            format!(
-                "choose another disk, or bring that volume back: crm volume recover {node}:{disk}; \
-                 `crm volume create --force` overwrites it"
-            ),
-        ))
-    }
-
     /// Says which disk limits `max`, if the disks differ.
     pub(crate) fn note_limit(&self, shell: &mut Shell<'_>) {
         let Some((Replica { node, disk }, least)) = self.smallest() else { return };
@@ -120,31 +101,6 @@ impl<'a> Disks<'a> {
             self.0.iter().all(known).then_some(())
         })?;
         shell.daemon.status()
-    }
-}
-
-/// Refuses a disk for a new replica of a volume if the device is missing or too small.
-pub(super) fn check_new_disk(
-    shell: &mut Shell<'_>,
-    volume: &str,
-    new: &Replica,
-) -> Result<(), Fail> {
-    let status = shell.daemon.status()?;
-    let size = crate::named::volume(&status.state.cib, volume)?.size_bytes;
-    let answers = status.state.feature_level() >= LEVEL_OF_CHECKPOINTS
-        && status.nodes.get(&new.node).is_some_and(|node| node.online);
-    // blockd creates a missing file only for the first disk of a replica.
-    let known = status.state.replicas.get(volume).is_some_and(|r| r.disks.contains_key(&new.node));
-    match shell.daemon.inspect(&new.node, &new.disk) {
-        Ok(report) if report.bytes < size => Err(Fail::with_remedy(
-            format!("{} on {} has {} bytes only", new.disk, new.node, report.bytes),
-            format!("give a disk of at least {}", show_size(disk_bytes_for(size))),
-        )),
-        Err(Fail::Refused { why, .. }) if answers && (known || new.disk.starts_with("/dev/")) => {
-            Err(Fail::with_remedy(why, "check the name of the disk; nothing was changed"))
-        }
-        Ok(_) | Err(Fail::Refused { .. }) => Ok(()),
-        Err(fail @ (Fail::Said | Fail::Broken(_))) => Err(fail),
     }
 }
 

@@ -9,6 +9,7 @@ pub(crate) mod loops;
 mod metadata;
 mod nearest;
 mod references;
+mod volumes;
 
 pub use catalog::{AgentCatalog, AgentInfo, ListedAgents, new_agents, resolve};
 pub use diagnostic::{Diagnostic, LINE_MAX, Place, Severity, Spans};
@@ -604,45 +605,6 @@ impl Check<'_> {
                 let finding = Finding::new("CRM0012", known::FENCING, &part, message)
                     .near(nearest(device, devices.iter().copied()));
                 self.add(Severity::Error, finding);
-            }
-        }
-    }
-
-    fn volumes(&mut self) {
-        for v in &self.cib.volumes {
-            let object = format!("volume:{}", v.name);
-            for replica in &v.replicas {
-                if self.cib.node(&replica.node).is_none() {
-                    let near =
-                        nearest(&replica.node, self.cib.nodes.iter().map(|n| n.name.as_str()));
-                    let message =
-                        format!("there is no node `{}` (in the volume `{}`)", replica.node, v.name);
-                    let part = format!("replica/{}", replica.node);
-                    self.add(
-                        Severity::Error,
-                        Finding::new("CRM0013", &object, &part, message).near(near),
-                    );
-                }
-            }
-        }
-        let volumes: Vec<&str> = self.cib.volumes.iter().map(|v| v.name.as_str()).collect();
-        for p in self.cib.primitives() {
-            let name = match (p.agent.provider.as_deref(), p.agent.kind.as_str()) {
-                (Some("linbit"), "drbd") => "drbd_resource",
-                (Some("crm"), "volume") => "volume",
-                _ => continue,
-            };
-            let Some(volume) = p.params.get(name) else { continue };
-            if !volumes.is_empty() && !volumes.contains(&volume) {
-                let near = nearest(volume, volumes.iter().copied());
-                let message = format!("there is no volume `{volume}` yet (for `{}`)", p.id);
-                let part = format!("params/{name}");
-                let mut finding = Finding::new("CRM0032", &p.id, &part, message).near(near);
-                if near.is_none() {
-                    finding =
-                        finding.help(format!("make it with `crm volume create {volume} ...`"));
-                }
-                self.add(Severity::Warning, finding);
             }
         }
     }

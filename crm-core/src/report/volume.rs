@@ -264,6 +264,9 @@ pub struct DiskReport {
     pub largest_volume_bytes: u64,
     /// The replica whose metadata is on this disk. Metadata in files is not found.
     pub replica: Option<FoundReplica>,
+    /// Day-0 generation of the deleted volume whose data the disk still holds unchanged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub untouched: Option<u64>,
 }
 
 /// A replica, as the metadata on its disk describes it.

@@ -23,7 +23,8 @@ use serde::{Deserialize, Serialize};
 ///
 /// 5: the log records checkpoints of volumes. New replicas keep their metadata on their disk,
 /// from which a volume can be recovered. Members announce a clean stop, a new witness changes
-/// nothing, and certificates are compared with the reported ones.
+/// nothing, and certificates are compared with the reported ones. Operations of several steps are
+/// jobs in the log.
 pub const LEVEL: u32 = 5;
 
 /// The build that a member reports.
@@ -56,7 +57,9 @@ impl Command {
             || matches!(
                 self,
                 Self::VolumeCheckpoints { .. }
-                    | Self::DecideReplica { decision: Decision::Discard, .. }
+                    | Self::All(_)
+                    | Self::Job(_)
+                    | Self::DecideReplica { decision: Decision::Discard | Decision::Source, .. }
             )
         {
             LEVEL_OF_CHECKPOINTS

@@ -3,12 +3,15 @@
 
 mod checkpoints;
 mod conflicts;
+mod jobs;
 mod level;
 mod member_removal;
 mod members;
 mod quorum;
 mod remotes;
 mod removed;
+mod retired;
+mod stop_order;
 mod trial;
 mod unfenced;
 mod volumes;
@@ -23,9 +26,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub use checkpoints::{BEHIND_PREFIX, Checkpoint, LEVEL_OF_CHECKPOINTS};
+pub use jobs::{JOBS_KEPT, JobEntry, Jobs, LEVEL_OF_JOBS};
 pub use level::{Build, LEVEL};
 pub use member_removal::NotRemoved;
 pub use members::{Certificate, Departed, Disarmed};
+pub use retired::Retired;
 pub use trial::{Trial, TrialStep};
 pub use volumes::{Decision, Recovered, Replicas};
 
@@ -379,6 +384,10 @@ pub enum Command {
         /// Ids of the operators' requests that this result completes.
         requests: Vec<u64>,
     },
+    /// Applies these commands as one: all of them, or none. At most one changes the configuration.
+    All(Vec<Self>),
+    /// Changes the record of a job.
+    Job(JobEntry),
     /// Records that a node has been a member without interruption for long enough
     /// ([`crate::fencing::HEALTHY_AFTER_MS`]).
     NodeHealthy {
@@ -489,6 +498,12 @@ pub struct State {
     /// The change that waits for its confirmation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trial: Option<Trial>,
+    /// Operations of several steps.
+    #[serde(default)]
+    pub jobs: Jobs,
+    /// The volumes that were deleted last, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub retired: Vec<Retired>,
     /// The last revisions, oldest first. Shared for the same reason as `cib`.
     pub revisions: Vec<Arc<Revision>>,
 }
@@ -524,6 +539,8 @@ impl State {
                 self.edit(&edits, author, message, when_ms)
             }
             Command::Trial(step) => self.trial_step(step),
+            Command::All(commands) => self.all(commands),
+            Command::Job(entry) => self.job_entry(entry),
             Command::Ticket { name, ticket } => self.set_ticket(name, ticket),
             Command::SyncNode { node, status } => self.sync_node(&node, *status),
             Command::SyncRemote { node, replaces, status } => {
@@ -708,6 +725,7 @@ impl State {
     }
 
     fn adopt(&mut self, cib: Cib, author: String, message: String, when_ms: u64) -> Outcome {
+        self.retire_volumes(&cib);
         self.adopt_volumes(&cib);
         self.forget_removed();
         self.version += 1;
@@ -739,6 +757,7 @@ impl State {
         if let Some(why) = self.loses_data(&cib).or_else(|| self.remote_member(&cib)) {
             return Outcome::Refused { why };
         }
+        self.jobs.yield_to(edits);
         if cib == *self.cib {
             return self.done();
         }

@@ -40,6 +40,8 @@ impl State {
             (*base == self.version).then_some(Cow::Borrowed(cib.as_ref()))
         } else if let Command::Trial(super::TrialStep::Begin { commit, .. }) = command {
             self.cib_after(commit)
+        } else if let Command::All(commands) = command {
+            commands.iter().find_map(|command| self.cib_after(command))
         } else if let Command::Edit { edits, .. } = command {
             let mut cib = Cib::clone(&self.cib);
             edits.iter().try_for_each(|edit| apply_edit(&mut cib, edit)).ok()?;

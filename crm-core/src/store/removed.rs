@@ -2,6 +2,7 @@
 //! they can be stopped.
 
 use super::State;
+use super::stop_order::StopOrder;
 use crate::cib::{Cib, NvSet, Parts, Primitive, Resource, Role};
 use crate::status::{Removed, Status, split_key};
 use crate::xml::Facts;
@@ -43,7 +44,30 @@ impl State {
             keys.push(name.clone());
         }
         let keys = keys.into_iter().filter(|key| !configured(key));
-        keys.filter_map(|key| self.last_definition(&key).map(|found| (key, found))).collect()
+        let mut out =
+            keys.filter_map(|key| Some((key.clone(), self.last_definition(&key)?))).collect();
+        self.order_stops(&mut out);
+        out
+    }
+
+    /// Gives each deleted resource its place in the order of the last configuration that had it.
+    fn order_stops(&self, removed: &mut BTreeMap<String, Removed>) {
+        let all: BTreeSet<String> = removed.keys().cloned().collect();
+        let mut open = all.clone();
+        let kept = self.revisions.iter().rev().map(|revision| &revision.cib);
+        for cib in std::iter::once(&self.cib).chain(kept) {
+            if open.is_empty() {
+                return;
+            }
+            let (had, mut order) = (ids(cib), None);
+            for key in
+                open.extract_if(.., |key| had.contains(key) || had.contains(split_key(key).0))
+            {
+                let order = order.get_or_insert_with(|| StopOrder::of(cib));
+                let needs = order.needs(split_key(&key).0, |id| all.contains(id));
+                removed.entry(key).and_modify(|found| found.needs = needs);
+            }
+        }
     }
 
     /// Returns the newest definition for the key of a history, with that key as its id.
@@ -107,7 +131,12 @@ impl State {
 
 fn definition(cib: &Cib, id: &str) -> Option<Removed> {
     let primitive = cib.primitive(id)?;
-    let mut out = Removed { primitive: primitive.clone(), cloned: false, promotable: false };
+    let mut out = Removed {
+        primitive: primitive.clone(),
+        cloned: false,
+        promotable: false,
+        needs: Vec::new(),
+    };
     let mut at = cib.top_of(id);
     while let Some(resource) = at {
         at = match resource {
@@ -143,7 +172,7 @@ fn implicit_definition(cib: &Cib, id: &str) -> Option<Removed> {
             primitive.meta.set("container", &address.id);
         }
     }
-    Some(Removed { primitive, cloned: false, promotable: false })
+    Some(Removed { primitive, cloned: false, promotable: false, needs: Vec::new() })
 }
 
 /// Adds the parameters, `is-managed` and `maintenance` of a parent where the primitive does not set

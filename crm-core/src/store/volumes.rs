@@ -46,6 +46,8 @@ pub enum Decision {
     /// This replica's changes were discarded after a split brain. The recorded checkpoint may be
     /// one of them.
     Discard,
+    /// This replica holds the first data of a new volume, whatever the order of the replicas.
+    Source,
 }
 
 /// A volume that was found on the disks after the log was lost.
@@ -286,6 +288,7 @@ impl State {
             Decision::Take => {
                 replicas.taken.insert(node);
             }
+            Decision::Source => return self.choose_source(name, node),
             Decision::Discard => replicas.checkpoint = 0,
             Decision::Trust => {
                 let others = replicas.numbers.iter().filter(|n| !n.is_empty() && **n != node);

@@ -86,6 +86,18 @@ pub(crate) fn delete(cib: &mut Cib, doomed: &[String], cascade: bool, at: At<'_>
     Ok(())
 }
 
+/// Returns a configuration without these objects, and without the constraints that name them.
+///
+/// # Errors
+/// As the statement `delete --cascade`.
+pub fn deleted(cib: &Cib, ids: &[String]) -> Result<Cib, String> {
+    let nowhere =
+        |_: &str| Place { file: "".into(), line: 0, column: 0, length: 1, source: "".into() };
+    let mut rest = cib.clone();
+    delete(&mut rest, ids, true, &nowhere).map_err(|wrong| wrong.message)?;
+    Ok(rest)
+}
+
 /// Removes an object that is no resource. Returns whether there was one.
 fn remove_other(cib: &mut Cib, id: &str) -> bool {
     fn remove<T>(all: &mut Vec<T>, named: impl Fn(&T) -> bool) -> bool {

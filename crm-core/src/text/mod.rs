@@ -16,6 +16,7 @@ mod syntax;
 pub(crate) mod tests;
 
 pub use complete::complete;
+pub use edit::deleted;
 pub use session::{Event, Session};
 pub use show::{Object, listed, objects, show, show_object};
 pub use statement::{

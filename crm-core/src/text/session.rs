@@ -519,14 +519,7 @@ impl Session {
             })?,
         };
         let device = volume.device.unwrap_or_else(|| format!("/dev/crm/by-name/{}", volume.name));
-        let known = claims_of(&volume.name, &device, port).any(|claim| self.ids.contains(&claim));
-        self.ids.extend(claims_of(&volume.name, &device, port));
-        let same = |other: &&Volume| (port != 0 && other.port == port) || other.device == device;
-        if known && let Some(other) = self.cib.volumes.iter().find(same) {
-            let what = if other.device == device { "device" } else { "port" };
-            let message = format!("the volume `{}` has the same {what}", other.name);
-            return Err(Diagnostic::error("CRM0025", &at(&object, what), message));
-        }
+        self.ids.insert(object);
         self.cib.volumes.push(Volume {
             name: volume.name,
             size_bytes: volume.size_bytes,
@@ -547,17 +540,9 @@ pub(crate) fn free_ports(cib: &Cib) -> impl Iterator<Item = u16> + use<> {
     (FIRST_VOLUME_PORT..=u16::MAX).filter(move |port| !used.contains(port))
 }
 
-/// Returns what no other volume may have. The port 0 is not chosen yet.
-fn claims_of(name: &str, device: &str, port: u16) -> impl Iterator<Item = String> + use<> {
-    let port = (port != 0).then(|| format!("port:{port}"));
-    [format!("volume:{name}"), format!("device:{device}")].into_iter().chain(port)
-}
-
-/// Returns the ids of a configuration, and the claims of its volumes.
+/// Returns the ids of a configuration, and the keys of its volumes.
 fn claims(cib: &Cib) -> impl Iterator<Item = String> {
-    cib.ids()
-        .into_iter()
-        .chain(cib.volumes.iter().flat_map(|v| claims_of(&v.name, &v.device, v.port)))
+    cib.ids().into_iter().chain(cib.volumes.iter().map(|v| format!("volume:{}", v.name)))
 }
 
 /// Adds a statement's options to the set with its id, or as a new set.

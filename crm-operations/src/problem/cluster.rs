@@ -2,8 +2,12 @@
 
 use super::{Code, Problem, Severity, Subject};
 use crate::status::picture::{Picture, disarmed_words, trial_notice};
+use crm_core::operation::Step;
 use crm_core::report::Mode;
 use jiff::tz::TimeZone;
+
+/// A step of a job that lasts longer than this needs attention.
+const SLOW_JOB_MS: u64 = 600_000;
 
 fn problem(code: Code, text: impl Into<String>) -> Problem {
     Problem::new(code, Subject::Cluster, text)
@@ -40,6 +44,15 @@ pub(super) fn settings(picture: &Picture<'_>, zone: &TimeZone) -> Vec<Problem> {
     }
     if let Some(text) = trial_notice(reply, zone) {
         out.push(problem(Code::Unconfirmed, text).severity(Severity::Notice));
+    }
+    for job in reply.state.jobs.open() {
+        let (id, progress) = (job.id, &job.progress);
+        // The copy of an image may take hours.
+        let slow = reply.now_ms.saturating_sub(progress.since_ms) > SLOW_JOB_MS
+            && progress.step != Step::Format;
+        let open = problem(Code::JobOpen, format!("job {id} is {}: {}", job.doing(), job.command));
+        let open = open.since(progress.since_ms).remedy(format!("crm job wait {id}"));
+        out.push(if slow { open } else { open.severity(Severity::Notice) });
     }
     if !reply.state.cib.fencing_enabled() {
         let off = problem(Code::FencingOff, "fencing is off (stonith-enabled=false)");

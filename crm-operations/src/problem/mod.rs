@@ -41,6 +41,7 @@ pub enum Code {
     Disarmed,
     Maintenance,
     Unconfirmed,
+    JobOpen,
     Waiting,
     NodeLost,
     NodePending,

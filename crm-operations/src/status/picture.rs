@@ -252,6 +252,8 @@ impl<'a> Picture<'a> {
             Mode::Leader | Mode::Follower => {}
         }
         out.extend(trial_notice(self.reply, zone));
+        let open = self.reply.state.jobs.open();
+        out.extend(open.map(|job| format!("Job {} is {}: {}", job.id, job.doing(), job.command)));
         if let Some(disarmed) = self.reply.state.disarmed_at(self.reply.now_ms) {
             out.push(disarmed_words(disarmed, zone));
         }

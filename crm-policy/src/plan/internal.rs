@@ -5,11 +5,37 @@ use super::Rule;
 use super::actions::{Table, Task};
 use super::model::{Kind, Model, RscIx};
 use super::order::{End, Link};
+use crm_core::status::split_key;
+use std::collections::BTreeMap;
 
 /// Records these orders for all resources.
 pub(super) fn note(model: &Model<'_>, table: &mut Table) {
     for top in &model.tops {
         resource(model, table, *top);
+    }
+    deleted(model, table);
+}
+
+/// Orders the stops of deleted resources as their last configuration did. A file system that cannot
+/// stop keeps its deleted volume promoted.
+fn deleted(model: &Model<'_>, table: &mut Table) {
+    if model.status.removed.is_empty() {
+        return;
+    }
+    let mut active: BTreeMap<&str, Vec<RscIx>> = BTreeMap::new();
+    for (r, rsc) in model.rscs.iter().enumerate() {
+        if matches!(rsc.kind, Kind::Primitive) && !rsc.active.is_empty() && model.movable(r) {
+            active.entry(split_key(rsc.id).0).or_default().push(r);
+        }
+    }
+    for r in active.values().flatten().copied().filter(|r| model.rscs[*r].removed) {
+        let needs = model.status.removed.get(model.rscs[r].id).into_iter().flat_map(|r| &r.needs);
+        for needed in needs.filter_map(|id| active.get(id.as_str())).flatten().copied() {
+            let link = if model.rscs[needed].removed { Link::BLOCKS } else { Link::NONE };
+            for task in [Task::Demote, Task::Stop] {
+                table.sequence(model, (r, Task::Stop), (needed, task), link | Link::ORDERED);
+            }
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 //! our own nodes.
 
 use super::world::{World, assert_order, clone, dummy, group, names, nv, prim, seed};
-use crate::plan::ActionKind;
+use crate::plan::{ActionId, ActionKind};
 use crm_core::cib::{Cib, Op, Resource, Role};
 use crm_core::status::{Removed, rc};
 use crm_core::store::{Command, Outcome, State};
@@ -63,6 +63,28 @@ fn a_promoted_instance_that_is_not_configured_any_more_is_demoted_first() {
     remove(&mut world, "ms_drbd_nfs");
     let log = world.settle();
     assert_order(&log, &["demote drbd_nfs alpha", "stop drbd_nfs alpha"]);
+    assert!(world.truth.values().all(|role| *role == Role::Stopped), "{:?}", world.truth);
+}
+
+#[test]
+fn what_is_deleted_at_once_stops_in_its_old_order() {
+    let mut world = World::new(&["alpha", "delta"], seed(true));
+    world.settle();
+    let state = State { cib: world.cib.clone().into(), ..State::default() };
+    world.cib.constraints.clear();
+    world.cib.resources.clear();
+    world.status.removed = state.removed(&world.cib, &world.status);
+    let plan = world.plan();
+    let find = |op: &str, id: &str| {
+        let is =
+            |kind: &ActionKind| matches!(kind, ActionKind::Op(s) if s.op == op && s.resource == id);
+        let (id, action) = (0..).zip(&plan.actions).find(|(_, action)| is(&action.kind)).unwrap();
+        (ActionId(id), &action.needs)
+    };
+    let [server, files] = ["nfs", "fs_nfs"].map(|id| find("stop", id));
+    assert!(files.1.contains(&server.0), "{plan:#?}");
+    assert!(find("demote", "drbd_nfs").1.contains(&files.0), "{plan:#?}");
+    world.settle();
     assert!(world.truth.values().all(|role| *role == Role::Stopped), "{:?}", world.truth);
 }
 

@@ -409,9 +409,7 @@ fn recipes() -> Result<()> {
     page.skip("mount -t nfs")?;
     page.up_to("/srv/more")?;
     machines.run("alpha", "! crm configure show | grep nfs")?;
-    for node in ["alpha", "delta"] {
-        machines.run(node, "wipefs -a /dev/sdb")?;
-    }
+    machines.run("alpha", "crm undo --wait && crm delete nfs --force --wipe")?;
     Reader::open(&machines, "reference/recipes.md", &[])?.next()?;
     write(&machines)?;
     page.finish()?;

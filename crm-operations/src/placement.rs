@@ -1,29 +1,20 @@
 //! Predicts where the cluster runs resources, with the daemon's own policy and its last status.
 
-use crate::preview::actions;
-use crate::scene::of_reply;
+use crate::status::scene::of_reply;
 use crm_core::cib::{Cib, Resource, Role, Score};
+use crm_core::report::StatusReply;
 use crm_core::xml::Document;
 use crm_policy::why::Facts;
-use crm_proto::local::StatusReply;
 use std::collections::BTreeSet;
 
 /// Returns the live cluster as if it had the configuration `cib`.
-pub(super) fn document(status: &StatusReply, cib: &Cib) -> Document {
+#[must_use]
+pub fn document(status: &StatusReply, cib: &Cib) -> Document {
     Document { cib: cib.clone(), ..of_reply(status) }
 }
 
-/// Returns a text about what the cluster will do because of a new configuration; empty if it does
-/// nothing.
-pub(super) fn consequences(status: &StatusReply, cib: &Cib) -> String {
-    let planned = actions(status, &status.state.cib);
-    let new = actions(status, cib).into_iter().filter(|line| !planned.contains(line));
-    let lines: String = new.map(|line| format!("\n  {}", line.trim_start())).collect();
-    if lines.is_empty() { lines } else { format!("the cluster will:{lines}") }
-}
-
 /// Returns the primitives that would run before a change and not after it.
-pub(super) fn stopped<'f>(before: &'f Facts<'_>, after: &Facts<'_>) -> Vec<&'f str> {
+pub(crate) fn stopped<'f>(before: &'f Facts<'_>, after: &Facts<'_>) -> Vec<&'f str> {
     let kept = running(after);
     running(before).into_iter().filter(|id| !kept.contains(id)).collect()
 }
@@ -35,18 +26,18 @@ fn running<'f>(facts: &'f Facts<'_>) -> BTreeSet<&'f str> {
 
 /// A resource as the cluster places it.
 #[derive(Debug)]
-pub(super) struct Subject {
+pub(crate) struct Subject {
     /// The id that a location has to name. For a resource inside a clone, it is that of the clone.
-    pub(super) id: String,
+    pub(crate) id: String,
     /// A promotable clone: only its promoted instance counts.
-    pub(super) promotable: bool,
+    pub(crate) promotable: bool,
     /// What is placed together: for a member of a group, the group.
     whole: String,
 }
 
 impl Subject {
     /// Returns how the cluster places the resource `id`.
-    pub(super) fn of(cib: &Cib, id: &str) -> Self {
+    pub(crate) fn of(cib: &Cib, id: &str) -> Self {
         let top = cib.top_of(id);
         let whole = top.map_or(id, Resource::id).to_owned();
         let id = match top {
@@ -58,12 +49,12 @@ impl Subject {
     }
 
     /// Returns what it does on the nodes where it is.
-    pub(super) const fn verb(&self) -> &'static str {
+    pub(crate) const fn verb(&self) -> &'static str {
         if self.promotable { "is promoted" } else { "runs" }
     }
 
     /// Returns whether its instance on a node can be promoted now, according to its agent.
-    pub(super) fn can_be_promoted(&self, facts: &Facts<'_>, node: &str) -> bool {
+    pub(crate) fn can_be_promoted(&self, facts: &Facts<'_>, node: &str) -> bool {
         facts.primitives(&self.whole).iter().any(|primitive| {
             facts.placements(primitive).any(|placement| {
                 let score = facts.promotion(placement);
@@ -75,18 +66,18 @@ impl Subject {
 
 /// The nodes of a resource.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Places {
+pub(crate) struct Places {
     /// Where it is now.
-    pub(super) now: BTreeSet<String>,
+    pub(crate) now: BTreeSet<String>,
     /// Where it is planned to be.
-    pub(super) next: BTreeSet<String>,
+    pub(crate) next: BTreeSet<String>,
     /// All of it is where it is planned to be, and the cluster has nothing more to do with it.
-    pub(super) settled: bool,
+    pub(crate) settled: bool,
 }
 
 impl Places {
     /// Returns the present and the planned nodes.
-    pub(super) fn of(facts: &Facts<'_>, subject: &Subject) -> Self {
+    pub(crate) fn of(facts: &Facts<'_>, subject: &Subject) -> Self {
         let counts = |role: Role| !subject.promotable || role == Role::Promoted;
         let mut out = Self { now: BTreeSet::new(), next: BTreeSet::new(), settled: true };
         for primitive in facts.primitives(&subject.whole) {

@@ -1,22 +1,30 @@
 //! Guards that keep the newest data of a volume. They read the metadata on the disks, so they know
 //! nothing of a replica that has it in files, or whose node is away.
 
-use super::room::Disks;
-use crate::args::VolumeSize;
-use crate::fail::Fail;
+use super::Inspect;
 use crate::named;
-use crate::replica_reports;
-use crate::shell::Shell;
-use crm_core::cib::{Cib, Replica, Volume};
+use crate::status::replicas;
+use crm_core::cib::{Cib, Replica, Volume, show_size};
 use crm_core::recovery::{Lineage, newest};
-use crm_proto::block::{DiskState, FoundReplica, ReplicaSpec};
-use crm_proto::local::StatusReply;
+use crm_core::refusal::{Code, Refusal};
+use crm_core::report::replicas::report;
+use crm_core::report::{DiskState, FoundReplica, StatusReply};
+use crm_core::store::{LEVEL_OF_CHECKPOINTS, State};
+use crm_core::volume_spec::{ReplicaSpec, disk_bytes_for};
 use std::collections::BTreeMap;
 
-pub(super) fn lineage(found: &FoundReplica) -> Result<Lineage, Fail> {
+fn no(why: String, remedy: impl Into<String>) -> Refusal {
+    Refusal::new(Code::DataLoss, why).remedy(remedy)
+}
+
+/// Returns how far the data of a replica has come.
+///
+/// # Errors
+/// A generation is not a number.
+pub fn lineage(found: &FoundReplica) -> Result<Lineage, Refusal> {
     let number = |hex: &String| {
         u64::from_str_radix(hex, 16).map_err(|e| {
-            Fail::refused(format!("{} reports the generation `{hex}`: {e}", found.node))
+            Refusal::new(Code::Disk, format!("{} reports the generation `{hex}`: {e}", found.node))
         })
     };
     Ok(Lineage {
@@ -28,30 +36,80 @@ pub(super) fn lineage(found: &FoundReplica) -> Result<Lineage, Fail> {
     })
 }
 
+/// Returns the replicas that these disks hold. A disk without an answer is left out: its node may
+/// be away or old, and blockd creates a file that is missing.
+fn found<'a>(disks: &'a [Replica], inspect: Inspect<'_>) -> Vec<(&'a Replica, FoundReplica)> {
+    disks.iter().filter_map(|on| Some((on, inspect(on).ok()?.replica?))).collect()
+}
+
 /// Returns how far the data of a volume has come on these disks, by node.
 fn lineages(
-    shell: &mut Shell<'_>,
     day0: u64,
-    replicas: &[Replica],
-) -> Result<BTreeMap<String, Lineage>, Fail> {
-    let disks = Disks::inspect(shell, replicas, VolumeSize::Bytes(0))?;
-    let own = disks.found().filter(|(on, found)| found.day0 == day0 && found.node == on.node);
-    own.map(|(on, found)| Ok((on.node.clone(), lineage(found)?))).collect()
+    disks: &[Replica],
+    inspect: Inspect<'_>,
+) -> Result<BTreeMap<String, Lineage>, Refusal> {
+    let own = found(disks, inspect)
+        .into_iter()
+        .filter(|(on, found)| found.day0 == day0 && found.node == on.node);
+    own.map(|(on, found)| Ok((on.node.clone(), lineage(&found)?))).collect()
+}
+
+/// Checks that no disk holds a replica of a volume that the cluster does not know. After a
+/// reinstallation, that is the data to be kept. blockd guards those that it knows.
+///
+/// # Errors
+/// One does.
+pub fn refuse_replicas(cib: &Cib, disks: &[Replica], inspect: Inspect<'_>) -> Result<(), Refusal> {
+    let held = found(disks, inspect)
+        .into_iter()
+        .find(|(_, found)| cib.volumes.iter().all(|v| v.day0 != found.day0));
+    let Some((Replica { node, disk }, found)) = held else { return Ok(()) };
+    Err(no(
+        format!("{disk} on {node} holds a replica of the volume `{}`", found.volume),
+        format!(
+            "choose another disk, or bring that volume back: crm volume recover {node}:{disk}; \
+             --force overwrites it"
+        ),
+    )
+    .about(&found.volume))
+}
+
+/// Checks the disk for a new replica of a volume.
+///
+/// # Errors
+/// The device is missing or too small.
+pub fn new_disk(
+    status: &StatusReply,
+    volume: &str,
+    new: &Replica,
+    inspect: Inspect<'_>,
+) -> Result<(), Refusal> {
+    let size = named::volume(&status.state.cib, volume)?.size_bytes;
+    let answers = status.state.feature_level() >= LEVEL_OF_CHECKPOINTS
+        && status.nodes.get(&new.node).is_some_and(|node| node.online);
+    // blockd creates a missing file only for the first disk of a replica.
+    let known = status.state.replicas.get(volume).is_some_and(|r| r.disks.contains_key(&new.node));
+    let (why, remedy) = match inspect(new) {
+        Ok(report) if report.bytes < size => (
+            format!("{} on {} has {} bytes only", new.disk, new.node, report.bytes),
+            format!("give a disk of at least {}", show_size(disk_bytes_for(size))),
+        ),
+        Err(why) if answers && (known || new.disk.starts_with("/dev/")) => {
+            (why, "check the name of the disk; nothing was changed".to_owned())
+        }
+        Ok(_) | Err(_) => return Ok(()),
+    };
+    Err(Refusal::new(Code::Disk, why).about(volume).remedy(remedy))
 }
 
 /// Refuses a new volume on the disks of one that the cluster does not know, unless it goes on with
 /// the newest data of that volume. That is so for a fitting export after a reinstallation.
-pub(super) fn adopt(shell: &mut Shell<'_>, base: &Cib, new: &Volume) -> Result<(), Fail> {
-    let disks = Disks::inspect(shell, &new.replicas, VolumeSize::Bytes(0))?;
-    let mut held: Vec<_> = disks.found().collect();
-    if held.is_empty() {
-        return Ok(());
-    }
+pub(super) fn adopt(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<(), Refusal> {
+    let mut held = found(&new.replicas, inspect);
     // blockd guards the volumes that it knows, also one that was deleted just now.
-    let status = shell.daemon.status()?;
     held.retain(|(on, found)| {
-        let report = replica_reports::of(&status, &found.volume, &on.node);
-        base.volumes.iter().all(|volume| volume.day0 != found.day0)
+        let report = report(state, &found.volume, &on.node);
+        state.cib.volumes.iter().all(|volume| volume.day0 != found.day0)
             && report.is_none_or(|report| report.day0 != found.day0)
     });
     let Some((Replica { node, disk }, found)) = held.first() else { return Ok(()) };
@@ -64,12 +122,12 @@ pub(super) fn adopt(shell: &mut Shell<'_>, base: &Cib, new: &Volume) -> Result<(
             && found.replicas.iter().all(listed)
     });
     let all = held.iter().map(|(on, found)| Ok((on.node.clone(), lineage(found)?)));
-    let best = newest(&all.collect::<Result<_, Fail>>()?).unwrap_or_default();
+    let best = newest(&all.collect::<Result<_, Refusal>>()?).unwrap_or_default();
     let sources = if new.assume_clean { new.replicas.len() } else { 1 };
     if fits && new.replicas.iter().take(sources).all(|replica| best.contains(&replica.node)) {
         return Ok(());
     }
-    Err(Fail::with_remedy(
+    Err(no(
         format!(
             "nothing was changed: {disk} on {node} holds a replica of `{}`, and this definition of `{}` would not keep its newest data",
             found.volume, new.name
@@ -80,11 +138,16 @@ pub(super) fn adopt(shell: &mut Shell<'_>, base: &Cib, new: &Volume) -> Result<(
 
 /// Refuses a change that takes the disks of all up-to-date replicas out of use. Another path of the
 /// same disk, or a complete copy of it, keeps the data.
-pub(super) fn keep(shell: &mut Shell<'_>, old: &Volume, new: &Volume) -> Result<(), Fail> {
+pub(super) fn keep(
+    state: &State,
+    old: &Volume,
+    new: &Volume,
+    inspect: Inspect<'_>,
+) -> Result<(), Refusal> {
     if old.day0 != new.day0 || old.replicas.iter().all(|replica| new.replicas.contains(replica)) {
         return Ok(());
     }
-    let good = shell.daemon.status()?.state.up_to_date(&old.name);
+    let good = state.up_to_date(&old.name);
     let of_good = |volume: &Volume| -> Vec<Replica> {
         volume.replicas.iter().filter(|replica| good.contains(&replica.node)).cloned().collect()
     };
@@ -94,8 +157,8 @@ pub(super) fn keep(shell: &mut Shell<'_>, old: &Volume, new: &Volume) -> Result<
         return Ok(());
     }
     // In this order, a disk that is being written does not look older under its new path.
-    let had = lineages(shell, old.day0, &before)?;
-    let has = lineages(shell, old.day0, &after)?;
+    let had = lineages(old.day0, &before, inspect)?;
+    let has = lineages(old.day0, &after, inspect)?;
     let whole = |(node, had): (&String, &Lineage)| {
         had.generation == 0 || has.get(node).is_some_and(|has| has.consistent && has.includes(had))
     };
@@ -103,7 +166,7 @@ pub(super) fn keep(shell: &mut Shell<'_>, old: &Volume, new: &Volume) -> Result<
         return Ok(());
     }
     let places: Vec<String> = before.iter().map(|r| format!("{}:{}", r.node, r.disk)).collect();
-    Err(Fail::with_remedy(
+    Err(no(
         format!(
             "nothing was changed: the newest data of {} is on {}, and no such disk would be left",
             old.name,
@@ -115,18 +178,17 @@ pub(super) fn keep(shell: &mut Shell<'_>, old: &Volume, new: &Volume) -> Result<
 
 /// Refuses to go on with the replica on this node if another one is known to be better: it has all
 /// of this data and more, or this one has never had any.
-pub(super) fn may_trust(
-    shell: &mut Shell<'_>,
-    status: &StatusReply,
-    name: &str,
-) -> Result<(), Fail> {
+///
+/// # Errors
+/// It names the better one.
+pub fn may_trust(status: &StatusReply, name: &str, inspect: Inspect<'_>) -> Result<(), Refusal> {
     let volume = named::volume(&status.state.cib, name)?;
-    let all = lineages(shell, volume.day0, &volume.replicas)?;
+    let all = lineages(volume.day0, &volume.replicas, inspect)?;
     let Some(own) = all.get(&status.me) else { return Ok(()) };
     let better = |other: &Lineage| other.consistent && other.includes(own) && !own.includes(other);
     let newer = all.iter().filter(|(_, other)| better(other));
     if let Some((node, other)) = newer.max_by_key(|(_, other)| other.checkpoint) {
-        return Err(Fail::with_remedy(
+        return Err(no(
             format!(
                 "{node} has newer data of {name}: checkpoint {} there, and {} here",
                 other.checkpoint, own.checkpoint
@@ -142,7 +204,7 @@ pub(super) fn may_trust(
     let unseen = |node: &&String| !all.contains_key(*node) && !known.empty.contains(*node);
     let away = |node: &&String| !status.nodes.get(*node).is_some_and(|line| line.alive);
     known.disks.keys().filter(unseen).find(away).map_or(Ok(()), |node| {
-        Err(Fail::with_remedy(
+        Err(no(
             format!("{} has never had the data of {name}, and {node} is away with it", status.me),
             format!(
                 "start {node}; if it is lost for good: crm volume remove-replica {name} {node}"
@@ -153,10 +215,14 @@ pub(super) fn may_trust(
 
 /// Returns whether the present disk of a replica has to be taken by force. That is not so while it
 /// is in use. Refuses if it has the only up-to-date data.
-pub(super) fn may_take(shell: &mut Shell<'_>, name: &str, node: &str) -> Result<bool, Fail> {
-    let status = shell.daemon.status()?;
+pub(crate) fn may_take(
+    status: &StatusReply,
+    name: &str,
+    node: &str,
+    inspect: Inspect<'_>,
+) -> Result<bool, Refusal> {
     let volume = named::volume(&status.state.cib, name)?;
-    let report = replica_reports::of(&status, name, node).filter(|report| !report.refused);
+    let report = replicas::of(status, name, node).filter(|report| !report.refused);
     let alive = status.nodes.get(node).is_some_and(|line| line.alive);
     if alive && report.is_some_and(|report| report.disk > DiskState::Inconsistent) {
         return Ok(false);
@@ -164,9 +230,9 @@ pub(super) fn may_take(shell: &mut Shell<'_>, name: &str, node: &str) -> Result<
     let good = status.state.up_to_date(name);
     let started = status.state.replicas.get(name).is_some_and(|r| !r.first.contains(node));
     if started && good.len() == 1 && good.contains(node) {
-        let all = lineages(shell, volume.day0, &volume.replicas)?;
+        let all = lineages(volume.day0, &volume.replicas, inspect)?;
         if all.get(node).is_some_and(|own| own.consistent && own.up_to_date) {
-            return Err(Fail::with_remedy(
+            return Err(no(
                 format!("nothing was changed: {node} has the only up-to-date replica of {name}"),
                 "leave out --force",
             ));

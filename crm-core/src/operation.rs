@@ -1,0 +1,321 @@
+//! What a client can ask the cluster to do, and the jobs that carry it out (ADR-0038). These are
+//! only the values. `crm-operations` has their guards and their steps.
+
+use crate::cib::{Cib, Location, Replica, Volume};
+use crate::refusal::Refusal;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// A request for a change.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Operation {
+    /// Replaces the configuration, if its version is still `base`.
+    Configure {
+        /// The version that `cib` was made from.
+        base: u64,
+        /// The whole new configuration.
+        cib: Box<Cib>,
+    },
+    /// Stops resources and starts them again.
+    Restart {
+        /// Their ids.
+        resources: Vec<String>,
+    },
+    /// Moves a resource.
+    Move {
+        /// Its id.
+        resource: String,
+        /// Where to; `None` = away from its node.
+        node: Option<String>,
+        /// The location that moves it stays.
+        keep: bool,
+    },
+    /// Puts nodes into standby.
+    Drain {
+        /// Their names.
+        nodes: Vec<String>,
+    },
+    /// Makes a volume, a service, or both.
+    Create(Box<Service>),
+    /// Stops a service, and deletes it with its volumes.
+    Delete {
+        /// The id of its group, clone or primitive.
+        service: String,
+        /// Erases the signatures on its disks, too.
+        wipe: bool,
+    },
+    /// Gives a replica another disk or node, or tries its disk again.
+    Replace {
+        /// Name of the volume.
+        volume: String,
+        /// The node of the replica.
+        node: String,
+        /// Its new place.
+        with: Option<Replica>,
+    },
+    /// Makes a volume larger.
+    Resize(Resize),
+}
+
+/// A program with its arguments.
+pub type Program = Vec<String>;
+
+/// What [`Operation::Create`] makes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Service {
+    /// The id of the resource that contains the whole service, or the name of a volume alone.
+    pub name: String,
+    /// Its resources and constraints as configure text; empty for a volume alone.
+    pub statements: String,
+    /// The volume for its data.
+    pub volume: Option<Volume>,
+    /// The file system on that volume. The node of the first replica makes it.
+    pub files: Option<Files>,
+}
+
+/// A new ext4 file system.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Files {
+    /// Where it is mounted.
+    pub directory: String,
+    /// The programs that fill it.
+    pub fill: Vec<Program>,
+}
+
+/// Something that a node does for a job.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Order {
+    /// Runs a program.
+    Run(Program),
+    /// Makes a volume primary.
+    Promote(String),
+    /// Makes a volume secondary. One that is down or unknown counts as secondary.
+    Demote(String),
+    /// Takes a volume down and up again, if it is a secondary whose disk has failed.
+    Reopen(String),
+}
+
+/// A new size of a volume.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Resize {
+    /// Name of the volume.
+    pub volume: String,
+    /// Its new size.
+    pub size_bytes: u64,
+    /// The program that then grows the mounted file system, on the primary.
+    pub grow: Option<Program>,
+}
+
+/// A resource that a job has stopped.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Held {
+    /// Its id.
+    pub resource: String,
+    /// Its `target-role` before that.
+    pub role: Option<String>,
+}
+
+/// What a job does. It has all that is needed to finish or to undo it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Task {
+    /// [`Operation::Restart`].
+    Restart {
+        /// The resources.
+        held: Vec<Held>,
+        /// The primitives in them that were active.
+        active: Vec<String>,
+    },
+    /// [`Operation::Move`].
+    Move {
+        /// The resource as the cluster places it.
+        resource: String,
+        /// The location that moves it. A ban moves it away from its node.
+        location: Box<Location>,
+        /// That location stays.
+        keep: bool,
+    },
+    /// [`Operation::Drain`].
+    Drain {
+        /// The nodes.
+        nodes: Vec<String>,
+        /// Those of them that were in service before.
+        served: Vec<String>,
+    },
+    /// [`Operation::Create`].
+    Create {
+        /// What is made.
+        service: Box<Service>,
+        /// The disks are used whatever they hold.
+        force: bool,
+    },
+    /// [`Operation::Delete`], or the deletion of volumes whose resources still have to stop.
+    Delete(Doomed),
+    /// [`Operation::Replace`].
+    Replace {
+        /// Name of the volume.
+        volume: String,
+        /// The node of the replica from now on.
+        node: String,
+        /// The node may still report that it has refused a disk before.
+        stale: bool,
+    },
+    /// [`Operation::Resize`].
+    Resize(Resize),
+}
+
+/// What a job deletes.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Doomed {
+    /// The outermost resources. Empty if they are deleted already.
+    pub held: Vec<Held>,
+    /// The primitives that have to stop first.
+    pub primitives: Vec<String>,
+    /// The volumes.
+    pub volumes: Vec<Volume>,
+    /// The disks whose signatures are erased.
+    pub wipe: Vec<Replica>,
+}
+
+impl Task {
+    /// Returns the resources and volumes that no other job may work on meanwhile. A move and a
+    /// drain need none: they end when what they have set is changed.
+    #[must_use]
+    pub fn claims(&self) -> Vec<&str> {
+        match self {
+            Self::Restart { held, .. } => held.iter().map(|h| h.resource.as_str()).collect(),
+            Self::Move { .. } | Self::Drain { .. } => Vec::new(),
+            Self::Create { service, .. } => {
+                let volume = service.volume.iter().map(|volume| volume.name.as_str());
+                volume.chain([service.name.as_str()]).collect()
+            }
+            Self::Delete(Doomed { held, volumes, .. }) => {
+                let volumes = volumes.iter().map(|volume| volume.name.as_str());
+                held.iter().map(|h| h.resource.as_str()).chain(volumes).collect()
+            }
+            Self::Replace { volume, .. } | Self::Resize(Resize { volume, .. }) => vec![volume],
+        }
+    }
+}
+
+/// How far a job is. Each kind of job has some of these steps.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Step {
+    /// Resources stop.
+    Stop,
+    /// Resources start.
+    Start,
+    /// Resources move.
+    Move,
+    /// A node opens the disk of a replica again.
+    Reopen,
+    /// The nodes take the new definition of a volume.
+    Attach,
+    /// A node makes the file system.
+    Format,
+    /// The resources are added to the configuration.
+    Configure,
+    /// A node grows the file system.
+    Grow,
+    /// A volume is taken out of the configuration again.
+    Remove,
+    /// The nodes release the disks.
+    Release,
+    /// A node erases the signatures on the disk with this index.
+    Wipe(usize),
+}
+
+/// The number of a job. Numbers count up, and are not used again.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct JobId(pub u64);
+
+impl fmt::Display for JobId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// How a job has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum End {
+    /// It has done what was asked.
+    Finished,
+    /// It has taken its changes back.
+    Undone,
+    /// Its changes stay, but their result is not what was asked for.
+    Failed,
+}
+
+/// The part of a job that changes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Progress {
+    /// The present step, or the last one.
+    pub step: Step,
+    /// When that step began, or the job ended: milliseconds since the epoch.
+    pub since_ms: u64,
+    /// How often a node has begun the work of this step.
+    pub attempts: u32,
+    /// The job has written to the disks of its volume.
+    pub wrote: bool,
+    /// Why the job does not finish.
+    pub trouble: Option<Refusal>,
+    /// What the job has to say, one sentence each.
+    pub notes: Vec<String>,
+    /// `None` while the job runs.
+    pub end: Option<End>,
+}
+
+/// An operation of several steps.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Job {
+    /// Its number.
+    pub id: JobId,
+    /// Who has asked for it.
+    pub author: String,
+    /// The command, for people.
+    pub command: String,
+    /// When it began: milliseconds since the epoch.
+    pub began_ms: u64,
+    /// What it does.
+    pub task: Task,
+    /// How far it is.
+    pub progress: Progress,
+    /// Counts the changes of this record. A step that was decided on an older one is ignored.
+    pub turn: u64,
+    /// A person wants it undone.
+    pub cancelled: bool,
+    /// The versions of the configuration that it has made.
+    pub versions: Vec<u64>,
+}
+
+impl Job {
+    /// Returns whether the job has not ended.
+    #[must_use]
+    pub const fn is_open(&self) -> bool {
+        self.progress.end.is_none()
+    }
+
+    /// Returns what the job does in its present step, or how it has ended.
+    #[must_use]
+    pub const fn doing(&self) -> &'static str {
+        match (self.progress.end, self.progress.step) {
+            (Some(End::Finished), _) => "finished",
+            (Some(End::Undone), _) => "undone",
+            (Some(End::Failed), _) => "failed",
+            (None, Step::Stop) => "stopping resources",
+            (None, Step::Start) => "starting resources",
+            (None, Step::Move) => "moving resources",
+            (None, Step::Reopen) => "opening the disk",
+            (None, Step::Attach) => "waiting for the replicas",
+            (None, Step::Format) => "making the file system",
+            (None, Step::Configure) => "adding the resources",
+            (None, Step::Grow) => "growing the file system",
+            (None, Step::Remove) => "removing the volume",
+            (None, Step::Release) => "releasing the disks",
+            (None, Step::Wipe(_)) => "wiping the disks",
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! Decides whether a change may be written to the log. `crmd` passes every change of the
+//! configuration through [`admit`], whoever has sent it, so all clients get the same refusals.
+//!
+//! The log checks again what it needs for its own consistency, because two changes that were each
+//! admitted may contradict each other.
+
+pub mod losses;
+pub mod newest;
+pub mod restore;
+mod volumes;
+
+use crm_core::check::{AgentCatalog, Diagnostic, Findings, Spans, findings};
+use crm_core::cib::{Cib, Replica};
+use crm_core::refusal::{Code, Refusal};
+use crm_core::report::DiskReport;
+use crm_core::report::replicas::{SizeRefusal, refused_size, resized};
+use crm_core::store::{Command, State};
+
+/// Asks a node what one of its disks holds. The error says why it cannot tell.
+pub type Inspect<'a> = &'a mut dyn FnMut(&Replica) -> Result<DiskReport, String>;
+
+/// What a guard may look at besides the state.
+pub struct Facts<'a> {
+    /// The agents of this node.
+    pub catalog: &'a dyn AgentCatalog,
+    /// The disks of all nodes.
+    pub inspect: Inspect<'a>,
+    /// The person accepts that services stop or data is given up.
+    pub force: bool,
+}
+
+impl std::fmt::Debug for Facts<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Facts").field("force", &self.force).finish_non_exhaustive()
+    }
+}
+
+/// Returns the entry for the log that carries out a command.
+///
+/// That is the command itself, with two exceptions. A volume whose resource still has to stop is
+/// deleted by a job, afterwards. A deleted volume that comes back goes on with its newest data.
+///
+/// # Errors
+/// The first guard that refuses it.
+pub fn admit(state: &State, command: Command, facts: &mut Facts<'_>) -> Result<Command, Refusal> {
+    let wrong = state.refused_removal(&command).or_else(|| state.refused_quorum(&command));
+    if let Some(why) = wrong {
+        return Err(Refusal::new(Code::Invalid, why));
+    }
+    let Some(cib) = state.cib_after(&command) else { return Ok(command) };
+    valid(state, &cib, facts.catalog).map_err(|why| Refusal::new(Code::Invalid, why))?;
+    if cib.volumes == state.cib.volumes {
+        return Ok(command);
+    }
+    let in_use = volumes::deleted_in_use(state, &cib, facts.force)?;
+    for old in &state.cib.volumes {
+        cib.volume(&old.name).map_or(Ok(()), |new| newest::keep(state, old, new, facts.inspect))?;
+    }
+    let Command::CommitCib { .. } = command else { return Ok(command) };
+    let mut more = Vec::new();
+    for new in cib.volumes.iter().filter(|new| state.cib.volume(&new.name).is_none()) {
+        let restored = restore::decisions(state, new, facts)?;
+        if restored.is_empty() && !facts.force {
+            newest::adopt(state, new, facts.inspect)?;
+        }
+        more.extend(restored);
+    }
+    let mut all = volumes::deferred(state, command, in_use)?;
+    all.extend(more);
+    Ok(match <[Command; 1]>::try_from(all) {
+        Ok([command]) => command,
+        Err(all) => Command::All(all),
+    })
+}
+
+/// Checks a configuration for errors that the present one does not have.
+///
+/// # Errors
+/// They are rendered as text.
+pub fn valid(state: &State, cib: &Cib, catalog: &dyn AgentCatalog) -> Result<(), String> {
+    if let Some(volume) = cib.volumes.iter().find(|volume| volume.size_bytes == 0) {
+        return Err(format!(
+            "the new volume `{}` needs a size: only an existing one can have `auto`",
+            volume.name
+        ));
+    }
+    let size = resized(&state.cib, cib).find_map(|(old, to)| refused_size(state, old, to));
+    if let Some(SizeRefusal { why, remedy }) = size {
+        return Err(format!("{why}: {remedy}"));
+    }
+    state.refused_port(cib).map_or(Ok(()), Err)?;
+    let Findings { errors, .. } = findings(&state.cib, cib, &Spans::new(), catalog);
+    if errors.is_empty() {
+        return state.refused_on_trial(cib, catalog).map_or(Ok(()), Err);
+    }
+    let words: Vec<String> = errors.iter().map(Diagnostic::render).collect();
+    Err(words.concat().trim_end().to_owned())
+}

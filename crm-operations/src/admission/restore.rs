@@ -1,0 +1,81 @@
+//! Brings a deleted volume back with its newest data.
+//!
+//! A deletion removes the metadata, so the disks no longer say which of them is up to date. The log
+//! remembers that, and each node remembers a fingerprint of its disk. Only a disk that had every
+//! write and is untouched becomes the source. Only untouched disks are overwritten without asking.
+
+use super::{Facts, Inspect};
+use crm_core::cib::Volume;
+use crm_core::refusal::{Code, Refusal};
+use crm_core::report::replicas::report;
+use crm_core::store::{Command, Decision, Retired, State};
+
+/// How a deleted volume comes back.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Restored {
+    /// The node whose data all others get.
+    pub source: String,
+    /// The nodes whose disk is untouched.
+    pub untouched: Vec<String>,
+}
+
+/// Returns the deleted volume whose data this new one would go on with.
+fn earlier<'a>(state: &'a State, new: &Volume) -> Option<&'a Retired> {
+    state.retired.iter().rfind(|Retired { volume: old, .. }| {
+        (&old.name, old.small_sectors) == (&new.name, new.small_sectors)
+            && old.size_bytes <= new.size_bytes
+            && old.replicas.iter().any(|replica| new.replicas.contains(replica))
+    })
+}
+
+/// Looks whether a volume can come back with the data that it had when it was deleted.
+///
+/// # Errors
+/// A node cannot tell, or no disk with all of the data is untouched.
+pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restored, Refusal> {
+    let name = &new.name;
+    let no = |code, why: String| {
+        Refusal::new(code, format!("the deleted volume {name} cannot be restored: {why}"))
+            .about(name)
+    };
+    let Some(Retired { volume: old, complete }) = earlier(state, new) else {
+        return Err(no(Code::DataLoss, "it is not known which disk has its data".to_owned()));
+    };
+    let mut untouched = Vec::new();
+    for replica in new.replicas.iter().filter(|replica| old.replicas.contains(replica)) {
+        // A node that was away may still have its old metadata, and would look newer.
+        let node = &replica.node;
+        let disk = inspect(replica).map_err(|why| {
+            no(Code::Unavailable, why)
+                .remedy(format!("try again when {node} and its disk are back"))
+        })?;
+        if report(state, name, node).is_some() {
+            let why = format!("{node} has not released its disk yet");
+            return Err(no(Code::Unavailable, why).remedy("try again in a moment"));
+        }
+        untouched.extend((disk.untouched == Some(old.day0)).then(|| node.clone()));
+    }
+    let Some(source) = untouched.iter().find(|node| complete.contains(*node)).cloned() else {
+        return Err(no(Code::DataLoss, "no disk with all of its data is unchanged".to_owned()));
+    };
+    Ok(Restored { source, untouched })
+}
+
+/// Returns the decisions that restore a volume; none for a volume that starts anew.
+pub(super) fn decisions(
+    state: &State,
+    new: &Volume,
+    facts: &mut Facts<'_>,
+) -> Result<Vec<Command>, Refusal> {
+    let decide =
+        |node, decision| Command::DecideReplica { volume: new.name.clone(), node, decision };
+    let same = earlier(state, new).is_some_and(|old| old.volume.day0 == new.day0);
+    match check(state, new, facts.inspect) {
+        Ok(Restored { source, untouched }) => {
+            let taken = untouched.into_iter().map(|node| decide(node, Decision::Take));
+            Ok(std::iter::once(decide(source, Decision::Source)).chain(taken).collect())
+        }
+        Err(refusal) if refusal.code == Code::Unavailable && same && !facts.force => Err(refusal),
+        Err(_) => Ok(Vec::new()),
+    }
+}

@@ -1,0 +1,84 @@
+//! Guards the volumes that a new configuration deletes.
+
+use crate::job::record::{Asker, active_on, begin};
+use crate::named::managers;
+use crm_core::cib::{Cib, Volume};
+use crm_core::operation::{Doomed, Step, Task};
+use crm_core::refusal::{Code, Refusal};
+use crm_core::report::replicas::report;
+use crm_core::store::{Command, JobEntry, LEVEL_OF_JOBS, State};
+
+/// Refuses to delete a volume in use without `force`. Returns those whose resource is deleted, too,
+/// and has not stopped yet.
+pub(super) fn deleted_in_use(state: &State, cib: &Cib, force: bool) -> Result<Doomed, Refusal> {
+    let mut out = Doomed::default();
+    // A volume with another first generation is another volume.
+    let gone = |old: &&Volume| cib.volume(&old.name).is_none_or(|new| new.day0 != old.day0);
+    let gone: Vec<&Volume> = state.cib.volumes.iter().filter(gone).collect();
+    if gone.is_empty() {
+        return Ok(out);
+    }
+    let managers = managers(&state.cib);
+    for volume in gone {
+        let name = volume.name.as_str();
+        let users = managers.iter().filter(|(of, _)| *of == name).map(|(_, id)| *id);
+        let running = users.map(|id| (id, active_on(state, id))).find(|(_, on)| !on.is_empty());
+        let mut nodes = volume.replicas.iter().map(|replica| &replica.node);
+        let primary = nodes.find(|node| report(state, name, node).is_some_and(|r| r.primary));
+        let (how, remedy) = match (&running, primary) {
+            (Some((id, nodes)), _) => {
+                let top = state.cib.top_of(id).map_or(*id, |top| top.id());
+                (
+                    format!("{id} runs on {}", nodes.join(" and ")),
+                    format!("crm resource stop {top} --wait"),
+                )
+            }
+            (None, Some(node)) => (
+                format!("it is primary on {node}"),
+                format!("unmount it there, then run there: crm volume demote {name}"),
+            ),
+            (None, None) => continue,
+        };
+        if !force {
+            let why = format!("not committed: the volume {name} is in use: {how}");
+            let remedy = format!("{remedy}; or delete it while it runs with --force");
+            return Err(Refusal::new(Code::InUse, why).about(name).remedy(remedy));
+        }
+        if let Some((id, _)) = running
+            && cib.primitive(id).is_none()
+            && cib.volume(name).is_none()
+        {
+            out.primitives.push(id.to_owned());
+            out.volumes.push(volume.clone());
+        }
+    }
+    Ok(out)
+}
+
+/// Returns a commit that keeps the volumes in use, and the job that deletes them when their
+/// resources have stopped. Until then their replicas stay equal, and file systems can unmount.
+pub(super) fn deferred(
+    state: &State,
+    mut commit: Command,
+    doomed: Doomed,
+) -> Result<Vec<Command>, Refusal> {
+    let Command::CommitCib { cib, author, message, when_ms, .. } = &mut commit else {
+        return Ok(vec![commit]);
+    };
+    // A new volume that takes the place of an old one cannot wait beside it.
+    let clashes = |old: &Volume| {
+        cib.volumes.iter().any(|new| {
+            new.port == old.port
+                || new.device == old.device
+                || new.replicas.iter().any(|replica| old.replicas.contains(replica))
+        })
+    };
+    let volumes: Vec<Volume> = doomed.volumes.into_iter().filter(|old| !clashes(old)).collect();
+    if volumes.is_empty() || state.feature_level() < LEVEL_OF_JOBS {
+        return Ok(vec![commit]);
+    }
+    cib.volumes.extend(volumes.iter().cloned());
+    let asker = Asker { author, command: message, now_ms: *when_ms };
+    let job = begin(state, asker, Task::Delete(Doomed { volumes, ..doomed }), Step::Stop)?;
+    Ok(vec![commit, Command::Job(JobEntry::Begin(Box::new(job)))])
+}

@@ -1,0 +1,168 @@
+//! `crm delete`: stops a service in its order, and then deletes its resources, constraints and
+//! volumes in one change.
+
+use super::record::{Asker, At, Next, Opening, active_on, hold};
+use super::replicas::FOLLOW_MS;
+use super::work::Work;
+use crate::named;
+use crate::status::replicas;
+use crm_core::cib::{Cib, Constraint, Replica, Resource, Volume};
+use crm_core::operation::{Doomed, End, Step, Task};
+use crm_core::refusal::{Code, Refusal};
+use crm_core::report::StatusReply;
+use crm_core::text::deleted;
+
+/// What belongs to a service.
+#[derive(Debug)]
+pub struct Parts<'a> {
+    /// The service, and the resources of the volumes that only it uses.
+    pub resources: Vec<&'a str>,
+    /// The volumes of these resources.
+    pub volumes: Vec<&'a Volume>,
+    /// The configuration without all of that.
+    pub rest: Cib,
+}
+
+/// Returns what `crm delete` deletes.
+///
+/// # Errors
+/// There is no such service, or it is a part of another one.
+pub fn parts<'a>(cib: &'a Cib, service: &'a str) -> Result<Parts<'a>, Refusal> {
+    named::resource(cib, service)?;
+    let top = |id: &'a str| cib.top_of(id).map_or(id, Resource::id);
+    let part_of = |whole: &str, how: &str| {
+        let why = format!("`{service}` is {how} `{whole}`");
+        let remedy =
+            format!("crm delete {whole}; to delete only this part: crm configure delete {service}");
+        Err(Refusal::new(Code::InUse, why).about(service).remedy(remedy))
+    };
+    if top(service) != service {
+        return part_of(top(service), "a part of");
+    }
+    let linked = |id: &str| -> Vec<&'a str> {
+        let pairs = cib.constraints.iter().filter(|c| !matches!(c, Constraint::Location(_)));
+        let named = pairs.map(|c| c.resources().into_iter().map(top).collect::<Vec<_>>());
+        named.filter(|ids| ids.contains(&id)).flatten().filter(|other| *other != id).collect()
+    };
+    let (mut resources, mut volumes) = (vec![service], Vec::new());
+    for (volume, manager) in named::managers(cib) {
+        let (disk, users) = (top(manager), linked(top(manager)));
+        if disk == service
+            && let Some(user) = users.first()
+        {
+            return part_of(user, "the volume of");
+        }
+        if disk == service || !users.is_empty() && users.iter().all(|user| *user == service) {
+            resources.extend((!resources.contains(&disk)).then_some(disk));
+            volumes.extend(cib.volume(volume));
+        }
+    }
+    let rest = without(cib, &resources, &volumes)?;
+    Ok(Parts { resources, volumes, rest })
+}
+
+fn without(cib: &Cib, resources: &[&str], volumes: &[&Volume]) -> Result<Cib, Refusal> {
+    let mut ids = Vec::new();
+    for id in resources.iter().filter(|id| cib.resource(id).is_some()) {
+        let inner = Cib { resources: Vec::from_iter(cib.resource(id).cloned()), ..Cib::default() };
+        ids.extend(inner.resource_ids());
+    }
+    let mut rest = deleted(cib, &ids).map_err(|why| Refusal::new(Code::Invalid, why))?;
+    rest.volumes.retain(|volume| {
+        volumes.iter().all(|gone| gone.day0 != volume.day0 || gone.name != volume.name)
+    });
+    Ok(rest)
+}
+
+pub(super) fn open(
+    status: &StatusReply,
+    asker: Asker<'_>,
+    service: &str,
+    wipe: bool,
+    force: bool,
+) -> Result<Opening, Refusal> {
+    let state = &status.state;
+    let Parts { resources, volumes, .. } = parts(&state.cib, service)?;
+    if let Some(volume) = volumes.first().filter(|_| !force) {
+        let why = format!("this would delete the volume {} with its data", volume.name);
+        let remedy = format!("if that is meant: crm delete {service} --force");
+        return Err(Refusal::new(Code::DataLoss, why).about(&volume.name).remedy(remedy));
+    }
+    // A disk that its node has never accepted holds something else.
+    let used = |volume: &Volume, replica: &Replica| {
+        state
+            .replicas
+            .get(&volume.name)
+            .is_some_and(|known| known.disks.contains_key(&replica.node))
+            && replicas::of(status, &volume.name, &replica.node)
+                .is_none_or(|report| !report.refused)
+    };
+    let disks = volumes.iter().flat_map(|v| v.replicas.iter().filter(|r| wipe && used(v, r)));
+    let (held, stop) = hold(&state.cib, asker, &resources);
+    let doomed = Doomed {
+        held,
+        primitives: resources.iter().flat_map(|id| named::primitives(&state.cib, id)).collect(),
+        wipe: disks.cloned().collect(),
+        volumes: volumes.into_iter().cloned().collect(),
+    };
+    Ok(Opening { task: Task::Delete(doomed), step: Step::Stop, changes: vec![stop] })
+}
+
+pub(super) fn next(at: At<'_>, doomed: &Doomed) -> Next {
+    let undone = || at.end(End::Undone).with(at.release(&doomed.held));
+    match at.job.progress.step {
+        Step::Stop => {}
+        Step::Start => return Next::Go(undone()),
+        _ => return release(at, &doomed.volumes, &doomed.wipe, End::Finished),
+    }
+    let cib = &at.state().cib;
+    let resources: Vec<&str> = doomed.held.iter().map(|held| held.resource.as_str()).collect();
+    let rest = without(cib, &resources, &Vec::from_iter(&doomed.volumes)).and_then(|rest| {
+        let used =
+            doomed.volumes.iter().find_map(|v| Some((&v.name, named::manager(&rest, &v.name)?)));
+        let Some((volume, id)) = used else { return Ok(rest) };
+        Err(Refusal::new(Code::InUse, format!("the volume {volume} stays: {id} uses it"))
+            .about(volume))
+    });
+    // Resources that are deleted already cannot be started again, so their job waits for a repair.
+    let stopped = || match resources.is_empty() {
+        true => Ok(doomed.primitives.iter().all(|id| active_on(at.state(), id).is_empty())),
+        false => at.stopped(&doomed.primitives),
+    };
+    match at.cancelled().map_or(rest, Err).and_then(|rest| Ok(stopped()?.then_some(rest))) {
+        Err(trouble) => Next::Go(undone().because(trouble)),
+        Ok(None) => Next::Wait,
+        Ok(Some(rest)) => {
+            let volumes = doomed.volumes.iter().map(|volume| format!("the volume {}", volume.name));
+            let names: Vec<String> =
+                resources.iter().map(|id| (*id).to_owned()).chain(volumes).collect();
+            let step = at.to(Step::Release).saying(format!("deleted: {}", names.join(", ")));
+            Next::Go(step.with([at.commit(rest, "deleted")]))
+        }
+    }
+}
+
+/// Waits until the nodes have released the disks of deleted volumes, and then wipes some of them.
+pub(super) fn release(at: At<'_>, volumes: &[Volume], wipe: &[Replica], end: End) -> Next {
+    let (status, cib) = (at.seen.status, &at.state().cib);
+    let holds = |volume: &Volume, node: &str| {
+        cib.volume(&volume.name).is_none() && replicas::of(status, &volume.name, node).is_some()
+    };
+    let Step::Wipe(index) = at.job.progress.step else {
+        let held =
+            volumes.iter().any(|v| replicas::living(status, v).iter().any(|node| holds(v, node)));
+        return match held {
+            true if at.age_ms() <= FOLLOW_MS => Next::Wait,
+            true => Next::Go(at.end(end).saying("some nodes have not released their disk yet")),
+            false if wipe.is_empty() => Next::Go(at.end(end)),
+            false => Next::Go(at.to(Step::Wipe(0))),
+        };
+    };
+    match wipe.get(index) {
+        None => Next::Go(at.end(end)),
+        Some(disk) if cib.volumes.iter().any(|volume| volume.replicas.contains(disk)) => {
+            Next::Go(at.to(Step::Wipe(index + 1)))
+        }
+        Some(Replica { node, disk }) => Next::Work(Work::wipe(node, disk)),
+    }
+}

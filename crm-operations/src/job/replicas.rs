@@ -1,0 +1,214 @@
+//! `crm volume replace` and `resize`: change a volume, and see to it that the nodes follow.
+
+use super::record::{Advance, Asker, At, Next, Opening};
+use super::work::Work;
+use crate::admission::{Facts, newest};
+use crate::named;
+use crate::status::replicas::{living, of};
+use crm_core::cib::{Cib, Replica, Volume, show_size};
+use crm_core::operation::{End, Job, Resize, Step, Task};
+use crm_core::refusal::{Code, Refusal};
+use crm_core::report::replicas::refused_size;
+use crm_core::report::{DiskState, StatusReply};
+use crm_core::store::{Command, Decision};
+
+/// How long the nodes may take to apply a change, in milliseconds.
+pub(super) const FOLLOW_MS: u64 = 15_000;
+/// How long a node may go on to report a refusal that no longer holds, in milliseconds.
+pub(super) const PATIENCE_MS: u64 = 5000;
+
+/// Returns whether all live nodes of a volume have taken its definition.
+///
+/// # Errors
+/// A node refuses it. The code is [`Code::DataLoss`] if that is because of what its disk holds.
+pub fn acceptance(status: &StatusReply, volume: &Volume) -> Result<bool, Refusal> {
+    let (name, mut all) = (&volume.name, true);
+    for node in living(status, volume) {
+        let Some(report) = of(status, name, node) else {
+            all = false;
+            continue;
+        };
+        all &= report.size_bytes.is_none_or(|size| size >= volume.size_bytes);
+        if !report.refused {
+            continue;
+        }
+        let again = format!("crm volume replace {name} {node}");
+        let (code, remedy) = if report.is_about_content() {
+            (Code::DataLoss, format!("if the data on that disk may be lost: {again} --force"))
+        } else if report.code.as_deref() == Some("busy") {
+            (
+                Code::InUse,
+                format!("crm node standby {node} --wait && {again} && crm node online {node}"),
+            )
+        } else {
+            (Code::Disk, format!("when that is mended: {again}"))
+        };
+        let why = format!("{node}: {}", report.problem.unwrap_or_default());
+        return Err(Refusal::new(code, why).about(name).about(node).remedy(remedy));
+    }
+    Ok(all)
+}
+
+/// Waits until the nodes have taken a volume, then makes the step `then`.
+fn followed(at: At<'_>, volume: &Volume, stale: bool, then: impl FnOnce() -> Advance) -> Next {
+    Next::Go(match acceptance(at.seen.status, volume) {
+        Err(_) if stale && at.age_ms() < PATIENCE_MS => return Next::Wait,
+        Err(refusal) => at.end(End::Failed).because(refusal),
+        Ok(true) => then(),
+        Ok(false) if at.age_ms() <= FOLLOW_MS => return Next::Wait,
+        Ok(false) => then().saying("some nodes have not answered yet: see `crm volume status`"),
+    })
+}
+
+fn with_volume(cib: &Cib, new: Volume) -> Cib {
+    let mut cib = cib.clone();
+    if let Some(old) = cib.volumes.iter_mut().find(|old| old.name == new.name) {
+        *old = new;
+    }
+    cib
+}
+
+/// The arguments of a replacement.
+pub(super) struct Swap {
+    pub(super) volume: String,
+    pub(super) node: String,
+    pub(super) with: Option<Replica>,
+}
+
+pub(super) fn replace(
+    status: &StatusReply,
+    asker: Asker<'_>,
+    swap: Swap,
+    facts: &mut Facts<'_>,
+) -> Result<Opening, Refusal> {
+    let (state, Swap { volume: name, node, with }) = (&status.state, swap);
+    let mut volume = named::volume(&state.cib, &name)?.clone();
+    let nodes = Vec::from_iter(volume.replicas.iter().map(|r| r.node.clone()));
+    let Some(old) = volume.replicas.iter_mut().find(|replica| replica.node == node) else {
+        let why = format!("{name} has no replica on {node}");
+        let remedy = format!("its replicas are on: {}", nodes.join(", "));
+        return Err(Refusal::new(Code::NotFound, why).about(&node).remedy(remedy));
+    };
+    // For a replica in use, the decision would wait until it is stopped and then discard its data.
+    let take =
+        facts.force && (with.is_some() || newest::may_take(status, &name, &node, facts.inspect)?);
+    if let Some(new) = with {
+        named::node(&state.cib, &new.node)?;
+        if new.node != node && nodes.contains(&new.node) {
+            let why = format!("{name} has a replica on {} already", new.node);
+            return Err(Refusal::new(Code::Invalid, why).about(&new.node));
+        }
+        newest::new_disk(status, &name, &new, facts.inspect)?;
+        *old = new;
+    }
+    let node = old.node.clone();
+    let report = of(status, &name, &node);
+    let stale = take || report.as_ref().is_some_and(|report| report.refused);
+    // A new disk may be in the place of a failed one, and has to be opened.
+    let alive = status.nodes.get(&node).is_some_and(|line| line.alive);
+    let failed = !take && alive && report.is_some_and(|report| report.disk == DiskState::Diskless);
+    let mut changes = vec![asker.commit(state, with_volume(&state.cib, volume))];
+    changes.extend(take.then(|| Command::DecideReplica {
+        volume: name.clone(),
+        node: node.clone(),
+        decision: Decision::Take,
+    }));
+    let step = if failed { Step::Reopen } else { Step::Attach };
+    Ok(Opening { task: Task::Replace { volume: name, node, stale }, step, changes })
+}
+
+pub(super) fn replacing(at: At<'_>, name: &str, node: &str, stale: bool) -> Next {
+    let state = at.state();
+    let mut volume = match named::volume(&state.cib, name) {
+        Ok(volume) => volume.clone(),
+        Err(trouble) => return Next::Go(at.end(End::Failed).because(trouble)),
+    };
+    let done = || {
+        let good = state.up_to_date(name);
+        at.end(End::Finished).saying(if good.len() == 1 && good.contains(node) {
+            format!("{node} keeps its data of {name}, and the other replicas get a copy of it")
+        } else if good.is_empty() {
+            format!("no replica of {name} is up to date: see `crm volume status {name}`")
+        } else {
+            let sources =
+                Vec::from_iter(good.into_iter().filter(|other| other != node)).join(" or ");
+            format!("what {node} lacks of {name} is copied to it from {sources}")
+        })
+    };
+    match at.job.progress.step {
+        Step::Reopen => Next::Work(Work::reopen(node, name)),
+        Step::Attach => {
+            // Another node may refuse its disk, too. That needs a decision of its own.
+            volume.replicas.retain(|replica| replica.node == node);
+            // A start that has failed because of the disk is tried again.
+            let failed = named::manager(&state.cib, name).filter(|id| {
+                let history = state.status.nodes.get(node).and_then(|node| node.resources.get(*id));
+                history.is_some_and(|history| history.fail_count > 0)
+            });
+            let again = |id: &str| Command::Cleanup {
+                resource: Some(id.to_owned()),
+                node: Some(node.to_owned()),
+            };
+            followed(at, &volume, stale, || {
+                failed.map_or_else(done, |id| at.to(Step::Start).with([again(id)]))
+            })
+        }
+        _ if !at.seen.idle && at.age_ms() <= FOLLOW_MS => Next::Wait,
+        _ => {
+            let report = of(at.seen.status, name, node).filter(|r| r.disk == DiskState::Diskless);
+            let trouble = |why| Refusal::new(Code::Disk, format!("{node}: {why}")).about(name);
+            let problem = report.and_then(|report| report.problem);
+            Next::Go(problem.map_or_else(done, |why| at.end(End::Failed).because(trouble(why))))
+        }
+    }
+}
+
+pub(super) fn resize(
+    status: &StatusReply,
+    asker: Asker<'_>,
+    resize: Resize,
+) -> Result<Opening, Refusal> {
+    let state = &status.state;
+    let old = named::volume(&state.cib, &resize.volume)?;
+    if let Some(no) = refused_size(state, old, resize.size_bytes) {
+        return Err(Refusal::new(Code::Disk, no.why).about(&old.name).remedy(no.remedy));
+    }
+    let new = Volume { size_bytes: resize.size_bytes, ..old.clone() };
+    let changes =
+        Vec::from_iter((new != *old).then(|| asker.commit(state, with_volume(&state.cib, new))));
+    Ok(Opening { task: Task::Resize(resize), step: Step::Attach, changes })
+}
+
+pub(super) fn resizing(at: At<'_>, resize: &Resize) -> Next {
+    let (status, name) = (at.seen.status, &resize.volume);
+    let volume = match named::volume(&at.state().cib, name) {
+        Ok(volume) => volume,
+        Err(trouble) => return Next::Go(at.end(End::Failed).because(trouble)),
+    };
+    let Some(program) = resize.grow.as_ref().filter(|_| at.job.progress.step == Step::Grow) else {
+        let then = || if resize.grow.is_some() { at.to(Step::Grow) } else { at.end(End::Finished) };
+        return followed(at, volume, false, then);
+    };
+    let primary = |node: &&str| of(status, name, node).is_some_and(|report| report.primary);
+    match living(status, volume).into_iter().find(primary) {
+        Some(node) => Next::Work(Work::grow(node, volume, program)),
+        None => {
+            Next::Go(grown(at.job, resize, Err("it is not mounted".to_owned()), at.seen.now_ms))
+        }
+    }
+}
+
+/// Returns the end of a job that has tried to grow a file system.
+pub(super) fn grown(
+    job: &Job,
+    resize: &Resize,
+    result: Result<(), String>,
+    now_ms: u64,
+) -> Advance {
+    let Err(why) = result else { return Advance::end(job, End::Finished, now_ms) };
+    let (name, size) = (&resize.volume, show_size(resize.size_bytes));
+    let why = format!("{name} has {size}, but its file system has not grown: {why}");
+    let remedy = format!("when that is mended: crm volume resize {name} {size} --grow-filesystem");
+    Advance::end(job, End::Failed, now_ms)
+        .because(Refusal::new(Code::Failed, why).about(name).remedy(remedy))
+}

@@ -1,0 +1,74 @@
+//! What a job needs a node to do on its own disks, as a list of simple acts.
+
+use crm_core::cib::Volume;
+use crm_core::operation::{Files, Order, Program};
+use serde::{Deserialize, Serialize};
+
+/// How long replicas may take to connect, and a device to become free or to grow.
+const SOON_MS: u64 = 10_000;
+/// How long a program of an interrupted job may still use a device.
+const LINGER_MS: u64 = 60_000;
+
+/// An order, and how long it is tried again if it fails.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Act {
+    /// The order.
+    pub order: Order,
+    /// That time, in milliseconds.
+    pub patience_ms: u64,
+}
+
+/// The work of a step. It may be begun again after `tidy`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Work {
+    /// Where it is done.
+    pub node: String,
+    /// The acts, up to the first one that fails.
+    pub acts: Vec<Act>,
+    /// What follows in any case, also after the daemon was killed.
+    pub tidy: Vec<Act>,
+}
+
+fn run(words: &[&str], patience_ms: u64) -> Act {
+    Act { order: Order::Run(words.iter().map(|word| (*word).to_owned()).collect()), patience_ms }
+}
+
+impl Work {
+    fn on(node: &str, acts: Vec<Act>) -> Self {
+        Self { node: node.to_owned(), acts, tidy: Vec::new() }
+    }
+
+    pub(super) fn format(node: &str, volume: &Volume, files: &Files) -> Self {
+        let (device, directory) = (volume.device.as_str(), files.directory.as_str());
+        let mut acts = vec![
+            Act { order: Order::Promote(volume.name.clone()), patience_ms: SOON_MS },
+            run(&["/sbin/mkfs.ext4", "-q", device], 0),
+            run(&["mkdir", "-p", directory], 0),
+            run(&["mount", device, directory], 0),
+        ];
+        acts.extend(
+            files.fill.iter().map(|words| Act { order: Order::Run(words.clone()), patience_ms: 0 }),
+        );
+        let tidy = vec![
+            run(&["sh", "-c", r#"umount "$0" || ! findmnt --source "$0""#, device], LINGER_MS),
+            Act { order: Order::Demote(volume.name.clone()), patience_ms: LINGER_MS },
+        ];
+        Self { tidy, ..Self::on(node, acts) }
+    }
+
+    pub(super) fn wipe(node: &str, disk: &str) -> Self {
+        Self::on(node, vec![run(&["/sbin/wipefs", "--all", "--quiet", "--", disk], SOON_MS)])
+    }
+
+    pub(super) fn reopen(node: &str, volume: &str) -> Self {
+        Self::on(node, vec![Act { order: Order::Reopen(volume.to_owned()), patience_ms: 0 }])
+    }
+
+    /// Before the device has its new size, the program would do nothing and report success.
+    pub(super) fn grow(node: &str, volume: &Volume, program: &Program) -> Self {
+        let sized = r#"[ "$(/sbin/blockdev --getsize64 "$0")" -ge "$1" ] || { echo "$0 keeps its old size until the service restarts" >&2; exit 1; }"#;
+        let wait =
+            run(&["sh", "-c", sized, &volume.device, &volume.size_bytes.to_string()], SOON_MS);
+        Self::on(node, vec![wait, Act { order: Order::Run(program.clone()), patience_ms: 0 }])
+    }
+}

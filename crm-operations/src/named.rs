@@ -1,0 +1,86 @@
+//! Finds nodes, resources and volumes by name, and suggests similar names.
+
+use crm_core::check::nearest;
+use crm_core::cib::{Cib, Resource, Volume, volume_of};
+use crm_core::refusal::{Code, Refusal};
+
+fn unknown(kind: &str, name: &str, known: &[&str]) -> Refusal {
+    let remedy = match nearest(name, known.iter().copied()) {
+        Some(near) => format!("did you mean `{near}`?"),
+        None if known.is_empty() => format!("no {kind}s are configured"),
+        None => format!("the {kind}s are: {}", known.join(", ")),
+    };
+    Refusal::new(Code::NotFound, format!("there is no {kind} `{name}`")).about(name).remedy(remedy)
+}
+
+/// Checks that a node is configured.
+///
+/// # Errors
+/// It is not.
+pub fn node(cib: &Cib, node: &str) -> Result<(), Refusal> {
+    if cib.node(node).is_some() || cib.is_remote_node(node) {
+        return Ok(());
+    }
+    Err(unknown("node", node, &Vec::from_iter(cib.nodes.iter().map(|n| n.name.as_str()))))
+}
+
+/// Checks that a resource is configured.
+///
+/// # Errors
+/// It is not.
+pub fn resource(cib: &Cib, id: &str) -> Result<(), Refusal> {
+    if cib.resource(id).is_some() || cib.primitive(id).is_some() {
+        return Ok(());
+    }
+    let mut names: Vec<&str> = cib.resources.iter().map(Resource::id).collect();
+    let inner = cib.primitives();
+    names.extend(inner.iter().map(|p| p.id.as_str()).filter(|id| cib.resource(id).is_none()));
+    Err(unknown("resource", id, &names))
+}
+
+/// Returns a volume.
+///
+/// # Errors
+/// It is not configured.
+pub fn volume<'a>(cib: &'a Cib, name: &str) -> Result<&'a Volume, Refusal> {
+    let names = || Vec::from_iter(cib.volumes.iter().map(|v| v.name.as_str()));
+    cib.volume(name).ok_or_else(|| unknown("volume", name, &names()))
+}
+
+/// Returns the primitives that an id stands for: itself, or those inside it.
+#[must_use]
+pub fn primitives(cib: &Cib, id: &str) -> Vec<String> {
+    let Some(found) = cib.resource(id) else { return vec![id.to_owned()] };
+    let mut all = Vec::new();
+    found.collect_primitives(&mut all);
+    all.iter().map(|p| p.id.clone()).collect()
+}
+
+/// Returns each volume that a primitive manages, with that primitive.
+#[must_use]
+pub fn managers(cib: &Cib) -> Vec<(&str, &str)> {
+    let primitives = cib.primitives().into_iter();
+    primitives
+        .filter_map(|p| Some((volume_of(&p.agent.to_string(), |key| p.params.get(key))?, &*p.id)))
+        .collect()
+}
+
+/// Returns the primitive that manages a volume.
+#[must_use]
+pub fn manager<'a>(cib: &'a Cib, volume: &str) -> Option<&'a str> {
+    managers(cib).into_iter().find(|(name, _)| *name == volume).map(|(_, id)| id)
+}
+
+/// Returns the object whose `target-role` applies to `id`: the clone for a cloned resource, else
+/// the resource itself.
+#[must_use]
+pub fn carrier<'a>(cib: &'a Cib, id: &'a str) -> &'a str {
+    match cib.top_of(id) {
+        Some(Resource::Clone(clone)) => match clone.child.as_ref() {
+            Resource::Group(group) if group.members.iter().any(|m| m.id == id) => id,
+            _ => &clone.id,
+        },
+        Some(Resource::Bundle(bundle)) => &bundle.id,
+        Some(Resource::Group(_) | Resource::Primitive(_)) | None => id,
+    }
+}

@@ -1,0 +1,63 @@
+//! Predicts what the cluster would do if a configuration were committed. It runs the daemon's
+//! policy engine on the daemon's last status.
+
+use crate::status::scene::{of_reply, situation};
+use crm_core::cib::{Cib, Role};
+use crm_core::plan::Plan;
+use crm_core::report::StatusReply;
+use crm_policy::forecast::{Forecast, WANTED, forecast};
+use crm_policy::plan::plan_in;
+use std::collections::BTreeSet;
+
+fn plan(status: &StatusReply, cib: &Cib) -> Plan {
+    let mut seen = status.state.status.clone();
+    seen.removed = status.state.removed(cib, &seen);
+    plan_in(&situation(status), cib, &seen, status.now_ms)
+}
+
+/// Returns the lines of the plan for `cib`.
+#[must_use]
+pub fn actions(status: &StatusReply, cib: &Cib) -> Vec<String> {
+    plan(status, cib).summary
+}
+
+/// Predicts where `cib` leads, over all the plans that this takes.
+#[must_use]
+pub fn future(status: &StatusReply, cib: &Cib) -> Forecast {
+    let mut document = of_reply(status);
+    document.status.removed = status.state.removed(cib, &status.state.status);
+    document.cib = cib.clone();
+    forecast(document)
+}
+
+/// Returns a text about what the cluster will do because of a new configuration; empty if it does
+/// nothing.
+#[must_use]
+pub fn consequences(status: &StatusReply, cib: &Cib) -> String {
+    let planned = actions(status, &status.state.cib);
+    let new = actions(status, cib).into_iter().filter(|line| !planned.contains(line));
+    let lines: String = new.map(|line| format!("\n  {}", line.trim_start())).collect();
+    if lines.is_empty() { lines } else { format!("the cluster will:{lines}") }
+}
+
+/// Returns the primitives that run now and would stop as a side effect of `cib`: it still has
+/// them, and does not ask for their stop.
+#[must_use]
+pub fn side_effects(status: &StatusReply, cib: &Cib) -> Vec<String> {
+    let serving = status.plan.placements.iter().filter(|p| p.node.is_some() && !p.now.is_empty());
+    let mut ids: BTreeSet<&str> = serving.map(|p| p.instance.resource.as_str()).collect();
+    if ids.is_empty() {
+        return Vec::new();
+    }
+    let after = plan(status, cib);
+    for placement in after.placements.iter().filter(|p| p.node.is_some() && p.role != Role::Stopped)
+    {
+        ids.remove(placement.instance.resource.as_str());
+    }
+    let asked = after.reasons.iter().filter(|reason| WANTED.contains(&reason.code.as_str()));
+    let asked: BTreeSet<&str> = asked.map(|reason| reason.resource.as_str()).collect();
+    let unasked = |id: &&str| {
+        !asked.contains(id) && cib.top_of(id).is_some_and(|top| !asked.contains(top.id()))
+    };
+    ids.into_iter().filter(unasked).map(str::to_owned).collect()
+}
