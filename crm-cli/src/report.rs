@@ -11,7 +11,7 @@ use crate::{cluster, doctor, random, volume};
 use anyhow::Context;
 use crm_core::cib::Cib;
 use crm_core::fencing::is_secret;
-use crm_core::secret::{embedded, plain_values};
+use crm_core::secret::{embedded, plain_texts, plain_values};
 use crm_core::store::REVISIONS_KEPT;
 use crm_core::text::show;
 use regex::Regex;
@@ -138,6 +138,9 @@ impl Report {
             let pairs = cib.primitive_mut(&id).into_iter().flat_map(|p| &mut p.params.pairs);
             let named = pairs.filter(|pair| self.patterns.iter().any(|p| p.is_match(&pair.name)));
             self.secrets.extend(named.filter_map(|pair| pair.value.replace(MASK.to_owned())));
+        }
+        for text in plain_texts(cib) {
+            self.secrets.extend(embedded(text).map(str::to_owned));
         }
         for value in plain_values(cib) {
             self.secrets.extend(embedded(value).map(str::to_owned));

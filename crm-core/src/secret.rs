@@ -1,7 +1,7 @@
 //! Parameters that refer to a secret instead of holding it (ADR-0024). The node that runs the agent
 //! reads the secret.
 
-use crate::cib::Cib;
+use crate::cib::{Cib, Definition, Resource};
 use crate::fencing::is_secret;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -130,6 +130,23 @@ pub fn plain_values(cib: &mut Cib) -> impl Iterator<Item = &mut String> {
     all.into_iter().filter_map(move |(name, value)| {
         value.as_mut().filter(|value| is_plain(name, value) || renamed.contains(value))
     })
+}
+
+/// Returns the texts outside of parameters that contain a password: the settings of containers, and
+/// the recipients of alerts.
+pub fn plain_texts(cib: &mut Cib) -> impl Iterator<Item = &mut String> {
+    let mut all = Vec::new();
+    for resource in &mut cib.resources {
+        if let Resource::Bundle(bundle) = resource {
+            all.extend(bundle.container.attrs.pairs.iter_mut().filter_map(|nv| nv.value.as_mut()));
+        }
+    }
+    for definition in &mut cib.definitions {
+        if let Definition::Alert(alert) = definition {
+            all.extend(alert.recipients.iter_mut().map(|recipient| &mut recipient.value));
+        }
+    }
+    all.into_iter().filter(|text| embedded(text).next().is_some())
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use crate::local::{Reply, Request};
 use crm_core::cib::{AclKind, Cib, Permission, Resource};
 use crm_core::operation::Operation;
 use crm_core::plan::ActionKind;
-use crm_core::secret::{is_plain, plain_values};
+use crm_core::secret::{is_plain, plain_texts, plain_values};
 use crm_core::store::Edit;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -239,6 +239,7 @@ pub fn hide_secrets(reply: &mut Reply) {
 
 fn hide(cib: &mut Cib) {
     plain_values(cib).for_each(|value| HIDDEN.clone_into(value));
+    plain_texts(cib).for_each(|text| HIDDEN.clone_into(text));
 }
 
 #[cfg(test)]
@@ -313,7 +314,9 @@ mod tests {
     fn passwords_are_hidden_and_the_rest_is_not() {
         let cib = cib(
             "primitive p stonith:fence_x params ip=10.0.0.9 passwd=geheim login=root token=secret:file:/t\n\
-             primitive q Dummy\ngroup g q params password=geheim\n",
+             primitive q Dummy\ngroup g q params password=geheim\n\
+             bundle b podman image=i options=\"-e DB_PASSWORD=geheim\"\n\
+             alert a /bin/true to \"https://u:geheim@host/\"\n",
         );
         let mut reply = Reply::Cib { version: 1, cib: Arc::new(cib) };
         hide_secrets(&mut reply);

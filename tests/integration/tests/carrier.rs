@@ -1,8 +1,9 @@
-//! A service address on a network card of its own, which loses its carrier.
+//! Service addresses on a network card of their own: who has one, and the loss of the carrier.
 
 use anyhow::{Result, ensure};
 use crm_integration::{Stage, TWO};
 use crm_lab::{Lab, cluster, node, wait};
+use crm_proto::local::{Reply, Request};
 use std::time::Duration;
 
 const SOON: Duration = Duration::from_secs(60);
@@ -36,6 +37,16 @@ fn failures(lab: &Lab, on: &str) -> Result<(u32, bool)> {
     Ok(history.map_or((0, false), |history| (history.fail_count, history.start_failed)))
 }
 
+fn probes_find_the_owner(lab: &Lab) -> Result<()> {
+    let ask = |ip: &str| node::call(lab, "alpha", &Request::ProbeAddress { address: ip.into() });
+    let taken = ask(crm_lab::address("delta")?)?;
+    let cards = sh(lab, "delta", "ip link")?;
+    ensure!(matches!(&taken, Reply::AddressOwner(Some(mac)) if cards.contains(mac)), "{taken:?}");
+    ensure!(ask(crm_lab::VIP)? == Reply::AddressOwner(None), "a free address has an owner");
+    ensure!(matches!(ask("10.9.0.50/24")?, Reply::Refused { .. }), "a network was probed");
+    Ok(())
+}
+
 #[test]
 fn an_address_follows_the_carrier_and_comes_back_after_an_outage_of_the_switch() -> Result<()> {
     let Some(stage) = Stage::bare("carrier", TWO)? else { return Ok(()) };
@@ -48,6 +59,8 @@ fn an_address_follows_the_carrier_and_comes_back_after_an_outage_of_the_switch()
     };
     let first = wait::until("the address", SOON, || holder(lab))?;
     let second = &stage.other(first)?;
+
+    probes_find_the_owner(lab)?;
 
     sh(lab, first, "ip link set cable down; sleep 2; ip link set cable up; sleep 2")?;
     ensure!(failures(lab, first)? == (0, false), "a brief loss was a failure");

@@ -78,7 +78,15 @@ fn flood(lab: &Lab, from: &str, to: &str, time: Duration) -> Result<()> {
             std::fs::read_dir(node::path(lab, to, &format!("/proc/{pid}/task"))?)?.count();
         ensure!(threads < 200, "crm-blockd has {threads} threads");
     }
-    drop(data);
+    // A new worker on the other node has to connect again, among the strangers.
+    let pids = node::daemon_pids(lab, from, "blockd")?;
+    node::exec(lab, from, &["kill", "-HUP", pids.first().context("no crm-blockd")?])?;
+    wait::until("a new worker", SOON, || {
+        Ok((node::daemon_pids(lab, from, "blockd")? != pids).then_some(()))
+    })?;
+    let more = call(lab, from, to, DATA_PORT)?;
+    cluster::wait_for_sync(lab, &lab.nodes()?)?;
+    drop((data, more));
     let until = Instant::now() + time;
     while Instant::now() < until {
         let ports = [PORT, DATA_PORT, REMOTE_PORT].map(|port| call(lab, from, to, port));
