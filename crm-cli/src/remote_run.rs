@@ -49,12 +49,27 @@ pub(crate) fn copy(shell: &mut Shell<'_>, file: &Path, only: &[String]) -> Resul
     if !file.is_file() {
         return Err(Fail::refused(format!("there is no file `{}`", file.display())));
     }
-    let members = members(shell, only, false)?;
+    let members = receivers(shell, only)?;
     let jobs: Vec<Job> = members.into_iter().map(|(m, host)| scp(m, &host, &file)).collect();
     carry_out(shell.ui, &jobs)?;
     let names: Vec<&str> = jobs.iter().map(|job| job.member.as_str()).collect();
     shell.ui.say(&format!("{} is copied to {}", file.display(), names.join(", ")));
     Ok(())
+}
+
+/// Returns the members that get a copy. A witness gets one only if it is named: it runs no service,
+/// and the file may be a secret.
+fn receivers(shell: &mut Shell<'_>, only: &[String]) -> Result<Vec<(String, String)>, Fail> {
+    let state = shell.daemon.status()?.state;
+    let mut chosen = members(shell, only, false)?;
+    chosen.retain(|(name, _)| only.contains(name) || !state.is_witness(name));
+    if chosen.is_empty() {
+        return Err(Fail::with_remedy(
+            "this cluster has no other node that runs resources",
+            "name the witness if it needs the file: crm cluster copy FILE NODE",
+        ));
+    }
+    Ok(chosen)
 }
 
 /// Returns the chosen members, each with the host of its address. By default all of them, without
@@ -184,8 +199,9 @@ fn report<'j>(job: &'j Job, news: News, tell: &Sender<(&'j Job, News)>) {
 #[cfg(test)]
 mod tests {
     use super::{Job, carry_out, scp, ssh};
-    use crate::test_bed::Bed;
+    use crate::test_bed::{Bed, Scratch};
     use crate::ui::Ui;
+    use crm_core::store::MemberRole;
     use std::path::Path;
 
     fn words(job: &Job) -> Vec<&str> {
@@ -217,6 +233,16 @@ mod tests {
         let fail = carry_out(&mut ui, &jobs).unwrap_err();
         assert_eq!(fail.code(), 1);
         assert_eq!(fail.words(), "crm: failed on beta (exit status: 1), delta (exit status: 3)");
+    }
+
+    #[test]
+    fn a_witness_gets_no_copy_unless_it_is_named() {
+        let mut bed = Bed::new();
+        let delta = bed.state.members.get_mut("delta").unwrap();
+        (delta.role, delta.address) = (MemberRole::Witness, "127.0.0.1:1".to_owned());
+        let file = Scratch::new("copied", "text");
+        let (code, _, said) = bed.crm(&["cluster", "copy", &file.path()]);
+        assert!(code == 1 && said.contains("no other node that runs resources"), "{said}");
     }
 
     #[test]

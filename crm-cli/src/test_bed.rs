@@ -524,6 +524,7 @@ impl Bed {
             | Request::GetAttr { .. }
             | Request::RemoveNode { .. }
             | Request::CancelWait
+            | Request::SetSecret { .. }
             | Request::Leave
             | Request::Renew { .. }
             | Request::Relocate { .. } => {

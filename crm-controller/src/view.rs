@@ -69,6 +69,7 @@ impl Controller {
             trial: None,
             jobs: self.state.jobs.clone(),
             retired: self.state.retired.clone(),
+            secrets: self.state.secrets.clone(),
             revisions: Vec::new(),
         };
         if !self.leadership.quorate || !self.published {

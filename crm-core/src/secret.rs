@@ -3,7 +3,8 @@
 
 use crate::cib::{Cib, Definition, Resource};
 use crate::fencing::is_secret;
-use std::collections::BTreeMap;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// Begins every reference.
@@ -12,6 +13,81 @@ const MARK: &str = "secret:";
 const OF_PACEMAKER: &str = "lrm://";
 /// Directory of these files. It has a directory for each resource.
 const FILES_OF_PACEMAKER: &str = "/var/lib/pacemaker/lrm/secrets";
+
+/// The transient node attribute that lists the files of secrets that the configuration refers to,
+/// and that the node lacks or has in an old version. Blanks separate their paths.
+pub const MISSING_ATTRIBUTE: &str = "#missing-secrets";
+
+/// The text of a secret. Its `Debug` does not show it.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Content(pub String);
+
+impl Content {
+    /// A secret's file has fewer bytes than this.
+    pub const LIMIT: usize = 64 << 10;
+
+    /// Checks that an agent could be given it.
+    ///
+    /// # Errors
+    /// Says why not, in one clause.
+    pub fn check(&self) -> Result<(), &'static str> {
+        if matches!(self.0.as_str(), "" | "\n" | "\r\n") {
+            Err("the secret is empty")
+        } else if self.0.len() >= Self::LIMIT {
+            Err("the secret has 64 KiB or more")
+        } else if self.0.contains(['\0', char::REPLACEMENT_CHARACTER]) {
+            Err("the secret is not text in UTF-8")
+        } else {
+            Ok(())
+        }
+    }
+}
+
+impl fmt::Debug for Content {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("(hidden)")
+    }
+}
+
+/// Returns whether the nodes share the file with this name in their settings directory (ADR-0036).
+#[must_use]
+pub fn is_shared(name: &str) -> bool {
+    name.starts_with("secret.") && !name.contains(|c: char| c == '/' || c.is_control())
+}
+
+/// Returns the name of a file if the nodes share it. `dir` is the settings directory.
+#[must_use]
+pub fn shared_name<'a>(dir: &str, path: &'a str) -> Option<&'a str> {
+    path.strip_prefix(dir)?.strip_prefix('/').filter(|name| is_shared(name))
+}
+
+/// Returns the paths of the files that a configuration refers to, each with the first resource and
+/// parameter that does.
+#[must_use]
+pub fn files(cib: &Cib) -> BTreeMap<String, (String, String)> {
+    let templates: BTreeSet<&str> = cib.templates().map(|template| template.id.as_str()).collect();
+    let mut out = BTreeMap::new();
+    for (id, keyword, set) in cib.sets() {
+        // The resources that use a template have its values, too.
+        if !matches!(keyword, "params" | "op_params") || templates.contains(id) {
+            continue;
+        }
+        for nv in set.pairs.iter().chain(&cib.conditional_pairs(set)) {
+            let reference = match nv.value.as_deref().unwrap_or_default() {
+                OF_PACEMAKER => Some(of_pacemaker(id, &nv.name)),
+                value => Reference::parse(value),
+            };
+            if let Some(Reference::File(path)) = reference {
+                out.entry(path).or_insert_with(|| (id.to_owned(), nv.name.clone()));
+            }
+        }
+    }
+    out
+}
+
+fn of_pacemaker(id: &str, name: &str) -> Reference {
+    Reference::File(format!("{FILES_OF_PACEMAKER}/{id}/{name}"))
+}
 
 /// Where a node finds a secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -108,7 +184,7 @@ pub fn locate(resource: &str, params: &mut BTreeMap<String, String>) {
     let id = resource.split(':').next().unwrap_or(resource);
     for (name, value) in params {
         if *value == OF_PACEMAKER {
-            *value = Reference::File(format!("{FILES_OF_PACEMAKER}/{id}/{name}")).to_string();
+            *value = of_pacemaker(id, name).to_string();
         }
     }
 }
@@ -190,6 +266,18 @@ mod tests {
         let mut params = BTreeMap::from([("pw".to_owned(), "lrm://".to_owned())]);
         locate("db:1", &mut params);
         assert_eq!(params["pw"], "secret:file:/var/lib/pacemaker/lrm/secrets/db/pw");
+    }
+
+    #[test]
+    fn the_files_of_a_configuration_are_those_that_resources_refer_to() {
+        let cib = cib("
+            rsc_template unused Dummy params fake=secret:file:/unused
+            primitive a Dummy params fake=secret:file:/a state=secret:command:/get
+            primitive b Dummy params fake=lrm:// params rule #uname eq n state=secret:file:/ruled
+            group g a params state=secret:file:/g
+        ");
+        let paths = ["/a", "/g", "/ruled", "/var/lib/pacemaker/lrm/secrets/b/fake"];
+        assert_eq!(Vec::from_iter(files(&cib).keys()), paths);
     }
 
     #[test]

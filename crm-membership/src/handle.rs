@@ -274,7 +274,7 @@ impl Handle {
     }
 
     /// Returns the raft id of another member and a client for calls to it.
-    fn client_of(&self, node: &str) -> Result<(u64, PeerClient<Channel>), ExecuteError> {
+    pub(crate) fn client_of(&self, node: &str) -> Result<(u64, PeerClient<Channel>), ExecuteError> {
         let (context, node) = (&self.0.proposer.context, node.to_owned());
         let found = context.members().into_iter().find(|(_, peer)| peer.name == node);
         let Some((raft_id, peer)) = found else {

@@ -1,6 +1,7 @@
 //! Work that other nodes request from this one.
 
 use crm_core::fencing::Answer;
+use crm_core::secret::Content;
 use crm_proto::{block, peer};
 use std::sync::Mutex;
 use std::time::Duration;
@@ -50,6 +51,17 @@ pub struct DiskQuery {
     pub reply: oneshot::Sender<Result<block::Reply, String>>,
 }
 
+/// A request of a node for the content of a secret's file.
+#[derive(Debug)]
+pub struct SecretQuery {
+    /// Name of the file.
+    pub file: String,
+    /// Id of the version; `None` for any.
+    pub id: Option<String>,
+    /// Receives the content, or why there is none.
+    pub reply: oneshot::Sender<Result<Content, String>>,
+}
+
 /// The queues of work for this node. They are filled here, and the daemon empties them.
 #[derive(Debug, Clone)]
 pub(crate) struct Inbox {
@@ -57,6 +69,7 @@ pub(crate) struct Inbox {
     pub(crate) fencing: mpsc::Sender<FenceWork>,
     agent_queries: mpsc::Sender<AgentQuery>,
     disk_queries: mpsc::Sender<DiskQuery>,
+    secret_queries: mpsc::Sender<SecretQuery>,
 }
 
 /// The other ends of an [`Inbox`]'s queues. The daemon takes each of them once.
@@ -66,6 +79,7 @@ pub(crate) struct Queues {
     pub(crate) fencing: Mutex<Option<mpsc::Receiver<FenceWork>>>,
     pub(crate) agent_queries: Mutex<Option<mpsc::Receiver<AgentQuery>>>,
     pub(crate) disk_queries: Mutex<Option<mpsc::Receiver<DiskQuery>>>,
+    pub(crate) secret_queries: Mutex<Option<mpsc::Receiver<SecretQuery>>>,
 }
 
 impl Inbox {
@@ -75,13 +89,15 @@ impl Inbox {
         let (fencing, for_fence_agents) = mpsc::channel(WAITING);
         let (agent_queries, for_executor) = mpsc::channel(WAITING);
         let (disk_queries, for_blockd) = mpsc::channel(WAITING);
+        let (secret_queries, for_secrets) = mpsc::channel(WAITING);
         let queues = Queues {
             orders: Mutex::new(Some(for_controller)),
             fencing: Mutex::new(Some(for_fence_agents)),
             agent_queries: Mutex::new(Some(for_executor)),
             disk_queries: Mutex::new(Some(for_blockd)),
+            secret_queries: Mutex::new(Some(for_secrets)),
         };
-        (Self { orders, fencing, agent_queries, disk_queries }, queues)
+        (Self { orders, fencing, agent_queries, disk_queries, secret_queries }, queues)
     }
 
     /// Passes an order to this node's controller and waits until it accepts or refuses.
@@ -103,6 +119,15 @@ impl Inbox {
         self.disk_queries
             .try_send(DiskQuery { work, reply })
             .map_err(|_| "the node is not ready to look at disks".to_owned())?;
+        answer.await.map_err(|_| "the node's daemon ends".to_owned())?
+    }
+
+    /// Returns the content of a secret's file on this node.
+    pub(crate) async fn secret(&self, file: String, id: Option<String>) -> Result<Content, String> {
+        let (reply, answer) = oneshot::channel();
+        self.secret_queries
+            .try_send(SecretQuery { file, id, reply })
+            .map_err(|_| "the node is not ready to share secrets".to_owned())?;
         answer.await.map_err(|_| "the node's daemon ends".to_owned())?
     }
 

@@ -202,6 +202,14 @@ impl pb::peer_server::Peer for PeerService {
         self.context().reply(caller, self.serve_parley(caller, request).await)
     }
 
+    async fn share_secret(
+        &self,
+        request: Request<pb::AskSecret>,
+    ) -> Result<Response<pb::Secret>, Status> {
+        let caller = self.caller(&request)?;
+        self.context().reply(caller, self.serve_secret(caller, request).await)
+    }
+
     async fn share_ca_key(
         &self,
         request: Request<pb::ShareCaKey>,
@@ -344,6 +352,20 @@ impl PeerService {
             .map_err(|e| Status::invalid_argument(e.to_string()))?;
         let reply = self.inbox.on_disk(work).await.map_err(Status::failed_precondition)?;
         Ok(pb::DiskCall { body: serde_json::to_vec(&reply).map_err(internal)? })
+    }
+
+    async fn serve_secret(
+        &self,
+        caller: u64,
+        request: Request<pb::AskSecret>,
+    ) -> Result<pb::Secret, Status> {
+        self.context().admit(Call::Order, caller, request.metadata())?;
+        if !self.context().machine.states().borrow().may_have_secrets(caller) {
+            return Err(Status::permission_denied("only nodes that run resources get secrets"));
+        }
+        let pb::AskSecret { file, id } = request.into_inner();
+        let content = self.inbox.secret(file, Some(id).filter(|id| !id.is_empty())).await;
+        Ok(pb::Secret { content: content.map_err(Status::failed_precondition)?.0 })
     }
 
     async fn serve_wait(

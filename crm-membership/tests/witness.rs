@@ -57,6 +57,24 @@ async fn whichever_is_lost_the_other_two_go_on_and_a_node_leads() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_is_given_a_secret_and_a_witness_is_not() {
+    let world = World::new();
+    let nodes = world.cluster(2).await;
+    let witness = world.join_as(&nodes[0], 3, MemberRole::Witness).await;
+    voters(&nodes[0], 3).await;
+    all_alive(&witness, 2).await;
+    let mut queries = nodes[0].secret_queries().unwrap();
+    tokio::spawn(async move {
+        while let Some(query) = queries.recv().await {
+            query.reply.send(Ok(crm_core::secret::Content("geheim".to_owned()))).unwrap();
+        }
+    });
+    assert_eq!(nodes[1].secret("n1", "secret.a", None).await.unwrap().0, "geheim");
+    let refusal = witness.secret("n1", "secret.a", None).await.unwrap_err().to_string();
+    assert!(refusal.contains("only nodes that run resources"), "{refusal}");
+}
+
 /// Tests that the witness provides the missing entries after both nodes were lost, one after the
 /// other.
 #[tokio::test(flavor = "multi_thread")]

@@ -255,6 +255,13 @@ pub enum Request {
         /// IPv4 or IPv6 address, without a prefix length.
         address: String,
     },
+    /// Stores a secret on all nodes (ADR-0036). The reply is [`Reply::Said`].
+    SetSecret {
+        /// Name of its file in the settings directory.
+        file: String,
+        /// What the file is to hold.
+        content: crm_core::secret::Content,
+    },
 }
 
 /// A reply of crmd.

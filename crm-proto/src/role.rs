@@ -99,6 +99,7 @@ impl Role {
             | Request::Disarm { .. }
             | Request::MissingAgents { .. }
             | Request::OnDisk { .. }
+            | Request::SetSecret { .. }
             | Request::ProbeAddress { .. }
             | Request::Operate { .. }
             | Request::CancelJob(_)

@@ -5,6 +5,7 @@ use crate::daemon::Daemon;
 use crate::input::{Call, FenceWaiter, Waiter};
 use crm_controller::{Event, Mode};
 use crm_core::fencing::{Task, Verb};
+use crm_core::secret::Content;
 use crm_core::store::{FenceRequest, State};
 use crm_membership::{Link, Recovery};
 use crm_proto::local::{
@@ -77,6 +78,7 @@ impl Daemon {
             Request::FenceCheck { task, timeout_ms } => {
                 return self.check_device(task, timeout_ms, reply);
             }
+            Request::SetSecret { file, content } => return self.set_secret(file, content, reply),
             Request::Fencing => Reply::Fencing {
                 coverage: self.controller.fencing_coverage(),
                 pending: self.controller.fencing_now(),
@@ -115,6 +117,15 @@ impl Daemon {
         if reply.send(answer).is_err() {
             tracing::debug!("a local client did not wait for its answer");
         }
+    }
+
+    fn set_secret(&self, file: String, content: Content, reply: oneshot::Sender<Reply>) {
+        let secrets = self.secrets.clone();
+        tokio::spawn(async move {
+            if reply.send(secrets.set(file, content).await).is_err() {
+                tracing::debug!("a local client did not wait for its answer");
+            }
+        });
     }
 
     /// Runs a harmless action of a fence device. Fencing a node is refused here, because the

@@ -7,6 +7,7 @@ use crate::fencing::{Agents, Runs};
 use crate::input::{FenceWaiter, Input, Waiter};
 use crate::operations::Operations;
 use crate::proposed::Proposed;
+use crate::secrets::Secrets;
 use crate::socket::{self, Answers};
 use crate::watchdog::Feeder;
 use crate::{block, boot, missing_agents, propose};
@@ -60,6 +61,7 @@ pub(crate) struct Daemon {
     /// Set after a fatal failure. The node first stops its resources, then the daemon ends.
     failing: Option<Failing>,
     operations: Operations,
+    pub(crate) secrets: Secrets,
     pub(crate) agents: Agents,
     runs: Runs,
     feeder: Feeder,
@@ -127,9 +129,8 @@ pub(crate) async fn run() -> anyhow::Result<Ending> {
     forward(&handle, &events)?;
     let agents = Agents::new(handle.clone(), me.clone());
     tokio::spawn(agents.clone().watch(events.clone()));
-    let wanted = handle.fencing().context("the fence agents are asked for already")?;
-    tokio::spawn(agents.clone().serve(wanted));
-    serve_queries(&handle, &executor, &volumes)?;
+    serve_queries(&handle, &agents, &executor, &volumes)?;
+    let secrets = Secrets::start(handle.clone(), raft_id, &data_dir, events.clone())?;
     let answers = Answers::default();
     socket::listen(handle.clone(), events.clone(), changes_seen, answers.clone())
         .context("open the local socket")?;
@@ -137,7 +138,8 @@ pub(crate) async fn run() -> anyhow::Result<Ending> {
     let controller = new_controller(&me, &data_dir)?;
     tracing::info!(node = me, "crmd is up");
     let daemon = Daemon {
-        operations: Operations::new(&me, executor, events.clone()),
+        operations: Operations::new(&me, executor, secrets.clone(), events.clone()),
+        secrets,
         me,
         raft_id,
         answers,
@@ -174,9 +176,12 @@ pub(crate) async fn run() -> anyhow::Result<Ending> {
 /// Answers the questions of other nodes about the agents and disks of this one.
 fn serve_queries(
     handle: &Handle,
+    agents: &Agents,
     executor: &Arc<Executor>,
     volumes: &watch::Sender<LocalVolumes>,
 ) -> anyhow::Result<()> {
+    let wanted = handle.fencing().context("the fence agents are asked for already")?;
+    tokio::spawn(agents.clone().serve(wanted));
     let queries = handle.agent_queries().context("the agent queries are taken already")?;
     tokio::spawn(missing_agents::serve(Arc::clone(executor), queries));
     let queries = handle.disk_queries().context("the disk queries are taken already")?;

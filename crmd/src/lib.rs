@@ -21,6 +21,7 @@ mod operations;
 mod propose;
 mod proposed;
 mod seats;
+mod secrets;
 mod self_check;
 mod socket;
 mod sys;

@@ -1,6 +1,7 @@
 //! Sends each operation to what runs it: the executor of this node, or a remote node.
 
 use crate::input::Input;
+use crate::secrets::Secrets;
 use crm_agents::Executor;
 use crm_controller::Event;
 use crm_core::plan::OpSpec;
@@ -15,6 +16,7 @@ pub(crate) struct Operations {
     me: String,
     executor: Arc<Executor>,
     remotes: Arc<Connections>,
+    secrets: Secrets,
     events: mpsc::UnboundedSender<Input>,
 }
 
@@ -22,6 +24,7 @@ impl Operations {
     pub(crate) fn new(
         me: &str,
         executor: Arc<Executor>,
+        secrets: Secrets,
         events: mpsc::UnboundedSender<Input>,
     ) -> Self {
         let (to, (lost, mut losses)) = (events.clone(), mpsc::unbounded_channel());
@@ -34,18 +37,19 @@ impl Operations {
         });
         let remotes =
             Connections::new(crm_remote::key_file(), crm_proto::local::socket_path(), lost);
-        Self { me: me.to_owned(), executor, remotes: Arc::new(remotes), events }
+        Self { me: me.to_owned(), executor, remotes: Arc::new(remotes), secrets, events }
     }
 
     /// Starts an operation.
     pub(crate) fn start(&self, call_id: u64, spec: Box<OpSpec>) {
-        let Self { me, executor, remotes, events } = self.clone();
+        let Self { me, executor, remotes, secrets, events } = self.clone();
         tokio::spawn(async move {
             let result = Box::new(if spec.node != me {
                 remotes.forward(&spec, call_id).await
             } else if spec.is_connection() {
                 remotes.operate(&spec, call_id).await
             } else {
+                secrets.arrived(&spec).await;
                 executor.run(&spec, call_id).await
             });
             log(&result, Some(spec.node.as_str()).filter(|node| *node != me));

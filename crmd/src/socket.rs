@@ -314,6 +314,7 @@ impl Connection {
             | Request::Fence { .. }
             | Request::Fencing
             | Request::FenceCheck { .. }
+            | Request::SetSecret { .. }
             | Request::Watch => self.client.ask_daemon(request).await,
         }
     }

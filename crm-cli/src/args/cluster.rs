@@ -88,8 +88,10 @@ pub(crate) enum ClusterCmd {
         #[arg(value_name = "NODE")]
         nodes: Vec<String>,
     },
-    /// Copy a file to the same place on all other members, or on some, through scp.
-    #[command(after_help = "Example: crm cluster copy /etc/exports\nSee `crm cluster run --help`.")]
+    /// Copy a file to the same place on all other nodes, or on some members, through scp.
+    #[command(
+        after_help = "Example: crm cluster copy /etc/exports\nA witness gets the file only if it is named. See `crm cluster run --help`."
+    )]
     Copy {
         /// The file.
         file: PathBuf,

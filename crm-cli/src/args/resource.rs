@@ -193,7 +193,7 @@ pub(crate) struct ValueArgs {
 /// What to do with a secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum SecretVerb {
-    /// Write it to a file of this node, and refer to the file.
+    /// Write it to a file on all nodes, and refer to the file.
     Set,
     /// Delete the parameter. The file stays.
     Delete,
@@ -207,7 +207,6 @@ pub(crate) enum SecretVerb {
 #[derive(Debug, Args)]
 #[command(
     after_help = "Without VALUE, `set` asks for it, or reads standard input. So it does not get into the history of the shell.\n\
-    Each node that may run the resource needs the file: crm cluster copy FILE\n\
     Example: crm resource secret db set password"
 )]
 pub(crate) struct SecretArgs {

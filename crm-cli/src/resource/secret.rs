@@ -11,8 +11,9 @@ use crate::shell::Shell;
 use crate::wait::settled;
 use anyhow::Context;
 use crm_core::cib::{Cib, Role};
-use crm_core::secret::{Reference, is_reference};
-use crm_proto::local::StatusReply;
+use crm_core::secret::{Content, Reference, is_reference, shared_name};
+use crm_core::store::LEVEL_OF_SECRETS;
+use crm_proto::local::{Request, StatusReply};
 use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
@@ -55,8 +56,8 @@ fn reference<'a>(cib: &'a Cib, id: &str, param: &str) -> Result<&'a str, Fail> {
     Err(Fail::with_remedy(why, format!("crm resource secret {id} set {param}")))
 }
 
-/// Writes the secret to a file of this node and refers to the file. A parameter that refers to a
-/// file already keeps it.
+/// Stores the secret in a file and refers to the file. A parameter that refers to a file already
+/// keeps it.
 fn set(shell: &mut Shell<'_>, args: &SecretArgs) -> Result<(), Fail> {
     let (id, param) = (args.resource.as_str(), args.param.as_str());
     let status = shell.daemon.status()?;
@@ -80,13 +81,9 @@ fn set(shell: &mut Shell<'_>, args: &SecretArgs) -> Result<(), Fail> {
         Some(value) => value.clone(),
         None => ask(shell, id, param)?,
     };
-    if secret.is_empty() {
-        return Err(Fail::refused("the secret is empty; nothing was changed"));
-    }
-    write_private(Path::new(&file), &format!("{secret}\n"))
-        .map_err(|error| Fail::refused(format!("cannot write {file}: {error}")))?;
-    let copy = format!("crm cluster copy {file}");
-    shell.ui.say(&format!("the secret is in {file}; the other nodes need the file, too: {copy}"));
+    let content = Content(format!("{secret}\n"));
+    content.check().map_err(|why| Fail::refused(format!("{why}; nothing was changed")))?;
+    let holders = store(shell, &status, &file, content)?;
     if old == Some(new.as_str()) {
         shell.ui.say(&format!(
             "agents get the new secret from now on; to start the service with it: crm resource restart {id}"
@@ -94,7 +91,13 @@ fn set(shell: &mut Shell<'_>, args: &SecretArgs) -> Result<(), Fail> {
         return Ok(());
     }
     // The change restarts the resource.
-    if let Some(node) = elsewhere(&status, id).filter(|_| !shell.force) {
+    if let Some(node) = elsewhere(&status, id, &holders).filter(|_| !shell.force) {
+        let is_member = status.state.members.contains_key(&node);
+        let copy = if is_member {
+            format!("crm cluster copy {file}")
+        } else {
+            format!("scp -p {file} {node}:{file}")
+        };
         return Err(Fail::with_remedy(
             format!(
                 "the configuration was not changed: `{id}` runs on {node}, which could not start it again without the file"
@@ -106,12 +109,37 @@ fn set(shell: &mut Shell<'_>, args: &SecretArgs) -> Result<(), Fail> {
     settled(shell, version, args.wait, &format!("{id}: {param}={new}"))
 }
 
-/// Returns another node on which the resource, or a part of it, runs.
-fn elsewhere(status: &StatusReply, id: &str) -> Option<String> {
+/// Has the cluster bring the file to all nodes (ADR-0036). Where it cannot, only this node gets the
+/// file: the password of a fence device may have to change while there is no quorum. Returns the
+/// nodes that have the file, or get it before they start anything.
+fn store(
+    shell: &mut Shell<'_>,
+    status: &StatusReply,
+    file: &str,
+    content: Content,
+) -> Result<Vec<String>, Fail> {
+    let able = status.state.feature_level() >= LEVEL_OF_SECRETS
+        && status.quorate
+        && shell.options.shadow.is_none();
+    let dir = shell.options.settings.display().to_string();
+    let Some(name) = shared_name(&dir, file).filter(|_| able) else {
+        write_private(Path::new(file), &content.0)
+            .map_err(|error| Fail::refused(format!("cannot write {file}: {error}")))?;
+        shell.ui.say(&format!(
+            "the secret is in {file}; the other nodes need the file, too: crm cluster copy {file}"
+        ));
+        return Ok(vec![status.me.clone()]);
+    };
+    shell.ui.say(&shell.daemon.done(&Request::SetSecret { file: name.to_owned(), content })?);
+    Ok(status.state.nodes().cloned().collect())
+}
+
+/// Returns a node other than `holders` on which the resource, or a part of it, runs.
+fn elsewhere(status: &StatusReply, id: &str, holders: &[String]) -> Option<String> {
     let parts = primitives(&status.state.cib, id);
     // The instances of a globally unique clone have a number behind the id.
     let is_part = |key: &str| key.split(':').next().is_some_and(|id| parts.iter().any(|p| p == id));
-    let mut others = status.state.status.nodes.iter().filter(|(name, _)| **name != status.me);
+    let mut others = status.state.status.nodes.iter().filter(|(name, _)| !holders.contains(name));
     let runs = others.find(|(_, node)| {
         let mut parts = node.resources.iter().filter(|(key, _)| is_part(key));
         parts.any(|(_, history)| history.role.is_some_and(|role| role != Role::Stopped))
@@ -172,7 +200,8 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
     use std::path::PathBuf;
 
-    /// A cluster with the resource `web`, and a directory for secrets that is deleted in the end.
+    /// A cluster below feature level 5 with the resource `web`, and a directory for secrets that is
+    /// deleted in the end.
     struct Site {
         bed: Bed,
         folder: PathBuf,
@@ -181,6 +210,7 @@ mod tests {
     impl Site {
         fn new(test: &str) -> Self {
             let mut bed = Bed::new();
+            bed.state.level = 4;
             let text =
                 "property stonith-enabled=false\nprimitive web Dummy params fake=geheim\ncommit\n";
             let file = Scratch::new("secret.crm", text);

@@ -65,6 +65,8 @@ impl Command {
             LEVEL_OF_CHECKPOINTS
         } else if matches!(self, Self::Stopping { .. }) {
             super::voting::LEVEL_OF_STOPS
+        } else if matches!(self, Self::Secret { .. }) {
+            super::LEVEL_OF_SECRETS
         } else if matches!(self, Self::VolumeDisk { .. } | Self::DecideReplica { .. }) {
             super::volumes::LEVEL_OF_REPLICAS
         } else if matches!(self, Self::Rename { .. } | Self::SyncRemote { .. }) {

@@ -11,6 +11,7 @@ mod quorum;
 mod remotes;
 mod removed;
 mod retired;
+mod secrets;
 mod stop_order;
 mod trial;
 mod unfenced;
@@ -31,6 +32,7 @@ pub use level::{Build, LEVEL};
 pub use member_removal::NotRemoved;
 pub use members::{Certificate, Departed, Disarmed};
 pub use retired::Retired;
+pub use secrets::{LEVEL_OF_SECRETS, SecretVersion};
 pub use trial::{Trial, TrialStep};
 pub use volumes::{Decision, Recovered, Replicas};
 
@@ -405,6 +407,13 @@ pub enum Command {
         /// The incarnation of its daemon that stops; `None` when it is back.
         incarnation: Option<u64>,
     },
+    /// Records a new version of a secret. The nodes then get its content from each other.
+    Secret {
+        /// Name of its file.
+        file: String,
+        /// Random id of the version.
+        id: String,
+    },
 }
 
 /// An operator's request to fence a node, or confirmation that it is off.
@@ -504,6 +513,9 @@ pub struct State {
     /// The volumes that were deleted last, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub retired: Vec<Retired>,
+    /// The newest version of each secret, by the name of its file.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub secrets: BTreeMap<String, SecretVersion>,
     /// The last revisions, oldest first. Shared for the same reason as `cib`.
     pub revisions: Vec<Arc<Revision>>,
 }
@@ -542,6 +554,7 @@ impl State {
             Command::All(commands) => self.all(commands),
             Command::Job(entry) => self.job_entry(entry),
             Command::Ticket { name, ticket } => self.set_ticket(name, ticket),
+            Command::Secret { file, id } => self.set_secret(file, id),
             Command::SyncNode { node, status } => self.sync_node(&node, *status),
             Command::SyncRemote { node, replaces, status } => {
                 self.sync_remote(&node, replaces, *status)

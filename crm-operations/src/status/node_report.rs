@@ -9,8 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Name of the attribute. Its value is a list of [`Finding`]s in JSON.
 pub const ATTRIBUTE: &str = "#findings";
-/// Name of the attribute with the secrets that a node lacks, separated by blanks.
-const MISSING_SECRETS: &str = "#missing-secrets";
 
 /// What a node can find. The comments say what the finding's name is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -84,7 +82,9 @@ pub fn missing_secrets<'a>(
     state: &'a State,
     node: &str,
 ) -> impl Iterator<Item = &'a str> + use<'a> {
-    attribute(state, node, MISSING_SECRETS).unwrap_or_default().split_whitespace()
+    attribute(state, node, crm_core::secret::MISSING_ATTRIBUTE)
+        .unwrap_or_default()
+        .split_whitespace()
 }
 
 /// A kind of file system that is watched.
