@@ -30,7 +30,7 @@ pub(crate) struct SavedPlan {
 
 pub(crate) fn run(shell: &mut Shell<'_>, args: &ApplyArgs) -> Result<(), Fail> {
     let ((version, base), files) = (shell.daemon.cib()?, texts(shell, &args.input.files)?);
-    let (cib, spans) = match files.as_slice() {
+    let (mut cib, spans) = match files.as_slice() {
         [(name, text)] if is_plan(text) => {
             if args.input.no_prune {
                 let remedy = "crm plan FILE --no-prune --out PLAN";
@@ -40,6 +40,10 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &ApplyArgs) -> Result<(), Fail> {
         }
         _ => whole(shell, &files, &base, args.input.no_prune.then_some(&base))?,
     };
+    if args.stopped {
+        crate::restore::hold_back(shell, &base, &mut cib);
+    }
+    crate::restore::warn_of_missing_secrets(shell, &cib)?;
     let message = files.iter().fold(APPLIED.to_owned(), |words, (name, _)| words + " " + name);
     change(
         shell,

@@ -54,6 +54,7 @@ mod remote_run;
 mod replica_reports;
 mod report;
 mod resource;
+mod restore;
 mod revisions;
 mod running;
 mod safe;

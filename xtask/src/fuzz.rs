@@ -148,6 +148,8 @@ pub(crate) fn nightly() -> Result<(), String> {
     let flood = ["test", "--locked", "--workspace", "--test", "flood"];
     step("silent connections", exec::run(cargo(&flood).env("CRM_FLOOD_SECONDS", "60")));
     step("the package on machines", crate::machines::run(&[]));
+    let again = ["--rounds", "30", "manual::back_up_and_restore"].map(str::to_owned);
+    step("30 restores in a row", crate::machines::run(&again));
     step("the first hour in virtual machines", crate::vm::install());
     step("volumes on real disks", crate::vm::disks(&[]));
     step("power cuts", crate::vm::power(None));

@@ -1,10 +1,18 @@
 //! `cargo xtask machines`: tests of the package on machines that run systemd.
 
 use crate::exec::{self, cargo, command, is_root, root};
+use std::num::NonZeroU32;
 use std::path::PathBuf;
 
-/// Makes the image and the package, and runs the tests whose names contain one of `filters`.
-pub(crate) fn run(filters: &[String]) -> Result<(), String> {
+/// `cargo xtask machines [--rounds N] [FILTER..]`: makes the image and the package, and runs the
+/// tests whose names contain one of the filters. It ends with the first round that fails.
+pub(crate) fn run(words: &[String]) -> Result<(), String> {
+    let (rounds, filters) = match words {
+        [option, count, filters @ ..] if option == "--rounds" => {
+            (count.parse().map_err(|e| format!("machines: `{count}` rounds: {e}"))?, filters)
+        }
+        filters => (NonZeroU32::MIN, filters),
+    };
     if !is_root() {
         return Err("machines: this needs root".to_owned());
     }
@@ -16,5 +24,8 @@ pub(crate) fn run(filters: &[String]) -> Result<(), String> {
     };
     let mut tests = cargo(&["test", "--locked", "--workspace", "--test", "machines", "--"]);
     tests.args(["--ignored", "--nocapture", "--test-threads=2"]).args(filters);
-    exec::run(tests.env("CRM_DEB", package))
+    tests.env("CRM_DEB", package);
+    (1..=rounds.get()).try_for_each(|round| {
+        exec::run(&mut tests).map_err(|why| format!("round {round} of {rounds}: {why}"))
+    })
 }

@@ -14,6 +14,9 @@ use std::path::PathBuf;
 pub(crate) struct ApplyArgs {
     #[command(flatten)]
     pub(crate) input: InputArgs,
+    /// Leave new services stopped, for a restore. Volumes and fence devices do start.
+    #[arg(long)]
+    pub(crate) stopped: bool,
     #[command(flatten)]
     pub(crate) how: ChangeArgs,
 }

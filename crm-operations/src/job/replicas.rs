@@ -33,7 +33,11 @@ pub fn acceptance(status: &StatusReply, volume: &Volume) -> Result<bool, Refusal
             continue;
         }
         let again = format!("crm volume replace {name} {node}");
-        let (code, remedy) = if report.is_about_content() {
+        let is_source = Vec::from_iter(status.state.up_to_date(name)) == [node];
+        let (code, remedy) = if report.is_about_content() && is_source {
+            let kept = "is to hold the data on that disk, and the other replicas a copy of it";
+            (Code::DataLoss, format!("if {name} {kept}: {again} --force && crm resource cleanup"))
+        } else if report.is_about_content() {
             (Code::DataLoss, format!("if the data on that disk may be lost: {again} --force"))
         } else if report.code.as_deref() == Some("busy") {
             (

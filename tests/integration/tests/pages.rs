@@ -156,9 +156,9 @@ fn a_saved_configuration_brings_the_service_back_on_new_machines() -> Result<()>
     let Some(share) = Share::new("restore")? else { return Ok(()) };
     share.in_sync()?;
     share.keep("old")?;
-    for typed in manual::commands(BACKUP, "# Back up and restore")? {
-        share.enter(&typed.node, &typed.command)?;
-    }
+    // The tests on machines also save and restore secrets, files and a database.
+    let export = &manual::commands(BACKUP, "# Back up and restore")?[0];
+    share.enter(&export.node, &export.command)?;
     let saved = share.enter("alpha", "cat cluster.yaml")?;
 
     let recover = manual::commands(BACKUP, "### The disks survived")?;
@@ -213,11 +213,15 @@ fn a_saved_configuration_brings_the_service_back_on_new_machines() -> Result<()>
     share.lose_all_nodes(|| {
         NODES.iter().try_for_each(|name| disk::fit(share.lab(), name, "r0", DISK_BYTES))
     })?;
-    apply_file(&saved)?;
-    for typed in fill {
+    put_file(&saved)?;
+    share.enter(&fill[0].node, &fill[0].command)?;
+    for typed in fill[1..].iter().filter(|typed| !typed.command.contains("postgres")) {
+        let command = (typed.command.replace("/dev/crm/by-name/nfs-data", "/dev/drbd0"))
+            .replace("nfs-disks", "disks")
+            .replace(" nfs ", " share ")
+            .replace("tar -C /srv --acls --xattrs -xf share.tar && ", "");
         // The page tells to make the file system where the volume is promoted.
-        let on = if typed.command.contains("/srv") { share.primary()? } else { typed.node.clone() };
-        share.enter(&on, &typed.command)?;
+        share.enter(&share.primary()?, &command)?;
     }
     share.keep("new")?;
     share.in_sync()?;

@@ -280,51 +280,89 @@ fn replace_a_machine() -> Result<()> {
     whole(&machines, "delta")
 }
 
+const RESTORE: &str = "tasks/back-up-and-restore.md";
+
+/// Moves the passwords of the fence devices to files, and saves them with the configuration.
+fn back_up(machines: &Machines) -> Result<Reader<'_>> {
+    let set = "crm lint | grep -o 'crm resource secret .*' | sed 's/$/ SECRET --wait/' | bash -e";
+    machines.run("alpha", set)?;
+    let mut page = Reader::open(machines, RESTORE, &[("crm log 12", "crm log 6")])?;
+    page.up_to("share.tar")?;
+    Ok(page)
+}
+
+/// Makes a new cluster on the machines, and restores the secrets. `between` are the actions of
+/// `machines.sh` on each machine. Both get the saved files.
+fn begin_anew(machines: &Machines, page: &mut Reader<'_>, between: &[&str]) -> Result<()> {
+    machines.run("alpha", "cp /root/*.tar /lab")?;
+    for node in ["delta", "alpha"] {
+        let wipe = "crm cluster disable; crm --force cluster stop; rm -r /etc/crm /var/lib/crm";
+        machines.run(node, &format!("cp /lab/*.tar /root; {wipe}"))?;
+        between.iter().try_for_each(|action| machines.control(&[action, node]).map(drop))?;
+    }
+    Reader::open(machines, "start.md", &[])?.up_to("crm fence setup")?;
+    page.leave_out_before("-xPf secrets.tar");
+    page.next()
+}
+
+/// Restores a service of `crm create` on new disks.
+fn restore(machines: &Machines, mut page: Reader<'_>, service: &str) -> Result<()> {
+    begin_anew(machines, &mut page, &["off", "new-disk", "on"])?;
+    page.leave_out_before("--stopped");
+    page.next()?;
+    let promoted = format!(r"crm resource status {service}-disks | grep -Po '\w+(?= Promoted)'");
+    machines.until("alpha", &promoted)?;
+    page.leave_out_before(&format!("unmanage {service}-disks"));
+    page.up_to("mkfs.ext4")?;
+    let prompt = format!("{}# ", machines.run("alpha", &promoted)?);
+    let mut page = Reader::open(machines, RESTORE, &[("alpha# ", &prompt)])?;
+    page.leave_out_before(&format!("mkfs.ext4 -q /dev/crm/by-name/{service}-data"));
+    page.up_to("crm resource start")?;
+    page.next()?;
+    machines.healthy("alpha")?;
+    for node in ["alpha", "delta"] {
+        let log = machines.run(node, "journalctl -b -u crmd")?;
+        ensure!(!log.contains("operation failed"), "{log}");
+    }
+    machines.run("delta", "[ $(cat /etc/crm/secret.* | grep -cx SECRET) = 2 ]").map(drop)
+}
+
 #[test]
 #[ignore = "cargo xtask machines"]
 fn back_up_and_restore() -> Result<()> {
-    restore("restore", "true")
+    let machines = share("restore", &[])?;
+    let mut page = back_up(&machines)?;
+    page.skip("pg_basebackup")?;
+    page.up_to("-xPf secrets.tar")?;
+    restore(&machines, page, "nfs")?;
+    machines.run("alpha", "crm resource move nfs alpha")?;
+    whole(&machines, "delta")
 }
 
 #[test]
 #[ignore = "cargo xtask machines"]
-fn restore_after_the_service_has_failed_on_both_nodes() -> Result<()> {
-    restore("restore-late", "test $(crm status | grep -c 'nfs-files start on') = 2")
+fn restore_postgresql() -> Result<()> {
+    let machines = started("restore-postgres", &[], "crm create")?;
+    let disks = "--disk alpha:/dev/sdb --disk delta:/dev/sdb";
+    machines.run("alpha", &format!("crm create postgres 256M --ip 192.168.7.200 {disks} --yes"))?;
+    let sql = |text: &str| format!("runuser -u postgres -- psql -Atc \"{text}\"");
+    machines.run("alpha", &sql("create table t as select 'kept' as word"))?;
+    let mut page = back_up(&machines)?;
+    page.leave_out_before("pg_basebackup");
+    page.next()?;
+    restore(&machines, page, "postgres")?;
+    let node = machines.place("alpha", "postgres-server")?;
+    ensure!(machines.run(&node, &sql("select word from t"))? == "kept", "the row is gone");
+    Ok(())
 }
 
-/// Restores a cluster on new disks. The user stops the service when the command `ready` succeeds.
-fn restore(name: &str, ready: &str) -> Result<()> {
-    const PAGE: &str = "tasks/back-up-and-restore.md";
-    let machines = share(name, &[])?;
-    let instead = [
-        ("crm log 12", "crm log 6"),
-        (" share", " nfs"),
-        ("/dev/drbd0", "/dev/crm/by-name/nfs-data"),
-    ];
-    let mut page = Reader::open(&machines, PAGE, &instead)?;
-    page.up_to("crm apply cluster.yaml")?;
-    for node in ["delta", "alpha"] {
-        machines.run(
-            node,
-            "crm cluster disable; crm --force cluster stop; rm -r /etc/crm /var/lib/crm",
-        )?;
-        ["off", "new-disk", "on"]
-            .iter()
-            .try_for_each(|action| machines.control(&[action, node]).map(drop))?;
-    }
-    Reader::open(&machines, "start.md", &[])?.up_to("crm fence setup")?;
-    page.up_to("crm resource stop")?;
-    machines.until("alpha", ready)?;
-    page.next()?;
-    // A failed start moves the volume, so it may be promoted on either node.
-    let node = machines.until("alpha", r"crm status | grep -Po ' Promoted: . \K\w+'")?;
-    let prompt = format!("{node}# ");
-    let there = [&instead[..], &[("alpha# ", prompt.as_str())]].concat();
-    let mut page = Reader::open(&machines, PAGE, &there)?;
-    page.leave_out_before("mkfs.ext4");
-    page.next()?;
-    machines.run(&node, "echo kept >/srv/file")?;
-    page.finish()?;
+#[test]
+#[ignore = "cargo xtask machines"]
+fn restore_from_disks_that_survived() -> Result<()> {
+    let machines = share("restore-disks", &[])?;
+    let mut page = back_up(&machines)?;
+    begin_anew(&machines, &mut page, &["off", "on"])?;
+    page.up_to("--stopped")?;
     whole(&machines, "delta")
 }
 
@@ -332,16 +370,18 @@ fn restore(name: &str, ready: &str) -> Result<()> {
 #[ignore = "cargo xtask machines"]
 fn secrets() -> Result<()> {
     let machines = started("secrets", &[], "crm create")?;
-    for node in ["alpha", "delta"] {
-        machines.run(node, "bash /lab/ssh.sh; umask 077; echo x >/etc/crm/bmc")?;
-    }
     machines
         .run("alpha", "crm configure primitive db stonith:fence_power meta target-role=Stopped")?;
     let instead = [("set password", "set password <<<hidden")];
-    Reader::open(&machines, "tasks/secrets.md", &instead)?.finish()?;
-    machines
-        .run("delta", "grep hidden /etc/crm/secret.db.password; ! crm export | grep hidden")
-        .map(drop)
+    let mut page = Reader::open(&machines, "tasks/secrets.md", &instead)?;
+    page.next()?;
+    machines.run("delta", "grep hidden /etc/crm/secret.db.password; ! crm export | grep hidden")?;
+    for node in ["alpha", "delta"] {
+        machines.run(node, "bash /lab/ssh.sh")?;
+    }
+    machines.run("alpha", "umask 077; echo x >/etc/crm/bmc")?;
+    page.finish()?;
+    machines.run("delta", "grep x /etc/crm/bmc").map(drop)
 }
 
 #[test]
