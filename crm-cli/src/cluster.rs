@@ -140,7 +140,11 @@ pub(crate) fn text(status: &StatusReply, zone: &TimeZone) -> String {
         ));
     }
     let learns = |name: &&String| !status.voters.is_empty() && !status.voters.contains(*name);
-    let learners: Vec<&str> = state.members.keys().filter(learns).map(String::as_str).collect();
+    let with_reason = |name: &String| match state.gave_up_vote(name, &status.voters) {
+        true => format!("{name} (gave it up when it stopped)"),
+        false => name.clone(),
+    };
+    let learners: Vec<String> = state.members.keys().filter(learns).map(with_reason).collect();
     if !learners.is_empty() {
         out.push_str(&format!("members without a vote now: {}\n", learners.join(", ")));
     }
@@ -256,6 +260,8 @@ fn json(status: &StatusReply) -> serde_json::Value {
                 "name": name,
                 "raft_id": member.raft_id,
                 "role": member.role,
+                "votes": status.voters.contains(name),
+                "gave_up_vote": status.state.gave_up_vote(name, &status.voters),
                 "build": status.state.builds.get(name),
                 "address": member.address,
                 "links": member.links,

@@ -25,7 +25,7 @@ struct Known {
 }
 
 /// Returns `given`, or else the address of this machine with the default port. `peer` is the
-/// `HOST:PORT` of the member that is joined.
+/// `HOST` or `HOST:PORT` of the member that is joined.
 pub(crate) fn or_own(
     shell: &Shell<'_>,
     given: Option<String>,
@@ -39,7 +39,11 @@ pub(crate) fn or_own(
         let why = format!("the addresses of this machine are not known ({error})");
         Fail::with_remedy(why, format!("--address ADDRESS:{PORT}"))
     })?;
-    let peer = peer.and_then(|peer| peer.to_socket_addrs().ok()?.next());
+    let look_up = |peer: &str| {
+        let host = peer.trim_matches(['[', ']']);
+        peer.to_socket_addrs().or_else(|_| (host, PORT).to_socket_addrs()).ok()?.next()
+    };
+    let peer = peer.and_then(look_up);
     let known = Known {
         all: networks::read(&listed).into_iter().map(|network| network.ip).collect(),
         named: (node, PORT).to_socket_addrs().into_iter().flatten().map(|a| a.ip()).collect(),

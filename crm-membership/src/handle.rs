@@ -3,6 +3,7 @@
 use crate::authority::leadership::Leadership;
 use crate::authority::lease;
 use crate::authority::proposer::{ProposeError, Proposer};
+use crate::authority::resignation;
 use crate::authority::votes::{Act, Votes};
 use crate::consensus::log::LogStore;
 use crate::consensus::succession::{Standing, new_id};
@@ -15,6 +16,7 @@ use crate::lifecycle::renewal::{self, RenewError};
 use crate::orders::{AgentQuery, DiskQuery, FenceWork, Inbox, Incoming, Queues, SPREAD_LIMIT};
 use crate::settings::Addresses;
 use crate::transport::heartbeat::{Heartbeats, LinkSeen, PeerHealth};
+use crate::transport::node_context::Stop;
 use crm_core::fencing::Answer;
 use crm_core::store::{Command, Member, MemberRole, Outcome, State};
 use crm_proto::pb::peer_client::PeerClient;
@@ -34,6 +36,9 @@ use tonic::transport::Channel;
 
 /// How long an order may take to reach its node and be accepted.
 const EXECUTE_LIMIT: Duration = Duration::from_secs(6);
+
+/// How long a node that stops waits for the others to take its vote.
+const RESIGN_LIMIT: Duration = Duration::from_secs(8);
 
 /// Why a node did not accept an order.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -118,7 +123,7 @@ impl Handle {
     /// election.
     async fn hand_over(&self) {
         let context = &self.0.proposer.context;
-        if !self.0.leadership.borrow().me_leader {
+        if !context.is_leading() {
             return;
         }
         let raft = &self.0.proposer.raft;
@@ -129,12 +134,13 @@ impl Handle {
         let fit = |(id, peer): &(u64, Peer)| {
             voters.contains(id) && alive(&peer.name) && !context.is_behind(&peer.name)
         };
-        // Choose a witness only if there is no other candidate.
+        // Choose a member that stops, or a witness, only if there is no other candidate.
+        let leaves = |name: &str| resignation::is_leaving(context, &state, name);
         let heir = context
             .members()
             .into_iter()
             .filter(fit)
-            .min_by_key(|(id, peer)| (state.is_witness(&peer.name), *id));
+            .min_by_key(|(id, peer)| (leaves(&peer.name), state.is_witness(&peer.name), *id));
         let Some((heir, _)) = heir else { return };
         let mut metrics = raft.metrics();
         let handing = async {
@@ -150,6 +156,45 @@ impl Handle {
             Ok(Err(why)) => tracing::warn!(why, "leadership not handed over"),
             Err(_) => tracing::warn!("leadership not handed over in time"),
         }
+    }
+
+    /// Announces that this member stops, and waits until the others have a majority without it, if
+    /// that is possible (ADR-0033). Call it only when nothing runs here, and then [`Self::shutdown`].
+    pub async fn resign(&self) {
+        let dynamic = self.state().borrow().has_dynamic_quorum();
+        if !dynamic || !self.0.leadership.borrow().quorate {
+            return;
+        }
+        let why = match tokio::time::timeout(RESIGN_LIMIT, self.give_up_vote()).await {
+            Ok(Ok(())) => return,
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => "no answer in time".to_owned(),
+        };
+        tracing::warn!(why, "this node keeps its vote: the others may lose their quorum");
+    }
+
+    async fn give_up_vote(&self) -> Result<(), ProposeError> {
+        let Proposer { context, raft } = &self.0.proposer;
+        let (node, raft_id) = (self.name().to_owned(), context.settings.raft_id);
+        let incarnation = Some(context.succession.incarnation());
+        context.stop.send_replace(Stop::Announced);
+        self.propose(Command::Stopping { node, raft_id, incarnation }).await?;
+        let mut stop = context.stop.subscribe();
+        let pause = Duration::from_millis(context.settings.profile.timing().interval_ms);
+        while *stop.borrow_and_update() != Stop::Released {
+            let (state, peers) = (self.state().borrow().clone(), self.peers().borrow().clone());
+            let metrics = raft.metrics().borrow_watched().clone();
+            let heard = |_, name: &str| peers.get(name).is_some_and(|health| health.alive);
+            let wanted = resignation::wanted_voters(context, &metrics, &state, heard);
+            if wanted.contains(&raft_id) || !context.voters().contains(&raft_id) {
+                return Ok(());
+            }
+            self.hand_over().await;
+            // Without an answer, look again: a member may have come or gone.
+            let _answered = tokio::time::timeout(pause, stop.changed()).await;
+        }
+        tracing::info!("this node has given up its vote until it starts again");
+        Ok(())
     }
 
     /// Announces in the last heartbeats that this node leaves, if votes are counted
@@ -472,6 +517,10 @@ impl Handle {
             }
         }
         let context = &self.0.proposer.context;
+        let witnesses = self.members().into_values().filter(|member| member.role.is_witness());
+        if let [witness] = witnesses.collect::<Vec<_>>().as_slice() {
+            context.succession.handle(takeover::Event::Witness(witness.raft_id));
+        }
         context.succession.order(takeover::Order::Force {
             operator: operator.to_owned(),
             accept_divergence,
@@ -535,13 +584,15 @@ impl Handle {
         self.0.proposer.context.expelled.subscribe()
     }
 
-    /// Records on disk that this node's membership has ended. The daemon does not start again with
-    /// it, and a join moves its old files aside.
+    /// Records on disk that this node's membership has ended, and deletes its keys. The daemon does
+    /// not start again with it, and a join moves its old files aside.
     ///
     /// # Errors
-    /// When the note cannot be written.
+    /// When the note cannot be written, or a key cannot be deleted.
     pub fn lay_down(&self, words: &str) -> io::Result<()> {
-        departure::note(&self.0.proposer.context.settings.data_dir, words)
+        let settings = &self.0.proposer.context.settings;
+        departure::note(&settings.data_dir, words)?;
+        departure::delete_keys(&settings.data_dir, &settings.tls_dir)
     }
 
     /// Hands the leadership over, if this node has it, because the node is about to leave.

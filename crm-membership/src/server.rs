@@ -2,7 +2,7 @@
 //! certificate. `Join` is for new nodes with a token.
 
 use crate::authority::proposer::{Ask, Attempt, Proposer};
-use crate::authority::recovery;
+use crate::authority::{recovery, resignation, witness};
 use crate::consensus::{Snapshot, SnapshotMeta, Types, Vote};
 use crate::lifecycle::admission::Admission;
 use crate::lifecycle::bootstrap::chain_of;
@@ -14,6 +14,7 @@ use crate::transport::address_probe;
 use crate::transport::caller;
 use crate::transport::node_context::{LeaderSign, NodeContext};
 use crate::transport::raft_calls;
+use crm_core::store::Outcome;
 use crm_proto::pb;
 use crm_quorum::reversion::Support;
 use crm_quorum::takeover::Call;
@@ -47,20 +48,37 @@ fn write<T: Serialize>(answer: &T) -> Result<Vec<u8>, Status> {
     postcard::to_stdvec(answer).map_err(internal)
 }
 
+/// The raft id of the member that makes a call.
+#[derive(Clone)]
+struct Caller(u64);
+
+/// Refuses a call unless its certificate is that of a member. It runs before the body is read.
+pub(crate) fn identify(
+    context: &NodeContext,
+    mut call: Request<()>,
+) -> Result<Request<()>, Status> {
+    let chain = call.peer_certs().unwrap_or_default();
+    let raft_id = caller::judge(context, &chain)?;
+    context.strangers.identified(call.remote_addr());
+    call.extensions_mut().insert(Caller(raft_id));
+    Ok(call)
+}
+
 impl PeerService {
     fn context(&self) -> &NodeContext {
         &self.proposer.context
     }
 
-    /// Returns the raft id of the caller, whose certificate must name a member.
+    /// Returns the raft id of the caller, which [`identify`] has found.
     fn caller<T>(&self, request: &Request<T>) -> Result<u64, Status> {
-        let certificates = request
-            .peer_certs()
-            .ok_or_else(|| Status::unauthenticated("a member certificate is needed"))?;
-        let certificate = certificates
-            .first()
-            .ok_or_else(|| Status::unauthenticated("a member certificate is needed"))?;
-        caller::judge(self.context(), certificate)
+        let caller = request.extensions().get().map(|Caller(raft_id)| *raft_id);
+        caller.ok_or_else(|| internal("the caller was not identified"))
+    }
+
+    /// Checks that the caller may make this node act.
+    fn admit_order<T>(&self, caller: u64, request: &Request<T>) -> Result<(), Status> {
+        self.context().admit(Call::Order, caller, request.metadata())?;
+        witness::may_order(self.context(), caller)
     }
 
     /// Checks that the envelope names the caller as its sender, this node as its target, and our
@@ -85,6 +103,12 @@ impl PeerService {
     async fn append(&self, envelope: &pb::Raft) -> Result<Vec<u8>, Status> {
         let question: AppendEntriesRequest<Types> = read(&envelope.body)?;
         let term = question.vote.leader_id.term();
+        witness::may_append(self.context(), envelope.from, &question)?;
+        if resignation::refuses(self.context(), &question) {
+            return Err(Status::failed_precondition(
+                "this node does not store the end of its vote",
+            ));
+        }
         let answer = recovery::append(&self.proposer.raft, self.context(), question).await;
         let answer = answer.map_err(internal)?;
         let accepted = match &answer {
@@ -267,6 +291,10 @@ impl PeerService {
     ) -> Result<pb::Proposed, Status> {
         self.context().admit(Call::Write, caller, request.metadata())?;
         let ask = Ask::from_wire(request.into_inner()).map_err(Status::invalid_argument)?;
+        if let Some(why) = witness::refused_request(self.context(), caller, &ask) {
+            let body = serde_json::to_vec(&Outcome::Refused { why }).map_err(internal)?;
+            return Ok(pb::Proposed { body, ..pb::Proposed::default() });
+        }
         match self.proposer.here(&ask).await {
             Attempt::Done(answer) => {
                 let outcome = answer.outcome.map(|o| serde_json::to_vec(&o)).transpose();
@@ -292,7 +320,7 @@ impl PeerService {
         caller: u64,
         request: Request<pb::Execute>,
     ) -> Result<pb::Accepted, Status> {
-        self.context().admit(Call::Order, caller, request.metadata())?;
+        self.admit_order(caller, &request)?;
         let order = serde_json::from_slice(&request.into_inner().body)
             .map_err(|e| Status::invalid_argument(e.to_string()))?;
         let why = match self.inbox.give(order).await {
@@ -310,6 +338,7 @@ impl PeerService {
         self.context().admit(Call::Order, caller, request.metadata())?;
         let csr = request.into_inner().csr_pem;
         let done = if csr.is_empty() {
+            witness::may_order(self.context(), caller)?;
             renewal::renew(&self.proposer).await.map(|_| String::new())
         } else {
             let name = self.context().name_of(caller);
@@ -347,7 +376,7 @@ impl PeerService {
         caller: u64,
         request: Request<pb::DiskCall>,
     ) -> Result<pb::DiskCall, Status> {
-        self.context().admit(Call::Order, caller, request.metadata())?;
+        self.admit_order(caller, &request)?;
         let work = serde_json::from_slice(&request.into_inner().body)
             .map_err(|e| Status::invalid_argument(e.to_string()))?;
         let reply = self.inbox.on_disk(work).await.map_err(Status::failed_precondition)?;
@@ -390,6 +419,7 @@ impl PeerService {
         request: Request<pb::Parley>,
     ) -> Result<pb::Parleyed, Status> {
         self.context().admit(Call::Parley, caller, request.metadata())?;
+        witness::may_order(self.context(), caller)?;
         let what = serde_json::from_slice(&request.into_inner().body)
             .map_err(|e| Status::invalid_argument(e.to_string()))?;
         let answer = merge::answer(&self.admission, caller, what).await;
@@ -401,7 +431,7 @@ impl PeerService {
         caller: u64,
         request: Request<pb::Fence>,
     ) -> Result<pb::Fenced, Status> {
-        self.context().admit(Call::Order, caller, request.metadata())?;
+        self.admit_order(caller, &request)?;
         let call = serde_json::from_slice(&request.into_inner().body)
             .map_err(|e| Status::invalid_argument(e.to_string()))?;
         let (reply, answer) = oneshot::channel();
@@ -426,9 +456,9 @@ impl pb::join_server::Join for JoinService {
         &self,
         request: Request<pb::JoinRequest>,
     ) -> Result<Response<pb::JoinReply>, Status> {
-        let request = request.into_inner();
+        let (from, request) = (request.remote_addr(), request.into_inner());
         let name = request.name.clone();
-        match self.admission.admit(request).await {
+        match self.admission.admit(request, from).await {
             Ok(reply) => {
                 tracing::info!(node = name, raft_id = reply.raft_id, "admitted");
                 Ok(Response::new(reply))

@@ -11,13 +11,13 @@ use crate::consensus::reversion::Lookout;
 use crate::consensus::succession::{Begin, Succession};
 use crate::consensus::{Peer, Raft, incarnation, voters_of};
 use crate::handle::{Handle, Inner};
-use crate::identity::tls::{Keys, METADATA_MAX, TlsError};
+use crate::identity::tls::{DATA_KEY, Keys, METADATA_MAX, TlsError};
 use crate::identity::token::{TokenError, Tokens};
 use crate::lifecycle::admission::Admission;
 use crate::lifecycle::relocation::Doors;
-use crate::lifecycle::{ca, departure, first_start, merge};
+use crate::lifecycle::{ca, departure, first_start, merge, privacy};
 use crate::orders::Inbox;
-use crate::server::{JoinService, PeerService};
+use crate::server::{self, JoinService, PeerService};
 use crate::settings::Settings;
 use crate::surrender::{self, Surrender};
 use crate::takeover;
@@ -26,6 +26,7 @@ use crate::transport::listen::{self, Ears, ListenError};
 use crate::transport::node_context::NodeContext;
 use crate::transport::raft_calls::{MESSAGE_MAX, Network};
 use crm_core::store::LEVEL;
+use crm_host::durable;
 use crm_proto::pb;
 use crm_quorum::takeover::Effect;
 use futures::{Stream, StreamExt};
@@ -39,10 +40,13 @@ use std::time::Duration;
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{mpsc, watch};
+use tonic::service::interceptor::InterceptedService;
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
 /// Maximum number of log entries in one call. It is low because an entry may contain a large CIB.
 const PAYLOAD_ENTRIES: u64 = 64;
+/// Maximum size of a join request in bytes. Anybody may send one.
+const JOIN_MAX: usize = 64 << 10;
 /// Number of threads for consensus, which are separate from the daemon's. With one thread, an idle
 /// node would use a sixth less CPU time, but commit a third fewer changes per second.
 const WORKERS: usize = 2;
@@ -152,12 +156,18 @@ fn set_up_error(what: &'static str) -> impl Fn(io::Error) -> StartError {
 
 /// Starts the membership on the consensus threads.
 async fn begin(settings: Settings, run_dir: PathBuf) -> Result<Inner, StartError> {
-    let keys = Keys::load(&settings.tls_dir, &settings.cluster.uuid)?;
-    let tokens = Tokens::open(&settings.data_dir)?;
     let dir = settings.data_dir.clone();
     let state = |source| StartError::State { dir: dir.clone(), source };
     if let Some(words) = departure::noted(&dir).map_err(state)? {
+        departure::delete_keys(&dir, &settings.tls_dir).map_err(state)?;
         return Err(StartError::Departed { words });
+    }
+    let keys = Keys::load(&settings.tls_dir, &settings.cluster.uuid)?;
+    let tokens = Tokens::open(&dir)?;
+    privacy::close(&dir, &[&run_dir, &settings.tls_dir]).map_err(state)?;
+    if settings.role.is_witness() {
+        // Earlier versions gave it to every member.
+        durable::remove(&dir.join(DATA_KEY)).map_err(state)?;
     }
     let surrender = surrender::noted(&dir).map_err(state)?;
     if surrender.as_ref().is_some_and(Surrender::is_over) {
@@ -178,6 +188,7 @@ async fn begin(settings: Settings, run_dir: PathBuf) -> Result<Inner, StartError
     let listen = set_up_error("the cluster port");
     let (move_to, instead) = mpsc::unbounded_channel();
     let incoming = listen::incoming(ears.listeners().map_err(listen)?, instead);
+    let incoming = Arc::clone(&context.strangers).watch(incoming);
     let config = raft_config(&context.settings);
     let ground = Ground { context, log, tokens, founds, config, effects, failure };
     let sockets = ears.sockets().map_err(set_up_error("the heartbeats' sockets"))?;
@@ -442,16 +453,21 @@ where
     let (peer, join) = (Arc::new(peer), Arc::new(join));
     let incoming = Arc::new(tokio::sync::Mutex::new(Box::pin(incoming)));
     let serving = move || {
+        let judge = Arc::clone(&context);
         let router = tonic::transport::Server::builder()
             .tls_config(context.keys.server())
             .map_err(|e| StartError::SetUp { what: "TLS", why: format!("{e:?}") })?
             .http2_max_header_list_size(METADATA_MAX)
-            .add_service(
+            .add_service(InterceptedService::new(
                 pb::peer_server::PeerServer::from_arc(Arc::clone(&peer))
                     .max_decoding_message_size(MESSAGE_MAX)
                     .max_encoding_message_size(MESSAGE_MAX),
-            )
-            .add_service(pb::join_server::JoinServer::from_arc(Arc::clone(&join)));
+                move |call| server::identify(&judge, call),
+            ))
+            .add_service(
+                pb::join_server::JoinServer::from_arc(Arc::clone(&join))
+                    .max_decoding_message_size(JOIN_MAX),
+            );
         let connections = futures::stream::unfold(Arc::clone(&incoming), |incoming| async move {
             let next = incoming.lock().await.next().await;
             next.map(|connection| (connection, incoming))

@@ -150,6 +150,9 @@ async fn a_node_that_was_removed_while_it_was_off_is_told_and_comes_back_only_as
     let words = told(&back).await;
     assert!(words.contains("n3 was removed from cluster lab by root@n1"), "{words}");
     back.lay_down(&words).unwrap();
+    let Dirs { data, tls, .. } = world.dirs("n3");
+    let keys = ["ca.key", "node.key", "heartbeat.key"].map(|name| tls.join(name));
+    assert!(!keys.iter().any(|key| key.exists()) && !data.join("data.key").exists());
     back.shutdown().await;
     drop(back);
     let refused =
@@ -214,6 +217,39 @@ async fn certificates_are_renewed_while_everything_goes_on_and_the_old_ones_are_
     works(&back, "green").await;
     back.shutdown().await;
     nodes[0].shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_certificate_that_a_member_has_not_reported_is_refused_although_the_ca_signed_it() {
+    let world = World::new();
+    let mut nodes = world.cluster(2).await;
+    let read = |file| std::fs::read_to_string(world.dirs("n1").tls.join(file)).unwrap();
+    let ca_key = rcgen::KeyPair::from_pem(&read("ca.key")).unwrap();
+    let issuer = rcgen::Issuer::from_ca_cert_pem(&read("ca.pem"), ca_key).unwrap();
+    let name = format!("n2.{}", world.settings("n1").cluster.uuid);
+    let key = rcgen::KeyPair::generate().unwrap();
+    let signed = rcgen::CertificateParams::new([name]).unwrap().signed_by(&key, &issuer).unwrap();
+    let identity = (signed.pem(), key.serialize_pem());
+    assert_eq!(world.refusal(identity.clone()).await, "this is not the certificate of n2");
+    nodes.pop().unwrap().shutdown().await;
+    poses(&world, "n2", identity).await.unwrap_err();
+    nodes.pop().unwrap().shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_was_off_accepts_the_certificates_that_were_renewed_meanwhile() {
+    let world = World::new();
+    let nodes = world.cluster(3).await;
+    nodes[2].shutdown().await;
+    for node in ["n1", "n2", "n1", "n2"] {
+        nodes[0].renew(node).await.unwrap();
+    }
+    let back = world.start("n3").await;
+    state(&back, |s| s.revoked.len() == 4).await;
+    works(&back, "green").await;
+    for node in nodes.iter().take(2).chain([&back]) {
+        node.shutdown().await;
+    }
 }
 
 /// Serves as `node` with this certificate and key. Returns whether the first caller accepts it.

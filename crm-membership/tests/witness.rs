@@ -5,8 +5,9 @@
 
 mod world;
 
-use crm_core::store::{MemberRole, Outcome};
+use crm_core::store::{Command, Edit, Member, MemberRole, Outcome};
 use crm_membership::Handle;
+use crm_proto::peer::{Order, PlanId, Work};
 use std::time::Duration;
 use world::*;
 
@@ -30,7 +31,6 @@ async fn whichever_is_lost_the_other_two_go_on_and_a_node_leads() {
         2,
         "a witness is no node of the configuration"
     );
-    writes(&witness, "asked by the witness").await;
 
     // The leading node loses power. The other node soon leads, even if the witness was elected
     // first.
@@ -95,5 +95,43 @@ async fn what_only_the_witness_has_seen_is_not_lost() {
     writes(&two, "goes on").await;
     for node in [two, witness] {
         node.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_witness_has_no_keys_of_the_nodes_and_changes_nothing() {
+    let world = World::new();
+    let one = world.found().await;
+    state(&one, "its build", |state| state.builds.len() == 1).await;
+    let witness = world.join_as(&one, 3, MemberRole::Witness).await;
+    let data_key = world.dirs("n3").data.join("data.key");
+    assert!(!data_key.exists() && !world.dirs("n3").tls.join("ca.key").exists());
+    let edits =
+        vec![Edit::NodeAttr { node: "n1".into(), name: "a".into(), value: Some("b".into()) }];
+    let edit = Command::Edit { edits, author: String::new(), message: String::new(), when_ms: 0 };
+    let as_node = Member::new(one.members()["n3"].raft_id, world.address(3));
+    let promotion = Command::SetMember { name: "n3".to_owned(), member: as_node };
+    for command in [edit, promotion, attr("n1", "red")] {
+        let outcome = witness.propose(command).await.unwrap();
+        let refused = matches!(&outcome, Outcome::Refused { why } if why.contains("is a witness"));
+        assert!(refused, "{outcome:?}");
+    }
+    let refused = witness.renew("n1").await.unwrap_err().to_string();
+    assert!(refused.contains("n3 is a witness"), "{refused}");
+    let work = Work::CancelMonitor { resource: "web".to_owned(), interval_ms: 1, remote: None };
+    let order = Order { plan: PlanId { term: 9, number: 1 }, session: 1, action: 0, work };
+    let refused = witness.execute("n1", &order).await.unwrap_err().to_string();
+    assert!(refused.contains("n3 is a witness"), "{refused}");
+    // It still reports on itself.
+    witness.renew("n3").await.unwrap();
+    state(&one, "its renewal", |state| state.revoked.len() == 1).await;
+
+    // Earlier versions gave it the key.
+    witness.shutdown().await;
+    std::fs::write(&data_key, "old").unwrap();
+    let witness = starts(&world, "n3").await;
+    assert!(!data_key.exists());
+    for member in [one, witness] {
+        member.shutdown().await;
     }
 }

@@ -36,7 +36,7 @@ impl Client {
         }
         if self.handle.without(raft_id, FOLLOW_LIMIT).await {
             Reply::Said(format!(
-                "{node} is removed; its certificate is no longer accepted, and it can join again only with a new token"
+                "{node} is removed; its certificate is no longer accepted, and it can join again only with a new token. Wipe the machine before you give it away: it holds passwords, and may hold keys"
             ))
         } else {
             refused(

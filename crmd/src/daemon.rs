@@ -331,7 +331,12 @@ impl Daemon {
         }
         tracing::info!("crmd stops; the resources keep running");
         self.manager.stopping();
+        let witness = self.adopted.is_witness(&self.me);
+        let nothing_runs = witness || self.controller.farewell().is_some();
         self.take_leave().await;
+        if nothing_runs {
+            self.handle.resign().await;
+        }
         self.handle.shutdown().await;
         Ok(Ending::Over)
     }

@@ -17,7 +17,7 @@ pub(crate) enum ClusterCmd {
     },
     /// Join this node to a cluster.
     Join {
-        /// A member's `HOST:PORT`.
+        /// The member that made the token: `HOST` or `HOST:PORT`.
         peer: String,
         /// Token from `crm cluster token` on a member.
         #[arg(long)]

@@ -34,27 +34,6 @@ impl State {
         dynamic::wanted(&self.builds.keys().chain(voters).map(voter).collect())
     }
 
-    /// Returns whether the other members have a majority after `node` has stopped cleanly, with
-    /// nothing left running on it. `voters` are raft's voters, and `alive` the members that are
-    /// heard.
-    #[must_use]
-    pub fn majority_after_stop(
-        &self,
-        node: &str,
-        voters: &BTreeSet<String>,
-        alive: &BTreeSet<String>,
-    ) -> bool {
-        let presence = |name: &str| match alive.contains(name) {
-            false => Presence::Away,
-            true if name == node => Presence::Leaving,
-            true => Presence::Staying,
-        };
-        let after = self.wanted_voters(voters, presence);
-        let staying = after.iter().filter(|name| presence(name) == Presence::Staying).count();
-        // Without a majority now, the voters cannot be changed.
-        voters.intersection(alive).count() * 2 > voters.len() && staying * 2 > after.len()
-    }
-
     /// Returns whether a member has no vote because it stopped cleanly. `voters` are raft's voters.
     #[must_use]
     pub fn gave_up_vote(&self, name: &str, voters: &BTreeSet<String>) -> bool {
@@ -94,30 +73,24 @@ mod tests {
         state
     }
 
-    #[test]
-    fn the_rest_keeps_its_majority_after_a_clean_stop_if_a_node_stays() {
-        // voters, alive -> after a has stopped: at level 4, at level 5
-        for (voters, alive, before, now) in [
-            ("a b w", "a b w", true, true),
-            ("a b w", "a b", false, true),
-            ("a b w", "a w", false, false),
-            ("a b w", "b w", true, true),
-            ("a b w", "b", false, false),
-            ("a", "a", false, false),
-        ] {
-            let kept =
-                |level| cluster(level).majority_after_stop("a", &names(voters), &names(alive));
-            assert_eq!((kept(4), kept(5)), (before, now), "{voters} vote, {alive} live");
-        }
+    /// Returns the voters after a has stopped while the witness is away.
+    fn after_stop(state: &State) -> BTreeSet<String> {
+        state.wanted_voters(&names("a b w"), |name| match name {
+            "a" => Presence::Leaving,
+            "b" => Presence::Staying,
+            _ => Presence::Away,
+        })
     }
 
     #[test]
-    fn no_vote_is_given_up_for_a_node_that_shuts_down_too_or_with_options_of_quorum() {
-        let kept = |state: &State| state.majority_after_stop("a", &names("a b w"), &names("a b"));
+    fn a_vote_is_kept_with_old_members_with_options_and_if_the_other_node_shuts_down_too() {
+        assert_eq!(after_stop(&cluster(5)), names("b"));
         let (mut drained, mut counted) = (cluster(5), cluster(5));
         let attrs = vec![("standby".to_owned(), Some("on".to_owned()))];
         drained.apply(Command::SetAttrs { node: "b".to_owned(), session: None, attrs });
         Arc::make_mut(&mut counted.cib).properties.set("wait_for_all", "1");
-        assert!(!kept(&drained) && !kept(&counted));
+        for state in [cluster(4), drained, counted] {
+            assert_eq!(after_stop(&state), names("a b w"));
+        }
     }
 }

@@ -31,7 +31,8 @@ pub struct Leadership {
     /// lease. If all clocks run alike and no voter has restarted since, there is no other leader.
     /// Otherwise another node may already lead a later term while this stays true for the rest of
     /// the lease and a moment more. Nothing can be committed by the old leader then, so rely on
-    /// this only for actions that an outdated term makes others refuse.
+    /// this only for actions that an outdated term makes others refuse. A restricted witness
+    /// decides nothing, so it is false there.
     pub me_leader: bool,
     /// The others have taken over without this node, which must stop its resources.
     pub stale: bool,
@@ -235,7 +236,7 @@ fn leadership_of(
         leader: judgement.leader.and_then(|id| context.name_of(id)),
         term: seen.current_term,
         quorate: judgement.quorate,
-        me_leader: judgement.me_leader,
+        me_leader: judgement.me_leader && !context.is_restricted(seen.id),
         stale: brief.stale,
         service: brief.service,
         since_boot: brief.since_boot,

@@ -2,6 +2,7 @@
 
 use crate::authority::leadership::Leadership;
 use crate::authority::proposer::Proposer;
+use crate::authority::resignation;
 use crate::authority::votes::Votes;
 use crate::consensus::{Metrics, Peer, Raft, StoredMembership};
 use crate::settings::Addresses;
@@ -10,8 +11,8 @@ use crate::transport::node_context::NodeContext;
 use crate::transport::raft_calls;
 use crm_core::store::{Build, Command, LEVEL, Member, Outcome, State};
 use crm_quorum::takeover::Event;
-use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver;
+use openraft::{ChangeMembers, ServerState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -35,7 +36,9 @@ enum Duty {
     /// Service quorum no longer counts its vote (`last_man_standing`). It stays a learner, and
     /// votes again when it returns.
     Strike(u64),
-    /// This node is a witness and hands the leadership over.
+    /// These members vote from now on, and the others are learners (ADR-0033).
+    Voters(BTreeSet<u64>),
+    /// This node is a witness or has no full vote, and hands the leadership over.
     HandOver(u64),
     Readdress(u64, Peer),
 }
@@ -77,10 +80,11 @@ pub(crate) async fn lead(
         if let Ok(false) = tokio::time::timeout(LOOK_AGAIN, wake).await {
             return;
         }
-        if !leadership.borrow_and_update().me_leader {
+        leadership.mark_unchanged();
+        let seen = metrics.borrow_watched().clone();
+        if seen.state != ServerState::Leader {
             continue;
         }
-        let seen = metrics.borrow_watched().clone();
         let alive: BTreeSet<String> = peers
             .borrow_and_update()
             .iter()
@@ -93,11 +97,13 @@ pub(crate) async fn lead(
         // leads, even if that fails.
         let context = &proposer.context;
         let ready = alive.iter().filter(|name| !context.is_behind(name)).cloned().collect();
-        let heir = heir_of_witness(&seen, &state, &context.settings.name, &ready);
+        let heir = heir(context, &seen, &state, &ready);
         if let Some(heir) = heir.filter(|_| handed != Some(seen.current_term)) {
             handed = Some(seen.current_term);
             fulfil(&proposer, Duty::HandOver(heir)).await;
-        } else if let Some(duty) = next_duty(&proposer.context, &seen, &state, &alive) {
+        } else if !context.is_leading() {
+            tracing::trace!("no quorum confirms this leader");
+        } else if let Some(duty) = next_duty(context, &seen, &state, &alive) {
             fulfil(&proposer, duty).await;
         } else if let Some(votes) = counted
             && let Some(id) = struck_out(&seen, &votes, &alive)
@@ -107,21 +113,22 @@ pub(crate) async fn lead(
     }
 }
 
-/// Returns the member to which a leading witness hands the leadership: a live voter that is not a
-/// witness and has nearly all entries.
-fn heir_of_witness(
+/// Returns the member to which this leader hands over if it is a witness or has no full vote: a
+/// live voter that is not a witness and has nearly all entries.
+fn heir(
+    context: &NodeContext,
     metrics: &Metrics,
     state: &State,
-    me: &str,
     alive: &BTreeSet<String>,
 ) -> Option<u64> {
-    if !state.is_witness(me) {
+    let membership = metrics.membership_config.membership();
+    let votes = |id: &u64| membership.get_joint_config().iter().all(|set| set.contains(id));
+    let witness = state.is_witness(&context.settings.name) && context.is_leading();
+    if !witness && votes(&metrics.id) {
         return None;
     }
-    let membership = metrics.membership_config.membership();
-    let voters: BTreeSet<u64> = membership.voter_ids().collect();
     let fit = |(id, peer): &(&u64, &Peer)| {
-        voters.contains(*id)
+        votes(id)
             && alive.contains(&peer.name)
             && !state.is_witness(&peer.name)
             && behind(metrics, **id).is_some_and(|entries| entries <= CAUGHT_UP)
@@ -185,16 +192,26 @@ fn next_duty(
         }
     }
     for (id, peer) in membership.nodes().filter(|(id, _)| learners.contains(id)) {
-        let Some(member) = state.members.get(&peer.name) else { continue };
-        if member.raft_id != *id {
+        if state.members.get(&peer.name).is_some_and(|member| member.raft_id != *id) {
             return Some(Duty::Remove(*id));
         }
-        let caught_up = behind(metrics, *id).is_some_and(|entries| entries <= CAUGHT_UP);
-        if caught_up && alive.contains(&peer.name) {
-            return Some(Duty::Promote(*id));
-        }
     }
-    None
+    let heard = |id: u64, name: &str| {
+        let caught_up = behind(metrics, id).is_some_and(|entries| entries <= CAUGHT_UP);
+        alive.contains(name) && (caught_up || !learners.contains(&id))
+    };
+    // This also ends a change that an earlier leader has left half done.
+    let wanted = resignation::wanted_voters(context, metrics, state, heard);
+    let settled = membership.get_joint_config().iter().all(|voters| *voters == wanted);
+    if state.has_dynamic_quorum() && !settled && wanted.contains(&metrics.id) {
+        return Some(Duty::Voters(wanted));
+    }
+    let ready = |(id, peer): &(&u64, &Peer)| {
+        let member = state.members.contains_key(&peer.name);
+        let stays = !resignation::is_leaving(context, state, &peer.name);
+        learners.contains(*id) && member && stays && heard(**id, &peer.name)
+    };
+    membership.nodes().find(ready).map(|(id, _)| Duty::Promote(*id))
 }
 
 async fn fulfil(proposer: &Proposer, duty: Duty) {
@@ -213,13 +230,14 @@ async fn fulfil(proposer: &Proposer, duty: Duty) {
             return;
         }
         Duty::HandOver(heir) => {
-            tracing::info!(heir, "this member is a witness: handing the leadership over");
+            tracing::info!(heir, "this member is not meant to lead: handing over");
             if let Err(error) = proposer.raft.trigger().transfer_leader(heir).await {
                 tracing::warn!(%error, "leadership not handed over");
             }
             return;
         }
         Duty::Promote(id) => ChangeMembers::AddVoterIds(BTreeSet::from([id])),
+        Duty::Voters(ids) => ChangeMembers::ReplaceAllVoters(ids),
         Duty::Remove(id) => ChangeMembers::RemoveNodes(BTreeSet::from([id])),
         // The raft id and the certificate identify a node, so a changed address cannot make it
         // another one.
@@ -253,6 +271,10 @@ pub(crate) async fn tell_of_itself(proposer: Proposer, too_old: watch::Sender<Op
         if member && state.builds.get(name) != Some(&build) {
             news.push(Command::Build { node: name.clone(), raft_id, build });
         }
+        let stopped = state.members.get(name).is_some_and(|m| m.stopped.is_some());
+        if member && stopped && !resignation::is_leaving(&context, &state, name) {
+            news.push(Command::Stopping { node: name.clone(), raft_id, incarnation: None });
+        }
         for command in news {
             match proposer.propose(&command).await {
                 Ok(Outcome::Done { .. }) => {}
@@ -262,7 +284,11 @@ pub(crate) async fn tell_of_itself(proposer: Proposer, too_old: watch::Sender<Op
                         "the cluster refuses this node's report about itself"
                     );
                 }
-                Err(error) => tracing::debug!(%error, "cannot report this node to the cluster yet"),
+                Err(error) => {
+                    tracing::debug!(%error, "cannot report this node to the cluster yet");
+                    // The build may raise the feature level, so the certificate has to come first.
+                    break;
+                }
             }
         }
         let Addresses { address, links } = context.own();
@@ -310,6 +336,8 @@ pub(crate) async fn aim(raft: Raft, context: Arc<NodeContext>, heartbeats: Arc<H
             targets.push(Target { name, raft_id, addresses });
         }
         if targets != aimed {
+            let addresses = targets.iter().flat_map(|target| target.addresses.iter().flatten());
+            context.strangers.prefer(addresses.map(SocketAddr::ip));
             heartbeats.aim(targets.clone());
             aimed = targets;
         }

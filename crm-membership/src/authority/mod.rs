@@ -6,4 +6,6 @@ pub(crate) mod lease;
 pub(crate) mod membership_tasks;
 pub(crate) mod proposer;
 pub(crate) mod recovery;
+pub(crate) mod resignation;
 pub(crate) mod votes;
+pub(crate) mod witness;

@@ -158,7 +158,9 @@ impl Proposer {
 
     /// Carries out the request on this node, if it leads.
     pub(crate) async fn here(&self, ask: &Ask) -> Attempt {
-        if self.context.succession.brief().service != Service::Full {
+        // The nodes would refuse what a witness writes. It hands over in a moment.
+        let witness = self.context.is_restricted(self.context.settings.raft_id);
+        if witness || self.context.succession.brief().service != Service::Full {
             return Attempt::NotLeader(None);
         }
         let result = match ask {

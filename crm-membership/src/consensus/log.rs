@@ -22,6 +22,7 @@ use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::RangeBounds;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::JoinHandle;
@@ -163,7 +164,10 @@ impl LogStore {
         if let Err(why) = intact::look(&path).map_err(|e| open(e.into()))? {
             return Err(LogError::Damaged { path, place: "its file".to_owned(), why });
         }
-        let db = redb::Database::create(&path).map_err(|e| open(e.into()))?;
+        let mut options = std::fs::OpenOptions::new();
+        let file = options.read(true).write(true).create(true).mode(0o600).open(&path);
+        let file = file.map_err(|e| open(e.into()))?;
+        let db = redb::Database::builder().create_file(file).map_err(|e| open(e.into()))?;
         crm_host::durable::sync_dir(&path).map_err(|e| open(e.into()))?;
         let (log, mut writer, mut inbox) = Self::on(db, path, identity)?;
         let thread = std::thread::Builder::new()

@@ -55,6 +55,7 @@ struct Inside {
 pub(crate) struct Succession {
     inside: Mutex<Inside>,
     raft_id: RaftId,
+    incarnation: u64,
     durable: PathBuf,
     mark: PathBuf,
     brief: watch::Sender<Brief>,
@@ -146,8 +147,9 @@ impl Succession {
         let brief = watch::Sender::new(brief_of(&core));
         let failure = begin.failure;
         let inside = Mutex::new(Inside { core, broken: None });
-        let raft_id = begin.raft_id;
-        let succession = Self { inside, raft_id, durable, mark, brief, effects, failure };
+        let (raft_id, incarnation) = (begin.raft_id, begin.incarnation);
+        let succession =
+            Self { inside, raft_id, incarnation, durable, mark, brief, effects, failure };
         succession.act(|_| ((), out));
         let (generations, at) = begin.logged;
         succession.handle(Event::Logged { generations, at });
@@ -241,6 +243,11 @@ impl Succession {
 
     pub(crate) fn briefs(&self) -> watch::Receiver<Brief> {
         self.brief.subscribe()
+    }
+
+    /// Returns the incarnation of this daemon.
+    pub(crate) const fn incarnation(&self) -> u64 {
+        self.incarnation
     }
 
     /// Returns the newest known incarnation of a peer.

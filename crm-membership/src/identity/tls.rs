@@ -3,6 +3,7 @@
 
 use super::certificate;
 use super::hex::unhex;
+use super::pedigree;
 use super::trust::{Anchor, Unrevoked};
 use crm_core::store::State;
 use crm_host::durable;
@@ -61,6 +62,8 @@ pub(crate) struct Keys {
     /// Certificate chain and key of this node. A renewal replaces them.
     own: RwLock<(String, String)>,
     renewed: watch::Sender<u64>,
+    /// Locked during a renewal. Of two at once, one would not follow the other.
+    pub(crate) renewing: tokio::sync::Mutex<()>,
     heartbeat: hmac::Key,
 }
 
@@ -80,6 +83,7 @@ impl Keys {
             anchor,
             own: RwLock::new(load(dir)?),
             renewed: watch::Sender::new(0),
+            renewing: tokio::sync::Mutex::new(()),
             heartbeat: hmac::Key::new(hmac::HMAC_SHA256, &heartbeat),
         })
     }
@@ -96,6 +100,12 @@ impl Keys {
     /// Returns the number of renewals of this node's certificate, as a value to watch.
     pub(crate) fn renewals(&self) -> watch::Receiver<u64> {
         self.renewed.subscribe()
+    }
+
+    /// Returns a new chain with the proof that it follows this node's present one.
+    pub(crate) fn vouch(&self, chain: &str, key: &KeyPair) -> Result<String, rcgen::Error> {
+        let own = self.own.read().unwrap_or_else(PoisonError::into_inner);
+        pedigree::extend(chain, key, &own.0, &own.1)
     }
 
     /// Uses this chain and key for new connections. Open connections continue.

@@ -1,7 +1,9 @@
 //! Verifies servers that this node connects to. The certificate chain must end in the cluster's CA,
-//! and the certificate must name the called member and must not be revoked (ADR-0014).
+//! and the certificate must name the called member, must not be revoked (ADR-0014), and must be the
+//! one that the member has reported or a renewal of it (ADR-0034).
 
 use super::certificate::fingerprint_of;
+use super::pedigree;
 use crm_core::store::State;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -69,6 +71,16 @@ impl ServerCertVerifier for Unrevoked {
                 "the server that answers for this member has a revoked certificate"
             );
             return Err(rustls::Error::InvalidCertificate(CertificateError::Revoked));
+        }
+        let chain = [std::slice::from_ref(end_entity), intermediates].concat();
+        let state = Arc::clone(&self.states.borrow());
+        if state.pinned(&self.name).is_some_and(|pinned| !pedigree::descends(&chain, pinned)) {
+            let name = &self.name;
+            tracing::error!(
+                name,
+                "the server that answers for this member has another certificate"
+            );
+            return Err(CertificateError::ApplicationVerificationFailure.into());
         }
         Ok(verified)
     }

@@ -6,13 +6,14 @@ use crate::identity::certificate::fingerprint;
 use crate::identity::tls::{self, CA_CERT, CA_KEY, DATA_KEY, HEARTBEAT_KEY, TlsError};
 use crate::identity::token::{TokenError, Tokens};
 use crate::settings::{Addresses, Seat, check_name};
-use crm_core::store::{Command, Member, MemberRole, Outcome};
+use crm_core::store::{Certificate, Command, Member, MemberRole, Outcome};
 use crm_proto::pb;
 use openraft::async_runtime::WatchReceiver;
 use rcgen::{
     CertificateParams, CertificateSigningRequestParams, DnType, ExtendedKeyUsagePurpose, Issuer,
     KeyPair,
 };
+use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 use thiserror::Error;
@@ -78,6 +79,7 @@ impl Admission {
     pub(crate) async fn admit(
         &self,
         request: pb::JoinRequest,
+        from: Option<SocketAddr>,
     ) -> Result<pb::JoinReply, AdmitError> {
         let settings = &self.proposer.context.settings;
         let bad = |why| AdmitError::Request { why };
@@ -92,11 +94,21 @@ impl Admission {
         let state = self.proposer.context.machine.states().borrow().clone();
         state.may_run(request.level.max(1)).map_err(bad)?;
         self.check_free(&request.name)?;
+        // A member that has given up its vote is a learner, too.
+        if state.members.get(&request.name).is_some_and(|member| member.stopped.is_some()) {
+            return Err(AdmitError::Taken { name: request.name });
+        }
         self.tokens.redeem(&request)?;
+        self.proposer.context.strangers.identified(from);
         let certificate =
             sign(&settings.tls_dir, &request.name, &settings.cluster.uuid, &request.csr_pem)?;
         let role = if request.witness { MemberRole::Witness } else { MemberRole::Node };
         let raft_id = self.add_member(&request.name, addresses, role).await?;
+        self.pin(&request.name, raft_id, &certificate).await?;
+        let data_key = match role {
+            MemberRole::Node => tls::read_key(&settings.data_dir.join(DATA_KEY))?.to_vec(),
+            MemberRole::Witness => Vec::new(),
+        };
         let context = &self.proposer.context;
         let mut seats = context.members();
         let peer = crate::consensus::Peer { name: request.name, address: request.address };
@@ -112,9 +124,22 @@ impl Admission {
             cluster_uuid: settings.cluster.uuid.clone(),
             raft_id,
             heartbeat_key: tls::read_key(&settings.tls_dir.join(HEARTBEAT_KEY))?.to_vec(),
-            data_key: tls::read_key(&settings.data_dir.join(DATA_KEY))?.to_vec(),
+            data_key,
             seats: seats.into_iter().map(seat).collect(),
         })
+    }
+
+    /// Records the certificate of a new member, so that no other one in its name is accepted.
+    async fn pin(&self, name: &str, raft_id: u64, chain: &str) -> Result<(), AdmitError> {
+        let fingerprint = fingerprint(chain).map_err(|why| AdmitError::Request { why })?;
+        let certificate = Certificate { fingerprint, signs: false };
+        self.write(&Command::Certificate { node: name.to_owned(), raft_id, certificate }).await
+    }
+
+    async fn write(&self, command: &Command) -> Result<(), AdmitError> {
+        let outcome = self.proposer.propose(command).await?;
+        let done = matches!(outcome, Outcome::Done { .. });
+        if done { Ok(()) } else { Err(AdmitError::Refused { outcome }) }
     }
 
     /// Allocates a new raft id for the node, and adds it as a member and a learner.
@@ -127,12 +152,10 @@ impl Admission {
         self.check_free(name)?;
         let raft_id = self.proposer.ask(&Ask::AllocateId).await?.index;
         let Addresses { address, links } = addresses;
-        let member = Member { links, role, ..Member::new(raft_id, address.clone()) };
-        let command = Command::SetMember { name: name.to_owned(), member };
-        let outcome = self.proposer.propose(&command).await?;
-        if !matches!(outcome, Outcome::Done { .. }) {
-            return Err(AdmitError::Refused { outcome });
-        }
+        let states = self.proposer.context.machine.states();
+        let restricted = role.is_witness() && states.borrow().restricts_witnesses();
+        let member = Member { links, role, restricted, ..Member::new(raft_id, address.clone()) };
+        self.write(&Command::SetMember { name: name.to_owned(), member }).await?;
         let seat = Seat { name: name.to_owned(), raft_id, address, links: Vec::new() };
         self.proposer.ask(&Ask::AddLearner(seat)).await?;
         Ok(raft_id)

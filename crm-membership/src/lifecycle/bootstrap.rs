@@ -10,6 +10,7 @@ use crate::identity::token::{Token, TokenError, ca_pin, now_s, random, sign};
 use crate::lifecycle::admission::node_parameters;
 use crate::lifecycle::departure;
 use crate::lifecycle::first_start::{self, Birth};
+use crate::lifecycle::privacy;
 use crate::settings::{
     Addresses, Cluster, Dirs, Seat, Settings, SettingsError, check_address, check_name,
 };
@@ -24,6 +25,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{DigitallySignedStruct, SignatureScheme};
 use std::fs;
 use std::io;
+use std::net::Ipv6Addr;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -126,7 +128,7 @@ pub fn init(
         node_key: &node_key.serialize_pem(),
         ca: &ca_pem,
         heartbeat: &random::<KEY_BYTES>()?,
-        data: &random::<KEY_BYTES>()?,
+        data: Some(&random::<KEY_BYTES>()?),
     };
     write_secrets(dirs, &secrets)?;
     let Addresses { address, links } = addresses.clone();
@@ -194,7 +196,7 @@ pub async fn join(
         node_key: &node_key.serialize_pem(),
         ca: &reply.ca_pem,
         heartbeat: &reply.heartbeat_key,
-        data: &reply.data_key,
+        data: role.is_node().then_some(&reply.data_key),
     };
     write_secrets(dirs, &secrets)?;
     let cluster = Cluster { name: reply.cluster_name, uuid: reply.cluster_uuid };
@@ -215,7 +217,8 @@ async fn ask(
     at: Option<&str>,
     request: pb::JoinRequest,
 ) -> Result<pb::JoinReply, BootstrapError> {
-    let addresses = at.map_or_else(|| token.addresses.clone(), |at| vec![at.to_owned()]);
+    let addresses =
+        at.map_or_else(|| token.addresses.clone(), |at| vec![with_port(at, &token.addresses)]);
     let mut last = TokenError::Damaged.into();
     for address in addresses {
         check_address(&address).map_err(|why| BootstrapError::Argument { why })?;
@@ -236,6 +239,18 @@ async fn ask(
         };
     }
     Err(last)
+}
+
+/// Completes an address without a port. The port is that of the same host among the token's
+/// addresses, or else that of the first one.
+fn with_port(at: &str, known: &[String]) -> String {
+    let host = if at.parse::<Ipv6Addr>().is_ok() { format!("[{at}]") } else { at.to_owned() };
+    let mut known = known.iter().filter_map(|address| address.rsplit_once(':'));
+    let port = known.clone().find(|(other, _)| *other == host).or_else(|| known.next());
+    match port.filter(|_| host.ends_with(']') || !host.contains(':')) {
+        Some((_, port)) => format!("{host}:{port}"),
+        None => host,
+    }
 }
 
 async fn connect(
@@ -359,7 +374,8 @@ fn make_dirs(dirs: &Dirs) -> Result<(), BootstrapError> {
             .create(dir)
             .map_err(|source| BootstrapError::Write { path: dir.to_owned(), source })?;
     }
-    Ok(())
+    privacy::close(&dirs.data, &[parent])
+        .map_err(|source| BootstrapError::Write { path: dirs.data.clone(), source })
 }
 
 /// The keys and certificates of a new node.
@@ -368,7 +384,8 @@ struct Secrets<'a> {
     node_key: &'a str,
     ca: &'a str,
     heartbeat: &'a [u8],
-    data: &'a [u8],
+    /// A witness has none.
+    data: Option<&'a [u8]>,
 }
 
 fn write_secrets(dirs: &Dirs, secrets: &Secrets<'_>) -> Result<(), BootstrapError> {
@@ -376,7 +393,8 @@ fn write_secrets(dirs: &Dirs, secrets: &Secrets<'_>) -> Result<(), BootstrapErro
     put(&dirs.tls.join(NODE_CERT), secrets.chain.as_bytes(), 0o644)?;
     put(&dirs.tls.join(NODE_KEY), secrets.node_key.as_bytes(), 0o600)?;
     put(&dirs.tls.join(HEARTBEAT_KEY), hex(secrets.heartbeat).as_bytes(), 0o600)?;
-    put(&dirs.data.join(DATA_KEY), hex(secrets.data).as_bytes(), 0o600)
+    let Some(data) = secrets.data else { return Ok(()) };
+    put(&dirs.data.join(DATA_KEY), hex(data).as_bytes(), 0o600)
 }
 
 fn put(path: &Path, bytes: &[u8], mode: u32) -> Result<(), BootstrapError> {
@@ -415,4 +433,23 @@ fn finish(dirs: &Dirs, born: Birth, settings: Settings) -> Result<Settings, Boot
     first_start::note(&dirs.data, born).map_err(write)?;
     settings.save(&dirs.settings)?;
     Ok(settings)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_without_a_port_gets_that_of_the_token() {
+        let known = ["10.0.0.1:7000".to_owned(), "[fd00::1]:7001".to_owned()];
+        for (at, want) in [
+            ("alpha", "alpha:7000"),
+            ("alpha:9", "alpha:9"),
+            ("fd00::1", "[fd00::1]:7001"),
+            ("[fd00::2]", "[fd00::2]:7000"),
+            ("[fd00::1]:9", "[fd00::1]:9"),
+        ] {
+            assert_eq!(with_port(at, &known), want);
+        }
+    }
 }

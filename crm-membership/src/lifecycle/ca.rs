@@ -81,8 +81,8 @@ async fn ask(context: &NodeContext, node: &str) -> Result<(), String> {
 pub(crate) fn share(context: &NodeContext, caller: u64) -> Result<pb::CaKey, Status> {
     let name = context.name_of(caller);
     let name = name.ok_or_else(|| Status::permission_denied("not a member any more"))?;
-    if context.machine.states().borrow().is_witness(&name) {
-        return Err(Status::permission_denied("a witness gets no copy of the CA's key"));
+    if !context.machine.states().borrow().nodes().any(|node| *node == name) {
+        return Err(Status::permission_denied("only a node gets a copy of the CA's key"));
     }
     let key = tls::read(&context.settings.tls_dir.join(CA_KEY));
     let key_pem = key.map_err(|e| Status::failed_precondition(e.to_string()))?;

@@ -1,9 +1,10 @@
-//! Moves the files of an ended membership aside, after the node was removed (ADR-0014).
+//! Deletes the keys of an ended membership and moves its other files aside, after the node was
+//! removed (ADR-0014).
 
 use super::first_start;
 use crate::authority::votes;
 use crate::consensus::{log, machine, succession};
-use crate::identity::tls::DATA_KEY;
+use crate::identity::tls::{CA_KEY, DATA_KEY, HEARTBEAT_KEY, NEXT_KEY, NODE_KEY};
 use crate::identity::token;
 use crate::settings::Dirs;
 use crate::surrender;
@@ -48,12 +49,23 @@ fn aside(path: &Path) -> PathBuf {
     PathBuf::from(name)
 }
 
+/// Deletes the keys of an ended membership, and those that earlier versions have put aside.
+pub(crate) fn delete_keys(data: &Path, tls: &Path) -> io::Result<()> {
+    for name in [CA_KEY, NODE_KEY, NEXT_KEY, HEARTBEAT_KEY] {
+        durable::remove(&tls.join(name))?;
+        durable::remove(&aside(tls).join(name))?;
+    }
+    durable::remove(&data.join(DATA_KEY))?;
+    durable::remove(&aside(&data.join(DATA_KEY)))
+}
+
 /// Moves the files of an ended membership aside, so that the node can join again. They replace
 /// those of an earlier one. Does nothing if the membership has not ended.
 pub(crate) fn put_aside(dirs: &Dirs) -> io::Result<()> {
     if noted(&dirs.data)?.is_none() {
         return Ok(());
     }
+    delete_keys(&dirs.data, &dirs.tls)?;
     let own = OWN.iter().map(|name| dirs.data.join(name));
     let also = [dirs.settings.clone(), dirs.tls.clone(), dirs.data.join(surrender::NOTE)];
     for path in own.chain(also) {
@@ -89,6 +101,7 @@ mod tests {
             let files = [
                 dirs.settings.clone(),
                 dirs.tls.join("node.key"),
+                dirs.tls.join("node.pem"),
                 dirs.data.join("raft.redb"),
                 dirs.data.join("quorum.json"),
                 dirs.data.join("incarnation"),
@@ -110,7 +123,8 @@ mod tests {
             assert!(!dirs.data.join("quorum.json").exists(), "a damaged one would survive");
             assert!(dirs.data.join("incarnation").exists(), "it must go on counting");
             assert_eq!(noted(&dirs.data).unwrap(), None);
-            let kept = fs::read_to_string(root.path().join("tls.departed/node.key")).unwrap();
+            let kept = fs::read_to_string(root.path().join("tls.departed/node.pem")).unwrap();
+            assert!(!root.path().join("tls.departed/node.key").exists());
             assert_eq!(kept, word);
         }
     }

@@ -6,5 +6,6 @@ pub(crate) mod ca;
 pub(crate) mod departure;
 pub(crate) mod first_start;
 pub(crate) mod merge;
+pub(crate) mod privacy;
 pub(crate) mod relocation;
 pub(crate) mod renewal;

@@ -84,6 +84,7 @@ pub(crate) fn sign_for(context: &NodeContext, name: &str, csr: &str) -> Result<S
 pub(crate) async fn renew(proposer: &Proposer) -> Result<String, RenewError> {
     let context = &proposer.context;
     let settings = &context.settings;
+    let _alone = context.keys.renewing.lock().await;
     let key = KeyPair::generate()?;
     let csr = node_parameters(&settings.name, &settings.cluster.uuid)?;
     let csr = csr.serialize_request(&key)?.pem()?;
@@ -91,6 +92,7 @@ pub(crate) async fn renew(proposer: &Proposer) -> Result<String, RenewError> {
         Err(RenewError::NoSigner { why }) => ask_signers(context, &csr, why).await?,
         signed => signed?,
     };
+    let chain = context.keys.vouch(&chain, &key)?;
     let key = key.serialize_pem();
     store(&settings.tls_dir, &chain, &key).map_err(|source| {
         let dir = settings.tls_dir.display().to_string();

@@ -270,7 +270,7 @@ pub(super) async fn live(
         if let Some(why) = failure.borrow_and_update().clone() {
             return Err(format!("consensus of n{number} has stopped: {why}").into());
         }
-        if !*world.writing.lock().unwrap() {
+        if !*world.writing.lock().unwrap() || world.role(number).is_witness() {
             continue;
         }
         count += 1;

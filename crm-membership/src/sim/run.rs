@@ -456,9 +456,10 @@ impl Run<'_> {
             })
         };
         let before = written(self);
+        let nodes = size - usize::from(self.world.witness.lock().unwrap().is_some());
         self.until("each node gets a write done", |run| {
             let now = written(run);
-            now.len() == size
+            now.len() == nodes
                 && now.iter().all(|(who, count)| before.get(who).is_none_or(|old| count > old))
         })?;
         *self.world.writing.lock().unwrap() = false;

@@ -7,13 +7,17 @@
 
 use super::node_context::NodeContext;
 use crate::identity::certificate::fingerprint_of;
+use crate::identity::pedigree;
+use rustls::pki_types::CertificateDer;
 use tonic::Status;
 
 /// Metadata key of a refusal: the raft id of the removed caller.
 const DEPARTED: &str = "crm-departed";
 
-/// Returns the raft id of the caller with this certificate, or the refusal.
-pub(crate) fn judge(context: &NodeContext, certificate: &[u8]) -> Result<u64, Status> {
+/// Returns the raft id of the caller with this chain of certificates, or the refusal.
+pub(crate) fn judge(context: &NodeContext, chain: &[CertificateDer<'_>]) -> Result<u64, Status> {
+    let certificate =
+        chain.first().ok_or_else(|| Status::unauthenticated("a member certificate is needed"))?;
     let name = context
         .keys
         .name_in(certificate)
@@ -40,7 +44,17 @@ pub(crate) fn judge(context: &NodeContext, certificate: &[u8]) -> Result<u64, St
     if state.revoked.contains(&shown) {
         return Err(Status::permission_denied(format!("this certificate of {name} is revoked")));
     }
-    known.ok_or_else(|| Status::permission_denied(format!("`{name}` is not a member")))
+    let id = known.ok_or_else(|| Status::permission_denied(format!("`{name}` is not a member")))?;
+    // A new member applies the log from its start, and meets earlier members of the same names.
+    let has = |name: &str, id| state.members.get(name).is_some_and(|member| member.raft_id == id);
+    let current = has(&context.settings.name, context.settings.raft_id) && has(&name, id);
+    // While raft still has a removed member, only its last certificate counts.
+    let last = state.departed.get(&id).and_then(|departed| departed.certificate.as_deref());
+    let pinned = state.pinned(&name).filter(|_| current).or(last);
+    if pinned.is_some_and(|pinned| !pedigree::descends(chain, pinned)) {
+        return Err(Status::permission_denied(format!("this is not the certificate of {name}")));
+    }
+    Ok(id)
 }
 
 /// Handles a member's refusal: records it if it says that this node was removed.

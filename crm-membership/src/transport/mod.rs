@@ -9,3 +9,4 @@ pub(crate) mod listen;
 pub(crate) mod node_context;
 pub(crate) mod raft_calls;
 pub(crate) mod route;
+pub(crate) mod strangers;

@@ -10,6 +10,7 @@ use crate::settings::{Addresses, Seat, Settings};
 use crate::surrender::Surrender;
 use crate::transport::heartbeat::Links;
 use crate::transport::route::{self, Path};
+use crate::transport::strangers::Strangers;
 use crm_core::store::Certificate;
 use crm_quorum::reversion::{Candidacy, Recovery, Support};
 use openraft::raft::VoteRequest;
@@ -29,6 +30,17 @@ pub(crate) struct LeaderSign {
     pub(crate) at: Instant,
     /// The leader reported that it has a quorum.
     pub(crate) quorate: bool,
+}
+
+/// How far the clean stop of this node is (ADR-0033).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Stop {
+    /// It does not stop.
+    No,
+    /// It is ready to give up its vote.
+    Announced,
+    /// The others no longer need its vote.
+    Released,
 }
 
 /// Opens a connection to an endpoint, over the real network or over a simulated one.
@@ -67,6 +79,9 @@ pub(crate) struct NodeContext {
     pub(crate) expelled: watch::Sender<Option<String>>,
     /// Set while this node gives up its history after a divergence (ADR-0016).
     pub(crate) surrender: watch::Sender<Option<Surrender>>,
+    pub(crate) stop: watch::Sender<Stop>,
+    /// The connections to the cluster port that have not identified themselves.
+    pub(crate) strangers: Arc<Strangers>,
     /// Raft's membership after its last change.
     roster: Mutex<BTreeMap<u64, Peer>>,
     voters: Mutex<BTreeSet<u64>>,
@@ -110,6 +125,8 @@ impl NodeContext {
             judged: Mutex::new(Instant::now()),
             expelled: watch::Sender::new(None),
             surrender: watch::Sender::new(None),
+            stop: watch::Sender::new(Stop::No),
+            strangers: Arc::default(),
             roster: Mutex::new(BTreeMap::new()),
             lines: Mutex::default(),
         }
@@ -117,6 +134,12 @@ impl NodeContext {
 
     pub(crate) fn is_leading(&self) -> bool {
         self.leading.load(Ordering::Acquire)
+    }
+
+    /// Checks whether a member, which may be this one, is a witness that may change nothing.
+    pub(crate) fn is_restricted(&self, raft_id: u64) -> bool {
+        let states = self.machine.states();
+        states.borrow().members.values().any(|m| m.raft_id == raft_id && m.restricted)
     }
 
     /// Returns the certificate that this node uses now.

@@ -141,8 +141,8 @@ impl World {
             let log = node.log.iter().take(same.count() + 1).copied().collect();
             let follower = Node { term, leads: false, log };
             let votes = |node: &Node| node.voters().iter().any(|set| set & 1 << other != 0);
-            let early =
-                follower.log.len() > self.committed.len() && flaw != Some(Flaw::StoresEarly);
+            let new = follower.end().0 == term && follower.log.len() > self.committed.len();
+            let early = new && flaw != Some(Flaw::StoresEarly);
             if !(early && votes(&self.nodes[other]) && !votes(&follower)) {
                 out.push(self.after(|next| next.nodes[other] = follower));
             }

@@ -173,12 +173,10 @@ fn a_drained_node_whose_daemon_is_told_to_end_is_not_fenced() -> Result<()> {
         let picture = node::status(&stage.lab, &active)?;
         Ok(picture.nodes.get(&other).is_some_and(|line| !line.alive).then_some(()))
     })?;
-    // If the leader had to fence, it would have done so before it reports that it continues alone.
-    wait::until("the other one to go on alone", SOON, || {
-        let waiting = node::status(&stage.lab, &active)?.waiting.unwrap_or_default();
-        ensure!(waiting.contains("continues alone"), "{waiting}");
-        Ok(Some(()))
-    })?;
+    // If the leader had to fence, it would have done so before it is idle.
+    cluster::wait_idle(&stage.lab, &active)?;
+    let picture = node::status(&stage.lab, &active)?;
+    ensure!(picture.quorate && picture.state.gave_up_vote(&other, &picture.voters));
     ensure!(shots(&stage)?.is_empty(), "shot: {:?}", shots(&stage)?);
     ensure!(stage.active()? == active, "the service moved");
     nix::sys::signal::kill(first, nix::sys::signal::Signal::SIGCONT)?;
