@@ -151,10 +151,13 @@ async fn a_witness_catches_up_and_votes_again() {
     let world = World::new();
     let [one, two, witness] = with_witness(&world).await;
     let witness = snapshot(&world, witness).await;
-    writes(&witness, "forgotten").await;
+    writes(&one, "forgotten").await;
+    spread(&one).await;
     drop(witness);
     let witness = restored(&world, "n3").await;
-    rejoins(&witness, "forgotten").await;
+    quorate(&witness, true, LIMIT).await;
+    assert!(has_caught_up(&witness, "n3"), "{:?}", witness.reversions());
+    gets(&witness, "forgotten").await;
     drop(one);
     leads(&two).await;
 }
