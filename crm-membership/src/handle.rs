@@ -159,7 +159,7 @@ impl Handle {
     }
 
     /// Announces that this member stops, and waits until the others have a majority without it, if
-    /// that is possible (ADR-0033). Call it only when nothing runs here, and then [`Self::shutdown`].
+    /// that is possible (ADR-0033). Call it only when nothing runs here, right before the shutdown.
     pub async fn resign(&self) {
         let dynamic = self.state().borrow().has_dynamic_quorum();
         if !dynamic || !self.0.leadership.borrow().quorate {

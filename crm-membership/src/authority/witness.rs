@@ -39,7 +39,7 @@ pub(crate) fn may_append(
 ) -> Result<(), Status> {
     let own_command = |entry: &Entry| {
         entry.log_id.leader_id.term >= append.vote.leader_id.term
-            && matches!(&entry.payload, EntryPayload::Normal(request) if !request.command.is_empty())
+            && matches!(&entry.payload, EntryPayload::Normal(write) if !write.command.is_empty())
     };
     if append.entries.iter().any(own_command) { may_order(context, caller) } else { Ok(()) }
 }
