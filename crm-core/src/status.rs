@@ -8,6 +8,15 @@ use crate::link::Link;
 use crate::reload::{self, Reloadable};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::num::NonZeroU32;
+
+/// A resource that fails within this time after its start has not recovered, in milliseconds. The
+/// interval of the monitor that finds the failure is added.
+const RECOVERED_MS: u64 = 60_000;
+/// Pause before a start after the first such failure, in milliseconds; doubled with each further one.
+const PAUSE_MS: u64 = 1_000;
+/// Longest such pause.
+pub const PAUSE_MAX_MS: u64 = 60_000;
 
 /// The state of a node according to membership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -181,6 +190,9 @@ pub struct ResourceHistory {
     pub start_failed: bool,
     /// Wall clock of the last failure, milliseconds since the epoch.
     pub last_failure_ms: u64,
+    /// How many times in a row it has failed again soon after its recovery.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub relapses: Option<NonZeroU32>,
     /// The agent that it ran with, if known. For a resource that is no longer configured, this may
     /// be all that is left of its definition.
     #[serde(default)]
@@ -315,6 +327,29 @@ impl ResourceHistory {
         self.outdated || !(unable || self.role == Some(Role::Stopped))
     }
 
+    /// Returns how long the next start here has to wait, because the resource keeps failing. A
+    /// failure far in the future was dated by a wrong clock, and delays nothing.
+    #[must_use]
+    pub fn pause_left_ms(&self, now_ms: u64) -> Option<u64> {
+        let doubled = 2_u64.saturating_pow(self.relapses?.get() - 1);
+        let pause = PAUSE_MS.saturating_mul(doubled).min(PAUSE_MAX_MS);
+        let waits = now_ms.abs_diff(self.last_failure_ms) < pause;
+        waits.then(|| self.last_failure_ms.saturating_add(pause) - now_ms)
+    }
+
+    /// Counts a failure that follows soon after the recovery from an earlier one.
+    fn note_relapse(&mut self, result: &OpResult) {
+        if self.failure.is_some() {
+            return; // there was no recovery in between
+        }
+        let limit = RECOVERED_MS.saturating_add(result.interval_ms);
+        let begun_ms = result.when_ms.saturating_sub(result.exec_ms);
+        let soon = self.last.as_ref().is_some_and(|l| begun_ms.saturating_sub(l.when_ms) < limit);
+        let before = self.relapses.map_or(0, NonZeroU32::get);
+        let relapses = NonZeroU32::MIN.saturating_add(before);
+        self.relapses = (soon && self.fail_count > 0).then_some(relapses);
+    }
+
     fn note_parameters(&mut self, result: &OpResult) {
         self.digest = result.digest;
         self.reloadable.clone_from(&result.reloadable);
@@ -339,6 +374,7 @@ impl ResourceHistory {
     }
 
     fn note_failure(&mut self, result: &OpResult) {
+        self.note_relapse(result);
         self.fail_count = self.fail_count.saturating_add(1);
         self.last_failure_ms = result.when_ms;
         self.start_failed |= result.op == "start";

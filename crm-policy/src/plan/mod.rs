@@ -3,9 +3,9 @@
 //!
 //! `read` (with `meta`, `history`) → `criteria` → orders known before placement (`configured`,
 //! `internal`, `change`) → `assign` (with `seats`, `colocate`, `pull`, `promote`, `capacity`) →
-//! actions (`probe`, `create` with `migrate`, `monitor`, `withhold`) → `fence`, `unfence` → `order`
-//! (orders become edges) → `spread` with `collective` (needed, impossible) → `notify` → `graph`
-//! (with `params`), `summary`.
+//! actions (`probe`, `create` with `migrate`, `monitor`, `withhold`, `back_off`) → `fence`,
+//! `unfence` → `order` (orders become edges) → `spread` with `collective` (needed, impossible) →
+//! `notify` → `graph` (with `params`), `summary`.
 //!
 //! The planner can also predict what Pacemaker would decide. It differs from our own plans in:
 //! - the rules in `rules`, with `instance_scores`, `change`, `probe_order`, `exact_summary` and
@@ -17,6 +17,7 @@
 
 mod actions;
 mod assign;
+mod back_off;
 mod bundle_order;
 mod bundled;
 mod capacity;
@@ -141,6 +142,7 @@ pub fn survey(input: &Input<'_>, scores: bool) -> (Picture, Explained) {
 fn make(input: &Input<'_>, mut model: Model<'_>) -> Explained {
     ticket::apply(&mut model);
     criteria::apply(&mut model);
+    back_off::keep_places(&mut model, input.now_ms);
     let mut table = actions::Table::new(&model);
     configured::note(&model, &mut table);
     internal::note(&model, &mut table);
@@ -156,6 +158,7 @@ fn make(input: &Input<'_>, mut model: Model<'_>) -> Explained {
     probe::schedule(&mut model, &mut table);
     create::apply(&mut model, &mut table);
     if ours {
+        back_off::delay_starts(&mut model, &mut table, input);
         reach::order(&model, &mut table);
     } else {
         distant::order(&mut model, &mut table);

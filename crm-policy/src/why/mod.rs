@@ -151,7 +151,8 @@ pub struct Remedy {
 }
 
 /// Codes of reasons that delay a planned change.
-const WAITS: &[&str] = &["order", "order-loop", "unclean", "no-quorum", "blocked", "probe"];
+const WAITS: &[&str] =
+    &["order", "order-loop", "unclean", "no-quorum", "blocked", "probe", "back-off"];
 
 /// Explains a resource, for all nodes or one. `None` when there is no such resource.
 #[must_use]

@@ -120,6 +120,10 @@ fn of_wait(cause: &Cause) -> Option<Remedy> {
         ("unclean", _) => {
             Some(remedy("crm status", "a lost node has to come back or to be confirmed off"))
         }
+        ("back-off", _) => Some(remedy(
+            format!("crm resource cleanup {}", cause.resource),
+            "forgets the failures and starts it at once",
+        )),
         ("order-loop", _) => {
             Some(remedy("crm configure show type:order", "break the loop of order constraints"))
         }

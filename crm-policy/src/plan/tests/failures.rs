@@ -200,3 +200,72 @@ fn only_a_probe_that_rules_the_resource_out_counts_as_stopped() {
         assert_eq!(world.running("delta"), names(&["d"]), "{code}: {log:?}");
     }
 }
+
+/// Lets `id` fail on `node`, and returns what is done at once.
+fn crash(world: &mut World, node: &str, id: &str) -> Vec<String> {
+    world.report(node, id, rc::OK, rc::NOT_RUNNING);
+    world.settle()
+}
+
+#[test]
+fn a_resource_that_keeps_failing_pauses_and_keeps_its_place() {
+    let mut world = two(vec![dummy("a"), dummy("b")]);
+    world.settle();
+    world.cib.resources.remove(0);
+    world.status.nodes.values_mut().for_each(|status| drop(status.resources.remove("a")));
+    world.cib.rsc_defaults = nv(&[("resource-stickiness", "1")]);
+    assert_eq!(crash(&mut world, "delta", "b"), ["stop b delta", "start b delta"]);
+    for (pause_ms, words) in [
+        (
+            1_000,
+            "waits until 00:16:41 (1 s from now), because it has failed 2 times in a row on delta",
+        ),
+        (
+            2_000,
+            "waits until 00:16:43 (2 s from now), because it has failed 3 times in a row on delta",
+        ),
+    ] {
+        assert_eq!(crash(&mut world, "delta", "b"), ["stop b delta"]);
+        let reasons = world.plan().reasons;
+        assert!(reasons.iter().any(|r| r.code == "back-off" && r.text == words), "{reasons:?}");
+        world.now_ms += pause_ms - 1;
+        assert_eq!(world.settle(), [""; 0]);
+        world.now_ms += 1;
+        assert_eq!(world.settle(), ["start b delta"]);
+    }
+    // It has run for long enough to count as recovered.
+    world.now_ms += 120_000;
+    assert_eq!(crash(&mut world, "delta", "b"), ["stop b delta", "start b delta"]);
+}
+
+#[test]
+fn a_pause_delays_no_start_on_another_node_and_ignores_a_wrong_clock() {
+    let paused = || {
+        let mut world = two(vec![dummy("a")]);
+        world.settle();
+        crash(&mut world, "alpha", "a");
+        assert_eq!(crash(&mut world, "alpha", "a"), ["stop a alpha"]);
+        world
+    };
+    let mut world = paused();
+    world.set_standby("alpha", true);
+    assert_eq!(world.settle(), ["start a delta"]);
+    let mut world = paused();
+    world.now_ms -= 10_000;
+    assert_eq!(world.settle(), ["start a alpha"]);
+}
+
+#[test]
+fn the_pause_of_one_instance_leaves_the_others_and_their_service_alone() {
+    let mut world = World::new(&["alpha", "delta"], seed(true));
+    world.settle();
+    crash(&mut world, "delta", "drbd_nfs");
+    assert_eq!(crash(&mut world, "delta", "drbd_nfs"), ["stop drbd_nfs delta"]);
+    let log = crash(&mut world, "alpha", "nfs");
+    assert_order(&log, &["stop nfs alpha", "start nfs alpha", "start vip alpha"]);
+    assert_eq!(crash(&mut world, "alpha", "nfs"), ["stop vip alpha", "stop nfs alpha"]);
+    world.now_ms += 1_000;
+    world.settle();
+    assert_eq!(world.running("alpha"), names(&["drbd_nfs!", "fs_nfs", "nfs", "vip"]));
+    assert_eq!(world.running("delta"), names(&["drbd_nfs"]));
+}
