@@ -31,6 +31,7 @@ const PROPERTIES: &[(&str, &str, &str)] = &[
     ("node-health-red", "-INFINITY", ""),
     ("node-health-strategy", "none", "none migrate-on-red only-green progressive custom"),
     ("node-health-yellow", "0", ""),
+    ("node-pending-timeout", "60s", ""),
     ("placement-strategy", "default", "default utilization minimal balanced"),
     ("priority-fencing-delay", "0", ""),
     ("resync-rate", "", ""),

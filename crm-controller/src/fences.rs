@@ -27,6 +27,10 @@ const STARTUP_MS: u64 = 20_000;
 /// need to detect a dead node.
 const HEARD_MS: u64 = 5_000;
 
+/// How long a leader that has to be fenced waits for another node to take the lead, in
+/// milliseconds.
+const HAND_OVER_MS: u64 = 5_000;
+
 /// The origin of a request, which waits for its result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Asked {
@@ -74,6 +78,8 @@ pub(super) struct Fences {
     wanted: BTreeMap<String, (u64, String)>,
     /// When the next node may have to be fenced.
     later: Option<u64>,
+    /// Until when this node, which has to be fenced, waits for another one to take the lead.
+    handing_over: Option<u64>,
     /// Since when each node is online without interruption.
     online_since: BTreeMap<String, u64>,
     dice: u64,
@@ -178,7 +184,7 @@ impl Controller {
     /// that it has begun. All others drop theirs.
     pub(super) fn settle_fencing(&mut self) {
         let mut confirmed = std::mem::take(&mut self.fences.confirmed);
-        let heard = |node: &str| self.peers.get(node).is_some_and(|p| p.alive);
+        let heard = |node: &str| node == self.me || self.peers.get(node).is_some_and(|p| p.alive);
         confirmed.retain(|node, (ended, at)| {
             self.session_of(node) == Some(*ended) && !(heard(node) && self.now_ms >= *at + HEARD_MS)
         });
@@ -222,6 +228,7 @@ impl Controller {
             fences.world = World::default();
             fences.wanted.clear();
             fences.later = None;
+            fences.handing_over = None;
             fences.registered.clear();
             fences.online_since.clear();
             fences.fencer = Fencer::default();
@@ -246,8 +253,9 @@ impl Controller {
         let leads = self.mode() == Mode::Leader;
         let mut live: BTreeSet<String> =
             self.others().filter(|_| leads).filter(heard).cloned().collect();
-        live.insert(self.me.clone());
-        let world = World { here: self.me.clone(), live, armed: self.starving() };
+        let here = Some(self.me.clone()).filter(|_| !self.witness);
+        live.extend(here.clone());
+        let world = World { here: here.unwrap_or_default(), live, armed: self.starving() };
         if world != self.fences.world {
             self.fences.world = world.clone();
             self.fence(fencer::Event::World(world));
@@ -296,7 +304,7 @@ impl Controller {
     pub(super) fn fencing_asked(&mut self, request: FenceRequest) {
         match self.mode() {
             // A confirmation could let this node continue alone, and a witness must not.
-            Mode::Joining | Mode::NoQuorum if self.state.is_witness(&self.me) => {}
+            Mode::Joining | Mode::NoQuorum if self.witness => {}
             Mode::Alone => self.ask_for(Asked::Here, request),
             Mode::Leader | Mode::Follower => {
                 self.propose(Command::AskFencing { request });
@@ -392,7 +400,7 @@ impl Controller {
     }
 
     /// Returns the nodes that have to be fenced now, with the reasons, and the time when the next
-    /// one may have to be.
+    /// one may have to be. This node comes last.
     fn to_be_fenced(&self) -> (Vec<(String, String)>, Option<u64>) {
         let (mut out, mut later) = (Vec::new(), None);
         let devices = self.fences.fencer.config().devices().next().is_some();
@@ -401,7 +409,7 @@ impl Controller {
         }
         let begins = self.decider.started_ms() + self.startup_ms();
         let remotes = self.remote_nodes();
-        for node in self.others().chain(&remotes) {
+        for node in self.others().chain(&remotes).chain([&self.me]) {
             let asked = Asked::Cluster(node.clone());
             if self.is_fenced(node) || self.fences.asked.values().any(|a| *a == asked) {
                 continue;
@@ -412,13 +420,15 @@ impl Controller {
             }
             let session = self.session_of(node).unwrap_or(0);
             let wanted = self.fences.wanted.get(node).filter(|(of, _)| *of == session);
-            let why = match (self.node_view(node) == NodeView::LOST, wanted) {
-                (_, Some((_, why))) => why.clone(),
-                (true, None) => "it was lost, and what it runs is not known".to_owned(),
-                (false, None) => continue,
+            let lost = || {
+                let lost = self.node_view(node) == NodeView::LOST;
+                lost.then(|| "it was lost, and what it runs is not known".to_owned())
             };
-            let unheard =
-                !remotes.contains(node) && self.peers.get(node).is_none_or(|p| p.session == 0);
+            let why = wanted.map(|(_, why)| why.clone()).or_else(lost);
+            let Some(why) = why.or_else(|| self.overdue(node)) else { continue };
+            let unheard = *node != self.me
+                && !remotes.contains(node)
+                && self.peers.get(node).is_none_or(|p| p.session == 0);
             let rest = self.fences.resting.get(node).map_or(0, |(until, _)| *until);
             let from = rest.max(if unheard { begins } else { 0 });
             if self.now_ms < from {
@@ -432,7 +442,7 @@ impl Controller {
 
     /// Returns how long a starting cluster waits for nodes that have not been heard
     /// (`dc-deadtime`).
-    fn startup_ms(&self) -> u64 {
+    pub(super) fn startup_ms(&self) -> u64 {
         let configured = self.state.cib.properties.get("dc-deadtime").and_then(parse_duration_ms);
         configured.unwrap_or(STARTUP_MS)
     }
@@ -442,7 +452,13 @@ impl Controller {
         self.fences.later = later;
         // Without service quorum this node takes nothing over, so it need not fence any node.
         let held = self.held_by_votes();
+        if due.iter().all(|(target, _)| *target != self.me) {
+            self.fences.handing_over = None;
+        }
         for (target, reason) in due.into_iter().filter(|_| !held) {
+            if target == self.me && self.defers_own_fencing() {
+                continue;
+            }
             let delay_ms = self.priority_delay(&target);
             self.order_fencing(
                 Asked::Cluster(target.clone()),
@@ -461,11 +477,30 @@ impl Controller {
         }
     }
 
+    /// Checks whether the fencing of this node has to wait. It fences the others first. Then it
+    /// hands the lead over, so that a node that survives the fencing sees and records its result.
+    /// If none takes the lead, this node orders its own fencing, which another node has to run.
+    fn defers_own_fencing(&mut self) -> bool {
+        if self.fences_for_the_cluster() {
+            return true;
+        }
+        if self.fences.handing_over.is_none() {
+            let heir = self.others().find(|node| self.online(node) && !self.is_wanted(node));
+            let Some(to) = heir.cloned() else { return false };
+            self.effects.push_back(Effect::HandOver { to });
+            self.fences.handing_over = Some(self.now_ms + HAND_OVER_MS);
+        }
+        self.fences.handing_over.take_if(|until| self.now_ms >= *until);
+        self.fences.later = self.fences.later.into_iter().chain(self.fences.handing_over).min();
+        self.fences.handing_over.is_some()
+    }
+
     /// Returns the delay before fencing `target` (`priority-fencing-delay`). If two nodes fence
     /// each other, the one that runs more goes first.
     fn priority_delay(&self, target: &str) -> u64 {
         let delay_ms = self.fences.fencer.config().priority_delay_ms;
-        if delay_ms == 0 || self.state.members.len() != 2 || self.is_remote(target) {
+        let race = self.state.members.len() == 2 && target != self.me && !self.is_remote(target);
+        if delay_ms == 0 || !race {
             return 0;
         }
         let (mut here, mut there) = (self.weights(&self.me), self.weights(target));
@@ -574,7 +609,8 @@ impl Controller {
                 Some(Asked::Cluster(_) | Asked::Here) | None => {}
             }
         }
-        let off = self.was_off(&record) && !self.is_remote(&record.target);
+        let off =
+            self.was_off(&record) && record.target != self.me && !self.is_remote(&record.target);
         self.effects.push_back(Effect::Fenced { record: Box::new(record.clone()), off });
         self.fences.unwritten.push(Unwritten { record, requests, proposed: false });
     }

@@ -53,6 +53,11 @@ impl Lead {
         self.active.is_some()
     }
 
+    /// Checks that the last plan had nothing to do.
+    pub(super) const fn at_rest(&self) -> bool {
+        self.planned_from.is_some()
+    }
+
     pub(super) fn deadline(&self) -> Option<u64> {
         match &self.active {
             Some(active) => active.transition.deadline(),
@@ -84,7 +89,13 @@ impl Controller {
             self.lead.active = None;
             self.lead.planned_from = None;
         }
-        if !matches!(self.mode(), Mode::Leader | Mode::Alone | Mode::NoQuorum) {
+        let plans = match self.mode() {
+            Mode::Leader => true,
+            // These plans are about this node alone, and a witness runs nothing.
+            Mode::Alone | Mode::NoQuorum => !self.witness,
+            Mode::Follower | Mode::Joining => false,
+        };
+        if !plans {
             return;
         }
         self.feed();
@@ -220,8 +231,10 @@ impl Controller {
             now_ms: self.wall_ms,
             utc_offset_s: self.utc_offset_s,
         };
-        self.lead.recheck_ms =
-            self.now_ms + self.state.cib.next_change_ms(facts).unwrap_or(u64::MAX).min(RECHECK_MS);
+        let histories = seen.nodes.values().flat_map(|node| node.resources.values());
+        let pauses = histories.filter_map(|history| history.pause_left_ms(self.wall_ms));
+        let changes = pauses.chain(self.state.cib.next_change_ms(facts));
+        self.lead.recheck_ms = self.now_ms + changes.fold(RECHECK_MS, u64::min);
         let plan = self.make_plan();
         if self.vacate(&plan.vacated) {
             self.note_gone();

@@ -5,6 +5,7 @@
 //! may. It runs the node's own operations, one at a time per resource. It allows the promotion of a
 //! replicated volume only if the in-sync record permits it.
 
+mod absence;
 mod checkpoints;
 mod fencer;
 mod fences;
@@ -17,10 +18,11 @@ mod volumes;
 mod votes;
 mod watchdog;
 
+use absence::Absences;
 use checkpoints::Checkpoints;
 use crm_core::cib::{Resource, Role};
 use crm_core::fencing::{Abilities, Answer, Record, Task};
-use crm_core::status::{NodeStatus, OpResult, ResourceHistory, Token};
+use crm_core::status::{NodeStatus, NodeView, OpResult, ResourceHistory, Token};
 use crm_core::store::{Command, FenceRequest, State, VolumeRecord};
 use crm_policy::plan::{ActionKind, OpSpec, Plan};
 use crm_quorum::mode::{Decider, Facts, Reason, Superseded};
@@ -33,6 +35,7 @@ use std::sync::Arc;
 use volumes::Volumes;
 use watchdog::Guard;
 
+pub use absence::{PENDING_MS, STOPPED_MS};
 pub use crm_quorum::mode::{Mode, QUORUM_GRACE_MS, START_GRACE_MS};
 pub use local_volumes::LocalVolumes;
 pub use volumes::VolumeSeen;
@@ -51,7 +54,7 @@ pub const RECHECK_MS: u64 = 15_000;
 pub struct Peer {
     /// Heartbeats arrive.
     pub alive: bool,
-    /// Session of its daemon.
+    /// Session of its daemon, as that daemon gave it in [`Effect::SetSession`].
     pub session: u64,
 }
 
@@ -177,8 +180,14 @@ pub enum Effect {
     Propose(Box<Command>),
     /// Drop all queued proposals (their content is in the status that will be published).
     ForgetProposals,
-    /// Put this session into our heartbeats.
+    /// Put this session into our heartbeats. While the log lacks it, its highest bits tell the
+    /// other nodes what runs here.
     SetSession(u64),
+    /// Hand the leadership over to another node.
+    HandOver {
+        /// That node.
+        to: String,
+    },
     /// Send an order. Answered by [`Event::OrderAnswered`].
     Order {
         /// The member that receives it. For a remote node, that is the one connected to it.
@@ -290,6 +299,8 @@ pub struct Start {
 pub struct Controller {
     /// This node's name.
     me: String,
+    /// This member is a witness, or was one until it was removed. It runs no agent.
+    witness: bool,
     /// Monotonic time of the last event, in milliseconds.
     now_ms: u64,
     /// Wall clock at the last event, in milliseconds since the epoch.
@@ -313,6 +324,8 @@ pub struct Controller {
     votes: Option<Votes>,
     /// Heartbeats of the other nodes.
     peers: BTreeMap<String, Peer>,
+    /// Nodes that are alive and take no part.
+    absences: Absences,
     /// New sessions of other nodes that the log showed since this daemon started, and when.
     greetings: BTreeMap<String, (u64, u64)>,
     /// Nodes whose data plane is connected to the one here.
@@ -349,6 +362,7 @@ impl Controller {
     pub fn new(start: Start) -> Self {
         let mut controller = Self {
             me: start.me,
+            witness: false,
             now_ms: start.now_ms,
             wall_ms: 0,
             utc_offset_s: 0,
@@ -361,6 +375,7 @@ impl Controller {
             leadership: Leadership::default(),
             votes: None,
             peers: BTreeMap::new(),
+            absences: Absences::default(),
             greetings: BTreeMap::new(),
             data_peers: BTreeSet::new(),
             own: Own::default(),
@@ -377,7 +392,7 @@ impl Controller {
             effects: VecDeque::new(),
         };
         controller.own.status.session = controller.session;
-        controller.effects.push_back(Effect::SetSession(controller.session));
+        controller.announce();
         controller
     }
 
@@ -390,7 +405,7 @@ impl Controller {
         match event {
             Event::State(state) => self.adopt_state(state),
             Event::Leadership(leadership) => self.adopt_leadership(leadership),
-            Event::Peers(peers) => self.peers = peers,
+            Event::Peers(peers) => self.adopt_peers(peers),
             Event::DataPeers(nodes) => self.data_peers = nodes,
             Event::Volume(seen) => {
                 self.checkpoints.seen(&seen);
@@ -446,6 +461,7 @@ impl Controller {
             armed,
             self.checkpoints.deadline(self.now_ms),
             self.lead.deadline(),
+            self.absence_due(),
             self.fence_due(),
             self.look_due(),
         ]
@@ -501,7 +517,7 @@ impl Controller {
         let own = &self.own.status.resources;
         // A resource without a probe result may run: a daemon that has just started has no results.
         let all_known = || self.history_keys().iter().all(|key| own.contains_key(key));
-        !self.own.changing() && own.values().all(stopped) && all_known()
+        self.witness || (!self.own.changing() && own.values().all(stopped) && all_known())
     }
 
     /// Returns the keys of the histories that a member has when it has probed everything.
@@ -566,7 +582,7 @@ impl Controller {
     #[must_use]
     pub fn settled(&self, node: &str) -> bool {
         let view = self.node_view(node);
-        view.online || (view.clean && !self.alive(node))
+        view.online || view.clean
     }
 
     /// Returns what the node waits for, as text for the operator. `None` when it waits for nothing.
@@ -577,6 +593,7 @@ impl Controller {
 
     fn settle(&mut self) {
         self.update_mode();
+        self.note_absences();
         self.settle_watchdog();
         self.settle_fencing();
         self.note_gone();
@@ -592,12 +609,16 @@ impl Controller {
         self.start_due_operations();
         self.drive();
         self.yield_if_stale();
+        self.announce();
     }
 
     fn adopt_state(&mut self, state: Arc<State>) {
         self.volumes.forget_deleted(&self.state, &state);
         self.checkpoints.forget_deleted(&self.state, &state);
         let before = std::mem::replace(&mut self.state, state);
+        if self.state.members.contains_key(&self.me) {
+            self.witness = self.state.is_witness(&self.me);
+        }
         self.note_greetings(&before);
         if self.reports_to_log() {
             self.adopt_own_status();
@@ -686,7 +707,6 @@ impl Controller {
         if self.published {
             self.session += 1;
             self.own.status.session = self.session;
-            self.effects.push_back(Effect::SetSession(self.session));
         }
         self.volumes.forget_held();
         self.all_operations().for_each(Own::forget_migrations);
@@ -702,7 +722,7 @@ impl Controller {
             let lost: Vec<String> = self
                 .others()
                 .filter(|n| !self.gone.contains_key(*n) && known(self, n) != 0)
-                .filter(|n| !self.alive(n) && self.node_view(n).clean)
+                .filter(|n| self.node_view(n) == NodeView::GONE)
                 .cloned()
                 .collect();
             for node in lost {
@@ -733,11 +753,11 @@ impl Controller {
         if self.state.status.nodes.get(&self.me).is_some_and(|n| n.session >= self.session) {
             let logged = self.state.status.nodes.get(&self.me).map_or(0, |n| n.session);
             self.session = logged.max(self.session) + 1;
-            self.effects.push_back(Effect::SetSession(self.session));
         }
         self.own.status.session = self.session;
         self.own.status.last_seq = self.own.seq;
         self.published = true;
+        self.announce();
         let status = Box::new(self.own.status.clone());
         self.propose(Command::SyncNode { node: self.me.clone(), status });
         self.publish_remotes();
@@ -785,7 +805,7 @@ impl Controller {
             votes: self.counted_votes(),
             members: self.state.members.len(),
             silent: self.state.members.keys().all(|n| *n == self.me || !self.alive(n)),
-            witness: self.state.is_witness(&self.me),
+            witness: self.witness,
             peer_runs: self.others().next().is_some(),
             fencing: self.fencing_wanted(),
             ignores: self.state.cib.properties.get("no-quorum-policy") == Some("ignore"),

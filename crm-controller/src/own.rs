@@ -197,6 +197,9 @@ impl Controller {
         token: Token,
         work: ActionKind,
     ) -> Result<(), String> {
+        if self.witness {
+            return Err("a witness runs no resources".to_owned());
+        }
         if session != self.session {
             return Err(format!("meant for session {session}, this is {}", self.session));
         }

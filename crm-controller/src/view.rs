@@ -25,9 +25,11 @@ impl Controller {
         if self.is_remote(node) {
             return self.remote_view(node);
         }
-        let heard = self.peers.get(node).copied().unwrap_or_default();
-        if heard.alive && !leaderless && self.synced(node, heard.session) {
+        if !leaderless && self.takes_part(node) {
             return NodeView::ONLINE;
+        }
+        if self.stands_aside(node) {
+            return NodeView::GONE;
         }
         if self.alive(node) {
             // The node is alive, by its heartbeats or by its data plane, but its resources are not
@@ -39,6 +41,11 @@ impl Controller {
         let spared = unheard && self.state.cib.properties.flag("startup-fencing") == Some(false);
         let harmless = spared || never_seen || !self.fencing_wanted() || self.is_fenced(node);
         if harmless { NodeView::GONE } else { NodeView::LOST }
+    }
+
+    /// Checks that another member is heard, and that the log has the status of its session.
+    pub(super) fn takes_part(&self, node: &str) -> bool {
+        self.peers.get(node).is_some_and(|heard| heard.alive && self.synced(node, heard.session))
     }
 
     pub(super) fn synced(&self, node: &str, session: u64) -> bool {
@@ -72,7 +79,7 @@ impl Controller {
             secrets: self.state.secrets.clone(),
             revisions: Vec::new(),
         };
-        if !self.leadership.quorate || !self.published {
+        if !self.reports_to_log() && !self.witness {
             state.status.nodes.insert(self.me.clone(), self.own.status.clone());
         }
         for (node, session) in &self.gone {
@@ -142,8 +149,9 @@ impl Controller {
         let alone = matches!(self.mode(), Mode::Alone | Mode::NoQuorum | Mode::Joining);
         let remotes = self.remote_nodes();
         let nodes = self.state.cib.nodes.iter().map(|n| &n.name).chain(&remotes);
+        let me = Some(&self.me).filter(|_| !self.witness);
         Situation {
-            nodes: nodes.chain([&self.me]).map(|n| (n.clone(), self.node_view(n))).collect(),
+            nodes: nodes.chain(me).map(|n| (n.clone(), self.node_view(n))).collect(),
             quorate: self.decider.decision().may_start(),
             only: alone.then(|| self.me.clone()),
             blind: self.mode() == Mode::NoQuorum,
@@ -174,7 +182,7 @@ impl Controller {
 
     fn planned_state(&self) -> State {
         let mut state = self.local_state();
-        if self.expelled.is_some() && state.cib.node(&self.me).is_none() {
+        if self.expelled.is_some() && !self.witness && state.cib.node(&self.me).is_none() {
             // This node has to stop its resources, but the configuration no longer contains the
             // node.
             let id = state.cib.nodes.iter().map(|n| n.id).max().unwrap_or(0) + 1;

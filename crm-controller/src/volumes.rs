@@ -249,7 +249,7 @@ impl Controller {
                 && self.is_in_sync(&volume)
                 && self.has_every_write(&volume)
                 && silent
-                && away.iter().all(|node| !self.alive(node));
+                && away.iter().all(|node| !self.alive(node) || self.stands_aside(node));
             self.score(&volume, vouched.then_some(VOUCHED_SCORE));
         }
     }
@@ -519,6 +519,14 @@ impl Controller {
         self.volumes.away.get(volume).is_some_and(|away| away.contains(node))
     }
 
+    /// Checks whether the replica here is one of three or more, and is not connected to a majority.
+    fn is_outnumbered(&self, volume: &str) -> bool {
+        let Some(definition) = self.state.cib.volume(volume) else { return false };
+        let all = definition.replicas.len();
+        let connected = definition.replicas.iter().filter(|r| !self.is_away(volume, &r.node));
+        all > 2 && connected.count() * 2 <= all
+    }
+
     /// After a promotion without some peers, tells the data plane the epoch of the record that
     /// allowed it. The promotion has left these peers behind already, so they are not listed again.
     /// Otherwise a peer that is back in sync by now, and about to be recorded, would be left behind
@@ -610,6 +618,9 @@ impl Controller {
         for (volume, peers) in self.volumes.asks.clone() {
             if peers.iter().any(|peer| !self.is_away(&volume, peer)) {
                 continue; // connected again: it will be reported as in sync, or as lost again
+            }
+            if self.is_outnumbered(&volume) {
+                continue; // it could not write without them either, and they may go on without it
             }
             let mut in_sync = self.record(&volume).in_sync;
             in_sync.retain(|n| !peers.contains(n));

@@ -161,7 +161,7 @@ impl Controller {
         let decision = self.decider.decision();
         let lost = decision.mode == Mode::NoQuorum && decision.running == Running::Policy
             || self.decider.outvoted_for_good(self.now_ms);
-        if lost && matches!(policy, Some("suicide" | "fence")) {
+        if lost && !self.witness && matches!(policy, Some("suicide" | "fence")) {
             self.go("the quorum is lost, and no-quorum-policy=suicide".to_owned());
         }
     }
@@ -186,8 +186,7 @@ impl Controller {
         }
         let relied_upon = self.relied_upon();
         for (node, session, why) in wanted {
-            let lives = self.online(&node) && node != self.me;
-            if lives
+            if self.online(&node)
                 && relied_upon.contains(&node)
                 && self.guard.condemned.insert(node.clone(), session) != Some(session)
             {

@@ -85,7 +85,7 @@ impl Alpha {
         while let Some(effect) = self.controller.poll() {
             match effect {
                 Effect::Propose(command) => self.proposed.push(*command),
-                Effect::SetSession(session) => self.session = session,
+                Effect::SetSession(_) => self.session = self.controller.own_status().session,
                 Effect::AnswerOrder { result, .. } => self.answers.push(result),
                 Effect::Run { spec, .. } => self.began.push(*spec),
                 _ => {}

@@ -157,7 +157,7 @@ impl Alpha {
             }
             match effect {
                 Effect::DropPeers { peers, .. } => dropped.push(peers),
-                Effect::SetSession(session) => self.session = session,
+                Effect::SetSession(_) => self.session = self.controller.own_status().session,
                 Effect::Run { spec, .. } => self.begun.push(*spec),
                 Effect::BeginVolume { .. } => self.holds += 1,
                 Effect::ExcludeVolume { .. } => self.excluded += 1,

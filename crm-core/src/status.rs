@@ -13,7 +13,7 @@ use std::num::NonZeroU32;
 /// A resource that fails within this time after its start has not recovered, in milliseconds. The
 /// interval of the monitor that finds the failure is added.
 const RECOVERED_MS: u64 = 60_000;
-/// Pause before a start after the first such failure, in milliseconds; doubled with each further one.
+/// Pause before a start after the first such failure, in milliseconds; doubled each time.
 const PAUSE_MS: u64 = 1_000;
 /// Longest such pause.
 pub const PAUSE_MAX_MS: u64 = 60_000;

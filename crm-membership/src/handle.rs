@@ -120,8 +120,8 @@ impl Drop for Inner {
 
 impl Handle {
     /// Hands the leadership, if this node has it, to a live voter, so that the others need no
-    /// election.
-    async fn hand_over(&self) {
+    /// election. `to` names that voter; `None` leaves the choice open.
+    pub async fn hand_over(&self, to: Option<&str>) {
         let context = &self.0.proposer.context;
         if !context.is_leading() {
             return;
@@ -140,6 +140,7 @@ impl Handle {
             .members()
             .into_iter()
             .filter(fit)
+            .filter(|(_, peer)| to.is_none_or(|to| to == peer.name))
             .min_by_key(|(id, peer)| (leaves(&peer.name), state.is_witness(&peer.name), *id));
         let Some((heir, _)) = heir else { return };
         let mut metrics = raft.metrics();
@@ -189,7 +190,7 @@ impl Handle {
             if wanted.contains(&raft_id) || !context.voters().contains(&raft_id) {
                 return Ok(());
             }
-            self.hand_over().await;
+            self.hand_over(None).await;
             // Without an answer, look again: a member may have come or gone.
             let _answered = tokio::time::timeout(pause, stop.changed()).await;
         }
@@ -597,7 +598,7 @@ impl Handle {
 
     /// Hands the leadership over, if this node has it, because the node is about to leave.
     pub async fn step_down(&self) {
-        self.hand_over().await;
+        self.hand_over(None).await;
     }
 
     /// Waits until raft's membership no longer contains this id. Returns false after the time
@@ -640,7 +641,7 @@ impl Handle {
 
     /// Stops the membership and closes its files and sockets. A leader first hands over.
     pub async fn shutdown(&self) {
-        self.hand_over().await;
+        self.hand_over(None).await;
         self.leave_the_votes().await;
         self.0.stop.send_replace(true);
         if let Err(error) = self.0.proposer.raft.shutdown().await {

@@ -2,11 +2,12 @@
 //! nodes.
 #![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 
+use crm_controller::PENDING_MS;
 use crm_core::cib::{
     AgentName, Cib, CloneResource, Colocation, Constraint, Group, Location, LocationTarget, NvSet,
     Op, Order, OrderAction, OrderKind, Primitive, Resource, Role, Score,
 };
-use crm_sim::cluster::{Fault, World};
+use crm_sim::cluster::{Fault, Port, Way, World};
 
 fn nv(pairs: &[(&str, &str)]) -> NvSet {
     let mut set = NvSet::default();
@@ -487,4 +488,202 @@ fn of_three_the_majority_fences_the_one_that_is_cut_off() {
         assert_eq!(world.fencings(), ["alpha"], "{number}\n{}", world.describe());
         assert_eq!(world.violations(), [], "{number}");
     }
+}
+
+/// The longest outage after a network fault, if the node that is left out can stop its resources.
+/// docs/concepts/quorum.md states this time. The simulated agents take less than 0.1 s.
+const TAKEOVER_MS: u64 = 10_000;
+
+const MEMBERS: [&str; 3] = ["alpha", "bravo", "delta"];
+
+/// A cluster of [`MEMBERS`] with the service on alpha.
+#[derive(Debug, Clone, Copy)]
+struct Shape {
+    /// delta is a witness.
+    witness: bool,
+    fencing: bool,
+    leader: &'static str,
+}
+
+impl Shape {
+    fn all() -> Vec<Self> {
+        let kinds = [(true, false), (true, true), (false, false), (false, true)];
+        let led =
+            |(witness, fencing)| ["alpha", "bravo"].map(|leader| Self { witness, fencing, leader });
+        kinds.into_iter().flat_map(led).collect()
+    }
+
+    fn boot(self, seed_number: u64) -> World {
+        let nodes: Vec<&str> = MEMBERS.into_iter().take(3 - usize::from(self.witness)).collect();
+        let mut cib = if self.fencing { with_fencing(nodes.len()) } else { seed(nodes.len()) };
+        cib.properties.set("no-quorum-policy", "stop");
+        let mut world = World::new(seed_number, &nodes, cib);
+        if self.witness {
+            world.add_witness("delta");
+        }
+        world.report_builds();
+        for member in MEMBERS {
+            world.inject(&Fault::Boot(member.to_owned()));
+        }
+        pass(&mut world, 6_000);
+        world.inject(&Fault::Lead(self.leader.to_owned()));
+        pass(&mut world, 500);
+        assert_eq!(on(&world, "nfs"), ["alpha"], "{self:?} {}", world.describe());
+        assert_eq!(world.leader(), Some(self.leader));
+        world
+    }
+}
+
+/// Returns the ways for which `wanted` holds, given sender, receiver and port.
+fn ways(mut wanted: impl FnMut(&str, &str, Port) -> bool) -> Vec<Way> {
+    let pairs = MEMBERS.into_iter().flat_map(|from| MEMBERS.map(|to| (from, to)));
+    let all = pairs.flat_map(|(from, to)| Port::ALL.map(|port| (from, to, port)));
+    all.filter(|(from, to, port)| from != to && wanted(from, to, *port))
+        .map(|(from, to, port)| Way { from: from.to_owned(), to: to.to_owned(), port })
+        .collect()
+}
+
+/// Returns the faults of one firewall rule, for each port and for all: a member cannot reach
+/// another one, cannot send, or cannot receive. Two members can always talk.
+fn rules() -> Vec<Vec<Way>> {
+    let mut out = Vec::new();
+    for only in Port::ALL.map(Some).into_iter().chain([None]) {
+        let hit = |port| only.is_none_or(|only| only == port);
+        for a in MEMBERS {
+            out.push(ways(|from, _, port| from == a && hit(port)));
+            out.push(ways(|_, to, port| to == a && hit(port)));
+            for b in MEMBERS.into_iter().filter(|b| *b != a) {
+                out.push(ways(|from, to, port| (from, to) == (a, b) && hit(port)));
+            }
+        }
+    }
+    out
+}
+
+/// Returns the longest time in which no write of a running service was acknowledged.
+fn longest_outage(world: &mut World, watch_ms: u64) -> u64 {
+    let (mut longest, mut served_ms) = (0, world.now_ms());
+    for _ in 0..watch_ms / 250 {
+        let before = world.acknowledged();
+        pass(world, 250);
+        if world.acknowledged() > before && !on(world, "nfs").is_empty() {
+            served_ms = world.now_ms();
+        }
+        longest = longest.max(world.now_ms() - served_ms);
+    }
+    longest
+}
+
+/// The law of cuts: while a majority with a good replica can talk, the service is never down for
+/// longer than the stated time, and nothing forbidden happens. After the repair all is whole.
+fn survives(shape: Shape, cuts: &[Way], seed_number: u64) -> Result<(), String> {
+    let mut world = shape.boot(seed_number);
+    for way in cuts {
+        world.inject(&Fault::Cut(way.clone()));
+    }
+    // With fencing, nothing starts while it is unknown what a node runs.
+    let limit = TAKEOVER_MS + if shape.fencing { PENDING_MS } else { 0 };
+    let outage = longest_outage(&mut world, limit + 10_000);
+    let during = world.describe();
+    world.inject(&Fault::Heal);
+    for member in MEMBERS {
+        world.inject(&Fault::Boot(member.to_owned()));
+    }
+    pass(&mut world, 15_000);
+    let whole = on(&world, "nfs").len() == 1 && longest_outage(&mut world, 500) == 0;
+    let forbidden = world.violations().first();
+    if outage <= limit && whole && forbidden.is_none() {
+        return Ok(());
+    }
+    let cuts: Vec<String> =
+        cuts.iter().map(|w| format!("{}>{} {:?}", w.from, w.to, w.port)).collect();
+    let state = if whole { during } else { world.describe() };
+    Err(format!(
+        "seed {seed_number}, {shape:?}, {cuts:?}: down for {outage} ms, whole {whole}, {forbidden:?}\n{state}"
+    ))
+}
+
+fn survive_each_rule(shapes: impl Iterator<Item = Shape>) {
+    let runs = shapes.flat_map(|shape| rules().into_iter().map(move |cuts| (shape, cuts)));
+    let results = runs.zip(0..).map(|((shape, cuts), number)| survives(shape, &cuts, number));
+    let failures: Vec<String> = results.filter_map(Result::err).collect();
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+fn two_nodes_and_a_witness_survive_each_one_way_cut() {
+    survive_each_rule(Shape::all().into_iter().filter(|shape| shape.witness && !shape.fencing));
+}
+
+#[test]
+#[ignore = "minutes: the nightly suite runs it"]
+fn wide_cuts() {
+    survive_each_rule(Shape::all().into_iter());
+}
+
+#[test]
+#[ignore = "minutes: the nightly suite runs it"]
+fn wide_random_cuts() {
+    let mut dice = World::new(1, &[], Cib::default());
+    let mut failures = Vec::new();
+    for (shape, number) in Shape::all().into_iter().cycle().zip(0..400) {
+        // Any ways of one member fail. The other two can talk.
+        let odd = MEMBERS[usize::try_from(dice.draw(3)).unwrap()];
+        let cuts = ways(|from, to, _| (from == odd || to == odd) && dice.draw(3) == 0);
+        failures.extend(survives(shape, &cuts, number).err());
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+fn a_deaf_node_that_cannot_stop_is_replaced_only_after_it_was_fenced() {
+    for shape in Shape::all() {
+        let mut world = shape.boot(1);
+        world.inject(&Fault::Stick("alpha".to_owned()));
+        for way in ways(|_, to, _| to == "alpha") {
+            world.inject(&Fault::Cut(way));
+        }
+        pass(&mut world, PENDING_MS - 1_000);
+        assert_eq!(on(&world, "nfs"), ["alpha"], "{shape:?} {}", world.describe());
+        pass(&mut world, TAKEOVER_MS);
+        let moved = on(&world, "nfs").iter().any(|node| node != "alpha");
+        assert_eq!(moved, shape.fencing, "{shape:?} {}", world.describe());
+        assert_eq!(world.fencings().len(), usize::from(shape.fencing), "{shape:?}");
+        clean(&world);
+    }
+}
+
+#[test]
+fn a_failed_stop_gets_the_leader_fenced_once_like_any_other_node() {
+    for shape in Shape::all().into_iter().filter(|shape| shape.fencing) {
+        let mut world = shape.boot(2);
+        world.inject(&Fault::Stick("alpha".to_owned()));
+        world.inject(&Fault::Standby("alpha".to_owned()));
+        pass(&mut world, TAKEOVER_MS);
+        assert_eq!(world.fencings(), ["alpha"], "{shape:?} {}", world.describe());
+        assert_eq!(on(&world, "nfs").len(), 1, "{shape:?} {}", world.describe());
+        clean(&world);
+    }
+}
+
+#[test]
+fn a_service_that_keeps_crashing_is_restarted_less_and_less_often() {
+    let mut world = boot(8, TWO);
+    let mut pauses = Vec::new();
+    for _ in 0..9 {
+        world.take_log("alpha");
+        world.inject(&Fault::Crash("nfs".to_owned()));
+        let limit = world.now_ms() + 70_000;
+        while !world.take_log("alpha").contains(&"stop nfs".to_owned()) && world.now_ms() < limit {
+            pass(&mut world, 10);
+        }
+        let stopped_ms = world.now_ms();
+        while on(&world, "nfs").is_empty() && world.now_ms() < limit {
+            pass(&mut world, 100);
+        }
+        pauses.push((world.now_ms() - stopped_ms + 500) / 1_000);
+        pass(&mut world, 1_000);
+    }
+    assert_eq!(pauses, [0, 1, 2, 4, 8, 16, 32, 60, 60]);
+    assert_eq!(on(&world, "nfs"), ["alpha"]);
 }

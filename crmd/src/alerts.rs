@@ -94,8 +94,13 @@ async fn run(mut waiting: mpsc::Receiver<Call>) {
         });
         let job = Job { program, args: Vec::new(), env, leashed: true };
         let outcome = exec::run(&job, Duration::from_millis(timeout_ms)).await;
-        if !matches!(outcome.ended, Ended::Exit(0)) {
-            tracing::warn!(alert, ended = ?outcome.ended, stderr = outcome.stderr, "the program of an alert failed");
-        }
+        let how = match outcome.ended {
+            Ended::Exit(0) => continue,
+            Ended::Exit(code) => format!("ended with exit code {code}"),
+            Ended::Timeout => format!("did not end within {timeout_ms} ms"),
+            Ended::NotStarted(error) => format!("cannot be started: {error}"),
+        };
+        let (program, stderr) = (job.program, outcome.stderr);
+        tracing::warn!(alert, program, stderr, "the program of an alert {how}");
     }
 }

@@ -533,6 +533,7 @@ impl Daemon {
                 self.generation.send_modify(|n| *n += 1);
             }
             Effect::SetSession(session) => self.handle.set_session(session),
+            Effect::HandOver { to } => self.hand_over(to),
             Effect::Order { node, session, token, work } => self.order(node, session, token, work),
             Effect::AnswerOrder { reply, result } => {
                 if let Some(to) = self.replies.remove(&reply)
@@ -546,11 +547,7 @@ impl Daemon {
                 let kept = boot::keep_records(&self.data_dir, &records);
                 self.broken = kept.context("keep this node's volume records").err();
             }
-            Effect::DropPeers { volume, peers, epoch } => {
-                tracing::warn!(volume, ?peers, epoch, "the volume continues without these peers");
-                let peers = peers.into_iter().collect();
-                self.blockd.order(wire::Request::Drop { volume, peers, epoch });
-            }
+            Effect::DropPeers { volume, peers, epoch } => self.drop_peers(volume, peers, epoch),
             Effect::BeginVolume { volume } => {
                 tracing::info!(volume, "the replica on this node holds the data of the volume");
                 self.blockd.order(wire::Request::Begin { volume });
@@ -587,6 +584,21 @@ impl Daemon {
                 self.handle.stopped();
             }
         }
+    }
+
+    fn drop_peers(&self, volume: String, peers: BTreeSet<String>, epoch: u64) {
+        let peers: Vec<String> = peers.into_iter().collect();
+        if !peers.is_empty() {
+            let peers = peers.join(" ");
+            tracing::warn!(volume, peers, epoch, "the volume continues without these peers");
+        }
+        self.blockd.order(wire::Request::Drop { volume, peers, epoch });
+    }
+
+    fn hand_over(&self, to: String) {
+        tracing::warn!(to, "this node has to be fenced, and hands the leadership over");
+        let handle = self.handle.clone();
+        tokio::spawn(async move { handle.hand_over(Some(&to)).await });
     }
 
     fn fencing_begins(&mut self, target: Option<&str>) {

@@ -89,7 +89,13 @@ impl Agents {
         run: (u64, String, Task, u64),
     ) {
         let (number, node, task, limit_ms) = run;
-        tracing::warn!(device = task.device, action = ?task.verb, target = task.target, by = node, "fencing");
+        tracing::warn!(
+            device = task.device,
+            action = task.verb.word(),
+            target = task.target,
+            by = node,
+            "fencing"
+        );
         let agents = self.clone();
         let call = FenceCall { task, limit_ms };
         let work = tokio::spawn(async move {

@@ -47,7 +47,7 @@ pub(crate) struct Order {
 /// What the fencer needs to know of the nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct World {
-    /// The node that this fencer runs on.
+    /// The node that this fencer runs on. Empty on a witness, which runs no agent.
     pub here: String,
     /// Nodes that can run agents.
     pub live: BTreeSet<String>,

@@ -45,8 +45,14 @@ pub(crate) struct Actor {
     pub(crate) unimplemented: Option<&'static str>,
     /// Monitors run into their time limit.
     pub(crate) monitors_hang: bool,
+    /// Stops fail.
+    pub(crate) stops_fail: bool,
     /// Nodes that it fenced.
     pub(crate) fenced: Vec<String>,
+    /// Nodes that it asked to take the lead.
+    pub(crate) heirs: Vec<String>,
+    /// The session in its heartbeats.
+    pub(crate) announced: u64,
     /// A command that reaches the log just before this node's next status.
     pub(crate) sooner: Option<Command>,
 }
@@ -70,6 +76,9 @@ impl Actor {
             agent: AgentMetadata::default(),
             unimplemented: None,
             monitors_hang: false,
+            stops_fail: false,
+            heirs: Vec::new(),
+            announced: 0,
         };
         actor.happens(Event::State(Arc::new(actor.state.clone())));
         actor.leads(false, &[]);
@@ -80,6 +89,8 @@ impl Actor {
         self.controller.handle(self.now, self.now, event);
         while let Some(effect) = self.controller.poll() {
             match effect {
+                Effect::HandOver { to } => self.heirs.push(to),
+                Effect::SetSession(session) => self.announced = session,
                 Effect::Order { session, token, work, .. } => {
                     self.happens(Event::Ordered { reply: 1, session, token, work });
                     self.happens(Event::OrderAnswered { token, accepted: true });
@@ -118,6 +129,7 @@ impl Actor {
                 self.active.push(spec.resource.clone());
                 rc::OK
             }
+            "stop" if self.stops_fail => rc::ERR_GENERIC,
             "stop" => {
                 self.active.retain(|id| *id != spec.resource);
                 rc::OK

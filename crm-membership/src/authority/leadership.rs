@@ -211,7 +211,12 @@ pub(crate) async fn watch_over(
         tell.send_if_modified(|shown| {
             let news = *shown != next;
             if news {
-                tracing::info!(leader = ?next.leader, term = next.term, quorate = next.quorate, "leadership");
+                tracing::info!(
+                    leader = next.leader.as_deref().unwrap_or("none"),
+                    term = next.term,
+                    quorate = next.quorate,
+                    "leadership"
+                );
                 *shown = next;
             }
             news

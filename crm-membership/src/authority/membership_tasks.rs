@@ -245,7 +245,10 @@ async fn fulfil(proposer: &Proposer, duty: Duty) {
         Duty::Evict(id) | Duty::Strike(id) => ChangeMembers::RemoveVoters(BTreeSet::from([id])),
     };
     match proposer.raft.change_membership(change, retain).await {
-        Ok(response) => tracing::info!(membership = ?response.membership, "membership changed"),
+        Ok(response) => {
+            let voters = response.membership.iter().flat_map(|now| now.voter_ids());
+            tracing::info!(voters = voters.count(), "membership changed");
+        }
         Err(error) => tracing::warn!(%error, "membership not changed; will try again"),
     }
 }

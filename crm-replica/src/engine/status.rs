@@ -2,7 +2,7 @@
 
 use super::Engine;
 use super::peer::{Stage, Sync};
-use super::state::Role;
+use super::state::{Quorum, Role};
 use crate::activity::EXTENT_BLOCKS;
 use crate::bitmap::BLOCK;
 use crate::event::{Effect, Failure, Link, PeerView, Resume, View};
@@ -43,6 +43,7 @@ impl<D: Clone> Engine<D> {
             self.head.epoch,
             u64::from(primary),
             u64::from(self.suspended().is_some()),
+            u64::from(self.quorum == Quorum::Failed),
         ];
         let progress = &self.head.progress;
         seen.extend([self.disk as u64, progress.checkpoint, progress.confirmed, self.unreadable()]);
@@ -200,6 +201,9 @@ impl<D: Clone> Engine<D> {
     pub fn view(&self) -> View {
         let all_known = self.others().all(|p| self.established(p));
         let score = match (self.is_primary(), self.disk) {
+            // It cannot write, and the other replicas may be a majority that can.
+            (true, _) if self.quorum == Quorum::Failed => None,
+            (false, _) if !self.majority() => None,
             // The service runs better on a node that has the data.
             (true, Disk::Diskless) => Some(5),
             (true, _) => Some(10_000),

@@ -26,6 +26,7 @@ pub(super) struct Replica {
 
 /// A machine.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each is one independent fact")]
 pub(super) struct Machine {
     /// It has power.
     pub(super) on: bool,
@@ -47,6 +48,10 @@ pub(super) struct Machine {
     pub(super) kept: BTreeMap<String, VolumeRecord>,
     /// Peers that its data plane last reported as not connected.
     pub(super) away: BTreeSet<String>,
+    /// The session that its heartbeats carry.
+    pub(super) announced: u64,
+    /// Stops of `nfs` fail.
+    pub(super) stuck: bool,
     /// Time from which its heartbeats arrive.
     pub(super) heard_from: u64,
     /// Time of the next tick that is scheduled for its daemon.
@@ -74,6 +79,8 @@ impl Machine {
             attached: false,
             kept: BTreeMap::new(),
             away: BTreeSet::new(),
+            announced: 0,
+            stuck: false,
             heard_from: 0,
             tick_at: None,
             log: Vec::new(),
@@ -96,6 +103,7 @@ impl Machine {
             "migrate_to" => rc::OK,
             "migrate_from" if role.is_none() => rc::ERR_GENERIC,
             "migrate_from" => rc::OK,
+            "stop" if self.stuck && spec.resource == "nfs" => rc::ERR_GENERIC,
             "stop" => {
                 self.active.remove(&spec.resource);
                 rc::OK

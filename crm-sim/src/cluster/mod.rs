@@ -3,7 +3,9 @@
 //! what must never happen.
 
 mod machine;
+mod net;
 mod remotes;
 mod world;
 
+pub use net::{Port, Way};
 pub use world::{Fault, Violation, World};

@@ -1,23 +1,21 @@
 //! The simulated cluster: a queue of events in virtual time, drawn from a seed.
 
+mod membership;
+
 use super::machine::{Machine, result};
+use super::net::{Net, Port, Way};
 use super::remotes::Remotes;
-use crm_controller::{Controller, Effect, Event, Leadership, Peer, Start, VolumeSeen};
+use crm_controller::{Controller, Effect, Event, Start, VolumeSeen};
 use crm_core::cib::{Cib, Replica as ReplicaDef, Role, Volume};
 use crm_core::fencing::{Answer, Task, Verb};
-use crm_core::status::{Token, rc};
-use crm_core::store::{Build, Command, Edit, FenceRequest, Member, Outcome, State};
+use crm_core::status::{OpResult, Token, rc};
+use crm_core::store::{Build, Command, Edit, FenceRequest, Member, MemberRole, Outcome, State};
 use crm_policy::plan::{ActionKind, OpSpec};
-use crm_quorum::takeover::Service;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// A node counts as dead after this many milliseconds without heartbeats.
-const DEAD_MS: u64 = 1_000;
 /// Milliseconds until a broken connection of the data plane is noticed.
 const DATA_DEAD_MS: u64 = 900;
-/// Duration of an election in milliseconds.
-const ELECTION_MS: u64 = 350;
 /// Milliseconds between two writes.
 const WRITE_MS: u64 = 20;
 
@@ -32,6 +30,12 @@ pub enum Fault {
     KillDaemon(String),
     /// Cut this node from all others.
     Isolate(String),
+    /// Lose all packets on this way.
+    Cut(Way),
+    /// This node takes over the lead.
+    Lead(String),
+    /// Stops of `nfs` fail on this node until it loses power.
+    Stick(String),
     /// Break the connection to a remote or guest node once.
     Disconnect(String),
     /// A resource ends by itself, wherever it runs.
@@ -91,7 +95,9 @@ pub struct World {
     queue: BTreeMap<(u64, u64), Happening>,
     machines: BTreeMap<String, Machine>,
     remotes: Remotes,
-    isolated: BTreeSet<String>,
+    net: Net,
+    /// Pairs of nodes of which the second one has heard the present run of the first one.
+    introduced: BTreeSet<(String, String)>,
     cut_since: BTreeMap<(String, String), u64>,
     known_sessions: BTreeMap<(String, String), u64>,
     state: State,
@@ -146,7 +152,8 @@ impl World {
             queue: BTreeMap::new(),
             machines: nodes.iter().map(|n| ((*n).to_owned(), Machine::new())).collect(),
             remotes: Remotes::default(),
-            isolated: BTreeSet::new(),
+            net: Net::default(),
+            introduced: BTreeSet::new(),
             cut_since: BTreeMap::new(),
             known_sessions: BTreeMap::new(),
             state,
@@ -167,8 +174,21 @@ impl World {
         world
     }
 
-    /// Commits a configuration without volumes, at the feature level of this build.
-    pub fn configure(&mut self, mut cib: Cib) -> Outcome {
+    /// Adds a witness. Its machine is off.
+    pub fn add_witness(&mut self, name: &str) {
+        let member =
+            Member { role: MemberRole::Witness, ..Member::new(99, "10.0.0.99:7631".to_owned()) };
+        self.state.apply(Command::SetMember { name: name.to_owned(), member });
+        self.machines.insert(name.to_owned(), Machine::new());
+    }
+
+    /// Returns the members that are no witnesses.
+    fn nodes(&self) -> Vec<String> {
+        self.state.nodes().cloned().collect()
+    }
+
+    /// Raises the cluster to the feature level of this build.
+    pub fn report_builds(&mut self) {
         for (node, member) in self.state.members.clone() {
             self.state.apply(Command::Build {
                 node,
@@ -176,6 +196,11 @@ impl World {
                 build: Build::this(),
             });
         }
+    }
+
+    /// Commits a configuration without volumes, at the feature level of this build.
+    pub fn configure(&mut self, mut cib: Cib) -> Outcome {
+        self.report_builds();
         cib.nodes.clone_from(&self.state.cib.nodes);
         self.fenced = cib.fencing_enabled();
         self.remotes.configure(&cib);
@@ -244,6 +269,12 @@ impl World {
         on.filter_map(|(n, m)| Some((n.clone(), *m.active.get(resource)?))).collect()
     }
 
+    /// Returns the member that leads.
+    #[must_use]
+    pub fn leader(&self) -> Option<&str> {
+        self.leader.as_deref()
+    }
+
     /// Returns the number of the last acknowledged write.
     #[must_use]
     pub const fn acknowledged(&self) -> u64 {
@@ -257,6 +288,13 @@ impl World {
     }
 
     fn at(&mut self, at_ms: u64, what: Happening) {
+        // Every look asks for the next ones, so equal requests would multiply.
+        if matches!(what, Happening::Look) && at_ms > self.now_ms {
+            let mut then = self.queue.range((at_ms, 0)..=(at_ms, u64::MAX));
+            if then.any(|(_, other)| matches!(other, Happening::Look)) {
+                return;
+            }
+        }
         self.seq += 1;
         self.queue.insert((at_ms, self.seq), what);
     }
@@ -276,8 +314,13 @@ impl World {
                 }
             }
             Fault::Isolate(node) => {
-                self.isolated.insert(node.clone());
+                self.net.isolated.insert(node.clone());
                 self.remotes.cut(node);
+            }
+            Fault::Cut(way) => drop(self.net.cuts.insert(way.clone())),
+            Fault::Lead(node) => self.hand_over(node),
+            Fault::Stick(node) => {
+                self.machines.entry(node.clone()).and_modify(|machine| machine.stuck = true);
             }
             Fault::Disconnect(node) => self.remotes.cut(node),
             Fault::Crash(resource) => {
@@ -286,7 +329,11 @@ impl World {
                     machine.active.remove(resource);
                 }
             }
-            Fault::Heal => self.isolated.clear(),
+            Fault::Heal => {
+                if !std::mem::take(&mut self.net).cuts.is_empty() {
+                    self.handshakes();
+                }
+            }
             Fault::Device { works } => self.device_works = *works,
             Fault::Confirm(on, target) => {
                 let (target, by) = (target.clone(), "root".to_owned());
@@ -317,6 +364,7 @@ impl World {
         machine.life += 1;
         machine.daemon = None;
         machine.current = false;
+        machine.stuck = false;
         machine.active.clear();
         machine.attached = machine.replica.up;
         machine.replica.up = false;
@@ -477,7 +525,7 @@ impl World {
     }
 
     fn linked(&self, a: &str, b: &str) -> bool {
-        a == b || !(self.isolated.contains(a) || self.isolated.contains(b))
+        self.net.connects(a, b, Port::Calls)
     }
 
     fn on(&self, node: &str) -> bool {
@@ -494,6 +542,7 @@ impl World {
         let heard_from = now_ms + self.draw(600);
         self.at(heard_from, Happening::Look);
         self.known_sessions.retain(|(listener, _), _| listener != node);
+        self.introduced.retain(|(a, b)| a != node && b != node);
         let Some(machine) = self.machines.get_mut(node) else { return };
         let (me, records) = (node.to_owned(), machine.kept.clone());
         machine.heard_from = heard_from;
@@ -539,7 +588,11 @@ impl World {
             Effect::ForgetProposals => {
                 self.proposals.remove(node);
             }
-            Effect::SetSession(_) => self.at(self.now_ms + 5, Happening::Look),
+            Effect::SetSession(session) => {
+                self.machines.entry(node.to_owned()).and_modify(|m| m.announced = session);
+                self.at(self.now_ms + 5, Happening::Look);
+            }
+            Effect::HandOver { to } => self.hand_over(&to),
             Effect::Order { node: to, session, token, work } => {
                 let from = node.to_owned();
                 self.at(self.now_ms + 1, Happening::Order(from, to, session, token, work));
@@ -634,144 +687,46 @@ impl World {
         self.event(to, Event::Ordered { reply, session, token, work });
     }
 
-    // --- membership -----------------------------------------------------------------------------
-
-    fn component(&self, node: &str) -> Vec<String> {
-        let all = self.machines.keys();
-        all.filter(|n| self.runs(n) && self.linked(node, n)).cloned().collect()
-    }
-
-    fn quorate(&self, node: &str) -> bool {
-        let Some(leader) = &self.leader else { return false };
-        self.runs(node)
-            && self.linked(leader, node)
-            && self.component(leader).len() * 2 > self.machines.len()
-            && self.now_ms >= self.leader_since + ELECTION_MS
-    }
-
-    fn look(&mut self) {
-        let majority = |w: &Self, n: &str| w.runs(n) && w.component(n).len() * 2 > w.machines.len();
-        let keep = self.leader.clone().is_some_and(|l| majority(self, &l));
-        if !keep {
-            let next = self.machines.keys().find(|n| majority(self, n)).cloned();
-            if next.is_some() {
-                self.term += 1;
-                self.leader_since = self.now_ms;
-                self.at(self.now_ms + ELECTION_MS, Happening::Look);
-            }
-            self.leader = next;
-        }
-        let nodes: Vec<String> = self.machines.keys().cloned().collect();
-        for node in &nodes {
-            let quorate = self.quorate(node);
-            let leader = self.leader.clone().filter(|_| quorate);
-            let me_leader = leader.as_ref() == Some(node);
-            let two = self.machines.len() == 2;
-            let Some(machine) = self.machines.get_mut(node) else { continue };
-            machine.current |= quorate;
-            let since_boot = machine.current;
-            let service = match quorate {
-                true => Service::Full,
-                false if two && since_boot => Service::Hold,
-                false => Service::No,
-            };
-            let leadership = Leadership {
-                leader,
-                term: self.term,
-                quorate,
-                me_leader,
-                voters: self.machines.keys().cloned().collect(),
-                stale: false,
-                service,
-                since_boot,
-            };
-            if quorate {
-                let state = Arc::new(self.state.clone());
-                self.event(node, Event::State(state));
-            }
-            self.event(node, Event::Leadership(leadership));
-            self.show_peers(node, &nodes);
-            if self.machines.get(node).is_some_and(|m| m.away != self.away(node)) {
-                self.report_volume(node);
-            }
-        }
-    }
-
-    fn show_peers(&mut self, node: &str, nodes: &[String]) {
-        let (mut peers, mut data) = (BTreeMap::new(), BTreeSet::new());
-        for other in nodes.iter().filter(|n| *n != node) {
-            let beats = self.machines.get(other).is_some_and(|m| m.heard_from <= self.now_ms);
-            let heard = self.linked(node, other) && self.runs(other) && beats;
-            let silent = self.silence((node.to_owned(), other.clone()), heard);
-            if silent > 0 && silent <= DEAD_MS {
-                self.at(self.now_ms + DEAD_MS + 1 - silent, Happening::Look);
-            }
-            let session = self
-                .machines
-                .get(other)
-                .and_then(|m| m.daemon.as_ref())
-                .map_or(0, |d| d.own_status().session);
-            let pair = (node.to_owned(), other.clone());
-            if heard {
-                self.known_sessions.insert(pair.clone(), session);
-            }
-            let session = self.known_sessions.get(&pair).copied().unwrap_or_default();
-            let alive = silent <= DEAD_MS && session > 0;
-            peers.insert(other.clone(), Peer { alive, session });
-            let connected = self.connected(node, other);
-            let silent = self.silence((format!("{node}/data"), other.clone()), connected);
-            if silent > 0 && silent <= DATA_DEAD_MS {
-                self.at(self.now_ms + DATA_DEAD_MS + 1 - silent, Happening::Look);
-            }
-            if connected || (silent <= DATA_DEAD_MS && silent > 0) {
-                data.insert(other.clone());
-            }
-        }
-        self.event(node, Event::Peers(peers));
-        self.event(node, Event::DataPeers(data));
-    }
-
-    fn silence(&mut self, key: (String, String), heard: bool) -> u64 {
-        if heard {
-            self.cut_since.remove(&key);
-            return 0;
-        }
-        let now_ms = self.now_ms;
-        let first = key.0.ends_with("/data");
-        let since = self.cut_since.entry(key).or_insert(now_ms);
-        if first { now_ms - *since } else { now_ms - *since + 1 }
-    }
-
     // --- the volume -----------------------------------------------------------------------------
 
     fn connected(&self, a: &str, b: &str) -> bool {
         let up = |n: &str| self.machines.get(n).is_some_and(|m| m.on && m.replica.up);
-        up(a) && up(b) && self.linked(a, b)
+        up(a) && up(b) && self.net.connects(a, b, Port::Data)
     }
 
     fn away(&self, node: &str) -> BTreeSet<String> {
-        let peers = self.machines.keys().filter(|peer| *peer != node);
+        let peers = self.state.nodes().filter(|peer| *peer != node);
         peers.filter(|peer| !self.connected(node, peer)).cloned().collect()
+    }
+
+    /// Checks that a replica is connected to enough others to write: of three or more, a majority.
+    fn has_replicas(&self, node: &str) -> bool {
+        let all = self.state.nodes().count();
+        all < 3 || (all - self.away(node).len()) * 2 > all
     }
 
     fn report_volume(&mut self, node: &str) {
         let Some(machine) = self.machines.get(node) else { return };
         let replica = &machine.replica;
-        let score = (replica.up && replica.up_to_date).then_some(10_000);
         let away = self.away(node);
-        let (up, primary) = (replica.up, replica.primary);
+        let score = (replica.up && replica.up_to_date && self.has_replicas(node)).then_some(10_000);
+        let (up, primary, up_to_date) = (replica.up, replica.primary, replica.up_to_date);
         if let Some(machine) = self.machines.get_mut(node) {
             machine.away.clone_from(&away);
         }
-        let undecided = up && !primary && score.is_none();
+        let undecided = up && !primary && !up_to_date;
         let name = "r0".to_owned();
         let seen = VolumeSeen { name, up, score, undecided, primary, away, ..Default::default() };
         self.event(node, Event::Volume(seen));
     }
 
     fn op_ends(&mut self, node: &str, call_id: u64, spec: &OpSpec) {
+        if self.state.is_witness(node) {
+            let what = format!("the witness ran {} of {}", spec.op, spec.resource);
+            self.violations.push(Violation { at_ms: self.now_ms, what });
+        }
         let daemon = (node.to_owned(), self.life(node));
-        if let Some(mut result) = self.remotes.end(daemon, spec, call_id, &self.isolated) {
+        if let Some(mut result) = self.remotes.end(daemon, spec, call_id, &self.net.isolated) {
             result.when_ms = self.now_ms;
             return self.event(node, Event::OpEnded { call_id, result: Box::new(result) });
         }
@@ -782,7 +737,7 @@ impl World {
             return;
         }
         let Some(machine) = self.machines.get_mut(node) else { return };
-        let result = Box::new(machine.run(spec, call_id));
+        let result = Box::new(OpResult { when_ms: self.now_ms, ..machine.run(spec, call_id) });
         if volume {
             match spec.op.as_str() {
                 "start" => machine.replica.up = true,
@@ -804,7 +759,7 @@ impl World {
     /// Simulates the handshakes of the replicas: the one with the newest write is up to date, and
     /// the others are resynced.
     fn handshakes(&mut self) {
-        let nodes: Vec<String> = self.machines.keys().cloned().collect();
+        let nodes = self.nodes();
         for node in &nodes {
             let mut met: Vec<&Machine> = Vec::new();
             for other in nodes.iter().filter(|o| *o != node && self.connected(node, o)) {
@@ -858,14 +813,13 @@ impl World {
     fn promote(&mut self, node: &str, spec: &OpSpec) -> bool {
         let lost = spec.params.get("CRM_meta_lost_peers").cloned().unwrap_or_default();
         let lost: BTreeSet<String> = lost.split_whitespace().map(str::to_owned).collect();
-        let others: Vec<String> =
-            self.machines.keys().filter(|n| n.as_str() != node).cloned().collect();
+        let others: Vec<String> = self.nodes().into_iter().filter(|n| n != node).collect();
         let connected: Vec<&String> = others.iter().filter(|o| self.connected(node, o)).collect();
         let other_primary = connected
             .iter()
             .any(|o| self.machines.get(o.as_str()).is_some_and(|m| m.replica.primary));
         let unknown = others.iter().any(|o| !connected.contains(&o) && !lost.contains(o));
-        let majority = others.len() < 2 || (connected.len() + 1) * 2 > others.len() + 1;
+        let majority = self.has_replicas(node);
         let Some(machine) = self.machines.get_mut(node) else { return false };
         // If peers are away, the record may confirm that this replica is up to date.
         let ready = machine.replica.up_to_date || connected.len() < others.len();
@@ -889,7 +843,7 @@ impl World {
     /// Writes on every primary on which the volume is mounted, as the application would.
     fn write(&mut self) {
         self.at(self.now_ms + WRITE_MS, Happening::Write);
-        let nodes: Vec<String> = self.machines.keys().cloned().collect();
+        let nodes = self.nodes();
         let primaries: Vec<String> = nodes
             .iter()
             .filter(|n| self.machines.get(*n).is_some_and(|m| m.on && m.replica.primary))
@@ -905,10 +859,6 @@ impl World {
                 .filter(|p| !self.connected(&primary, p))
                 .map(|p| (*p).clone())
                 .collect();
-            let reach = peers.iter().filter(|p| self.connected(&primary, p)).count() + 1;
-            if peers.len() >= 2 && reach * 2 <= peers.len() + 1 {
-                continue; // no volume quorum: frozen
-            }
             if !missing.is_empty() {
                 let since = self.cut_since.get(&(
                     format!("{primary}/data"),
@@ -923,6 +873,9 @@ impl World {
                 } else {
                     self.at(self.now_ms + 1, Happening::Look);
                 }
+                continue;
+            }
+            if !self.has_replicas(&primary) {
                 continue;
             }
             let targets: Vec<String> = wanted.into_iter().cloned().collect();
@@ -944,9 +897,7 @@ impl World {
         let linked_primaries = self
             .machines
             .iter()
-            .filter(|(n, m)| {
-                m.on && m.replica.primary && (self.fenced || !self.isolated.contains(*n))
-            })
+            .filter(|(n, m)| m.on && m.replica.primary && (self.fenced || !self.net.silences(n)))
             .count();
         if linked_primaries > 1 {
             let what = format!("{primaries} primaries where one is allowed");
@@ -958,7 +909,7 @@ impl World {
                 .iter()
                 .chain(&self.remotes.machines)
                 .filter(|(n, m)| {
-                    m.on && (self.fenced || !self.isolated.contains(*n))
+                    m.on && (self.fenced || !self.net.silences(n))
                         && m.active.contains_key(resource)
                 })
                 .map(|(n, _)| n.clone())
@@ -968,6 +919,5 @@ impl World {
                 self.violations.push(Violation { at_ms: self.now_ms, what });
             }
         }
-        self.on("");
     }
 }

@@ -1,6 +1,6 @@
 //! The NFS example with fencing: a lost node is fenced before its resources are started elsewhere.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use crm_integration::{Stage, TWO};
 use crm_lab::cluster::{self, MOVE_LIMIT};
 use crm_lab::{net, node, power, wait};
@@ -184,5 +184,47 @@ fn a_drained_node_whose_daemon_is_told_to_end_is_not_fenced() -> Result<()> {
     node::exec(&stage.lab, &other, &["crm", "node", "online", "--wait"])?;
     cluster::wait_for_sync(&stage.lab, &stage.lab.nodes()?)?;
     ensure!(shots(&stage)?.is_empty(), "shot: {:?}", shots(&stage)?);
+    stage.finish().map(|_| ())
+}
+
+/// A resource beside the service. Its stop fails while something is mounted on its state file.
+const STUCK: &str = "\
+primitive stuck ocf:heartbeat:Dummy params state=/run/stuck
+colocation stuck_with_service inf: stuck HA
+commit
+quit
+";
+
+#[test]
+fn a_node_that_cannot_stop_a_resource_is_fenced_once_whether_it_leads_or_follows() -> Result<()> {
+    let Some(stage) = Stage::playing("fence-stop", TWO)? else { return Ok(()) };
+    let lab = &stage.lab;
+    fencing(&stage)?;
+    cluster::configure(lab, STUCK)?;
+    let mut expected = Vec::new();
+    for leads in [true, false] {
+        let leader = node::status(lab, &stage.active()?)?.leader.context("a leader")?;
+        let victim = if leads { leader } else { stage.other(&leader)? };
+        let other = stage.other(&victim)?;
+        if stage.active()? != victim {
+            node::exec(lab, &other, &["crm", "node", "standby", "--wait"])?;
+            node::exec(lab, &other, &["crm", "node", "online", "--wait"])?;
+            cluster::wait_for_sync(lab, &lab.nodes()?)?;
+        }
+        wait::until("the state file", SOON, || {
+            node::exec(lab, &victim, &["mount", "--bind", "/run/stuck", "/run/stuck"]).map(Some)
+        })?;
+        node::exec(lab, &other, &["crm", "node", "standby", &victim])?;
+        expected.push(victim.clone());
+        wait::until("the fencing", SOON, || Ok((shots(&stage)? == expected).then_some(())))?;
+        moved(&stage, &other)?;
+        cluster::wait_for_members(lab, &lab.nodes()?)?;
+        let fenced = node::status(lab, &other)?.state.fencing.history;
+        let reason = &fenced.last_fencing(&victim).context("a record")?.reason;
+        ensure!(reason.contains("stuck failed there"), "{reason}");
+        node::exec(lab, &other, &["crm", "node", "online", &victim, "--wait"])?;
+        cluster::wait_for_sync(lab, &lab.nodes()?)?;
+        ensure!(shots(&stage)? == expected, "shot: {:?}", shots(&stage)?);
+    }
     stage.finish().map(|_| ())
 }

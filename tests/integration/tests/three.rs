@@ -1,6 +1,6 @@
 //! Three nodes: the majority continues, the minority stops its resources.
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use crm_integration::{Stage, Wish};
 use crm_lab::client::{self, Question};
 use crm_lab::{cluster, net, node, script, wait};
@@ -76,4 +76,44 @@ fn two_of_three_serve_after_a_power_failure_of_all() -> Result<()> {
     })?;
     stage.scene(&format!("start {absent}"), || script::heal(&stage.lab, &absent))?;
     stage.finish().map(|_| ())
+}
+
+/// Adds or deletes a rule that drops all that a node sends to or from a TCP port.
+fn firewall(stage: &Stage, name: &str, verb: &str, port: u16) -> Result<()> {
+    for side in ["sport", "dport"] {
+        let rule = format!("ip rule {verb} ipproto tcp {side} {port} blackhole");
+        node::exec(&stage.lab, name, &rule.split(' ').collect::<Vec<_>>())?;
+    }
+    Ok(())
+}
+
+/// Blocks one port of the active node until another node has the service. Its heartbeats pass.
+fn block_the_active_node(stage: &Stage, port: u16) -> Result<()> {
+    let lonely = stage.active()?;
+    stage.scene(&format!("block port {port} of {lonely}"), || {
+        firewall(stage, &lonely, "add", port)?;
+        wait::until("the service on another node", SOON, || {
+            Ok(cluster::active(&stage.lab)?.filter(|on| *on != lonely))
+        })
+    })?;
+    firewall(stage, &lonely, "del", port)?;
+    cluster::wait_for_members(&stage.lab, &stage.lab.nodes()?)?;
+    cluster::wait_for_sync(&stage.lab, &stage.lab.nodes()?)
+}
+
+#[test]
+fn the_majority_takes_over_from_a_primary_that_is_heard_but_cannot_be_called() -> Result<()> {
+    let Some(stage) = Stage::playing("three-calls", THREE)? else { return Ok(()) };
+    block_the_active_node(&stage, crm_lab::PORT)?;
+    stage.finish().map(|_| ())
+}
+
+#[test]
+fn two_replicas_take_over_from_a_primary_that_reaches_neither() -> Result<()> {
+    let Some(stage) = Stage::playing("three-data", THREE)? else { return Ok(()) };
+    let state = node::status(&stage.lab, &stage.active()?)?.state;
+    let port = state.cib.volume(crm_lab::VOLUME).context("the volume")?.port;
+    block_the_active_node(&stage, port)?;
+    // The requests that waited on the old primary have failed.
+    stage.finish_whatever_was_seen().map(|_| ())
 }
