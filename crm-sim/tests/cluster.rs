@@ -574,9 +574,24 @@ fn longest_outage(world: &mut World, watch_ms: u64) -> u64 {
     longest
 }
 
+/// Checks that the leader can talk with another member, and that one of them has a good replica.
+fn leader_reaches_a_good_replica(world: &World, cuts: &[Way]) -> bool {
+    let Some(leader) = world.leader() else { return true };
+    MEMBERS.into_iter().filter(|other| *other != leader).any(|other| {
+        let between = |way: &Way| [&way.from, &way.to].iter().all(|n| *n == leader || *n == other);
+        !cuts.iter().any(between) && (world.in_sync(leader) || world.in_sync(other))
+    })
+}
+
 /// The law of cuts: while a majority with a good replica can talk, the service is never down for
 /// longer than the stated time, and nothing forbidden happens. After the repair all is whole.
-fn survives(shape: Shape, cuts: &[Way], seed_number: u64) -> Result<(), String> {
+/// `owed` says whether the time applies.
+fn survives(
+    shape: Shape,
+    cuts: &[Way],
+    seed_number: u64,
+    owed: fn(&World, &[Way]) -> bool,
+) -> Result<(), String> {
     let mut world = shape.boot(seed_number);
     for way in cuts {
         world.inject(&Fault::Cut(way.clone()));
@@ -584,7 +599,7 @@ fn survives(shape: Shape, cuts: &[Way], seed_number: u64) -> Result<(), String> 
     // With fencing, nothing starts while it is unknown what a node runs.
     let limit = TAKEOVER_MS + if shape.fencing { PENDING_MS } else { 0 };
     let outage = longest_outage(&mut world, limit + 10_000);
-    let during = world.describe();
+    let (in_time, during) = (outage <= limit || !owed(&world, cuts), world.describe());
     world.inject(&Fault::Heal);
     for member in MEMBERS {
         world.inject(&Fault::Boot(member.to_owned()));
@@ -592,7 +607,7 @@ fn survives(shape: Shape, cuts: &[Way], seed_number: u64) -> Result<(), String> 
     pass(&mut world, 15_000);
     let whole = on(&world, "nfs").len() == 1 && longest_outage(&mut world, 500) == 0;
     let forbidden = world.violations().first();
-    if outage <= limit && whole && forbidden.is_none() {
+    if in_time && whole && forbidden.is_none() {
         return Ok(());
     }
     let cuts: Vec<String> =
@@ -605,7 +620,8 @@ fn survives(shape: Shape, cuts: &[Way], seed_number: u64) -> Result<(), String> 
 
 fn survive_each_rule(shapes: impl Iterator<Item = Shape>) {
     let runs = shapes.flat_map(|shape| rules().into_iter().map(move |cuts| (shape, cuts)));
-    let results = runs.zip(0..).map(|((shape, cuts), number)| survives(shape, &cuts, number));
+    let results =
+        runs.zip(0..).map(|((shape, cuts), number)| survives(shape, &cuts, number, |_, _| true));
     let failures: Vec<String> = results.filter_map(Result::err).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
@@ -627,10 +643,11 @@ fn wide_random_cuts() {
     let mut dice = World::new(1, &[], Cib::default());
     let mut failures = Vec::new();
     for (shape, number) in Shape::all().into_iter().cycle().zip(0..400) {
-        // Any ways of one member fail. The other two can talk.
+        // Any ways of one member fail. If it leads, it may keep the other two from going on
+        // (docs/reference/limits.md).
         let odd = MEMBERS[usize::try_from(dice.draw(3)).unwrap()];
         let cuts = ways(|from, to, _| (from == odd || to == odd) && dice.draw(3) == 0);
-        failures.extend(survives(shape, &cuts, number).err());
+        failures.extend(survives(shape, &cuts, number, leader_reaches_a_good_replica).err());
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }

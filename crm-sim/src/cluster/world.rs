@@ -275,6 +275,12 @@ impl World {
         self.leader.as_deref()
     }
 
+    /// Checks whether the log names the replica of `node` as in sync.
+    #[must_use]
+    pub fn in_sync(&self, node: &str) -> bool {
+        self.state.up_to_date("r0").contains(node)
+    }
+
     /// Returns the number of the last acknowledged write.
     #[must_use]
     pub const fn acknowledged(&self) -> u64 {
