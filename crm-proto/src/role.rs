@@ -5,7 +5,7 @@
 
 use crate::local::{Reply, Request};
 use crm_core::cib::{AclKind, Cib, Permission, Resource};
-use crm_core::operation::Operation;
+use crm_core::operation::{Operation, Task};
 use crm_core::plan::ActionKind;
 use crm_core::secret::{is_plain, plain_texts, plain_values};
 use crm_core::store::Edit;
@@ -205,6 +205,12 @@ pub fn hide_secrets(reply: &mut Reply) {
                 hide(&mut alone);
                 if let Some(Resource::Primitive(hidden)) = alone.resources.pop() {
                     removed.primitive = hidden;
+                }
+            }
+            for job in &mut status.state.jobs.all {
+                // They are text, in which a password cannot be told from the rest.
+                if let Task::Create { service, .. } = &mut Arc::make_mut(job).task {
+                    (service.statements, service.files) = (HIDDEN.to_owned(), None);
                 }
             }
             for action in &mut status.plan.actions {

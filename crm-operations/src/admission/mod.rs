@@ -9,12 +9,12 @@ pub mod newest;
 pub mod restore;
 mod volumes;
 
-use crm_core::check::{AgentCatalog, Diagnostic, Findings, Spans, findings};
-use crm_core::cib::{Cib, Replica};
+use crm_core::check::{AgentCatalog, AgentInfo, Diagnostic, Findings, Spans, findings};
+use crm_core::cib::{AgentName, Cib, Replica};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::DiskReport;
 use crm_core::report::replicas::{SizeRefusal, refused_size, resized};
-use crm_core::store::{Command, State};
+use crm_core::store::{Command, JobEntry, State};
 
 /// Asks a node what one of its disks holds. The error says why it cannot tell.
 pub type Inspect<'a> = &'a mut dyn FnMut(&Replica) -> Result<DiskReport, String>;
@@ -35,6 +35,20 @@ impl std::fmt::Debug for Facts<'_> {
     }
 }
 
+/// Takes every agent as installed, with any parameters.
+#[derive(Debug)]
+struct AnyAgent;
+
+impl AgentCatalog for AnyAgent {
+    fn agent(&self, _: &AgentName) -> Option<AgentInfo> {
+        Some(AgentInfo::undescribed())
+    }
+
+    fn names(&self) -> Vec<String> {
+        Vec::new()
+    }
+}
+
 /// Returns the entry for the log that carries out a command.
 ///
 /// That is the command itself, with two exceptions. A volume whose resource still has to stop is
@@ -48,7 +62,11 @@ pub fn admit(state: &State, command: Command, facts: &mut Facts<'_>) -> Result<C
         return Err(Refusal::new(Code::Invalid, why));
     }
     let Some(cib) = state.cib_after(&command) else { return Ok(command) };
-    valid(state, &cib, facts.catalog).map_err(|why| Refusal::new(Code::Invalid, why))?;
+    // The agents of a job were checked when it began. The leader need not have them.
+    let advances = |command: &Command| matches!(command, Command::Job(JobEntry::Advance { .. }));
+    let step = matches!(&command, Command::All(all) if all.iter().any(advances));
+    valid(state, &cib, if step { &AnyAgent } else { facts.catalog })
+        .map_err(|why| Refusal::new(Code::Invalid, why))?;
     if cib.volumes == state.cib.volumes {
         return Ok(command);
     }

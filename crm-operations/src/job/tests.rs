@@ -29,6 +29,8 @@ struct Cluster {
     now_ms: u64,
     /// The nodes whose disk is unchanged since its volume was deleted.
     untouched: Vec<&'static str>,
+    /// The node that judges has the agents.
+    has_agents: bool,
     /// The steps whose work the nodes have done.
     worked: Vec<Step>,
 }
@@ -42,7 +44,13 @@ impl Cluster {
             state.apply(Command::SetMember { name, member: Member::new(raft_id, "a:1".into()) });
             state.apply(Command::Build { node, raft_id, build: Build::this() });
         }
-        let mut cluster = Self { state, now_ms: 0, untouched: NODES.to_vec(), worked: Vec::new() };
+        let mut cluster = Self {
+            state,
+            now_ms: 0,
+            untouched: NODES.to_vec(),
+            has_agents: true,
+            worked: Vec::new(),
+        };
         let mut session = Session::new(Cib::clone(&cluster.state.cib), 0);
         read("t", BASE, &mut session).unwrap();
         cluster.commit(session.cib().clone(), false).unwrap();
@@ -60,8 +68,9 @@ impl Cluster {
     fn judge<T>(&self, force: bool, guard: impl FnOnce(&mut Facts<'_>) -> T) -> T {
         let info = |param: &str| AgentInfo::new([(param.to_owned(), false)].into());
         let agents = [("ocf:linbit:drbd", "drbd_resource"), ("ocf:heartbeat:Dummy", "fake")];
+        let agents = agents.into_iter().filter(|_| self.has_agents);
         let catalog =
-            ListedAgents(agents.map(|(name, param)| (name.to_owned(), info(param))).into());
+            ListedAgents(agents.map(|(name, param)| (name.to_owned(), info(param))).collect());
         let mut inspect = |on: &Replica| {
             let untouched = self.untouched.contains(&on.node.as_str()).then_some(7);
             Ok(DiskReport {
@@ -307,6 +316,15 @@ fn a_failed_format_leaves_nothing_and_wipes_what_it_wrote() {
     assert_eq!(shown(&cluster), shown(&Cluster::new()));
     assert_eq!(cluster.worked, [Step::Format, Step::Wipe(0), Step::Wipe(1)]);
     assert_eq!(cluster.job().progress.trouble.as_ref().unwrap().why, "mkfs.ext4: no");
+}
+
+#[test]
+fn a_leader_without_the_agents_finishes_a_service() {
+    let mut cluster = Cluster::new();
+    cluster.begin(create(), false).unwrap();
+    cluster.has_agents = false;
+    cluster.settle();
+    assert_eq!(cluster.job().progress.end, Some(End::Finished));
 }
 
 #[test]
