@@ -47,6 +47,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &PlanArgs) -> Result<(), Fail> {
     let (cib, spans) = whole(shell, &files, &base, args.input.no_prune.then_some(&base))?;
     if status.is_some() {
         verify(shell, &base, &cib, &spans)?;
+        crate::volume::check_sizes(shell, &base, &cib)?;
     } else {
         crate::text_file::examined(&cib, &spans)?.iter().for_each(|w| shell.ui.say(&w.render()));
         shell.ui.say("note: agents and their parameters are not checked; `crm verify` does that");

@@ -342,3 +342,11 @@ fn force_applies_a_file_that_does_not_fit_the_old_disks() {
     let (code, _, said) = bed.crm(&["-F", "apply", &file.path()]);
     assert!(code == 0 && bed.state.cib.volume("r0").is_some(), "{said}");
 }
+
+#[test]
+fn a_plan_refuses_a_size_that_apply_would_refuse() {
+    let text = "volume r0 size=16MiB replica=alpha:/dev/a replica=delta:/dev/d\n";
+    let file = crate::test_bed::Scratch::new("smaller.crm", text);
+    let (code, _, said) = bed_with_volume("").crm(&["plan", &file.path()]);
+    assert!(code == 1 && said.contains("can grow, not shrink"), "{said}");
+}
