@@ -147,6 +147,8 @@ pub(crate) fn nightly() -> Result<(), String> {
     }
     let flood = ["test", "--locked", "--workspace", "--test", "flood"];
     step("silent connections", exec::run(cargo(&flood).env("CRM_FLOOD_SECONDS", "60")));
+    let jobs = ["test", "--locked", "--workspace", "--test", "jobs", "--", "--ignored"];
+    step("jobs without their leader", exec::run(&mut cargo(&jobs)));
     step("the package on machines", crate::machines::run(&[]));
     let again = ["--rounds", "30", "manual::back_up_and_restore"].map(str::to_owned);
     step("30 restores in a row", crate::machines::run(&again));
