@@ -2,6 +2,7 @@
 
 use crm_core::refusal::{Code, Refusal};
 use crm_core::store::Outcome;
+use crm_proto::client::{self, ClientError};
 use crm_proto::connection::CallError;
 use std::fmt::Write as _;
 
@@ -87,13 +88,17 @@ impl From<CallError> for Fail {
 
 /// Returns the version that a change has created, or the reason why it was not made.
 pub(crate) fn version_of(outcome: Outcome) -> Result<u64, Fail> {
-    match outcome {
-        Outcome::Done { version } => Ok(version),
-        Outcome::Outdated { version } => Err(Fail::with_remedy(
-            format!("the configuration has changed meanwhile (it is at version {version} now)"),
-            "run the command again",
-        )),
-        Outcome::Refused { why } => Err(Fail::refused(why)),
-        Outcome::Stale => Err(Fail::refused("the change was overtaken by a newer one")),
+    client::version_of(outcome)
+}
+
+impl ClientError for Fail {
+    fn refusal(why: String, remedy: String) -> Self {
+        Self::Refused { why, remedy }
+    }
+
+    fn unexpected() -> Self {
+        Self::Broken(anyhow::anyhow!(
+            "crmd gave an answer of another kind: do crm and crmd have the same version?"
+        ))
     }
 }

@@ -8,7 +8,6 @@ mod apply;
 mod args;
 mod attributes;
 mod audit;
-mod client;
 mod clock;
 mod cluster;
 mod commit;
@@ -99,11 +98,11 @@ mod workflow_test;
 pub use shell::{FenceAgent, FenceParameter, FenceTrial, Hooks, InitArgs, JoinArgs, NodeSettings};
 
 use crate::args::{CibCmd, Cmd};
-use crate::client::Socket;
 use crate::fail::Fail;
 use crate::shell::{Options, Shell};
 use crate::ui::Ui;
 use clap::{CommandFactory, FromArgMatches};
+use crm_proto::client::Socket;
 use std::ffi::OsString;
 use std::process::ExitCode;
 

@@ -5,7 +5,6 @@
 //! commits to the copy, by the rules of the cluster, and refuses all other changes.
 
 use crate::args::{CibCmd, NewWord};
-use crate::client::Daemon;
 use crate::commit::{NewConfiguration, commit};
 use crate::fail::Fail;
 use crate::shell::{Options, Shell};
@@ -16,6 +15,7 @@ use crm_core::cib::Cib;
 use crm_core::diff::{diff, render};
 use crm_core::store::{Command, Outcome};
 use crm_core::xml;
+use crm_proto::client::Daemon;
 use crm_proto::connection::CallError;
 use crm_proto::local::{Reply, Request, StatusReply};
 use serde::{Deserialize, Serialize};
@@ -259,7 +259,7 @@ pub(crate) fn on<T>(
 
 /// The daemon with a shadow in place of its configuration.
 struct OnShadow<'a> {
-    live: &'a mut dyn Daemon,
+    live: &'a mut dyn Daemon<Fail>,
     name: String,
     options: Options,
     shadow: Shadow,
@@ -298,7 +298,7 @@ impl OnShadow<'_> {
     }
 }
 
-impl Daemon for OnShadow<'_> {
+impl Daemon<Fail> for OnShadow<'_> {
     fn call(&mut self, request: &Request) -> Result<Reply, CallError> {
         match request {
             Request::Cib => {

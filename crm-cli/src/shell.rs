@@ -1,6 +1,5 @@
 //! The context of every command: the daemon, the output, and functions of other packages.
 
-use crate::client::Daemon;
 use crate::fail::Fail;
 use crate::ui::Ui;
 use anyhow::Context;
@@ -9,6 +8,7 @@ use crm_core::cib::{AgentName, Replica};
 use crm_core::refusal::Refusal;
 use crm_host::paths;
 use crm_operations::admission::Facts;
+use crm_proto::client::Daemon;
 use jiff::tz::TimeZone;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -117,7 +117,7 @@ pub struct JoinArgs {
 /// The context of every command.
 pub(crate) struct Shell<'a> {
     /// The daemon that answers requests.
-    pub(crate) daemon: &'a mut dyn Daemon,
+    pub(crate) daemon: &'a mut dyn Daemon<Fail>,
     /// Output.
     pub(crate) ui: &'a mut Ui,
     /// Functions of other packages.

@@ -1,7 +1,7 @@
 //! A cluster for tests: the real replicated state behind the [`Daemon`] trait, with the names of
 //! the agents that the NFS example uses.
 
-use crate::client::Daemon;
+use crate::fail::Fail;
 use crate::run;
 use crate::shell::{
     FenceAgent, FenceTrial, Hooks, InitArgs, JoinArgs, NodeSettings, Options, Shell,
@@ -16,6 +16,7 @@ use crm_core::store::{Command, Disarmed, Member, Outcome, State, TrialStep};
 use crm_operations::admission::{Facts, admit};
 use crm_policy::plan::{Instance, Placement, Plan};
 use crm_proto::block::{DiskState, ReplicaReport};
+use crm_proto::client::Daemon;
 use crm_proto::connection::CallError;
 use crm_proto::local::{Divergence, Mode, NodeLine, Reply, Request, StatusReply};
 use crm_proto::peer::DiskWork;
@@ -534,7 +535,7 @@ impl Bed {
     }
 }
 
-impl Daemon for Bed {
+impl Daemon<Fail> for Bed {
     fn call(&mut self, request: &Request) -> Result<Reply, CallError> {
         self.asked += 1;
         if self.down {

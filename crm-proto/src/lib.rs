@@ -1,8 +1,9 @@
 //! Defines the messages between processes: gRPC between nodes (`pb`, `peer`) and JSON lines on
-//! local sockets (`local`, `block`). Also holds the client for those sockets (`connection`), and
+//! local sockets (`local`, `block`). Also holds the connections to those sockets (`connection`, `client`), and
 //! the messages to the service manager (`notify`).
 
 pub mod block;
+pub mod client;
 pub mod connection;
 #[cfg(test)]
 mod decoders;

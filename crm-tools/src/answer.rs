@@ -53,6 +53,8 @@ pub(crate) enum Answer {
     Both { text: String, xml: Vec<Tag> },
     /// The whole output, in the format that was asked for.
     Whole(String),
+    /// A line for standard error. The exit code is 0.
+    Warning(String),
     /// A difference. The exit code is 1.
     Differs(String),
     /// This command of `crm` does the same.

@@ -57,7 +57,7 @@ fn run(call: &Call, cluster: &mut Cluster<'_>) -> Result<Answer, Fail> {
     let node = cluster.node_or_me(options)?;
     let private = format!("{PRIVATE}{name}");
     // An attribute stays private. Debian's agent for MariaDB deletes its own without saying so.
-    let is_private = options.has("private") || cluster.transient(&node, &private)?.is_some();
+    let is_private = options.has("private") || cluster.daemon.transient(&node, &private)?.is_some();
     cluster.set_transient(&node, if is_private { &private } else { name }, value)?;
     Ok(Answer::silent())
 }
@@ -65,11 +65,11 @@ fn run(call: &Call, cluster: &mut Cluster<'_>) -> Result<Answer, Fail> {
 fn query(call: &Call, cluster: &mut Cluster<'_>, name: &str) -> Result<Answer, Fail> {
     let nodes = match call.options.get("node") {
         _ if call.options.has("all") => {
-            let (_, cib) = cluster.cib()?;
+            let (_, cib) = cluster.daemon.cib()?;
             cib.nodes.into_iter().map(|node| node.name).collect()
         }
         Some(node) => {
-            let (_, cib) = cluster.cib()?;
+            let (_, cib) = cluster.daemon.cib()?;
             vec![known(&cib, node)?.to_owned()]
         }
         None => vec![cluster.me()?],
@@ -78,9 +78,9 @@ fn query(call: &Call, cluster: &mut Cluster<'_>, name: &str) -> Result<Answer, F
     let mut xml = Vec::new();
     for node in &nodes {
         let private = format!("{PRIVATE}{name}");
-        let found = match cluster.transient(node, name)? {
+        let found = match cluster.daemon.transient(node, name)? {
             Some(value) => Some(value),
-            None => cluster.transient(node, &private)?,
+            None => cluster.daemon.transient(node, &private)?,
         };
         let Some(value) = found else { continue };
         // Agents give this line to `eval`.

@@ -205,14 +205,14 @@ pub(crate) fn put(set: &mut NvSet, name: &str, value: Option<&str>) {
 /// Returns all attributes at a place.
 fn values(cluster: &mut Cluster<'_>, place: &Place) -> Result<BTreeMap<String, String>, Fail> {
     if let Place::Transient(node) = place {
-        let status = cluster.status()?;
+        let status = cluster.daemon.status()?;
         known(&status.state.cib, node)?;
         let attrs = status.state.status.nodes.get(node).map(|status| status.attrs.clone());
         let mut attrs = attrs.unwrap_or_default();
         attrs.retain(|name, _| !is_internal(name));
         return Ok(attrs);
     }
-    let (_, mut cib) = cluster.cib()?;
+    let (_, mut cib) = cluster.daemon.cib()?;
     if let Place::Permanent(node) | Place::Utilization(node) = place {
         known(&cib, node)?;
     }
@@ -229,7 +229,7 @@ fn query(
     let found: Vec<(String, String)> = match (name, place) {
         // An agent's question must not need the whole status.
         (Some(name), Place::Transient(node)) => {
-            let value = cluster.transient(node, name)?;
+            let value = cluster.daemon.transient(node, name)?;
             value.map(|value| (name.to_owned(), value)).into_iter().collect()
         }
         (Some(name), _) => values(cluster, place)?.remove_entry(name).into_iter().collect(),

@@ -1,36 +1,20 @@
-//! The tools' requests to `crmd`.
+//! What the tools need on top of the client of `crmd`: this node's name, and changes that are tried
+//! again.
 
 use crate::fail::{Fail, settled};
 use crate::options::Options;
 use crm_core::cib::Cib;
-use crm_core::fencing::{Coverage, Record};
-use crm_core::store::{Edit, FenceRequest};
-use crm_proto::connection::{CallError, DaemonConnection};
-use crm_proto::local::{self, Reply, Request, StatusReply};
-use std::time::Duration;
+use crm_core::store::Edit;
+use crm_proto::client::{ClientError, Daemon};
+use crm_proto::local::{Reply, Request};
 
-/// Time limit for a reply that does not wait for the cluster.
-const LIMIT: Duration = Duration::from_secs(30);
 /// How often a change of the configuration is made again after others have changed it meanwhile.
 const ATTEMPTS: usize = 20;
 
-/// Sends a request and returns the reply: `crmd`, or its replacement in tests.
-pub(crate) type Ask<'a> = &'a mut dyn FnMut(&Request) -> Result<Reply, CallError>;
-
-/// Sends a request to the daemon of this node.
-pub(crate) fn daemon(request: &Request) -> Result<Reply, CallError> {
-    let extra = match request {
-        Request::Fence { timeout_ms, .. } | Request::WaitIdle { timeout_ms, .. } => {
-            Duration::from_millis(*timeout_ms)
-        }
-        _ => Duration::ZERO,
-    };
-    DaemonConnection::call(&local::socket_path(), Some(LIMIT + extra), request)
-}
-
 /// The cluster, as a tool sees it.
 pub(crate) struct Cluster<'a> {
-    ask: Ask<'a>,
+    /// Its daemon on this node.
+    pub(crate) daemon: &'a mut dyn Daemon<Fail>,
     /// The name of this node, if an agent calls the tool.
     me: Option<String>,
     /// The tool, for the log of changes.
@@ -38,18 +22,12 @@ pub(crate) struct Cluster<'a> {
 }
 
 impl<'a> Cluster<'a> {
-    pub(crate) fn new(ask: Ask<'a>, me: Option<String>, tool: &'static str) -> Self {
-        Self { ask, me, tool }
-    }
-
-    fn ask(&mut self, request: &Request) -> Result<Reply, Fail> {
-        match (self.ask)(request)? {
-            Reply::Refused { why, remedy } if remedy.is_empty() => Err(Fail::refused(why)),
-            Reply::Refused { why, remedy } => {
-                Err(Fail::refused(format!("{why}; do this: {remedy}")))
-            }
-            reply => Ok(reply),
-        }
+    pub(crate) fn new(
+        daemon: &'a mut dyn Daemon<Fail>,
+        me: Option<String>,
+        tool: &'static str,
+    ) -> Self {
+        Self { daemon, me, tool }
     }
 
     /// Returns the name of this node.
@@ -57,7 +35,7 @@ impl<'a> Cluster<'a> {
         if let Some(me) = &self.me {
             return Ok(me.clone());
         }
-        let me = self.status()?.me;
+        let me = self.daemon.status()?.me;
         self.me = Some(me.clone());
         Ok(me)
     }
@@ -65,22 +43,6 @@ impl<'a> Cluster<'a> {
     /// Returns the node that a call names, or else this one.
     pub(crate) fn node_or_me(&mut self, options: &Options) -> Result<String, Fail> {
         options.get("node").map_or_else(|| self.me(), |node| Ok(node.to_owned()))
-    }
-
-    /// Returns the status of the cluster.
-    pub(crate) fn status(&mut self) -> Result<Box<StatusReply>, Fail> {
-        match self.ask(&Request::Status)? {
-            Reply::Status(status) => Ok(status),
-            _ => Err(unexpected()),
-        }
-    }
-
-    /// Returns the configuration and its version.
-    pub(crate) fn cib(&mut self) -> Result<(u64, Cib), Fail> {
-        match self.ask(&Request::Cib)? {
-            Reply::Cib { version, cib } => Ok((version, std::sync::Arc::unwrap_or_clone(cib))),
-            _ => Err(unexpected()),
-        }
     }
 
     /// Changes the configuration. If others change it at the same time, `change` is called again
@@ -98,18 +60,14 @@ impl<'a> Cluster<'a> {
         mut change: impl FnMut(u64, &mut Cib) -> Result<(), Fail>,
     ) -> Result<(), Fail> {
         for _ in 0..ATTEMPTS {
-            let (base, before) = self.cib()?;
+            let (base, before) = self.daemon.cib()?;
             let mut cib = before.clone();
             change(base, &mut cib)?;
             if cib == before {
                 return Ok(());
             }
-            let message = self.tool.to_owned();
-            let request = Request::Commit { base, cib: Box::new(cib), message };
-            match self.ask(&request)? {
-                Reply::Outcome(outcome) if settled(outcome.clone())?.is_some() => return Ok(()),
-                Reply::Outcome(_) => {}
-                _ => return Err(unexpected()),
+            if settled(self.daemon.commit(base, cib, self.tool.to_owned(), false)?)?.is_some() {
+                return Ok(());
             }
         }
         Err(Fail::refused(format!(
@@ -141,65 +99,21 @@ impl<'a> Cluster<'a> {
             Request::SetAttr { name, value }
         } else {
             // The log accepts any name here.
-            let (_, cib) = self.cib()?;
+            let (_, cib) = self.daemon.cib()?;
             Request::SetNodeAttr { node: known(&cib, node)?.to_owned(), name, value }
         };
         self.change(&request)
     }
 
-    /// Returns an attribute of a node that is gone when the node's daemon starts again.
-    pub(crate) fn transient(&mut self, node: &str, name: &str) -> Result<Option<String>, Fail> {
-        let (node, name) = (Some(node.to_owned()), name.to_owned());
-        match self.ask(&Request::GetAttr { node, name, transient: true })? {
-            Reply::Attr(value) => Ok(value),
-            _ => Err(unexpected()),
-        }
-    }
-
     /// Sends a request that changes something.
     pub(crate) fn change(&mut self, request: &Request) -> Result<(), Fail> {
-        match self.ask(request)? {
+        match self.daemon.ask(request)? {
             Reply::Outcome(outcome) => settled(outcome).map(drop),
             // The reply to `SetAttr`.
             Reply::Waited { .. } | Reply::Attr(_) => Ok(()),
-            _ => Err(unexpected()),
+            _ => Err(Fail::unexpected()),
         }
     }
-
-    /// Waits until the cluster has nothing left to do. Returns false if the time is up.
-    pub(crate) fn idle(&mut self, timeout_ms: u64) -> Result<bool, Fail> {
-        match self.ask(&Request::WaitIdle { version: 0, timeout_ms })? {
-            Reply::Waited { idle } => Ok(idle),
-            _ => Err(unexpected()),
-        }
-    }
-
-    /// Fences a node, or confirms that it is off. Returns `None` if the time is up.
-    pub(crate) fn fence(
-        &mut self,
-        request: FenceRequest,
-        timeout_ms: u64,
-    ) -> Result<Option<Record>, Fail> {
-        match self.ask(&Request::Fence { request, timeout_ms })? {
-            Reply::Fenced(record) => Ok(Some(*record)),
-            Reply::Waited { .. } => Ok(None),
-            _ => Err(unexpected()),
-        }
-    }
-
-    /// Returns which fence devices reach which nodes.
-    pub(crate) fn coverage(&mut self) -> Result<Coverage, Fail> {
-        match self.ask(&Request::Fencing)? {
-            Reply::Fencing { coverage, .. } => Ok(coverage),
-            _ => Err(unexpected()),
-        }
-    }
-}
-
-fn unexpected() -> Fail {
-    Fail::refused(
-        "crmd gave an answer of another kind: do this tool and crmd have the same version?",
-    )
 }
 
 /// Returns the name of a configured node.

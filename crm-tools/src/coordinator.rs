@@ -30,7 +30,7 @@ fn run(call: &Call, cluster: &mut Cluster<'_>) -> Result<Answer, Fail> {
     let command = options.last_of(&["dc_lookup", "status", "nodes"]);
     let command = command
         .ok_or_else(|| Fail::usage("what is to be shown? (--dc_lookup, --status, --nodes)"))?;
-    let reply = cluster.status()?;
+    let reply = cluster.daemon.status()?;
     let leader = reply.leader.as_deref();
     match command {
         "dc_lookup" => {

@@ -2,6 +2,7 @@
 //! these codes.
 
 use crm_core::store::Outcome;
+use crm_proto::client::ClientError;
 use crm_proto::connection::CallError;
 
 /// Any other error.
@@ -66,6 +67,18 @@ impl Fail {
     /// The request was refused, or failed for another reason.
     pub(crate) fn refused(why: impl Into<String>) -> Self {
         Self::new(ERROR, why.into())
+    }
+}
+
+impl ClientError for Fail {
+    fn refusal(why: String, remedy: String) -> Self {
+        Self::refused(if remedy.is_empty() { why } else { format!("{why}; do this: {remedy}") })
+    }
+
+    fn unexpected() -> Self {
+        Self::refused(
+            "crmd gave an answer of another kind: do this tool and crmd have the same version?",
+        )
     }
 }
 

@@ -1,11 +1,13 @@
 //! A cluster for tests: the replicated state, without a daemon.
 
+use crate::fail::Fail;
 use crate::{Done, Environment, run};
 use crm_core::cib::Role;
 use crm_core::plan::Plan;
 use crm_core::status::{ExecStatus, OpResult};
 use crm_core::store::{Command, Member, State};
 use crm_core::text::{Session, read};
+use crm_proto::client::Daemon;
 use crm_proto::connection::CallError;
 use crm_proto::local::{Mode, NodeLine, Reply, Request, StatusReply};
 use std::collections::{BTreeMap, BTreeSet};
@@ -159,7 +161,7 @@ impl Fake {
         let mut words = line.split(' ').map(str::to_owned);
         let name = words.next().unwrap();
         let environment = self.environment.clone();
-        run(&name, &words.collect::<Vec<_>>(), environment, &mut |request| self.answer(request))
+        run(&name, &words.collect::<Vec<_>>(), environment, self)
     }
 
     /// Runs a tool that must succeed without a message, and returns its output.
@@ -175,5 +177,21 @@ impl Fake {
         assert_eq!(done.code, code, "{line}: {}{}", done.out, done.err);
         assert!(done.err.starts_with(line.split(' ').next().unwrap()), "{}", done.err);
         done.err
+    }
+}
+
+impl Daemon<Fail> for Fake {
+    fn call(&mut self, request: &Request) -> Result<Reply, CallError> {
+        self.answer(request)
+    }
+
+    fn stream(
+        &mut self,
+        request: &Request,
+        _: Option<std::time::Instant>,
+        each: &mut dyn FnMut(Reply) -> bool,
+    ) -> Result<(), CallError> {
+        each(self.answer(request)?);
+        Ok(())
     }
 }

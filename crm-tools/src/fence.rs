@@ -65,7 +65,7 @@ fn run(call: &Call, cluster: &mut Cluster<'_>) -> Result<Answer, Fail> {
     let command = command.ok_or_else(|| {
         Fail::usage("what is to be done? (--fence, --reboot, --confirm, --history ..)")
     })?;
-    let reply = cluster.status()?;
+    let reply = cluster.daemon.status()?;
     let node = options.get(command).unwrap_or_default();
     if node != "*" && command != "list-registered" {
         known(&reply.state.cib, node)?;
@@ -115,7 +115,7 @@ fn fence(
     let by = options.get("tag").unwrap_or("stonith_admin").to_owned();
     let confirm = command == "confirm";
     let request = FenceRequest { target: node.to_owned(), action, by, confirm };
-    match cluster.fence(request, limit)? {
+    match cluster.daemon.fence(request, limit)? {
         Some(record) if record.evidence().is_some() => Ok(Answer::silent()),
         Some(record) => Err(Fail::refused(record.sentence())),
         None => Err(Fail::timeout(format!("{node} is not fenced after {} s", limit / 1000))),
@@ -156,7 +156,7 @@ fn devices(
             names.extend(devices.filter(|p| p.agent.class == "stonith").map(|p| p.id.clone()));
         }
         Some(node) => {
-            let coverage = cluster.coverage()?;
+            let coverage = cluster.daemon.fencing()?.0;
             let nodes = coverage.nodes.into_iter().filter(|covered| covered.node == node);
             for (device, reached) in nodes.flat_map(|n| n.levels).flat_map(|level| level.devices) {
                 if !matches!(reached, Reached::No(_)) && !names.contains(&device) {

@@ -25,9 +25,10 @@ mod fake;
 mod schema_test;
 
 use answer::{Answer, Call, Format};
-use cluster::{Ask, Cluster};
+use cluster::Cluster;
 use crm_core::xml::Tag;
 use crm_operations::printable;
+use crm_proto::client::{Daemon, Socket};
 use fail::Fail;
 use options::{COMMON, OUTPUT, Opt, Options};
 use std::ffi::OsString;
@@ -74,7 +75,7 @@ pub fn main(name: &str, args: &[String], crm: fn(Vec<OsString>) -> ExitCode) -> 
     let resource = std::env::var("OCF_RESOURCE_INSTANCE").ok();
     let elsewhere =
         ELSEWHERE.into_iter().find_map(|name| Some((name, set(name)?.to_string_lossy().into())));
-    let done = run(name, args, (me, resource, elsewhere), &mut cluster::daemon);
+    let done = run(name, args, (me, resource, elsewhere), &mut Socket::here());
     if let Some(words) = done.crm {
         return crm(std::iter::once("crm".to_owned()).chain(words).map(OsString::from).collect());
     }
@@ -140,7 +141,12 @@ fn cib_file(
     }
 }
 
-fn run(name: &str, args: &[String], environment: Environment, ask: Ask<'_>) -> Done {
+fn run(
+    name: &str,
+    args: &[String],
+    environment: Environment,
+    daemon: &mut dyn Daemon<Fail>,
+) -> Done {
     let Some(tool) = TOOLS.iter().find(|tool| tool.name == name) else {
         let err = format!("{name}: no tool has this name\n");
         return Done { err, code: 1, ..Done::default() };
@@ -183,13 +189,16 @@ fn run(name: &str, args: &[String], environment: Environment, ask: Ask<'_>) -> D
         Err(fail) => return failed(&fail),
     };
     let call = Call { options, format, resource, cib_file };
-    let mut cluster = Cluster::new(ask, me, tool.name);
+    let mut cluster = Cluster::new(daemon, me, tool.name);
     let request = || [name].into_iter().chain(args.iter().map(String::as_str)).collect::<Vec<_>>();
     let document = |code: u8, inner: Vec<Tag>, why: Option<&str>| {
         answer::document(&request().join(" "), inner, code, why).to_string()
     };
     match (tool.run)(&call, &mut cluster) {
         Ok(Answer::Crm(words)) => Done { crm: Some(words), ..Done::default() },
+        Ok(Answer::Warning(words)) => {
+            Done { err: format!("{name}: warning: {words}\n"), ..Done::default() }
+        }
         Ok(Answer::Differs(out)) => Done { out, code: 1, ..Done::default() },
         Ok(Answer::Whole(out)) => Done { out, file, ..Done::default() },
         Ok(Answer::Both { xml, .. }) if format == Format::Xml => {

@@ -33,7 +33,7 @@ fn run(call: &Call, cluster: &mut Cluster<'_>) -> Result<Answer, Fail> {
     let text = match options.last_of(&commands) {
         Some("name") => cluster.me()?,
         Some(command) => {
-            let status = cluster.status()?;
+            let status = cluster.daemon.status()?;
             answer(command, options.get("name-for-id"), &status)?
         }
         None => {

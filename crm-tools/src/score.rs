@@ -51,10 +51,10 @@ fn query(
     name: &str,
 ) -> Result<Answer, Fail> {
     let permanent = |cluster: &mut Cluster<'_>| -> Result<Option<String>, Fail> {
-        let (_, cib) = cluster.cib()?;
+        let (_, cib) = cluster.daemon.cib()?;
         Ok(cib.node(node).and_then(|n| n.attributes.get(name)).map(str::to_owned))
     };
-    let transient = cluster.transient(node, name)?;
+    let transient = cluster.daemon.transient(node, name)?;
     let (scope, value) = match (place, transient) {
         (Place::Transient(_), Some(value)) => ("status", Some(value)),
         (_, other) => match permanent(cluster)? {

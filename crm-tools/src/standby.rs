@@ -6,9 +6,11 @@ use crate::attribute::{Place, by_lifetime, primitive_of, set, shown};
 use crate::cluster::{Cluster, known};
 use crate::fail::Fail;
 use crate::options::{Opt, flag, refused, value};
-use crm_core::cib::parse_duration_ms;
+use crm_core::cib::{parse_bool, parse_duration_ms};
 use crm_core::status::ResourceHistory;
-use crm_proto::local::Request;
+use crm_operations::safety::{Safety, Way};
+use crm_operations::status::picture::Picture;
+use crm_proto::local::{Request, StatusReply};
 
 pub(crate) const TOOL: Tool = Tool {
     name: "crm_standby",
@@ -55,8 +57,11 @@ fn standby(call: &Call, cluster: &mut Cluster<'_>) -> Result<Answer, Fail> {
     let forever = Place::Permanent(node.clone());
     let chosen = by_lifetime(options, &node)?;
     if options.last_of(COMMANDS) == Some("update") {
-        set(cluster, chosen.as_ref().unwrap_or(&forever), NAME, options.get("update"))?;
-        return Ok(Answer::silent());
+        let value = options.get("update");
+        let drains = value.and_then(parse_bool) == Some(true);
+        let warning = if drains { stops(&*cluster.daemon.status()?, &node) } else { None };
+        set(cluster, chosen.as_ref().unwrap_or(&forever), NAME, value)?;
+        return Ok(warning.map_or_else(Answer::silent, Answer::Warning));
     }
     let both = || vec![forever, Place::Transient(node.clone())];
     let places = chosen.map_or_else(both, |place| vec![place]);
@@ -68,13 +73,13 @@ fn standby(call: &Call, cluster: &mut Cluster<'_>) -> Result<Answer, Fail> {
             Ok(Answer::silent())
         }
         _ => {
-            let (_, cib) = cluster.cib()?;
+            let (_, cib) = cluster.daemon.cib()?;
             known(&cib, &node)?;
             let permanent = cib.node(&node).and_then(|n| n.attributes.get(NAME));
             for place in &places {
                 let (scope, value) = match place {
                     Place::Permanent(_) => ("nodes", permanent.map(str::to_owned)),
-                    _ => ("status", cluster.transient(&node, NAME)?),
+                    _ => ("status", cluster.daemon.transient(&node, NAME)?),
                 };
                 if let Some(value) = value {
                     return Ok(shown(scope, &[(NAME.to_owned(), value)], options.has("quiet")));
@@ -86,11 +91,18 @@ fn standby(call: &Call, cluster: &mut Cluster<'_>) -> Result<Answer, Fail> {
     }
 }
 
+/// Says which services stop without a node. Scripts expect that the tool goes on all the same.
+fn stops(status: &StatusReply, node: &str) -> Option<String> {
+    let picture = Picture::new(status);
+    let answer = Safety::new(&picture)?.without(&[node], Way::Standby);
+    (!answer.is_safe()).then(|| format!("without {node}, this stops {}", answer.words()))
+}
+
 fn failcount(call: &Call, cluster: &mut Cluster<'_>) -> Result<Answer, Fail> {
     let options = &call.options;
     let resource = options.needed("resource").map_err(Fail::usage)?;
     let node = cluster.node_or_me(options)?;
-    let status = cluster.status()?;
+    let status = cluster.daemon.status()?;
     known(&status.state.cib, &node)?;
     let id = primitive_of(resource);
     if status.state.cib.primitive(id).is_none() {

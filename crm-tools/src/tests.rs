@@ -140,6 +140,15 @@ fn nodes_are_listed_with_their_membership() {
 }
 
 #[test]
+fn a_standby_that_stops_services_is_made_with_a_warning() {
+    let mut fake = cluster();
+    fake.away = vec!["delta"];
+    let done = fake.call("crm_standby -v on");
+    assert!(done.err.contains("warning: without alpha, this stops"), "{}", done.err);
+    assert!(done.code == 0 && fake.state.in_standby("alpha"));
+}
+
+#[test]
 fn standby_and_fail_counts_are_shown_and_ended() {
     let mut fake = cluster();
     assert_eq!(fake.out("crm_standby -G"), "scope=status  name=standby value=off\n");

@@ -65,7 +65,7 @@ fn run(call: &Call, cluster: &mut Cluster<'_>) -> Result<Answer, Fail> {
     match options.last_of(COMMANDS) {
         Some("query") => match &call.cib_file {
             Some(path) => query(options, &given::cib(path)?),
-            None => query(options, &live(&*cluster.status()?)),
+            None => query(options, &live(&*cluster.daemon.status()?)),
         },
         Some("empty") => {
             let empty = Document { quorate: true, ..Document::default() };

@@ -18,7 +18,7 @@ fn change(fake: &mut Fake, words: &str, xml: &str) -> crate::Done {
     args.extend(["-X".to_owned(), xml.to_owned()]);
     let environment = fake.environment.clone();
     let mut cluster = std::mem::replace(fake, Fake::new(""));
-    let done = crate::run("cibadmin", &args, environment, &mut |request| cluster.answer(request));
+    let done = crate::run("cibadmin", &args, environment, &mut cluster);
     *fake = cluster;
     done
 }

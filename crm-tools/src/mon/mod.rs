@@ -72,7 +72,7 @@ fn run(call: &Call, cluster: &mut Cluster<'_>) -> Result<Answer, Fail> {
     if shown.list {
         return Ok(Answer::Whole(sections::list()));
     }
-    let reply = cluster.status()?;
+    let reply = cluster.daemon.status()?;
     let picture = Picture::new(&reply);
     let zone = TimeZone::system();
     if options.has("simple-status") {

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 
 /// Lists all resources, with their status or only the ids of the primitives.
 pub(super) fn all(cluster: &mut Cluster<'_>, raw: bool) -> Result<Answer, Fail> {
-    let reply = cluster.status()?;
+    let reply = cluster.daemon.status()?;
     let picture = Picture::new(&reply);
     if raw {
         let ids = picture.resources.iter().flat_map(Tree::prims);
@@ -39,7 +39,7 @@ fn list(name: &str, items: &[&str]) -> Answer {
 
 /// Shows the nodes on which a resource runs.
 pub(super) fn locate(cluster: &mut Cluster<'_>, id: &str, quiet: bool) -> Result<Answer, Fail> {
-    let reply = cluster.status()?;
+    let reply = cluster.daemon.status()?;
     let ids = primitives(&reply.state.cib, id)?;
     let picture = Picture::new(&reply);
     let mut nodes: BTreeMap<&str, Role> = BTreeMap::new();
@@ -70,7 +70,7 @@ pub(super) fn locate(cluster: &mut Cluster<'_>, id: &str, quiet: bool) -> Result
 
 /// Shows the configuration of a resource as XML.
 pub(super) fn configuration(cluster: &mut Cluster<'_>, id: &str) -> Result<Answer, Fail> {
-    let reply = cluster.status()?;
+    let reply = cluster.daemon.status()?;
     known(&reply.state.cib, id)?;
     let picture = Picture::new(&reply);
     let root = written(&reply.state.cib);
@@ -106,7 +106,7 @@ pub(super) fn operations(
     id: Option<&str>,
     node: Option<&str>,
 ) -> Result<Answer, Fail> {
-    let reply = cluster.status()?;
+    let reply = cluster.daemon.status()?;
     let cib = &reply.state.cib;
     let ids = id.map(|id| primitives(cib, id)).transpose()?;
     if let Some(node) = node {

@@ -121,7 +121,7 @@ fn run(call: &Call, cluster: &mut Cluster<'_>) -> Result<Answer, Fail> {
         "cleanup" | "refresh" => clean(options, cluster, id, command == "refresh"),
         "wait" => wait(options, cluster),
         _ => {
-            let (_, cib) = cluster.cib()?;
+            let (_, cib) = cluster.daemon.cib()?;
             known(&cib, needed()?)?;
             Ok(as_crm(command, needed()?, options))
         }
@@ -170,7 +170,7 @@ fn clean(
     id: Option<&str>,
     refresh: bool,
 ) -> Result<Answer, Fail> {
-    let (_, cib) = cluster.cib()?;
+    let (_, cib) = cluster.daemon.cib()?;
     let node = options.get("node");
     let node = node.map(|node| crate::cluster::known(&cib, node)).transpose()?;
     let resources: Vec<Option<String>> = match id {
@@ -188,7 +188,7 @@ fn wait(options: &Options, cluster: &mut Cluster<'_>) -> Result<Answer, Fail> {
     let text = options.get("timeout").unwrap_or("1h");
     let timeout_ms = parse_duration_ms(text)
         .ok_or_else(|| Fail::usage(format!("`{text}` is no time: use for example 60s")))?;
-    if cluster.idle(timeout_ms)? {
+    if cluster.daemon.wait_idle(0, timeout_ms)? {
         Ok(Answer::silent())
     } else {
         Err(Fail::timeout(format!("the cluster still has something to do after {text}")))

@@ -68,7 +68,7 @@ pub(super) fn set(
 pub(super) fn show(options: &Options, cluster: &mut Cluster<'_>, id: &str) -> Result<Answer, Fail> {
     let name = options.needed("get-parameter").map_err(Fail::usage)?;
     let kind = Kind::of(options);
-    let (_, mut cib) = cluster.cib()?;
+    let (_, mut cib) = cluster.daemon.cib()?;
     known(&cib, id)?;
     let own = kind.in_cib(&mut cib, id).and_then(|set| set.get(name)).map(str::to_owned);
     let top = cib.top_of(id);
