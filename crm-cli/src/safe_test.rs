@@ -101,6 +101,29 @@ fn with_the_witness_away_the_passive_node_is_needed_for_its_vote() {
 }
 
 #[test]
+fn a_node_that_gives_up_its_vote_may_stop_but_not_fail() {
+    let mut bed = bed(WEB);
+    bed.retouch = |reply| witness(reply, false);
+    bed.state.level = 5;
+    says(&mut bed, "safe alpha", 0, "alpha stops: safe\nalpha fails: NOT SAFE");
+    bed.terminal = Some(false);
+    assert!(!crm(&mut bed, "cluster stop").1.contains("warning"));
+    // It keeps its vote while something runs there that the cluster does not stop.
+    assert_eq!(crm(&mut bed, "configure primitive own Dummy meta is-managed=false").0, 0);
+    bed.runs("alpha", "own", Role::Started);
+    says(&mut bed, "safe alpha", 1, "alpha stops: NOT SAFE, this stops web");
+}
+
+#[test]
+fn a_node_without_a_secret_cannot_take_over() {
+    let mut bed = bed(&WEB.replace("Dummy", "Dummy params fake=secret:file:/etc/key"));
+    says(&mut bed, "safe delta", 0, "delta stops: safe");
+    let attrs = &mut bed.state.status.nodes.get_mut("alpha").unwrap().attrs;
+    attrs.insert("#missing-secrets".to_owned(), "/etc/other /etc/key".to_owned());
+    says(&mut bed, "safe delta", 1, "this stops web\n  alpha lacks the secret /etc/key\n");
+}
+
+#[test]
 fn a_node_that_nothing_can_fence_may_stop_but_not_fail() {
     let mut bed = bed(
         "primitive web Dummy\nprimitive power stonith:fence_x params ip=1 pcmk_host_list=\"alpha delta\"\n",

@@ -136,8 +136,8 @@ fn what_a_node_finds_on_its_machine_is_told_everywhere() {
     );
     all_tell(&mut bed, 2, "daemon-silent", "crmd on delta does not answer");
     let mut bed = healthy();
-    set(&mut bed, "alpha", "#missing-secrets", Some("power.password web.key"));
-    all_tell(&mut bed, 1, "secret-missing", "power.password, web.key");
+    set(&mut bed, "alpha", "#missing-secrets", Some("/etc/crm/secret.a /etc/b"));
+    all_tell(&mut bed, 1, "secret-missing", "/etc/crm/secret.a, /etc/b");
 }
 
 #[test]

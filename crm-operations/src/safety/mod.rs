@@ -11,10 +11,12 @@ mod votes;
 pub use overview::{after_removal, line};
 
 use crate::problem::few;
+use crate::status::node_report::missing_secrets;
 use crate::status::picture::{Picture, Prim, Tree};
 use crate::status::scene;
 use crm_core::cib::{Role, volume_of};
 use crm_core::report::StatusReply;
+use crm_core::secret::Reference;
 use crm_core::status::{NodeStatus, NodeView, Status};
 use crm_policy::plan::{Plan, Situation, plan_in};
 use crm_policy::simulate::{Mind, live};
@@ -24,6 +26,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The planner's reasons are given for this many services.
 const EXPLAINED: usize = 3;
+/// A fail count that reaches every `migration-threshold`.
+const FAILED_FOR_GOOD: u32 = 1_000_000;
 
 /// How a member goes out of service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -47,6 +51,8 @@ pub enum Lack {
     Fencing,
     /// A volume has too few good copies.
     Copies,
+    /// Another node lacks a secret that a service needs.
+    Secret,
     /// No other node may or can run a service.
     Place,
 }
@@ -215,8 +221,11 @@ impl<'p> Safety<'p> {
     fn stopping(&self, members: &[&str], way: Way) -> (Vec<Part<'p>>, Without) {
         let reply = self.picture.reply;
         let mut input = self.input(members, way);
+        let barred = self.bar_without_secrets(&mut input.status);
         let plan = plan_in(&input.situation, &reply.state.cib, &input.status, reply.now_ms);
         let mut parts = lost(&self.running, &planned(self.picture, &plan));
+        let matters = |(part, _): &(Part<'_>, Reason)| parts.contains(part);
+        input.reasons.extend(barred.into_iter().filter(matters).map(|(_, reason)| reason));
         let unfenced = members.iter().filter(|_| way == Way::Loss);
         let unfenced: Vec<Reason> =
             unfenced.filter_map(|m| fencing::lack(self.picture, m)).collect();
@@ -242,7 +251,7 @@ impl<'p> Safety<'p> {
                 observed.attrs.insert("standby".to_owned(), "on".to_owned());
             }
         }
-        if let Some(outcome) = votes::without(reply, members, way) {
+        if let Some(outcome) = votes::without(self.picture, members, way) {
             // Before a clean stop, the services move while there is still a quorum.
             if way == Way::Loss || !outcome.keeps_running {
                 situation.quorate = false;
@@ -260,6 +269,29 @@ impl<'p> Safety<'p> {
             }
         }
         Without { situation, status, reasons }
+    }
+
+    /// Records the starts that would fail because a node lacks the file of a secret.
+    fn bar_without_secrets(&self, status: &mut Status) -> Vec<(Part<'p>, Reason)> {
+        let reply = self.picture.reply;
+        let mut barred = Vec::new();
+        for (node, observed) in &mut status.nodes {
+            for path in missing_secrets(&reply.state, node) {
+                let file = Some(Reference::File(path.to_owned()));
+                let needs = |(_, prim): &(Part<'_>, &Prim<'_>)| {
+                    let mut values = prim.primitive.params.pairs.iter().flat_map(|nv| &nv.value);
+                    prim.role_on(node).is_none() && values.any(|v| Reference::parse(v) == file)
+                };
+                for (part, prim) in parts(self.picture).filter(needs) {
+                    let history = observed.resources.entry(prim.primitive.id.clone()).or_default();
+                    (history.fail_count, history.start_failed) = (FAILED_FOR_GOOD, true);
+                    history.last_failure_ms = reply.now_ms;
+                    let text = format!("{node} lacks the secret {path}");
+                    barred.push((part, Reason { code: Lack::Secret, text }));
+                }
+            }
+        }
+        barred
     }
 
     /// Keeps the planner from promoting a volume that cannot go on.

@@ -29,7 +29,7 @@ fn needed<'p>(picture: &'p Picture<'p>) -> Option<Needed<'p>> {
     let stops = |member: &str, way| match &safety {
         Some(safety) => !safety.stopping(&[member], way).0.is_empty(),
         None => {
-            votes::without(reply, &[member], way).is_some()
+            votes::without(picture, &[member], way).is_some()
                 || !last_copy::lacking_in(picture, member, &[member]).is_empty()
                 || way == Way::Loss && fencing::lack(picture, member).is_some()
         }

@@ -1,9 +1,11 @@
 //! Finds out whether the others keep their quorum without some members.
 
 use super::Way;
+use crate::status::picture::{Picture, Tree};
 use crm_core::report::StatusReply;
 use crm_policy::plan::WithoutQuorum;
 use crm_quorum::TieNode;
+use crm_quorum::dynamic::Presence;
 use crm_quorum::mode::{Decider, Facts, Running, Votes};
 use crm_quorum::takeover::Service;
 use std::collections::BTreeSet;
@@ -29,17 +31,15 @@ pub(super) fn alive(reply: &StatusReply) -> Vec<&str> {
 }
 
 /// Returns `None` if the others may go on as before.
-pub(super) fn without(reply: &StatusReply, gone: &[&str], way: Way) -> Option<NoQuorum> {
+pub(super) fn without(picture: &Picture<'_>, gone: &[&str], way: Way) -> Option<NoQuorum> {
+    let reply = picture.reply;
     let (state, alive) = (&reply.state, alive(reply));
     let left: BTreeSet<&str> = alive.iter().copied().filter(|name| !gone.contains(name)).collect();
     if way == Way::Standby || left.len() == alive.len() || left.is_empty() {
         return None;
     }
-    let voters: BTreeSet<&str> = if reply.voters.is_empty() {
-        state.members.keys().map(String::as_str).collect()
-    } else {
-        reply.voters.iter().map(String::as_str).collect()
-    };
+    let voters = voters_after(picture, gone, way);
+    let voters: BTreeSet<&str> = voters.iter().map(String::as_str).collect();
     let have = voters.intersection(&left).count();
     let policy = state.cib.properties.get("no-quorum-policy");
     let facts = Facts {
@@ -70,6 +70,32 @@ pub(super) fn without(reply: &StatusReply, gone: &[&str], way: Way) -> Option<No
         if away.is_empty() { String::new() } else { format!(" (offline: {})", away.join(", ")) };
     let text = format!("no quorum: only {have} of {} members would be left{away}", voters.len());
     Some(NoQuorum { rule, keeps_running, text })
+}
+
+/// Returns who votes afterwards. A member that stops cleanly may give up its vote (ADR-0033).
+fn voters_after(picture: &Picture<'_>, gone: &[&str], way: Way) -> BTreeSet<String> {
+    let (reply, alive) = (picture.reply, alive(picture.reply));
+    let known = Some(reply.voters.clone()).filter(|voters| !voters.is_empty());
+    let voters = known.unwrap_or_else(|| reply.state.members.keys().cloned().collect());
+    if way != Way::Stop || !reply.quorate {
+        return voters;
+    }
+    reply.state.wanted_voters(&voters, |name| match (alive.contains(&name), gone.contains(&name)) {
+        (true, false) => Presence::Staying,
+        (true, true) if !keeps_something(picture, name) => Presence::Leaving,
+        (true, true) | (false, _) => Presence::Away,
+    })
+}
+
+/// Returns whether a resource goes on running on a node after its daemon has stopped.
+fn keeps_something(picture: &Picture<'_>, node: &str) -> bool {
+    let reply = picture.reply;
+    let hands_off = picture.flag("maintenance-mode", false)
+        || reply.state.disarmed_at(reply.now_ms).is_some()
+        || picture.nodes.iter().any(|row| row.name == node && row.maintenance);
+    let prims = picture.resources.iter().flat_map(Tree::prims);
+    let mut here = prims.filter(|prim| prim.role_on(node).is_some());
+    here.any(|prim| hands_off || !prim.flags.managed || prim.flags.maintenance)
 }
 
 /// Returns whether these members have enough votes, if the configuration sets options of quorum.

@@ -32,8 +32,6 @@ fn the_check_tells_of_full_disks_and_silent_daemons() -> Result<()> {
     let lab = &stage.lab;
     let active = stage.active()?;
     let other = stage.other(&active)?;
-    let safe = sh(lab, &other, &format!("crm safe {active}"))?;
-    ensure!(safe.contains(&format!("{active} stops: safe")), "{safe}");
 
     // The client goes on writing, so some room stays.
     let fill = "set -- $(df -B1 --output=used,avail /srv | tail -1); \
@@ -42,6 +40,8 @@ fn the_check_tells_of_full_disks_and_silent_daemons() -> Result<()> {
     check_says(lab, &other, 1, &format!("/srv on {active} has less than 10 % of free space"))?;
     sh(lab, &active, "rm /srv/ballast && sync -f /srv")?;
     check_says(lab, &other, 0, "CLUSTER OK")?;
+    let safe = sh(lab, &other, &format!("crm safe {active}"))?;
+    ensure!(safe.contains(&format!("{active} stops: safe")), "{safe}");
 
     sh(lab, &other, "crm configure alert mail /usr/local/bin/no-such-mailer")?;
     check_says(lab, &other, 1, &format!("{active} cannot run /usr/local/bin/no-such-mailer"))?;
