@@ -598,6 +598,7 @@ impl Controller {
         self.settle_fencing();
         self.note_gone();
         self.mark_behind();
+        self.repeat_unreported_stops();
         // The volume records come first: when the others see this node's status, the log must
         // already show which replicas this node continued without.
         if self.publish_local_records() {

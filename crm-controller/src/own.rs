@@ -45,6 +45,8 @@ pub(super) struct Own {
     started: BTreeMap<String, OpSpec>,
     /// When failed stops were last cleared, to be tried again.
     stops_retried_ms: Option<u64>,
+    /// Stops that failed while the log took no reports, by resource.
+    unreported_stops: BTreeMap<String, OpSpec>,
 }
 
 /// Time between two tries of a stop that failed, in milliseconds.
@@ -345,6 +347,20 @@ impl Controller {
         self.begin(spec, vec![token]);
     }
 
+    /// Repeats once the stops that failed without a quorum, before the others hear of them. What
+    /// cost the quorum may have held up the stops too, as a stalled `/var` does, and is over now.
+    pub(super) fn repeat_unreported_stops(&mut self) {
+        if !self.leadership.quorate || self.own.changing() {
+            return;
+        }
+        for (resource, spec) in std::mem::take(&mut self.own.unreported_stops) {
+            let failure = self.own.status.resources.get(&resource).and_then(|h| h.failure.as_ref());
+            if failure.is_some_and(|failure| failure.op == "stop") && !self.own.busy(&resource) {
+                self.begin(spec, Vec::new());
+            }
+        }
+    }
+
     /// Starts recurring monitors that are due and whose resource is free.
     pub(super) fn start_due_operations(&mut self) {
         let (now_ms, suspended) = (self.now_ms, self.volumes.suspended());
@@ -375,6 +391,10 @@ impl Controller {
         let down = result.failed() || result.rc == rc::NOT_RUNNING;
         if running.spec.is_connection() && result.op == "start" && !down {
             self.connected(&resource);
+        }
+        let ordered_here = *node == self.me && !running.tokens.is_empty();
+        if ordered_here && !self.published && result.op == "stop" && result.failed() {
+            self.own.unreported_stops.insert(resource.clone(), running.spec.clone());
         }
         let own = self.operations(node);
         own.note_parameters(&running.spec, &result);

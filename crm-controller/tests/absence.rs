@@ -161,3 +161,22 @@ fn a_witness_runs_no_agent_without_a_quorum_nor_after_its_removal() -> Result<()
     assert_eq!(witness.calls, []);
     Ok(())
 }
+
+#[test]
+fn a_stop_that_failed_without_a_quorum_is_repeated_once_before_it_counts() -> Result<(), String> {
+    for fails_again in [false, true] {
+        let mut alpha = leader(PLAIN, Role::Stopped)?;
+        alpha.stops_fail = true;
+        alpha.leads(false, &[]);
+        alpha.passes(5_000);
+        assert_eq!(std::mem::take(&mut alpha.ran), ["stop web"]);
+        alpha.stops_fail = fails_again;
+        alpha.leads(true, &[]);
+        alpha.passes(5_000);
+        let expected = if fails_again { vec!["stop web"] } else { vec!["stop web", "start web"] };
+        assert_eq!(alpha.ran, expected);
+        let logged = alpha.logged("alpha").and_then(|status| status.resources.get("web"));
+        assert_eq!(logged.map(|web| web.failure.is_some()), Some(fails_again));
+    }
+    Ok(())
+}
