@@ -2,8 +2,8 @@
 
 use crate::fail::Fail;
 use crate::shell::Shell;
+use crate::status::patience::ask;
 use crate::status::picture::Picture;
-use crate::status::print::ask;
 use crm_operations::problem::{self, Code, Problem, Subject};
 
 /// Prints the problems. Refuses (exit code 1) if there is any.

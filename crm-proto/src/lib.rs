@@ -1,5 +1,5 @@
 //! Defines the messages between processes: gRPC between nodes (`pb`, `peer`) and JSON lines on
-//! local sockets (`local`, `block`). Also holds the connections to those sockets (`connection`, `client`), and
+//! local sockets (`local`, `block`). Also holds their clients (`connection`, `client`), and
 //! the messages to the service manager (`notify`).
 
 pub mod block;

@@ -72,8 +72,8 @@ impl Client {
         }
     }
 
-    /// Admits a change and writes it to the log. Waits for a leader, up to a time limit. The outcome
-    /// is never a refusal.
+    /// Admits a change and writes it to the log. Waits for a leader, up to a time limit. The
+    /// outcome is never a refusal.
     pub(crate) async fn write(&self, command: Command, force: bool) -> Result<Outcome, Refusal> {
         let state = self.handle.state().borrow().clone();
         let seen = Arc::clone(&state);

@@ -1,7 +1,7 @@
 //! `crm status --check`: one line and an exit code for monitoring systems.
 
+use super::patience::ask;
 use super::picture::Picture;
-use super::print::ask;
 use crate::shell::Shell;
 use crm_operations::problem::check::verdict;
 

@@ -1,6 +1,7 @@
 //! `crm status`: shows which resources run on which nodes, from the daemon's status.
 
 mod check;
+pub(crate) mod patience;
 pub(crate) mod print;
 
 pub(crate) use crm_operations::status::{attributes, json, picture, text};

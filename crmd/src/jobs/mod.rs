@@ -1,5 +1,5 @@
-//! Begins jobs and drives them (ADR-0038). The leader makes their steps, and each node does the work
-//! on its own disks. `crm_operations::job` decides what these are.
+//! Begins jobs and drives them (ADR-0038). The leader makes their steps, and each node does the
+//! work on its own disks. `crm_operations::job` decides what these are.
 
 mod worker;
 
