@@ -873,7 +873,7 @@ impl Controller {
                 .map(|words| format!("{words}; it stops its resources, and then its crmd ends")),
             Reason::Outvoted | Reason::OnlyVotes => self.words_of_votes(),
             Reason::NotSinceBoot if !missing.is_empty() => Some(format!(
-                "waiting for {missing} (wait_for_all): this node has not been in a quorate cluster since it booted"
+                "waiting for {missing}: this node has had no quorum since it booted, and a node that went on alone has to start too"
             )),
             Reason::NotSinceBoot | Reason::NoLeader => Some("waiting for a leader".to_owned()),
             Reason::PeerLost if self.others().next().is_none() => Some(format!(

@@ -198,7 +198,11 @@ fn next_duty(
     }
     let heard = |id: u64, name: &str| {
         let caught_up = behind(metrics, id).is_some_and(|entries| entries <= CAUGHT_UP);
-        alive.contains(name) && (caught_up || !learners.contains(&id))
+        // A node that is back may be heard, and yet take no calls. With its vote, nothing could be
+        // committed.
+        let answered = metrics.heartbeat.as_ref().and_then(|all| *all.get(&id)?);
+        let answers = answered.is_some_and(|at| openraft::Instant::elapsed(&*at) <= LOOK_AGAIN);
+        alive.contains(name) && (caught_up && answers || !learners.contains(&id))
     };
     // This also ends a change that an earlier leader has left half done.
     let wanted = resignation::wanted_voters(context, metrics, state, heard);

@@ -68,7 +68,22 @@ fn the_passive_node_stops(name: &str, it_leads: bool) -> Result<()> {
     let told = node::exec(lab, &active, &["crm", "cluster", "status"])?;
     ensure!(told.contains(&format!("{passive} (gave it up when it stopped)")), "{told}");
 
+    // A node that takes no calls does not get its vote back.
+    let rule = |verb| {
+        node::exec(
+            lab,
+            &active,
+            &["ip", "rule", verb, "ipproto", "tcp", "dport", "7631", "blackhole"],
+        )
+    };
+    rule("add")?;
     node::start(lab, &passive)?;
+    wait::until("the node to be heard", SOON, || {
+        Ok(node::status(lab, &active)?.nodes.get(&passive).filter(|line| line.alive).map(drop))
+    })?;
+    wait::pause(Duration::from_secs(3));
+    node::exec(lab, &active, &["crm", "configure", "property", "batch-limit=8"])?;
+    rule("del")?;
     cluster::wait_for_members(lab, &nodes)?;
     wait::until("all votes to be back", SOON, || {
         Ok((node::status(lab, &passive)?.voters.len() == 3).then_some(()))
