@@ -10,12 +10,13 @@ use crate::shadow::write_private;
 use crate::shell::Shell;
 use crate::wait::settled;
 use anyhow::Context;
+use crm_core::check::Spans;
 use crm_core::cib::{Cib, Role};
 use crm_core::secret::{Content, Reference, is_reference, shared_name};
 use crm_core::store::LEVEL_OF_SECRETS;
 use crm_proto::local::{Request, StatusReply};
-use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
-use std::io::IsTerminal;
+use nix::sys::termios::{LocalFlags, SetArg, SpecialCharacterIndices, tcgetattr, tcsetattr};
+use std::io::{IsTerminal, Read};
 use std::path::{Path, PathBuf};
 
 /// Carries out one of the commands.
@@ -76,7 +77,12 @@ fn set(shell: &mut Shell<'_>, args: &SecretArgs) -> Result<(), Fail> {
         Ok(())
     };
     // A resource that cannot have the parameter is refused before the file is written.
-    edit(&mut cib.clone())?;
+    let mut wanted = cib.clone();
+    edit(&mut wanted)?;
+    let errors = crate::commit::check(shell, cib, &wanted, &Spans::new()).errors;
+    if !errors.is_empty() {
+        return Err(crate::text_file::refuse(&errors));
+    }
     let secret = match &args.value {
         Some(value) => value.clone(),
         None => ask(shell, id, param)?,
@@ -166,8 +172,8 @@ fn delete(shell: &mut Shell<'_>, args: &SecretArgs, old: &str) -> Result<(), Fai
 /// Reads a secret: a line from the terminal, which does not show it, or all of standard input.
 fn ask(shell: &mut Shell<'_>, id: &str, param: &str) -> Result<String, Fail> {
     let text = if std::io::stdin().is_terminal() {
-        shell.ui.say(&format!("type the `{param}` of `{id}`; it is not shown:"));
-        hidden_line().context("read the terminal")?
+        let prompt = || shell.ui.say(&format!("type the `{param}` of `{id}`; it is not shown:"));
+        hidden_line(prompt).context("read the terminal")?
     } else {
         read_text(shell.ui, Path::new("-"))?
     };
@@ -179,18 +185,22 @@ fn ask(shell: &mut Shell<'_>, id: &str, param: &str) -> Result<String, Fail> {
     Ok(secret.to_owned())
 }
 
-/// Reads a line from the terminal without showing it. Ctrl-C becomes a character of the line, so
-/// that the terminal always gets its settings back.
-fn hidden_line() -> std::io::Result<String> {
+/// Reads a line from the terminal without showing it. Ctrl-C becomes the end of the line, so that
+/// the terminal always gets its settings back.
+fn hidden_line(prompt: impl FnOnce()) -> std::io::Result<String> {
     let stdin = std::io::stdin();
     let usual = tcgetattr(&stdin)?;
     let mut silent = usual.clone();
     silent.local_flags.remove(LocalFlags::ECHO | LocalFlags::ISIG);
+    silent.control_chars[SpecialCharacterIndices::VEOL as usize] = 3;
     tcsetattr(&stdin, SetArg::TCSAFLUSH, &silent)?;
-    let mut line = String::new();
-    let read = stdin.read_line(&mut line);
+    prompt();
+    // A terminal hands over one line at a time, of at most this length.
+    let mut line = vec![0; 4096];
+    let read = stdin.lock().read(&mut line);
     tcsetattr(&stdin, SetArg::TCSANOW, &usual)?;
-    read.map(|_| line)
+    line.truncate(read?);
+    String::from_utf8(line).map_err(std::io::Error::other)
 }
 
 #[cfg(test)]
@@ -250,6 +260,9 @@ mod tests {
         let (file, reference) = (site.file(), format!("secret:file:{}", site.file()));
         let (code, _, said) = site.crm("resource secret web show fake");
         assert!(code == 1 && said.contains("do this: crm resource secret web set fake"), "{said}");
+
+        assert_eq!(site.crm("resource secret web set fkae neu").0, 1);
+        assert_eq!(std::fs::read_dir(&site.folder).unwrap().count(), 0);
 
         let (code, out, said) = site.crm("resource secret web set fake neu");
         assert_eq!((code, out.as_str()), (0, ""), "{said}");
