@@ -146,6 +146,8 @@ fn a_replica_that_blockd_has_not_loaded_is_not_up_to_date() {
     set(&mut bed, "alpha", &ReplicaReport::attribute("r0"), None);
     all_tell(&mut bed, 1, "replica-not-loaded", "crm-blockd on alpha has not loaded it");
     says(&mut bed, "status", 0, "UpToDate: [ delta ]  not loaded: [ alpha ]");
+    bed.report("r0", "alpha", crm_proto::block::DiskState::Diskless, None);
+    says(&mut bed, "status", 0, "UpToDate: [ delta ]  unknown: [ alpha ]");
 }
 
 #[test]

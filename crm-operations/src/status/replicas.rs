@@ -25,7 +25,7 @@ pub enum Condition {
     UpToDate,
     /// It lacks writes.
     Behind,
-    /// It has every write by the record, but its node or its crm-blockd does not answer.
+    /// It has every write by the record, but it is stopped, or its node or crm-blockd is silent.
     Unknown,
     /// It has every write by the record, but crm-blockd on its node has not loaded the volume.
     NotLoaded,
@@ -36,7 +36,11 @@ pub enum Condition {
 pub fn condition(status: &StatusReply, volume: &str, node: &str) -> Condition {
     let online = status.nodes.get(node).is_some_and(|line| line.online);
     let silent = || findings(&status.state, node).iter().any(|f| f.kind == Kind::BlockdSilent);
-    if !up_to_date(status, volume, node) {
+    let stopped = of(status, volume, node)
+        .is_some_and(|r| (r.disk, r.disk_bytes, r.problem) == (DiskState::Diskless, 0, None));
+    if stopped && status.state.up_to_date(volume).contains(node) {
+        Condition::Unknown
+    } else if !up_to_date(status, volume, node) {
         Condition::Behind
     } else if !online || silent() {
         Condition::Unknown
