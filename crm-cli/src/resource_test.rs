@@ -245,6 +245,11 @@ fn several_resources_change_together_or_not_at_all() {
     done(&mut bed, "start web db both");
     let ops = [("web", "stop"), ("db", "stop"), ("web", "start"), ("db", "start")];
     bed.later = (1..).zip(ops).map(|(seq, (id, op))| report("alpha", seq, id, op, 0)).collect();
+    for report in &mut bed.later {
+        if let Command::OpDone { result, .. } = report {
+            result.when_ms = u64::MAX;
+        }
+    }
     let said = done(&mut bed, "restart web db");
     assert_eq!(said, "web, db were stopped and started again\n");
     assert_eq!(shown(&bed.state.cib).matches("target-role=Started").count(), 3);

@@ -46,7 +46,8 @@ pub(crate) fn check(
 }
 
 /// Refuses to replace `base` by `wanted` if that deletes something in use without consent. Warns of
-/// all else that stops. Returns whether something stops that the person has not named.
+/// all else that stops. Returns whether a volume is deleted, or something stops that the person
+/// has not named.
 pub(crate) fn warn(
     shell: &mut Shell<'_>,
     base: &Cib,
@@ -72,9 +73,24 @@ pub(crate) fn warn(
     for loss in &all {
         shell.ui.say(&format!("{}: it will be stopped and deleted", loss.words));
     }
+    // With another first generation, it is another volume.
+    let idle = |name: &&String| {
+        wanted.volume(name).is_none_or(|new| {
+            new.day0 != 0 && base.volume(name).is_some_and(|old| old.day0 != new.day0)
+        }) && all.iter().all(|loss| loss.object != **name)
+    };
+    let volumes: Vec<&String> =
+        base.volumes.iter().map(|volume| &volume.name).filter(idle).collect();
+    for name in &volumes {
+        shell
+            .ui
+            .say(&format!("warning: this deletes the volume {name}; its disks keep their content"));
+    }
     let stopped = side_effects(&status, wanted);
     if !stopped.is_empty() {
         shell.ui.say(&format!("warning: this stops {}", stopped.join(", ")));
     }
-    Ok(!stopped.is_empty() || all.iter().any(|loss| consent(loss) == Consent::Implied))
+    Ok(!stopped.is_empty()
+        || !volumes.is_empty()
+        || all.iter().any(|loss| consent(loss) == Consent::Implied))
 }

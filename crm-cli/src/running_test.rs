@@ -188,3 +188,19 @@ fn a_person_is_asked_before_a_service_stops_as_a_side_effect_and_a_script_is_war
     assert_eq!(bed.crm(&["resource", "meta", "both", "set", "target-role", "Stopped"]).0, 0);
     assert_eq!(bed.crm(&["configure", "property", "stop-all-resources=true"]).0, 0);
 }
+
+#[test]
+fn a_person_is_asked_before_a_volume_that_nothing_uses_is_deleted() {
+    let mut bed = bed();
+    bed.state.status.nodes.clear();
+    bed.terminal = Some(false);
+    let (code, _, said) = bed.crm(&["apply", &Scratch::new("none.crm", "# nothing\n").path()]);
+    assert!(code == 1 && said.contains("this deletes the volume r0"), "{said}");
+}
+
+#[test]
+fn undo_ends_the_first_standby_of_a_node() {
+    let mut bed = Bed::new();
+    assert_eq!(bed.crm(&["node", "standby", "delta"]).0, 0);
+    assert!(bed.crm(&["undo"]).0 == 0 && !bed.state.in_standby("delta"));
+}

@@ -109,6 +109,16 @@ fn go_back(
     };
     let stays = |name: &str| cib.node(name).is_some() || state.needs_node(name);
     cib.nodes = base.nodes.iter().filter(|node| stays(&node.name)).map(then).collect();
+    // A commit keeps the standby and the maintenance of a node that does not mention them.
+    for node in &mut cib.nodes {
+        for name in ["standby", "maintenance"] {
+            let set =
+                base.node(&node.name).is_some_and(|now| now.attributes.flag(name) == Some(true));
+            if set && node.attributes.get(name).is_none() {
+                node.attributes.set(name, "off");
+            }
+        }
+    }
     apply::change(
         shell,
         NewConfiguration {

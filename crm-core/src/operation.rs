@@ -124,7 +124,7 @@ pub enum Task {
     Restart {
         /// The resources.
         held: Vec<Held>,
-        /// The primitives in them that were active.
+        /// The primitives in them that were active, or about to start.
         active: Vec<String>,
     },
     /// [`Operation::Move`].

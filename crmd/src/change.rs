@@ -7,7 +7,7 @@ use crm_core::refusal::{Code, Refusal};
 use crm_core::report::DiskReport;
 use crm_core::store::{Command, Outcome, State};
 use crm_membership::{Handle, ProposeError};
-use crm_operations::admission::{Facts, admit};
+use crm_operations::admission::{Facts, admit, valid};
 use crm_proto::local::{self, Reply, Request};
 use crm_proto::peer::DiskWork;
 use std::sync::Arc;
@@ -81,6 +81,11 @@ impl Client {
         if let Some(why) = self.unknown_unit(&state, &command).await {
             return Err(Refusal::new(Code::Invalid, why));
         }
+        self.append(command).await
+    }
+
+    /// Writes a change to the log that has been checked.
+    pub(crate) async fn append(&self, command: Command) -> Result<Outcome, Refusal> {
         let until = Instant::now() + CHANGE_LIMIT;
         loop {
             match self.handle.propose(command.clone()).await {
@@ -138,7 +143,8 @@ impl Client {
 pub(crate) async fn invalid(state: Arc<State>, command: Command) -> Option<String> {
     let check = move || {
         let cib = state.cib_after(&command)?;
-        crm_operations::admission::valid(&state, &cib, &Catalog::installed()).err()
+        let wrong = state.refused_removal(&command).or_else(|| state.refused_quorum(&command));
+        wrong.or_else(|| valid(&state, &cib, &Catalog::installed()).err())
     };
     tokio::task::spawn_blocking(check).await.unwrap_or_else(|error| Some(error.to_string()))
 }

@@ -59,9 +59,11 @@ impl Client {
             }
         }
         if new {
-            match self.change(commit).await {
-                Reply::Outcome(Outcome::Done { .. }) => {}
-                other => return other,
+            // A volume that only this side has deleted is not restored: it lives on the other one.
+            match self.append(commit).await {
+                Ok(Outcome::Done { .. }) => {}
+                Ok(other) => return Reply::Outcome(other),
+                Err(refusal) => return refused(&refusal.why, &refusal.remedy),
             }
         }
         match self.handle.merge(version, &by, when_ms).await {

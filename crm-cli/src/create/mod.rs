@@ -86,7 +86,6 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: &CreateCmd) -> Result<(), Fail
         return Ok(());
     }
     let job = job::begin(shell, Operation::Create(Box::new(service)), &recipe.command, force)?;
-    job.announce(shell);
     missing_agents::warn(shell, &status.state.cib, &wanted);
     job.finish(shell, common.timeout)?;
     shell.ui.data(&recipe.usage);

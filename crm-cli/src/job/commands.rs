@@ -108,7 +108,7 @@ pub(crate) fn delete(shell: &mut Shell<'_>, args: &DeleteArgs) -> Result<(), Fai
         (true, _) => String::new(),
         (false, true) => format!("these disks are wiped, and their data is lost: {disks}"),
         (false, false) => {
-            format!("`crm undo` can bring the data back while these disks stay untouched: {disks}")
+            format!("`crm undo` can bring the data back if these disks stay untouched, and their nodes are online: {disks}")
         }
     });
     let mut force = args.force || shell.force;

@@ -44,16 +44,19 @@ pub(crate) fn begin(
 
 impl Begun {
     /// Says that the job does not depend on this command.
-    pub(crate) fn announce(&self, shell: &mut Shell<'_>) {
+    fn announce(&self, shell: &mut Shell<'_>) {
         if let Self::Recorded(id) = self {
             shell.ui.say(&format!(
-                "job {id} has begun. It goes on if you leave; `crm job cancel {id}` undoes it"
+                "waiting for job {id}, which goes on if you leave: see `crm job list`"
             ));
         }
     }
 
     /// Waits for the end of the job, and prints what it has to say. Returns it if it has finished.
     pub(crate) fn finish(self, shell: &mut Shell<'_>, timeout_ms: u64) -> Result<Job, Fail> {
+        if shell.ui.out_is_terminal() {
+            self.announce(shell);
+        }
         let job = match self {
             Self::Recorded(id) => watch(shell, id, timeout_ms)?,
             Self::Unrecorded(job) => unrecorded::drive(shell, *job, timeout_ms)?,

@@ -133,6 +133,9 @@ impl State {
             }
         }
         let owner = owner.or_else(|| (next.jobs.last != self.jobs.last).then_some(next.jobs.last));
+        // A node that was stalled may have reported on a volume after its deletion. That record
+        // must not pass to a new volume of the same name.
+        next.volumes.retain(|name, _| self.cib.volume(name).is_some());
         // The edits of a job are not those of a person.
         let jobs = std::mem::take(&mut next.jobs);
         for command in changes {

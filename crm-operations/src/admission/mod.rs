@@ -78,7 +78,7 @@ pub fn admit(state: &State, command: Command, facts: &mut Facts<'_>) -> Result<C
     let mut more = Vec::new();
     for new in cib.volumes.iter().filter(|new| state.cib.volume(&new.name).is_none()) {
         let restored = restore::decisions(state, new, facts)?;
-        if restored.is_empty() && !facts.force {
+        if !facts.force {
             newest::adopt(state, new, facts.inspect)?;
         }
         more.extend(restored);

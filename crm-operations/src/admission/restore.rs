@@ -5,7 +5,7 @@
 //! write and is untouched becomes the source. Only untouched disks are overwritten without asking.
 
 use super::{Facts, Inspect};
-use crm_core::cib::Volume;
+use crm_core::cib::{Replica, Volume};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::replicas::report;
 use crm_core::store::{Command, Decision, Retired, State};
@@ -31,7 +31,7 @@ fn earlier<'a>(state: &'a State, new: &Volume) -> Option<&'a Retired> {
 /// Looks whether a volume can come back with the data that it had when it was deleted.
 ///
 /// # Errors
-/// A node cannot tell, or no disk with all of the data is untouched.
+/// A node is away, or no disk with all of the data is untouched.
 pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restored, Refusal> {
     let name = &new.name;
     let no = |code, why: String| {
@@ -45,14 +45,15 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
     for replica in new.replicas.iter().filter(|replica| old.replicas.contains(replica)) {
         // A node that was away may still have its old metadata, and would look newer.
         let node = &replica.node;
-        let disk = inspect(replica).map_err(|why| {
-            no(Code::Unavailable, why)
-                .remedy(format!("try again when {node} and its disk are back"))
-        })?;
-        if report(state, name, node).is_some() {
-            let why = format!("{node} has not released its disk yet");
-            return Err(no(Code::Unavailable, why).remedy("try again in a moment"));
+        let away = state.status.nodes.get(node).is_none_or(|status| status.session == 0);
+        if away || report(state, name, node).is_some() {
+            let why = format!("{node} may not have released its disk yet");
+            let remedy = format!(
+                "try again when {node} is online; if it is lost, apply a file without its replica"
+            );
+            return Err(no(Code::Unavailable, why).remedy(remedy));
         }
+        let Ok(disk) = inspect(replica) else { continue };
         untouched.extend((disk.untouched == Some(old.day0)).then(|| node.clone()));
     }
     let Some(source) = untouched.iter().find(|node| complete.contains(*node)).cloned() else {
@@ -69,13 +70,21 @@ pub(super) fn decisions(
 ) -> Result<Vec<Command>, Refusal> {
     let decide =
         |node, decision| Command::DecideReplica { volume: new.name.clone(), node, decision };
-    let same = earlier(state, new).is_some_and(|old| old.volume.day0 == new.day0);
+    let Some(Retired { volume: old, complete }) = earlier(state, new) else {
+        return Ok(Vec::new());
+    };
     match check(state, new, facts.inspect) {
         Ok(Restored { source, untouched }) => {
             let taken = untouched.into_iter().map(|node| decide(node, Decision::Take));
             Ok(std::iter::once(decide(source, Decision::Source)).chain(taken).collect())
         }
-        Err(refusal) if refusal.code == Code::Unavailable && same && !facts.force => Err(refusal),
-        Err(_) => Ok(Vec::new()),
+        Err(refusal) if refusal.code == Code::Unavailable && old.day0 == new.day0 => Err(refusal),
+        // No disk is taken without a person. But if one is, an older disk must not be the source.
+        Err(_) => {
+            let newest = |r: &&Replica| old.replicas.contains(r) && complete.contains(&r.node);
+            let source =
+                new.replicas.iter().find(newest).filter(|r| new.replicas.first() != Some(r));
+            Ok(Vec::from_iter(source.map(|r| decide(r.node.clone(), Decision::Source))))
+        }
     }
 }

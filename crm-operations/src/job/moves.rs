@@ -1,7 +1,7 @@
 //! `crm resource move`: adds a location with crmsh's name, and deletes it when the resource has
 //! arrived, unless the resource would then leave again.
 
-use super::record::{Asker, At, Next, Opening};
+use super::record::{Asker, At, Next, Opening, unclaimed};
 use crate::named;
 use crate::placement::{Places, Subject, document, stopped};
 use crm_core::cib::{Cib, Constraint, Location, LocationTarget, Role, Score};
@@ -71,6 +71,8 @@ pub(super) fn open(
 ) -> Result<Opening, Refusal> {
     let cib: &Cib = &status.state.cib;
     named::resource(cib, wish.resource)?;
+    let whole = cib.top_of(wish.resource).map_or(wish.resource, |top| top.id());
+    unclaimed(&status.state, &[wish.resource, whole])?;
     wish.node.map_or(Ok(()), |node| named::node(cib, node))?;
     let (subject, present) = (Subject::of(cib, wish.resource), document(status, cib));
     let before = Facts::new(&present, Mind::Crm);

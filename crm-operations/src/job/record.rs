@@ -116,14 +116,8 @@ pub(super) struct Opening {
     pub(super) changes: Vec<Command>,
 }
 
-/// Makes the record of a new job. Refuses if another one works on the same object.
-pub(crate) fn begin(
-    state: &State,
-    asker: Asker<'_>,
-    task: Task,
-    step: Step,
-) -> Result<Job, Refusal> {
-    let claims = task.claims();
+/// Refuses if a job works on one of these resources or volumes.
+pub(super) fn unclaimed(state: &State, claims: &[&str]) -> Result<(), Refusal> {
     for other in state.jobs.open() {
         if let Some(object) = other.task.claims().into_iter().find(|id| claims.contains(id)) {
             let why = format!("job {} still works on {object}: {}", other.id, other.command);
@@ -131,6 +125,17 @@ pub(crate) fn begin(
             return Err(Refusal::new(Code::Busy, why).about(object).remedy(remedy));
         }
     }
+    Ok(())
+}
+
+/// Makes the record of a new job. Refuses if another one works on the same object.
+pub(crate) fn begin(
+    state: &State,
+    asker: Asker<'_>,
+    task: Task,
+    step: Step,
+) -> Result<Job, Refusal> {
+    unclaimed(state, &task.claims())?;
     if state.jobs.open().count() >= JOBS_KEPT {
         let why = format!("{JOBS_KEPT} jobs are open already");
         return Err(Refusal::new(Code::Busy, why).remedy("see `crm job list`"));
@@ -245,7 +250,14 @@ impl<'a> At<'a> {
     /// Returns whether these primitives have stopped; an error if one will not.
     pub(super) fn stopped(self, primitives: &[String]) -> Result<bool, Refusal> {
         let Some(id) = primitives.iter().find(|id| !active_on(self.state(), id).is_empty()) else {
-            return Ok(true);
+            // The log does not show a start that is under way. A stop since the job began rules
+            // that out, and so does an idle cluster.
+            let stopped = |id: &String| {
+                let nodes = self.state().status.nodes.values();
+                let mut results = nodes.filter_map(|node| node.resources.get(id)?.last.as_ref());
+                results.any(|last| last.op == "stop" && last.when_ms >= self.job.began_ms)
+            };
+            return Ok(self.seen.idle || primitives.iter().all(stopped));
         };
         if !self.seen.idle {
             return Ok(false);

@@ -30,7 +30,10 @@ pub(super) fn open(
     }
     let mut active: Vec<String> =
         targets.iter().flat_map(|id| named::primitives(cib, id)).collect();
-    active.retain(|id| !active_on(&status.state, id).is_empty());
+    let placed = |id: &String| {
+        status.plan.placements.iter().any(|p| p.instance.resource == *id && p.node.is_some())
+    };
+    active.retain(|id| placed(id) || !active_on(&status.state, id).is_empty());
     Ok(Opening { task: Task::Restart { held, active }, step: Step::Stop, changes: vec![stop] })
 }
 

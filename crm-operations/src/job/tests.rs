@@ -328,10 +328,24 @@ fn a_leader_without_the_agents_finishes_a_service() {
 }
 
 #[test]
+fn a_restart_waits_for_what_was_still_starting() {
+    let mut cluster = Cluster::new();
+    for node in cluster.state.status.nodes.values_mut() {
+        node.resources.values_mut().for_each(|history| history.role = Some(Role::Stopped));
+    }
+    cluster.begin(restart(), false).unwrap();
+    let seen = Seen { status: &cluster.status(), idle: false, now_ms: cluster.now_ms };
+    assert_eq!(next(cluster.job(), seen), Next::Wait);
+}
+
+#[test]
 fn a_restart_does_not_start_what_somebody_has_stopped_meanwhile() {
     let mut cluster = Cluster::new();
     cluster.begin(restart(), false).unwrap();
     assert_eq!(cluster.begin(restart(), false).unwrap_err().code, Code::Busy);
+    let away =
+        Operation::Move { resource: "web".to_owned(), node: Some("delta".to_owned()), keep: false };
+    assert_eq!(cluster.begin(away, false).unwrap_err().code, Code::Busy);
     let stop = Edit::Meta {
         resource: "web".into(),
         name: "target-role".into(),
@@ -376,6 +390,9 @@ fn after_the_wrong_file() -> (Cluster, Cib) {
         assert!(there || cluster.runs("db-disk").is_empty(), "the volume went under its users");
     }
     assert!(cluster.state.cib.volumes.is_empty());
+    // The report of a stalled node comes late.
+    let in_sync = BTreeSet::from(["alpha".to_owned()]);
+    cluster.state.apply(Command::VolumeInSync { volume: "db-data".to_owned(), epoch: 6, in_sync });
     (cluster, before)
 }
 
@@ -396,7 +413,15 @@ fn a_deleted_volume_comes_back_from_the_disk_that_had_its_data() {
     let (mut cluster, before) = after_the_wrong_file();
     cluster.untouched = vec!["alpha"];
     cluster.commit(before, false).unwrap();
-    assert!(cluster.state.replicas["db-data"].taken.is_empty(), "an older disk is no source");
+    let replicas = &cluster.state.replicas["db-data"];
+    assert_eq!(
+        [&replicas.first, &replicas.taken].map(names),
+        ["delta", ""],
+        "an older disk is no source"
+    );
+    let (mut cluster, before) = after_the_wrong_file();
+    cluster.state.status.nodes.remove("alpha");
+    assert_eq!(cluster.commit(before, true).unwrap_err().code, Code::Unavailable);
 }
 
 #[test]

@@ -150,7 +150,7 @@ fn a_volume_is_refused_on_a_disk_in_use_and_can_be_made_again_after_it_was_delet
         bail!("two volumes share a disk");
     };
     let said = format!("{error:#}");
-    ensure!(said.contains("r1 is not created") && said.contains("is in use"), "{said}");
+    ensure!(said.contains(&format!("volume `{VOLUME}` uses {DISK} on alpha")), "{said}");
     crm(&stage, &format!("volume delete {VOLUME}"))?;
     cluster::create_volume(&stage.lab)?;
     cluster::wait_for_sync(&stage.lab, &nodes)

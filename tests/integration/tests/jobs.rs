@@ -4,7 +4,7 @@ use anyhow::{Context, Result, bail, ensure};
 use crm_core::cib::{Replica, Volume};
 use crm_core::operation::{End, Files, Job, JobId, Operation, Service};
 use crm_core::refusal::Code;
-use crm_integration::{Stage, TWO, Wish, manual, say};
+use crm_integration::{Stage, TWO, Wish, say};
 use crm_lab::{Lab, cluster, node, wait};
 use crm_proto::connection::DaemonConnection;
 use crm_proto::local::{self, Reply, Request};
@@ -202,11 +202,7 @@ fn the_wrong_file_deletes_no_volume_and_undo_brings_the_newest_data_back() -> Re
     let taken = sh(lab, "alpha", &create(lab, "share")?.replace(".200/", ".9/"));
     ensure!(format!("{taken:?}").contains("another machine has the address"), "{taken:?}");
     sh(lab, "alpha", &create(lab, "share")?)?;
-    for typed in
-        manual::commands(include_str!("../../../docs/reference/jobs.md"), "## Watch a job")?
-    {
-        ensure!(!sh(lab, &typed.node, &format!("{} 2>&1", typed.command))?.is_empty());
-    }
+    ensure!(sh(lab, "delta", "crm job wait 1 && crm job show 1")?.contains("state: finished"));
     // Only delta gets this file, and alpha is the first replica.
     sh(lab, "delta", "crm node standby alpha --wait && echo kept >/srv/file && sync /srv/file")?;
     sh(

@@ -449,6 +449,7 @@ fn recipes() -> Result<()> {
     page.skip("mount -t nfs")?;
     page.up_to("/srv/more")?;
     machines.run("alpha", "! crm configure show | grep nfs")?;
+    Reader::open(&machines, "reference/jobs.md", &[])?.finish()?;
     machines.run("alpha", "crm undo --wait && crm delete nfs --force --wipe")?;
     Reader::open(&machines, "reference/recipes.md", &[])?.next()?;
     write(&machines)?;
