@@ -791,6 +791,9 @@ impl World {
             }
         }
         let node = self.node(id);
+        // As in the daemon, a leader that has lost its vote hands over (ADR-0033).
+        let (sets, at) = node.members(node.log.len());
+        node.leads &= at > node.commit || sets.iter().any(|voters| voters.contains(&id));
         let acked = node.acked.values().copied().max().unwrap_or(0);
         let silent = now - acked.max(node.stood) > node.patience;
         if !node.leads && silent && node.core.may_elect() && node.core.step().is_none() {

@@ -267,7 +267,10 @@ fn a_raw_request_commits_nothing_that_crm_would_refuse() -> Result<()> {
     };
     let edit = |edit| Request::Edit { edits: vec![edit], message: "raw".to_owned() };
     let cases = [
-        (commit(&|cib| cib.properties.set("stonith-enabled", "flase")), "flase"),
+        (
+            commit(&|cib| cib.properties.set("stonith-enabled", "flase")),
+            "`flase` is not a valid value for `stonith-enabled`",
+        ),
         (commit(&|cib| cib.properties.set("no-quorum-policy", "ingore")), "ignore"),
         (commit(&|cib| cib.volumes[0].replicas[0].node = "nowhere".to_owned()), "nowhere"),
         (commit(&|cib| cib.volumes[0].size_bytes = 1 << 50), DISK),
@@ -279,6 +282,13 @@ fn a_raw_request_commits_nothing_that_crm_would_refuse() -> Result<()> {
             other => bail!("{word}: crmd answered {other:?}"),
         }
         ensure!(version(&stage)? == base, "{word} was committed");
+    }
+    for line in [
+        "crm configure property stonith-enabled=flase",
+        "bash -c 'exec -a crm_attribute crm -t crm_config -n stonith-enabled -v flase'",
+    ] {
+        let said = node::exec(&stage.lab, "alpha", &["sh", "-c", &format!("! {line} 2>&1")])?;
+        ensure!(said.contains("`flase` is not a valid value for `stonith-enabled`"), "{said}");
     }
     let good = node::call(&stage.lab, "alpha", &edit(meta("is-managed", "false")))?;
     ensure!(matches!(good, Reply::Outcome(Outcome::Done { .. })), "{good:?}");
