@@ -14,7 +14,7 @@ use crm_core::cib::{AgentName, Cib, Replica};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::DiskReport;
 use crm_core::report::replicas::{SizeRefusal, refused_size, resized};
-use crm_core::store::{Command, JobEntry, State};
+use crm_core::store::{Command, JobEntry, LEVEL_OF_JOBS, State};
 
 /// Asks a node what one of its disks holds. The error says why it cannot tell.
 pub type Inspect<'a> = &'a mut dyn FnMut(&Replica) -> Result<DiskReport, String>;
@@ -85,10 +85,16 @@ pub fn admit(state: &State, command: Command, facts: &mut Facts<'_>) -> Result<C
     }
     let mut all = volumes::deferred(state, command, in_use)?;
     all.extend(more);
-    Ok(match <[Command; 1]>::try_from(all) {
-        Ok([command]) => command,
-        Err(all) => Command::All(all),
-    })
+    Ok(one_entry(state, all))
+}
+
+/// Returns one entry for these commands. Only [`Command::All`] drops the in-sync records of deleted
+/// volumes, which must not pass to a new volume of the same name.
+fn one_entry(state: &State, mut all: Vec<Command>) -> Command {
+    let stale = state.feature_level() >= LEVEL_OF_JOBS
+        && state.volumes.keys().any(|name| state.cib.volume(name).is_none());
+    let alone = all.len() == 1 && !stale;
+    all.pop_if(|_| alone).unwrap_or(Command::All(all))
 }
 
 /// Checks a configuration for errors that the present one does not have.

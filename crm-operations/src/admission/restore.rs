@@ -9,6 +9,7 @@ use crm_core::cib::{Replica, Volume};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::replicas::report;
 use crm_core::store::{Command, Decision, Retired, State};
+use std::collections::BTreeSet;
 
 /// How a deleted volume comes back.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,9 +49,12 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
         let away = state.status.nodes.get(node).is_none_or(|status| status.session == 0);
         if away || report(state, name, node).is_some() {
             let why = format!("{node} may not have released its disk yet");
-            let remedy = format!(
-                "try again when {node} is online; if it is lost, apply a file without its replica"
-            );
+            let otherwise = if complete.iter().all(|other| other == node) {
+                "only it has all of the data"
+            } else {
+                "if it is lost, apply a file without its replica"
+            };
+            let remedy = format!("try again when {node} is online; {otherwise}");
             return Err(no(Code::Unavailable, why).remedy(remedy));
         }
         let Ok(disk) = inspect(replica) else { continue };
@@ -60,6 +64,15 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
         return Err(no(Code::DataLoss, "no disk with all of its data is unchanged".to_owned()));
     };
     Ok(Restored { source, untouched })
+}
+
+fn only_older_disks(name: &str, complete: &BTreeSet<String>) -> Refusal {
+    let nodes = Vec::from_iter(complete.iter().map(String::as_str)).join(" or ");
+    let why = format!(
+        "nothing was changed: the newest data of the deleted volume {name} is on {nodes}, and this definition has only disks with older data"
+    );
+    let remedy = format!("keep the replica on {nodes}; --force goes on without the newest data");
+    Refusal::new(Code::DataLoss, why).about(name).remedy(remedy)
 }
 
 /// Returns the decisions that restore a volume; none for a volume that starts anew.
@@ -82,8 +95,11 @@ pub(super) fn decisions(
         // No disk is taken without a person. But if one is, an older disk must not be the source.
         Err(_) => {
             let newest = |r: &&Replica| old.replicas.contains(r) && complete.contains(&r.node);
-            let source =
-                new.replicas.iter().find(newest).filter(|r| new.replicas.first() != Some(r));
+            let source = new.replicas.iter().find(newest);
+            if source.is_none() && !complete.is_empty() && !facts.force {
+                return Err(only_older_disks(&new.name, complete));
+            }
+            let source = source.filter(|r| new.replicas.first() != Some(r));
             Ok(Vec::from_iter(source.map(|r| decide(r.node.clone(), Decision::Source))))
         }
     }
