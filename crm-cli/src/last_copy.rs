@@ -4,13 +4,31 @@ use crate::args::WaitArgs;
 use crate::fail::Fail;
 use crate::shell::Shell;
 use crate::volume::words::bytes;
+use crm_core::cib::Volume;
 use crm_operations::safety::last_copy::{Lacking, lacking, remedy, why};
 use crm_proto::block::{Connection, VolumeStatus};
 use crm_proto::local::{Reply, Request};
 use std::time::{Duration, Instant};
 
+/// How long a drain waits for services that are about to start, in milliseconds.
+const STARTS_MS: u64 = 30_000;
 /// How long the speed of a copy is measured before a refusal.
 const MEASURE: Duration = Duration::from_secs(1);
+
+/// With `--wait`, lets the cluster finish its plan while a replica is not up to date. A volume
+/// whose service is only about to start would otherwise count as unused, and nobody would wait for
+/// its copy.
+pub(crate) fn await_starts(shell: &mut Shell<'_>, wait: WaitArgs) -> Result<(), Fail> {
+    let status = shell.daemon.status()?;
+    let state = &status.state;
+    let copied = |volume: &Volume| state.up_to_date(&volume.name).len() < volume.replicas.len();
+    let planned = status.busy || !status.plan.actions.is_empty();
+    if wait.wait && planned && state.cib.volumes.iter().any(copied) {
+        // A cluster that stays busy is drained all the same: that may be what it needs.
+        shell.daemon.wait_idle(state.version, wait.timeout.min(STARTS_MS))?;
+    }
+    Ok(())
+}
 
 /// Refuses to put `node` into standby if that takes away a last copy. With `--wait`, waits until it
 /// does not.
@@ -118,6 +136,7 @@ fn remaining(earlier: u64, todo: u64, took: Duration) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::remaining;
+    use crate::resource_test::report;
     use crate::test_bed::{Bed, Scratch};
     use crm_core::cib::Role;
     use crm_core::store::Command;
@@ -217,6 +236,17 @@ commit
         // It never comes: nothing is drained.
         let mut bed = self::bed();
         let (code, _, said) = bed.crm(&["node", "standby", "alpha", "--wait", "--timeout", "10ms"]);
+        assert!(code == 1 && !standby(&bed, "alpha"), "{said}");
+    }
+
+    #[test]
+    fn with_wait_a_volume_whose_service_is_about_to_start_counts_as_in_use() {
+        let mut bed = bed();
+        bed.runs("alpha", "disk", Role::Stopped);
+        bed.retouch = |status| status.busy = true;
+        bed.later = vec![report("alpha", 1, "disk", "start", 0)];
+        let (code, _, said) = bed.crm(&["node", "standby", "alpha", "--wait", "--timeout", "10ms"]);
+        assert!(said.contains("waiting until no volume in use needs alpha"), "{said}");
         assert!(code == 1 && !standby(&bed, "alpha"), "{said}");
     }
 

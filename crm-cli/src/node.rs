@@ -65,6 +65,7 @@ fn standby(shell: &mut Shell<'_>, args: StandbyArgs) -> Result<(), Fail> {
     let lifetime = args.nodes.pop_if(|word| matches!(word.as_str(), "forever" | "reboot"));
     let nodes = named(shell, &args)?;
     if !force && !shell.force {
+        last_copy::await_starts(shell, args.wait)?;
         for node in &nodes {
             last_copy::check(shell, node, args.wait)?;
         }

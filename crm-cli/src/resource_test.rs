@@ -45,7 +45,7 @@ fn done(bed: &mut Bed, line: &str) -> String {
 }
 
 /// A node's report that an operation has ended with this code.
-fn report(node: &str, seq: u64, resource: &str, op: &str, rc: i32) -> Command {
+pub(crate) fn report(node: &str, seq: u64, resource: &str, op: &str, rc: i32) -> Command {
     let result = OpResult {
         resource: resource.to_owned(),
         op: op.to_owned(),
