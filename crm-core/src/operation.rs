@@ -56,6 +56,27 @@ pub enum Operation {
     },
     /// Makes a volume larger.
     Resize(Resize),
+    /// Adds a replica to a volume.
+    AddReplica {
+        /// Name of the volume.
+        volume: String,
+        /// The place of the replica.
+        replica: Replica,
+    },
+    /// Removes a replica from a volume.
+    RemoveReplica {
+        /// Name of the volume.
+        volume: String,
+        /// The node of the replica.
+        node: String,
+    },
+    /// Makes the data of one replica the data of its volume. Writes that it lacks are lost.
+    Trust {
+        /// Name of the volume.
+        volume: String,
+        /// The node of the replica.
+        node: String,
+    },
 }
 
 /// A program with its arguments.
@@ -94,6 +115,8 @@ pub enum Order {
     Demote(String),
     /// Takes a volume down and up again, if it is a secondary whose disk has failed.
     Reopen(String),
+    /// Declares the replica of a volume up to date, in a new generation.
+    Trust(String),
 }
 
 /// A new size of a volume.
@@ -152,7 +175,7 @@ pub enum Task {
     },
     /// [`Operation::Delete`], or the deletion of volumes whose resources still have to stop.
     Delete(Doomed),
-    /// [`Operation::Replace`].
+    /// [`Operation::Replace`] or [`Operation::AddReplica`].
     Replace {
         /// Name of the volume.
         volume: String,
@@ -163,6 +186,20 @@ pub enum Task {
     },
     /// [`Operation::Resize`].
     Resize(Resize),
+    /// [`Operation::RemoveReplica`].
+    RemoveReplica {
+        /// Name of the volume.
+        volume: String,
+        /// The node that had the replica.
+        node: String,
+    },
+    /// [`Operation::Trust`].
+    Trust {
+        /// Name of the volume.
+        volume: String,
+        /// The node of the replica.
+        node: String,
+    },
 }
 
 /// What a job deletes.
@@ -194,7 +231,10 @@ impl Task {
                 let volumes = volumes.iter().map(|volume| volume.name.as_str());
                 held.iter().map(|h| h.resource.as_str()).chain(volumes).collect()
             }
-            Self::Replace { volume, .. } | Self::Resize(Resize { volume, .. }) => vec![volume],
+            Self::Replace { volume, .. }
+            | Self::RemoveReplica { volume, .. }
+            | Self::Trust { volume, .. }
+            | Self::Resize(Resize { volume, .. }) => vec![volume],
         }
     }
 }
@@ -211,6 +251,8 @@ pub enum Step {
     Move,
     /// A node opens the disk of a replica again.
     Reopen,
+    /// A node declares its replica up to date.
+    Trust,
     /// The nodes take the new definition of a volume.
     Attach,
     /// A node makes the file system.
@@ -309,6 +351,7 @@ impl Job {
             (None, Step::Start) => "starting resources",
             (None, Step::Move) => "moving resources",
             (None, Step::Reopen) => "opening the disk",
+            (None, Step::Trust) => "declaring the replica up to date",
             (None, Step::Attach) => "waiting for the replicas",
             (None, Step::Format) => "making the file system",
             (None, Step::Configure) => "adding the resources",

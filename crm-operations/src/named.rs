@@ -47,6 +47,19 @@ pub fn volume<'a>(cib: &'a Cib, name: &str) -> Result<&'a Volume, Refusal> {
     cib.volume(name).ok_or_else(|| unknown("volume", name, &names()))
 }
 
+/// Returns the place of a node's replica in the list of a volume.
+///
+/// # Errors
+/// The node has none.
+pub fn replica(volume: &Volume, node: &str) -> Result<usize, Refusal> {
+    let nodes = Vec::from_iter(volume.replicas.iter().map(|replica| replica.node.as_str()));
+    nodes.iter().position(|name| *name == node).ok_or_else(|| {
+        Refusal::new(Code::NotFound, format!("{} has no replica on {node}", volume.name))
+            .about(node)
+            .remedy(format!("its replicas are on: {}", nodes.join(", ")))
+    })
+}
+
 /// Returns the primitives that an id stands for: itself, or those inside it.
 #[must_use]
 pub fn primitives(cib: &Cib, id: &str) -> Vec<String> {

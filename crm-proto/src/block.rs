@@ -139,6 +139,7 @@ pub fn requests_for(order: &Order, volumes: &[VolumeStatus]) -> Vec<Request> {
     };
     match order.clone() {
         Order::Promote(volume) => vec![Request::Promote { volume, lost: Vec::new() }],
+        Order::Trust(volume) => vec![Request::Trust { volume }],
         Order::Demote(volume) if is(&volume, |v| v.primary) => vec![Request::Demote { volume }],
         Order::Reopen(volume) if is(&volume, VolumeStatus::is_idle_without_disk) => {
             vec![Request::Down { volume: volume.clone() }, Request::Up { volume }]

@@ -11,7 +11,6 @@ use crm_core::cib::{Cib, Replica, Volume};
 use crm_core::operation::Operation;
 use crm_core::report::replicas::{refused_size, resized};
 use crm_core::store::Decision;
-use crm_operations::admission::newest;
 use crm_operations::job::acceptance;
 use crm_operations::named::manager;
 use crm_proto::block;
@@ -35,21 +34,6 @@ fn names(volume: &Volume) -> String {
 fn up_to_date(status: &StatusReply, name: &str) -> Vec<String> {
     let recorded = status.state.up_to_date(name).into_iter();
     recorded.filter(|node| replica_reports::up_to_date(status, name, node)).collect()
-}
-
-/// Commits the configuration with one change. Returns the new version.
-fn commit(
-    shell: &mut Shell<'_>,
-    words: &str,
-    change: impl FnOnce(&mut Cib) -> Result<(), Fail>,
-) -> Result<u64, Fail> {
-    shell.daemon.amend(format!("crm volume {words}"), change)
-}
-
-fn volume_mut<'a>(cib: &'a mut Cib, name: &str) -> Result<&'a mut Volume, Fail> {
-    named::volume(cib, name)?;
-    let found = cib.volumes.iter_mut().find(|v| v.name == name);
-    found.ok_or_else(|| Fail::refused(format!("there is no volume `{name}`")))
 }
 
 /// Waits until all live nodes have accepted the volume. Returns an error that names a node that
@@ -131,7 +115,7 @@ pub(super) fn delete(shell: &mut Shell<'_>, name: &str) -> Result<(), Fail> {
 
 /// Removes a volume from the configuration. Returns whether all nodes have released their disks.
 fn remove(shell: &mut Shell<'_>, name: &str, words: &str) -> Result<bool, Fail> {
-    commit(shell, words, |cib| {
+    shell.daemon.amend(format!("crm volume {words}"), |cib| {
         cib.volumes.retain(|v| v.name != name);
         Ok(())
     })?;
@@ -192,68 +176,19 @@ pub(super) fn add_replica(
     wait: WaitArgs,
 ) -> Result<(), Fail> {
     let node = new.node.clone();
-    let status = shell.daemon.status()?;
-    shell.judge(false, |facts| newest::new_disk(&status, name, &new, facts.inspect))?;
-    commit(shell, &format!("add-replica {name} {node}"), |cib| {
-        named::known_node(cib, &node)?;
-        let volume = volume_mut(cib, name)?;
-        if volume.replicas.iter().any(|r| r.node == node) {
-            return Err(Fail::refused(format!("{name} has a replica on {node} already")));
-        }
-        volume.replicas.push(new);
-        Ok(())
-    })?;
-    let (_, cib) = shell.daemon.cib()?;
-    followed(shell, &named::volume(&cib, name)?.clone(), 0)?;
-    let done = format!(
-        "the data of {name} is copied to {node} (to run there, its resource may need a higher clone-max)"
-    );
+    let operation = Operation::AddReplica { volume: name.to_owned(), replica: new };
+    job::begin(shell, operation, &format!("crm volume add-replica {name} {node}"), false)?
+        .finish(shell, JOB_MS)?;
+    let done = format!("to run on {node}, the resource of {name} may need a higher clone-max");
     synced(shell, name, wait, &done)
 }
 
 /// `crm volume remove-replica`.
 pub(super) fn remove_replica(shell: &mut Shell<'_>, name: &str, node: &str) -> Result<(), Fail> {
-    let status = shell.daemon.status()?;
-    let good = up_to_date(&status, name);
-    let serves = status.nodes.get(node).is_some_and(|line| line.alive)
-        && replica_reports::of(&status, name, node).is_some_and(|report| report.primary)
-        && manager(&status.state.cib, name).is_some();
-    commit(shell, &format!("remove-replica {name} {node}"), |cib| {
-        let volume = volume_mut(cib, name)?;
-        let before = volume.replicas.len();
-        volume.replicas.retain(|r| r.node != node);
-        if volume.replicas.len() == before {
-            let remedy = format!("its replicas are on: {}", names(volume));
-            return Err(Fail::with_remedy(format!("{name} has no replica on {node}"), remedy));
-        }
-        if volume.replicas.is_empty() {
-            return Err(Fail::with_remedy(
-                format!("{node} has the only replica of {name}"),
-                format!("crm volume delete {name}"),
-            ));
-        }
-        if good == [node] {
-            return Err(Fail::with_remedy(
-                format!("{node} has the only up-to-date replica of {name}"),
-                format!("repair another replica first: crm volume status {name}"),
-            ));
-        }
-        if serves {
-            return Err(Fail::with_remedy(
-                format!("{name} is in use on {node}, and its requests would fail"),
-                format!("move its services first: crm node standby {node} --wait"),
-            ));
-        }
-        Ok(())
-    })?;
-    // The disk is in use until the node has taken the replica down.
-    let free = replica_reports::until(shell, FOLLOW_MS, |status| {
-        let alive = status.nodes.get(node).is_some_and(|n| n.alive);
-        (!alive || replica_reports::of(status, name, node).is_none()).then_some(())
-    })?;
-    let note = if free.is_some() { "" } else { "; the node still uses the disk" };
-    shell.ui.say(&format!("{name} has no replica on {node} any more{note}"));
-    Ok(())
+    let operation = Operation::RemoveReplica { volume: name.to_owned(), node: node.to_owned() };
+    job::begin(shell, operation, &format!("crm volume remove-replica {name} {node}"), false)?
+        .finish(shell, JOB_MS)
+        .map(drop)
 }
 
 /// `crm volume replace`: another disk on the same node, or another node.
@@ -353,24 +288,9 @@ pub(super) fn promote(shell: &mut Shell<'_>, name: &str, force: bool) -> Result<
     let status = shell.daemon.status()?;
     let good = status.state.up_to_date(name);
     if force {
-        let nodes: Vec<&str> =
-            good.iter().map(String::as_str).filter(|n| *n != status.me).collect();
-        let better = nodes.iter().find(|n| status.nodes.get(**n).is_some_and(|l| l.alive));
-        if let Some(better) = better {
-            return Err(Fail::with_remedy(
-                format!("{better} has every write of {name} and can be reached"),
-                format!("promote it there: crm volume promote {name}, or let the cluster do it"),
-            ));
-        }
-        shell.judge(force, |facts| newest::may_trust(&status, name, facts.inspect))?;
-        shell.daemon.order(block::Request::Trust { volume: name.to_owned() })?;
-        decide(shell, name, &status.me, Decision::Trust)?;
-        let missing =
-            if nodes.is_empty() { "another replica".to_owned() } else { nodes.join(", ") };
-        shell.ui.say(&format!(
-            "{name}: the data on {} is now the data of the volume. Writes that only {missing} had are lost; the other replicas copy all data again.",
-            status.me
-        ));
+        let operation = Operation::Trust { volume: name.to_owned(), node: status.me.clone() };
+        job::begin(shell, operation, &format!("crm volume promote {name} --force"), force)?
+            .finish(shell, JOB_MS)?;
     } else if !good.contains(&status.me) || went_back(shell, &status, name)? {
         return Err(Fail::with_remedy(
             format!("the replica of {name} on {} lacks acknowledged writes", status.me),

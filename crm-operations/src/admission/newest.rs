@@ -78,7 +78,7 @@ pub fn refuse_replicas(cib: &Cib, disks: &[Replica], inspect: Inspect<'_>) -> Re
 ///
 /// # Errors
 /// The device is missing or too small.
-pub fn new_disk(
+pub(crate) fn new_disk(
     status: &StatusReply,
     volume: &str,
     new: &Replica,
@@ -176,15 +176,20 @@ pub(super) fn keep(
     ))
 }
 
-/// Refuses to go on with the replica on this node if another one is known to be better: it has all
+/// Refuses to go on with the replica on `me` if another one is known to be better: it has all
 /// of this data and more, or this one has never had any.
 ///
 /// # Errors
 /// It names the better one.
-pub fn may_trust(status: &StatusReply, name: &str, inspect: Inspect<'_>) -> Result<(), Refusal> {
+pub(crate) fn may_trust(
+    status: &StatusReply,
+    name: &str,
+    me: &str,
+    inspect: Inspect<'_>,
+) -> Result<(), Refusal> {
     let volume = named::volume(&status.state.cib, name)?;
     let all = lineages(volume.day0, &volume.replicas, inspect)?;
-    let Some(own) = all.get(&status.me) else { return Ok(()) };
+    let Some(own) = all.get(me) else { return Ok(()) };
     let better = |other: &Lineage| other.consistent && other.includes(own) && !own.includes(other);
     let newer = all.iter().filter(|(_, other)| better(other));
     if let Some((node, other)) = newer.max_by_key(|(_, other)| other.checkpoint) {
@@ -205,7 +210,7 @@ pub fn may_trust(status: &StatusReply, name: &str, inspect: Inspect<'_>) -> Resu
     let away = |node: &&String| !status.nodes.get(*node).is_some_and(|line| line.alive);
     known.disks.keys().filter(unseen).find(away).map_or(Ok(()), |node| {
         Err(no(
-            format!("{} has never had the data of {name}, and {node} is away with it", status.me),
+            format!("{me} has never had the data of {name}, and {node} is away with it"),
             format!(
                 "start {node}; if it is lost for good: crm volume remove-replica {name} {node}"
             ),

@@ -24,6 +24,7 @@ mod replicas;
 mod restart;
 #[cfg(test)]
 mod tests;
+mod trust;
 mod work;
 
 pub use create::with_service;
@@ -88,6 +89,11 @@ pub fn start(
             replicas::replace(status, asker, replicas::Swap { volume, node, with }, facts)?
         }
         Operation::Resize(resize) => replicas::resize(status, asker, resize)?,
+        Operation::AddReplica { volume, replica } => {
+            replicas::add(status, asker, volume, replica, facts)?
+        }
+        Operation::RemoveReplica { volume, node } => replicas::remove(status, asker, volume, node)?,
+        Operation::Trust { volume, node } => trust::open(status, volume, node, facts)?,
     };
     Ok(Start { job: record::begin(&status.state, asker, task, step)?, changes })
 }
@@ -104,6 +110,8 @@ pub fn next(job: &Job, seen: Seen<'_>) -> Next {
         Task::Delete(doomed) => delete::next(at, doomed),
         Task::Replace { volume, node, stale } => replicas::replacing(at, volume, node, *stale),
         Task::Resize(resize) => replicas::resizing(at, resize),
+        Task::RemoveReplica { volume, node } => replicas::removing(at, volume, node),
+        Task::Trust { volume, node } => trust::next(at, volume, node),
     };
     let Next::Work(Work { node, .. }) = &next else { return next };
     if seen.status.nodes.get(node).is_some_and(|line| line.alive) {

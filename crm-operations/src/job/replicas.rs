@@ -1,10 +1,11 @@
-//! `crm volume replace` and `resize`: change a volume, and see to it that the nodes follow.
+//! `crm volume replace`, `add-replica`, `remove-replica` and `resize`: change a volume, and see to
+//! it that the nodes follow.
 
 use super::record::{Advance, Asker, At, Next, Opening};
 use super::work::Work;
 use crate::admission::{Facts, newest};
 use crate::named;
-use crate::status::replicas::{living, of};
+use crate::status::replicas::{living, of, up_to_date};
 use crm_core::cib::{Cib, Replica, Volume, show_size};
 use crm_core::operation::{End, Job, Resize, Step, Task};
 use crm_core::refusal::{Code, Refusal};
@@ -72,6 +73,84 @@ fn with_volume(cib: &Cib, new: Volume) -> Cib {
     cib
 }
 
+/// Checks the place of a replica that is to join those of `volume`.
+fn fits(
+    status: &StatusReply,
+    volume: &Volume,
+    new: &Replica,
+    facts: &mut Facts<'_>,
+) -> Result<(), Refusal> {
+    named::node(&status.state.cib, &new.node)?;
+    if named::replica(volume, &new.node).is_ok() {
+        let why = format!("{} has a replica on {} already", volume.name, new.node);
+        return Err(Refusal::new(Code::Invalid, why).about(&new.node));
+    }
+    newest::new_disk(status, &volume.name, new, facts.inspect)
+}
+
+pub(super) fn add(
+    status: &StatusReply,
+    asker: Asker<'_>,
+    name: String,
+    new: Replica,
+    facts: &mut Facts<'_>,
+) -> Result<Opening, Refusal> {
+    let state = &status.state;
+    let mut volume = named::volume(&state.cib, &name)?.clone();
+    fits(status, &volume, &new, facts)?;
+    let task = Task::Replace { volume: name, node: new.node.clone(), stale: false };
+    volume.replicas.push(new);
+    let changes = vec![asker.commit(state, with_volume(&state.cib, volume))];
+    Ok(Opening { task, step: Step::Attach, changes })
+}
+
+pub(super) fn remove(
+    status: &StatusReply,
+    asker: Asker<'_>,
+    name: String,
+    node: String,
+) -> Result<Opening, Refusal> {
+    let state = &status.state;
+    let mut volume = named::volume(&state.cib, &name)?.clone();
+    volume.replicas.remove(named::replica(&volume, &node)?);
+    let no = |code, why: String, remedy: String| {
+        Err(Refusal::new(code, why).about(&name).about(&node).remedy(remedy))
+    };
+    if volume.replicas.is_empty() {
+        let why = format!("{node} has the only replica of {name}");
+        return no(Code::DataLoss, why, format!("crm volume delete {name}"));
+    }
+    let good = |node: &str| up_to_date(status, &name, node);
+    if good(&node) && !volume.replicas.iter().any(|other| good(&other.node)) {
+        let why = format!("{node} has the only up-to-date replica of {name}");
+        let remedy = format!("repair another replica first: crm volume status {name}");
+        return no(Code::DataLoss, why, remedy);
+    }
+    if status.nodes.get(&node).is_some_and(|line| line.alive)
+        && of(status, &name, &node).is_some_and(|report| report.primary)
+        && named::manager(&state.cib, &name).is_some()
+    {
+        let why = format!("{name} is in use on {node}, and its requests would fail");
+        let remedy = format!("move its services first: crm node standby {node} --wait");
+        return no(Code::InUse, why, remedy);
+    }
+    let changes = vec![asker.commit(state, with_volume(&state.cib, volume))];
+    Ok(Opening { task: Task::RemoveReplica { volume: name, node }, step: Step::Release, changes })
+}
+
+/// The disk is in use until the node has taken the replica down.
+pub(super) fn removing(at: At<'_>, name: &str, node: &str) -> Next {
+    let status = at.seen.status;
+    let alive = status.nodes.get(node).is_some_and(|line| line.alive);
+    let note = match of(status, name, node).filter(|_| alive) {
+        None => "",
+        Some(_) if at.age_ms() <= FOLLOW_MS => return Next::Wait,
+        Some(_) => "; the node still uses the disk",
+    };
+    let said = format!("{name} has no replica on {node} any more{note}");
+    Next::Go(at.end(End::Finished).saying(said))
+}
+
 /// The arguments of a replacement.
 pub(super) struct Swap {
     pub(super) volume: String,
@@ -87,25 +166,19 @@ pub(super) fn replace(
 ) -> Result<Opening, Refusal> {
     let (state, Swap { volume: name, node, with }) = (&status.state, swap);
     let mut volume = named::volume(&state.cib, &name)?.clone();
-    let nodes = Vec::from_iter(volume.replicas.iter().map(|r| r.node.clone()));
-    let Some(old) = volume.replicas.iter_mut().find(|replica| replica.node == node) else {
-        let why = format!("{name} has no replica on {node}");
-        let remedy = format!("its replicas are on: {}", nodes.join(", "));
-        return Err(Refusal::new(Code::NotFound, why).about(&node).remedy(remedy));
-    };
+    let index = named::replica(&volume, &node)?;
     // For a replica in use, the decision would wait until it is stopped and then discard its data.
     let take =
         facts.force && (with.is_some() || newest::may_take(status, &name, &node, facts.inspect)?);
-    if let Some(new) = with {
-        named::node(&state.cib, &new.node)?;
-        if new.node != node && nodes.contains(&new.node) {
-            let why = format!("{name} has a replica on {} already", new.node);
-            return Err(Refusal::new(Code::Invalid, why).about(&new.node));
+    let node = match with {
+        None => node,
+        Some(new) => {
+            volume.replicas.remove(index);
+            fits(status, &volume, &new, facts)?;
+            volume.replicas.insert(index, new.clone());
+            new.node
         }
-        newest::new_disk(status, &name, &new, facts.inspect)?;
-        *old = new;
-    }
-    let node = old.node.clone();
+    };
     let report = of(status, &name, &node);
     let stale = take || report.as_ref().is_some_and(|report| report.refused);
     // A new disk may be in the place of a failed one, and has to be opened.

@@ -250,12 +250,61 @@ fn operations() -> Vec<(Cluster, Operation)> {
         Operation::Delete { service: "db".to_owned(), wipe: true },
         Operation::Replace { volume: volume.clone(), node: "delta".to_owned(), with },
         Operation::Resize(Resize { volume, size_bytes: 2 << 20, grow }),
+        remove("delta"),
     ];
+    let mut single = cluster.clone();
+    single.begin(remove("delta"), false).unwrap();
+    single.settle();
+    let replica = Replica { node: "delta".to_owned(), disk: "/dev/sdc".to_owned() };
+    let add = Operation::AddReplica { volume: "db-data".to_owned(), replica };
     others
         .map(|operation| (cluster.clone(), operation))
         .into_iter()
-        .chain([(Cluster::new(), create())])
+        .chain([(Cluster::new(), create()), (single, add), (only_delta_is_good(), trust("delta"))])
         .collect()
+}
+
+fn remove(node: &str) -> Operation {
+    Operation::RemoveReplica { volume: "db-data".to_owned(), node: node.to_owned() }
+}
+
+fn trust(node: &str) -> Operation {
+    Operation::Trust { volume: "db-data".to_owned(), node: node.to_owned() }
+}
+
+/// Returns a cluster whose service runs on delta, which alone has all data.
+fn only_delta_is_good() -> Cluster {
+    let mut cluster = Cluster::with_service();
+    cluster.begin(Operation::Drain { nodes: vec!["alpha".to_owned()] }, false).unwrap();
+    cluster.settle();
+    let in_sync = BTreeSet::from(["delta".to_owned()]);
+    cluster.state.apply(Command::VolumeInSync { volume: "db-data".to_owned(), epoch: 5, in_sync });
+    cluster
+}
+
+#[test]
+fn no_request_gives_up_the_newest_replica_or_the_one_in_use() {
+    let mut cluster = only_delta_is_good();
+    for (operation, force) in
+        [(remove("delta"), true), (trust("alpha"), true), (trust("delta"), false)]
+    {
+        assert_eq!(cluster.begin(operation, force).unwrap_err().code, Code::DataLoss);
+    }
+    assert_eq!(Cluster::with_service().begin(remove("alpha"), true).unwrap_err().code, Code::InUse);
+}
+
+#[test]
+fn a_forced_promotion_is_dropped_if_a_better_replica_returns_or_it_is_late() {
+    let mut cluster = only_delta_is_good();
+    cluster.begin(trust("delta"), true).unwrap();
+    let (mut late, in_sync) = (cluster.clone(), BTreeSet::from(["alpha".to_owned()]));
+    late.now_ms += 60_000;
+    cluster.state.apply(Command::VolumeInSync { volume: "db-data".to_owned(), epoch: 6, in_sync });
+    for mut cluster in [cluster, late] {
+        cluster.settle();
+        assert_eq!(cluster.job().progress.end, Some(End::Failed));
+        assert!(!cluster.worked.contains(&Step::Trust));
+    }
 }
 
 /// Returns the configuration as text. A standby that has ended leaves a trace without effect.
@@ -291,7 +340,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 24, rng_seed: prop::test_runner::RngSeed::Fixed(28), ..ProptestConfig::default() })]
 
     #[test]
-    fn no_job_leaves_a_stop_or_a_location_whatever_fails(kind in 0..7_usize, faults in prop::collection::vec(0..4, 0..12)) {
+    fn no_job_leaves_a_stop_or_a_location_whatever_fails(kind in 0..10_usize, faults in prop::collection::vec(0..4, 0..12)) {
         let (mut cluster, operation) = operations().swap_remove(kind);
         cluster.begin(operation, true).unwrap();
         for fault in faults {
@@ -376,11 +425,7 @@ fn only_force_deletes_a_service_with_a_volume_and_only_wipe_touches_its_disks() 
 /// Returns a cluster whose service was deleted by one commit while only delta had all data, and
 /// the configuration before that.
 fn after_the_wrong_file() -> (Cluster, Cib) {
-    let mut cluster = Cluster::with_service();
-    cluster.begin(Operation::Drain { nodes: vec!["alpha".to_owned()] }, false).unwrap();
-    cluster.settle();
-    let in_sync = BTreeSet::from(["delta".to_owned()]);
-    cluster.state.apply(Command::VolumeInSync { volume: "db-data".to_owned(), epoch: 5, in_sync });
+    let mut cluster = only_delta_is_good();
     let (before, wrong) = (Cib::clone(&cluster.state.cib), Cib::clone(&Cluster::new().state.cib));
     let refusal = cluster.commit(wrong.clone(), false).unwrap_err();
     assert_eq!((refusal.code, refusal.objects), (Code::InUse, vec!["db-data".to_owned()]));
@@ -422,6 +467,26 @@ fn a_deleted_volume_comes_back_from_the_disk_that_had_its_data() {
     let (mut cluster, before) = after_the_wrong_file();
     cluster.state.status.nodes.remove("alpha");
     assert_eq!(cluster.commit(before, true).unwrap_err().code, Code::Unavailable);
+}
+
+#[test]
+fn a_deleted_volume_comes_back_without_its_newest_disk_only_by_force() {
+    let (mut cluster, mut cib) = after_the_wrong_file();
+    cluster.state.status.nodes.remove("delta");
+    let refusal = cluster.commit(cib.clone(), false).unwrap_err();
+    assert!(refusal.remedy.ends_with("only it has all of the data"), "{refusal:?}");
+    cib.volumes[0].replicas.retain(|replica| replica.node == "alpha");
+    assert_eq!(cluster.commit(cib.clone(), false).unwrap_err().code, Code::DataLoss);
+    cluster.commit(cib, true).unwrap();
+    assert_eq!(Vec::from_iter(cluster.state.up_to_date("db-data")), ["alpha"]);
+}
+
+#[test]
+fn a_new_volume_does_not_get_the_record_of_a_deleted_one() {
+    let (mut cluster, mut cib) = after_the_wrong_file();
+    cib.volumes[0].replicas = vec![Replica { node: "delta".into(), disk: "/dev/sdc".into() }];
+    cluster.commit(cib, false).unwrap();
+    assert_eq!(Vec::from_iter(cluster.state.up_to_date("db-data")), ["delta"]);
 }
 
 #[test]

@@ -64,6 +64,10 @@ impl Work {
         Self::on(node, vec![Act { order: Order::Reopen(volume.to_owned()), patience_ms: 0 }])
     }
 
+    pub(super) fn trust(node: &str, volume: &str) -> Self {
+        Self::on(node, vec![Act { order: Order::Trust(volume.to_owned()), patience_ms: 0 }])
+    }
+
     /// Before the device has its new size, the program would do nothing and report success.
     pub(super) fn grow(node: &str, volume: &Volume, program: &Program) -> Self {
         let sized = r#"[ "$(/sbin/blockdev --getsize64 "$0")" -ge "$1" ] || { echo "$0 keeps its old size until the service restarts" >&2; exit 1; }"#;

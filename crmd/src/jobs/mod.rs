@@ -141,7 +141,8 @@ async fn look(
 ) -> Result<(), Refusal> {
     let leadership = client.handle.leadership().borrow().clone();
     let works = |job: &Job| {
-        matches!(job.progress.step, Step::Format | Step::Grow | Step::Reopen | Step::Wipe(_))
+        let step = job.progress.step;
+        matches!(step, Step::Format | Step::Grow | Step::Reopen | Step::Trust | Step::Wipe(_))
     };
     let open: Vec<&Job> =
         state.jobs.open().filter(|job| leadership.me_leader || works(job)).collect();

@@ -1,0 +1,74 @@
+//! `crm volume promote --force`: makes the data of one replica the data of its volume.
+//!
+//! The replica begins a new generation first, and the log records the decision afterwards. So the
+//! log never names a source whose disk does not know of it.
+
+use super::record::{At, Next, Opening};
+use super::replicas::FOLLOW_MS;
+use super::work::Work;
+use crate::admission::{Facts, newest};
+use crate::named;
+use crm_core::operation::{End, Step, Task};
+use crm_core::refusal::{Code, Refusal};
+use crm_core::report::StatusReply;
+use crm_core::store::{Command, Decision};
+
+/// Returns the other nodes that have every write, by the record.
+fn better(status: &StatusReply, volume: &str, node: &str) -> Vec<String> {
+    status.state.up_to_date(volume).into_iter().filter(|other| other != node).collect()
+}
+
+fn none_better(status: &StatusReply, volume: &str, node: &str) -> Result<(), Refusal> {
+    let alive = |other: &String| status.nodes.get(other).is_some_and(|line| line.alive);
+    better(status, volume, node).into_iter().find(alive).map_or(Ok(()), |other| {
+        let why = format!("{other} has every write of {volume} and can be reached");
+        let remedy =
+            format!("promote it there: crm volume promote {volume}, or let the cluster do it");
+        Err(Refusal::new(Code::DataLoss, why).about(volume).about(&other).remedy(remedy))
+    })
+}
+
+pub(super) fn open(
+    status: &StatusReply,
+    volume: String,
+    node: String,
+    facts: &mut Facts<'_>,
+) -> Result<Opening, Refusal> {
+    named::replica(named::volume(&status.state.cib, &volume)?, &node)?;
+    if !facts.force {
+        let why = format!("the writes to {volume} that {node} lacks would be lost");
+        let remedy = format!("if no better replica is left: crm volume promote {volume} --force");
+        return Err(Refusal::new(Code::DataLoss, why).about(&volume).remedy(remedy));
+    }
+    none_better(status, &volume, &node)?;
+    newest::may_trust(status, &volume, &node, facts.inspect)?;
+    Ok(Opening { task: Task::Trust { volume, node }, step: Step::Trust, changes: Vec::new() })
+}
+
+pub(super) fn next(at: At<'_>, volume: &str, node: &str) -> Next {
+    let status = at.seen.status;
+    if at.job.progress.step == Step::Trust {
+        // The decision holds for the cluster that the person saw, not for one after an outage.
+        let late = at.job.progress.attempts == 0 && at.age_ms() > FOLLOW_MS;
+        let late = late.then(|| {
+            Refusal::new(Code::Unavailable, format!("{node} did not begin in time"))
+                .remedy(format!("see `crm volume status {volume}`, then run the command again"))
+        });
+        return match none_better(status, volume, node).err().or(late) {
+            Some(trouble) => Next::Go(at.end(End::Failed).because(trouble)),
+            None => Next::Work(Work::trust(node, volume)),
+        };
+    }
+    let missing = match better(status, volume, node) {
+        nodes if nodes.is_empty() => "another replica".to_owned(),
+        nodes => nodes.join(", "),
+    };
+    let decision = Command::DecideReplica {
+        volume: volume.to_owned(),
+        node: node.to_owned(),
+        decision: Decision::Trust,
+    };
+    Next::Go(at.end(End::Finished).with([decision]).saying(format!(
+        "{volume}: the data on {node} is now the data of the volume. Writes that only {missing} had are lost; the other replicas copy all data again."
+    )))
+}
