@@ -187,6 +187,12 @@ impl Controller {
         from.is_some_and(|from| self.now_ms >= from)
     }
 
+    /// Checks whether a node has just said that it runs nothing, and is not left aside yet.
+    pub(super) fn is_about_to_go_on(&self) -> bool {
+        let mut nodes = self.absences.nodes.iter();
+        nodes.any(|(node, absence)| absence.claim == Claim::Stopped && !self.stands_aside(node))
+    }
+
     /// Returns the reason to fence a node that has taken no part for too long.
     pub(super) fn overdue(&self, node: &str) -> Option<String> {
         let absence = self.absences.nodes.get(node)?;

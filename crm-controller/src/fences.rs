@@ -487,7 +487,8 @@ impl Controller {
         if self.fences.handing_over.is_none() {
             let heir = self.others().find(|node| self.online(node) && !self.is_wanted(node));
             let Some(to) = heir.cloned() else { return false };
-            self.effects.push_back(Effect::HandOver { to });
+            let why = "this node has to be fenced".to_owned();
+            self.effects.push_back(Effect::HandOver { to, why });
             self.fences.handing_over = Some(self.now_ms + HAND_OVER_MS);
         }
         self.fences.handing_over.take_if(|until| self.now_ms >= *until);

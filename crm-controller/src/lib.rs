@@ -12,6 +12,7 @@ mod fences;
 mod lead;
 mod local_volumes;
 mod own;
+mod relief;
 mod remotes;
 mod view;
 mod volumes;
@@ -30,6 +31,7 @@ use crm_quorum::takeover::Service;
 use fences::Fences;
 use lead::Lead;
 use own::Own;
+use relief::Relief;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use volumes::Volumes;
@@ -187,6 +189,8 @@ pub enum Effect {
     HandOver {
         /// That node.
         to: String,
+        /// The reason, for the log.
+        why: String,
     },
     /// Send an order. Answered by [`Event::OrderAnswered`].
     Order {
@@ -344,6 +348,8 @@ pub struct Controller {
     told_gone: bool,
     /// The plan that this node carries out for all nodes while it leads.
     lead: Lead,
+    /// When this node passes the lead on.
+    relief: Relief,
     /// Fencing requests under way.
     fences: Fences,
     /// The lease that feeds the watchdog.
@@ -385,6 +391,7 @@ impl Controller {
             gone: BTreeMap::new(),
             told_gone: true,
             lead: Lead::default(),
+            relief: Relief::default(),
             fences: Fences::with_dice(start.dice),
             guard: Guard::default(),
             expelled: None,
@@ -461,6 +468,7 @@ impl Controller {
             armed,
             self.checkpoints.deadline(self.now_ms),
             self.lead.deadline(),
+            self.relief.due_ms().filter(|due| *due > self.now_ms),
             self.absence_due(),
             self.fence_due(),
             self.look_due(),
@@ -609,6 +617,7 @@ impl Controller {
         self.release_migrations();
         self.start_due_operations();
         self.drive();
+        self.seek_relief();
         self.yield_if_stale();
         self.announce();
     }

@@ -120,7 +120,7 @@ impl Drop for Inner {
 
 impl Handle {
     /// Hands the leadership, if this node has it, to a live voter, so that the others need no
-    /// election. `to` names that voter; `None` leaves the choice open.
+    /// election. `to` names a voter that the caller knows to be alive; `None` leaves the choice open.
     pub async fn hand_over(&self, to: Option<&str>) {
         let context = &self.0.proposer.context;
         if !context.is_leading() {
@@ -132,7 +132,8 @@ impl Handle {
         let state = context.machine.states().borrow().clone();
         let alive = |name: &String| peers.get(name).is_some_and(|health| health.alive);
         let fit = |(id, peer): &(u64, Peer)| {
-            voters.contains(id) && alive(&peer.name) && !context.is_behind(&peer.name)
+            let reached = to.is_some() || alive(&peer.name);
+            voters.contains(id) && reached && !context.is_behind(&peer.name)
         };
         // Choose a member that stops, or a witness, only if there is no other candidate.
         let leaves = |name: &str| resignation::is_leaving(context, &state, name);

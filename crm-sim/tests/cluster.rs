@@ -574,12 +574,12 @@ fn longest_outage(world: &mut World, watch_ms: u64) -> u64 {
     longest
 }
 
-/// Checks that the leader can talk with another member, and that one of them has a good replica.
-fn leader_reaches_a_good_replica(world: &World, cuts: &[Way]) -> bool {
-    let Some(leader) = world.leader() else { return true };
-    MEMBERS.into_iter().filter(|other| *other != leader).any(|other| {
-        let between = |way: &Way| [&way.from, &way.to].iter().all(|n| *n == leader || *n == other);
-        !cuts.iter().any(between) && (world.in_sync(leader) || world.in_sync(other))
+/// Checks that two members can talk, and that one of them has a good replica.
+fn a_majority_has_a_good_replica(world: &World, cuts: &[Way]) -> bool {
+    MEMBERS.into_iter().filter(|member| world.in_sync(member)).any(|good| {
+        MEMBERS.into_iter().filter(|other| *other != good).any(|other| {
+            !cuts.iter().any(|way| [&way.from, &way.to].iter().all(|n| *n == good || *n == other))
+        })
     })
 }
 
@@ -643,11 +643,10 @@ fn wide_random_cuts() {
     let mut dice = World::new(1, &[], Cib::default());
     let mut failures = Vec::new();
     for (shape, number) in Shape::all().into_iter().cycle().zip(0..400) {
-        // Any ways of one member fail. If it leads, it may keep the other two from going on
-        // (docs/reference/limits.md).
+        // Any ways of one member fail.
         let odd = MEMBERS[usize::try_from(dice.draw(3)).unwrap()];
         let cuts = ways(|from, to, _| (from == odd || to == odd) && dice.draw(3) == 0);
-        failures.extend(survives(shape, &cuts, number, leader_reaches_a_good_replica).err());
+        failures.extend(survives(shape, &cuts, number, a_majority_has_a_good_replica).err());
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }

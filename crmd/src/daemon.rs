@@ -533,7 +533,7 @@ impl Daemon {
                 self.generation.send_modify(|n| *n += 1);
             }
             Effect::SetSession(session) => self.handle.set_session(session),
-            Effect::HandOver { to } => self.hand_over(to),
+            Effect::HandOver { to, why } => self.hand_over(to, &why),
             Effect::Order { node, session, token, work } => self.order(node, session, token, work),
             Effect::AnswerOrder { reply, result } => {
                 if let Some(to) = self.replies.remove(&reply)
@@ -595,8 +595,8 @@ impl Daemon {
         self.blockd.order(wire::Request::Drop { volume, peers, epoch });
     }
 
-    fn hand_over(&self, to: String) {
-        tracing::warn!(to, "this node has to be fenced, and hands the leadership over");
+    fn hand_over(&self, to: String, why: &str) {
+        tracing::warn!(to, why, "this node hands the leadership over");
         let handle = self.handle.clone();
         tokio::spawn(async move { handle.hand_over(Some(&to)).await });
     }

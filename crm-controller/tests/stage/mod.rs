@@ -89,7 +89,7 @@ impl Actor {
         self.controller.handle(self.now, self.now, event);
         while let Some(effect) = self.controller.poll() {
             match effect {
-                Effect::HandOver { to } => self.heirs.push(to),
+                Effect::HandOver { to, .. } => self.heirs.push(to),
                 Effect::SetSession(session) => self.announced = session,
                 Effect::Order { session, token, work, .. } => {
                     self.happens(Event::Ordered { reply: 1, session, token, work });

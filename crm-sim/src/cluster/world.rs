@@ -598,7 +598,7 @@ impl World {
                 self.machines.entry(node.to_owned()).and_modify(|m| m.announced = session);
                 self.at(self.now_ms + 5, Happening::Look);
             }
-            Effect::HandOver { to } => self.hand_over(&to),
+            Effect::HandOver { to, .. } => self.hand_over(&to),
             Effect::Order { node: to, session, token, work } => {
                 let from = node.to_owned();
                 self.at(self.now_ms + 1, Happening::Order(from, to, session, token, work));

@@ -1,0 +1,85 @@
+//! A leader that cannot give a volume a primary passes the lead on (ADR-0032).
+//!
+//! A leader needs only the calls of a majority. If other faults cut it off from the good replicas,
+//! the remaining members could run the service, and only the leader is in the way. It cannot tell
+//! that from a node that is dead. So it lets another node try, and does so less and less often.
+//!
+//! Any leader obeys the same rules, so a change of leader never makes anything unsafe.
+
+use super::{Controller, Effect, Mode};
+use crm_core::cib::{Role, volume_of};
+
+/// How long a volume has no primary before the leader passes the lead on, in milliseconds.
+const FIRST_MS: u64 = 2_500;
+/// Each further wait of the same node is this many times as long.
+const FACTOR: u64 = 4;
+/// The longest wait, in milliseconds.
+const LONGEST_MS: u64 = 600_000;
+
+/// How long and how often this node has led without success.
+#[derive(Debug, Default)]
+pub(super) struct Relief {
+    /// Since when it leads while a node is missing and a volume has no primary.
+    since_ms: Option<u64>,
+    /// How often it has passed the lead on since all volumes last had a primary.
+    turns: u32,
+}
+
+impl Relief {
+    /// Returns when the lead is to be passed on.
+    pub(super) fn due_ms(&self) -> Option<u64> {
+        let wait = FIRST_MS.saturating_mul(FACTOR.saturating_pow(self.turns));
+        self.since_ms.map(|since| since + wait.min(LONGEST_MS))
+    }
+}
+
+impl Controller {
+    /// Passes the lead on if that is due.
+    pub(super) fn seek_relief(&mut self) {
+        let whole = self.others().all(|node| self.online(node));
+        let volume = if whole { None } else { self.volume_without_primary() };
+        let Some(volume) = volume else {
+            self.relief = Relief::default();
+            return;
+        };
+        if self.mode() != Mode::Leader || self.is_about_to_go_on() {
+            self.relief.since_ms = None;
+            return;
+        }
+        self.relief.since_ms.get_or_insert(self.now_ms);
+        let due = self.relief.due_ms().is_some_and(|due| self.now_ms >= due);
+        // A new leader would begin the plan and the fencing again.
+        if !due || self.lead.running() || !self.fencing_now().is_empty() {
+            return;
+        }
+        // A node that this one does not hear may have just written to the log. It is the last
+        // choice, for when it alone has the data.
+        let good = self.state.up_to_date(&volume);
+        let needed = |node: &str| good.contains(node) && !good.iter().any(|n| self.online(n));
+        let reached = |node: &&String| {
+            self.online(node) || self.expected_until(node).is_some() && needed(node)
+        };
+        let heir = self.others().filter(reached).min_by_key(|node| !good.contains(*node));
+        if let Some(to) = heir.cloned() {
+            let why = format!("volume {volume} has no primary, and a node is out of reach");
+            self.effects.push_back(Effect::HandOver { to, why });
+            self.relief = Relief { since_ms: None, turns: self.relief.turns.saturating_add(1) };
+        }
+    }
+
+    /// Returns a volume whose resource runs on a node that is online, and is promoted on none.
+    fn volume_without_primary(&self) -> Option<String> {
+        let (cib, status) = (&self.state.cib, &self.state.status);
+        if cib.volumes.is_empty() {
+            return None;
+        }
+        let online = Vec::from_iter(status.nodes.iter().filter(|(node, _)| self.online(node)));
+        cib.primitives().into_iter().find_map(|primitive| {
+            let roles = || online.iter().filter_map(|(_, n)| n.resources.get(&primitive.id)?.role);
+            let waits = roles().any(|role| role != Role::Stopped)
+                && roles().all(|role| role != Role::Promoted);
+            let agent = waits.then(|| primitive.agent.to_string())?;
+            volume_of(&agent, |name| primitive.params.get(name)).map(str::to_owned)
+        })
+    }
+}
