@@ -52,14 +52,16 @@ impl Controller {
         if !due || self.lead.running() || !self.fencing_now().is_empty() {
             return;
         }
-        // A node that this one does not hear may have just written to the log. It is the last
-        // choice, for when it alone has the data.
+        // A node that this one does not hear may have just written to the log. It comes first only
+        // if no node that is online has the data. It may fence this node, so it is no choice while
+        // the only good replica is here.
         let good = self.state.up_to_date(&volume);
         let needed = |node: &str| good.contains(node) && !good.iter().any(|n| self.online(n));
-        let reached = |node: &&String| {
-            self.online(node) || self.expected_until(node).is_some() && needed(node)
-        };
-        let heir = self.others().filter(reached).min_by_key(|node| !good.contains(*node));
+        let spare = good.iter().any(|node| *node != self.me);
+        let reached =
+            |node: &&String| self.online(node) || spare && self.expected_until(node).is_some();
+        let rank = |node: &&String| (!needed(node), !self.online(node), !good.contains(*node));
+        let heir = self.others().filter(reached).min_by_key(rank);
         if let Some(to) = heir.cloned() {
             let why = format!("volume {volume} has no primary, and a node is out of reach");
             self.effects.push_back(Effect::HandOver { to, why });

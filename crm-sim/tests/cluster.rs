@@ -494,6 +494,9 @@ fn of_three_the_majority_fences_the_one_that_is_cut_off() {
 /// docs/concepts/quorum.md states this time. The simulated agents take less than 0.1 s.
 const TAKEOVER_MS: u64 = 10_000;
 
+/// The same after several faults at once, when the leader may have to pass the lead on first.
+const RELIEF_MS: u64 = 15_000;
+
 const MEMBERS: [&str; 3] = ["alpha", "bravo", "delta"];
 
 /// A cluster of [`MEMBERS`] with the service on alpha.
@@ -585,21 +588,16 @@ fn a_majority_has_a_good_replica(world: &World, cuts: &[Way]) -> bool {
 
 /// The law of cuts: while a majority with a good replica can talk, the service is never down for
 /// longer than the stated time, and nothing forbidden happens. After the repair all is whole.
-/// `owed` says whether the time applies.
-fn survives(
-    shape: Shape,
-    cuts: &[Way],
-    seed_number: u64,
-    owed: fn(&World, &[Way]) -> bool,
-) -> Result<(), String> {
+fn survives(shape: Shape, cuts: &[Way], seed_number: u64, stated_ms: u64) -> Result<(), String> {
     let mut world = shape.boot(seed_number);
     for way in cuts {
         world.inject(&Fault::Cut(way.clone()));
     }
     // With fencing, nothing starts while it is unknown what a node runs.
-    let limit = TAKEOVER_MS + if shape.fencing { PENDING_MS } else { 0 };
+    let limit = stated_ms + if shape.fencing { PENDING_MS } else { 0 };
     let outage = longest_outage(&mut world, limit + 10_000);
-    let (in_time, during) = (outage <= limit || !owed(&world, cuts), world.describe());
+    let owed = stated_ms == TAKEOVER_MS || a_majority_has_a_good_replica(&world, cuts);
+    let (in_time, during) = (outage <= limit || !owed, world.describe());
     world.inject(&Fault::Heal);
     for member in MEMBERS {
         world.inject(&Fault::Boot(member.to_owned()));
@@ -621,7 +619,7 @@ fn survives(
 fn survive_each_rule(shapes: impl Iterator<Item = Shape>) {
     let runs = shapes.flat_map(|shape| rules().into_iter().map(move |cuts| (shape, cuts)));
     let results =
-        runs.zip(0..).map(|((shape, cuts), number)| survives(shape, &cuts, number, |_, _| true));
+        runs.zip(0..).map(|((shape, cuts), number)| survives(shape, &cuts, number, TAKEOVER_MS));
     let failures: Vec<String> = results.filter_map(Result::err).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
@@ -629,6 +627,14 @@ fn survive_each_rule(shapes: impl Iterator<Item = Shape>) {
 #[test]
 fn two_nodes_and_a_witness_survive_each_one_way_cut() {
     survive_each_rule(Shape::all().into_iter().filter(|shape| shape.witness && !shape.fencing));
+}
+
+#[test]
+fn a_leader_that_is_cut_off_from_the_good_replicas_passes_the_lead_on() {
+    let shape = Shape { witness: false, fencing: false, leader: "bravo" };
+    let cut = [("alpha", "bravo", Port::Calls), ("bravo", "delta", Port::Data)];
+    let cuts = ways(|from, to, port| cut.contains(&(from, to, port)));
+    assert_eq!(survives(shape, &cuts, 0, RELIEF_MS), Ok(()));
 }
 
 #[test]
@@ -646,7 +652,7 @@ fn wide_random_cuts() {
         // Any ways of one member fail.
         let odd = MEMBERS[usize::try_from(dice.draw(3)).unwrap()];
         let cuts = ways(|from, to, _| (from == odd || to == odd) && dice.draw(3) == 0);
-        failures.extend(survives(shape, &cuts, number, a_majority_has_a_good_replica).err());
+        failures.extend(survives(shape, &cuts, number, RELIEF_MS).err());
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
