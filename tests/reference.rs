@@ -109,3 +109,45 @@ fn every_property_and_every_field_of_the_settings_is_on_its_page() {
         }
     }
 }
+
+/// The daemon's code names every accepted attribute, unless a warning says that it has no effect.
+#[test]
+fn no_accepted_attribute_is_without_effect_in_silence() {
+    use crm_core::check::{INERT, NOTES};
+    let known = text_of("crm-core/src/check/known.rs");
+    let mut code = String::new();
+    for folder in ["crm-policy/src/plan", "crm-policy/src/transition", "crm-controller/src"]
+        .into_iter()
+        .chain(["crm-core/src/cib", "crm-core/src/fencing", "crm-core/src/store", "crm-proto/src"])
+    {
+        product_code(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder), &mut code);
+    }
+    let lists = ["PROPERTIES", "META", "CLONE_META", "GROUP_META", "OP_ATTRIBUTES"];
+    let names = lists.map(|list| between(&known, &format!("const {list}:"), "];"));
+    let names = Vec::from_iter(names.iter().flat_map(|list| list.split('"').skip(1).step_by(2)));
+    assert!(names.len() > 100, "{names:?}");
+    let told = |name: &&str| {
+        NOTES.contains(name)
+            || INERT.iter().any(|inert| inert.names.contains(name))
+            || ["description", "is-managed-default"].contains(name)
+    };
+    let silent = |name: &&str| !told(name) && !code.contains(&format!("\"{name}\""));
+    assert_eq!(Vec::from_iter(names.into_iter().filter(silent)), [""; 0]);
+}
+
+/// Appends the code below a folder, without its tests and without what only predicts Pacemaker.
+fn product_code(path: &Path, out: &mut String) {
+    let name = path.file_stem().unwrap().to_string_lossy();
+    if name.contains("test") || name == "pacemaker" {
+        return;
+    }
+    if path.is_file() {
+        *out += std::fs::read_to_string(path)
+            .unwrap()
+            .split("#[cfg(test)]\nmod tests {")
+            .next()
+            .unwrap();
+        return;
+    }
+    std::fs::read_dir(path).unwrap().for_each(|entry| product_code(&entry.unwrap().path(), out));
+}

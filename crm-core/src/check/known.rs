@@ -168,6 +168,94 @@ pub(crate) const PROPERTIES: &[&str] = &[
     "wait_for_all",
 ];
 
+/// Properties that Pacemaker writes by itself. They are notes, and ask for nothing.
+pub const NOTES: &[&str] =
+    &["cluster-infrastructure", "cluster-name", "dc-version", "have-watchdog", "last-lrm-refresh"];
+
+/// A property or attribute of Pacemaker that is kept, but changes nothing here.
+#[derive(Debug, Clone, Copy)]
+pub struct Inert {
+    /// Its names.
+    pub names: &'static [&'static str],
+    /// The values that ask for what happens anyway.
+    pub harmless: &'static [&'static str],
+    /// What happens.
+    pub instead: &'static str,
+}
+
+const NO: &[&str] = &["false", "no", "off", "0"];
+const YES: &[&str] = &["true", "yes", "on", "1"];
+
+/// All of them. Any other value gives a warning.
+pub const INERT: &[Inert] = &[
+    Inert {
+        names: &["cluster-delay", "election-timeout", "transition-delay"],
+        harmless: &["0", "0s"],
+        instead: "`profile` in node.yaml sets the times of the cluster",
+    },
+    Inert {
+        names: &["join-finalization-timeout", "join-integration-timeout", "shutdown-escalation"],
+        harmless: &[],
+        instead: "`node-pending-timeout` limits the wait for a node",
+    },
+    Inert {
+        names: &["cluster-ipc-limit", "load-threshold"],
+        harmless: &[],
+        instead: "`batch-limit` and `node-action-limit` limit the work",
+    },
+    Inert {
+        names: &["cluster-recheck-interval"],
+        harmless: &[],
+        instead: "rules and failures are checked every 15 s",
+    },
+    Inert {
+        names: &["enable-startup-probes"],
+        harmless: YES,
+        instead: "nodes are always probed, unless a location has `resource-discovery=never`",
+    },
+    Inert {
+        names: &["fence-reaction", "fencing-reaction"],
+        harmless: &["stop"],
+        instead: "a node that the others went on without stops its resources",
+    },
+    Inert {
+        names: &["fencing-max-attempts", "stonith-max-attempts"],
+        harmless: &[],
+        instead: "fencing is tried again until it succeeds",
+    },
+    Inert {
+        names: &["pe-error-series-max", "pe-input-series-max", "pe-warn-series-max"],
+        harmless: &[],
+        instead: "no files of past plans are written",
+    },
+    Inert { names: &["remove-after-stop"], harmless: NO, instead: "histories stay after a stop" },
+    Inert {
+        names: &["shutdown-lock", "shutdown-lock-limit"],
+        harmless: NO,
+        instead: "the resources of a node that shuts down move away",
+    },
+    Inert {
+        names: &["stop-orphan-actions", "stop-removed-actions"],
+        harmless: YES,
+        instead: "a monitor that is deleted always ends",
+    },
+    Inert {
+        names: &["restart-type"],
+        harmless: &["ignore"],
+        instead: "only a mandatory order restarts a resource",
+    },
+    Inert {
+        names: &["start-delay", "interval-origin"],
+        harmless: &["0", "0s"],
+        instead: "an operation begins without a delay",
+    },
+    Inert {
+        names: &["record-pending"],
+        harmless: YES,
+        instead: "the node decides what it reports",
+    },
+];
+
 /// Properties whose value is a duration.
 pub(crate) const DURATION_PROPERTIES: &[&str] = &[
     "cluster-delay",

@@ -13,13 +13,13 @@ mod volumes;
 
 pub use catalog::{AgentCatalog, AgentInfo, ListedAgents, new_agents, resolve};
 pub use diagnostic::{Diagnostic, LINE_MAX, Place, Severity, Spans};
-pub use known::{VERBS, VERIFY_SCHEDULES};
+pub use known::{INERT, Inert, NOTES, VERBS, VERIFY_SCHEDULES};
 pub use metadata::{AgentMetadata, AgentOperation, AgentParameter};
 pub use nearest::{Risk, nearest, safest};
 
 use crate::cib::{
-    Bundle, Cib, Constraint, FencingTarget, INSTANCES_MAX, Index, LocationTarget, NvSet, Primitive,
-    QUORUM_OPTIONS, Resource, Role, parse_bool, parse_duration_ms, parse_size,
+    Bundle, Cib, Constraint, FencingTarget, INSTANCES_MAX, Index, LocationTarget, Nv, NvSet,
+    Primitive, QUORUM_OPTIONS, Resource, Role, parse_bool, parse_duration_ms, parse_size,
 };
 use crate::fencing::is_own_parameter;
 use crate::xml::ON_FAIL;
@@ -163,7 +163,7 @@ impl Check<'_> {
     }
 
     /// Returns the pairs of a set, whether its rules hold or not.
-    fn possible(&self, set: &NvSet) -> Vec<crate::cib::Nv> {
+    fn possible(&self, set: &NvSet) -> Vec<Nv> {
         [set.pairs.clone(), self.cib.conditional_pairs(set)].concat()
     }
 
@@ -274,6 +274,7 @@ impl Check<'_> {
             for nv in op.attrs.pairs.iter().chain(&self.possible(&op.meta)) {
                 let part = format!("op/{index}/{}", nv.name);
                 let value = nv.value.as_deref().unwrap_or_default();
+                self.inert(&p.id, &part, nv);
                 match nv.name.as_str() {
                     "interval" | "timeout" | "start-delay" => {
                         self.duration(&p.id, &part, nv.name.as_str(), value);
@@ -389,13 +390,26 @@ impl Check<'_> {
         self.meta_values(id, "meta", set);
     }
 
+    /// Warns about a setting of Pacemaker that asks for something that will not happen.
+    fn inert(&mut self, object: &str, part: &str, nv: &Nv) {
+        let (name, value) = (nv.name.as_str(), nv.value.as_deref().unwrap_or_default());
+        let Some(inert) = INERT.iter().find(|inert| inert.names.contains(&name)) else {
+            return;
+        };
+        if !inert.harmless.iter().any(|word| word.eq_ignore_ascii_case(value)) {
+            let message = format!("`{name}` has no effect here: {}", inert.instead);
+            self.add(Severity::Warning, Finding::new("CRM0053", object, part, message));
+        }
+    }
+
     /// Warns about unknown names in a set.
     fn set(&mut self, object: &str, part: &str, set: &NvSet, allowed: &[&str], what: &str) {
         for nv in &self.possible(set) {
+            let part = format!("{part}/{}", nv.name);
             if allowed.contains(&nv.name.as_str()) {
+                self.inert(object, &part, nv);
                 continue;
             }
-            let part = format!("{part}/{}", nv.name);
             let near = nearest(&nv.name, allowed.iter().copied());
             let dashed = nv.name.replace('_', "-");
             let message = if [known::META, known::CLONE_META].concat().contains(&&*dashed)
@@ -615,6 +629,7 @@ impl Check<'_> {
             let part = format!("options/{}", nv.name);
             let name = nv.name.as_str();
             let value = nv.value.as_deref().unwrap_or_default();
+            self.inert("property:", &part, nv);
             if let Some(new) = known::moved_property(name) {
                 let message = format!("`{name}` is from Pacemaker 1; it has no effect");
                 let finding = Finding::new("CRM0019", "property:", &part, message);

@@ -134,6 +134,8 @@ fn bad_values_are_found() {
     assert_eq!(found("primitive a Dummy meta target-role=Stoped\n"), ["CRM0007 1:24"]);
     assert_eq!(found("primitive a Dummy meta target-rloe=Stopped\n"), ["CRM0018 1:24"]);
     assert_eq!(found("property stonith-enabeld=false\n"), ["CRM0019 1:10"]);
+    assert_eq!(found("property shutdown-lock=true\n"), ["CRM0053 1:10"]);
+    assert_eq!(found("property shutdown-lock=false dc-version=2.1\n"), [""; 0]);
     assert_eq!(found("property stonith-enabled=flase\n"), ["CRM0031 1:10"]);
     assert_eq!(found("property no-quorum-policy=ingore\n"), ["CRM0031 1:10"]);
     assert_eq!(found("property resync-rate=fast\n"), ["CRM0031 1:10"]);
