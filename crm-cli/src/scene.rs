@@ -14,7 +14,8 @@ use crm_core::xml::{self, Document};
 pub(crate) use crm_operations::status::scene::of_reply;
 use crm_policy::plan::NodeView;
 use crm_policy::simulate::{
-    Change, Impossible, Mind, NodeChange, TicketChange, assume, parse_failure, parse_outcome,
+    Change, Impossible, Mind, NodeChange, TicketChange, adopt_status, assume, parse_failure,
+    parse_outcome,
 };
 use std::path::Path;
 
@@ -68,8 +69,11 @@ pub(crate) fn load(shell: &mut Shell<'_>, args: &SceneArgs, extent: Extent) -> R
         None => (live(shell, args, at)?, Mind::Crm, Vec::new()),
     };
     let changes = changes(args)?;
-    if path.is_some() && (extent == Extent::All || !changes.is_empty()) {
+    if path.is_some() && (extent == Extent::All || mind == Mind::Crm || !changes.is_empty()) {
         document.fold();
+    }
+    if mind == Mind::Crm && !document.records.is_empty() && path.is_some() {
+        adopt_status(&mut document);
     }
     let unchanged = (!changes.is_empty()).then(|| document.clone());
     let mut assumed = Vec::new();

@@ -111,7 +111,11 @@ impl Controller {
             let stuck = history.failure.as_ref().is_some_and(|failure| failure.op == "stop");
             !history.may_run() && history.pending.is_none() && !stuck
         };
-        if self.own.changing() || !self.own.status.resources.values().all(stopped) {
+        // A fence device with `requires=nothing` stays, and takes nothing from the others.
+        let device =
+            |id: &str| self.state.cib.primitive(id).is_some_and(|p| p.agent.class == "stonith");
+        let mut all = self.own.status.resources.iter();
+        if self.own.changing() || !all.all(|(id, history)| stopped(history) || device(id)) {
             return Claim::None;
         }
         match self.mode() {

@@ -9,5 +9,6 @@ pub mod minimise;
 pub mod named;
 pub mod near;
 pub mod scale;
+pub mod settled;
 pub mod summary;
 pub mod tree;

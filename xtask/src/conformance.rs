@@ -31,6 +31,9 @@ pub(crate) fn run(words: &[String]) -> Result<Ran, String> {
         say(&format!("SKIPPED: no conformance cases at {}", cases.display()));
         return Ok(Ran::Skipped);
     }
+    let settled = ["run", "--locked", "--quiet", "--package", "crm-fuzz", "--bin", "crm-settled"];
+    exec::run(exec::cargo(&settled).arg("--").arg(cases.join("xml")))?;
+    say("the prediction of Pacemaker's decisions:");
     let binary = match words.iter().find(|w| !w.starts_with("--")) {
         Some(path) => PathBuf::from(path),
         None => exec::build_release()?,

@@ -135,6 +135,9 @@ pub(crate) struct SimulateArgs {
     /// Only make the plan; do not simulate its execution.
     #[arg(long, conflicts_with = "op_result")]
     pub(crate) plan_only: bool,
+    /// Plan again, and fence, until nothing changes any more.
+    #[arg(long, conflicts_with = "plan_only")]
+    pub(crate) settle: bool,
     /// Layout of the text.
     #[arg(long, value_enum, default_value_t)]
     pub(crate) style: Style,

@@ -33,6 +33,12 @@ pub(super) fn render(told: &SimulationReport<'_>, scores: bool) -> Value {
         "reasons": run.plan.reasons,
         "after": run.end.as_ref().map(|end| picture(&end.after)),
     });
+    if let Some((settled, map)) = told.settled.as_ref().zip(out.as_object_mut()) {
+        let plans =
+            settled.rounds.iter().map(|r| json!({ "summary": r.summary, "fenced": r.fenced }));
+        let value = json!({ "at_rest": settled.at_rest, "plans": plans.collect::<Vec<_>>() });
+        map.insert("settled".to_owned(), value);
+    }
     if let (true, Some(map)) = (scores, out.as_object_mut()) {
         let rows = run.scores.iter().map(|r| {
             json!({

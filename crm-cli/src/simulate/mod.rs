@@ -19,7 +19,7 @@ use crate::fail::Fail;
 use crate::scene::{Extent, load, not_a_result};
 use crate::shell::Shell;
 use crm_policy::audit::without_a_place;
-use crm_policy::simulate::{Ask, Outcome, Run, parse_outcome, run_as};
+use crm_policy::simulate::{Ask, Outcome, PLANS_MAX, Run, parse_outcome, run_as, settle};
 use crm_policy::why::Facts;
 use report::SimulationReport;
 use std::fs::File;
@@ -52,7 +52,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &SimulateArgs) -> Result<(), Fail
         plan_only: args.plan_only,
         ..Ask::default()
     };
-    let run = run_as(&scene.document, ask, &outcomes);
+    let mut run = run_as(&scene.document, ask, &outcomes);
     if let Some(path) = &args.graph {
         let note = |error: std::io::Error| unwritable(path, &error);
         let mut file = BufWriter::new(File::create(path).map_err(note)?);
@@ -68,8 +68,15 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &SimulateArgs) -> Result<(), Fail
     let facts = told.then(|| Facts::of(&scene.document, scene.mind, &run));
     let placeless = facts.as_ref().map(without_a_place).unwrap_or_default();
     let causes = facts.map(|facts| facts.causes()).unwrap_or_default();
-    let told =
-        SimulationReport { run: &run, scene: &scene, assumed: &scene.assumed, causes, placeless };
+    let settled = args.settle.then(|| settle(&scene.document, ask, &outcomes));
+    if let Some((settled, end)) = settled.as_ref().zip(run.end.as_mut()) {
+        end.after.clone_from(&settled.after);
+        if !settled.at_rest {
+            shell.ui.say(&format!("warning: the cluster is not at rest after {PLANS_MAX} plans"));
+        }
+    }
+    let assumed = &scene.assumed;
+    let told = SimulationReport { run: &run, settled, scene: &scene, assumed, causes, placeless };
     if args.output == Format::Json {
         return shell.json(&json::render(&told, args.scores));
     }

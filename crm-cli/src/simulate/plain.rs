@@ -23,8 +23,11 @@ pub(super) fn render(told: &SimulationReport<'_>) -> String {
         let lines: Vec<String> = told.assumed.iter().map(|a| lower(a)).collect();
         section(&mut out, "As if", &lines);
     }
-    let decided = decided(told);
-    if decided.is_empty() && !told.placeless.is_empty() {
+    let later = told.settled.as_ref().map(|settled| settled.later(run)).unwrap_or_default();
+    let decided = changes(&run.plan.summary, &told.causes);
+    if decided.is_empty() && !later.is_empty() {
+        section(&mut out, "Decided", &["nothing in the first plan".to_owned()]);
+    } else if decided.is_empty() && !told.placeless.is_empty() {
         section(&mut out, "Decided", &["nothing can be done".to_owned()]);
         section(&mut out, "Not as configured", &told.placeless);
     } else if decided.is_empty() {
@@ -35,9 +38,12 @@ pub(super) fn render(told: &SimulationReport<'_>) -> String {
     let steps = steps(run);
     if !steps.is_empty() {
         section(&mut out, "Steps", &step_lines(&steps));
-        if let Some(end) = &run.end {
-            section(&mut out, "Then", &shown(&end.after));
-        }
+    }
+    if !later.is_empty() {
+        section(&mut out, "Later", &changes(&later, &BTreeMap::new()));
+    }
+    if let Some(end) = run.end.as_ref().filter(|_| !steps.is_empty() || !later.is_empty()) {
+        section(&mut out, "Then", &shown(&end.after));
     }
     out
 }
@@ -59,9 +65,9 @@ fn lower(text: &str) -> String {
 }
 
 /// Converts `Move web ( alpha -> delta )` to `move web: alpha -> delta`, and adds the reason.
-fn decided(told: &SimulationReport<'_>) -> Vec<String> {
+fn changes(summary: &[String], causes: &BTreeMap<String, String>) -> Vec<String> {
     let mut rows = Vec::new();
-    for line in &told.run.plan.summary {
+    for line in summary {
         let line = line.trim_start_matches("* ").trim();
         if let Some(row) = fence_row(line) {
             rows.push(row);
@@ -73,7 +79,7 @@ fn decided(told: &SimulationReport<'_>) -> Vec<String> {
         let verb = lower(words.next().unwrap_or_default());
         let label = words.next().unwrap_or_default();
         let place = format!("{}{note}", place.trim());
-        let why = told.causes.get(label).cloned().unwrap_or_default();
+        let why = causes.get(label).cloned().unwrap_or_default();
         rows.push(vec![verb, label.to_owned(), place, why]);
     }
     let text = table(&rows, "");

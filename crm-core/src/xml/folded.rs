@@ -269,6 +269,9 @@ fn failure(history: &mut ResourceHistory, result: OpResult) {
         (ExecStatus::NotInstalled, _) | (_, rc::ERR_INSTALLED) if probe => Some(Role::Stopped),
         (ExecStatus::Complete, rc::NOT_RUNNING) => Some(Role::Stopped),
         (ExecStatus::Complete, rc::RUNNING_PROMOTED | rc::FAILED_PROMOTED) => Some(Role::Promoted),
+        (ExecStatus::Complete, rc::OK) if result.expected_rc == rc::NOT_RUNNING => {
+            Some(Role::Started)
+        }
         _ if probe => Some(Role::Started),
         _ if result.op == "start" && history.role.is_none_or(|r| r == Role::Stopped) => {
             Some(Role::Started)
@@ -282,5 +285,6 @@ fn failure(history: &mut ResourceHistory, result: OpResult) {
     }
     history.last_failure_ms = history.last_failure_ms.max(result.when_ms);
     history.last = Some(result.clone());
+    history.last_failure = Some(result.clone());
     history.failure = Some(result);
 }

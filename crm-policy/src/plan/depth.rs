@@ -30,7 +30,7 @@ fn links(input: &Input<'_>) -> usize {
 }
 
 /// Runs `make` on a thread with enough stack for the longest possible chain.
-pub(super) fn roomy<T: Send>(input: &Input<'_>, make: impl Fn() -> T + Sync) -> T {
+pub(crate) fn roomy<T: Send>(input: &Input<'_>, make: impl Fn() -> T + Sync) -> T {
     let links = links(input);
     if links <= SHALLOW {
         return make();

@@ -1,79 +1,27 @@
 //! The policy engine: computes where each resource runs and the ordered actions that lead there.
-//! Each phase has its own file:
 //!
-//! `read` (with `meta`, `history`) → `criteria` → orders known before placement (`configured`,
-//! `internal`, `change`) → `assign` (with `seats`, `colocate`, `pull`, `promote`, `capacity`) →
-//! actions (`probe`, `create` with `migrate`, `monitor`, `withhold`, `back_off`) → `fence`,
-//! `unfence` → `order` (orders become edges) → `spread` with `collective` (needed, impossible) →
-//! `notify` → `graph` (with `params`), `summary`.
+//! A plan is made from the beginning each time, and from nothing but its [`Input`]. Its phases share
+//! one `Model`, in which resources and nodes are indices. `make` calls them in order:
 //!
-//! The planner can also predict what Pacemaker would decide. It differs from our own plans in:
-//! - the rules in `rules`, with `instance_scores`, `change`, `probe_order`, `exact_summary` and
-//!   `old_rules`, which implement one of them each;
-//! - the histories that its nodes recorded: `records`, `replay`, `onfail`, `moved`, `instances`;
-//! - `fence` and `unfence` as part of a plan;
-//! - the state of remote and guest nodes and the order of their actions: `distant`, where our own
-//!   plans have `linked` and `reach`. Both use `implicit`, `remote`, `bundled` and `bundle_order`.
+//! 1. `observe` reads what runs and what has failed.
+//! 2. `place` chooses nodes and roles.
+//! 3. `act` makes the actions between the two.
+//! 4. `sequence` orders them. An action is left out if nothing needs it, or if it needs one that is
+//!    impossible.
+//!
+//! There is one planner. To predict Pacemaker, it reads that program's histories and plans its
+//! fencing (`pacemaker`), and follows the few `rules` that the daemon leaves out on purpose.
 
-mod actions;
-mod assign;
-mod back_off;
-mod bundle_order;
-mod bundled;
-mod capacity;
-mod cause;
-mod change;
-mod collective;
-mod colocate;
-mod configured;
-mod create;
-mod criteria;
+mod act;
 mod depth;
-mod distant;
-mod exact_summary;
-mod fence;
-mod graph;
-mod health;
-mod history;
-mod implicit;
-mod instance_scores;
-mod instances;
-mod internal;
-mod linked;
-mod md5;
-mod meta;
-mod migrate;
 mod model;
-mod monitor;
-mod moved;
-mod moves;
-mod notify;
-mod notify_env;
-mod observed;
-mod old_rules;
-mod onfail;
-mod order;
-mod params;
-mod picture;
-mod probe;
-mod probe_order;
-mod promote;
-mod pull;
-mod reach;
-mod read;
-mod records;
-mod remote;
-mod replay;
+mod observe;
+mod pacemaker;
+mod place;
 mod rules;
 mod scores;
-mod seats;
-mod spread;
-mod summary;
-mod ticket;
+mod sequence;
 mod types;
-mod unfence;
-mod voice;
-mod withhold;
 
 pub use crm_core::digest::digest;
 pub use crm_core::plan::{
@@ -81,14 +29,21 @@ pub use crm_core::plan::{
     Situation, WithoutQuorum,
 };
 pub use crm_core::status::NodeView;
-pub use picture::{Made, NodePicture, NodePlace, Picture, RscPicture, picture};
-pub use records::digest_of;
+pub use observe::picture::{Made, NodePicture, NodePlace, Picture, RscPicture, picture};
+pub use pacemaker::records::digest_of;
 pub use rules::{Rule, RuleSet};
 pub use types::{Causes, Explained, Input, Recorded, ScorePhase, ScoreRow};
 
+use act::{actions, change, create, monitor, notify, probe};
 use crm_core::cib::Cib;
 use crm_core::status::Status;
-use model::{Kind, Model};
+use model::{Kind, Model, NodeIx, RscIx};
+use observe::implicit::Implicit;
+use observe::read;
+use pacemaker::{distant, fence, probe_order};
+use place::{back_off, criteria, ticket};
+use sequence::{cause, collective, configured, graph, internal, order, reach, spread, summary};
+use std::collections::BTreeSet;
 
 #[cfg(test)]
 mod tests;
@@ -99,8 +54,8 @@ mod tests;
 pub fn plan(input: &Input<'_>) -> Plan {
     let input = &Input { cib: &input.evaluated(), ..*input };
     depth::roomy(input, || {
-        let implicit = implicit::Implicit::of(input);
-        make(input, read::read(input, &implicit)).plan
+        let implicit = Implicit::of(input);
+        decide(input, &implicit, read::read(input, &implicit)).plan
     })
 }
 
@@ -131,15 +86,35 @@ pub fn explain(input: &Input<'_>) -> Explained {
 pub fn survey(input: &Input<'_>, scores: bool) -> (Picture, Explained) {
     let input = &Input { cib: &input.evaluated(), ..*input };
     depth::roomy(input, || {
-        let implicit = implicit::Implicit::of(input);
+        let implicit = Implicit::of(input);
         let mut model = read::read(input, &implicit);
-        let picture = picture::of(&model);
+        let picture = observe::picture::of(&model);
         model.trace = scores.then(Vec::new);
-        (picture, make(input, model))
+        (picture, decide(input, &implicit, model))
     })
 }
 
-fn make(input: &Input<'_>, mut model: Model<'_>) -> Explained {
+/// Makes the plan for a model that has just been read.
+///
+/// That an instance lacks its partner is found only after its clone was marked as starting. What is
+/// ordered after that clone would restart in every plan. So the daemon plans again without it.
+fn decide<'a>(input: &Input<'a>, implicit: &'a Implicit, mut model: Model<'a>) -> Explained {
+    loop {
+        let (known, traced) = (model.unpartnered.len(), model.trace.is_some());
+        let (explained, unpartnered) = make(input, model);
+        if unpartnered.len() == known || input.recorded.is_some() {
+            return explained;
+        }
+        model = read::read(input, implicit);
+        model.trace = traced.then(Vec::new);
+        for (clone, node) in &unpartnered {
+            model.ban(*clone, Some(*node), "order", collective::NO_PARTNER.to_owned());
+        }
+        model.unpartnered = unpartnered;
+    }
+}
+
+fn make(input: &Input<'_>, mut model: Model<'_>) -> (Explained, BTreeSet<(RscIx, NodeIx)>) {
     ticket::apply(&mut model);
     criteria::apply(&mut model);
     back_off::keep_places(&mut model, input.now_ms);
@@ -184,11 +159,8 @@ fn make(input: &Input<'_>, mut model: Model<'_>) -> Explained {
     reasons.sort_by(|a, b| key(a).cmp(&key(b)));
     reasons.dedup();
     let scores = model.trace.unwrap_or_default();
-    Explained {
-        plan: Plan { actions, placements, reasons, summary, fences, vacated },
-        scores,
-        causes,
-    }
+    let plan = Plan { actions, placements, reasons, summary, fences, vacated };
+    (Explained { plan, scores, causes }, model.unpartnered)
 }
 
 fn key(reason: &Reason) -> (&str, Option<&str>, &str, &str) {

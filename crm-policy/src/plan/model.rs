@@ -8,15 +8,15 @@ use crm_core::status::Status;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Index of a node; nodes are in natural order of their names.
-pub(super) type NodeIx = usize;
+pub(crate) type NodeIx = usize;
 /// Index of a resource; parents come before their children.
-pub(super) type RscIx = usize;
+pub(crate) type RscIx = usize;
 /// Index of a colocation.
-pub(super) type ColocIx = usize;
+pub(crate) type ColocIx = usize;
 
 /// How a node belongs to the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum NodeKind {
+pub(crate) enum NodeKind {
     /// A full cluster member.
     Cluster,
     /// A remote node, reached over a connection that is itself a resource on a member.
@@ -36,7 +36,7 @@ pub(super) enum NodeKind {
 
 impl NodeKind {
     /// Returns the connection resource of a remote or guest node.
-    pub(super) const fn connection(self) -> Option<RscIx> {
+    pub(crate) const fn connection(self) -> Option<RscIx> {
         match self {
             Self::Cluster => None,
             Self::Remote { connection } | Self::Guest { connection, .. } => Some(connection),
@@ -44,7 +44,7 @@ impl NodeKind {
     }
 
     /// Returns the resource that a guest node runs inside.
-    pub(super) const fn container(self) -> Option<RscIx> {
+    pub(crate) const fn container(self) -> Option<RscIx> {
         match self {
             Self::Guest { container, .. } => Some(container),
             Self::Cluster | Self::Remote { .. } => None,
@@ -55,50 +55,50 @@ impl NodeKind {
 /// State of a primitive as read from the operation histories.
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "each is one independent fact")]
-pub(super) struct Now<'a> {
+pub(crate) struct Now<'a> {
     /// Its highest role on any node; `None` = unknown.
-    pub(super) role: Option<Role>,
+    pub(crate) role: Option<Role>,
     /// It must be recovered.
-    pub(super) failed: bool,
+    pub(crate) failed: bool,
     /// It is blocked: no action may touch it.
-    pub(super) held: bool,
+    pub(crate) held: bool,
     /// Its failure requires a demotion only.
-    pub(super) demote_only: bool,
+    pub(crate) demote_only: bool,
     /// A failure was ignored (`on-fail=ignore`).
-    pub(super) failures_ignored: bool,
+    pub(crate) failures_ignored: bool,
     /// The highest role that a failure still allows.
-    pub(super) preset: Option<Role>,
+    pub(crate) preset: Option<Role>,
     /// The name of its history, where that differs from its own name.
-    pub(super) history: Option<String>,
+    pub(crate) history: Option<String>,
     /// A start is in progress.
-    pub(super) start_pending: bool,
+    pub(crate) start_pending: bool,
     /// An operation in progress, and its node.
-    pub(super) pending: Option<(String, NodeIx)>,
+    pub(crate) pending: Option<(String, NodeIx)>,
     /// Nodes where it must be stopped although it may be inactive there, and whether that is only
     /// needed before a start.
-    pub(super) stops: Vec<(NodeIx, bool)>,
+    pub(crate) stops: Vec<(NodeIx, bool)>,
     /// Recurring operations: node, name, interval.
-    pub(super) recurring: Vec<(NodeIx, String, u64)>,
+    pub(crate) recurring: Vec<(NodeIx, String, u64)>,
     /// Nodes where it was run by an agent other than the configured one.
-    pub(super) replaced: Vec<NodeIx>,
+    pub(crate) replaced: Vec<NodeIx>,
     /// Recurring operations (by record id) whose failure has expired: they are scheduled again.
-    pub(super) again: Vec<(NodeIx, &'a str)>,
+    pub(crate) again: Vec<(NodeIx, &'a str)>,
     /// The records it was read from, oldest first, with the positions of the last start and stop.
-    pub(super) records: Vec<super::observed::NodeHistory<'a>>,
+    pub(crate) records: Vec<crate::plan::observe::observed::NodeHistory<'a>>,
     /// Nodes where it was found active while it was unmanaged or blocked.
-    pub(super) loose: Vec<NodeIx>,
+    pub(crate) loose: Vec<NodeIx>,
     /// Nodes where members of a collection were found active, in the order they were found.
-    pub(super) places: Vec<NodeIx>,
+    pub(crate) places: Vec<NodeIx>,
     /// Nodes where its state is known.
-    pub(super) known: BTreeSet<NodeIx>,
+    pub(crate) known: BTreeSet<NodeIx>,
     /// It stays bound to this node, which was shut down (`shutdown-lock`).
-    pub(super) lock: Option<NodeIx>,
+    pub(crate) lock: Option<NodeIx>,
     /// Source and target of a live migration whose first half is done.
-    pub(super) partial: Option<(NodeIx, NodeIx)>,
+    pub(crate) partial: Option<(NodeIx, NodeIx)>,
     /// Nodes that it left by live migration without a stop there.
-    pub(super) dangling: Vec<NodeIx>,
+    pub(crate) dangling: Vec<NodeIx>,
     /// A live migration failed: it must be stopped and started instead.
-    pub(super) no_migration: bool,
+    pub(crate) no_migration: bool,
 }
 
 /// A node.
@@ -107,41 +107,41 @@ pub(super) struct Now<'a> {
     clippy::struct_excessive_bools,
     reason = "each is one independent setting of the configuration"
 )]
-pub(super) struct Node<'a> {
-    pub(super) name: &'a str,
-    pub(super) id: u64,
-    pub(super) kind: NodeKind,
-    pub(super) online: bool,
-    pub(super) clean: bool,
-    pub(super) pending: bool,
-    pub(super) standby: bool,
-    pub(super) maintenance: bool,
+pub(crate) struct Node<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) id: u64,
+    pub(crate) kind: NodeKind,
+    pub(crate) online: bool,
+    pub(crate) clean: bool,
+    pub(crate) pending: bool,
+    pub(crate) standby: bool,
+    pub(crate) maintenance: bool,
     /// Its cluster services are shutting down.
-    pub(super) leaving: bool,
+    pub(crate) leaving: bool,
     /// Set when it must be fenced: the reason. (For a guest: only what follows from the recovery of
     /// its container.)
-    pub(super) fence: Option<String>,
+    pub(crate) fence: Option<String>,
     /// It has not reported its state yet. Its fencing is revoked if its connection comes up.
-    pub(super) unseen: bool,
+    pub(crate) unseen: bool,
     /// A remote or guest node whose state is known again only after fencing (a guest: after the
     /// recovery of its container).
-    pub(super) reset: bool,
+    pub(crate) reset: bool,
     /// A remote node that was fenced after its last connection.
-    pub(super) was_fenced: bool,
+    pub(crate) was_fenced: bool,
     /// Resources are probed there (`resource-discovery-enabled`).
-    pub(super) discovery: bool,
+    pub(crate) discovery: bool,
     /// Its history has been read.
-    pub(super) read: bool,
-    pub(super) permanent: Option<&'a NvSet>,
-    pub(super) capacity: Option<&'a NvSet>,
-    pub(super) transient: Option<&'a BTreeMap<String, String>>,
+    pub(crate) read: bool,
+    pub(crate) permanent: Option<&'a NvSet>,
+    pub(crate) capacity: Option<&'a NvSet>,
+    pub(crate) transient: Option<&'a BTreeMap<String, String>>,
     /// Number of primitives placed here so far in this plan.
-    pub(super) load: u32,
+    pub(crate) load: u32,
 }
 
 impl Node<'_> {
     /// Returns whether it can get resources.
-    pub(super) fn available(&self) -> bool {
+    pub(crate) fn available(&self) -> bool {
         self.online
             && self.clean
             && !self.pending
@@ -153,12 +153,12 @@ impl Node<'_> {
 
     /// Returns whether changed definitions count there. Resources that leave a node anyway need no
     /// comparison.
-    pub(super) fn looked_at(&self) -> bool {
+    pub(crate) fn looked_at(&self) -> bool {
         self.maintenance || self.available()
     }
 
     /// Returns a node attribute, transient before permanent; `#uname` is the node name.
-    pub(super) fn attribute(&self, name: &str) -> Option<&str> {
+    pub(crate) fn attribute(&self, name: &str) -> Option<&str> {
         if name == "#uname" {
             return Some(self.name);
         }
@@ -173,23 +173,23 @@ impl Node<'_> {
     clippy::struct_excessive_bools,
     reason = "each is one independent setting of the configuration"
 )]
-pub(super) struct CloneInfo {
-    pub(super) promotable: bool,
-    pub(super) max: usize,
-    pub(super) node_max: usize,
+pub(crate) struct CloneInfo {
+    pub(crate) promotable: bool,
+    pub(crate) max: usize,
+    pub(crate) node_max: usize,
     /// Instances that must run before resources ordered after the clone may start; 0 = all.
-    pub(super) min: u32,
-    pub(super) promoted_max: usize,
-    pub(super) promoted_node_max: usize,
-    pub(super) interleave: bool,
-    pub(super) ordered: bool,
-    pub(super) notify: bool,
-    pub(super) globally_unique: bool,
+    pub(crate) min: u32,
+    pub(crate) promoted_max: usize,
+    pub(crate) promoted_node_max: usize,
+    pub(crate) interleave: bool,
+    pub(crate) ordered: bool,
+    pub(crate) notify: bool,
+    pub(crate) globally_unique: bool,
 }
 
 /// What kind of resource it is.
 #[derive(Debug, Clone)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     Primitive,
     Group { ordered: bool, colocated: bool },
     Clone(CloneInfo),
@@ -197,7 +197,7 @@ pub(super) enum Kind {
 
 /// What to do when a primitive is found active on several nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum MultipleActive {
+pub(crate) enum MultipleActive {
     StopStart,
     StopOnly,
     /// Stop it only where it is not expected; keep it running on its assigned node.
@@ -211,27 +211,27 @@ pub(super) enum MultipleActive {
     clippy::struct_excessive_bools,
     reason = "each is one independent setting of the configuration"
 )]
-pub(super) struct Meta {
+pub(crate) struct Meta {
     /// Id of the resource that contains it.
-    pub(super) container: Option<String>,
-    pub(super) priority: i32,
-    pub(super) target_role: Option<Role>,
-    pub(super) is_managed: bool,
-    pub(super) maintenance: bool,
-    pub(super) stickiness: Score,
+    pub(crate) container: Option<String>,
+    pub(crate) priority: i32,
+    pub(crate) target_role: Option<Role>,
+    pub(crate) is_managed: bool,
+    pub(crate) maintenance: bool,
+    pub(crate) stickiness: Score,
     /// 0 = never.
-    pub(super) migration_threshold: u32,
-    pub(super) failure_timeout_ms: u64,
+    pub(crate) migration_threshold: u32,
+    pub(crate) failure_timeout_ms: u64,
     /// Use the native agent in place of the one of the same name, or the other way round.
-    pub(super) native: Option<bool>,
-    pub(super) multiple_active: MultipleActive,
-    pub(super) critical: bool,
-    pub(super) allow_migrate: bool,
-    pub(super) allow_unhealthy: bool,
-    pub(super) needs_fencing: bool,
+    pub(crate) native: Option<bool>,
+    pub(crate) multiple_active: MultipleActive,
+    pub(crate) critical: bool,
+    pub(crate) allow_migrate: bool,
+    pub(crate) allow_unhealthy: bool,
+    pub(crate) needs_fencing: bool,
     /// Its node must be unfenced first.
-    pub(super) needs_unfencing: bool,
-    pub(super) needs_quorum: bool,
+    pub(crate) needs_unfencing: bool,
+    pub(crate) needs_quorum: bool,
 }
 
 /// State of a primitive on a node after reading its history.
@@ -240,30 +240,30 @@ pub(super) struct Meta {
     clippy::struct_excessive_bools,
     reason = "each is one independent setting of the configuration"
 )]
-pub(super) struct ObservedState {
-    pub(super) node: NodeIx,
-    pub(super) role: Role,
+pub(crate) struct ObservedState {
+    pub(crate) node: NodeIx,
+    pub(crate) role: Role,
     /// Its last operation failed: recover it.
-    pub(super) failed: bool,
+    pub(crate) failed: bool,
     /// No action may touch it (failed stop, `on-fail=block`, unclean node).
-    pub(super) blocked: bool,
+    pub(crate) blocked: bool,
     /// It runs with parameters other than the configured ones.
-    pub(super) changed: bool,
+    pub(crate) changed: bool,
     /// Its parameters changed, and the agent can apply them without a restart.
-    pub(super) reload: bool,
+    pub(crate) reload: bool,
     /// Its demote failed: only a stop leads to a known state.
-    pub(super) demote_failed: bool,
+    pub(crate) demote_failed: bool,
     /// A probe found it active, and no operation has run since.
-    pub(super) found: bool,
+    pub(crate) found: bool,
     /// `on-fail=demote`: it continues unpromoted.
-    pub(super) demote_only: bool,
+    pub(crate) demote_only: bool,
     /// `on-fail=stop`: it stays stopped.
-    pub(super) halt: bool,
+    pub(crate) halt: bool,
 }
 
 impl ObservedState {
     /// Returns the state of an active primitive with no other findings.
-    pub(super) const fn plain(node: NodeIx, role: Role, failed: bool) -> Self {
+    pub(crate) const fn plain(node: NodeIx, role: Role, failed: bool) -> Self {
         Self {
             node,
             role,
@@ -285,74 +285,74 @@ impl ObservedState {
     clippy::struct_excessive_bools,
     reason = "each is one independent setting of the configuration"
 )]
-pub(super) struct Rsc<'a> {
-    pub(super) id: &'a str,
+pub(crate) struct Rsc<'a> {
+    pub(crate) id: &'a str,
     /// Instance number in the clone it belongs to.
-    pub(super) number: u32,
-    pub(super) kind: Kind,
-    pub(super) parent: Option<RscIx>,
-    pub(super) children: Vec<RscIx>,
+    pub(crate) number: u32,
+    pub(crate) kind: Kind,
+    pub(crate) parent: Option<RscIx>,
+    pub(crate) children: Vec<RscIx>,
     /// The clone that contains it.
-    pub(super) clone: Option<RscIx>,
-    pub(super) prim: Option<&'a Primitive>,
-    pub(super) agent: Option<&'a AgentName>,
+    pub(crate) clone: Option<RscIx>,
+    pub(crate) prim: Option<&'a Primitive>,
+    pub(crate) agent: Option<&'a AgentName>,
     /// Of a clone: the id of the cloned resource.
-    pub(super) cloned: Option<&'a str>,
+    pub(crate) cloned: Option<&'a str>,
     /// It is no longer configured.
-    pub(super) removed: bool,
+    pub(crate) removed: bool,
     /// It must stay as it is: its ticket is lost, or there is no fence device.
-    pub(super) frozen: bool,
+    pub(crate) frozen: bool,
     /// Its ticket does not allow a promotion.
-    pub(super) no_promotion: bool,
+    pub(crate) no_promotion: bool,
     /// State as read from the histories.
-    pub(super) now: Now<'a>,
+    pub(crate) now: Now<'a>,
     /// It is the connection to this node.
-    pub(super) connection_of: Option<NodeIx>,
+    pub(crate) connection_of: Option<NodeIx>,
     /// The resource that contains it (`container`). For the connection to a guest or bundle node,
     /// that is the resource the node runs inside.
-    pub(super) container: Option<RscIx>,
+    pub(crate) container: Option<RscIx>,
     /// Resources that it contains.
-    pub(super) fillers: Vec<RscIx>,
+    pub(crate) fillers: Vec<RscIx>,
     /// Connection of a bundle replica, whose container may itself run on a remote node.
-    pub(super) nests: bool,
+    pub(crate) nests: bool,
     /// `reconnect_interval` of a connection.
-    pub(super) reconnect_ms: u64,
-    pub(super) meta: Meta,
+    pub(crate) reconnect_ms: u64,
+    pub(crate) meta: Meta,
     /// Its parts, if it is a bundle.
-    pub(super) bundle: Option<BundleIx>,
+    pub(crate) bundle: Option<BundleIx>,
     /// Where it is active (primitives).
-    pub(super) active: Vec<ObservedState>,
+    pub(crate) active: Vec<ObservedState>,
     /// An instance above the configured number: it must be stopped.
-    pub(super) surplus: bool,
+    pub(crate) surplus: bool,
     /// Its score for each node.
-    pub(super) scores: Scores,
+    pub(crate) scores: Scores,
     /// Nodes that location constraints with `resource-discovery=never` exclude from probes.
-    pub(super) no_probe: BTreeSet<NodeIx>,
+    pub(crate) no_probe: BTreeSet<NodeIx>,
     /// Location scores for the promoted role.
-    pub(super) promoted_scores: Vec<(NodeIx, Score)>,
+    pub(crate) promoted_scores: Vec<(NodeIx, Score)>,
     /// Location scores of a group. Later members need them when they have colocations of their own.
-    pub(super) located: Vec<(NodeIx, Score)>,
+    pub(crate) located: Vec<(NodeIx, Score)>,
     /// With `symmetric-cluster=false`: whether a constraint allows each node. Empty = all are
     /// allowed.
-    pub(super) opted_in: Vec<bool>,
+    pub(crate) opted_in: Vec<bool>,
     /// Sort key among its siblings: the priority, and for an instance also its promotion score.
-    pub(super) rank: Score,
+    pub(crate) rank: Score,
     /// Score that decides which instance is promoted first.
-    pub(super) promotion: Score,
+    pub(crate) promotion: Score,
     /// Score of its node at the time of placement.
-    pub(super) assigned_score: Score,
+    pub(crate) assigned_score: Score,
     /// Its placement is decided.
-    pub(super) done: bool,
-    pub(super) assigning: bool,
-    pub(super) merging: bool,
-    pub(super) assigned: Option<NodeIx>,
-    pub(super) next_role: Role,
+    pub(crate) done: bool,
+    pub(crate) assigning: bool,
+    pub(crate) merging: bool,
+    pub(crate) assigned: Option<NodeIx>,
+    pub(crate) next_role: Role,
 }
 
 impl Rsc<'_> {
     /// Returns its state on the only node where it is active; `None` when there are none or
     /// several.
-    pub(super) fn sole_active(&self) -> Option<&ObservedState> {
+    pub(crate) fn sole_active(&self) -> Option<&ObservedState> {
         match self.active.as_slice() {
             [one] => Some(one),
             _ => None,
@@ -360,18 +360,18 @@ impl Rsc<'_> {
     }
 
     /// Returns whether it must stay as it is, on every node.
-    pub(super) fn blocked(&self) -> bool {
+    pub(crate) fn blocked(&self) -> bool {
         self.now.held || self.active.iter().any(|a| a.blocked)
     }
 
-    pub(super) const fn clone_info(&self) -> Option<&CloneInfo> {
+    pub(crate) const fn clone_info(&self) -> Option<&CloneInfo> {
         match &self.kind {
             Kind::Clone(info) => Some(info),
             Kind::Primitive | Kind::Group { .. } => None,
         }
     }
 
-    pub(super) const fn promotable(&self) -> bool {
+    pub(crate) const fn promotable(&self) -> bool {
         match &self.kind {
             Kind::Clone(info) => info.promotable,
             Kind::Primitive | Kind::Group { .. } => false,
@@ -381,47 +381,47 @@ impl Rsc<'_> {
 
 /// A container of a bundle with the resources that belong to it.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct ReplicaIx {
-    pub(super) container: RscIx,
-    pub(super) ip: Option<RscIx>,
-    pub(super) connection: Option<RscIx>,
+pub(crate) struct ReplicaIx {
+    pub(crate) container: RscIx,
+    pub(crate) ip: Option<RscIx>,
+    pub(crate) connection: Option<RscIx>,
     /// The node inside the container.
-    pub(super) node: Option<NodeIx>,
+    pub(crate) node: Option<NodeIx>,
     /// The instance that runs on that node.
-    pub(super) child: Option<RscIx>,
+    pub(crate) child: Option<RscIx>,
 }
 
 /// A bundle: a collection whose instances are containers.
 #[derive(Debug)]
-pub(super) struct BundleIx {
-    pub(super) replicas: Vec<ReplicaIx>,
+pub(crate) struct BundleIx {
+    pub(crate) replicas: Vec<ReplicaIx>,
     /// The clone of the resource that runs inside.
-    pub(super) child: Option<RscIx>,
+    pub(crate) child: Option<RscIx>,
     /// Node attributes of the instances inside are read from the container's host.
-    pub(super) on_host: bool,
+    pub(crate) on_host: bool,
     /// The value of its `notify`.
-    pub(super) told: bool,
+    pub(crate) told: bool,
 }
 
 /// A colocation between two resources; resource sets are already expanded.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Coloc<'a> {
-    pub(super) id: &'a str,
-    pub(super) score: Score,
-    pub(super) dependent: RscIx,
-    pub(super) dependent_role: Option<Role>,
-    pub(super) primary: RscIx,
-    pub(super) primary_role: Option<Role>,
-    pub(super) attribute: &'a str,
+pub(crate) struct Coloc<'a> {
+    pub(crate) id: &'a str,
+    pub(crate) score: Score,
+    pub(crate) dependent: RscIx,
+    pub(crate) dependent_role: Option<Role>,
+    pub(crate) primary: RscIx,
+    pub(crate) primary_role: Option<Role>,
+    pub(crate) attribute: &'a str,
     /// Made by a group between two of its members.
-    pub(super) internal: bool,
+    pub(crate) internal: bool,
     /// The dependent's preferences count for the primary even while the primary is active.
-    pub(super) influence: bool,
+    pub(crate) influence: bool,
 }
 
 /// `no-quorum-policy`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum NoQuorum {
+pub(crate) enum NoQuorum {
     Stop,
     Ignore,
     Freeze,
@@ -431,7 +431,7 @@ pub(super) enum NoQuorum {
 
 /// `placement-strategy`: whether and how capacities count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Strategy {
+pub(crate) enum Strategy {
     /// Capacities are ignored.
     Default,
     /// A node gets only resources that fit.
@@ -448,83 +448,87 @@ pub(super) enum Strategy {
     clippy::struct_excessive_bools,
     reason = "each is one independent setting of the configuration"
 )]
-pub(super) struct Properties {
-    pub(super) symmetric: bool,
-    pub(super) maintenance_mode: bool,
-    pub(super) stop_all: bool,
-    pub(super) no_quorum: NoQuorum,
-    pub(super) start_failure_is_fatal: bool,
-    pub(super) fencing: bool,
-    pub(super) strategy: Strategy,
+pub(crate) struct Properties {
+    pub(crate) symmetric: bool,
+    pub(crate) maintenance_mode: bool,
+    pub(crate) stop_all: bool,
+    pub(crate) no_quorum: NoQuorum,
+    /// The controller wants everything stopped, whatever the configuration says.
+    pub(crate) superseded: bool,
+    pub(crate) start_failure_is_fatal: bool,
+    pub(crate) fencing: bool,
+    pub(crate) strategy: Strategy,
     /// There is a fence device or a watchdog.
-    pub(super) fence_device: bool,
+    pub(crate) fence_device: bool,
     /// Rules to follow that our own plans do not follow.
-    pub(super) follow: RuleSet,
+    pub(crate) follow: RuleSet,
     /// Members may run a version that knows neither numbered nor migrating instances.
-    pub(super) old_members: bool,
-    pub(super) stop_removed: bool,
+    pub(crate) old_members: bool,
+    pub(crate) stop_removed: bool,
     /// `shutdown-lock`: its time limit (0 = none); `None` when it is off.
-    pub(super) shutdown_lock_ms: Option<u64>,
+    pub(crate) shutdown_lock_ms: Option<u64>,
     /// Some resource uses unfencing.
-    pub(super) unfencing: bool,
+    pub(crate) unfencing: bool,
     /// Several nodes may be fenced at the same time.
-    pub(super) concurrent: bool,
+    pub(crate) concurrent: bool,
     /// The fencing action: `off` or `reboot`.
-    pub(super) fence_how: &'static str,
+    pub(crate) fence_how: &'static str,
 }
 
 /// Everything that a plan is computed from.
 #[derive(Debug)]
-pub(super) struct Model<'a> {
-    pub(super) cib: &'a Cib,
-    pub(super) cib_index: crm_core::cib::Index,
-    pub(super) status: &'a Status,
-    pub(super) quorate: bool,
+pub(crate) struct Model<'a> {
+    pub(crate) cib: &'a Cib,
+    pub(crate) cib_index: crm_core::cib::Index,
+    pub(crate) status: &'a Status,
+    pub(crate) quorate: bool,
     /// Set when the status was recorded by nodes of Pacemaker.
-    pub(super) recorded: Option<Recorded<'a>>,
-    pub(super) props: Properties,
-    pub(super) nodes: Vec<Node<'a>>,
-    pub(super) rscs: Vec<Rsc<'a>>,
+    pub(crate) recorded: Option<Recorded<'a>>,
+    pub(crate) props: Properties,
+    pub(crate) nodes: Vec<Node<'a>>,
+    pub(crate) rscs: Vec<Rsc<'a>>,
     /// Top-level resources in document order.
-    pub(super) tops: Vec<RscIx>,
+    pub(crate) tops: Vec<RscIx>,
     /// First resource with a CIB id (instance 0 inside clones).
-    pub(super) by_id: BTreeMap<&'a str, RscIx>,
+    pub(crate) by_id: BTreeMap<&'a str, RscIx>,
     /// All instances of a primitive, by CIB id.
-    pub(super) instances: BTreeMap<&'a str, Vec<RscIx>>,
-    pub(super) colocs: Vec<Coloc<'a>>,
+    pub(crate) instances: BTreeMap<&'a str, Vec<RscIx>>,
+    pub(crate) colocs: Vec<Coloc<'a>>,
     /// Explicit colocations by dependent.
-    pub(super) this_with: Vec<Vec<ColocIx>>,
+    pub(crate) this_with: Vec<Vec<ColocIx>>,
     /// Explicit colocations by primary.
-    pub(super) with_this: Vec<Vec<ColocIx>>,
+    pub(crate) with_this: Vec<Vec<ColocIx>>,
     /// Primitives (CIB id) whose state on an online node is not known yet.
-    pub(super) probes: Vec<(RscIx, NodeIx)>,
+    pub(crate) probes: Vec<(RscIx, NodeIx)>,
     /// Resources banned from a node (`None`: from all nodes) because of failures.
-    pub(super) bans: Vec<(RscIx, Option<NodeIx>)>,
+    pub(crate) bans: Vec<(RscIx, Option<NodeIx>)>,
+    /// Interleaved clones, each with a node where an instance would start without a partner.
+    pub(crate) unpartnered: BTreeSet<(RscIx, NodeIx)>,
     /// Remote and guest nodes of our own cluster.
-    pub(super) linked: Vec<super::linked::Linked>,
+    pub(crate) linked: Vec<crate::plan::observe::linked::Linked>,
     /// Histories to delete.
-    pub(super) forgets: Vec<(RscIx, NodeIx)>,
+    pub(crate) forgets: Vec<(RscIx, NodeIx)>,
     /// Failures to clear.
-    pub(super) clears: Vec<(RscIx, NodeIx)>,
+    pub(crate) clears: Vec<(RscIx, NodeIx)>,
     /// Failure counts, by node.
-    pub(super) failures: Vec<super::observed::Failures>,
+    pub(crate) failures: Vec<crate::plan::observe::observed::Failures>,
     /// Free capacity of each node, when capacities count.
-    pub(super) free: Vec<BTreeMap<&'a str, i64>>,
-    pub(super) reasons: Vec<Reason>,
+    pub(crate) free: Vec<BTreeMap<&'a str, i64>>,
+    pub(crate) reasons: Vec<Reason>,
     /// Nodes that must be fenced because a resource failed there, and why.
-    pub(super) fences: BTreeMap<&'a str, String>,
+    pub(crate) fences: BTreeMap<&'a str, String>,
     /// Scores at the time of each placement; recorded only on request.
-    pub(super) trace: Option<Vec<ScoreRow>>,
+    pub(crate) trace: Option<Vec<ScoreRow>>,
     /// Combined preferences of dependents, cached until a score changes.
-    pub(super) voices: super::voice::Voices,
+    pub(crate) voices: crate::plan::place::voice::Voices,
     /// Steps along colocations that this plan may still take. At 0, more distant colocations are
     /// ignored.
-    pub(super) patience: u64,
+    pub(crate) patience: u64,
 }
 
 impl<'a> Model<'a> {
     /// Records a reason.
-    pub(super) fn because(
+    pub(crate) fn because(
         &mut self,
         rsc: RscIx,
         node: Option<NodeIx>,
@@ -540,7 +544,7 @@ impl<'a> Model<'a> {
     }
 
     /// Records the current node scores of `rsc` and of everything below it.
-    pub(super) fn note_scores(&mut self, phase: ScorePhase, rsc: RscIx) {
+    pub(crate) fn note_scores(&mut self, phase: ScorePhase, rsc: RscIx) {
         let Some(mut trace) = self.trace.take() else { return };
         let mut work = vec![rsc];
         while let Some(r) = work.pop() {
@@ -564,7 +568,7 @@ impl<'a> Model<'a> {
 
     /// Records the promotion score of an instance on its future node. Without a node, the name is
     /// empty.
-    pub(super) fn note_promotion(&mut self, instance: RscIx, node: Option<NodeIx>, score: Score) {
+    pub(crate) fn note_promotion(&mut self, instance: RscIx, node: Option<NodeIx>, score: Score) {
         let resource = self.label(instance);
         let node = node.map_or_else(String::new, |n| self.nodes[n].name.to_owned());
         if let Some(trace) = &mut self.trace {
@@ -573,7 +577,7 @@ impl<'a> Model<'a> {
     }
 
     /// Returns the primitives at or below `rsc`, in order.
-    pub(super) fn leaves(&self, rsc: RscIx) -> Vec<RscIx> {
+    pub(crate) fn leaves(&self, rsc: RscIx) -> Vec<RscIx> {
         let mut out = Vec::new();
         let mut stack = vec![rsc];
         while let Some(r) = stack.pop() {
@@ -587,7 +591,7 @@ impl<'a> Model<'a> {
     }
 
     /// Returns the top-level resource that contains `rsc`. Parts of a bundle count as top-level.
-    pub(super) fn top(&self, rsc: RscIx) -> RscIx {
+    pub(crate) fn top(&self, rsc: RscIx) -> RscIx {
         let mut at = rsc;
         while let Some(parent) = self.rscs[at].parent.filter(|p| self.rscs[*p].bundle.is_none()) {
             at = parent;
@@ -597,7 +601,7 @@ impl<'a> Model<'a> {
 
     /// Returns the resource that a constraint on `id` applies to: for a cloned resource, its clone.
     /// `None`: the constraint is not applied (`criteria` records the reason).
-    pub(super) fn constrained(&self, id: &str) -> Option<RscIx> {
+    pub(crate) fn constrained(&self, id: &str) -> Option<RscIx> {
         let r = *self.by_id.get(id)?;
         let Some(clone) = self.rscs[r].clone else { return Some(r) };
         // Instances are named with their number. Only a recorded history of an anonymous clone
@@ -611,13 +615,13 @@ impl<'a> Model<'a> {
     }
 
     /// Returns the name with the instance number, as `status` prints it.
-    pub(super) fn label(&self, rsc: RscIx) -> String {
+    pub(crate) fn label(&self, rsc: RscIx) -> String {
         let r = &self.rscs[rsc];
         if r.clone.is_some() { format!("{}:{}", r.id, r.number) } else { r.id.to_owned() }
     }
 
     /// Returns the name of its history. Instances of globally unique clones have one each.
-    pub(super) fn key(&self, rsc: RscIx) -> String {
+    pub(crate) fn key(&self, rsc: RscIx) -> String {
         let r = &self.rscs[rsc];
         let info = r.clone.and_then(|c| self.rscs[c].clone_info());
         match &r.now.history {
@@ -630,14 +634,14 @@ impl<'a> Model<'a> {
     }
 
     /// Returns whether the node must be fenced and can be.
-    pub(super) fn will_fence(&self, node: NodeIx) -> bool {
+    pub(crate) fn will_fence(&self, node: NodeIx) -> bool {
         let n = &self.nodes[node];
         let allowed = self.quorate || self.props.no_quorum == NoQuorum::Ignore || n.online;
         n.fence.is_some() && self.props.fencing && self.props.fence_device && allowed
     }
 
     /// Returns whether actions on the resource are allowed.
-    pub(super) fn managed(&self, rsc: RscIx) -> bool {
+    pub(crate) fn managed(&self, rsc: RscIx) -> bool {
         let r = &self.rscs[rsc];
         let frozen = r.active.iter().any(|a| self.nodes[a.node].maintenance);
         r.meta.is_managed
@@ -649,18 +653,18 @@ impl<'a> Model<'a> {
     }
 
     /// Returns whether it is managed and not blocked.
-    pub(super) fn movable(&self, rsc: RscIx) -> bool {
+    pub(crate) fn movable(&self, rsc: RscIx) -> bool {
         self.managed(rsc) && !self.rscs[rsc].blocked()
     }
 
     /// Returns whether it, a member or an instance is active.
-    pub(super) fn is_active(&self, rsc: RscIx) -> bool {
+    pub(crate) fn is_active(&self, rsc: RscIx) -> bool {
         let r = &self.rscs[rsc];
         !r.active.is_empty() || r.children.iter().any(|c| self.is_active(*c))
     }
 
     /// Returns whether an available node has a score of at least 0.
-    pub(super) fn any_available(&self, scores: &[Score]) -> bool {
+    pub(crate) fn any_available(&self, scores: &[Score]) -> bool {
         scores.iter().zip(&self.nodes).any(|(s, n)| *s >= Score::ZERO && n.available())
     }
 }

@@ -8,18 +8,18 @@ use std::rc::Rc;
 
 /// Resources whose scores may have changed.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Changes(Rc<RefCell<Vec<RscIx>>>);
+pub(crate) struct Changes(Rc<RefCell<Vec<RscIx>>>);
 
 impl Changes {
     /// Returns and clears the list of changed resources.
-    pub(super) fn take(&self) -> Vec<RscIx> {
+    pub(crate) fn take(&self) -> Vec<RscIx> {
         self.0.take()
     }
 }
 
 /// Scores by node. The first write after [`Self::watch`] is recorded.
 #[derive(Debug)]
-pub(super) struct Scores {
+pub(crate) struct Scores {
     values: Vec<Score>,
     rsc: RscIx,
     noted: bool,
@@ -27,13 +27,13 @@ pub(super) struct Scores {
 }
 
 impl Scores {
-    pub(super) fn new(nodes: usize, rsc: RscIx, changes: &Changes) -> Self {
+    pub(crate) fn new(nodes: usize, rsc: RscIx, changes: &Changes) -> Self {
         let values = vec![Score::ZERO; nodes];
         Self { values, rsc, noted: false, changes: changes.clone() }
     }
 
     /// Makes the next change be recorded again.
-    pub(super) const fn watch(&mut self) {
+    pub(crate) const fn watch(&mut self) {
         self.noted = false;
     }
 }

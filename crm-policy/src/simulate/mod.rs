@@ -2,13 +2,17 @@
 //! status becomes what the nodes would have reported.
 
 mod change;
+mod foreign;
 mod places;
+mod settle;
 #[cfg(test)]
 mod tests;
 
 pub use change::{
     Change, Impossible, NodeChange, TicketChange, assume, parse_failure, parse_outcome,
 };
+pub use foreign::adopt_status;
+pub use settle::{PLANS_MAX, Round, Settled, settle};
 
 use crate::plan::{
     Action, ActionKind, ClusterOp, Explained, Input, NodeView, OpSpec, Picture, Plan, Recorded,
@@ -162,25 +166,9 @@ pub fn run_as(document: &Document, ask: Ask, outcomes: &[Outcome]) -> Run {
     Run { before, plan, scores, causes, end }
 }
 
-/// Executes all actions that can be reached.
 fn execute(document: &Document, ask: Ask, plan: &Plan, outcomes: &[Outcome]) -> End {
-    let calls = highest_call(document);
-    let mut world =
-        World { document: document.clone(), mind: ask.mind, calls, places: BTreeMap::new() };
-    let mut failed = vec![false; plan.actions.len()];
-    let mut executed = Vec::new();
-    for (index, action) in plan.actions.iter().enumerate() {
-        let need = |id: &crate::plan::ActionId| usize::try_from(id.0).ok();
-        let stuck = action.needs.iter().filter_map(need).any(|n| failed.get(n) == Some(&true));
-        if (stuck || !world.execute(action, outcomes))
-            && let Some(mark) = failed.get_mut(index)
-        {
-            *mark = true;
-        }
-        if !stuck {
-            executed.push(index);
-        }
-    }
+    let mut world = World::new(document.clone(), ask.mind);
+    let executed = world.carry_out(plan, outcomes);
     let after = picture(&ask.input(&world.document));
     End { executed, after, document: world.document }
 }
@@ -227,6 +215,29 @@ struct World {
 }
 
 impl World {
+    fn new(document: Document, mind: Mind) -> Self {
+        Self { calls: highest_call(&document), document, mind, places: BTreeMap::new() }
+    }
+
+    /// Executes all actions that can be reached, and returns their indices.
+    fn carry_out(&mut self, plan: &Plan, outcomes: &[Outcome]) -> Vec<usize> {
+        let mut failed = vec![false; plan.actions.len()];
+        let mut executed = Vec::new();
+        for (index, action) in plan.actions.iter().enumerate() {
+            let need = |id: &crate::plan::ActionId| usize::try_from(id.0).ok();
+            let stuck = action.needs.iter().filter_map(need).any(|n| failed.get(n) == Some(&true));
+            if (stuck || !self.execute(action, outcomes))
+                && let Some(mark) = failed.get_mut(index)
+            {
+                *mark = true;
+            }
+            if !stuck {
+                executed.push(index);
+            }
+        }
+        executed
+    }
+
     /// Executes an action. Returns whether its result was the expected one.
     fn execute(&mut self, action: &Action, outcomes: &[Outcome]) -> bool {
         match &action.kind {
@@ -255,7 +266,11 @@ impl World {
             // the last of them.
             ActionKind::Cluster(ClusterOp::Forget { .. }) => true,
             ActionKind::Cluster(ClusterOp::ClearFailures { node, resource }) => {
-                self.forget_failures(node, resource);
+                // Pacemaker's simulator changes neither the failures nor the mark that a remote
+                // node was fenced.
+                if self.mind == Mind::Crm {
+                    self.forget_failures(node, resource);
+                }
                 if let Some(history) = self.node(node).resources.get_mut(resource) {
                     history.fail_count = 0;
                     history.start_failed = false;
@@ -301,19 +316,16 @@ impl World {
         all.filter(|r| same(&r.id, resource)).collect()
     }
 
-    fn forget_failures(&mut self, node: &str, resource: &str) {
-        if self.mind == Mind::Pacemaker {
-            // Pacemaker's simulator changes neither the failures nor the mark that a remote node
-            // was fenced.
-            return;
-        }
+    /// Returns whether there were any.
+    fn forget_failures(&mut self, node: &str, resource: &str) -> bool {
         let about = |name: &str, prefix: &str| {
             let rest = name.strip_prefix(prefix);
             rest.is_some_and(|rest| same(rest.split('#').next().unwrap_or(rest), resource))
         };
-        self.node(node)
-            .attrs
-            .retain(|name, _| !about(name, "fail-count-") && !about(name, "last-failure-"));
+        let attrs = &mut self.node(node).attrs;
+        let before = attrs.len();
+        attrs.retain(|name, _| !about(name, "fail-count-") && !about(name, "last-failure-"));
+        attrs.len() < before
     }
 
     fn fence(&mut self, node: &str) {

@@ -1,5 +1,6 @@
 //! Simulated changes and their effects.
 
+use super::{Ask, Mind, settle};
 use super::{Change, NodeChange, Outcome, TicketChange, assume, parse_failure, parse_outcome, run};
 use crm_core::xml::{Document, read};
 
@@ -142,4 +143,41 @@ fn a_stop_that_stands_before_an_older_start_is_the_last_word() {
     let text = CIB.replacen(first, &format!("{stop}{first}"), 1);
     let active = |text| run(&read(text, 1_000_000).unwrap(), &[]).before.resources[0].active.len();
     assert_eq!((active(CIB), active(&text)), (1, 0));
+}
+
+#[test]
+fn settling_fences_what_the_daemon_would_and_recovers_in_a_later_plan() {
+    let device = r#"<primitive id="power" class="stonith" type="fence_dummy"/></resources>"#;
+    let fenced = CIB.replace(r#"value="false""#, r#"value="true""#).replace("</resources>", device);
+    let deadman = fenced.replace(r#"loss-policy="stop""#, r#"loss-policy="fence""#);
+    let revoke = Change::Ticket("site".to_owned(), TicketChange::Revoke);
+    for (text, change, place) in
+        [(fenced, node("alpha", NodeChange::Lost), Some("delta")), (deadman, revoke, None)]
+    {
+        let mut document = read(&text, 1_000_000).unwrap();
+        assume(&mut document, &change).unwrap();
+        let settled = settle(&document, Ask { mind: Mind::Crm, ..Ask::default() }, &[]);
+        let fenced = settled.rounds.iter().flat_map(|round| round.fenced.keys());
+        assert_eq!(Vec::from_iter(fenced), ["alpha"]);
+        let web = &settled.after.resources[0];
+        assert_eq!(web.active.first().map(|(node, _)| node.as_str()), place);
+        assert!(settled.at_rest);
+    }
+}
+
+#[test]
+fn an_instance_without_a_partner_does_not_restart_what_follows_its_clone_forever() {
+    let clone = |id: &str| {
+        format!(
+            r#"<clone id="{id}s"><meta_attributes id="{id}-m"><nvpair id="{id}-i" name="interleave" value="true"/></meta_attributes>
+               <primitive id="{id}" class="ocf" provider="pacemaker" type="Dummy"/></clone>"#
+        )
+    };
+    let constraints = r#"<rsc_order id="o1" first="links" then="mounts"/><rsc_order id="o2" first="mounts" then="web"/>
+        <rsc_location id="no" rsc="links" node="delta" score="-INFINITY"/></constraints>"#;
+    let text = CIB
+        .replace("</resources>", &format!("{}{}</resources>", clone("link"), clone("mount")))
+        .replace("</constraints>", constraints);
+    let document = read(&text, 1_000_000).unwrap();
+    assert!(settle(&document, Ask { mind: Mind::Crm, ..Ask::default() }, &[]).at_rest);
 }

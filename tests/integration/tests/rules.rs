@@ -128,3 +128,79 @@ fn the_ansible_module_changes_once_and_never_in_check_mode() -> Result<()> {
     }
     sh(&stage, "alpha", "crm resource status web --check").map(drop)
 }
+
+/// An agent that logs its starts, stops, promotions and demotions, and all calls in a second file.
+/// Files in /run make it refuse a start, or fail once while promoted.
+const AGENT: &str = r#"mount -t tmpfs none /usr/lib/ocf/resource.d; cd /usr/lib/ocf/resource.d
+mkdir test; cat >test/Logged <<'END'
+#!/bin/sh
+id=${OCF_RESOURCE_INSTANCE%:*}
+[ "$1" = meta-data ] && exec echo '<resource-agent name="Logged"><parameters/><actions/></resource-agent>'
+echo "$id" >>/run/asked
+[ "$1" = monitor ] || echo "$1 $id" >>/run/done
+case $1 in
+start) [ ! -e "/run/$id.refuses" ] && echo 0 >"/run/$id.state" ;;
+promote) echo 8 >"/run/$id.state" ;;
+demote) echo 0 >"/run/$id.state" ;;
+stop) rm -f "/run/$id.state" ;;
+monitor) rm "/run/$id.fails" 2>/dev/null && exit 9; exit "$(cat "/run/$id.state" 2>/dev/null || echo 7)" ;;
+esac
+END
+chmod +x test/Logged; : >/run/done; : >/run/asked"#;
+
+const COUNTED: &str = "
+property stonith-enabled=false
+rsc_defaults resource-stickiness=100
+primitive pair ocf:test:Logged
+clone pairs pair meta clone-min=2
+primitive after-two ocf:test:Logged
+order two-first pairs after-two
+primitive one ocf:test:Logged meta target-role=Stopped
+primitive other ocf:test:Logged
+primitive after-any ocf:test:Logged
+order any-first [ one other ] after-any
+primitive twice ocf:test:Logged meta multiple-active=stop_unexpected
+location twice-home twice 10: alpha
+primitive db ocf:test:Logged op monitor interval=1s role=Promoted on-fail=demote
+ms dbs db
+location db-primary dbs role=Promoted 10: alpha
+primitive local ocf:test:Logged
+location only-here local resource-discovery=exclusive 10: delta
+primitive once ocf:test:Logged op monitor interval=1s on-fail=stop
+location once-home once 10: alpha
+commit
+";
+
+#[test]
+fn the_daemon_counts_instances_and_recovers_as_the_attributes_say() -> Result<()> {
+    let Some(stage) = formed("attributes", 2)? else { return Ok(()) };
+    for node in ["alpha", "delta"] {
+        sh(&stage, node, AGENT)?;
+    }
+    let count = |line: &str| -> Result<usize> {
+        let all = sh(&stage, "alpha", "cat /run/done")? + &sh(&stage, "delta", "cat /run/done")?;
+        Ok(all.lines().filter(|done| *done == line).count())
+    };
+    let rest = || sh(&stage, "alpha", "crm -w configure property batch-limit=$$");
+    // `twice` runs on both nodes already, and `pair` cannot start on delta.
+    sh(&stage, "alpha", "echo 0 >/run/twice.state")?;
+    sh(&stage, "delta", "echo 0 >/run/twice.state; touch /run/pair.refuses")?;
+    cluster::configure(&stage.lab, COUNTED)?;
+    rest()?;
+    sh(&stage, "alpha", "test -e /run/pair.state -a -e /run/twice.state; ! grep twice /run/done")?;
+    sh(&stage, "delta", "test ! -e /run/twice.state -a -e /run/local.state")?;
+    sh(&stage, "alpha", "! grep local /run/asked")?;
+    ensure!((count("start after-two")?, count("start after-any")?) == (0, 1));
+    sh(&stage, "delta", "rm /run/pair.refuses; crm -w resource cleanup pairs")?;
+    rest()?;
+    ensure!(count("start after-two")? == 1);
+    sh(&stage, "alpha", "touch /run/db.fails; rm /run/once.state")?;
+    until(
+        &stage,
+        "alpha",
+        "test $(grep -c 'promote db' /run/done) = 2; grep 'stop once' /run/done",
+    )?;
+    rest()?;
+    ensure!((count("demote db")?, count("stop db")?, count("start once")?) == (1, 0, 1));
+    Ok(())
+}

@@ -6,21 +6,21 @@
 //! change of role, `spread` passes this on along the edges, and `graph` keeps the actions that are
 //! needed and possible.
 
-use super::model::{Model, NoQuorum, NodeIx, RscIx};
-use super::order::{Link, Ordering};
-use super::{Rule, RuleSet};
+use crate::plan::model::{Model, NoQuorum, NodeIx, RscIx};
+use crate::plan::sequence::order::{Link, Ordering};
+use crate::plan::{Rule, RuleSet};
 use crm_core::cib::Role;
 use std::collections::BTreeMap;
 
 /// Index of an action in the table.
-pub(super) type ActIx = usize;
+pub(crate) type ActIx = usize;
 /// Index of an edge in the table.
-pub(super) type EdgeIx = usize;
+pub(crate) type EdgeIx = usize;
 
 /// What is done to a resource or a node. Collections have the first eight as points in the order.
 /// Primitives have every other one of these (start, stop, promote, demote) as operations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) enum Task {
+pub(crate) enum Task {
     Start,
     Running,
     Stop,
@@ -51,7 +51,7 @@ pub(super) enum Task {
 
 /// When instances are notified of an action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) enum Stage {
+pub(crate) enum Stage {
     Pre,
     PreDone,
     Post,
@@ -60,7 +60,7 @@ pub(super) enum Stage {
 
 /// The action that a notification is about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) enum Of {
+pub(crate) enum Of {
     Start,
     Running,
     Stop,
@@ -73,7 +73,7 @@ pub(super) enum Of {
 }
 
 impl Of {
-    pub(super) const fn task(self) -> Task {
+    pub(crate) const fn task(self) -> Task {
         match self {
             Self::Start => Task::Start,
             Self::Running => Task::Running,
@@ -88,7 +88,7 @@ impl Of {
     }
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "nothing else is told of")]
-    pub(super) const fn about(task: Task) -> Option<Self> {
+    pub(crate) const fn about(task: Task) -> Option<Self> {
         Some(match task {
             Task::Start => Self::Start,
             Task::Running => Self::Running,
@@ -107,7 +107,7 @@ impl Of {
 impl Task {
     /// Returns the task that undoes it.
     #[expect(clippy::wildcard_enum_match_arm, reason = "nothing else can be undone")]
-    pub(super) const fn inverse(self) -> Self {
+    pub(crate) const fn inverse(self) -> Self {
         match self {
             Self::Start => Self::Stop,
             Self::Stop => Self::Start,
@@ -118,13 +118,13 @@ impl Task {
     }
 
     /// Returns whether it brings a resource up.
-    pub(super) const fn rises(self) -> bool {
+    pub(crate) const fn rises(self) -> bool {
         matches!(self, Self::Start | Self::Promote)
     }
 
     /// Returns the point that marks its completion for a collection.
     #[expect(clippy::wildcard_enum_match_arm, reason = "nothing else has a completion")]
-    pub(super) const fn completion(self) -> Option<Self> {
+    pub(crate) const fn completion(self) -> Option<Self> {
         Some(match self {
             Self::Start | Self::Running => Self::Running,
             Self::Stop | Self::Stopped => Self::Stopped,
@@ -136,7 +136,7 @@ impl Task {
 
     /// Returns the operation of a primitive that this point completes.
     #[expect(clippy::wildcard_enum_match_arm, reason = "everything else stands for itself")]
-    pub(super) const fn operation(self) -> Self {
+    pub(crate) const fn operation(self) -> Self {
         match self {
             Self::Running => Self::Start,
             Self::Stopped => Self::Stop,
@@ -147,7 +147,7 @@ impl Task {
     }
 
     /// Returns its name in operations and keys.
-    pub(super) const fn word(self) -> &'static str {
+    pub(crate) const fn word(self) -> &'static str {
         match self {
             Self::Start => "start",
             Self::Running => "running",
@@ -186,7 +186,7 @@ impl Task {
     }
 
     /// Returns its key without the resource and the interval.
-    pub(super) fn key(self) -> String {
+    pub(crate) fn key(self) -> String {
         let Self::Notify(stage, of) = self else { return self.word().to_owned() };
         let stage = match stage {
             Stage::Pre => "pre",
@@ -200,75 +200,75 @@ impl Task {
 
 /// The flags of an action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Flags(u16);
+pub(crate) struct Flags(u16);
 
 /// One flag of an action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Flag(u16);
+pub(crate) struct Flag(u16);
 
 impl Flag {
     /// Not needed (so far).
-    pub(super) const OPTIONAL: Self = Self(1);
+    pub(crate) const OPTIONAL: Self = Self(1);
     /// Possible (so far).
-    pub(super) const RUNNABLE: Self = Self(2);
+    pub(crate) const RUNNABLE: Self = Self(2);
     /// It executes nothing: a point in the order.
-    pub(super) const PSEUDO: Self = Self(4);
+    pub(crate) const PSEUDO: Self = Self(4);
     /// Part of a live migration.
-    pub(super) const MIGRATABLE: Self = Self(8);
+    pub(crate) const MIGRATABLE: Self = Self(8);
     /// In the graph even if it is not needed.
-    pub(super) const ALWAYS: Self = Self(16);
+    pub(crate) const ALWAYS: Self = Self(16);
     /// Possible when enough of its inputs are possible.
-    pub(super) const COUNTS: Self = Self(32);
+    pub(crate) const COUNTS: Self = Self(32);
     /// A recurring monitor that restarts with changed settings.
-    pub(super) const AGAIN: Self = Self(64);
+    pub(crate) const AGAIN: Self = Self(64);
     /// Stops a resource that was left behind by a migration.
-    pub(super) const DANGLING: Self = Self(128);
+    pub(crate) const DANGLING: Self = Self(128);
     /// Needed for a reason that the summary does not show.
-    pub(super) const UNTOLD: Self = Self(256);
+    pub(crate) const UNTOLD: Self = Self(256);
 }
 
 impl Flags {
-    pub(super) const fn of(optional: bool) -> Self {
+    pub(crate) const fn of(optional: bool) -> Self {
         Self(if optional { Flag::OPTIONAL.0 | Flag::RUNNABLE.0 } else { Flag::RUNNABLE.0 })
     }
 
     /// Returns the initial flags of a collection's action, before those of its members are applied.
-    pub(super) const fn collective() -> Self {
+    pub(crate) const fn collective() -> Self {
         Self(Flag::OPTIONAL.0 | Flag::RUNNABLE.0 | Flag::PSEUDO.0)
     }
 
-    pub(super) const fn has(self, flag: Flag) -> bool {
+    pub(crate) const fn has(self, flag: Flag) -> bool {
         self.0 & flag.0 != 0
     }
 
-    pub(super) const fn set(&mut self, flag: Flag) {
+    pub(crate) const fn set(&mut self, flag: Flag) {
         self.0 |= flag.0;
     }
 
-    pub(super) const fn clear(&mut self, flag: Flag) {
+    pub(crate) const fn clear(&mut self, flag: Flag) {
         self.0 &= !flag.0;
     }
 
-    pub(super) const fn optional(self) -> bool {
+    pub(crate) const fn optional(self) -> bool {
         self.has(Flag::OPTIONAL)
     }
 
-    pub(super) const fn runnable(self) -> bool {
+    pub(crate) const fn runnable(self) -> bool {
         self.has(Flag::RUNNABLE)
     }
 
-    pub(super) const fn pseudo(self) -> bool {
+    pub(crate) const fn pseudo(self) -> bool {
         self.has(Flag::PSEUDO)
     }
 
-    pub(super) const fn migratable(self) -> bool {
+    pub(crate) const fn migratable(self) -> bool {
         self.has(Flag::MIGRATABLE)
     }
 }
 
 /// What a start or promotion requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Needs {
+pub(crate) enum Needs {
     Nothing,
     Quorum,
     Fencing,
@@ -276,7 +276,7 @@ pub(super) enum Needs {
 
 /// Why an action has changed.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Cause {
+pub(crate) enum Cause {
     /// That action is needed.
     Needed(ActIx),
     /// That action is impossible.
@@ -289,50 +289,50 @@ pub(super) enum Cause {
 
 /// An action.
 #[derive(Debug)]
-pub(super) struct Act {
-    pub(super) rsc: Option<RscIx>,
-    pub(super) task: Task,
-    pub(super) interval_ms: u64,
-    pub(super) node: Option<NodeIx>,
+pub(crate) struct Act {
+    pub(crate) rsc: Option<RscIx>,
+    pub(crate) task: Task,
+    pub(crate) interval_ms: u64,
+    pub(crate) node: Option<NodeIx>,
     /// Name of an action that belongs to no resource.
-    pub(super) name: String,
-    pub(super) flags: Flags,
-    pub(super) cause: Option<Cause>,
-    pub(super) needs: Needs,
+    pub(crate) name: String,
+    pub(crate) flags: Flags,
+    pub(crate) cause: Option<Cause>,
+    pub(crate) needs: Needs,
     /// Number of inputs that must be possible, and the number that are.
-    pub(super) enough: u32,
-    pub(super) found: u32,
+    pub(crate) enough: u32,
+    pub(crate) found: u32,
     /// Configured operation of the primitive (recurring monitors).
-    pub(super) config: Option<usize>,
+    pub(crate) config: Option<usize>,
     /// The expected exit code.
-    pub(super) expected_rc: i32,
+    pub(crate) expected_rc: i32,
     /// Edges to the actions before it, and to those after it.
-    pub(super) before: Vec<EdgeIx>,
-    pub(super) after: Vec<EdgeIx>,
+    pub(crate) before: Vec<EdgeIx>,
+    pub(crate) after: Vec<EdgeIx>,
 }
 
 /// `first` before `then`.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Edge {
-    pub(super) first: ActIx,
-    pub(super) then: ActIx,
+pub(crate) struct Edge {
+    pub(crate) first: ActIx,
+    pub(crate) then: ActIx,
     /// Its current meaning; none when it was found not to apply.
-    pub(super) link: Link,
+    pub(crate) link: Link,
     /// Its original meaning.
-    pub(super) made: Link,
+    pub(crate) made: Link,
 }
 
 /// All actions, and all orders between them.
 #[derive(Debug)]
-pub(super) struct Table {
-    pub(super) acts: Vec<Act>,
-    pub(super) edges: Vec<Edge>,
+pub(crate) struct Table {
+    pub(crate) acts: Vec<Act>,
+    pub(crate) edges: Vec<Edge>,
     /// Actions by resource, oldest first.
-    pub(super) of: Vec<Vec<ActIx>>,
+    pub(crate) of: Vec<Vec<ActIx>>,
     /// Actions of no resource, by name.
-    pub(super) named: BTreeMap<String, ActIx>,
+    pub(crate) named: BTreeMap<String, ActIx>,
     /// Orders that are not bound to actions yet, oldest first.
-    pub(super) orders: Vec<Ordering>,
+    pub(crate) orders: Vec<Ordering>,
     /// Edges into actions with very many of them, by the action at the other end.
     dense: BTreeMap<ActIx, BTreeMap<ActIx, Vec<EdgeIx>>>,
     /// An index of the actions of resources that have many.
@@ -358,7 +358,7 @@ impl Many {
 }
 
 impl Table {
-    pub(super) fn new(model: &Model<'_>) -> Self {
+    pub(crate) fn new(model: &Model<'_>) -> Self {
         Self {
             acts: Vec::new(),
             edges: Vec::new(),
@@ -391,26 +391,26 @@ impl Table {
         self.acts.len() - 1
     }
 
-    pub(super) fn flags(&self, act: ActIx) -> Flags {
+    pub(crate) fn flags(&self, act: ActIx) -> Flags {
         self.acts[act].flags
     }
 
-    pub(super) fn set(&mut self, act: ActIx, flag: Flag) {
+    pub(crate) fn set(&mut self, act: ActIx, flag: Flag) {
         self.acts[act].flags.set(flag);
     }
 
-    pub(super) fn clear(&mut self, act: ActIx, flag: Flag) {
+    pub(crate) fn clear(&mut self, act: ActIx, flag: Flag) {
         self.acts[act].flags.clear(flag);
     }
 
     /// Returns whether it is needed and possible.
-    pub(super) fn happens(&self, act: ActIx) -> bool {
+    pub(crate) fn happens(&self, act: ActIx) -> bool {
         let flags = self.flags(act);
         !flags.optional() && flags.runnable()
     }
 
     /// Returns the newest action of a resource with this task; with a node, the one there.
-    pub(super) fn find(&self, rsc: RscIx, task: Task, node: Option<NodeIx>) -> Option<ActIx> {
+    pub(crate) fn find(&self, rsc: RscIx, task: Task, node: Option<NodeIx>) -> Option<ActIx> {
         let fits = |a: &&ActIx| {
             let act = &self.acts[**a];
             act.task == task && (node.is_none() || act.node == node)
@@ -419,20 +419,20 @@ impl Table {
     }
 
     /// Returns all one-shot actions of a resource with this task.
-    pub(super) fn all(&self, rsc: RscIx, task: Task) -> Vec<ActIx> {
+    pub(crate) fn all(&self, rsc: RscIx, task: Task) -> Vec<ActIx> {
         let fits = |a: &&ActIx| self.acts[**a].task == task && self.acts[**a].interval_ms == 0;
         self.with_interval(rsc, task, 0).iter().filter(fits).copied().collect()
     }
 
     /// Returns the same on one node.
-    pub(super) fn all_on(&self, rsc: RscIx, task: Task, node: NodeIx) -> Vec<ActIx> {
+    pub(crate) fn all_on(&self, rsc: RscIx, task: Task, node: NodeIx) -> Vec<ActIx> {
         let mut out = self.all(rsc, task);
         out.retain(|a| self.acts[*a].node == Some(node));
         out
     }
 
     /// Returns the recurring monitor with this interval on a node.
-    pub(super) fn recurring(&self, rsc: RscIx, interval_ms: u64, node: NodeIx) -> Option<ActIx> {
+    pub(crate) fn recurring(&self, rsc: RscIx, interval_ms: u64, node: NodeIx) -> Option<ActIx> {
         let fits = |a: &&ActIx| {
             let act = &self.acts[**a];
             act.task == Task::Monitor && act.interval_ms == interval_ms && act.node == Some(node)
@@ -474,7 +474,7 @@ impl Table {
 
     /// Returns the one-shot action of a resource on a node. Creates it if necessary, and marks it
     /// as needed when `optional` is false.
-    pub(super) fn make(
+    pub(crate) fn make(
         &mut self,
         model: &mut Model<'_>,
         rsc: RscIx,
@@ -486,7 +486,7 @@ impl Table {
     }
 
     /// Does the same as [`Self::make`] for an action with an interval.
-    pub(super) fn make_every(
+    pub(crate) fn make_every(
         &mut self,
         model: &mut Model<'_>,
         (rsc, task, interval_ms): (RscIx, Task, u64),
@@ -530,7 +530,7 @@ impl Table {
     }
 
     /// Makes a point in the order of a collection's own actions.
-    pub(super) fn point(
+    pub(crate) fn point(
         &mut self,
         model: &mut Model<'_>,
         rsc: RscIx,
@@ -547,7 +547,7 @@ impl Table {
     }
 
     /// Returns an action of no resource, and creates it if necessary.
-    pub(super) fn named(&mut self, name: &str, task: Task, node: Option<NodeIx>) -> ActIx {
+    pub(crate) fn named(&mut self, name: &str, task: Task, node: Option<NodeIx>) -> ActIx {
         if let Some(act) = self.named.get(name) {
             return *act;
         }
@@ -573,7 +573,7 @@ impl Table {
         if !model.nodes[node].online && !guest {
             let unclean = model.unclean(node);
             let stop = entry.task == Task::Stop && model.movable(rsc);
-            if stop && !unclean && model.follows(Rule::FencesNodes) {
+            if stop && !unclean && model.predicts() {
                 model.nodes[node].fence = Some("stop is unrunnable".to_owned());
             }
             return false;
@@ -581,9 +581,8 @@ impl Table {
         if model.nodes[node].pending {
             return false;
         }
-        let frozen = !model.quorate
-            && model.props.no_quorum == NoQuorum::Freeze
-            && model.follows(Rule::QuorumBlocksActions);
+        let frozen =
+            !model.quorate && model.props.no_quorum == NoQuorum::Freeze && model.predicts();
         match entry.needs {
             Needs::Nothing => true,
             // With `freeze`, an action that quorum allows stays as it was: possible or not.
@@ -601,7 +600,7 @@ impl Table {
     }
 
     /// Adds an edge between two actions. Returns whether it is new.
-    pub(super) fn bind(&mut self, first: ActIx, then: ActIx, link: Link) -> bool {
+    pub(crate) fn bind(&mut self, first: ActIx, then: ActIx, link: Link) -> bool {
         if first == then || link.is_none() {
             return false;
         }
@@ -657,7 +656,7 @@ impl Table {
     }
 
     /// Returns the key of an action: resource, task and interval.
-    pub(super) fn key(&self, model: &Model<'_>, act: ActIx) -> String {
+    pub(crate) fn key(&self, model: &Model<'_>, act: ActIx) -> String {
         let entry = &self.acts[act];
         match entry.rsc {
             Some(r) => {
@@ -689,7 +688,7 @@ fn needs(model: &Model<'_>, rsc: RscIx, task: Task) -> Needs {
 /// Returns whether the resource may still be started or promoted. Without quorum `no-quorum-policy`
 /// decides.
 fn allowed_by_quorum(model: &mut Model<'_>, rsc: RscIx) -> bool {
-    if model.quorate || !model.follows(Rule::QuorumBlocksActions) {
+    if model.quorate || !model.predicts() {
         return true;
     }
     let role = model.role(rsc);
@@ -708,7 +707,7 @@ fn allowed_by_quorum(model: &mut Model<'_>, rsc: RscIx) -> bool {
 
 impl Model<'_> {
     /// Returns the current role of a resource; for a collection the highest among its members.
-    pub(super) fn role(&self, rsc: RscIx) -> Role {
+    pub(crate) fn role(&self, rsc: RscIx) -> Role {
         let roles = |r: RscIx| self.rscs[r].active.iter().map(|a| a.role).max();
         let best = if self.rscs[rsc].children.is_empty() {
             roles(rsc)
@@ -719,23 +718,22 @@ impl Model<'_> {
     }
 
     /// Returns whether the node must be fenced.
-    pub(super) fn unclean(&self, node: NodeIx) -> bool {
+    pub(crate) fn unclean(&self, node: NodeIx) -> bool {
         !self.nodes[node].clean || self.nodes[node].fence.is_some()
     }
 
     /// Returns whether it is a fence device.
-    pub(super) fn fences(&self, rsc: RscIx) -> bool {
+    pub(crate) fn fences(&self, rsc: RscIx) -> bool {
         self.rscs[rsc].agent.is_some_and(|a| a.class == "stonith")
     }
 
     /// Returns whether it may start only after the fencing of all nodes that need it.
-    pub(super) fn needs_fencing(&self, rsc: RscIx) -> bool {
-        let exempt = self.follows(Rule::AgentsHaveDefaults) && self.fences(rsc);
-        self.rscs[rsc].meta.needs_fencing && !exempt
+    pub(crate) fn needs_fencing(&self, rsc: RscIx) -> bool {
+        self.rscs[rsc].meta.needs_fencing && !self.fences(rsc)
     }
 
     /// Returns whether `above` contains `rsc`, at any depth.
-    pub(super) fn is_inside(&self, rsc: RscIx, above: RscIx) -> bool {
+    pub(crate) fn is_inside(&self, rsc: RscIx, above: RscIx) -> bool {
         let mut at = self.rscs[rsc].parent;
         while let Some(parent) = at {
             if parent == above {
@@ -747,7 +745,7 @@ impl Model<'_> {
     }
 
     /// Returns the single node where a resource will be (or, with `current`, is).
-    pub(super) fn location(&self, rsc: RscIx, current: bool) -> Option<NodeIx> {
+    pub(crate) fn location(&self, rsc: RscIx, current: bool) -> Option<NodeIx> {
         if self.rscs[rsc].children.is_empty() {
             let r = &self.rscs[rsc];
             return if current { r.sole_active().map(|s| s.node) } else { r.assigned };

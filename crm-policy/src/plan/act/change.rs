@@ -1,15 +1,17 @@
-//! Phase 6: handles changed definitions: reloads, histories to delete for resources that are no
+//! Handles changed definitions: reloads, histories to delete for resources that are no
 //! longer configured, and failures to clear.
 
 use super::actions::{ActIx, Flag, Table, Task};
-use super::model::{Kind, Model, NodeIx, RscIx};
-use super::order::{End, Link};
-use super::{Rule, fence, unfence};
+use crate::plan::model::{Kind, Model, NodeIx, RscIx};
+use crate::plan::pacemaker::fence;
+use crate::plan::pacemaker::unfence;
+use crate::plan::sequence::order::{End, Link};
 use std::collections::BTreeSet;
 
-/// Makes these actions. Without [`Rule::ReloadsChanged`] it makes only the reloads.
-pub(super) fn apply(model: &mut Model<'_>, table: &mut Table, now_ms: u64) {
-    if !model.follows(Rule::ReloadsChanged) {
+/// Makes these actions. The daemon's plans have only the reloads: it restarts a changed resource
+/// where it is placed, and deletes no history.
+pub(crate) fn apply(model: &mut Model<'_>, table: &mut Table, now_ms: u64) {
+    if !model.predicts() {
         (0..model.rscs.len()).for_each(|r| reload(model, table, r));
         return;
     }
@@ -112,7 +114,7 @@ fn delete(model: &mut Model<'_>, table: &mut Table, r: RscIx, node: NodeIx) {
 }
 
 /// Returns whether a reload is planned that was not cancelled.
-pub(super) fn reloads(table: &Table, r: RscIx) -> bool {
+pub(crate) fn reloads(table: &Table, r: RscIx) -> bool {
     table.all(r, Task::Reload).iter().any(|a| {
         let flags = table.flags(*a);
         !flags.has(Flag::OPTIONAL)

@@ -1,29 +1,31 @@
-//! Phase 8: makes the actions that bring each resource from its current role and node to the
+//! Makes the actions that bring each resource from its current role and node to the
 //! planned ones.
 //!
 //! First come the steps of a restart (down to stopped and up again) as optional actions, then the
 //! steps that the change of role needs. Collections get points in the order, which are needed when
 //! any member needs them.
 
-use super::Rule;
 use super::actions::{ActIx, Flag, Table, Task};
-use super::model::{Kind, Model, MultipleActive, NodeIx, RscIx};
-use super::{migrate, monitor, notify, unfence};
+use super::migrate;
+use super::monitor;
+use super::notify;
+use crate::plan::model::{Kind, Model, MultipleActive, NodeIx, RscIx};
+use crate::plan::pacemaker::unfence;
 use crm_core::cib::Role;
 
 /// Makes the actions of all resources.
-pub(super) fn apply(model: &mut Model<'_>, table: &mut Table) {
+pub(crate) fn apply(model: &mut Model<'_>, table: &mut Table) {
     for top in model.tops.clone() {
         resource(model, table, top);
     }
 }
 
-pub(super) fn resource(model: &mut Model<'_>, table: &mut Table, r: RscIx) {
+pub(crate) fn resource(model: &mut Model<'_>, table: &mut Table, r: RscIx) {
     match model.rscs[r].kind.clone() {
         Kind::Primitive => primitive(model, table, r),
         Kind::Group { .. } => group(model, table, r),
         Kind::Clone(_) if model.rscs[r].bundle.is_some() => {
-            super::bundle_order::create(model, table, r);
+            crate::plan::sequence::bundle_order::create(model, table, r);
         }
         Kind::Clone(info) => {
             instances(model, table, r);
@@ -93,7 +95,7 @@ fn instances(model: &mut Model<'_>, table: &mut Table, r: RscIx) {
 }
 
 /// Makes the points of a collection around the starts and stops of its instances.
-pub(super) fn points(model: &mut Model<'_>, table: &mut Table, r: RscIx) -> [(ActIx, ActIx); 2] {
+pub(crate) fn points(model: &mut Model<'_>, table: &mut Table, r: RscIx) -> [(ActIx, ActIx); 2] {
     let mut sum = Doing::default();
     for instance in &model.rscs[r].children {
         doing(model, table, *instance, &mut sum);
@@ -143,7 +145,7 @@ struct Change {
 }
 
 /// Returns the node that a resource is considered to run on.
-pub(super) fn current_node(model: &Model<'_>, r: RscIx) -> Option<NodeIx> {
+pub(crate) fn current_node(model: &Model<'_>, r: RscIx) -> Option<NodeIx> {
     let rsc = &model.rscs[r];
     if let Some((from, _)) = rsc.now.partial
         && rsc.active.iter().any(|a| a.node == from)
@@ -152,7 +154,7 @@ pub(super) fn current_node(model: &Model<'_>, r: RscIx) -> Option<NodeIx> {
     }
     let good = |n: NodeIx| model.nodes[n].online && !model.unclean(n);
     let first = rsc.active.first().map(|a| a.node);
-    if model.needs_fencing(r) || !model.follows(Rule::UsableNodeIsCurrent) {
+    if model.needs_fencing(r) {
         return first;
     }
     rsc.active.iter().map(|a| a.node).find(|n| good(*n)).or(first)
@@ -219,7 +221,7 @@ fn primitive(model: &mut Model<'_>, table: &mut Table, r: RscIx) {
     let mut change = change(model, r, now);
     let role = model.role(r);
     let changed = model.rscs[r].active.iter().any(|a| a.changed);
-    if changed && to.is_some() && model.movable(r) && !model.follows(Rule::ReloadsChanged) {
+    if changed && to.is_some() && model.movable(r) && !model.predicts() {
         table.make(model, r, Task::Start, to, false);
     }
     if model.rscs[r].now.start_pending {
@@ -241,7 +243,7 @@ fn primitive(model: &mut Model<'_>, table: &mut Table, r: RscIx) {
     if let (true, Some(from), Some(to)) = (change.migrate, now, to) {
         migrate::create(model, table, r, (from, to));
     }
-    if !model.follows(Rule::FencesNodes) {
+    if !model.predicts() {
         super::withhold::apply(model, table, r);
     }
 }
@@ -337,7 +339,7 @@ impl Steps<'_, '_> {
     fn start(&mut self, optional: bool) {
         let Some(node) = self.model.rscs[self.r].assigned else { return };
         let start = self.table.make(self.model, self.r, Task::Start, Some(node), true);
-        let link = super::order::Link::FIRST_IMPLIES_THEN;
+        let link = crate::plan::sequence::order::Link::FIRST_IMPLIES_THEN;
         unfence::before(self.model, self.table, self.r, node, (start, link));
         if self.table.flags(start).runnable() && !optional {
             self.table.clear(start, Flag::OPTIONAL);
@@ -380,7 +382,7 @@ impl Steps<'_, '_> {
 }
 
 /// Returns the actions of a resource with a task that are needed on some node.
-pub(super) fn needed(table: &Table, r: RscIx, task: Task) -> Vec<ActIx> {
+pub(crate) fn needed(table: &Table, r: RscIx, task: Task) -> Vec<ActIx> {
     let mut out = table.all(r, task);
     out.retain(|a| !table.flags(*a).optional() && table.acts[*a].node.is_some());
     out

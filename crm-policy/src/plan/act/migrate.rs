@@ -4,17 +4,16 @@
 //! part of a migration (`spread` finds out), the halves become impossible and the start becomes a
 //! real one again.
 
-use super::Rule;
 use super::actions::{Flag, Table, Task};
-use super::model::{Model, NodeIx, RscIx};
-use super::order::{End, Link};
+use crate::plan::model::{Model, NodeIx, RscIx};
+use crate::plan::sequence::order::{End, Link};
 
 /// Returns whether the resource can move without a stop.
-pub(super) fn possible(model: &Model<'_>, r: RscIx) -> bool {
+pub(crate) fn possible(model: &Model<'_>, r: RscIx) -> bool {
     let rsc = &model.rscs[r];
     let clean = |n: NodeIx| !model.unclean(n);
     rsc.meta.allow_migrate
-        && (model.follows(Rule::InstancesAreKnown) || can_be_traced(model, r))
+        && (model.predicts() || can_be_traced(model, r))
         && model.movable(r)
         && !rsc.active.iter().any(|a| a.failed)
         && !rsc.now.start_pending
@@ -35,7 +34,7 @@ fn can_be_traced(model: &Model<'_>, r: RscIx) -> bool {
 }
 
 /// Makes the two halves of a migration.
-pub(super) fn create(
+pub(crate) fn create(
     model: &mut Model<'_>,
     table: &mut Table,
     r: RscIx,
@@ -63,7 +62,7 @@ pub(super) fn create(
 }
 
 /// Records an order between two resources for their migrations too.
-pub(super) fn equivalents(model: &Model<'_>, table: &mut Table, first: End, then: End) {
+pub(crate) fn equivalents(model: &Model<'_>, table: &mut Table, first: End, then: End) {
     let ((Some(a), first), (Some(b), then)) = (table.end(first), table.end(then)) else { return };
     if a == b || model.is_inside(a, b) || model.is_inside(b, a) {
         return;

@@ -1,16 +1,16 @@
 //! Recurring monitors: those that run already, and those that begin or end with a plan.
 
-use super::Rule;
 use super::actions::{ActIx, Flag, Table, Task};
-use super::history::op_role;
-use super::model::{Kind, Model, NodeIx, RscIx};
-use super::order::{End, Link};
+use crate::plan::Rule;
+use crate::plan::model::{Kind, Model, NodeIx, RscIx};
+use crate::plan::observe::history::op_role;
+use crate::plan::sequence::order::{End, Link};
 use crm_core::cib::{Op, Role, parse_bool};
 use crm_core::status::rc;
 
 /// Records the running monitors as optional actions, and cancels those that are no longer
 /// configured.
-pub(super) fn running(model: &mut Model<'_>, table: &mut Table) {
+pub(crate) fn running(model: &mut Model<'_>, table: &mut Table) {
     for r in 0..model.rscs.len() {
         if !matches!(model.rscs[r].kind, Kind::Primitive) {
             continue;
@@ -46,8 +46,8 @@ fn enabled(op: &Op) -> bool {
 }
 
 /// Makes the monitors that the next role of the resource requires.
-pub(super) fn recurring(model: &mut Model<'_>, table: &mut Table, r: RscIx) {
-    if model.rscs[r].assigned.is_none() && model.follows(Rule::StopsEndMonitors) {
+pub(crate) fn recurring(model: &mut Model<'_>, table: &mut Table, r: RscIx) {
+    if model.rscs[r].assigned.is_none() {
         for act in table.of[r].clone() {
             if table.acts[act].task == Task::Cancel {
                 table.clear(act, Flag::RUNNABLE);

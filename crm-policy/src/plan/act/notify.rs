@@ -1,14 +1,13 @@
 //! Notifications: instances of a clone are notified before and after others of them start, stop,
 //! are promoted or demoted (`notify`).
 
-use super::Rule;
 use super::actions::{ActIx, Flag, Of, Stage, Table, Task};
-use super::model::{Kind, Model, NodeIx, RscIx};
-use super::order::Link;
+use crate::plan::model::{Kind, Model, NodeIx, RscIx};
+use crate::plan::sequence::order::Link;
 use crm_core::cib::Role;
 
 /// Returns whether the clone, or the clone of the instance, uses notifications.
-pub(super) fn wanted(model: &Model<'_>, r: RscIx) -> bool {
+pub(crate) fn wanted(model: &Model<'_>, r: RscIx) -> bool {
     let clone = if model.rscs[r].clone_info().is_some() { Some(r) } else { model.rscs[r].clone };
     let told = clone.and_then(|c| model.rscs[c].clone_info()).is_some_and(|info| info.notify);
     told || model.told_with_bundle(r)
@@ -26,7 +25,7 @@ fn point(
 }
 
 /// Makes the points around an action of a clone: notify, act, notify again.
-pub(super) fn points(
+pub(crate) fn points(
     model: &mut Model<'_>,
     table: &mut Table,
     r: RscIx,
@@ -59,7 +58,7 @@ fn after(model: &mut Model<'_>, table: &mut Table, r: RscIx, end: ActIx) -> Opti
 }
 
 /// Orders the notifications after one action before those that announce the next.
-pub(super) fn sequence(model: &Model<'_>, table: &mut Table, r: RscIx, pairs: &[(Task, Task)]) {
+pub(crate) fn sequence(model: &Model<'_>, table: &mut Table, r: RscIx, pairs: &[(Task, Task)]) {
     if !wanted(model, r) {
         return;
     }
@@ -75,7 +74,7 @@ pub(super) fn sequence(model: &Model<'_>, table: &mut Table, r: RscIx, pairs: &[
 }
 
 /// Notifies the other instances of a stop that was caused by fencing.
-pub(super) fn after_fencing(model: &mut Model<'_>, table: &mut Table, r: RscIx, fencing: ActIx) {
+pub(crate) fn after_fencing(model: &mut Model<'_>, table: &mut Table, r: RscIx, fencing: ActIx) {
     if !wanted(model, r) {
         return;
     }
@@ -89,7 +88,7 @@ pub(super) fn after_fencing(model: &mut Model<'_>, table: &mut Table, r: RscIx, 
 }
 
 /// Phase 12: makes the notify operations, once it is known which actions happen.
-pub(super) fn tell(model: &mut Model<'_>, table: &mut Table) {
+pub(crate) fn tell(model: &mut Model<'_>, table: &mut Table) {
     for r in 0..model.rscs.len() {
         if !matches!(model.rscs[r].kind, Kind::Clone(_)) || !wanted(model, r) {
             continue;
@@ -167,9 +166,9 @@ fn tell_leaf(model: &mut Model<'_>, table: &mut Table, r: RscIx, task: Task, poi
 }
 
 /// Returns whether the instance with this start hears nothing of starts and promotions, because it
-/// will not run. With [`Rule::AnnouncesWhatWaits`] it only matters whether its node can be reached.
+/// will not run. In a prediction it only matters whether its node can be reached.
 fn stays_away(model: &Model<'_>, table: &Table, start: ActIx) -> bool {
-    if !model.follows(Rule::AnnouncesWhatWaits) {
+    if !model.predicts() {
         return !table.flags(start).optional() && !table.flags(start).runnable();
     }
     let connection = table.acts[start].node.and_then(|n| model.nodes[n].kind.connection());

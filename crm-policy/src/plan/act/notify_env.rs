@@ -2,7 +2,7 @@
 //! (`CRM_meta_notify_*`; OCF: Pacemaker Explained, "Clone Notifications").
 
 use super::actions::{Stage, Table, Task};
-use super::model::{Model, NodeIx, RscIx};
+use crate::plan::model::{Model, NodeIx, RscIx};
 use crm_core::cib::Role;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,12 +11,12 @@ type Places = BTreeSet<(String, NodeIx)>;
 
 /// The parameters that all instances of a clone share, computed once for each clone of a plan.
 #[derive(Debug, Default)]
-pub(super) struct NotifyVariables(BTreeMap<RscIx, Vec<(String, String)>>);
+pub(crate) struct NotifyVariables(BTreeMap<RscIx, Vec<(String, String)>>);
 
 impl NotifyVariables {
     /// Adds them to an operation of an instance of a clone with `notify=true`. A notification also
     /// gets its stage and the operation that it is about.
-    pub(super) fn add(
+    pub(crate) fn add(
         &mut self,
         model: &Model<'_>,
         table: &Table,

@@ -1,15 +1,15 @@
 //! Builds the parameters of agent calls: instance attributes, `CRM_meta_*`, timeouts.
 
-use super::OpSpec;
-use super::digest;
-use super::model::{Kind, Model, NodeIx, RscIx};
+use crate::plan::OpSpec;
+use crate::plan::digest;
+use crate::plan::model::{Kind, Model, NodeIx, RscIx};
 use crm_core::cib::{NvSet, Op, parse_duration_ms};
 use crm_core::plan::DEFAULT_TIMEOUT_MS;
 use std::collections::BTreeMap;
 
 /// Merges instance attributes: a resource's own override the group's, which override the clone's
 /// (`chain`: nearest first).
-pub(super) fn instance_attributes(chain: &[&NvSet]) -> BTreeMap<String, String> {
+pub(crate) fn instance_attributes(chain: &[&NvSet]) -> BTreeMap<String, String> {
     let mut out = BTreeMap::new();
     for set in chain.iter().rev() {
         for pair in &set.pairs {
@@ -22,7 +22,7 @@ pub(super) fn instance_attributes(chain: &[&NvSet]) -> BTreeMap<String, String> 
 }
 
 /// Writes parameters in the form whose digest histories contain.
-pub(super) fn written<'a>(pairs: impl Iterator<Item = (&'a String, &'a String)>) -> String {
+pub(crate) fn written<'a>(pairs: impl Iterator<Item = (&'a String, &'a String)>) -> String {
     let mut out = String::from(" <parameters");
     for (name, value) in pairs {
         let value = value.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
@@ -35,19 +35,19 @@ pub(super) fn written<'a>(pairs: impl Iterator<Item = (&'a String, &'a String)>)
 
 /// An operation of a resource on a node.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct OpCall<'a> {
-    pub(super) rsc: RscIx,
-    pub(super) node: NodeIx,
-    pub(super) op: &'a str,
-    pub(super) interval_ms: u64,
+pub(crate) struct OpCall<'a> {
+    pub(crate) rsc: RscIx,
+    pub(crate) node: NodeIx,
+    pub(crate) op: &'a str,
+    pub(crate) interval_ms: u64,
     /// Configured operation, if there is one.
-    pub(super) config: Option<&'a Op>,
-    pub(super) expected_rc: i32,
+    pub(crate) config: Option<&'a Op>,
+    pub(crate) expected_rc: i32,
 }
 
 impl<'a> Model<'a> {
     /// Returns the instance attributes of a resource on a node.
-    pub(super) fn attributes_of(&self, r: RscIx, node: NodeIx) -> BTreeMap<String, String> {
+    pub(crate) fn attributes_of(&self, r: RscIx, node: NodeIx) -> BTreeMap<String, String> {
         let name = self.nodes[node].name;
         let there = |id: &str, plain: &'a NvSet| {
             let ruled = self.recorded.and_then(|r| r.params.get(id)?.get(name));
@@ -79,7 +79,7 @@ impl<'a> Model<'a> {
 
     /// Replaces the address `#uname` with the name of the host. A connection into a container
     /// without its own address goes to the node that the container is on.
-    pub(super) fn with_address(
+    pub(crate) fn with_address(
         &self,
         params: &BTreeMap<String, String>,
         host: &str,
@@ -92,7 +92,7 @@ impl<'a> Model<'a> {
     }
 
     /// Returns the time limit of an operation. 0 means the default limit.
-    pub(super) fn timeout_ms(&self, op: Option<&Op>) -> u64 {
+    pub(crate) fn timeout_ms(&self, op: Option<&Op>) -> u64 {
         let own = op.and_then(Op::timeout_ms);
         own.or_else(|| self.cib.op_defaults.get("timeout").and_then(parse_duration_ms))
             .filter(|limit| *limit > 0)
@@ -100,7 +100,7 @@ impl<'a> Model<'a> {
     }
 
     /// Returns the complete call of an operation.
-    pub(super) fn op_spec(&self, call: OpCall<'_>) -> OpSpec {
+    pub(crate) fn op_spec(&self, call: OpCall<'_>) -> OpSpec {
         let r = &self.rscs[call.rsc];
         let mut params = self.attributes_of(call.rsc, call.node);
         let digest = digest(&params);
@@ -133,7 +133,7 @@ impl<'a> Model<'a> {
         if let Some(native) = self.rscs[call.rsc].meta.native {
             put("crm_native", native.to_string());
         }
-        if node.kind.container().is_some() && self.recorded.is_none() {
+        if node.kind.container().is_some() && !self.predicts() {
             // Agents in a bundle set their attributes on the host if they find these two.
             let host = self.speaker(call.rsc, call.node).filter(|host| *host != call.node);
             if let Some(host) = host {
@@ -158,7 +158,7 @@ impl<'a> Model<'a> {
         for pair in call.config.iter().flat_map(|op| &op.attrs.pairs) {
             // An attribute that is no setting of the operation is a parameter (`OCF_CHECK_LEVEL`,
             // `trace_ra`).
-            let meta = super::records::OP_META.contains(&pair.name.as_str());
+            let meta = crate::plan::pacemaker::records::OP_META.contains(&pair.name.as_str());
             if let (false, Some(value)) = (meta, &pair.value) {
                 out.insert(pair.name.clone(), value.clone());
             }
@@ -166,14 +166,14 @@ impl<'a> Model<'a> {
     }
 
     /// Returns the settings of a probe: its own, or those of the first monitor.
-    pub(super) fn probe_config(&self, rsc: RscIx) -> Option<&Op> {
+    pub(crate) fn probe_config(&self, rsc: RscIx) -> Option<&Op> {
         let prim = self.rscs[rsc].prim?;
         let own = self.configured(rsc, "monitor");
         own.or_else(|| prim.ops.iter().find(|op| op.name == "monitor"))
     }
 
     /// Returns the configured one-shot operation `name` of a primitive.
-    pub(super) fn configured(&self, rsc: RscIx, name: &str) -> Option<&Op> {
+    pub(crate) fn configured(&self, rsc: RscIx, name: &str) -> Option<&Op> {
         let prim = self.rscs[rsc].prim?;
         prim.ops.iter().find(|op| op.name == name && op.interval_ms() == 0)
     }

@@ -1,13 +1,16 @@
-//! Phase 8: makes probes where the state of a resource is unknown, and orders what waits for them.
+//! Makes probes where the state of a resource is unknown, and orders what waits for them.
 
 use super::actions::{ActIx, Flag, Table, Task};
-use super::model::{Kind, Model, RscIx};
-use super::order::{End, Link};
-use super::{Rule, distant, probe_order, unfence};
+use crate::plan::Rule;
+use crate::plan::model::{Kind, Model, RscIx};
+use crate::plan::pacemaker::distant;
+use crate::plan::pacemaker::probe_order;
+use crate::plan::pacemaker::unfence;
+use crate::plan::sequence::order::{End, Link};
 use crm_core::status::rc;
 
 /// Makes the probes.
-pub(super) fn schedule(model: &mut Model<'_>, table: &mut Table) {
+pub(crate) fn schedule(model: &mut Model<'_>, table: &mut Table) {
     let single = model.follows(Rule::ProbesDelayStarts);
     let mut probes = Vec::new();
     for (r, node) in model.probes.clone() {

@@ -3,11 +3,11 @@
 
 use super::actions::{Flag, Table, Task};
 use super::create::needed;
-use super::model::{Model, NoQuorum, NodeIx, RscIx};
+use crate::plan::model::{Model, NoQuorum, NodeIx, RscIx};
 use crm_core::cib::Role;
 
 /// Makes the starts and promotions of a primitive impossible where they must not happen now.
-pub(super) fn apply(model: &mut Model<'_>, table: &mut Table, r: RscIx) {
+pub(crate) fn apply(model: &mut Model<'_>, table: &mut Table, r: RscIx) {
     let node = model.rscs[r].assigned;
     let rising: Vec<_> =
         [Task::Start, Task::Promote].iter().flat_map(|t| needed(table, r, *t)).collect();
@@ -43,7 +43,7 @@ impl Model<'_> {
     }
 
     /// Returns a lost member that may still run resources. For remote nodes see `reach`.
-    pub(super) fn unclean_node(&self) -> Option<NodeIx> {
+    pub(crate) fn unclean_node(&self) -> Option<NodeIx> {
         self.nodes.iter().position(|n| !n.online && !n.clean && n.kind.connection().is_none())
     }
 

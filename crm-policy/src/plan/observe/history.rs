@@ -1,8 +1,8 @@
 //! Reads a node's history of a primitive: whether it is active, what failed, and what the failure
 //! requires.
 
-use super::digest;
-use super::model::{Meta, NodeIx, ObservedState, Properties};
+use crate::plan::digest;
+use crate::plan::model::{Meta, NodeIx, ObservedState, Properties};
 use crm_core::cib::{NvSet, Primitive, Role};
 use crm_core::reload;
 use crm_core::status::{ExecStatus, OpResult, ResourceHistory, rc};
@@ -23,44 +23,46 @@ enum OnFail {
 
 /// Settings needed to read a history.
 #[derive(Debug)]
-pub(super) struct Reader<'a> {
-    pub(super) props: &'a Properties,
-    pub(super) op_defaults: &'a NvSet,
-    pub(super) now_ms: u64,
+pub(crate) struct Reader<'a> {
+    pub(crate) props: &'a Properties,
+    pub(crate) op_defaults: &'a NvSet,
+    pub(crate) now_ms: u64,
     /// The history is that of a guest node, which is fenced by a stop of its container.
-    pub(super) guest: bool,
+    pub(crate) guest: bool,
 }
 
 /// A primitive as it is configured.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct ConfiguredPrimitive<'a> {
-    pub(super) prim: &'a Primitive,
-    pub(super) meta: &'a Meta,
-    pub(super) params: &'a BTreeMap<String, String>,
-    pub(super) promotable: bool,
+pub(crate) struct ConfiguredPrimitive<'a> {
+    pub(crate) prim: &'a Primitive,
+    pub(crate) meta: &'a Meta,
+    pub(crate) params: &'a BTreeMap<String, String>,
+    pub(crate) promotable: bool,
 }
 
 /// The result of reading a history.
 #[derive(Debug, Default)]
-pub(super) struct Finding {
+pub(crate) struct Finding {
     /// Its state, if it is active here.
-    pub(super) seen: Option<ObservedState>,
+    pub(crate) seen: Option<ObservedState>,
     /// Its state is unknown: it must be probed.
-    pub(super) unknown: bool,
+    pub(crate) unknown: bool,
     /// The primitive is banned from the node: code and text.
-    pub(super) ban: Option<(&'static str, String)>,
+    pub(crate) ban: Option<(&'static str, String)>,
+    /// The primitive may run nowhere (`on-fail=stop`): text.
+    pub(crate) halt: Option<String>,
     /// All resources must leave the node (`on-fail=standby`): text.
-    pub(super) standby: Option<String>,
+    pub(crate) standby: Option<String>,
     /// The node must be fenced: text.
-    pub(super) fence: Option<String>,
+    pub(crate) fence: Option<String>,
     /// The resource that contains it (`container`) must be recovered.
-    pub(super) container: bool,
+    pub(crate) container: bool,
     /// A reason to show without a ban: code and text.
-    pub(super) note: Option<(&'static str, String)>,
+    pub(crate) note: Option<(&'static str, String)>,
 }
 
 /// Returns the fail count. `None` = infinity; expired failures count as zero.
-pub(super) fn fail_count(
+pub(crate) fn fail_count(
     history: &ResourceHistory,
     meta: &Meta,
     props: &Properties,
@@ -73,7 +75,7 @@ pub(super) fn fail_count(
     (!fatal).then_some(history.fail_count)
 }
 
-pub(super) const fn expired(history: &ResourceHistory, meta: &Meta, now: u64) -> bool {
+pub(crate) const fn expired(history: &ResourceHistory, meta: &Meta, now: u64) -> bool {
     meta.failure_timeout_ms > 0
         && history.last_failure_ms > 0
         && now.saturating_sub(history.last_failure_ms) > meta.failure_timeout_ms
@@ -147,7 +149,7 @@ impl Reader<'_> {
 
     /// Reads the history of a primitive on an online node (or on one whose state is frozen as last
     /// seen).
-    pub(super) fn read(
+    pub(crate) fn read(
         &self,
         node: NodeIx,
         wanted: ConfiguredPrimitive<'_>,
@@ -155,7 +157,7 @@ impl Reader<'_> {
     ) -> Finding {
         let Some(history) = history else { return Finding { unknown: true, ..Finding::default() } };
         let mut finding = Finding { unknown: history.outdated, ..Finding::default() };
-        self.threshold(wanted.meta, history, &mut finding);
+        self.lasting(wanted, history, &mut finding);
         let failure = history
             .failure
             .as_ref()
@@ -207,6 +209,29 @@ impl Reader<'_> {
         finding
     }
 
+    /// Applies what holds until a cleanup or `failure-timeout`, also when the resource has stopped.
+    fn lasting(
+        &self,
+        wanted: ConfiguredPrimitive<'_>,
+        history: &ResourceHistory,
+        finding: &mut Finding,
+    ) {
+        let counts = |f: &&OpResult| !f.rules_out() && !expired(history, wanted.meta, self.now_ms);
+        let last = history.last_failure.as_ref().filter(counts);
+        match last.map(|failure| (self.on_fail(wanted, failure), failure)) {
+            Some((OnFail::Ignore, _)) => return,
+            Some((OnFail::Stop, failure)) if failure.op != "stop" => {
+                let text = format!("stopped until cleaned up (on-fail=stop): {}", words(failure));
+                finding.halt = Some(text);
+            }
+            Some((OnFail::Standby, failure)) => {
+                finding.standby = Some(format!("on-fail=standby: {}", words(failure)));
+            }
+            Some(_) | None => {}
+        }
+        self.threshold(wanted.meta, history, finding);
+    }
+
     /// Returns whether it was demoted after a failure with `on-fail=demote`.
     fn demoted_since(
         &self,
@@ -250,7 +275,9 @@ impl Reader<'_> {
         finding: &mut Finding,
     ) {
         let running = if wanted.promotable { Role::Unpromoted } else { Role::Started };
-        if hard(failure) && failure.op != reload::OP {
+        let on_fail = self.on_fail(wanted, failure);
+        let ignored = on_fail == OnFail::Ignore && !is_probe(failure);
+        if hard(failure) && failure.op != reload::OP && !ignored {
             finding.ban = Some(("failed", words(failure)));
             if failure.rules_out() {
                 // It cannot run here, so it does not run here.
@@ -258,7 +285,6 @@ impl Reader<'_> {
                 return;
             }
         }
-        let on_fail = self.on_fail(wanted, failure);
         if on_fail == OnFail::Ignore {
             if failure.op == "stop" {
                 seen.role = Role::Stopped;
@@ -338,6 +364,6 @@ const fn normal(role: Role, promotable: bool) -> Role {
 }
 
 /// Returns the role in which a monitor runs, if the operation names one.
-pub(super) fn op_role(op: &crm_core::cib::Op) -> Option<Role> {
+pub(crate) fn op_role(op: &crm_core::cib::Op) -> Option<Role> {
     op.attrs.get("role").and_then(Role::parse)
 }

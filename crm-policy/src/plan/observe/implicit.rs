@@ -3,30 +3,30 @@
 //!
 //! They are stored here so that the model can borrow them like configured resources.
 
-use super::Input;
-use super::model::{Model, NodeKind};
+use crate::plan::Input;
+use crate::plan::model::{Model, NodeKind};
 use crm_core::cib::{Cib, Parts, Primitive, Resource, is_connection, parse_duration_ms};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Resources and nodes that follow from the configuration.
 #[derive(Debug, Default)]
-pub(super) struct Implicit {
+pub(crate) struct Implicit {
     /// Names of the nodes that are reached over a connection: those of `ocf:pacemaker:remote`
     /// primitives and of implicit connections.
-    pub(super) remotes: BTreeSet<String>,
+    pub(crate) remotes: BTreeSet<String>,
     /// Connections of guests (id = name of the node, meta `container` = the resource that it runs
     /// inside).
-    pub(super) connections: Vec<Primitive>,
+    pub(crate) connections: Vec<Primitive>,
     /// The parts of each bundle, by id.
-    pub(super) bundles: BTreeMap<String, Parts>,
+    pub(crate) bundles: BTreeMap<String, Parts>,
     /// The nodes in bundles, and those with connections that are no longer configured. They do not
     /// count for the clones before them.
-    pub(super) late: BTreeSet<String>,
+    pub(crate) late: BTreeSet<String>,
 }
 
 impl Implicit {
     /// Returns what the configuration in `input` implies.
-    pub(super) fn of(input: &Input<'_>) -> Self {
+    pub(crate) fn of(input: &Input<'_>) -> Self {
         let Some(recorded) = input.recorded else { return Self::ours(input) };
         let mut out = Self::in_cib(input.cib);
         // Connections that are no longer configured lead to nodes too.
@@ -56,7 +56,7 @@ impl Implicit {
     }
 
     /// Returns whether the node runs inside a resource.
-    pub(super) fn is_guest(&self, node: &str) -> bool {
+    pub(crate) fn is_guest(&self, node: &str) -> bool {
         let parts = self.bundles.values().flat_map(Parts::primitives);
         self.remotes.contains(node) && self.connections.iter().chain(parts).any(|c| c.id == node)
     }
@@ -76,7 +76,7 @@ impl Implicit {
 }
 
 /// Links nodes, connections and containers with each other, once all resources are in the model.
-pub(super) fn connect(model: &mut Model<'_>) {
+pub(crate) fn connect(model: &mut Model<'_>) {
     for r in 0..model.rscs.len() {
         let Some(prim) = model.rscs[r].prim else { continue };
         if let Some(id) = model.rscs[r].meta.container.as_deref() {
@@ -100,7 +100,7 @@ pub(super) fn connect(model: &mut Model<'_>) {
 }
 
 /// Links a connection to the node with its name. The connection's container must be known by now.
-pub(super) fn tie(model: &mut Model<'_>, connection: usize) {
+pub(crate) fn tie(model: &mut Model<'_>, connection: usize) {
     let id = model.rscs[connection].id;
     let Some(n) = model.nodes.iter().position(|node| node.name == id) else { return };
     model.rscs[connection].connection_of = Some(n);

@@ -2,28 +2,28 @@
 //! their connections (ADR-0026).
 
 use super::history::expired;
-use super::model::{Kind, Model, NodeIx, RscIx};
+use crate::plan::model::{Kind, Model, NodeIx, RscIx};
 use crm_core::cib::{Score, parse_bool};
 use crm_core::link::LinkState;
 use crm_core::status::ResourceHistory;
 
 /// A remote or guest node.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Linked {
-    pub(super) node: NodeIx,
-    pub(super) connection: RscIx,
+pub(crate) struct Linked {
+    pub(crate) node: NodeIx,
+    pub(crate) connection: RscIx,
     /// The resource that a guest runs inside.
-    pub(super) container: Option<RscIx>,
+    pub(crate) container: Option<RscIx>,
     /// Operations can run there now.
-    pub(super) up: bool,
+    pub(crate) up: bool,
     /// It runs nothing, and resources may wait for it if its connection is about to start.
-    pub(super) expected: bool,
+    pub(crate) expected: bool,
     /// The last attempt to connect has failed.
-    pub(super) refused: bool,
+    pub(crate) refused: bool,
 }
 
 /// Completes the model for these nodes, after all histories are read.
-pub(super) fn read(model: &mut Model<'_>, now_ms: u64) {
+pub(crate) fn read(model: &mut Model<'_>, now_ms: u64) {
     for node in 0..model.nodes.len() {
         let kind = model.nodes[node].kind;
         let Some(connection) = kind.connection() else { continue };
@@ -119,17 +119,17 @@ fn choose_probes(model: &mut Model<'_>, node: NodeIx, connection: RscIx) {
 
 impl<'a> Model<'a> {
     /// Returns the link of one of our own remote or guest nodes.
-    pub(super) fn link(&self, node: NodeIx) -> Option<&Linked> {
+    pub(crate) fn link(&self, node: NodeIx) -> Option<&Linked> {
         self.linked.iter().find(|link| link.node == node)
     }
 
     /// Returns our own history of a primitive on a node.
-    pub(super) fn history(&self, r: RscIx, node: NodeIx) -> Option<&'a ResourceHistory> {
+    pub(crate) fn history(&self, r: RscIx, node: NodeIx) -> Option<&'a ResourceHistory> {
         self.status.nodes.get(self.nodes[node].name)?.resources.get(&self.key(r))
     }
 
     /// Returns whether a primitive of this kind is looked for on a remote or guest node.
-    pub(super) fn fits(&self, r: RscIx, node: NodeIx) -> bool {
+    pub(crate) fn fits(&self, r: RscIx, node: NodeIx) -> bool {
         let guest = |f: &RscIx| self.rscs[*f].connection_of.is_some() && !self.rscs[*f].nests;
         let rsc = &self.rscs[r];
         matches!(rsc.kind, Kind::Primitive)
@@ -138,7 +138,7 @@ impl<'a> Model<'a> {
     }
 
     /// Marks a resource for recovery because of something inside it.
-    pub(super) fn recover_container(&mut self, container: RscIx, why: &str) {
+    pub(crate) fn recover_container(&mut self, container: RscIx, why: &str) {
         if self.managed(container) && self.is_active(container) {
             self.fail(container);
             self.because(container, None, "failed", format!("it is recovered: {why}"));

@@ -1,17 +1,17 @@
 //! Meta attributes: inheritance (own, then parents, then `rsc_defaults`) and their typed values.
 
-use super::model::{CloneInfo, Meta, MultipleActive, NoQuorum, Properties, Strategy};
-use super::{Rule, RuleSet, Rules, WithoutQuorum};
+use crate::plan::model::{CloneInfo, Meta, MultipleActive, NoQuorum, Properties, Strategy};
+use crate::plan::{RuleSet, Rules, WithoutQuorum};
 use crm_core::cib::{
     AgentName, Cib, INSTANCES_MAX, NvSet, Resource, Role, Score, parse_bool, parse_duration_ms,
 };
 
 /// Attribute sets from the nearest to the farthest.
-pub(super) type Chain<'a> = Vec<&'a NvSet>;
+pub(crate) type Chain<'a> = Vec<&'a NvSet>;
 
 /// Returns the first value of `name` in the chain; underscores in place of hyphens are accepted
 /// too.
-pub(super) fn lookup<'a>(chain: &[&'a NvSet], name: &str) -> Option<&'a str> {
+pub(crate) fn lookup<'a>(chain: &[&'a NvSet], name: &str) -> Option<&'a str> {
     chain.iter().find_map(|set| set.get(name).or_else(|| set.get(&name.replace('-', "_"))))
 }
 
@@ -29,21 +29,14 @@ fn count(chain: &[&NvSet], names: &[&str]) -> Option<usize> {
 }
 
 /// Returns the typed meta attributes of a resource. A cloned one has a default stickiness of 1.
-pub(super) fn resolve(chain: &[&NvSet], cloned: bool, props: &Properties) -> Meta {
+pub(crate) fn resolve(chain: &[&NvSet], cloned: bool, props: &Properties) -> Meta {
     let stickiness = lookup(chain, "resource-stickiness").and_then(score);
     let default_stickiness = if cloned { Score::new(1) } else { Score::ZERO };
-    let threshold = lookup(chain, "migration-threshold").map(|v| match score(v) {
-        Some(score) if !score.is_infinite() || props.follow.has(Rule::InfinityIsReached) => {
-            u32::try_from(score.value()).unwrap_or(0)
-        }
-        Some(_) | None => 0,
-    });
+    let threshold = lookup(chain, "migration-threshold").map_or(Some(Score::INF), score);
     let multiple_active = match lookup(chain, "multiple-active") {
         Some("block") => MultipleActive::Block,
         Some("stop_only") => MultipleActive::StopOnly,
-        Some("stop_unexpected") if props.follow.has(Rule::KeepsExpectedInstance) => {
-            MultipleActive::StopUnexpected
-        }
+        Some("stop_unexpected") => MultipleActive::StopUnexpected,
         Some(_) | None => MultipleActive::StopStart,
     };
     let requires = lookup(chain, "requires");
@@ -54,11 +47,7 @@ pub(super) fn resolve(chain: &[&NvSet], cloned: bool, props: &Properties) -> Met
         is_managed: flag(chain, "is-managed", true),
         maintenance: flag(chain, "maintenance", false),
         stickiness: stickiness.unwrap_or(default_stickiness),
-        migration_threshold: match threshold {
-            Some(limit) => limit,
-            None if props.follow.has(Rule::InfinityIsReached) => 1_000_000,
-            None => 0,
-        },
+        migration_threshold: threshold.and_then(|s| u32::try_from(s.value()).ok()).unwrap_or(0),
         failure_timeout_ms: lookup(chain, "failure-timeout")
             .and_then(parse_duration_ms)
             .unwrap_or(0),
@@ -75,15 +64,7 @@ pub(super) fn resolve(chain: &[&NvSet], cloned: bool, props: &Properties) -> Met
 
 /// Applies the defaults of connections and fence devices. They start without waiting for fencing,
 /// and a connection moves without a disconnect from its node.
-pub(super) fn agent_defaults(
-    meta: &mut Meta,
-    chain: &[&NvSet],
-    agent: &AgentName,
-    props: &Properties,
-) {
-    if !props.follow.has(Rule::AgentsHaveDefaults) {
-        return;
-    }
+pub(crate) fn agent_defaults(meta: &mut Meta, chain: &[&NvSet], agent: &AgentName) {
     let connection = crm_core::cib::is_connection(agent);
     let requires = lookup(chain, "requires");
     // A device that provides unfencing cannot wait for it.
@@ -100,18 +81,17 @@ pub(super) fn agent_defaults(
 }
 
 /// Returns the settings of a clone in a cluster of `nodes` nodes.
-pub(super) fn clone_info(
+pub(crate) fn clone_info(
     chain: &[&NvSet],
     promotable: bool,
     nodes: usize,
     props: &Properties,
 ) -> CloneInfo {
-    let follow = props.follow;
     let node_max = count(chain, &["clone-node-max"]).unwrap_or(1);
-    let none =
-        || lookup(chain, "clone-max").filter(|_| follow.has(Rule::InvalidMaxIsZero)).map(|_| 0);
+    // An invalid number counts as 0.
+    let none = || lookup(chain, "clone-max").map(|_| 0);
     let globally_unique = !props.old_members && flag(chain, "globally-unique", node_max > 1);
-    let known = globally_unique || follow.has(Rule::InstancesAreKnown);
+    let known = globally_unique || props.follow != RuleSet::OURS;
     let max = count(chain, &["clone-max"]).or_else(none);
     CloneInfo {
         promotable,
@@ -146,7 +126,7 @@ fn mentions_unfencing(cib: &Cib) -> bool {
 }
 
 /// Returns the typed cluster properties, with the controller's values in place of some of them.
-pub(super) fn properties(cib: &Cib, rules: Rules, follow: RuleSet) -> Properties {
+pub(crate) fn properties(cib: &Cib, rules: Rules, follow: RuleSet) -> Properties {
     let chain = [&cib.properties];
     let no_quorum = match (rules.without_quorum, lookup(&chain, "no-quorum-policy")) {
         (Some(WithoutQuorum::Stop), _) => NoQuorum::Stop,
@@ -162,6 +142,7 @@ pub(super) fn properties(cib: &Cib, rules: Rules, follow: RuleSet) -> Properties
         maintenance_mode: maintenance,
         stop_all: flag(&chain, "stop-all-resources", false),
         no_quorum,
+        superseded: rules.without_quorum == Some(WithoutQuorum::Stop),
         start_failure_is_fatal: flag(&chain, "start-failure-is-fatal", true),
         fencing: cib.fencing_enabled(),
         strategy: match lookup(&chain, "placement-strategy") {
@@ -170,7 +151,7 @@ pub(super) fn properties(cib: &Cib, rules: Rules, follow: RuleSet) -> Properties
             Some("balanced") => Strategy::Balanced,
             Some(_) | None => Strategy::Default,
         },
-        unfencing: follow.has(Rule::FencesNodes) && mentions_unfencing(cib),
+        unfencing: follow != RuleSet::OURS && mentions_unfencing(cib),
         concurrent: flag(&chain, "concurrent-fencing", true),
         fence_device: cib.primitives().iter().any(|p| p.agent.class == "stonith")
             || flag(&chain, "have-watchdog", false)

@@ -2,24 +2,24 @@
 //! a stop is missing.
 
 use super::history::Finding;
-use super::model::{Node, NodeIx, ObservedState};
+use crate::plan::model::{Node, NodeIx, ObservedState};
 use crm_core::cib::Role;
 use crm_core::status::{ResourceHistory, Status};
 
 /// The state of a primitive's live migrations.
 #[derive(Debug, Default)]
-pub(super) struct Moves {
+pub(crate) struct Moves {
     /// Source and target of each migration that has it active on both.
-    pub(super) both: Vec<(NodeIx, NodeIx)>,
+    pub(crate) both: Vec<(NodeIx, NodeIx)>,
     /// Those of them whose first half is done, and which can go on.
-    pub(super) partial: Vec<(NodeIx, NodeIx)>,
+    pub(crate) partial: Vec<(NodeIx, NodeIx)>,
     /// Source and target of each migration that lacks only the stop on the source.
-    pub(super) left: Vec<(NodeIx, NodeIx)>,
+    pub(crate) left: Vec<(NodeIx, NodeIx)>,
 }
 
 /// Reads the migrations of the primitive `id`, and corrects in `findings` (by node) where it is
 /// active.
-pub(super) fn read(
+pub(crate) fn read(
     nodes: &[Node<'_>],
     status: &Status,
     id: &str,

@@ -1,21 +1,23 @@
 //! Records in the model what the histories show: which resources are active or banned, which nodes
 //! must be fenced, and how often a resource failed.
 
-use super::model::{Kind, Model, MultipleActive, NoQuorum, NodeIx, NodeKind, ObservedState, RscIx};
+use crate::plan::model::{
+    Kind, Model, MultipleActive, NoQuorum, NodeIx, NodeKind, ObservedState, RscIx,
+};
 use crm_core::cib::{Role, Score};
 use crm_core::lrm::OpRecord;
 use std::collections::BTreeMap;
 
 /// Failures under one name on a node: their number, and the time of the last one in milliseconds.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Count {
+pub(crate) struct Count {
     count: u32,
     last_ms: u64,
 }
 
 /// Failures counted on a node, by resource name with and without instance number.
 #[derive(Debug, Default)]
-pub(super) struct Failures {
+pub(crate) struct Failures {
     exact: BTreeMap<String, Count>,
     alike: BTreeMap<String, Count>,
 }
@@ -24,7 +26,7 @@ const INFINITE: u32 = 1_000_000;
 
 impl Failures {
     /// Reads `fail-count-RSC#op_interval` or `fail-count-RSC`, and the times of the last failures.
-    pub(super) fn of(attrs: &BTreeMap<String, String>) -> Self {
+    pub(crate) fn of(attrs: &BTreeMap<String, String>) -> Self {
         let mut out = Self::default();
         for (name, value) in attrs {
             let count = name.strip_prefix("fail-count-");
@@ -52,35 +54,35 @@ impl Failures {
 }
 
 impl<'a> Model<'a> {
-    pub(super) fn node_named(&self, name: &str) -> Option<NodeIx> {
+    pub(crate) fn node_named(&self, name: &str) -> Option<NodeIx> {
         self.nodes.iter().position(|n| n.name == name)
     }
 
     /// Returns whether it is an instance of a globally unique clone.
-    pub(super) fn unique(&self, r: RscIx) -> bool {
+    pub(crate) fn unique(&self, r: RscIx) -> bool {
         let info = self.rscs[r].clone.and_then(|c| self.rscs[c].clone_info());
         info.is_some_and(|i| i.globally_unique)
     }
 
     /// Returns whether the resource or the whole cluster is in maintenance mode.
-    pub(super) fn in_maintenance(&self, r: RscIx) -> bool {
+    pub(crate) fn in_maintenance(&self, r: RscIx) -> bool {
         self.rscs[r].meta.maintenance || self.props.maintenance_mode
     }
 
     /// Returns the role of an active resource when nothing else is known about it.
-    pub(super) fn active_role(&self, r: RscIx) -> Role {
+    pub(crate) fn active_role(&self, r: RscIx) -> Role {
         let promotable = self.rscs[r].clone.is_some_and(|c| self.rscs[c].promotable());
         if promotable { Role::Unpromoted } else { Role::Started }
     }
 
     /// Returns the resource that a ban applies to: instances of an anonymous clone are banned
     /// together.
-    pub(super) fn collective(&self, r: RscIx) -> RscIx {
+    pub(crate) fn collective(&self, r: RscIx) -> RscIx {
         if self.unique(r) || self.rscs[r].clone.is_none() { r } else { self.top(r) }
     }
 
     /// Returns the clone for an instance of an anonymous clone, else the resource itself.
-    pub(super) fn collective_of_instances(&self, r: RscIx) -> RscIx {
+    pub(crate) fn collective_of_instances(&self, r: RscIx) -> RscIx {
         match self.rscs[r].clone {
             Some(clone) if !self.unique(r) => clone,
             Some(_) | None => r,
@@ -88,13 +90,13 @@ impl<'a> Model<'a> {
     }
 
     /// Bans it from a node (`None`: from all nodes).
-    pub(super) fn ban(&mut self, r: RscIx, node: Option<NodeIx>, code: &'static str, text: String) {
+    pub(crate) fn ban(&mut self, r: RscIx, node: Option<NodeIx>, code: &'static str, text: String) {
         self.because(r, node, code, text).scored(Score::NEG_INF);
         self.bans.push((r, node));
     }
 
     /// Schedules the clearing of its failures on a node.
-    pub(super) fn clear_failures(&mut self, r: RscIx, n: NodeIx, why: &'static str) {
+    pub(crate) fn clear_failures(&mut self, r: RscIx, n: NodeIx, why: &'static str) {
         if !self.clears.iter().any(|(rsc, node)| (*rsc, *node) == (r, n)) {
             self.because(r, Some(n), "failed", format!("its failures are forgotten: {why}"));
             self.clears.push((r, n));
@@ -102,13 +104,13 @@ impl<'a> Model<'a> {
     }
 
     /// Records that the node has a history of it.
-    pub(super) fn note_known(&mut self, r: RscIx, n: NodeIx) {
+    pub(crate) fn note_known(&mut self, r: RscIx, n: NodeIx) {
         self.rscs[r].now.known.insert(n);
     }
 
     /// Records it and its parents as active on a node. For an unmanaged or blocked resource, the
     /// parents are recorded only when the node is online, and once for each member.
-    pub(super) fn add_running(&mut self, r: RscIx, n: NodeIx) {
+    pub(crate) fn add_running(&mut self, r: RscIx, n: NodeIx) {
         if self.rscs[r].active.iter().any(|a| a.node == n) {
             return;
         }
@@ -143,7 +145,7 @@ impl<'a> Model<'a> {
 
     /// Handles a resource that is active more than once: it is not started again after the stop
     /// (`stop_only`), or it is blocked with its whole group (`block`).
-    pub(super) fn found_again(&mut self, r: RscIx) {
+    pub(crate) fn found_again(&mut self, r: RscIx) {
         match self.rscs[r].meta.multiple_active {
             MultipleActive::StopOnly => self.rscs[r].scores.fill(Score::NEG_INF),
             MultipleActive::Block => {
@@ -162,7 +164,7 @@ impl<'a> Model<'a> {
     }
 
     /// Returns the nodes where it counts as active as a whole.
-    pub(super) fn places(&self, r: RscIx) -> Vec<NodeIx> {
+    pub(crate) fn places(&self, r: RscIx) -> Vec<NodeIx> {
         match self.rscs[r].kind {
             Kind::Primitive => self.rscs[r].active.iter().map(|a| a.node).collect(),
             Kind::Group { .. } | Kind::Clone(_) => self.rscs[r].now.places.clone(),
@@ -170,7 +172,7 @@ impl<'a> Model<'a> {
     }
 
     /// Returns whether the node can be fenced.
-    pub(super) fn can_fence(&self, n: NodeIx) -> bool {
+    pub(crate) fn can_fence(&self, n: NodeIx) -> bool {
         if let NodeKind::Guest { container, .. } = self.nodes[n].kind {
             // A guest is fenced by stopping the resource that it runs inside.
             let hosts = &self.rscs[container].active;
@@ -183,7 +185,7 @@ impl<'a> Model<'a> {
 
     /// Marks the node for fencing. A guest is fenced by the recovery of the resource that it runs
     /// inside.
-    pub(super) fn fence_node(&mut self, n: NodeIx, why: &str) {
+    pub(crate) fn fence_node(&mut self, n: NodeIx, why: &str) {
         match self.nodes[n].kind {
             NodeKind::Guest { container, .. } => {
                 if self.rscs[container].now.failed || !self.managed(container) {
@@ -211,7 +213,7 @@ impl<'a> Model<'a> {
     }
 
     /// Marks it for recovery.
-    pub(super) fn fail(&mut self, r: RscIx) {
+    pub(crate) fn fail(&mut self, r: RscIx) {
         self.rscs[r].now.failed = true;
         for seen in &mut self.rscs[r].active {
             seen.failed = true;
@@ -230,12 +232,12 @@ impl<'a> Model<'a> {
     }
 
     /// Returns its fail count on the node.
-    pub(super) fn fail_count(&self, r: RscIx, n: NodeIx) -> u32 {
+    pub(crate) fn fail_count(&self, r: RscIx, n: NodeIx) -> u32 {
         self.counted(r, n).count
     }
 
     /// Returns its fail count on the node, or 0 when the failures have expired.
-    pub(super) fn fresh_fail_count(&self, r: RscIx, n: NodeIx, now_ms: u64) -> u32 {
+    pub(crate) fn fresh_fail_count(&self, r: RscIx, n: NodeIx, now_ms: u64) -> u32 {
         let Count { count, last_ms } = self.counted(r, n);
         let timeout = self.rscs[r].meta.failure_timeout_ms;
         let old = timeout > 0 && last_ms > 0 && now_ms > last_ms.saturating_add(timeout);
@@ -244,7 +246,7 @@ impl<'a> Model<'a> {
 
     /// Ends the expiry of its failures if one with `on-fail=block` is recorded: `record`, or else
     /// any on the node.
-    pub(super) fn keep_blocking(&mut self, r: RscIx, n: NodeIx, record: Option<&OpRecord>) {
+    pub(crate) fn keep_blocking(&mut self, r: RscIx, n: NodeIx, record: Option<&OpRecord>) {
         let rsc = &self.rscs[r];
         let Some(prim) = rsc.prim else { return };
         if rsc.meta.failure_timeout_ms == 0 || self.fail_count(r, n) == 0 {
@@ -272,7 +274,7 @@ impl<'a> Model<'a> {
     }
 
     /// Binds resources to a node that is shut down (`shutdown-lock`).
-    pub(super) fn shutdown_locks(&mut self) {
+    pub(crate) fn shutdown_locks(&mut self) {
         if self.props.shutdown_lock_ms.is_none() {
             return;
         }
@@ -309,7 +311,7 @@ impl<'a> Model<'a> {
 
     /// Bans resources from nodes where they reached `migration-threshold`. Failures of resources
     /// inside a container count for the container too.
-    pub(super) fn thresholds(&mut self, now_ms: u64) {
+    pub(crate) fn thresholds(&mut self, now_ms: u64) {
         for r in 0..self.rscs.len() {
             let rsc = &self.rscs[r];
             let limit = rsc.meta.migration_threshold;
@@ -334,12 +336,12 @@ impl<'a> Model<'a> {
 
 /// The operations that a node has recorded under one name.
 #[derive(Debug, Clone)]
-pub(super) struct NodeHistory<'a> {
-    pub(super) node: NodeIx,
+pub(crate) struct NodeHistory<'a> {
+    pub(crate) node: NodeIx,
     /// The recorded name, which may be that of another instance.
-    pub(super) id: &'a str,
+    pub(crate) id: &'a str,
     /// Oldest first.
-    pub(super) ops: Vec<&'a OpRecord>,
+    pub(crate) ops: Vec<&'a OpRecord>,
     /// Positions of the last start and the last stop.
-    pub(super) span: (Option<usize>, Option<usize>),
+    pub(crate) span: (Option<usize>, Option<usize>),
 }

@@ -1,7 +1,7 @@
 //! The resource tree with states as read from the histories, for `status` and simulations.
 
-use super::model::{BundleIx, Kind, Model, NodeKind, ReplicaIx, RscIx};
-use super::{Input, Rule};
+use crate::plan::model::{BundleIx, Kind, Model, NodeKind, ReplicaIx, RscIx};
+use crate::plan::{Input, Rule};
 use crm_core::cib::{Resource, Role};
 
 /// The state of a cluster.
@@ -139,13 +139,13 @@ pub fn picture(input: &Input<'_>) -> Picture {
 }
 
 /// Returns the same for a model that was read but not planned on.
-pub(super) fn of(model: &Model<'_>) -> Picture {
+pub(crate) fn of(model: &Model<'_>) -> Picture {
     let nodes = model
         .nodes
         .iter()
         .enumerate()
         .map(|(index, n)| NodePicture {
-            health: super::health::worst(model, index),
+            health: crate::plan::place::health::worst(model, index),
             name: n.name.to_owned(),
             online: n.online,
             clean: n.clean,
@@ -165,7 +165,7 @@ pub(super) fn of(model: &Model<'_>) -> Picture {
         let rsc = &model.rscs[*r];
         let implied = rsc.connection_of.is_some() && rsc.container.is_some();
         let left_over = rsc.removed && !alive(model, *r);
-        !(implied || left_over && model.follows(Rule::HidesInactiveRemoved))
+        !(implied || left_over)
     };
     let tops = model.tops.iter().filter(|r| shown(r));
     let resources = tops.map(|r| resource(model, *r)).collect();
@@ -219,7 +219,7 @@ fn bundle(model: &Model<'_>, r: RscIx, parts: &BundleIx) -> RscPicture {
 
 /// Returns whether it is shown as active. Resources on a node that is known to be off have
 /// ended with it.
-pub(super) fn alive(model: &Model<'_>, r: RscIx) -> bool {
+pub(crate) fn alive(model: &Model<'_>, r: RscIx) -> bool {
     let mut at = model.rscs[r].active.iter().map(|a| &model.nodes[a.node]);
     at.any(|n| n.online || !n.clean || !model.managed(r))
 }
@@ -280,6 +280,7 @@ fn resource(model: &Model<'_>, r: RscIx) -> RscPicture {
             !node.online && !node.clean
         }),
         gone: !rsc.active.is_empty() && !alive(model, r),
-        hidden: model.follows(Rule::HidesUntouched) && super::old_rules::hidden(model, r),
+        hidden: model.follows(Rule::HidesUntouched)
+            && crate::plan::pacemaker::old_rules::hidden(model, r),
     }
 }

@@ -1,13 +1,13 @@
-//! Phase 1: converts configuration and status into the dense model.
+//! Converts configuration and status into the dense model.
 
-use super::history::{ConfiguredPrimitive, Finding, Reader};
+use super::history::{ConfiguredPrimitive, Finding, Reader, expired};
 use super::implicit::Implicit;
 use super::meta::{self, Chain};
-use super::model::{Kind, Model, Node, NodeIx, NodeKind, Rsc, RscIx};
 use super::moves::{self, Moves};
-use super::params;
-use super::scores::Scores;
-use super::{Input, Rule, RuleSet};
+use crate::plan::act::params;
+use crate::plan::model::{Kind, Model, Node, NodeIx, NodeKind, Rsc, RscIx};
+use crate::plan::scores::Scores;
+use crate::plan::{Input, Rule, RuleSet};
 use crm_core::cib::{
     Primitive, Resource, Role, Score, is_connection, parse_bool, parse_duration_ms,
 };
@@ -16,10 +16,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Steps along colocations that a plan may take (some seconds). A few resources can have millions
 /// of paths between them, which are then not all walked.
-pub(super) const PATIENCE: u64 = 20_000_000;
+pub(crate) const PATIENCE: u64 = 20_000_000;
 
 /// Reads everything but the constraints.
-pub(super) fn read<'a>(input: &Input<'a>, implicit: &'a Implicit) -> Model<'a> {
+pub(crate) fn read<'a>(input: &Input<'a>, implicit: &'a Implicit) -> Model<'a> {
     let follow = input.recorded.map_or(RuleSet::OURS, |recorded| recorded.follow);
     let nodes = read_nodes(input, implicit);
     let known = nodes.iter().filter(|n| !implicit.late.contains(n.name)).count();
@@ -41,6 +41,7 @@ pub(super) fn read<'a>(input: &Input<'a>, implicit: &'a Implicit) -> Model<'a> {
             with_this: Vec::new(),
             probes: Vec::new(),
             bans: Vec::new(),
+            unpartnered: BTreeSet::new(),
             linked: Vec::new(),
             forgets: Vec::new(),
             clears: Vec::new(),
@@ -49,7 +50,7 @@ pub(super) fn read<'a>(input: &Input<'a>, implicit: &'a Implicit) -> Model<'a> {
             reasons: Vec::new(),
             fences: BTreeMap::new(),
             trace: None,
-            voices: super::voice::Voices::default(),
+            voices: crate::plan::place::voice::Voices::default(),
             patience: PATIENCE,
         },
         nodes: known,
@@ -73,7 +74,7 @@ pub(super) fn read<'a>(input: &Input<'a>, implicit: &'a Implicit) -> Model<'a> {
     }
     if input.recorded.is_some() {
         super::implicit::connect(&mut builder.model);
-        super::records::read(&mut builder, input);
+        crate::plan::pacemaker::records::read(&mut builder, input);
     } else {
         for (id, removed) in &input.status.removed {
             if !builder.findings.contains_key(id) {
@@ -83,12 +84,38 @@ pub(super) fn read<'a>(input: &Input<'a>, implicit: &'a Implicit) -> Model<'a> {
         super::implicit::connect(&mut builder.model);
         builder.note_findings();
         super::linked::read(&mut builder.model, input.now_ms);
+        note_failures_inside(&mut builder.model, input.now_ms);
         note_doubles(&mut builder.model);
         note_places(&mut builder.model);
         note_monitors(&mut builder.model);
         orphans(&mut builder.model, input);
     }
     builder.model
+}
+
+/// Counts the failures of resources with `meta container=ID` towards the threshold of `ID`.
+fn note_failures_inside(model: &mut Model<'_>, now_ms: u64) {
+    for r in 0..model.rscs.len() {
+        let limit = model.rscs[r].meta.migration_threshold;
+        if limit == 0 || model.rscs[r].fillers.is_empty() || model.bundled(r) {
+            continue;
+        }
+        for n in 0..model.nodes.len() {
+            let fresh = |r: &RscIx| {
+                let meta = &model.rscs[*r].meta;
+                let history = model.history(*r, n).filter(|h| !expired(h, meta, now_ms));
+                history.map_or(0, |history| history.fail_count)
+            };
+            let inside = model.rscs[r].fillers.iter().map(fresh).fold(0, u32::saturating_add);
+            let count = inside.saturating_add(fresh(&r));
+            if inside > 0 && count >= limit {
+                let text = format!(
+                    "fail count {count}, with what runs inside, has reached migration-threshold {limit}"
+                );
+                model.ban(r, Some(n), "migration-threshold", text);
+            }
+        }
+    }
 }
 
 /// Notes what is active on several nodes. Half-way through a live migration, that is right.
@@ -186,11 +213,11 @@ fn read_node<'a>(input: &Input<'a>, implicit: &Implicit, name: &'a str) -> Node<
 }
 
 /// Position of a resource in the resource tree.
-pub(super) struct Context<'a> {
+pub(crate) struct Context<'a> {
     /// Attribute sets of the parents, nearest first, then `rsc_defaults`.
-    pub(super) metas: Chain<'a>,
+    pub(crate) metas: Chain<'a>,
     params: Chain<'a>,
-    pub(super) parent: Option<RscIx>,
+    pub(crate) parent: Option<RscIx>,
     clone: Option<RscIx>,
     number: u32,
     cloned: bool,
@@ -214,7 +241,7 @@ impl<'a> Context<'a> {
         }
     }
 
-    pub(super) fn metas_with(&self, own: &'a crm_core::cib::NvSet) -> Chain<'a> {
+    pub(crate) fn metas_with(&self, own: &'a crm_core::cib::NvSet) -> Chain<'a> {
         std::iter::once(own).chain(self.metas.iter().copied()).collect()
     }
 
@@ -227,7 +254,7 @@ impl<'a> Context<'a> {
         Self { cloned: true, promotable: c.promotable(), ..inner }
     }
 
-    pub(super) fn below(&self, metas: Chain<'a>, params: Chain<'a>) -> Self {
+    pub(crate) fn below(&self, metas: Chain<'a>, params: Chain<'a>) -> Self {
         Self {
             metas,
             params,
@@ -242,13 +269,13 @@ impl<'a> Context<'a> {
 
 /// Builds the model. Records of resources that are not configured, or of surplus instances, extend
 /// it.
-pub(super) struct Builder<'a> {
-    pub(super) model: Model<'a>,
+pub(crate) struct Builder<'a> {
+    pub(crate) model: Model<'a>,
     /// The number of nodes that are configured so far: the default of `clone-max`.
-    pub(super) nodes: usize,
-    pub(super) implicit: &'a Implicit,
+    pub(crate) nodes: usize,
+    pub(crate) implicit: &'a Implicit,
     /// Primitives by label.
-    pub(super) labels: BTreeMap<String, RscIx>,
+    pub(crate) labels: BTreeMap<String, RscIx>,
     now_ms: u64,
     /// Results of the histories, by their key, then node.
     findings: BTreeMap<String, Vec<Finding>>,
@@ -350,7 +377,7 @@ impl<'a> Builder<'a> {
     }
 
     /// Adds a clone. In a bundle, `homes` has the node of each instance.
-    pub(super) fn add_clone(
+    pub(crate) fn add_clone(
         &mut self,
         c: &'a crm_core::cib::CloneResource,
         at: &Context<'a>,
@@ -364,7 +391,7 @@ impl<'a> Builder<'a> {
         c.child.collect_primitives(&mut prims);
         self.model.rscs[clone].cloned = Some(c.child.id());
         let mut active = Vec::new();
-        let least = if self.model.recorded.is_some() {
+        let least = if self.model.predicts() {
             // Recorded histories find the clone by its first instance.
             1
         } else if unique {
@@ -404,7 +431,7 @@ impl<'a> Builder<'a> {
 
     /// Adds a surplus instance for a history that matches no other instance. Returns its member
     /// `id`.
-    pub(super) fn grow(&mut self, clone: RscIx, id: &str) -> RscIx {
+    pub(crate) fn grow(&mut self, clone: RscIx, id: &str) -> RscIx {
         let cib = self.model.cib;
         let number = self.model.rscs[clone].children.len();
         let Some(Resource::Clone(c)) = cib.resource(self.model.rscs[clone].id) else {
@@ -443,7 +470,7 @@ impl<'a> Builder<'a> {
     }
 
     /// Adds a recorded resource that is no longer configured.
-    pub(super) fn add_removed(
+    pub(crate) fn add_removed(
         &mut self,
         id: &'a str,
         agent: &'a crm_core::cib::AgentName,
@@ -454,11 +481,10 @@ impl<'a> Builder<'a> {
         }
         let r = self.push(id, Kind::Primitive, None, &top.metas, &top);
         self.labels.insert(id.to_owned(), r);
-        let props = self.model.props.clone();
         let rsc = &mut self.model.rscs[r];
         rsc.removed = true;
         rsc.agent = Some(agent);
-        meta::agent_defaults(&mut rsc.meta, &top.metas, agent, &props);
+        meta::agent_defaults(&mut rsc.meta, &top.metas, agent);
         self.model.tops.push(r);
         if is_connection(agent) {
             super::implicit::tie(&mut self.model, r);
@@ -467,7 +493,7 @@ impl<'a> Builder<'a> {
     }
 
     /// Links a resource that is no longer configured to the container it ran inside.
-    pub(super) fn live_in(&mut self, r: RscIx, container: &str) {
+    pub(crate) fn live_in(&mut self, r: RscIx, container: &str) {
         let Some(container) = self.labels.get(container).copied() else { return };
         self.model.rscs[r].container = Some(container);
         self.model.rscs[container].fillers.push(r);
@@ -527,13 +553,13 @@ impl<'a> Builder<'a> {
             || rsc.active.iter().any(|seen| seen.changed || seen.reload);
     }
 
-    pub(super) fn add_primitive(&mut self, prim: &'a Primitive, at: &Context<'a>) -> RscIx {
+    pub(crate) fn add_primitive(&mut self, prim: &'a Primitive, at: &Context<'a>) -> RscIx {
         let metas = at.metas_with(&prim.meta);
         let r = self.push(&prim.id, Kind::Primitive, Some(prim), &metas, at);
         self.model.instances.entry(&prim.id).or_default().push(r);
         let label = self.model.label(r);
         self.labels.insert(label, r);
-        if self.model.recorded.is_some() {
+        if self.model.predicts() {
             return r;
         }
         let (key, single) = (self.model.key(r), at.clone.is_none() || self.model.unique(r));
@@ -549,7 +575,7 @@ impl<'a> Builder<'a> {
         r
     }
 
-    pub(super) fn push(
+    pub(crate) fn push(
         &mut self,
         id: &'a str,
         kind: Kind,
@@ -562,7 +588,7 @@ impl<'a> Builder<'a> {
         let agent = prim.map(|p| &p.agent);
         let mut meta = meta::resolve(metas, cloned, &self.model.props);
         if let Some(agent) = agent {
-            meta::agent_defaults(&mut meta, metas, agent, &self.model.props);
+            meta::agent_defaults(&mut meta, metas, agent);
         }
         self.model.by_id.entry(id).or_insert(r);
         self.model.rscs.push(Rsc {
@@ -578,7 +604,7 @@ impl<'a> Builder<'a> {
             removed: false,
             frozen: false,
             no_promotion: false,
-            now: super::model::Now::default(),
+            now: crate::plan::model::Now::default(),
             connection_of: None,
             container: None,
             fillers: Vec::new(),
@@ -640,7 +666,14 @@ impl<'a> Builder<'a> {
                     self.model.because(first, Some(n), "standby", text);
                     self.model.nodes[n].standby = true;
                 }
-                if let Some((code, text)) = finding.ban {
+                let mut ban = finding.ban;
+                // The other instances of an anonymous clone go on.
+                if self.model.collective_of_instances(first) != first {
+                    ban = ban.or_else(|| Some(("failed", finding.halt?)));
+                } else if let Some(text) = finding.halt {
+                    self.model.ban(first, None, "failed", text);
+                }
+                if let Some((code, text)) = ban {
                     let reason = self.model.because(first, Some(n), code, text);
                     reason.scored(Score::NEG_INF);
                     for r in &rscs {
@@ -703,7 +736,7 @@ fn orphans(model: &mut Model<'_>, input: &Input<'_>) {
         for (id, history) in &status.resources {
             let active = history.role.is_some_and(|r| r != Role::Stopped);
             if active && ![id, split_key(id).0].iter().any(|id| model.by_id.contains_key(id)) {
-                model.reasons.push(super::Reason {
+                model.reasons.push(crate::plan::Reason {
                     resource: id.clone(),
                     node: Some(name.clone()),
                     code: "orphan".to_owned(),

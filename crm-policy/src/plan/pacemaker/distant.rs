@@ -1,9 +1,9 @@
-//! Phase 9: orders the actions on remote and guest nodes after the start and before the stop of
+//! Orders the actions on remote and guest nodes after the start and before the stop of
 //! their connections. Unreachable nodes are fenced.
 
-use super::actions::{ActIx, Flag, Table, Task};
-use super::model::{Model, NodeIx, NodeKind, RscIx};
-use super::order::{End, Link};
+use crate::plan::act::actions::{ActIx, Flag, Table, Task};
+use crate::plan::model::{Model, NodeIx, NodeKind, RscIx};
+use crate::plan::sequence::order::{End, Link};
 use crm_core::cib::Role;
 
 /// State of the connection to a remote node in this plan.
@@ -22,7 +22,7 @@ enum Way {
 }
 
 /// Orders all actions on such nodes.
-pub(super) fn order(model: &mut Model<'_>, table: &mut Table) {
+pub(crate) fn order(model: &mut Model<'_>, table: &mut Table) {
     if model.nodes.iter().all(|n| n.kind == NodeKind::Cluster) {
         return;
     }
@@ -174,7 +174,7 @@ impl Model<'_> {
     }
 
     /// Marks remote nodes for fencing whose connection is lost, even if nothing runs there.
-    pub(super) fn lost_remotes(&mut self) {
+    pub(crate) fn lost_remotes(&mut self) {
         for n in 0..self.nodes.len() {
             let NodeKind::Remote { connection } = self.nodes[n].kind else { continue };
             if !self.nodes[n].online && self.way(n, connection) == Way::Failed {
@@ -186,7 +186,7 @@ impl Model<'_> {
 
 /// Makes the point that stands for the fencing of a guest: everything there has ended when its
 /// container has stopped.
-pub(super) fn recovered(
+pub(crate) fn recovered(
     model: &Model<'_>,
     table: &mut Table,
     n: NodeIx,
@@ -225,13 +225,13 @@ pub(super) fn recovered(
 
 /// Returns whether nothing runs on the node, because the resource that it runs inside is not up
 /// yet.
-pub(super) fn empty(model: &Model<'_>, node: NodeIx) -> bool {
+pub(crate) fn empty(model: &Model<'_>, node: NodeIx) -> bool {
     let Some(container) = model.nodes[node].kind.container() else { return false };
     model.role(container) == Role::Stopped
 }
 
 /// Returns the resource that a guest runs inside, if that is going to stop (also for a restart).
-pub(super) fn ending(model: &Model<'_>, node: NodeIx) -> Option<RscIx> {
+pub(crate) fn ending(model: &Model<'_>, node: NodeIx) -> Option<RscIx> {
     let n = &model.nodes[node];
     let container = n.kind.container()?;
     let rsc = &model.rscs[container];

@@ -1,13 +1,13 @@
-//! The summary as `crm_simulate` prints it ([`Rule::SummaryIsExact`](super::Rule::SummaryIsExact)).
+//! The summary as `crm_simulate` prints it.
 
-use super::actions::{ActIx, Flag, Table, Task};
-use super::create::current_node;
-use super::model::{Model, NodeIx, RscIx};
-use super::summary::word;
+use crate::plan::act::actions::{ActIx, Flag, Table, Task};
+use crate::plan::act::create::current_node;
+use crate::plan::model::{Model, NodeIx, RscIx};
+use crate::plan::sequence::summary::word;
 use crm_core::cib::Role;
 
 /// Returns the lines: first the fenced nodes, then the resources.
-pub(super) fn lines(model: &Model<'_>, table: &Table) -> Vec<String> {
+pub(crate) fn lines(model: &Model<'_>, table: &Table) -> Vec<String> {
     let mut out: Vec<String> = Vec::new();
     let armed = super::fence::anything_managed(model);
     for n in 0..model.nodes.len() {
@@ -106,7 +106,7 @@ fn exact(model: &Model<'_>, table: &Table, r: RscIx) -> Vec<String> {
         one.write("Recover", now, next, acts.stop)
     } else if moving {
         one.write("Move", now, next, acts.stop)
-    } else if super::change::reloads(table, r) {
+    } else if crate::plan::act::change::reloads(table, r) {
         one.write("Reload", now, next, acts.start)
     } else if needed(acts.stop) {
         one.write("Restart", now, next, acts.start)
@@ -141,7 +141,7 @@ impl SummaryLine<'_, '_> {
         let needed = |a: Option<ActIx>| a.is_some_and(|a| !table.flags(a).optional());
         if now.is_some() && into.iter().any(|m| table.flags(*m).runnable()) {
             self.write("Migrate", now, next, acts.start)
-        } else if super::change::reloads(table, self.r) {
+        } else if crate::plan::act::change::reloads(table, self.r) {
             self.write("Reload", now, next, acts.start)
         } else if !needed(acts.start) {
             let again = needed(acts.demote) && needed(acts.promote);

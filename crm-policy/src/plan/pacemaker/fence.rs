@@ -1,13 +1,14 @@
-//! Phase 10: fencing and shutdown of nodes, and the actions that wait for them.
+//! Fencing and shutdown of nodes, and the actions that wait for them.
 
-use super::actions::{ActIx, Flag, Needs, Table, Task};
-use super::model::{Kind, Model, NodeIx, NodeKind, RscIx};
-use super::order::{End, Link};
-use super::{Rule, distant, notify};
+use super::distant;
+use crate::plan::act::actions::{ActIx, Flag, Needs, Table, Task};
+use crate::plan::act::notify;
+use crate::plan::model::{Kind, Model, NodeIx, NodeKind, RscIx};
+use crate::plan::sequence::order::{End, Link};
 
-/// Makes the fencing and shutdown actions, for [`Rule::FencesNodes`].
-pub(super) fn schedule(model: &mut Model<'_>, table: &mut Table) {
-    if !model.follows(Rule::FencesNodes) {
+/// Makes the fencing and shutdown actions, for a prediction. The daemon's controller does both.
+pub(crate) fn schedule(model: &mut Model<'_>, table: &mut Table) {
+    if !model.predicts() {
         return;
     }
     let managed = anything_managed(model);
@@ -56,12 +57,12 @@ pub(super) fn schedule(model: &mut Model<'_>, table: &mut Table) {
 
 /// Returns whether any resource may be acted on. If there is none, nothing is lost by a delay of
 /// the fencing. A collection counts even if its members are unmanaged.
-pub(super) fn anything_managed(model: &Model<'_>) -> bool {
+pub(crate) fn anything_managed(model: &Model<'_>) -> bool {
     (0..model.rscs.len()).any(|r| model.movable(r))
 }
 
 /// Returns the fencing action of a node, whether it is needed or not.
-pub(super) fn action(model: &Model<'_>, table: &mut Table, node: NodeIx) -> ActIx {
+pub(crate) fn action(model: &Model<'_>, table: &mut Table, node: NodeIx) -> ActIx {
     let name = format!("stonith-{}-{}", model.nodes[node].name, model.props.fence_how);
     table.named(&name, Task::Fence, Some(node))
 }
@@ -74,7 +75,7 @@ fn fence(model: &mut Model<'_>, table: &mut Table, node: NodeIx) -> ActIx {
 }
 
 /// Orders starts after the fencing. Stops on the fenced node become part of it.
-pub(super) fn order(model: &mut Model<'_>, table: &mut Table, fencing: ActIx, node: NodeIx) {
+pub(crate) fn order(model: &mut Model<'_>, table: &mut Table, fencing: ActIx, node: NodeIx) {
     for r in 0..model.rscs.len() {
         if !matches!(model.rscs[r].kind, Kind::Primitive) || !model.movable(r) {
             continue;
@@ -165,7 +166,7 @@ impl Model<'_> {
     }
 
     /// Returns whether the node has reported a state of the resource.
-    pub(super) fn is_known(&self, r: RscIx, node: NodeIx) -> bool {
+    pub(crate) fn is_known(&self, r: RscIx, node: NodeIx) -> bool {
         self.rscs[r].now.known.contains(&node)
     }
 }

@@ -1,12 +1,12 @@
-//! Promotion scores of single instances ([`Rule::ScoresInstances`](super::Rule::ScoresInstances)).
+//! Promotion scores of single instances under the names that Pacemaker's histories give them.
 
-use super::model::{Model, NodeIx, RscIx};
+use crate::plan::model::{Model, NodeIx, RscIx};
 use crm_core::cib::Score;
 
 impl Model<'_> {
     /// Returns the promotion score of an instance on a node. `None` = none is set, or it does not
     /// apply.
-    pub(super) fn promotion_score_of_instance(&self, r: RscIx, node: NodeIx) -> Option<Score> {
+    pub(crate) fn promotion_score_of_instance(&self, r: RscIx, node: NodeIx) -> Option<Score> {
         let (rsc, unique) = (&self.rscs[r], self.unique(r));
         if !self.tells_promotion(r, node, unique) || rsc.scores[node] < Score::ZERO {
             return None;

@@ -1,14 +1,14 @@
 //! Finds the resource and the instance that a name in a history stands for.
 
-use super::model::{Kind, NodeIx, NodeKind, RscIx};
 use super::replay::Replay;
+use crate::plan::model::{Kind, NodeIx, NodeKind, RscIx};
 use crm_core::cib::Score;
 use crm_core::lrm::RscRecord;
 
 impl<'a> Replay<'_, 'a> {
     /// Adds a resource that is recorded but not configured. It has only default settings, and no
     /// node is allowed.
-    pub(super) fn removed(&mut self, record: &'a RscRecord) -> RscIx {
+    pub(crate) fn removed(&mut self, record: &'a RscRecord) -> RscIx {
         let r = self.b.add_removed(&record.id, &record.agent);
         // A fence device that still runs can be used.
         self.model().props.fence_device |= record.agent.class == "stonith";
@@ -22,7 +22,7 @@ impl<'a> Replay<'_, 'a> {
 
     /// Returns the primitive that a name in a history stands for; `None` when there is no such
     /// primitive (any more).
-    pub(super) fn find(&mut self, n: NodeIx, id: &str) -> Option<RscIx> {
+    pub(crate) fn find(&mut self, n: NodeIx, id: &str) -> Option<RscIx> {
         let exact = self.b.labels.get(id).copied();
         let r = exact.or_else(|| {
             let base = match id.rsplit_once(':') {

@@ -3,7 +3,7 @@
 use md5::{Digest, Md5};
 
 /// Returns the digest of a text, in hexadecimal.
-pub(super) fn hex(text: &str) -> String {
+pub(crate) fn hex(text: &str) -> String {
     format!("{:x}", Md5::digest(text.as_bytes()))
 }
 

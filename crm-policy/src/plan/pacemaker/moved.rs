@@ -1,7 +1,7 @@
 //! Recorded live migrations: combines the records of both nodes.
 
-use super::model::RscIx;
 use super::replay::{Event, Replay};
+use crate::plan::model::RscIx;
 use crm_core::cib::Role;
 use crm_core::lrm::{Exec, OpRecord, RscRecord, age};
 use crm_core::status::rc;
@@ -72,7 +72,7 @@ impl<'a> Replay<'_, 'a> {
         self.touched_after(node, id, op, same) || found_stopped().unwrap_or(false)
     }
 
-    pub(super) fn migrate_to_done(&mut self, event: &Event<'a>) {
+    pub(crate) fn migrate_to_done(&mut self, event: &Event<'a>) {
         let (r, n) = (event.r, event.n);
         let Some((source, target)) = &event.record.peer else { return };
         if *source != self.b.model.nodes[n].name {
@@ -126,7 +126,7 @@ impl<'a> Replay<'_, 'a> {
         }
     }
 
-    pub(super) fn migrate_to_failed(&mut self, event: &Event<'a>) {
+    pub(crate) fn migrate_to_failed(&mut self, event: &Event<'a>) {
         let (r, n) = (event.r, event.n);
         let Some((source, target)) = &event.record.peer else { return };
         if *source != self.b.model.nodes[n].name {
@@ -148,7 +148,7 @@ impl<'a> Replay<'_, 'a> {
         }
     }
 
-    pub(super) fn migrate_from_failed(&mut self, event: &Event<'a>) {
+    pub(crate) fn migrate_from_failed(&mut self, event: &Event<'a>) {
         let (r, n) = (event.r, event.n);
         let Some((source, target)) = &event.record.peer else { return };
         if *target != self.b.model.nodes[n].name {

@@ -1,16 +1,16 @@
 //! Decisions that only Pacemaker 2.1.5 makes, for the old ones of the [`Rule`]s.
 
-use super::Rule;
-use super::model::{ColocIx, Kind, Model, RscIx};
-use super::picture::alive;
-use super::pull::{Pull, Table, share};
+use crate::plan::Rule;
+use crate::plan::model::{ColocIx, Kind, Model, RscIx};
+use crate::plan::observe::picture::alive;
+use crate::plan::place::pull::{Pull, Table, share};
 use crm_core::cib::{Role, Score};
 use std::cmp::Ordering;
 
 impl Model<'_> {
     /// Returns whether a parent's colocation counts for a resource inside it. In an old release it
     /// may not, or not yet.
-    pub(super) fn inherits(&self, at: RscIx, of: RscIx, with: bool, ix: ColocIx) -> bool {
+    pub(crate) fn inherits(&self, at: RscIx, of: RscIx, with: bool, ix: ColocIx) -> bool {
         let parent = &self.rscs[at];
         if at == of {
             return true;
@@ -30,7 +30,7 @@ impl Model<'_> {
     }
 
     /// Sorts the colocations of a resource as an old release inherits them.
-    pub(super) fn sort_as_inherited(&self, r: RscIx, with: bool, list: &mut [ColocIx]) {
+    pub(crate) fn sort_as_inherited(&self, r: RscIx, with: bool, list: &mut [ColocIx]) {
         list.sort_by(|a, b| {
             self.compare_colocations(*a, *b, with)
                 .then_with(|| self.compare_inherited(r, (*a, *b), with))
@@ -61,7 +61,7 @@ impl Model<'_> {
     }
 
     /// Adds the preferences that are bound to the last member of a group once more.
-    pub(super) fn pull_behind_last(
+    pub(crate) fn pull_behind_last(
         &mut self,
         group: RscIx,
         factor: f32,
@@ -76,7 +76,7 @@ impl Model<'_> {
     }
 
     /// Adds the node preferences of the resources that the promoted instance follows.
-    pub(super) fn add_preferences_of_primaries(&mut self, clone: RscIx, table: &mut Table) {
+    pub(crate) fn add_preferences_of_primaries(&mut self, clone: RscIx, table: &mut Table) {
         for ix in self.this_with_list(clone) {
             let c = self.colocs[ix];
             if c.dependent_role == Some(Role::Promoted) {
@@ -90,7 +90,7 @@ impl Model<'_> {
 
 /// Returns whether an old release hides it. Such a release shows a collection only where its
 /// managed members are active, or where a member is on an online node.
-pub(super) fn hidden(model: &Model<'_>, r: RscIx) -> bool {
+pub(crate) fn hidden(model: &Model<'_>, r: RscIx) -> bool {
     let leaves = model.leaves(r);
     let online = |l: &RscIx| model.rscs[*l].active.iter().any(|a| model.nodes[a.node].online);
     model.rscs[r].parent.is_none()

@@ -1,12 +1,12 @@
 //! The consequences of a failure (`on-fail`), mildest first.
 
-use super::model::{Model, RscIx};
+use crate::plan::model::{Model, RscIx};
 use crm_core::cib::{Op, Role, parse_bool};
 use crm_core::lrm::OpRecord;
 
 /// The consequences in order of severity. Of several failures, the most severe consequence counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum OnFail {
+pub(crate) enum OnFail {
     /// None.
     Ignore,
     /// The resource continues unpromoted.
@@ -36,18 +36,18 @@ fn configured<'o>(ops: &'o [Op], name: &str, interval_ms: u64) -> Option<&'o Op>
     same.find(|op| enabled(op)).or(first)
 }
 
-pub(super) fn enabled(op: &Op) -> bool {
+pub(crate) fn enabled(op: &Op) -> bool {
     op.attrs.get("enabled").and_then(parse_bool).unwrap_or(true)
 }
 
 fn promoted(op: &Op) -> bool {
-    super::history::op_role(op) == Some(Role::Promoted)
+    crate::plan::observe::history::op_role(op) == Some(Role::Promoted)
 }
 
 impl Model<'_> {
     /// Returns the consequence of an operation's failure, and the role that the resource may have
     /// after it.
-    pub(super) fn on_fail(&self, r: RscIx, record: &OpRecord) -> (OnFail, Role) {
+    pub(crate) fn on_fail(&self, r: RscIx, record: &OpRecord) -> (OnFail, Role) {
         let asked = self.asked(r, record);
         let default = if record.op == "promote" { Role::Unpromoted } else { Role::Started };
         let down = asked == OnFail::Stop

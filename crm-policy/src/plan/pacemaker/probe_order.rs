@@ -1,13 +1,14 @@
 //! Orders probes before single starts and stops ([`Rule::ProbesDelayStarts`]).
 
-use super::actions::{ActIx, Table, Task};
-use super::model::{Model, NodeIx, RscIx};
-use super::order::{End, Link};
-use super::{Rule, collective};
+use crate::plan::Rule;
+use crate::plan::act::actions::{ActIx, Table, Task};
+use crate::plan::model::{Model, NodeIx, RscIx};
+use crate::plan::sequence::collective;
+use crate::plan::sequence::order::{End, Link};
 
 /// Returns the instance to probe on the node: for an anonymous clone the one assigned there,
 /// otherwise the first.
-pub(super) fn instance_at(model: &Model<'_>, r: RscIx, node: NodeIx) -> RscIx {
+pub(crate) fn instance_at(model: &Model<'_>, r: RscIx, node: NodeIx) -> RscIx {
     let Some(clone) = model.rscs[r].clone else { return r };
     if model.rscs[clone].clone_info().is_some_and(|i| i.globally_unique) {
         return r;
@@ -21,15 +22,15 @@ pub(super) fn instance_at(model: &Model<'_>, r: RscIx, node: NodeIx) -> RscIx {
 }
 
 /// Returns the clone that contains it, or the resource itself.
-pub(super) fn whole(model: &Model<'_>, r: RscIx) -> RscIx {
+pub(crate) fn whole(model: &Model<'_>, r: RscIx) -> RscIx {
     let top = model.top(r);
     if model.rscs[top].clone_info().is_some() { top } else { r }
 }
 
 /// Orders the start of a resource after its probes. No instance of a clone starts before all are
 /// probed.
-pub(super) fn before_start(model: &Model<'_>, table: &mut Table, r: RscIx, probe: ActIx) {
-    super::bundle_order::probed(model, table, r, probe);
+pub(crate) fn before_start(model: &Model<'_>, table: &mut Table, r: RscIx, probe: ActIx) {
+    crate::plan::sequence::bundle_order::probed(model, table, r, probe);
     let (top, whole) = (model.top(r), whole(model, r));
     let known = if model.follows(Rule::ProbesStop) { r } else { top };
     let blocks = !table.flags(probe).runnable() && model.places(known).is_empty();
@@ -39,7 +40,7 @@ pub(super) fn before_start(model: &Model<'_>, table: &mut Table, r: RscIx, probe
 }
 
 /// Phase 11: if the start of a resource would restart others, their stops wait for its probes too.
-pub(super) fn before_restarts(model: &Model<'_>, table: &mut Table) {
+pub(crate) fn before_restarts(model: &Model<'_>, table: &mut Table) {
     let mut walk = Walk { leads: leads(model, table), seen: vec![0; table.acts.len()], walks: 0 };
     for r in 0..model.rscs.len() {
         for probe in table.all(r, Task::Monitor) {

@@ -1,22 +1,23 @@
 //! Reads all recorded histories in passes, and derives from them the node states, the probes and
 //! the changed parameters.
 
-use super::model::{Kind, Model, NodeIx, NodeKind, RscIx};
-use super::observed::NodeHistory;
-use super::read::Builder;
+use super::md5;
 use super::replay::{Replay, since};
-use super::{Input, params};
-use crate::plan::md5;
+use crate::plan::Input;
+use crate::plan::act::params;
+use crate::plan::model::{Kind, Model, NodeIx, NodeKind, RscIx};
+use crate::plan::observe::observed::NodeHistory;
+use crate::plan::observe::read::Builder;
 use crm_core::cib::{Op, Role, parse_bool};
 use crm_core::lrm::OpRecord;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Reads all records into the builder's model.
-pub(super) fn read<'a>(builder: &mut Builder<'a>, input: &Input<'a>) {
+pub(crate) fn read<'a>(builder: &mut Builder<'a>, input: &Input<'a>) {
     let Some(recorded) = input.recorded else { return };
     let empty = BTreeMap::new();
     let failures = builder.model.nodes.iter().map(|n| n.transient.unwrap_or(&empty));
-    builder.model.failures = failures.map(super::observed::Failures::of).collect();
+    builder.model.failures = failures.map(crate::plan::observe::observed::Failures::of).collect();
     let mut replay = Replay {
         b: builder,
         records: recorded.records,
@@ -179,7 +180,7 @@ impl<'a> Replay<'_, 'a> {
             if !node.read {
                 // Its attributes are as outdated as its history.
                 self.b.model.nodes[n].transient = None;
-                self.b.model.failures[n] = super::observed::Failures::default();
+                self.b.model.failures[n] = crate::plan::observe::observed::Failures::default();
                 self.b.model.remote_state(n);
             }
         }
@@ -401,7 +402,7 @@ fn call(
 }
 
 /// Settings of an operation that its agent does not get as parameters.
-pub(super) const OP_META: &[&str] = &[
+pub(crate) const OP_META: &[&str] = &[
     "interval",
     "timeout",
     "start-delay",
@@ -486,7 +487,7 @@ pub fn digest_of(params: &BTreeMap<String, String>) -> String {
 
 impl Model<'_> {
     /// Returns whether the operation ran with parameters other than the configured ones.
-    pub(super) fn other_definition(&self, r: RscIx, n: NodeIx, record: &OpRecord) -> bool {
+    pub(crate) fn other_definition(&self, r: RscIx, n: NodeIx, record: &OpRecord) -> bool {
         let Some(prim) = self.rscs[r].prim else { return false };
         let probe = record.op == "monitor" && record.interval_ms == 0;
         let task = if probe { "start" } else { record.op.as_str() };
@@ -498,7 +499,7 @@ impl Model<'_> {
     }
 
     /// Returns whether the node is probed and the kinds of node and resource allow it to run there.
-    pub(super) fn can_be_there(&self, r: RscIx, n: NodeIx) -> bool {
+    pub(crate) fn can_be_there(&self, r: RscIx, n: NodeIx) -> bool {
         let node = &self.nodes[n];
         if !node.discovery {
             return false;

@@ -5,11 +5,11 @@
 //! and the history of the node with the connection shows that. So they are read in passes, until a
 //! pass finds no further one to read (`records`). This file reads one history.
 
-use super::Rule;
-use super::model::{Model, NodeIx, NodeKind, RscIx};
-use super::observed::NodeHistory;
 use super::onfail::OnFail;
-use super::read::Builder;
+use crate::plan::Rule;
+use crate::plan::model::{Model, NodeIx, NodeKind, RscIx};
+use crate::plan::observe::observed::NodeHistory;
+use crate::plan::observe::read::Builder;
 use crm_core::cib::Role;
 use crm_core::lrm::{Exec, NodeRecord, OpRecord, RscRecord};
 use crm_core::status::rc;
@@ -24,25 +24,25 @@ const TELLING: [&str; 8] =
     ["monitor", "start", "stop", "promote", "demote", "migrate_to", "migrate_from", "asyncmon"];
 
 /// Reads the records of all nodes into the model.
-pub(super) struct Replay<'b, 'a> {
-    pub(super) b: &'b mut Builder<'a>,
-    pub(super) records: &'a [NodeRecord],
+pub(crate) struct Replay<'b, 'a> {
+    pub(crate) b: &'b mut Builder<'a>,
+    pub(crate) records: &'a [NodeRecord],
     /// Records by node name.
-    pub(super) by_node: BTreeMap<&'a str, &'a NodeRecord>,
-    pub(super) now_ms: u64,
+    pub(crate) by_node: BTreeMap<&'a str, &'a NodeRecord>,
+    pub(crate) now_ms: u64,
     /// Containers with a failed resource inside. They are recovered once it is known where they
     /// run.
-    pub(super) recover: Vec<RscIx>,
+    pub(crate) recover: Vec<RscIx>,
 }
 
 /// A recorded operation while it is processed. Its result may be reinterpreted.
 #[derive(Clone, Copy)]
-pub(super) struct Event<'a> {
-    pub(super) r: RscIx,
-    pub(super) n: NodeIx,
-    pub(super) record: &'a OpRecord,
+pub(crate) struct Event<'a> {
+    pub(crate) r: RscIx,
+    pub(crate) n: NodeIx,
+    pub(crate) record: &'a OpRecord,
     exec: Exec,
-    pub(super) rc: i32,
+    pub(crate) rc: i32,
 }
 
 impl Event<'_> {
@@ -62,7 +62,7 @@ struct Course<'a> {
 }
 
 impl<'a> Replay<'_, 'a> {
-    pub(super) fn model(&mut self) -> &mut Model<'a> {
+    pub(crate) fn model(&mut self) -> &mut Model<'a> {
         &mut self.b.model
     }
 
@@ -70,7 +70,7 @@ impl<'a> Replay<'_, 'a> {
         self.b.model.rscs[r].now.role
     }
 
-    pub(super) fn set_role(&mut self, r: RscIx, role: Role) {
+    pub(crate) fn set_role(&mut self, r: RscIx, role: Role) {
         self.b.model.rscs[r].now.role = Some(role);
     }
 
@@ -84,12 +84,12 @@ impl<'a> Replay<'_, 'a> {
         self.set_role(r, role);
     }
 
-    pub(super) fn bundled(&self, r: RscIx) -> bool {
+    pub(crate) fn bundled(&self, r: RscIx) -> bool {
         self.b.model.bundled(r)
     }
 
     /// Reads the records of one resource on node `n`.
-    pub(super) fn resource(&mut self, n: NodeIx, record: &'a RscRecord) -> Option<RscIx> {
+    pub(crate) fn resource(&mut self, n: NodeIx, record: &'a RscRecord) -> Option<RscIx> {
         let locks = self.b.model.props.shutdown_lock_ms.is_some();
         if record.ops.is_empty() && !locks {
             return None;
@@ -658,7 +658,7 @@ fn active_span(ops: &[&OpRecord]) -> (Option<usize>, Option<usize>) {
 }
 
 /// Returns the entries since the last start.
-pub(super) fn since<'a, 'o>(
+pub(crate) fn since<'a, 'o>(
     ops: &'o [&'a OpRecord],
     (start, stop): (Option<usize>, Option<usize>),
 ) -> impl Iterator<Item = &'a OpRecord> + 'o {

@@ -1,9 +1,9 @@
 //! Unfencing: gives a fenced node access to its storage again, before resources that need it are
 //! probed or started.
 
-use super::actions::{ActIx, Flag, Table, Task};
-use super::model::{Kind, Model, NodeIx, RscIx};
-use super::order::{End, Link};
+use crate::plan::act::actions::{ActIx, Flag, Table, Task};
+use crate::plan::model::{Kind, Model, NodeIx, RscIx};
+use crate::plan::sequence::order::{End, Link};
 use std::collections::BTreeMap;
 
 fn action(model: &Model<'_>, table: &mut Table, node: NodeIx) -> ActIx {
@@ -33,7 +33,7 @@ fn outdated(model: &Model<'_>, node: NodeIx) -> bool {
     devices.any(|(r, agent)| {
         let all = model.attributes_of(r, node);
         let listed = |params: &BTreeMap<String, String>| {
-            format!("{}:{}:{},", model.rscs[r].id, agent.kind, super::digest_of(params))
+            format!("{}:{}:{},", model.rscs[r].id, agent.kind, crate::plan::digest_of(params))
         };
         let mut public = all.clone();
         let secret =
@@ -56,7 +56,7 @@ fn concerned(model: &Model<'_>, r: RscIx) -> bool {
 }
 
 /// Records the orders between unfencing and a resource that needs it.
-pub(super) fn order(model: &Model<'_>, table: &mut Table, r: RscIx) {
+pub(crate) fn order(model: &Model<'_>, table: &mut Table, r: RscIx) {
     if !concerned(model, r) || model.fences(r) {
         return;
     }
@@ -72,7 +72,7 @@ pub(super) fn order(model: &Model<'_>, table: &mut Table, r: RscIx) {
 }
 
 /// Orders unfencing before this action. It is needed where it has never been done.
-pub(super) fn before(
+pub(crate) fn before(
     model: &Model<'_>,
     table: &mut Table,
     r: RscIx,
@@ -98,7 +98,7 @@ fn reachable(model: &Model<'_>, node: NodeIx) -> bool {
 }
 
 /// Requires unfencing again, because the definition of a device that provides it has changed.
-pub(super) fn redefined(model: &Model<'_>, table: &mut Table, r: RscIx, node: NodeIx) {
+pub(crate) fn redefined(model: &Model<'_>, table: &mut Table, r: RscIx, node: NodeIx) {
     if concerned(model, r) && model.fences(r) && reachable(model, node) {
         let unfence = action(model, table, node);
         need(table, unfence);
@@ -106,7 +106,7 @@ pub(super) fn redefined(model: &Model<'_>, table: &mut Table, r: RscIx, node: No
 }
 
 /// Orders the stop of a resource that needs unfencing before the unfencing of its node.
-pub(super) fn after_stop(
+pub(crate) fn after_stop(
     model: &Model<'_>,
     table: &mut Table,
     r: RscIx,

@@ -1,15 +1,15 @@
-//! Phase 7: assigns a node to each primitive, or none.
+//! Assigns a node to each primitive, or none.
 
-use super::model::{ColocIx, Kind, Model, NoQuorum, NodeIx, RscIx, Strategy};
 use super::seats::merge_sort;
-use super::{Rule, ScorePhase};
+use crate::plan::model::{ColocIx, Kind, Model, NoQuorum, NodeIx, RscIx, Strategy};
+use crate::plan::{Rule, ScorePhase};
 use crm_core::cib::{Role, Score};
 use std::cmp::{Ordering, Reverse};
 
 impl Model<'_> {
     /// Places all resources, highest priority first; connections to remote nodes before the
     /// resources that may run there.
-    pub(super) fn assign_all(&mut self) {
+    pub(crate) fn assign_all(&mut self) {
         let mut order = self.tops.clone();
         order.sort_by_key(|r| Reverse(self.rscs[*r].meta.priority));
         if self.counts_capacity() {
@@ -36,7 +36,7 @@ impl Model<'_> {
 
     /// Places a resource and everything inside it. Returns its node, for a group that of the first
     /// member.
-    pub(super) fn assign(&mut self, r: RscIx, prefer: Option<NodeIx>) -> Option<NodeIx> {
+    pub(crate) fn assign(&mut self, r: RscIx, prefer: Option<NodeIx>) -> Option<NodeIx> {
         if let Some(parent) = self.rscs[r].parent
             && !self.rscs[parent].assigning
             && !self.rscs[parent].done
@@ -138,7 +138,7 @@ impl Model<'_> {
 
     /// Returns the node it is active on. Of several it is the first, or the first that is up and
     /// clean if `r` does not need lost nodes fenced.
-    pub(super) fn current_node(&self, r: RscIx) -> Option<NodeIx> {
+    pub(crate) fn current_node(&self, r: RscIx) -> Option<NodeIx> {
         let active = self.places(r);
         let first = active.first().copied()?;
         if let Some((from, _)) = self.rscs[r].now.partial.filter(|(from, _)| active.contains(from))
@@ -157,9 +157,7 @@ impl Model<'_> {
     /// Pacemaker plans the start of such a member, but never carries it out.
     fn idle_and_unmanaged(&self, r: RscIx) -> Option<RscIx> {
         let mut above = std::iter::successors(self.rscs[r].parent, |p| self.rscs[*p].parent);
-        above.find(|p| {
-            self.recorded.is_none() && !self.rscs[*p].meta.is_managed && !self.is_active(*p)
-        })
+        above.find(|p| !self.predicts() && !self.rscs[*p].meta.is_managed && !self.is_active(*p))
     }
 
     /// Returns the current node of a resource that must not be touched, and records why.
@@ -187,7 +185,7 @@ impl Model<'_> {
     /// Returns whether nothing may be managed because there is no fence device.
     fn lacks_device(&self) -> bool {
         let unarmed = self.props.fencing && !self.props.fence_device;
-        unarmed && self.follows(Rule::FreezesWithoutDevice)
+        unarmed && self.predicts()
     }
 
     fn must_stop(&self, r: RscIx) -> Option<(&'static str, String)> {
@@ -208,7 +206,9 @@ impl Model<'_> {
             return Some(("failed", "failed and on-fail=stop".to_owned()));
         }
         let quorum_ends_it = matches!(self.props.no_quorum, NoQuorum::Stop | NoQuorum::Suicide);
-        if !self.quorate && quorum_ends_it && !self.follows(Rule::QuorumBlocksActions) {
+        // A second instance of a fence device does no harm. That of a service would.
+        let spared = self.fences(r) && !rsc.meta.needs_quorum && !self.props.superseded;
+        if !self.quorate && quorum_ends_it && !spared && !self.predicts() {
             let policy = if self.props.no_quorum == NoQuorum::Stop { "stop" } else { "suicide" };
             return Some(("no-quorum", format!("no quorum and no-quorum-policy={policy}")));
         }
@@ -219,7 +219,7 @@ impl Model<'_> {
         if let Some(inside) = self.own_inside(r).filter(|n| self.rscs[r].scores[*n] >= Score::ZERO)
         {
             // The node inside a container comes up together with it, or not at all.
-            return Some(inside).filter(|n| self.recorded.is_some() || self.nodes[*n].available());
+            return Some(inside).filter(|n| self.predicts() || self.nodes[*n].available());
         }
         let roomiest = self.ban_full_nodes(r);
         let here = self.current_node(r);
@@ -234,8 +234,7 @@ impl Model<'_> {
         // A guest node may still come up. Resources assigned to it wait for that.
         let guest =
             |n: NodeIx| self.nodes[n].kind.container().is_some() && scores[n] >= Score::ZERO;
-        let chosen =
-            preferred.or(best).filter(|n| usable(*n) || (self.recorded.is_some() && guest(*n)));
+        let chosen = preferred.or(best).filter(|n| usable(*n) || (self.predicts() && guest(*n)));
         let Some(mut chosen) = chosen else {
             self.explain_nowhere(r);
             return None;
@@ -261,7 +260,7 @@ impl Model<'_> {
     }
 
     /// Returns the nodes from best to worst for a resource with these scores that is now on `here`.
-    pub(super) fn sorted_nodes(&self, scores: &[Score], here: Option<NodeIx>) -> Vec<NodeIx> {
+    pub(crate) fn sorted_nodes(&self, scores: &[Score], here: Option<NodeIx>) -> Vec<NodeIx> {
         let nodes: Vec<NodeIx> = (0..self.nodes.len()).collect();
         // The comparison of several kinds of capacity is not transitive, which this sort tolerates.
         merge_sort(&nodes, &|a, b| self.compare_nodes(*a, *b, scores, here))
@@ -311,7 +310,7 @@ impl Model<'_> {
     }
 
     /// Records a placement. Promotable instances get their role later.
-    pub(super) fn settle(&mut self, r: RscIx, node: Option<NodeIx>) {
+    pub(crate) fn settle(&mut self, r: RscIx, node: Option<NodeIx>) {
         self.unassign(r);
         let promotable = self.rscs[r].clone.is_some_and(|c| self.rscs[c].promotable());
         let current = self.rscs[r].active.iter().map(|a| a.role).max();
@@ -336,7 +335,7 @@ impl Model<'_> {
     }
 
     /// Reverts a placement.
-    pub(super) fn unassign(&mut self, r: RscIx) {
+    pub(crate) fn unassign(&mut self, r: RscIx) {
         self.rscs[r].done = false;
         if matches!(self.rscs[r].kind, Kind::Primitive)
             && let Some(n) = self.rscs[r].assigned.take()

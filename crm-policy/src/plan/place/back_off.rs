@@ -1,10 +1,10 @@
 //! A resource that keeps failing on a node is stopped at once, but pauses before each new start
 //! there. Its history says for how long (`ResourceHistory::pause_left_ms`).
 
-use super::Input;
-use super::actions::{Flag, Table, Task};
-use super::create::needed;
-use super::model::{Kind, Model, NodeIx, RscIx};
+use crate::plan::Input;
+use crate::plan::act::actions::{Flag, Table, Task};
+use crate::plan::act::create::needed;
+use crate::plan::model::{Kind, Model, NodeIx, RscIx};
 use crm_core::cib::Score;
 use crm_core::status::{PAUSE_MAX_MS, ResourceHistory};
 
@@ -31,9 +31,21 @@ fn troubled(model: &Model<'_>) -> Vec<NodeIx> {
     (0..model.nodes.len()).filter(has_relapses).collect()
 }
 
-/// Lets a resource keep its stickiness while it is stopped for a pause. Only `migration-threshold`
+/// Returns when and where the container of a guest node was stopped after a failure of itself or of
+/// its connection. Its start is left to a later plan.
+fn guest_stopped(model: &Model<'_>, r: RscIx) -> Option<(u64, NodeIx)> {
+    let link = model.linked.iter().find(|link| link.container == Some(r))?;
+    let stops = (0..model.nodes.len()).filter_map(|n| {
+        let failed = |r: RscIx| model.history(r, n).is_some_and(|h| h.last_failure.is_some());
+        let stop = model.history(r, n)?.last.as_ref().filter(|last| last.op == "stop")?;
+        (failed(r) || failed(link.connection)).then_some((stop.when_ms, n))
+    });
+    stops.max()
+}
+
+/// Lets a resource keep its stickiness while it is stopped in a recovery. Only `migration-threshold`
 /// decides when failures move it.
-pub(super) fn keep_places(model: &mut Model<'_>, now_ms: u64) {
+pub(crate) fn keep_places(model: &mut Model<'_>, now_ms: u64) {
     let nodes = troubled(model);
     for r in 0..model.rscs.len() {
         let cloned = model.rscs[model.top(r)].clone_info().is_some();
@@ -42,7 +54,8 @@ pub(super) fn keep_places(model: &mut Model<'_>, now_ms: u64) {
         }
         let failed =
             nodes.iter().filter_map(|n| Some((failing(model, r, *n)?.last_failure_ms, *n)));
-        let Some((_, node)) = failed.max().filter(|(at, _)| now_ms.abs_diff(*at) < PLACE_MS) else {
+        let last = failed.chain(guest_stopped(model, r)).max();
+        let Some((_, node)) = last.filter(|(at, _)| now_ms.abs_diff(*at) < PLACE_MS) else {
             continue;
         };
         let rsc = &mut model.rscs[r];
@@ -54,7 +67,7 @@ pub(super) fn keep_places(model: &mut Model<'_>, now_ms: u64) {
 }
 
 /// Makes the starts and promotions impossible whose pause is not over.
-pub(super) fn delay_starts(model: &mut Model<'_>, table: &mut Table, input: &Input<'_>) {
+pub(crate) fn delay_starts(model: &mut Model<'_>, table: &mut Table, input: &Input<'_>) {
     let nodes = troubled(model);
     for r in 0..model.rscs.len() {
         let Some(node) = model.rscs[r].assigned.filter(|n| nodes.contains(n)) else { continue };

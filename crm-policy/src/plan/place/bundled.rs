@@ -1,10 +1,12 @@
 //! Bundles in the model: the containers are instances of a collection, and the other parts of a
 //! replica follow its container.
 
-use super::Rule;
-use super::meta;
-use super::model::{BundleIx, CloneInfo, Coloc, ColocIx, Kind, Model, NodeIx, ReplicaIx, RscIx};
-use super::read::{Builder, Context};
+use crate::plan::Rule;
+use crate::plan::model::{
+    BundleIx, CloneInfo, Coloc, ColocIx, Kind, Model, NodeIx, ReplicaIx, RscIx,
+};
+use crate::plan::observe::meta;
+use crate::plan::observe::read::{Builder, Context};
 use crm_core::cib::{Bundle, Parts, Primitive, Role, Score, parse_bool};
 
 impl<'a> Builder<'a> {
@@ -13,7 +15,7 @@ impl<'a> Builder<'a> {
     }
 
     /// Adds a bundle with all of its parts.
-    pub(super) fn add_bundle(&mut self, bundle: &'a Bundle, at: &Context<'a>) -> RscIx {
+    pub(crate) fn add_bundle(&mut self, bundle: &'a Bundle, at: &Context<'a>) -> RscIx {
         let metas = at.metas_with(&bundle.meta);
         let count = |n: u32| usize::try_from(n).unwrap_or(usize::MAX);
         let info = CloneInfo {
@@ -65,7 +67,7 @@ impl<'a> Builder<'a> {
 
 /// Reserves the node inside each container for its own instance, and keeps the parts of a replica
 /// together.
-pub(super) fn constrain(model: &mut Model<'_>) {
+pub(crate) fn constrain(model: &mut Model<'_>) {
     for top in 0..model.rscs.len() {
         let Some(bundle) = model.rscs[top].bundle.take() else { continue };
         for replica in &bundle.replicas {
@@ -108,7 +110,7 @@ fn close(model: &mut Model<'_>, replica: &ReplicaIx) {
 
 impl Model<'_> {
     /// Returns the bundle that contains a resource, at any depth; not the bundle itself.
-    pub(super) fn bundle_of(&self, r: RscIx) -> Option<RscIx> {
+    pub(crate) fn bundle_of(&self, r: RscIx) -> Option<RscIx> {
         let mut at = self.rscs[r].parent;
         while let Some(parent) = at {
             if self.rscs[parent].bundle.is_some() {
@@ -121,36 +123,36 @@ impl Model<'_> {
 
     /// Returns whether a container, address or connection is notified of fencing, because its
     /// bundle uses notifications.
-    pub(super) fn told_with_bundle(&self, r: RscIx) -> bool {
+    pub(crate) fn told_with_bundle(&self, r: RscIx) -> bool {
         let parent = self.rscs[r].parent.filter(|_| self.rscs[r].children.is_empty());
         parent.and_then(|p| self.rscs[p].bundle.as_ref()).is_some_and(|b| b.told)
     }
 
     /// Returns whether it is part of a bundle.
-    pub(super) fn bundled(&self, r: RscIx) -> bool {
+    pub(crate) fn bundled(&self, r: RscIx) -> bool {
         self.bundle_of(r).is_some()
     }
 
     /// Returns the instance inside the container whose node is `n`; `r` is any instance of it.
-    pub(super) fn bundled_on(&self, r: RscIx, n: NodeIx) -> Option<RscIx> {
+    pub(crate) fn bundled_on(&self, r: RscIx, n: NodeIx) -> Option<RscIx> {
         let bundle = self.rscs[self.bundle_of(r)?].bundle.as_ref()?;
         bundle.replicas.iter().find(|x| x.node == Some(n))?.child
     }
 
     /// Returns whether it is a container of a bundle.
-    pub(super) fn is_container(&self, r: RscIx) -> bool {
+    pub(crate) fn is_container(&self, r: RscIx) -> bool {
         let parent = self.rscs[r].parent;
         parent.is_some_and(|p| self.rscs[p].bundle.is_some() && self.rscs[p].children.contains(&r))
     }
 
     /// Returns the replica that a container belongs to.
-    pub(super) fn replica(&self, container: RscIx) -> Option<ReplicaIx> {
+    pub(crate) fn replica(&self, container: RscIx) -> Option<ReplicaIx> {
         let bundle = self.rscs[self.rscs[container].parent?].bundle.as_ref()?;
         bundle.replicas.iter().find(|r| r.container == container).copied()
     }
 
     /// Returns the node inside a container that is reserved for an instance.
-    pub(super) fn own_inside(&self, r: RscIx) -> Option<NodeIx> {
+    pub(crate) fn own_inside(&self, r: RscIx) -> Option<NodeIx> {
         self.rscs[r].clone?;
         let bundle = self.rscs[self.bundle_of(r)?].bundle.as_ref()?;
         bundle.replicas.iter().find(|x| x.child == Some(r))?.node
@@ -158,7 +160,7 @@ impl Model<'_> {
 
     /// Returns the resource that has the role of a container: the instance inside it. Any other
     /// resource is returned itself.
-    pub(super) fn inside(&self, r: RscIx) -> RscIx {
+    pub(crate) fn inside(&self, r: RscIx) -> RscIx {
         if !self.is_container(r) {
             return r;
         }
@@ -166,7 +168,7 @@ impl Model<'_> {
     }
 
     /// Returns the host of a node inside a bundle's container. Any other node is returned itself.
-    pub(super) fn outside(&self, node: NodeIx) -> NodeIx {
+    pub(crate) fn outside(&self, node: NodeIx) -> NodeIx {
         let container = self.nodes[node].kind.container().filter(|c| self.is_container(*c));
         container.and_then(|c| self.host(c)).unwrap_or(node)
     }
@@ -178,7 +180,7 @@ impl Model<'_> {
 
     /// Returns the node whose attributes have the promotion score of an instance: its own, or
     /// (`container-attribute-target=host`) the host of its container, if there is one.
-    pub(super) fn speaker(&self, r: RscIx, node: NodeIx) -> Option<NodeIx> {
+    pub(crate) fn speaker(&self, r: RscIx, node: NodeIx) -> Option<NodeIx> {
         let on_host = |b: RscIx| self.rscs[b].bundle.as_ref().is_some_and(|b| b.on_host);
         if !self.bundle_of(r).is_some_and(on_host) {
             return Some(node);
@@ -191,14 +193,14 @@ impl Model<'_> {
     }
 
     /// Returns the address resources of a bundle.
-    pub(super) fn addresses(&self, r: RscIx) -> Vec<RscIx> {
+    pub(crate) fn addresses(&self, r: RscIx) -> Vec<RscIx> {
         let replicas = self.rscs[r].bundle.iter().flat_map(|b| &b.replicas);
         replicas.filter_map(|replica| replica.ip).collect()
     }
 
     /// Applies the placement of a bundle to a dependent: it follows the containers whose instance
     /// inside has the required role.
-    pub(super) fn apply_bundle(&mut self, dependent: RscIx, bundle: RscIx, ix: ColocIx) -> Score {
+    pub(crate) fn apply_bundle(&mut self, dependent: RscIx, bundle: RscIx, ix: ColocIx) -> Score {
         let c = self.colocs[ix];
         if !self.rscs[bundle].done {
             return Score::ZERO;
@@ -250,7 +252,7 @@ impl Model<'_> {
 
     /// Places the other parts of a bundle after its containers: addresses and connections, then the
     /// instances inside.
-    pub(super) fn assign_replicas(&mut self, top: RscIx) {
+    pub(crate) fn assign_replicas(&mut self, top: RscIx) {
         let Some(bundle) = &self.rscs[top].bundle else { return };
         let (replicas, child) = (bundle.replicas.clone(), bundle.child);
         for replica in &replicas {
@@ -305,7 +307,7 @@ impl Model<'_> {
     /// Returns whether colocations of a bundle apply to `r` inside it. They apply to its
     /// containers, to the instances inside once these are placed, and to their clone while the
     /// roles are chosen.
-    pub(super) fn bundle_speaks_for(&self, bundle: RscIx, r: RscIx) -> bool {
+    pub(crate) fn bundle_speaks_for(&self, bundle: RscIx, r: RscIx) -> bool {
         if self.rscs[bundle].children.contains(&r) {
             return true;
         }
@@ -324,7 +326,7 @@ impl Model<'_> {
 
     /// Returns what `status` shows for a replica: the instance inside, as if it ran on the host of
     /// the container.
-    pub(super) fn replica_shown(&self, replica: &ReplicaIx) -> (RscIx, Vec<(NodeIx, Role)>) {
+    pub(crate) fn replica_shown(&self, replica: &ReplicaIx) -> (RscIx, Vec<(NodeIx, Role)>) {
         let shown = replica.child.unwrap_or(replica.container);
         let inside = self.rscs[shown].active.iter().map(|a| a.role).max();
         let role = inside.unwrap_or(Role::Stopped);

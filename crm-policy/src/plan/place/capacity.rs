@@ -1,7 +1,7 @@
 //! Utilization: nodes have capacities, and resources use a part of them (`placement-strategy`).
 
-use super::model::{Kind, Model, NodeIx, RscIx, Strategy};
 use super::pull::Table;
+use crate::plan::model::{Kind, Model, NodeIx, RscIx, Strategy};
 use crm_core::cib::{NvSet, Score};
 use std::cmp::{Ordering, Reverse};
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,13 +18,13 @@ fn add<'a>(sum: &mut Amounts<'a>, set: &'a NvSet, sign: i64) {
 
 impl<'a> Model<'a> {
     /// Returns whether capacities count.
-    pub(super) fn counts_capacity(&self) -> bool {
+    pub(crate) fn counts_capacity(&self) -> bool {
         self.props.strategy != Strategy::Default
     }
 
     /// Resets the free capacity of every node to all that it has.
-    pub(super) fn fill_capacities(&mut self) {
-        let all = |n: &super::model::Node<'a>| {
+    pub(crate) fn fill_capacities(&mut self) {
+        let all = |n: &crate::plan::model::Node<'a>| {
             let mut free = Amounts::new();
             if let Some(capacity) = n.capacity {
                 add(&mut free, capacity, 1);
@@ -36,7 +36,7 @@ impl<'a> Model<'a> {
 
     /// Subtracts `times` the utilization of a primitive from a node's free capacity; -1 gives it
     /// back.
-    pub(super) fn take_capacity(&mut self, r: RscIx, node: NodeIx, times: i64) {
+    pub(crate) fn take_capacity(&mut self, r: RscIx, node: NodeIx, times: i64) {
         if let (Some(free), Some(prim)) = (self.free.get_mut(node), self.rscs[r].prim) {
             add(free, &prim.utilization, -times);
         }
@@ -45,7 +45,7 @@ impl<'a> Model<'a> {
     /// Bans `r` from nodes without enough free capacity. If some node has room for everything that
     /// must run with `r`, that much is required. Otherwise only the share of `r` is required, and
     /// the node with the most room is returned.
-    pub(super) fn ban_full_nodes(&mut self, r: RscIx) -> Option<NodeIx> {
+    pub(crate) fn ban_full_nodes(&mut self, r: RscIx) -> Option<NodeIx> {
         if !self.counts_capacity() {
             return None;
         }
@@ -168,7 +168,7 @@ impl<'a> Model<'a> {
     }
 
     /// Compares free capacity: the node that has more in most kinds comes first.
-    pub(super) fn emptier(&self, a: NodeIx, b: NodeIx) -> Ordering {
+    pub(crate) fn emptier(&self, a: NodeIx, b: NodeIx) -> Ordering {
         if !self.counts_capacity() || self.props.strategy != Strategy::Balanced {
             return Ordering::Equal;
         }
@@ -186,7 +186,7 @@ impl<'a> Model<'a> {
 
     /// Sorts resources into the order of their placement: by priority, then by the score of their
     /// current node, highest first.
-    pub(super) fn sort_by_hold(&mut self, order: &mut [RscIx]) {
+    pub(crate) fn sort_by_hold(&mut self, order: &mut [RscIx]) {
         let level = vec![Score::ZERO; self.nodes.len()];
         let nodes = self.sorted_nodes(&level, None);
         let mut keys = BTreeMap::new();

@@ -1,7 +1,7 @@
 //! Colocations: which ones count for a resource, and how a placed resource affects its dependents.
 
-use super::Rule;
-use super::model::{Coloc, ColocIx, Kind, Model, NodeIx, RscIx};
+use crate::plan::Rule;
+use crate::plan::model::{Coloc, ColocIx, Kind, Model, NodeIx, RscIx};
 use crm_core::cib::{Role, Score};
 use std::cmp::Ordering;
 
@@ -19,13 +19,13 @@ enum Effect {
 impl<'a> Model<'a> {
     /// Returns the colocations in which `r` is the dependent. Those of a group apply to its first
     /// member, those of a clone to its instances.
-    pub(super) fn this_with_list(&self, r: RscIx) -> Vec<ColocIx> {
+    pub(crate) fn this_with_list(&self, r: RscIx) -> Vec<ColocIx> {
         self.colocations_of(r, false)
     }
 
     /// Returns the colocations in which `r` is the primary. Those of a group apply to its last
     /// member.
-    pub(super) fn with_this_list(&self, r: RscIx) -> Vec<ColocIx> {
+    pub(crate) fn with_this_list(&self, r: RscIx) -> Vec<ColocIx> {
         self.colocations_of(r, true)
     }
 
@@ -101,7 +101,7 @@ impl<'a> Model<'a> {
 
     /// Compares by the resource on the other side: higher priority first, clones before groups
     /// before primitives, promotable ones first, then by id and instance number.
-    pub(super) fn compare_colocations(&self, a: ColocIx, b: ColocIx, with: bool) -> Ordering {
+    pub(crate) fn compare_colocations(&self, a: ColocIx, b: ColocIx, with: bool) -> Ordering {
         let other = |c: ColocIx| {
             let c = &self.colocs[c];
             &self.rscs[if with { c.dependent } else { c.primary }]
@@ -121,13 +121,13 @@ impl<'a> Model<'a> {
             .then_with(|| x.number.cmp(&y.number))
     }
 
-    pub(super) fn attribute_at<'s>(&'s self, node: NodeIx, c: &Coloc<'_>) -> Option<&'s str> {
+    pub(crate) fn attribute_at<'s>(&'s self, node: NodeIx, c: &Coloc<'_>) -> Option<&'s str> {
         self.nodes[self.outside(node)].attribute(c.attribute)
     }
 
     /// Returns whether two nodes count as one place for this colocation. Two nodes without the
     /// attribute do.
-    pub(super) fn same_place(&self, a: NodeIx, b: NodeIx, c: &Coloc<'_>) -> bool {
+    pub(crate) fn same_place(&self, a: NodeIx, b: NodeIx, c: &Coloc<'_>) -> bool {
         if a == b || c.attribute == "#uname" {
             let (a, b) = (self.outside(a), self.outside(b));
             return a == b || (self.nameless(a) && self.nameless(b));
@@ -141,13 +141,13 @@ impl<'a> Model<'a> {
 
     /// Returns whether a node lacks the attribute `#uname`. Pacemaker gives it to a remote or guest
     /// node only when it reads that node's configuration or status.
-    pub(super) fn nameless(&self, node: NodeIx) -> bool {
+    pub(crate) fn nameless(&self, node: NodeIx) -> bool {
         let node = &self.nodes[node];
         node.kind.connection().is_some() && !node.read && node.permanent.is_none()
     }
 
     /// Returns its future node; for a collection only if that is a single node.
-    pub(super) fn place_of(&self, r: RscIx) -> Option<NodeIx> {
+    pub(crate) fn place_of(&self, r: RscIx) -> Option<NodeIx> {
         let rsc = &self.rscs[r];
         if matches!(rsc.kind, Kind::Primitive) {
             return rsc.assigned;
@@ -158,14 +158,14 @@ impl<'a> Model<'a> {
     }
 
     /// Returns the score of [`Self::place_of`] at the time of placement.
-    pub(super) fn place_score(&self, r: RscIx) -> Score {
+    pub(crate) fn place_score(&self, r: RscIx) -> Score {
         let leaves = self.leaves(r);
         let placed = leaves.into_iter().find(|l| self.rscs[*l].assigned.is_some());
         placed.map_or(Score::ZERO, |l| self.rscs[l].assigned_score)
     }
 
     /// Returns its future role, as far as that is decided.
-    pub(super) fn role_of(&self, r: RscIx) -> Option<Role> {
+    pub(crate) fn role_of(&self, r: RscIx) -> Option<Role> {
         let rsc = &self.rscs[self.inside(r)];
         if !matches!(rsc.kind, Kind::Primitive) {
             return rsc.children.iter().filter_map(|c| self.role_of(*c)).max();
@@ -206,13 +206,13 @@ impl<'a> Model<'a> {
     }
 
     /// Returns whether the colocation would bind the dependent to the primary's node.
-    pub(super) fn binds_place(&self, dependent: RscIx, primary: RscIx, c: &Coloc<'_>) -> bool {
+    pub(crate) fn binds_place(&self, dependent: RscIx, primary: RscIx, c: &Coloc<'_>) -> bool {
         self.effect(dependent, primary, c, true) == Effect::Place
     }
 
     /// Applies the placement of `primary` to the node scores of `dependent`. Returns the effect on
     /// the dependent's promotion score.
-    pub(super) fn apply_colocation(
+    pub(crate) fn apply_colocation(
         &mut self,
         dependent: RscIx,
         primary: RscIx,
@@ -370,12 +370,12 @@ impl<'a> Model<'a> {
         free.filter_map(|i| Some((self.place_of(*i)?, self.place_score(*i)))).collect()
     }
 
-    pub(super) fn any_blocked(&self, r: RscIx) -> bool {
+    pub(crate) fn any_blocked(&self, r: RscIx) -> bool {
         self.leaves(r).into_iter().any(|l| self.rscs[l].blocked())
     }
 
     /// Limits the dependent to nodes where the clone is (in the required role).
-    pub(super) fn keep_to(
+    pub(crate) fn keep_to(
         &mut self,
         dependent: RscIx,
         clone: RscIx,
@@ -469,8 +469,8 @@ impl<'a> Model<'a> {
     fn promotion_delta(&self, dependent: RscIx, primary: RscIx, c: &Coloc<'_>) -> Score {
         let Some(node) = self.rscs[dependent].assigned else { return Score::ZERO };
         let other = self.rscs[primary].assigned;
-        if other.is_none() && !self.follows(Rule::FollowsStopped) {
-            // The primary is stopped, which is no reason to demote the instance.
+        if other.is_none() && self.is_replica(dependent) {
+            // The primary is stopped, which is no reason to demote a volume.
             return Score::ZERO;
         }
         if other.is_some() && c.primary_role.is_some() && c.primary_role != self.role_of(primary) {

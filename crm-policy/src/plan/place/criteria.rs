@@ -1,7 +1,7 @@
-//! Phase 4: the score of each resource for each node before placement: locations, stickiness, bans.
+//! The score of each resource for each node before placement: locations, stickiness, bans.
 
-use super::Rule;
-use super::model::{Coloc, Kind, Model, NodeIx, RscIx};
+use crate::plan::Rule;
+use crate::plan::model::{Coloc, Kind, Model, NodeIx, RscIx};
 use crm_core::cib::{Colocation, Constraint, Location, LocationTarget, ResourceSet, Role, Score};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +30,7 @@ struct Discoveries {
 }
 
 /// Applies locations and stickiness, and reads the colocations.
-pub(super) fn apply<'a>(model: &mut Model<'a>) {
+pub(crate) fn apply<'a>(model: &mut Model<'a>) {
     let bans: Vec<Vec<Score>> = model.rscs.iter().map(|r| r.scores.clone()).collect();
     for r in 0..model.rscs.len() {
         let inside = model.own_inside(r).is_some();

@@ -1,6 +1,6 @@
 //! Node health: converts `#health-...` attributes to a score for the whole node.
 
-use super::model::{Model, NodeIx, RscIx};
+use crate::plan::model::{Model, NodeIx, RscIx};
 use crm_core::cib::Score;
 
 /// The scores of the colours under the configured strategy.
@@ -13,7 +13,7 @@ struct Colours {
 
 /// Returns the health of each node as a location score for each top-level resource.
 /// `allow-unhealthy-nodes` exempts a resource from negative scores.
-pub(super) fn locations(model: &Model<'_>) -> Vec<(RscIx, NodeIx, Score)> {
+pub(crate) fn locations(model: &Model<'_>) -> Vec<(RscIx, NodeIx, Score)> {
     let Some(colours) = colours(model) else { return Vec::new() };
     let mut out = Vec::new();
     for n in 0..model.nodes.len() {
@@ -62,7 +62,7 @@ fn values<'m>(model: &'m Model<'_>, node: NodeIx) -> impl Iterator<Item = &'m st
 }
 
 /// Returns the worst colour of a node that is not healthy.
-pub(super) fn worst(model: &Model<'_>, node: NodeIx) -> Option<&'static str> {
+pub(crate) fn worst(model: &Model<'_>, node: NodeIx) -> Option<&'static str> {
     colours(model)?;
     let has = |colour: &&str| values(model, node).any(|value| value.eq_ignore_ascii_case(colour));
     ["RED", "YELLOW"].into_iter().find(has)

@@ -1,13 +1,30 @@
 //! Decides which instances of a promotable clone are promoted.
 
-use super::Rule;
-use super::model::{CloneInfo, Kind, Model, NoQuorum, NodeIx, RscIx};
 use super::pull::{Pull, Table, settled, share};
 use super::seats::{Standing, merge_sort};
+use crate::plan::Rule;
+use crate::plan::model::{CloneInfo, Kind, Model, NoQuorum, NodeIx, RscIx};
 use crm_core::cib::{Role, Score, volume_of};
 use std::cmp::Ordering;
 
 impl<'a> Model<'a> {
+    /// Returns whether a clone or an instance manages one of our volumes. Constraints never promote
+    /// or demote such a replica against what its data plane says.
+    pub(crate) fn is_replica(&self, r: RscIx) -> bool {
+        let rsc = &self.rscs[r];
+        let Some(prim) = rsc.prim else {
+            return match rsc.kind {
+                Kind::Clone(_) => rsc.children.first().is_some_and(|i| self.is_replica(*i)),
+                Kind::Group { .. } | Kind::Primitive => {
+                    rsc.children.iter().any(|member| self.is_replica(*member))
+                }
+            };
+        };
+        !self.predicts()
+            && volume_of(&prim.agent.to_string(), |name| prim.params.get(name))
+                .is_some_and(|name| self.cib.volume(name).is_some())
+    }
+
     /// Returns the promotion score that the agent has set for a node: `master-ID` or
     /// `promotion-ID`; for a group the sum over its members. `None` = no score is set.
     fn promotion_score(&self, r: RscIx, node: NodeIx) -> Option<Score> {
@@ -16,7 +33,7 @@ impl<'a> Model<'a> {
             let told = rsc.children.iter().filter_map(|m| self.promotion_score(*m, node));
             return told.reduce(Score::plus);
         }
-        if self.follows(Rule::ScoresInstances) {
+        if self.predicts() {
             return self.promotion_score_of_instance(r, node);
         }
         let at = &self.nodes[self.speaker(r, node)?];
@@ -36,7 +53,7 @@ impl<'a> Model<'a> {
 
     /// Adds the agents' promotion scores to the node scores of the instances. Instances with the
     /// highest promotion scores are placed first.
-    pub(super) fn add_promotion_scores(&mut self, clone: RscIx) {
+    pub(crate) fn add_promotion_scores(&mut self, clone: RscIx) {
         for instance in self.rscs[clone].children.clone() {
             for n in 0..self.nodes.len() {
                 if !self.nodes[n].available() {
@@ -83,7 +100,7 @@ impl<'a> Model<'a> {
 
     /// Returns the nodes where an instance runs and may be promoted now; `None` if there is no such
     /// node.
-    pub(super) fn promotable_nodes(&self, clone: RscIx) -> Option<Vec<bool>> {
+    pub(crate) fn promotable_nodes(&self, clone: RscIx) -> Option<Vec<bool>> {
         if !self.rscs[clone].promotable() {
             return None;
         }
@@ -117,10 +134,8 @@ impl<'a> Model<'a> {
         }
         for ix in self.this_with_list(instance) {
             let delta = self.apply_colocation(instance, self.colocs[ix].primary, ix);
-            // A colocation ranks the candidates. It does not allow the promotion of an instance
-            // whose own score forbids it.
-            if delta < Score::ZERO || base >= Score::ZERO || self.follows(Rule::ColocationsPromote)
-            {
+            // A colocation ranks the replicas of a volume. Only their data makes them candidates.
+            if delta < Score::ZERO || base >= Score::ZERO || !self.is_replica(instance) {
                 sum = sum.plus(delta);
             }
         }
@@ -137,13 +152,12 @@ impl<'a> Model<'a> {
             let rsc = &self.rscs[*l];
             matches!(rsc.meta.target_role, Some(Role::Unpromoted | Role::Stopped))
                 || rsc.now.preset == Some(Role::Unpromoted)
-                || self.demoted_for_good(*l)
         };
         leaves.iter().any(refused).then_some(Role::Unpromoted)
     }
 
     /// Decides the role of every instance.
-    pub(super) fn set_roles(&mut self, clone: RscIx, info: &CloneInfo) {
+    pub(crate) fn set_roles(&mut self, clone: RscIx, info: &CloneInfo) {
         for instance in self.rscs[clone].children.clone() {
             let Some(node) = self.place_of(instance) else {
                 let idle = self.follows(Rule::IdleFirst);
@@ -256,9 +270,6 @@ impl<'a> Model<'a> {
         if let Some(why) = self.no_promotion(clone) {
             return Err(why);
         }
-        if leaves.iter().any(|l| self.demoted_for_good(*l)) {
-            return Err(("failed", "it failed while promoted (on-fail=demote)"));
-        }
         if self.rscs[instance].promotion < Score::ZERO {
             if leaves.iter().any(|l| self.rscs[*l].meta.target_role == Some(Role::Unpromoted)) {
                 return Err(("target-role", "target-role is Unpromoted"));
@@ -281,20 +292,11 @@ impl<'a> Model<'a> {
         if !seats.1 {
             return Err(("promoted-node-max", "enough instances are promoted on its node"));
         }
-        if !promoted
-            && !self.quorate
-            && self.props.no_quorum == NoQuorum::Freeze
-            && self.follows(Rule::QuorumBlocksActions)
+        if !promoted && !self.quorate && self.props.no_quorum == NoQuorum::Freeze && self.predicts()
         {
             return Err(("no-quorum", "no quorum and no-quorum-policy=freeze"));
         }
         Ok(())
-    }
-
-    /// Returns whether it failed while promoted, with `on-fail=demote`.
-    fn demoted_for_good(&self, r: RscIx) -> bool {
-        !self.follows(Rule::PromotesAfterFailure)
-            && self.rscs[r].active.iter().any(|a| a.demote_only)
     }
 
     fn no_promotion(&self, clone: RscIx) -> Option<(&'static str, &'static str)> {
@@ -306,10 +308,7 @@ impl<'a> Model<'a> {
         {
             return Some(("target-role", "target-role is Unpromoted"));
         }
-        if !self.quorate
-            && self.props.no_quorum == NoQuorum::Demote
-            && !self.follows(Rule::QuorumBlocksActions)
-        {
+        if !self.quorate && self.props.no_quorum == NoQuorum::Demote && !self.predicts() {
             return Some(("no-quorum", "no quorum and no-quorum-policy=demote"));
         }
         None

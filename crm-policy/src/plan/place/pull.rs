@@ -1,33 +1,33 @@
 //! Passes node preferences along colocations, from a dependent resource to the one it depends on.
 
-use super::Rule;
-use super::model::{ColocIx, Kind, Model, NodeIx, RscIx};
+use crate::plan::Rule;
+use crate::plan::model::{ColocIx, Kind, Model, NodeIx, RscIx};
 use crm_core::cib::{Role, Score};
 
 /// How preferences are collected.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Pull {
+pub(crate) struct Pull {
     /// Follow the primaries of a resource instead of its dependents.
-    pub(super) primaries: bool,
+    pub(crate) primaries: bool,
     /// Drop a contribution as a whole if it would leave no node.
-    pub(super) optional: bool,
+    pub(crate) optional: bool,
     /// No score may fall below zero because of it.
-    pub(super) positive: bool,
+    pub(crate) positive: bool,
 }
 
 /// Scores by node while they are collected; `None` = a preference would have made the score
 /// negative.
-pub(super) type Table = Vec<Option<Score>>;
+pub(crate) type Table = Vec<Option<Score>>;
 
 /// Returns the factor weighted by a colocation's score. 32-bit, because the rounding is part
 /// of the result.
 #[expect(clippy::cast_precision_loss, reason = "at most one million, exact in an f32")]
-pub(super) fn share(factor: f32, score: Score) -> f32 {
+pub(crate) fn share(factor: f32, score: Score) -> f32 {
     factor * score.value() as f32 / 1_000_000.0
 }
 
 /// Returns `factor` times `score`, rounded half away from zero. A nonzero score never becomes zero.
-pub(super) fn scaled(factor: f32, score: Score) -> Score {
+pub(crate) fn scaled(factor: f32, score: Score) -> Score {
     #[expect(clippy::cast_precision_loss, reason = "at most one million, exact in an f32")]
     let product = factor * score.value() as f32;
     #[expect(clippy::cast_possible_truncation, reason = "float to integer casts saturate")]
@@ -42,7 +42,7 @@ pub(super) fn scaled(factor: f32, score: Score) -> Score {
 impl Model<'_> {
     /// Adds the preferences of a colocation's dependent to the scores of `r`, which is being
     /// placed.
-    pub(super) fn take_preferences(&mut self, r: RscIx, ix: ColocIx) {
+    pub(crate) fn take_preferences(&mut self, r: RscIx, ix: ColocIx) {
         if !self.influences(ix) {
             return;
         }
@@ -53,7 +53,7 @@ impl Model<'_> {
 
     /// Returns the scores of `r` with the preferences of a colocation's dependent, and of
     /// everything that depends on that, by walking all paths.
-    pub(super) fn walked(&mut self, r: RscIx, ix: ColocIx, positive: bool) -> Vec<Score> {
+    pub(crate) fn walked(&mut self, r: RscIx, ix: ColocIx, positive: bool) -> Vec<Score> {
         let c = self.colocs[ix];
         let pull = Pull { primaries: false, optional: true, positive };
         let mut table: Table = self.rscs[r].scores.iter().copied().map(Some).collect();
@@ -63,12 +63,12 @@ impl Model<'_> {
 
     /// Returns whether the dependent's preferences count. A dependent that is not critical does not
     /// move an active primary.
-    pub(super) fn influences(&self, ix: ColocIx) -> bool {
+    pub(crate) fn influences(&self, ix: ColocIx) -> bool {
         self.influences_at(ix, self.colocs[ix].primary)
     }
 
     /// As [`Self::influences`], with `r` (an instance) as the primary.
-    pub(super) fn influences_at(&self, ix: ColocIx, r: RscIx) -> bool {
+    pub(crate) fn influences_at(&self, ix: ColocIx, r: RscIx) -> bool {
         let c = &self.colocs[ix];
         if self.rscs[c.dependent].nests
             && self.rscs[r].active.len() == 1
@@ -82,7 +82,7 @@ impl Model<'_> {
 
     /// Adds to `table` the preferences of `source` (the other side of the colocation) and of
     /// everything colocated with it in turn.
-    pub(super) fn pull(
+    pub(crate) fn pull(
         &mut self,
         source: RscIx,
         ix: ColocIx,
@@ -133,7 +133,7 @@ impl Model<'_> {
 
     /// Adds the preferences of everything colocated with `source`. Returns false when no node would
     /// be left and the whole contribution must be dropped.
-    pub(super) fn pull_further(
+    pub(crate) fn pull_further(
         &mut self,
         source: RscIx,
         factor: f32,
@@ -182,7 +182,7 @@ impl Model<'_> {
     /// Returns whether a node that the dependent cannot use counts, for a dependent that must be
     /// apart from the primary. It counts only if the dependent can run on a single node and no
     /// stickiness holds the primary: then the primary may leave that node.
-    pub(super) fn gives_way(&self, ix: ColocIx, best: Score) -> bool {
+    pub(crate) fn gives_way(&self, ix: ColocIx, best: Score) -> bool {
         if self.follows(Rule::NeverGivesWay) {
             return false;
         }
@@ -193,7 +193,7 @@ impl Model<'_> {
 
     /// Returns the scores of a resource. For a later group member with a colocation of its own, the
     /// group's locations are added, because only the first member has them.
-    pub(super) fn preferences(&self, source: RscIx, ix: ColocIx) -> Vec<Score> {
+    pub(crate) fn preferences(&self, source: RscIx, ix: ColocIx) -> Vec<Score> {
         let rsc = &self.rscs[source];
         let mut scores = rsc.scores.clone();
         let c = &self.colocs[ix];
@@ -210,7 +210,7 @@ impl Model<'_> {
 
     /// Returns for each node the best score among the usable nodes with the same value of the
     /// colocation's node attribute.
-    pub(super) fn best_by_place(&self, own: &[Score], ix: ColocIx) -> Vec<Score> {
+    pub(crate) fn best_by_place(&self, own: &[Score], ix: ColocIx) -> Vec<Score> {
         let c = &self.colocs[ix];
         let usable = |m: &NodeIx| self.nodes[*m].available();
         let best = |n: NodeIx| {
@@ -226,7 +226,7 @@ impl Model<'_> {
     }
 
     /// Returns the scores of a resource combined with those of all its primaries.
-    pub(super) fn with_primaries(&mut self, r: RscIx) -> Table {
+    pub(crate) fn with_primaries(&mut self, r: RscIx) -> Table {
         let source = match self.rscs[r].kind {
             Kind::Group { .. } => self.rscs[r].children.last().copied().unwrap_or(r),
             Kind::Primitive | Kind::Clone(_) => r,
@@ -241,16 +241,14 @@ impl Model<'_> {
         table
     }
 
-    /// Keeps `r` off nodes where a clone that must be promoted with it cannot be promoted, if
+    /// Keeps `r` off nodes where a volume that must be promoted with it cannot be promoted, if
     /// another node remains: it would wait there forever. The clones recorded last choose among the
     /// nodes that all other preferences leave open. Otherwise `r` would move to a node where a
     /// resource that the clone needs must stop, and move back after that stop.
-    pub(super) fn keep_promotable(&mut self, r: RscIx) {
-        if self.follows(Rule::IgnoresPromotability) {
-            return;
-        }
+    pub(crate) fn keep_promotable(&mut self, r: RscIx) {
         for clone in std::mem::take(&mut self.voices.promoters) {
-            let Some(can) = self.promotable_nodes(clone) else { continue };
+            let can = self.promotable_nodes(clone).filter(|_| self.is_replica(clone));
+            let Some(can) = can else { continue };
             let scores = self.rscs[r].scores.iter().zip(can);
             let narrowed: Vec<Score> =
                 scores.map(|(score, can)| if can { *score } else { Score::NEG_INF }).collect();
@@ -271,6 +269,6 @@ impl Model<'_> {
 }
 
 /// Converts the table to plain scores.
-pub(super) fn settled(table: &Table) -> Vec<Score> {
+pub(crate) fn settled(table: &Table) -> Vec<Score> {
     table.iter().map(|s| s.unwrap_or(Score::new(1))).collect()
 }

@@ -1,10 +1,10 @@
 //! Remote and guest nodes: where their connections may run, and when such a node can be used.
 
-use super::model::{Coloc, Kind, Model, NodeIx, RscIx};
+use crate::plan::model::{Coloc, Kind, Model, NodeIx, RscIx};
 use crm_core::cib::{Role, Score};
 
 /// Adds the locations and colocations of resources inside a container and of connections to nodes.
-pub(super) fn constrain(model: &mut Model<'_>) {
+pub(crate) fn constrain(model: &mut Model<'_>) {
     for r in 0..model.rscs.len() {
         if !matches!(model.rscs[r].kind, Kind::Primitive) {
             continue;
@@ -56,7 +56,7 @@ fn inside(model: &mut Model<'_>, r: RscIx, container: RscIx, connection: bool) {
 }
 
 /// Bans the resource from remote and guest nodes.
-pub(super) fn avoid_remote_nodes(model: &mut Model<'_>, r: RscIx) {
+pub(crate) fn avoid_remote_nodes(model: &mut Model<'_>, r: RscIx) {
     for n in 0..model.nodes.len() {
         if model.nodes[n].kind.connection().is_some() {
             model.rscs[r].scores[n] = Score::NEG_INF;
@@ -67,7 +67,7 @@ pub(super) fn avoid_remote_nodes(model: &mut Model<'_>, r: RscIx) {
 impl Model<'_> {
     /// Updates a remote or guest node after the placement of its connection: it is now known
     /// whether the node can be used.
-    pub(super) fn connection_assigned(&mut self, connection: RscIx, node: NodeIx) {
+    pub(crate) fn connection_assigned(&mut self, connection: RscIx, node: NodeIx) {
         let rsc = &self.rscs[connection];
         let goes_up = rsc.assigned.is_some() && rsc.next_role != Role::Stopped;
         let expected = self.link(node).is_none_or(|link| link.expected);

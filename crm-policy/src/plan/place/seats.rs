@@ -1,9 +1,9 @@
 //! Assigns nodes to the instances of a clone. Running instances stay, and no node gets more than
 //! its share.
 
-use super::model::{CloneInfo, Kind, Model, NodeIx, RscIx};
 use super::pull::{Pull, Table, share};
-use super::{Rule, ScorePhase};
+use crate::plan::model::{CloneInfo, Kind, Model, NodeIx, RscIx};
+use crate::plan::{Rule, ScorePhase};
 use crm_core::cib::Score;
 use std::cmp::Ordering;
 
@@ -16,7 +16,7 @@ struct Seats {
 /// The sort key of an instance.
 #[derive(Debug, Clone, Copy)]
 #[expect(clippy::struct_excessive_bools, reason = "each is one step of the comparison")]
-pub(super) struct Standing {
+pub(crate) struct Standing {
     /// Number of nodes it is active on.
     active: usize,
     /// It may stay on its node.
@@ -35,7 +35,7 @@ pub(super) struct Standing {
 }
 
 impl Standing {
-    pub(super) fn compare(&self, other: &Self) -> Ordering {
+    pub(crate) fn compare(&self, other: &Self) -> Ordering {
         let several = match (self.active, other.active) {
             (0, _) | (_, 0) => Ordering::Equal,
             (a, b) => a.cmp(&b),
@@ -58,7 +58,7 @@ impl Standing {
 
 /// Sorts stably by merging. It also works when the comparison is not fully transitive, as that of
 /// instances.
-pub(super) fn merge_sort<T: Copy>(list: &[T], compare: &impl Fn(&T, &T) -> Ordering) -> Vec<T> {
+pub(crate) fn merge_sort<T: Copy>(list: &[T], compare: &impl Fn(&T, &T) -> Ordering) -> Vec<T> {
     if list.len() < 2 {
         return list.to_vec();
     }
@@ -80,7 +80,7 @@ pub(super) fn merge_sort<T: Copy>(list: &[T], compare: &impl Fn(&T, &T) -> Order
 }
 
 impl Model<'_> {
-    pub(super) fn assign_clone(&mut self, r: RscIx, info: &CloneInfo) {
+    pub(crate) fn assign_clone(&mut self, r: RscIx, info: &CloneInfo) {
         if info.promotable {
             self.add_promotion_scores(r);
         }
@@ -110,7 +110,7 @@ impl Model<'_> {
         sorted.into_iter().map(|(i, _)| i).collect()
     }
 
-    pub(super) fn standing(&mut self, i: RscIx) -> Standing {
+    pub(crate) fn standing(&mut self, i: RscIx) -> Standing {
         let leaves = self.leaves(i);
         let current = self.current_node(i);
         let allowed = current.is_none_or(|n| self.rscs[i].scores[n] >= Score::ZERO);
@@ -136,8 +136,7 @@ impl Model<'_> {
         let (this_with, with_this) = (self.this_with_list(i), self.with_this_list(i));
         let there = &self.nodes[node];
         let member = there.kind.connection().is_none();
-        let lost =
-            self.follows(Rule::LostInstancesComeLast) && member && (!there.online || there.leaving);
+        let lost = member && (!there.online || there.leaving);
         let own = if lost { Score::NEG_INF } else { Score::ZERO };
         if this_with.is_empty() && with_this.is_empty() {
             return own;
@@ -160,7 +159,7 @@ impl Model<'_> {
     }
 
     /// Places instances: first those that can stay on their node, then the others.
-    pub(super) fn assign_instances(
+    pub(crate) fn assign_instances(
         &mut self,
         collection: RscIx,
         order: &[RscIx],
@@ -204,10 +203,6 @@ impl Model<'_> {
     fn leave_out(&mut self, i: RscIx) {
         for leaf in self.leaves(i) {
             self.rscs[leaf].scores.fill(Score::NEG_INF);
-            if !self.movable(leaf) && !self.follows(Rule::SurplusHasNoNode) {
-                self.assign(leaf, None);
-                continue;
-            }
             if !self.rscs[leaf].active.is_empty() {
                 let text = "as many instances run as clone-max allows".to_owned();
                 self.because(leaf, None, "clone-max", text);

@@ -1,12 +1,11 @@
 //! Tickets: a resource that depends on a ticket runs only while the cluster holds it.
 
-use super::Rule;
-use super::model::{Model, RscIx};
+use crate::plan::model::{Model, RscIx};
 use crm_core::cib::{LossPolicy, Role, RscTicket, Score};
 use crm_core::status::Ticket;
 
 /// Applies the states of the tickets. A ticket without a known state is not granted.
-pub(super) fn apply(model: &mut Model<'_>) {
+pub(crate) fn apply(model: &mut Model<'_>) {
     let (cib, status) = (model.cib, model.status);
     for constraint in &cib.rsc_tickets {
         let unknown = Ticket { granted: false, standby: false };
@@ -32,7 +31,7 @@ fn leaf_ticket(model: &mut Model<'_>, r: RscIx, c: &RscTicket, ticket: Ticket) {
             LossPolicy::Fence => fence(model, r, c),
             LossPolicy::Freeze if in_role(model, r, c) => {
                 model.rscs[r].frozen = true;
-                model.rscs[r].now.held |= model.follows(Rule::FrozenIsBlocked);
+                model.rscs[r].now.held = true;
             }
             LossPolicy::Freeze => {}
         }
@@ -62,10 +61,19 @@ fn fence(model: &mut Model<'_>, r: RscIx, c: &RscTicket) {
         return;
     }
     forbid(model, r, c);
+    if !model.props.fencing {
+        return;
+    }
+    let id = model.rscs[r].id;
+    let why = || format!("{id} runs there without ticket {} (loss-policy=fence)", c.ticket);
     for seen in model.rscs[r].active.clone() {
-        if model.follows(Rule::FencesNodes) && model.props.fencing {
-            let why = || "deadman ticket was lost".to_owned();
-            model.nodes[seen.node].fence.get_or_insert_with(why);
+        let (predicts, node) = (model.predicts(), &mut model.nodes[seen.node]);
+        if predicts {
+            node.fence.get_or_insert_with(|| "deadman ticket was lost".to_owned());
+        } else if let Some(container) = node.kind.container() {
+            model.recover_container(container, &why());
+        } else if node.online {
+            model.fences.entry(node.name).or_insert_with(why);
         }
     }
 }

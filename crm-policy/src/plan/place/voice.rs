@@ -7,10 +7,9 @@
 //! and dropped when a score behind them changes. Where the result might differ from the walk, the
 //! walk is taken.
 
-use super::Rule;
-use super::model::{ColocIx, Kind, Model, RscIx};
 use super::pull::{scaled, share};
-use super::scores::Changes;
+use crate::plan::model::{ColocIx, Kind, Model, RscIx};
+use crate::plan::scores::Changes;
 use crm_core::cib::{Role, Score};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -93,11 +92,11 @@ struct Entry {
 
 /// The cached functions.
 #[derive(Debug, Default)]
-pub(super) struct Voices {
-    pub(super) changes: Changes,
+pub(crate) struct Voices {
+    pub(crate) changes: Changes,
     /// Promotable clones that must be promoted on the node of the resource being placed. The walk
     /// records them.
-    pub(super) promoters: Vec<RscIx>,
+    pub(crate) promoters: Vec<RscIx>,
     by_key: BTreeMap<Key, usize>,
     entries: Vec<Entry>,
     /// Entries that were computed from a resource's scores.
@@ -115,7 +114,7 @@ const KEPT: usize = 100_000;
 
 impl Voices {
     /// Drops everything, because the nodes have changed.
-    pub(super) fn forget(&mut self) {
+    pub(crate) fn forget(&mut self) {
         self.by_key.clear();
         self.entries.clear();
         self.from.clear();
@@ -135,7 +134,7 @@ impl Voices {
 impl Model<'_> {
     /// Returns the scores of `r` after the preferences of a colocation's dependent, and of
     /// everything that depends on that. `None`: the walk is needed.
-    pub(super) fn heard(&mut self, r: RscIx, ix: ColocIx, positive: bool) -> Option<Vec<Score>> {
+    pub(crate) fn heard(&mut self, r: RscIx, ix: ColocIx, positive: bool) -> Option<Vec<Score>> {
         let c = self.colocs[ix];
         let factor = share(1.0, c.score);
         if self.props.follow.has_old() || !self.worth_keeping(c.dependent, factor) {
@@ -211,9 +210,9 @@ impl Model<'_> {
         if factor == 0.0 {
             return Some(silent);
         }
-        if !self.follows(Rule::IgnoresPromotability)
-            && c.score == Score::INF
+        if c.score == Score::INF
             && c.dependent_role == Some(Role::Promoted)
+            && self.is_replica(c.dependent)
         {
             // The walk also records the clone, for the nodes where it can be promoted.
             return None;

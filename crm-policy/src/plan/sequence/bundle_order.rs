@@ -1,14 +1,15 @@
 //! Actions of bundles: the points of the whole bundle, and the order of a container and the
 //! resources that belong to it.
 
-use super::actions::{Table, Task};
-use super::model::{Model, ReplicaIx, RscIx};
+use super::internal;
 use super::order::{End, Link};
-use super::{create, internal};
+use crate::plan::act::actions::{Table, Task};
+use crate::plan::act::create;
+use crate::plan::model::{Model, ReplicaIx, RscIx};
 
 impl Task {
     /// Returns whether only the instance inside a container can do it.
-    pub(super) const fn is_inside(self) -> bool {
+    pub(crate) const fn is_inside(self) -> bool {
         matches!(
             self,
             Self::Promote | Self::Promoted | Self::Demote | Self::Demoted | Self::Notify(..)
@@ -22,12 +23,12 @@ impl Model<'_> {
     }
 
     /// Returns the clone inside a bundle.
-    pub(super) fn inner_clone(&self, bundle: RscIx) -> Option<RscIx> {
+    pub(crate) fn inner_clone(&self, bundle: RscIx) -> Option<RscIx> {
         self.rscs[bundle].bundle.as_ref().and_then(|b| b.child)
     }
 
     /// Returns the parts of a collection; for a bundle these are all of its resources.
-    pub(super) fn parts(&self, r: RscIx) -> Vec<RscIx> {
+    pub(crate) fn parts(&self, r: RscIx) -> Vec<RscIx> {
         let mut out = self.rscs[r].children.clone();
         for replica in self.replicas(r) {
             out.extend(replica.ip);
@@ -38,7 +39,7 @@ impl Model<'_> {
     }
 
     /// Returns the resources whose actions make up a collection's action with this task.
-    pub(super) fn doers(&self, r: RscIx, task: Task) -> Vec<RscIx> {
+    pub(crate) fn doers(&self, r: RscIx, task: Task) -> Vec<RscIx> {
         match self.inner_clone(r).filter(|_| task.is_inside()) {
             Some(clone) => self.rscs[clone].children.clone(),
             None => self.rscs[r].children.clone(),
@@ -48,7 +49,7 @@ impl Model<'_> {
     /// Returns the instance inside a container, if that takes part in an order between two
     /// collections instead of the container. Later actions wait for the service inside, but the
     /// container itself may need what is ordered before it. Only the instance inside has roles.
-    pub(super) fn partaker(&self, instance: RscIx, task: Task, first: bool) -> Option<RscIx> {
+    pub(crate) fn partaker(&self, instance: RscIx, task: Task, first: bool) -> Option<RscIx> {
         let inside =
             if first { !matches!(task, Task::Stop | Task::Stopped) } else { task.is_inside() };
         self.replica(instance).filter(|_| inside).and_then(|r| r.child)
@@ -56,7 +57,7 @@ impl Model<'_> {
 }
 
 /// Makes the actions of all parts of a bundle, and its own points.
-pub(super) fn create(model: &mut Model<'_>, table: &mut Table, bundle: RscIx) {
+pub(crate) fn create(model: &mut Model<'_>, table: &mut Table, bundle: RscIx) {
     for replica in model.replicas(bundle) {
         let parts = [replica.ip, Some(replica.container), replica.connection];
         for r in parts.into_iter().flatten() {
@@ -74,7 +75,7 @@ pub(super) fn create(model: &mut Model<'_>, table: &mut Table, bundle: RscIx) {
 }
 
 /// Records the orders that a bundle brings with it.
-pub(super) fn note(model: &Model<'_>, table: &mut Table, bundle: RscIx) {
+pub(crate) fn note(model: &Model<'_>, table: &mut Table, bundle: RscIx) {
     let clone = model.inner_clone(bundle);
     if let Some(clone) = clone {
         // With roles, the start of the clone does not bring the bundle's start into the graph. The
@@ -133,7 +134,12 @@ fn note_replica(model: &Model<'_>, table: &mut Table, bundle: RscIx, replica: Re
 }
 
 /// Records further orders for the probe of a bundle's part.
-pub(super) fn probed(model: &Model<'_>, table: &mut Table, r: RscIx, probe: super::actions::ActIx) {
+pub(crate) fn probed(
+    model: &Model<'_>,
+    table: &mut Table,
+    r: RscIx,
+    probe: crate::plan::act::actions::ActIx,
+) {
     let Some(bundle) = model.bundle_of(r) else { return };
     let replicas = model.replicas(bundle);
     if let Some(own) = replicas.iter().find(|x| x.connection == Some(r)) {

@@ -1,12 +1,12 @@
 //! Records which other action has made an action needed or impossible, for summaries.
 
-use super::actions::{Act, ActIx, Cause, Flag, Flags, Table};
-use super::model::Model;
-use super::types::Causes;
+use crate::plan::act::actions::{Act, ActIx, Cause, Flag, Flags, Table};
+use crate::plan::model::Model;
+use crate::plan::types::Causes;
 
 impl Table {
     /// Records `by` as the cause if `act` has lost one of the flags `old`. The first cause stays.
-    pub(super) fn note_cause(&mut self, act: ActIx, old: Flags, by: ActIx) {
+    pub(crate) fn note_cause(&mut self, act: ActIx, old: Flags, by: ActIx) {
         let lost = |flag| old.has(flag) && !self.flags(act).has(flag);
         let cause = if self.acts[act].rsc == self.acts[by].rsc {
             return;
@@ -28,7 +28,7 @@ impl Table {
 }
 
 /// Returns the causes of all actions that have one.
-pub(super) fn all(model: &Model<'_>, table: &Table) -> Causes {
+pub(crate) fn all(model: &Model<'_>, table: &Table) -> Causes {
     let name = |act: ActIx| match table.acts[act].rsc {
         Some(r) => format!("{} {}", model.label(r), table.acts[act].task.word()),
         None => table.acts[act].name.clone(),

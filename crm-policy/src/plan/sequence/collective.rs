@@ -1,11 +1,11 @@
 //! Actions of groups and clones: derives their flags from the actions of their members, and passes
 //! the effect of edges on to the members.
 
-use super::Rule;
-use super::actions::{ActIx, Cause, Flag, Flags, Stage, Task};
-use super::model::{Kind, Model, NodeIx, RscIx};
 use super::order::Link;
 use super::spread::{Changed, Meaning, Spread};
+use crate::plan::Rule;
+use crate::plan::act::actions::{ActIx, Cause, Flag, Flags, Stage, Task};
+use crate::plan::model::{Kind, Model, NodeIx, RscIx};
 use crm_core::cib::{Role, Score};
 
 /// Returns the task of a member that corresponds to a collection's task.
@@ -22,7 +22,7 @@ fn instance_task(model: &Model<'_>, clone: RscIx, task: Task) -> Option<Task> {
 }
 
 /// Returns the flags of an action as an edge sees them; `node` is the node of the other end.
-pub(super) fn flags_for(spread: &mut Spread<'_, '_>, act: ActIx, node: Option<NodeIx>) -> Flags {
+pub(crate) fn flags_for(spread: &mut Spread<'_, '_>, act: ActIx, node: Option<NodeIx>) -> Flags {
     let Some(r) = spread.table.acts[act].rsc else { return spread.table.flags(act) };
     let flags = flags_of(spread, act, None);
     // A bundle counts as a whole, wherever its containers are.
@@ -39,7 +39,7 @@ pub(super) fn flags_for(spread: &mut Spread<'_, '_>, act: ActIx, node: Option<No
 }
 
 /// Returns the flags of an action. Those of a collection are derived from its members, and stored.
-pub(super) fn flags_of(spread: &mut Spread<'_, '_>, act: ActIx, node: Option<NodeIx>) -> Flags {
+pub(crate) fn flags_of(spread: &mut Spread<'_, '_>, act: ActIx, node: Option<NodeIx>) -> Flags {
     let Some(r) = spread.table.acts[act].rsc else { return spread.table.flags(act) };
     let before = spread.table.flags(act);
     let flags = match spread.model.rscs[r].kind {
@@ -109,7 +109,7 @@ fn clone_flags(spread: &mut Spread<'_, '_>, r: RscIx, act: ActIx, node: Option<N
 
 /// Applies a meaning for the resource `holder` and, if the action is a collection's, for its
 /// members.
-pub(super) fn update(
+pub(crate) fn update(
     spread: &mut Spread<'_, '_>,
     holder: RscIx,
     (first, then): (ActIx, ActIx),
@@ -232,7 +232,7 @@ fn interleaved(
 
 /// Returns the instance of `clone` that belongs to another clone's instance: the one on the same
 /// node.
-pub(super) fn partner(
+pub(crate) fn partner(
     model: &Model<'_>,
     instance: RscIx,
     clone: RscIx,
@@ -259,6 +259,10 @@ pub(super) fn partner(
     nodes.into_iter().find_map(on)
 }
 
+/// Why an instance of an interleaved clone does not start.
+pub(crate) const NO_PARTNER: &str =
+    "waits for its partner on the same node, which is not going to run";
+
 /// Cancels the start of an instance without a partner.
 #[expect(clippy::wildcard_enum_match_arm, reason = "other actions need the start, and follow it")]
 fn unassign(spread: &mut Spread<'_, '_>, instance: RscIx) -> bool {
@@ -268,10 +272,12 @@ fn unassign(spread: &mut Spread<'_, '_>, instance: RscIx) -> bool {
             continue;
         }
         changed = true;
+        let rsc = &spread.model.rscs[leaf];
+        let idle = rsc.clone.zip(rsc.assigned).filter(|_| rsc.active.is_empty());
+        spread.model.unpartnered.extend(idle);
         spread.model.rscs[leaf].assigned = None;
         spread.model.rscs[leaf].next_role = Role::Stopped;
-        let text = "waits for its partner on the same node, which is not going to run".to_owned();
-        spread.model.because(leaf, None, "order", text);
+        spread.model.because(leaf, None, "order", NO_PARTNER.to_owned());
         for act in spread.table.of[leaf].clone() {
             let entry = &spread.table.acts[act];
             let (task, every) = (entry.task, entry.interval_ms > 0);
@@ -292,7 +298,7 @@ fn unassign(spread: &mut Spread<'_, '_>, instance: RscIx) -> bool {
 }
 
 /// Blocks the resources that must run where a start or promotion has become impossible.
-pub(super) fn block_dependents(spread: &mut Spread<'_, '_>, act: ActIx) {
+pub(crate) fn block_dependents(spread: &mut Spread<'_, '_>, act: ActIx) {
     let entry = &spread.table.acts[act];
     let task = entry.task;
     if entry.flags.runnable() || !task.rises() {

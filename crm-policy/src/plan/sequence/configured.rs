@@ -1,10 +1,9 @@
-//! Phase 3: records the orders of the configuration, in its sequence: order constraints, their
+//! Records the orders of the configuration, in its sequence: order constraints, their
 //! sets, and negative colocations.
 
-use super::Rule;
-use super::actions::{ActIx, Flag, Table, Task};
-use super::model::{Coloc, Model, RscIx};
 use super::order::{End, Link};
+use crate::plan::act::actions::{ActIx, Flag, Table, Task};
+use crate::plan::model::{Coloc, Model, RscIx};
 use crm_core::cib::{Constraint, Order, OrderAction, OrderKind, ResourceSet, Role, Score};
 use crm_core::xml::SetWords;
 use std::collections::BTreeMap;
@@ -43,7 +42,7 @@ fn link_of(kind: OrderKind, first: Task, symmetry: Symmetry) -> Link {
 }
 
 /// Records the orders of all constraints.
-pub(super) fn note(model: &Model<'_>, table: &mut Table) {
+pub(crate) fn note(model: &Model<'_>, table: &mut Table) {
     let mut colocations: BTreeMap<&str, Vec<&Coloc<'_>>> = BTreeMap::new();
     for c in model.colocs.iter().filter(|c| c.score <= Score::NEG_INF) {
         colocations.entry(c.id).or_default().push(c);
@@ -80,7 +79,6 @@ fn note_order(model: &Model<'_>, table: &mut Table, order: &Order) {
             return;
         };
         let min = model.rscs[first].clone_info().map_or(0, |info| info.min);
-        let min = if model.follows(Rule::CountsInstances) { min } else { 0 };
         pair(model, table, (order, symmetry), (first, first_task), (then, then_task), min);
         return;
     }
@@ -107,7 +105,7 @@ fn note_order(model: &Model<'_>, table: &mut Table, order: &Order) {
 fn one_instance(model: &Model<'_>, order: &Order) -> Option<((RscIx, Task), (RscIx, Task))> {
     let [a, b] = order.sets.as_slice() else { return None };
     let ([first], [then]) = (a.members.as_slice(), b.members.as_slice()) else { return None };
-    if a.require_all || a.id.is_some() || !model.follows(Rule::CountsInstances) {
+    if a.require_all || a.id.is_some() {
         return None;
     }
     let first = model.constrained(&first.resource)?;
@@ -155,7 +153,7 @@ fn counting(table: &mut Table, name: &str, enough: u32) -> ActIx {
 
 impl Model<'_> {
     /// Returns the settings of a set that our own sets do not have.
-    pub(super) fn set_words(&self, set: &ResourceSet) -> SetWords {
+    pub(crate) fn set_words(&self, set: &ResourceSet) -> SetWords {
         let all = self.recorded.map(|r| r.sets);
         let own = all.zip(set.id.as_ref()).and_then(|(all, id)| all.get(id));
         own.copied().unwrap_or_else(|| SetWords::of(&set.options))
@@ -184,11 +182,7 @@ impl Set {
             members,
             task: task_of(set.action),
             sequential: set.sequential,
-            chain: if model.follows(Rule::JoinsSetsAsWritten) {
-                words.chain
-            } else {
-                set.sequential
-            },
+            chain: if model.predicts() { words.chain } else { set.sequential },
             require_all: set.require_all,
             kind: words.kind,
         }

@@ -1,12 +1,12 @@
-//! Phase 12: turns the needed and possible actions into the graph of the plan. The ids are a
+//! Turns the needed and possible actions into the graph of the plan. The ids are a
 //! topological order.
 
-use super::actions::{Act, ActIx, Edge, Flag, Stage, Table, Task};
-use super::model::{Model, NodeIx};
-use super::notify_env::NotifyVariables;
 use super::order::Link;
-use super::params::OpCall;
-use super::{Action, ActionId, ActionKind, ClusterOp, Rule};
+use crate::plan::act::actions::{Act, ActIx, Edge, Flag, Stage, Table, Task};
+use crate::plan::act::notify_env::NotifyVariables;
+use crate::plan::act::params::OpCall;
+use crate::plan::model::{Model, NodeIx};
+use crate::plan::{Action, ActionId, ActionKind, ClusterOp};
 use crm_core::status::rc;
 use petgraph::algo::{kosaraju_scc, toposort};
 use petgraph::graph::{DiGraph, NodeIndex};
@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the actions, in an order in which they could run one by one. Those in `later` are left
 /// to another plan, with everything that waits for them.
-pub(super) fn emit(
+pub(crate) fn emit(
     model: &mut Model<'_>,
     table: &Table,
     only: Option<&str>,
@@ -26,10 +26,10 @@ pub(super) fn emit(
         leave_to_others(model, table, only, &mut kept);
     }
     wait_for_access(model, table, &mut kept);
-    if !model.follows(Rule::AnnouncesWhatWaits) {
+    if !model.predicts() {
         untell(model, table, &mut kept);
     }
-    let points = model.follows(Rule::PointsMakeAPlan);
+    let points = model.predicts();
     let any = |(act, kept): (&Act, &bool)| *kept && (points || is_real(act));
     if !table.acts.iter().zip(&kept).any(any) {
         return Vec::new();
@@ -74,7 +74,7 @@ fn belongs(model: &Model<'_>, act: &Act) -> bool {
         return true;
     }
     let Some(node) = act.node else { return false };
-    model.nodes[node].online && (!model.unclean(node) || !model.follows(Rule::FencesNodes))
+    model.nodes[node].online && (!model.unclean(node) || !model.predicts())
 }
 
 /// Returns whether the edge applies in the graph.
@@ -113,7 +113,7 @@ fn counts(model: &Model<'_>, table: &Table, edge: &Edge) -> bool {
 }
 
 /// Merges the edges between the same two actions into one with all of their meanings.
-pub(super) fn merge(table: &mut Table) {
+pub(crate) fn merge(table: &mut Table) {
     for act in 0..table.acts.len() {
         let mut known: BTreeMap<ActIx, usize> = BTreeMap::new();
         for edge in std::mem::take(&mut table.acts[act].before) {
@@ -132,7 +132,7 @@ pub(super) fn merge(table: &mut Table) {
 /// Removes orders that cannot hold. Two resources that migrate to each other's nodes would each
 /// wait until the other has left. An action inside a guest cannot come before one of the guest's
 /// container.
-pub(super) fn break_exchanges(model: &Model<'_>, table: &mut Table) {
+pub(crate) fn break_exchanges(model: &Model<'_>, table: &mut Table) {
     for act in (0..table.acts.len()).rev() {
         for edge in table.acts[act].before.clone() {
             if inside_out(model, table, edge) {
@@ -395,7 +395,7 @@ fn one_shot(
         expected_rc: rc::OK,
     });
     if matches!(act.task, Task::MigrateTo | Task::MigrateFrom) {
-        let from = super::create::current_node(model, rsc);
+        let from = crate::plan::act::create::current_node(model, rsc);
         for (name, node) in [("source", from), ("target", model.rscs[rsc].assigned)] {
             if let Some(node) = node {
                 let key = format!("CRM_meta_migrate_{name}");

@@ -1,15 +1,15 @@
-//! Phase 5: records the orders that resources bring with them: stop before start, members of groups
+//! Records the orders that resources bring with them: stop before start, members of groups
 //! one after the other, clones as a whole.
 
-use super::Rule;
-use super::actions::{Table, Task};
-use super::model::{Kind, Model, RscIx};
 use super::order::{End, Link};
+use crate::plan::Rule;
+use crate::plan::act::actions::{Table, Task};
+use crate::plan::model::{Kind, Model, RscIx};
 use crm_core::status::split_key;
 use std::collections::BTreeMap;
 
 /// Records these orders for all resources.
-pub(super) fn note(model: &Model<'_>, table: &mut Table) {
+pub(crate) fn note(model: &Model<'_>, table: &mut Table) {
     for top in &model.tops {
         resource(model, table, *top);
     }
@@ -39,7 +39,7 @@ fn deleted(model: &Model<'_>, table: &mut Table) {
     }
 }
 
-pub(super) fn resource(model: &Model<'_>, table: &mut Table, r: RscIx) {
+pub(crate) fn resource(model: &Model<'_>, table: &mut Table, r: RscIx) {
     match &model.rscs[r].kind {
         Kind::Primitive => primitive(model, table, r),
         Kind::Group { ordered, .. } => group(model, table, r, *ordered),
@@ -62,7 +62,7 @@ fn primitive(model: &Model<'_>, table: &mut Table, r: RscIx) {
         table.sequence(model, (r, Task::Demote), (r, Task::Stop), demote);
         table.sequence(model, (r, Task::Start), (r, Task::Promote), Link::BLOCKS);
     }
-    super::unfence::order(model, table, r);
+    crate::plan::pacemaker::unfence::order(model, table, r);
     if model.counts_capacity()
         && model.rscs[r].prim.is_some_and(|p| !p.utilization.pairs.is_empty())
     {
@@ -76,7 +76,7 @@ fn primitive(model: &Model<'_>, table: &mut Table, r: RscIx) {
 /// Orders a resource after the start and before the stop of its container.
 fn inside(model: &Model<'_>, table: &mut Table, r: RscIx, container: RscIx) {
     let connection = model.rscs[r].connection_of.is_some();
-    if connection && model.recorded.is_none() {
+    if connection && !model.predicts() {
         // Its order depends on whether the container migrates, so `reach` records it.
         return;
     }
@@ -102,7 +102,7 @@ fn capacity(model: &Model<'_>, table: &mut Table, r: RscIx) {
     let freed = |table: &mut Table, node: usize| {
         let name = format!("load_stopped_{}", model.nodes[node].name);
         let point = table.named(&name, Task::Point, Some(node));
-        table.clear(point, super::actions::Flag::OPTIONAL);
+        table.clear(point, crate::plan::act::actions::Flag::OPTIONAL);
         point
     };
     for seen in &model.rscs[r].active {
@@ -224,7 +224,7 @@ fn clone(model: &Model<'_>, table: &mut Table, r: RscIx, ordered: bool) {
 
 /// Orders a promotable collection so that all demotions and stops come before starts and
 /// promotions.
-pub(super) fn roles(model: &Model<'_>, table: &mut Table, r: RscIx) {
+pub(crate) fn roles(model: &Model<'_>, table: &mut Table, r: RscIx) {
     let whole = [
         (Task::Stopped, Task::Start),
         (Task::Stopped, Task::Promote),

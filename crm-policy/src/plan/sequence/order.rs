@@ -13,84 +13,84 @@
 //! is complete (start → running, stop → stopped, …). `spread` takes care of this, so use the plain
 //! task here.
 
-use super::actions::{ActIx, Flag, Table, Task};
-use super::model::{Model, RscIx};
+use crate::plan::act::actions::{ActIx, Flag, Table, Task};
+use crate::plan::model::{Model, RscIx};
 use crm_core::cib::Role;
 use std::ops::BitOr;
 
 /// What an order means for its two actions, `first` and `then`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Link(u32);
+pub(crate) struct Link(u32);
 
 impl Link {
-    pub(super) const NONE: Self = Self(0);
+    pub(crate) const NONE: Self = Self(0);
     /// `first` ends before `then` begins, when both happen.
-    pub(super) const ORDERED: Self = Self(1);
+    pub(crate) const ORDERED: Self = Self(1);
     /// Applies only when `first` is not part of a live migration.
-    pub(super) const UNLESS_FIRST_MIGRATES: Self = Self(1 << 1);
+    pub(crate) const UNLESS_FIRST_MIGRATES: Self = Self(1 << 1);
     /// Stop and start of one resource, or of it and the one below it: if `then` is needed or
     /// impossible, the stop is needed.
-    pub(super) const RESTART: Self = Self(1 << 2);
+    pub(crate) const RESTART: Self = Self(1 << 2);
     /// Applies only when both are on the same node.
-    pub(super) const SAME_NODE: Self = Self(1 << 3);
+    pub(crate) const SAME_NODE: Self = Self(1 << 3);
     /// `then` needed ⇒ `first` needed.
-    pub(super) const THEN_IMPLIES_FIRST: Self = Self(1 << 4);
+    pub(crate) const THEN_IMPLIES_FIRST: Self = Self(1 << 4);
     /// `first` needed ⇒ `then` needed.
-    pub(super) const FIRST_IMPLIES_THEN: Self = Self(1 << 5);
+    pub(crate) const FIRST_IMPLIES_THEN: Self = Self(1 << 5);
     /// `then` needed and its resource promoted ⇒ `first` needed.
-    pub(super) const PROMOTED_THEN_IMPLIES_FIRST: Self = Self(1 << 6);
+    pub(crate) const PROMOTED_THEN_IMPLIES_FIRST: Self = Self(1 << 6);
     /// `first` needed ⇒ `then` needed, on the node of `first`.
-    pub(super) const FIRST_IMPLIES_THEN_THERE: Self = Self(1 << 7);
+    pub(crate) const FIRST_IMPLIES_THEN_THERE: Self = Self(1 << 7);
     /// `first` impossible ⇒ `then` impossible.
-    pub(super) const BLOCKS: Self = Self(1 << 8);
+    pub(crate) const BLOCKS: Self = Self(1 << 8);
     /// `first` needed ⇒ `then` is in the graph, even if it is not needed.
-    pub(super) const SHOWS_THEN: Self = Self(1 << 9);
+    pub(crate) const SHOWS_THEN: Self = Self(1 << 9);
     /// `then` needed ⇒ `first` is in the graph, even if it is not needed.
-    pub(super) const SHOWS_FIRST: Self = Self(1 << 10);
+    pub(crate) const SHOWS_FIRST: Self = Self(1 << 10);
     /// Applies only when `first` is needed and both are on the same node (resources that must be
     /// apart).
-    pub(super) const APART: Self = Self(1 << 11);
+    pub(crate) const APART: Self = Self(1 << 11);
     /// Applies only when `first` is needed and its node is that of `then`, or the one `then`
     /// migrates to (capacity that becomes free).
-    pub(super) const FREED: Self = Self(1 << 12);
+    pub(crate) const FREED: Self = Self(1 << 12);
     /// Made by the cluster: also valid between a resource on a guest node and the guest itself.
-    pub(super) const GUEST: Self = Self(1 << 13);
+    pub(crate) const GUEST: Self = Self(1 << 13);
     /// `then` needed ⇒ `first` not needed.
-    pub(super) const CANCELS: Self = Self(1 << 14);
+    pub(crate) const CANCELS: Self = Self(1 << 14);
     /// `first` impossible ⇒ `then` impossible, unless the state that `then` leads to is already
     /// reached.
-    pub(super) const ASYMMETRIC: Self = Self(1 << 15);
+    pub(crate) const ASYMMETRIC: Self = Self(1 << 15);
     /// The two never run at the same time.
-    pub(super) const SERIALIZE: Self = Self(1 << 16);
+    pub(crate) const SERIALIZE: Self = Self(1 << 16);
     /// `first` is one of the inputs that `then` counts.
-    pub(super) const COUNTED: Self = Self(1 << 17);
+    pub(crate) const COUNTED: Self = Self(1 << 17);
     /// `then` not migratable or impossible ⇒ `first` impossible; `then` needed ⇒ `first` needed.
-    pub(super) const MIGRATION: Self = Self(1 << 18);
+    pub(crate) const MIGRATION: Self = Self(1 << 18);
     /// `first` impossible ⇒ `then` is a real action, not part of a migration.
-    pub(super) const ELSE_THEN: Self = Self(1 << 19);
+    pub(crate) const ELSE_THEN: Self = Self(1 << 19);
     /// As [`Self::BLOCKS`], unless the resource of `first` is active (probes on guest nodes).
-    pub(super) const NESTED_PROBE: Self = Self(1 << 20);
+    pub(crate) const NESTED_PROBE: Self = Self(1 << 20);
 
-    pub(super) const fn any(self, other: Self) -> bool {
+    pub(crate) const fn any(self, other: Self) -> bool {
         self.0 & other.0 != 0
     }
 
     /// Returns whether the two share a meaning. `SERIALIZE` counts as `ORDERED`.
-    pub(super) const fn resembles(self, other: Self) -> bool {
+    pub(crate) const fn resembles(self, other: Self) -> bool {
         let serial = Self::ORDERED.0 | Self::SERIALIZE.0;
         self.any(other) || (self.0 & serial != 0 && other.0 & serial != 0)
     }
 
-    pub(super) const fn is_none(self) -> bool {
+    pub(crate) const fn is_none(self) -> bool {
         self.0 == 0
     }
 
-    pub(super) const fn without(self, other: Self) -> Self {
+    pub(crate) const fn without(self, other: Self) -> Self {
         Self(self.0 & !other.0)
     }
 
     /// Returns whether it only orders actions in the graph. An impossible `first` is then left out.
-    pub(super) const fn only_orders(self) -> bool {
+    pub(crate) const fn only_orders(self) -> bool {
         self.without(Self(Self::ORDERED.0 | Self::SHOWS_THEN.0 | Self::SHOWS_FIRST.0)).is_none()
     }
 }
@@ -104,7 +104,7 @@ impl BitOr for Link {
 
 /// An end of an order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum End {
+pub(crate) enum End {
     /// This action.
     Act(ActIx),
     /// All actions that the resource will have with this task.
@@ -113,21 +113,21 @@ pub(super) enum End {
 
 /// An order that is not yet bound to actions.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Ordering {
-    pub(super) first: End,
-    pub(super) then: End,
-    pub(super) link: Link,
+pub(crate) struct Ordering {
+    pub(crate) first: End,
+    pub(crate) then: End,
+    pub(crate) link: Link,
 }
 
 impl Table {
     /// Records an order.
-    pub(super) fn order(&mut self, model: &Model<'_>, first: End, then: End, link: Link) {
+    pub(crate) fn order(&mut self, model: &Model<'_>, first: End, then: End, link: Link) {
         self.orders.push(Ordering { first, then, link });
-        super::migrate::equivalents(model, self, first, then);
+        crate::plan::act::migrate::equivalents(model, self, first, then);
     }
 
     /// Records an order between actions of two resources.
-    pub(super) fn sequence(
+    pub(crate) fn sequence(
         &mut self,
         model: &Model<'_>,
         (first, first_task): (RscIx, Task),
@@ -138,7 +138,7 @@ impl Table {
     }
 
     /// Returns the resource and the task of an end.
-    pub(super) fn end(&self, end: End) -> (Option<RscIx>, Task) {
+    pub(crate) fn end(&self, end: End) -> (Option<RscIx>, Task) {
         match end {
             End::Act(act) => (self.acts[act].rsc, self.acts[act].task),
             End::Op(rsc, task) => (Some(rsc), task),
@@ -148,7 +148,7 @@ impl Table {
 
 /// Phase 11: turns orders into edges between actions. A missing `first` action is created as
 /// optional, because the actions after it depend on whether it is possible.
-pub(super) fn expand(model: &mut Model<'_>, table: &mut Table) {
+pub(crate) fn expand(model: &mut Model<'_>, table: &mut Table) {
     for at in 0..table.orders.len() {
         let Ordering { first, then, link } = table.orders[at];
         let firsts = match first {

@@ -4,15 +4,15 @@
 //! A plan uses only connections that are up when it is made. The next plan continues when a
 //! connection has started or a container has stopped.
 
-use super::actions::{ActIx, Table, Task};
-use super::linked::Linked;
-use super::model::{Model, NoQuorum, NodeIx, RscIx};
 use super::order::{End, Link};
+use crate::plan::act::actions::{ActIx, Table, Task};
+use crate::plan::model::{Model, NoQuorum, NodeIx, RscIx};
+use crate::plan::observe::linked::Linked;
 use crm_core::cib::Score;
 use std::collections::BTreeSet;
 
 /// Recovers the containers of guests that may run resources and to which no member can connect.
-pub(super) fn recover_guests(model: &mut Model<'_>) {
+pub(crate) fn recover_guests(model: &mut Model<'_>) {
     for link in model.linked.clone() {
         let hopeless = model.rscs[link.connection].assigned.is_none() && may_give_up(model, link);
         if let Some(container) = link.container.filter(|_| hopeless) {
@@ -46,7 +46,7 @@ fn operations(table: &Table, node: NodeIx) -> Vec<ActIx> {
 
 /// Orders connections inside the life of their containers, and operations inside that of their
 /// connections. A connection that moves restarts nothing; a container that restarts does.
-pub(super) fn order(model: &Model<'_>, table: &mut Table) {
+pub(crate) fn order(model: &Model<'_>, table: &mut Table) {
     for link in model.linked.iter().filter(|link| model.movable(link.connection)) {
         let (up, down) =
             (End::Op(link.connection, Task::Start), End::Op(link.connection, Task::Stop));
@@ -94,7 +94,7 @@ fn spare_dependents(table: &mut Table, connection: RscIx) {
 
 /// Asks for the fencing of remote nodes that cannot be reached. Returns the nodes that count as
 /// running nothing without it.
-pub(super) fn give_up(model: &mut Model<'_>, table: &Table) -> BTreeSet<String> {
+pub(crate) fn give_up(model: &mut Model<'_>, table: &Table) -> BTreeSet<String> {
     let mut vacated = BTreeSet::new();
     for link in model.linked.clone() {
         let name = model.nodes[link.node].name;
@@ -150,7 +150,7 @@ fn needed_for(table: &Table, connection: RscIx) -> BTreeSet<ActIx> {
 }
 
 /// Returns the actions that are left to a later plan.
-pub(super) fn postponed(model: &mut Model<'_>, table: &Table) -> Vec<ActIx> {
+pub(crate) fn postponed(model: &mut Model<'_>, table: &Table) -> Vec<ActIx> {
     let mut later = Vec::new();
     for link in model.linked.clone() {
         let connects = planned(table, link.connection, Task::Start);

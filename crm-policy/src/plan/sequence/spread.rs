@@ -6,18 +6,18 @@
 //! come from its members' actions. If the other end of the edge has a node, only the actions on
 //! that node count.
 
-use super::Rule;
-use super::actions::{ActIx, EdgeIx, Flag, Flags, Of, Stage, Table, Task};
 use super::collective;
-use super::model::{Kind, Model, NodeIx, RscIx};
 use super::order::Link;
+use crate::plan::Rule;
+use crate::plan::act::actions::{ActIx, EdgeIx, Flag, Flags, Of, Stage, Table, Task};
+use crate::plan::model::{Kind, Model, NodeIx, RscIx};
 use crm_core::cib::Role;
 use std::collections::{BTreeSet, VecDeque};
 
 /// State of the spreading: the actions still to check.
-pub(super) struct Spread<'s, 'a> {
-    pub(super) model: &'s mut Model<'a>,
-    pub(super) table: &'s mut Table,
+pub(crate) struct Spread<'s, 'a> {
+    pub(crate) model: &'s mut Model<'a>,
+    pub(crate) table: &'s mut Table,
     queue: VecDeque<ActIx>,
     queued: Vec<bool>,
     /// Present in the last run, which only records the reasons.
@@ -33,29 +33,29 @@ struct Telling {
 
 /// Which ends of an edge have changed.
 #[derive(Debug, Default, Clone, Copy)]
-pub(super) struct Changed {
-    pub(super) first: bool,
-    pub(super) then: bool,
+pub(crate) struct Changed {
+    pub(crate) first: bool,
+    pub(crate) then: bool,
 }
 
 impl Changed {
-    pub(super) const fn or(self, other: Self) -> Self {
+    pub(crate) const fn or(self, other: Self) -> Self {
         Self { first: self.first || other.first, then: self.then || other.then }
     }
 }
 
 /// A meaning of an edge that is being applied.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Meaning {
-    pub(super) link: Link,
+pub(crate) struct Meaning {
+    pub(crate) link: Link,
     /// Flags of the action that causes the change, as the other end sees them.
-    pub(super) seen: Flags,
+    pub(crate) seen: Flags,
     /// Node to which the members of a collection are limited.
-    pub(super) node: Option<usize>,
+    pub(crate) node: Option<usize>,
 }
 
 /// Blocks the resources that must run with one whose action is impossible from the start.
-pub(super) fn block(model: &mut Model<'_>, table: &mut Table) {
+pub(crate) fn block(model: &mut Model<'_>, table: &mut Table) {
     let queued = vec![true; table.acts.len()];
     let mut spread = Spread { model, table, queue: VecDeque::new(), queued, telling: None };
     for act in 0..spread.table.acts.len() {
@@ -64,7 +64,7 @@ pub(super) fn block(model: &mut Model<'_>, table: &mut Table) {
 }
 
 /// Passes the flags on until nothing changes.
-pub(super) fn settle(model: &mut Model<'_>, table: &mut Table) {
+pub(crate) fn settle(model: &mut Model<'_>, table: &mut Table) {
     let count = table.acts.len();
     let impossible: Vec<bool> = (0..count).map(|a| !table.flags(a).runnable()).collect();
     let queue = (0..count).rev().collect();
@@ -88,7 +88,7 @@ impl Spread<'_, '_> {
         }
     }
 
-    pub(super) fn again(&mut self, act: ActIx) {
+    pub(crate) fn again(&mut self, act: ActIx) {
         if self.queued.len() <= act {
             self.queued.resize(act + 1, false);
         }
@@ -98,7 +98,7 @@ impl Spread<'_, '_> {
     }
 
     /// Queues an action and everything after it for another check.
-    pub(super) fn again_with_followers(&mut self, act: ActIx) {
+    pub(crate) fn again_with_followers(&mut self, act: ActIx) {
         self.again(act);
         for at in 0..self.table.acts[act].after.len() {
             let then = self.table.edges[self.table.acts[act].after[at]].then;
@@ -116,7 +116,7 @@ impl Spread<'_, '_> {
         }
     }
 
-    pub(super) fn is_group(&self, r: RscIx) -> bool {
+    pub(crate) fn is_group(&self, r: RscIx) -> bool {
         matches!(self.model.rscs[r].kind, Kind::Group { .. })
     }
 
@@ -153,7 +153,7 @@ impl Spread<'_, '_> {
     }
 
     fn edge(&mut self, edge: EdgeIx) -> Changed {
-        let super::actions::Edge { first, then, link, .. } = self.table.edges[edge];
+        let crate::plan::act::actions::Edge { first, then, link, .. } = self.table.edges[edge];
         if link.is_none() {
             return Changed::default();
         }
@@ -314,7 +314,7 @@ impl Spread<'_, '_> {
     }
 
     /// Applies a meaning to two actions as for primitives.
-    pub(super) fn basic(&mut self, first: ActIx, then: ActIx, meaning: Meaning) -> Changed {
+    pub(crate) fn basic(&mut self, first: ActIx, then: ActIx, meaning: Meaning) -> Changed {
         let (first_old, then_old) = (self.table.flags(first), self.table.flags(then));
         let seen = meaning.seen;
         match meaning.link {

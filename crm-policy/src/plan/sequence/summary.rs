@@ -1,12 +1,11 @@
 //! The summary of a plan: one line for each change.
 
-use super::Rule;
-use super::actions::{ActIx, Table, Task};
-use super::create::{current_node, needed as needed_of};
-use super::model::{Model, RscIx};
+use crate::plan::act::actions::{ActIx, Table, Task};
+use crate::plan::act::create::{current_node, needed as needed_of};
+use crate::plan::model::{Model, RscIx};
 use crm_core::cib::Role;
 
-pub(super) const fn word(role: Role) -> &'static str {
+pub(crate) const fn word(role: Role) -> &'static str {
     match role {
         Role::Stopped => "Stopped",
         Role::Started => "Started",
@@ -16,9 +15,9 @@ pub(super) const fn word(role: Role) -> &'static str {
 }
 
 /// Returns the lines, in resource order.
-pub(super) fn lines(model: &Model<'_>, table: &Table) -> Vec<String> {
-    if model.follows(Rule::SummaryIsExact) {
-        return super::exact_summary::lines(model, table);
+pub(crate) fn lines(model: &Model<'_>, table: &Table) -> Vec<String> {
+    if model.predicts() {
+        return crate::plan::pacemaker::exact_summary::lines(model, table);
     }
     (0..model.rscs.len()).filter_map(|r| line(model, table, r)).collect()
 }

@@ -269,3 +269,19 @@ fn the_pause_of_one_instance_leaves_the_others_and_their_service_alone() {
     assert_eq!(world.running("alpha"), names(&["drbd_nfs!", "fs_nfs", "nfs", "vip"]));
     assert_eq!(world.running("delta"), names(&["drbd_nfs"]));
 }
+
+#[test]
+fn on_fail_stop_and_standby_outlast_the_stop() {
+    for (on_fail, on_delta) in [("stop", names(&[])), ("standby", names(&["web"]))] {
+        let mut web = dummy("web");
+        if let Resource::Primitive(p) = &mut web {
+            let attrs = nv(&[("interval", "10s"), ("on-fail", on_fail)]);
+            p.ops = vec![crm_core::cib::Op { name: "monitor".into(), attrs, ..Default::default() }];
+        }
+        let mut world = two(vec![web]);
+        world.settle();
+        world.report("alpha", "web", rc::OK, rc::ERR_GENERIC);
+        world.settle();
+        assert_eq!((world.running("alpha"), world.running("delta")), (names(&[]), on_delta));
+    }
+}

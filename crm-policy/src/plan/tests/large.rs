@@ -2,8 +2,10 @@
 
 use super::world::{colocation, dummy, location, nv, order};
 use crate::plan::model::Model;
+use crate::plan::observe::{implicit, read};
+use crate::plan::place::criteria;
 use crate::plan::read::PATIENCE;
-use crate::plan::{ActionKind, Input, NodeView, Rules, criteria, implicit, plan, read};
+use crate::plan::{ActionKind, Input, NodeView, Rules, plan};
 use crm_core::cib::{Cib, Constraint, Node, OrderKind, Score};
 use crm_core::status::Status;
 use std::collections::BTreeMap;

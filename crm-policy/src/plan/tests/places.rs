@@ -211,9 +211,9 @@ fn the_clone_that_a_resource_follows_is_heard_before_the_primitive() {
     let document = xml::read(&document(TWO, "", &resources, &model_order, &[]), 0)
         .unwrap_or_else(|problems| panic!("{problems:?}"));
     let input = input(&document);
-    let implicit = super::super::implicit::Implicit::of(&input);
-    let mut model = super::super::read::read(&input, &implicit);
-    super::super::criteria::apply(&mut model);
+    let implicit = crate::plan::observe::implicit::Implicit::of(&input);
+    let mut model = crate::plan::observe::read::read(&input, &implicit);
+    crate::plan::place::criteria::apply(&mut model);
     let p = model.by_id["p"];
     let ids: Vec<&str> = model.this_with_list(p).iter().map(|c| model.colocs[*c].id).collect();
     assert_eq!(ids, ["c-p-z", "c-p-a"]);

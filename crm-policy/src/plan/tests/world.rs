@@ -387,7 +387,9 @@ pub(super) fn seed(full: bool) -> Cib {
         properties: nv(&[("stonith-enabled", "false"), ("no-quorum-policy", "ignore")]),
         ..Cib::default()
     };
-    let drbd = prim("drbd_nfs", &[("drbd_resource", "r0")], &[("monitor", &[("interval", "15s")])]);
+    let mut drbd =
+        prim("drbd_nfs", &[("drbd_resource", "r0")], &[("monitor", &[("interval", "15s")])]);
+    drbd.agent.kind = "volume".into();
     let fs_ops: &[(&str, &[(&str, &str)])] = &[
         ("start", &[("interval", "0"), ("timeout", "60")]),
         ("stop", &[("interval", "0"), ("timeout", "120")]),
@@ -408,6 +410,16 @@ pub(super) fn seed(full: bool) -> Cib {
         ("notify", "true"),
     ];
     cib.resources = vec![ha, clone("ms_drbd_nfs", Resource::Primitive(drbd), true, &meta)];
+    cib.volumes = vec![crm_core::cib::Volume {
+        name: "r0".to_owned(),
+        size_bytes: 1 << 20,
+        device: "/dev/drbd0".to_owned(),
+        replicas: Vec::new(),
+        port: 7789,
+        day0: 1,
+        assume_clean: false,
+        small_sectors: false,
+    }];
     let start = Some(OrderAction::Start);
     cib.constraints = vec![
         order("fs-nfs-before-nfs", OrderKind::Mandatory, ("fs_nfs", start), ("nfs", start)),

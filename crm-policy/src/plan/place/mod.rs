@@ -1,0 +1,15 @@
+//! Scores the nodes, and chooses a node and a role for each primitive.
+
+pub(super) mod assign;
+pub(super) mod back_off;
+pub(super) mod bundled;
+pub(super) mod capacity;
+pub(super) mod colocate;
+pub(super) mod criteria;
+pub(super) mod health;
+pub(super) mod promote;
+pub(super) mod pull;
+pub(super) mod remote;
+pub(super) mod seats;
+pub(super) mod ticket;
+pub(super) mod voice;
