@@ -438,3 +438,17 @@ fn a_status_for_a_reader_lacks_the_passwords_of_deleted_resources() {
     let sent = serde_json::to_string(&reply).unwrap();
     assert!(sent.contains("gone") && !sent.contains("geheim"), "{sent}");
 }
+
+#[test]
+fn the_examples_of_the_manual_are_requests_and_replies() {
+    let page = include_str!("../../docs/reference/socket.md");
+    assert!(page.contains("\n    > ") && page.contains("\n    < "), "the page has no examples");
+    for line in page.lines() {
+        if let Some(request) = line.strip_prefix("    > ") {
+            serde_json::from_str::<local::Request>(request).unwrap();
+        }
+        if let Some(reply) = line.strip_prefix("    < ") {
+            serde_json::from_str::<local::Reply>(reply).unwrap();
+        }
+    }
+}
