@@ -6,14 +6,16 @@ use crm_lab::{Lab, cluster, disk, node, wait};
 use std::time::Duration;
 
 const BACKUP: &str = include_str!("../../../docs/tasks/back-up-and-restore.md");
+const BY_HAND: &str = include_str!("../../../docs/tasks/by-hand.md");
 const NETWORK: &str = include_str!("../../../docs/tasks/replication-link.md");
 const README: &str = include_str!("../../../README.md");
+const START: &str = include_str!("../../../docs/start.md");
 const NODES: [&str; 2] = ["alpha", "delta"];
 const SOON: Duration = Duration::from_secs(60);
 /// Size of the disks. The volume is smaller, because its metadata is on the same disk.
 const DISK_BYTES: u64 = 64 << 20;
 
-/// A cluster with the service `share` of the README.
+/// A cluster with the service `share` of `docs/tasks/by-hand.md`.
 struct Share {
     stage: Stage,
 }
@@ -24,7 +26,7 @@ impl Share {
         let share = Self { stage };
         share.fit_disks()?;
         cluster::form(share.lab(), &share.lab().nodes()?)?;
-        let all = manual::commands(README, "## On real nodes")?;
+        let all = manual::commands(BY_HAND, "## The commands")?;
         let service = all.iter().skip_while(|t| !t.command.starts_with("crm volume create"));
         for typed in service.take_while(|t| t.command != "crm status") {
             share.enter(&typed.node, &typed.command.replace(" 10G ", " 48M "))?;
@@ -237,4 +239,14 @@ fn with_first_replica(saved: &str, node: &str) -> Result<String> {
     let moved = lines.remove(start + own);
     lines.insert(start, moved);
     Ok(lines.join("\n") + "\n")
+}
+
+/// Other tests run the commands of the start page, so the README needs no cluster of its own.
+#[test]
+fn the_readme_has_the_commands_of_the_start_page() -> Result<()> {
+    let readme = manual::commands(README, "## On real nodes")?;
+    let start = manual::commands(START, "## 2. Make an NFS share on two machines")?;
+    ensure!(start.starts_with(&readme), "the README has {readme:?}, the start page {start:?}");
+    ensure!(readme.iter().any(|typed| typed.node == "client"), "the README mounts no share");
+    Ok(())
 }

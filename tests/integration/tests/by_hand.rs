@@ -1,4 +1,4 @@
-//! Runs the commands of the section "On real nodes" in README.md as they are written there.
+//! Runs the commands of `docs/tasks/by-hand.md` as they are written there.
 
 use anyhow::{Context, Result, ensure};
 use crm_integration::manual::{self, Typed};
@@ -7,8 +7,8 @@ use crm_lab::{VOLUME, disk, node, wait};
 use std::fs;
 use std::time::Duration;
 
-const README: &str = include_str!("../../../README.md");
-const SECTION: &str = "## On real nodes";
+const PAGE: &str = include_str!("../../../docs/tasks/by-hand.md");
+const SECTION: &str = "## The commands";
 const SOON: Duration = Duration::from_secs(60);
 /// More than the volume in that section needs.
 const DISK_BYTES: u64 = 11 << 30;
@@ -26,9 +26,9 @@ fn enter(stage: &Stage, (number, on): (usize, &str), typed: &str) -> Result<Stri
 }
 
 #[test]
-fn the_commands_for_real_nodes_end_with_a_mounted_file_system() -> Result<()> {
+fn the_steps_by_hand_end_with_a_mounted_file_system() -> Result<()> {
     let wish = Wish { nodes: 3, debian_agents: false };
-    let Some(stage) = Stage::bare("readme", wish)? else { return Ok(()) };
+    let Some(stage) = Stage::bare("by-hand", wish)? else { return Ok(()) };
     let lab = &stage.lab;
     fs::write(lab.by_hand(), "").context("leave the daemons to the section")?;
     let nodes = ["alpha", "delta"];
@@ -37,7 +37,7 @@ fn the_commands_for_real_nodes_end_with_a_mounted_file_system() -> Result<()> {
         disk::fit(lab, name, VOLUME, DISK_BYTES)?;
         node::start(lab, name)?;
     }
-    let typed = manual::commands(README, SECTION)?;
+    let typed = manual::commands(PAGE, SECTION)?;
     let mut token = String::new();
     for (number, Typed { node: on, command: typed }) in typed.into_iter().enumerate() {
         let shown = enter(&stage, (number, &on), &typed.replace("TOKEN", &token))?;
