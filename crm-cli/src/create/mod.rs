@@ -316,4 +316,21 @@ mod tests {
         assert!(code == 1 && words.contains("crm fence setup"), "{words}");
         assert!(bed.state.cib.volumes.is_empty());
     }
+
+    #[test]
+    fn a_refusal_of_a_used_disk_advises_an_option_that_takes_it() {
+        let mut bed = bed();
+        bed.state.level = 4;
+        bed.refuses = Some("/dev/sdb holds an ext4 file system".to_owned());
+        let (code, _, words) = crm(&mut bed, &format!("{NFS} --yes"));
+        assert!(code == 1 && words.contains("add --force"), "{words}");
+        // The nodes of the bed do not follow the decision by themselves.
+        bed.refuses = None;
+        let (_, _, words) = crm(&mut bed, &format!("{NFS} --yes --force"));
+        assert_eq!(
+            Vec::from_iter(&bed.state.replicas["nfs-data"].taken),
+            ["alpha", "delta"],
+            "{words}"
+        );
+    }
 }

@@ -47,6 +47,15 @@ fn probes_find_the_owner(lab: &Lab) -> Result<()> {
     Ok(())
 }
 
+/// The configuration does not know the address, so only the probe can find that it is taken.
+fn create_refuses_an_address_that_is_taken(lab: &Lab) -> Result<()> {
+    let address = format!("{}/24", crm_lab::VIP);
+    sh(lab, "delta", &format!("ip address add {address} dev eth0"))?;
+    let said = sh(lab, "alpha", &format!("crm create vip {address} --yes 2>&1 || echo exit $?"))?;
+    ensure!(said.contains("another machine has the address") && said.contains("exit 1"), "{said}");
+    sh(lab, "delta", &format!("ip address del {address} dev eth0")).map(drop)
+}
+
 #[test]
 fn an_address_follows_the_carrier_and_comes_back_after_an_outage_of_the_switch() -> Result<()> {
     let Some(stage) = Stage::bare("carrier", TWO)? else { return Ok(()) };
@@ -61,6 +70,7 @@ fn an_address_follows_the_carrier_and_comes_back_after_an_outage_of_the_switch()
     let second = &stage.other(first)?;
 
     probes_find_the_owner(lab)?;
+    create_refuses_an_address_that_is_taken(lab)?;
 
     sh(lab, first, "ip link set cable down; sleep 2; ip link set cable up; sleep 2")?;
     ensure!(failures(lab, first)? == (0, false), "a brief loss was a failure");
