@@ -1,5 +1,6 @@
 //! The control-plane daemon `crmd`. It connects membership, the controller, the resource agents and
-//! the data plane, and makes no decisions of its own.
+//! the data plane. The pure packages decide; this one passes them events and carries out what they
+//! say.
 
 mod admin;
 mod alerts;
