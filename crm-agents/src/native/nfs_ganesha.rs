@@ -108,9 +108,11 @@ fn configuration(context: &Context, scope: Option<&str>) -> String {
     let exports = exports.display();
     let name = scope.map(|s| format!(" Server_Scope = \"{s}\"; Server_Owner = \"{s}\";"));
     let name = name.unwrap_or_default();
+    // Ganesha 6 exits where it may not mark itself as an I/O flusher, as in a container, unless
+    // that is allowed to fail. Ganesha 4 ignores the parameter.
     format!(
         "# written by ocf:crm:nfsserver at each start\n\
-         NFS_CORE_PARAM {{ Protocols = 3,4; MNT_Port = {MOUNT_PORT}; Enable_NLM = false; Enable_RQUOTA = false; Enable_UDP = false; }}\n\
+         NFS_CORE_PARAM {{ Protocols = 3,4; MNT_Port = {MOUNT_PORT}; Enable_NLM = false; Enable_RQUOTA = false; Enable_UDP = false; Allow_Set_Io_Flusher_Fail = true; }}\n\
          NFSv4 {{ RecoveryBackend = fs; RecoveryRoot = \"{state}\"; Lease_Lifetime = {lease}; Grace_Period = {grace};{name} }}\n\
          NFS_KRB5 {{ Active_krb5 = false; }}\n\
          %include \"{exports}\"\n"
