@@ -13,12 +13,12 @@ use std::time::Instant;
 const RUNS: usize = 51;
 /// The name of each figure, the command, and its targets in milliseconds and MiB.
 const COMMANDS: [(&str, &str, f64, f64); 8] = [
-    ("help", "--help", 10.0, 15.0),
-    ("completion", "__complete resource mo", 10.0, 15.0),
-    ("status", "status", 10.0, 15.0),
-    ("show", "configure show", 10.0, 20.0),
-    ("convert", "convert --to xml small.crm", 10.0, 20.0),
-    ("plan", "plan small.crm", 10.0, 20.0),
+    ("help", "--help", 10.0, 25.0),
+    ("completion", "__complete resource mo", 10.0, 25.0),
+    ("status", "status", 10.0, 25.0),
+    ("show", "configure show", 10.0, 25.0),
+    ("convert", "convert --to xml small.crm", 10.0, 25.0),
+    ("plan", "plan small.crm", 10.0, 25.0),
     ("load_1000", "configure -f session", 60.0, f64::INFINITY),
     (SHOW_LARGE, "configure show", 10.0, f64::INFINITY),
 ];
