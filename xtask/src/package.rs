@@ -1,15 +1,15 @@
-//! `cargo xtask package`: builds the Debian package `target/package/crm_VERSION_ARCHITECTURE.deb`.
-//! The same commit gives the same bytes.
+//! `cargo xtask package`: builds the Debian package `target/package/crm_RELEASE_ARCHITECTURE.deb`.
+//! The same commit gives the same bytes. The version in the package also names the commit.
 
 mod licences;
+mod version;
 
 use crate::exec::{self, cargo, command, read, root, say};
 use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
-
-const VERSION: &str = env!("CARGO_PKG_VERSION");
+use version::{RELEASE, Source};
 
 /// Largest size of the package in bytes.
 const SIZE_MAX: u64 = 15_000_000;
@@ -109,7 +109,7 @@ pub(crate) fn run(words: &[String]) -> Result<PathBuf, String> {
         manual: &read(command(runs_here).arg("__manual"))?,
         licences: &licences::collect(architecture.target)?,
     };
-    let package = pack(&dir, &made, &commit_time()?)?;
+    let package = pack(&dir, &made, &Source::here()?)?;
     let size = fs::metadata(&package).map_err(|error| failed(&package, &error))?.len();
     if size > SIZE_MAX {
         return Err(format!("{}: {size} bytes are more than {SIZE_MAX}", package.display()));
@@ -142,35 +142,37 @@ fn build(architecture: Architecture) -> Result<PathBuf, String> {
     Ok(target.join(architecture.target).join("release/crm"))
 }
 
-/// Returns the time that the files of the package get, in seconds since the epoch.
-fn commit_time() -> Result<String, String> {
-    let commit = |_| read(command("git").args(["log", "-1", "--format=%ct"]));
-    std::env::var("SOURCE_DATE_EPOCH").or_else(commit).map(|time| time.trim().to_owned())
-}
-
 /// Writes the package into `dir` and returns its path.
-fn pack(dir: &Path, made: &Made<'_>, time: &str) -> Result<PathBuf, String> {
+fn pack(dir: &Path, made: &Made<'_>, from: &Source) -> Result<PathBuf, String> {
     let tree = dir.join("tree");
     match fs::remove_dir_all(&tree) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed(&tree, &error)),
-        _ => lay_out(&tree, made)?,
+        _ => lay_out(&tree, made, from)?,
     }
-    exec::run(command("gzip").arg("-n9").arg(tree.join("usr/share/man/man1/crm.1")))?;
+    let packed = ["usr/share/man/man1/crm.1", "usr/share/doc/crm/changelog"];
+    exec::run(command("gzip").arg("-n9").args(packed.map(|path| tree.join(path))))?;
     // Whatever the umask is: 755 for directories and programs, 644 for other files.
     exec::run(command("chmod").args(["-R", "u=rwX,go=rX"]).arg(&tree))?;
-    let package = dir.join(format!("crm_{VERSION}_{}.deb", made.architecture.debian));
+    let package = dir.join(format!("crm_{RELEASE}_{}.deb", made.architecture.debian));
     // dpkg-deb sorts the files. The output of xz depends on the number of threads.
     let fixed = ["--root-owner-group", "--threads-max=1", "-Zxz", "--build"];
     let mut dpkg = command("dpkg-deb");
-    exec::run(dpkg.args(fixed).arg(&tree).arg(&package).env("SOURCE_DATE_EPOCH", time))?;
+    exec::run(dpkg.args(fixed).arg(&tree).arg(&package).env("SOURCE_DATE_EPOCH", &from.time))?;
     Ok(package)
 }
 
 /// Writes all files of the package below `tree`, and `DEBIAN/` with its description and scripts.
-fn lay_out(tree: &Path, made: &Made<'_>) -> Result<(), String> {
+fn lay_out(tree: &Path, made: &Made<'_>, from: &Source) -> Result<(), String> {
+    let version = from.version()?;
+    let template = |name: &str| {
+        let text = String::from_utf8(source(name)?).map_err(|error| format!("{name}: {error}"))?;
+        Ok::<_, String>(text.replace("{version}", &version))
+    };
+    let changelog = template("debian/changelog")?.replace("{date}", &from.date()?);
     let mut bytes = put(tree, "usr/bin/crm", made.executable, 0o755)?;
     bytes += put(tree, "usr/share/man/man1/crm.1", made.manual.as_bytes(), 0o644)?;
     bytes += put(tree, "usr/share/doc/crm/copyright", made.licences.as_bytes(), 0o644)?;
+    bytes += put(tree, "usr/share/doc/crm/changelog", changelog.as_bytes(), 0o644)?;
     bytes += put_pages(tree, "README.md")? + put_pages(tree, "docs")?;
     bytes += put_pages(tree, "config/examples")?;
     for (name, path) in FILES {
@@ -188,9 +190,7 @@ fn lay_out(tree: &Path, made: &Made<'_>) -> Result<(), String> {
     for name in ["triggers", "conffiles"] {
         put(tree, &format!("DEBIAN/{name}"), &source(&format!("debian/{name}"))?, 0o644)?;
     }
-    let control = String::from_utf8(source("debian/control")?).map_err(|e| e.to_string())?;
-    let control = control
-        .replace("{version}", VERSION)
+    let control = template("debian/control")?
         .replace("{architecture}", made.architecture.debian)
         .replace("{libc}", &newest_libc(made.executable)?)
         .replace("{size}", &bytes.div_ceil(1024).to_string());

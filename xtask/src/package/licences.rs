@@ -75,11 +75,24 @@ pub(super) fn collect(target: &str) -> Result<String, String> {
     for found in listed.lines().filter_map(Crate::read) {
         let title = format!("{} {}", found.name, found.version);
         for text in found.texts(&sources)? {
-            texts.entry(text.trim().to_owned()).or_default().insert(title.clone());
+            texts.entry(shortened(text.trim())).or_default().insert(title.clone());
         }
         crates.insert(format!("{title}: {}", found.licence));
     }
     Ok(page(&crates, &texts))
+}
+
+/// Replaces the terms of the Apache License by a reference to Debian's copy, as its policy demands.
+fn shortened(text: &str) -> String {
+    let around = text.split_once("TERMS AND CONDITIONS FOR USE, REPRODUCTION, AND DISTRIBUTION");
+    let around = around.and_then(|(head, rest)| {
+        let (_, tail) = rest.split_once("END OF TERMS AND CONDITIONS")?;
+        head.contains("Apache License").then_some((head, tail))
+    });
+    around.map_or_else(
+        || text.to_owned(),
+        |(head, tail)| format!("{head}See /usr/share/common-licenses/Apache-2.0.{tail}"),
+    )
 }
 
 fn page(crates: &BTreeSet<String>, texts: &BTreeMap<String, BTreeSet<String>>) -> String {
@@ -139,6 +152,16 @@ mod tests {
         assert_eq!(needs("MIT"), ["LICENSE-MIT", "license.txt", "COPYING", "NOTICE"]);
         assert_eq!(needs("Apache-2.0 AND ISC"), needs("MIT"));
         assert_eq!(needs("MIT OR Apache-2.0"), ["NOTICE"]);
+    }
+
+    #[test]
+    fn only_the_terms_of_the_apache_license_are_left_out() {
+        let text = "Apache License\nTERMS AND CONDITIONS FOR USE, REPRODUCTION, AND DISTRIBUTION\n\
+            1. Definitions.\nEND OF TERMS AND CONDITIONS\nNotices";
+        let short = "Apache License\nSee /usr/share/common-licenses/Apache-2.0.\nNotices";
+        assert_eq!(shortened(text), short);
+        let other = text.replace("Apache", "Another");
+        assert_eq!(shortened(&other), other);
     }
 
     #[test]

@@ -4,7 +4,6 @@ use super::*;
 use std::collections::BTreeMap;
 
 const EXECUTABLE: &[u8] = b"\x7fELF GLIBC_2.2.5\0GLIBC_2.34\0GLIBC_2.9\0";
-const TIME: &str = "1000000000";
 
 fn made() -> Made<'static> {
     Made {
@@ -18,7 +17,9 @@ fn made() -> Made<'static> {
 /// Packs and returns the package's path. The directory exists until the first value is dropped.
 fn packed() -> (tempfile::TempDir, PathBuf) {
     let dir = tempfile::tempdir().unwrap();
-    let package = pack(dir.path(), &made(), TIME).unwrap();
+    let commit = Some(("7".to_owned(), "1a2b3c4".to_owned()));
+    let from = Source { time: "1000000000".to_owned(), commit, changed: None };
+    let package = pack(dir.path(), &made(), &from).unwrap();
     (dir, package)
 }
 
@@ -45,6 +46,7 @@ fn the_package_has_these_files_with_these_modes() {
         "-rw-r--r-- root/root ./usr/lib/udev/rules.d/64-20-crm.rules".to_owned(),
         "-rw-r--r-- root/root ./usr/share/ansible/plugins/modules/crm_config.py".to_owned(),
         "-rw-r--r-- root/root ./usr/share/bash-completion/completions/crm.bash".to_owned(),
+        "-rw-r--r-- root/root ./usr/share/doc/crm/changelog.gz".to_owned(),
         "-rw-r--r-- root/root ./usr/share/doc/crm/copyright".to_owned(),
         "-rw-r--r-- root/root ./usr/share/fish/vendor_completions.d/crm.fish".to_owned(),
         "-rwxr-xr-x root/root ./usr/share/initramfs-tools/hooks/crm".to_owned(),
@@ -88,11 +90,11 @@ fn the_description_names_version_architecture_and_libraries() {
         said.trim().to_owned()
     };
     assert_eq!(field("Package"), "crm");
-    assert_eq!(field("Version"), VERSION);
+    assert_eq!(field("Version"), format!("{RELEASE}+20010909014640.7.g1a2b3c4"));
     assert_eq!(field("Architecture"), "amd64");
     assert_eq!(field("Depends"), "libc6 (>= 2.34), libgcc-s1, kmod, mount");
     assert!(field("Installed-Size").parse::<u32>().unwrap() > 0);
-    assert_eq!(package.file_name().unwrap().to_str().unwrap(), format!("crm_{VERSION}_amd64.deb"));
+    assert_eq!(package.file_name().unwrap().to_str().unwrap(), format!("crm_{RELEASE}_amd64.deb"));
 }
 
 #[test]
