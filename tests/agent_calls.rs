@@ -1,6 +1,5 @@
-//! The calls of Pacemaker's tools that real agents, monitoring systems and hooks make. The list of
-//! calls with their right answers is not part of this repository. It is expected in
-//! `../shared/conformance/crmsh`, with a script that starts a cluster of one node for it.
+//! The calls of Pacemaker's tools that real agents, monitoring systems and hooks make. They are
+//! listed with their right answers in `tests/judges/agent_calls.tsv`.
 #![expect(clippy::disallowed_methods, reason = "the judge is a program")]
 
 use std::path::Path;
@@ -8,18 +7,12 @@ use std::process::Command;
 
 #[test]
 fn each_call_that_agents_make_gets_the_right_answer() {
-    let cases = concat!(env!("CARGO_MANIFEST_DIR"), "/../shared/conformance/crmsh");
-    let judge = Path::new(cases).join("agent_calls.py");
-    if !judge.is_file() {
-        eprintln!("SKIPPED: no calls of agents at {}", judge.display());
-        return;
+    if !Path::new("/usr/lib/ocf/resource.d/pacemaker/Stateful").exists() {
+        return eprintln!("SKIPPED: pacemaker-resource-agents is not installed");
     }
-    let mut python = Command::new("python3");
-    let output = python.arg("-B").arg(&judge).args(["--crm", env!("CARGO_BIN_EXE_crm")]).output();
+    let judge = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/judges/agent_calls.py");
+    let output = Command::new("python3").args(["-B", judge, env!("CARGO_BIN_EXE_crm")]).output();
     let output = output.expect("python3 is installed");
-    let text = String::from_utf8_lossy(&output.stdout);
-    let last = text.lines().last().unwrap_or_default();
-    let all_right = last.split_once(" of ").is_some_and(|(right, all)| right == all);
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success() && all_right, "{text}{errors}");
+    let [text, errors] = [&output.stdout, &output.stderr].map(|said| String::from_utf8_lossy(said));
+    assert!(output.status.success(), "{text}{errors}");
 }

@@ -1,13 +1,17 @@
-//! The commands that read files, with the examples, and with real files from `../shared` where that
+//! The commands that read files, with the examples, and with real files from `CRM_CASES` where that
 //! exists.
 #![cfg(test)]
 #![expect(clippy::disallowed_methods, reason = "the tests run the program")]
 
+use std::path::Path;
 use std::process::Command;
 
 /// Runs a script of the shell in the repository. `$T` is a folder of its own. Returns its output.
+///
+/// `fails COMMAND` demands a failure. `! COMMAND` cannot do that, because `-e` ignores it.
 fn sh(script: &str) -> String {
     let head = "T=$(mktemp -d); trap 'rm -r $T' EXIT; crm() { \"$CRM\" \"$@\"; }; \
+        fails() { if \"$@\" 2>&1; then return 1; fi; }; \
         export CRM_RUN_DIR=$T CRM_SOCKET=$T/none CRM_CONFIG=$T/none; trap 'echo \"failed for $f: $BASH_COMMAND\" >&2' ERR";
     let mut bash = Command::new("bash");
     bash.args(["-eEo", "pipefail", "-c", &format!("{head}\n{script}")])
@@ -35,12 +39,17 @@ assert not check.is_valid(dict(resources=[dict(agnet=1)]))' $T/*.yaml config/exa
 
 #[test]
 fn real_files_get_the_right_answers_and_survive_all_formats() {
-    if sh("ls ../shared/faults/wild || true").is_empty() {
-        return eprintln!("SKIPPED: there is no ../shared/faults/wild");
+    let cases = std::env::var_os("CRM_CASES").map(|all| Path::new(&all).join("faults/wild"));
+    if !cases.is_some_and(|folder| folder.is_dir()) {
+        return eprintln!("SKIPPED: there is no $CRM_CASES/faults/wild");
     }
-    let result = sh("../shared/faults/wild/run.sh");
-    assert!(result.ends_with(" right, 0 wrong\n"), "{result}");
-    round_trips("../shared/faults/wild/[0-9]*");
+    // Each line has a number, a topic, and a command that exits with 0 if the answer is right.
+    let wrong = sh(r#"cd "$CRM_CASES/faults/wild"; test -s checks.tsv
+        while IFS=$'\t' read -r number topic check; do
+            bash -c "$check" </dev/null >/dev/null 2>&1 || echo "$number: $topic"
+        done <checks.tsv"#);
+    assert_eq!(wrong, "");
+    round_trips(r#""$CRM_CASES"/faults/wild/[0-9]*"#);
 }
 
 #[test]
@@ -49,7 +58,7 @@ fn imported_files_and_examples_survive_all_formats() {
         "$(ls crm-import/tests/samples/* | grep -v -e expected -e proxmox) crm-import/tests/samples/*.crm $(ls config/examples/*.{crm,yaml} | grep -v nfs-address)",
     );
     let said = sh(
-        "for c in lint verify plan 'convert --to xml' 'simulate --cib'; do ! crm $c crm-import/tests/samples/corosync.conf 2>&1; done",
+        "for c in lint verify plan 'convert --to xml' 'simulate --cib'; do fails crm $c crm-import/tests/samples/corosync.conf; done",
     );
     assert_eq!(said.matches("only `crm import` reads it").count(), 5, "{said}");
 }
@@ -61,7 +70,7 @@ fn each_example_is_linted_and_planned_and_is_a_valid_cib() {
         for f in 'nfs.crm nfs-address.crm' $(ls *.crm *.yaml | grep -v -e '^nfs.*crm' -e base); do
             base=base.crm; test "$f" != nfs.yaml || base=
             crm import $base $f --to xml >$T/xml; crm_simulate -x $T/xml >/dev/null
-            code=0; crm plan $base $f >$T/plan || code=$?; test $code = 2 || ! cat $T/plan
+            code=0; crm plan $base $f >$T/plan || code=$?; test $code = 2 || { cat $T/plan; false; }
             crm lint $T/xml >$T/found
             case $f in nfs.* | loopback.* | office-*) ;; *) sed "s/^/$f: /" $T/found;; esac
         done"#);
@@ -78,8 +87,8 @@ fn files_are_read_as_people_save_them() {
                 set -f; $f <$T/clean | crm convert --to crm | diff $T/text -
             done
         done"#);
-    let said = sh(r#"! echo 'primitive a Dummy fake=“a b”' | crm lint - 2>&1
-        ! gzip <README.md | head -c 99 | crm lint - 2>&1; ! crm lint /bin/sh 2>&1"#);
+    let said = sh(r#"echo 'primitive a Dummy fake=“a b”' | fails crm lint -
+        gzip <README.md >$T/packed; head -c 99 $T/packed | fails crm lint -; fails crm lint /bin/sh"#);
     assert!(
         ["typographic quote", "cannot unpack", "this is no text"]
             .iter()

@@ -3,7 +3,7 @@
 
 mod common;
 
-use common::{Maker, parse, shared};
+use common::{Maker, parse};
 use crm_core::check::{ListedAgents, Spans, validate};
 use crm_core::text::{Dice, show};
 use regex::Regex;
@@ -17,10 +17,15 @@ const MORE: &str = r#"date in (start|end)=|"two \w+\{\w+\} words""#;
 /// Returns crmsh's answer to each text.
 #[expect(clippy::unwrap_in_result, reason = "`None` means skipped, not failed")]
 fn ask(texts: &[String]) -> Option<Vec<Value>> {
+    let version = Command::new("dpkg-query").args(["-W", "-f=${Version}", "crmsh"]).output();
+    if !version.is_ok_and(|said| said.stdout.starts_with(b"4.4.")) {
+        eprintln!("SKIPPED: crmsh 4.4, as in Debian 12, is not installed");
+        return None;
+    }
     let mut python = Command::new("/usr/bin/python3");
     python
         .arg("-B")
-        .arg(shared("conformance/crmsh/oracle.py")?)
+        .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/judges/crmsh_oracle.py"))
         .env("TMPDIR", env!("CARGO_TARGET_TMPDIR"));
     let mut child =
         python.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();

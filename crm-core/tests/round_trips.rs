@@ -1,9 +1,10 @@
 //! Crm text, YAML and XML hold the same configuration.
 #![expect(clippy::disallowed_methods, reason = "the tests read their cases")]
 
+mod cases;
 mod common;
 
-use common::{Maker, parse, shared};
+use common::{Maker, parse};
 use crm_core::cib::Cib;
 use crm_core::text::show;
 use crm_core::xml::{self, Facts};
@@ -70,7 +71,7 @@ fn generated_configurations_survive() {
 
 #[test]
 fn the_public_cases_of_crmsh_survive() {
-    let Some(path) = shared("conformance/crmsh/cases.jsonl") else { return };
+    let Some(path) = cases::find("conformance/crmsh/cases.jsonl") else { return };
     let one = |line: &str| {
         let case: serde_json::Value = serde_json::from_str(line).unwrap();
         let (input, prelude) =
@@ -98,7 +99,7 @@ fn meaning(cib: &Cib) -> String {
 
 #[test]
 fn the_public_cibs_of_pacemaker_survive_and_mean_the_same() {
-    let Some(folder) = shared("conformance/scheduler/xml") else { return };
+    let Some(folder) = cases::find("conformance/scheduler/xml") else { return };
     let one = |text: &str| {
         let document =
             xml::read_recorded(text, 1_700_000_000_000).map_err(|wrong| wrong[0].to_string())?;

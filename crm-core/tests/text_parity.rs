@@ -1,19 +1,15 @@
-//! The configure text against what Debian's crmsh 4.4.1 answered. Needs `../shared`; skips loudly
-//! where it is absent.
-#![expect(clippy::print_stderr, reason = "a skipped test says so")]
+//! The configure text against what Debian's crmsh 4.4.1 answered. It needs the cases in
+//! `CRM_CASES`.
+
+mod cases;
 
 use crm_core::cib::Cib;
 use crm_core::text::{Event, Session, show};
-use std::path::PathBuf;
+use regex::Regex;
 
 #[expect(clippy::disallowed_methods, reason = "a test that reads its cases")]
-fn shared(path: &str) -> Option<String> {
-    let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../shared");
-    let text = std::fs::read_to_string(root.join(path)).ok();
-    if text.is_none() {
-        eprintln!("SKIPPED: {path} is not in {}", root.display());
-    }
-    text
+fn read(path: &str) -> Option<String> {
+    cases::find(path).map(|path| std::fs::read_to_string(path).expect("the cases are text"))
 }
 
 /// Runs a text; the CIB and the first refusal.
@@ -39,7 +35,7 @@ fn seed_block(seed: &str) -> &str {
 
 #[test]
 fn the_nfs_example_commits_verbatim_and_is_shown_as_crmsh_shows_it() {
-    let Some(seed) = shared("seeds/002-pacemaker-drbd-nfs.txt") else { return };
+    let Some(seed) = read("seeds/002-pacemaker-drbd-nfs.txt") else { return };
     let mut session = Session::new(Cib::default(), 1);
     session.feed("<stdin>", seed_block(&seed));
     let mut verbs = Vec::new();
@@ -56,7 +52,7 @@ fn the_nfs_example_commits_verbatim_and_is_shown_as_crmsh_shows_it() {
 
 #[test]
 fn public_cases_are_shown_as_crmsh_shows_them() {
-    let Some(cases) = shared("conformance/crmsh/cases.jsonl") else { return };
+    let Some(cases) = read("conformance/crmsh/cases.jsonl") else { return };
     let (mut same, mut refused, mut differs) = (0, 0, Vec::new());
     let mut total = 0;
     for line in cases.lines() {
@@ -93,7 +89,9 @@ fn public_cases_are_shown_as_crmsh_shows_them() {
         println!("DIFFERS\n{input}\n--- crmsh\n{expected}\n--- ours\n{ours}");
     }
     println!("{total} cases: {same} the same, {} differ, {refused} refused", differs.len());
-    // Comments, and ids that nothing refers to, are shown here (docs/reference/compat.md).
-    differs.retain(|(input, ..)| !input.starts_with('#') && !input.contains(" $"));
+    // Comments, and ids that nothing refers to, are shown here (docs/reference/compat.md). All
+    // else has to be the same in these cases too.
+    let added = Regex::new(r"(?m)^#.*\n|\$id=\S+ |\$[\w-]+:").expect("a valid expression");
+    differs.retain(|(_, theirs, ours)| added.replace_all(ours, "").trim_end() != theirs.trim_end());
     assert!(same >= 410 && refused == 0 && differs.is_empty(), "{same} of {total} the same");
 }

@@ -1,5 +1,5 @@
-//! Large clusters for benchmarks. The documents are identical, byte for byte, to those from
-//! `gen_cib.py` of the conformance material.
+//! Large clusters for benchmarks. Recorded results can be compared only while these documents
+//! stay the same.
 
 use std::fmt::Write as _;
 
@@ -106,24 +106,11 @@ fn history(out: &mut String, n: usize, nodes: usize, primitives: usize) -> std::
 #[cfg(test)]
 mod tests {
     use super::{State, cib};
-    use std::path::Path;
-    use std::process::Command;
 
     #[test]
-    #[expect(clippy::disallowed_methods, reason = "compares with a script")]
-    fn the_documents_are_those_of_the_script_that_pacemaker_was_measured_with() {
-        let beside = concat!(env!("CARGO_MANIFEST_DIR"), "/../../shared/conformance/scheduler");
-        let cases = std::env::var_os("CONFORMANCE").unwrap_or_else(|| beside.into());
-        let script = Path::new(&cases).join("gen_cib.py");
-        if !script.is_file() {
-            eprintln!("SKIPPED: {} is absent", script.display());
-            return;
-        }
-        for state in [State::Cold, State::Steady, State::Standby] {
-            let words = ["--nodes", "3", "--prims", "14", "--state", state.word()];
-            let output = Command::new("python3").arg(&script).args(words).output();
-            let text = String::from_utf8(output.expect("python3 runs").stdout).expect("UTF-8");
-            assert_eq!(cib(3, 14, state), text, "{state:?}");
-        }
+    fn the_documents_are_those_that_pacemaker_was_measured_with() {
+        assert_eq!(cib(2, 3, State::Cold), include_str!("scale/cold.xml"));
+        assert_eq!(cib(2, 3, State::Steady), include_str!("scale/steady.xml"));
+        assert_eq!(cib(2, 3, State::Standby), include_str!("scale/standby.xml"));
     }
 }

@@ -2,8 +2,8 @@
 //! when it passes fewer of them than the record says.
 //!
 //! The cases are not part of this repository. They are expected in
-//! `../shared/conformance/scheduler` or `CONFORMANCE=DIR`, with their own script `judge.py`, which
-//! checks the results.
+//! `$CRM_CASES/conformance/scheduler` or `CONFORMANCE=DIR`. `tests/judges/scheduler.py` checks the
+//! results.
 
 use crate::exec::{self, Ran, command, read, root, say};
 use std::fs;
@@ -18,7 +18,9 @@ const LEVELS: [&str; 5] = ["L1&L2", "L1", "L2", "L3", "G2"];
 pub(crate) fn cases() -> PathBuf {
     match std::env::var_os("CONFORMANCE") {
         Some(dir) => PathBuf::from(dir),
-        None => root().join("../shared/conformance/scheduler"),
+        None => root()
+            .join(std::env::var_os("CRM_CASES").unwrap_or_default())
+            .join("conformance/scheduler"),
     }
 }
 
@@ -26,9 +28,9 @@ pub(crate) fn cases() -> PathBuf {
 /// `--record` saves a better result.
 pub(crate) fn run(words: &[String]) -> Result<Ran, String> {
     let cases = cases();
-    let judge = cases.join("judge.py");
-    if !judge.is_file() {
-        say(&format!("SKIPPED: no conformance cases at {}", cases.display()));
+    let judge = root().join("tests/judges/scheduler.py");
+    if !cases.join("xml").is_dir() {
+        say(&format!("SKIPPED: no conformance cases at {} (CRM_CASES)", cases.display()));
         return Ok(Ran::Skipped);
     }
     let settled = ["run", "--locked", "--quiet", "--package", "crm-fuzz", "--bin", "crm-settled"];
@@ -39,7 +41,7 @@ pub(crate) fn run(words: &[String]) -> Result<Ran, String> {
         None => exec::build_release()?,
     };
     let mut judging = command("python3");
-    judging.arg("-B").arg(&judge);
+    judging.arg("-B").arg(&judge).arg("--cases").arg(&cases);
     if words.iter().any(|w| w == "--list") {
         judging.arg("--list-failing");
     }

@@ -1,20 +1,8 @@
-//! Generates statements from the grammar, and finds the cases that are kept outside.
-#![allow(clippy::print_stderr, reason = "tests say that they skip")]
+//! Generates statements from the grammar.
 
 use crm_core::cib::Cib;
 use crm_core::text::grammar::STATEMENTS;
 use crm_core::text::{Dice, Session, read};
-use std::path::{Path, PathBuf};
-
-/// Returns a path below `../shared`, if it exists.
-pub(crate) fn shared(path: &str) -> Option<PathBuf> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared").join(path);
-    let found = std::fs::metadata(&path).is_ok();
-    if !found {
-        eprintln!("SKIPPED: there is no {}", path.display());
-    }
-    found.then_some(path)
-}
 
 pub(crate) fn parse(text: &str) -> Result<Cib, String> {
     let mut session = Session::new(Cib::default(), 0);

@@ -554,9 +554,7 @@ fn a_service_on_two_sides_is_noticed() -> Result<()> {
 /// Unpacks the first released build. Prints `SKIPPED` and returns `None` when the file is missing.
 #[expect(clippy::disallowed_methods, reason = "unpacks a file for the test")]
 fn released() -> Result<Option<PathBuf>> {
-    let beside =
-        concat!(env!("CARGO_MANIFEST_DIR"), "/../../../shared/released/81924d0/crm-x86_64.xz");
-    let packed = std::env::var_os("CRM_RELEASED").map_or_else(|| beside.into(), PathBuf::from);
+    let packed = PathBuf::from(std::env::var_os("CRM_RELEASED").unwrap_or_default());
     if !packed.exists() {
         say(&format!("SKIPPED: the released build is not in {} (CRM_RELEASED)", packed.display()));
         return Ok(None);

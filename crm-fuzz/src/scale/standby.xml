@@ -1,0 +1,21 @@
+<cib crm_feature_set="3.16.1" validate-with="pacemaker-3.9" epoch="1" num_updates="0" admin_epoch="0" have-quorum="1" dc-uuid="2">
+<configuration>
+<crm_config><cluster_property_set id="o"><nvpair id="o-f" name="stonith-enabled" value="false"/><nvpair id="o-s" name="symmetric-cluster" value="true"/></cluster_property_set></crm_config>
+<nodes>
+<node id="1" uname="n000"><instance_attributes id="na-n000"><nvpair id="na-n000-sb" name="standby" value="on"/></instance_attributes></node>
+<node id="2" uname="n001"></node>
+</nodes>
+<resources>
+<primitive id="p00000" class="ocf" provider="pacemaker" type="Dummy"></primitive><primitive id="p00001" class="ocf" provider="pacemaker" type="Dummy"></primitive><primitive id="p00002" class="ocf" provider="pacemaker" type="Dummy"></primitive>
+</resources>
+<constraints>
+</constraints>
+<rsc_defaults><meta_attributes id="rd"><nvpair id="rd-s" name="resource-stickiness" value="1"/></meta_attributes></rsc_defaults>
+</configuration>
+<status>
+<node_state id="1" uname="n000" in_ccm="true" crmd="online" join="member" expected="member"><lrm id="1"><lrm_resources>
+<lrm_resource id="p00000" class="ocf" provider="pacemaker" type="Dummy"><lrm_rsc_op id="p00000_last_0" operation_key="p00000_start_0" operation="start" crm_feature_set="3.16.1" transition-key="1:0:0:7d0bf35c-0000-4000-8000-000000000000" transition-magic="0:0;1:0:0:7d0bf35c-0000-4000-8000-000000000000" on_node="n000" call-id="1" rc-code="0" op-status="0" interval="0" op-digest="f2317cad3d54cec5d7d7aa7d0bf35cf8"/></lrm_resource><lrm_resource id="p00001" class="ocf" provider="pacemaker" type="Dummy"><lrm_rsc_op id="p00001_last_0" operation_key="p00001_monitor_0" operation="monitor" crm_feature_set="3.16.1" transition-key="2:0:7:7d0bf35c-0000-4000-8000-000000000000" transition-magic="0:7;2:0:7:7d0bf35c-0000-4000-8000-000000000000" on_node="n000" call-id="2" rc-code="7" op-status="0" interval="0" op-digest="f2317cad3d54cec5d7d7aa7d0bf35cf8"/></lrm_resource><lrm_resource id="p00002" class="ocf" provider="pacemaker" type="Dummy"><lrm_rsc_op id="p00002_last_0" operation_key="p00002_start_0" operation="start" crm_feature_set="3.16.1" transition-key="3:0:0:7d0bf35c-0000-4000-8000-000000000000" transition-magic="0:0;3:0:0:7d0bf35c-0000-4000-8000-000000000000" on_node="n000" call-id="3" rc-code="0" op-status="0" interval="0" op-digest="f2317cad3d54cec5d7d7aa7d0bf35cf8"/></lrm_resource></lrm_resources></lrm><transient_attributes id="1"><instance_attributes id="st-1"></instance_attributes></transient_attributes></node_state>
+<node_state id="2" uname="n001" in_ccm="true" crmd="online" join="member" expected="member"><lrm id="2"><lrm_resources>
+<lrm_resource id="p00000" class="ocf" provider="pacemaker" type="Dummy"><lrm_rsc_op id="p00000_last_0" operation_key="p00000_monitor_0" operation="monitor" crm_feature_set="3.16.1" transition-key="1:0:7:7d0bf35c-0000-4000-8000-000000000000" transition-magic="0:7;1:0:7:7d0bf35c-0000-4000-8000-000000000000" on_node="n001" call-id="1" rc-code="7" op-status="0" interval="0" op-digest="f2317cad3d54cec5d7d7aa7d0bf35cf8"/></lrm_resource><lrm_resource id="p00001" class="ocf" provider="pacemaker" type="Dummy"><lrm_rsc_op id="p00001_last_0" operation_key="p00001_start_0" operation="start" crm_feature_set="3.16.1" transition-key="2:0:0:7d0bf35c-0000-4000-8000-000000000000" transition-magic="0:0;2:0:0:7d0bf35c-0000-4000-8000-000000000000" on_node="n001" call-id="2" rc-code="0" op-status="0" interval="0" op-digest="f2317cad3d54cec5d7d7aa7d0bf35cf8"/></lrm_resource><lrm_resource id="p00002" class="ocf" provider="pacemaker" type="Dummy"><lrm_rsc_op id="p00002_last_0" operation_key="p00002_monitor_0" operation="monitor" crm_feature_set="3.16.1" transition-key="3:0:7:7d0bf35c-0000-4000-8000-000000000000" transition-magic="0:7;3:0:7:7d0bf35c-0000-4000-8000-000000000000" on_node="n001" call-id="3" rc-code="7" op-status="0" interval="0" op-digest="f2317cad3d54cec5d7d7aa7d0bf35cf8"/></lrm_resource></lrm_resources></lrm><transient_attributes id="2"><instance_attributes id="st-2"></instance_attributes></transient_attributes></node_state>
+</status>
+</cib>
