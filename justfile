@@ -3,7 +3,7 @@
 default:
     @just --list
 
-# install what is missing (Debian 12, root)
+# install what the tests need (Debian, root)
 setup:
     cargo xtask setup
 

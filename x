@@ -1,5 +1,5 @@
 #!/bin/sh
-# Everything from one place: `./x demo` (the main job) and `./x test` (all tests), on a fresh Debian 12 with rustup's toolchain and
+# Everything from one place: `./x demo` (the main job) and `./x test` (all tests), on a fresh Debian with rustup's toolchain and
 # nothing else. A linker is all that has to be there before xtask itself can be built; xtask installs the rest.
 set -eu
 cd "$(dirname "$0")"
@@ -9,8 +9,7 @@ if ! command -v cc >/dev/null; then
         echo "x: no C linker: run \`apt-get install gcc libc6-dev\` as root" >&2
         exit 1
     fi
-    export DEBIAN_FRONTEND=noninteractive
-    apt-get update -q
-    apt-get install -q -y --no-install-recommends gcc libc6-dev
+    echo "setup: installing these Debian packages for the build: gcc libc6-dev"
+    xtask/scripts/install-packages.sh gcc libc6-dev
 fi
 exec cargo xtask "$@"

@@ -1,72 +1,59 @@
-//! Installs the Debian packages that the demo and the tests need.
+//! Installs the Debian packages that a command needs. The names are those of Debian 12 and 13.
 
-use crate::exec::{self, command, is_root, read, say};
+use crate::exec::{self, command, is_root, root, say};
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
 
-/// Packages for the lab, for Debian's own agents and a database in it, and for the parity tests,
-/// which compare with crmsh and `crm_simulate`.
-const PACKAGES: [&str; 24] = [
-    "strace",
-    "ansible-core",
-    "bzip2",
-    "python3-jsonschema",
+/// The demo: namespaces, ext4 and an NFS server.
+const DEMO: &[&str] = &[
+    "e2fsprogs",
+    "iproute2",
+    "kmod",
+    "mount",
     "netbase",
     "nfs-ganesha",
     "nfs-ganesha-vfs",
-    "rpcbind",
-    "resource-agents",
-    "pacemaker-resource-agents",
-    "e2fsprogs",
-    "xfsprogs",
-    "fuse2fs",
-    "iproute2",
-    "fio",
-    "psmisc",
     "procps",
+    "rpcbind",
     "util-linux",
-    "xz-utils",
-    "kmod",
-    "fence-agents",
-    "crmsh",
-    "postgresql",
-    "pacemaker-cli-utils",
 ];
-/// invoke-rc.d asks this program whether a package may start its service. The answer is no during
-/// the installation, because the lab starts its own services in its own namespaces.
-const POLICY: &str = "/usr/sbin/policy-rc.d";
+/// `crm demo --debian-agents`.
+const AGENTS: &[&str] = &["psmisc", "resource-agents"];
+/// What the tests run in the lab, the programs that they compare with, and the checks of scripts.
+const TESTS: &[&str] = &[
+    "ansible-core",
+    "bzip2",
+    "crmsh",
+    "fence-agents",
+    "fio",
+    "flake8",
+    "fuse2fs",
+    "mypy",
+    "pacemaker-cli-utils",
+    "pacemaker-resource-agents",
+    "postgresql",
+    "python3-jsonschema",
+    "shellcheck",
+    "strace",
+    "xfsprogs",
+    "xz-utils",
+];
+/// The cluster that the failover benchmark compares with.
+const PEER: &[&str] = &["corosync", "crmsh", "pacemaker", "pacemaker-cli-utils"];
+/// What builds the images of the virtual machines.
+const IMAGES: &[&str] =
+    &["binutils", "busybox-static", "cpio", "debootstrap", "e2fsprogs", "xz-utils"];
 
-fn missing() -> Result<Vec<&'static str>, String> {
+/// Installs packages, and leaves none of their services running or enabled.
+const INSTALL: &str = "xtask/scripts/install-packages.sh";
+
+fn missing(packages: &[&'static str]) -> Result<Vec<&'static str>, String> {
     let mut query = command("dpkg-query");
-    query.args(["-W", "-f=${Package} ${db:Status-Status}\n"]).args(PACKAGES);
+    query.args(["-W", "-f=${Package} ${db:Status-Status}\n"]).args(packages);
     // It fails when a package is unknown, but still prints the known ones.
-    let output = query.output().map_err(|e| format!("`dpkg-query`: {e}; this needs Debian 12"))?;
+    let output = query.output().map_err(|e| format!("`dpkg-query`: {e}; this needs Debian"))?;
     let text = String::from_utf8_lossy(&output.stdout);
     let has = |name: &str| text.lines().any(|line| line == format!("{name} installed"));
-    Ok(PACKAGES.into_iter().filter(|name| !has(name)).collect())
-}
-
-fn install(packages: &[&str]) -> Result<(), String> {
-    let apt = |words: &[&str]| {
-        let mut apt = command("apt-get");
-        apt.env("DEBIAN_FRONTEND", "noninteractive").args(["-q", "-y"]).args(words);
-        apt
-    };
-    exec::run(&mut apt(&["update"]))?;
-    exec::run(apt(&["install", "--no-install-recommends"]).args(packages))
-}
-
-fn quietly(packages: &[&str]) -> Result<(), String> {
-    if Path::new(POLICY).exists() {
-        return install(packages);
-    }
-    let note = |e: std::io::Error| format!("{POLICY}: {e}");
-    fs::write(POLICY, "#!/bin/sh\nexit 101\n").map_err(note)?;
-    fs::set_permissions(POLICY, fs::Permissions::from_mode(0o755)).map_err(note)?;
-    let result = install(packages);
-    fs::remove_file(POLICY).map_err(note)?;
-    result
+    Ok(packages.iter().copied().filter(|name| !has(name)).collect())
 }
 
 /// Creates the link /etc/mtab as systemd does at boot. NFS-Ganesha reads it, and a machine made by
@@ -79,20 +66,91 @@ fn link_mounts() -> Result<(), String> {
     std::os::unix::fs::symlink("../proc/self/mounts", MTAB).map_err(|e| format!("{MTAB}: {e}"))
 }
 
-/// `cargo xtask setup`.
-pub(crate) fn run() -> Result<(), String> {
+/// Says which of the packages are missing, and installs them. Without root it only says so.
+fn provide(purpose: &str, lists: &[&[&'static str]]) -> Result<(), String> {
     link_mounts()?;
-    let missing = missing()?;
+    let missing = missing(&lists.concat())?;
     if missing.is_empty() {
         return Ok(());
     }
+    let list = missing.join(" ");
     if !is_root() {
-        let list = missing.join(" ");
-        say(&format!("setup: not root, {list} are missing: tests that need them are skipped"));
+        say(&format!("setup: not root, so {purpose} must do without these packages: {list}"));
         return Ok(());
     }
-    say(&format!("setup: install {}", missing.join(" ")));
-    quietly(&missing)?;
-    read(command("dpkg-query").args(["-W", "-f=${Package} ${Version}\n"]).args(PACKAGES))
-        .map(|text| say(text.trim()))
+    say(&format!("setup: installing these Debian packages for {purpose}: {list}"));
+    say("setup: their services are not started, and are left disabled");
+    exec::run(command(root().join(INSTALL)).args(missing))
+}
+
+/// `cargo xtask setup`: provides what the tests need.
+pub(crate) fn run() -> Result<(), String> {
+    provide("the tests", &[DEMO, AGENTS, TESTS])
+}
+
+/// Provides what `crm demo` needs with these arguments.
+pub(crate) fn demo(words: &[String]) -> Result<(), String> {
+    let has = |option: &str| words.iter().any(|word| word == option);
+    if has("--loopback") {
+        return Ok(());
+    }
+    provide("the demo", &[DEMO, if has("--debian-agents") { AGENTS } else { &[] }])
+}
+
+/// Provides what the failover benchmark needs.
+pub(crate) fn failover() -> Result<(), String> {
+    provide("the benchmark", &[DEMO, AGENTS, PEER])
+}
+
+/// Provides what the images of the virtual machines are built with.
+pub(crate) fn images() -> Result<(), String> {
+    provide("the virtual machines", &[IMAGES])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::{PermissionsExt, symlink};
+
+    /// Installs the package `new`, which enables its service, and fails after that.
+    const APT: &str = r#"[ "$3" = install ] || exit 0
+        cd "$DPKG_ROOT"
+        usr/sbin/policy-rc.d; echo $? >may-start
+        ln -s /lib/systemd/system/new.service etc/systemd/system/multi-user.target.wants/
+        touch etc/rc2.d/S01new
+        exit 100"#;
+    const QUERY: &str = r#"if [ "$1" = -L ]; then
+            shift
+            for name; do printf '/usr/lib/systemd/system/%s.service\n/etc/init.d/%s\n' $name $name; done
+        else
+            echo installed old
+            [ ! -e "$DPKG_ROOT/may-start" ] || echo half-configured new
+        fi"#;
+    const UPDATE_RC: &str = r#"echo "$@" >>"$DPKG_ROOT/update-rc""#;
+
+    #[test]
+    fn only_new_services_are_disabled_even_if_the_installation_fails() {
+        let machine = tempfile::tempdir().unwrap();
+        let at = |path: &str| machine.path().join(path);
+        let wants = at("etc/systemd/system/multi-user.target.wants");
+        for dir in [&wants, &at("etc/rc2.d"), &at("usr/sbin")] {
+            fs::create_dir_all(dir).unwrap();
+        }
+        symlink("/lib/systemd/system/old.service", wants.join("old.service")).unwrap();
+        fs::write(at("etc/rc2.d/S01old"), "").unwrap();
+        for (name, text) in [("apt-get", APT), ("dpkg-query", QUERY), ("update-rc.d", UPDATE_RC)] {
+            let path = at("usr/sbin").join(name);
+            fs::write(&path, format!("#!/bin/sh\n{text}\n")).unwrap();
+            fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
+        }
+        let mut install = command(root().join(INSTALL));
+        install.env("PATH", format!("{}:/usr/bin:/bin", at("usr/sbin").display()));
+        let status = install.env("DPKG_ROOT", machine.path()).arg("new").status().unwrap();
+        assert_eq!(status.code(), Some(100));
+        assert_eq!(fs::read_to_string(at("may-start")).unwrap(), "101\n");
+        assert!(!at("usr/sbin/policy-rc.d").exists());
+        let enabled = fs::read_dir(wants).unwrap().map(|entry| entry.unwrap().file_name());
+        assert_eq!(enabled.collect::<Vec<_>>(), ["old.service"]);
+        assert_eq!(fs::read_to_string(at("update-rc")).unwrap(), "new disable\n");
+    }
 }

@@ -1,8 +1,10 @@
-//! `cargo xtask test`: everything that CI runs. The last line is `N passed, N failed, N skipped`.
+//! `cargo xtask test`: everything that CI runs. The last line is
+//! `N passed, N failed, N skipped, N ignored`.
 
 use crate::conformance;
 use crate::exec::{self, Ran, cargo, command, is_root, say};
 use crate::fuzz;
+use crate::scripts;
 use crate::setup;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -15,7 +17,19 @@ struct Score {
     failed: u64,
     /// Tests that need something this machine lacks. They pass without checking anything.
     skipped: u64,
+    /// Tests with `#[ignore]`. Most of them belong to `cargo xtask machines` or `nightly`.
+    ignored: u64,
     broken: Vec<String>,
+}
+
+/// What a test runner has reported.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Tally {
+    passed: u64,
+    failed: u64,
+    ignored: u64,
+    /// The passed tests that printed `SKIPPED`, if the runner shows their output.
+    skipped: Vec<String>,
 }
 
 impl Score {
@@ -44,7 +58,7 @@ impl Score {
         self.skipped += 1;
     }
 
-    /// Counts the result of a comparison whose material may be missing.
+    /// Counts the result of a check whose material or program may be missing.
     fn comparison(&mut self, name: &str, ran: Result<Ran, String>) {
         match ran {
             Ok(Ran::Whole) => self.passed += 1,
@@ -58,9 +72,11 @@ impl Score {
         let start = Instant::now();
         say(&format!("== {name}"));
         match counted(command) {
-            Ok((passed, failed, ok)) => {
+            Ok((Tally { passed, failed, ignored, skipped }, ok)) => {
                 self.passed += passed;
                 self.failed += failed;
+                self.ignored += ignored;
+                skipped.iter().for_each(|name| self.skip(name));
                 if !ok && failed == 0 {
                     self.fail(name, "the runner failed without naming a test");
                 } else if failed > 0 {
@@ -90,36 +106,60 @@ fn skipped_in(report: &str) -> Vec<String> {
     names.collect()
 }
 
-/// Runs a test runner with its output passed through. Returns the number of passed and failed
-/// tests, and whether the runner exited with 0.
-fn counted(command: &mut Command) -> Result<(u64, u64, bool), String> {
+/// Runs a test runner with its output passed through. Returns its counts, and whether it exited
+/// with 0.
+fn counted(command: &mut Command) -> Result<(Tally, bool), String> {
     let mut child = command
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
         .map_err(|e| format!("start the runner: {e}"))?;
     let (out, error) = (child.stdout.take(), child.stderr.take());
-    let reader = std::thread::spawn(move || error.map_or((0, 0), tally));
-    let (passed, failed) = out.map_or((0, 0), tally);
-    let (more_passed, more_failed) =
+    let reader = std::thread::spawn(move || error.map(tally).unwrap_or_default());
+    let mut all = out.map(tally).unwrap_or_default();
+    let more =
         reader.join().map_err(|_| "the reader of the runner's output panicked".to_owned())?;
     let status = child.wait().map_err(|e| format!("wait for the runner: {e}"))?;
-    Ok((passed + more_passed, failed + more_failed, status.success()))
+    all.passed += more.passed;
+    all.failed += more.failed;
+    all.ignored += more.ignored;
+    all.skipped.extend(more.skipped);
+    Ok((all, status.success()))
 }
 
-fn tally(stream: impl std::io::Read) -> (u64, u64) {
-    let (mut passed, mut failed) = (0, 0);
-    for line in BufReader::new(stream).lines().map_while(Result::ok) {
-        say(&line);
-        // nextest: `Summary [ 1.2s] 12 tests run: 11 passed, 1 failed, 2 skipped`; libtest: `test
-        // result: ok. 3 passed; 0 failed;`
-        let summary = line.contains("Summary [") || line.starts_with("test result:");
-        if summary {
-            passed += before(&line, " passed");
-            failed += before(&line, " failed") + before(&line, " timed out");
+fn tally(stream: impl std::io::Read) -> Tally {
+    let mut tally = Tally::default();
+    let lines = BufReader::new(stream).lines().map_while(Result::ok);
+    tally.read(lines, say);
+    tally
+}
+
+impl Tally {
+    /// Counts, and shows all lines but the output of passed tests.
+    fn read(&mut self, lines: impl Iterator<Item = String>, mut show: impl FnMut(&str)) {
+        let (mut in_successes, mut test) = (false, None);
+        for line in lines {
+            // nextest: `Summary [ 1.2s] 12 tests run: 11 passed, 1 failed, 2 skipped`; libtest:
+            // `test result: ok. 3 passed; 0 failed; 2 ignored;`. nextest repeats libtest's line
+            // for a failed test, but indents it.
+            let is_summary = line.contains("Summary [") || line.starts_with("test result:");
+            if is_summary {
+                self.passed += before(&line, " passed");
+                self.failed += before(&line, " failed") + before(&line, " timed out");
+                self.ignored += before(&line, " skipped") + before(&line, " ignored");
+            }
+            in_successes =
+                line == "successes:" || (in_successes && !is_summary && line != "failures:");
+            if !in_successes {
+                show(&line);
+            } else if let Some(title) = line.strip_prefix("---- ") {
+                test = title.strip_suffix(" stdout ----").map(str::to_owned);
+            } else if line.starts_with("SKIPPED") {
+                show(&line);
+                self.skipped.extend(test.take());
+            }
         }
     }
-    (passed, failed)
 }
 
 /// Returns the number in front of `word`.
@@ -135,6 +175,8 @@ pub(crate) fn run() -> Result<(), String> {
     score.step("format", &mut cargo(&["fmt", "--all", "--check"]));
     let lints = ["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"];
     score.step("lints", &mut cargo(&lints));
+    say("== scripts");
+    score.comparison("scripts", scripts::check());
     // The build of the tests makes it. A build of its own would compile most libraries a second
     // time, with other features.
     let binary = exec::target_dir().join("debug/crm");
@@ -153,7 +195,7 @@ pub(crate) fn run() -> Result<(), String> {
         // them only as tests.
         score.step("examples", &mut cargo(&["build", "--workspace", "--locked", "--examples"]));
         let all = ["test", "--workspace", "--locked", "--no-fail-fast", "--all-targets"];
-        score.tests("tests", cargo(&all).env("CRM_BIN", &binary));
+        score.tests("tests", cargo(&all).args(["--", "--show-output"]).env("CRM_BIN", &binary));
     }
     say("== conformance");
     let ran = conformance::run(&[binary.to_string_lossy().into_owned()]);
@@ -169,14 +211,40 @@ pub(crate) fn run() -> Result<(), String> {
     for name in &score.broken {
         say(&format!("failed: {name}"));
     }
-    let Score { passed, failed, skipped, .. } = score;
-    say(&format!("{passed} passed, {failed} failed, {skipped} skipped"));
+    let Score { passed, failed, skipped, ignored, .. } = score;
+    say(&format!("{passed} passed, {failed} failed, {skipped} skipped, {ignored} ignored"));
     if score.failed == 0 { Ok(()) } else { Err(String::new()) }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::skipped_in;
+    use super::{Tally, skipped_in};
+
+    fn read(text: &str) -> (Tally, String) {
+        let (mut tally, mut shown) = (Tally::default(), String::new());
+        tally.read(text.lines().map(str::to_owned), |line| shown.push_str(line));
+        (tally, shown)
+    }
+
+    #[test]
+    fn what_nextest_calls_skipped_is_ignored() {
+        let line =
+            "  Summary [ 1.2s] 12 tests run: 10 passed (1 slow), 1 failed, 1 timed out, 42 skipped";
+        assert_eq!(read(line).0, Tally { passed: 10, failed: 2, ignored: 42, skipped: Vec::new() });
+    }
+
+    #[test]
+    fn libtest_names_ignored_and_skipped_tests() {
+        let (tally, shown) = read(
+            "successes:\n\n---- one stdout ----\nSKIPPED: no cases\nSKIPPED: again\n\
+            ---- two stdout ----\nchatter\n\nsuccesses:\n    one\n    two\n\n\
+            failures:\n\n---- three stdout ----\nSKIPPED: half\nwhy it failed\n\
+            test result: FAILED. 2 passed; 1 failed; 3 ignored; 0 measured; 0 filtered out",
+        );
+        let skipped = vec!["one".to_owned()];
+        assert_eq!(tally, Tally { passed: 2, failed: 1, ignored: 3, skipped });
+        assert!(shown.contains("why it failed") && !shown.contains("chatter"), "{shown}");
+    }
 
     #[test]
     fn tests_that_say_so_are_skipped() {

@@ -1,8 +1,8 @@
 //! `cargo xtask vm-..`: tests that need a machine with its own kernel.
 //!
-//! The virtual machines are built from Debian packages by the scripts in the lab-vm folder
-//! (`LAB_VM`). They run Debian 12's own kernel, 6.1, where a volume is an NBD device, or 6.12,
-//! where it is a ublk device.
+//! The virtual machines are built from Debian packages by `xtask/scripts/build-image.sh`. They run
+//! Debian 12's own kernel, 6.1, where a volume is an NBD device, or 6.12, where it is a ublk
+//! device.
 //!
 //! The drain runs the NFS example with the kernel's nfsd as the server, on two nodes and a client
 //! machine. Two clients write to the service address all the time: our own (NFS 3, every record
@@ -17,7 +17,7 @@
 //! The installation test has machines with systemd. They get the Debian package and the commands of
 //! docs/start.md, and a power strip for fencing.
 //!
-//! Each of these runs writes a transcript of its commands and their output to docs/internals/runs/.
+//! Each of these runs writes a transcript of its commands and their output to `target/runs/`.
 //! The tests of disks and of power cuts only print theirs.
 
 mod adopt;
@@ -36,7 +36,7 @@ mod unit;
 mod watchdog;
 mod writes;
 
-use crate::exec::{command, read, root, say};
+use crate::exec::{command, read, say, target_dir};
 use crate::setup;
 use image::{Images, Kernel};
 use machine::Reset;
@@ -89,7 +89,7 @@ struct Page {
     title: String,
     /// The arguments of `cargo xtask`.
     words: String,
-    /// File name in docs/internals/runs.
+    /// File name in `target/runs`.
     file: &'static str,
     kernel: Kernel,
 }
@@ -183,7 +183,7 @@ pub(crate) fn agents() -> Result<(), String> {
 /// `cargo xtask vm-disks [SCENE..]`.
 pub(crate) fn disks(words: &[String]) -> Result<(), String> {
     let scenes = disks::select(words)?;
-    setup::run()?;
+    setup::images()?;
     let mut images = image::prepare_lvm()?;
     images.spares = &disks::SPARES;
     on_pair("Volumes on the kernel's disks", &images, |play| disks::run(play, &scenes))
@@ -193,7 +193,7 @@ pub(crate) fn disks(words: &[String]) -> Result<(), String> {
 pub(crate) fn power(cuts: Option<&String>) -> Result<(), String> {
     let word = cuts.map_or("50", String::as_str);
     let cuts = word.parse::<NonZeroU32>().map_err(|e| format!("vm-power: `{word}` cuts: {e}"))?;
-    setup::run()?;
+    setup::images()?;
     let mut images = image::prepare()?;
     images.spares = &power::SPARES;
     on_pair("Power cuts of both nodes", &images, |play| power::run(play, &images, cuts.get()))
@@ -220,7 +220,7 @@ fn perform(
     reset: Reset,
     scenes: impl FnOnce(&mut Play, &Images) -> Result<(), String>,
 ) -> Result<(), String> {
-    setup::run()?;
+    setup::images()?;
     let images = match reset {
         Reset::Ends | Reset::Boots => image::prepare()?,
         Reset::Strip => {
@@ -259,9 +259,9 @@ fn perform(
     }
     write!(text, "\nWhat was typed, and the answers:\n\n```\n{}```\n", play.record)
         .map_err(|e| e.to_string())?;
-    let path = root().join("docs/internals/runs").join(page.file);
-    fs::create_dir_all(root().join("docs/internals/runs"))
-        .map_err(|e| format!("docs/internals/runs: {e}"))?;
+    let runs = target_dir().join("runs");
+    fs::create_dir_all(&runs).map_err(|e| format!("{}: {e}", runs.display()))?;
+    let path = runs.join(page.file);
     fs::write(&path, text).map_err(|e| format!("{}: {e}", path.display()))?;
     say(&format!("written: {}", path.display()));
     result

@@ -5,7 +5,7 @@
 
 use super::figures::{COLD, DEFAULTS, DRAIN, Figures, GAP, KILL, TOKEN, verdicts};
 use super::probe::{self, Probe, now};
-use super::side::{self, NODES, Side, Whose};
+use super::side::{NODES, Side, Whose};
 use super::{cost, keep};
 use crate::exec::{self, is_root, pause, say};
 use std::fs;
@@ -104,6 +104,7 @@ pub(crate) fn run(words: &[String]) -> Result<(), String> {
         return Err("the bench makes namespaces: it needs root".to_owned());
     }
     let _only_one = lock()?;
+    crate::setup::failover()?;
     let before = load()?;
     if before > QUIET {
         say(&format!("NOT QUIET: load {before}; what follows is no better than that"));
@@ -111,18 +112,13 @@ pub(crate) fn run(words: &[String]) -> Result<(), String> {
     let (mut whole, mut troubles) = (Figures::default(), Vec::new());
     let binary = wish.executable.clone().map_or_else(exec::build_release, Ok)?;
     let ours = |profile, whole| Whose::Ours { binary: binary.clone(), profile, whole };
-    let mut sides = vec![
+    let sides = [
         ("normal", "crm normal", ours("normal", false)),
         ("fast", "crm fast", ours("fast", false)),
         ("nfs", "crm normal nfs", ours("normal", true)),
+        ("defaults", DEFAULTS, Whose::Theirs { token: "default" }),
+        ("token", TOKEN, Whose::Theirs { token: "1000" }),
     ];
-    match side::peer_scripts() {
-        Ok(_) => sides.extend([
-            ("defaults", DEFAULTS, Whose::Theirs { token: "default" }),
-            ("token", TOKEN, Whose::Theirs { token: "1000" }),
-        ]),
-        Err(why) => say(&format!("SKIPPED: the peer, and with it every ratio: {why}")),
-    }
     for (part, name, whose) in sides {
         if wish.wants(part) {
             let mut figures = Figures::default();

@@ -1,5 +1,5 @@
 //! A common interface to the two clusters of the benchmark: ours (`crm demo`) and the peer, real
-//! Pacemaker + Corosync from `shared/peer/`.
+//! Pacemaker + Corosync from `bench/peer.sh`.
 //!
 //! Both have nodes `alpha` and `delta`, a hub with a bridge and a client in namespaces, and a file
 //! with the pid of each first process. The same code can therefore kill, query and control both.
@@ -42,19 +42,9 @@ pub(crate) struct Side {
     janitor: Option<Child>,
 }
 
-/// Returns the directory of the peer's scripts, or an error that names what is missing.
-pub(crate) fn peer_scripts() -> Result<PathBuf, String> {
-    let beside = root().join("../shared/peer");
-    let dir = std::env::var_os("PEER").map_or(beside, PathBuf::from);
-    if !dir.join("up.sh").is_file() {
-        return Err(format!("no scripts of the peer in {} (PEER=DIR)", dir.display()));
-    }
-    for program in ["corosync", "pacemakerd", "crm", "crm_mon", "crmadmin", "gcc"] {
-        if !exec::works("sh", &["-c", &format!("command -v {program}")]) {
-            return Err(format!("`{program}` is not installed"));
-        }
-    }
-    Ok(dir)
+/// Returns the script that builds the peer.
+fn peer_script() -> PathBuf {
+    root().join("bench/peer.sh")
 }
 
 /// Returns the standard output of a command, or `None` if it fails. The caller tries again.
@@ -72,9 +62,7 @@ impl Side {
         let shown = dir.display();
         let away = match &whose {
             Whose::Ours { binary, .. } => format!("{} demo down --dir {shown}", binary.display()),
-            Whose::Theirs { .. } => {
-                format!("if [ -x {shown}/down.sh ]; then {shown}/down.sh; fi; rm -rf {shown}")
-            }
+            Whose::Theirs { .. } => format!("'{}' {shown} down", peer_script().display()),
         };
         exec::run(command("sh").args(["-c", &away]))?;
         let mut janitor = command("setsid");
@@ -93,11 +81,7 @@ impl Side {
                 exec::run(demo.args((!whole).then_some("--plain")))?;
             }
             Whose::Theirs { token } => {
-                let from = peer_scripts()?;
-                exec::run(command("cp").arg("-r").arg(from).arg(&self.dir))?;
-                exec::run(command("chmod").args(["-R", "u+w"]).arg(&self.dir))?;
-                let mut up = command(self.dir.join("up.sh"));
-                exec::run(up.args(["2", token, "knet"]).stdin(Stdio::null()))?;
+                exec::run(command(peer_script()).arg(&self.dir).args(["up", token]))?;
             }
         }
         self.settle()
@@ -175,17 +159,16 @@ impl Side {
             Whose::Ours { binary, .. } => self.attended(|| {
                 read(command(binary).args(["demo", "heal", "--dir"]).arg(&self.dir)).map(|_| ())
             }),
-            Whose::Theirs { .. } => {
+            Whose::Theirs { .. } => self.attended(|| {
                 for node in NODES.into_iter().filter(|node| self.pid(node).is_none()) {
-                    exec::run(command(self.dir.join("node-up.sh")).arg(node).stdin(Stdio::null()))?;
+                    exec::run(command(peer_script()).arg(&self.dir).args(["start", node]))?;
                 }
                 until(&format!("{} to settle", self.name), || Ok(self.is_settled()))
-            }
+            }),
         }
     }
 
-    /// Runs `act`, which may start our nodes, and starts an `echo` in each node as soon as it is
-    /// up. The peer's nodes start theirs themselves.
+    /// Runs `act`, which may start nodes, and starts an `echo` in each node as soon as it is up.
     fn attended(&self, act: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
         let over = AtomicBool::new(false);
         std::thread::scope(|scope| {

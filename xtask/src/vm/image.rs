@@ -110,7 +110,7 @@ impl Images {
 /// Installs, builds and copies what is missing for the tests of the executable.
 pub(super) fn prepare() -> Result<Images, String> {
     let binary = exec::under_test()?;
-    let images = base(&binary, "root")?;
+    let images = base("root")?;
     let payload = images.empty_payload()?;
     let copy = |from: &Path, name: &str| {
         fs::copy(from, payload.join(name)).map_err(|e| format!("{}: {e}", from.display()))
@@ -118,7 +118,7 @@ pub(super) fn prepare() -> Result<Images, String> {
     copy(&binary, "crm")?;
     copy(&exec::myself()?, "xtask")?;
     run(command("strip").args([payload.join("crm"), payload.join("xtask")]))?;
-    run(command("cp").arg("-r").arg(root().join("packaging")).arg(&payload))?;
+    run(command("cp").arg("-r").args(["packaging", "xtask/scripts/guest"]).arg(&payload))?;
     for name in ["nfs.crm", "nfs-address.crm"] {
         copy(&root().join("config/examples").join(name), name)?;
     }
@@ -160,10 +160,7 @@ pub(super) fn prepare_package(nodes: &'static str) -> Result<Images, String> {
         Some(given) => PathBuf::from(given),
         None => crate::package::run(&[])?,
     };
-    let unpacked = exec::target_dir().join("lab-vm/unpacked");
-    fs::create_dir_all(&unpacked).map_err(|e| format!("{}: {e}", unpacked.display()))?;
-    run(command("dpkg-deb").arg("-x").arg(&package).arg(&unpacked))?;
-    let images = base(&unpacked.join("usr/bin/crm"), nodes)?;
+    let images = base(nodes)?;
     // The image is made again when its script has changed.
     let made_by = images.dir.join(nodes).with_extension("sh");
     if !fs::read_to_string(&made_by).is_ok_and(|script| script == SYSTEMD) {
@@ -189,28 +186,17 @@ pub(super) fn prepare_package(nodes: &'static str) -> Result<Images, String> {
 }
 
 /// Installs QEMU and builds the minimal root image.
-fn base(binary: &Path, nodes: &'static str) -> Result<Images, String> {
+fn base(nodes: &'static str) -> Result<Images, String> {
     let dir = exec::target_dir().join("lab-vm");
     fs::create_dir_all(&dir).map_err(|e| format!("{}: {e}", dir.display()))?;
     install_qemu(&dir)?;
     let images = Images { dir, nodes, spares: &[] };
     if !(images.dir.join("root.img").exists() && images.kernel(Kernel::Stock).exists()) {
         say("vm: build the image (debootstrap, some minutes, once)");
-        run(command("bash").arg(script()?).arg(&images.dir).arg(binary))?;
+        let script = root().join("xtask/scripts/build-image.sh");
+        run(command(script).arg(&images.dir).arg(mirror()?))?;
     }
     Ok(images)
-}
-
-/// Returns the script that builds the image. It is kept outside the repository, with the tools that
-/// it puts into the image.
-fn script() -> Result<PathBuf, String> {
-    let beside = || root().join("../shared/lab-vm");
-    let folder = std::env::var_os("LAB_VM").map_or_else(beside, PathBuf::from);
-    let script = folder.join("two-kernels/build.sh");
-    if script.exists() {
-        return Ok(script);
-    }
-    Err(format!("vm: no {}: set LAB_VM to the folder with two-kernels/build.sh", script.display()))
 }
 
 fn qemu_major() -> Option<u32> {
@@ -254,10 +240,10 @@ fn install_qemu(dir: &Path) -> Result<(), String> {
 
 /// Returns the Debian mirror that this machine uses.
 fn mirror() -> Result<String, String> {
-    let path = "/etc/apt/sources.list.d/debian.sources";
-    let text = fs::read_to_string(path).map_err(|e| format!("{path}: {e}"))?;
-    let uri = text.lines().find_map(|l| l.strip_prefix("URIs:")?.split_whitespace().next());
-    uri.map(str::to_owned).ok_or_else(|| format!("{path}: no URIs"))
+    let targets = ["indextargets", "--format", "$(REPO_URI)", "Label: Debian"];
+    let text = read(command("apt-get").args(targets))?;
+    let first = text.lines().next().map(str::to_owned);
+    first.ok_or_else(|| "vm: apt knows no mirror of Debian: run `apt-get update`".to_owned())
 }
 
 impl Images {

@@ -12,7 +12,6 @@ name=${2:-systemd}
 [ "$name" = systemd ] || packages="$packages pacemaker pacemaker-cli-utils corosync openssh-server"
 rm -rf $tree
 cp -a root $tree
-rm -f $tree/usr/sbin/crm
 # Nothing may start on this machine.
 printf '#!/bin/sh\nexit 101\n' >$tree/usr/sbin/policy-rc.d
 chmod +x $tree/usr/sbin/policy-rc.d

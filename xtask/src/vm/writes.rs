@@ -19,6 +19,8 @@ pub(super) const MACHINES: [(&str, &str); 2] =
 const MEBIBYTES: u64 = 8;
 const BLOCK: u64 = 4096;
 const SOCKET: &str = "/run/crm/blockd.sock";
+/// Sends a request to blockd, or prints its volumes.
+const ASK: &str = "/opt/crm/guest/blockd.py";
 const DAEMON: &str = "(setsid crm blockd </dev/null >>/var/log/blockd.log 2>&1 &)";
 const FIO: &str = "fio --name=writes --filename=/dev/drbd0 --direct=1 --ioengine=libaio --iodepth=32 \
     --rw=randwrite --bs=4k --verify=crc32c --verify_fatal=1 --verify_state_save=0";
@@ -40,7 +42,6 @@ pub(super) fn run(play: &mut Play, front: Front, images: &Images) -> Result<(), 
 
 fn prepare(play: &mut Play, front: Front) -> Result<(), String> {
     play.scene("a volume with two replicas");
-    let replicas = MACHINES.map(|(name, address)| format!("{name}:{address}:/dev/vdb")).join(" ");
     for (name, _) in MACHINES {
         play.install(name)?;
         play.quiet(
@@ -49,39 +50,47 @@ fn prepare(play: &mut Play, front: Front) -> Result<(), String> {
         )?;
         play.tell(name, DAEMON)?;
         play.until(name, &format!("test -S {SOCKET}"))?;
-        play.tell(name, &format!("vdef r0 {name} {MEBIBYTES} /dev/drbd0 7700 {replicas}"))?;
+        let shape = format!(r#""size_bytes":{},"device":"/dev/drbd0""#, MEBIBYTES << 20);
+        bring_up(play, name, "r0", &format!("{shape},{}", replicas(7700, "/dev/vdb")))?;
     }
     let kernel = play.tell("alpha", "uname -r")?;
     play.find("kernel", kernel);
     in_sync(play, "r0")?;
-    play.tell(
-        "alpha",
-        &format!("bctl {SOCKET} '{{\"Promote\":{{\"volume\":\"r0\",\"lost\":[]}}}}'"),
-    )?;
-    let status = play.tell("alpha", "vst")?;
+    play.tell("alpha", &ask("Promote", r#""volume":"r0","lost":[]"#))?;
+    let status = play.tell("alpha", &format!("{ASK} status"))?;
     if !status.contains(&format!(" {} ", front.name())) {
         return Err(format!("the volume is not shown by {}: {status}", front.name()));
     }
     Ok(())
 }
 
+/// Returns the command that sends a request to blockd.
+fn ask(verb: &str, fields: &str) -> String {
+    format!(r#"{ASK} '{{"{verb}":{{{fields}}}}}'"#)
+}
+
+/// Returns the field of a definition that gives each machine a replica.
+fn replicas(port: u16, disk: &str) -> String {
+    let each = MACHINES.map(|(node, address)| {
+        format!(r#"{{"node":"{node}","address":"{address}:{port}","disk":"{disk}"}}"#)
+    });
+    format!(r#""replicas":[{}]"#, each.join(","))
+}
+
+/// Defines a volume whose disks are empty on one machine, and starts it.
+fn bring_up(play: &mut Play, me: &str, volume: &str, fields: &str) -> Result<(), String> {
+    let fields = format!(r#""name":"{volume}","me":"{me}","day0":1,"assume_clean":true,{fields}"#);
+    play.tell(me, &ask("Define", &fields))?;
+    play.tell(me, &ask("Up", &format!(r#""volume":"{volume}""#))).map(drop)
+}
+
 /// A volume from DRBD has sectors of 512 bytes, so several writes to one block are in flight.
 fn small_sectors(play: &mut Play) -> Result<(), String> {
     play.scene("a second volume with sectors of 512 bytes");
-    let ask = |verb: &str, fields: &str| format!(r#"bctl {SOCKET} '{{"{verb}":{{{fields}}}}}'"#);
-    let replicas = MACHINES.map(|(node, address)| {
-        format!(r#"{{"node":"{node}","address":"{address}:7701","disk":"/root/small"}}"#)
-    });
-    let spec = [
-        r#""name":"small","size_bytes":1048576,"device":"/dev/drbd1","day0":1"#,
-        r#""assume_clean":true,"small_sectors":true"#,
-        &format!(r#""replicas":[{}]"#, replicas.join(",")),
-    ]
-    .join(",");
-    for (me, _) in MACHINES {
-        play.tell(me, "truncate -s 1M /root/small")?;
-        play.tell(me, &ask("Define", &format!(r#""me":"{me}",{spec}"#)))?;
-        play.tell(me, &ask("Up", r#""volume":"small""#))?;
+    let shape = r#""size_bytes":1048576,"device":"/dev/drbd1","small_sectors":true"#;
+    for (name, _) in MACHINES {
+        play.tell(name, "truncate -s 1M /root/small")?;
+        bring_up(play, name, "small", &format!("{shape},{}", replicas(7701, "/root/small")))?;
     }
     in_sync(play, "small")?;
     play.tell("alpha", &ask("Promote", r#""volume":"small","lost":[]"#))?;
@@ -99,7 +108,7 @@ fn small_sectors(play: &mut Play) -> Result<(), String> {
 }
 
 fn in_sync(play: &mut Play, volume: &str) -> Result<(), String> {
-    play.until("alpha", &format!("vst | grep -q \"^{volume} .*'UpToDate', 0)\""))
+    play.until("alpha", &format!("{ASK} status | grep -q \"^{volume} .*'UpToDate', 0)\""))
 }
 
 /// Delays the peer's answers.
@@ -134,14 +143,14 @@ fn compare(play: &mut Play, images: &Images) -> Result<(), String> {
     Ok(())
 }
 
-/// Cuts the primary's power during writes. Each write contains its number, and `acks` reports the
+/// Cuts the primary's power during writes. Each write contains its number, and `acks.py` tells the
 /// number once the write has returned.
 fn cut(play: &mut Play, images: &Images) -> Result<(), String> {
     play.scene("the primary loses its power with 32 writes in flight to a peer that is late");
     delay(play, 600)?;
     play.tell(
         "alpha",
-        "stty -F /dev/ttyS1 raw; (setsid acks /dev/drbd0 32 </dev/null >/dev/ttyS1 2>&1 &)",
+        "stty -F /dev/ttyS1 raw; (setsid /opt/crm/guest/acks.py /dev/drbd0 32 </dev/null >/dev/ttyS1 2>&1 &)",
     )?;
     let last = format!("ACK {LAST}");
     play.hears("writes being acknowledged", LIMIT, |line| line.text == last)?;

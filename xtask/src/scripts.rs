@@ -1,0 +1,56 @@
+//! Checks the scripts that build machines, judge results and install the package: shellcheck for
+//! shell, flake8 and mypy for Python.
+
+use crate::exec::{self, Ran, command, root, say};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// The files, and the folders whose scripts are checked.
+const PLACES: [&str; 6] =
+    ["x", ".ci", "bench", "packaging/debian", "tests/judges", "xtask/scripts"];
+
+#[derive(Debug, Default)]
+struct Scripts {
+    shell: Vec<PathBuf>,
+    python: Vec<PathBuf>,
+}
+
+impl Scripts {
+    fn collect(&mut self, path: &Path) -> std::io::Result<()> {
+        if path.is_dir() {
+            return fs::read_dir(path)?.try_for_each(|entry| self.collect(&entry?.path()));
+        }
+        if path.extension().is_some_and(|extension| extension == "py") {
+            self.python.push(path.to_owned());
+        } else if fs::read(path)?.starts_with(b"#!/bin/") {
+            self.shell.push(path.to_owned());
+        }
+        Ok(())
+    }
+}
+
+/// `cargo xtask scripts`.
+pub(crate) fn check() -> Result<Ran, String> {
+    let mut scripts = Scripts::default();
+    for place in PLACES {
+        scripts.collect(&root().join(place)).map_err(|error| format!("{place}: {error}"))?;
+    }
+    let cache = format!("--cache-dir={}", exec::target_dir().join("mypy").display());
+    let checks = [
+        ("shellcheck", vec!["--norc"], &scripts.shell),
+        ("flake8", vec!["--isolated", "--max-line-length=100"], &scripts.python),
+        ("mypy", vec!["--strict", &cache], &scripts.python),
+    ];
+    let mut ran = Ran::Whole;
+    for (name, options, files) in checks {
+        // Debian's own version: another one in the path may have other rules.
+        let program = Path::new("/usr/bin").join(name);
+        if program.exists() {
+            exec::run(command(program).args(options).args(files))?;
+        } else {
+            say(&format!("SKIPPED: {name} is not installed"));
+            ran = Ran::Skipped;
+        }
+    }
+    Ok(ran)
+}
