@@ -1,7 +1,7 @@
 //! The policy engine: computes where each resource runs and the ordered actions that lead there.
 //!
-//! A plan is made from the beginning each time, and from nothing but its [`Input`]. Its phases share
-//! one `Model`, in which resources and nodes are indices. `make` calls them in order:
+//! A plan is made from the beginning each time, and from nothing but its [`Input`]. Its phases
+//! share one `Model`, in which resources and nodes are indices. `make` calls them in order:
 //!
 //! 1. `observe` reads what runs and what has failed.
 //! 2. `place` chooses nodes and roles.

@@ -43,8 +43,8 @@ fn guest_stopped(model: &Model<'_>, r: RscIx) -> Option<(u64, NodeIx)> {
     stops.max()
 }
 
-/// Lets a resource keep its stickiness while it is stopped in a recovery. Only `migration-threshold`
-/// decides when failures move it.
+/// Lets a resource keep its stickiness while it is stopped in a recovery. Only
+/// `migration-threshold` decides when failures move it.
 pub(crate) fn keep_places(model: &mut Model<'_>, now_ms: u64) {
     let nodes = troubled(model);
     for r in 0..model.rscs.len() {
