@@ -1,104 +1,46 @@
 //! The `crm` command: sessions, one-shot commands, status and YAML files. It sends requests to
 //! `crmd` over its local socket and makes no cluster decisions itself.
 
-mod abbreviations;
-mod admin;
 mod adopt;
-mod apply;
 mod args;
-mod attributes;
-mod audit;
+mod change;
 mod clock;
 mod cluster;
-mod commit;
-mod complete_words;
 mod completion;
 mod configure;
-mod convert;
-mod crash_test;
 mod create;
-mod decode;
 mod doctor;
-mod edit;
-mod events;
-mod explain;
 mod fail;
 mod fence;
-mod fence_setup;
-mod fence_test;
-mod foreign;
-mod graph;
-mod health;
+mod files;
 mod help;
-mod history;
+mod inspect;
 mod job;
-mod last_copy;
-mod levels;
-mod maintenance;
-mod manual;
-mod merge;
-mod missing_agents;
 mod named;
 mod networks;
 mod node;
-mod offline;
-mod own_address;
-mod plan;
-mod preview;
 mod prompt;
-mod properties;
 mod ra;
-mod random;
-mod remote_run;
-mod replica_reports;
-mod report;
 mod resource;
-mod restore;
-mod revisions;
-mod running;
-mod safe;
 mod scene;
-mod select;
-mod services;
-mod shadow;
 mod shell;
 mod simulate;
-mod source;
 mod status;
-mod text_file;
-mod ticket;
 mod ui;
-mod unknown;
 mod verbs;
-mod versions;
 mod volume;
-mod wait;
-mod why;
-mod xml_file;
 
-#[cfg(test)]
-mod fake_machine;
-#[cfg(test)]
-mod help_test;
-#[cfg(test)]
-mod resource_test;
-#[cfg(test)]
-mod running_test;
-#[cfg(test)]
-mod safe_test;
-#[cfg(test)]
-mod session_test;
-#[cfg(test)]
-mod temporary_test;
 #[cfg(test)]
 mod test_bed;
 #[cfg(test)]
-mod workflow_test;
+mod tests;
 
 pub use shell::{FenceAgent, FenceParameter, FenceTrial, Hooks, InitArgs, JoinArgs, NodeSettings};
 
 use crate::args::{CibCmd, Cmd};
+use crate::completion::complete_words;
 use crate::fail::Fail;
+use crate::help::{abbreviations, manual, unknown};
 use crate::shell::{Options, Shell};
 use crate::ui::Ui;
 use clap::{CommandFactory, FromArgMatches};

@@ -1,19 +1,20 @@
 //! Carries out commands at the top level: a single one, those typed at a prompt, or a script.
 
 use crate::args::{Cmd, FenceCmd, PromptLine, ResourceCmd};
+use crate::change::{apply, convert, offline, plan, shadow, versions};
 use crate::completion::Commands;
 use crate::configure::{Next, level};
 use crate::fail::Fail;
-use crate::levels::{Levels, Line};
+use crate::files::source::{Input, Source};
+use crate::help::explain;
+use crate::help::levels::{Levels, Line};
+use crate::help::unknown::usage;
+use crate::inspect::{audit, why};
+use crate::resource::ticket;
 use crate::shell::Shell;
-use crate::source::{Input, Source};
 use crate::status::print;
-use crate::unknown::usage;
-use crate::wait::wait_if_asked;
-use crate::{
-    apply, audit, cluster, configure, convert, explain, fence, fence_setup, fence_test, help, node,
-    offline, plan, ra, resource, shadow, simulate, ticket, versions, volume, why,
-};
+use crate::status::wait::wait_if_asked;
+use crate::{cluster, configure, fence, help, node, ra, resource, simulate, volume};
 use clap::{CommandFactory, Parser};
 use std::ffi::OsString;
 use std::path::Path;
@@ -92,12 +93,12 @@ fn dispatch(shell: &mut Shell<'_>, command: Cmd) -> Result<(), Fail> {
         Cmd::Job(command) => crate::job::commands::run(shell, &command),
         Cmd::Volume(command) => volume::run(shell, command),
         Cmd::Doctor(args) => crate::doctor::run(shell, &args),
-        Cmd::Report(args) => crate::report::run(shell, &args),
-        Cmd::Maintenance(args) => crate::maintenance::run(shell, args),
-        Cmd::Disarm(args) => crate::admin::disarm(shell, args),
-        Cmd::Arm => crate::admin::arm(shell),
-        Cmd::Fence(FenceCmd::Test(args)) => fence_test::run(shell, &args),
-        Cmd::Fence(FenceCmd::Setup(args)) => fence_setup::run(shell, &args),
+        Cmd::Report(args) => crate::doctor::report::run(shell, &args),
+        Cmd::Maintenance(args) => crate::node::maintenance::run(shell, args),
+        Cmd::Disarm(args) => crate::cluster::admin::disarm(shell, args),
+        Cmd::Arm => crate::cluster::admin::arm(shell),
+        Cmd::Fence(FenceCmd::Test(args)) => fence::check::run(shell, &args),
+        Cmd::Fence(FenceCmd::Setup(args)) => fence::setup::run(shell, &args),
         Cmd::Fence(FenceCmd::Status { output }) => fence::status(shell, output),
         Cmd::Cluster(command) => cluster::run(shell, command),
         Cmd::Ra(command) => ra::run(shell, command),
@@ -122,10 +123,10 @@ fn dispatch(shell: &mut Shell<'_>, command: Cmd) -> Result<(), Fail> {
         Cmd::Verify { file } => offline::verify(shell, file),
         Cmd::Why(args) => why::run(shell, &args),
         Cmd::Audit(args) => audit::run(shell, &args),
-        Cmd::Safe(args) => crate::safe::run(shell, &args),
+        Cmd::Safe(args) => crate::inspect::safe::run(shell, &args),
         Cmd::Log { version, output } => versions::log(shell, version, output),
-        Cmd::History(command) => crate::history::run(shell, command),
-        Cmd::Events { follow } => crate::events::run(shell, follow),
+        Cmd::History(command) => crate::inspect::history::run(shell, command),
+        Cmd::Events { follow } => crate::inspect::events::run(shell, follow),
         Cmd::Simulate(args) => simulate::run(shell, &args),
         Cmd::Monitor { output } => print::monitor(shell, output),
     }

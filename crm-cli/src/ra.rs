@@ -2,10 +2,10 @@
 
 use crate::args::RaCmd;
 use crate::fail::Fail;
-use crate::properties;
+use crate::help::properties;
+use crate::help::unknown::usage;
 use crate::shell::Shell;
 use crate::ui::table;
-use crate::unknown::usage;
 use clap::{CommandFactory, Parser};
 use crm_core::check::{AgentCatalog, AgentMetadata, AgentParameter, nearest, resolve};
 use crm_core::cib::{AgentName, parse_bool};

@@ -2,11 +2,11 @@
 //! assumptions from the command line.
 
 use crate::args::{Decider, FileFormat, SceneArgs};
-use crate::decode::{name_of, read_text};
 use crate::fail::Fail;
+use crate::files::decode::{name_of, read_text};
+use crate::files::text_file::{format_of, refuse, scene_text};
+use crate::files::xml_file::findings;
 use crate::shell::Shell;
-use crate::text_file::{format_of, refuse, scene_text};
-use crate::xml_file::findings;
 use crm_core::check::{Diagnostic, Severity};
 use crm_core::cib::{Cib, Node};
 use crm_core::status::{NodeStatus, Status};

@@ -1,8 +1,8 @@
 //! Runs the programs of Pacemaker and DRBD: here, and by ssh on the other nodes.
 
 use super::record::{Disk, Record};
+use crate::cluster::remote_run;
 use crate::fail::Fail;
-use crate::remote_run;
 use crate::shell::Shell;
 use crm_core::xml::{self, Document};
 use std::collections::BTreeMap;

@@ -3,8 +3,8 @@
 
 use super::old::{Old, document};
 use crate::clock;
-use crate::decode::read_text;
 use crate::fail::Fail;
+use crate::files::decode::read_text;
 use crate::shell::Shell;
 use anyhow::Context;
 use crm_core::xml::Document;

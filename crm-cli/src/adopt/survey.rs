@@ -4,8 +4,8 @@ use super::old::Old;
 use super::record::{Disk, Record};
 use crate::args::FileFormat;
 use crate::fail::{Fail, version_of};
+use crate::files::text_file::{fill_in, read};
 use crate::shell::Shell;
-use crate::text_file::{fill_in, read};
 use crm_core::cib::{Cib, Replica, Volume};
 use crm_core::store::Command;
 use crm_core::xml::Document;
@@ -75,7 +75,7 @@ pub(super) fn survey(
     cib.volumes = record.disks.iter().map(|disk| disk.volume.clone()).collect();
     use_volumes(&mut cib).iter().for_each(|line| shell.ui.say(&format!("left out: {line}")));
     fill_in(&state.cib, &mut cib)?;
-    crate::apply::verify(shell, &state.cib, &cib, &spans)?;
+    crate::change::apply::verify(shell, &state.cib, &cib, &spans)?;
     let (base, author, message) = (state.version, String::new(), String::new());
     version_of(state.apply(Command::CommitCib {
         base,

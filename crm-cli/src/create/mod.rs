@@ -8,15 +8,16 @@ mod recipe;
 mod recipe_test;
 
 use crate::args::{CreateCmd, ServiceAddress};
-use crate::commit::check;
+use crate::change::commit::check;
+use crate::change::{missing_agents, preview};
 use crate::fail::Fail;
+use crate::files::source::confirmed;
+use crate::files::text_file::refuse;
+use crate::job;
 use crate::named::known_node;
 use crate::networks::{self, Network};
 use crate::shell::Shell;
-use crate::source::confirmed;
-use crate::text_file::refuse;
 use crate::volume::Disks;
-use crate::{job, missing_agents, preview};
 use crm_core::check::{Findings, Spans};
 use crm_core::cib::{Cib, show_size};
 use crm_core::diff::{diff, render};
@@ -45,7 +46,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: &CreateCmd) -> Result<(), Fail
         size = found.bytes(storage.size)?;
         unused = unused_disks(shell, &status, size);
     }
-    let unique = crate::random::nonzero()?;
+    let unique = crate::files::random::nonzero()?;
     let view =
         ClusterView { cib: &status.state.cib, me: &status.me, unused: &unused, size, unique };
     let (recipe, common) = match command {
@@ -218,8 +219,8 @@ fn check_possible(
 
 #[cfg(test)]
 mod tests {
-    use crate::fake_machine;
     use crate::test_bed::Bed;
+    use crate::tests::fake_machine;
     use crm_core::cib::Role;
     use crm_proto::block::DiskReport;
 

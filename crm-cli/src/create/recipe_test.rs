@@ -3,8 +3,8 @@
 use super::recipe::{self, ClusterView, Recipe};
 use crate::args::{Cmd, CreateCmd, PromptLine, VolumeSize};
 use crate::fail::Fail;
-use crate::fake_machine;
 use crate::networks::Network;
+use crate::tests::fake_machine;
 use clap::Parser;
 use crm_core::check::{Diagnostic, Spans, validate};
 use crm_core::cib::Cib;

@@ -2,6 +2,7 @@
 //! Each check is a function of the [`Facts`].
 
 mod machine;
+pub(crate) mod report;
 mod udev;
 
 use crate::args::{DoctorArgs, Format};
@@ -428,8 +429,8 @@ mod tests {
     use super::machine::NarrowPath;
     use super::udev::{self, Run};
     use super::{Facts, find, text};
-    use crate::fake_machine;
     use crate::test_bed::Bed;
+    use crate::tests::fake_machine;
     use crm_core::cib::{Replica, Volume};
     use crm_core::store::Build;
     use crm_host::paths::{UDEV_DISKS, UDEV_RULES};

@@ -5,7 +5,7 @@ use crate::args::{AttributeVerb, WaitArgs};
 use crate::fail::{Fail, version_of};
 use crate::named::known_node;
 use crate::shell::Shell;
-use crate::wait::idle;
+use crate::status::wait::idle;
 use crm_core::cib::Cib;
 use crm_proto::local::Request;
 

@@ -6,7 +6,7 @@ use crate::fail::Fail;
 use crate::job;
 use crate::named::{known_node, no_witness};
 use crate::shell::Shell;
-use crate::wait::settled;
+use crate::status::wait::settled;
 use crm_core::cib::{Cib, Constraint, LocationTarget, parse_duration_ms};
 use crm_core::operation::Operation;
 use crm_operations::job::{already, ban as banned, made_for};

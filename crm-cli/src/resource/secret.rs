@@ -4,11 +4,11 @@
 use super::lookup::{known, primitives};
 use super::values::{Kind, change, effective, own, own_mut};
 use crate::args::{SecretArgs, SecretVerb};
-use crate::decode::read_text;
+use crate::change::shadow::write_private;
 use crate::fail::Fail;
-use crate::shadow::write_private;
+use crate::files::decode::read_text;
 use crate::shell::Shell;
-use crate::wait::settled;
+use crate::status::wait::settled;
 use anyhow::Context;
 use crm_core::check::Spans;
 use crm_core::cib::{Cib, Role};
@@ -79,9 +79,9 @@ fn set(shell: &mut Shell<'_>, args: &SecretArgs) -> Result<(), Fail> {
     // A resource that cannot have the parameter is refused before the file is written.
     let mut wanted = cib.clone();
     edit(&mut wanted)?;
-    let errors = crate::commit::check(shell, cib, &wanted, &Spans::new()).errors;
+    let errors = crate::change::commit::check(shell, cib, &wanted, &Spans::new()).errors;
     if !errors.is_empty() {
-        return Err(crate::text_file::refuse(&errors));
+        return Err(crate::files::text_file::refuse(&errors));
     }
     let secret = match &args.value {
         Some(value) => value.clone(),

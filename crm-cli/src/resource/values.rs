@@ -2,10 +2,10 @@
 
 use super::lookup::{chain, known};
 use crate::args::{AttributeVerb, ValueArgs};
-use crate::commit::{NewConfiguration, check, commit};
+use crate::change::commit::{NewConfiguration, check, commit};
 use crate::fail::Fail;
 use crate::shell::Shell;
-use crate::wait::settled;
+use crate::status::wait::settled;
 use crm_core::check::Spans;
 use crm_core::cib::{Cib, NvSet, Resource};
 use crm_operations::preview::consequences;

@@ -3,6 +3,8 @@
 mod check;
 pub(crate) mod patience;
 pub(crate) mod print;
+pub(crate) mod replica_reports;
+pub(crate) mod wait;
 
 pub(crate) use crm_operations::status::{attributes, json, picture, text};
 

@@ -1,7 +1,7 @@
 //! Tests that all views of the status tell of the same problems, and hide none.
 
-use crate::safe_test::{bed, crm, failure, record, says};
 use crate::test_bed::Bed;
+use crate::tests::safe::{bed, crm, failure, record, says};
 use crm_core::cib::Role;
 use crm_core::fencing::{Action, Record, Verdict};
 use crm_core::plan::Situation;

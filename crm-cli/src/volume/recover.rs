@@ -3,9 +3,9 @@
 use super::change::followed;
 use crate::args::{DiskPlace, VolumeRecover};
 use crate::fail::Fail;
+use crate::files::source::confirmed;
 use crate::named::known_node;
 use crate::shell::Shell;
-use crate::source::confirmed;
 use crate::ui::table;
 use crm_core::cib::{Cib, Replica, Volume, show_size};
 use crm_core::recovery::{Doubt, newest};

@@ -2,8 +2,8 @@
 
 use crate::args::VolumeSize;
 use crate::fail::Fail;
-use crate::replica_reports;
 use crate::shell::Shell;
+use crate::status::replica_reports;
 use crm_core::cib::{Replica, Volume, show_size};
 use crm_core::store::LEVEL_OF_CHECKPOINTS;
 use crm_proto::block::{DiskReport, MetadataPlace, disk_bytes_for};

@@ -1,0 +1,191 @@
+//! The commands on versions of the configuration: `log`, `undo`, `revert` and `confirm`.
+
+use crate::args::{ChangeArgs, Format};
+use crate::change::apply;
+use crate::change::commit::NewConfiguration;
+use crate::change::revisions::{newest, stored};
+use crate::clock;
+use crate::fail::{Fail, version_of};
+use crate::shell::Shell;
+use crate::ui::table;
+use crm_core::check::Spans;
+use crm_core::cib::Cib;
+use crm_core::merge::{Choices, merge};
+use crm_core::refusal::Refusal;
+use crm_core::temporary;
+use crm_core::text::show;
+use crm_operations::admission::restore::{self, Restored};
+use crm_operations::named::manager;
+use crm_proto::local::Request;
+use std::ops::RangeInclusive;
+
+/// `crm undo`: takes one change back, and keeps the later ones.
+pub(crate) fn undo(
+    shell: &mut Shell<'_>,
+    version: Option<u64>,
+    how: ChangeArgs,
+) -> Result<(), Fail> {
+    let made = match version {
+        Some(version) => stored(shell, version)?,
+        // Agents and joining nodes make versions, too.
+        None => newest(shell, &["crm ", "cibadmin"])?
+            .ok_or_else(|| Fail::refused("there is no change to undo"))?,
+    };
+    let (number, now) = (made.version, shell.daemon.cib()?);
+    shell.ui.say(&format!("undoing version {number} by {}: {}", made.author, made.message));
+    // The versions of a job are one change.
+    let jobs = shell.daemon.status()?.state.jobs;
+    let job = jobs.all.iter().find(|job| job.versions.contains(&number));
+    if let Some(job) = job.filter(|job| job.is_open() && !job.task.claims().is_empty()) {
+        let why = format!("job {} has made version {number}, and has not ended", job.id);
+        return Err(Fail::with_remedy(
+            why,
+            format!("crm job cancel {0}, or crm job wait {0}", job.id),
+        ));
+    }
+    let mut cib = now.1.clone();
+    for number in job.map_or_else(|| vec![number], |job| job.versions.clone()).into_iter().rev() {
+        let (made, before) = (stored(shell, number)?, stored(shell, number.saturating_sub(1))?);
+        cib =
+            merge(Some(&made.cib), &cib, &before.cib, &Choices::default()).map_err(|trouble| {
+                let why = format!("version {number} and a later one overlap: {trouble}");
+                Fail::with_remedy(
+                    why,
+                    format!("`crm revert {}` takes back all of them", before.version),
+                )
+            })?;
+    }
+    go_back(shell, &now, (cib, number..=number), (format!("crm undo {number}"), how))
+}
+
+/// `crm revert`: returns to a version. Like a file, it does not end a drain or a stop.
+pub(crate) fn revert(shell: &mut Shell<'_>, version: u64, how: ChangeArgs) -> Result<(), Fail> {
+    let ((mut cib, _), now) =
+        (temporary::without(&stored(shell, version)?.cib), shell.daemon.cib()?);
+    // What is out of service now stays so, also if it was started then.
+    temporary::keep_newer(&Cib::default(), &now.1, &mut cib);
+    go_back(shell, &now, (cib, version + 1..=now.0), (format!("crm revert {version}"), how))
+}
+
+/// Commits an earlier configuration, with the volumes and members of today: a disk that was
+/// replaced since holds old data. Only a deleted volume comes back. `undone` are the versions that
+/// it takes back.
+fn go_back(
+    shell: &mut Shell<'_>,
+    (version, base): &(u64, Cib),
+    (mut cib, undone): (Cib, RangeInclusive<u64>),
+    (message, how): (String, ChangeArgs),
+) -> Result<(), Fail> {
+    let state = shell.daemon.status()?.state;
+    let mut volumes = base.volumes.clone();
+    for old in cib.volumes.iter().filter(|old| base.volume(&old.name).is_none()) {
+        match shell.judge(false, |facts| restore::check(&state, old, facts.inspect)) {
+            Ok(Restored { source, .. }) => {
+                shell
+                    .ui
+                    .say(&format!("the volume {} comes back with the data on {source}", old.name));
+                volumes.push(old.clone());
+            }
+            // Its resources would come back without it.
+            Err(fail)
+                if manager(&cib, &old.name).is_some()
+                    && manager(base, &old.name).is_none()
+                    && !how.force =>
+            {
+                let Refusal { why, remedy, .. } = fail.into_refusal()?;
+                let rest = "--force takes the change back without the volume";
+                return Err(Fail::with_remedy(why, if remedy.is_empty() { rest } else { &remedy }));
+            }
+            Err(fail) => shell.ui.say(&fail.into_refusal()?.why),
+        }
+    }
+    if base.volumes.iter().any(|volume| cib.volume(&volume.name) != Some(volume)) {
+        shell.ui.say("volumes stay as they are: `crm volume` changes them");
+    }
+    cib.volumes = volumes;
+    let then = |node: &crm_core::cib::Node| crm_core::cib::Node {
+        id: node.id,
+        ..cib.node(&node.name).unwrap_or(node).clone()
+    };
+    let stays = |name: &str| cib.node(name).is_some() || state.needs_node(name);
+    cib.nodes = base.nodes.iter().filter(|node| stays(&node.name)).map(then).collect();
+    // A commit keeps the standby and the maintenance of a node that does not mention them.
+    for node in &mut cib.nodes {
+        for name in ["standby", "maintenance"] {
+            let set =
+                base.node(&node.name).is_some_and(|now| now.attributes.flag(name) == Some(true));
+            if set && node.attributes.get(name).is_none() {
+                node.attributes.set(name, "off");
+            }
+        }
+    }
+    apply::change(
+        shell,
+        NewConfiguration {
+            base,
+            version: *version,
+            cib,
+            spans: &Spans::new(),
+            message,
+            force: false,
+        },
+        how,
+    )?;
+    // Nothing is left of that trial, so it must not hold up the next one.
+    let trial = shell.daemon.status()?.state.trial;
+    let live = !how.dry_run && shell.options.shadow.is_none();
+    if live && trial.is_some_and(|trial| undone.contains(&trial.version)) {
+        version_of(shell.daemon.change(&Request::Confirm)?)?;
+    }
+    Ok(())
+}
+
+/// `crm confirm`.
+pub(crate) fn confirm(shell: &mut Shell<'_>) -> Result<(), Fail> {
+    version_of(shell.daemon.change(&Request::Confirm)?)?;
+    shell.ui.say("confirmed: the change stays");
+    Ok(())
+}
+
+/// `crm log [VERSION]`.
+pub(crate) fn log(shell: &mut Shell<'_>, version: Option<u64>, output: Format) -> Result<(), Fail> {
+    if let Some(version) = version {
+        let revision = stored(shell, version)?;
+        if output == Format::Json {
+            return shell.json(&to_value(&revision)?);
+        }
+        shell.ui.data(&show(&revision.cib));
+        return Ok(());
+    }
+    let (newest, _) = shell.daemon.cib()?;
+    let oldest = newest.saturating_sub(crm_core::store::REVISIONS_KEPT as u64);
+    let mut rows = vec![["VERSION", "WHEN", "WHO", "WHAT"].map(str::to_owned).to_vec()];
+    let mut all = Vec::new();
+    for version in (oldest..=newest).rev() {
+        let Some(revision) = shell.daemon.revision(version)? else { continue };
+        rows.push(vec![
+            revision.version.to_string(),
+            clock::sortable(revision.when_ms, &shell.zone),
+            revision.author.clone(),
+            revision.message.clone(),
+        ]);
+        all.push(serde_json::json!({
+            "version": revision.version,
+            "when_ms": revision.when_ms,
+            "author": revision.author,
+            "message": revision.message,
+        }));
+    }
+    match output {
+        Format::Json => shell.json(&serde_json::Value::Array(all)),
+        Format::Text => {
+            shell.ui.data(&table(&rows, ""));
+            Ok(())
+        }
+    }
+}
+
+fn to_value<T: serde::Serialize>(value: &T) -> Result<serde_json::Value, Fail> {
+    serde_json::to_value(value)
+        .map_err(|e| Fail::Broken(anyhow::Error::new(e).context("write JSON")))
+}

@@ -1,0 +1,8 @@
+//! Input of commands: configuration files in all formats, scripts and the terminal.
+
+pub(crate) mod decode;
+pub(crate) mod foreign;
+pub(crate) mod random;
+pub(crate) mod source;
+pub(crate) mod text_file;
+pub(crate) mod xml_file;

@@ -1,0 +1,573 @@
+//! `crm volume`: replicated volumes, with DRBD's terms.
+
+use crate::args::{Format, VolumeCmd, VolumeCreate};
+use crate::clock;
+use crate::fail::Fail;
+use crate::named::{self, known_node};
+use crate::shell::Shell;
+use crate::status::replica_reports;
+use crate::status::wait::settled;
+use crate::ui::table;
+use crm_core::cib::show_size;
+use crm_core::cib::{Cib, Replica, Volume};
+use crm_core::operation::{Operation, Service};
+use crm_core::store::{Decision, LEVEL_OF_CHECKPOINTS};
+use crm_core::text::FIRST_VOLUME_PORT;
+use crm_operations::status::volume_troubles;
+use crm_proto::block::{self, Connection, DiskState, MetadataPlace, VolumeStatus};
+use crm_proto::local::{Request, StatusReply};
+use std::time::Duration;
+use words::{bytes, verified};
+
+mod change;
+pub(crate) mod last_copy;
+pub(crate) use change::{check_sizes, follow};
+#[cfg(test)]
+mod disks_test;
+mod recover;
+mod resize;
+mod room;
+pub(crate) use room::Disks;
+pub(crate) mod words;
+
+/// Time between two requests for the state of the volumes.
+const LOOK: Duration = Duration::from_millis(500);
+
+/// Carries out one command.
+pub(crate) fn run(shell: &mut Shell<'_>, command: VolumeCmd) -> Result<(), Fail> {
+    match command {
+        VolumeCmd::Create(args) => create(shell, &args),
+        VolumeCmd::Status { name, output } => status(shell, name.as_deref(), output),
+        VolumeCmd::List => list(shell),
+        VolumeCmd::Delete { name } => change::delete(shell, &name),
+        VolumeCmd::Resize(args) => resize::run(shell, &args),
+        VolumeCmd::Migrate { name } => room::migrate(shell, &name),
+        VolumeCmd::Recover(args) => recover::run(shell, &args),
+        VolumeCmd::AddReplica { name, replica, wait } => {
+            change::add_replica(shell, &name, replica, wait)
+        }
+        VolumeCmd::RemoveReplica { name, node } => change::remove_replica(shell, &name, &node),
+        VolumeCmd::Replace { name, node, with, force, wait } => {
+            change::replace(shell, (&name, &node), with, force, wait)
+        }
+        VolumeCmd::Verify { name, wait } => change::verify(shell, &name, wait),
+        VolumeCmd::Invalidate { name, wait } => change::invalidate(shell, &name, wait),
+        VolumeCmd::Promote { name, force } => change::promote(shell, &name, force),
+        VolumeCmd::Demote { name } => change::demote(shell, &name),
+        VolumeCmd::Events => events(shell),
+        VolumeCmd::Resolve { name, discard } => resolve(shell, &name, &discard),
+    }
+}
+
+/// Prints a line for each volume.
+fn list(shell: &mut Shell<'_>) -> Result<(), Fail> {
+    let (_, cib) = shell.daemon.cib()?;
+    let mut rows = vec![["NAME", "SIZE", "DEVICE", "REPLICAS"].map(str::to_owned).to_vec()];
+    for v in &cib.volumes {
+        let nodes: Vec<&str> = v.replicas.iter().map(|r| r.node.as_str()).collect();
+        let size = show_size(v.size_bytes);
+        rows.push(vec![v.name.clone(), size, v.device.clone(), nodes.join(" ")]);
+    }
+    shell.ui.data(&table(&rows, ""));
+    Ok(())
+}
+
+/// Prints the state of all volumes on this node after every change.
+fn events(shell: &mut Shell<'_>) -> Result<(), Fail> {
+    let mut last = None;
+    loop {
+        let now = shell.daemon.volumes()?;
+        let counted = |v: &VolumeStatus| VolumeStatus {
+            counters: Default::default(),
+            checkpoint: 0,
+            confirmed_checkpoint: 0,
+            ..v.clone()
+        };
+        let seen: Vec<VolumeStatus> = now.iter().map(counted).collect();
+        if last.as_ref() != Some(&seen) {
+            shell.ui.data(&serde_json::json!(now).to_string());
+            last = Some(seen);
+        }
+        std::thread::park_timeout(LOOK);
+    }
+}
+
+fn create(shell: &mut Shell<'_>, args: &VolumeCreate) -> Result<(), Fail> {
+    // Mistakes in the arguments are named before those in the disks.
+    let (_, cib) = shell.daemon.cib()?;
+    let mut volume = definition(&cib, args)?;
+    let disks = Disks::inspect(shell, &args.replicas, args.size)?;
+    volume.size_bytes = disks.bytes(args.size)?;
+    let name = &args.name;
+    let replicas: Vec<&str> = volume.replicas.iter().map(|r| r.node.as_str()).collect();
+    let (size, device, port) = (volume.size_bytes, &volume.device, volume.port);
+    let done = format!(
+        "volume {name}: {} on {}, device {device}, port {port}",
+        show_size(size),
+        replicas.join(" and ")
+    );
+    let service = Service {
+        name: name.clone(),
+        statements: String::new(),
+        volume: Some(volume),
+        files: None,
+    };
+    let command = format!("crm volume create {name}");
+    let job = crate::job::begin(shell, Operation::Create(Box::new(service)), &command, args.force)?;
+    disks.note_room(shell, size);
+    job.finish(shell, change::JOB_MS)?;
+    let (version, _) = shell.daemon.cib()?;
+    settled(shell, version, args.wait, &done)
+}
+
+/// Returns the definition of a new volume, with the defaults filled in and without a size.
+fn definition(cib: &Cib, args: &VolumeCreate) -> Result<Volume, Fail> {
+    let name = &args.name;
+    let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.');
+    if !name.starts_with(|c: char| c.is_ascii_alphanumeric()) || !name.chars().all(plain) {
+        return Err(Fail::with_remedy(
+            format!("`{name}` is not a valid name for a volume"),
+            "use letters, digits, `_`, `-` and `.`",
+        ));
+    }
+    args.replicas.iter().try_for_each(|replica| known_node(cib, &replica.node))?;
+    let usual = plain_volume(cib, name, 0, args.replicas.clone())?;
+    let device = args.device.clone().unwrap_or(usual.device);
+    if !device.starts_with("/dev/") {
+        return Err(Fail::refused(format!("`{device}` is not a path under /dev")));
+    }
+    let VolumeCreate { assume_clean, small_sectors, .. } = *args;
+    let port = args.port.unwrap_or(usual.port);
+    Ok(Volume { device, port, assume_clean, small_sectors, ..usual })
+}
+
+/// Returns a new volume with the usual device, and the first free port.
+pub(crate) fn plain_volume(
+    cib: &Cib,
+    name: &str,
+    size: u64,
+    replicas: Vec<Replica>,
+) -> Result<Volume, Fail> {
+    let free = (FIRST_VOLUME_PORT..=u16::MAX).find(|p| cib.volumes.iter().all(|v| v.port != *p));
+    Ok(Volume {
+        name: name.to_owned(),
+        size_bytes: size,
+        device: format!("/dev/crm/by-name/{name}"),
+        replicas,
+        port: free.ok_or_else(|| Fail::refused("no TCP port is free for the volume"))?,
+        day0: crate::files::random::nonzero()?,
+        assume_clean: false,
+        small_sectors: false,
+    })
+}
+
+/// How long to wait until a node no longer uses a volume whose changes are discarded, in
+/// milliseconds.
+const RESOLVE_PATIENCE_MS: u64 = 30_000;
+
+fn is_busy(reply: &block::Reply) -> bool {
+    matches!(reply, block::Reply::Refused { code, .. } if code == "busy")
+}
+
+fn resolve(shell: &mut Shell<'_>, name: &str, discard: &str) -> Result<(), Fail> {
+    let status = shell.daemon.status()?;
+    let volume = named::volume(&status.state.cib, name)?;
+    if !volume.replicas.iter().any(|r| r.node == discard) {
+        let nodes: Vec<&str> = volume.replicas.iter().map(|r| r.node.as_str()).collect();
+        return Err(Fail::with_remedy(
+            format!("volume `{name}` has no replica on `{discard}`"),
+            format!("its replicas are on: {}", nodes.join(", ")),
+        ));
+    }
+    if discard != status.me {
+        return Err(Fail::with_remedy(
+            format!("the changes of {discard} can only be discarded on {discard} itself"),
+            format!("run there: crm volume resolve {name} --discard {discard}"),
+        ));
+    }
+    let request = Request::Block(block::Request::DiscardMyData { volume: name.to_owned() });
+    let mut reply = shell.daemon.block(&request)?;
+    if is_busy(&reply) {
+        // Both sides run the service, so the cluster is about to stop it here.
+        shell.ui.say(&format!("{name} is in use on {discard}: waiting until the cluster is idle"));
+        shell.daemon.wait_idle(status.state.version, RESOLVE_PATIENCE_MS)?;
+        reply = shell.daemon.block(&request)?;
+    }
+    match reply {
+        block::Reply::Refused { code, why } if code == "busy" => Err(Fail::with_remedy(
+            format!("{why} ({code})"),
+            format!("move the services off {discard} first: crm node standby {discard} --wait"),
+        )),
+        block::Reply::Ok | block::Reply::Status(_) | block::Reply::Disk(_) => {
+            if status.state.feature_level() >= LEVEL_OF_CHECKPOINTS {
+                change::decide(shell, name, discard, Decision::Discard)?;
+            }
+            shell.ui.say(&format!(
+                "{name}: the changes of {discard} are discarded; the data of the peer is copied to it"
+            ));
+            Ok(())
+        }
+        block::Reply::Refused { code, why } => Err(Fail::refused(format!("{why} ({code})"))),
+    }
+}
+
+fn status(shell: &mut Shell<'_>, only: Option<&str>, output: Format) -> Result<(), Fail> {
+    let status = shell.daemon.status()?;
+    if let Some(name) = only {
+        named::volume(&status.state.cib, name)?;
+    }
+    // The configuration is still useful if blockd does not respond.
+    let seen = match shell.daemon.volumes() {
+        Ok(seen) => seen,
+        Err(fail @ Fail::Refused { .. }) => {
+            shell.ui.say(&fail.words());
+            Vec::new()
+        }
+        Err(fail @ (Fail::Said | Fail::Broken(_))) => return Err(fail),
+    };
+    let defined = status.state.cib.volumes.iter().filter(|v| only.is_none_or(|o| o == v.name));
+    match output {
+        Format::Json => {
+            let all: Vec<_> = defined.map(|v| json(&status, v, &seen)).collect();
+            shell.json(&serde_json::Value::Array(all))
+        }
+        Format::Text => {
+            let all: Vec<String> = defined.map(|v| text(&status, v, &seen)).collect();
+            if all.is_empty() {
+                shell.ui.say("no volumes are configured");
+            }
+            shell.ui.data(&all.join("\n"));
+            Ok(())
+        }
+    }
+}
+
+fn json(status: &StatusReply, volume: &Volume, seen: &[VolumeStatus]) -> serde_json::Value {
+    let record = status.state.volumes.get(&volume.name);
+    serde_json::json!({
+        "name": volume.name,
+        "size_bytes": volume.size_bytes,
+        "device": volume.device,
+        "port": volume.port,
+        "replicas": volume.replicas,
+        "in_sync": record.map(|r| &r.in_sync),
+        "epoch": record.map(|r| r.epoch),
+        "checkpoint": status.state.checkpoint(&volume.name),
+        "behind": volume_troubles::behind(status, volume).collect::<Vec<_>>(),
+        "seen_from": status.me,
+        "status": seen.iter().find(|s| s.name == volume.name),
+    })
+}
+
+/// Returns the status of one volume: a heading, a table of its replicas, and counters.
+pub(crate) fn text(status: &StatusReply, volume: &Volume, seen: &[VolumeStatus]) -> String {
+    let here = seen.iter().find(|s| s.name == volume.name);
+    let record = status.state.volumes.get(&volume.name);
+    let mut out = format!(
+        "{}  {}  {}",
+        volume.name,
+        show_size(volume.size_bytes),
+        here.and_then(|h| h.device.as_deref()).unwrap_or(&volume.device)
+    );
+    if let Some(front) = here.and_then(|h| h.front.as_deref()) {
+        out.push_str(&format!(" ({front})"));
+    }
+    out.push('\n');
+    if let Some(record) = record {
+        let names = Vec::from_iter(status.state.up_to_date(&volume.name));
+        out.push_str(&format!("  in sync: [ {} ]  epoch {}\n", names.join(" "), record.epoch));
+    }
+    let head = ["NODE", "ROLE", "DISK", "CONNECTION", "OUT-OF-SYNC", "RESYNCED"];
+    let mut rows = vec![head.map(str::to_owned).to_vec()];
+    for replica in &volume.replicas {
+        rows.push(row(status, &replica.node, here));
+    }
+    out.push_str(&table(&rows, "  "));
+    out.push_str(&remarks(status, here));
+    out.push_str(&metadata(status, volume));
+    if let Some(why) = here.and_then(|here| here.unprotected.as_ref()) {
+        let me = &status.me;
+        out.push_str(&format!(
+            "  WARNING on {me}: no protection against memory pressure ({why})\n"
+        ));
+    }
+    for replica in volume.replicas.iter().filter(|r| r.node != status.me) {
+        let report = replica_reports::of(status, &volume.name, &replica.node);
+        if let Some(problem) = report.and_then(|r| r.problem) {
+            out.push_str(&format!("  PROBLEM on {}: {problem}\n", replica.node));
+        }
+    }
+    for trouble in volume_troubles::of_data(status, volume) {
+        out.push_str(&format!("  PROBLEM: {}\n    {}\n", trouble.what, trouble.remedy));
+    }
+    if record.is_some_and(|record| record.in_sync.is_empty()) {
+        out.push_str(&format!(
+            "  NO UP-TO-DATE REPLICA IS LEFT. To continue with the data of one node, run on that node: crm volume promote {} --force\n",
+            volume.name
+        ));
+        if let Some(caution) = volume_troubles::caution(status, volume) {
+            out.push_str(&format!("    {caution}\n"));
+        }
+    }
+    out
+}
+
+/// Returns a line that says where the replicas keep their metadata, as far as they have reported.
+fn metadata(status: &StatusReply, volume: &Volume) -> String {
+    let [disk, files] = [MetadataPlace::Disk, MetadataPlace::Files]
+        .map(|place| room::with_metadata(status, volume, place).join(", "));
+    let mut parts = Vec::new();
+    if !disk.is_empty() {
+        parts.push(format!("on the disk of {disk}"));
+    }
+    if !files.is_empty() {
+        parts
+            .push(format!("under /var of {files} (`crm volume migrate {}` moves it)", volume.name));
+    }
+    if parts.is_empty() { String::new() } else { format!("  metadata: {}\n", parts.join("; ")) }
+}
+
+fn row(status: &StatusReply, node: &str, here: Option<&VolumeStatus>) -> Vec<String> {
+    let own = node == status.me;
+    let peer = here.and_then(|h| h.peers.iter().find(|p| p.node == node));
+    let cells: [String; 5] = match (own, here, peer) {
+        (true, Some(h), _) => [
+            role(h.primary).to_owned(),
+            disk(h.disk).to_owned(),
+            if h.up { "(this node)" } else { "(this node, down)" }.to_owned(),
+            "-".to_owned(),
+            "-".to_owned(),
+        ],
+        (false, _, Some(p)) if p.resync_rate > 0 && p.out_of_sync_bytes > 0 => {
+            let total = p.out_of_sync_bytes + p.resynced_bytes;
+            let percent = p.resynced_bytes * 100 / total.max(1);
+            let left = clock::span(p.out_of_sync_bytes / p.resync_rate * 1000);
+            [
+                role(p.primary).to_owned(),
+                disk(p.disk).to_owned(),
+                format!(
+                    "{} {percent} %, {}/s, {left} left",
+                    connection(p.connection),
+                    bytes(p.resync_rate)
+                ),
+                bytes(p.out_of_sync_bytes),
+                bytes(p.resynced_bytes),
+            ]
+        }
+        (false, _, Some(p)) => {
+            let known = match p.connection {
+                Connection::StandAlone | Connection::Connecting => "Unknown",
+                Connection::Connected | Connection::SyncSource | Connection::SyncTarget => {
+                    role(p.primary)
+                }
+            };
+            [
+                known.to_owned(),
+                disk(p.disk).to_owned(),
+                connection(p.connection).to_owned(),
+                bytes(p.out_of_sync_bytes),
+                bytes(p.resynced_bytes),
+            ]
+        }
+        (true, None, _) | (false, _, None) => {
+            let words = ["Unknown", "DUnknown", if own { "(not defined here yet)" } else { "-" }];
+            [
+                words[0].to_owned(),
+                words[1].to_owned(),
+                words[2].to_owned(),
+                "-".to_owned(),
+                "-".to_owned(),
+            ]
+        }
+    };
+    std::iter::once(node.to_owned()).chain(cells).collect()
+}
+
+fn remarks(status: &StatusReply, here: Option<&VolumeStatus>) -> String {
+    let Some(here) = here else { return String::new() };
+    let c = here.counters;
+    let mut out = format!(
+        "  written {}  read {}  sent {}  received {}  generation {}\n",
+        bytes(c.written),
+        bytes(c.read),
+        bytes(c.sent),
+        bytes(c.received),
+        here.generation
+    );
+    if let Some(verify) = &here.verify {
+        out.push_str(&format!("  {}\n", verified(verify)));
+    }
+    for peer in &here.peers {
+        if let Some(when) = peer.verified_ms {
+            let ago = clock::span(status.now_ms.saturating_sub(when));
+            out.push_str(&format!("  {} and {} were compared {ago} ago\n", status.me, peer.node));
+        }
+    }
+    if let Some(problem) = &here.problem {
+        out.push_str(&format!("  PROBLEM on {}: {problem}\n", status.me));
+    }
+    if let Some(why) = &here.suspended {
+        out.push_str(&format!("  SUSPENDED: {why}\n"));
+    }
+    for peer in &here.peers {
+        let Some(why) = &peer.why else { continue };
+        if peer.has_other_definition() {
+            out.push_str(&format!(
+                "  {} is StandAlone: {why}\n    one of the two has not taken the present definition: is its disk large enough?\n",
+                peer.node
+            ));
+        } else if peer.connection == Connection::StandAlone {
+            out.push_str(&format!(
+                "  {} is StandAlone: {why}\n    run this on the node whose changes are to be discarded: crm volume resolve {} --discard NODE ({} or {})\n",
+                peer.node, here.name, status.me, peer.node
+            ));
+        } else {
+            out.push_str(&format!("  {} is not connected: {why}\n", peer.node));
+        }
+    }
+    out
+}
+
+const fn role(primary: bool) -> &'static str {
+    if primary { "Primary" } else { "Secondary" }
+}
+
+const fn disk(state: DiskState) -> &'static str {
+    match state {
+        DiskState::Diskless => "Diskless",
+        DiskState::Inconsistent => "Inconsistent",
+        DiskState::Outdated => "Outdated",
+        DiskState::Unknown => "DUnknown",
+        DiskState::Consistent => "Consistent",
+        DiskState::UpToDate => "UpToDate",
+    }
+}
+
+const fn connection(state: Connection) -> &'static str {
+    match state {
+        Connection::StandAlone => "StandAlone",
+        Connection::Connecting => "Connecting",
+        Connection::Connected => "Connected",
+        Connection::SyncSource => "SyncSource",
+        Connection::SyncTarget => "SyncTarget",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::text;
+    use crate::test_bed::Bed;
+    use crm_proto::block::{Connection, Counters, DiskState, PeerStatus, VolumeStatus};
+
+    fn with_volume() -> Bed {
+        let mut bed = Bed::new();
+        let words =
+            ["volume", "create", "r0", "1G", "--replica", "alpha:/a", "--replica", "delta:/d"];
+        assert_eq!(bed.crm(&words).0, 0);
+        bed
+    }
+
+    #[test]
+    fn a_volume_that_a_node_refuses_is_not_created() {
+        let mut bed = Bed::new();
+        bed.refuses = Some("/a has 4096 bytes, and the volume needs 1073741824".to_owned());
+        let words = ["volume", "create", "r0", "1G", "--replica", "alpha:/a", "--wait"];
+        let (code, _, err) = bed.crm(&words);
+        assert_eq!(code, 1, "{err}");
+        assert!(err.contains("r0 is not created: alpha: /a has 4096 bytes"), "{err}");
+        assert!(bed.state.cib.volumes.is_empty());
+    }
+
+    #[test]
+    fn the_status_says_what_the_disks_say() {
+        let mut bed = with_volume();
+        let (_, out, _) = bed.crm(&["status"]);
+        assert!(out.contains("UpToDate: [ alpha ]  not in sync: [ delta ]"), "{out}");
+        bed.report("r0", "alpha", DiskState::Diskless, Some("the disk failed"));
+        let (_, out, _) = bed.crm(&["status"]);
+        assert!(out.contains("not in sync: [ alpha delta ]"), "{out}");
+        assert!(out.contains("alpha: the disk failed"), "{out}");
+    }
+
+    #[test]
+    fn a_volume_that_is_in_use_is_waited_for_before_its_changes_are_thrown_away() {
+        let mut bed = with_volume();
+        let me = bed.picture().me;
+        let resolve = ["volume", "resolve", "r0", "--discard", &me];
+        bed.busy = 1;
+        let (code, _, err) = bed.crm(&resolve);
+        assert_eq!(code, 0, "{err}");
+        assert!(err.contains("waiting") && err.contains("are discarded"), "{err}");
+        bed.busy = 2;
+        let (code, _, err) = bed.crm(&resolve);
+        assert_eq!(code, 1);
+        assert!(err.contains(&format!("crm node standby {me} --wait")), "{err}");
+    }
+
+    #[test]
+    fn a_volume_is_told_in_drbds_words() {
+        let bed = with_volume();
+        let peer = PeerStatus {
+            node: "delta".to_owned(),
+            connection: Connection::SyncSource,
+            primary: false,
+            disk: DiskState::Inconsistent,
+            out_of_sync_bytes: 3 << 20,
+            resynced_bytes: 1 << 20,
+            resync_rate: 1 << 20,
+            verified_ms: None,
+            why: None,
+        };
+        let mut seen = VolumeStatus {
+            name: "r0".to_owned(),
+            up: true,
+            primary: true,
+            disk: DiskState::UpToDate,
+            device: Some("/dev/drbd0".to_owned()),
+            front: Some("fuse+loop".to_owned()),
+            suspended: None,
+            generation: "00ff".to_owned(),
+            epoch: 1,
+            score: Some(10_000),
+            disk_id: Some("2a".to_owned()),
+            empty: false,
+            disk_bytes: 1 << 30,
+            verify: None,
+            problem: None,
+            checkpoint: 0,
+            confirmed_checkpoint: 0,
+            metadata: None,
+            lost_blocks: Vec::new(),
+            unprotected: None,
+            counters: Counters { written: 4096, read: 0, sent: 1 << 20, received: 0 },
+            peers: vec![peer],
+        };
+        let picture = bed.picture();
+        let volume = &picture.state.cib.volumes[0];
+        assert_eq!(
+            text(&picture, volume, &[seen.clone()]),
+            "\
+r0  1GiB  /dev/drbd0 (fuse+loop)
+  in sync: [ alpha ]  epoch 1
+  NODE   ROLE       DISK          CONNECTION                           OUT-OF-SYNC  RESYNCED
+  alpha  Primary    UpToDate      (this node)                          -            -
+  delta  Secondary  Inconsistent  SyncSource 25 %, 1.0 MiB/s, 3s left  3.0 MiB      1.0 MiB
+  written 4.0 KiB  read 0 B  sent 1.0 MiB  received 0 B  generation 00ff
+"
+        );
+        let exposed = VolumeStatus { unprotected: Some("why".to_owned()), ..seen.clone() };
+        let got = text(&picture, volume, &[exposed]);
+        assert!(got.ends_with("WARNING on alpha: no protection against memory pressure (why)\n"));
+        seen.peers[0].connection = Connection::StandAlone;
+        seen.peers[0].why = Some("both sides have changes".to_owned());
+        let got = text(&picture, volume, &[seen.clone()]);
+        assert!(got.contains("crm volume resolve r0 --discard NODE (alpha or delta)"), "{got}");
+        seen.peers[0].why = Some("unrelated data: size, day-0 generation or order".to_owned());
+        let got = text(&picture, volume, &[seen.clone()]);
+        assert!(got.contains("disk large enough?") && !got.contains("--discard"), "{got}");
+        seen.peers[0].connection = Connection::Connecting;
+        seen.peers[0].why = Some("two replicas are primary".to_owned());
+        let got = text(&picture, volume, &[seen]);
+        assert!(got.ends_with("  delta is not connected: two replicas are primary\n"), "{got}");
+    }
+}
