@@ -4,6 +4,45 @@
 //! It decides the node's mode (lead, follow, continue alone, stop) and runs transitions when it
 //! may. It runs the node's own operations, one at a time per resource. It allows the promotion of a
 //! replicated volume only if the in-sync record permits it.
+//!
+//! # What always holds
+//!
+//! The promise: a resource is not started while it may still run on another node.
+//!
+//! 1. **One node plans for the cluster** (`lead.rs`): raft's leader, or the survivor of two nodes.
+//!    A node without a quorum plans only for itself. [`crm_quorum::mode`] decides which applies. An
+//!    order carries the term and the number of its plan. A node that has seen a newer plan refuses
+//!    it (`own.rs`), or a late order of a former leader could undo the work of the present one.
+//! 2. **Silent does not mean stopped** (`view.rs`). The resources of a silent node count as running
+//!    until its fencing is confirmed (`fences.rs`, `watchdog.rs`). Otherwise a cut cable would
+//!    start a second copy. An operator who turns fencing off gives this rule up.
+//! 3. **A status counts only in its session.** A node begins a new *session* when its daemon starts
+//!    and when it loses the quorum, because the log then misses what happens there. Its heartbeats
+//!    carry the number. Until the log has a whole status of that session, the node is pending, and
+//!    none of its resources is taken over (`absence.rs` limits this wait). Orders and results of
+//!    another session are refused. Otherwise a plan would rest on a status that is out of date.
+//! 4. **A node that was overtaken stops first** (`is_overtaken`). If the others have started what
+//!    still runs here, it stops that before it publishes its status. Otherwise the planner would
+//!    see the resource twice, and stop the healthy copy too.
+//! 5. **Only a replica with every acknowledged write is promoted** (`volumes.rs`).
+//!
+//! An event only updates facts. Then `settle` derives all that is due from the whole state, so a
+//! step that could not be taken is tried again after the next event.
+//!
+//! # An example
+//!
+//! Alpha leads three nodes. Beta runs a database, and its network fails.
+//!
+//! | step | alpha | beta |
+//! |---|---|---|
+//! | 1 | no heartbeats: beta is lost, and the plan fences it first | no quorum: a new session |
+//! | 2 | [`Effect::Fence`]; the database is not started | follows `no-quorum-policy` |
+//! | 3 | [`Event::FenceAnswered`]: beta is gone, and the log records that | is off |
+//! | 4 | orders the start on the third node | boots with a new session |
+//! | 5 | hears beta: it is pending | publishes its status |
+//! | 6 | beta is online: orders probes there | reports the database as stopped |
+//!
+//! If the fencing fails, it is tried again, and the database stays down.
 
 mod absence;
 mod checkpoints;

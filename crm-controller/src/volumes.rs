@@ -1,5 +1,47 @@
 //! Control of replicated volumes: the in-sync record decides which replica may be promoted, and
 //! when a primary may continue without a peer (ADR-0004).
+//!
+//! # Why an acknowledged write survives
+//!
+//! The *in-sync record* of a volume is in the cluster log. It names the replicas that have every
+//! acknowledged write, and its *epoch* grows with each change. The data plane (`crm-replica`)
+//! acknowledges a write only when it is on all replicas that it was not allowed to leave behind.
+//! This module gives that permission, and keeps the record true:
+//!
+//! 1. **The record shrinks first.** A primary that has lost a peer holds its writes and asks
+//!    ([`super::Event::MayDrop`]). [`Effect::DropPeers`] follows only when a record without that
+//!    peer is in force. In the other order, a crash between the two would leave a replica in the
+//!    record that lacks a write.
+//! 2. **Only a replica in the record is promoted** (`clear_promotion`). The promotion waits until
+//!    the missing peers are out of the record. A former primary among them may still run. But its
+//!    writes wait for the peer that is now promoted, and by rule 3 it cannot leave that peer
+//!    behind.
+//! 3. **Only a replica in the record changes it** (`may_record`), or a primary that works with the
+//!    disks of such replicas. The log accepts each epoch once. So if two replicas try to leave each
+//!    other behind, only the first succeeds. The other one fails its requests (`exclude_volumes`).
+//! 4. **The record grows last**: when the data plane reports that the resync is complete.
+//! 5. **A name is not enough.** The replica must be on the recorded disk, and must have reached the
+//!    recorded checkpoint (`checkpoints.rs`). Otherwise a blank disk or a restored snapshot would
+//!    be promoted.
+//!
+//! Without a quorum the log takes no record. Then only the survivor of two nodes may make one, and
+//! only when the peer counts as gone, which with fencing means confirmed off (`write_record`). It
+//! keeps the record on its own disk, and proposes it before its status when the quorum is back.
+//!
+//! # An example
+//!
+//! Alpha is primary, beta is secondary, and a third node gives the quorum.
+//!
+//! | step | event | record |
+//! |---|---|---|
+//! | 1 | beta loses power; alpha holds a write, asks, and proposes a record | 7: alpha, beta |
+//! | 2 | the log applies it; [`Effect::DropPeers`]; the write is acknowledged | 8: alpha |
+//! | 3 | alpha loses power, and beta boots; beta is not promoted | 8: alpha |
+//! | 4 | alpha boots, is promoted, and resyncs beta | 8: alpha |
+//! | 5 | [`super::Event::Resynced`]: beta may be promoted again | 9: alpha, beta |
+//!
+//! At step 3 the service is down. That is the price of the write of step 2, and only an operator
+//! can choose otherwise (`crm volume promote --force`).
 
 use super::{Controller, Effect, Mode};
 use crm_core::cib::{parse_bool, volume_of};

@@ -68,7 +68,7 @@ async fn carry(raft: &Raft, context: &Arc<NodeContext>, effect: Effect) {
             );
         }
         Effect::Alarm(alarm) => return alarmed(context, &alarm),
-        Effect::Ghosts(whom) => {
+        Effect::SimulatePeers(whom) => {
             tracing::warn!(?whom, "answering for members that are confirmed off");
             ("wake", tokio::time::timeout(STEP_LIMIT, wake(raft, whom)).await)
         }

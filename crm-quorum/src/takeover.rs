@@ -6,6 +6,58 @@
 //! before any later effect, and before the next greeting is sent. No effect has a reply. The next
 //! step follows from events (who leads, what is in the log), so a late result does no harm, and a
 //! lost step is requested again at [`Event::Tick`].
+//!
+//! # Terms
+//!
+//! - *Generation*: begins when one node continues alone. The *lineage* lists a node's generations.
+//!   Every call and reply carries it in a [`Greeting`]. A node whose lineage is a shorter prefix of
+//!   the other's is *stale*. If neither is a prefix, the two have *diverged*.
+//! - *Incarnation*: the number of one start of a daemon. It only grows.
+//! - [`Mark`]: proof that the peer has not continued without this node. A reboot destroys it.
+//!
+//! # Why two nodes never both take over
+//!
+//! Raft with two voters stops when one is gone, and a node cannot tell a dead peer from a cut
+//! cable. So silence only leads to fencing. A takeover needs all of these (`settle`):
+//!
+//! 1. **Nothing was committed without this node** (`pair`). With two voters each committed entry
+//!    is in both logs, so the survivor loses none.
+//! 2. **The peer was confirmed off**, in the newest incarnation that is known here (`confirm`).
+//!    Hearing the peer again voids the confirmation (`hear`).
+//! 3. **This node has a mark** (`marked`). It gets one as the only voter, or from a greeting of
+//!    the same lineage that repeats its present incarnation (`contact`).
+//!
+//! Suppose that alpha takes over. By rule 2 beta was off before, so beta has lost its mark. For a
+//! new one it needs a greeting in which alpha repeats beta's new incarnation. If alpha hears that
+//! incarnation before it decides, its confirmation is void, and it does not take over. If it hears
+//! it afterwards, its greeting has the new generation, and beta becomes stale. If both fence at
+//! once, each would have to decide after the other went off, and before it went off itself. At most
+//! one can.
+//!
+//! Without rule 1, the survivor could lack entries that a majority of three has committed. Without
+//! rule 2, both sides of a cut would continue, or an old confirmation would count against a peer
+//! that is back. Without rule 3, the fenced node would boot behind the cut, fence the survivor,
+//! and continue from its old log.
+//!
+//! The proof needs fencing that really powers off or resets. An operator can stand in for the mark
+//! ([`Order::CancelWait`]), or for all three rules ([`Order::Force`]). If the operator was wrong,
+//! the lineages diverge, and the nodes refuse each other's calls until a merge.
+//!
+//! # An example
+//!
+//! The cable between alpha and beta is cut. Both have a mark, and alpha's fencing is faster.
+//!
+//! | step | alpha | beta |
+//! |---|---|---|
+//! | 1 | [`Event::Lost`]: starts nothing new, asks for fencing | the same |
+//! | 2 | [`Event::Confirmed`]: stores [`Durable::intent`] | is off |
+//! | 3 | answers raft in beta's place ([`Effect::SimulatePeers`]) | boots without a mark |
+//! | 4 | is elected, logs generation 1, becomes the only voter | waits, and fences nobody |
+//! | 5 | the cable is back: refuses beta's raft calls | is stale: [`Effect::Yield`] |
+//! | 6 | adds beta as a learner, then as a voter | asks to rejoin, gets a new mark |
+//!
+//! If alpha crashes after step 2, it finds the intent at its next start and continues at step 3.
+//! `takeover/model.rs` checks the rules in every state that two nodes reach within its bounds.
 
 use crate::lineage::{Cause, Currency, Evidence, Gap, Generation, GenerationId, Lineage, RaftId};
 use crate::reversion::Trust;
@@ -160,7 +212,7 @@ impl Mark {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
     /// Raft reports whether this node leads (also if only by the simulated replies of
-    /// [`Effect::Ghosts`]), and whether a quorum was confirmed recently.
+    /// [`Effect::SimulatePeers`]), and whether a quorum was confirmed recently.
     Leadership {
         /// This node leads.
         leads: bool,
@@ -265,7 +317,7 @@ pub enum Effect {
     Mark(Option<Mark>),
     /// From now on, simulate the raft replies of these peers: votes granted, appends stored. An
     /// empty set ends the simulation.
-    Ghosts(BTreeSet<RaftId>),
+    SimulatePeers(BTreeSet<RaftId>),
     /// A step of the takeover.
     Do(Step),
     /// Fence the peer.
@@ -425,7 +477,7 @@ impl Takeover {
             flaw: None,
         };
         if core.durable.intent.is_some() {
-            out.push(Effect::Ghosts(core.ghosts()));
+            out.push(Effect::SimulatePeers(core.simulated_peers()));
         }
         out.extend(core.step().map(Effect::Do));
         (core, out)
@@ -448,9 +500,9 @@ impl Takeover {
         &self.durable
     }
 
-    /// Returns the evicted peers whose raft replies are simulated ([`Effect::Ghosts`]).
+    /// Returns the evicted peers whose raft replies are simulated ([`Effect::SimulatePeers`]).
     #[must_use]
-    pub fn ghosts(&self) -> BTreeSet<RaftId> {
+    pub fn simulated_peers(&self) -> BTreeSet<RaftId> {
         self.durable.intent.iter().flat_map(|g| g.evicted.iter().copied()).collect()
     }
 
@@ -803,7 +855,7 @@ impl Takeover {
         self.word = None;
         self.learner = None;
         self.store(out);
-        out.push(Effect::Ghosts(self.ghosts()));
+        out.push(Effect::SimulatePeers(self.simulated_peers()));
     }
 
     /// Derives the effects that follow from the whole state.
@@ -825,7 +877,7 @@ impl Takeover {
         {
             self.durable.intent = None;
             self.store(out);
-            out.push(Effect::Ghosts(BTreeSet::new()));
+            out.push(Effect::SimulatePeers(BTreeSet::new()));
         }
         let only = |v: &Voters| v.only(self.me.id);
         let alone = only(&self.effective) && only(&self.durable.committed) && !self.outside();

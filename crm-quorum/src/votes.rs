@@ -23,6 +23,21 @@
 //! that binds all nodes that see it. This is dynamic voting in two phases. It needs no agreed
 //! membership.
 //!
+//! # An example
+//! Nodes a to e have one vote each, and `last_man_standing` is set.
+//!
+//! | step | event | ballots on a, b and c |
+//! |---|---|---|
+//! | 1 | d and e are cut off; a, b and c have 3 of 5 votes | old: a to e |
+//! | 2 | the window ends, and they create a ballot | old, and new: a, b, c |
+//! | 3 | each sees that all three list the new one | new |
+//! | 4 | c is cut off from a and b, and meets d and e | new |
+//!
+//! Now a and b have 2 of 3 votes and are quorate. The other three would carry the old ballot, but
+//! c shows them the new one, of which they have 1 of 3 votes. If c is cut off before it lists the
+//! new ballot, a and b cannot drop the old one. Then they lose the quorum, and c, d and e may have
+//! it. If a and b dropped the old ballot at step 2, both sides would be quorate in that case.
+//!
 //! # Guarantees
 //! Two nodes that see no node in common are never both quorate, if each has received the newest
 //! [`VoteMessage`] of the peers that it sees since the last change. Whether this holds depends on

@@ -1,16 +1,28 @@
 //! The state machine of one replica.
 //!
+//! # Terms
+//!
+//! - *In-sync record*: the replicas that may be promoted. The cluster log holds it, and the
+//!   controller changes it (`crm-controller/src/volumes.rs`). The engine only asks and reports.
+//! - *Generation*: a random id for one stretch of the data's history ([`crate::lineage`]).
+//! - *Extent*: 4 MiB of the volume. A *bitmap* has one bit for each block that a peer may lack.
+//! - *Acknowledged* means what it means for a disk. A completed write survives the loss of the
+//!   primary. It survives a power cut of all nodes once a flush has completed after it, or if it
+//!   has the FUA flag. A flush waits for the peers as a write does (`flush.rs`).
+//!
 //! # Why it is safe
 //!
 //! The promise: a replica that may become primary has every acknowledged write. Five rules keep it.
 //!
 //! 1. **One primary orders all writes.** It locks the range, sends the write to all connected
 //!    peers, and acknowledges it when all disks have it. Overlapping writes never run side by side,
-//!    so they land in the same order everywhere.
+//!    so they land in the same order everywhere (`io.rs`). A promotion needs the consent of every
+//!    connected peer, and the control plane must have left the others behind (`promotion.rs`).
 //! 2. **Nobody is left behind in silence.** When a peer is lost, writes wait. They go on only when
 //!    the cluster log has taken that peer out of the in-sync record, and the others have stored a
 //!    new *generation*. The record keeps the peer from being promoted. The generation tells later
 //!    which side is newer, or that both went on (a split brain, which only a person resolves).
+//!    [`Effect::MayIDrop`] is the question, and `generation.rs` handles the answer.
 //! 3. **Every difference is written down before it can arise.** The *activity log* names an extent
 //!    before data goes there. The *bitmap* for a peer is stored before that extent leaves the log.
 //!    So after any crash, log and bitmaps of the two sides together cover all differing blocks.
@@ -19,10 +31,12 @@
 //! 5. **Stored state does not go back unnoticed.** Rules 2 to 4 trust the metadata, and a restored
 //!    snapshot breaks that trust. *Checkpoints* restore it ([`crate::progress`]).
 //!
+//! Without rule 1, two writes to one block could land in a different order on two disks.
 //! Without rule 2, a primary that is cut off would acknowledge writes that its successor lacks.
 //! Without rule 3, a write that reached one disk before a power cut would leave two replicas that
 //! differ and both count as up to date. Without rule 4, a crash in a resync would leave a mix of
-//! old and new blocks that can be promoted.
+//! old and new blocks that can be promoted. Without rule 5, a replica that was restored would still
+//! be in the record, and could be promoted with old data.
 //!
 //! # An example
 //!
@@ -38,7 +52,7 @@
 //! | 6 | | records both as in sync |
 //!
 //! If alpha dies at any step from 2 to 5, beta is not promoted. It may lack a write, and the record
-//! says so.
+//! says so. If alpha dies at step 1, beta may be promoted: the write was never acknowledged.
 
 mod checkpoint;
 mod compare;

@@ -4,7 +4,7 @@
 //! ones. The same is done with three nodes, where the leader removes a silent voter
 //! (`last_man_standing`). The last of the other two may then continue alone.
 //!
-//! A ghost is an evicted peer for which a node answers itself: votes count as granted, and appends
+//! A simulated peer is an evicted one for which a node answers: votes count as granted, and appends
 //! as stored.
 #![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 #![expect(clippy::print_stdout, reason = "names the seed that breaks")]
@@ -135,7 +135,7 @@ enum Flaw {
     Lies,
     /// The core learns that a membership is committed when it is only in the log.
     Hasty,
-    /// A leader changes the members even while it does not serve, with the votes of ghosts.
+    /// A leader changes the members even while it does not serve, with simulated votes.
     Eager,
 }
 
@@ -215,20 +215,21 @@ impl Node {
         found.unwrap_or_default()
     }
 
-    /// Returns the nodes to which a leader sends its log: voters and learners that are not ghosts.
+    /// Returns the nodes to which a leader sends its log: voters and learners that are not
+    /// simulated.
     fn called(&self) -> Vec<RaftId> {
         let (sets, _) = self.members(self.log.len());
-        let (struck, ghosts) = (self.struck(), self.core.ghosts());
+        let (struck, simulated) = (self.struck(), self.core.simulated_peers());
         let known = |id: &RaftId| {
             sets.iter().any(|s| s.contains(id)) || struck.contains(id) || self.learners.contains(id)
         };
-        self.others().into_iter().filter(|id| known(id) && !ghosts.contains(id)).collect()
+        self.others().into_iter().filter(|id| known(id) && !simulated.contains(id)).collect()
     }
 
-    /// Returns whether this node, its ghosts and the nodes in `with` are a majority of every set of
-    /// voters.
+    /// Returns whether this node, its simulated peers and the nodes in `with` are a majority of
+    /// every set of voters.
     fn majority(&self, with: &BTreeSet<RaftId>) -> bool {
-        let mut have = self.core.ghosts();
+        let mut have = self.core.simulated_peers();
         have.insert(self.id);
         have.extend(with);
         let (sets, _) = self.members(self.log.len());
@@ -406,7 +407,9 @@ impl World {
                 }
                 Effect::ChangeMembers(ids) => self.change_members(id, &ids),
                 // The simulation asks the core for them when it needs them.
-                Effect::Ghosts(whom) => assert_eq!(whom, self.nodes[&id].core.ghosts()),
+                Effect::SimulatePeers(whom) => {
+                    assert_eq!(whom, self.nodes[&id].core.simulated_peers());
+                }
                 // Steps are carried out with the next heartbeat.
                 Effect::Do(_) => {}
                 Effect::GiveUp { .. } | Effect::Alarm(_) => {
@@ -965,8 +968,8 @@ fn who_goes_on_before_one_is_struck_out_for_certain_is_found_out() {
     assert!(is_found_out(3, Flaw::Hasty));
 }
 
-/// A third node that gets its vote back through the vote of a ghost could outvote the last node,
-/// together with the node that the ghost stands for.
+/// A third node that gets its vote back through a simulated vote could outvote the last node,
+/// together with the node whose vote was simulated.
 #[test]
 fn who_changes_the_members_while_it_goes_on_is_found_out() {
     assert!(is_found_out(3, Flaw::Eager));

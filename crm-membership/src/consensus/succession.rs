@@ -232,9 +232,9 @@ impl Succession {
     }
 
     /// Returns whether this node answers raft's calls in place of `peer`, which is off.
-    pub(crate) fn is_ghost(&self, peer: RaftId) -> bool {
+    pub(crate) fn is_simulated(&self, peer: RaftId) -> bool {
         let inside = self.inside();
-        inside.broken.is_none() && inside.core.ghosts().contains(&peer)
+        inside.broken.is_none() && inside.core.simulated_peers().contains(&peer)
     }
 
     pub(crate) fn brief(&self) -> Brief {

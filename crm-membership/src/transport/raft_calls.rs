@@ -100,8 +100,8 @@ pub(crate) async fn rejoin(context: &Arc<NodeContext>, raft: &Raft, of: u64) -> 
 impl Connection {
     /// Returns whether this node answers in place of the peer, because the peer is off and a
     /// takeover is under way (ADR-0010).
-    fn is_ghost(&self) -> bool {
-        self.context.succession.is_ghost(self.target)
+    fn is_simulated(&self) -> bool {
+        self.context.succession.is_simulated(self.target)
     }
 
     /// Asks for a vote, if this node may be elected. That is checked again afterwards, because the
@@ -179,7 +179,7 @@ impl RaftNetworkV2<Types> for Connection {
         question: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        if self.is_ghost() {
+        if self.is_simulated() {
             return Ok(AppendEntriesResponse::Success);
         }
         let answer = self.call(APPEND, &question, option.soft_ttl()).await?;
@@ -197,7 +197,7 @@ impl RaftNetworkV2<Types> for Connection {
         question: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        if self.is_ghost() {
+        if self.is_simulated() {
             return Ok(VoteResponse::new(question.vote, None, true));
         }
         self.campaign(VOTE, &question, option.soft_ttl()).await
@@ -208,7 +208,7 @@ impl RaftNetworkV2<Types> for Connection {
         question: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        if self.is_ghost() {
+        if self.is_simulated() {
             return Ok(VoteResponse::new(question.vote, None, true));
         }
         self.campaign(PRE_VOTE, &question, option.soft_ttl()).await
@@ -221,7 +221,7 @@ impl RaftNetworkV2<Types> for Connection {
         cancel: impl Future<Output = ReplicationClosed> + openraft::OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        if self.is_ghost() {
+        if self.is_simulated() {
             return Ok(SnapshotResponse::new(vote));
         }
         let question: (Vote, SnapshotMeta, Vec<u8>) =

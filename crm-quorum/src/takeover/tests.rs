@@ -106,7 +106,7 @@ fn a_confirmed_loss_is_carried_through_step_by_step() {
     let intent = Durable { intent: Some(generation(1)), ..durable(&[&[1, 2]]) };
     let want = [
         Effect::Store(Box::new(intent.clone())),
-        Effect::Ghosts(BTreeSet::from([2])),
+        Effect::SimulatePeers(BTreeSet::from([2])),
         Effect::Do(Step::Elect),
     ];
     assert_eq!(out, want);
@@ -120,7 +120,7 @@ fn a_confirmed_loss_is_carried_through_step_by_step() {
     core.handle(Event::Voters { effective: alone.clone(), committed: half });
     assert_eq!(core.service(), Service::Hold, "not before it is committed");
     let out = core.handle(Event::Voters { effective: alone.clone(), committed: alone });
-    assert!(out.contains(&Effect::Ghosts(BTreeSet::new())), "{out:?}");
+    assert!(out.contains(&Effect::SimulatePeers(BTreeSet::new())), "{out:?}");
     assert_eq!((core.service(), core.step()), (Service::Full, None));
     assert_eq!(core.durable().intent, None);
 }
@@ -146,7 +146,7 @@ fn a_takeover_is_resumed_after_a_crash_at_each_step_even_by_a_reboot() {
     let stored: Durable = serde_json::from_str(&text).unwrap();
     let rebooted = Identity { incarnation: 11, boot: BootId([2; 16]), ..ME };
     let (core, out) = Takeover::start(rebooted, stored.clone(), None, voters(&[&[1, 2]], 1));
-    assert_eq!(out, [Effect::Ghosts(BTreeSet::from([2])), Effect::Do(Step::Elect)]);
+    assert_eq!(out, [Effect::SimulatePeers(BTreeSet::from([2])), Effect::Do(Step::Elect)]);
     assert_eq!(core.service(), Service::Hold);
     let mut logged = stored;
     logged.lineage.push(generation(1)).unwrap();
@@ -306,7 +306,7 @@ fn a_change_from_three_to_two_that_was_cut_short_does_not_bind_the_last_one() {
         let evidence = Evidence { peer, ..evidence(20) };
         core.handle(Event::Confirmed { evidence, id: gid(1) });
         let evicted = core.durable().intent.as_ref().map(|g| g.evicted.clone());
-        assert_eq!(evicted.clone().unwrap_or_default(), core.ghosts());
+        assert_eq!(evicted.clone().unwrap_or_default(), core.simulated_peers());
         evicted.map(|ids| ids.into_iter().collect::<Vec<_>>())
     };
     assert_eq!(takes_over(&two, &two, 2), Some(vec![2]));
@@ -360,7 +360,7 @@ fn the_survivor_serves_on_while_it_takes_the_other_back() {
     core.handle(Event::Lost { peer: 2 });
     assert_eq!(core.service(), Service::Hold, "the other died again, half-way");
     core.handle(confirmed(20));
-    assert_eq!(core.ghosts(), BTreeSet::from([2]));
+    assert_eq!(core.simulated_peers(), BTreeSet::from([2]));
 }
 
 #[test]
@@ -402,7 +402,7 @@ fn of_three_nobody_goes_on_by_force_while_a_majority_may_live() {
     core.handle(off(3));
     assert_eq!(core.order(order(false)), Err(Refused::MayMiss));
     core.order(order(true)).unwrap();
-    assert_eq!(core.ghosts(), BTreeSet::from([2, 3]));
+    assert_eq!(core.simulated_peers(), BTreeSet::from([2, 3]));
 }
 
 #[test]

@@ -190,13 +190,13 @@ impl Node {
         if others == 0 { self.id } else { u64::from(others.trailing_zeros()) }
     }
 
-    fn ghosts(&self) -> u8 {
-        self.core.ghosts().iter().map(|id| bit(*id)).fold(0, |a, b| a | b)
+    fn simulated_peers(&self) -> u8 {
+        self.core.simulated_peers().iter().map(|id| bit(*id)).fold(0, |a, b| a | b)
     }
 
     /// Checks whether these votes, our own and the simulated ones are a majority.
     pub(super) fn elected_by(&self, votes: u8) -> bool {
-        majority(self.in_force(), votes | bit(self.id) | self.ghosts())
+        majority(self.in_force(), votes | bit(self.id) | self.simulated_peers())
     }
 
     /// Starts an election. The node leads at once if it needs no other vote.
@@ -331,8 +331,10 @@ impl Node {
                     self.change_members(ids.iter().map(|id| bit(*id)).fold(0, |a, b| a | b), watch);
                 }
                 // The core keeps these, or the test reads them from it when it is the node's turn.
-                Effect::Store(_) | Effect::Ghosts(_) | Effect::Do(_) | Effect::AskRejoin { .. } => {
-                }
+                Effect::Store(_)
+                | Effect::SimulatePeers(_)
+                | Effect::Do(_)
+                | Effect::AskRejoin { .. } => {}
                 Effect::Fence { .. } | Effect::GiveUp { .. } | Effect::Alarm(_) => {}
             }
         }

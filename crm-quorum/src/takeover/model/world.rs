@@ -282,7 +282,7 @@ impl World {
         let (node, id) = (&self.nodes[n], self.nodes[1 - n].id);
         let [a, b] = node.in_force();
         let known = (a | b) & bit(id) != 0 || node.learner == Some(id);
-        (known && !node.core.ghosts().contains(&id)).then_some(id)
+        (known && !node.core.simulated_peers().contains(&id)).then_some(id)
     }
 
     /// Carries out an act.
