@@ -2,7 +2,7 @@
 //! format.
 
 use crate::disk::Disk;
-use crate::refusal::No;
+use crate::refusal::Refused;
 use crate::region::Region;
 use crate::store::{self, Memory};
 use crate::sums::Shelf;
@@ -79,7 +79,7 @@ pub(crate) fn place_to_move(
     memory: &Memory,
     size: u64,
     old: Option<Area>,
-) -> Result<Area, No> {
+) -> Result<Area, Refused> {
     let from = size.max(old.map_or(0, |old| old.end));
     let needed = disk_bytes_for(from);
     if (old.is_none() && disk.length()? >= size) || memory.has_created(disk) {
@@ -92,7 +92,7 @@ pub(crate) fn place_to_move(
             "the disk here has {there} bytes, and the volume needs {needed} with its metadata: \
              enlarge it to {mib} MiB or more"
         );
-        No::new("no-space", why)
+        Refused::new("no-space", why)
     })
 }
 
@@ -225,9 +225,9 @@ fn pieces(label: &Label) -> io::Result<[Piece; 2]> {
 }
 
 /// Reports what a disk holds. It only reads.
-pub(crate) fn inspect(path: &str) -> Result<DiskReport, No> {
+pub(crate) fn inspect(path: &str) -> Result<DiskReport, Refused> {
     if !Path::new(path).is_absolute() {
-        return Err(No::new("invalid", format!("disk `{path}` is not an absolute path")));
+        return Err(Refused::new("invalid", format!("disk `{path}` is not an absolute path")));
     }
     let look = || {
         let disk = Arc::new(Disk::open_to_read(Path::new(path))?);
@@ -240,7 +240,7 @@ pub(crate) fn inspect(path: &str) -> Result<DiskReport, No> {
             untouched: None,
         })
     };
-    look().map_err(|error: io::Error| No::new("disk", format!("{path}: {error}")))
+    look().map_err(|error: io::Error| Refused::new("disk", format!("{path}: {error}")))
 }
 
 #[cfg(test)]

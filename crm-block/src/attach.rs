@@ -8,7 +8,7 @@ use crate::files;
 use crate::identity::{self, Expected, Label, replica_name};
 use crate::ledger::{Home, Ledger};
 use crate::pins::{self, PinFile};
-use crate::refusal::No;
+use crate::refusal::Refused;
 use crate::region::Region;
 use crate::store::{self, Memory, Places, own_disk};
 use crate::sums::{Shelf, Sums};
@@ -59,25 +59,28 @@ enum Choice {
 }
 
 /// Fails unless the disk holds `size` bytes. A file that this daemon has created is enlarged.
-pub(crate) fn need_length(disk: &Disk, memory: &Memory, size: u64) -> Result<(), No> {
+pub(crate) fn need_length(disk: &Disk, memory: &Memory, size: u64) -> Result<(), Refused> {
     if memory.has_created(disk) {
         disk.extend(size)?;
     }
     let there = disk.length()?;
     if there < size {
-        return Err(No::new("disk", format!("has {there} bytes, and the volume needs {size}")));
+        return Err(Refused::new(
+            "disk",
+            format!("has {there} bytes, and the volume needs {size}"),
+        ));
     }
     Ok(())
 }
 
 /// Prepares a volume that this node does not know, or whose disk an administrator has decided to
 /// use. A replica that is found in its area goes on, unless it is to start `anew`.
-pub(crate) fn prepare(places: &Places, spec: &VolumeSpec, anew: bool) -> Result<(), No> {
+pub(crate) fn prepare(places: &Places, spec: &VolumeSpec, anew: bool) -> Result<(), Refused> {
     let path = Path::new(own_disk(spec));
-    let named = |e: io::Error| No::new("disk", format!("{}: {e}", path.display()));
+    let named = |e: io::Error| Refused::new("disk", format!("{}: {e}", path.display()));
     if !path.is_absolute() {
         let why = format!("disk `{}` is not an absolute path", path.display());
-        return Err(No::new("invalid", why));
+        return Err(Refused::new("invalid", why));
     }
     let size = spec.size_bytes;
     let length = if spec.metadata_in_files { size } else { disk_bytes_for(size) };
@@ -96,8 +99,8 @@ pub(crate) fn prepare(places: &Places, spec: &VolumeSpec, anew: bool) -> Result<
 
 /// Fails if the stored metadata of a volume that is down contradicts a definition, or if the disk
 /// cannot hold its new size. Whatever else is wrong shows when the volume goes up.
-pub(crate) fn check(places: &Places, spec: &VolumeSpec) -> Result<(), No> {
-    let config = store::config(spec).map_err(|why| No::new("invalid", why))?;
+pub(crate) fn check(places: &Places, spec: &VolumeSpec) -> Result<(), Refused> {
+    let config = store::config(spec).map_err(|why| Refused::new("invalid", why))?;
     let memory = places.memory(&spec.name);
     if memory.area_end.is_none() {
         let meta = files::open_meta(&places.meta(&spec.name))?;
@@ -111,7 +114,7 @@ pub(crate) fn check(places: &Places, spec: &VolumeSpec) -> Result<(), No> {
 
 /// Opens the disk and the metadata. A replica that has lost either starts without data, and gets
 /// all of it from an up-to-date replica.
-pub(crate) fn open(places: &Places, spec: &VolumeSpec) -> Result<Attachment, No> {
+pub(crate) fn open(places: &Places, spec: &VolumeSpec) -> Result<Attachment, Refused> {
     let mut site = Site::open(places, spec)?;
     let why = match site.find()? {
         Some(found) => match site.attach(found)? {
@@ -128,18 +131,19 @@ pub(crate) fn open(places: &Places, spec: &VolumeSpec) -> Result<Attachment, No>
     );
     let blank = site.disk.used_blocks(spec.size_bytes).next().is_none();
     site.renew(if blank { Choice::Free } else { site.as_before() })?;
-    let found = site.find()?.ok_or_else(|| No::new("io", "the new metadata cannot be read"))?;
-    site.attach(found)?.map_err(|why| No::new("io", why))
+    let found =
+        site.find()?.ok_or_else(|| Refused::new("io", "the new metadata cannot be read"))?;
+    site.attach(found)?.map_err(|why| Refused::new("io", why))
 }
 
 /// Discards the data of this replica.
-pub(crate) fn invalidate(places: &Places, spec: &VolumeSpec) -> Result<(), No> {
+pub(crate) fn invalidate(places: &Places, spec: &VolumeSpec) -> Result<(), Refused> {
     let mut site = Site::open(places, spec)?;
     site.renew(site.as_before())
 }
 
 /// Removes the label or the area of a deleted volume, so that other volumes can use the disk.
-pub(crate) fn release(places: &Places, spec: &VolumeSpec) -> Result<(), No> {
+pub(crate) fn release(places: &Places, spec: &VolumeSpec) -> Result<(), Refused> {
     let site = Site::open(places, spec)?;
     site.own_area()?.as_ref().map(DiskArea::release).transpose()?;
     Ok(Label::remove(&site.disk, spec.size_bytes, &spec.name)?)
@@ -147,7 +151,12 @@ pub(crate) fn release(places: &Places, spec: &VolumeSpec) -> Result<(), No> {
 
 /// Writes the label to its new place when the volume grows. A disk without a label does not get
 /// one.
-pub(crate) fn relabel(places: &Places, spec: &VolumeSpec, disk: &Disk, id: u64) -> Result<(), No> {
+pub(crate) fn relabel(
+    places: &Places,
+    spec: &VolumeSpec,
+    disk: &Disk,
+    id: u64,
+) -> Result<(), Refused> {
     let label = Label::of(spec, id);
     if places.memory(&spec.name).labelled
         && Label::read(disk, spec.size_bytes)?.as_ref() != Some(&label)
@@ -174,30 +183,33 @@ pub(crate) fn settle_in(
 }
 
 /// Reads metadata; `None` = it has no valid superblock.
-fn read(meta: &Region, config: &Config) -> Result<Option<Stored>, No> {
+fn read(meta: &Region, config: &Config) -> Result<Option<Stored>, Refused> {
     match meta.metadata(config)? {
         Ok(stored) => Ok(Some(stored)),
         Err(MetaError::NoSuperblock) => Ok(None),
         Err(error @ (MetaError::Version(_) | MetaError::Contradicts(_))) => {
-            Err(No::new("invalid", error))
+            Err(Refused::new("invalid", error))
         }
     }
 }
 
 impl<'a> Site<'a> {
-    fn open(places: &'a Places, spec: &'a VolumeSpec) -> Result<Self, No> {
-        let config = store::config(spec).map_err(|why| No::new("invalid", why))?;
+    fn open(places: &'a Places, spec: &'a VolumeSpec) -> Result<Self, Refused> {
+        let config = store::config(spec).map_err(|why| Refused::new("invalid", why))?;
         let path = own_disk(spec);
         let disk =
-            Disk::open(Path::new(path)).map_err(|e| No::new("disk", format!("{path} {e}")))?;
+            Disk::open(Path::new(path)).map_err(|e| Refused::new("disk", format!("{path} {e}")))?;
         let site =
             Self { places, spec, config, disk: disk.into(), memory: places.memory(&spec.name) };
         site.need_length()?;
         Ok(site)
     }
 
-    fn need_length(&self) -> Result<(), No> {
-        let named = |no: No| No { why: format!("{} {no}", own_disk(self.spec)), ..no };
+    fn need_length(&self) -> Result<(), Refused> {
+        let named = |refused: Refused| Refused {
+            why: format!("{} {refused}", own_disk(self.spec)),
+            ..refused
+        };
         need_length(&self.disk, &self.memory, self.spec.size_bytes).map_err(named)
     }
 
@@ -215,14 +227,14 @@ impl<'a> Site<'a> {
         if self.places.meta(&self.spec.name).exists() { Choice::Files } else { Choice::Free }
     }
 
-    fn in_files(&self) -> Result<Option<Found>, No> {
+    fn in_files(&self) -> Result<Option<Found>, Refused> {
         let path = self.places.meta(&self.spec.name);
         let Some(meta) = files::open_meta(&path)? else { return Ok(None) };
         Ok(read(&meta, &self.config)?.map(|stored| Found { home: Home::Files(path), meta, stored }))
     }
 
     /// Finds the metadata; `None` = it is missing or has no valid superblock.
-    fn find(&self) -> Result<Option<Found>, No> {
+    fn find(&self) -> Result<Option<Found>, Refused> {
         let area = match self.own_area() {
             Ok(Some(area)) => area,
             // A bad sector at the end of the disk is damage to the data of such a replica.
@@ -251,7 +263,7 @@ impl<'a> Site<'a> {
         if area.place().trailer().start < self.spec.size_bytes { Ok(()) } else { area.release() }
     }
 
-    fn prepare(&mut self, anew: bool) -> Result<(), No> {
+    fn prepare(&mut self, anew: bool) -> Result<(), Refused> {
         let spec = self.spec;
         let area = self.area()?;
         let own_area = area.as_ref().is_some_and(|area| area.definition.is_of(spec));
@@ -261,11 +273,11 @@ impl<'a> Site<'a> {
                     tracing::info!(volume = spec.name, "the replica was found on its disk");
                     return Ok(settle_in(self.places, spec, &self.disk, area.place().end)?);
                 }
-                Err(No { code: "invalid", why }) if !spec.force => {
+                Err(Refused { code: "invalid", why }) if !spec.force => {
                     let why = format!("{} holds this volume, but its {why}", own_disk(spec));
-                    return Err(No::new("foreign-disk", why));
+                    return Err(Refused::new("foreign-disk", why));
                 }
-                Ok(_) | Err(No { code: "invalid", .. }) => {}
+                Ok(_) | Err(Refused { code: "invalid", .. }) => {}
                 Err(no) => return Err(no),
             }
         }
@@ -280,7 +292,10 @@ impl<'a> Site<'a> {
                 None => identity::signature(Path::new(own_disk(spec)))?.map(|s| format!("a {s}")),
             };
             if let Some(what) = found {
-                return Err(No::new("foreign-disk", format!("{} holds {what}", own_disk(spec))));
+                return Err(Refused::new(
+                    "foreign-disk",
+                    format!("{} holds {what}", own_disk(spec)),
+                ));
             }
         }
         self.renew(Choice::Free)?;
@@ -292,7 +307,7 @@ impl<'a> Site<'a> {
 
     /// Resets this replica to one without data. After a crash between these steps, the disk is
     /// taken for another one, never for this one.
-    fn renew(&mut self, choice: Choice) -> Result<(), No> {
+    fn renew(&mut self, choice: Choice) -> Result<(), Refused> {
         let (places, spec, id) = (self.places, self.spec, store::random()?);
         let old = self.area()?;
         let had_area = old.as_ref().is_some_and(|old| old.definition.is_of(spec));
@@ -337,7 +352,7 @@ impl<'a> Site<'a> {
         stored: Option<&Stored>,
         sums: &Sums,
         pins: Option<&Pins>,
-    ) -> Result<Option<&'static str>, No> {
+    ) -> Result<Option<&'static str>, Refused> {
         let Self { spec, memory, .. } = self;
         // An area inside of the volume may be data: that of a guest which keeps volumes itself.
         let outside = |area: &DiskArea| area.place().trailer().start >= spec.size_bytes;
@@ -358,13 +373,13 @@ impl<'a> Site<'a> {
                      `crm volume replace {name} {me} --force` overwrites it",
                     own_disk(spec)
                 );
-                Err(No::new("foreign-disk", why))
+                Err(Refused::new("foreign-disk", why))
             }
         }
     }
 
     /// Checks the disk of a replica whose metadata is gone, and returns what has happened.
-    fn without_metadata(&self) -> Result<&'static str, No> {
+    fn without_metadata(&self) -> Result<&'static str, Refused> {
         const LOST: &str = "its metadata is lost";
         if self.own_area()?.is_some() {
             return Ok(LOST);
@@ -376,7 +391,7 @@ impl<'a> Site<'a> {
     }
 
     /// Attaches with the metadata that was found. `Ok(Err)` says why it does not describe the disk.
-    fn attach(&self, found: Found) -> Result<Result<Attachment, &'static str>, No> {
+    fn attach(&self, found: Found) -> Result<Result<Attachment, &'static str>, Refused> {
         let Found { home, meta, mut stored } = found;
         let hot: BTreeSet<u32> = stored.hot.iter().copied().collect();
         let doubted = if stored.head.clean { BTreeSet::new() } else { hot.clone() };
@@ -425,7 +440,7 @@ impl<'a> Site<'a> {
         data: &Data,
         stored: &mut Stored,
         empty: bool,
-    ) -> Result<Option<&'static str>, No> {
+    ) -> Result<Option<&'static str>, Refused> {
         let (places, volume) = (self.places, &self.spec.name);
         let path = places.pins(volume);
         // Earlier builds write to pinned blocks without removing the pins.

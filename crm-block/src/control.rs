@@ -1,7 +1,7 @@
 //! The control socket: JSON, one request and one reply per line.
 
 use crate::daemon::Daemon;
-use crate::refusal::{No, reply};
+use crate::refusal::{Refused, reply};
 use crm_proto::block::{Event, Reply, Request, socket_path};
 use crm_proto::connection;
 use serde::Serialize;
@@ -70,7 +70,7 @@ fn converse(
     stream: &mut impl Write,
     mut answer: impl FnMut(Request) -> Reply,
 ) -> io::Result<bool> {
-    let invalid = |why: &dyn Display| reply(Err(No::new("invalid", why)));
+    let invalid = |why: &dyn Display| reply(Err(Refused::new("invalid", why)));
     loop {
         let line = match connection::read(&mut lines, LONGEST) {
             Ok(Some(line)) => line,
@@ -113,7 +113,7 @@ fn answer(daemon: &Daemon, request: Request) -> Reply {
         Request::Status { volume } => {
             daemon.status(volume.as_deref()).map_or_else(|no| reply(Err(no)), Reply::Status)
         }
-        Request::Watch => reply(Err(No::new("invalid", "watch takes the connection over"))),
+        Request::Watch => reply(Err(Refused::new("invalid", "watch takes the connection over"))),
     }
 }
 

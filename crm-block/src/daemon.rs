@@ -5,7 +5,7 @@ use crate::attach;
 use crate::front::{self, Front, FrontError, FrontSpec};
 use crate::keeper::KeeperHandle;
 use crate::peers::Peers;
-use crate::refusal::No;
+use crate::refusal::Refused;
 use crate::store::{self, Places};
 use crate::volume::status::down as down_status;
 use crate::volume::{Bus, Volume};
@@ -56,7 +56,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn front_error(error: &FrontError) -> No {
+fn front_error(error: &FrontError) -> Refused {
     let code = if matches!(error, FrontError::Busy { .. }) { "busy" } else { "io" };
     let mut why = error.to_string();
     let mut source = std::error::Error::source(error);
@@ -64,7 +64,7 @@ fn front_error(error: &FrontError) -> No {
         why = format!("{why}: {cause}");
         source = cause.source();
     }
-    No::new(code, why)
+    Refused::new(code, why)
 }
 
 impl Daemon {
@@ -103,7 +103,7 @@ impl Daemon {
             for _ in 0..threads {
                 scope.spawn(|| {
                     while let Some(entry) = next() {
-                        if let Err(No { code, why }) = self.bring_up(&entry) {
+                        if let Err(Refused { code, why }) = self.bring_up(&entry) {
                             let volume = lock(&entry.spec).name.clone();
                             tracing::error!(volume, code, why, "cannot start the volume");
                         }
@@ -143,17 +143,18 @@ impl Daemon {
         }
     }
 
-    fn entry(&self, name: &str) -> Result<Arc<Entry>, No> {
+    fn entry(&self, name: &str) -> Result<Arc<Entry>, Refused> {
         let known = lock(&self.volumes).get(name).cloned();
         known.ok_or_else(|| {
-            No::new("unknown-volume", format!("volume `{name}` is not defined here"))
+            Refused::new("unknown-volume", format!("volume `{name}` is not defined here"))
         })
     }
 
-    fn live(&self, name: &str) -> Result<(Arc<Entry>, Arc<Volume>), No> {
+    fn live(&self, name: &str) -> Result<(Arc<Entry>, Arc<Volume>), Refused> {
         let entry = self.entry(name)?;
         let live = lock(&entry.live).clone();
-        let live = live.ok_or_else(|| No::new("invalid", format!("volume `{name}` is down")))?;
+        let live =
+            live.ok_or_else(|| Refused::new("invalid", format!("volume `{name}` is down")))?;
         Ok((entry, live))
     }
 
@@ -162,7 +163,7 @@ impl Daemon {
         Arc::new(move |event| lock(&watchers).retain(|w| w.send(event.clone()).is_ok()))
     }
 
-    fn bring_up(&self, entry: &Entry) -> Result<(), No> {
+    fn bring_up(&self, entry: &Entry) -> Result<(), Refused> {
         let spec = lock(&entry.spec).clone();
         let attached = attach::open(&self.places, &spec).and_then(|attachment| {
             Volume::attach(spec.clone(), &self.places, attachment, self.bus())
@@ -185,7 +186,7 @@ impl Daemon {
         Ok(())
     }
 
-    fn show(&self, entry: &Entry, volume: &Arc<Volume>) -> Result<(), No> {
+    fn show(&self, entry: &Entry, volume: &Arc<Volume>) -> Result<(), Refused> {
         let spec = front_spec(&volume.spec());
         let shown = front::open(spec, Arc::clone(volume) as _, &self.keeper)
             .map_err(|e| front_error(&e))?;
@@ -195,7 +196,7 @@ impl Daemon {
     }
 
     /// Restores the device of a volume whose previous worker died while the volume was primary.
-    fn show_again(&self, entry: &Entry, volume: &Arc<Volume>) -> Result<(), No> {
+    fn show_again(&self, entry: &Entry, volume: &Arc<Volume>) -> Result<(), Refused> {
         let wanted = front_spec(&volume.spec());
         // The volume may have grown since the device was created, so the sizes may differ.
         let kept = self.keeper.inherited().into_iter().find_map(|deposit| {
@@ -234,8 +235,8 @@ impl Daemon {
 
     // ---- requests
 
-    pub(crate) fn define(&self, spec: &VolumeSpec) -> Result<(), No> {
-        store::config(spec).map_err(|why| No::new("invalid", why))?;
+    pub(crate) fn define(&self, spec: &VolumeSpec) -> Result<(), Refused> {
+        store::config(spec).map_err(|why| Refused::new("invalid", why))?;
         let told = spec;
         let spec = &VolumeSpec { create: true, force: false, ..told.clone() };
         let defining = lock(&self.defining);
@@ -255,7 +256,7 @@ impl Daemon {
     }
 
     /// Defines a volume that this node does not know. Leaves no files behind if it is refused.
-    fn define_new(&self, told: &VolumeSpec, spec: &VolumeSpec) -> Result<(), No> {
+    fn define_new(&self, told: &VolumeSpec, spec: &VolumeSpec) -> Result<(), Refused> {
         if self.places.meta(&spec.name).exists() {
             attach::check(&self.places, spec)?;
             self.places.save(spec)?;
@@ -271,12 +272,13 @@ impl Daemon {
     }
 
     /// Applies a changed definition, also while the volume is up.
-    fn redefine(&self, entry: &Entry, new: &VolumeSpec, force: bool) -> Result<(), No> {
+    fn redefine(&self, entry: &Entry, new: &VolumeSpec, force: bool) -> Result<(), Refused> {
         let old = lock(&entry.spec).clone();
         if old == *new {
             return Ok(());
         }
-        let refused = |why: &str| Err(No::new("invalid", format!("volume `{}`: {why}", new.name)));
+        let refused =
+            |why: &str| Err(Refused::new("invalid", format!("volume `{}`: {why}", new.name)));
         if old.day0 != new.day0 || old.me != new.me {
             return refused(
                 "this node still has another volume of this name, which was not deleted",
@@ -300,7 +302,7 @@ impl Daemon {
         }
         let disk = |spec: &VolumeSpec| own(spec).map(|i| spec.replicas[i].disk.clone());
         if live.is_some() && (disk(&old) != disk(new) || old.device != new.device) {
-            return Err(No::new(
+            return Err(Refused::new(
                 "busy",
                 "the volume is up: its disk or device changes when it is stopped and started here",
             ));
@@ -336,14 +338,14 @@ impl Daemon {
         Ok(())
     }
 
-    pub(crate) fn undefine(&self, name: &str) -> Result<(), No> {
+    pub(crate) fn undefine(&self, name: &str) -> Result<(), Refused> {
         let entry = self.entry(name)?;
         let _serial = lock(&entry.serial);
         if lock(&entry.live).is_some() {
-            return Err(No::new("busy", "the volume is up"));
+            return Err(Refused::new("busy", "the volume is up"));
         }
         let spec = lock(&entry.spec).clone();
-        if let Err(No { why, .. }) = attach::release(&self.places, &spec) {
+        if let Err(Refused { why, .. }) = attach::release(&self.places, &spec) {
             tracing::warn!(volume = name, why, "the disk keeps the label of the deleted volume");
         }
         if let Err(error) = crate::released::note(&self.places, &spec) {
@@ -355,12 +357,12 @@ impl Daemon {
     }
 
     /// Reports what a disk holds. It only reads.
-    pub(crate) fn inspect(&self, disk: &str) -> Result<DiskReport, No> {
+    pub(crate) fn inspect(&self, disk: &str) -> Result<DiskReport, Refused> {
         let report = crate::area::inspect(disk)?;
         Ok(DiskReport { untouched: crate::released::untouched(&self.places, disk), ..report })
     }
 
-    pub(crate) fn up(&self, name: &str) -> Result<(), No> {
+    pub(crate) fn up(&self, name: &str) -> Result<(), Refused> {
         let entry = self.entry(name)?;
         let _serial = lock(&entry.serial);
         if lock(&entry.live).is_none() {
@@ -369,7 +371,7 @@ impl Daemon {
         Ok(self.places.mark_up(name, true)?)
     }
 
-    pub(crate) fn down(&self, name: &str) -> Result<(), No> {
+    pub(crate) fn down(&self, name: &str) -> Result<(), Refused> {
         let entry = self.entry(name)?;
         let _serial = lock(&entry.serial);
         self.take_down(&entry)?;
@@ -382,7 +384,7 @@ impl Daemon {
         Ok(())
     }
 
-    fn take_down(&self, entry: &Entry) -> Result<(), No> {
+    fn take_down(&self, entry: &Entry) -> Result<(), Refused> {
         let Some(volume) = lock(&entry.live).clone() else { return Ok(()) };
         hide(entry, &volume)?;
         volume.down()?;
@@ -392,7 +394,7 @@ impl Daemon {
         Ok(())
     }
 
-    pub(crate) fn promote(&self, name: &str, lost: &[String]) -> Result<(), No> {
+    pub(crate) fn promote(&self, name: &str, lost: &[String]) -> Result<(), Refused> {
         let (entry, volume) = self.live(name)?;
         let _serial = lock(&entry.serial);
         volume.promote(lost)?;
@@ -412,7 +414,7 @@ impl Daemon {
         Ok(())
     }
 
-    pub(crate) fn demote(&self, name: &str) -> Result<(), No> {
+    pub(crate) fn demote(&self, name: &str) -> Result<(), Refused> {
         let (entry, volume) = self.live(name)?;
         let _serial = lock(&entry.serial);
         hide(&entry, &volume)
@@ -420,19 +422,24 @@ impl Daemon {
 
     /// Lets a volume continue without lost peers. Does not lock `serial`, because the command that
     /// holds it may be waiting for this request.
-    pub(crate) fn drop_peers(&self, name: &str, peers: &[String], epoch: u64) -> Result<(), No> {
+    pub(crate) fn drop_peers(
+        &self,
+        name: &str,
+        peers: &[String],
+        epoch: u64,
+    ) -> Result<(), Refused> {
         let (_, volume) = self.live(name)?;
         volume.drop_peers(peers, epoch);
         Ok(())
     }
 
     /// Discards the data of the replica on this node.
-    pub(crate) fn invalidate(&self, name: &str) -> Result<(), No> {
+    pub(crate) fn invalidate(&self, name: &str) -> Result<(), Refused> {
         let entry = self.entry(name)?;
         let _serial = lock(&entry.serial);
         let live = lock(&entry.live).clone();
         if live.is_some_and(|volume| volume.status().primary) {
-            return Err(No::new("busy", format!("volume `{name}` is primary here")));
+            return Err(Refused::new("busy", format!("volume `{name}` is primary here")));
         }
         let was_up = lock(&entry.live).is_some();
         self.take_down(&entry)?;
@@ -441,19 +448,19 @@ impl Daemon {
         if was_up || self.places.is_up(name) { self.bring_up(&entry) } else { Ok(()) }
     }
 
-    pub(crate) fn verify(&self, name: &str) -> Result<(), No> {
+    pub(crate) fn verify(&self, name: &str) -> Result<(), Refused> {
         let (_, volume) = self.live(name)?;
-        volume.verify().map_err(|why| No::new("busy", why))
+        volume.verify().map_err(|why| Refused::new("busy", why))
     }
 
     /// Moves the metadata of a volume from files to its disk.
-    pub(crate) fn migrate(&self, name: &str) -> Result<(), No> {
+    pub(crate) fn migrate(&self, name: &str) -> Result<(), Refused> {
         let (entry, volume) = self.live(name)?;
         let _serial = lock(&entry.serial);
         volume.migrate()
     }
 
-    pub(crate) fn trust(&self, name: &str) -> Result<(), No> {
+    pub(crate) fn trust(&self, name: &str) -> Result<(), Refused> {
         let (entry, volume) = self.live(name)?;
         let _serial = lock(&entry.serial);
         Ok(volume.trust()?)
@@ -461,12 +468,12 @@ impl Daemon {
 
     /// Declares that this replica holds the first data. Does not lock `serial`, because a promotion
     /// may be waiting for this request.
-    pub(crate) fn begin(&self, name: &str) -> Result<(), No> {
+    pub(crate) fn begin(&self, name: &str) -> Result<(), Refused> {
         let (_, volume) = self.live(name)?;
         Ok(volume.begin()?)
     }
 
-    pub(crate) fn recorded(&self, name: &str) -> Result<(), No> {
+    pub(crate) fn recorded(&self, name: &str) -> Result<(), Refused> {
         let (_, volume) = self.live(name)?;
         volume.recorded();
         Ok(())
@@ -474,19 +481,19 @@ impl Daemon {
 
     /// Excludes the replica on this node. Does not lock `serial`, because a stop that holds it
     /// waits for I/O requests that this request ends.
-    pub(crate) fn exclude(&self, name: &str) -> Result<(), No> {
+    pub(crate) fn exclude(&self, name: &str) -> Result<(), Refused> {
         let (_, volume) = self.live(name)?;
         volume.exclude();
         Ok(())
     }
 
-    pub(crate) fn discard(&self, name: &str) -> Result<(), No> {
+    pub(crate) fn discard(&self, name: &str) -> Result<(), Refused> {
         let (entry, volume) = self.live(name)?;
         let _serial = lock(&entry.serial);
         Ok(volume.discard()?)
     }
 
-    pub(crate) fn status(&self, name: Option<&str>) -> Result<Vec<VolumeStatus>, No> {
+    pub(crate) fn status(&self, name: Option<&str>) -> Result<Vec<VolumeStatus>, Refused> {
         let entries = match name {
             Some(name) => vec![self.entry(name)?],
             None => lock(&self.volumes).values().cloned().collect(),
@@ -516,7 +523,7 @@ impl Daemon {
             lock(&self.volumes).iter().map(|(n, e)| (n.clone(), Arc::clone(e))).collect();
         for (volume, entry) in entries {
             let _serial = lock(&entry.serial);
-            let Err(No { code, why }) = self.take_down(&entry) else { continue };
+            let Err(Refused { code, why }) = self.take_down(&entry) else { continue };
             // If the device could not be closed, it still exists.
             let in_use = code == "busy" && lock(&entry.front).is_some();
             left.push(Left { volume, why, in_use });
@@ -535,7 +542,7 @@ fn front_spec(spec: &VolumeSpec) -> FrontSpec {
 }
 
 /// Removes the device and makes the volume secondary.
-fn hide(entry: &Entry, volume: &Volume) -> Result<(), No> {
+fn hide(entry: &Entry, volume: &Volume) -> Result<(), Refused> {
     let mut front = lock(&entry.front);
     if let Some(shown) = front.as_ref() {
         shown.close().map_err(|e| front_error(&e))?;

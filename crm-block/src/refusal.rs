@@ -5,24 +5,24 @@ use std::{fmt, io};
 
 /// A refused request: a code and the reason, for the client.
 #[derive(Debug)]
-pub(crate) struct No {
+pub(crate) struct Refused {
     pub(crate) code: &'static str,
     pub(crate) why: String,
 }
 
-impl No {
+impl Refused {
     pub(crate) fn new(code: &'static str, why: impl fmt::Display) -> Self {
         Self { code, why: why.to_string() }
     }
 }
 
-impl fmt::Display for No {
+impl fmt::Display for Refused {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.why)
     }
 }
 
-impl From<io::Error> for No {
+impl From<io::Error> for Refused {
     fn from(error: io::Error) -> Self {
         let full = error.kind() == io::ErrorKind::StorageFull;
         Self::new(if full { "no-space" } else { "io" }, error)
@@ -30,9 +30,9 @@ impl From<io::Error> for No {
 }
 
 /// Turns the outcome of a request into a reply.
-pub(crate) fn reply(outcome: Result<(), No>) -> Reply {
+pub(crate) fn reply(outcome: Result<(), Refused>) -> Reply {
     match outcome {
         Ok(()) => Reply::Ok,
-        Err(No { code, why }) => Reply::Refused { code: code.to_owned(), why },
+        Err(Refused { code, why }) => Reply::Refused { code: code.to_owned(), why },
     }
 }

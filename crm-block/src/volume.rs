@@ -5,7 +5,7 @@ use crate::attach::Attachment;
 use crate::data::Data;
 use crate::front::{Buffer, Completion};
 use crate::ledger::Ledger;
-use crate::refusal::No;
+use crate::refusal::Refused;
 use crate::store::{Places, random};
 use crm_proto::block::{self as proto, VolumeSpec};
 use crm_replica::area::Area;
@@ -127,7 +127,7 @@ impl Volume {
         places: &Places,
         attachment: Attachment,
         bus: Bus,
-    ) -> Result<Arc<Self>, No> {
+    ) -> Result<Arc<Self>, Refused> {
         let Attachment { data, ledger, config, stored } = attachment;
         let (wanted, spec) = (spec.clone(), VolumeSpec { size_bytes: config.size, ..spec });
         let mut engine = Engine::start(config, stored, places.resume(&spec.name)?, random()?, 0);
@@ -192,7 +192,7 @@ impl Volume {
         wanted: VolumeSpec,
         ledger: Ledger,
         jobs: Receiver<metadata::MetaJob>,
-    ) -> Result<(), No> {
+    ) -> Result<(), Refused> {
         self.spawn("meta", move |volume| volume.keep_metadata(ledger, &jobs))?;
         self.spawn("time", Self::keep_time)?;
         self.drive(self.lock(), None, Here::Pool);

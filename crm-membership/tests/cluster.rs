@@ -459,7 +459,7 @@ async fn peer_service_is_for_members_who_mean_this_node() {
     for (lineage, incarnation, want) in [
         (vec![own], 1, "a late message"),
         (vec![own], u64::MAX, "InvalidArgument"),
-        (vec![], u64::MAX, "your lineage is stale"),
+        (vec![], u64::MAX, "missed a takeover"),
         (vec![GenerationId([7; 16])], u64::MAX, "diverged"),
     ] {
         let greeting = Greeting { lineage, incarnation, heard: None };

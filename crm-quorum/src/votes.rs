@@ -405,12 +405,12 @@ impl Quorum {
         // A removed member counts here too: it may have passed on a ballot before it was removed.
         for word in self.peers.values() {
             over = over.max(word.ballots.first().map_or(0, |b| b.version));
-            // A ballot of removed members only binds nobody.
+            // Ignore ballots whose members are all removed.
             let binds = |b: &&Ballot| b.version > 0 && !b.counted.is_empty();
             all.extend(word.ballots.iter().filter(binds).cloned());
         }
         all.retain(|b| b.version >= over);
-        // None is left if all newer ballots bind nobody. Then this node's own stay in force.
+        // None is left if all newer ballots are ignored. Then this node's own stay in force.
         if !all.is_empty() {
             self.ballots = all.into_iter().collect();
         }

@@ -18,27 +18,27 @@ struct Hot {
     used: u64,
     refs: u32,
     stored: bool,
-    doubt: Doubt,
+    suspects: Suspects,
 }
 
 /// Masks of the replicas from which an extent may differ although no bit of a bitmap says so.
 ///
 /// A primary marks in its own bitmaps which replicas may lack a write. So a write that came from a
-/// primary leaves a doubt about all replicas except that primary. A write that was made here leaves
+/// primary makes all replicas suspects except that primary. A write that was made here makes
 /// none while the process runs, because the bitmaps in memory are complete.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Doubt {
+pub struct Suspects {
     /// While this process runs.
     now: u32,
     /// After a crash of this process.
     crashed: u32,
 }
 
-impl Doubt {
+impl Suspects {
     /// A write that this replica made as primary.
     pub const OWN: Self = Self { now: 0, crashed: u32::MAX };
 
-    /// Returns the doubt that a write of the primary `peer` leaves, which went to the replicas in
+    /// Returns the suspects after a write of the primary `peer`, which went to the replicas in
     /// `mask`. A primary without a disk is not among them, and keeps no marks.
     #[must_use]
     pub fn of_primary(peer: ReplicaId, mask: u32) -> Self {
@@ -57,13 +57,13 @@ pub struct ActivityLog {
     hot: BTreeMap<u32, Hot>,
     clock: u64,
     most: usize,
-    /// The mask of doubt in the stored log.
+    /// The mask of suspects in the stored log.
     stored: u32,
 }
 
 impl Hot {
     fn new(used: u64) -> Self {
-        Self { used, refs: 0, stored: false, doubt: Doubt::default() }
+        Self { used, refs: 0, stored: false, suspects: Suspects::default() }
     }
 }
 
@@ -85,22 +85,22 @@ impl ActivityLog {
         Self { hot: BTreeMap::new(), clock: 0, most: most.clamp(1, MOST_HOT), stored: 0 }
     }
 
-    /// Loads the stored extents and their doubt.
-    pub fn load(&mut self, extents: &[u32], doubt: u32) {
-        self.stored = doubt;
-        let doubt = Doubt { now: doubt, crashed: doubt };
+    /// Loads the stored extents and their suspects.
+    pub fn load(&mut self, extents: &[u32], suspects: u32) {
+        self.stored = suspects;
+        let suspects = Suspects { now: suspects, crashed: suspects };
         for &extent in extents {
-            self.hot.insert(extent, Hot { used: 0, refs: 0, stored: true, doubt });
+            self.hot.insert(extent, Hot { used: 0, refs: 0, stored: true, suspects });
         }
     }
 
     /// Holds the extents `first..=last` for a write: all or none.
-    pub fn acquire(&mut self, first: u32, last: u32, doubt: Doubt) -> Acquired {
+    pub fn acquire(&mut self, first: u32, last: u32, suspects: Suspects) -> Acquired {
         self.clock += 1;
         if let (true, Some(hot)) = (first == last, self.hot.get_mut(&first)) {
             hot.used = self.clock;
             hot.refs += 1;
-            hot.doubt.add(doubt);
+            hot.suspects.add(suspects);
             return if self.durable(first, last) {
                 Acquired::Durable
             } else {
@@ -115,7 +115,7 @@ impl ActivityLog {
             let hot = self.hot.entry(extent).or_insert_with(|| Hot::new(0));
             hot.used = self.clock;
             hot.refs += 1;
-            hot.doubt.add(doubt);
+            hot.suspects.add(suspects);
         }
         if self.durable(first, last) { Acquired::Durable } else { Acquired::WriteFirst }
     }
@@ -151,24 +151,24 @@ impl ActivityLog {
     }
 
     fn holds(&self, hot: &Hot) -> bool {
-        hot.stored && hot.doubt.crashed & !self.stored == 0
+        hot.stored && hot.suspects.crashed & !self.stored == 0
     }
 
-    /// Returns whether the stored log has all these extents and their doubt.
+    /// Returns whether the stored log has all these extents and their suspects.
     #[must_use]
     pub fn durable(&self, first: u32, last: u32) -> bool {
         (first..=last).all(|e| self.hot.get(&e).is_some_and(|h| self.holds(h)))
     }
 
-    /// Returns the extents that the stored log lacks, or whose doubt it lacks.
+    /// Returns the extents that the stored log lacks, or whose suspects it lacks.
     #[must_use]
     pub fn fresh(&self) -> Vec<u32> {
         self.hot.iter().filter(|(_, h)| !self.holds(h)).map(|(e, _)| *e).collect()
     }
 
-    /// Records that the stored log has these extents and this mask of doubt.
-    pub fn written(&mut self, extents: &[u32], doubt: u32) {
-        self.stored = doubt;
+    /// Records that the stored log has these extents and this mask of suspects.
+    pub fn written(&mut self, extents: &[u32], suspects: u32) {
+        self.stored = suspects;
         for extent in extents {
             if let Some(hot) = self.hot.get_mut(extent) {
                 hot.stored = true;
@@ -179,42 +179,42 @@ impl ActivityLog {
     /// Returns the replicas from which any hot extent may differ if this process dies. The mask is
     /// stored with the log.
     #[must_use]
-    pub fn doubt(&self) -> u32 {
-        self.hot.values().fold(0, |all, hot| all | hot.doubt.crashed)
+    pub fn suspects(&self) -> u32 {
+        self.hot.values().fold(0, |all, hot| all | hot.suspects.crashed)
     }
 
     /// Returns the hot extents in which `peer` may differ from this replica although no bit says
     /// so.
     #[must_use]
-    pub fn doubtful(&self, peer: ReplicaId) -> Vec<u32> {
-        self.hot.iter().filter(|(_, h)| peer.is_in(h.doubt.now)).map(|(e, _)| *e).collect()
+    pub fn suspect_extents(&self, peer: ReplicaId) -> Vec<u32> {
+        self.hot.iter().filter(|(_, h)| peer.is_in(h.suspects.now)).map(|(e, _)| *e).collect()
     }
 
     /// Records that this replica is about to resync `peer`. The peer then clears its own marks
     /// about the two, so only the log here can tell what a crash here may lose.
     pub fn source_of(&mut self, peer: ReplicaId) {
         for hot in self.hot.values_mut() {
-            hot.doubt.crashed |= peer.bit();
+            hot.suspects.crashed |= peer.bit();
         }
     }
 
-    /// Returns whether the stored log contains the doubt about this replica, if there is any.
+    /// Returns whether the stored log names this replica as a suspect, if it is one.
     #[must_use]
     pub fn tells_of(&self, peer: ReplicaId) -> bool {
-        peer.is_in(self.stored) || !peer.is_in(self.doubt())
+        peer.is_in(self.stored) || !peer.is_in(self.suspects())
     }
 
-    /// Clears the present doubt, because the bitmaps in memory now mark it.
+    /// Clears the mask of peers that may differ, because the bitmaps in memory now mark them.
     pub fn noted(&mut self) {
         for hot in self.hot.values_mut() {
-            hot.doubt.now = 0;
+            hot.suspects.now = 0;
         }
     }
 
-    /// Clears the present doubt about a replica that has the same data.
+    /// Takes a replica that has the same data out of the mask of peers that may differ.
     pub fn same_as(&mut self, peer: ReplicaId) {
         for hot in self.hot.values_mut() {
-            hot.doubt.now &= !peer.bit();
+            hot.suspects.now &= !peer.bit();
         }
     }
 
@@ -223,7 +223,7 @@ impl ActivityLog {
     pub fn agreed(&mut self, extents: &[u32], mask: u32) {
         for extent in extents {
             if let Some(hot) = self.hot.get_mut(extent).filter(|h| h.refs == 0) {
-                hot.doubt.now &= !mask;
+                hot.suspects.now &= !mask;
             }
         }
     }
@@ -281,65 +281,74 @@ mod tests {
     #[test]
     fn held_extents_are_never_evicted_and_room_is_made() {
         let mut al = ActivityLog::new(4);
-        assert_eq!(al.acquire(0, 0, Doubt::OWN), Acquired::WriteFirst);
-        al.written(&al.fresh(), al.doubt());
-        assert_eq!(al.acquire(0, 0, Doubt::OWN), Acquired::Durable);
+        assert_eq!(al.acquire(0, 0, Suspects::OWN), Acquired::WriteFirst);
+        al.written(&al.fresh(), al.suspects());
+        assert_eq!(al.acquire(0, 0, Suspects::OWN), Acquired::Durable);
         for e in 1..4 {
-            assert_eq!(al.acquire(e, e, Doubt::OWN), Acquired::WriteFirst);
+            assert_eq!(al.acquire(e, e, Suspects::OWN), Acquired::WriteFirst);
         }
-        al.written(&al.fresh(), al.doubt());
-        assert_eq!(al.acquire(9, 9, Doubt::OWN), Acquired::Full);
+        al.written(&al.fresh(), al.suspects());
+        assert_eq!(al.acquire(9, 9, Suspects::OWN), Acquired::Full);
         assert!(al.victims().is_empty());
         al.release(2, 2);
         assert_eq!(al.victims(), vec![2]);
         let stamp = al.stamp();
         assert_eq!(al.evict(&[2, 1], stamp), vec![2]);
-        assert_eq!(al.acquire(9, 9, Doubt::OWN), Acquired::WriteFirst);
+        assert_eq!(al.acquire(9, 9, Suspects::OWN), Acquired::WriteFirst);
     }
 
     #[test]
-    fn a_new_doubt_about_a_hot_extent_is_stored_before_the_write() {
+    fn a_new_suspect_of_a_hot_extent_is_stored_before_the_write() {
         let mut al = ActivityLog::new(4);
-        al.acquire(3, 3, Doubt::of_primary(ReplicaId(1), 7));
-        al.written(&al.fresh(), al.doubt());
-        assert_eq!(al.acquire(3, 3, Doubt::of_primary(ReplicaId(1), 7)), Acquired::Durable);
-        assert_eq!((al.doubtful(ReplicaId(1)), al.doubtful(ReplicaId(2))), (vec![], vec![3]));
-        let (fresh, before) = (al.fresh(), al.doubt());
-        assert_eq!(al.acquire(3, 3, Doubt::of_primary(ReplicaId(2), 7)), Acquired::WriteFirst);
-        // A write of the log that was already in flight does not contain the new doubt.
+        al.acquire(3, 3, Suspects::of_primary(ReplicaId(1), 7));
+        al.written(&al.fresh(), al.suspects());
+        assert_eq!(al.acquire(3, 3, Suspects::of_primary(ReplicaId(1), 7)), Acquired::Durable);
+        assert_eq!(
+            (al.suspect_extents(ReplicaId(1)), al.suspect_extents(ReplicaId(2))),
+            (vec![], vec![3])
+        );
+        let (fresh, before) = (al.fresh(), al.suspects());
+        assert_eq!(al.acquire(3, 3, Suspects::of_primary(ReplicaId(2), 7)), Acquired::WriteFirst);
+        // A write of the log that was already in flight does not contain the new suspect.
         al.written(&fresh, before);
         assert!(!al.durable(3, 3));
-        al.written(&al.fresh(), al.doubt());
+        al.written(&al.fresh(), al.suspects());
         assert!(al.durable(3, 3));
-        assert_eq!((al.doubtful(ReplicaId(1)), al.doubtful(ReplicaId(2))), (vec![3], vec![3]));
+        assert_eq!(
+            (al.suspect_extents(ReplicaId(1)), al.suspect_extents(ReplicaId(2))),
+            (vec![3], vec![3])
+        );
         al.release(3, 3);
         al.release(3, 3);
         al.release(3, 3);
         al.agreed(&[3], 0b10);
-        assert_eq!((al.doubtful(ReplicaId(1)), al.doubtful(ReplicaId(2))), (vec![], vec![3]));
+        assert_eq!(
+            (al.suspect_extents(ReplicaId(1)), al.suspect_extents(ReplicaId(2))),
+            (vec![], vec![3])
+        );
         al.same_as(ReplicaId(2));
-        assert_eq!(al.doubtful(ReplicaId(2)), vec![]);
-        al.acquire(3, 3, Doubt::of_primary(ReplicaId(1), 7));
+        assert_eq!(al.suspect_extents(ReplicaId(2)), vec![]);
+        al.acquire(3, 3, Suspects::of_primary(ReplicaId(1), 7));
         al.noted();
-        assert_eq!((al.doubtful(ReplicaId(2)), al.doubt()), (vec![], u32::MAX));
+        assert_eq!((al.suspect_extents(ReplicaId(2)), al.suspects()), (vec![], u32::MAX));
     }
 
     #[test]
-    fn a_source_doubts_its_target_in_the_stored_log() {
+    fn a_source_suspects_its_target_in_the_stored_log() {
         let mut al = ActivityLog::new(4);
         assert!(al.tells_of(ReplicaId(1)), "nothing is hot");
-        al.acquire(3, 3, Doubt::of_primary(ReplicaId(1), 7));
-        al.written(&al.fresh(), al.doubt());
+        al.acquire(3, 3, Suspects::of_primary(ReplicaId(1), 7));
+        al.written(&al.fresh(), al.suspects());
         assert!(al.tells_of(ReplicaId(1)) && al.durable(3, 3));
         al.source_of(ReplicaId(1));
-        assert!(!al.tells_of(ReplicaId(1)) && al.doubtful(ReplicaId(1)).is_empty());
-        al.written(&al.fresh(), al.doubt());
+        assert!(!al.tells_of(ReplicaId(1)) && al.suspect_extents(ReplicaId(1)).is_empty());
+        al.written(&al.fresh(), al.suspects());
         assert!(al.tells_of(ReplicaId(1)) && al.durable(3, 3));
     }
 
     #[test]
     fn a_write_wider_than_the_log_still_goes_when_the_log_is_empty() {
         let mut al = ActivityLog::new(2);
-        assert_eq!(al.acquire(0, 3, Doubt::OWN), Acquired::WriteFirst);
+        assert_eq!(al.acquire(0, 3, Suspects::OWN), Acquired::WriteFirst);
     }
 }

@@ -335,7 +335,7 @@ impl<D: Clone> Engine<D> {
             After::Group => self.group_local_done(),
             After::EvictFlush(extents, stamp) => self.evict_bits(extents, stamp),
             After::EvictBits(extents, stamp) => self.evicted(&extents, stamp),
-            After::Log(extents, doubt) => self.log_written(&extents, doubt),
+            After::Log(extents, suspects) => self.log_written(&extents, suspects),
             After::Cold(extents, stamp) => self.cold_done(&extents, stamp),
             After::PeerFlush { peer, conn, id } => self.flushed_for(peer, conn, id),
             After::PeerFlushStored { peer, conn, id } => {
@@ -473,7 +473,7 @@ impl<D: Clone> Engine<D> {
         } else if self.change.rotation.is_some() || (self.rotation_due() && self.lost() == 0) {
             Some("a new generation is being stored")
         } else if self.lost() != 0 {
-            Some("a peer is lost and nobody has said that it may be left behind")
+            Some("waiting for permission to continue without a lost peer")
         } else if !self.majority() {
             Some("the majority of replicas is not connected")
         } else {

@@ -346,7 +346,7 @@ fn sealed(bytes: &[u8], magic: &[u8; 8]) -> bool {
 /// Encodes the hot extents and the replicas from which they may differ after a crash. `seq` picks
 /// the slot.
 #[must_use]
-pub fn encode_log(layout: Layout, seq: u64, extents: &[u32], doubt: u32) -> Vec<Piece> {
+pub fn encode_log(layout: Layout, seq: u64, extents: &[u32], suspects: u32) -> Vec<Piece> {
     let mut bytes = vec![0; SLOT];
     bytes[..8].copy_from_slice(LOG_MAGIC);
     let extents = &extents[..extents.len().min(MOST_HOT)];
@@ -355,7 +355,7 @@ pub fn encode_log(layout: Layout, seq: u64, extents: &[u32], doubt: u32) -> Vec<
     for (i, extent) in extents.iter().enumerate() {
         put32(&mut bytes, 24 + 4 * i, *extent);
     }
-    put32(&mut bytes, SLOT - 4, !doubt);
+    put32(&mut bytes, SLOT - 4, !suspects);
     seal(&mut bytes);
     layout.both(2 + seq % 2, bytes)
 }
@@ -513,7 +513,7 @@ pub struct Stored {
     /// Hot extents.
     pub hot: Vec<u32>,
     /// Replicas from which these may differ after a crash.
-    pub doubt: u32,
+    pub suspects: u32,
     /// For every replica: the blocks that it lacks.
     pub bitmaps: Vec<Bitmap>,
     /// Bitmap pages that were missing or damaged.
@@ -607,11 +607,12 @@ pub fn read(config: &crate::Config, source: &(impl Source + ?Sized)) -> Result<S
         return Err(MetaError::Contradicts("order or number of replicas"));
     }
     let logs = slots[2..].iter().flatten().filter_map(|bytes| decode_log(bytes));
-    let (log_seq, hot, doubt) = logs.max_by_key(|log| log.0).ok_or(MetaError::NoSuperblock)?;
+    let (log_seq, hot, suspects) = logs.max_by_key(|log| log.0).ok_or(MetaError::NoSuperblock)?;
     let extents = head.size.div_ceil(crate::activity::EXTENT);
     let hot = hot.into_iter().filter(|e| u64::from(*e) < extents).collect();
     let (layout, bitmaps, completion) = (layout_of(&head), Vec::new(), Vec::new());
-    let mut stored = Stored { head, layout, log_seq, hot, doubt, bitmaps, damaged: 0, completion };
+    let mut stored =
+        Stored { head, layout, log_seq, hot, suspects, bitmaps, damaged: 0, completion };
     (0..replicas).for_each(|replica| stored.read_bitmap(replica, source));
     Ok(stored)
 }
@@ -695,7 +696,7 @@ mod tests {
         apply(&mut file, &pieces);
         apply(&mut file, &encode_log(layout, 2, &[3, 5], 6));
         let stored = read(&config, &file).unwrap();
-        assert_eq!((stored.head.current.0, stored.hot, stored.doubt), (99, vec![3, 5], 6));
+        assert_eq!((stored.head.current.0, stored.hot, stored.suspects), (99, vec![3, 5], 6));
         file[first + 40] ^= 1;
         assert_eq!(read(&config, &file).unwrap().head.current.0, 99, "the copy");
         file[second + 40] ^= 1;

@@ -104,7 +104,7 @@ pub(crate) enum Ending {
 /// # Errors
 /// When the daemon cannot start, or membership has failed permanently.
 pub(crate) async fn run() -> anyhow::Result<Ending> {
-    crm_membership::settle(&Settings::path()).context("put away the line that was given up")?;
+    crm_membership::settle(&Settings::path()).context("archive the discarded history")?;
     let settings = Settings::load(&Settings::path()).context("read the node's settings")?;
     let (me, data_dir) = (settings.name.clone(), settings.data_dir.clone());
     let raft_id = settings.raft_id;

@@ -205,7 +205,7 @@ fn demote(context: &Context, status: &VolumeStatus) -> Result<(), Failure> {
             Err(Refusal::No(code, why)) if code == "busy" => {
                 let found = status.device.as_deref().map(holders::of_device).unwrap_or_default();
                 let by = if found.is_empty() {
-                    "nobody that can be seen".to_owned()
+                    "an unknown process".to_owned()
                 } else {
                     found.join(", ")
                 };

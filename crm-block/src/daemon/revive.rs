@@ -1,7 +1,7 @@
 //! Attaches a replica again whose disk had failed or stalled, and works again.
 
 use super::{Daemon, Entry, lock};
-use crate::refusal::No;
+use crate::refusal::Refused;
 use crate::volume::Volume;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -87,7 +87,7 @@ impl Daemon {
         if same && volume.may_return() {
             tracing::info!(volume = name, "the disk works again: attaching it");
             let again = self.take_down(entry).and_then(|()| self.bring_up(entry));
-            if let Err(No { why, .. }) = again {
+            if let Err(Refused { why, .. }) = again {
                 tracing::error!(volume = name, why, "cannot attach the disk again");
             }
         }

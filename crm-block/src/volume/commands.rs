@@ -2,7 +2,7 @@
 
 use super::{Here, Volume};
 use crate::front::Buffer;
-use crate::refusal::No;
+use crate::refusal::Refused;
 use crm_replica::{Disk, Event, Refusal, RequestId};
 use std::io;
 use std::sync::atomic::Ordering;
@@ -30,7 +30,7 @@ pub(crate) enum CommandError {
     Io(#[from] io::Error),
 }
 
-impl From<CommandError> for No {
+impl From<CommandError> for Refused {
     fn from(error: CommandError) -> Self {
         let code = match &error {
             CommandError::Refused(Refusal::NotUpToDate) => "not-up-to-date",

@@ -5,7 +5,7 @@ use super::{Here, Volume, resync_limit};
 use crate::area::{self, DiskArea, place_to_move};
 use crate::ledger::{Home, Next};
 use crate::pins::PinFile;
-use crate::refusal::No;
+use crate::refusal::Refused;
 use crate::sums::AT_ONCE;
 use crate::{attach, files, store};
 use crm_proto::block::{self as proto, VolumeSpec};
@@ -26,7 +26,7 @@ impl Volume {
 
     /// Applies a changed definition. `renewed` is the mask of replicas that belong to other nodes
     /// than before.
-    pub(crate) fn reshape(&self, spec: VolumeSpec, renewed: u8) -> Result<(), No> {
+    pub(crate) fn reshape(&self, spec: VolumeSpec, renewed: u8) -> Result<(), Refused> {
         let (size, had_area) = (spec.size_bytes, self.lock().area.is_some());
         // A disk that has failed is prepared when it is attached again.
         if self.lock().engine.disk() != Disk::Diskless {
@@ -60,7 +60,7 @@ impl Volume {
     }
 
     /// Prepares the disk and the metadata for a new definition, or says why they cannot hold it.
-    fn make_room(&self, spec: &VolumeSpec) -> Result<(), No> {
+    fn make_room(&self, spec: &VolumeSpec) -> Result<(), Refused> {
         let (data, size, area) = (self.data()?, spec.size_bytes, self.lock().area);
         if area.is_some_and(|area| size <= area.room) {
             return Ok(());
@@ -69,12 +69,12 @@ impl Volume {
         if area.is_some() {
             match place_to_move(&data.disk, &memory, size, area) {
                 Ok(place) => return self.move_to(place),
-                Err(No { code: "no-space", .. }) => {}
+                Err(Refused { code: "no-space", .. }) => {}
                 Err(no) => return Err(no),
             }
         }
         let fits = attach::need_length(&data.disk, &memory, size);
-        fits.map_err(|no| No::new("io", format!("the disk here {no}")))?;
+        fits.map_err(|no| Refused::new("io", format!("the disk here {no}")))?;
         if let Some(area) = area {
             return self.move_to_files(area, spec);
         }
@@ -92,7 +92,7 @@ impl Volume {
     }
 
     /// Moves the metadata from files to the end of the disk.
-    pub(crate) fn migrate(&self) -> Result<(), No> {
+    pub(crate) fn migrate(&self) -> Result<(), Refused> {
         if self.lock().area.is_some() {
             return Ok(());
         }
@@ -104,7 +104,7 @@ impl Volume {
     }
 
     /// Moves the metadata to a new area.
-    fn move_to(&self, area: Area) -> Result<(), No> {
+    fn move_to(&self, area: Area) -> Result<(), Refused> {
         let (data, spec) = (self.data()?, self.spec());
         let next = DiskArea::new(&data.disk, area, &spec)?;
         self.begin_move(Next { shelf: next.shelf(), home: Home::Area(next) })?;
@@ -113,7 +113,7 @@ impl Volume {
     }
 
     /// Moves the metadata from its area to files, because the volume of `wanted` needs that space.
-    fn move_to_files(&self, area: Area, wanted: &VolumeSpec) -> Result<(), No> {
+    fn move_to_files(&self, area: Area, wanted: &VolumeSpec) -> Result<(), Refused> {
         let (data, places, name) = (self.data()?, &self.places, &self.name);
         let move_it = || {
             places.remove_metadata(name)?;
@@ -146,7 +146,7 @@ impl Volume {
 
     /// Copies the checksums and then the metadata while the volume is in use. The size stays, so
     /// that nothing is written over an old area before the new place has taken over.
-    fn finish_move(&self, area: Option<Area>) -> Result<(), No> {
+    fn finish_move(&self, area: Option<Area>) -> Result<(), Refused> {
         let spec = self.spec();
         let extents = checksums::extents(spec.size_bytes);
         let copied = (0..extents).step_by(index(u64::from(AT_ONCE))).try_for_each(|from| {
@@ -156,7 +156,7 @@ impl Volume {
         let moved = copied.and_then(|()| self.apply(VolumeSpec::clone(&spec), 0, area));
         let ended = self.with_ledger(|ledger, _| Ok(ledger.end_move()));
         if moved.and(ended)? != area {
-            return Err(No::new("io", "the disk failed while the metadata was being moved"));
+            return Err(Refused::new("io", "the disk failed while the metadata was being moved"));
         }
         tracing::info!(volume = self.name, ?area, "the metadata has moved");
         Ok(())

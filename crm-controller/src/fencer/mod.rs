@@ -379,7 +379,8 @@ impl Fencer {
                 Stage::Delaying(at) if now_ms >= at => self.stage(number, Stage::Ready),
                 Stage::Clock(_) if !self.world.armed.contains(request.target()) => {
                     // The watchdog may have been fed again, so the wait proves nothing.
-                    let why = "it was heard, or we were not there, while its watchdog had its time";
+                    let why =
+                        "watchdog fencing not confirmed: the node answered, or this node stalled";
                     let why = why.to_owned();
                     if let Some(request) = self.requests.get_mut(&number) {
                         request.tell(now_ms, None, false, why);

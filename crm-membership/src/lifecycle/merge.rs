@@ -66,7 +66,7 @@ pub enum SettleError {
     #[error(transparent)]
     Settings(#[from] SettingsError),
     /// A file cannot be read, moved or written.
-    #[error("cannot put the line that was given up away in `{dir}`")]
+    #[error("cannot archive the discarded history in `{dir}`")]
     Files {
         /// The data directory.
         dir: PathBuf,

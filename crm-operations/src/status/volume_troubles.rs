@@ -64,7 +64,7 @@ fn gone_back(status: &StatusReply, volume: &Volume) -> Vec<Trouble> {
         let caution = caution(status, volume).map(|words| format!(". {words}")).unwrap_or_default();
         let force = format!("run on {node}: crm volume promote {} --force{caution}", volume.name);
         let remedy = match source {
-            Some(source) => format!("it copies the data of {source} when they are connected"),
+            Some(source) => format!("it is resynced from {source} when they are connected"),
             None if good.is_empty() => format!("to go on without these writes, {force}"),
             None => {
                 format!("start {}, or to go on without these writes, {force}", good.join(" or "))

@@ -66,9 +66,7 @@ pub struct Greeting {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum Refusal {
     /// The caller has missed a generation.
-    #[error(
-        "the cluster has gone on without you: your lineage is stale, stop what you run and rejoin"
-    )]
+    #[error("the caller missed a takeover: it must stop its resources and rejoin")]
     Stale,
     /// This node has missed a generation.
     #[error("this node is stale: it has to rejoin first")]

@@ -256,9 +256,9 @@ impl<D: Clone> Engine<D> {
     /// Returns whether replicas in sync may differ in a block without any damage: in added space,
     /// and where the last primary left writes that only the next one will make equal.
     fn is_unsettled(&self, block: u64) -> bool {
-        let doubted = |p: ReplicaId| self.in_sync(p) && self.doubts(p, block);
+        let suspected = |p: ReplicaId| self.in_sync(p) && self.suspects(p, block);
         block >= self.head.progress.filled / BLOCK
-            || (!self.is_primary() && self.others().any(doubted))
+            || (!self.is_primary() && self.others().any(suspected))
     }
 
     /// Decides what has to be done about each block.

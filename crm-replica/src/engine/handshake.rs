@@ -158,7 +158,10 @@ impl<D: Clone> Engine<D> {
             // An earlier primary may have been lost. Which of its last writes each side has is not
             // known. Two secondaries leave these extents to the next primary, which marks them.
             p.compared = true;
-            self.al.doubtful(peer).into_iter().for_each(|extent| self.mark_extent(peer, extent));
+            self.al
+                .suspect_extents(peer)
+                .into_iter()
+                .for_each(|extent| self.mark_extent(peer, extent));
         }
         if theirs.trail.is_none() {
             self.fill_by_resync();

@@ -1,7 +1,7 @@
 //! Requests: their queue, and the path of a write.
 
 use super::Engine;
-use crate::activity::{Acquired, Doubt, EXTENT};
+use crate::activity::{Acquired, EXTENT, Suspects};
 use crate::bitmap::BLOCK;
 use crate::blocks::BlockSet;
 use crate::event::{Effect, Failure};
@@ -208,9 +208,9 @@ impl<D: Clone> Engine<D> {
         }
         let acquired = match op.kind {
             Kind::App { .. } if self.disk == Disk::Diskless => Acquired::Durable,
-            Kind::App { .. } => self.al.acquire(low, high, Doubt::OWN),
+            Kind::App { .. } => self.al.acquire(low, high, Suspects::OWN),
             Kind::Remote { peer, mask, .. } => {
-                self.al.acquire(low, high, Doubt::of_primary(peer, mask))
+                self.al.acquire(low, high, Suspects::of_primary(peer, mask))
             }
             Kind::SyncIn { .. }
             | Kind::FillIn { .. }

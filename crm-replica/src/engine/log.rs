@@ -64,8 +64,8 @@ impl<D: Clone> Engine<D> {
     /// Returns the next write of the log.
     pub(super) fn log_pieces(&mut self) -> Vec<meta::Piece> {
         self.logging.seq += 1;
-        let doubt = self.al.doubt();
-        meta::encode_log(self.layout, self.logging.seq, &self.al.extents(), doubt)
+        let suspects = self.al.suspects();
+        meta::encode_log(self.layout, self.logging.seq, &self.al.extents(), suspects)
     }
 
     /// Starts the next step if none is in progress.
@@ -86,15 +86,15 @@ impl<D: Clone> Engine<D> {
         if !fresh.is_empty() || self.logging.stale {
             self.logging.stale = false;
             self.logging.busy = Busy::Writing;
-            let doubt = self.al.doubt();
+            let suspects = self.al.suspects();
             let pieces = self.log_pieces();
-            self.store(pieces, After::Log(fresh, doubt));
+            self.store(pieces, After::Log(fresh, suspects));
         }
     }
 
-    pub(super) fn log_written(&mut self, extents: &[u32], doubt: u32) {
+    pub(super) fn log_written(&mut self, extents: &[u32], suspects: u32) {
         self.logging.busy = Busy::Idle;
-        self.al.written(extents, doubt);
+        self.al.written(extents, suspects);
         for id in std::mem::take(&mut self.logging.waiting) {
             if self.log_holds(id) {
                 self.issue(id);
@@ -137,7 +137,7 @@ impl<D: Clone> Engine<D> {
     pub(super) fn evict_bits(&mut self, extents: Vec<u32>, stamp: u64) {
         // Only the primary knows whether the other secondaries have these writes.
         for q in self.others().collect::<Vec<_>>() {
-            for extent in self.al.doubtful(q).into_iter().filter(|e| extents.contains(e)) {
+            for extent in self.al.suspect_extents(q).into_iter().filter(|e| extents.contains(e)) {
                 self.mark_extent(q, extent);
                 self.logging.cooled.insert(extent);
             }

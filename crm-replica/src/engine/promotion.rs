@@ -219,7 +219,7 @@ impl<D: Clone> Engine<D> {
     /// because of a write of another replica, or marked in the bitmap (after a crash, for example)
     /// and not resynced since. Marks that are too many for the list are sent ahead of it.
     fn may_differ(&mut self, peer: ReplicaId) -> Vec<u32> {
-        let mut extents: BTreeSet<u32> = self.al.doubtful(peer).into_iter().collect();
+        let mut extents: BTreeSet<u32> = self.al.suspect_extents(peer).into_iter().collect();
         let p = &self.peers[usize::from(peer)];
         if matches!(p.sync, Sync::Target { .. }) {
             return extents.into_iter().collect(); // the source has these marks itself
@@ -285,7 +285,7 @@ impl<D: Clone> Engine<D> {
         }
         for p in self.others() {
             let theirs = promoting.hot.get(&p).cloned().unwrap_or_default();
-            for extent in theirs.into_iter().chain(self.al.doubtful(p)) {
+            for extent in theirs.into_iter().chain(self.al.suspect_extents(p)) {
                 self.mark_extent(p, extent);
             }
         }

@@ -48,7 +48,7 @@ impl<D: Clone> Engine<D> {
         // not continue as if nothing had happened.
         resume.primary &= resume.up_to_date;
         let mut al = ActivityLog::new(config.hot);
-        al.load(&stored.hot, stored.doubt);
+        al.load(&stored.hot, stored.suspects);
         let peers = stored.bitmaps.into_iter().map(Peer::new).collect();
         let mut engine = Self {
             now,
@@ -90,7 +90,7 @@ impl<D: Clone> Engine<D> {
             peer.known = resume.primary && !engine.head.behind(at);
         }
         if !engine.head.clean {
-            engine.recover(&stored.hot, stored.doubt);
+            engine.recover(&stored.hot, stored.suspects);
         }
         engine.begin(shape);
         engine
@@ -115,13 +115,13 @@ impl<D: Clone> Engine<D> {
         self.others().all(|p| self.head.behind(at(p)) || p.is_in(self.config.renewed))
     }
 
-    /// Marks what a crash may have left different: the `hot` extents, for the replicas in `doubt`.
-    fn recover(&mut self, hot: &[u32], doubt: u32) {
+    /// Marks what a crash may have left different: the `hot` extents, for the replicas in `suspects`.
+    fn recover(&mut self, hot: &[u32], suspects: u32) {
         for p in self.others() {
             let at = usize::from(p);
             for first in hot.iter().map(|extent| u64::from(*extent) * EXTENT_BLOCKS) {
                 let end = meta::blocks(self.head.size).min(first + EXTENT_BLOCKS);
-                if doubt & p.bit() != 0 {
+                if suspects & p.bit() != 0 {
                     self.mark(p, first, end);
                 } else {
                     // It was the primary and has marks of its own, unless it is restored.

@@ -109,7 +109,7 @@ impl<D: Clone> Engine<D> {
     /// Returns whether a difference between the disk here and that of a peer would be found in this
     /// block: the peer may lack something there, or the extent is hot.
     #[must_use]
-    pub fn doubts(&self, peer: ReplicaId, block: u64) -> bool {
+    pub fn suspects(&self, peer: ReplicaId, block: u64) -> bool {
         let Some(p) = self.peers.get(usize::from(peer)) else { return true };
         p.bits.get(block)
             || self.head.full[usize::from(peer)]

@@ -16,7 +16,7 @@ enum Knows<'a> {
         bitmaps: Vec<Bitmap>,
         full: Vec<bool>,
         hot: BTreeSet<u32>,
-        doubt: u32,
+        suspects: u32,
         progress: Progress,
         current: Generation,
     },
@@ -43,12 +43,12 @@ impl Knows<'_> {
     }
 
     /// Returns whether a difference from the peer in this block would be found.
-    fn doubts(&self, peer: usize, block: u64) -> bool {
+    fn suspects(&self, peer: usize, block: u64) -> bool {
         match self {
-            Self::Live(engine) => engine.doubts(replica(peer), block),
-            Self::Stored { bitmaps, full, hot, doubt, progress, .. } => {
+            Self::Live(engine) => engine.suspects(replica(peer), block),
+            Self::Stored { bitmaps, full, hot, suspects, progress, .. } => {
                 let extent = u32::try_from(block / EXTENT_BLOCKS).unwrap_or(u32::MAX);
-                let is_hot = hot.contains(&extent) && doubt & bit(peer) != 0;
+                let is_hot = hot.contains(&extent) && suspects & bit(peer) != 0;
                 let marked =
                     bitmaps.get(peer).is_none_or(|bits| block >= bits.blocks() || bits.get(block));
                 is_hot
@@ -94,10 +94,10 @@ impl World {
             return None;
         }
         let hot = stored.hot.into_iter().collect();
-        // After a crash a secondary also doubts the primary, which may have been restored.
-        let doubt = if head.clean { stored.doubt } else { u32::MAX };
+        // After a crash a secondary also suspects the primary, which may have been restored.
+        let suspects = if head.clean { stored.suspects } else { u32::MAX };
         let meta::Super { full, progress, current, .. } = stored.head;
-        Some(Knows::Stored { bitmaps: stored.bitmaps, full, hot, doubt, progress, current })
+        Some(Knows::Stored { bitmaps: stored.bitmaps, full, hot, suspects, progress, current })
     }
 
     /// Returns the mask of the replicas that this primary counts as equal, apart from writes in
@@ -125,8 +125,8 @@ impl World {
                 }
                 let unknown = |block: &u64| {
                     self.differ(a, b, *block)
-                        && (leads_b || !knows_a.doubts(b, *block))
-                        && (leads_a || !knows_b.doubts(a, *block))
+                        && (leads_b || !knows_a.suspects(b, *block))
+                        && (leads_a || !knows_b.suspects(a, *block))
                 };
                 if let Some(block) = self.different(a, b, size / super::BLOCK).find(unknown) {
                     let values = [a, b].map(|n| self.value(n, block));

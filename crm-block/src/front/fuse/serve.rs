@@ -236,7 +236,7 @@ struct Range {
 }
 
 impl Range {
-    /// Finds the units for a range. `None` = the range is empty or longer than a request can be.
+    /// Widens a range to whole sectors. `None` = it is empty or longer than a request can be.
     fn around(start: u64, end: u64) -> Option<Self> {
         let offset = start - start % UNIT;
         let len = u32::try_from(end.checked_next_multiple_of(UNIT)?.checked_sub(offset)?).ok()?;
