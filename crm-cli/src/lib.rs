@@ -114,7 +114,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, mut args: Vec<OsString>) -> u8 {
     if let Some(help) = help::asked(args::Cli::command, args.get(1..).unwrap_or_default()) {
         args.splice(1.., help);
     }
-    let matches = tree.try_get_matches_from(&args);
+    let matches = help::groups::if_asked(tree, &args).try_get_matches_from(&args);
     let cli = match matches.and_then(|mut matches| args::Cli::from_arg_matches_mut(&mut matches)) {
         Ok(cli) => cli,
         Err(error) => {

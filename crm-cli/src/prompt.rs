@@ -15,7 +15,7 @@ use crate::shell::Shell;
 use crate::status::print;
 use crate::status::wait::wait_if_asked;
 use crate::{cluster, configure, fence, help, node, ra, resource, simulate, volume};
-use clap::{CommandFactory, Parser};
+use clap::{CommandFactory, FromArgMatches};
 use std::ffi::OsString;
 use std::path::Path;
 
@@ -94,9 +94,9 @@ fn dispatch(shell: &mut Shell<'_>, command: Cmd) -> Result<(), Fail> {
         Cmd::Volume(command) => volume::run(shell, command),
         Cmd::Doctor(args) => crate::doctor::run(shell, &args),
         Cmd::Report(args) => crate::doctor::report::run(shell, &args),
-        Cmd::Maintenance(args) => crate::node::maintenance::run(shell, args),
-        Cmd::Disarm(args) => crate::cluster::admin::disarm(shell, args),
-        Cmd::Arm => crate::cluster::admin::arm(shell),
+        Cmd::Maintenance(args) => node::maintenance::run(shell, args),
+        Cmd::Disarm(args) => cluster::admin::disarm(shell, args),
+        Cmd::Arm => cluster::admin::arm(shell),
         Cmd::Fence(FenceCmd::Test(args)) => fence::check::run(shell, &args),
         Cmd::Fence(FenceCmd::Setup(args)) => fence::setup::run(shell, &args),
         Cmd::Fence(FenceCmd::Status { output }) => fence::status(shell, output),
@@ -203,7 +203,9 @@ fn session(shell: &mut Shell<'_>, source: &mut Source) -> Result<Next, Fail> {
 /// Carries out a line whose first word is a command of the top level.
 pub(crate) fn line(shell: &mut Shell<'_>, words: Vec<OsString>) -> Result<(), Fail> {
     let words = help::asked(PromptLine::command, &words).unwrap_or(words);
-    match PromptLine::try_parse_from(&words) {
+    let matches =
+        help::groups::if_asked(PromptLine::command(), &words).try_get_matches_from(&words);
+    match matches.and_then(|mut matches| PromptLine::from_arg_matches_mut(&mut matches)) {
         Ok(line) => {
             let done = command(shell, line.command);
             // Only a command line has an exit code of its own.

@@ -8,7 +8,7 @@ const WIDTH: usize = 72;
 
 /// Returns the manual page in the format of `man(7)`.
 pub(crate) fn page(tree: Command) -> String {
-    let mut tree = tree.term_width(WIDTH);
+    let mut tree = super::groups::grouped(tree, Some(WIDTH)).term_width(WIDTH);
     tree.build();
     let about = tree.get_about().map(ToString::to_string).unwrap_or_default();
     let version = tree.get_version().unwrap_or_default();

@@ -1,7 +1,9 @@
-//! Decides whether a command line asks for help, and about which command.
+//! Help: which words are commands, and what they mean. This file decides whether a command line
+//! asks for help, and about which command.
 
 pub(crate) mod abbreviations;
 pub(crate) mod explain;
+pub(crate) mod groups;
 pub(crate) mod levels;
 pub(crate) mod manual;
 pub(crate) mod properties;
