@@ -160,7 +160,8 @@ fn call_from(
         notify(context, &["-P", &copy.display().to_string()])?;
     }
     // The first answer may have gone to the dead node. Linux answers twice a second at most.
-    std::thread::park_timeout(Duration::from_millis(600));
+    #[expect(clippy::disallowed_methods, reason = "only time ends the rate limit of the client")]
+    std::thread::sleep(Duration::from_millis(600));
     tickle_all();
     Ok(())
 }

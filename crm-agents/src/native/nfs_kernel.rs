@@ -172,7 +172,8 @@ pub(super) fn release<'a>(
             .map_err(|e| Failure::io("read the lease time", &e))?;
         let lease: u64 =
             lease.trim().parse().map_err(|e| Failure::io("read the lease time", &e))?;
-        std::thread::park_timeout(Duration::from_secs(lease + 2).min(context.left()));
+        #[expect(clippy::disallowed_methods, reason = "only time ends a lease")]
+        std::thread::sleep(Duration::from_secs(lease + 2).min(context.left()));
     }
     Ok(())
 }

@@ -57,7 +57,11 @@ impl Daemon {
     /// hang.
     pub(super) fn revive(self: &Arc<Self>) {
         loop {
-            std::thread::park_timeout(LOOK);
+            #[expect(
+                clippy::disallowed_methods,
+                reason = "no event reports that a disk works again"
+            )]
+            std::thread::sleep(LOOK);
             let entries: Vec<Arc<Entry>> = lock(&self.volumes).values().cloned().collect();
             for entry in entries {
                 let live = lock(&entry.live).clone();

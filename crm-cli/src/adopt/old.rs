@@ -23,7 +23,6 @@ pub(super) struct Old {
 }
 
 /// Asks until the answer is no error. The old programs have no event to wait for.
-#[expect(clippy::disallowed_methods, reason = "the command line has no runtime")]
 pub(super) fn until<T>(
     limit: Duration,
     mut ask: impl FnMut() -> Result<T, Fail>,
@@ -31,7 +30,7 @@ pub(super) fn until<T>(
     let end = Instant::now() + limit;
     loop {
         match ask() {
-            Err(_) if Instant::now() < end => std::thread::sleep(Duration::from_millis(400)),
+            Err(_) if Instant::now() < end => crate::clock::pause(Duration::from_millis(400)),
             answer => return answer,
         }
     }

@@ -196,7 +196,7 @@ fn watch_start(
         if Instant::now() >= until {
             return Err(late(last.as_deref(), limit_ms));
         }
-        std::thread::park_timeout(PAUSE);
+        clock::pause(PAUSE);
     }
 }
 

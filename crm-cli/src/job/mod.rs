@@ -100,6 +100,6 @@ fn watch(shell: &mut Shell<'_>, id: JobId, timeout_ms: u64) -> Result<Job, Fail>
                 format!("crm job wait {id}, or crm job cancel {id}"),
             ));
         }
-        std::thread::park_timeout(AGAIN);
+        clock::pause(AGAIN);
     }
 }

@@ -61,7 +61,7 @@ pub(super) fn drive(shell: &mut Shell<'_>, mut job: Job, timeout_ms: u64) -> Res
                 job::worked(&job, result, crm_host::wall_ms())
             }
             Next::Wait if began.elapsed() < Duration::from_millis(timeout_ms) => {
-                std::thread::park_timeout(LOOK);
+                clock::pause(LOOK);
                 continue;
             }
             Next::Wait => {
@@ -125,7 +125,7 @@ fn acts(shell: &mut Shell<'_>, all: &[Act]) -> Result<(), String> {
         loop {
             match obey(shell, &act.order) {
                 Err(_) if began.elapsed() < Duration::from_millis(act.patience_ms) => {
-                    std::thread::park_timeout(LOOK);
+                    clock::pause(LOOK);
                 }
                 done => return done.map_err(|fail| fail.to_string()),
             }

@@ -26,7 +26,7 @@ pub(crate) fn until<T>(
         if Instant::now() >= end {
             return Ok(None);
         }
-        std::thread::park_timeout(PAUSE);
+        crate::clock::pause(PAUSE);
     }
 }
 

@@ -260,7 +260,7 @@ pub(super) fn verify(shell: &mut Shell<'_>, name: &str, wait: WaitArgs) -> Resul
                 format!("see `crm volume status {name}`; the verification continues"),
             ));
         }
-        std::thread::park_timeout(Duration::from_millis(200));
+        crate::clock::pause(Duration::from_millis(200));
     }
 }
 
@@ -313,7 +313,7 @@ pub(super) fn promote(shell: &mut Shell<'_>, name: &str, force: bool) -> Result<
             block::Reply::Refused { code, .. }
                 if code == "peer-unknown" && Instant::now() < end =>
             {
-                std::thread::park_timeout(Duration::from_millis(200));
+                crate::clock::pause(Duration::from_millis(200));
             }
             block::Reply::Refused { code, why } => {
                 return Err(Fail::refused(format!("{why} ({code})")));

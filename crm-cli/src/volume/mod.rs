@@ -88,7 +88,7 @@ fn events(shell: &mut Shell<'_>) -> Result<(), Fail> {
             shell.ui.data(&serde_json::json!(now).to_string());
             last = Some(seen);
         }
-        std::thread::park_timeout(LOOK);
+        clock::pause(LOOK);
     }
 }
 

@@ -53,7 +53,11 @@ impl Sockets {
                 // `poll` failed (out of memory or worse). Wait here instead, so that heartbeats are
                 // still sent on time.
                 tracing::error!(%error, "cannot wait for heartbeats");
-                std::thread::park_timeout(limit);
+                #[expect(
+                    clippy::disallowed_methods,
+                    reason = "this thread has no runtime, and poll failed"
+                )]
+                std::thread::sleep(limit);
                 return Vec::new();
             }
         }
