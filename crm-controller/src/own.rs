@@ -435,7 +435,7 @@ impl Controller {
         if history.role != Some(Role::Promoted) || self.own.running.contains_key(resource) {
             return false;
         }
-        self.report_failure(resource, 0, (rc::FAILED_PROMOTED, rc::RUNNING_PROMOTED), reason);
+        self.report_failure(resource, 0, rc::FAILED_PROMOTED, rc::RUNNING_PROMOTED, reason);
         true
     }
 
@@ -444,7 +444,8 @@ impl Controller {
         &mut self,
         resource: &str,
         interval_ms: u64,
-        (rc, expected_rc): (i32, i32),
+        rc: i32,
+        expected_rc: i32,
         reason: String,
     ) {
         self.own.calls += 1;

@@ -88,7 +88,7 @@ impl Controller {
         let history = self.own.status.resources.get(node);
         let interval_ms = history.and_then(|h| h.monitors.keys().next().copied()).unwrap_or(0);
         let reason = "the connection is broken".to_owned();
-        self.report_failure(node, interval_ms, (rc::ERR_GENERIC, rc::OK), reason);
+        self.report_failure(node, interval_ms, rc::ERR_GENERIC, rc::OK, reason);
         self.disconnect(node, false);
     }
 

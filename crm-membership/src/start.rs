@@ -181,7 +181,7 @@ async fn begin(settings: Settings, run_dir: PathBuf) -> Result<Inner, StartError
     let dial = tonic::transport::Endpoint::connect_lazy;
     let failure = watch::Sender::new(None);
     let (succession, effects) =
-        succeed(&settings, &run_dir, incarnation, (&log, &machine), failure.clone())?;
+        succeed(&settings, &run_dir, incarnation, &log, &machine, failure.clone())?;
     let lookout = Lookout::open(settings.raft_id, incarnation, &log, &succession)?;
     let context = Arc::new(NodeContext::new(settings, keys, machine, succession, lookout, dial));
     surrender.into_iter().for_each(|surrender| merge::take_up(&context, surrender));
@@ -340,7 +340,8 @@ pub(crate) fn succeed(
     settings: &Settings,
     run_dir: &Path,
     incarnation: u64,
-    (log, machine): (&LogStore, &Machine),
+    log: &LogStore,
+    machine: &Machine,
     failure: watch::Sender<Option<String>>,
 ) -> Result<(Arc<Succession>, mpsc::UnboundedReceiver<Effect>), StartError> {
     let set_up = |why: String| StartError::SetUp { what: "the takeover", why };

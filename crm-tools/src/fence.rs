@@ -74,7 +74,7 @@ fn run(call: &Call, cluster: &mut Cluster<'_>) -> Result<Answer, Fail> {
         "history" => Ok(history(&reply, node)),
         "last" => last(&reply, node),
         "list" | "list-registered" => devices(cluster, &reply, (command == "list").then_some(node)),
-        _ => fence(options, cluster, &reply, (command, node)),
+        _ => fence(options, cluster, &reply, command, node),
     }
 }
 
@@ -90,7 +90,8 @@ fn fence(
     options: &Options,
     cluster: &mut Cluster<'_>,
     reply: &StatusReply,
-    (command, node): (&str, &str),
+    command: &str,
+    node: &str,
 ) -> Result<Answer, Fail> {
     let action = match command {
         "fence" => Some(Action::Off),

@@ -38,7 +38,7 @@ fn run(call: &Call, cluster: &mut Cluster<'_>) -> Result<Answer, Fail> {
     let value = match options.last_of(&["query", "update", "delete"]) {
         Some("update") => options.get("update"),
         Some("delete") => None,
-        _ => return query(call, cluster, (&place, &node), &name),
+        _ => return query(call, cluster, &place, &node, &name),
     };
     set(cluster, &place, &name, value).map(|()| Answer::silent())
 }
@@ -47,7 +47,8 @@ fn run(call: &Call, cluster: &mut Cluster<'_>) -> Result<Answer, Fail> {
 fn query(
     call: &Call,
     cluster: &mut Cluster<'_>,
-    (place, node): (&Place, &str),
+    place: &Place,
+    node: &str,
     name: &str,
 ) -> Result<Answer, Fail> {
     let permanent = |cluster: &mut Cluster<'_>| -> Result<Option<String>, Fail> {

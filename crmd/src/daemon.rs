@@ -568,8 +568,8 @@ impl Daemon {
             }
             Effect::Fence { call, node, task, limit_ms } => {
                 self.fencing_begins(task.target.as_deref());
-                let run = (call, node, task, limit_ms);
-                self.agents.begin(&mut self.runs, self.events.clone(), run);
+                let work = crm_proto::peer::FenceCall { task, limit_ms };
+                self.agents.begin(&mut self.runs, self.events.clone(), call, node, work);
             }
             Effect::CancelFence { call, node } => {
                 if let Some(run) = self.runs.remove(&call) {

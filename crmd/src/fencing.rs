@@ -5,7 +5,7 @@ use crate::input::Input;
 use crm_agents::fence;
 use crm_controller::Event;
 use crm_core::cib::Cib;
-use crm_core::fencing::{Abilities, Answer, Config, Task};
+use crm_core::fencing::{Abilities, Answer, Config};
 use crm_core::store::State;
 use crm_membership::{FenceWork, Handle};
 use crm_proto::peer::FenceCall;
@@ -86,9 +86,11 @@ impl Agents {
         &self,
         runs: &mut Runs,
         events: mpsc::UnboundedSender<Input>,
-        run: (u64, String, Task, u64),
+        number: u64,
+        node: String,
+        call: FenceCall,
     ) {
-        let (number, node, task, limit_ms) = run;
+        let task = &call.task;
         tracing::warn!(
             device = task.device,
             action = task.verb.word(),
@@ -97,7 +99,6 @@ impl Agents {
             "fencing"
         );
         let agents = self.clone();
-        let call = FenceCall { task, limit_ms };
         let work = tokio::spawn(async move {
             let answer = if node == agents.me {
                 agents.run_here(&call).await

@@ -22,11 +22,12 @@ impl Client {
         }
     }
 
-    /// Keeps this side with the merged configuration. `(base, version)` are the configuration
+    /// Keeps this side with the merged configuration. `base` and `version` are the configuration
     /// versions of this side and of the other one that were merged.
     pub(crate) async fn merge(
         &self,
-        (base, version): (u64, u64),
+        base: u64,
+        version: u64,
         cib: Box<Cib>,
         message: String,
         by: String,

@@ -215,7 +215,8 @@ impl Connection {
         &self,
         base: u64,
         cib: Cib,
-        (by, message): (&str, String),
+        by: &str,
+        message: String,
         trial_ms: Option<u64>,
     ) -> Reply {
         let (state, when_ms) = (self.client.handle.state().borrow().clone(), crm_host::wall_ms());
@@ -242,10 +243,10 @@ impl Connection {
     async fn answer(&self, request: Request, by: &str) -> Reply {
         match request {
             Request::Commit { base, cib, message } => {
-                self.commit(base, *cib, (by, message), None).await
+                self.commit(base, *cib, by, message, None).await
             }
             Request::CommitOnTrial { base, cib, message, for_ms } => {
-                self.commit(base, *cib, (by, message), Some(for_ms)).await
+                self.commit(base, *cib, by, message, Some(for_ms)).await
             }
             Request::Operate { operation, force, message } => {
                 let asker = Asker { author: by, command: &message, now_ms: crm_host::wall_ms() };
@@ -270,7 +271,7 @@ impl Connection {
             Request::Rename { name } => self.client.spread(Command::Rename { name }).await,
             Request::Divergence => self.client.divergence().await,
             Request::Merge { base, theirs, cib, message } => {
-                self.client.merge((base, theirs), cib, message, by.to_owned()).await
+                self.client.merge(base, theirs, cib, message, by.to_owned()).await
             }
             Request::RemoveNode { node, force } => {
                 self.client.remove(node, force, by.to_owned()).await

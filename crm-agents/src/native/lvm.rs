@@ -72,7 +72,7 @@ fn run(context: &Context, action: Action) -> Result<i32, Failure> {
     };
     let devices = active(&group, volume.as_deref())?;
     match (action, devices.first()) {
-        (Action::Start, _) => start(context, (&group, &target), tag.as_deref())?,
+        (Action::Start, _) => start(context, &group, &target, tag.as_deref())?,
         (Action::Stop, None) => {}
         (Action::Stop, Some(_)) => {
             let lvm = Lvm::for_group(&group);
@@ -102,11 +102,7 @@ fn active(group: &str, volume: Option<&str>) -> Result<Vec<String>, Failure> {
     Ok(tool("dmsetup", &columns)?.lines().filter_map(device).collect())
 }
 
-fn start(
-    context: &Context,
-    (group, target): (&str, &str),
-    tag: Option<&str>,
-) -> Result<(), Failure> {
+fn start(context: &Context, group: &str, target: &str, tag: Option<&str>) -> Result<(), Failure> {
     let lvm = Lvm::for_group(group);
     if lvm.devices.is_none() {
         // The disk may have appeared since LVM has last looked.

@@ -211,11 +211,11 @@ pub fn resume(
     }
     match record.means {
         Means::FuseLoop { loop_number } => {
-            let kept = (Some(loop_number), deposit.fds);
-            Ok(Box::new(fuse::FuseFront::resume(spec, kept, target, keeper)?))
+            let number = Some(loop_number);
+            Ok(Box::new(fuse::FuseFront::resume(spec, number, deposit.fds, target, keeper)?))
         }
         Means::Fuse => {
-            Ok(Box::new(fuse::FuseFront::resume(spec, (None, deposit.fds), target, keeper)?))
+            Ok(Box::new(fuse::FuseFront::resume(spec, None, deposit.fds, target, keeper)?))
         }
         Means::Ublk { number } => {
             Ok(Box::new(ublk::UblkFront::resume(spec, number, &target, keeper)?))

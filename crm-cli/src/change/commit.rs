@@ -75,7 +75,7 @@ pub(crate) fn commit(
             let Some(merged) =
                 merge(Some(base), &current, &cib, &Choices::default()).ok().filter(|_| apart)
             else {
-                return Err(outdated(base, (version, now), &current, &cib));
+                return Err(outdated(base, version, &current, now, &cib));
             };
             // The other change may have put a volume to use that this one deletes.
             let consent = |loss: &_| Consent::of(loss, force, true);
@@ -140,7 +140,7 @@ fn brief_lint(shell: &mut Shell<'_>, base: &Cib, cib: &Cib) {
 }
 
 /// Returns the error for a commit that is based on an old version. It shows what has changed since.
-fn outdated(base: &Cib, (version, now): (u64, u64), current: &Cib, mine: &Cib) -> Fail {
+fn outdated(base: &Cib, version: u64, current: &Cib, now: u64, mine: &Cib) -> Fail {
     let theirs = diff::render(&diff::diff(base, current));
     let mine = diff::render(&diff::diff(base, mine));
     Fail::with_remedy(

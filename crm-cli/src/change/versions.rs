@@ -55,7 +55,8 @@ pub(crate) fn undo(
                 )
             })?;
     }
-    go_back(shell, &now, (cib, number..=number), (format!("crm undo {number}"), how))
+    let message = format!("crm undo {number}");
+    go_back(shell, &now, Earlier { cib, undone: number..=number, message }, how)
 }
 
 /// `crm revert`: returns to a version. Like a file, it does not end a drain or a stop.
@@ -64,17 +65,26 @@ pub(crate) fn revert(shell: &mut Shell<'_>, version: u64, how: ChangeArgs) -> Re
         (temporary::without(&stored(shell, version)?.cib), shell.daemon.cib()?);
     // What is out of service now stays so, also if it was started then.
     temporary::keep_newer(&Cib::default(), &now.1, &mut cib);
-    go_back(shell, &now, (cib, version + 1..=now.0), (format!("crm revert {version}"), how))
+    let message = format!("crm revert {version}");
+    go_back(shell, &now, Earlier { cib, undone: version + 1..=now.0, message }, how)
+}
+
+/// An earlier configuration to return to.
+struct Earlier {
+    cib: Cib,
+    /// The versions that are taken back.
+    undone: RangeInclusive<u64>,
+    /// The message of the commit.
+    message: String,
 }
 
 /// Commits an earlier configuration, with the volumes and members of today: a disk that was
-/// replaced since holds old data. Only a deleted volume comes back. `undone` are the versions that
-/// it takes back.
+/// replaced since holds old data. Only a deleted volume comes back.
 fn go_back(
     shell: &mut Shell<'_>,
     (version, base): &(u64, Cib),
-    (mut cib, undone): (Cib, RangeInclusive<u64>),
-    (message, how): (String, ChangeArgs),
+    Earlier { mut cib, undone, message }: Earlier,
+    how: ChangeArgs,
 ) -> Result<(), Fail> {
     let state = shell.daemon.status()?.state;
     let mut volumes = base.volumes.clone();

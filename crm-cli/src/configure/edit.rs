@@ -57,7 +57,7 @@ pub(crate) fn edit(shell: &mut Shell<'_>, session: &mut Session, ids: &[&str]) -
             return other.map(|_| ());
         }
     };
-    match replace(shell, session, &chosen, (&draft.name(), &text)) {
+    match replace(shell, session, &chosen, &draft.name(), &text) {
         Ok(()) => {
             draft.delete(shell);
             Ok(())
@@ -94,7 +94,7 @@ pub(crate) fn filter(
     if filtered == text {
         return Ok(());
     }
-    replace(shell, session, &chosen, ("<filtered text>", &filtered))
+    replace(shell, session, &chosen, "<filtered text>", &filtered)
 }
 
 /// A private file for the editor. It can contain passwords.
@@ -172,7 +172,8 @@ fn replace(
     shell: &mut Shell<'_>,
     session: &mut Session,
     chosen: &Chosen,
-    (name, text): (&str, &str),
+    name: &str,
+    text: &str,
 ) -> Result<(), Fail> {
     let (mut all, mut wrong) = parse(name, text);
     for statement in &all {

@@ -60,7 +60,7 @@ fn check_unit(shell: &Shell<'_>, unit: &str) -> Result<(), Fail> {
 /// Refuses unless the daemon of iSCSI targets runs. It may run on all nodes.
 pub(super) fn iscsi(shell: &Shell<'_>) -> Result<(), Fail> {
     let remedy = "on each node: apt install tgt && systemctl enable --now tgt";
-    need(shell, ("tgtadm", &["--mode", "target", "--op", "show"]), "tgt does not answer", remedy)
+    need(shell, "tgtadm", &["--mode", "target", "--op", "show"], "tgt does not answer", remedy)
         .map(drop)
 }
 
@@ -68,23 +68,18 @@ pub(super) fn iscsi(shell: &Shell<'_>) -> Result<(), Fail> {
 pub(super) fn vm(shell: &Shell<'_>, args: &VmArgs) -> Result<u64, Fail> {
     let install =
         "on each node: apt install qemu-system-x86 qemu-utils libvirt-daemon-system libxml2-utils";
-    need(
-        shell,
-        ("virsh", &["-c", "qemu:///system", "version"]),
-        "libvirt does not answer",
-        install,
-    )?;
+    need(shell, "virsh", &["-c", "qemu:///system", "version"], "libvirt does not answer", install)?;
     if !args.emulate {
         let remedy = "switch virtualisation on in the firmware, or add --emulate";
-        need(shell, ("ls", &["/dev/kvm"]), "this node has no KVM", remedy)?;
+        need(shell, "ls", &["/dev/kvm"], "this node has no KVM", remedy)?;
     }
     if let Some(bridge) = &args.bridge {
         let (path, remedy) = (format!("/sys/class/net/{bridge}/bridge"), "create it on each node");
-        need(shell, ("ls", &[&path]), &format!("there is no bridge {bridge}"), remedy)?;
+        need(shell, "ls", &[&path], &format!("there is no bridge {bridge}"), remedy)?;
     }
     let info = ["info", "--output=json", "--", &args.image];
     let remedy = "name the disk image of a machine that is shut down";
-    let text = need(shell, ("qemu-img", &info), "cannot read the image", remedy)?;
+    let text = need(shell, "qemu-img", &info, "cannot read the image", remedy)?;
     let info = serde_json::from_str::<serde_json::Value>(&text).ok();
     if let Some(other) = info.as_ref().and_then(other_file) {
         let image = &args.image;
@@ -112,7 +107,8 @@ fn other_file(info: &serde_json::Value) -> Option<&str> {
 /// Returns the output of a program. Its failure means `problem`.
 fn need(
     shell: &Shell<'_>,
-    (program, args): (&str, &[&str]),
+    program: &str,
+    args: &[&str],
     problem: &str,
     remedy: &str,
 ) -> Result<String, Fail> {

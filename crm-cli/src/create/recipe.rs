@@ -118,7 +118,8 @@ pub(crate) fn nfs(view: ClusterView<'_>, args: &NfsArgs, ip: Network) -> Result<
             view.cib,
             &name,
             &volume,
-            (&primitives, &["server", "export"]),
+            &primitives,
+            &["server", "export"],
             Some(ip),
         ),
         usage: format!("on a client: mount -t nfs -o vers=4.2 {host}:{directory} /mnt"),
@@ -188,7 +189,7 @@ pub(crate) fn postgres(
            op start timeout=300s op stop timeout=120s op monitor interval=10s timeout=30s\n"
     );
     Ok(Recipe {
-        statements: on_volume(view.cib, &name, &volume, (&primitives, &["server"]), Some(ip)),
+        statements: on_volume(view.cib, &name, &volume, &primitives, &["server"], Some(ip)),
         usage: format!(
             "create a user, on the node that runs it: runuser -u postgres -- createuser -h /var/run/postgresql --createdb --pwprompt app\n\
              on a client: createdb -h {0} -U app app && psql -h {0} -U app",
@@ -264,13 +265,7 @@ pub(crate) fn iscsi(view: ClusterView<'_>, args: &ServerArgs, ip: Network) -> Re
     );
     let portal = bracketed(ip.ip);
     Ok(Recipe {
-        statements: on_volume(
-            view.cib,
-            &name,
-            &volume,
-            (&primitives, &["target", "unit"]),
-            Some(ip),
-        ),
+        statements: on_volume(view.cib, &name, &volume, &primitives, &["target", "unit"], Some(ip)),
         usage: format!(
             "on a client: iscsiadm -m discovery -t sendtargets -p {portal} && iscsiadm -m node -T {target} -p {portal} --login"
         ),
@@ -311,7 +306,7 @@ pub(crate) fn vm(view: ClusterView<'_>, args: &VmArgs, image_bytes: u64) -> Resu
            op start timeout=120s op stop timeout=120s op monitor interval=10s timeout=60s\n"
     );
     Ok(Recipe {
-        statements: on_volume(view.cib, &name, &volume, (&primitives, &["guest"]), None),
+        statements: on_volume(view.cib, &name, &volume, &primitives, &["guest"], None),
         usage: format!(
             "on the node that runs it: virsh console {name}\nits hardware is in {config}"
         ),
@@ -340,7 +335,8 @@ fn on_volume(
     cib: &Cib,
     name: &str,
     volume: &NewVolume,
-    (primitives, ends): (&str, &[&str]),
+    primitives: &str,
+    ends: &[&str],
     ip: Option<Network>,
 ) -> String {
     let (device, copies, data) = (volume.device(), volume.replicas.len(), &volume.name);

@@ -171,17 +171,12 @@ impl Report {
         let parent = format!("crm-report-{:016x}", random::nonzero()?);
         let parent = std::env::temp_dir().join(parent);
         DirBuilder::new().mode(0o700).create(&parent).context("create a temporary directory")?;
-        let packed = self.pack(shell, (&parent, name), file);
+        let packed = self.pack(shell, &parent, name, file);
         std::fs::remove_dir_all(&parent).context("remove the temporary directory")?;
         packed
     }
 
-    fn pack(
-        &self,
-        shell: &Shell<'_>,
-        (parent, name): (&Path, &str),
-        file: &Path,
-    ) -> Result<(), Fail> {
+    fn pack(&self, shell: &Shell<'_>, parent: &Path, name: &str, file: &Path) -> Result<(), Fail> {
         let folder = parent.join(name);
         std::fs::create_dir(&folder).context("create a directory for the report")?;
         for (part, text) in &self.parts {

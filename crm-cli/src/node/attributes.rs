@@ -28,12 +28,12 @@ pub(crate) fn run(shell: &mut Shell<'_>, kind: Kind, args: AttributeArgs) -> Res
     match (verb, name, value) {
         (AttributeVerb::Show, name, None) => show(shell, kind, &node, name.as_deref()),
         (AttributeVerb::Set, Some(name), Some(value)) => {
-            set(shell, kind, &node, (&name, Some(&value)))?;
+            set(shell, kind, &node, &name, Some(&value))?;
             shell.ui.say(&format!("{node}: {name}={value}"));
             Ok(())
         }
         (AttributeVerb::Delete, Some(name), None) => {
-            set(shell, kind, &node, (&name, None))?;
+            set(shell, kind, &node, &name, None)?;
             shell.ui.say(&format!("{node}: {name} is deleted"));
             Ok(())
         }
@@ -101,7 +101,8 @@ fn set(
     shell: &mut Shell<'_>,
     kind: Kind,
     node: &str,
-    (name, value): (&str, Option<&str>),
+    name: &str,
+    value: Option<&str>,
 ) -> Result<u64, Fail> {
     let verb = if value.is_some() { "set" } else { "delete" };
     match kind {

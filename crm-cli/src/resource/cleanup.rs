@@ -71,7 +71,8 @@ fn forget(
 /// `crm resource failcount RESOURCE set|show|delete NODE [VALUE]`.
 pub(super) fn failcount(
     shell: &mut Shell<'_>,
-    (id, node): (&str, &str),
+    id: &str,
+    node: &str,
     verb: AttributeVerb,
     value: Option<&str>,
 ) -> Result<(), Fail> {

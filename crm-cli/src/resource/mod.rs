@@ -58,7 +58,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, mut command: ResourceCmd) -> Result<(),
         ResourceCmd::Meta(args) => values::run(shell, Kind::Meta, &args),
         ResourceCmd::Utilization(args) => values::run(shell, Kind::Utilization, &args),
         ResourceCmd::Failcount { resource, verb, node, value } => {
-            cleanup::failcount(shell, (&resource, &node), verb, value.as_deref())
+            cleanup::failcount(shell, &resource, &node, verb, value.as_deref())
         }
         ResourceCmd::Cleanup { words, wait } => cleanup::run(shell, &words, wait),
         ResourceCmd::Status { resource, check, output } => {

@@ -194,7 +194,8 @@ pub(super) fn remove_replica(shell: &mut Shell<'_>, name: &str, node: &str) -> R
 /// `crm volume replace`: another disk on the same node, or another node.
 pub(super) fn replace(
     shell: &mut Shell<'_>,
-    (name, node): (&str, &str),
+    name: &str,
+    node: &str,
     with: Option<Replica>,
     force: bool,
     wait: WaitArgs,

@@ -48,7 +48,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: VolumeCmd) -> Result<(), Fail>
         }
         VolumeCmd::RemoveReplica { name, node } => change::remove_replica(shell, &name, &node),
         VolumeCmd::Replace { name, node, with, force, wait } => {
-            change::replace(shell, (&name, &node), with, force, wait)
+            change::replace(shell, &name, &node, with, force, wait)
         }
         VolumeCmd::Verify { name, wait } => change::verify(shell, &name, wait),
         VolumeCmd::Invalidate { name, wait } => change::invalidate(shell, &name, wait),

@@ -204,7 +204,8 @@ impl State {
         name: &str,
         raft_id: u64,
         force: bool,
-        (by, when_ms): (String, u64),
+        by: String,
+        when_ms: u64,
     ) -> Outcome {
         if self.departed.contains_key(&raft_id) {
             return self.done(); // asked for twice

@@ -528,7 +528,7 @@ impl State {
             Command::Rename { name } => self.rename(name),
             Command::SetMember { name, member } => self.set_member(&name, member),
             Command::RemoveMember { name, raft_id, force, by, when_ms } => {
-                self.remove_member(&name, raft_id, force, (by, when_ms))
+                self.remove_member(&name, raft_id, force, by, when_ms)
             }
             Command::SetAddresses { name, raft_id, address, links } => {
                 self.set_addresses(&name, raft_id, address, links)
@@ -561,7 +561,7 @@ impl State {
             }
             Command::NodeGone { node, session } => self.node_gone(&node, session),
             Command::OpDone { node, session, seq, token, result } => {
-                self.op_done(&node, (session, seq), token, &result)
+                self.op_done(&node, session, seq, token, &result)
             }
             Command::MigrationBegins { node, session, resource, target } => {
                 self.migration_begins(&node, session, resource, target)
@@ -579,7 +579,7 @@ impl State {
                 self.volume_in_sync(volume, VolumeRecord { epoch, in_sync })
             }
             Command::VolumeDisk { volume, node, disk, empty } => {
-                self.volume_disk(&volume, (node, disk, empty))
+                self.volume_disk(&volume, &node, &disk, empty)
             }
             Command::VolumeCheckpoints { checkpoints } => self.raise_checkpoints(&checkpoints),
             Command::DecideReplica { volume, node, decision } => {
@@ -597,7 +597,8 @@ impl State {
     fn op_done(
         &mut self,
         node: &str,
-        (session, seq): (u64, u64),
+        session: u64,
+        seq: u64,
         token: Option<Token>,
         result: &OpResult,
     ) -> Outcome {

@@ -233,38 +233,40 @@ impl State {
     pub(super) fn volume_disk(
         &mut self,
         name: &str,
-        (node, disk, empty): (String, String, bool),
+        node: &str,
+        disk: &str,
+        empty: bool,
     ) -> Outcome {
         let Some(volume) = self.cib.volume(name).filter(|_| self.keeps_replicas()) else {
             return Outcome::Stale;
         };
         let new = || Replicas::new(volume);
         let replicas = self.replicas.entry(name.to_owned()).or_insert_with(new);
-        if !replicas.numbers.contains(&node) {
+        if !replicas.numbers.iter().any(|n| n == node) {
             return Outcome::Stale;
         }
-        let known = replicas.disks.insert(node.clone(), disk.clone());
+        let known = replicas.disks.insert(node.to_owned(), disk.to_owned());
         let (new, other) = (known.is_none(), known.is_some_and(|known| known != disk));
         if other || !empty {
-            replicas.first.remove(&node);
+            replicas.first.remove(node);
         }
-        replicas.taken.remove(&node);
+        replicas.taken.remove(node);
         if other || new {
-            replicas.given_up.remove(&node);
+            replicas.given_up.remove(node);
         }
         // Such a replica is about to start with the volume's initial data.
-        let first = replicas.first.contains(&node);
+        let first = replicas.first.contains(node);
         if empty && !first {
-            replicas.empty.insert(node.clone());
+            replicas.empty.insert(node.to_owned());
         } else {
-            replicas.empty.remove(&node);
+            replicas.empty.remove(node);
         }
         // The first report about a disk with data does not change which replicas are in sync: the
         // volume may be older than these records.
         if (other || empty)
             && !first
             && let Some(record) = self.volumes.get_mut(name)
-            && record.in_sync.remove(&node)
+            && record.in_sync.remove(node)
         {
             record.epoch += 1;
         }

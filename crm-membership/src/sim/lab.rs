@@ -224,7 +224,7 @@ impl Node {
         let incarnation = self.lives.fetch_add(1, Ordering::Relaxed) + 1;
         let failure = watch::Sender::new(None);
         let (succession, effects) =
-            succeed(&settings, &dir, incarnation, (&log, &machine), failure.clone())?;
+            succeed(&settings, &dir, incarnation, &log, &machine, failure.clone())?;
         let lookout = Lookout::open(settings.raft_id, incarnation, &log, &succession)?;
         let context = NodeContext::new(settings, keys, machine, succession, lookout, net::dial);
         let context = Arc::new(context);

@@ -196,7 +196,7 @@ impl<D: Clone> Engine<D> {
             Msg::SyncDone { hello, full } => self.sync_done(peer, &hello, full),
             Msg::SyncDoneAck => self.sync_done_acked(peer),
             Msg::State { disk, primary, sees_primary, current } => {
-                self.peer_state(peer, (disk, primary, sees_primary, current));
+                self.peer_state(peer, disk, primary, sees_primary, current);
             }
             Msg::NewGen { id, generation, behind } => {
                 self.new_generation(peer, id, generation, behind);
@@ -282,7 +282,10 @@ impl<D: Clone> Engine<D> {
     fn peer_state(
         &mut self,
         peer: ReplicaId,
-        (disk, primary, sees_primary, current): (Disk, bool, Option<ReplicaId>, Generation),
+        disk: Disk,
+        primary: bool,
+        sees_primary: Option<ReplicaId>,
+        current: Generation,
     ) {
         let p: &mut Peer = &mut self.peers[usize::from(peer)];
         let news = primary && !p.primary;

@@ -91,7 +91,8 @@ impl FuseFront {
     /// Takes over a device from a dead worker.
     pub(super) fn resume(
         spec: FrontSpec,
-        (loop_number, channels): (Option<u32>, Vec<Arc<OwnedFd>>),
+        loop_number: Option<u32>,
+        channels: Vec<Arc<OwnedFd>>,
         target: Arc<dyn Target>,
         keeper: &KeeperHandle,
     ) -> Result<Self, FrontError> {
