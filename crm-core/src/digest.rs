@@ -1,22 +1,19 @@
 //! Digest of instance attributes, to detect that a running resource was started with other
 //! parameters.
 
+use fnv::FnvHasher;
 use std::collections::BTreeMap;
-
-const OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
-const PRIME: u64 = 0x0000_0100_0000_01b3;
+use std::hash::Hasher;
 
 /// Returns the FNV-1a hash of names and values in name order, without `CRM_meta_*` and
 /// per-operation `OCF_*` parameters. Never zero.
 #[must_use]
 pub fn digest(params: &BTreeMap<String, String>) -> u64 {
-    let mut hash = OFFSET;
+    let mut hash = FnvHasher::default();
     let mut eat = |bytes: &[u8]| {
-        for byte in bytes {
-            hash = (hash ^ u64::from(*byte)).wrapping_mul(PRIME);
-        }
+        hash.write(bytes);
         // A byte that never occurs in UTF-8 makes ("ab","c") and ("a","bc") differ.
-        hash = (hash ^ 0xff).wrapping_mul(PRIME);
+        hash.write(&[0xff]);
     };
     for (name, value) in params {
         if name.starts_with("CRM_meta_") || name.starts_with("OCF_") {
@@ -25,7 +22,7 @@ pub fn digest(params: &BTreeMap<String, String>) -> u64 {
         eat(name.as_bytes());
         eat(value.as_bytes());
     }
-    if hash == 0 { 1 } else { hash }
+    hash.finish().max(1)
 }
 
 #[cfg(test)]
@@ -35,6 +32,12 @@ mod tests {
 
     fn map(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
         pairs.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect()
+    }
+
+    /// Digests are stored. Another value would restart every resource after an upgrade.
+    #[test]
+    fn the_digest_is_that_of_released_versions() {
+        assert_eq!(digest(&map(&[("a", "b")])), 0xd2b3_7181_9297_f98a);
     }
 
     #[test]

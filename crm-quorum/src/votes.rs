@@ -59,8 +59,10 @@
 
 use crate::options::{Member, Policy, Rules, TieNode};
 use crate::verdict::{Count, Reason, Verdict};
+use fnv::FnvHasher;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::Hasher;
 use thiserror::Error;
 
 /// The nodes and the total against which votes are counted.
@@ -97,22 +99,20 @@ impl VoteMessage {
     #[must_use]
     pub fn fingerprint(&self) -> u64 {
         let flags = [self.quorate, self.waiting, self.leaving].map(u8::from);
-        let mut hash = fnv(0xcbf2_9ce4_8422_2325, &flags);
+        let mut hash = FnvHasher::default();
+        hash.write(&flags);
         for ballot in &self.ballots {
-            hash = fnv(hash, &ballot.version.to_le_bytes());
-            hash = fnv(hash, &ballot.total.to_le_bytes());
+            hash.write(&ballot.version.to_le_bytes());
+            hash.write(&ballot.total.to_le_bytes());
             // Names contain no zero byte, so it ends a name. An empty name ends the list.
             let tie = ballot.tie.iter();
             for name in ballot.counted.iter().chain([&String::new()]).chain(tie) {
-                hash = fnv(fnv(hash, name.as_bytes()), &[0]);
+                hash.write(name.as_bytes());
+                hash.write(&[0]);
             }
         }
-        hash
+        hash.finish()
     }
-}
-
-fn fnv(hash: u64, bytes: &[u8]) -> u64 {
-    bytes.iter().fold(hash, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3))
 }
 
 /// State that a node needs after a restart. When it has changed, store it before the

@@ -2,9 +2,10 @@
 
 use super::options::duration_ms;
 use super::volume::{VolumeSize, replica, size_bytes, volume_size};
-use crate::networks::Network;
+use crate::networks;
 use clap::{Args, Subcommand};
 use crm_core::cib::Replica;
+use ipnet::IpNet;
 use std::net::IpAddr;
 
 /// `crm create`.
@@ -174,7 +175,7 @@ pub(crate) struct ServiceAddress {
     /// The address.
     pub(crate) ip: IpAddr,
     /// Its network, if the length of the prefix was given.
-    pub(crate) network: Option<Network>,
+    pub(crate) network: Option<IpNet>,
 }
 
 fn service_address(text: &str) -> Result<ServiceAddress, String> {
@@ -182,8 +183,8 @@ fn service_address(text: &str) -> Result<ServiceAddress, String> {
     if let Ok(ip) = text.parse() {
         return Ok(ServiceAddress { ip, network: None });
     }
-    let network = Network::parse(text).ok_or_else(wrong)?;
-    Ok(ServiceAddress { ip: network.ip, network: Some(network) })
+    let network = networks::parse(text).ok_or_else(wrong)?;
+    Ok(ServiceAddress { ip: network.addr(), network: Some(network) })
 }
 
 fn clients(text: &str) -> Result<String, String> {
@@ -192,7 +193,7 @@ fn clients(text: &str) -> Result<String, String> {
     }
     let wrong = |_| format!("`{text}` is neither a network, an address nor `*`");
     let address = service_address(text).map_err(wrong)?;
-    Ok(address.network.unwrap_or_else(|| Network::host(address.ip)).words())
+    Ok(address.network.unwrap_or_else(|| IpNet::from(address.ip)).trunc().to_string())
 }
 
 fn directory(text: &str) -> Result<String, String> {
@@ -220,7 +221,7 @@ mod tests {
     #[test]
     fn values_are_checked_before_anything_is_made() {
         let address = service_address("192.168.7.200/24").unwrap();
-        assert_eq!(address.network.unwrap().words(), "192.168.7.0/24");
+        assert_eq!(address.network.unwrap().trunc().to_string(), "192.168.7.0/24");
         assert_eq!(service_address("192.168.7.200").unwrap().network, None);
         assert!(service_address("192.168.7").unwrap_err().contains("192.168.7.200/24"));
         assert!(service_address("192.168.7.200/40").is_err());

@@ -45,7 +45,7 @@ pub(crate) fn or_own(
     };
     let peer = peer.and_then(look_up);
     let known = Known {
-        all: networks::read(&listed).into_iter().map(|network| network.ip).collect(),
+        all: networks::read(&listed).into_iter().map(|network| network.addr()).collect(),
         named: (node, PORT).to_socket_addrs().into_iter().flatten().map(|a| a.ip()).collect(),
         to_peer: peer.and_then(|peer| source(shell, peer.ip())),
         by_default: source(shell, ANYWHERE),

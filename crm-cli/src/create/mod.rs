@@ -15,7 +15,7 @@ use crate::files::source::confirmed;
 use crate::files::text_file::refuse;
 use crate::job;
 use crate::named::known_node;
-use crate::networks::{self, Network};
+use crate::networks;
 use crate::shell::Shell;
 use crate::volume::Disks;
 use crm_core::check::{Findings, Spans};
@@ -24,6 +24,7 @@ use crm_core::diff::{diff, render};
 use crm_core::operation::{Operation, Service};
 use crm_operations::job::{Asker, start, with_service};
 use crm_proto::local::{Reply, Request, StatusReply};
+use ipnet::IpNet;
 use recipe::ClusterView;
 use std::net::IpAddr;
 
@@ -99,7 +100,7 @@ fn free_address(
     shell: &mut Shell<'_>,
     status: &StatusReply,
     given: ServiceAddress,
-) -> Result<Network, Fail> {
+) -> Result<IpNet, Fail> {
     let is_it = |text: &str| text.parse::<IpAddr>().is_ok_and(|ip| ip == given.ip);
     let host = |address: &String| {
         let host = address.rsplit_once(':').map_or(address.as_str(), |(host, _)| host);
@@ -131,9 +132,9 @@ fn free_address(
     let write_it = format!("write the length of its prefix, as in {}/24", given.ip);
     let text = (shell.hooks.run_program)("ip", &networks::LIST)
         .map_err(|e| Fail::with_remedy(format!("cannot list the networks: {e}"), &write_it))?;
-    let found = networks::read(&text).into_iter().filter(|network| network.contains(given.ip));
-    let nearest = found.max_by_key(|network| network.prefix);
-    nearest.and_then(|network| Network::new(given.ip, network.prefix)).ok_or_else(|| {
+    let found = networks::read(&text).into_iter().filter(|network| network.contains(&given.ip));
+    let nearest = found.max_by_key(IpNet::prefix_len);
+    nearest.and_then(|network| IpNet::new(given.ip, network.prefix_len()).ok()).ok_or_else(|| {
         let why = format!("no interface of {} is in the network of {}", status.me, given.ip);
         Fail::with_remedy(
             why,

@@ -4,10 +4,10 @@ use super::guest;
 use crate::args::{NfsArgs, ServerArgs, StorageArgs, VipArgs, VmArgs, VolumeSize};
 use crate::fail::Fail;
 use crate::named::known_node;
-use crate::networks::Network;
 use crate::volume::plain_volume;
 use crm_core::cib::{Cib, Replica, show_size};
 use crm_core::operation::{Files, Service};
+use ipnet::IpNet;
 use std::net::IpAddr;
 
 /// A service stays where it is. One that fails three times moves to another node, and its failures
@@ -78,15 +78,15 @@ impl Recipe {
 }
 
 /// An NFS share: a volume, its file system, the NFS server, the export and the service address.
-pub(crate) fn nfs(view: ClusterView<'_>, args: &NfsArgs, ip: Network) -> Result<Recipe, Fail> {
+pub(crate) fn nfs(view: ClusterView<'_>, args: &NfsArgs, ip: IpNet) -> Result<Recipe, Fail> {
     only_one(
         view.cib,
         "nfsserver",
         "a node runs only one NFS server: share a directory on the file system that it exports",
     )?;
     let name = free_name(view.cib, args.common.name.as_deref(), "nfs")?;
-    let (directory, address) = (&args.directory, ip.ip);
-    let clients = args.clients.clients.clone().unwrap_or_else(|| ip.words());
+    let (directory, address) = (&args.directory, ip.addr());
+    let clients = args.clients.clients.clone().unwrap_or_else(|| ip.trunc().to_string());
     if clients.contains(':') {
         return Err(Fail::with_remedy(
             format!("a share cannot be limited to the IPv6 network {clients}"),
@@ -112,7 +112,7 @@ pub(crate) fn nfs(view: ClusterView<'_>, args: &NfsArgs, ip: Network) -> Result<
            params directory=\"{directory}\" clientspec=\"{clients}\" options=rw fsid=1 \
            op monitor interval=10s\n"
     );
-    let host = bracketed(ip.ip);
+    let host = bracketed(ip.addr());
     Ok(Recipe {
         statements: on_volume(
             view.cib,
@@ -130,19 +130,19 @@ pub(crate) fn nfs(view: ClusterView<'_>, args: &NfsArgs, ip: Network) -> Result<
 }
 
 /// A service address alone.
-pub(crate) fn vip(view: ClusterView<'_>, args: &VipArgs, ip: Network) -> Result<Recipe, Fail> {
+pub(crate) fn vip(view: ClusterView<'_>, args: &VipArgs, ip: IpNet) -> Result<Recipe, Fail> {
     let name = free_name(view.cib, args.common.name.as_deref(), "vip")?;
     Ok(Recipe {
         command: format!("crm create vip {ip}"),
         volume: None,
         statements: address(&name, ip, &format!("meta {SERVICE_META}")),
-        usage: format!("on a client: ping {}", ip.ip),
+        usage: format!("on a client: ping {}", ip.addr()),
         name,
     })
 }
 
 /// A load balancer: its systemd unit, on the node with the service address.
-pub(crate) fn haproxy(view: ClusterView<'_>, args: &VipArgs, ip: Network) -> Result<Recipe, Fail> {
+pub(crate) fn haproxy(view: ClusterView<'_>, args: &VipArgs, ip: IpNet) -> Result<Recipe, Fail> {
     only_one(view.cib, "haproxy", "add its addresses to the group of the first one")?;
     let name = free_name(view.cib, args.common.name.as_deref(), "haproxy")?;
     let address = address(&name, ip, "");
@@ -155,7 +155,7 @@ pub(crate) fn haproxy(view: ClusterView<'_>, args: &VipArgs, ip: Network) -> Res
                op start timeout=60s op stop timeout=60s op monitor interval=5s\n\
              group {name} {name}-ip {name}-server meta {SERVICE_META}\n"
         ),
-        usage: format!("its clients connect to {}", ip.ip),
+        usage: format!("its clients connect to {}", ip.addr()),
         name,
     })
 }
@@ -165,7 +165,7 @@ pub(crate) fn haproxy(view: ClusterView<'_>, args: &VipArgs, ip: Network) -> Res
 pub(crate) fn postgres(
     view: ClusterView<'_>,
     args: &ServerArgs,
-    ip: Network,
+    ip: IpNet,
     version: u32,
 ) -> Result<Recipe, Fail> {
     only_one(
@@ -177,7 +177,7 @@ pub(crate) fn postgres(
     let (directory, size) = (format!("/srv/{name}"), args.storage.size);
     let (data, programs) =
         (format!("{directory}/data"), format!("/usr/lib/postgresql/{version}/bin"));
-    let clients = args.clients.clients.clone().unwrap_or_else(|| ip.words());
+    let clients = args.clients.clients.clone().unwrap_or_else(|| ip.trunc().to_string());
     let clients = if clients == "*" { "all".to_owned() } else { clients };
     let command = format!("crm create postgres {size} --ip {ip}");
     let fill = database(&data, &programs, &clients);
@@ -193,7 +193,7 @@ pub(crate) fn postgres(
         usage: format!(
             "create a user, on the node that runs it: runuser -u postgres -- createuser -h /var/run/postgresql --createdb --pwprompt app\n\
              on a client: createdb -h {0} -U app app && psql -h {0} -U app",
-            ip.ip
+            ip.addr()
         ),
         name,
         command,
@@ -239,11 +239,11 @@ fn database(data: &str, programs: &str, clients: &str) -> Vec<Vec<String>> {
 }
 
 /// An iSCSI disk: a volume, the target, its logical unit and the service address.
-pub(crate) fn iscsi(view: ClusterView<'_>, args: &ServerArgs, ip: Network) -> Result<Recipe, Fail> {
+pub(crate) fn iscsi(view: ClusterView<'_>, args: &ServerArgs, ip: IpNet) -> Result<Recipe, Fail> {
     let name = free_name(view.cib, args.common.name.as_deref(), "iscsi")?;
     let command = format!("crm create iscsi {} --ip {ip}", args.storage.size);
     let volume = new_volume(view, &args.storage, &name, None, &command)?;
-    let clients = args.clients.clients.clone().unwrap_or_else(|| ip.words());
+    let clients = args.clients.clients.clone().unwrap_or_else(|| ip.trunc().to_string());
     let clients = if clients == "*" { "ALL" } else { &clients };
     let numbers =
         view.cib.primitives().into_iter().filter_map(|p| p.params.get("tid")?.parse().ok());
@@ -263,7 +263,7 @@ pub(crate) fn iscsi(view: ClusterView<'_>, args: &ServerArgs, ip: Network) -> Re
            scsi_id={id} scsi_sn={id} tgt_bsoflags=sync \
            op stop timeout=60s op monitor interval=10s\n"
     );
-    let portal = bracketed(ip.ip);
+    let portal = bracketed(ip.addr());
     Ok(Recipe {
         statements: on_volume(view.cib, &name, &volume, &primitives, &["target", "unit"], Some(ip)),
         usage: format!(
@@ -337,7 +337,7 @@ fn on_volume(
     volume: &NewVolume,
     primitives: &str,
     ends: &[&str],
-    ip: Option<Network>,
+    ip: Option<IpNet>,
 ) -> String {
     let (device, copies, data) = (volume.device(), volume.replicas.len(), &volume.name);
     let (mut parts, mut ends) = (String::new(), ends.to_vec());
@@ -373,9 +373,9 @@ fn on_volume(
 }
 
 /// Returns the statement for a service address. In a group, its id ends in `-ip`.
-fn address(name: &str, ip: Network, meta: &str) -> String {
+fn address(name: &str, ip: IpNet, meta: &str) -> String {
     let end = if meta.is_empty() { "-ip" } else { "" };
-    let (ip, prefix) = (ip.ip, ip.prefix);
+    let (ip, prefix) = (ip.addr(), ip.prefix_len());
     format!(
         "primitive {name}{end} ocf:heartbeat:IPaddr2 params ip=\"{ip}\" cidr_netmask={prefix} {meta} \
          op monitor interval=10s\n"

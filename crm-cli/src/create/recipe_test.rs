@@ -3,7 +3,7 @@
 use super::recipe::{self, ClusterView, Recipe};
 use crate::args::{Cmd, CreateCmd, PromptLine, VolumeSize};
 use crate::fail::Fail;
-use crate::networks::Network;
+use crate::networks;
 use crate::tests::fake_machine;
 use clap::Parser;
 use crm_core::check::{Diagnostic, Spans, validate};
@@ -30,7 +30,7 @@ fn made(base: &Cib, line: &str) -> Result<(Recipe, Cib), Fail> {
         panic!("the line is not valid: {line}")
     };
     let Cmd::Create(command) = parsed.command else { panic!("another command: {line}") };
-    let ip = Network::parse("192.168.7.200/24").unwrap();
+    let ip = networks::parse("192.168.7.200/24").unwrap();
     let size = match command.storage().map(|storage| storage.size) {
         Some(VolumeSize::Bytes(bytes)) => bytes,
         Some(VolumeSize::Max) | None => 0,

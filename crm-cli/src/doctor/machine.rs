@@ -71,7 +71,7 @@ pub(super) fn look(
     let networks = run("ip", &networks::LIST).map(|text| networks::read(&text)).unwrap_or_default();
     let mut machine = Machine {
         clock: clock(run),
-        address: networks.first().map(|network| network.ip),
+        address: networks.first().map(|network| network.addr()),
         names: names(run, settings),
         units: units(run),
         rooms: rooms(run),
@@ -81,7 +81,7 @@ pub(super) fn look(
     let addresses = settings.iter().filter(|_| !networks.is_empty()).flat_map(|s| &s.addresses);
     let ips = addresses.filter_map(|address| address.parse::<SocketAddr>().ok()).map(|a| a.ip());
     let lost =
-        ips.filter(|ip| !ip.is_loopback() && networks.iter().all(|network| network.ip != *ip));
+        ips.filter(|ip| !ip.is_loopback() && networks.iter().all(|network| network.addr() != *ip));
     machine.lost_addresses = lost.collect();
     if settings.is_none_or(|settings| !settings.witness) {
         machine.no_block_device = !shows_volumes(run);

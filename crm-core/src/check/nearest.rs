@@ -4,22 +4,8 @@
 /// Returns the number of edits (insert, delete, replace, swap neighbours) from `a` to `b`, ignoring
 /// case.
 fn distance(a: &str, b: &str) -> usize {
-    let a: Vec<char> = a.chars().flat_map(char::to_lowercase).collect();
-    let b: Vec<char> = b.chars().flat_map(char::to_lowercase).collect();
-    let mut before: Vec<usize> = Vec::new();
-    let mut above: Vec<usize> = (0..=b.len()).collect();
-    for (i, x) in a.iter().enumerate() {
-        let mut row = vec![i + 1];
-        for (j, y) in b.iter().enumerate() {
-            let mut best = (above[j] + usize::from(x != y)).min(above[j + 1] + 1).min(row[j] + 1);
-            if i > 0 && j > 0 && *x == b[j - 1] && a[i - 1] == *y {
-                best = best.min(before[j - 1] + 1);
-            }
-            row.push(best);
-        }
-        before = std::mem::replace(&mut above, row);
-    }
-    above[b.len()]
+    let lower = |text: &str| text.chars().flat_map(char::to_lowercase).collect::<String>();
+    strsim::osa_distance(&lower(a), &lower(b))
 }
 
 /// Returns the known name nearest to `word`, if it is near enough to be what was meant.

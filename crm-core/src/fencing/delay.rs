@@ -3,6 +3,8 @@
 use super::device::Device;
 use super::hosts::pairs;
 use crate::cib::parse_duration_ms;
+use fnv::FnvHasher;
+use std::hash::Hasher;
 
 /// Returns the weight of a resource instance for [`priority_delay_ms`]: its priority, plus one if
 /// it is promoted and its priority is not 0.
@@ -27,9 +29,9 @@ pub fn priority_delay_ms(delay_ms: u64, here: (&str, i64), there: (&str, i64)) -
 
 /// Returns a random number that differs between devices (splitmix64 over FNV-1a).
 fn mixed(dice: u64, name: &str) -> u64 {
-    let mut x = name.bytes().fold(0xcbf2_9ce4_8422_2325_u64 ^ dice, |hash, byte| {
-        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
-    });
+    let mut hash = FnvHasher::with_key(FnvHasher::default().finish() ^ dice);
+    hash.write(name.as_bytes());
+    let mut x = hash.finish();
     x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     x ^ (x >> 31)

@@ -4,12 +4,11 @@
 use crate::cib::Cib;
 use crate::store::Revision;
 use crate::text::show;
+use fnv::FnvHasher;
 use serde::{Deserialize, Serialize};
 use std::fmt::Write as _;
+use std::hash::Hasher;
 use std::sync::Arc;
-
-const OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
-const PRIME: u64 = 0x0000_0100_0000_01b3;
 
 /// The description of a revision without its configuration. Nodes compare it to find equal
 /// revisions.
@@ -48,7 +47,9 @@ fn digest(cib: &Cib) -> u64 {
     for ticket in &cib.rsc_tickets {
         let _infallible = write!(text, "{ticket:?}");
     }
-    text.bytes().fold(OFFSET, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(PRIME))
+    let mut hash = FnvHasher::default();
+    hash.write(text.as_bytes());
+    hash.finish()
 }
 
 /// Returns the newest revision that both sides have, if the kept revisions reach back that far.

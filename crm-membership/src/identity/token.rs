@@ -2,6 +2,9 @@
 //! tokens stores their list.
 
 use crate::identity::hex::{hex, unhex};
+use base64::Engine as _;
+use base64::alphabet::URL_SAFE;
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
 use crm_host::durable;
 use ring::hmac;
 use ring::rand::{SecureRandom, SystemRandom};
@@ -17,7 +20,9 @@ pub(crate) const FILE: &str = "tokens.json";
 /// How long an expired token stays in the list, in seconds, so that its user gets a message with
 /// the reason.
 const EXPIRED_KEPT_S: u64 = 86_400;
-const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+/// Base64url without padding (RFC 4648, section 5). The unused bits of the last digit are ignored.
+const BASE64: GeneralPurpose =
+    GeneralPurpose::new(&URL_SAFE, NO_PAD.with_decode_allow_trailing_bits(true));
 
 /// Why a token was refused or could not be made.
 #[derive(Debug, Error)]
@@ -192,35 +197,12 @@ impl Tokens {
     }
 }
 
-/// Base64url without padding (RFC 4648, section 5).
 fn base64(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let word = chunk.iter().fold(0_u32, |word, byte| word << 8 | u32::from(*byte))
-            << (8 * (3 - chunk.len()));
-        for place in 0..=chunk.len() {
-            let digit = usize::try_from(word >> (18 - 6 * place) & 63).unwrap_or(0);
-            text.push(char::from(DIGITS[digit]));
-        }
-    }
-    text
+    BASE64.encode(bytes)
 }
 
 fn unbase64(text: &str) -> Option<Vec<u8>> {
-    let mut bytes = Vec::with_capacity(text.len() / 4 * 3);
-    for chunk in text.as_bytes().chunks(4) {
-        if chunk.len() == 1 {
-            return None;
-        }
-        let mut word = 0_u32;
-        for byte in chunk {
-            let digit = DIGITS.iter().position(|digit| digit == byte)?;
-            word = word << 6 | u32::try_from(digit).ok()?;
-        }
-        word <<= 6 * (4 - chunk.len());
-        bytes.extend_from_slice(&word.to_be_bytes()[1..chunk.len()]);
-    }
-    Some(bytes)
+    BASE64.decode(text).ok()
 }
 
 /// Returns the fingerprint of the cluster's CA from the token.

@@ -8,9 +8,11 @@ use super::{
     Front, FrontSpec, KeeperHandle, Means, Record, Target, identity, label, pause, run_dir,
 };
 use control::Control;
+use fnv::FnvHasher;
 use nix::errno::Errno;
 use nix::sys::stat::{Mode, SFlag, makedev, mknod};
 use std::fs::{self, File, OpenOptions};
+use std::hash::Hasher;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
@@ -199,8 +201,9 @@ pub(super) fn clean_stale(run_dir: &Path, kept: &[Record]) -> Result<(), FrontEr
 /// Returns the owner id of this daemon's devices: a hash (FNV-1a) of [`identity`].
 fn owner(run_dir: &Path) -> Result<u64, FrontError> {
     let identity = identity(run_dir, "")?;
-    let hash = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-    Ok(identity.bytes().fold(0xcbf2_9ce4_8422_2325, hash))
+    let mut hash = FnvHasher::default();
+    hash.write(identity.as_bytes());
+    Ok(hash.finish())
 }
 
 /// Deletes a device that could not be started.
