@@ -120,7 +120,8 @@ impl Drop for Inner {
 
 impl Handle {
     /// Hands the leadership, if this node has it, to a live voter, so that the others need no
-    /// election. `to` names a voter that the caller knows to be alive; `None` leaves the choice open.
+    /// election. `to` names a voter that the caller knows to be alive; `None` leaves the choice
+    /// open.
     pub async fn hand_over(&self, to: Option<&str>) {
         let context = &self.0.proposer.context;
         if !context.is_leading() {
