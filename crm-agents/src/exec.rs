@@ -388,6 +388,12 @@ pub fn detach(program: &Path, args: &[&str], log: Option<&Path>) -> io::Result<u
     command.spawn().map(|child| child.id())
 }
 
+/// Returns the environment of a program that is no OCF agent.
+pub(crate) fn plain_environment() -> BTreeMap<String, String> {
+    let pairs = [("PATH", "/usr/sbin:/usr/bin:/sbin:/bin"), ("LC_ALL", "C")];
+    pairs.into_iter().map(|(n, v)| (n.to_owned(), v.to_owned())).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -2,6 +2,7 @@
 //! [`OpResult`].
 
 use crate::catalog::{INIT_D, RESOURCE_D, script_metadata};
+use crate::exec::plain_environment;
 use crate::exec::{self, Ended, Job, Outcome};
 use crate::installed::{self, Places};
 use crate::secret::{self, Secrets, hide};
@@ -314,11 +315,6 @@ fn native_agent(wanted: bool, provider: &str, kind: &str) -> Option<&'static nat
 fn drbd_is_here() -> bool {
     Path::new("/proc/drbd").exists()
         && Path::new(&format!("{OCF_ROOT}/resource.d/linbit/drbd")).exists()
-}
-
-pub(crate) fn plain_environment() -> BTreeMap<String, String> {
-    let pairs = [("PATH", "/usr/sbin:/usr/bin:/sbin:/bin"), ("LC_ALL", "C")];
-    pairs.into_iter().map(|(n, v)| (n.to_owned(), v.to_owned())).collect()
 }
 
 fn lsb(spec: &OpSpec, script: &str) -> Result<Job, String> {

@@ -1,8 +1,8 @@
 //! Finds out which agents are not installed on this node.
 
 use crate::catalog::{INIT_D, RESOURCE_D};
+use crate::exec::plain_environment;
 use crate::exec::{self, Job};
-use crate::executor::plain_environment;
 use crate::{container, fence};
 use futures::future::join_all;
 use std::path::PathBuf;

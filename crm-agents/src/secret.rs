@@ -1,8 +1,8 @@
 //! Reads the secrets to which parameters refer, just before an agent is started (ADR-0024), and
 //! removes secrets from what agents say.
 
+use crate::exec::plain_environment;
 use crate::exec::{self, Ended, Job, OUTPUT_MAX};
-use crate::executor::plain_environment;
 use crm_core::cib::parse_bool;
 use crm_core::secret::{Reference, locate, passwords};
 use std::collections::BTreeMap;

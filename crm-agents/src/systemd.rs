@@ -7,8 +7,8 @@
 //! While the cluster runs a unit, a drop-in in `/run/systemd/system` keeps systemd from restarting
 //! it on its own, and from stopping it at shutdown before the cluster has.
 
+use crate::exec::plain_environment;
 use crate::exec::{self, Ended, Job, Outcome};
-use crate::executor::plain_environment;
 use crate::verdict::{Verdict, success};
 use crm_core::plan::OpSpec;
 use crm_core::status::{ExecStatus, rc};

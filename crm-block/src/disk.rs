@@ -4,15 +4,13 @@
 mod space;
 mod sys;
 
-pub(crate) use space::{Zeroed, hole_in};
-
 use crate::aligned::{ALIGNMENT, AlignedBuf};
 use crm_replica::bitmap::{BLOCK, PAGE, index, number};
 use crm_replica::checksums::is_zero;
 use rustix::fs::FlockOperation;
-use space::Abilities;
 use std::fs::{File, OpenOptions};
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
@@ -210,6 +208,50 @@ impl Disk {
     pub(crate) fn flush(&self) -> io::Result<()> {
         self.file.sync_data()
     }
+}
+
+/// What a disk can do besides reading and writing.
+#[derive(Debug, Clone, Copy, Default)]
+struct Abilities {
+    /// It makes a range zero without being sent zeroes.
+    zeroes: bool,
+    /// It frees the space of a range.
+    discards: bool,
+}
+
+impl Abilities {
+    fn of(disk: &Disk) -> io::Result<Self> {
+        if !disk.is_device {
+            // A hole behind the end changes nothing. A full file system can still punch holes.
+            let end = disk.length()?;
+            let punches = disk.punch(end..end + number(PAGE)).unwrap_or(true);
+            return Ok(Self { zeroes: punches, discards: punches });
+        }
+        let Some([_, whole]) = sys_dirs(&disk.file) else { return Ok(Self::default()) };
+        let has = |name: &str| attribute(&whole, name).is_some_and(|most| most != "0");
+        let zeroes = has("queue/write_zeroes_max_bytes");
+        Ok(Self { zeroes, discards: has("queue/discard_max_bytes") })
+    }
+}
+
+/// How a range has become zero.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Zeroed {
+    /// The disk guarantees it.
+    Firmly,
+    /// By a discard. Some disks return other data for it later.
+    Loosely,
+}
+
+/// Returns how many bytes at the start of a range of a file are a hole.
+pub(crate) fn hole_in(file: &File, range: &Range<u64>) -> u64 {
+    let data = match rustix::fs::seek(file, rustix::fs::SeekFrom::Data(range.start)) {
+        Ok(data) => data,
+        // No data follows. What a file that was cut short has lost is no hole.
+        Err(rustix::io::Errno::NXIO) => file.metadata().map_or(0, |meta| meta.len()),
+        Err(_) => 0,
+    };
+    data.clamp(range.start, range.end) - range.start
 }
 
 #[cfg(test)]

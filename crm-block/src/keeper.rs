@@ -15,50 +15,19 @@
 //!   before it has touched anything. So while the lock is taken, a worker is running. A keeper that
 //!   cannot get the lock connects to that worker at `keeper.sock`.
 
-use nix::sys::signal::Signal;
 use std::fs;
-use std::io;
-use std::os::fd::OwnedFd;
-use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::Arc;
+use terms::chain;
 
 mod handle;
 mod message;
 mod process;
 mod pulse;
 mod sys;
+mod terms;
 
 pub use handle::KeeperHandle;
-
-/// Environment variable that marks a process as a worker. Its value is the process id of the
-/// keeper.
-const MARK: &str = "CRM_KEEPER_PID";
-
-/// Why a request to the keeper failed.
-#[derive(Debug, thiserror::Error)]
-pub enum KeeperError {
-    /// The socket failed.
-    #[error("talk to the keeper")]
-    Socket(#[source] io::Error),
-    /// A message could not be encoded or decoded.
-    #[error("message of the keeper is not readable")]
-    Message(#[source] serde_json::Error),
-    /// The reply does not match the request.
-    #[error("keeper answered out of turn")]
-    OutOfTurn,
-}
-
-/// Descriptors that the keeper holds for the worker.
-#[derive(Debug, Clone)]
-pub struct Deposit {
-    /// Name of the deposit. A new deposit with the same label replaces the old one.
-    pub label: String,
-    /// Data that the next worker needs besides the descriptors.
-    pub blob: String,
-    /// The descriptors.
-    pub fds: Vec<Arc<OwnedFd>>,
-}
+pub use terms::{Deposit, KeeperError};
 
 /// Runs `worker_main` in a worker process under a keeper process. The program calls this function
 /// at its start, in both processes.
@@ -92,34 +61,9 @@ pub fn run(worker_main: fn(KeeperHandle, Vec<String>) -> ExitCode, args: Vec<Str
     }
 }
 
-/// Returns the path of the lock that gives the right to serve a run directory.
-fn worker_lock(run_dir: &Path) -> PathBuf {
-    run_dir.join("worker.lock")
-}
-
-/// Returns the path of the socket where a worker waits for its next keeper.
-fn socket_path(run_dir: &Path) -> PathBuf {
-    run_dir.join("keeper.sock")
-}
-
-fn is_final(signal: Signal) -> bool {
-    matches!(signal, Signal::SIGTERM | Signal::SIGINT)
-}
-
 /// Protects this process from the OOM killer, if it has the privilege.
 fn protect_from_oom_killer() {
     if let Err(error) = fs::write("/proc/self/oom_score_adj", "-1000") {
         tracing::debug!(%error, "not protected from the OOM killer");
     }
-}
-
-fn chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(error) = source {
-        text.push_str(": ");
-        text.push_str(&error.to_string());
-        source = error.source();
-    }
-    text
 }

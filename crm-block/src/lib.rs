@@ -12,6 +12,7 @@ mod disk;
 mod files;
 pub mod front;
 mod identity;
+mod io_thread;
 pub mod keeper;
 mod ledger;
 mod link;

@@ -1,42 +1,8 @@
 //! Recognises the kind of a file by its content.
 
-use std::fmt;
-
-use crate::input::ini;
-use crate::{haproxy, pcs, proxmox, report};
-
-/// The program that a file belongs to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    /// The output of `pcs config`.
-    Pcs,
-    /// `corosync.conf`.
-    Corosync,
-    /// `drbd.conf`, the files that it includes, or the output of `drbdadm dump`.
-    Drbd,
-    /// `resources.cfg`, `groups.cfg` or `rules.cfg`.
-    Proxmox,
-    /// Variables of the role `ha_cluster`.
-    Ansible,
-    /// `haproxy.cfg`.
-    Haproxy,
-    /// `keepalived.conf`.
-    Keepalived,
-}
-
-impl fmt::Display for Kind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Pcs => "the output of `pcs config`",
-            Self::Corosync => "a configuration of Corosync",
-            Self::Drbd => "a configuration of DRBD",
-            Self::Proxmox => "a configuration of Proxmox HA",
-            Self::Ansible => "a configuration of Ansible's ha_cluster role",
-            Self::Haproxy => "a configuration of HAProxy",
-            Self::Keepalived => "a configuration of keepalived",
-        })
-    }
-}
+use crate::input::{has_content, ini};
+use crate::source::Kind;
+use crate::{haproxy, pcs, proxmox};
 
 const CRM_STATEMENTS: &str = "node primitive rsc_template group clone ms master bundle location \
     colocation collocation order rsc_ticket property rsc_defaults op_defaults fencing_topology tag \
@@ -45,7 +11,7 @@ const CRM_STATEMENTS: &str = "node primitive rsc_template group clone ms master 
 /// Returns the kind of a file. Returns `None` for crm text, XML, crm's YAML and unknown files.
 #[must_use]
 pub fn recognise(text: &str) -> Option<Kind> {
-    let mut lines = text.lines().filter(|line| report::has_content(line) || line.trim() == "{");
+    let mut lines = text.lines().filter(|line| has_content(line) || line.trim() == "{");
     let mut line = lines.next()?;
     let first = line.split_whitespace().next()?;
     // Some headings of pcs start like a statement: `Location Constraints:`.

@@ -16,61 +16,12 @@ mod output;
 mod pcs;
 mod proxmox;
 mod report;
+mod source;
 
 use input::Item;
-pub use kind::{Kind, recognise};
-
-/// One file to import.
-#[derive(Clone, Copy, Debug)]
-pub struct Source<'a> {
-    /// The name to show in messages.
-    pub name: &'a str,
-    /// The decoded content, with `\n` line ends.
-    pub text: &'a str,
-}
-
-/// A line that was not mapped, or only in part.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Skipped {
-    /// The name of the source.
-    pub file: String,
-    /// The number of the line, from 1.
-    pub line: usize,
-    /// The line, with `***` in place of secrets.
-    pub text: String,
-    /// Why it was not mapped.
-    pub reason: String,
-}
-
-/// The result of an import.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Imported {
-    /// The configuration as crm text.
-    pub text: String,
-    /// The number of lines that were mapped.
-    pub mapped: usize,
-    /// All other lines, except blank lines, comments and brackets.
-    pub skipped: Vec<Skipped>,
-}
-
-/// Why a file cannot be read.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{file}:{line}: {what}; expected {expected}")]
-pub struct Error {
-    file: String,
-    line: usize,
-    what: String,
-    expected: &'static str,
-}
-
-impl Source<'_> {
-    fn error(&self, line: usize, what: impl Into<String>, expected: &'static str) -> Error {
-        Error { file: self.name.to_owned(), line, what: what.into(), expected }
-    }
-}
-
-/// Returns the size in bytes of a volume, given its name and its pairs of node and disk.
-pub type Size<'a> = dyn Fn(&str, &[(&str, &str)]) -> Option<u64> + 'a;
+pub use kind::recognise;
+pub use report::{Imported, Skipped};
+pub use source::{Error, Kind, Size, Source};
 
 /// Converts files of any kinds to one configuration. A volume for which `size` returns `None` gets
 /// `size=auto`.
@@ -80,7 +31,7 @@ pub type Size<'a> = dyn Fn(&str, &[(&str, &str)]) -> Option<u64> + 'a;
 pub fn import(sources: &[Source<'_>], size: &Size<'_>) -> Result<Imported, Error> {
     let mut files = Vec::new();
     for source in sources {
-        let Some(first) = source.text.lines().position(report::has_content) else { continue };
+        let Some(first) = source.text.lines().position(input::has_content) else { continue };
         let kind = recognise(source.text).ok_or_else(|| {
             let kinds = "a file of pcs, Corosync, DRBD, Proxmox HA, Ansible, HAProxy or keepalived";
             source.error(first + 1, "the kind of this file is not known", kinds)

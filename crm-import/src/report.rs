@@ -1,7 +1,7 @@
 //! Accounts for each line of a file: it is counted as mapped, or listed with a reason.
 
-use crate::input::Item;
-use crate::{Imported, Kind, Skipped, Source};
+use crate::input::{Item, has_content};
+use crate::{Kind, Source};
 
 /// Parts of the names that secrets follow.
 const SECRETS: &str =
@@ -23,12 +23,6 @@ struct Context<'a> {
     skipped: Option<&'a str>,
     otherwise: Option<&'a str>,
     secret: bool,
-}
-
-/// Returns whether a line has more than white space, brackets and a comment.
-pub(crate) fn has_content(line: &str) -> bool {
-    let rest = line.trim_matches(|c: char| c.is_whitespace() || "{}[];,-".contains(c));
-    !(rest.is_empty() || rest == "..." || rest.starts_with(['#', '!']))
 }
 
 pub(crate) fn add(source: &Source<'_>, kind: Kind, items: &[Item], imported: &mut Imported) {
@@ -122,4 +116,28 @@ fn without_secrets(text: &str, line: &Line<'_>) -> String {
         Some(shown) if shown != text => format!("{shown} ***").trim_start().to_owned(),
         _ => text.to_owned(),
     }
+}
+
+/// A line that was not mapped, or only in part.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Skipped {
+    /// The name of the source.
+    pub file: String,
+    /// The number of the line, from 1.
+    pub line: usize,
+    /// The line, with `***` in place of secrets.
+    pub text: String,
+    /// Why it was not mapped.
+    pub reason: String,
+}
+
+/// The result of an import.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Imported {
+    /// The configuration as crm text.
+    pub text: String,
+    /// The number of lines that were mapped.
+    pub mapped: usize,
+    /// All other lines, except blank lines, comments and brackets.
+    pub skipped: Vec<Skipped>,
 }

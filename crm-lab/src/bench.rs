@@ -3,8 +3,8 @@
 
 use crate::client;
 use crate::down::down;
-use crate::lab::{DEVICE, Lab, VOLUME};
-use crate::up::{Plan, bare, up};
+use crate::lab::{DEVICE, Lab, Plan, VOLUME};
+use crate::up::{bare, up};
 use crate::{cluster, cost, node, script, ui};
 use anyhow::{Context, Result, bail, ensure};
 use crm_core::store::Edit;

@@ -3,9 +3,9 @@
 use crate::client::{self, Question};
 use crate::cluster::Profile;
 use crate::down::down;
-use crate::lab::{Lab, VOLUME};
+use crate::lab::{Lab, Plan, VOLUME, is_rootless};
 use crate::rootless::{self, Ground};
-use crate::up::{Plan, bare, up};
+use crate::up::{bare, up};
 use crate::{bench, cluster, cost, init, loopback, net, node, ns, power, script, ui, view};
 use anyhow::{Context, Result, bail};
 use clap::{Args, Parser, Subcommand};
@@ -163,7 +163,7 @@ fn run(demo: Demo) -> Result<()> {
         loopback,
     };
     if let Some(out) = &demo.bench {
-        if plan.loopback || rootless::active() {
+        if plan.loopback || is_rootless() {
             bail!("--bench measures what the kernel does with disks and NFS: it needs root");
         }
         return bench::run(&lab, &plan, out);
@@ -245,7 +245,7 @@ fn build(lab: &Lab, plan: &Plan, ground: &Ground, profile: Option<Profile>) -> R
             ui::say(loopback::DIFFERENCES);
             ui::say(&format!("  because   {why}"));
         }
-        Ground::Namespaces if rootless::active() => ui::say(rootless::DIFFERENCES),
+        Ground::Namespaces if is_rootless() => ui::say(rootless::DIFFERENCES),
         Ground::Namespaces => {}
     }
     up(lab, plan)?;

@@ -1,8 +1,8 @@
 //! The cluster in the lab: made and asked only through what an operator has, the `crm` commands and
 //! the daemons' sockets.
 
-use crate::lab::{DEVICE, DISK, Lab, PORT, VIP, VOLUME, address};
-use crate::{loopback, node, rootless, ui, up, wait};
+use crate::lab::{DEVICE, DISK, Lab, PORT, Plan, VIP, VOLUME, address, is_rootless};
+use crate::{loopback, node, ui, wait};
 use anyhow::{Context, Result, bail};
 use crm_core::cib::Role;
 use crm_proto::block::{Connection, DiskState, Request, VolumeStatus};
@@ -79,7 +79,7 @@ pub fn set_profile(lab: &Lab, profile: Profile) -> Result<()> {
 }
 
 /// Makes the cluster, the volume, the file system on it, and loads the configuration.
-pub(crate) fn build(lab: &Lab, plan: &up::Plan) -> Result<()> {
+pub(crate) fn build(lab: &Lab, plan: &Plan) -> Result<()> {
     let nodes = lab.nodes()?;
     form(lab, &nodes)?;
     let members = lab.members()?;
@@ -115,7 +115,7 @@ fn load(lab: &Lab, example: &str, added: &str) -> Result<()> {
     configure(lab, &format!("{example}show\ncommit\nquit\n"))?;
     // The example does not monitor its file system. The kernel's does not die by itself; fuse2fs is
     // a process like others.
-    let watch = if rootless::active() && !lab.is_loopback() { "monitor fs_nfs 5s\n" } else { "" };
+    let watch = if is_rootless() && !lab.is_loopback() { "monitor fs_nfs 5s\n" } else { "" };
     // The example's two nodes have no majority to go by.
     let policy = if lab.members()?.len() > 2 { "property no-quorum-policy=stop\n" } else { "" };
     let stay = format!("rsc_defaults resource-stickiness={STICKINESS}");
@@ -257,7 +257,7 @@ fn format_volume(lab: &Lab, nodes: &[String]) -> Result<()> {
     }
     wait_for_sync(lab, nodes)?;
     node::order_block(lab, first, &Request::Promote { volume: volume(), lost: Vec::new() })?;
-    if rootless::active() {
+    if is_rootless() {
         // The directory for the NFS service's state comes with it.
         node::exec(lab, first, &["mkdir", "-p", "/run/crm-lab/example/nfs_shared"])?;
         let words = ["mkfs.ext4", "-q", "-F", "-b", "4096", "-E", "nodiscard,lazy_itable_init=0"];

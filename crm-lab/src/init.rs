@@ -4,8 +4,8 @@
 //! It is also the first process of the hub and of the client, where it only waits.
 
 use crate::disk::{self, LOOP_MAJOR};
-use crate::lab::Lab;
-use crate::{loopback, ns, power, rootless, shell};
+use crate::lab::{Lab, fence_agents, is_rootless};
+use crate::{loopback, ns, rootless, shell};
 use anyhow::{Context, Result};
 use nix::mount::{MsFlags, mount};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -69,7 +69,7 @@ fn devices(keep: &Path) -> Result<()> {
     bind_all("/dev", &old)?;
     fresh("tmpfs", "/dev", "mode=755")?;
     let plain = ["null", "zero", "full", "random", "urandom", "tty", "fuse", "kmsg"];
-    let (roots, loops) = match rootless::active() {
+    let (roots, loops) = match is_rootless() {
         true => (&[][..], 0),
         false => (&["loop-control", "ublk-control"][..], LOOPS),
     };
@@ -106,7 +106,7 @@ fn bind_all(source: &str, target: &Path) -> Result<()> {
 fn node_mounts(lab: &Lab, name: &str) -> Result<()> {
     settle(lab, name)?;
     let base = lab.node_dir(name);
-    if rootless::active() {
+    if is_rootless() {
         rootless::cover(&base.join("cover"))?;
     }
     for (part, place) in [
@@ -152,7 +152,7 @@ impl Service {
         let path = format!("{}:{}", lab.dir().join("bin").display(), shell::PATH);
         let mut command = shell::command(lab.executable_of(node));
         command.arg(self.word).env("PATH", path).env("RUST_BACKTRACE", "1");
-        command.env("CRM_FENCE_DIR", power::agents(lab));
+        command.env("CRM_FENCE_DIR", fence_agents(lab));
         command.current_dir("/").stdin(Stdio::null()).stdout(log).stderr(error);
         // Children inherit the signal mask, and a daemon must receive SIGCHLD for its own children.
         // A child that ends meanwhile is reaped right after.

@@ -232,3 +232,31 @@ pub fn address(node: &str) -> Result<&'static str> {
     let known = NODES.iter().find(|(name, _)| *name == node);
     known.map(|(_, address)| *address).with_context(|| format!("no node is called `{node}`"))
 }
+
+/// Returns whether this process is root in a user namespace only.
+pub(crate) fn is_rootless() -> bool {
+    let map = fs::read_to_string("/proc/self/uid_map").unwrap_or_default();
+    let words: Vec<&str> = map.split_whitespace().collect();
+    !words.is_empty() && words != ["0", "0", "4294967295"]
+}
+
+/// Returns the directory with the fence agents that the lab's daemons use: ours and those of the
+/// machine.
+pub(crate) fn fence_agents(lab: &Lab) -> PathBuf {
+    lab.dir().join("fence")
+}
+
+/// What to build.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Plan {
+    /// The `crm` executable that runs in the nodes.
+    pub executable: PathBuf,
+    /// Number of nodes: 2 or 3, or up to 5 without the NFS example's service ([`crate::bare`]).
+    pub nodes: usize,
+    /// Add a witness, a node that only votes.
+    pub witness: bool,
+    /// Use Debian's `IPaddr2`, `Filesystem` and `Stateful` agents instead of ours.
+    pub debian_agents: bool,
+    /// Put the nodes on loopback addresses, without namespaces.
+    pub loopback: bool,
+}

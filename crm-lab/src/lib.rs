@@ -16,6 +16,7 @@ mod down;
 mod init;
 mod lab;
 mod loopback;
+mod loops;
 pub mod net;
 pub mod node;
 mod ns;
@@ -31,5 +32,7 @@ pub mod wait;
 
 pub use cli::main;
 pub use down::down;
-pub use lab::{CLIENT_ADDRESS, DEVICE, DISK, Lab, NODES, PORT, VIP, VIP_NAME, VOLUME, address};
-pub use up::{Plan, bare, up};
+pub use lab::{
+    CLIENT_ADDRESS, DEVICE, DISK, Lab, NODES, PORT, Plan, VIP, VIP_NAME, VOLUME, address,
+};
+pub use up::{bare, up};

@@ -1,7 +1,7 @@
 //! Controls one node of the lab: its power, requests to its daemons, commands inside it.
 
 use crate::lab::{Lab, PARTS};
-use crate::{down, loopback, net, ns, pid, shell, wait};
+use crate::{loopback, loops, net, ns, pid, shell, wait};
 use anyhow::{Context, Result, bail};
 use crm_proto::connection::DaemonConnection;
 use crm_proto::local::StatusReply;
@@ -27,7 +27,7 @@ pub fn start(lab: &Lab, node: &str) -> Result<()> {
     let loopback = lab.is_loopback();
     if pid::find(lab, node).is_none() {
         if !loopback {
-            down::free_orphan_loops()?;
+            loops::free_orphan_loops()?;
         }
         ns::start(lab, node, "node-init")?;
     }

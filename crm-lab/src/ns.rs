@@ -5,8 +5,8 @@
 //! that process dies, the kernel kills all others in the namespace and the mounts vanish, so
 //! killing it is like a power cut.
 
-use crate::lab::Lab;
-use crate::{loopback, pid, power, shell, wait};
+use crate::lab::{Lab, fence_agents};
+use crate::{loopback, pid, shell, wait};
 use anyhow::{Context, Result};
 use nix::sched::{CloneFlags, unshare};
 use nix::unistd::setsid;
@@ -75,7 +75,7 @@ pub(crate) fn open_log(path: &Path) -> Result<fs::File> {
 /// node are in its environment.
 pub(crate) fn inside(lab: &Lab, name: &str) -> Result<Command> {
     let path = format!("{}:{}", lab.dir().join("bin").display(), shell::PATH);
-    let fence = format!("CRM_FENCE_DIR={}", power::agents(lab).display());
+    let fence = format!("CRM_FENCE_DIR={}", fence_agents(lab).display());
     let words = ["HOME=/root", "TERM=dumb", "LC_ALL=C.UTF-8", fence.as_str()];
     if lab.is_loopback() {
         let mut command = shell::command("env");

@@ -1,8 +1,8 @@
 //! The first processes of the lab's namespaces. They are identified by pid and start time, so that
 //! a reused pid is never mistaken for one of them.
 
-use crate::lab::Lab;
-use crate::{rootless, shell, wait};
+use crate::lab::{Lab, is_rootless};
+use crate::{shell, wait};
 use anyhow::{Context, Result, bail};
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
@@ -59,7 +59,7 @@ pub(crate) fn get(lab: &Lab, name: &str) -> Result<i32> {
 /// the node's connections are aborted here. Without root this is not needed: only a loop device
 /// keeps a connection open that no process serves, and there are no loop devices without root.
 pub(crate) fn destroy_node(pid: i32) -> Result<()> {
-    if !nix::unistd::geteuid().is_root() || rootless::active() {
+    if !nix::unistd::geteuid().is_root() || is_rootless() {
         return destroy(pid);
     }
     let connections = fuse_connections(pid);

@@ -3,7 +3,7 @@
 //! over a Unix socket in the lab's directory: the request is `ACTION NODE`, the reply `ok WORDS` or
 //! `error WORDS`.
 
-use crate::lab::Lab;
+use crate::lab::{Lab, fence_agents};
 use crate::{node, ns, pid, shell, ui};
 use anyhow::{Context, Result, bail};
 use std::collections::BTreeMap;
@@ -49,15 +49,9 @@ pub fn log(lab: &Lab) -> PathBuf {
     lab.dir().join("run").join("power.log")
 }
 
-/// Returns the directory with the fence agents that the lab's daemons use: ours and those of the
-/// machine.
-pub(crate) fn agents(lab: &Lab) -> PathBuf {
-    lab.dir().join("fence")
-}
-
 /// Creates the directory of agents and starts the strip.
 pub(crate) fn start(lab: &Lab) -> Result<()> {
-    let dir = agents(lab);
+    let dir = fence_agents(lab);
     fs::create_dir_all(&dir).with_context(|| format!("make {}", dir.display()))?;
     symlink(lab.executable(), dir.join("fence_lab")).context("make the lab's fence agent")?;
     for entry in fs::read_dir(AGENTS).context("look for fence agents")? {

@@ -5,7 +5,7 @@
 //! does; files cannot be opened by handle, so the NFS server is our own; real-time priority, locked
 //! memory and protection from the OOM killer are not available.
 
-use crate::lab::{Lab, MOUNT_POINTS, NODES};
+use crate::lab::{Lab, MOUNT_POINTS, NODES, is_rootless};
 use crate::ns::{CLIENT, HUB};
 use crate::{pid, shell};
 use anyhow::{Context, Result, bail};
@@ -30,13 +30,6 @@ const SWITCHES: [&str; 3] = [
 /// The differences, as shown to the operator.
 pub(crate) const DIFFERENCES: &str = "  no root   a user namespace: the volume is a FUSE file (no loop devices), ext4 is mounted by fuse2fs, the NFS server is our own";
 
-/// Returns whether this process is root in a user namespace only.
-pub(crate) fn active() -> bool {
-    let map = fs::read_to_string("/proc/self/uid_map").unwrap_or_default();
-    let words: Vec<&str> = map.split_whitespace().collect();
-    !words.is_empty() && words != ["0", "0", "4294967295"]
-}
-
 /// What a lab can be built on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Ground {
@@ -57,7 +50,7 @@ pub(crate) fn enter(lab: &Lab) -> Result<Ground> {
     }
     if geteuid().is_root() {
         // Root in a container may have no more rights than root in a user namespace.
-        return Ok(match active().then(check) {
+        return Ok(match is_rootless().then(check) {
             Some(Err(why)) => Ground::Loopback(format!("{why:#}")),
             Some(Ok(())) | None => Ground::Namespaces,
         });

@@ -1,27 +1,11 @@
 //! Builds the lab: directories, namespaces and links, then the cluster.
 
 use crate::down::{down, make_mount_points};
-use crate::lab::{Built, Lab, MOUNT_POINTS, NODES};
+use crate::lab::{Built, Lab, MOUNT_POINTS, NODES, Plan, is_rootless};
 use crate::ns::{self, CLIENT, HUB};
-use crate::{cluster, loopback, net, node, power, rootless, ui};
+use crate::{cluster, loopback, net, node, power, ui};
 use anyhow::{Context, Result, bail};
 use std::fs;
-use std::path::PathBuf;
-
-/// What to build.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Plan {
-    /// The `crm` executable that runs in the nodes.
-    pub executable: PathBuf,
-    /// Number of nodes: 2 or 3, or up to 5 without the NFS example's service ([`bare`]).
-    pub nodes: usize,
-    /// Add a witness, a node that only votes.
-    pub witness: bool,
-    /// Use Debian's `IPaddr2`, `Filesystem` and `Stateful` agents instead of ours.
-    pub debian_agents: bool,
-    /// Put the nodes on loopback addresses, without namespaces.
-    pub loopback: bool,
-}
 
 /// Builds the lab and the cluster in it, after removing what is left of an earlier lab.
 ///
@@ -46,7 +30,7 @@ pub fn bare(lab: &Lab, plan: &Plan) -> Result<()> {
     if !plan.loopback && !nix::unistd::geteuid().is_root() {
         bail!("the lab is built by root, or by the root of a user namespace");
     }
-    let reduced = plan.loopback || rootless::active();
+    let reduced = plan.loopback || is_rootless();
     if reduced && plan.debian_agents {
         bail!("Debian's Filesystem agent wants a kernel that mounts ext4: it needs root");
     }

@@ -11,6 +11,8 @@ pub mod placement;
 pub mod preview;
 pub mod printable;
 pub mod problem;
+mod record;
 pub mod safety;
+pub mod show;
 pub mod status;
 pub mod time;

@@ -65,13 +65,15 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 mod calls;
+mod describe;
+mod greeting;
 #[cfg(test)]
 mod model;
 mod state;
 #[cfg(test)]
 mod tests;
 
-pub use calls::{Call, Greeting, Refusal};
+pub use greeting::{Call, Greeting, Refusal};
 pub use state::{Refused, State, Wait};
 
 /// One boot of the machine (`/proc/sys/kernel/random/boot_id`).

@@ -7,6 +7,7 @@
 pub mod init;
 mod member;
 mod server;
+mod settings;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -14,16 +15,4 @@ mod wire;
 
 pub use member::Connections;
 pub use server::{Server, serve};
-
-use std::path::PathBuf;
-
-/// The port of a remote node, unless another is configured.
-const PORT: u16 = 3121;
-
-/// Returns the file with the key that members and remote nodes share. Path and variable are those
-/// of Pacemaker, so that existing keys stay where they are.
-#[must_use]
-pub fn key_file() -> PathBuf {
-    std::env::var_os("PCMK_authkey_location")
-        .map_or_else(|| "/etc/pacemaker/authkey".into(), PathBuf::from)
-}
+pub use settings::key_file;

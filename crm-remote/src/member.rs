@@ -1,8 +1,9 @@
 //! A member's connections to remote nodes. This is the agent `ocf:pacemaker:remote`, and the way of
 //! all operations that run on such a node.
 
+use crate::settings::PORT;
+use crate::tls;
 use crate::wire::{self, Answer, Asker, Question, SILENCE};
-use crate::{PORT, tls};
 use anyhow::{Context, Result, bail};
 use crm_core::plan::OpSpec;
 use crm_core::status::{ExecStatus, OpResult, rc};

@@ -1,8 +1,9 @@
 //! The daemon of a remote node. It runs the operations that one member sends, and passes the
 //! requests of agents on to that member. Its only file is the socket `crmd.sock`.
 
+use crate::settings::{PORT, key_file};
+use crate::tls;
 use crate::wire::{self, Answer, Asker, Question, SILENCE};
-use crate::{PORT, key_file, tls};
 use anyhow::{Context, Result, ensure};
 use crm_agents::{Executor, ExecutorConfig};
 use crm_host::lobby::{Lobby, Place};

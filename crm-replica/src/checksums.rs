@@ -9,153 +9,16 @@
 //! [`Cache`] decides what has to be stored, and when, for this to hold.
 
 mod cache;
+mod record;
 
 pub use cache::{Batch, Cache, Ticket};
+pub use record::{BlockId, Checked, Record, ZERO, is_zero, sum};
 
 use crate::activity::EXTENT;
 use crate::bitmap::{PAGE, number};
-use crate::event::Checked;
 
 /// Length of the stored checksums of one extent, with their seal.
 pub const STORED: usize = PAGE + 4;
-/// Checksum of a block of zeroes.
-pub const ZERO: u32 = 0x98f9_4189;
-const LOST_MAGIC: &[u8; 16] = b"CRM LOST BLOCK 1";
-
-/// What is known about the content of a block.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Record {
-    /// Nothing.
-    Unknown,
-    /// It had this checksum at some time around the last unclean stop.
-    Hint(u32),
-    /// It was last written with this checksum.
-    Certain(u32),
-}
-
-/// Names a block among those of all volumes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct BlockId {
-    /// Day-0 generation of the volume.
-    pub day0: u64,
-    /// Number of the block.
-    pub block: u64,
-}
-
-impl BlockId {
-    /// Returns the content of a block that no replica can supply. It names its place, so a copy of
-    /// it in another block or volume is ordinary data.
-    #[must_use]
-    pub fn lost_mark(self) -> Vec<u8> {
-        let mut bytes = LOST_MAGIC.to_vec();
-        bytes.extend(self.day0.to_le_bytes());
-        bytes.extend(self.block.to_le_bytes());
-        bytes.resize(PAGE, 0);
-        bytes
-    }
-
-    fn is_lost(self, bytes: &[u8]) -> bool {
-        bytes.starts_with(LOST_MAGIC) && bytes == self.lost_mark()
-    }
-}
-
-/// Computes the checksum of a block. It is never 0, which stands for an unknown checksum.
-#[must_use]
-pub fn sum(block: &[u8]) -> u32 {
-    crc32c::crc32c(block).max(1)
-}
-
-/// Returns whether all bytes are zero.
-#[must_use]
-pub fn is_zero(bytes: &[u8]) -> bool {
-    bytes.chunks(PAGE).all(|part| part == &[0; PAGE][..part.len()])
-}
-
-impl Record {
-    /// Returns the record for a block that is known to hold `bytes`.
-    #[must_use]
-    pub fn of(bytes: &[u8]) -> Self {
-        match sum(bytes) {
-            // With this record, damage to the block would read as zeroes.
-            ZERO if !is_zero(bytes) => Self::Unknown,
-            sum => Self::Certain(sum),
-        }
-    }
-
-    /// Returns the checksum, certain or not.
-    #[must_use]
-    pub const fn sum(self) -> Option<u32> {
-        match self {
-            Self::Unknown => None,
-            Self::Hint(sum) | Self::Certain(sum) => Some(sum),
-        }
-    }
-
-    /// Returns whether the block is thought to hold something else than zeroes.
-    #[must_use]
-    pub fn has_data(self) -> bool {
-        self.sum().is_some_and(|sum| sum != ZERO)
-    }
-
-    /// Judges what was read from a block. A block that is certain to be zero is made so in `bytes`,
-    /// because a disk may return anything for a discarded block.
-    pub fn check(self, id: BlockId, bytes: &mut [u8]) -> Checked {
-        if id.is_lost(bytes) {
-            // A checksum from before the mark describes data that is out of date.
-            return Self::Unknown.unreadable();
-        }
-        let is = sum(bytes);
-        let checked = self.judge(is);
-        if checked == Checked::Good(ZERO) && is != ZERO {
-            bytes.fill(0);
-        }
-        checked
-    }
-
-    /// Judges a block whose content has the checksum `is`.
-    #[must_use]
-    pub const fn judge(self, is: u32) -> Checked {
-        match self {
-            Self::Unknown => Checked::Unknown(is),
-            Self::Hint(sum) | Self::Certain(sum) if sum == is => Checked::Good(is),
-            Self::Hint(hint) => Checked::Suspect { is, hint },
-            Self::Certain(ZERO) => Checked::Good(ZERO),
-            Self::Certain(sum) => Checked::Damaged { is: Some(is), expected: Some(sum) },
-        }
-    }
-
-    /// Judges a block that cannot be read.
-    #[must_use]
-    pub const fn unreadable(self) -> Checked {
-        let expected = if let Self::Certain(sum) = self { Some(sum) } else { None };
-        Checked::Damaged { is: None, expected }
-    }
-
-    /// Replaces the part of a block from `at` on in `bytes`, which were read from the disk. Returns
-    /// the new record. A write to one sector does not make the others good: a damaged block stays
-    /// damaged, and a lost one keeps its mark.
-    #[must_use]
-    pub fn patch(self, id: BlockId, bytes: &mut [u8], at: usize, part: &[u8]) -> Self {
-        let checked = self.check(id, bytes);
-        if matches!(checked, Checked::Damaged { is: None, .. }) {
-            return self;
-        }
-        bytes[at..at + part.len()].copy_from_slice(part);
-        // A CRC is linear, so this is the checksum of the right block with the same change.
-        let moved = |is: u32, expected: u32| {
-            Some(expected ^ is ^ sum(bytes)).filter(|sum| ![0, ZERO].contains(sum))
-        };
-        match checked {
-            Checked::Good(_) | Checked::Unknown(_) => Self::of(bytes),
-            Checked::Suspect { is, hint } => moved(is, hint).map_or(Self::Unknown, Self::Hint),
-            Checked::Damaged { is, expected } => {
-                let sum = is.zip(expected).and_then(|(is, expected)| moved(is, expected));
-                sum.map_or(Self::Unknown, Self::Certain)
-            }
-        }
-    }
-}
-
 /// Returns the number of extents of a volume of `size` bytes.
 #[must_use]
 pub fn extents(size: u64) -> u32 {

@@ -70,8 +70,10 @@ mod locks;
 mod log;
 mod pace;
 mod peer;
+mod position;
 mod promotion;
 mod read;
+mod recent;
 mod role;
 mod shape;
 mod start;
@@ -81,8 +83,7 @@ mod storing;
 mod sweep;
 mod sync;
 
-pub use compare::Found;
-pub use shape::Shape;
+pub use state::QUORUM_FAIL_MS;
 
 use crate::Config;
 use crate::activity::{ActivityLog, EXTENT_BLOCKS};
@@ -94,9 +95,6 @@ use crate::wire::Msg;
 use peer::{Peer, Stage, Sync};
 use state::{Backing, Quorum, Role};
 use std::collections::{BTreeMap, VecDeque};
-
-/// How long, in milliseconds, a primary may be without a majority before it fails its I/O.
-pub const QUORUM_FAIL_MS: u64 = 3000;
 
 /// One volume on one node.
 #[derive(Debug)]

@@ -1,10 +1,11 @@
 //! Events, which go into the state machine, and effects, which come out of it.
 
-use crate::engine::{Found, Shape};
+pub use crate::checksums::Checked;
 use crate::ids::{Generation, OpId, ReplicaId, RequestId, Token};
 use crate::lineage::Disk;
 use crate::meta::{Layout, Piece};
 use crate::wire::Msg;
+use std::collections::BTreeMap;
 
 /// An input of the state machine. `D` is the payload of a write.
 #[derive(Debug, Clone)]
@@ -196,41 +197,6 @@ impl Features {
     pub fn from_bits(bits: u32) -> Self {
         let has = |bit: u32| bits >> bit & 1 == 1;
         Self { supplies: has(0), checkpoints: has(1), zeroes_cheaply: has(2), discards: has(3) }
-    }
-}
-
-/// A block of a disk, compared with its stored checksum. No checksum is 0.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Checked {
-    /// It has this checksum, as a certain checksum or a hint says.
-    Good(u32),
-    /// It has this checksum, and none is stored.
-    Unknown(u32),
-    /// It differs from a hint. Either it was written after the hint was stored, or it is damaged.
-    Suspect {
-        /// Checksum of what the block holds.
-        is: u32,
-        /// The hint.
-        hint: u32,
-    },
-    /// It differs from a certain checksum, cannot be read, or holds the mark of a lost block.
-    Damaged {
-        /// Checksum of what the block holds; `None` = it cannot be read, or holds the mark.
-        is: Option<u32>,
-        /// Its certain checksum. Never a hint, and never the checksum of the mark: the engine takes
-        /// the block from any replica that matches this, even from one that has old data.
-        expected: Option<u32>,
-    },
-}
-
-impl Checked {
-    /// Returns the checksum of what the block holds, if it holds data.
-    #[must_use]
-    pub fn sum(self) -> Option<u32> {
-        match self {
-            Self::Good(is) | Self::Unknown(is) | Self::Suspect { is, .. } => Some(is),
-            Self::Damaged { is, .. } => is,
-        }
     }
 }
 
@@ -504,4 +470,33 @@ pub struct View {
     pub score: Option<i32>,
     /// Peers.
     pub peers: Vec<PeerView>,
+}
+
+/// Result of comparing a range.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Found {
+    /// Mask of the replicas that were compared.
+    pub compared: u32,
+    /// Blocks that were wrong, by replica. They are being repaired.
+    pub wrong: BTreeMap<ReplicaId, u64>,
+    /// Blocks that are damaged on all replicas.
+    pub lost: u64,
+}
+
+/// The parts of a definition that may change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Shape {
+    /// Size in bytes; never less than before.
+    pub size: u64,
+    /// Number of replica indexes, including unused ones; never less than before.
+    pub replicas: u8,
+    /// Mask of the replica indexes that are not in use.
+    pub free: u8,
+    /// Mask of the replica indexes that were given to another node.
+    pub renewed: u8,
+    /// The replicas start with the same data. False once one of them was left behind.
+    pub assume_clean: bool,
+    /// See [`crate::Config::room`]. If it or the layout changes, the engine sends
+    /// [`Effect::MetaMove`], unless its disk has failed.
+    pub room: Option<u64>,
 }

@@ -63,3 +63,9 @@ impl std::fmt::LowerHex for Generation {
         self.0.fmt(f)
     }
 }
+
+/// Number of earlier generations that a replica remembers.
+pub const HISTORY: usize = 32;
+
+/// Maximum number of replicas of a volume.
+pub const MOST_REPLICAS: usize = 8;

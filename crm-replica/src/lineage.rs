@@ -1,15 +1,13 @@
 //! Generations of data, and the function that decides which of two replicas is resynced from the
 //! other.
 
+pub use crate::ids::HISTORY;
 use crate::ids::{Generation, ReplicaId};
 use crate::progress::Progress;
 use serde::{Deserialize, Serialize};
 
 /// Generation of a replica that never held data.
 pub const NEVER: Generation = Generation::NONE;
-/// Number of earlier generations that a replica remembers.
-pub const HISTORY: usize = 32;
-
 /// State of the data of a replica, worst first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Disk {

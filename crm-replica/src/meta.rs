@@ -68,6 +68,7 @@
 use crate::activity::MOST_HOT;
 use crate::bitmap::{BLOCK, Bitmap, PAGE, PAGE_BLOCKS, index, number};
 use crate::blocks::PageImage;
+pub use crate::ids::MOST_REPLICAS;
 use crate::ids::{Generation, ReplicaId};
 use crate::lineage::{HISTORY, NEVER};
 use crate::progress::{MOST_ENDS, Progress};
@@ -75,8 +76,6 @@ use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::LazyLock;
 
-/// Maximum number of replicas of a volume.
-pub const MOST_REPLICAS: usize = 8;
 const SLOT: usize = 4096;
 const BITMAPS: u64 = 16384;
 const SUPER_MAGIC: &[u8; 8] = b"CRMBLK01";

@@ -9,9 +9,7 @@
 //! From then on every replica that may become primary has at least that number. One that shows a
 //! lower number has gone back in time.
 
-use crate::ids::{Generation, ReplicaId};
-use crate::lineage::HISTORY;
-use crate::meta::MOST_REPLICAS;
+use crate::ids::{Generation, HISTORY, MOST_REPLICAS, ReplicaId};
 
 /// Number of generations whose end is remembered: the history, and one for each bitmap.
 pub const MOST_ENDS: usize = HISTORY + MOST_REPLICAS;

@@ -1,6 +1,6 @@
 //! Decides which content of a block is right when replicas or checksums disagree.
 
-use crate::event::Checked;
+use crate::checksums::Checked;
 
 /// What a peer can say about the right content of a block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

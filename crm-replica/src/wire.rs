@@ -19,7 +19,7 @@
 //! feature [`crate::Features::checkpoints`].
 
 use crate::bitmap::{index, number};
-use crate::event::Checked;
+use crate::checksums::Checked;
 use crate::ids::{Generation, OpId, ReplicaId, RoundId};
 use crate::lineage::{Disk, HISTORY, Hello, Trail};
 use crate::meta::MOST_REPLICAS;

@@ -6,7 +6,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-const PACKAGES: [&str; 3] = ["crm-membership", "crmd", "crm-cli"];
+const PACKAGES: &[&str] = &[
+    "crm-agents",
+    "crm-block",
+    "crm-cli",
+    "crm-host",
+    "crm-import",
+    "crm-lab",
+    "crm-membership",
+    "crm-operations",
+    "crm-proto",
+    "crm-quorum",
+    "crm-remote",
+    "crm-replica",
+    "crm-tools",
+    "crmd",
+];
 
 /// The path of a module in its package.
 type Module = Vec<String>;
@@ -40,8 +55,9 @@ impl Package {
         let passed_on = name.and_then(|name| {
             let all = imports(&self.0[found], "pub");
             let one = all.into_iter().find(|p| p.last() == Some(name))?;
-            let path = absolute(found, &one)?;
-            (path != found && path.len() > found.len()).then(|| self.target(&path))?
+            let next = absolute(found, &one)?;
+            // A name that leads back to itself would be followed for ever.
+            (next != path && next.len() > found.len()).then(|| self.target(&next))?
         });
         Some(passed_on.unwrap_or_else(|| found.to_vec()))
     }
@@ -50,9 +66,10 @@ impl Package {
         let edges = |(from, text): (&Module, &String)| {
             let paths = imports(text, "").into_iter().chain(inline_paths(text));
             let targets = paths.filter_map(|path| {
+                let inside = matches!(path.first()?.as_str(), "crate" | "super");
                 let path = absolute(from, &path)?;
                 // Paths into other packages do not start with a module of this one.
-                let ours = path.is_empty() || self.0.contains_key(&path[..1]);
+                let ours = inside || path.is_empty() || self.0.contains_key(&path[..1]);
                 self.target(&path).filter(|to| ours && to != from)
             });
             (from.clone(), targets.collect())
@@ -151,9 +168,12 @@ fn expand(above: &[String], tree: &str, out: &mut Vec<Module>) {
 fn inline_paths(text: &str) -> Vec<Module> {
     let mut out = Vec::new();
     for root in ["crate::", "super::"] {
-        for (at, _) in text.match_indices(root) {
+        for (at, _) in text.match_indices(root).filter(|(at, _)| !text[..*at].ends_with("::")) {
             let end = text[at..].find(|c: char| !c.is_alphanumeric() && c != '_' && c != ':');
-            let path = &text[at..at + end.unwrap_or(text.len() - at)];
+            let (path, rest) = text[at..].split_at(end.unwrap_or(text.len() - at));
+            if path.ends_with("::") && rest.starts_with('{') {
+                continue; // the start of a `use` tree, which `imports` expands
+            }
             out.push(path.split("::").filter(|n| !n.is_empty()).map(str::to_owned).collect());
         }
     }
@@ -180,11 +200,11 @@ fn no_file_imports_one_that_imports_it() {
     let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..");
     for package in PACKAGES {
         let read = Package::read(&root.join(package).join("src"));
-        assert!(read.0.len() > 10, "{package}: the files were not found");
-        assert!(
-            read.graph().values().map(BTreeSet::len).sum::<usize>() > 20,
-            "{package}: no imports"
-        );
+        let (files, imports) =
+            (read.0.len(), read.graph().values().map(BTreeSet::len).sum::<usize>());
+        assert!(files > 3, "{package}: the files were not found");
+        // The files of a small package may well be independent.
+        assert!(files <= 10 || imports > 20, "{package}: no imports");
         for (graph, what) in [(read.graph(), "files"), (read.folders(), "folders")] {
             if let Some(found) = cycle(&graph) {
                 panic!("{package}: these {what} import each other: {}", named(&found));
@@ -213,6 +233,8 @@ fn planted_cycles_are_found() {
             ],
             "",
         ),
+        // The root of a package is a file like any other. Its name is empty.
+        (vec![("lib", "use a::A;\nstruct Root;"), ("a", "use crate::Root;")], ", a"),
         // A re-exported name leads to the file that defines it.
         (
             vec![
@@ -222,6 +244,7 @@ fn planted_cycles_are_found() {
             ],
             "",
         ),
+        (vec![("d/mod", "use e::E;"), ("d/e", "use super::{f, g};"), ("d/f", ""), ("d/g", "")], ""),
         (
             vec![
                 ("d/mod", "mod e;\npub(crate) use e::E;\npub(crate) struct D;"),

@@ -5,7 +5,6 @@
     reason = "agents answer on stdout and stderr"
 )]
 
-use super::Agent;
 use crm_core::status::rc;
 use crm_proto::connection::{CallError, DaemonConnection};
 use crm_proto::local::{self, Request};
@@ -38,7 +37,7 @@ impl Failure {
 /// The environment of an action.
 #[derive(Debug)]
 pub(crate) struct Context {
-    agent: &'static Agent,
+    params: &'static [Param],
     /// Resource id.
     pub(crate) instance: String,
     /// Directory for state that does not survive a reboot.
@@ -47,12 +46,12 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    pub(crate) fn read(agent: &'static Agent) -> Result<Self, Failure> {
+    pub(crate) fn read(params: &'static [Param]) -> Result<Self, Failure> {
         let instance = std::env::var("OCF_RESOURCE_INSTANCE").unwrap_or_else(|_| "default".into());
         let run_dir = crm_host::paths::run_dir();
         std::fs::create_dir_all(&run_dir)
             .map_err(|e| Failure::io(&format!("create {}", run_dir.display()), &e))?;
-        let mut context = Self { agent, instance, run_dir, deadline: Instant::now() };
+        let mut context = Self { params, instance, run_dir, deadline: Instant::now() };
         let limit = context.meta("timeout").and_then(|t| t.parse().ok()).unwrap_or(20_000);
         context.deadline += Duration::from_millis(limit);
         Ok(context)
@@ -98,7 +97,7 @@ impl Context {
 
     /// Checks that all required parameters are given.
     pub(crate) fn check(&self) -> Result<(), Failure> {
-        for param in self.agent.params.iter().filter(|p| p.required) {
+        for param in self.params.iter().filter(|p| p.required) {
             self.need(param.name)?;
         }
         Ok(())
@@ -161,4 +160,19 @@ pub(crate) fn note(text: &str) {
 
 pub(crate) fn print(text: &str) {
     print!("{text}");
+}
+
+/// A parameter of an agent.
+#[derive(Debug, Clone, Copy)]
+pub struct Param {
+    /// Name.
+    pub name: &'static str,
+    /// Must be given.
+    pub required: bool,
+    /// Description in one line.
+    pub about: &'static str,
+    /// If set, the agent supports only these values. With any other, Debian's agent runs.
+    pub only: Option<&'static [&'static str]>,
+    /// A new value needs no restart.
+    pub reloadable: bool,
 }

@@ -4,6 +4,7 @@
 use super::context::{self, Context, Failure};
 use super::export_options::METADATA_ONLY;
 use super::exports_table::Export;
+use super::nfs_settings::MOUNT_PORT;
 use super::{Action, Agent, etab, nfs, nfs_ganesha, nfs_kernel, nfs_own, param, rpc};
 use crate::exec;
 use crm_core::status::rc;
@@ -154,7 +155,7 @@ fn own(context: &Context, wanted: &Parameters, action: Action) -> Result<i32, Fa
     let file = nfs_own::exports_dir(context).join(&wanted.name);
     match action {
         Action::Start => {
-            let export = nfs_own::Export::new(
+            let export = super::nfs_own_export::Export::new(
                 &wanted.directory,
                 &wanted.clients.join(" "),
                 &wanted.options,
@@ -199,7 +200,7 @@ fn ganesha(context: &Context, wanted: &Parameters, action: Action) -> Result<i32
             if nfs_ganesha::reload(context)? {
                 // Ganesha reads its exports some time after the signal. A client that connects
                 // before that would get stale handles.
-                rpc::wait_for_export(nfs::MOUNT_PORT, &wanted.directory, true, context.left())
+                rpc::wait_for_export(MOUNT_PORT, &wanted.directory, true, context.left())
                     .map_err(|e| Failure::io("wait for the export", &e))?;
             }
             Ok(rc::OK)
@@ -214,8 +215,7 @@ fn ganesha(context: &Context, wanted: &Parameters, action: Action) -> Result<i32
             // Until Ganesha has dropped the export, it holds the file system, whose stop would kill
             // it.
             if nfs_ganesha::reload(context)?
-                && let Err(error) =
-                    rpc::wait_for_export(nfs::MOUNT_PORT, &wanted.directory, false, DROP)
+                && let Err(error) = rpc::wait_for_export(MOUNT_PORT, &wanted.directory, false, DROP)
             {
                 context::note(&format!("the server may still use the directory: {error}"));
             }

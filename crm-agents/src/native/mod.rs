@@ -27,32 +27,21 @@ mod nfs_clients;
 mod nfs_ganesha;
 mod nfs_kernel;
 mod nfs_own;
+mod nfs_own_export;
 mod nfs_process;
+mod nfs_settings;
 mod nfs_tree;
 pub mod probe;
 mod rpc;
 mod vip;
 mod volume;
 
+pub use context::Param;
+
 use context::{Context, Failure};
 use crm_core::status::rc;
 use std::collections::BTreeMap;
 use std::process::ExitCode;
-
-/// A parameter of an agent.
-#[derive(Debug, Clone, Copy)]
-pub struct Param {
-    /// Name.
-    pub name: &'static str,
-    /// Must be given.
-    pub required: bool,
-    /// Description in one line.
-    pub about: &'static str,
-    /// If set, the agent supports only these values. With any other, Debian's agent runs.
-    pub only: Option<&'static [&'static str]>,
-    /// A new value needs no restart.
-    pub reloadable: bool,
-}
 
 /// A native agent.
 #[derive(Debug)]
@@ -152,13 +141,15 @@ pub fn main(agent: &str, action: &str) -> ExitCode {
             return exit(rc::OK);
         }
         "validate-all" => {
-            return exit(finish(Context::read(found).and_then(|c| c.check().map(|()| rc::OK))));
+            return exit(finish(
+                Context::read(found.params).and_then(|c| c.check().map(|()| rc::OK)),
+            ));
         }
         nfs_own::SERVE if std::ptr::eq(found, &raw const nfs::AGENT) => {
             return exit(finish(nfs_own::serve(found)));
         }
         nfs_clients::CALL if std::ptr::eq(found, &raw const nfs::AGENT) => {
-            return exit(finish(Context::read(found).and_then(|c| nfs_clients::call(&c))));
+            return exit(finish(Context::read(found.params).and_then(|c| nfs_clients::call(&c))));
         }
         _ => {}
     }
@@ -189,7 +180,7 @@ pub fn main(agent: &str, action: &str) -> ExitCode {
 }
 
 fn act(agent: &'static Agent, action: Action) -> Result<i32, Failure> {
-    let context = Context::read(agent)?;
+    let context = Context::read(agent.params)?;
     if action == Action::Notify {
         return Ok(rc::OK);
     }

@@ -9,8 +9,7 @@
 
 use super::announce::checksum;
 use super::context::{self, Context, Failure, tool};
-use super::nfs::PORT;
-use super::nfs_kernel::STATE;
+use super::nfs_settings::{PORT, STATE};
 use super::{connections, rpc};
 use crm_core::status::rc;
 use socket2::{Domain, Protocol, Socket, Type};

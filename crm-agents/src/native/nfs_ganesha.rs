@@ -4,8 +4,8 @@
 //! started if it is not running.
 
 use super::context::{self, Context, Failure};
-use super::nfs::{MOUNT_PORT, PORT, scope, seconds};
 use super::nfs_process::Server;
+use super::nfs_settings::{MOUNT_PORT, PORT, scope, seconds};
 use super::{Action, exports_table, holders, rpc};
 use crate::exec;
 use crm_core::status::rc;

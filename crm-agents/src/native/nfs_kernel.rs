@@ -1,7 +1,7 @@
 //! Runs the kernel's nfsd as the NFS service, through `/proc/fs/nfsd` (nfsd(7)) and nfs-utils.
 
 use super::context::{Context, Failure, tool};
-use super::nfs::{MOUNT_PORT, PORT, scope, seconds};
+use super::nfs_settings::{MOUNT_PORT, PORT, STATE, scope, seconds};
 use super::{Action, holders, mounts, nfs_clients, rpc};
 use crate::exec;
 use crm_core::status::rc;
@@ -12,8 +12,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const CONTROL: &str = "/proc/fs/nfsd";
-/// The directory in which the server keeps what it knows of its clients.
-pub(super) const STATE: &str = "/var/lib/nfs";
 /// The programs that keep files open there.
 const HELPERS: [&str; 4] = ["rpc.mountd", "rpc.statd", "nfsdcld", "sm-notify"];
 /// Longest grace period that the lock service accepts, in seconds.

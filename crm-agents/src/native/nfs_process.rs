@@ -2,7 +2,7 @@
 //! and replies.
 
 use super::context::{Context, Failure};
-use super::nfs::PORT;
+use super::nfs_settings::PORT;
 use super::rpc;
 use crm_core::status::rc;
 use std::path::PathBuf;

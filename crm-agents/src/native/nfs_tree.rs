@@ -5,7 +5,7 @@
 //! A handle contains the numbers of the export and of the inode, so it means the same file on every
 //! node that mounts the file system.
 
-use super::nfs_own::Export;
+use super::nfs_own_export::Export;
 use nfs3_server::nfs3_types::nfs3::{
     createverf3, fattr3, filename3, ftype3, nfspath3, nfsstat3, nfstime3, sattr3, set_gid3,
     set_mode3, set_mtime, set_size3, set_uid3, specdata3, stable_how,

@@ -1,12 +1,11 @@
 //! Zeroing, discards and holes: what takes or frees space on a disk. All ranges are whole blocks.
 
-use super::{Disk, Progress, attribute, sys, sys_dirs};
+use super::{Disk, Progress, Zeroed, hole_in, sys};
 use crate::aligned::AlignedBuf;
 use crm_replica::bitmap::{BLOCK, PAGE, index, number};
 use crm_replica::checksums::is_zero;
 use nix::errno::Errno;
 use rustix::fs::FallocateFlags;
-use std::fs::File;
 use std::io;
 use std::ops::Range;
 
@@ -17,53 +16,9 @@ const DISCARD_STEP: u64 = 128 << 20;
 /// Bytes of zeroes that are written or read in one request.
 const ZEROES: u64 = 1 << 20;
 
-/// What a disk can do besides reading and writing.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Abilities {
-    /// It makes a range zero without being sent zeroes.
-    pub(super) zeroes: bool,
-    /// It frees the space of a range.
-    pub(super) discards: bool,
-}
-
-/// How a range has become zero.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Zeroed {
-    /// The disk guarantees it.
-    Firmly,
-    /// By a discard. Some disks return other data for it later.
-    Loosely,
-}
-
-impl Abilities {
-    pub(super) fn of(disk: &Disk) -> io::Result<Self> {
-        if !disk.is_device {
-            // A hole behind the end changes nothing. A full file system can still punch holes.
-            let end = disk.length()?;
-            let punches = disk.punch(end..end + number(PAGE)).unwrap_or(true);
-            return Ok(Self { zeroes: punches, discards: punches });
-        }
-        let Some([_, whole]) = sys_dirs(&disk.file) else { return Ok(Self::default()) };
-        let has = |name: &str| attribute(&whole, name).is_some_and(|most| most != "0");
-        let zeroes = has("queue/write_zeroes_max_bytes");
-        Ok(Self { zeroes, discards: has("queue/discard_max_bytes") })
-    }
-}
-
 fn pieces(range: Range<u64>, step: u64) -> impl Iterator<Item = Range<u64>> {
     let end = range.end;
     range.step_by(index(step)).map(move |at| at..end.min(at.saturating_add(step)))
-}
-
-/// Returns how many bytes at the start of a range of a file are a hole.
-pub(crate) fn hole_in(file: &File, range: &Range<u64>) -> u64 {
-    let data = match rustix::fs::seek(file, rustix::fs::SeekFrom::Data(range.start)) {
-        Ok(data) => data,
-        // No data follows. What a file that was cut short has lost is no hole.
-        Err(rustix::io::Errno::NXIO) => file.metadata().map_or(0, |meta| meta.len()),
-        Err(_) => 0,
-    };
-    data.clamp(range.start, range.end) - range.start
 }
 
 impl Disk {
@@ -97,7 +52,7 @@ impl Disk {
 
     /// Punches a hole into a file, or lets a block device zero a range. Returns false if the disk
     /// cannot do that.
-    fn punch(&self, range: Range<u64>) -> io::Result<bool> {
+    pub(super) fn punch(&self, range: Range<u64>) -> io::Result<bool> {
         use rustix::io::Errno;
         let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
         match rustix::fs::fallocate(&self.file, flags, range.start, range.end - range.start) {
@@ -172,7 +127,7 @@ impl Disk {
     /// Makes this disk act like one that lacks some abilities.
     #[cfg(test)]
     pub(crate) const fn limited(mut self, zeroes: bool, discards: bool) -> Self {
-        self.able = Abilities { zeroes, discards };
+        self.able = super::Abilities { zeroes, discards };
         self
     }
 }

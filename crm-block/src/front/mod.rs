@@ -1,11 +1,11 @@
 //! Front ends: show a volume to the system as a block device. They turn kernel requests into [`Io`]
 //! and do not deal with replication.
 
+pub use crate::io_thread::mark_io_thread;
 use crate::keeper::{Deposit, KeeperHandle};
 pub use crm_host::paths::run_dir;
 use serde::{Deserialize, Serialize};
 use std::fmt;
-use std::io;
 use std::os::fd::BorrowedFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -20,72 +20,12 @@ mod mounts;
 mod nbd;
 mod node;
 mod sys;
+mod target;
 mod ublk;
 
 pub use error::FrontError;
 pub use memory::MemTarget;
-
-/// A request from the kernel to the volume. Offsets and lengths are in bytes, multiples of 512.
-#[derive(Debug)]
-pub enum Io {
-    /// Read `len` bytes.
-    Read {
-        /// Byte offset.
-        offset: u64,
-        /// Length.
-        len: u32,
-    },
-    /// Write.
-    Write {
-        /// Byte offset.
-        offset: u64,
-        /// Payload, in memory aligned to 4096.
-        data: Buffer,
-        /// Reply only when the change is durable.
-        fua: bool,
-    },
-    /// Make all completed writes durable.
-    Flush,
-    /// Discard the range. Until it is written again, reads may return anything.
-    Discard {
-        /// Byte offset.
-        offset: u64,
-        /// Length.
-        len: u64,
-        /// Reply only when the change is durable.
-        fua: bool,
-    },
-    /// Zero the range.
-    Zero {
-        /// Byte offset.
-        offset: u64,
-        /// Length.
-        len: u64,
-        /// Reply only when the change is durable.
-        fua: bool,
-    },
-}
-
-/// A buffer aligned to 4096 bytes (for `O_DIRECT`). Cheap to clone: the local disk and the peers'
-/// sockets share it.
-pub type Buffer = Arc<crate::aligned::AlignedBuf>;
-
-/// Called exactly once with the outcome; `Some` carries the bytes of a read.
-pub type Completion = Box<dyn FnOnce(io::Result<Option<Buffer>>) + Send>;
-
-/// The volume behind a front end.
-pub trait Target: Send + Sync {
-    /// Starts a request. `done` may run on this or any other thread. Requests that change the same
-    /// bytes take effect in the order of their submission: the front ends rely on it when a client
-    /// repeats a request.
-    fn submit(&self, io: Io, done: Completion);
-    /// Size in bytes.
-    fn size_bytes(&self) -> u64;
-    /// Returns whether [`Io::Zero`] frees space instead of writing zeroes.
-    fn punches_holes(&self) -> bool {
-        true
-    }
-}
+pub use target::{Buffer, Completion, Io, Target};
 
 /// The device to create.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -264,14 +204,6 @@ pub fn clean_stale(run_dir: &Path, keeper: &KeeperHandle) -> Result<(), FrontErr
     fuse::clean_stale(run_dir, &kept)?;
     nbd::clean_stale(run_dir, &kept)?;
     ublk::clean_stale(run_dir, &kept)
-}
-
-/// Marks the calling thread as one that serves block I/O. Its memory allocations then never wait
-/// for I/O to a device that it serves itself. Needs `CAP_SYS_RESOURCE`; a failure is only logged.
-pub fn mark_io_thread() {
-    if let Err(error) = rustix::process::configure_io_flusher_behavior(true) {
-        tracing::debug!(%error, "not marked as an I/O thread");
-    }
 }
 
 /// Returns the owner id of a device. It is unique among all daemons of this machine. Each has its

@@ -1,7 +1,8 @@
 //! The worker's connection to its keeper: stores deposits, and passes them on to a new keeper.
 
 use super::message::{ToKeeper, ToWorker, receive, send};
-use super::{Deposit, KeeperError, MARK, is_final, pulse, socket_path, worker_lock};
+use super::pulse;
+use super::terms::{Deposit, KeeperError, MARK, is_final, socket_path, worker_lock};
 use nix::errno::Errno;
 use nix::poll::{PollTimeout, poll};
 use nix::sys::signal::{SigSet, Signal};
@@ -150,7 +151,7 @@ impl KeeperHandle {
                 None => return Err(KeeperError::Socket(io::ErrorKind::UnexpectedEof.into())),
             }
         };
-        let run_dir = crate::front::run_dir();
+        let run_dir = crm_host::paths::run_dir();
         care.keeper = Some(keeper);
         care._lock =
             Some(lock.map_or_else(|| take_lock(&run_dir), Ok).map_err(KeeperError::Socket)?);
@@ -184,7 +185,7 @@ impl KeeperHandle {
         loop {
             let outcome = door.accept().map_err(KeeperError::Socket);
             if let Err(error) = outcome.and_then(|(keeper, _)| self.change_keeper(keeper)) {
-                tracing::warn!(error = super::chain(&error), "a new keeper");
+                tracing::warn!(error = super::terms::chain(&error), "a new keeper");
                 if let Err(error) = poll(&mut [], PollTimeout::from(PAUSE_MS)) {
                     tracing::debug!(%error, "pause cut short");
                 }

@@ -3,7 +3,7 @@
 
 use super::message::{ToKeeper, ToWorker, receive, send};
 use super::pulse::Watch;
-use super::{Deposit, KeeperError, MARK, chain, is_final, socket_path, worker_lock};
+use super::terms::{Deposit, KeeperError, MARK, chain, is_final, socket_path, worker_lock};
 use crm_proto::notify::ServiceManager;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -78,7 +78,7 @@ impl Worker {
 
 impl Keeper {
     pub(super) fn new() -> io::Result<Self> {
-        let run_dir = crate::front::run_dir();
+        let run_dir = crm_host::paths::run_dir();
         fs::create_dir_all(&run_dir)?;
         let lock = File::create(run_dir.join("keeper.lock"))?;
         if let Err(error) = lock.try_lock() {

@@ -31,7 +31,7 @@ pub(super) fn give(run_dir: &Path, check: impl Fn() + Send + 'static) -> io::Res
     let door = UnixListener::bind(path(run_dir))?;
     door.set_nonblocking(true)?;
     let body = move || {
-        crate::front::mark_io_thread();
+        crate::io_thread::mark_io_thread();
         let mut keepers: Vec<UnixStream> = Vec::new();
         loop {
             check();

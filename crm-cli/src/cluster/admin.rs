@@ -18,7 +18,7 @@ pub(crate) fn remove(shell: &mut Shell<'_>, node: String, force: bool) -> Result
         shell.ui.say(&format!("{node} was not a member; it is deleted from the configuration"));
         return Ok(());
     }
-    let needed = crm_operations::safety::after_removal(&status, &node);
+    let needed = crm_operations::safety::overview::after_removal(&status, &node);
     let words = shell.daemon.done(&Request::RemoveNode { node, force })?;
     shell.ui.say(&words);
     shell.ui.say(&needed.map(|words| format!("warning: from now on, {words}")).unwrap_or_default());

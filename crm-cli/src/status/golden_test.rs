@@ -215,6 +215,11 @@ fn a_lost_node_is_unclean_until_it_is_fenced() {
     for (view, words) in [(NodeView::LOST, "UNCLEAN (offline)"), (NodeView::GONE, "OFFLINE")] {
         let nodes = [("delta".to_owned(), view)].into();
         reply.situation = Some(Situation { nodes, ..Situation::default() });
-        assert_eq!(super::text::node_words(&super::picture::Picture::new(&reply).nodes[1]), words);
+        assert_eq!(
+            crm_operations::status::words::node_words(
+                &super::picture::Picture::new(&reply).nodes[1]
+            ),
+            words
+        );
     }
 }

@@ -6,7 +6,8 @@ pub(crate) mod print;
 pub(crate) mod replica_reports;
 pub(crate) mod wait;
 
-pub(crate) use crm_operations::status::{attributes, json, picture, text};
+pub(crate) use crm_operations::show::{json, text};
+pub(crate) use crm_operations::status::{attributes, picture};
 
 #[cfg(test)]
 mod attributes_test;

@@ -197,7 +197,7 @@ fn a_standby_with_wait_succeeds_only_if_the_services_run() {
 
 #[test]
 fn without_the_witness_each_node_would_be_needed() {
-    let after = crm_operations::safety::after_removal(&bed(WEB).picture(), "gamma");
+    let after = crm_operations::safety::overview::after_removal(&bed(WEB).picture(), "gamma");
     assert!(after.as_ref().is_some_and(|words| words.contains("one of alpha, delta")), "{after:?}");
 }
 

@@ -9,40 +9,17 @@ mod request;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use request::Order;
+
 use crm_core::fencing::{
     Action, Answer, Answers, Config, Device, Evidence, History, Kind, Means, Query, Reach, Record,
     Task, Verb, Verdict,
 };
 use request::{Request, Stage};
-use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How long after the time limit of an attempt its answer may still arrive, in milliseconds.
 pub(crate) const ANSWER_GRACE_MS: u64 = 10_000;
-
-/// A request for fencing.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Order {
-    /// The caller's number for it. A number that is already under way is not taken twice.
-    pub id: u64,
-    /// The node.
-    pub target: String,
-    /// The action. `None`: `stonith-action`, by default a reboot.
-    pub action: Option<Action>,
-    /// The reason, as text that continues after "because".
-    pub reason: String,
-    /// The node or the operator that asks.
-    pub origin: String,
-    /// The cluster asks, not an operator: the rule against reboot loops applies.
-    pub automatic: bool,
-    /// The request fails when it has not ended after this time. `None`: only the time limits of the
-    /// devices apply.
-    pub timeout_ms: Option<u64>,
-    /// Time to wait first ([`crm_core::fencing::priority_delay_ms`]).
-    pub delay_ms: u64,
-    /// A random number, for `pcmk_delay_max`.
-    pub dice: u64,
-}
 
 /// What the fencer needs to know of the nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

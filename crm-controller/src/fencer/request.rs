@@ -1,9 +1,9 @@
 //! A request under way: its levels, the steps of the level that is being tried, and their results.
 
-use super::Order;
 use crm_core::fencing::{
     Action, Attempt, Config, Device, Evidence, Kind, Level, Means, Record, Verb, Verdict,
 };
+use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
 /// One request to a device.
@@ -251,4 +251,28 @@ fn steps(
         }
     }
     out
+}
+
+/// A request for fencing.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Order {
+    /// The caller's number for it. A number that is already under way is not taken twice.
+    pub id: u64,
+    /// The node.
+    pub target: String,
+    /// The action. `None`: `stonith-action`, by default a reboot.
+    pub action: Option<Action>,
+    /// The reason, as text that continues after "because".
+    pub reason: String,
+    /// The node or the operator that asks.
+    pub origin: String,
+    /// The cluster asks, not an operator: the rule against reboot loops applies.
+    pub automatic: bool,
+    /// The request fails when it has not ended after this time. `None`: only the time limits of the
+    /// devices apply.
+    pub timeout_ms: Option<u64>,
+    /// Time to wait first ([`crm_core::fencing::priority_delay_ms`]).
+    pub delay_ms: u64,
+    /// A random number, for `pcmk_delay_max`.
+    pub dice: u64,
 }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use super::{Host, Volume};
 use crate::input::{Item, Mapped, words};
 use crate::output::text::is_false;
 
@@ -120,4 +119,34 @@ fn endpoint(text: &str) -> Option<(&str, &str)> {
 fn port(item: &Item) -> Option<u16> {
     let port = words::after(&item.value, "port").or_else(|| Some(endpoint(&item.value)?.1))?;
     port.parse().ok().filter(|port| *port != 0)
+}
+
+/// One volume of a DRBD resource.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Volume {
+    /// The name of the resource.
+    pub resource: String,
+    /// The number of the volume in the resource.
+    pub number: u32,
+    /// Whether two nodes may be primary at a time.
+    pub dual_primary: bool,
+    /// Whether the resource lies on another DRBD resource.
+    pub stacked: bool,
+    /// The hosts of the `on` and `floating` sections, in the order of the file.
+    pub hosts: Vec<Host>,
+}
+
+/// The settings of a volume on one host, including the inherited ones.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Host {
+    /// The name of the host, or the address of a floating one.
+    pub node: String,
+    /// The device, as `/dev/drbdN`.
+    pub device: String,
+    /// The backing disk, or `none`.
+    pub disk: String,
+    /// `internal`, or the disk with the metadata.
+    pub meta_disk: String,
+    /// The port. All volumes of a resource share it.
+    pub port: Option<u16>,
 }

@@ -4,40 +4,11 @@ mod layout;
 mod options;
 mod write;
 
+pub use layout::{Host, Volume};
 pub(crate) use write::convert;
 
 use crate::input::{Item, braces};
 use crate::{Error, Kind, Source};
-
-/// One volume of a DRBD resource.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Volume {
-    /// The name of the resource.
-    pub resource: String,
-    /// The number of the volume in the resource.
-    pub number: u32,
-    /// Whether two nodes may be primary at a time.
-    pub dual_primary: bool,
-    /// Whether the resource lies on another DRBD resource.
-    pub stacked: bool,
-    /// The hosts of the `on` and `floating` sections, in the order of the file.
-    pub hosts: Vec<Host>,
-}
-
-/// The settings of a volume on one host, including the inherited ones.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Host {
-    /// The name of the host, or the address of a floating one.
-    pub node: String,
-    /// The device, as `/dev/drbdN`.
-    pub device: String,
-    /// The backing disk, or `none`.
-    pub disk: String,
-    /// `internal`, or the disk with the metadata.
-    pub meta_disk: String,
-    /// The port. All volumes of a resource share it.
-    pub port: Option<u16>,
-}
 
 /// Returns the volumes in a file or in the output of `drbdadm dump`.
 ///

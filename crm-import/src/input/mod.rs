@@ -8,7 +8,7 @@ pub(crate) mod yaml;
 use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
 
-use crate::{Error, Source, report};
+use crate::{Error, Source};
 
 /// Limits nesting, so that recursion cannot overflow the stack.
 pub(crate) const MOST_LEVELS: usize = 40;
@@ -115,7 +115,7 @@ fn too_deep(source: &Source<'_>, line: usize) -> Error {
 
 /// Returns the lines that have content, with their numbers.
 pub(crate) fn lines<'a>(source: &Source<'a>) -> impl Iterator<Item = (usize, &'a str)> {
-    (1..).zip(source.text.lines()).filter(|(_, line)| report::has_content(line))
+    (1..).zip(source.text.lines()).filter(|(_, line)| has_content(line))
 }
 
 /// Reads lines of `KEY VALUE`, of which some start a section.
@@ -131,4 +131,10 @@ pub(crate) fn sections(source: &Source<'_>, starts: impl Fn(&str) -> bool) -> Ve
         }
     }
     items
+}
+
+/// Returns whether a line has more than white space, brackets and a comment.
+pub(crate) fn has_content(line: &str) -> bool {
+    let rest = line.trim_matches(|c: char| c.is_whitespace() || "{}[];,-".contains(c));
+    !(rest.is_empty() || rest == "..." || rest.starts_with(['#', '!']))
 }

@@ -14,7 +14,7 @@ mod volume;
 mod worker;
 
 pub use record::RECORD_BYTES;
-pub use tally::{Gap, Tally};
+pub use tally::{Gap, Question, Tally};
 pub(crate) use worker::{Options, run};
 
 use crate::lab::Lab;
@@ -22,7 +22,6 @@ use crate::ns::{self, CLIENT};
 use crate::{shell, wait};
 use anyhow::{Context, Result, bail};
 use crm_proto::connection::DaemonConnection;
-use serde::{Deserialize, Serialize};
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -30,17 +29,6 @@ use std::time::Duration;
 const FIRST_LIMIT: Duration = Duration::from_secs(60);
 /// Time limit of a request to the client. The longest one reads all records back.
 const CALL_LIMIT: Duration = Duration::from_secs(300);
-
-/// A request to the running client.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Question {
-    /// Return the counters.
-    Tally,
-    /// Reset the measured gap, so that the next one counts from here.
-    Mark,
-    /// Stop writing, read all records back, return the counters and exit.
-    Finish,
-}
 
 /// Sends a request to the running client and returns its counters.
 ///

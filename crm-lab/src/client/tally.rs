@@ -71,3 +71,14 @@ impl Tally {
         )
     }
 }
+
+/// A request to the running client.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Question {
+    /// Return the counters.
+    Tally,
+    /// Reset the measured gap, so that the next one counts from here.
+    Mark,
+    /// Stop writing, read all records back, return the counters and exit.
+    Finish,
+}

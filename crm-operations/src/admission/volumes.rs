@@ -1,7 +1,7 @@
 //! Guards the volumes that a new configuration deletes.
 
-use crate::job::record::{Asker, active_on, begin};
 use crate::named::managers;
+use crate::record::{Asker, active_on, begin};
 use crm_core::cib::{Cib, Volume};
 use crm_core::operation::{Doomed, Step, Task};
 use crm_core::refusal::{Code, Refusal};

@@ -2,11 +2,11 @@
 //! If a step fails before the resources are configured, the volume is deleted again.
 
 use super::delete::release;
-use super::record::{Advance, Asker, At, Next, Opening};
 use super::replicas::{FOLLOW_MS, PATIENCE_MS, acceptance};
-use super::work::Work;
 use crate::admission::{Facts, admit, newest};
 use crate::named;
+use crate::record::work::Work;
+use crate::record::{Advance, Asker, At, Next, Opening};
 use crate::status::replicas;
 use crm_core::check::Diagnostic;
 use crm_core::cib::{Cib, Volume};

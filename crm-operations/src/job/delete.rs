@@ -1,10 +1,10 @@
 //! `crm delete`: stops a service in its order, and then deletes its resources, constraints and
 //! volumes in one change.
 
-use super::record::{Asker, At, Next, Opening, active_on, hold};
 use super::replicas::FOLLOW_MS;
-use super::work::Work;
 use crate::named;
+use crate::record::work::Work;
+use crate::record::{Asker, At, Next, Opening, active_on, hold};
 use crate::status::replicas;
 use crm_core::cib::{Cib, Constraint, Replica, Resource, Volume};
 use crm_core::operation::{Doomed, End, Step, Task};

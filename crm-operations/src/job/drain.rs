@@ -1,7 +1,7 @@
 //! `crm node standby`: puts nodes into standby, and ends when nothing runs on them.
 
-use super::record::{Asker, At, Next, Opening};
 use crate::named;
+use crate::record::{Asker, At, Next, Opening};
 use crate::safety::last_copy;
 use crm_core::cib::Role;
 use crm_core::operation::{End, Step, Task};

@@ -19,22 +19,21 @@ mod create;
 mod delete;
 mod drain;
 mod moves;
-pub(crate) mod record;
 mod replicas;
 mod restart;
 #[cfg(test)]
 mod tests;
 mod trust;
-mod work;
 
+pub use crate::record::work::{Act, Work};
+pub use crate::record::{Advance, Asker, Next, Seen};
 pub use create::with_service;
 pub use delete::{Parts, parts};
 pub use moves::{already, ban, made_for};
-pub use record::{Advance, Asker, Next, Seen};
 pub use replicas::acceptance;
-pub use work::{Act, Work};
 
 use crate::admission::Facts;
+use crate::record;
 use crm_core::operation::{End, Job, JobId, Operation, Progress, Step, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::StatusReply;

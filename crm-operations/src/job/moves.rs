@@ -1,9 +1,9 @@
 //! `crm resource move`: adds a location with crmsh's name, and deletes it when the resource has
 //! arrived, unless the resource would then leave again.
 
-use super::record::{Asker, At, Next, Opening, unclaimed};
 use crate::named;
 use crate::placement::{Places, Subject, document, stopped};
+use crate::record::{Asker, At, Next, Opening, unclaimed};
 use crm_core::cib::{Cib, Constraint, Location, LocationTarget, Role, Score};
 use crm_core::operation::{End, Step, Task};
 use crm_core::refusal::{Code, Refusal};

@@ -1,10 +1,10 @@
 //! `crm volume replace`, `add-replica`, `remove-replica` and `resize`: change a volume, and see to
 //! it that the nodes follow.
 
-use super::record::{Advance, Asker, At, Next, Opening};
-use super::work::Work;
 use crate::admission::{Facts, newest};
 use crate::named;
+use crate::record::work::Work;
+use crate::record::{Advance, Asker, At, Next, Opening};
 use crate::status::replicas::{living, of, up_to_date};
 use crm_core::cib::{Cib, Replica, Volume, show_size};
 use crm_core::operation::{End, Job, Resize, Step, Task};

@@ -1,7 +1,7 @@
 //! `crm resource restart`: stops resources, and gives them their old roles back in any case.
 
-use super::record::{Asker, At, Next, Opening, active_on, hold, is_stopped};
 use crate::named;
+use crate::record::{Asker, At, Next, Opening, active_on, hold, is_stopped};
 use crm_core::operation::{End, Held, Step, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::StatusReply;

@@ -132,7 +132,7 @@ impl Cluster {
     }
 
     fn runs(&self, id: &str) -> Vec<&str> {
-        super::record::active_on(&self.state, id)
+        crate::record::active_on(&self.state, id)
     }
 
     /// Carries out the first action of the plan. Returns whether there was one.

@@ -3,11 +3,11 @@
 //! The replica begins a new generation first, and the log records the decision afterwards. So the
 //! log never names a source whose disk does not know of it.
 
-use super::record::{At, Next, Opening};
 use super::replicas::FOLLOW_MS;
-use super::work::Work;
 use crate::admission::{Facts, newest};
 use crate::named;
+use crate::record::work::Work;
+use crate::record::{At, Next, Opening};
 use crm_core::operation::{End, Step, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::StatusReply;

@@ -3,7 +3,7 @@
 use super::{Code, Problem, Severity, Subject, all};
 use crate::printable;
 use crate::status::picture::{Picture, Tree};
-use crate::status::text::count;
+use crate::status::words::count;
 use crm_core::report::Mode;
 use jiff::tz::TimeZone;
 use std::collections::BTreeMap;

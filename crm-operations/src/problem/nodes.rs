@@ -2,7 +2,7 @@
 
 use super::{Code, Problem, Severity, Subject, few};
 use crate::status::picture::{NodeRow, NodeState, Picture};
-use crate::status::text::{count, node_words};
+use crate::status::words::{count, node_words};
 use crm_core::fencing::{Record, Verdict};
 use crm_core::report::StatusReply;
 

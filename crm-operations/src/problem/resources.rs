@@ -2,7 +2,7 @@
 
 use super::{Code, Problem, Severity, Subject};
 use crate::status::picture::{Picture, Prim, Tree};
-use crate::status::text::failure_words;
+use crate::status::words::failure_words;
 use crm_core::cib::Role;
 use crm_core::status::split_key;
 use jiff::tz::TimeZone;

@@ -5,10 +5,11 @@
 
 mod fencing;
 pub mod last_copy;
-mod overview;
+pub mod overview;
+mod reason;
 mod votes;
 
-pub use overview::{after_removal, line};
+pub use reason::{Lack, Reason, Way};
 
 use crate::problem::few;
 use crate::status::node_report::missing_secrets;
@@ -28,43 +29,6 @@ use std::collections::{BTreeMap, BTreeSet};
 const EXPLAINED: usize = 3;
 /// A fail count that reaches every `migration-threshold`.
 const FAILED_FOR_GOOD: u32 = 1_000_000;
-
-/// How a member goes out of service.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Way {
-    /// It runs no resources any more, but keeps its vote.
-    Standby,
-    /// Its services move away, then its daemons stop.
-    Stop,
-    /// It fails without a warning.
-    Loss,
-}
-
-/// What is lacking without a member.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Lack {
-    /// The others have no quorum.
-    Votes,
-    /// The others cannot fence the member.
-    Fencing,
-    /// A volume has too few good copies.
-    Copies,
-    /// Another node lacks a secret that a service needs.
-    Secret,
-    /// No other node may or can run a service.
-    Place,
-}
-
-/// A reason why services would stop.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Reason {
-    /// Its kind.
-    pub code: Lack,
-    /// The reason, in one clause.
-    pub text: String,
-}
 
 /// What happens without some members.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]

@@ -7,7 +7,7 @@
 //! 3. The primary stores that the checkpoint is confirmed, and sends [`Msg::Confirmed`].
 //!
 //! A snapshot that was taken after step 2 has the number, but lacks later writes. So each replica
-//! keeps the blocks that were written since the last confirmed checkpoint ([`Recent`]), and copies
+//! keeps the blocks that were written since the last confirmed checkpoint (`recent.rs`), and copies
 //! them to a peer that may have been restored. A peer that was restored to an earlier time shows a
 //! lower number, and gets everything.
 //!
@@ -23,35 +23,6 @@ use crate::ids::{Connection, OpId, ReplicaId, RoundId};
 use crate::lineage::{Disk, Hello, Verdict};
 use crate::progress::Progress;
 use crate::wire::Msg;
-
-/// The blocks that a peer got after its last confirmed checkpoint.
-#[derive(Debug, Default)]
-pub(super) struct Recent {
-    /// Written since the last round began.
-    open: BlockSet,
-    /// Written before that. They are dropped when a round ends.
-    sealed: BlockSet,
-}
-
-impl Recent {
-    pub(super) fn add(&mut self, first: u64, end: u64) {
-        self.open.insert(first, end);
-    }
-
-    fn seal(&mut self) {
-        self.sealed.absorb(&std::mem::take(&mut self.open));
-    }
-
-    /// Removes all blocks, and returns them.
-    pub(super) fn take(&mut self) -> BlockSet {
-        self.seal();
-        std::mem::take(&mut self.sealed)
-    }
-
-    pub(super) fn parts(&self) -> [&BlockSet; 2] {
-        [&self.open, &self.sealed]
-    }
-}
 
 /// Step 2 of a round on this replica.
 #[derive(Debug, Clone, Copy)]

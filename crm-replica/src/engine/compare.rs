@@ -13,7 +13,7 @@
 use super::Engine;
 use super::io::{Body, Kind, Mended, Op};
 use crate::bitmap::{BLOCK, number};
-use crate::event::{Checked, Effect, Read};
+use crate::event::{Checked, Effect, Found, Read};
 use crate::ids::{Connection, OpId, ReplicaId, RequestId};
 use crate::lineage::Disk;
 use crate::vote::{Standing, right_sum};
@@ -26,17 +26,6 @@ const RETRY_CHECKPOINTS: u64 = 2;
 const RETRIED_TOGETHER: u64 = 64;
 /// With this many unreadable blocks a resync does not continue, because the disk has failed.
 const MOST_UNREADABLE: usize = 4096;
-
-/// Result of comparing a range.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Found {
-    /// Mask of the replicas that were compared.
-    pub compared: u32,
-    /// Blocks that were wrong, by replica. They are being repaired.
-    pub wrong: BTreeMap<ReplicaId, u64>,
-    /// Blocks that are damaged on all replicas.
-    pub lost: u64,
-}
 
 /// A range that is being compared.
 #[derive(Debug, Default)]

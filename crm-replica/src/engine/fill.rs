@@ -8,8 +8,8 @@
 
 use super::Engine;
 use super::io::{Body, Kind, Op};
+use super::position::Sweep;
 use super::state::Role;
-use super::sweep::Sweep;
 use crate::bitmap::BLOCK;
 use crate::event::Read;
 use crate::ids::{OpId, ReplicaId, RoundId};

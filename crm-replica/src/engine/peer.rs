@@ -6,8 +6,8 @@ use crate::event::Features;
 use crate::ids::{Connection, ReplicaId, RoundId};
 use crate::lineage::{Disk, Hello, Verdict, Why};
 
-use super::checkpoint::Recent;
-use super::sweep::Sweep;
+use super::position::Sweep;
+use super::recent::Recent;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stage {
     Down,

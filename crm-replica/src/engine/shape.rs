@@ -4,7 +4,7 @@ use super::peer::{Peer, Sync};
 use super::{After, Engine};
 use crate::bitmap::{BLOCK, Bitmap};
 use crate::blocks::BlockSet;
-use crate::event::Effect;
+use crate::event::{Effect, Shape};
 use crate::ids::ReplicaId;
 use crate::lineage::{Disk, NEVER, Verdict};
 use crate::meta::{self, Layout};
@@ -13,24 +13,6 @@ use crate::wire::Msg;
 /// How long, in milliseconds, a primary waits for peers that have to follow a change before it asks
 /// whether it may continue without them.
 const FOLLOW_MS: u64 = 3000;
-
-/// The parts of a definition that may change.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Shape {
-    /// Size in bytes; never less than before.
-    pub size: u64,
-    /// Number of replica indexes, including unused ones; never less than before.
-    pub replicas: u8,
-    /// Mask of the replica indexes that are not in use.
-    pub free: u8,
-    /// Mask of the replica indexes that were given to another node.
-    pub renewed: u8,
-    /// The replicas start with the same data. False once one of them was left behind.
-    pub assume_clean: bool,
-    /// See [`crate::Config::room`]. If it or the layout changes, the engine sends
-    /// [`Effect::MetaMove`], unless its disk has failed.
-    pub room: Option<u64>,
-}
 
 impl<D: Clone> Engine<D> {
     /// Applies a new definition while the volume is up.

@@ -2,10 +2,10 @@
 
 use super::peer::Peer;
 use super::state::{Backing, Quorum, Role};
-use super::{After, Engine, Shape};
+use super::{After, Engine};
 use crate::Config;
 use crate::activity::{ActivityLog, EXTENT_BLOCKS};
-use crate::event::Resume;
+use crate::event::{Resume, Shape};
 use crate::ids::ReplicaId;
 use crate::lineage::{Disk, NEVER};
 use crate::meta::{self, MetaError, Source};
@@ -115,7 +115,8 @@ impl<D: Clone> Engine<D> {
         self.others().all(|p| self.head.behind(at(p)) || p.is_in(self.config.renewed))
     }
 
-    /// Marks what a crash may have left different: the `hot` extents, for the replicas in `suspects`.
+    /// Marks what a crash may have left different: the `hot` extents, for the replicas in
+    /// `suspects`.
     fn recover(&mut self, hot: &[u32], suspects: u32) {
         for p in self.others() {
             let at = usize::from(p);

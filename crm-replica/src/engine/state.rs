@@ -1,6 +1,5 @@
 //! The states of a replica that are more than a flag: its role, its disk, and its majority.
 
-use super::QUORUM_FAIL_MS;
 use crate::event::Failure;
 
 /// What this replica does for the application.
@@ -90,3 +89,6 @@ impl Quorum {
         if let Self::LostAt(since) = self { Some(since + QUORUM_FAIL_MS) } else { None }
     }
 }
+
+/// How long, in milliseconds, a primary may be without a majority before it fails its I/O.
+pub const QUORUM_FAIL_MS: u64 = 3000;

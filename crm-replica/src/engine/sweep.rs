@@ -4,6 +4,7 @@
 use super::Engine;
 use super::io::{Body, Kind, Op};
 use super::peer::Sync;
+use super::position::Sweep;
 use crate::activity::EXTENT_BLOCKS;
 use crate::bitmap::BLOCK;
 use crate::event::{Effect, Read};
@@ -22,40 +23,6 @@ const HOLE: u64 = 1 << 22;
 const STEPS: u64 = 4096;
 /// Where there is data, this many blocks are read before the next look for a hole.
 const DATA: u64 = 1024;
-
-/// The position of a pass.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) struct Sweep {
-    /// The next block to look at.
-    pub(super) cursor: u64,
-    /// Number of pieces in progress.
-    flying: u32,
-    /// A piece looks for a hole. Its end is not known yet, so no other one may start.
-    probing: bool,
-    /// The next look for a hole is at this block or behind it.
-    probe_from: u64,
-}
-
-impl Sweep {
-    /// Returns a pass that starts at a block.
-    pub(super) fn from(cursor: u64) -> Self {
-        Self { cursor, ..Self::default() }
-    }
-
-    /// Returns whether another piece may start, if `window` of them may be in progress.
-    pub(super) fn has_room(&self, window: u32) -> bool {
-        !self.probing && self.flying < window
-    }
-
-    pub(super) fn is_idle(&self) -> bool {
-        self.flying == 0
-    }
-
-    /// Records that a piece has ended.
-    pub(super) fn ended(&mut self) {
-        self.flying = self.flying.saturating_sub(1);
-    }
-}
 
 impl<D: Clone> Engine<D> {
     /// Returns the pass to which a request belongs; `None` = that pass is over.

@@ -3,7 +3,7 @@
 
 use super::io::Kind;
 use super::peer::{Stage, Sync};
-use super::sweep::Sweep;
+use super::position::Sweep;
 use super::{After, Engine};
 use crate::bitmap::BLOCK;
 use crate::event::Read;

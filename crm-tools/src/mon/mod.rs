@@ -11,9 +11,9 @@ use crate::cluster::Cluster;
 use crate::fail::Fail;
 use crate::options::{Opt, Options, flag, maybe, refused, value};
 use crm_core::xml::Tag;
+use crm_operations::show::text::{Grouping, Parts, render_parts};
 use crm_operations::status::attributes;
 use crm_operations::status::picture::Picture;
-use crm_operations::status::text::{Grouping, Parts, render_parts};
 use jiff::tz::TimeZone;
 use sections::{Section, Shown};
 

@@ -20,7 +20,7 @@
 //!    after it had started.
 
 use super::super::Buffer;
-use super::serve::Request;
+use super::request::Request;
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice, Write};
 use std::os::unix::net::UnixStream;

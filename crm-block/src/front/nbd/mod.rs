@@ -21,6 +21,7 @@ use std::thread::JoinHandle;
 
 mod in_flight;
 mod netlink;
+mod request;
 mod serve;
 pub(super) mod socket;
 

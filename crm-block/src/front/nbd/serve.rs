@@ -3,24 +3,16 @@
 
 use super::super::{Buffer, Completion, Io, Target, mark_io_thread};
 use super::in_flight::{InFlight, Reply};
+use super::request::{DISCONNECT, FLUSH, READ, REQUEST_BYTES, Request, TRIM, WRITE, WRITE_ZEROES};
 use crate::aligned::AlignedBuf;
 use nix::libc::{EINVAL, EIO, ENOMEM, ENOSPC, EOPNOTSUPP, EPERM};
 use std::io::{self, Read};
 use std::os::unix::net::UnixStream;
 use std::sync::{Arc, Mutex};
 
-const REQUEST_MAGIC: u32 = 0x2560_9513;
-const REQUEST_BYTES: usize = 28;
 /// Largest request that is accepted, in bytes. The queue limit is far lower.
 const MAX_IO: u32 = 32 << 20;
 const FLAG_FUA: u16 = 1;
-
-const READ: u16 = 0;
-const WRITE: u16 = 1;
-const DISCONNECT: u16 = 2;
-const FLUSH: u16 = 3;
-const TRIM: u16 = 4;
-const WRITE_ZEROES: u16 = 6;
 
 /// Server flags of `linux/nbd.h`: has-flags, flush, FUA, trim, write-zeroes.
 pub(super) const SERVER_FLAGS: u64 = 1 | 1 << 2 | 1 << 3 | 1 << 5 | 1 << 6;
@@ -73,51 +65,6 @@ pub(super) fn serve(
         if let Some(reply) = in_flight.add(request, data.clone(), &replies) {
             handle(request, data, reply, size_bytes, target);
         }
-    }
-}
-
-/// A request header.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Request {
-    flags: u16,
-    command: u16,
-    /// Opaque: see [`super::in_flight`].
-    pub(super) cookie: [u8; 8],
-    offset: u64,
-    len: u32,
-}
-
-impl Request {
-    /// Returns whether the request changes the content of the volume.
-    pub(super) fn changes_bytes(&self) -> bool {
-        matches!(self.command, WRITE | TRIM | WRITE_ZEROES)
-    }
-
-    /// Returns whether both requests are the same except for their cookies.
-    pub(super) fn asks_the_same(&self, other: &Self) -> bool {
-        Self { cookie: other.cookie, ..*self } == *other
-    }
-
-    /// Returns whether the ranges of both requests overlap.
-    pub(super) fn overlaps(&self, other: &Self) -> bool {
-        let end = |request: &Self| request.offset.saturating_add(request.len.into());
-        self.offset < end(other) && other.offset < end(self)
-    }
-
-    fn parse(head: &[u8; REQUEST_BYTES]) -> Option<Self> {
-        let (magic, rest) = head.split_first_chunk::<4>()?;
-        let (flags, rest) = rest.split_first_chunk::<2>()?;
-        let (command, rest) = rest.split_first_chunk::<2>()?;
-        let (cookie, rest) = rest.split_first_chunk::<8>()?;
-        let (offset, rest) = rest.split_first_chunk::<8>()?;
-        let (len, _) = rest.split_first_chunk::<4>()?;
-        (u32::from_be_bytes(*magic) == REQUEST_MAGIC).then_some(Self {
-            flags: u16::from_be_bytes(*flags),
-            command: u16::from_be_bytes(*command),
-            cookie: *cookie,
-            offset: u64::from_be_bytes(*offset),
-            len: u32::from_be_bytes(*len),
-        })
     }
 }
 

@@ -3,9 +3,11 @@
 use super::super::BLOCK_BYTES;
 use super::super::error::{FrontError, step};
 use super::sys;
+use crm_host::paths::run_dir;
 use std::fs::OpenOptions;
 use std::io;
 use std::path::Path;
+use std::path::PathBuf;
 
 /// Largest number of requests in flight.
 pub(super) const DEPTH: u16 = 128;
@@ -122,7 +124,7 @@ impl Control {
     /// Deletes the ublk device.
     pub(super) fn delete(&mut self, device: u32) -> Result<(), FrontError> {
         // First, because another device can get the number at once.
-        let mark = super::mark_of(device);
+        let mark = mark_of(device);
         crm_host::durable::remove(&mark).map_err(step("remove", &mark))?;
         self.run("delete device by", DEL_DEV, device, 0, &mut [])
     }
@@ -159,4 +161,9 @@ impl Control {
         let outcome: io::Result<()> = self.0.command(operation, device, data, buffer);
         outcome.map_err(step(what, Path::new(DEVICE)))
     }
+}
+
+/// Returns the file by which the udev rules know a device as ours. ublk has no attribute for that.
+pub(super) fn mark_of(number: u32) -> PathBuf {
+    run_dir().join(format!("ublk/ublkb{number}"))
 }

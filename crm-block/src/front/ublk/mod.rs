@@ -143,14 +143,9 @@ impl Front for UblkFront {
     }
 }
 
-/// Returns the file by which the udev rules know a device as ours. ublk has no attribute for that.
-fn mark_of(number: u32) -> PathBuf {
-    run_dir().join(format!("ublk/ublkb{number}"))
-}
-
 /// Creates that file. It has to exist before the block device does.
 fn mark(number: u32) -> Result<(), FrontError> {
-    let path = mark_of(number);
+    let path = control::mark_of(number);
     let made = path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(&path, ""));
     made.map_err(step("write", &path))
 }

@@ -2,6 +2,7 @@
 
 use super::super::super::MemTarget;
 use super::super::in_flight::REPLY_MAGIC;
+use super::super::request::REQUEST_MAGIC;
 use super::*;
 use std::io::Write;
 

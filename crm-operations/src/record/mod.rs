@@ -1,6 +1,7 @@
 //! What all kinds of jobs share: their records, their steps, and what they read from the status.
 
-use super::work::Work;
+pub(crate) mod work;
+
 use crm_core::cib::{Cib, Role};
 use crm_core::operation::{End, Held, Job, Progress, Step, Task};
 use crm_core::plan::ActionKind;
@@ -8,6 +9,7 @@ use crm_core::refusal::{Code, Refusal};
 use crm_core::report::StatusReply;
 use crm_core::status::split_key;
 use crm_core::store::{Command, Edit, JOBS_KEPT, JobEntry, State};
+use work::Work;
 
 const ROLE: &str = "target-role";
 const STOPPED: &str = "Stopped";
@@ -24,7 +26,7 @@ pub struct Asker<'a> {
 }
 
 impl Asker<'_> {
-    pub(super) fn edit(self, edits: Vec<Edit>) -> Command {
+    pub(crate) fn edit(self, edits: Vec<Edit>) -> Command {
         let (author, message) = (self.author.to_owned(), self.command.to_owned());
         Command::Edit { edits, author, message, when_ms: self.now_ms }
     }
@@ -70,19 +72,19 @@ pub struct Advance {
 }
 
 impl Advance {
-    pub(super) fn to(job: &Job, step: Step, now_ms: u64) -> Self {
+    pub(crate) fn to(job: &Job, step: Step, now_ms: u64) -> Self {
         let progress = Progress { step, since_ms: now_ms, attempts: 0, ..job.progress.clone() };
         Self { changes: Vec::new(), progress }
     }
 
-    pub(super) fn end(job: &Job, end: End, now_ms: u64) -> Self {
+    pub(crate) fn end(job: &Job, end: End, now_ms: u64) -> Self {
         let mut last = Self::to(job, job.progress.step, now_ms);
         last.progress.end = Some(end);
         last
     }
 
     /// Notes why the job does not finish. The first reason stays the main one.
-    pub(super) fn because(mut self, trouble: Refusal) -> Self {
+    pub(crate) fn because(mut self, trouble: Refusal) -> Self {
         match self.progress.trouble {
             Some(_) => self.progress.notes.push(trouble.why),
             None => self.progress.trouble = Some(trouble),
@@ -90,12 +92,12 @@ impl Advance {
         self
     }
 
-    pub(super) fn saying(mut self, note: impl Into<String>) -> Self {
+    pub(crate) fn saying(mut self, note: impl Into<String>) -> Self {
         self.progress.notes.push(note.into());
         self
     }
 
-    pub(super) fn with(mut self, changes: impl IntoIterator<Item = Command>) -> Self {
+    pub(crate) fn with(mut self, changes: impl IntoIterator<Item = Command>) -> Self {
         self.changes.extend(changes);
         self
     }
@@ -110,14 +112,14 @@ impl Advance {
 }
 
 /// How a job begins.
-pub(super) struct Opening {
-    pub(super) task: Task,
-    pub(super) step: Step,
-    pub(super) changes: Vec<Command>,
+pub(crate) struct Opening {
+    pub(crate) task: Task,
+    pub(crate) step: Step,
+    pub(crate) changes: Vec<Command>,
 }
 
 /// Refuses if a job works on one of these resources or volumes.
-pub(super) fn unclaimed(state: &State, claims: &[&str]) -> Result<(), Refusal> {
+pub(crate) fn unclaimed(state: &State, claims: &[&str]) -> Result<(), Refusal> {
     for other in state.jobs.open() {
         if let Some(object) = other.task.claims().into_iter().find(|id| claims.contains(id)) {
             let why = format!("job {} still works on {object}: {}", other.id, other.command);
@@ -177,7 +179,7 @@ fn role<'a>(cib: &'a Cib, id: &str) -> Option<&'a str> {
     meta.or_else(|| cib.primitive(id).map(|primitive| &primitive.meta))?.get(ROLE)
 }
 
-pub(super) fn is_stopped(role: Option<&str>) -> bool {
+pub(crate) fn is_stopped(role: Option<&str>) -> bool {
     role.is_some_and(|role| role.eq_ignore_ascii_case(STOPPED))
 }
 
@@ -190,7 +192,7 @@ fn set_role(resource: &str, role: Option<&str>) -> Edit {
 }
 
 /// Returns the present roles of resources, and the change that stops them.
-pub(super) fn hold(cib: &Cib, asker: Asker<'_>, ids: &[&str]) -> (Vec<Held>, Command) {
+pub(crate) fn hold(cib: &Cib, asker: Asker<'_>, ids: &[&str]) -> (Vec<Held>, Command) {
     let held =
         |id: &&str| Held { resource: (*id).to_owned(), role: role(cib, id).map(str::to_owned) };
     let stop = asker.edit(ids.iter().map(|id| set_role(id, Some(STOPPED))).collect());
@@ -199,47 +201,47 @@ pub(super) fn hold(cib: &Cib, asker: Asker<'_>, ids: &[&str]) -> (Vec<Held>, Com
 
 /// A job at one moment.
 #[derive(Clone, Copy)]
-pub(super) struct At<'a> {
-    pub(super) job: &'a Job,
-    pub(super) seen: Seen<'a>,
+pub(crate) struct At<'a> {
+    pub(crate) job: &'a Job,
+    pub(crate) seen: Seen<'a>,
 }
 
 impl<'a> At<'a> {
-    pub(super) const fn state(self) -> &'a State {
+    pub(crate) const fn state(self) -> &'a State {
         &self.seen.status.state
     }
 
-    pub(super) fn asker(self) -> Asker<'a> {
+    pub(crate) fn asker(self) -> Asker<'a> {
         Asker { author: &self.job.author, command: &self.job.command, now_ms: self.seen.now_ms }
     }
 
     /// Returns the change that commits a configuration, with a word on the step in the history.
-    pub(super) fn commit(self, cib: Cib, what: &str) -> Command {
+    pub(crate) fn commit(self, cib: Cib, what: &str) -> Command {
         let command = format!("{}: {what}", self.job.command);
         Asker { command: &command, ..self.asker() }.commit(self.state(), cib)
     }
 
     /// Returns how long the present step has lasted.
-    pub(super) const fn age_ms(self) -> u64 {
+    pub(crate) const fn age_ms(self) -> u64 {
         self.seen.now_ms.saturating_sub(self.job.progress.since_ms)
     }
 
-    pub(super) fn to(self, step: Step) -> Advance {
+    pub(crate) fn to(self, step: Step) -> Advance {
         Advance::to(self.job, step, self.seen.now_ms)
     }
 
-    pub(super) fn end(self, end: End) -> Advance {
+    pub(crate) fn end(self, end: End) -> Advance {
         Advance::end(self.job, end, self.seen.now_ms)
     }
 
     /// Returns the reason of a job that was cancelled.
-    pub(super) fn cancelled(self) -> Option<Refusal> {
+    pub(crate) fn cancelled(self) -> Option<Refusal> {
         let why = || Refusal::new(Code::Cancelled, format!("job {} was cancelled", self.job.id));
         self.job.cancelled.then(why)
     }
 
     /// Returns the change that gives held resources their roles back, if they are still stopped.
-    pub(super) fn release(self, held: &[Held]) -> Option<Command> {
+    pub(crate) fn release(self, held: &[Held]) -> Option<Command> {
         let stopped =
             held.iter().filter(|held| is_stopped(role(&self.state().cib, &held.resource)));
         let edits: Vec<Edit> =
@@ -248,7 +250,7 @@ impl<'a> At<'a> {
     }
 
     /// Returns whether these primitives have stopped; an error if one will not.
-    pub(super) fn stopped(self, primitives: &[String]) -> Result<bool, Refusal> {
+    pub(crate) fn stopped(self, primitives: &[String]) -> Result<bool, Refusal> {
         let Some(id) = primitives.iter().find(|id| !active_on(self.state(), id).is_empty()) else {
             // The log does not show a start that is under way. A stop since the job began rules
             // that out, and so does an idle cluster.
@@ -267,7 +269,7 @@ impl<'a> At<'a> {
     }
 
     /// Returns whether these primitives run; the first one that will not.
-    pub(super) fn started(self, primitives: &'a [String]) -> Result<bool, &'a str> {
+    pub(crate) fn started(self, primitives: &'a [String]) -> Result<bool, &'a str> {
         let status = self.seen.status;
         let online = |node: &&str| status.nodes.get(*node).is_none_or(|line| line.online);
         let down = primitives.iter().find(|id| !active_on(self.state(), id).iter().any(online));

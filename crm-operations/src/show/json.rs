@@ -1,8 +1,8 @@
 //! `crm status -o json`: the elements and attributes of `crm_mon --output-as=xml` as JSON.
 //! Additions of crm are under `crm`.
 
-use super::picture::{CloneRow, Flags, NodeState, Picture, Prim, Tree, rc_word, role_word};
 use crate::problem;
+use crate::status::picture::{CloneRow, Flags, NodeState, Picture, Prim, Tree, rc_word, role_word};
 use crm_core::cib::Role;
 use crm_core::status::{ExecStatus, OpResult};
 use jiff::Timestamp;

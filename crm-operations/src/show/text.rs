@@ -1,15 +1,12 @@
 //! `crm status` as text, in the layout of Pacemaker 2.1's `crm_mon`, with additional lines for what
 //! only crm reports.
 
-use super::picture::{
-    CloneRow, Flags, NodeKind, NodeRow, NodeState, Picture, Prim, Tree, exec_word, rc_word,
-    role_word,
-};
-use super::replicas::{self, Condition};
 use crate::problem::{self, Code};
+use crate::status::picture::{CloneRow, Flags, NodeKind, NodeRow, Picture, Prim, Tree, role_word};
+use crate::status::replicas::{self, Condition};
+use crate::status::words::{count, failure_words, node_words};
 use crate::{printable, safety, time};
 use crm_core::cib::Role;
-use crm_core::status::{ExecStatus, OpResult};
 use jiff::tz::TimeZone;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -135,7 +132,7 @@ fn summary(page: &mut Page, picture: &Picture<'_>, zone: &TimeZone) {
     let (all, disabled) = picture.instances();
     let off = if disabled > 0 { format!(" ({disabled} DISABLED)") } else { String::new() };
     page.item(1, &format!("{} configured{off}", count(all, "resource instance")));
-    if let Some(line) = page.parts.safety.then(|| safety::line(picture)).flatten() {
+    if let Some(line) = page.parts.safety.then(|| safety::overview::line(picture)).flatten() {
         page.item(1, &line);
     }
     if picture.flag("maintenance-mode", false) {
@@ -194,24 +191,6 @@ fn node_name(page: &Page, name: &str, picture: &Picture<'_>) -> String {
     match picture.nodes.iter().find(|node| node.name == name) {
         Some(node) if page.parts.detail => format!("{name} ({})", node.id),
         _ => name.to_owned(),
-    }
-}
-
-/// Returns Pacemaker's text for the state of a node.
-#[must_use]
-pub fn node_words(node: &NodeRow) -> String {
-    match (node.state, node.standby, node.maintenance) {
-        (NodeState::Unclean, ..) => "UNCLEAN (offline)".to_owned(),
-        (NodeState::Pending, ..) => "pending".to_owned(),
-        (NodeState::Online, true, _) if node.running > 0 => {
-            "standby (with active resources)".to_owned()
-        }
-        (NodeState::Online, true, _) => "standby".to_owned(),
-        (NodeState::Online, false, true) => "maintenance".to_owned(),
-        (NodeState::Online, false, false) => "online".to_owned(),
-        (NodeState::Offline, true, _) => "OFFLINE (standby)".to_owned(),
-        (NodeState::Offline, false, true) => "OFFLINE (maintenance)".to_owned(),
-        (NodeState::Offline, false, false) => "OFFLINE".to_owned(),
     }
 }
 
@@ -407,7 +386,7 @@ fn volumes(page: &mut Page, picture: &Picture<'_>) {
             }
         }
         page.item(1, &words);
-        for trouble in super::volume_troubles::all(picture.reply, volume) {
+        for trouble in crate::status::volume_troubles::all(picture.reply, volume) {
             page.item(2, &format!("{} ({})", trouble.what, trouble.remedy));
         }
         for replica in &volume.replicas {
@@ -445,29 +424,6 @@ fn failures(page: &mut Page, picture: &Picture<'_>, zone: &TimeZone) {
             page.item(1, &failure_words(node, failure, zone));
         }
     }
-}
-
-/// `nfs 5s-interval monitor on alpha returned 'not running' (reason) at TIME after 20ms`.
-pub fn failure_words(node: &str, failure: &OpResult, zone: &TimeZone) -> String {
-    let interval = match failure.interval_ms {
-        0 => String::new(),
-        ms => format!("{}-interval ", time::span(ms)),
-    };
-    let probe = failure.op == "monitor" && failure.interval_ms == 0;
-    let op = if probe { "probe" } else { failure.op.as_str() };
-    let reason = failure.reason.trim();
-    let result = match (failure.status, reason) {
-        (ExecStatus::Complete, "") => format!("returned '{}'", rc_word(failure.rc)),
-        (ExecStatus::Complete, _) => format!("returned '{}' ({reason})", rc_word(failure.rc)),
-        (status, "") => format!("could not be executed ({})", exec_word(status)),
-        (status, _) => format!("could not be executed ({}: {reason})", exec_word(status)),
-    };
-    let when = time::long(failure.when_ms, zone);
-    let took = match failure.exec_ms {
-        0 => String::new(),
-        ms => format!(" after {}", time::span(ms)),
-    };
-    format!("{} {interval}{op} on {node} {result} at {when}{took}", failure.resource)
 }
 
 /// Lists the problems that the other sections do not explain.
@@ -512,12 +468,6 @@ fn pending(page: &mut Page, picture: &Picture<'_>) {
             if line.starts_with('*') { line.clone() } else { format!("* {line}") }.as_str(),
         );
     }
-}
-
-/// Returns a number with its noun: `1 node`, `2 nodes`.
-pub fn count(number: usize, noun: &str) -> String {
-    let plural = if number == 1 { "" } else { "s" };
-    format!("{number} {noun}{plural}")
 }
 
 fn list(names: &[&str]) -> String {

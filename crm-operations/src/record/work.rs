@@ -38,7 +38,7 @@ impl Work {
         Self { node: node.to_owned(), acts, tidy: Vec::new() }
     }
 
-    pub(super) fn format(node: &str, volume: &Volume, files: &Files) -> Self {
+    pub(crate) fn format(node: &str, volume: &Volume, files: &Files) -> Self {
         let (device, directory) = (volume.device.as_str(), files.directory.as_str());
         let mut acts = vec![
             Act { order: Order::Promote(volume.name.clone()), patience_ms: SOON_MS },
@@ -56,20 +56,20 @@ impl Work {
         Self { tidy, ..Self::on(node, acts) }
     }
 
-    pub(super) fn wipe(node: &str, disk: &str) -> Self {
+    pub(crate) fn wipe(node: &str, disk: &str) -> Self {
         Self::on(node, vec![run(&["/sbin/wipefs", "--all", "--quiet", "--", disk], SOON_MS)])
     }
 
-    pub(super) fn reopen(node: &str, volume: &str) -> Self {
+    pub(crate) fn reopen(node: &str, volume: &str) -> Self {
         Self::on(node, vec![Act { order: Order::Reopen(volume.to_owned()), patience_ms: 0 }])
     }
 
-    pub(super) fn trust(node: &str, volume: &str) -> Self {
+    pub(crate) fn trust(node: &str, volume: &str) -> Self {
         Self::on(node, vec![Act { order: Order::Trust(volume.to_owned()), patience_ms: 0 }])
     }
 
     /// Before the device has its new size, the program would do nothing and report success.
-    pub(super) fn grow(node: &str, volume: &Volume, program: &Program) -> Self {
+    pub(crate) fn grow(node: &str, volume: &Volume, program: &Program) -> Self {
         let sized = r#"[ "$(/sbin/blockdev --getsize64 "$0")" -ge "$1" ] || { echo "$0 keeps its old size until the service restarts" >&2; exit 1; }"#;
         let wait =
             run(&["sh", "-c", sized, &volume.device, &volume.size_bytes.to_string()], SOON_MS);

@@ -1,0 +1,40 @@
+//! The definition of a volume.
+
+use crate::ids::{Generation, ReplicaId};
+
+/// The usual [`Config::checkpoint_ms`]. A checkpoint costs each replica a flush and two writes of
+/// metadata. Writes that are younger than the last one are those that a restored snapshot can hide.
+pub const CHECKPOINT_MS: u64 = 2000;
+
+/// Definition of a volume, for the replica that runs the engine.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Config {
+    /// Index of this replica.
+    pub index: ReplicaId,
+    /// Number of replicas, at most [`crate::meta::MOST_REPLICAS`].
+    pub replicas: u8,
+    /// Size in bytes, a multiple of 4096.
+    pub size: u64,
+    /// Day-0 generation: the id of the first data of the volume. Not zero.
+    pub day0: Generation,
+    /// The disks of all replicas start with the same data, so that no first copy is needed.
+    pub assume_clean: bool,
+    /// The control plane decides which replica holds the first data ([`crate::Event::Begin`]). If
+    /// false, the replicas decide it when all of them are connected and none holds data.
+    pub recorded: bool,
+    /// Mask of the replica indexes that are not in use.
+    pub free: u8,
+    /// Mask of the replica indexes that were given to another node since the volume was last up
+    /// here.
+    pub renewed: u8,
+    /// Maximum number of hot extents, at most [`crate::activity::MOST_HOT`].
+    pub hot: usize,
+    /// How long, in milliseconds, a resumed primary waits for its peers before it asks whether it
+    /// may continue without them ([`crate::Effect::MayIDrop`]).
+    pub grace_ms: u64,
+    /// How long, in milliseconds, after a write the next checkpoint begins. See [`CHECKPOINT_MS`].
+    pub checkpoint_ms: u64,
+    /// The metadata has a fixed layout with room for a volume of this many bytes and for all
+    /// replicas. `None` = its layout follows the size and the number of replicas.
+    pub room: Option<u64>,
+}

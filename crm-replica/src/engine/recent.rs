@@ -1,0 +1,32 @@
+//! The blocks that a peer may lose if it is restored from a snapshot.
+
+use crate::blocks::BlockSet;
+
+/// The blocks that a peer got after its last confirmed checkpoint.
+#[derive(Debug, Default)]
+pub(super) struct Recent {
+    /// Written since the last round began.
+    pub(super) open: BlockSet,
+    /// Written before that. They are dropped when a round ends.
+    pub(super) sealed: BlockSet,
+}
+
+impl Recent {
+    pub(super) fn add(&mut self, first: u64, end: u64) {
+        self.open.insert(first, end);
+    }
+
+    pub(super) fn seal(&mut self) {
+        self.sealed.absorb(&std::mem::take(&mut self.open));
+    }
+
+    /// Removes all blocks, and returns them.
+    pub(super) fn take(&mut self) -> BlockSet {
+        self.seal();
+        std::mem::take(&mut self.sealed)
+    }
+
+    pub(super) fn parts(&self) -> [&BlockSet; 2] {
+        [&self.open, &self.sealed]
+    }
+}
