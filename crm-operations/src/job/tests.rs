@@ -299,7 +299,13 @@ fn a_forced_promotion_is_dropped_if_a_better_replica_returns_or_it_is_late() {
     cluster.begin(trust("delta"), true).unwrap();
     let (mut late, in_sync) = (cluster.clone(), BTreeSet::from(["alpha".to_owned()]));
     late.now_ms += 60_000;
-    cluster.state.apply(Command::VolumeInSync { volume: "db-data".to_owned(), epoch: 6, in_sync });
+    let mut half = cluster.clone();
+    half.tick(&Ok(()));
+    let back = Command::VolumeInSync { volume: "db-data".to_owned(), epoch: 6, in_sync };
+    cluster.state.apply(back.clone());
+    half.state.apply(back);
+    half.settle();
+    assert_eq!(Vec::from_iter(half.state.up_to_date("db-data")), ["alpha"]);
     for mut cluster in [cluster, late] {
         cluster.settle();
         assert_eq!(cluster.job().progress.end, Some(End::Failed));

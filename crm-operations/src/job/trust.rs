@@ -47,17 +47,17 @@ pub(super) fn open(
 
 pub(super) fn next(at: At<'_>, volume: &str, node: &str) -> Next {
     let status = at.seen.status;
+    // The decision holds for the cluster that the person saw, not for one after an outage.
+    let begun = at.job.progress.step != Step::Trust || at.job.progress.attempts > 0;
+    let late = (!begun && at.age_ms() > FOLLOW_MS).then(|| {
+        Refusal::new(Code::Unavailable, format!("{node} did not begin in time"))
+            .remedy(format!("see `crm volume status {volume}`, then run the command again"))
+    });
+    if let Some(trouble) = none_better(status, volume, node).err().or(late) {
+        return Next::Go(at.end(End::Failed).because(trouble));
+    }
     if at.job.progress.step == Step::Trust {
-        // The decision holds for the cluster that the person saw, not for one after an outage.
-        let late = at.job.progress.attempts == 0 && at.age_ms() > FOLLOW_MS;
-        let late = late.then(|| {
-            Refusal::new(Code::Unavailable, format!("{node} did not begin in time"))
-                .remedy(format!("see `crm volume status {volume}`, then run the command again"))
-        });
-        return match none_better(status, volume, node).err().or(late) {
-            Some(trouble) => Next::Go(at.end(End::Failed).because(trouble)),
-            None => Next::Work(Work::trust(node, volume)),
-        };
+        return Next::Work(Work::trust(node, volume));
     }
     let missing = match better(status, volume, node) {
         nodes if nodes.is_empty() => "another replica".to_owned(),

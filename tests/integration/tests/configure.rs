@@ -231,7 +231,18 @@ fn a_commit_names_the_nodes_that_lack_a_new_agent() -> Result<()> {
 fn a_volume_with_one_replica_gets_a_second_one_while_it_is_up() -> Result<()> {
     let Some(stage) = formed("second-replica")? else { return Ok(()) };
     crm(&stage, &format!("volume create r1 16M --replica delta:{DISK}-1 --wait"))?;
-    crm(&stage, &format!("volume add-replica r1 alpha:{DISK}-1 --wait")).map(drop)
+    crm(&stage, &format!("volume add-replica r1 alpha:{DISK}-1 --wait"))?;
+    let refused = crm(&stage, "volume promote r1 --force").err().map(|why| format!("{why:#}"));
+    ensure!(
+        refused.as_ref().is_some_and(|why| why.contains("delta has every write")),
+        "{refused:?}"
+    );
+    for words in ["remove-replica r1 delta", "promote r1 --force", "demote r1"] {
+        crm(&stage, &format!("volume {words}"))?;
+    }
+    let jobs = crm(&stage, "job list")?;
+    ensure!(jobs.contains("promote r1 --force") && !jobs.contains("failed"), "{jobs}");
+    Ok(())
 }
 
 #[test]
