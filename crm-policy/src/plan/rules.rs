@@ -22,6 +22,9 @@ pub enum Rule {
     /// A preference that would leave no node is dropped with all preferences behind it. Otherwise
     /// a negative one is dropped alone.
     DropsWholeBranches,
+    /// A colocation can raise the promotion score of an instance above zero. Otherwise it only
+    /// ranks instances that may be promoted anyway.
+    ColocationsPromote,
     /// A `target-role` of an instance overrides that of its clone. Otherwise both must allow the
     /// promotion.
     InstancesHaveTargetRole,

@@ -639,6 +639,8 @@ impl<'a> Builder<'a> {
             let mut rscs = of(&id).or_else(|| of(split_key(&id).0)).cloned().unwrap_or_default();
             rscs.retain(|r| self.model.key(*r) == id);
             let Some(first) = rscs.first().copied() else { continue };
+            // Older versions started it again after `on-fail=stop`. An upgrade must not stop it.
+            let restarted = by_node.iter().filter_map(|f| f.seen).any(|seen| !seen.failed);
             for (n, finding) in by_node.into_iter().enumerate() {
                 if let Some((code, text)) = finding.note {
                     self.model.because(first, Some(n), code, text);
@@ -670,7 +672,7 @@ impl<'a> Builder<'a> {
                 // The other instances of an anonymous clone go on.
                 if self.model.collective_of_instances(first) != first {
                     ban = ban.or_else(|| Some(("failed", finding.halt?)));
-                } else if let Some(text) = finding.halt {
+                } else if let Some(text) = finding.halt.filter(|_| !restarted) {
                     self.model.ban(first, None, "failed", text);
                 }
                 if let Some((code, text)) = ban {

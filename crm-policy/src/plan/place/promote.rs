@@ -8,8 +8,8 @@ use crm_core::cib::{Role, Score, volume_of};
 use std::cmp::Ordering;
 
 impl<'a> Model<'a> {
-    /// Returns whether a clone or an instance manages one of our volumes. Constraints never promote
-    /// or demote such a replica against what its data plane says.
+    /// Returns whether a clone or an instance manages one of our volumes. Its services follow
+    /// the data, and their stop does not demote it.
     pub(crate) fn is_replica(&self, r: RscIx) -> bool {
         let rsc = &self.rscs[r];
         let Some(prim) = rsc.prim else {
@@ -134,8 +134,9 @@ impl<'a> Model<'a> {
         }
         for ix in self.this_with_list(instance) {
             let delta = self.apply_colocation(instance, self.colocs[ix].primary, ix);
-            // A colocation ranks the replicas of a volume. Only their data makes them candidates.
-            if delta < Score::ZERO || base >= Score::ZERO || !self.is_replica(instance) {
+            // A colocation ranks the candidates. An instance without a score may lack data.
+            if delta < Score::ZERO || base >= Score::ZERO || self.follows(Rule::ColocationsPromote)
+            {
                 sum = sum.plus(delta);
             }
         }

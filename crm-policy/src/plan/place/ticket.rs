@@ -64,12 +64,16 @@ fn fence(model: &mut Model<'_>, r: RscIx, c: &RscTicket) {
     if !model.props.fencing {
         return;
     }
+    // A ticket that this site never had was not lost. Its constraint is new, and a stop is enough.
+    let spared = !model.status.tickets.contains_key(&c.ticket) || !model.managed(r);
     let id = model.rscs[r].id;
     let why = || format!("{id} runs there without ticket {} (loss-policy=fence)", c.ticket);
     for seen in model.rscs[r].active.clone() {
         let (predicts, node) = (model.predicts(), &mut model.nodes[seen.node]);
         if predicts {
             node.fence.get_or_insert_with(|| "deadman ticket was lost".to_owned());
+        } else if spared {
+            continue;
         } else if let Some(container) = node.kind.container() {
             model.recover_container(container, &why());
         } else if node.online {
