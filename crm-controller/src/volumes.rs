@@ -6,7 +6,8 @@
 //! The *in-sync record* of a volume is in the cluster log. It names the replicas that have every
 //! acknowledged write, and its *epoch* grows with each change. The data plane (`crm-replica`)
 //! acknowledges a write only when it is on all replicas that it was not allowed to leave behind.
-//! This module gives that permission, and keeps the record true:
+//! As on any disk, only a flushed write survives a power cut of all of them. This module gives that
+//! permission, and keeps the record true:
 //!
 //! 1. **The record shrinks first.** A primary that has lost a peer holds its writes and asks
 //!    ([`super::Event::MayDrop`]). [`Effect::DropPeers`] follows only when a record without that
@@ -27,6 +28,7 @@
 //! Without a quorum the log takes no record. Then only the survivor of two nodes may make one, and
 //! only when the peer counts as gone, which with fencing means confirmed off (`write_record`). It
 //! keeps the record on its own disk, and proposes it before its status when the quorum is back.
+//! Without fencing, both sides of a cut may do that. The writes of one side are then lost.
 //!
 //! # An example
 //!

@@ -184,8 +184,10 @@ impl Durable {
     }
 }
 
-/// Proof that this node was up when the cluster last had quorum. It is stored in `/run`, so it
-/// survives a restart of the daemon but not a reboot. The boot id makes it invalid if `/run`
+/// Proof that no peer has continued without this node in this boot.
+///
+/// With more than two voters it shows only that the node had a quorum. It is stored in `/run`, so
+/// it survives a restart of the daemon but not a reboot. The boot id makes it invalid if `/run`
 /// survives a reboot.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Mark {
@@ -194,7 +196,8 @@ pub struct Mark {
     /// The newest generation at that time.
     pub head: GenerationId,
     /// The peer that was in contact, this node itself while it is the only voter, or 0 with more
-    /// than two voters. Only a peer named here can be taken over from.
+    /// than two voters. It allows a takeover from the named peer, or from any if it names this
+    /// node.
     pub peer: RaftId,
     /// The newest known incarnation of each peer. While there is a mark, a new incarnation is
     /// stored here before a greeting contains it.

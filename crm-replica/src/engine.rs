@@ -18,10 +18,11 @@
 //!    peers, and acknowledges it when all disks have it. Overlapping writes never run side by side,
 //!    so they land in the same order everywhere (`io.rs`). A promotion needs the consent of every
 //!    connected peer, and the control plane must have left the others behind (`promotion.rs`).
-//! 2. **Nobody is left behind in silence.** When a peer is lost, writes wait. They go on only when
-//!    the cluster log has taken that peer out of the in-sync record, and the others have stored a
-//!    new *generation*. The record keeps the peer from being promoted. The generation tells later
-//!    which side is newer, or that both went on (a split brain, which only a person resolves).
+//! 2. **Nobody is left behind in silence.** When a peer is lost, writes wait. They go on when it is
+//!    back. Or the control plane takes it out of the in-sync record, and the others store a new
+//!    *generation*; of three or more replicas, they must be a majority. The record keeps the peer
+//!    from being promoted. The generation tells later which side is newer, or that both went on (a
+//!    split brain, which only a person resolves).
 //!    [`Effect::MayIDrop`] is the question, and `generation.rs` handles the answer.
 //! 3. **Every difference is written down before it can arise.** The *activity log* names an extent
 //!    before data goes there. The *bitmap* for a peer is stored before that extent leaves the log.
