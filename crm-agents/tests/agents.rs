@@ -460,6 +460,44 @@ fn an_ext4_with_a_recorded_error_is_repaired_if_possible_and_mounted() {
     sh(&format!("dumpe2fs -h {device} | grep 'with errors'"));
 }
 
+/// Leaves files that are flushed but exist only in the journal, on a device that has no room left.
+const FULL_POOL: &str = "mount $L $D/mnt; ! cat /dev/zero >$D/pool/ballast; \
+    for i in $(seq 50); do mkdir $D/mnt/$i; : >$D/mnt/$i/file; done; \
+    sync $D/mnt/50/file; umount $D/mnt; dumpe2fs -h $L | grep 'with errors'";
+
+#[test]
+fn a_journal_that_cannot_be_replayed_is_kept() {
+    if !inside("a_journal_that_cannot_be_replayed_is_kept") {
+        return;
+    }
+    let mut world = World::new();
+    let dir = world.dir.path().display().to_string();
+    let point = format!("{dir}/mnt");
+    sh(&format!("cd {dir}; mkdir mnt pool; mount -t tmpfs -o size=80M pool pool"));
+    for run_fsck in ["auto", "force"] {
+        let device =
+            sh(&format!("cd {dir}/pool; truncate -s 64M {run_fsck}; losetup -f --show {run_fsck}"));
+        world.loops.push(device.clone());
+        sh(&format!("mkfs.ext4 -q -b 4096 -E lazy_itable_init=0,lazy_journal_init=0 {device}"));
+        sh(&format!("D={dir} L={device}; {FULL_POOL}"));
+        let params = [
+            ("device", device.as_str()),
+            ("directory", &point),
+            ("fstype", "ext4"),
+            ("run_fsck", run_fsck),
+        ];
+        let fs = Resource::new(&world, true, "ocf:heartbeat:Filesystem", &params);
+        let refused = fs.expect("start", rc::ERR_GENERIC);
+        assert!(refused.reason.contains("cannot replay the journal"), "{}", refused.reason);
+        sh(&format!("rm {dir}/pool/ballast"));
+        fs.expect("start", rc::OK);
+        assert_eq!(sh(&format!("ls {point}/*/file | wc -l")), "50", "{run_fsck}");
+        fs.expect("stop", rc::OK);
+        sh(&format!("dumpe2fs -h {device} | grep -x 'Filesystem state: *clean'"));
+    }
+    sh(&format!("umount -l {dir}/pool"));
+}
+
 #[test]
 fn a_held_file_system_names_its_holder_or_ends_it() {
     if !inside("a_held_file_system_names_its_holder_or_ends_it") {

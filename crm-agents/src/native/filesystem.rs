@@ -5,6 +5,7 @@
 //! by fuse2fs.
 
 use super::context::{Context, Failure};
+use super::ext4::Superblock;
 use super::{Action, Agent, fsck, fuse2fs, holders, limited, mounts, param};
 use crate::exec;
 use crm_core::status::rc;
@@ -122,30 +123,57 @@ fn start(context: &Context, wanted: &Parameters) -> Result<i32, Failure> {
         return Ok(rc::OK);
     }
     check_file_system(context, wanted)?;
-    let directory = directory.display().to_string();
+    mount(wanted, None).map_err(|e| Failure::new(rc::ERR_GENERIC, e.to_string()))?;
+    Ok(rc::OK)
+}
+
+fn mount(wanted: &Parameters, last_option: Option<&str>) -> std::io::Result<()> {
+    let directory = wanted.directory.display().to_string();
     let mut args = vec!["-t", wanted.fstype.as_str()];
-    if let Some(options) = &wanted.options {
-        args.extend(["-o", options.as_str()]);
+    for options in wanted.options.as_deref().into_iter().chain(last_option) {
+        args.extend(["-o", options]);
     }
     args.extend([wanted.device.as_str(), directory.as_str()]);
-    exec::call("mount", &args).map_err(|e| Failure::new(rc::ERR_GENERIC, e.to_string()))?;
-    Ok(rc::OK)
+    exec::call("mount", &args).map(drop)
 }
 
 /// Checks ext2, which has no journal that the mount could replay, and ext3 or ext4 with a recorded
 /// error. `run_fsck=force` checks every type.
 fn check_file_system(context: &Context, wanted: &Parameters) -> Result<(), Failure> {
+    let device = &wanted.device;
     match (context.get("run_fsck").as_deref(), wanted.fstype.as_str()) {
         (Some("no"), _) => Ok(()),
         (Some("force"), _) | (_, "ext2") => {
-            fsck::repair(context, "fsck", &["-t", &wanted.fstype, "-a"], &wanted.device)
+            replay_journal(context, wanted)?;
+            fsck::repair(context, "fsck", &["-t", &wanted.fstype, "-a"], device)
         }
-        (_, "ext3" | "ext4") => {
-            fsck::mend_recorded_errors(context, &wanted.device);
+        (_, "ext3" | "ext4") if Superblock::of(device).has_errors => {
+            replay_journal(context, wanted)?;
+            fsck::mend_recorded_errors(context, device);
             Ok(())
         }
         _ => Ok(()),
     }
+}
+
+/// Lets the kernel replay the journal of an ext3 or ext4, by a mount that ends at once.
+///
+/// e2fsck must not do that. If a write fails, as on a thin pool that is full, it empties the journal
+/// all the same, and flushed changes are lost. The kernel keeps the journal and refuses the mount.
+fn replay_journal(context: &Context, wanted: &Parameters) -> Result<(), Failure> {
+    let Parameters { device, directory, .. } = wanted;
+    if !Superblock::of(device).needs_recovery {
+        return Ok(());
+    }
+    mount(wanted, Some("ro")).map_err(|error| {
+        let why = format!(
+            "cannot replay the journal of {device}: check that its disk works and has room, then \
+             run `crm resource cleanup {}`. Do not run fsck before that. {error}",
+            context.instance
+        );
+        Failure::new(rc::ERR_GENERIC, why)
+    })?;
+    mounts::at(directory).map_or(Ok(()), |made| unmount(context, &made, true))
 }
 
 /// Returns the mounts to undo, in order: those below `directory`, bind mounts of the same device

@@ -3,9 +3,7 @@
 use super::context::{Context, Failure, note};
 use crate::exec;
 use crm_core::status::rc;
-use std::fs::File;
 use std::io::ErrorKind;
-use std::os::unix::fs::FileExt;
 
 /// Errors were left uncorrected. fsck(8) adds up its exit codes. 1 (errors corrected) and 2
 /// (reboot, for a file system in use) are fine before a mount; every other code is 4 or more.
@@ -49,9 +47,6 @@ pub(super) fn repair(
 /// the journal does not mend that. The service must still start, so this takes at most half of the
 /// time that is left, and a file system that needs a person is mounted as it is.
 pub(super) fn mend_recorded_errors(context: &Context, device: &str) {
-    if !has_recorded_errors(device) {
-        return;
-    }
     let limit = format!("{:.1}", (context.left() / 2).as_secs_f64().max(0.1));
     let why = match exec::call_for_code("timeout", &[&limit, "e2fsck", "-p", device]) {
         Ok((code, said)) if code < UNCORRECTED => return note(&words(&said)),
@@ -60,14 +55,6 @@ pub(super) fn mend_recorded_errors(context: &Context, device: &str) {
         Err(error) => error.to_string(),
     };
     note(&format!("{device} has errors: stop {} and run fsck. {why}", context.instance));
-}
-
-/// Reads `s_magic` and `s_state` of the superblock. What cannot be read is left to the mount.
-fn has_recorded_errors(device: &str) -> bool {
-    const EXT2_ERROR_FS: u8 = 2;
-    let mut fields = [0; 3];
-    let read = File::open(device).and_then(|file| file.read_exact_at(&mut fields, 1024 + 0x38));
-    read.is_ok() && matches!(fields, [0x53, 0xef, state] if state & EXT2_ERROR_FS != 0)
 }
 
 /// Returns what fsck printed as one line, without its banner.

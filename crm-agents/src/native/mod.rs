@@ -13,6 +13,7 @@ mod etab;
 mod export;
 mod export_options;
 mod exports_table;
+pub mod ext4;
 mod filesystem;
 mod fsck;
 mod fuse2fs;
