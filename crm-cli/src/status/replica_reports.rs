@@ -30,10 +30,10 @@ pub(crate) fn until<T>(
     }
 }
 
-/// Returns whether all replicas are up to date, according to their nodes.
+/// Returns whether all replicas are up to date, according to their nodes and to the log.
 pub(crate) fn in_sync(status: &StatusReply, volume: &Volume) -> bool {
     volume.replicas.iter().all(|r| {
         of(status, &volume.name, &r.node).is_some_and(|r| r.disk == DiskState::UpToDate)
-            && !status.state.is_behind(&volume.name, &r.node)
+            && up_to_date(status, &volume.name, &r.node)
     })
 }

@@ -330,10 +330,17 @@ fn metadata(status: &StatusReply, volume: &Volume) -> String {
 fn row(status: &StatusReply, node: &str, here: Option<&VolumeStatus>) -> Vec<String> {
     let own = node == status.me;
     let peer = here.and_then(|h| h.peers.iter().find(|p| p.node == node));
+    // A sync ends a moment before the log records that. Until then the replica cannot take over.
+    let recorded = here.map(|h| status.state.up_to_date(&h.name)).unwrap_or_default();
+    let waits = !recorded.is_empty() && !recorded.contains(node);
+    let disk = |state, primary: bool| match state {
+        DiskState::UpToDate if waits && !primary => disk(DiskState::Consistent),
+        _ => disk(state),
+    };
     let cells: [String; 5] = match (own, here, peer) {
         (true, Some(h), _) => [
             role(h.primary).to_owned(),
-            disk(h.disk).to_owned(),
+            disk(h.disk, h.primary).to_owned(),
             if h.up { "(this node)" } else { "(this node, down)" }.to_owned(),
             "-".to_owned(),
             "-".to_owned(),
@@ -344,7 +351,7 @@ fn row(status: &StatusReply, node: &str, here: Option<&VolumeStatus>) -> Vec<Str
             let left = clock::span(p.out_of_sync_bytes / p.resync_rate * 1000);
             [
                 role(p.primary).to_owned(),
-                disk(p.disk).to_owned(),
+                disk(p.disk, p.primary).to_owned(),
                 format!(
                     "{} {percent} %, {}/s, {left} left",
                     connection(p.connection),
@@ -363,7 +370,7 @@ fn row(status: &StatusReply, node: &str, here: Option<&VolumeStatus>) -> Vec<Str
             };
             [
                 known.to_owned(),
-                disk(p.disk).to_owned(),
+                disk(p.disk, p.primary).to_owned(),
                 connection(p.connection).to_owned(),
                 bytes(p.out_of_sync_bytes),
                 bytes(p.resynced_bytes),
@@ -558,6 +565,10 @@ r0  1GiB  /dev/drbd0 (fuse+loop)
         let exposed = VolumeStatus { unprotected: Some("why".to_owned()), ..seen.clone() };
         let got = text(&picture, volume, &[exposed]);
         assert!(got.ends_with("WARNING on alpha: no protection against memory pressure (why)\n"));
+        let mut copied = seen.clone();
+        copied.peers[0].disk = DiskState::UpToDate;
+        let got = text(&picture, volume, &[copied]);
+        assert!(got.contains("delta  Secondary  Consistent"), "the log lacks it: {got}");
         seen.peers[0].connection = Connection::StandAlone;
         seen.peers[0].why = Some("both sides have changes".to_owned());
         let got = text(&picture, volume, &[seen.clone()]);
