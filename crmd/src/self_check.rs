@@ -3,6 +3,7 @@
 
 use crate::input::Input;
 use crm_agents::exec::{self, Ended, Job};
+use crm_agents::native::ext4::is_damaged;
 use crm_controller::Event;
 use crm_core::cib::{Primitive, Role};
 use crm_core::store::State;
@@ -124,13 +125,19 @@ impl SelfCheck {
             let mounts = mounts(&state(handle), &self.me);
             if mounts.is_empty() {
                 self.note_rooms(Place::Mount, &BTreeMap::new());
+                self.note(Kind::MountDamaged, &BTreeSet::new());
                 continue;
             }
             let args = Room::STAT.map(str::to_owned).into_iter().chain(mounts).collect();
             let env = [("PATH".to_owned(), "/usr/bin:/bin".to_owned())].into();
             let job = Job { program: "stat".to_owned(), args, env, leashed: true };
             let outcome = exec::run(&job, STAT_LIMIT).await;
-            self.note_rooms(Place::Mount, &Room::read(&outcome.stdout));
+            let rooms = Room::read(&outcome.stdout);
+            self.note_rooms(Place::Mount, &rooms);
+            // These mounts have just answered, so their paths can be resolved.
+            let damaged = || rooms.into_keys().filter(|at| is_damaged(Path::new(at))).collect();
+            let Ok(damaged) = tokio::task::spawn_blocking(damaged).await else { return };
+            self.note(Kind::MountDamaged, &damaged);
             if !matches!(outcome.ended, Ended::Exit(_)) {
                 tracing::warn!("`stat` hangs or is missing: the free space of mounts is not known");
                 sleep(HUNG_PAUSE).await;

@@ -114,6 +114,7 @@ fn what_a_node_finds_on_its_machine_is_told_everywhere() {
     for (node, kind, name, exit, code, words) in [
         ("delta", "mount-filling", "/srv", 1, "no-space", "/srv on delta has less than 10 %"),
         ("delta", "mount-full", "/srv", 2, "no-space", "/srv on delta is full"),
+        ("delta", "mount-damaged", "/srv", 1, "file-system-damaged", "/srv on delta has errors"),
         ("alpha", "data-full", "/var/lib/crm", 2, "no-space", "/var/lib/crm on alpha is full"),
         ("alpha", "address-missing", "10.0.0.1", 1, "address-missing", "its address 10.0.0.1"),
         ("alpha", "alert-missing", "/bin/mial", 1, "alert-missing", "alpha cannot run /bin/mial"),

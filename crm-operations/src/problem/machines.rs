@@ -70,6 +70,13 @@ pub fn of_finding(node: &str, finding: &Finding) -> Option<Problem> {
         }
         Kind::MountFilling | Kind::MountFull => space()
             .remedy("delete files, or grow the file system (`crm volume resize` grows a volume)"),
+        Kind::MountDamaged => {
+            about(Code::FileSystemDamaged, format!("the file system at {name} on {node} has errors"))
+                .remedy(
+                    "see `dmesg` there, and check that the disk works and has room; then restart its \
+                     Filesystem resource, which runs fsck. If the errors stay, stop it and run `fsck -f`",
+                )
+        }
         Kind::AddressMissing => of_address(node, name),
         Kind::AlertMissing => {
             about(Code::AlertMissing, format!("{node} cannot run {name}, the program of an alert"))

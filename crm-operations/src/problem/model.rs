@@ -49,6 +49,7 @@ pub enum Code {
     ReplicaFault,
     DaemonSilent,
     NoSpace,
+    FileSystemDamaged,
     AddressMissing,
     SecretMissing,
     AlertMissing,
@@ -77,6 +78,7 @@ impl Code {
             self,
             Self::DaemonSilent
                 | Self::NoSpace
+                | Self::FileSystemDamaged
                 | Self::AddressMissing
                 | Self::SecretMissing
                 | Self::AlertMissing

@@ -22,6 +22,8 @@ pub enum Kind {
     MountFilling,
     /// That file system is full.
     MountFull,
+    /// The kernel has found damage in that file system.
+    MountDamaged,
     /// No interface has an address at which the others call this node.
     AddressMissing,
     /// The program of an alert does not exist.
@@ -49,6 +51,7 @@ impl Kind {
             | Self::DataFull
             | Self::MountFilling
             | Self::MountFull
+            | Self::MountDamaged
             | Self::AlertMissing
             | Self::Unknown => 0,
         }

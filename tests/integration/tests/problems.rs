@@ -27,7 +27,7 @@ fn signal(lab: &Lab, node: &str, daemon: &str, signal: &str) -> Result<()> {
 }
 
 #[test]
-fn the_check_tells_of_full_disks_and_silent_daemons() -> Result<()> {
+fn the_check_tells_of_full_disks_damage_and_silent_daemons() -> Result<()> {
     let Some(stage) = Stage::playing("problems", TWO)? else { return Ok(()) };
     let lab = &stage.lab;
     let active = stage.active()?;
@@ -42,6 +42,13 @@ fn the_check_tells_of_full_disks_and_silent_daemons() -> Result<()> {
     check_says(lab, &other, 0, "CLUSTER OK")?;
     let safe = sh(lab, &other, &format!("crm safe {active}"))?;
     ensure!(safe.contains(&format!("{active} stops: safe")), "{safe}");
+
+    let damage = "echo test >/sys/fs/ext4/$(basename $(realpath /sys/dev/block/$(mountpoint -d /srv)))\
+        /trigger_fs_error";
+    sh(lab, &active, damage)?;
+    check_says(lab, &other, 1, &format!("the file system at /srv on {active} has errors"))?;
+    sh(lab, &active, "crm resource restart fs_nfs")?;
+    check_says(lab, &other, 0, "CLUSTER OK")?;
 
     sh(lab, &other, "crm configure alert mail /usr/local/bin/no-such-mailer")?;
     check_says(lab, &other, 1, &format!("{active} cannot run /usr/local/bin/no-such-mailer"))?;
