@@ -124,6 +124,16 @@ fn a_node_without_a_secret_cannot_take_over() {
 }
 
 #[test]
+fn a_node_without_room_for_its_state_cannot_take_over() {
+    let mut bed = bed(WEB);
+    let full = r#"[{"kind":"data-full","name":"/var/lib/crm","since_ms":1}]"#;
+    let attrs = &mut bed.state.status.nodes.get_mut("alpha").unwrap().attrs;
+    attrs.insert("#findings".to_owned(), full.to_owned());
+    says(&mut bed, "safe delta", 1, "this stops web\n  /var/lib/crm on alpha is full\n");
+    says(&mut bed, "safe alpha", 0, "alpha stops: safe");
+}
+
+#[test]
 fn a_node_that_nothing_can_fence_may_stop_but_not_fail() {
     let mut bed = bed(
         "primitive web Dummy\nprimitive power stonith:fence_x params ip=1 pcmk_host_list=\"alpha delta\"\n",

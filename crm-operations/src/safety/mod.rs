@@ -12,7 +12,7 @@ mod votes;
 pub use reason::{Lack, Reason, Way};
 
 use crate::problem::few;
-use crate::status::node_report::missing_secrets;
+use crate::status::node_report::{Kind, findings, missing_secrets};
 use crate::status::picture::{Picture, Prim, Tree};
 use crate::status::scene;
 use crm_core::cib::{Role, volume_of};
@@ -127,6 +127,13 @@ pub fn stopped_since(before: &StatusReply, now: &StatusReply) -> Vec<String> {
     services(&stopped)
 }
 
+/// Records a failed start, which keeps a resource away from a node.
+fn fail_start(node: &mut NodeStatus, prim: &Prim<'_>, now_ms: u64) {
+    let history = node.resources.entry(prim.primitive.id.clone()).or_default();
+    (history.fail_count, history.start_failed) = (FAILED_FOR_GOOD, true);
+    history.last_failure_ms = now_ms;
+}
+
 /// The planner's input without some members.
 struct Without {
     situation: Situation,
@@ -185,11 +192,13 @@ impl<'p> Safety<'p> {
     fn stopping(&self, members: &[&str], way: Way) -> (Vec<Part<'p>>, Without) {
         let reply = self.picture.reply;
         let mut input = self.input(members, way);
-        let barred = self.bar_without_secrets(&mut input.status);
+        let mut barred = self.bar_without_secrets(&mut input.status);
+        barred.extend(self.bar_without_space(&mut input.status));
         let plan = plan_in(&input.situation, &reply.state.cib, &input.status, reply.now_ms);
         let mut parts = lost(&self.running, &planned(self.picture, &plan));
         let matters = |(part, _): &(Part<'_>, Reason)| parts.contains(part);
         input.reasons.extend(barred.into_iter().filter(matters).map(|(_, reason)| reason));
+        input.reasons.dedup();
         let unfenced = members.iter().filter(|_| way == Way::Loss);
         let unfenced: Vec<Reason> =
             unfenced.filter_map(|m| fencing::lack(self.picture, m)).collect();
@@ -247,12 +256,33 @@ impl<'p> Safety<'p> {
                     prim.role_on(node).is_none() && values.any(|v| Reference::parse(v) == file)
                 };
                 for (part, prim) in parts(self.picture).filter(needs) {
-                    let history = observed.resources.entry(prim.primitive.id.clone()).or_default();
-                    (history.fail_count, history.start_failed) = (FAILED_FOR_GOOD, true);
-                    history.last_failure_ms = reply.now_ms;
+                    fail_start(observed, prim, reply.now_ms);
                     let text = format!("{node} lacks the secret {path}");
                     barred.push((part, Reason { code: Lack::Secret, text }));
                 }
+            }
+        }
+        barred
+    }
+
+    /// Keeps starts and promotions away from nodes that have no room for their own state. Such a
+    /// node leaves the cluster at one of the next entries of the log.
+    fn bar_without_space(&self, status: &mut Status) -> Vec<(Part<'p>, Reason)> {
+        let reply = self.picture.reply;
+        let mut barred = Vec::new();
+        for (node, observed) in &mut status.nodes {
+            let found = findings(&reply.state, node);
+            let Some(full) = found.iter().find(|f| f.kind == Kind::DataFull) else { continue };
+            for (part, prim) in parts(self.picture) {
+                match prim.role_on(node) {
+                    None => fail_start(observed, prim, reply.now_ms),
+                    Some(Role::Unpromoted) => {
+                        observed.attrs.remove(&format!("master-{}", prim.primitive.id));
+                    }
+                    Some(_) => continue,
+                }
+                let text = format!("{} on {node} is full", full.name);
+                barred.push((part, Reason { code: Lack::Space, text }));
             }
         }
         barred

@@ -26,6 +26,8 @@ pub enum Lack {
     Copies,
     /// Another node lacks a secret that a service needs.
     Secret,
+    /// Another node has no room for its own state.
+    Space,
     /// No other node may or can run a service.
     Place,
 }
