@@ -477,6 +477,7 @@ impl Bed {
                 Reply::Outcome(self.state.apply(Command::Rename { name: name.clone() }))
             }
             Request::Revision { version } => self.revision(*version),
+            Request::Timeline => Reply::Timeline(Vec::new()),
             Request::Volumes => Reply::Block(crm_proto::block::Reply::Status(self.volumes.clone())),
             Request::Divergence => self.lines(),
             Request::Merge { base, theirs, cib, .. } => self.merge((*base, *theirs), cib),

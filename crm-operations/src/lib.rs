@@ -16,3 +16,4 @@ pub mod safety;
 pub mod show;
 pub mod status;
 pub mod time;
+pub mod timeline;

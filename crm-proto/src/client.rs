@@ -143,6 +143,17 @@ impl<E: ClientError> dyn Daemon<E> + '_ {
         }
     }
 
+    /// Returns the timeline of this node. It is empty if the daemon is too old to keep one.
+    pub fn timeline(&mut self) -> Result<Vec<crm_core::report::Change>, E> {
+        match self.call(&Request::Timeline)? {
+            Reply::Timeline(changes) => Ok(changes),
+            // An older daemon refuses what it does not know without a code.
+            Reply::Refused { .. } => Ok(Vec::new()),
+            Reply::Denied(refusal) => Err(E::refusal(refusal.why, refusal.remedy)),
+            _ => Err(E::unexpected()),
+        }
+    }
+
     /// Sends a request that changes something, and returns its outcome.
     pub fn change(&mut self, request: &Request) -> Result<Outcome, E> {
         match self.ask(request)? {

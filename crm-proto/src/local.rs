@@ -6,6 +6,7 @@ use crm_core::cib::Cib;
 use crm_core::fencing::{Answer, Coverage, History, Record, Task};
 use crm_core::operation::{JobId, Operation};
 use crm_core::refusal::Refusal;
+use crm_core::report::Change;
 use crm_core::store::{Decision, Edit, FenceRequest, Outcome, Revision};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -119,6 +120,8 @@ pub enum Request {
         /// Lifetime in seconds.
         ttl_s: u64,
     },
+    /// Returns what this node has seen happen in the cluster.
+    Timeline,
     /// Returns one revision of the CIB.
     Revision {
         /// Version.
@@ -289,6 +292,8 @@ pub enum Reply {
     Token(String),
     /// The revision; `None` = no longer stored.
     Revision(Option<Box<Revision>>),
+    /// The changes that this node has seen, the oldest first.
+    Timeline(Vec<Change>),
     /// The requested fencing has ended.
     Fenced(Box<Record>),
     /// Fence devices, pending fencing and its history.

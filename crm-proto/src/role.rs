@@ -65,6 +65,7 @@ impl Role {
             | Request::WaitIdle { .. }
             | Request::GetAttr { .. }
             | Request::Revision { .. }
+            | Request::Timeline
             | Request::Fencing
             | Request::Volumes
             | Request::Watch => Self::ReadOnly,
@@ -225,6 +226,7 @@ pub fn hide_secrets(reply: &mut Reply) {
         Reply::Cib { cib, .. } => hide(Arc::make_mut(cib)),
         Reply::Revision(Some(revision)) => hide(Arc::make_mut(&mut revision.cib)),
         Reply::Revision(None)
+        | Reply::Timeline(_)
         | Reply::Outcome(_)
         | Reply::Waited { .. }
         | Reply::Attr(_)

@@ -3,8 +3,10 @@
 use crate::change::refused;
 use crate::daemon::Daemon;
 use crate::input::{Call, FenceWaiter, Waiter};
+use crate::timeline::Timeline;
 use crm_controller::{Event, Mode};
 use crm_core::fencing::{Task, Verb};
+use crm_core::refusal::{Code, Refusal};
 use crm_core::secret::Content;
 use crm_core::store::{FenceRequest, State};
 use crm_membership::{Link, Recovery};
@@ -72,6 +74,7 @@ impl Daemon {
                 let found = revisions.find(|r| r.version == version);
                 Reply::Revision(found.map(|r| Box::new(Arc::unwrap_or_clone(r))))
             }
+            Request::Timeline => return self.read_timeline(reply),
             Request::Fence { request, timeout_ms } => {
                 return self.fence(request, timeout_ms, reply);
             }
@@ -117,6 +120,19 @@ impl Daemon {
         if reply.send(answer).is_err() {
             tracing::debug!("a local client did not wait for its answer");
         }
+    }
+
+    fn read_timeline(&self, reply: oneshot::Sender<Reply>) {
+        let timeline = Timeline::new(&self.data_dir);
+        tokio::task::spawn_blocking(move || {
+            let unreadable = |error| {
+                let why = format!("cannot read the timeline: {error}");
+                Reply::Denied(Refusal::new(Code::Unavailable, why).remedy("run `crm doctor`"))
+            };
+            if reply.send(timeline.read().map_or_else(unreadable, Reply::Timeline)).is_err() {
+                tracing::debug!("a local client did not wait for its answer");
+            }
+        });
     }
 
     fn set_secret(&self, file: String, content: Content, reply: oneshot::Sender<Reply>) {

@@ -9,6 +9,7 @@ use crate::operations::Operations;
 use crate::proposed::Proposed;
 use crate::secrets::Secrets;
 use crate::socket::{self, Answers};
+use crate::timeline::Timeline;
 use crate::watchdog::Feeder;
 use crate::{block, boot, missing_agents, propose};
 use anyhow::Context;
@@ -55,7 +56,7 @@ pub(crate) struct Daemon {
     /// The replicated state that the controller has.
     pub(crate) adopted: Arc<State>,
     answers: Answers,
-    data_dir: PathBuf,
+    pub(crate) data_dir: PathBuf,
     /// The error after which no more effects may be carried out. The daemon then ends.
     broken: Option<anyhow::Error>,
     /// Set after a fatal failure. The node first stops its resources, then the daemon ends.
@@ -125,6 +126,8 @@ pub(crate) async fn run() -> anyhow::Result<Ending> {
     let blockd = block::Link::new();
     tokio::spawn(block::run(blockd.clone(), volumes_seen, events.clone()));
     watch_the_log(&handle, &events);
+    let client = Client { handle: handle.clone(), events: events.clone() };
+    tokio::spawn(Timeline::new(&data_dir).keep(client, changes_seen.clone()));
     tokio::spawn(self_check.run(handle.clone(), events.clone()));
     forward(&handle, &events)?;
     let agents = Agents::new(handle.clone(), me.clone());

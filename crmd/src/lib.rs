@@ -26,6 +26,7 @@ mod secrets;
 mod self_check;
 mod socket;
 mod sys;
+mod timeline;
 mod trial;
 mod watchdog;
 

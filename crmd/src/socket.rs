@@ -313,6 +313,7 @@ impl Connection {
             | Request::GetAttr { .. }
             | Request::Revision { .. }
             | Request::Fence { .. }
+            | Request::Timeline
             | Request::Fencing
             | Request::FenceCheck { .. }
             | Request::SetSecret { .. }

@@ -5,7 +5,7 @@ use clap::Subcommand;
 /// `crm history`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum HistoryCmd {
-    /// List changes of the configuration, fencing, and the last operations and failures, by time.
+    /// List what has happened to the configuration, the quorum, nodes, resources and replicas.
     Events,
     /// List the events of some resources.
     Resource {

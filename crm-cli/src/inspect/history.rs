@@ -1,16 +1,17 @@
-//! `crm history`: what has happened, from the replicated state and from this node's journal.
+//! `crm history`: what has happened, from the replicated state and from this node's timeline
+//! and journal.
 
 use crate::args::HistoryCmd;
 use crate::clock::sortable;
 use crate::fail::Fail;
 use crate::shell::Shell;
-use crate::status::picture::{exec_word, rc_word};
 use crm_core::cib::parse_duration_ms;
 use crm_core::diff::{diff, render};
-use crm_core::status::{ExecStatus, OpResult};
+use crm_core::report::{Change, ChangeKind};
+use crm_core::status::OpResult;
 use crm_core::store::{Revision, State};
 use crm_core::text::show;
-use crm_operations::printable;
+use crm_operations::{printable, timeline};
 use std::collections::BTreeSet;
 
 /// Something that has happened.
@@ -25,9 +26,9 @@ struct Event {
 /// Carries out one command.
 pub(crate) fn run(shell: &mut Shell<'_>, command: HistoryCmd) -> Result<(), Fail> {
     let text = match command {
-        HistoryCmd::Events => timeline(shell, &[])?,
+        HistoryCmd::Events => list(shell, &[])?,
         HistoryCmd::Resource { resources: names } | HistoryCmd::Node { nodes: names } => {
-            timeline(shell, &names)?
+            list(shell, &names)?
         }
         HistoryCmd::Show { version } => show(&revision(shell, &version)?.cib),
         HistoryCmd::Diff { old, new } => {
@@ -75,10 +76,12 @@ fn revision(shell: &mut Shell<'_>, word: &str) -> Result<Box<Revision>, Fail> {
 }
 
 /// Lists the events that concern one of `names`, or all events if there is no name.
-fn timeline(shell: &mut Shell<'_>, names: &[String]) -> Result<String, Fail> {
+fn list(shell: &mut Shell<'_>, names: &[String]) -> Result<String, Fail> {
     let state = shell.daemon.status()?.state;
-    let mut events = observed(&state);
-    events.extend(commits(shell, state.version)?);
+    let mut events = Vec::from_iter(observed(&state));
+    let seen = seen_here(shell.daemon.timeline()?, &events);
+    events.extend(seen.into_iter().chain(commits(shell, state.version)?));
+    events.sort_by_key(|event| event.when_ms);
     let mut members = Vec::new();
     for name in names {
         if let Some(resource) = state.cib.resource(name) {
@@ -96,6 +99,21 @@ fn timeline(shell: &mut Shell<'_>, names: &[String]) -> Result<String, Fail> {
         format!("{:<19}  {}\n", sortable(e.when_ms, &shell.zone), printable::line(&e.text))
     };
     Ok(events.map(line).collect())
+}
+
+/// Returns the events of this node's timeline, but not the failures that are `known` already.
+fn seen_here(changes: Vec<Change>, known: &[Event]) -> Vec<Event> {
+    // A daemon that has restarted sees old failures again, so the timeline may repeat them too.
+    let mut known: BTreeSet<_> = known.iter().map(|e| (e.when_ms, e.names.clone())).collect();
+    let event = |change: Change| {
+        let text = timeline::sentence(&change)?;
+        let named = (change.kind != ChangeKind::Cluster).then_some(change.name);
+        let names: Vec<String> = named.into_iter().chain(change.node).collect();
+        let twice =
+            change.kind == ChangeKind::Failure && !known.insert((change.time_ms, names.clone()));
+        (!twice).then_some(Event { when_ms: change.time_ms, text, names })
+    };
+    changes.into_iter().filter_map(event).collect()
 }
 
 /// Returns the stored changes of the configuration.
@@ -138,18 +156,13 @@ fn observed(state: &State) -> BTreeSet<Event> {
 }
 
 fn operation(node: &str, result: &OpResult, failures: u32) -> Event {
-    let OpResult { resource, op, reason, .. } = result;
-    let ended = result.status == ExecStatus::Complete;
-    let how = if ended { rc_word(result.rc) } else { exec_word(result.status) };
-    let why =
-        if result.failed() && !reason.is_empty() { format!(" ({reason})") } else { String::new() };
     let times = if result.failed() && failures > 1 {
         format!("; the last of {failures} failures")
     } else {
         String::new()
     };
-    let text = format!("{op} of {resource} on {node}: {how}{why}{times}");
-    Event { when_ms: result.when_ms, text, names: vec![resource.clone(), node.to_owned()] }
+    let text = timeline::operation(node, result) + &times;
+    Event { when_ms: result.when_ms, text, names: vec![result.resource.clone(), node.to_owned()] }
 }
 
 #[cfg(test)]

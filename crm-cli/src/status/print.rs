@@ -83,6 +83,7 @@ pub(crate) fn follow(
             | Reply::Attr(_)
             | Reply::Token(_)
             | Reply::Revision(_)
+            | Reply::Timeline(_)
             | Reply::Fenced(_)
             | Reply::Fencing { .. }
             | Reply::FenceAnswer(_)

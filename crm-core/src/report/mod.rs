@@ -1,10 +1,12 @@
 //! Defines what the daemons report about the cluster and its volumes. The types are here, and not
 //! with the protocols, so that pure packages can judge them.
 
+mod change;
 mod cluster;
 pub mod replicas;
 mod volume;
 
+pub use change::{Change, ChangeKind};
 pub use cluster::{LinkLine, Mode, NodeLine, ReversionLine, StatusReply, VotesLine};
 pub use volume::{
     Connection, Counters, DiskReport, DiskState, FoundReplica, MetadataPlace, PeerStatus,

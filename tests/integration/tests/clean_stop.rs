@@ -89,6 +89,8 @@ fn the_passive_node_stops(name: &str, it_leads: bool) -> Result<()> {
         Ok((node::status(lab, &passive)?.voters.len() == 3).then_some(()))
     })?;
     ensure!(history()? == before, "the service was disturbed");
+    let told = node::exec(lab, &active, &["crm", "history", "node", &witness])?;
+    ensure!(told.trim_end().ends_with(&format!("{witness} is offline")), "{told}");
     Ok(())
 }
 

@@ -87,6 +87,9 @@ fn a_dead_nfs_server_is_recovered_in_place_and_moves_after_the_threshold() -> Re
     ensure!(picture.contains("nfs"), "the failure is shown: {picture}");
     node::exec(&stage.lab, &home, &["crm", "resource", "cleanup", "nfs"])?;
     cluster::wait_idle(&stage.lab, &home)?;
+    let history = node::exec(&stage.lab, &home, &["crm", "history", "resource", "nfs"])?;
+    let failures = history.matches(&format!("monitor of nfs on {home}: ")).count();
+    ensure!(failures == THRESHOLD, "each failure outlives the cleanup: {history}");
     stage.finish().map(|_| ())
 }
 

@@ -34,10 +34,30 @@ fn cut_the_active_node_off(stage: &Stage) -> Result<String> {
 #[test]
 fn the_majority_goes_on_and_the_minority_stops_what_it_runs() -> Result<()> {
     let Some(stage) = Stage::playing("three", THREE)? else { return Ok(()) };
-    cut_the_active_node_off(&stage)?;
+    let lonely = cut_the_active_node_off(&stage)?;
     let tally = client::ask(&stage.lab, Question::Finish)?;
     ensure!(tally.is_clean() && tally.stale == 0, "the client saw trouble: {tally:?}");
-    Ok(())
+    let heir = stage.active()?;
+    history_tells(&stage, &lonely, &["this node has quorum", "this node has no quorum"])?;
+    let story = [
+        format!("vip on {lonely} is Started"),
+        format!("{lonely} is offline"),
+        format!("vip on {heir} is Started"),
+    ];
+    history_tells(&stage, &heir, &story.each_ref().map(String::as_str))?;
+    node::kill(&stage.lab, &lonely)?;
+    node::start(&stage.lab, &lonely)?;
+    history_tells(&stage, &lonely, &["has quorum", "has no quorum", "crmd has started"])
+}
+
+/// Waits until the history of a node has these words, in this order.
+fn history_tells(stage: &Stage, name: &str, story: &[&str]) -> Result<()> {
+    wait::until(&format!("the history of {name}"), SOON, || {
+        let told = node::exec(&stage.lab, name, &["crm", "history", "events"])?;
+        let mut lines = told.lines();
+        ensure!(story.iter().all(|words| lines.any(|line| line.contains(words))), "{told}");
+        Ok(Some(()))
+    })
 }
 
 #[test]
