@@ -60,7 +60,7 @@ async fn session(
     let mut seen = KnownVolumes::default();
     if let Reply::Status(all) = serde_json::from_str(&first).context("read the first status")? {
         for status in all {
-            seen.changed(status, events)?;
+            seen.changed(status, &holder, events)?;
         }
     }
     let wanted = volumes.borrow_and_update().clone();
@@ -72,7 +72,7 @@ async fn session(
             line = lines.next_line() => {
                 let line = line?.context("crm-blockd closed the link")?;
                 match serde_json::from_str(&line).context("read an event of crm-blockd")? {
-                    BlockEvent::Changed(status) => seen.changed(*status, events)?,
+                    BlockEvent::Changed(status) => seen.changed(*status, &holder, events)?,
                     BlockEvent::MayIDrop { volume, peers, epoch: _ } => {
                         let peers = peers.into_iter().collect();
                         events.send(Input::Event(Event::MayDrop { volume, peers }))?;
@@ -140,10 +140,18 @@ impl<'a> Holder<'a> {
                 refused.extend(self.refused.get(name).cloned());
                 continue;
             }
-            let stopped = spec.force && self.stop_without_disk(name).await?;
-            if let Some(Refusal { code, why }) =
-                self.order(name, Request::Define(spec.clone())).await?
+            // Only a stopped replica takes another disk in place of one that has failed.
+            let stopped =
+                spec.force && self.stop_if(name, VolumeStatus::is_idle_without_disk).await?;
+            let mut refusal = self.order(name, Request::Define(spec.clone())).await?;
+            // No resource will ever stop this replica, so that it can take another disk.
+            if refusal.as_ref().is_some_and(|no| no.code == "busy")
+                && wanted.unmanaged.contains(name)
+                && self.stop_if(name, |status| status.up && !status.primary).await?
             {
+                refusal = self.order(name, Request::Define(spec.clone())).await?;
+            }
+            if let Some(Refusal { code, why }) = refusal {
                 let mut now = ReplicaReport::new(DiskState::Diskless, spec.day0);
                 // A volume that is busy goes on with its old definition.
                 if code == "busy"
@@ -199,12 +207,15 @@ impl<'a> Holder<'a> {
         Ok(if let Reply::Status(all) = reply { all.into_iter().next() } else { None })
     }
 
-    /// Stops a secondary whose disk has failed, because only a stopped replica takes another disk.
-    /// Returns whether it has done so.
-    async fn stop_without_disk(&mut self, volume: &str) -> anyhow::Result<bool> {
-        let failed = self.status(volume).await?.is_some_and(|status| status.is_idle_without_disk());
+    /// Stops a replica whose status passes `test`. Returns whether it has done so.
+    async fn stop_if(
+        &mut self,
+        volume: &str,
+        test: fn(&VolumeStatus) -> bool,
+    ) -> anyhow::Result<bool> {
+        let wanted = self.status(volume).await?.as_ref().is_some_and(test);
         let down = Request::Down { volume: volume.to_owned() };
-        Ok(failed && self.order(volume, down).await?.is_none())
+        Ok(wanted && self.order(volume, down).await?.is_none())
     }
 
     /// Sends a request. Returns the reason if it is refused.
@@ -269,6 +280,7 @@ impl KnownVolumes {
     fn changed(
         &mut self,
         status: VolumeStatus,
+        holder: &Holder<'_>,
         events: &mpsc::UnboundedSender<Input>,
     ) -> anyhow::Result<()> {
         let connected = status.peers.iter().filter(|p| match p.connection {
@@ -293,9 +305,12 @@ impl KnownVolumes {
             let (volume, why) = (&status.name, status.problem.as_deref());
             tracing::error!(volume, why, "the replica on this node has lost its disk");
         }
-        let known = self.specs.iter().any(|spec| spec.name == status.name);
-        let report = known.then(|| report(&status, &self.specs));
-        events.send(Input::Event(told(&status.name, report.as_ref())?))?;
+        // Each new attempt reports the status together with the refusal, which must not flicker.
+        if !(holder.refused.contains(&status.name) && holder.again.contains(&status.name)) {
+            let known = self.specs.iter().any(|spec| spec.name == status.name);
+            let report = known.then(|| report(&status, &self.specs));
+            events.send(Input::Event(told(&status.name, report.as_ref())?))?;
+        }
         let nodes = self.connected.values().flatten().cloned().collect();
         events.send(Input::Event(Event::DataPeers(nodes)))?;
         events.send(Input::Event(Event::Volume(VolumeSeen {

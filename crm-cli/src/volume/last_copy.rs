@@ -139,6 +139,7 @@ mod tests {
     use crate::test_bed::{Bed, Scratch};
     use crate::tests::resource::report;
     use crm_core::cib::Role;
+    use crm_core::report::ReplicaReport;
     use crm_core::store::Command;
     use crm_proto::block::{Connection, Counters, DiskState, PeerStatus, VolumeStatus};
     use std::time::Duration;
@@ -223,6 +224,21 @@ commit
             let (code, _, said) = bed.crm(&words);
             assert!(code == 0 && standby(&bed, "alpha"), "{said}");
         }
+    }
+
+    #[test]
+    fn a_replica_that_waits_for_another_disk_cannot_take_over() {
+        let mut bed = bed();
+        let in_sync = ["alpha", "delta"].map(str::to_owned).into();
+        bed.state.apply(Command::VolumeInSync { volume: "r0".to_owned(), epoch: 2, in_sync });
+        let good = ReplicaReport::new(DiskState::UpToDate, bed.state.cib.volumes[0].day0);
+        for (node, primary) in [("alpha", true), ("delta", false)] {
+            let report = ReplicaReport { primary, refused: !primary, ..good.clone() };
+            let attrs = vec![(ReplicaReport::attribute("r0"), serde_json::to_string(&report).ok())];
+            bed.state.apply(Command::SetAttrs { node: node.to_owned(), session: None, attrs });
+        }
+        let (code, _, said) = bed.crm(&["node", "standby", "alpha"]);
+        assert!(code == 1 && !standby(&bed, "alpha"), "{said}");
     }
 
     #[test]

@@ -4,7 +4,7 @@
 use crate::admission::{Facts, newest};
 use crate::named;
 use crate::record::work::Work;
-use crate::record::{Advance, Asker, At, Next, Opening};
+use crate::record::{Advance, Asker, At, Next, Opening, active_on};
 use crate::status::replicas::{living, of, up_to_date};
 use crm_core::cib::{Cib, Replica, Volume, show_size};
 use crm_core::operation::{End, Job, Resize, Step, Task};
@@ -80,6 +80,10 @@ fn fits(
     new: &Replica,
     facts: &mut Facts<'_>,
 ) -> Result<(), Refusal> {
+    if status.state.is_witness(&new.node) {
+        let why = format!("{} is a witness, and cannot have a replica", new.node);
+        return Err(Refusal::new(Code::Invalid, why).about(&new.node));
+    }
     named::node(&status.state.cib, &new.node)?;
     if named::replica(volume, &new.node).is_ok() {
         let why = format!("{} has a replica on {} already", volume.name, new.node);
@@ -158,6 +162,30 @@ pub(super) struct Swap {
     pub(super) with: Option<Replica>,
 }
 
+/// Refuses another disk for a replica that runs. It would go on with its old disk, and take the
+/// blank one at its next start, when it may be the only good copy.
+fn may_swap(
+    status: &StatusReply,
+    name: &str,
+    Replica { node, disk }: &Replica,
+) -> Result<(), Refusal> {
+    let alive = status.nodes.get(node).is_some_and(|line| line.alive);
+    let report = of(status, name, node).filter(|r| alive && r.disk != DiskState::Diskless);
+    let again = format!("crm volume replace {name} {node} --with {node}:{disk}");
+    let remedy = match named::manager(&status.state.cib, name) {
+        Some(id) if report.is_some() && active_on(&status.state, id).contains(&node.as_str()) => {
+            format!("crm node standby {node} --wait && {again} && crm node online {node}")
+        }
+        None if report.is_some_and(|r| r.primary) => {
+            format!("on {node}: crm volume demote {name} && {again}")
+        }
+        Some(_) | None => return Ok(()),
+    };
+    let why =
+        format!("{name} is in use on {node}, so it cannot take another disk; nothing was changed");
+    Err(Refusal::new(Code::InUse, why).about(name).about(node).remedy(remedy))
+}
+
 pub(super) fn replace(
     status: &StatusReply,
     asker: Asker<'_>,
@@ -173,8 +201,11 @@ pub(super) fn replace(
     let node = match with {
         None => node,
         Some(new) => {
-            volume.replicas.remove(index);
+            let old = volume.replicas.remove(index);
             fits(status, &volume, &new, facts)?;
+            if old.node == new.node && old.disk != new.disk {
+                may_swap(status, &name, &new)?;
+            }
             volume.replicas.insert(index, new.clone());
             new.node
         }
@@ -206,6 +237,14 @@ pub(super) fn replacing(at: At<'_>, name: &str, node: &str, stale: bool) -> Next
             format!("{node} keeps its data of {name}, and the other replicas get a copy of it")
         } else if good.is_empty() {
             format!("no replica of {name} is up to date: see `crm volume status {name}`")
+        } else if let Some(id) =
+            named::manager(&state.cib, name).filter(|id| active_on(state, id).is_empty())
+        {
+            format!(
+                "{name} is stopped, so nothing is copied to {node} yet, whatever `in sync` says: \
+                 crm resource start {}",
+                named::carrier(&state.cib, id)
+            )
         } else {
             let sources =
                 Vec::from_iter(good.into_iter().filter(|other| other != node)).join(" or ");

@@ -33,7 +33,11 @@ pub(super) fn open(
     let placed = |id: &String| {
         status.plan.placements.iter().any(|p| p.instance.resource == *id && p.node.is_some())
     };
-    active.retain(|id| placed(id) || !active_on(&status.state, id).is_empty());
+    // Members that cannot run anyway do not fail the job, unless there are no others.
+    let may_run = |id: &String| placed(id) || !active_on(&status.state, id).is_empty();
+    if active.iter().any(may_run) {
+        active.retain(may_run);
+    }
     Ok(Opening { task: Task::Restart { held, active }, step: Step::Stop, changes: vec![stop] })
 }
 

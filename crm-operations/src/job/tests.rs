@@ -241,14 +241,13 @@ fn restart() -> Operation {
 /// Returns each kind of operation, with the cluster in which it begins.
 fn operations() -> Vec<(Cluster, Operation)> {
     let (cluster, volume) = (Cluster::with_service(), "db-data".to_owned());
-    let with = Some(Replica { node: "delta".to_owned(), disk: "/dev/sdc".to_owned() });
     let grow = Some(vec!["resize2fs".to_owned()]);
     let others = [
         restart(),
         Operation::Move { resource: "web".to_owned(), node: None, keep: false },
         Operation::Drain { nodes: vec!["alpha".to_owned()] },
         Operation::Delete { service: "db".to_owned(), wipe: true },
-        Operation::Replace { volume: volume.clone(), node: "delta".to_owned(), with },
+        Operation::Replace { volume: volume.clone(), node: "delta".to_owned(), with: None },
         Operation::Resize(Resize { volume, size_bytes: 2 << 20, grow }),
         remove("delta"),
     ];
@@ -262,6 +261,19 @@ fn operations() -> Vec<(Cluster, Operation)> {
         .into_iter()
         .chain([(Cluster::new(), create()), (single, add), (only_delta_is_good(), trust("delta"))])
         .collect()
+}
+
+#[test]
+fn a_replica_that_runs_gets_no_other_disk() {
+    let mut cluster = Cluster::with_service();
+    let with = Some(Replica { node: "delta".to_owned(), disk: "/dev/sdc".to_owned() });
+    let swap = Operation::Replace { volume: "db-data".to_owned(), node: "delta".to_owned(), with };
+    let before = cluster.state.version;
+    for force in [false, true] {
+        let refusal = cluster.begin(swap.clone(), force).unwrap_err();
+        assert!(refusal.remedy.starts_with("crm node standby delta"), "{refusal:?}");
+    }
+    assert_eq!(cluster.state.version, before);
 }
 
 fn remove(node: &str) -> Operation {
@@ -391,6 +403,20 @@ fn a_restart_waits_for_what_was_still_starting() {
     cluster.begin(restart(), false).unwrap();
     let seen = Seen { status: &cluster.status(), idle: false, now_ms: cluster.now_ms };
     assert_eq!(next(cluster.job(), seen), Next::Wait);
+}
+
+#[test]
+fn a_restart_of_what_cannot_run_fails() {
+    let mut cluster = Cluster::new();
+    for node in Vec::from_iter(cluster.state.status.nodes.keys().cloned()) {
+        let attrs = vec![("standby".to_owned(), Some("on".to_owned()))];
+        cluster.state.apply(Command::SetAttrs { node, session: None, attrs });
+    }
+    cluster.settle();
+    assert!(cluster.runs("web").is_empty());
+    cluster.begin(restart(), false).unwrap();
+    cluster.settle();
+    assert_eq!(cluster.job().progress.end, Some(End::Failed));
 }
 
 #[test]

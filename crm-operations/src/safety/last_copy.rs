@@ -1,6 +1,7 @@
 //! Keeps a standby from taking away the last up-to-date copy of a volume in use.
 
 use crate::status::picture::{Picture, Tree};
+use crate::status::replicas;
 use crm_core::cib::volume_of;
 use crm_core::report::StatusReply;
 use std::collections::BTreeSet;
@@ -102,7 +103,13 @@ pub(super) fn lacking_in(picture: &Picture<'_>, node: &str, drained: &[&str]) ->
     let used = used_on(picture, node);
     let mut out = Vec::new();
     for volume in status.state.cib.volumes.iter().filter(|volume| used.contains(&volume.name)) {
-        let good = status.state.up_to_date(&volume.name);
+        let mut good = status.state.up_to_date(&volume.name);
+        // A replica that waits for its next start to take another disk will lose what it has.
+        let waits =
+            |name: &str| replicas::of(status, &volume.name, name).is_some_and(|r| r.refused);
+        if replicas::of(status, &volume.name, node).is_some_and(|report| report.primary) {
+            good.retain(|name| name == node || !waits(name));
+        }
         let others = volume.replicas.iter().map(|replica| replica.node.as_str());
         let others: Vec<&str> =
             others.filter(|name| !drained.contains(name) && !standby(name)).collect();

@@ -129,3 +129,18 @@ async fn a_secondary_without_its_disk_is_stopped_to_take_another_one() {
     assert_eq!(bed.order().await, Request::Define(forced()));
     assert_eq!(bed.order().await, Request::Up { volume: "r0".to_owned() });
 }
+
+#[tokio::test]
+async fn a_secondary_that_no_resource_manages_is_stopped_for_a_new_definition() {
+    let (volume, spec) = ("r0".to_owned(), VolumeSpec { force: false, ..forced() });
+    let again = Request::Define(spec.clone());
+    for (disk, next) in
+        [(DiskState::Diskless, Request::Down { volume }), (DiskState::UpToDate, again)]
+    {
+        let mut bed = Bed::new(disk, |_| Some(busy()));
+        let (specs, unmanaged) = (vec![spec.clone()], ["r0".to_owned()].into());
+        bed.wanted.send_replace(LocalVolumes { specs, unmanaged, ..Default::default() });
+        assert_eq!(bed.order().await, Request::Define(spec.clone()));
+        assert_eq!(bed.order().await, next, "a primary goes on");
+    }
+}
