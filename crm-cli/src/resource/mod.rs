@@ -16,12 +16,18 @@ pub(crate) use lookup::known;
 use crate::args::{ResourceArgs, ResourceCmd, WaitArgs};
 use crate::fail::Fail;
 use crate::shell::Shell;
+use crate::status::replica_reports;
 use crate::status::wait::{idle, settled};
 use crm_core::cib::{Cib, Resource};
 use crm_core::operation::Operation;
 use crm_core::store::Edit;
 use crm_operations::named::carrier;
+use crm_operations::safety::not_running;
 use values::Kind;
+
+/// How long an idle cluster may wait for a promotion score, in milliseconds. Replicas have one only
+/// when they have met.
+const SCORE_MS: u64 = 10_000;
 
 /// Carries out one command.
 pub(crate) fn run(shell: &mut Shell<'_>, mut command: ResourceCmd) -> Result<(), Fail> {
@@ -108,7 +114,28 @@ fn role(shell: &mut Shell<'_>, args: &ResourceArgs, verb: &str, role: &str) -> R
     let what = format!("{verb} {}", args.resources.join(" "));
     let version = set(shell, &targets, "target-role", Some(role), &what)?;
     let done = format!("{}: target-role={role}", targets.join(", "));
-    settled(shell, version, args.wait, &done)
+    settled(shell, version, args.wait, &done)?;
+    if args.wait.wait && role != "Stopped" {
+        return running(shell, version, args.wait, &targets);
+    }
+    Ok(())
+}
+
+/// Fails if one of the resources does not run although the cluster is idle.
+fn running(
+    shell: &mut Shell<'_>,
+    version: u64,
+    wait: WaitArgs,
+    ids: &[String],
+) -> Result<(), Fail> {
+    let runs = |status: &_| not_running(status, ids).is_none().then_some(());
+    if replica_reports::until(shell, SCORE_MS.min(wait.timeout), runs)?.is_some() {
+        return Ok(());
+    }
+    idle(shell, version, wait)?;
+    not_running(&*shell.daemon.status()?, ids).map_or(Ok(()), |id| {
+        Err(Fail::with_remedy(format!("{id} does not run"), format!("crm why {id}")))
+    })
 }
 
 /// Warns about members with their own `target-role=Stopped`, which overrides that of the group.

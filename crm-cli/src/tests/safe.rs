@@ -134,6 +134,29 @@ fn a_node_without_room_for_its_state_cannot_take_over() {
 }
 
 #[test]
+fn a_service_stops_when_its_clone_has_too_few_instances() {
+    let clone = "primitive c Dummy\nclone cc c meta clone-min=2\norder o Mandatory: cc web\n";
+    for (least, code, words) in [
+        ("1", 0, "alpha stops: safe"),
+        ("2", 1, "cc before it has fewer instances than its clone-min (order o)"),
+    ] {
+        let mut bed = bed(&format!("{WEB}{}", clone.replace('2', least)));
+        bed.runs("alpha", "c", Role::Started);
+        bed.runs("delta", "c", Role::Started);
+        says(&mut bed, "safe alpha", code, words);
+    }
+}
+
+#[test]
+fn a_start_that_waits_succeeds_only_if_the_resource_runs() {
+    let mut bed = bed(WEB);
+    says(&mut bed, "resource start web --wait", 0, "web: target-role=Started");
+    bed.runs("delta", "web", Role::Stopped);
+    says(&mut bed, "resource start web", 0, "web: target-role=Started");
+    says(&mut bed, "resource start web --wait --timeout 1s", 1, "web does not run");
+}
+
+#[test]
 fn a_node_that_nothing_can_fence_may_stop_but_not_fail() {
     let mut bed = bed(
         "primitive web Dummy\nprimitive power stonith:fence_x params ip=1 pcmk_host_list=\"alpha delta\"\n",

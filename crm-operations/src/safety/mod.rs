@@ -11,6 +11,7 @@ mod votes;
 
 pub use reason::{Lack, Reason, Way};
 
+use crate::named;
 use crate::problem::few;
 use crate::status::node_report::{Kind, findings, missing_secrets};
 use crate::status::picture::{Picture, Prim, Tree};
@@ -18,9 +19,9 @@ use crate::status::scene;
 use crm_core::cib::{Role, volume_of};
 use crm_core::report::StatusReply;
 use crm_core::secret::Reference;
-use crm_core::status::{NodeStatus, NodeView, Status};
-use crm_policy::plan::{Plan, Situation, plan_in};
-use crm_policy::simulate::{Mind, live};
+use crm_core::status::{NodeStatus, NodeView, Status, split_key};
+use crm_policy::plan::{ActionKind, Plan, Situation, plan_in};
+use crm_policy::simulate::{Ask, Mind, live, settle};
 use crm_policy::why::{Facts, why};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -127,6 +128,18 @@ pub fn stopped_since(before: &StatusReply, now: &StatusReply) -> Vec<String> {
     services(&stopped)
 }
 
+/// Returns the first primitive of these resources that is meant to run, and does not.
+#[must_use]
+pub fn not_running(status: &StatusReply, resources: &[String]) -> Option<String> {
+    let ids = resources.iter().flat_map(|id| named::primitives(&status.state.cib, id));
+    let (ids, picture): (BTreeSet<String>, _) = (ids.collect(), Picture::new(status));
+    let mut prims = picture.resources.iter().flat_map(Tree::prims);
+    let down = prims.find(|prim| {
+        ids.contains(&prim.primitive.id) && !prim.flags.disabled && prim.serving().next().is_none()
+    });
+    down.map(|prim| prim.primitive.id.clone())
+}
+
 /// Records a failed start, which keeps a resource away from a node.
 fn fail_start(node: &mut NodeStatus, prim: &Prim<'_>, now_ms: u64) {
     let history = node.resources.entry(prim.primitive.id.clone()).or_default();
@@ -195,7 +208,11 @@ impl<'p> Safety<'p> {
         let mut barred = self.bar_without_secrets(&mut input.status);
         barred.extend(self.bar_without_space(&mut input.status));
         let plan = plan_in(&input.situation, &reply.state.cib, &input.status, reply.now_ms);
-        let mut parts = lost(&self.running, &planned(self.picture, &plan));
+        let mut after = planned(self.picture, &plan);
+        for part in self.held_back(&input, &plan) {
+            after.remove(&part);
+        }
+        let mut parts = lost(&self.running, &after);
         let matters = |(part, _): &(Part<'_>, Reason)| parts.contains(part);
         input.reasons.extend(barred.into_iter().filter(matters).map(|(_, reason)| reason));
         input.reasons.dedup();
@@ -209,6 +226,44 @@ impl<'p> Safety<'p> {
             input.reasons.extend(unfenced);
         }
         (parts, input)
+    }
+
+    /// Returns the running parts that have a place in the plan but never start there, because what
+    /// they are ordered after is missing. A start may also just be left to a later plan, so only
+    /// the state at rest can tell.
+    fn held_back(&self, input: &Without, plan: &Plan) -> Vec<Part<'p>> {
+        let with_op = |ops: &[&str]| -> BTreeSet<(&str, &str)> {
+            let specs = plan.actions.iter().filter_map(|action| match &action.kind {
+                ActionKind::Op(spec) if ops.contains(&spec.op.as_str()) => Some(spec),
+                _ => None,
+            });
+            specs.map(|spec| (split_key(&spec.resource).0, spec.node.as_str())).collect()
+        };
+        let (starts, stops) = (with_op(&["start", "migrate_from"]), with_op(&["stop"]));
+        let goes_on = plan.placements.iter().filter_map(|placement| {
+            let at = (placement.instance.resource.as_str(), placement.node.as_deref()?);
+            let stays = placement.now.iter().any(|(node, _)| node == at.1) && !stops.contains(&at);
+            Some((at.0, stays || starts.contains(&at)))
+        });
+        let mut placed = BTreeMap::new();
+        for (id, runs) in goes_on {
+            *placed.entry(id).or_default() |= runs;
+        }
+        let stuck = |(part, _): &(Part<'_>, _)| {
+            self.running.contains_key(part) && placed.get(part.1) == Some(&false)
+        };
+        let mut stuck: Vec<Part<'p>> = parts(self.picture).filter(stuck).map(|p| p.0).collect();
+        if !stuck.is_empty() {
+            let reply = self.picture.reply;
+            let situation = input.situation.clone();
+            let document = live(&reply.state.cib, &input.status, situation, reply.now_ms);
+            let rest = settle(&document, Ask::default(), &[]).after;
+            let leaves = rest.resources.iter().flat_map(|top| top.leaves());
+            let active = leaves.filter(|leaf| !leaf.active.is_empty());
+            let active: BTreeSet<&str> = active.map(|leaf| split_key(&leaf.label).0).collect();
+            stuck.retain(|(_, id)| !active.contains(id));
+        }
+        stuck
     }
 
     fn input(&self, members: &[&str], way: Way) -> Without {

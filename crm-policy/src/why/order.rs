@@ -3,7 +3,7 @@
 
 use super::{Facts, settled};
 use crate::plan::Placement;
-use crm_core::cib::{Constraint, Order, OrderAction, OrderKind, Role};
+use crm_core::cib::{Constraint, Order, OrderAction, OrderKind, Resource, Role};
 
 /// Returns the resource that prevents a start or causes a stop, with a text.
 pub(super) fn before(facts: &Facts<'_>, primitive: &str) -> Option<(String, String)> {
@@ -87,6 +87,12 @@ fn below(facts: &Facts<'_>, id: &str, promoted: bool) -> Option<&'static str> {
     }
     if promoted && all.iter().all(|p| p.role != Role::Promoted) {
         return Some("is promoted nowhere");
+    }
+    if let Some(Resource::Clone(clone)) = facts.resource(id)
+        && let Some(least) = clone.meta.get("clone-min").and_then(|n| n.parse::<usize>().ok())
+        && all.iter().filter(|p| p.node.is_some()).count() < least.saturating_mul(primitives.len())
+    {
+        return Some("has fewer instances than its clone-min");
     }
     let goes = |p: &&&Placement| {
         let acts = facts.acts(p);
