@@ -280,6 +280,25 @@ fn a_volume_is_not_restarted_for_a_dead_disk_or_a_replaced_worker() {
     assert_eq!(volume.recurring().rc, rc::RUNNING_PROMOTED);
 }
 
+#[test]
+fn a_volume_outlasts_a_pause_of_crmd() {
+    if !inside("a_volume_outlasts_a_pause_of_crmd") {
+        return;
+    }
+    blockd(vec![Some((false, "Diskless"))]);
+    let world = World::new();
+    let volume = Resource::new(&world, true, "ocf:crm:volume", &[("volume", "r0")]);
+    let mut paused = world.attrs.lock().unwrap();
+    paused.insert("master-r1".to_owned(), "1".to_owned());
+    let result = std::thread::scope(|scope| {
+        let monitor = scope.spawn(|| volume.recurring());
+        std::thread::sleep(Duration::from_secs(7));
+        drop(paused);
+        monitor.join().unwrap()
+    });
+    assert_eq!((result.rc, world.score("r1")), (rc::OK, None), "{result:?}");
+}
+
 /// LVM needs the device mapper, so scripts stand in for its commands. Like them, they refuse to
 /// work while they see the physical volume both on the volume and on its disk.
 #[test]

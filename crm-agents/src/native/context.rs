@@ -11,7 +11,7 @@ use crm_proto::local::{self, Request};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-/// Time limit for a request to crmd.
+/// The least time that a request to crmd may take.
 const CALL_LIMIT: Duration = Duration::from_secs(5);
 
 /// Why an action failed.
@@ -110,9 +110,10 @@ impl Context {
         let primitive = self.instance.split(':').next().unwrap_or_default();
         let name = format!("master-{primitive}");
         let request = Request::SetAttr { name, value: score.map(|s| s.to_string()) };
+        // A failed start would keep a sound replica stopped, so a pause of crmd is waited out.
         match DaemonConnection::call::<_, local::Reply>(
             &local::socket_path(),
-            Some(CALL_LIMIT),
+            Some(self.left().max(CALL_LIMIT)),
             &request,
         ) {
             Ok(local::Reply::Refused { why, .. }) => {

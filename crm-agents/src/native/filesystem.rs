@@ -4,7 +4,7 @@
 //! Where the kernel may not mount a file system from a disk (in a user namespace), ext4 is mounted
 //! by fuse2fs.
 
-use super::context::{Context, Failure};
+use super::context::{Context, Failure, note};
 use super::ext4::Superblock;
 use super::{Action, Agent, fsck, fuse2fs, holders, limited, mounts, param};
 use crate::exec;
@@ -141,19 +141,21 @@ fn mount(wanted: &Parameters, last_option: Option<&str>) -> std::io::Result<()> 
 /// error. `run_fsck=force` checks every type.
 fn check_file_system(context: &Context, wanted: &Parameters) -> Result<(), Failure> {
     let device = &wanted.device;
-    match (context.get("run_fsck").as_deref(), wanted.fstype.as_str()) {
-        (Some("no"), _) => Ok(()),
-        (Some("force"), _) | (_, "ext2") => {
-            replay_journal(context, wanted)?;
-            fsck::repair(context, "fsck", &["-t", &wanted.fstype, "-a"], device)
-        }
-        (_, "ext3" | "ext4") if Superblock::of(device).has_errors => {
-            replay_journal(context, wanted)?;
-            fsck::mend_recorded_errors(context, device);
-            Ok(())
-        }
-        _ => Ok(()),
+    let forced = match (context.get("run_fsck").as_deref(), wanted.fstype.as_str()) {
+        (Some("no"), _) => return Ok(()),
+        (Some("force"), _) | (_, "ext2") => true,
+        (_, "ext3" | "ext4") if Superblock::of(device).has_errors => false,
+        _ => return Ok(()),
+    };
+    replay_journal(context, wanted)?;
+    if Superblock::of(device).needs_recovery {
+        note(&format!("{device} is not checked: the mount options leave its journal as it is"));
+    } else if forced {
+        fsck::repair(context, "fsck", &["-t", &wanted.fstype, "-a"], device)?;
+    } else {
+        fsck::mend_recorded_errors(context, device);
     }
+    Ok(())
 }
 
 /// Lets the kernel replay the journal of an ext3 or ext4, by a mount that ends at once.
@@ -173,7 +175,8 @@ fn replay_journal(context: &Context, wanted: &Parameters) -> Result<(), Failure>
         );
         Failure::new(rc::ERR_GENERIC, why)
     })?;
-    mounts::at(directory).map_or(Ok(()), |made| unmount(context, &made, true))
+    let may_kill = context.flag("force_unmount", true);
+    mounts::at(directory).map_or(Ok(()), |made| unmount(context, &made, may_kill))
 }
 
 /// Returns the mounts to undo, in order: those below `directory`, bind mounts of the same device
