@@ -241,6 +241,7 @@ fn volume() -> block::VolumeStatus {
         metadata: None,
         lost_blocks: Vec::new(),
         unprotected: None,
+        write_error: None,
         counters: block::Counters::default(),
         peers: vec![peer],
     }

@@ -159,9 +159,12 @@ impl SelfCheck {
                 Kind::BlockdSilent,
                 &answer.is_none().then(String::new).into_iter().collect(),
             );
-            let suspended =
-                answer.into_iter().flatten().filter(|v| v.primary && v.suspended.is_some());
-            self.note(Kind::VolumeSuspended, &suspended.map(|volume| volume.name).collect());
+            let primaries = |test: fn(&VolumeStatus) -> bool| {
+                let found = answer.iter().flatten().filter(|v| v.primary && test(v));
+                found.map(|volume| volume.name.clone()).collect()
+            };
+            self.note(Kind::VolumeSuspended, &primaries(|v| v.suspended.is_some()));
+            self.note(Kind::VolumeFailing, &primaries(|v| v.write_error.is_some()));
         }
     }
 

@@ -88,7 +88,8 @@ impl Daemon {
         }
         let _serial = lock(&entry.serial);
         let same = lock(&entry.live).as_ref().is_some_and(|live| Arc::ptr_eq(live, volume));
-        if same && volume.may_return() {
+        // The metadata thread may not be idle yet: it has only just answered the test.
+        if same && volume.lacks_its_disk() {
             tracing::info!(volume = name, "the disk works again: attaching it");
             let again = self.take_down(entry).and_then(|()| self.bring_up(entry));
             if let Err(Refused { why, .. }) = again {

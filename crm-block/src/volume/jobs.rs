@@ -19,6 +19,8 @@ use std::time::{Duration, Instant};
 const LONG: u64 = 1 << 20;
 /// Errors of a disk are logged only after this time without one.
 const QUIET: Duration = Duration::from_secs(60);
+/// The status shows the error of a write for this long.
+const SHOWN: Duration = Duration::from_secs(10);
 
 /// A job for the disk threads. All but one are effects of the state machine.
 pub(super) enum Job {
@@ -40,6 +42,8 @@ pub(super) struct Trouble {
     when: Option<Instant>,
     /// The last request that has failed.
     at: Range<u64>,
+    /// The last error of a write or a flush.
+    write: Option<(Instant, String)>,
 }
 
 impl Job {
@@ -165,18 +169,30 @@ impl Volume {
         let mut trouble = self.trouble();
         trouble.at = at.unwrap_or_else(|| trouble.at.clone());
         let news = trouble.when.replace(Instant::now()).is_none_or(|last| last.elapsed() > QUIET);
+        if matches!(what, "write" | "zeroing" | "flush") {
+            trouble.write = Some((Instant::now(), error.to_string()));
+        }
         drop(trouble);
         if news {
             tracing::error!(volume = self.name, %error, "{what} of the backing disk failed");
         }
     }
 
-    /// Returns whether this replica has given up its disk, and nothing keeps it from attaching
-    /// again.
-    pub(crate) fn may_return(&self) -> bool {
+    /// Returns the error with which a write has failed just now. The disk with the only good copy
+    /// stays in use after that, and the application gets the error.
+    pub(super) fn write_error(&self) -> Option<String> {
+        self.trouble().write.clone().filter(|(when, _)| when.elapsed() < SHOWN).map(|last| last.1)
+    }
+
+    /// Returns whether this replica has given up its disk, and is not in use.
+    pub(crate) fn lacks_its_disk(&self) -> bool {
         let core = self.lock();
-        let failed = core.engine.disk() == Disk::Diskless && !core.engine.is_primary();
-        failed && !core.stopped && self.watch.is_idle() && self.pool.is_idle()
+        core.engine.disk() == Disk::Diskless && !core.engine.is_primary() && !core.stopped
+    }
+
+    /// Returns whether the disk that was given up may be tested: no request hangs on it.
+    pub(crate) fn may_return(&self) -> bool {
+        self.lacks_its_disk() && self.watch.is_idle() && self.pool.is_idle()
     }
 
     /// Tests a disk that was given up, at the place of its last error, and the metadata.

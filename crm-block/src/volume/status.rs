@@ -56,6 +56,7 @@ pub(crate) fn down(spec: &proto::VolumeSpec, problem: Option<String>) -> VolumeS
         empty: false,
         verify: None,
         problem,
+        write_error: None,
         checkpoint: 0,
         confirmed_checkpoint: 0,
         metadata: None,
@@ -122,6 +123,7 @@ impl Volume {
             disk_bytes: self.data().and_then(|data| data.disk.length()).unwrap_or(0),
             verify: self.verify_status(),
             problem: self.problem(core),
+            write_error: self.write_error().filter(|_| view.disk != Disk::Diskless),
             checkpoint: core.engine.checkpoint(),
             confirmed_checkpoint: core.engine.confirmed_checkpoint(),
             metadata: Some(core.area.map_or(MetadataPlace::Files, |_| MetadataPlace::Disk)),
@@ -152,6 +154,8 @@ impl Volume {
             let files = core.area.is_none() && self.watch.files_have_stalled();
             let what = if files { "the file system of /var/lib/crm/block" } else { disk };
             Some(format!("{what} does not answer, and requests wait for it"))
+        } else if let Some(error) = self.write_error() {
+            Some(format!("writes to {disk} fail: {error}"))
         } else if unreadable > 0 {
             let offsets: Vec<String> = lost_offsets(core).iter().map(u64::to_string).collect();
             let shown = &offsets[..offsets.len().min(LOST_NAMED)];

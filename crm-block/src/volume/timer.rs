@@ -15,12 +15,16 @@ const SCHEDULE: u64 = 60;
 impl Volume {
     pub(super) fn keep_time(&self) {
         let (mut ticks, mut next_tick) = (0_u64, self.now() + TICK_MS);
-        let mut stalled = false;
+        let (mut stalled, mut failing) = (false, false);
         while !self.is_stopped() {
             let now = self.now();
             if now >= next_tick {
                 (ticks, next_tick) = (ticks + 1, now + TICK_MS);
                 stalled = self.look_at_disk(stalled);
+                if failing != self.write_error().is_some() {
+                    failing = !failing;
+                    self.report();
+                }
                 if ticks.is_multiple_of(SCHEDULE) {
                     self.verify_if_due();
                 }
@@ -36,6 +40,12 @@ impl Volume {
         }
     }
 
+    fn report(&self) {
+        // Under the lock, so that the report cannot overtake a newer one.
+        let core = self.lock();
+        (self.bus)(proto::Event::Changed(Box::new(self.status_of(&core))));
+    }
+
     /// Counts a tick. Returns whether the disk hangs; `known` = it did at the last tick.
     fn look_at_disk(&self, known: bool) -> bool {
         if self.pool.lacks_a_thread() {
@@ -44,9 +54,7 @@ impl Volume {
         self.watch.tick();
         let stalled = self.watch.is_stalled();
         if stalled != known {
-            // Under the lock, so that the report cannot overtake a newer one.
-            let core = self.lock();
-            (self.bus)(proto::Event::Changed(Box::new(self.status_of(&core))));
+            self.report();
         }
         if !stalled {
             return false;

@@ -58,6 +58,7 @@ fn main() -> ExitCode {
         outages::a_stalled_disk_is_given_up_and_returns_through_the_bitmap,
         outages::a_discard_is_answered_at_once_and_later_requests_wait_for_it,
         outages::a_full_thin_disk_returns_when_it_has_room,
+        outages::the_status_tells_when_writes_to_the_only_disk_fail,
         size::nine_terabytes_of_holes_are_synced_with_little_space_and_memory,
         size::a_first_sync_goes_on_after_a_power_cut,
         size::idle_volumes_take_two_threads_each,

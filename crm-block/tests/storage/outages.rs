@@ -114,6 +114,25 @@ pub(crate) fn a_full_thin_disk_returns_when_it_has_room() {
     assert!(a.on_disk(0, SIZE) == b.on_disk(0, SIZE));
 }
 
+pub(crate) fn the_status_tells_when_writes_to_the_only_disk_fail() {
+    if !may_mount() {
+        return;
+    }
+    let mut one = nodes::<1>(Layout::Area, SIZE);
+    one[0].mount("disks", "tmpfs", 4 * MIB);
+    serve(&mut one);
+    let [a] = &one;
+    let mut client = a.client();
+    let refused = (0..8).any(|at| {
+        client.begin_write(at * MIB, MIB, 1);
+        !client.succeeds()
+    });
+    let status = a.status();
+    assert!(refused && status.write_error.is_some() && status.disk == DiskState::UpToDate);
+    assert!(status.problem.unwrap().contains("fail: No space left"));
+    a.wait("the problem ends", |s| s.problem.is_none() && s.write_error.is_none());
+}
+
 pub(crate) fn a_discard_is_answered_at_once_and_later_requests_wait_for_it() {
     if !may_mount() {
         return;

@@ -120,6 +120,7 @@ fn what_a_node_finds_on_its_machine_is_told_everywhere() {
         ("alpha", "alert-missing", "/bin/mial", 1, "alert-missing", "alpha cannot run /bin/mial"),
         ("alpha", "blockd-silent", "", 1, "daemon-silent", "crm-blockd on alpha does not answer"),
         ("delta", "blockd-silent", "", 2, "daemon-silent", "crm-blockd on delta does not answer"),
+        ("delta", "volume-failing", "r0", 2, "volume-failing", "writes fail on delta"),
         ("delta", "volume-suspended", "r0", 2, "volume-suspended", "all writes wait on delta"),
     ] {
         let mut bed = healthy();

@@ -198,6 +198,7 @@ commit
             metadata: None,
             lost_blocks: Vec::new(),
             unprotected: None,
+            write_error: None,
             counters: Counters::default(),
             peers: vec![peer],
         }

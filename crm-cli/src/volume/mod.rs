@@ -546,6 +546,7 @@ mod tests {
             metadata: None,
             lost_blocks: Vec::new(),
             unprotected: None,
+            write_error: None,
             counters: Counters { written: 4096, read: 0, sent: 1 << 20, received: 0 },
             peers: vec![peer],
         };

@@ -227,6 +227,10 @@ pub struct VolumeStatus {
     /// Why the daemon is not protected against memory pressure, if so.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unprotected: Option<String>,
+    /// The error with which writes fail on a disk that stays in use, because it has the only good
+    /// copy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub write_error: Option<String>,
     /// Bytes written and read by the application, sent to peers and received from peers, since the
     /// daemon's start.
     pub counters: Counters,

@@ -99,6 +99,13 @@ pub fn of_finding(node: &str, finding: &Finding) -> Option<Problem> {
                 .critical_if(true)
                 .remedy(format!("`crm volume status {name}` on {node} says why"))
         }
+        Kind::VolumeFailing => {
+            let text = format!("volume {name}: writes fail on {node}, which has the only good copy");
+            let problem = Problem::new(Code::VolumeFailing, Subject::Volume(name.clone()), text);
+            problem.critical_if(true).remedy(format!(
+                "`crm volume status {name}` on {node} has the error; when it is mended, restart the service"
+            ))
+        }
         Kind::Unknown => return None,
     };
     Some(problem.since(*since_ms))

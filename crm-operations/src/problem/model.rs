@@ -44,6 +44,7 @@ pub enum Code {
     SplitBrain,
     DataMissing,
     VolumeSuspended,
+    VolumeFailing,
     ReplicaBehind,
     ReplicaNotLoaded,
     ReplicaFault,

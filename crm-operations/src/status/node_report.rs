@@ -32,6 +32,8 @@ pub enum Kind {
     BlockdSilent,
     /// A volume holds back the requests of its users.
     VolumeSuspended,
+    /// The users of a volume get errors, because writes to its only good disk fail.
+    VolumeFailing,
     /// The heartbeats of another node arrive, but its crmd answers no call.
     PeerSilent,
     /// A finding of a later version.
@@ -52,6 +54,7 @@ impl Kind {
             | Self::MountFilling
             | Self::MountFull
             | Self::MountDamaged
+            | Self::VolumeFailing
             | Self::AlertMissing
             | Self::Unknown => 0,
         }
