@@ -69,11 +69,7 @@ impl Daemon {
             Request::GetAttr { node, name, transient } => {
                 Reply::Attr(self.attribute(node, &name, transient))
             }
-            Request::Revision { version } => {
-                let mut revisions = self.controller.view().revisions.into_iter();
-                let found = revisions.find(|r| r.version == version);
-                Reply::Revision(found.map(|r| Box::new(Arc::unwrap_or_clone(r))))
-            }
+            Request::Revision { version } => self.revision(version),
             Request::Timeline => return self.read_timeline(reply),
             Request::Fence { request, timeout_ms } => {
                 return self.fence(request, timeout_ms, reply);
@@ -120,6 +116,12 @@ impl Daemon {
         if reply.send(answer).is_err() {
             tracing::debug!("a local client did not wait for its answer");
         }
+    }
+
+    fn revision(&self, version: u64) -> Reply {
+        let mut revisions = self.controller.view().revisions.into_iter();
+        let found = revisions.find(|r| r.version == version);
+        Reply::Revision(found.map(|r| Box::new(Arc::unwrap_or_clone(r))))
     }
 
     fn read_timeline(&self, reply: oneshot::Sender<Reply>) {

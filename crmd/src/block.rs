@@ -60,7 +60,7 @@ async fn session(
     let mut seen = KnownVolumes::default();
     if let Reply::Status(all) = serde_json::from_str(&first).context("read the first status")? {
         for status in all {
-            seen.changed(status, &holder, events)?;
+            seen.changed(status, holder, events)?;
         }
     }
     let wanted = volumes.borrow_and_update().clone();
@@ -72,7 +72,7 @@ async fn session(
             line = lines.next_line() => {
                 let line = line?.context("crm-blockd closed the link")?;
                 match serde_json::from_str(&line).context("read an event of crm-blockd")? {
-                    BlockEvent::Changed(status) => seen.changed(*status, &holder, events)?,
+                    BlockEvent::Changed(status) => seen.changed(*status, holder, events)?,
                     BlockEvent::MayIDrop { volume, peers, epoch: _ } => {
                         let peers = peers.into_iter().collect();
                         events.send(Input::Event(Event::MayDrop { volume, peers }))?;

@@ -125,8 +125,7 @@ pub(crate) async fn run() -> anyhow::Result<Ending> {
     tokio::spawn(propose::run(handle.clone(), queue, generation_seen, events.clone()));
     let blockd = block::Link::new();
     tokio::spawn(block::run(blockd.clone(), volumes_seen, events.clone()));
-    watch_the_log(&handle, &events);
-    let client = Client { handle: handle.clone(), events: events.clone() };
+    let client = watch_the_log(&handle, &events);
     tokio::spawn(Timeline::new(&data_dir).keep(client, changes_seen.clone()));
     tokio::spawn(self_check.run(handle.clone(), events.clone()));
     forward(&handle, &events)?;
@@ -192,11 +191,13 @@ fn serve_queries(
     Ok(())
 }
 
-/// Starts the tasks that act on the replicated state by themselves.
-fn watch_the_log(handle: &Handle, events: &mpsc::UnboundedSender<Input>) {
+/// Starts the tasks that act on the replicated state by themselves. Returns a client for more.
+fn watch_the_log(handle: &Handle, events: &mpsc::UnboundedSender<Input>) -> Client {
     tokio::spawn(crate::trial::watch(handle.clone()));
     tokio::spawn(crate::carrier::watch(handle.clone()));
-    tokio::spawn(crate::jobs::run(Client { handle: handle.clone(), events: events.clone() }));
+    let client = Client { handle: handle.clone(), events: events.clone() };
+    tokio::spawn(crate::jobs::run(client.clone()));
+    client
 }
 
 fn new_controller(me: &str, data_dir: &Path) -> anyhow::Result<Controller> {
