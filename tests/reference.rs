@@ -95,7 +95,7 @@ fn the_page_of_messages_has_exactly_the_codes_of_the_program() {
 #[test]
 fn every_property_and_every_field_of_the_settings_is_on_its_page() {
     let (known, settings) =
-        (text_of("crm-core/src/check/known.rs"), text_of("crm-membership/src/settings.rs"));
+        (text_of("crm-core/src/known.rs"), text_of("crm-membership/src/settings.rs"));
     let properties = between(&known, "const PROPERTIES", "];").split('"').skip(1).step_by(2);
     let fields = between(&settings, "pub struct Settings {", "\n}").lines();
     let fields = fields.filter_map(|line| line.strip_prefix("    pub ")?.split(':').next());
@@ -114,7 +114,7 @@ fn every_property_and_every_field_of_the_settings_is_on_its_page() {
 #[test]
 fn no_accepted_attribute_is_without_effect_in_silence() {
     use crm_core::check::{INERT, NOTES};
-    let known = text_of("crm-core/src/check/known.rs");
+    let known = text_of("crm-core/src/known.rs");
     let mut code = String::new();
     for folder in ["crm-policy/src/plan", "crm-policy/src/transition", "crm-controller/src"]
         .into_iter()

@@ -6,15 +6,23 @@
 #![deny(clippy::wildcard_enum_match_arm)]
 
 pub mod alert;
+mod catalog;
 pub mod check;
 pub mod cib;
+mod diagnostic;
 pub mod diff;
 pub mod digest;
 pub mod fencing;
+mod in_sync;
+mod known;
 pub mod link;
 pub mod lint;
+mod loops;
 pub mod lrm;
 pub mod merge;
+mod metadata;
+mod nearest;
+mod op_spec;
 pub mod operation;
 pub mod plan;
 pub mod recovery;
@@ -27,5 +35,6 @@ pub mod store;
 pub mod temporary;
 pub mod text;
 pub mod volume_spec;
+mod volume_status;
 pub mod xml;
 pub mod yaml;

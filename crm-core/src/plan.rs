@@ -1,6 +1,8 @@
 //! The plan format: ordered actions, the placement of every resource, and the reasons. `crm-policy`
 //! makes plans, `crm-controller` carries them out, and `crm` shows them.
 
+pub use crate::op_spec::OpSpec;
+
 use crate::cib::{Role, Score};
 use crate::status::{NodeView, Status};
 use serde::{Deserialize, Serialize};
@@ -75,58 +77,6 @@ pub struct ActionId(pub u32);
 
 /// Time limit of an operation that has none, or 0.
 pub const DEFAULT_TIMEOUT_MS: u64 = 20_000;
-
-/// An agent's operation on a node, with everything that the executor needs.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct OpSpec {
-    /// Node that runs it.
-    pub node: String,
-    /// Key of the history: primitive id, with the instance number in globally unique clones.
-    pub resource: String,
-    /// Agent, `class:provider:type`.
-    pub agent: String,
-    /// `start`, `stop`, `promote`, `demote`, `monitor`, `notify`.
-    pub op: String,
-    /// 0 for one-shot operations and probes. The action of a recurring monitor only starts it; the
-    /// node then repeats it at this interval.
-    pub interval_ms: u64,
-    /// Time limit.
-    pub timeout_ms: u64,
-    /// Exit code that means "as expected".
-    pub expected_rc: i32,
-    /// Instance attributes (without `OCF_RESKEY_`) and meta values (as `CRM_meta_*`, dashes become
-    /// underscores).
-    pub params: BTreeMap<String, String>,
-    /// Digest of the instance attributes.
-    pub digest: u64,
-}
-
-impl OpSpec {
-    /// Returns whether the resource counts as running with these parameters afterwards.
-    #[must_use]
-    pub fn sets_parameters(&self) -> bool {
-        let ops = ["start", "migrate_from", "monitor", crate::reload::OP];
-        self.interval_ms == 0 && ops.contains(&self.op.as_str())
-    }
-
-    /// Returns whether it is an operation of the connection to a remote or guest node.
-    #[must_use]
-    pub fn is_connection(&self) -> bool {
-        self.agent == "ocf:pacemaker:remote"
-    }
-
-    /// Returns the other node of a live migration: the target of `migrate_to`, or the source of
-    /// `migrate_from`.
-    #[must_use]
-    pub fn peer(&self) -> Option<String> {
-        let name = match self.op.as_str() {
-            "migrate_to" => "CRM_meta_migrate_target",
-            "migrate_from" => "CRM_meta_migrate_source",
-            _ => return None,
-        };
-        self.params.get(name).cloned()
-    }
-}
 
 /// Actions that run no agent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

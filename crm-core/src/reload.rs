@@ -1,13 +1,12 @@
 //! Which changes of its parameters a resource can take over without a restart.
 
-use crate::check::AgentMetadata;
 use crate::digest::digest;
-use crate::plan::OpSpec;
+use crate::metadata::AgentMetadata;
+use crate::op_spec::OpSpec;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The name of a reload in plans and results, whatever the agent calls it.
-pub const OP: &str = "reload-agent";
+pub use crate::op_spec::RELOAD as OP;
 
 /// What the agent of a running resource can reload.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

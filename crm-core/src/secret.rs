@@ -2,7 +2,6 @@
 //! reads the secret.
 
 use crate::cib::{Cib, Definition, Resource};
-use crate::fencing::is_secret;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -223,6 +222,18 @@ pub fn plain_texts(cib: &mut Cib) -> impl Iterator<Item = &mut String> {
         }
     }
     all.into_iter().filter(|text| embedded(text).next().is_some())
+}
+
+/// Returns true for parameters whose value must never be shown.
+#[must_use]
+pub fn is_secret(name: &str) -> bool {
+    const WORDS: [&str; 7] =
+        ["passw", "secret", "token", "community", "api_key", "apikey", "hexadecimal_kg"];
+    let name = name.to_ascii_lowercase();
+    let last_word = name.rsplit(['_', '-']).next();
+    (WORDS.iter().any(|word| name.contains(word)) && !name.ends_with("_script"))
+        || last_word == Some("pass")
+        || name == "erlang_cookie"
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 //! An entry belongs to one session of the node's daemon. Results of older sessions are dropped.
 
 use crate::cib::{AgentName, Primitive, Role};
-use crate::link::Link;
+use crate::link::{Link, LinkState};
 use crate::reload::{self, Reloadable};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -317,6 +317,38 @@ impl NodeStatus {
         let entry = self.resources.entry(result.resource.clone()).or_default();
         entry.record(result)
     }
+
+    /// Returns whether this is the status of a remote or guest node that may run resources.
+    #[must_use]
+    pub fn in_use(&self) -> bool {
+        self.link.as_ref().is_some_and(|link| link.state != LinkState::Closed)
+    }
+
+    /// Begins a new link. Every resource has to be probed again; failures stay on record.
+    pub fn open_link(&mut self, member: &str, session: u64) {
+        self.link = Some(Link { member: member.to_owned(), session, state: LinkState::Open });
+        for history in self.resources.values_mut() {
+            history.outdated = true;
+            history.monitors.clear();
+            history.pending = None;
+            history.migrated_to = None;
+        }
+    }
+
+    /// Records that the link has failed.
+    pub const fn break_link(&mut self) {
+        if let Some(link) = &mut self.link {
+            link.state = LinkState::Broken;
+        }
+    }
+
+    /// Ends the link. `orderly` says that the result of every operation is known.
+    pub fn end_link(&mut self, orderly: bool) {
+        let empty = orderly && self.resources.values().all(|history| !history.may_run());
+        if let Some(link) = &mut self.link {
+            link.state = if empty { LinkState::Closed } else { LinkState::Cut };
+        }
+    }
 }
 
 impl ResourceHistory {
@@ -495,6 +527,25 @@ impl Status {
             {
                 history.migrated_to = Some(String::new());
             }
+        }
+    }
+
+    /// Returns the member that holds the connection to a remote or guest node.
+    #[must_use]
+    pub fn holder(&self, node: &str) -> Option<&str> {
+        let link = self.nodes.get(node)?.link.as_ref()?;
+        let current = self.nodes.get(&link.member)?.session == link.session;
+        (current && link.state == LinkState::Open).then_some(&link.member)
+    }
+
+    /// Returns the state of a remote or guest node. `online` tells whether a member is online.
+    pub fn remote_view(&self, node: &str, online: impl Fn(&str) -> bool) -> NodeView {
+        if self.holder(node).is_some_and(online) {
+            NodeView::ONLINE
+        } else if self.nodes.get(node).is_some_and(NodeStatus::in_use) {
+            NodeView::PENDING
+        } else {
+            NodeView::GONE
         }
     }
 }

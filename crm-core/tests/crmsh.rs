@@ -108,7 +108,7 @@ fn right(count: u64) {
             continue;
         }
         compared += 1;
-        let stored = crm_core::xml::load(xml)
+        let stored = crm_core::text::from_xml(xml)
             .map_or_else(|wrong| wrong[0].to_string(), |loaded| show(&loaded.cib));
         // crmsh shows XML for what it cannot read back.
         for theirs in [&stored, shown].into_iter().filter(|text| !text.contains("xml <")) {

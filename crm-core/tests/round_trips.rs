@@ -6,13 +6,13 @@ mod common;
 
 use common::{Maker, parse};
 use crm_core::cib::Cib;
-use crm_core::text::show;
+use crm_core::text::{self, show, to_xml};
 use crm_core::xml::{self, Facts};
 use crm_core::yaml::{from_yaml, to_yaml};
 use std::fs;
 
 fn from_xml(text: &str) -> Result<Cib, String> {
-    xml::load(text).map(|loaded| loaded.cib).map_err(|wrong| wrong[0].to_string())
+    text::from_xml(text).map(|loaded| loaded.cib).map_err(|wrong| wrong[0].to_string())
 }
 
 /// Returns the first line in which two texts differ.
@@ -26,11 +26,11 @@ fn round_trip(cib: &Cib) -> Result<Cib, String> {
     let text = show(cib);
     let of_yaml = from_yaml("yaml", &to_yaml(cib)).map_err(|wrong| wrong[0].render())?;
     same("YAML", &text, &show(&of_yaml))?;
-    let of_xml = from_xml(&xml::to_xml(&of_yaml))?;
+    let of_xml = from_xml(&to_xml(&of_yaml))?;
     same("XML", &text, &show(&of_xml))?;
     // The text sorts the objects, so the elements are compared without their order and their ids.
     let elements = |cib: &Cib| {
-        let text = xml::to_xml(cib);
+        let text = to_xml(cib);
         let mut words: Vec<_> = text
             .split_whitespace()
             .filter(|word| word.contains('=') && !word.starts_with("id="))

@@ -25,7 +25,7 @@ fn print(shell: &mut Shell<'_>, cib: &Cib, format: FileFormat) -> Result<(), Fai
     let text = match format {
         FileFormat::Crm => crm_core::text::show(cib),
         FileFormat::Yaml => crm_core::yaml::to_yaml(cib),
-        FileFormat::Xml => crm_core::xml::to_xml(cib),
+        FileFormat::Xml => crm_core::text::to_xml(cib),
     };
     let lost = match read(shell, ("<result>", &text), format) {
         Ok((again, _)) if again == *cib => String::new(),

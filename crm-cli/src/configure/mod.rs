@@ -18,7 +18,7 @@ use crate::help::properties;
 use crate::shell::Shell;
 use crate::status::wait::wait_if_asked;
 use crate::{help, ra, verbs, volume};
-use crm_core::check::Spans;
+use crm_core::check::{Spans, validate};
 use crm_core::cib::Cib;
 use crm_core::temporary;
 use crm_core::text::{Event, Session, Verb, objects};
@@ -399,7 +399,7 @@ impl Level {
             return Err(Fail::refused("the session has errors (above)"));
         }
         let catalog = (shell.hooks.agent_catalog)();
-        let found = self.session.validate(catalog.as_ref());
+        let found = validate(self.session.cib(), self.session.spans(), catalog.as_ref());
         for finding in &found {
             shell.ui.say(&finding.render());
         }

@@ -3,8 +3,8 @@
 use crate::fail::Fail;
 use crm_core::check::nearest;
 use crm_core::cib::{Cib, Resource};
-use crm_core::text::{Object, listed, show};
-use crm_core::xml::{Tag, configuration, to_xml};
+use crm_core::text::{Object, listed, show, to_xml};
+use crm_core::xml::{Tag, configuration};
 
 /// Returns whether a text fits a pattern in which `*` stands for anything.
 fn fits(pattern: &str, text: &str) -> bool {

@@ -1,8 +1,9 @@
 //! Checks that an agent can be started with its parameters. It gets them in its environment, for
 //! which the kernel has limits (execve(2)). Beyond them even a stop fails, and the node is fenced.
 
-use super::{Check, Finding, Severity};
+use super::{Check, Finding};
 use crate::cib::{Bundle, Nv, Options, Resource};
+use crate::diagnostic::Severity;
 use std::collections::BTreeMap;
 
 /// Bytes of one name and its value. The kernel allows 128 KiB, with a prefix.

@@ -1,29 +1,24 @@
 //! Decides whether a configuration may be committed: names must exist, values must be readable, and
 //! there must be no loops. The command line and the daemon both use [`findings`].
 
-mod catalog;
-mod diagnostic;
 mod environment;
-pub(crate) mod known;
-pub(crate) mod loops;
-mod metadata;
-mod nearest;
 mod references;
 mod volumes;
 
-pub use catalog::{AgentCatalog, AgentInfo, ListedAgents, new_agents, resolve};
-pub use diagnostic::{Diagnostic, LINE_MAX, Place, Severity, Spans};
-pub use known::{INERT, Inert, NOTES, VERBS, VERIFY_SCHEDULES};
-pub use metadata::{AgentMetadata, AgentOperation, AgentParameter};
-pub use nearest::{Risk, nearest, safest};
+pub use crate::catalog::{AgentCatalog, AgentInfo, ListedAgents, new_agents, resolve};
+pub use crate::diagnostic::{Diagnostic, LINE_MAX, Place, Severity, Spans};
+pub use crate::known::{INERT, Inert, NOTES, VERBS, VERIFY_SCHEDULES};
+pub use crate::metadata::{AgentMetadata, AgentOperation, AgentParameter};
+pub use crate::nearest::{Risk, nearest, safest};
 
+use crate::catalog::{nearest_agent, successor};
 use crate::cib::{
     Bundle, Cib, Constraint, FencingTarget, INSTANCES_MAX, Index, LocationTarget, Nv, NvSet,
     Primitive, QUORUM_OPTIONS, Resource, Role, parse_bool, parse_duration_ms, parse_size,
 };
 use crate::fencing::is_own_parameter;
 use crate::xml::ON_FAIL;
-use catalog::{nearest_agent, successor};
+use crate::{known, loops};
 use crm_quorum::{Policy, PolicyError};
 use std::collections::{BTreeMap, BTreeSet};
 

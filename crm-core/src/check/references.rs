@@ -1,7 +1,9 @@
 //! Checks rules, references, tags, alerts and access rules.
 
-use super::{Check, Finding, Severity, nearest};
+use super::{Check, Finding};
 use crate::cib::{AclKind, NvSet, QUORUM_OPTIONS, Term, is_connection, volume_of};
+use crate::diagnostic::Severity;
+use crate::nearest::nearest;
 use crate::text::parser::sets::is_name;
 use crate::xml::{Facts, parse_time_ms};
 use std::collections::BTreeSet;

@@ -1,7 +1,9 @@
 //! The rules for volumes. Every client and the daemon check them here.
 
-use super::{Check, Finding, Severity, nearest};
+use super::{Check, Finding};
 use crate::cib::{Volume, volume_of};
+use crate::diagnostic::Severity;
+use crate::nearest::nearest;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The most replicas that a volume can have.

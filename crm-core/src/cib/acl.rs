@@ -1,6 +1,5 @@
 //! Pacemaker's access rules. `crm-proto/src/role.rs` enforces them through roles.
 
-use super::Cib;
 use serde::{Deserialize, Serialize};
 
 /// A role, or the user or group that has roles.
@@ -136,15 +135,5 @@ impl Permission {
             "cib" | "*" | "configuration" | "cib/configuration"
         );
         whole && self.attribute.is_none() && self.reference.is_none()
-    }
-}
-
-impl Cib {
-    /// Returns the permissions of a user or group, with those of its roles.
-    #[must_use]
-    pub fn permissions<'a>(&'a self, subject: &'a Acl) -> Vec<&'a Permission> {
-        let roles =
-            self.acls().filter(|r| r.kind == AclKind::Role && subject.roles.contains(&r.id));
-        roles.chain([subject]).flat_map(|acl| &acl.permissions).collect()
     }
 }

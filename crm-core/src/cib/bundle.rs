@@ -2,7 +2,7 @@
 //! primitive that runs inside each.
 
 use super::nv::NvSet;
-use super::resource::Primitive;
+use super::primitive::Primitive;
 use serde::{Deserialize, Serialize};
 
 /// The container engine.

@@ -1,7 +1,9 @@
 //! Constraints: location, colocation, order, and the sets they may use.
 
+use super::role::Role;
 use super::score::Score;
-use super::{NvSet, Role, Rule};
+use super::value::unused;
+use super::{NvSet, Rule};
 use serde::{Deserialize, Serialize};
 
 /// The resources that a location constraint applies to.
@@ -48,10 +50,10 @@ pub struct Location {
     /// `resource-discovery` as written (`always`, `never`, `exclusive`).
     pub discovery: Option<String>,
     /// Each rule gives its score to the nodes on which it holds.
-    #[serde(default, skip_serializing_if = "super::unused")]
+    #[serde(default, skip_serializing_if = "unused")]
     pub rules: Vec<Rule>,
     /// Deprecated parts.
-    #[serde(default, skip_serializing_if = "super::unused")]
+    #[serde(default, skip_serializing_if = "unused")]
     pub legacy: Legacy,
 }
 
@@ -79,7 +81,7 @@ pub struct ResourceSet {
     /// Action (order sets).
     pub action: Option<OrderAction>,
     /// Values of [`Self::OPTIONS`].
-    #[serde(default, skip_serializing_if = "super::unused")]
+    #[serde(default, skip_serializing_if = "unused")]
     pub options: NvSet,
 }
 
@@ -132,7 +134,7 @@ pub struct Colocation {
     /// Resource sets, when the constraint has more than two resources.
     pub sets: Vec<ResourceSet>,
     /// Deprecated parts.
-    #[serde(default, skip_serializing_if = "super::unused")]
+    #[serde(default, skip_serializing_if = "unused")]
     pub legacy: Legacy,
 }
 
@@ -201,7 +203,7 @@ pub struct Order {
     /// Resource sets, when the constraint has more than two resources.
     pub sets: Vec<ResourceSet>,
     /// Deprecated parts.
-    #[serde(default, skip_serializing_if = "super::unused")]
+    #[serde(default, skip_serializing_if = "unused")]
     pub legacy: Legacy,
 }
 
@@ -233,7 +235,7 @@ pub struct RscTicket {
     /// What happens when the ticket is lost.
     pub loss: LossPolicy,
     /// Resource sets, when the constraint has more than one resource.
-    #[serde(default, skip_serializing_if = "super::unused")]
+    #[serde(default, skip_serializing_if = "unused")]
     pub sets: Vec<ResourceSet>,
 }
 
@@ -330,5 +332,14 @@ impl Constraint {
             Self::Colocation(c) => &c.legacy,
             Self::Order(c) => &c.legacy,
         }
+    }
+}
+
+/// Returns the name of an order's kind.
+pub(crate) const fn kind_word(kind: OrderKind) -> &'static str {
+    match kind {
+        OrderKind::Mandatory => "Mandatory",
+        OrderKind::Optional => "Optional",
+        OrderKind::Serialize => "Serialize",
     }
 }

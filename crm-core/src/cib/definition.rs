@@ -1,6 +1,6 @@
 //! The objects beside resources and constraints: templates, tags, alerts and access rules.
 
-use super::{Acl, Cib, NvSet, Primitive};
+use super::{Acl, NvSet, Primitive};
 use serde::{Deserialize, Serialize};
 
 /// An object that is neither a resource nor a constraint.
@@ -80,33 +80,5 @@ impl Definition {
     #[must_use]
     pub fn key(&self) -> String {
         if let Self::Acl(acl) = self { acl.kind.key(&acl.id) } else { self.id().to_owned() }
-    }
-}
-
-impl Cib {
-    /// Returns the templates.
-    pub fn templates(&self) -> impl Iterator<Item = &Primitive> {
-        let all = self.definitions.iter();
-        all.filter_map(|d| if let Definition::Template(t) = d { Some(&**t) } else { None })
-    }
-
-    /// Returns the tags with their members.
-    pub fn tags(&self) -> impl Iterator<Item = (&String, &Vec<String>)> {
-        let all = self.definitions.iter();
-        all.filter_map(|d| {
-            if let Definition::Tag { id, members } = d { Some((id, members)) } else { None }
-        })
-    }
-
-    /// Returns the alerts.
-    pub fn alerts(&self) -> impl Iterator<Item = &Alert> {
-        let all = self.definitions.iter();
-        all.filter_map(|d| if let Definition::Alert(alert) = d { Some(&**alert) } else { None })
-    }
-
-    /// Returns the access rules.
-    pub fn acls(&self) -> impl Iterator<Item = &Acl> {
-        let all = self.definitions.iter();
-        all.filter_map(|d| if let Definition::Acl(acl) = d { Some(acl) } else { None })
     }
 }

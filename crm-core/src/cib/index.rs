@@ -1,7 +1,8 @@
 //! Finds resources by id without a search through the whole configuration. Code that asks once for
 //! each resource or constraint needs this, or its time grows with the square of their number.
 
-use super::{Cib, Primitive, Resource};
+use super::configuration::Cib;
+use super::{Primitive, Resource};
 use std::collections::BTreeMap;
 
 /// For each id, the positions of the top-level resources that are or contain it. Only an invalid

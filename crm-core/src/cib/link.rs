@@ -1,9 +1,8 @@
 //! Follows references and templates, so that `agent` and `pairs` hold what applies (ADR-0027).
 
-use super::block::by_precedence;
-use super::{
-    Block, Cib, Constraint, Notation, Nv, NvSet, Options, Pair, Primitive, Rule, element_of,
-};
+use super::configuration::Cib;
+use super::nv::by_precedence;
+use super::{Block, Constraint, Notation, Nv, NvSet, Options, Pair, Primitive, Rule, element_of};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A part of an object that has an id or refers to one.

@@ -1,5 +1,6 @@
 //! How an object was written, where that changes nothing in the cluster.
 
+use super::role::Role;
 use serde::{Deserialize, Serialize};
 
 /// The comments and the spelling of one object.
@@ -56,40 +57,14 @@ impl Notation {
 
     /// Returns the spelling of a role.
     #[must_use]
-    pub const fn role_word(&self, role: super::Role) -> &'static str {
+    pub const fn role_word(&self, role: Role) -> &'static str {
         match (role, self.new_roles) {
-            (super::Role::Stopped, _) => "Stopped",
-            (super::Role::Started, _) => "Started",
-            (super::Role::Unpromoted, false) => "Slave",
-            (super::Role::Promoted, false) => "Master",
-            (super::Role::Unpromoted, true) => "Unpromoted",
-            (super::Role::Promoted, true) => "Promoted",
-        }
-    }
-}
-
-static USUAL: Notation =
-    Notation { comments: Vec::new(), new_roles: false, implied: false, sections: Vec::new() };
-
-impl super::Cib {
-    /// Returns how an object was written. The keys are those of [`Self::keys`].
-    #[must_use]
-    pub fn notation_of(&self, key: &str) -> &Notation {
-        self.notation.get(key).unwrap_or(&USUAL)
-    }
-
-    /// Records how an object was written. An object that several statements add to keeps the
-    /// comments of all.
-    pub fn note(&mut self, key: &str, mut notation: Notation) {
-        if notation.sections.is_sorted_by_key(|word| USUAL.rank(word)) {
-            notation.sections.clear();
-        }
-        if let Some(mut old) = self.notation.remove(key) {
-            old.comments.retain(|line| !notation.comments.contains(line));
-            notation.comments.splice(..0, old.comments);
-        }
-        if notation != USUAL {
-            self.notation.insert(key.to_owned(), notation);
+            (Role::Stopped, _) => "Stopped",
+            (Role::Started, _) => "Started",
+            (Role::Unpromoted, false) => "Slave",
+            (Role::Promoted, false) => "Master",
+            (Role::Unpromoted, true) => "Unpromoted",
+            (Role::Promoted, true) => "Promoted",
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The quorum options in the CIB (ADR-0019): cluster properties with votequorum's names, and a node
 //! attribute for votes.
 
-use super::Cib;
+use super::configuration::Cib;
 use crm_quorum::{Policy, PolicyError};
 
 /// Cluster properties that are quorum options.
@@ -55,7 +55,7 @@ impl Cib {
 #[cfg(test)]
 mod tests {
     use super::QUORUM_OPTIONS;
-    use crate::check::known::PROPERTIES;
+    use crate::known::PROPERTIES;
 
     #[test]
     fn each_option_of_service_quorum_is_a_property() {

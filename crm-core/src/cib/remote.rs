@@ -1,7 +1,8 @@
 //! Nodes without a daemon of their own: remote nodes, guest nodes, and nodes in containers. The
 //! cluster reaches them over connections, which are resources.
 
-use super::{AgentName, Cib, NvSet, Op, Parts, Primitive, Resource};
+use super::configuration::Cib;
+use super::{AgentName, NvSet, Op, Parts, Primitive, Resource};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns true for the agent that represents the connection to a remote node.

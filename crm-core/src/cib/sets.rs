@@ -1,6 +1,8 @@
 //! Finds all attribute sets and rules of a configuration.
 
-use super::{Cib, Constraint, Definition, NvSet, Primitive, Resource, Rule};
+use super::configuration::Cib;
+use super::{Constraint, Definition, NvSet, Primitive, Resource, Rule};
+use crate::known::FENCING;
 use serde::{Deserialize, Serialize};
 
 /// A kind of option set.
@@ -175,6 +177,19 @@ impl Cib {
                 Resource::Clone(c) => open.push(&mut c.child),
                 Resource::Bundle(b) => out.extend(&mut b.child),
             }
+        }
+        out
+    }
+
+    /// Returns a unique name for each object: its id, `node:NAME` or `volume:NAME`.
+    #[must_use]
+    pub fn keys(&self) -> Vec<String> {
+        let mut out = self.ids();
+        out.extend(self.nodes.iter().map(|node| format!("node:{}", node.name)));
+        out.extend(self.volumes.iter().map(|volume| format!("volume:{}", volume.name)));
+        out.extend(self.fencing.first().map(|_| FENCING.to_owned()));
+        for options in Options::ALL {
+            out.extend(options.of(self).blocks().iter().map(|block| options.name_of(block)));
         }
         out
     }

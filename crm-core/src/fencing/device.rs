@@ -1,11 +1,12 @@
 //! Fence devices, as configured in the CIB by resources of class `stonith`, and the abilities of
 //! their agents.
 
-use super::topology::Rule;
 use crate::cib::{
-    Cib, Constraint, LocationTarget, NvSet, Primitive, Resource, Score, parse_duration_ms,
+    Cib, Constraint, FencingRule, FencingTarget, LocationTarget, NvSet, Primitive, Resource, Score,
+    parse_duration_ms,
 };
 use crate::secret::locate;
+use regex::Regex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -152,18 +153,6 @@ impl Params {
         let own = self.0.iter().filter(|(name, _)| !foreign(name));
         Self(own.map(|(name, value)| (name.clone(), value.clone())).collect())
     }
-}
-
-/// Returns true for parameters whose value must never be shown.
-#[must_use]
-pub fn is_secret(name: &str) -> bool {
-    const WORDS: [&str; 7] =
-        ["passw", "secret", "token", "community", "api_key", "apikey", "hexadecimal_kg"];
-    let name = name.to_ascii_lowercase();
-    let last_word = name.rsplit(['_', '-']).next();
-    (WORDS.iter().any(|word| name.contains(word)) && !name.ends_with("_script"))
-        || last_word == Some("pass")
-        || name == "erlang_cookie"
 }
 
 /// Returns true for a parameter that the cluster reads itself and does not pass to agents.
@@ -517,7 +506,7 @@ fn barred(cib: &Cib, p: &Primitive, above: &[Holder<'_>]) -> BTreeSet<String> {
             LocationTarget::Sets(_) => false,
             LocationTarget::Resource(id) => *id == p.id || above.iter().any(|h| h.id == id),
             LocationTarget::Pattern(regex) => {
-                regex::Regex::new(regex).is_ok_and(|regex| regex.is_match(&p.id))
+                Regex::new(regex).is_ok_and(|regex| regex.is_match(&p.id))
             }
         };
         if meant {
@@ -528,4 +517,22 @@ fn barred(cib: &Cib, p: &Primitive, above: &[Holder<'_>]) -> BTreeSet<String> {
     let symmetric = cib.properties.flag("symmetric-cluster").unwrap_or(true);
     let bad = |name: &str| scores.get(name).map_or(!symmetric, |score| *score < Score::ZERO);
     cib.nodes.iter().filter(|n| bad(&n.name)).map(|n| n.name.clone()).collect()
+}
+
+/// A rule with its regular expression compiled.
+#[derive(Debug, Clone)]
+pub(super) struct Rule {
+    pub(super) rule: FencingRule,
+    /// `None` also for an invalid expression, which matches no node.
+    pub(super) regex: Option<Regex>,
+}
+
+impl Rule {
+    pub(super) fn new(rule: &FencingRule) -> Self {
+        let regex = match &rule.target {
+            FencingTarget::Pattern(regex) => Regex::new(regex).ok(),
+            FencingTarget::Every | FencingTarget::Node(_) | FencingTarget::Attribute { .. } => None,
+        };
+        Self { rule: rule.clone(), regex }
+    }
 }

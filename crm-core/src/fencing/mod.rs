@@ -13,11 +13,12 @@ mod hosts;
 mod monitor;
 mod topology;
 
+pub use crate::secret::is_secret;
 pub use answer::Answer;
 pub use coverage::{Coverage, Finding, LevelCoverage, NodeCoverage, Reached};
 pub use delay::{priority_delay_ms, weight};
 pub use device::{
-    Abilities, Action, Call, Config, Device, Kind, Params, Task, Verb, is_own_parameter, is_secret,
+    Abilities, Action, Call, Config, Device, Kind, Params, Task, Verb, is_own_parameter,
     watchdog_timeout_ms,
 };
 pub use history::{Attempt, Evidence, HEALTHY_AFTER_MS, History, Means, Record, Verdict};

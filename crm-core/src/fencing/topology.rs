@@ -1,8 +1,7 @@
 //! The fencing levels of a node: from the topology if it has a rule for the node, else by priority.
 
-use super::device::{Action, Config, Kind};
+use super::device::{Action, Config, Kind, Rule};
 use crate::cib::{FencingRule, FencingTarget};
-use regex::Regex;
 
 /// Devices that must all succeed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -11,24 +10,6 @@ pub struct Level {
     pub number: Option<usize>,
     /// Ids of the devices.
     pub devices: Vec<String>,
-}
-
-/// A rule with its regular expression compiled.
-#[derive(Debug, Clone)]
-pub(super) struct Rule {
-    pub(super) rule: FencingRule,
-    /// `None` also for an invalid expression, which matches no node.
-    regex: Option<Regex>,
-}
-
-impl Rule {
-    pub(super) fn new(rule: &FencingRule) -> Self {
-        let regex = match &rule.target {
-            FencingTarget::Pattern(regex) => Regex::new(regex).ok(),
-            FencingTarget::Every | FencingTarget::Node(_) | FencingTarget::Attribute { .. } => None,
-        };
-        Self { rule: rule.clone(), regex }
-    }
 }
 
 impl Config {

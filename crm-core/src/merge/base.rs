@@ -1,8 +1,7 @@
 //! Finds the last configuration that two sides have in common: the newest revision before the first
 //! one that differs.
 
-use crate::cib::Cib;
-use crate::store::Revision;
+use crate::cib::{Cib, Revision};
 use crate::text::show;
 use fnv::FnvHasher;
 use serde::{Deserialize, Serialize};

@@ -1,11 +1,11 @@
 //! Splits a configuration into objects that refer to each other by name, and builds a configuration
 //! from such objects.
 
-use crate::check::known::FENCING;
 use crate::cib::{
     Block, Cib, CloneResource, Constraint, Definition, FencingRule, Group, Node, Nv, Options,
     Primitive, Resource, RscTicket, Volume,
 };
+use crate::known::FENCING;
 use crate::text::show::pair;
 use crate::text::{BundleStatement, CloneStatement, GroupStatement, listed};
 use std::collections::{BTreeMap, BTreeSet};

@@ -2,9 +2,8 @@
 
 use super::pieces::Flat;
 use super::{Choices, Difference, Fate, Mark, Side, Trouble, base, compare, merge};
-use crate::cib::Cib;
+use crate::cib::{Cib, Revision};
 use crate::diff::render;
-use crate::store::Revision;
 use crate::text::{Session, read};
 use proptest::prelude::*;
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! The in-sync records of volumes that a merge takes from the other side.
 
 use crate::cib::Cib;
-use crate::store::VolumeRecord;
+use crate::in_sync::VolumeRecord;
 use std::collections::BTreeMap;
 
 /// Returns the in-sync records of the volumes that the merged configuration takes from the other

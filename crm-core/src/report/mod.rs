@@ -4,11 +4,10 @@
 mod change;
 mod cluster;
 pub mod replicas;
-mod volume;
 
-pub use change::{Change, ChangeKind};
-pub use cluster::{LinkLine, Mode, NodeLine, ReversionLine, StatusReply, VotesLine};
-pub use volume::{
+pub use crate::volume_status::{
     Connection, Counters, DiskReport, DiskState, FoundReplica, MetadataPlace, PeerStatus,
     ReplicaReport, VerifyStatus, VolumeStatus,
 };
+pub use change::{Change, ChangeKind};
+pub use cluster::{LinkLine, Mode, NodeLine, ReversionLine, StatusReply, VotesLine};

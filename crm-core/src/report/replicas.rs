@@ -1,7 +1,8 @@
 //! Reads the nodes' reports about their replicas from the replicated state, and checks new sizes of
 //! volumes against them. The command line and the daemon both use this check.
 
-use super::volume::ReplicaReport;
+pub use crate::store::replica_reports::report;
+
 use crate::cib::{Cib, Volume, show_size};
 use crate::store::State;
 
@@ -12,16 +13,6 @@ pub struct SizeRefusal {
     pub why: String,
     /// What to do.
     pub remedy: String,
-}
-
-/// Returns a node's report about its replica of a volume.
-#[must_use]
-pub fn report(state: &State, volume: &str, node: &str) -> Option<ReplicaReport> {
-    let attrs = &state.status.nodes.get(node)?.attrs;
-    let report: ReplicaReport =
-        serde_json::from_str(attrs.get(&ReplicaReport::attribute(volume))?).ok()?;
-    let day0 = state.cib.volume(volume).map(|v| v.day0);
-    Some(report).filter(|r| day0.is_none_or(|day0| day0 == r.day0))
 }
 
 /// Returns the volumes of `base` that get another size in `cib`, with that size. A volume with

@@ -1,8 +1,9 @@
 //! How far the data of each volume has come. A replica that was put back to a snapshot is still in
 //! the in-sync record and on its disk. Only its checkpoint shows that it lacks writes (ADR-0004).
 
-use super::{Outcome, State};
-use serde::{Deserialize, Serialize};
+use super::command::Outcome;
+use super::records::Checkpoint;
+use super::state::State;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The feature level from which the log keeps checkpoints.
@@ -11,18 +12,6 @@ pub const LEVEL_OF_CHECKPOINTS: u32 = 5;
 /// A node has the transient attribute with this prefix and the name of a volume while its replica
 /// is below the recorded checkpoint. Its value never changes, so it causes no new plans.
 pub const BEHIND_PREFIX: &str = "#behind-";
-
-/// A checkpoint that all replicas in sync have stored.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Checkpoint {
-    /// Its number.
-    pub number: u64,
-    /// Day-0 generation of the volume. An earlier volume with the same name has another one.
-    pub day0: u64,
-    /// Epoch of the in-sync record that allowed the node to report. Under another record, the
-    /// number may be one of data that was given up.
-    pub epoch: u64,
-}
 
 impl State {
     /// Returns the number of the recorded checkpoint of a volume; 0 = none.

@@ -1,6 +1,6 @@
 //! Finds resources that a returning node still runs although they were started elsewhere meanwhile.
 
-use super::State;
+use super::state::State;
 use crate::cib::{Role, is_connection};
 use crate::status::{NodeStatus, ResourceHistory, split_key};
 use std::collections::BTreeMap;

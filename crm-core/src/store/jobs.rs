@@ -4,42 +4,16 @@
 //! the turn of the record that it was decided on. So a step is made once or not at all, also if an
 //! old and a new leader both propose it, and the record always says what has been done.
 
-use super::{Command, Edit, Outcome, State};
-use crate::operation::{Doomed, Job, JobId, Progress, Task};
-use serde::{Deserialize, Serialize};
+use super::command::{Command, Edit, JobEntry, Outcome};
+use super::records::Jobs;
+use super::state::State;
+use crate::operation::{Doomed, Job, JobId, Task};
 use std::sync::Arc;
 
 /// The feature level from which the log has jobs.
 pub const LEVEL_OF_JOBS: u32 = 5;
 /// How many jobs that have ended are kept, and how many may be open.
 pub const JOBS_KEPT: usize = 64;
-
-/// The open jobs and the last ones that have ended, oldest first.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Jobs {
-    /// The number of the newest job.
-    pub last: JobId,
-    /// The records. They are shared, because the state is copied with each batch of commands.
-    pub all: Vec<Arc<Job>>,
-}
-
-/// A change of the records.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum JobEntry {
-    /// Adds a job. Stale unless its number is the next one.
-    Begin(Box<Job>),
-    /// Stores how far a job is. Stale unless the record still has this turn.
-    Advance {
-        /// The job.
-        id: JobId,
-        /// The turn that this was decided on.
-        turn: u64,
-        /// The new progress.
-        progress: Box<Progress>,
-    },
-    /// Notes that a person wants a job undone.
-    Cancel(JobId),
-}
 
 impl Jobs {
     /// Returns a job, if it is still kept.

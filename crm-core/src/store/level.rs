@@ -6,9 +6,12 @@
 //! meaning at a higher level, is written to the log only once the cluster has that level. From then
 //! on, a member with a lower level is refused.
 
-use super::{Command, Decision, Edit, LEVEL_OF_CHECKPOINTS, Outcome, State, apply_edit};
+use super::command::{Command, Edit, Outcome};
+use super::commit::apply_edit;
+use super::records::Build;
+use super::state::State;
+use super::{Decision, LEVEL_OF_CHECKPOINTS};
 use crate::cib::{Cib, Resource};
-use serde::{Deserialize, Serialize};
 
 /// The feature level of this build. It is increased with each change that an older build would not
 /// understand or would apply differently.
@@ -26,15 +29,6 @@ use serde::{Deserialize, Serialize};
 /// nothing, and certificates are compared with the reported ones. Operations of several steps are
 /// jobs in the log.
 pub const LEVEL: u32 = 5;
-
-/// The build that a member reports.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Build {
-    /// Its [`LEVEL`].
-    pub level: u32,
-    /// Its version, for display.
-    pub version: String,
-}
 
 impl Build {
     /// Returns the description of this build.
@@ -239,7 +233,7 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::Member;
+    use crate::store::records::Member;
 
     fn told(state: &mut State, node: &str, raft_id: u64, level: u32) -> Outcome {
         let build = Build { level, version: format!("0.{level}") };

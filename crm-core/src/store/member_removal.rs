@@ -1,7 +1,7 @@
 //! Decides whether a member may be removed now, from the replicated state and the members that are
 //! alive. The log itself can check only the replicated state ([`State::may_remove`]).
 
-use super::State;
+use super::state::State;
 use std::collections::BTreeSet;
 
 /// Why a member cannot be removed, and what to do about it.
@@ -85,7 +85,9 @@ mod tests {
     use super::*;
     use crate::cib::Role;
     use crate::status::ResourceHistory;
-    use crate::store::{Certificate, Command, Member};
+    use crate::store::Certificate;
+    use crate::store::command::Command;
+    use crate::store::records::Member;
 
     fn names(text: &str) -> BTreeSet<String> {
         text.split_whitespace().map(str::to_owned).collect()

@@ -1,48 +1,13 @@
 //! Removal of members, their addresses and certificates, and disarming (ADR-0014, ADR-0015).
 
-use super::{Command, Outcome, State};
+use super::command::{Command, Outcome};
+use super::records::{Certificate, Departed, Disarmed};
+use super::state::State;
 use crate::cib::{Cib, Constraint, FencingTarget, Role, parse_bool};
 use crate::status::{NodeStatus, ResourceHistory};
-use serde::{Deserialize, Serialize};
 
 /// The feature level from which every renewed certificate proves which one it replaces.
 const LEVEL_OF_PINS: u32 = 5;
-
-/// A member that was removed. Its raft id is never reused, and the other members refuse its
-/// connections.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Departed {
-    /// Its name. A node that joined later may have the same one.
-    pub name: String,
-    /// Who removed it.
-    pub by: String,
-    /// Wall clock, milliseconds since the epoch.
-    pub when_ms: u64,
-    /// Fingerprint of its last certificate, if it reported one. This certificate is revoked.
-    pub certificate: Option<String>,
-}
-
-/// The certificate that a member reports.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Certificate {
-    /// SHA-256 of the certificate (DER), hex.
-    pub fingerprint: String,
-    /// True if the CA's key is on this node, so that it can admit new nodes and renew certificates.
-    pub signs: bool,
-}
-
-/// A period in which the cluster does not fence, recover or start anything.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Disarmed {
-    /// Wall clock at which it ends, milliseconds since the epoch.
-    pub until_ms: u64,
-    /// Wall clock at which it began, milliseconds since the epoch.
-    pub since_ms: u64,
-    /// The user who disarmed the cluster.
-    pub by: String,
-    /// The reason that this user gave; may be empty.
-    pub reason: String,
-}
 
 impl State {
     /// Returns the disarming in effect at this time (wall clock, milliseconds since the epoch).
@@ -305,7 +270,7 @@ fn forget(cib: &mut Cib, name: &str) -> Vec<String> {
 mod tests {
     use super::*;
     use crate::cib::{Location, LocationTarget, Replica, Score, Volume};
-    use crate::store::Member;
+    use crate::store::records::Member;
     use std::sync::Arc;
 
     fn cluster() -> State {

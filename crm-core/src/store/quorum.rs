@@ -1,6 +1,8 @@
 //! The members' votes, and the checks of quorum options before they are written to the log.
 
-use super::{Command, State, apply_edit};
+use super::command::Command;
+use super::commit::apply_edit;
+use super::state::State;
 use crate::cib::Cib;
 use crm_quorum::Member;
 use std::borrow::Cow;
@@ -66,7 +68,9 @@ fn bad(cib: &Cib, members: &[Member]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use crate::cib::Cib;
-    use crate::store::{Command, Edit, Member, State};
+    use crate::store::command::{Command, Edit};
+    use crate::store::records::Member;
+    use crate::store::state::State;
     use crate::text::{Session, read};
 
     fn three() -> State {

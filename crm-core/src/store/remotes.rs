@@ -1,6 +1,7 @@
 //! Remote and guest nodes in the replicated state (ADR-0026).
 
-use super::{Outcome, State};
+use super::command::Outcome;
+use super::state::State;
 use crate::cib::{Cib, is_connection};
 use crate::status::NodeStatus;
 

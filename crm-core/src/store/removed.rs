@@ -1,7 +1,7 @@
 //! Finds the last definition of resources that are no longer configured but may still run, so that
 //! they can be stopped.
 
-use super::State;
+use super::state::State;
 use super::stop_order::StopOrder;
 use crate::cib::{Cib, NvSet, Parts, Primitive, Resource, Role};
 use crate::status::{Removed, Status, split_key};

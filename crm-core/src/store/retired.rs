@@ -1,20 +1,14 @@
 //! Remembers which replicas had the data of a volume when it was deleted. If the volume comes back,
 //! for example with `crm undo`, only one of them may be the source of the others.
 
-use super::{LEVEL_OF_JOBS, Outcome, REVISIONS_KEPT, State, VolumeRecord};
+use super::LEVEL_OF_JOBS;
+use super::command::Outcome;
+use super::records::Retired;
+use super::state::{REVISIONS_KEPT, State};
 use crate::cib::{Cib, Volume};
+use crate::in_sync::VolumeRecord;
 use crate::report::replicas::report;
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-
-/// A deleted volume.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Retired {
-    /// Its last definition.
-    pub volume: Volume,
-    /// The nodes whose disk has every write.
-    pub complete: BTreeSet<String>,
-}
 
 impl State {
     /// Notes the volumes that a new configuration lacks.

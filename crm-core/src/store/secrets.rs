@@ -1,20 +1,12 @@
 //! Secrets that the nodes get from each other (ADR-0036). The log has only the name of each file
 //! and a version. The version is random, so it says nothing about the content.
 
-use super::{Outcome, State};
-use serde::{Deserialize, Serialize};
+use super::command::Outcome;
+use super::records::SecretVersion;
+use super::state::State;
 
 /// The feature level from which nodes get secrets from each other.
 pub const LEVEL_OF_SECRETS: u32 = 5;
-
-/// A version of a secret.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SecretVersion {
-    /// Counts the versions of this file.
-    pub serial: u64,
-    /// Chosen at random by the node on which the secret was set.
-    pub id: String,
-}
 
 impl SecretVersion {
     /// Returns whether a node that has the version `held` needs this one instead. A node that
@@ -47,7 +39,8 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::{Command, Member, MemberRole};
+    use crate::store::command::Command;
+    use crate::store::records::{Member, MemberRole};
 
     fn set(file: &str, id: &str) -> Command {
         Command::Secret { file: file.to_owned(), id: id.to_owned() }

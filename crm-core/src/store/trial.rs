@@ -1,22 +1,14 @@
 //! A change on trial is taken back unless somebody confirms it in time (`commit --confirm`).
 
-use super::{Command, Outcome, State};
-use crate::check::{AgentCatalog, Spans, findings};
+use super::command::{Outcome, TrialStep};
+use super::records::Trial;
+use super::state::State;
+use crate::catalog::AgentCatalog;
+use crate::check::findings;
 use crate::cib::Cib;
+use crate::diagnostic::Spans;
 use crate::merge::{Choices, Side, merge};
-use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-
-/// A change that waits for its confirmation.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Trial {
-    /// The version that the change makes.
-    pub version: u64,
-    /// When it is taken back: wall clock, milliseconds since the epoch.
-    pub until_ms: u64,
-    /// The configuration before and after it.
-    pub change: [Arc<Cib>; 2],
-}
 
 impl Trial {
     /// Returns a copy for the status. It lacks the configurations, which contain passwords.
@@ -33,29 +25,6 @@ impl Trial {
         crate::temporary::keep_newer(after, now, &mut cib);
         Ok(cib)
     }
-}
-
-/// A step of a trial in the log.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum TrialStep {
-    /// Makes a change on trial.
-    Begin {
-        /// The command that changes the configuration.
-        commit: Box<Command>,
-        /// When the change is taken back.
-        until_ms: u64,
-    },
-    /// Keeps the change.
-    Confirm,
-    /// Takes the change back.
-    Revert {
-        /// The version that `cib` was made from.
-        base: u64,
-        /// The configuration without the change.
-        cib: Box<Cib>,
-        /// Wall clock of the proposer, milliseconds.
-        when_ms: u64,
-    },
 }
 
 impl State {

@@ -43,7 +43,9 @@ impl Cib {
 #[cfg(test)]
 mod tests {
     use crate::cib::Cib;
-    use crate::store::{Command, Member, Outcome, State};
+    use crate::store::command::{Command, Outcome};
+    use crate::store::records::Member;
+    use crate::store::state::State;
     use crate::text::{Session, read};
 
     const STORAGE: &str = "primitive disk ocf:linbit:drbd params drbd_resource=r0\n";

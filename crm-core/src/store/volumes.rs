@@ -1,65 +1,16 @@
 //! The replicas of volumes in the log: which of them have every acknowledged write, on which disks
 //! they are, and their numbers in the data plane.
 
-use super::{LEVEL_OF_CHECKPOINTS, Outcome, State, VolumeRecord};
+use super::LEVEL_OF_CHECKPOINTS;
+use super::command::Outcome;
+use super::records::{Decision, Recovered, Replicas};
+use super::state::State;
 use crate::cib::{Cib, Volume};
-use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use crate::in_sync::VolumeRecord;
+use std::collections::BTreeSet;
 
 /// The feature level from which the log keeps [`Replicas`].
 pub(super) const LEVEL_OF_REPLICAS: u32 = 2;
-
-/// What the log records about the replicas of a volume, besides which of them are in sync.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Replicas {
-    /// The node of each replica, by the replica's number in the data plane. A node keeps its number
-    /// as long as it has a replica. An empty name marks a free number.
-    pub numbers: Vec<String>,
-    /// Identity of each node's data disk. A replica whose disk has changed has no data.
-    pub disks: BTreeMap<String, String>,
-    /// Nodes whose replica holds the volume's initial data and has not started yet.
-    pub first: BTreeSet<String>,
-    /// Nodes whose disk is used although it holds other data, which is lost.
-    #[serde(default)]
-    pub taken: BTreeSet<String>,
-    /// Nodes whose data was given up. Their replicas start without data.
-    #[serde(default)]
-    pub given_up: BTreeSet<String>,
-    /// Nodes that reported an empty replica. They are not in sync even if another node reports that
-    /// they are: its report may refer to their previous disk.
-    #[serde(default)]
-    pub empty: BTreeSet<String>,
-    /// Number of the last checkpoint that all replicas in sync are known to have stored; 0 = none.
-    /// It falls only when a person gives up data.
-    #[serde(default)]
-    pub checkpoint: u64,
-}
-
-/// An operator's decision about a replica.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Decision {
-    /// Use the disk although it holds other data, which is lost.
-    Take,
-    /// Use this replica's data as the data of the volume. The data of all other replicas is given
-    /// up.
-    Trust,
-    /// This replica's changes were discarded after a split brain. The recorded checkpoint may be
-    /// one of them.
-    Discard,
-    /// This replica holds the first data of a new volume, whatever the order of the replicas.
-    Source,
-}
-
-/// A volume that was found on the disks after the log was lost.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Recovered {
-    /// Its definition.
-    pub volume: Volume,
-    /// As [`Replicas::numbers`]. The metadata on the disks depends on them.
-    pub numbers: Vec<String>,
-    /// The nodes with the newest data.
-    pub in_sync: BTreeSet<String>,
-}
 
 impl Replicas {
     fn new(volume: &Volume) -> Self {
@@ -311,7 +262,9 @@ impl State {
 mod tests {
     use super::*;
     use crate::cib::Replica;
-    use crate::store::{BEHIND_PREFIX, Build, Checkpoint, Command, Edit, Member};
+    use crate::store::command::{Command, Edit};
+    use crate::store::records::Member;
+    use crate::store::{BEHIND_PREFIX, Build, Checkpoint};
     use std::sync::Arc;
 
     fn volume(nodes: &[&str]) -> Volume {

@@ -1,6 +1,7 @@
 //! Clean stops of members, and who votes after them (ADR-0033).
 
-use super::{Outcome, State};
+use super::command::Outcome;
+use super::state::State;
 use crm_quorum::dynamic::{self, Presence, Voter};
 use std::collections::BTreeSet;
 
@@ -53,7 +54,9 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::{Build, Command, Member, MemberRole};
+    use crate::store::Build;
+    use crate::store::command::Command;
+    use crate::store::records::{Member, MemberRole};
     use std::sync::Arc;
 
     fn names(text: &str) -> BTreeSet<String> {

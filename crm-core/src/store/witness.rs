@@ -1,6 +1,7 @@
 //! What a witness may write to the log (ADR-0034).
 
-use super::{Command, State};
+use super::command::Command;
+use super::state::State;
 
 /// The feature level from which a witness that joins is restricted.
 const LEVEL_OF_RESTRICTION: u32 = 5;

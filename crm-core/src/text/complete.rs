@@ -1,9 +1,8 @@
 //! Fills in what a new CIB leaves out, from the CIB that it replaces: node numbers, and ports and
 //! first data generations of volumes.
 
-use super::session::free_ports;
 use crate::cib::{Cib, NvSet, Volume};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Fills in what `wanted` leaves out: node numbers, nodes that it does not mention (a node is
 /// removed by `crm cluster remove`, not by a text), and ports and first data generations of
@@ -49,4 +48,13 @@ pub fn complete(base: &Cib, wanted: &mut Cib, fresh: &mut dyn FnMut() -> u64) {
     for volume in wanted.volumes.iter_mut().filter(|volume| volume.port == 0) {
         volume.port = ports.next().unwrap_or_default();
     }
+}
+
+/// The lowest port that a volume gets by default.
+pub const FIRST_VOLUME_PORT: u16 = 7789;
+
+/// Returns the ports from [`FIRST_VOLUME_PORT`] that no volume uses, the lowest first.
+pub(crate) fn free_ports(cib: &Cib) -> impl Iterator<Item = u16> + use<> {
+    let used: BTreeSet<u16> = cib.volumes.iter().map(|volume| volume.port).collect();
+    (FIRST_VOLUME_PORT..=u16::MAX).filter(move |port| !used.contains(port))
 }

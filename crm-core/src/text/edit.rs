@@ -1,13 +1,13 @@
 //! Statements that change existing objects: delete, modgroup, rename, set.
 
 use super::statement::ModgroupStatement;
-use crate::check::known;
-use crate::check::nearest;
-use crate::check::{Diagnostic, Place};
 use crate::cib::{
     Cib, Constraint, Definition, FencingRule, FencingTarget, LocationTarget, Nv, NvSet, Op,
     Options, Primitive, Resource,
 };
+use crate::diagnostic::{Diagnostic, Place};
+use crate::known;
+use crate::nearest::nearest;
 
 type Done = Result<(), Box<Diagnostic>>;
 type At<'a> = &'a dyn Fn(&str) -> Place;

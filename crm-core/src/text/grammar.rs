@@ -5,6 +5,8 @@
 //! [`PARTS`], and a word in capitals is one of [`VALUES`]. Brackets that are typed have quotes. `+`
 //! marks what crmsh 4.4 does not have.
 
+pub use super::values::{VALUES, values};
+
 use super::StatementKind;
 use super::parser::{
     Cursor, Parsed, acl, alert, bundle, constraint, edits, fencing, resource, sets,
@@ -20,7 +22,16 @@ pub struct Syntax {
     pub rest: &'static str,
     /// What it does. The first line is a summary.
     pub about: &'static str,
-    pub(super) read: Read,
+    pub(super) read: Reader,
+}
+
+/// How what follows the keyword is read.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Reader {
+    /// By this function.
+    Tokens(Read),
+    /// As XML, which is converted to another statement.
+    Xml,
 }
 
 type Read = fn(&mut Cursor<'_>) -> Parsed<StatementKind>;
@@ -31,7 +42,7 @@ const fn syntax(
     about: &'static str,
     read: Read,
 ) -> Syntax {
-    Syntax { names, rest, about, read }
+    Syntax { names, rest, about, read: Reader::Tokens(read) }
 }
 
 /// All statements.
@@ -156,7 +167,12 @@ pub const STATEMENTS: &[Syntax] = &[
         "Add a monitor operation, with its interval and timeout",
         edits::monitor,
     ),
-    syntax("xml", "ELEMENT", "Define one object in Pacemaker's XML", resource::xml),
+    Syntax {
+        names: "xml",
+        rest: "ELEMENT",
+        about: "Define one object in Pacemaker's XML",
+        read: Reader::Xml,
+    },
     syntax(
         "delete rm",
         "[ --cascade | --force ] OBJECT { OBJECT }",
@@ -223,36 +239,6 @@ pub const PARTS: &[(&str, &str)] = &[
     ),
 ];
 
-/// The words in capitals: whether the values are all that are valid, and values separated by `|`.
-/// The configuration gives those of `ID`, `NAME`, `RESOURCE`, `TEMPLATE`, `OBJECT` and `NODE`.
-pub const VALUES: &[(&str, bool, &str)] = &[
-    ("ACTION", true, "start|stop|promote|demote"),
-    ("AGENT", false, "ocf:heartbeat:Dummy|ocf:pacemaker:Stateful|systemd:nginx|lsb:cron"),
-    ("ATTRIBUTE", false, "#uname|#kind|pingd|site"),
-    ("BOOL", true, "true|false"),
-    ("COMPARISON", true, "eq|ne|lt|lte|gt|gte"),
-    ("DATE", false, "2027-03-01|\"2027-03-01 12:30:00Z\""),
-    ("DISCOVERY", true, "always|never|exclusive"),
-    ("EVENT", true, "nodes|fencing|resources"),
-    ("FIELD", false, "hours|weekdays|monthdays|months|weeks"),
-    ("KIND", true, "Mandatory|Optional|Serialize"),
-    ("LOSS", true, "stop|demote|fence|freeze"),
-    ("NUMBER", false, "3|20|4000"),
-    ("OPERATION", false, "monitor|start|stop|promote"),
-    ("PATH", false, "/srv/data|/usr/local/bin/tell"),
-    ("PATTERN", false, "^web|db.*"),
-    ("RANGE", false, "3|1-5"),
-    ("ROLE", true, "Started|Promoted|Unpromoted|Master|Slave"),
-    ("SCORE", false, "inf|-inf|100|-5|0"),
-    ("SIZE", false, "auto|1GiB"),
-    ("SOURCE", true, "param|meta"),
-    ("TEXT", false, "plain|\"two words\"|'a=\"b\" <&>'|/a/b"),
-    ("TIME", false, "10s|20|2min"),
-    ("TYPE", true, "string|number|integer|version"),
-    ("UNIT", false, "hours|weeks|months|years"),
-    ("WORD", false, "7|alpha|1.5"),
-];
-
 /// Returns the statement with this name.
 #[must_use]
 pub fn statement(name: &str) -> Option<&'static Syntax> {
@@ -262,12 +248,6 @@ pub fn statement(name: &str) -> Option<&'static Syntax> {
 /// Returns all names of statements.
 pub fn names() -> impl Iterator<Item = &'static str> {
     STATEMENTS.iter().flat_map(|statement| statement.names.split(' '))
-}
-
-/// Returns the values of a word in capitals.
-#[must_use]
-pub fn values(word: &str) -> Vec<&'static str> {
-    VALUES.iter().filter(|entry| entry.0 == word).flat_map(|entry| entry.2.split('|')).collect()
 }
 
 impl Syntax {

@@ -1,7 +1,7 @@
 //! Splits lines into the tokens of statements: continuation lines, comments and POSIX quoting.
 //! Every token has its place.
 
-use crate::check::{Diagnostic, Place};
+use crate::diagnostic::{Diagnostic, Place};
 use std::collections::VecDeque;
 use std::sync::Arc;
 

@@ -1,22 +1,22 @@
 //! A configure session reads statements and changes a copy of the CIB. After an error `commit` is
 //! refused, so that a text is applied completely or not at all.
 
-use super::FIRST_VOLUME_PORT;
-use super::edit;
+use super::complete::free_ports;
 use super::lexer::{Lines, Logical};
-use super::parser;
+use super::show::show;
 use super::statement::{
     BundleStatement, CloneStatement, GroupStatement, Statement, StatementKind, Verb,
     VolumeStatement,
 };
-use crate::check::AgentCatalog;
-use crate::check::nearest;
-use crate::check::validate;
-use crate::check::{Diagnostic, Place, Spans};
+use super::{edit, line};
+use crate::catalog::{self, AgentCatalog};
 use crate::cib::{
     AgentName, Block, Cib, CloneResource, Definition, FencingRule, Group, Node, Notation, NvSet,
     Op, Options, Primitive, Resource, Volume,
 };
+use crate::diagnostic::{Diagnostic, Place, Spans};
+use crate::nearest::nearest;
+use crate::xml;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The result of the next statement.
@@ -236,14 +236,8 @@ impl Session {
         self.spans = spans;
     }
 
-    /// Returns all findings about the session's CIB.
-    #[must_use]
-    pub fn validate(&self, catalog: &dyn AgentCatalog) -> Vec<Diagnostic> {
-        validate(&self.cib, &self.spans, catalog)
-    }
-
     fn step(&mut self, line: &Logical) {
-        match parser::line(&self.lines, line) {
+        match line::parse(&self.lines, line, xml_as_text) {
             Err(error) => self.report(Err(error)),
             Ok(early) if early.kind.children().iter().any(|id| self.cib.top_of(id).is_none()) => {
                 self.early.push(early);
@@ -403,7 +397,7 @@ impl Session {
         if let (true, Definition::Template(template), Some(catalog)) =
             (bare, &mut new, &self.catalog)
         {
-            template.agent = crate::check::resolve(&template.agent.kind, catalog.as_ref());
+            template.agent = catalog::resolve(&template.agent.kind, catalog.as_ref());
         }
         self.cib.definitions.push(new);
         Ok(())
@@ -418,7 +412,7 @@ impl Session {
         self.free(&primitive.id, &at(&primitive.id, ""))?;
         if bare && let Some(catalog) = &self.catalog {
             let known = self.resolved.entry(primitive.agent.kind);
-            let resolve = |kind: &String| crate::check::resolve(kind, catalog.as_ref());
+            let resolve = |kind: &String| catalog::resolve(kind, catalog.as_ref());
             primitive.agent = known.or_insert_with_key(resolve).clone();
         }
         self.cib.resources.push(Resource::Primitive(primitive));
@@ -534,12 +528,6 @@ impl Session {
     }
 }
 
-/// Returns the ports from [`FIRST_VOLUME_PORT`] that no volume uses, the lowest first.
-pub(crate) fn free_ports(cib: &Cib) -> impl Iterator<Item = u16> + use<> {
-    let used: BTreeSet<u16> = cib.volumes.iter().map(|volume| volume.port).collect();
-    (FIRST_VOLUME_PORT..=u16::MAX).filter(move |port| !used.contains(port))
-}
-
 /// Returns the ids of a configuration, and the keys of its volumes.
 fn claims(cib: &Cib) -> impl Iterator<Item = String> {
     cib.ids().into_iter().chain(cib.volumes.iter().map(|v| format!("volume:{}", v.name)))
@@ -574,4 +562,40 @@ fn options(set: &mut NvSet, kind: Options, mut new: Block, place: &Place) -> Don
         new.pairs.into_iter().for_each(|pair| old.put(pair));
         Ok(())
     })
+}
+
+/// Reads a whole text into a session. Session commands in the text are refused.
+///
+/// # Errors
+/// Returns all problems of the text.
+pub fn read(file: &str, text: &str, session: &mut Session) -> Result<(), Vec<Diagnostic>> {
+    session.feed(file, text);
+    let mut wrong = Vec::new();
+    while let Some(event) = session.next_event().or_else(|| session.end()) {
+        match event {
+            Event::Changed => {}
+            Event::Refused(error) => wrong.push(*error),
+            Event::Verb(verb) => wrong.push(
+                *Diagnostic::error("CRM0002", &verb.place, format!("`{}` is a command", verb.name))
+                    .helping("only statements can stand here"),
+            ),
+        }
+    }
+    if wrong.is_empty() { Ok(()) } else { Err(wrong) }
+}
+
+/// Reads the statements that [`super::to_xml`] has put into comments.
+pub(super) fn from_comments(text: &str) -> (Cib, Vec<Diagnostic>) {
+    let mut session = Session::for_file();
+    let wrong = read("", text, &mut session).err().unwrap_or_default();
+    (session.finish().0, wrong)
+}
+
+/// Converts the element of the statement `xml` to text.
+pub(super) fn xml_as_text(element: &str) -> Result<String, String> {
+    let cib = xml::load(element, from_comments).map_err(|mut wrong| wrong.swap_remove(0).text)?.cib;
+    if cib.keys().len() - cib.resource_ids().len() + cib.resources.len() > 1 {
+        return Err("this is more than one object: read it with `load update FILE`".to_owned());
+    }
+    Ok(show(&cib))
 }

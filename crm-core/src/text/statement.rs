@@ -1,10 +1,11 @@
 //! The parsed statements of a configure text.
 
-use crate::check::Place;
 use crate::cib::{
     Block, Bundle, Constraint, Definition, FencingRule, Node, Notation, NvSet, Options, Primitive,
     Replica, RscTicket,
 };
+use crate::diagnostic::Place;
+use crate::known::FENCING;
 
 /// One statement with its place.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -178,7 +179,7 @@ impl StatementKind {
             Self::Clone(c) => c.id.clone(),
             Self::Bundle(b) => b.bundle.id.clone(),
             Self::Constraint(c) => c.id().to_owned(),
-            Self::Fencing(_) => crate::check::known::FENCING.to_owned(),
+            Self::Fencing(_) => FENCING.to_owned(),
             Self::Options(kind, block) => kind.name_of(block),
             Self::Ticket(c) => c.id.clone(),
             Self::Definition(definition, _) => definition.key(),

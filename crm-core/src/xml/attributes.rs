@@ -1,6 +1,6 @@
 //! Merges attribute sets with scores, references and rules into one set of pairs.
 
-use super::Reader;
+use super::reader::Reader;
 use super::rule::About;
 use super::tree::Element;
 use crate::cib::{Nv, NvSet, Score};

@@ -1,7 +1,7 @@
 //! Reads bundles: their containers, network, storage, and inner primitive.
 
-use super::Reader;
 use super::attributes::Sets;
+use super::reader::Reader;
 use super::resources::Defaults;
 use super::tree::Element;
 use crate::cib::{

@@ -1,15 +1,18 @@
 //! Reads constraints. A location with rules becomes one location for each node on which the rule
 //! holds.
 
-use super::Reader;
-use super::SetWords;
 use super::attributes::Sets;
+use super::document::{SetWords, kind_of};
+use super::reader::Reader;
 use super::rule::About;
 use super::tree::Element;
+use super::write;
 use crate::cib::{
     Colocation, Constraint, Location, LocationTarget, LossPolicy, NvSet, Order, OrderAction,
-    OrderKind, Resource, ResourceSet, Role, RscTicket, Score, SetMember,
+    OrderKind, Resource, ResourceSet, Role, RscTicket, Score, SetMember, kind_word,
 };
+use crate::known::ROLES;
+use crate::nearest::nearest;
 use std::collections::BTreeMap;
 
 /// Highest number of resource pairs that one constraint may expand to.
@@ -45,11 +48,11 @@ impl<'a> Reader<'a> {
         let word = at.attr(name)?;
         let role = Role::parse(word);
         if role.is_none() {
-            let roles = crate::check::known::ROLES;
+            let roles = ROLES;
             self.note(|| {
                 at.problem_of(name, "CRM0007", format!("`{word}` is not a role"))
                     .expecting(roles.join(", "))
-                    .near(crate::check::nearest(word, roles.iter().copied()))
+                    .near(nearest(word, roles.iter().copied()))
             });
         }
         role
@@ -275,7 +278,7 @@ impl<'a> Reader<'a> {
                 self.note(|| {
                     at.problem_of(name, "CRM0008", format!("`{other}` is no action of orders"))
                         .expecting(known.join(", "))
-                        .near(crate::check::nearest(other, known))
+                        .near(nearest(other, known))
                 });
                 None
             }
@@ -370,8 +373,8 @@ impl<'a> Reader<'a> {
 
     /// Reads a set without its id and members.
     pub(super) fn bare_set(&mut self, element: Element<'a>) -> ResourceSet {
-        let score = self.score(element, "score").map(super::write::score);
-        let kind = element.attr("kind").map(|word| crate::text::show::kind_word(kind_of(word)));
+        let score = self.score(element, "score").map(write::score);
+        let kind = element.attr("kind").map(|word| kind_word(kind_of(word)));
         ResourceSet {
             sequential: element.flag("sequential").unwrap_or(true),
             require_all: element.flag("require-all").unwrap_or(true),
@@ -399,7 +402,7 @@ impl<'a> Reader<'a> {
                 element
                     .problem_of("loss-policy", "CRM0031", text)
                     .expecting(known.join(", "))
-                    .near(crate::check::nearest(word, known))
+                    .near(nearest(word, known))
             });
             return out;
         };
@@ -436,15 +439,6 @@ impl<'a> Reader<'a> {
             return of.iter().map(|m| (*m).to_owned()).collect();
         }
         vec![id.split(':').next().filter(|base| self.knows(base)).unwrap_or(id).to_owned()]
-    }
-}
-
-/// Reads the kind of an order. Like Pacemaker, it treats unknown kinds as Mandatory.
-pub(super) fn kind_of(word: &str) -> OrderKind {
-    match word.to_ascii_lowercase().as_str() {
-        "optional" => OrderKind::Optional,
-        "serialize" => OrderKind::Serialize,
-        _ => OrderKind::Mandatory,
     }
 }
 

@@ -2,8 +2,10 @@
 //! elements, so that they mean exactly what they mean in Pacemaker's CIB (ADR-0027).
 
 use super::attributes::Sets;
+use super::problem::Problem;
+use super::reader::{Reader, ids};
 use super::tree::Element;
-use super::{Problem, Reader, configuration, ids, time};
+use super::{configuration, time};
 use crate::cib::{Cib, Constraint, Definition, Legacy, NvSet, Term};
 use crate::status::{NodeStatus, Status};
 use std::borrow::Cow;

@@ -1,7 +1,8 @@
 //! Reads `fencing-topology`: the levels by target. The levels' numbers only give their order.
 
+use super::problem::PROBLEMS_MAX;
+use super::reader::Reader;
 use super::tree::Element;
-use super::{PROBLEMS_MAX, Reader};
 use crate::cib::{FencingRule, FencingTarget};
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! Converts recorded histories to the form that our own nodes keep. The shell and our own plans use
 //! it.
 
-use super::Document;
+use super::document::Document;
 use crate::cib::{Cib, Primitive, Role};
 use crate::lrm::{Exec, OpRecord, RscRecord};
 use crate::status::{ExecStatus, OpResult, Pending, ResourceHistory, rc};

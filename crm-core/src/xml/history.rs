@@ -1,6 +1,7 @@
 //! Reads `lrm_rsc_op` histories as they are written. The planner replays them.
 
-use super::Reader;
+use super::problem::PROBLEMS_MAX;
+use super::reader::Reader;
 use super::tree::{Attributes, Element};
 use crate::cib::{AgentName, parse_bool, parse_duration_ms};
 use crate::lrm::{Exec, NodeRecord, OpRecord, RscRecord};
@@ -30,7 +31,7 @@ impl<'a> Reader<'a> {
     fn numbers(&mut self, op: Element<'a>, resource: &str) {
         for (name, effect) in NUMBERS {
             let Some(value) = op.attr(name) else { continue };
-            if value.parse::<i64>().is_err() && self.out.warnings.len() < super::PROBLEMS_MAX {
+            if value.parse::<i64>().is_err() && self.out.warnings.len() < PROBLEMS_MAX {
                 let text = format!(
                     "`{value}` is not a valid value for `{name}` in the history of `{resource}`: {effect}"
                 );

@@ -1,11 +1,10 @@
 //! Reads nodes: their attributes, and from `node_state` their membership state.
 
-use super::Reader;
 use super::attributes::Sets;
+use super::reader::Reader;
 use super::tree::Element;
 use crate::cib::{Node, NvSet, parse_bool};
-use crate::status::NodeView;
-use crate::status::{NodeStatus, Ticket};
+use crate::status::{NodeStatus, NodeView, Ticket};
 use std::collections::BTreeMap;
 
 impl<'a> Reader<'a> {

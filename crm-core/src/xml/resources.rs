@@ -1,7 +1,7 @@
 //! Reads resources with their templates, defaults and operations.
 
-use super::Reader;
 use super::attributes::Sets;
+use super::reader::Reader;
 use super::rule::About;
 use super::tree::Element;
 use crate::cib::{

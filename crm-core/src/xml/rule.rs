@@ -1,6 +1,6 @@
 //! Evaluates rules: conditions on time, node attributes, agents and operations.
 
-use super::Reader;
+use super::reader::Reader;
 use super::time::local_time_ms;
 use super::tree::Element;
 use crate::cib::parse_duration_ms;

@@ -1,6 +1,7 @@
 //! An XML element that can be built, changed and written. [`Tag::parse`] reads one.
 
-use super::{MALFORMED, Problem, sizes};
+use super::limits::sizes;
+use super::problem::{MALFORMED, Problem};
 use std::fmt;
 
 const COMMENT: &str = "!--";

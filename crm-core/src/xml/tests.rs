@@ -1,5 +1,6 @@
 //! Tests of the XML reader.
 
+use super::problem::Problem;
 use super::{parse_time_ms, read};
 use crate::cib::{Constraint, Resource, Score};
 use crate::status::NodeView;
@@ -128,10 +129,10 @@ fn a_bundle_is_read_with_its_mappings_and_what_is_inside() {
 const TWO: &str = r#"<primitive id="a" class="ocf" provider="crm" type="Dummy"/><primitive id="b" class="ocf" provider="crm" type="Dummy"/>"#;
 
 /// Returns the codes of the warnings, with their help.
-fn doubts(resources: &str, constraints: &str) -> Vec<(&'static str, String)> {
+fn warnings(resources: &str, constraints: &str) -> Vec<(&'static str, String)> {
     let text = document(&(TWO.to_owned() + resources), constraints, "");
     let seen = read(&text, 0).unwrap_or_else(|p| panic!("{p:?}"));
-    let told = |p: &super::Problem| {
+    let told = |p: &Problem| {
         assert!(p.line > 0 && p.column > 0, "{p:?}");
         let help = p.help.clone().or_else(|| p.expected.clone()).unwrap_or_default();
         assert!(!help.is_empty(), "{p:?} says nothing of what to do");
@@ -163,9 +164,9 @@ fn what_has_no_effect_is_told_with_the_nearest_name() {
             "rule",
         ),
     ];
-    assert_eq!(doubts("", r#"<rsc_order id="l" first="a" then="b"/>"#), []);
+    assert_eq!(warnings("", r#"<rsc_order id="l" first="a" then="b"/>"#), []);
     for (constraint, code, part) in cases {
-        let found = doubts("", constraint);
+        let found = warnings("", constraint);
         let [(told, help)] = found.as_slice() else { panic!("{constraint}: {found:?}") };
         assert_eq!(*told, code, "{constraint}: {help}");
         assert!(help.contains(part), "{constraint}: {help}");
@@ -186,28 +187,28 @@ fn options_that_were_mistyped_are_told() {
         (r#"name="is-managed" value="perhaps""#, "CRM0031", "true or false"),
         (r#"name="failure-timeout" value="soon""#, "CRM0017", "15s"),
     ] {
-        let found = doubts(&with(pair), "");
+        let found = warnings(&with(pair), "");
         assert!(found.iter().any(|(c, h)| *c == code && h.contains(part)), "{pair}: {found:?}");
     }
     // The user's own meta attributes and old spellings are no mistakes.
     for pair in [r#"name="our-own-note" value="x""#, r#"name="target_role" value="Stopped""#] {
-        assert_eq!(doubts(&with(pair), ""), [], "{pair}");
+        assert_eq!(warnings(&with(pair), ""), [], "{pair}");
     }
     let op = r#"<primitive id="c" class="ocf" provider="crm" type="Dummy"><operations>
         <op id="co" name="monitor" interval="10x" on-fail="explode"/></operations></primitive>"#;
-    let codes: Vec<_> = doubts(op, "").into_iter().map(|(code, _)| code).collect();
+    let codes: Vec<_> = warnings(op, "").into_iter().map(|(code, _)| code).collect();
     assert_eq!(codes, ["CRM0017", "CRM0031"]);
 }
 
 #[test]
 fn loops_are_told_with_what_makes_them() {
     let orders = r#"<rsc_order id="x" first="a" then="b"/><rsc_order id="y" first="b" then="a"/>"#;
-    let found = doubts("", orders);
+    let found = warnings("", orders);
     assert_eq!(found, [("CRM0020", "it is made by x, y: remove one of them".to_owned())]);
     let colocations = r#"<rsc_colocation id="x" rsc="a" with-rsc="b" score="INFINITY"/>
         <rsc_colocation id="y" rsc="b" with-rsc="a" score="INFINITY"/>"#;
-    assert_eq!(doubts("", colocations)[0].0, "CRM0021");
-    assert_eq!(doubts("", &colocations.replace("INFINITY", "10")), []);
+    assert_eq!(warnings("", colocations)[0].0, "CRM0021");
+    assert_eq!(warnings("", &colocations.replace("INFINITY", "10")), []);
 }
 
 #[test]

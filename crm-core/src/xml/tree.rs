@@ -1,6 +1,7 @@
 //! The elements of an XML document, with the functions that the readers need.
 
-use super::{Problem, Tag};
+use super::Tag;
+use super::problem::Problem;
 use crate::cib::parse_bool;
 use roxmltree::Node;
 

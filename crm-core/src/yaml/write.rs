@@ -1,13 +1,12 @@
 //! Converts a CIB to YAML.
 
 use super::tree::{Map, Tree};
-use crate::cib::show_size;
 use crate::cib::{
     Acl, Alert, AlertPart, Block, Bundle, Cib, CloneResource, Constraint, FencingRule,
     FencingTarget, Group, LocationTarget, Node, Notation, NvSet, Op, OrderAction, OrderKind,
-    Primitive, Resource, ResourceSet, Role, RscTicket, Rule, Score, Volume,
+    Primitive, Resource, ResourceSet, Role, RscTicket, Rule, Score, Volume, kind_word, show_size,
 };
-use crate::text::show::{self, kind_word};
+use crate::text::show;
 
 /// Returns the CIB as a YAML document. An empty CIB gives `{}`.
 ///

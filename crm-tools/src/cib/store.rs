@@ -2,15 +2,15 @@
 
 use crate::fail::Fail;
 use crm_core::cib::Cib;
-use crm_core::text::complete;
-use crm_core::xml::{Tag, load};
+use crm_core::text::{complete, from_xml};
+use crm_core::xml::Tag;
 
 /// Reads the configuration. Keeps what `old` has and XML does not.
 ///
 /// # Errors
 /// The document is not valid.
 pub(super) fn read(old: &Cib, root: &Tag) -> Result<Cib, Fail> {
-    let loaded = load(&root.to_string()).map_err(|problems| {
+    let loaded = from_xml(&root.to_string()).map_err(|problems| {
         let words: Vec<&str> = problems.iter().map(|problem| problem.text.as_str()).collect();
         Fail::config(format!("the configuration would not be valid: {}", words.join("; ")))
     })?;

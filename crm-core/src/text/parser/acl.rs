@@ -1,19 +1,19 @@
 //! Parses `role`, `acl_target`, `acl_group` and `user`.
 
-use super::{Cursor, Parsed, unexpected};
+use super::cursor::{Cursor, Parsed, check_id, unexpected};
 use crate::cib::{Acl, AclKind, Definition, Permission};
 use crate::text::StatementKind;
 
 const PARTS: &str =
     "xpath:PATH, ref:ID, type:ELEMENT [attr:NAME], or a short name such as cib or meta:ID:NAME";
 
-pub(in crate::text) fn acl(cursor: &mut Cursor<'_>, kind: AclKind) -> Parsed<StatementKind> {
+pub(crate) fn acl(cursor: &mut Cursor<'_>, kind: AclKind) -> Parsed<StatementKind> {
     let token = cursor.word("a name")?;
     if kind == AclKind::Role
         || !token.text.starts_with(char::is_alphanumeric)
         || token.text.contains(['=', ':'])
     {
-        super::check_id(&token.text, token)?;
+        check_id(&token.text, token)?;
     }
     let mut out = Acl { kind, id: token.text.clone(), ..Acl::default() };
     cursor.mark(&kind.key(&out.id), "", token.place.clone());

@@ -1,13 +1,13 @@
 //! Parses `alert`.
 
+use super::cursor::{Cursor, Parsed, unexpected};
 use super::sets::{self, Section};
-use super::{Cursor, Parsed, unexpected};
 use crate::cib::{Alert, AlertPart, Definition};
 use crate::text::StatementKind;
 
 const ENDS: &[&str] = &["attributes", "meta", "select", "to", "}"];
 
-pub(in crate::text) fn alert(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
+pub(crate) fn alert(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
     let id = cursor.id("alert")?;
     let mut out = Alert { id, agent: head(cursor, "the path of a program")?, ..Alert::default() };
     while cursor.peek().is_some() {

@@ -1,11 +1,11 @@
 //! `bundle ID ENGINE ... [network ... [port-mapping ...]...] [storage storage-mapping ...]
 //! [primitive RSC] [meta ...]`.
 
+use super::cursor::{Cursor, Parsed, is_id, none_of, unexpected};
 use super::sets::{self, Section};
-use super::{Cursor, Parsed, unexpected};
-use crate::check::Diagnostic;
-use crate::check::nearest;
 use crate::cib::{Bundle, Container, Engine, Network, NvSet, PortMapping, StorageMapping};
+use crate::diagnostic::Diagnostic;
+use crate::nearest::nearest;
 use crate::text::lexer::Token;
 use crate::text::statement::{BundleStatement, StatementKind};
 
@@ -21,7 +21,7 @@ const ENDS: &[&str] = &[
     "meta",
 ];
 
-pub(in crate::text) fn bundle(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
+pub(crate) fn bundle(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
     let id = cursor.id("bundle")?;
     let mut container = None;
     let mut description = None;
@@ -74,10 +74,9 @@ pub(in crate::text) fn bundle(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> 
 fn section(cursor: &mut Cursor<'_>, object: &str, part: &str) -> Parsed<NvSet> {
     let from = cursor.at;
     let set = sets::plain(cursor, &Section { object, part, ends: ENDS })?;
-    let named =
-        |token: &&Token| token.text.split_once('=').is_some_and(|(name, _)| super::is_id(name));
+    let named = |token: &&Token| token.text.split_once('=').is_some_and(|(name, _)| is_id(name));
     let wrong = cursor.tokens[from..cursor.at].iter().find(|token| !named(token));
-    wrong.map_or(Ok(set), |token| Err(super::none_of(token, ENDS)))
+    wrong.map_or(Ok(set), |token| Err(none_of(token, ENDS)))
 }
 
 fn part(

@@ -1,23 +1,17 @@
 //! Parses `location`, `colocation`, `order`, `rsc_ticket`, and their resource sets.
 
-use super::{Cursor, Parsed, none_of, rule, unexpected};
-use crate::check::known;
-use crate::check::nearest;
-use crate::check::{Diagnostic, Place};
+use super::cursor::{Cursor, Parsed, check_id, none_of, unexpected};
+use super::rule;
+use super::words::{role_at, score_word};
 use crate::cib::{
     Colocation, Constraint, Legacy, Location, LocationTarget, LossPolicy, NvSet, Order,
-    OrderAction, OrderKind, ResourceSet, Role, RscTicket, Rule, Score, SetMember, parse_bool,
+    OrderAction, OrderKind, ResourceSet, Role, RscTicket, Rule, Score, SetMember, kind_word,
+    parse_bool,
 };
+use crate::diagnostic::{Diagnostic, Place};
+use crate::nearest::nearest;
 use crate::text::StatementKind;
 use crate::text::lexer::Token;
-
-pub(super) fn role_at(text: &str, place: &Place) -> Parsed<Role> {
-    Role::parse(text).ok_or_else(|| {
-        Diagnostic::error("CRM0007", place, format!("`{text}` is not a role"))
-            .expecting(known::ROLES.join(", "))
-            .suggesting(nearest(text, known::ROLES.iter().copied()))
-    })
-}
 
 fn action_at(text: &str, place: &Place) -> Parsed<OrderAction> {
     OrderAction::parse(text).ok_or_else(|| {
@@ -42,16 +36,8 @@ fn score(cursor: &mut Cursor<'_>) -> Parsed<Score> {
     score_word(word, token)
 }
 
-pub(super) fn score_word(word: &str, token: &Token) -> Parsed<Score> {
-    Score::parse(word).ok_or_else(|| {
-        Diagnostic::error("CRM0006", &token.place, format!("`{word}` is not a score"))
-            .expecting("a number, `inf`, `-inf`, `mandatory` or `advisory`")
-            .suggesting(nearest(word, known::SCORE_WORDS.iter().copied()))
-    })
-}
-
 /// Reads a location. Its options stand before the score or at the end.
-pub(in crate::text) fn location(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
+pub(crate) fn location(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
     let id = cursor.id("constraint")?;
     let legacy = Legacy { lifetime: lifetime(cursor)?, ..Legacy::default() };
     let mut out =
@@ -114,7 +100,7 @@ fn location_target(cursor: &mut Cursor<'_>, id: &str) -> Parsed<LocationTarget> 
         };
         return Ok(LocationTarget::Pattern(regex.to_owned()));
     }
-    super::check_id(&token.text, token)?;
+    check_id(&token.text, token)?;
     cursor.mark(id, format!("ref/{}", token.text), token.place.clone());
     Ok(LocationTarget::Resource(token.text.clone()))
 }
@@ -170,7 +156,7 @@ fn member(cursor: &mut Cursor<'_>, id: &str, text: &str, token: &Token) -> Parse
         }
         None => (text, None),
     };
-    super::check_id(resource, token)?;
+    check_id(resource, token)?;
     let place = token.part(offset, resource.chars().count());
     cursor.mark(id, format!("ref/{resource}"), place);
     Ok(Member { resource: resource.to_owned(), qualifier })
@@ -387,7 +373,7 @@ fn resource_set(raw: RawSet, role: Option<Role>, action: Option<OrderAction>) ->
 pub(crate) fn set_option(name: &str, value: &str) -> Option<String> {
     match name {
         "score" => Score::parse(value).map(|score| score.to_string().replace("inf", "INFINITY")),
-        "kind" => order_kind(value).map(|kind| crate::text::show::kind_word(kind).to_owned()),
+        "kind" => order_kind(value).map(|kind| kind_word(kind).to_owned()),
         "ordering" => matches!(value, "group" | "listed").then(|| value.to_owned()),
         _ => None,
     }
@@ -423,7 +409,7 @@ fn boolean(pair: Option<(&str, &Token)>) -> Parsed<Option<bool>> {
 }
 
 /// Reads `colocation ID SCORE: A B`, or sets.
-pub(in crate::text) fn colocation(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
+pub(crate) fn colocation(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
     let mut out =
         Colocation { id: cursor.id("constraint")?, score: score(cursor)?, ..Colocation::default() };
     out.legacy.lifetime = lifetime(cursor)?;
@@ -442,7 +428,7 @@ pub(in crate::text) fn colocation(cursor: &mut Cursor<'_>) -> Parsed<StatementKi
 }
 
 /// Reads `rsc_ticket ID TICKET: RESOURCE[:ROLE].. [loss-policy=POLICY]`.
-pub(in crate::text) fn ticket(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
+pub(crate) fn ticket(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
     const NAME: &str = "the name of a ticket and a colon";
     let id = cursor.id("constraint")?;
     let Some(ticket) = cursor.label().filter(|name| !name.is_empty()) else {
@@ -483,7 +469,7 @@ pub(crate) fn order_kind(text: &str) -> Option<OrderKind> {
 }
 
 /// Reads `order ID [KIND:] A[:ACTION] B[:ACTION] [symmetrical=BOOL]`, or sets.
-pub(in crate::text) fn order(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
+pub(crate) fn order(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
     let id = cursor.id("constraint")?;
     let mut kind = None;
     if let Some(token) = cursor.peek()

@@ -1,11 +1,11 @@
 //! Parses crm's own statement `volume`, and the statements that edit: `monitor`, `delete`,
 //! `modgroup`, `rename`, `set`.
 
-use super::{Cursor, Parsed, check_id, unexpected};
-use crate::check::Diagnostic;
-use crate::check::nearest;
-use crate::cib::parse_size;
-use crate::cib::{NvSet, Replica, parse_bool};
+use super::cursor::{Cursor, Parsed, check_id, unexpected};
+use super::words::role_at;
+use crate::cib::{NvSet, Replica, parse_bool, parse_size};
+use crate::diagnostic::Diagnostic;
+use crate::nearest::nearest;
 use crate::text::lexer::Token;
 use crate::text::statement::{ModgroupStatement, StatementKind, VolumeStatement};
 
@@ -13,7 +13,7 @@ const VOLUME_WORDS: [&str; 7] =
     ["size", "device", "port", "day0", "assume-clean", "small-sectors", "replica"];
 
 /// `volume NAME size=.. [OPTION=VALUE ..] replica=NODE:DISK ...`.
-pub(in crate::text) fn volume(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
+pub(crate) fn volume(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
     let token = cursor.word("the volume's name")?;
     check_id(&token.text, token)?;
     let object = format!("volume:{}", token.text);
@@ -103,7 +103,7 @@ fn volume_word(out: &mut VolumeStatement, name: &str, value: &str, token: &Token
 }
 
 /// `monitor RSC[:ROLE] INTERVAL[:TIMEOUT]`.
-pub(in crate::text) fn monitor(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
+pub(crate) fn monitor(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
     let token = cursor.word("a primitive")?;
     let (resource, role) = match token.text.split_once(':') {
         Some((resource, role)) => (resource, Some(role)),
@@ -117,7 +117,7 @@ pub(in crate::text) fn monitor(cursor: &mut Cursor<'_>) -> Parsed<StatementKind>
     };
     let mut attrs = NvSet::default();
     if let Some(role) = role {
-        super::constraint::role_at(role, &token.place)?;
+        role_at(role, &token.place)?;
         attrs.set("role", role);
     }
     attrs.set("interval", interval);
@@ -130,7 +130,7 @@ pub(in crate::text) fn monitor(cursor: &mut Cursor<'_>) -> Parsed<StatementKind>
 }
 
 /// `delete [--cascade|--force] ID...`.
-pub(in crate::text) fn delete(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
+pub(crate) fn delete(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
     let (mut cascade, mut force) = (false, false);
     let mut ids = Vec::new();
     while let Some(token) = cursor.next() {
@@ -149,7 +149,7 @@ pub(in crate::text) fn delete(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> 
 }
 
 /// `modgroup GROUP add|remove MEMBER [after|before MEMBER]`.
-pub(in crate::text) fn modgroup(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
+pub(crate) fn modgroup(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
     let (group, place) = cursor.reference("a group")?;
     cursor.mark(&group, "ref", place);
     let what = cursor.word("`add` or `remove`")?;
@@ -180,7 +180,7 @@ pub(in crate::text) fn modgroup(cursor: &mut Cursor<'_>) -> Parsed<StatementKind
 }
 
 /// `rename OLD NEW`.
-pub(in crate::text) fn rename(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
+pub(crate) fn rename(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
     let (from, place) = cursor.reference("an id")?;
     cursor.mark(&from, "ref", place);
     let (to, place) = cursor.reference("the new id")?;
@@ -190,7 +190,7 @@ pub(in crate::text) fn rename(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> 
 }
 
 /// `set PATH VALUE`.
-pub(in crate::text) fn set(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
+pub(crate) fn set(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
     let path = cursor.word("ID.NAME")?;
     let value = cursor.word("the value")?;
     cursor.mark(&path.text, "ref", path.place.clone());

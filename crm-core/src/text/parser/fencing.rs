@@ -1,9 +1,9 @@
 //! `fencing_topology`: levels for every node, or for named ones.
 
-use super::{Cursor, Parsed, check_id, unexpected};
-use crate::check::Diagnostic;
-use crate::check::known::FENCING;
+use super::cursor::{Cursor, Parsed, check_id, unexpected};
 use crate::cib::{FencingRule, FencingTarget};
+use crate::diagnostic::Diagnostic;
+use crate::known::FENCING;
 use crate::text::lexer::Token;
 use crate::text::statement::StatementKind;
 
@@ -11,7 +11,7 @@ const EXPECTED: &str =
     "NODE:, pattern:REGEX or attr:NAME=VALUE, then levels, as in `alpha: ipmi pdu1,pdu2`";
 
 /// `fencing_topology [TARGET] LEVEL.. [TARGET LEVEL..]..`; a level is `DEVICE[,DEVICE..]`.
-pub(in crate::text) fn topology(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
+pub(crate) fn topology(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
     let mut rules: Vec<FencingRule> = Vec::new();
     let first = cursor.word(EXPECTED)?;
     cursor.mark(FENCING, "", first.place.clone());

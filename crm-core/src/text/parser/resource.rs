@@ -1,12 +1,15 @@
 //! Parses nodes, primitives, templates, groups, clones and tags.
 
+use super::cursor::{Cursor, Parsed, check_id, none_of, unexpected};
 use super::sets::{self, Section, next_section};
-use super::{Cursor, Parsed, agent_name, check_id, unexpected};
-use crate::check::{Diagnostic, known, nearest};
-use crate::cib::{Cib, Definition, Node, NvSet, Op, Primitive, Section as Layout};
+use super::words::agent_name;
+use crate::cib::{Definition, Node, NvSet, Op, Primitive, Section as Layout};
+use crate::diagnostic::Diagnostic;
+use crate::known;
+use crate::nearest::nearest;
 use crate::text::{CloneStatement, GroupStatement, StatementKind};
 
-pub(in crate::text) fn node(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
+pub(crate) fn node(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
     const ENDS: &[&str] = &["attributes", "utilization"];
     let id = cursor.value("$id=").or_else(|| cursor.label().map(str::to_owned));
     let token = cursor.word("the node's name")?;
@@ -38,12 +41,12 @@ pub(in crate::text) fn node(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
 const ENDS: &[&str] =
     &["params", "meta", "utilization", "operations", "op", "op_params", "op_meta"];
 
-pub(in crate::text) fn primitive(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
+pub(crate) fn primitive(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
     let (primitive, bare) = settings(cursor, "primitive")?;
     Ok(StatementKind::Primitive(primitive, bare))
 }
 
-pub(in crate::text) fn template(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
+pub(crate) fn template(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
     let (template, bare) = settings(cursor, "template")?;
     Ok(StatementKind::Definition(Definition::Template(template), bare))
 }
@@ -70,7 +73,7 @@ fn settings(cursor: &mut Cursor<'_>, what: &str) -> Parsed<(Box<Primitive>, bool
         // Only the first section may lack its keyword.
         let nameless = cursor.peek().filter(|token| !ENDS.iter().any(|end| token.is(end)));
         if let Some(token) = nameless.filter(|_| !written.is_empty()) {
-            return Err(super::none_of(token, &ENDS[..5]));
+            return Err(none_of(token, &ENDS[..5]));
         }
         let Some(part) = next_section(cursor, &ENDS[..5])? else { break };
         let section = Section { object: &id, part, ends: ENDS };
@@ -163,7 +166,7 @@ fn holder(cursor: &mut Cursor<'_>, id: &str) -> Parsed<(Option<String>, NvSet, N
     Ok((description, params, meta))
 }
 
-pub(in crate::text) fn group(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
+pub(crate) fn group(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
     let id = cursor.id("group")?;
     let mut members: Vec<String> = Vec::new();
     let empty = cursor.keyword(&["("]).map(|_| cursor.one_of(&[")"])).transpose()?.is_some();
@@ -185,7 +188,7 @@ pub(in crate::text) fn group(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
     Ok(StatementKind::Group(GroupStatement { id, description, members, params, meta }))
 }
 
-pub(in crate::text) fn clone(cursor: &mut Cursor<'_>, ms: bool) -> Parsed<StatementKind> {
+pub(crate) fn clone(cursor: &mut Cursor<'_>, ms: bool) -> Parsed<StatementKind> {
     let id = cursor.id(if ms { "promotable clone" } else { "clone" })?;
     let (child, place) = cursor.reference("the resource to clone")?;
     cursor.mark(&id, format!("ref/{child}"), place);
@@ -193,7 +196,7 @@ pub(in crate::text) fn clone(cursor: &mut Cursor<'_>, ms: bool) -> Parsed<Statem
     Ok(StatementKind::Clone(CloneStatement { id, description, child, ms, params, meta }))
 }
 
-pub(in crate::text) fn tag(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
+pub(crate) fn tag(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
     let token = cursor.word("the id of the tag")?;
     let id = token.text.strip_suffix(':').unwrap_or(&token.text).to_owned();
     check_id(&id, token)?;
@@ -205,19 +208,4 @@ pub(in crate::text) fn tag(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
         members.push(member);
     }
     Ok(StatementKind::Definition(Definition::Tag { id, members }, false))
-}
-
-/// Reads one object in XML. As in crmsh, the resources inside it have statements of their own.
-pub(in crate::text) fn xml(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
-    let token = cursor.word("an XML element")?;
-    let wrong = |why: String| Diagnostic::error("CRM0050", &token.place, why);
-    let cib: Cib = crate::xml::load_element(&token.text).map_err(|problem| wrong(problem.text))?;
-    let (mut statements, mut errors) = crate::text::parse("", &crate::text::show(&cib));
-    if let Some(error) = errors.pop() {
-        return Err(Box::new(error.placed(&token.place)));
-    }
-    let statement = statements.pop().ok_or_else(|| wrong("the element is empty".to_owned()))?;
-    cursor.notation = statement.notation;
-    cursor.mark(&statement.kind.key().unwrap_or_default(), "", token.place.clone());
-    Ok(statement.kind)
 }

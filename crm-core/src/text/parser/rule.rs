@@ -1,26 +1,12 @@
 //! Parses rules.
 
-use super::{Cursor, Parsed, constraint, none_of, unexpected};
-use crate::check::Diagnostic;
+use super::cursor::{Cursor, Parsed, none_of, unexpected};
+use super::words::{role_at, score_word};
 use crate::cib::{NvSet, Rule, Score, Term};
-use crate::text::grammar::values;
+use crate::diagnostic::Diagnostic;
+use crate::known::DATE_FIELDS;
+use crate::text::values::values;
 
-/// The fields of a calendar pattern or a duration. `yearsdays` is how old schemas spell `yeardays`.
-pub(crate) const DATE_FIELDS: [&str; 13] = [
-    "seconds",
-    "minutes",
-    "hours",
-    "days",
-    "weekdays",
-    "monthdays",
-    "yeardays",
-    "yearsdays",
-    "weeks",
-    "months",
-    "years",
-    "weekyears",
-    "moon",
-];
 /// Deepest nesting of parentheses.
 const DEPTH_MAX: usize = 32;
 
@@ -41,7 +27,7 @@ fn rule(cursor: &mut Cursor<'_>, depth: usize) -> Parsed<Rule> {
     out.id = cursor.id_after("$id=")?;
     out.role = cursor.value("$role=").or_else(|| cursor.value("role="));
     if let Some(role) = &out.role {
-        constraint::role_at(role, &cursor.last().place)?;
+        role_at(role, &cursor.last().place)?;
     }
     if let Some(word) = cursor.label() {
         // A word that is no score names a node attribute.
@@ -50,7 +36,7 @@ fn rule(cursor: &mut Cursor<'_>, depth: usize) -> Parsed<Rule> {
             || word.is_empty()
             || word.contains(':')
         {
-            constraint::score_word(word, cursor.last())?;
+            score_word(word, cursor.last())?;
         }
         out.set_score(word);
     }

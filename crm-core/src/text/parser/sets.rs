@@ -1,8 +1,10 @@
 //! Parses attribute sets, and the statements that consist of one.
 
-use super::{Cursor, Parsed, check_id, none_of, rule, unexpected};
-use crate::check::{Diagnostic, Place};
+use super::cursor::{Cursor, Parsed, check_id, is_id, none_of, unexpected};
+use super::rule;
+use super::words::score_word;
 use crate::cib::{Block, Nv, NvSet, Options, Pair, Score};
+use crate::diagnostic::{Diagnostic, Place};
 use crate::text::StatementKind;
 use std::collections::BTreeSet;
 
@@ -27,7 +29,7 @@ pub(crate) fn pair(key: &str, value: Option<String>, place: &Place) -> Parsed<Pa
     let why = if pair.name.is_empty() && pair.reference.is_none() {
         "there is no name before the `=`".to_owned()
     } else if !is_name(key, pair.value.is_some())
-        || pair.id.iter().chain(&pair.reference).any(|id| !super::is_id(id))
+        || pair.id.iter().chain(&pair.reference).any(|id| !is_id(id))
     {
         format!("`{key}` is not a name")
     } else if pair.reference.is_some() && pair.value.is_some() {
@@ -99,7 +101,7 @@ pub(super) fn block(cursor: &mut Cursor<'_>, section: &Section<'_>) -> Parsed<Bl
     }
     out.id = cursor.id_after("$id=")?;
     if let Some(word) = cursor.label() {
-        out.score = Some(super::constraint::score_word(word, cursor.last())?);
+        out.score = Some(score_word(word, cursor.last())?);
     }
     out.rules = rule::rules(cursor)?;
     pairs(cursor, &mut out, section)?;
@@ -130,7 +132,7 @@ pub(super) fn next_section(
 }
 
 /// Reads `property`, `rsc_defaults` or `op_defaults`.
-pub(in crate::text) fn options(cursor: &mut Cursor<'_>, kind: Options) -> Parsed<StatementKind> {
+pub(crate) fn options(cursor: &mut Cursor<'_>, kind: Options) -> Parsed<StatementKind> {
     let object = format!("{}:", kind.word());
     let first = cursor.word("NAME=VALUE")?;
     cursor.at -= 1;

@@ -1,12 +1,11 @@
 //! Writes constraints and fencing levels.
 
-use super::JOIN;
-use super::words::{option, pairs, rules, word};
-use crate::check::known;
+use super::words::{JOIN, option, pairs, rules, word};
 use crate::cib::{
     Constraint, FencingRule, FencingTarget, Location, LocationTarget, Notation, OrderAction,
-    OrderKind, ResourceSet, RscTicket,
+    OrderKind, ResourceSet, RscTicket, kind_word,
 };
+use crate::known;
 use std::fmt::Write as _;
 
 /// Writes the fencing levels. Those without a target come first, because they can be read back only
@@ -36,15 +35,6 @@ pub(super) fn fencing(rules: &[FencingRule]) -> String {
         out.push_str(&levels.join(" "));
     }
     out
-}
-
-/// Returns the name of an order's kind.
-pub(crate) const fn kind_word(kind: OrderKind) -> &'static str {
-    match kind {
-        OrderKind::Mandatory => "Mandatory",
-        OrderKind::Optional => "Optional",
-        OrderKind::Serialize => "Serialize",
-    }
 }
 
 pub(super) fn constraint(constraint: &Constraint, notation: &Notation) -> String {

@@ -1,7 +1,6 @@
 //! Writes option sets, templates, tags, alerts and access rules.
 
-use super::JOIN;
-use super::words::{blocks, content, option, ordered, statement, value, word};
+use super::words::{JOIN, blocks, content, option, ordered, statement, value, word};
 use crate::cib::{
     Acl, AclKind, Alert, AlertPart, Block, Definition, Notation, Options, Permission,
 };

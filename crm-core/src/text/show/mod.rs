@@ -5,16 +5,13 @@ mod definition;
 mod resource;
 mod words;
 
-use crate::check::known;
 use crate::cib::{AclKind, Cib, Definition, Notation, Options, Resource};
+use crate::known;
 use std::collections::BTreeSet;
 use std::fmt;
 
-pub(crate) use constraint::kind_word;
 pub(crate) use definition::permission;
 pub(crate) use words::{pair, rules};
-
-const JOIN: &str = " \\\n\t";
 
 /// One object as a statement. It is displayed with its comments and a final line feed.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,7 +1,6 @@
 //! Writes nodes, volumes and resources.
 
-use super::JOIN;
-use super::words::{blocks, line, option, ordered, pairs, statement, value, word};
+use super::words::{JOIN, blocks, line, option, ordered, pairs, statement, value, word};
 use crate::cib::{
     Bundle, CloneResource, Group, Node, Notation, NvSet, Primitive, Volume, show_size,
 };

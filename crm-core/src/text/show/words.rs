@@ -1,6 +1,5 @@
 //! Writes what many statements have: values, attribute sets and rules.
 
-use super::JOIN;
 use crate::cib::{Block, Notation, Nv, NvSet, Rule, Term};
 use std::fmt::Write as _;
 
@@ -190,3 +189,5 @@ fn term(term: &Term) -> String {
         }
     }
 }
+
+pub(super) const JOIN: &str = " \\\n\t";

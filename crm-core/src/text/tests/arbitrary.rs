@@ -1,12 +1,12 @@
 //! Generates random CIBs for property tests.
 
-use crate::check::known::OP_ATTRIBUTES;
 use crate::cib::{
     AgentName, Bundle, Cib, CloneResource, Colocation, Constraint, Container, Engine, FencingRule,
     FencingTarget, Group, Location, LocationTarget, Network, Node, Nv, NvSet, Op, Order,
     OrderAction, OrderKind, PortMapping, Primitive, Replica, Resource, ResourceSet, Role, Score,
     Section, SetMember, StorageMapping, Volume,
 };
+use crate::known::OP_ATTRIBUTES;
 use proptest::collection::{btree_map, vec};
 use proptest::option;
 use proptest::prelude::*;

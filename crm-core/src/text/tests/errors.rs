@@ -1,8 +1,11 @@
 //! Each kind of mistake is refused with its place, a caret and the nearest known name.
 
-use super::super::{Session, read};
-use crate::check::{AgentInfo, Diagnostic, ListedAgents, Severity};
+use super::super::Session;
+use crate::catalog::{AgentInfo, ListedAgents};
+use crate::check::validate;
 use crate::cib::Cib;
+use crate::diagnostic::{Diagnostic, Severity, Spans};
+use crate::text::session::read;
 
 fn catalog() -> ListedAgents {
     let agent = |name: &str, params: &[(&str, bool)]| {
@@ -28,7 +31,7 @@ fn wrong(text: &str) -> Vec<Diagnostic> {
     let mut session = Session::new(Cib::default(), 1).with_catalog(Box::new(catalog()));
     match read("f.crm", text, &mut session) {
         Err(wrong) => wrong,
-        Ok(()) => session.validate(&catalog()),
+        Ok(()) => validate(session.cib(), session.spans(), &catalog()),
     }
 }
 
@@ -123,7 +126,7 @@ fn an_agent_without_readable_metadata_takes_all_parameters() {
     let agents = ListedAgents([("ocf:own:db".to_owned(), AgentInfo::undescribed())].into());
     let mut session = Session::new(Cib::default(), 1).with_catalog(Box::new(agents.clone()));
     read("f.crm", "primitive db ocf:own:db params any=1\n", &mut session).unwrap();
-    let told = session.validate(&agents);
+    let told = validate(session.cib(), session.spans(), &agents);
     let codes: Vec<_> = told.iter().map(|d| (d.severity, d.code.as_str())).collect();
     assert_eq!(codes, [(Severity::Warning, "CRM0029")]);
 }
@@ -226,7 +229,7 @@ fn an_id_is_in_use_however_its_object_came() {
     let ways: [&dyn Fn(&mut Session); 4] = [
         &|session| *session = Session::new(with_b(), 1),
         &|session| session.committed(with_b(), 2),
-        &|session| session.replace(with_b(), crate::check::Spans::new()),
+        &|session| session.replace(with_b(), Spans::new()),
         &|session| read("t", "primitive a Dummy\nrename a b\n", session).unwrap(),
     ];
     for way in ways {
@@ -305,6 +308,6 @@ fn a_stored_configuration_beyond_the_bounds_can_be_changed() {
         ))
     };
     let (before, after) = (stored(150_000, ""), stored(140_000, "primitive b Dummy"));
-    let found = crate::check::findings(&before, &after, &crate::check::Spans::new(), &catalog());
+    let found = crate::check::findings(&before, &after, &Spans::new(), &catalog());
     assert_eq!(found.errors, []);
 }

@@ -5,6 +5,9 @@ mod errors;
 mod sharing;
 
 use super::{Event, Session, read, show};
+use crate::catalog::{AgentInfo, ListedAgents};
+use crate::diagnostic::Spans;
+
 use crate::cib::{Cib, Resource};
 use crate::yaml;
 use arbitrary::sorted;
@@ -296,8 +299,8 @@ fn fencing_levels_name_fencing_devices_and_nodes_that_are_there() {
     let c = cib(&format!(
         "{LEVELS}node alpha\nprimitive d Dummy\nfencing_topology alpha: f1,f9 d omega: f2 pattern:( f3\n"
     ));
-    let catalog = crate::check::ListedAgents::default();
-    let found = crate::check::validate(&c, &crate::check::Spans::new(), &catalog);
+    let catalog = ListedAgents::default();
+    let found = crate::check::validate(&c, &Spans::new(), &catalog);
     let levels: Vec<_> = found
         .iter()
         .filter(|d| d.code != "CRM0014")
@@ -320,9 +323,9 @@ fn parameters_of_fencing_devices_are_those_of_the_agent_and_of_the_cluster() {
         "primitive f stonith:fence_a params ip=1 adress=2 pcmk_host_list=x pcmk_reboot_retires=3 pcmk_list_timeout=4\n",
     );
     let params = [("ip".to_owned(), true), ("address".to_owned(), false)].into();
-    let info = crate::check::AgentInfo::new(params);
-    let catalog = crate::check::ListedAgents([("stonith:fence_a".to_owned(), info)].into());
-    let found = crate::check::validate(&c, &crate::check::Spans::new(), &catalog);
+    let info = AgentInfo::new(params);
+    let catalog = ListedAgents([("stonith:fence_a".to_owned(), info)].into());
+    let found = crate::check::validate(&c, &Spans::new(), &catalog);
     let told: Vec<_> =
         found.iter().map(|d| (d.code.as_str(), d.help.as_deref().unwrap_or_default())).collect();
     assert_eq!(

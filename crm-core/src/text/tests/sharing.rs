@@ -1,7 +1,9 @@
 //! Tests of rules, references, templates and tags.
 
 use super::cib;
-use crate::check::{ListedAgents, Spans, validate};
+use crate::catalog::ListedAgents;
+use crate::check::validate;
+use crate::diagnostic::Spans;
 use crate::merge::{Choices, merge};
 use crate::text::show;
 use crate::xml::{Facts, parse_time_ms};

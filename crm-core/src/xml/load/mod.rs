@@ -7,10 +7,15 @@ mod definitions;
 mod resources;
 mod sets;
 
+use super::limits::parse;
+use super::problem::{PROBLEMS_MAX, Problem};
+use super::reader::{Reader, ids};
 use super::tree::Element;
 use super::write::OWN;
-use super::{Problem, Reader, ids, parse, shape, upgraded};
+use super::{shape, upgraded};
 use crate::cib::{Cib, FencingTarget, Node, Notation, NvSet, Options, element_of};
+use crate::diagnostic::Diagnostic;
+use crate::known::FENCING;
 use std::collections::BTreeSet;
 
 /// The sections of the configuration, with the elements of their objects.
@@ -50,11 +55,11 @@ struct Loader<'a> {
     starts: Vec<(String, usize)>,
 }
 
+/// Reads the statements of the comments into a configuration, with their problems.
+type ReadStatements = fn(&str) -> (Cib, Vec<Diagnostic>);
+
 /// Reads a whole CIB, its configuration, one section, or one object.
-///
-/// # Errors
-/// Returns all parts that are invalid or not supported, each with its place.
-pub fn load(text: &str) -> Result<Loaded, Vec<Problem>> {
+pub(crate) fn load(text: &str, statements: ReadStatements) -> Result<Loaded, Vec<Problem>> {
     let parsed = parse(text)?;
     let root = Element::Parsed(parsed.root_element());
     let old = upgraded::is_old(root.attr("validate-with"));
@@ -70,7 +75,7 @@ pub fn load(text: &str) -> Result<Loaded, Vec<Problem>> {
         starts: Vec::new(),
     };
     if root.name() == "configuration" {
-        loader.own_comments(root);
+        loader.own_comments(root, statements);
     }
     for port in ["remote-tls-port", "remote-clear-port"] {
         loader.unsupported(outer, port);
@@ -93,23 +98,13 @@ pub fn load(text: &str) -> Result<Loaded, Vec<Problem>> {
     }
 }
 
-/// Reads the element of the statement `xml`.
-pub(crate) fn load_element(text: &str) -> Result<Cib, Problem> {
-    let Loaded { cib, .. } = load(text).map_err(|mut problems| problems.swap_remove(0))?;
-    if cib.keys().len() - cib.resource_ids().len() + cib.resources.len() > 1 {
-        let why = "this is more than one object: read it with `load update FILE`";
-        return Err(Problem::new((1, 1), "CRM0050", why.to_owned()));
-    }
-    Ok(cib)
-}
-
 fn unescaped(comment: &str) -> String {
     comment.replace("&#45;", "-")
 }
 
 impl<'a> Loader<'a> {
     /// Reads the comments in which the writer keeps what Pacemaker's CIB has no form for.
-    fn own_comments(&mut self, root: Element<'a>) {
+    fn own_comments(&mut self, root: Element<'a>, statements: ReadStatements) {
         let mut text = String::new();
         for own in root.comments(is_object).into_iter().filter_map(|c| c.strip_prefix(OWN)) {
             match own.strip_prefix("ids ") {
@@ -119,11 +114,11 @@ impl<'a> Loader<'a> {
                 None => text.extend([&unescaped(own), "\n"]),
             }
         }
-        let mut session = crate::text::Session::for_file();
-        for error in crate::text::read("", &text, &mut session).err().into_iter().flatten() {
+        let (cib, wrong) = statements(&text);
+        for error in wrong {
             self.reader.wrong(root, format!("in a comment `{OWN}..`: {}", error.message));
         }
-        self.cib = session.finish().0;
+        self.cib = cib;
     }
 
     /// Refuses unknown elements, and warns about unknown attributes.
@@ -149,7 +144,7 @@ impl<'a> Loader<'a> {
     }
 
     fn left_out(&mut self, element: Element<'a>, what: &str) {
-        if self.reader.out.warnings.len() < super::PROBLEMS_MAX {
+        if self.reader.out.warnings.len() < PROBLEMS_MAX {
             self.reader
                 .out
                 .warnings
@@ -247,7 +242,7 @@ impl<'a> Loader<'a> {
                 rule.target = FencingTarget::Every;
             }
         }
-        self.note(element, crate::check::known::FENCING);
+        self.note(element, FENCING);
     }
 
     /// Reads the attribute sets of an element that have this keyword in the configure text.

@@ -1,9 +1,9 @@
 //! Writes constraints.
 
-use super::nvsets::{Ids, element};
+use super::nvsets::{Ids, element, score};
 use crate::cib::{
     Cib, Colocation, Constraint, Location, LocationTarget, Notation, Order, OrderAction, OrderKind,
-    ResourceSet, RscTicket, Score,
+    ResourceSet, RscTicket, kind_word,
 };
 use crate::xml::Tag;
 
@@ -28,16 +28,6 @@ pub(super) fn all(cib: &Cib, ids: &mut Ids) -> Vec<Tag> {
     }
     out.extend(cib.rsc_tickets.iter().map(|c| ticket(c, cib.notation_of(&c.id), ids)));
     out
-}
-
-/// Returns a score as Pacemaker writes it.
-#[must_use]
-pub(in crate::xml) fn score(score: Score) -> String {
-    match score {
-        Score::INF => "INFINITY".to_owned(),
-        Score::NEG_INF => "-INFINITY".to_owned(),
-        other => other.value().to_string(),
-    }
 }
 
 fn location(c: &Location, notation: &Notation) -> Tag {
@@ -74,7 +64,7 @@ fn order(c: &Order, notation: &Notation) -> Tag {
     let written = !notation.implied || c.kind != OrderKind::Mandatory;
     let tag = Tag::new("rsc_order")
         .with("id", &c.id)
-        .maybe("kind", written.then(|| crate::text::show::kind_word(c.kind)))
+        .maybe("kind", written.then(|| kind_word(c.kind)))
         .maybe("require-all", c.legacy.require_all)
         .maybe("symmetrical", c.symmetrical);
     if !c.sets.is_empty() {

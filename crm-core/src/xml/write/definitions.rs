@@ -23,7 +23,7 @@ fn references(element: &str, ids: &[String]) -> Vec<Tag> {
     ids.iter().map(|id| Tag::new(element).with("id", id)).collect()
 }
 
-fn part((element, value): (&str, &str), id: &str, part: &AlertPart, ids: &mut Ids) -> Tag {
+fn part(element: &str, value: &str, id: &str, part: &AlertPart, ids: &mut Ids) -> Tag {
     Tag::new(element)
         .with("id", id)
         .with(value, &part.value)
@@ -33,7 +33,7 @@ fn part((element, value): (&str, &str), id: &str, part: &AlertPart, ids: &mut Id
 }
 
 fn alert(alert: &Alert, ids: &mut Ids) -> Tag {
-    let mut out = part(("alert", "path"), &alert.id, &alert.agent, ids);
+    let mut out = part("alert", "path", &alert.id, &alert.agent, ids);
     let mut select = Tag::new("select");
     for kind in &alert.select {
         let names = alert.watched.iter().filter(|_| kind == "attributes");
@@ -47,7 +47,7 @@ fn alert(alert: &Alert, ids: &mut Ids) -> Tag {
     out.children.extend((!alert.select.is_empty()).then_some(select));
     for (number, recipient) in (1..).zip(&alert.recipients) {
         let id = ids.new_one(&format!("{}-recipient-{number}", alert.id));
-        out.children.push(part(("recipient", "value"), &id, recipient, ids));
+        out.children.push(part("recipient", "value", &id, recipient, ids));
     }
     out
 }

@@ -2,7 +2,7 @@
 //! configuration and status.
 //!
 //! Replicated volumes have no form in Pacemaker's CIB and are left out, like the node attributes
-//! that the cluster keeps for itself ([`is_internal`]). [`to_xml`] keeps volumes in comments.
+//! that the cluster keeps for itself ([`is_internal`]). `text::to_xml` keeps volumes in comments.
 
 mod constraints;
 mod definitions;
@@ -10,10 +10,13 @@ mod nvsets;
 mod resources;
 mod status;
 
-use super::{Document, Tag};
+use super::Tag;
+use super::document::Document;
 use crate::cib::{AclKind, Block, Cib, FencingRule, FencingTarget, Notation, Options, element_of};
-pub(super) use constraints::score;
+use crate::known::FENCING;
 use nvsets::Ids;
+pub(super) use nvsets::score;
+pub use status::{FEATURE_SET, is_internal};
 
 /// Begins a comment that holds what Pacemaker's CIB has no form for.
 pub(super) const OWN: &str = "crm: ";
@@ -22,16 +25,6 @@ pub(super) const EVERY_NODE: &str = "^.+";
 
 /// The schema of the documents.
 const SCHEMA: &str = "pacemaker-3.9";
-/// The feature set that Pacemaker 2.1.5 writes. Its tools refuse documents with a newer one.
-pub const FEATURE_SET: &str = "3.16.1";
-
-/// Returns whether the cluster keeps this node attribute for itself. `#health` attributes are set
-/// by agents.
-#[must_use]
-pub fn is_internal(attribute: &str) -> bool {
-    attribute.starts_with('#') && !attribute.starts_with("#health")
-}
-
 /// Returns the root element `cib`.
 #[must_use]
 pub fn write(document: &Document) -> Tag {
@@ -47,15 +40,11 @@ fn root() -> Tag {
     tag.with("epoch", 0).with("num_updates", 0).with("admin_epoch", 0)
 }
 
-/// Returns a CIB without a status, from which [`super::load()`] reads the whole configuration
-/// again.
-#[must_use]
-pub fn to_xml(cib: &Cib) -> String {
+/// Returns a CIB without a status, with the comments of its objects. Each line of `own` becomes a
+/// comment too.
+pub(crate) fn with_comments(cib: &Cib, mut own: String) -> Tag {
     let mut inner = configuration(cib);
     arrange(cib, &mut inner, "", true);
-    let rest =
-        Cib { volumes: cib.volumes.clone(), notation: cib.notation.clone(), ..Cib::default() };
-    let mut own = crate::text::show(&rest).replace(" \\\n\t", " ");
     let ((mut ids, references), keys) = (cib.links(), cib.keys());
     ids.retain(|link| {
         link.element != "operations"
@@ -66,7 +55,7 @@ pub fn to_xml(cib: &Cib) -> String {
         own += &ids.iter().fold("ids".to_owned(), |line, link| line + " " + &link.id);
     }
     inner.children.extend(own.lines().map(|line| Tag::comment(&format!("{OWN}{line}"))));
-    root().containing([inner, Tag::new("status")]).to_string()
+    root().containing([inner, Tag::new("status")])
 }
 
 /// Returns the keyword of a child whose place in its object is kept in a [`Notation`].
@@ -90,7 +79,7 @@ fn arrange(cib: &Cib, tag: &mut Tag, parent: &str, comments: bool) {
     {
         ("nvpair" | "operations" | "resource_set" | "obj_ref" | "role" | "role_ref", _) => return,
         ("node", _) => format!("node:{}", tag.get("uname").unwrap_or_default()),
-        ("fencing-topology", _) => crate::check::known::FENCING.to_owned(),
+        ("fencing-topology", _) => FENCING.to_owned(),
         (_, Some(kind)) => kind.key(id),
         (_, None) if let Some(id) = tag.get("id-ref") => {
             format!("{}:{id}", parent.replace("crm_config", "property"))

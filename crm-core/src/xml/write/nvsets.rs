@@ -1,7 +1,7 @@
 //! Writes attribute sets and rules. Each element gets the id that crmsh would give it.
 
-use super::score;
 use crate::cib::{Block, Cib, NvSet, Rule, Score, Term, element_of, numbered};
+use crate::known::DATE_FIELDS;
 use crate::xml::Tag;
 use std::collections::BTreeSet;
 
@@ -96,9 +96,7 @@ impl Ids {
             Term::Date(set) => element("date_expression", set),
         };
         let id = self.new_one(&format!("{owner}-expression"));
-        let field = |(name, _): &mut (String, String)| {
-            crate::text::parser::rule::DATE_FIELDS.contains(&name.as_str())
-        };
+        let field = |(name, _): &mut (String, String)| DATE_FIELDS.contains(&name.as_str());
         let attributes: Vec<_> = tag.attributes.extract_if(.., field).collect();
         if !attributes.is_empty() {
             let name =
@@ -109,5 +107,15 @@ impl Ids {
             );
         }
         tag.with("id", id)
+    }
+}
+
+/// Returns a score as Pacemaker writes it.
+#[must_use]
+pub(crate) fn score(score: Score) -> String {
+    match score {
+        Score::INF => "INFINITY".to_owned(),
+        Score::NEG_INF => "-INFINITY".to_owned(),
+        other => other.value().to_string(),
     }
 }

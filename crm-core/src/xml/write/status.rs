@@ -1,9 +1,9 @@
 //! Writes the status: the nodes' states, transient attributes and operation histories.
 
-use super::{FEATURE_SET, is_internal};
 use crate::lrm::{Exec, OpRecord, RscRecord};
 use crate::status::NodeView;
-use crate::xml::{Document, Tag};
+use crate::xml::Tag;
+use crate::xml::document::Document;
 use std::collections::BTreeMap;
 
 /// The planner named in operations that no known plan has ordered.
@@ -127,4 +127,14 @@ const fn code(exec: Exec) -> i32 {
         Exec::NotConnected => 8,
         Exec::Invalid => 9,
     }
+}
+
+/// The feature set that Pacemaker 2.1.5 writes. Its tools refuse documents with a newer one.
+pub const FEATURE_SET: &str = "3.16.1";
+
+/// Returns whether the cluster keeps this node attribute for itself. `#health` attributes are set
+/// by agents.
+#[must_use]
+pub fn is_internal(attribute: &str) -> bool {
+    attribute.starts_with('#') && !attribute.starts_with("#health")
 }

@@ -5,7 +5,8 @@ use crate::cib::{Cib, Constraint, FencingTarget, NvSet, Resource};
 use crate::lrm::{self, NodeRecord};
 use crate::status::{ExecStatus, NodeStatus, NodeView, OpResult};
 use crate::text::tests::{arbitrary, cib};
-use crate::xml::{Document, read};
+use crate::xml::document::Document;
+use crate::xml::read;
 use proptest::prelude::*;
 
 /// Adds the resources that the constraints of a random CIB name, and makes its node ids unique.

@@ -1,12 +1,12 @@
 //! Reads constraints and fencing levels.
 
 use super::Reader;
-use crate::check::Place;
-use crate::check::known::FENCING;
 use crate::cib::{
     Cib, Colocation, Constraint, FencingRule, FencingTarget, Location, LocationTarget, LossPolicy,
     NvSet, Order, OrderAction, OrderKind, ResourceSet, Role, RscTicket, Rule, Score, SetMember,
 };
+use crate::diagnostic::Place;
+use crate::known::FENCING;
 use crate::text::parser::{is_id, order_kind, set_option};
 use crate::yaml::placed::Spanned;
 use crate::yaml::raw::{self, Word};

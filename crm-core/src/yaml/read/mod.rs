@@ -9,9 +9,11 @@ mod sets;
 use super::comments::{self, Starts};
 use super::placed::{Blocks, Spanned};
 use super::raw::{self, Word};
-use crate::check::known::FENCING;
-use crate::check::{AgentCatalog, Diagnostic, Place, Severity, Spans, nearest};
+use crate::catalog::AgentCatalog;
 use crate::cib::{Cib, Node, Notation, Options, Replica, Volume, parse_size};
+use crate::diagnostic::{Diagnostic, Place, Severity, Spans};
+use crate::known::FENCING;
+use crate::nearest::nearest;
 use crate::text::parser::is_id;
 use std::sync::Arc;
 

@@ -1,11 +1,12 @@
 //! Reads resources.
 
 use super::Reader;
-use crate::check::{Place, resolve};
+use crate::catalog::resolve;
 use crate::cib::{
     AgentName, Bundle, CloneResource, Container, Engine, Group, Network, Op, PortMapping,
     Primitive, Resource, Section, Shared, StorageMapping,
 };
+use crate::diagnostic::Place;
 use crate::text::parser::agent_name;
 use crate::yaml::placed::{Blocks, Spanned};
 use crate::yaml::raw::{self, Word};

@@ -1,8 +1,8 @@
 //! Reads attribute sets and rules.
 
 use super::Reader;
-use crate::check::Place;
 use crate::cib::{Block, NvSet, Options, Rule, Score};
+use crate::diagnostic::Place;
 use crate::text::parser::{self, fragment};
 use crate::yaml::placed::{Blocks, Pairs};
 

@@ -1,7 +1,7 @@
 //! The names that the configuration language supports: statements, cluster properties, meta
 //! attributes and operation attributes.
 
-use super::nearest::Risk;
+use crate::nearest::Risk;
 
 /// The name of the single object that contains all fencing levels.
 pub(crate) const FENCING: &str = "fencing_topology";
@@ -367,3 +367,20 @@ pub(crate) fn moved_property(name: &str) -> Option<&'static str> {
         _ => None,
     }
 }
+
+/// The fields of a calendar pattern or a duration. `yearsdays` is how old schemas spell `yeardays`.
+pub(crate) const DATE_FIELDS: [&str; 13] = [
+    "seconds",
+    "minutes",
+    "hours",
+    "days",
+    "weekdays",
+    "monthdays",
+    "yeardays",
+    "yearsdays",
+    "weeks",
+    "months",
+    "years",
+    "weekyears",
+    "moon",
+];

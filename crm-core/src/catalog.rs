@@ -1,8 +1,8 @@
 //! Information about agents. It is read through a trait, because this package does not access
 //! files.
 
-use super::nearest::nearest;
 use crate::cib::{AgentName, Cib, Primitive};
+use crate::nearest::nearest;
 use std::collections::BTreeMap;
 use std::fmt;
 

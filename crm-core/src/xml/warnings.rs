@@ -1,12 +1,14 @@
 //! Finds parts that Pacemaker accepts silently but that are probably mistakes: unknown names and
 //! values, duplicate ids, and loops.
 
+use super::problem::{PROBLEMS_MAX, Problem};
+use super::reader::Reader;
 use super::shape::{self, Shape, Value};
 use super::time::parse_time_ms;
 use super::tree::Element;
-use super::{PROBLEMS_MAX, Problem, Reader};
-use crate::check::{known, loops, nearest};
 use crate::cib::{Cib, Constraint, Role, Score, parse_bool, parse_duration_ms};
+use crate::nearest::nearest;
+use crate::{known, loops};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Checks the configuration of a document that was read without errors.
@@ -24,13 +26,13 @@ pub(super) fn find<'a>(root: Element<'a>, reader: &'a Reader<'a>) -> Vec<Problem
     let mut nodes: BTreeSet<&str> = reader.out.uuids.keys().map(String::as_str).collect();
     nodes.extend(reader.remotes.iter().map(|(name, _)| name.as_str()));
     let all = &reader.ids;
-    let mut doubts = Doubts { resources, nodes, all, ids: BTreeMap::new(), found: Vec::new() };
-    doubts.element(configuration);
-    doubts.loops(&reader.out.cib);
-    doubts.found
+    let mut warnings = Warnings { resources, nodes, all, ids: BTreeMap::new(), found: Vec::new() };
+    warnings.element(configuration);
+    warnings.loops(&reader.out.cib);
+    warnings.found
 }
 
-struct Doubts<'a> {
+struct Warnings<'a> {
     /// Ids that constraints may refer to.
     resources: BTreeSet<&'a str>,
     nodes: BTreeSet<&'a str>,
@@ -41,7 +43,7 @@ struct Doubts<'a> {
     found: Vec<Problem>,
 }
 
-impl<'a> Doubts<'a> {
+impl<'a> Warnings<'a> {
     fn add(&mut self, problem: impl FnOnce() -> Problem) {
         if !self.full() {
             self.found.push(problem());

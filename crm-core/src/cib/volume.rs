@@ -1,0 +1,45 @@
+//! A replicated volume as configured.
+
+use serde::{Deserialize, Serialize};
+
+/// A replicated volume as configured by `crm volume create` (ADR-0004).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Volume {
+    /// Name; `drbd_resource=NAME` and `volume=NAME` of the agents refer to it.
+    pub name: String,
+    /// Usable size in bytes, a multiple of 4096. A file may have 0 for `auto`.
+    pub size_bytes: u64,
+    /// Device path shown to the system, e.g. `/dev/drbd0`; default `/dev/crm/by-name/NAME`.
+    pub device: String,
+    /// Node name and backing path (block device or file) of each replica, in order of creation.
+    pub replicas: Vec<Replica>,
+    /// TCP port of the data plane on each node's replication address.
+    pub port: u16,
+    /// First data generation, chosen once by the command that made the volume (never zero).
+    pub day0: u64,
+    /// True if the replicas start with equal data (`--assume-clean`). Otherwise all but the first
+    /// get a full sync.
+    pub assume_clean: bool,
+    /// The device has sectors of 512 bytes instead of 4096, for data from a disk with such sectors.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub small_sectors: bool,
+}
+
+/// One replica of a [`Volume`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Replica {
+    /// Name of the node.
+    pub node: String,
+    /// Backing block device or file on that node.
+    pub disk: String,
+}
+
+/// Returns the name of the volume that a primitive with this agent and these parameters manages, if
+/// any.
+pub fn volume_of<'a>(agent: &str, param: impl Fn(&str) -> Option<&'a str>) -> Option<&'a str> {
+    match agent {
+        "ocf:crm:volume" => param("volume").or_else(|| param("drbd_resource")),
+        "ocf:linbit:drbd" => param("drbd_resource"),
+        _ => None,
+    }
+}

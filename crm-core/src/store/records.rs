@@ -1,0 +1,240 @@
+//! The records that the replicated state is made of. The files beside this one change them.
+
+use crate::cib::{Cib, Volume};
+use crate::fencing::{Action, History};
+use crate::operation::{Job, JobId};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// The role of a member.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum MemberRole {
+    /// Votes and runs resources.
+    #[default]
+    Node,
+    /// Votes only. A witness is not a node of the configuration, runs no resources, is never
+    /// fenced, and hands leadership over to a node.
+    Witness,
+}
+
+impl MemberRole {
+    /// Returns true for a witness, which only votes.
+    #[must_use]
+    pub const fn is_witness(&self) -> bool {
+        matches!(self, Self::Witness)
+    }
+
+    /// Returns true for the default role, which files leave out.
+    #[must_use]
+    pub const fn is_node(&self) -> bool {
+        matches!(self, Self::Node)
+    }
+}
+
+/// A member of the cluster, by name in [`super::State::members`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Member {
+    /// Raft id; never reused (ADR-0014).
+    pub raft_id: u64,
+    /// `HOST:PORT` of the peer API.
+    pub address: String,
+    /// Its role.
+    #[serde(default, skip_serializing_if = "MemberRole::is_node")]
+    pub role: MemberRole,
+    /// `HOST:PORT` of each further link, in link order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub links: Vec<String>,
+    /// The incarnation of its daemon that has announced a clean stop (ADR-0033).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stopped: Option<u64>,
+    /// It is a witness that may change nothing (ADR-0034).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub restricted: bool,
+}
+
+impl Member {
+    /// Creates a member with one link that votes and runs resources.
+    #[must_use]
+    pub const fn new(raft_id: u64, address: String) -> Self {
+        let role = MemberRole::Node;
+        Self { raft_id, address, role, links: Vec::new(), stopped: None, restricted: false }
+    }
+
+    /// Returns its addresses, one for each link.
+    pub fn addresses(&self) -> impl Iterator<Item = &String> {
+        std::iter::once(&self.address).chain(&self.links)
+    }
+}
+
+/// An operator's request to fence a node, or confirmation that it is off.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FenceRequest {
+    /// The node.
+    pub target: String,
+    /// The fence action; `None` stands for the value of `stonith-action`.
+    pub action: Option<Action>,
+    /// The user who asks.
+    pub by: String,
+    /// Confirms that the node is off; no fence device is used.
+    pub confirm: bool,
+}
+
+/// The replicated state of fencing.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Fencing {
+    /// Results of past requests.
+    pub history: History,
+    /// Operators' requests that have not ended, by id.
+    pub requests: BTreeMap<u64, FenceRequest>,
+    /// Id of the last request.
+    pub last: u64,
+}
+
+/// A member that was removed. Its raft id is never reused, and the other members refuse its
+/// connections.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Departed {
+    /// Its name. A node that joined later may have the same one.
+    pub name: String,
+    /// Who removed it.
+    pub by: String,
+    /// Wall clock, milliseconds since the epoch.
+    pub when_ms: u64,
+    /// Fingerprint of its last certificate, if it reported one. This certificate is revoked.
+    pub certificate: Option<String>,
+}
+
+/// The certificate that a member reports.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Certificate {
+    /// SHA-256 of the certificate (DER), hex.
+    pub fingerprint: String,
+    /// True if the CA's key is on this node, so that it can admit new nodes and renew certificates.
+    pub signs: bool,
+}
+
+/// A period in which the cluster does not fence, recover or start anything.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Disarmed {
+    /// Wall clock at which it ends, milliseconds since the epoch.
+    pub until_ms: u64,
+    /// Wall clock at which it began, milliseconds since the epoch.
+    pub since_ms: u64,
+    /// The user who disarmed the cluster.
+    pub by: String,
+    /// The reason that this user gave; may be empty.
+    pub reason: String,
+}
+
+/// The build that a member reports.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Build {
+    /// Its [`super::LEVEL`].
+    pub level: u32,
+    /// Its version, for display.
+    pub version: String,
+}
+
+/// What the log records about the replicas of a volume, besides which of them are in sync.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Replicas {
+    /// The node of each replica, by the replica's number in the data plane. A node keeps its number
+    /// as long as it has a replica. An empty name marks a free number.
+    pub numbers: Vec<String>,
+    /// Identity of each node's data disk. A replica whose disk has changed has no data.
+    pub disks: BTreeMap<String, String>,
+    /// Nodes whose replica holds the volume's initial data and has not started yet.
+    pub first: BTreeSet<String>,
+    /// Nodes whose disk is used although it holds other data, which is lost.
+    #[serde(default)]
+    pub taken: BTreeSet<String>,
+    /// Nodes whose data was given up. Their replicas start without data.
+    #[serde(default)]
+    pub given_up: BTreeSet<String>,
+    /// Nodes that reported an empty replica. They are not in sync even if another node reports that
+    /// they are: its report may refer to their previous disk.
+    #[serde(default)]
+    pub empty: BTreeSet<String>,
+    /// Number of the last checkpoint that all replicas in sync are known to have stored; 0 = none.
+    /// It falls only when a person gives up data.
+    #[serde(default)]
+    pub checkpoint: u64,
+}
+
+/// An operator's decision about a replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Decision {
+    /// Use the disk although it holds other data, which is lost.
+    Take,
+    /// Use this replica's data as the data of the volume. The data of all other replicas is given
+    /// up.
+    Trust,
+    /// This replica's changes were discarded after a split brain. The recorded checkpoint may be
+    /// one of them.
+    Discard,
+    /// This replica holds the first data of a new volume, whatever the order of the replicas.
+    Source,
+}
+
+/// A volume that was found on the disks after the log was lost.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Recovered {
+    /// Its definition.
+    pub volume: Volume,
+    /// As [`Replicas::numbers`]. The metadata on the disks depends on them.
+    pub numbers: Vec<String>,
+    /// The nodes with the newest data.
+    pub in_sync: BTreeSet<String>,
+}
+
+/// A checkpoint that all replicas in sync have stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Checkpoint {
+    /// Its number.
+    pub number: u64,
+    /// Day-0 generation of the volume. An earlier volume with the same name has another one.
+    pub day0: u64,
+    /// Epoch of the in-sync record that allowed the node to report. Under another record, the
+    /// number may be one of data that was given up.
+    pub epoch: u64,
+}
+
+/// A deleted volume.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Retired {
+    /// Its last definition.
+    pub volume: Volume,
+    /// The nodes whose disk has every write.
+    pub complete: BTreeSet<String>,
+}
+
+/// A version of a secret.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SecretVersion {
+    /// Counts the versions of this file.
+    pub serial: u64,
+    /// Chosen at random by the node on which the secret was set.
+    pub id: String,
+}
+
+/// A change that waits for its confirmation.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Trial {
+    /// The version that the change makes.
+    pub version: u64,
+    /// When it is taken back: wall clock, milliseconds since the epoch.
+    pub until_ms: u64,
+    /// The configuration before and after it.
+    pub change: [Arc<Cib>; 2],
+}
+
+/// The open jobs and the last ones that have ended, oldest first.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Jobs {
+    /// The number of the newest job.
+    pub last: JobId,
+    /// The records. They are shared, because the state is copied with each batch of commands.
+    pub all: Vec<Arc<Job>>,
+}
