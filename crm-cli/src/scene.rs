@@ -14,7 +14,7 @@ use crm_core::xml::{self, Document};
 pub(crate) use crm_operations::status::scene::of_reply;
 use crm_policy::plan::NodeView;
 use crm_policy::simulate::{
-    Change, Impossible, Mind, NodeChange, TicketChange, adopt_status, assume, parse_failure,
+    Change, Impossible, NodeChange, Policy, TicketChange, adopt_status, assume, parse_failure,
     parse_outcome,
 };
 use std::path::Path;
@@ -26,7 +26,7 @@ pub(crate) struct Scene {
     /// The same without the assumptions; `None` if there are none.
     unchanged: Option<Document>,
     /// Whose decisions are predicted: crm's or Pacemaker's.
-    pub(crate) mind: Mind,
+    pub(crate) policy: Policy,
     /// The assumptions, as text.
     pub(crate) assumed: Vec<String>,
     /// Probable mistakes in the file, one line each.
@@ -53,26 +53,26 @@ pub(crate) fn load(shell: &mut Shell<'_>, args: &SceneArgs, extent: Extent) -> R
     };
     let stdin = Path::new("-");
     let path = args.cib.as_deref().or_else(|| args.pipe.then_some(stdin));
-    let (mut document, mind, warnings) = match path {
+    let (mut document, policy, warnings) = match path {
         Some(path) => {
             let how = (args.format, args.node_up.as_slice());
             let read = file(shell, path, how, at.unwrap_or_else(crm_host::wall_ms))?;
             let (mut document, warnings, format) = read;
             name_nodes(&mut document, args)?;
             document.rules.utc_offset_s = crate::clock::offset_s(document.now_ms, &shell.zone);
-            (document, mind(shell, args.decider, format), warnings)
+            (document, policy(shell, args.decider, format), warnings)
         }
         None if args.decider.is_some() => {
             let remedy = "crm simulate --cib FILE --as crm|pacemaker";
             return Err(Fail::with_remedy("`--as` needs a file: --cib FILE", remedy));
         }
-        None => (live(shell, args, at)?, Mind::Crm, Vec::new()),
+        None => (live(shell, args, at)?, Policy::Crm, Vec::new()),
     };
     let changes = changes(args)?;
-    if path.is_some() && (extent == Extent::All || mind == Mind::Crm || !changes.is_empty()) {
+    if path.is_some() && (extent == Extent::All || policy == Policy::Crm || !changes.is_empty()) {
         document.fold();
     }
-    if mind == Mind::Crm && !document.records.is_empty() && path.is_some() {
+    if policy == Policy::Crm && !document.records.is_empty() && path.is_some() {
         adopt_status(&mut document);
     }
     let unchanged = (!changes.is_empty()).then(|| document.clone());
@@ -80,7 +80,7 @@ pub(crate) fn load(shell: &mut Shell<'_>, args: &SceneArgs, extent: Extent) -> R
     for change in changes {
         assumed.push(assume(&mut document, &change).map_err(impossible)?);
     }
-    Ok(Scene { document, unchanged, mind, assumed, warnings })
+    Ok(Scene { document, unchanged, policy, assumed, warnings })
 }
 
 impl Scene {
@@ -153,19 +153,19 @@ fn live(shell: &mut Shell<'_>, args: &SceneArgs, at: Option<u64>) -> Result<Docu
 }
 
 /// Chooses whose decisions are predicted for a file. Prints a note if the operator has not chosen.
-fn mind(shell: &mut Shell<'_>, chosen: Option<Decider>, format: FileFormat) -> Mind {
-    let (mind, words) = match (chosen, format) {
-        (Some(Decider::Crm), _) => return Mind::Crm,
-        (Some(Decider::Pacemaker), _) => return Mind::Pacemaker,
+fn policy(shell: &mut Shell<'_>, chosen: Option<Decider>, format: FileFormat) -> Policy {
+    let (policy, words) = match (chosen, format) {
+        (Some(Decider::Crm), _) => return Policy::Crm,
+        (Some(Decider::Pacemaker), _) => return Policy::Pacemaker,
         (None, FileFormat::Xml) => {
-            (Mind::Pacemaker, "these are Pacemaker's decisions; `--as crm` shows crm's")
+            (Policy::Pacemaker, "these are Pacemaker's decisions; `--as crm` shows crm's")
         }
         (None, FileFormat::Crm | FileFormat::Yaml) => {
-            (Mind::Crm, "these are crm's decisions; `--as pacemaker` shows Pacemaker's")
+            (Policy::Crm, "these are crm's decisions; `--as pacemaker` shows Pacemaker's")
         }
     };
     shell.ui.say(&format!("note: {words}"));
-    mind
+    policy
 }
 
 /// Reads a CIB in XML. Also returns the warnings about it, which have been printed.

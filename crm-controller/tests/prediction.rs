@@ -3,7 +3,7 @@
 
 mod stage;
 
-use crm_policy::simulate::{Ask, Mind, live, run_as};
+use crm_policy::simulate::{Ask, Policy, live, run_as};
 use proptest::prelude::*;
 use stage::Actor;
 
@@ -58,7 +58,7 @@ fn play(nodes: &[&str], steps: &[Step]) -> Result<usize, TestCaseError> {
         let controller = &alpha.controller;
         let (state, situation) = (controller.view(), controller.situation());
         let document = live(&state.cib, &state.status, situation, alpha.now());
-        let ask = Ask { mind: Mind::Crm, plan_only: true, ..Ask::default() };
+        let ask = Ask { policy: Policy::Crm, plan_only: true, ..Ask::default() };
         let plan = controller.plan_now();
         planned += plan.summary.len();
         prop_assert_eq!(run_as(&document, ask, &[]).plan.summary, plan.summary, "{:?}", step);

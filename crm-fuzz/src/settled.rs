@@ -4,7 +4,7 @@ use crate::engine::NOW_MS;
 use crm_core::cib::Role;
 use crm_core::xml::Document;
 use crm_policy::plan::RscPicture;
-use crm_policy::simulate::{Ask, Mind, Settled, adopt_status, settle};
+use crm_policy::simulate::{Ask, Policy, Settled, adopt_status, settle};
 
 fn read(text: &str) -> Result<Document, String> {
     crm_core::xml::read(text, NOW_MS)
@@ -12,12 +12,12 @@ fn read(text: &str) -> Result<Document, String> {
 }
 
 /// Does what `crm simulate --settle` does with a CIB.
-fn settled(document: &Document, mind: Mind) -> Settled {
+fn settled(document: &Document, policy: Policy) -> Settled {
     let mut document = document.clone();
-    if mind == Mind::Crm {
+    if policy == Policy::Crm {
         adopt_status(&mut document);
     }
-    settle(&document, Ask { mind, ..Ask::default() }, &[])
+    settle(&document, Ask { policy, ..Ask::default() }, &[])
 }
 
 /// Returns what runs where, in which role. Instances of a clone are not told apart.
@@ -55,7 +55,7 @@ fn only(these: &[String], those: &[String]) -> String {
 /// When the reader refuses the document.
 pub fn compare(text: &str) -> Result<Option<String>, String> {
     let document = read(text)?;
-    let (ours, theirs) = (settled(&document, Mind::Crm), settled(&document, Mind::Pacemaker));
+    let (ours, theirs) = (settled(&document, Policy::Crm), settled(&document, Policy::Pacemaker));
     let fencing = document.cib.fencing_enabled();
     let restless = |end: &Settled| if end.at_rest { "" } else { " (never at rest)" };
     let (a, b) = (places(&ours, fencing), places(&theirs, fencing));
@@ -72,11 +72,11 @@ pub fn compare(text: &str) -> Result<Option<String>, String> {
 pub fn told(text: &str) -> Result<String, String> {
     let document = read(text)?;
     let mut lines = Vec::new();
-    for mind in [Mind::Crm, Mind::Pacemaker] {
-        for (number, round) in (1..).zip(settled(&document, mind).rounds) {
+    for policy in [Policy::Crm, Policy::Pacemaker] {
+        for (number, round) in (1..).zip(settled(&document, policy).rounds) {
             let fenced = round.fenced.keys().map(|node| format!("* Fence {node}"));
             let all: Vec<String> = round.summary.into_iter().chain(fenced).collect();
-            lines.push(format!("  {mind:?} {number}: {}", all.join(" ")));
+            lines.push(format!("  {policy:?} {number}: {}", all.join(" ")));
         }
     }
     Ok(lines.join("\n"))

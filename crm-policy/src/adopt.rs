@@ -2,7 +2,7 @@
 //! (ADR-0028). `crm-cli/src/adopt/` carries it out.
 
 use crate::plan::{ActionKind, NodeView, plan};
-use crate::simulate::{Ask, Mind, input_for, run_as};
+use crate::simulate::{Ask, Policy, input_for, run_as};
 use crm_core::cib::{Cib, Group, NvSet, Primitive, Resource, Role, Volume};
 use crm_core::xml::Document;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,9 +15,9 @@ pub const VISIBLE: [&str; 5] = ["start", "stop", "promote", "demote", "migrate_t
 
 /// Returns what runs, without fence devices.
 #[must_use]
-pub fn running(document: &Document, mind: Mind) -> Running {
+pub fn running(document: &Document, policy: Policy) -> Running {
     let mut out = Running::new();
-    for placed in plan(&input_for(document, mind)).placements {
+    for placed in plan(&input_for(document, policy)).placements {
         let id = placed.instance.resource;
         let active = placed
             .now
@@ -48,7 +48,7 @@ pub fn our_actions(document: &Document) -> BTreeSet<String> {
             document.status.nodes.remove(&node);
             document.nodes.insert(node, NodeView::GONE);
         }
-        let run = run_as(&document, Ask { mind: Mind::Crm, ..Ask::default() }, &[]);
+        let run = run_as(&document, Ask { policy: Policy::Crm, ..Ask::default() }, &[]);
         for action in &run.plan.actions {
             let ActionKind::Op(spec) = &action.kind else { continue };
             let id = crm_core::status::split_key(&spec.resource).0;
@@ -120,7 +120,7 @@ pub fn after_demotion(document: &Document) -> Running {
     }
     run_as(&document, Ask::default(), &[])
         .end
-        .map(|end| running(&end.document, Mind::Pacemaker))
+        .map(|end| running(&end.document, Policy::Pacemaker))
         .unwrap_or_default()
 }
 
@@ -163,7 +163,7 @@ pub fn obstacles(document: &Document, members: &BTreeSet<&String>) -> Vec<String
             .map(|c| format!("{} needs a ticket: booth does not work with crm", c.id)),
     );
     out.extend(outdated_disk(cib));
-    let theirs = plan(&input_for(document, Mind::Pacemaker)).summary;
+    let theirs = plan(&input_for(document, Policy::Pacemaker)).summary;
     out.extend(theirs.iter().map(|line| {
         format!("Pacemaker has not finished: {}", line.trim_start_matches([' ', '*']))
     }));
@@ -203,7 +203,7 @@ fn found_by_content(document: &Document, left: &Running) -> BTreeSet<String> {
             format!("{id} has device={device}, which would also fit the disk below it: {remedy}")
         })
     };
-    running(document, Mind::Pacemaker).difference(left).filter_map(refusal).collect()
+    running(document, Policy::Pacemaker).difference(left).filter_map(refusal).collect()
 }
 
 /// Makes a configuration of Pacemaker use our volumes. They are called as the DRBD resource is, or

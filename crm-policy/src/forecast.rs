@@ -2,7 +2,7 @@
 //! node. `crm plan` prints it.
 
 use crate::plan::{ActionKind, Plan};
-use crate::simulate::{Ask, Mind, run_as};
+use crate::simulate::{Ask, Policy, run_as};
 use crate::why::{Facts, why};
 use crm_core::cib::{Index, Role, volume_of};
 use crm_core::status::Status;
@@ -42,7 +42,7 @@ pub struct Forecast {
 pub fn forecast(mut document: Document) -> Forecast {
     let mut out = Forecast::default();
     for _ in 0..ROUNDS {
-        let run = run_as(&document, Ask { mind: Mind::Crm, ..Ask::default() }, &[]);
+        let run = run_as(&document, Ask { policy: Policy::Crm, ..Ask::default() }, &[]);
         let Some(end) = run.end.filter(|_| !run.plan.is_empty()) else { break };
         for (id, downtime) in interruptions(&run.plan, &document.status) {
             out.downtime.entry(id).or_insert(downtime);
@@ -54,7 +54,7 @@ pub fn forecast(mut document: Document) -> Forecast {
         let known: BTreeSet<String> = out.actions.iter().cloned().collect();
         out.actions.extend(lines.filter(|line| !known.contains(line)));
     }
-    let facts = Facts::new(&document, Mind::Crm);
+    let facts = Facts::new(&document, Policy::Crm);
     let plan = &facts.explained.plan;
     let placed: BTreeSet<&String> =
         plan.placements.iter().filter(|p| p.node.is_some()).map(|p| &p.instance.resource).collect();

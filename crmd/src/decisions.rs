@@ -1,7 +1,7 @@
 //! Logs the decisions of this node: a line for each resource that is to change, with the cause.
 
 use crm_core::xml::Document;
-use crm_policy::simulate::Mind;
+use crm_policy::simulate::Policy;
 use crm_policy::why::Facts;
 use std::collections::BTreeSet;
 use tokio::sync::watch;
@@ -47,7 +47,7 @@ impl Decisions {
 }
 
 fn explain(document: &Document) -> Vec<String> {
-    Facts::new(document, Mind::Crm).changes()
+    Facts::new(document, Policy::Crm).changes()
 }
 
 /// Logs the lines that the last plan did not have.

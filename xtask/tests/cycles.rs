@@ -10,11 +10,13 @@ const PACKAGES: &[&str] = &[
     "crm-agents",
     "crm-block",
     "crm-cli",
+    "crm-core",
     "crm-host",
     "crm-import",
     "crm-lab",
     "crm-membership",
     "crm-operations",
+    "crm-policy",
     "crm-proto",
     "crm-quorum",
     "crm-remote",
@@ -125,6 +127,7 @@ fn without_comments(path: &Path) -> String {
 }
 
 fn test_modules(module: &Module, text: &str) -> Vec<Module> {
+    let text = text.replace("#[cfg(test)]\npub(crate) mod ", "#[cfg(test)]\nmod ");
     let marked = text.split("#[cfg(test)]\nmod ").skip(1);
     let names = marked.filter_map(|rest| rest.split_once(';').map(|(name, _)| name.to_owned()));
     names.map(|name| [module.as_slice(), &[name]].concat()).collect()

@@ -11,7 +11,7 @@ use crm_core::cib::Cib;
 use crm_core::status::NodeView;
 use crm_core::store::State;
 use crm_policy::adopt::{is_volume, running};
-use crm_policy::simulate::Mind;
+use crm_policy::simulate::Policy;
 
 pub(super) fn run(shell: &mut Shell<'_>, yes: bool) -> Result<(), Fail> {
     let (mut record, old) = (Record::open(shell)?, Old::all(shell)?);
@@ -28,7 +28,7 @@ pub(super) fn run(shell: &mut Shell<'_>, yes: bool) -> Result<(), Fail> {
         )
     })?;
     record.remove()?;
-    let now = words(&running(&old.cib()?.0, Mind::Pacemaker));
+    let now = words(&running(&old.cib()?.0, Policy::Pacemaker));
     shell.ui.say(&format!(
         "Pacemaker runs {now}\n`drbdadm status` shows when both disks are up to date"
     ));

@@ -6,7 +6,7 @@ use crate::shell::Shell;
 use crm_core::cib::Cib;
 use crm_core::status::Status;
 use crm_policy::adopt::{Running, running};
-use crm_policy::simulate::Mind;
+use crm_policy::simulate::Policy;
 use crm_proto::local::Request;
 
 /// The time limit of a step.
@@ -37,7 +37,7 @@ pub(super) fn settled(shell: &mut Shell<'_>) -> Result<Running, Fail> {
     if !shell.daemon.wait_idle(version, STEP_MS)? {
         return Err(Fail::refused("the cluster is still busy: see `crm status`"));
     }
-    Ok(running(&crate::scene::of_reply(&*shell.daemon.status()?), Mind::Crm))
+    Ok(running(&crate::scene::of_reply(&*shell.daemon.status()?), Policy::Crm))
 }
 
 /// Deletes what is known of resources. Those that are configured are probed again.

@@ -11,7 +11,7 @@ use crm_core::store::Command;
 use crm_core::xml::Document;
 use crm_import::{Source, drbd};
 use crm_policy::adopt::{drbd_clones, drbd_resource, obstacles, running, use_volumes};
-use crm_policy::simulate::Mind;
+use crm_policy::simulate::Policy;
 
 /// Prints the units of the old cluster that start at boot. It fails if Pacemaker does not run.
 const UNITS: &str = "systemctl -q is-active pacemaker || { echo Pacemaker does not run >&2; exit 1; }; \
@@ -41,7 +41,7 @@ pub(super) fn survey(
         )));
     }
     let (mut cib, spans) = read(shell, ("<Pacemaker's CIB>", &text), FileFormat::Xml)?;
-    let active = running(&document, Mind::Pacemaker);
+    let active = running(&document, Policy::Pacemaker);
     for (p, name) in cib.primitives().into_iter().filter_map(|p| Some((p, drbd_resource(p)?))) {
         let best =
             active.iter().filter(|(id, ..)| *id == p.id).max_by_key(|(.., promoted)| promoted);

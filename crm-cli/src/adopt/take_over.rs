@@ -12,7 +12,7 @@ use crm_core::cib::{Cib, Constraint, Location, LocationTarget, Role, Score};
 use crm_core::store::Decision;
 use crm_core::xml::Document;
 use crm_policy::adopt::{Running, after_demotion, is_volume, running};
-use crm_policy::simulate::Mind;
+use crm_policy::simulate::Policy;
 use crm_proto::local::Request;
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ struct Takeover {
 pub(super) fn run(shell: &mut Shell<'_>, dry_run: bool, yes: bool) -> Result<(), Fail> {
     let (old, mut record) = (Old::all(shell)?, Record::new(shell)?);
     let (document, cib) = survey(shell, &old, &mut record)?;
-    let before = running(&document, Mind::Pacemaker);
+    let before = running(&document, Policy::Pacemaker);
     let mut stays = &after_demotion(&document) & &before;
     stays.retain(|(id, ..)| !cib.primitive(id).is_some_and(is_volume));
     shell.ui.data(&crm_core::text::show(&cib));
@@ -128,7 +128,7 @@ impl Takeover {
         }
         let (now, _) = self.old.cib()?;
         if now.cib.resources != self.document.cib.resources
-            || running(&now, Mind::Pacemaker) != self.before
+            || running(&now, Policy::Pacemaker) != self.before
         {
             return Err(Fail::refused("Pacemaker's cluster has changed meanwhile"));
         }
@@ -146,7 +146,7 @@ impl Takeover {
             let demoted = until(Duration::from_secs(10), || old.demoted(record));
             let (now, _) = old.cib()?;
             ended(&now, &["stop", "demote"])?;
-            let left = &running(&now, Mind::Pacemaker) - &wanted;
+            let left = &running(&now, Policy::Pacemaker) - &wanted;
             let busy = Fail::refused(format!("Pacemaker has not stopped {}", words(&left)));
             let stuck = || crm_policy::plan::plan(&crm_policy::simulate::input(&now)).is_empty();
             if left.is_empty() {

@@ -10,7 +10,7 @@ use crate::ui::table;
 use crm_core::cib::Role;
 use crm_operations::safety::{Answer, Lack};
 use crm_policy::audit::{Audit, Decision, audit};
-use crm_policy::simulate::Mind;
+use crm_policy::simulate::Policy;
 use crm_policy::why::Facts;
 use jiff::tz::TimeZone;
 use serde_json::{Value, json};
@@ -23,7 +23,7 @@ const LAYOUT: u32 = 1;
 /// Runs the command.
 pub(crate) fn run(shell: &mut Shell<'_>, args: &AuditArgs) -> Result<(), Fail> {
     let scene = load(shell, &args.scene, Extent::All)?;
-    let facts = Facts::new(&scene.document, scene.mind);
+    let facts = Facts::new(&scene.document, scene.policy);
     let audit = audit(&facts);
     // Only a live cluster has votes, fence devices and copies to count.
     let live = args.scene.cib.is_none() && !args.scene.pipe && scene.assumed.is_empty();
@@ -38,8 +38,8 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &AuditArgs) -> Result<(), Fail> {
                 map.insert("safety".to_owned(), json!(safety));
                 map.insert("assumed".to_owned(), json!(scene.assumed));
                 map.insert("warnings".to_owned(), json!(scene.warnings));
-                let mind = if scene.mind == Mind::Crm { "crm" } else { "pacemaker" };
-                map.insert("decisions".to_owned(), mind.into());
+                let policy = if scene.policy == Policy::Crm { "crm" } else { "pacemaker" };
+                map.insert("decisions".to_owned(), policy.into());
             }
             shell.json(&value)
         }

@@ -25,7 +25,7 @@ const LAYOUT: u32 = 1;
 /// Runs the command.
 pub(crate) fn run(shell: &mut Shell<'_>, args: &WhyArgs) -> Result<(), Fail> {
     let scene = load(shell, &args.scene, Extent::All)?;
-    let facts = Facts::new(&scene.document, scene.mind);
+    let facts = Facts::new(&scene.document, scene.policy);
     if let Some(node) = &args.node {
         known_node(&scene, node)?;
     }

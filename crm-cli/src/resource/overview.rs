@@ -13,7 +13,7 @@ use crm_core::cib::{Cib, Constraint, LocationTarget, Resource, matches};
 use crm_core::status::{ExecStatus, OpResult, ResourceHistory};
 use crm_core::text::show_object;
 use crm_policy::plan::explain;
-use crm_policy::simulate::{Mind, input_for};
+use crm_policy::simulate::{Policy, input_for};
 use jiff::tz::TimeZone;
 
 /// `crm resource operations [RESOURCE] [NODE]`.
@@ -129,7 +129,7 @@ pub(super) fn scores(shell: &mut Shell<'_>, only: Option<&str>) -> Result<(), Fa
         known(&status.state.cib, id)?;
     }
     let document = of_reply(&status);
-    let mut rows = explain(&input_for(&document, Mind::Crm)).scores;
+    let mut rows = explain(&input_for(&document, Policy::Crm)).scores;
     if let Some(id) = only {
         let ids = primitives(&status.state.cib, id);
         rows.retain(|row| {

@@ -9,7 +9,7 @@ use crate::status::{json, text};
 use crm_core::cib::{Cib, Resource, Role};
 use crm_operations::placement::document;
 use crm_policy::plan::Placement;
-use crm_policy::simulate::Mind;
+use crm_policy::simulate::Policy;
 use crm_policy::why::{Facts, why};
 use crm_proto::local::StatusReply;
 
@@ -92,7 +92,7 @@ fn verdict(
 ) -> Result<(), Fail> {
     let cib: &Cib = &status.state.cib;
     let seen = document(status, cib);
-    let facts = Facts::new(&seen, Mind::Crm);
+    let facts = Facts::new(&seen, Policy::Crm);
     let ids = only.map(|id| primitives(cib, id));
     let asked = |p: &&Prim<'_>| ids.as_ref().is_none_or(|ids| ids.contains(&p.primitive.id));
     let all = picture.resources.iter().flat_map(Tree::prims).filter(|p| !p.orphaned);

@@ -4,7 +4,7 @@ use super::graph::op_name;
 use super::report::SimulationReport;
 use super::steps::{Step, steps};
 use crm_policy::plan::{Action, ActionKind, ClusterOp, Picture, ScorePhase};
-use crm_policy::simulate::Mind;
+use crm_policy::simulate::Policy;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
@@ -20,7 +20,7 @@ pub(super) fn render(told: &SimulationReport<'_>, scores: bool) -> Value {
     let steps = steps(run);
     let mut out = json!({
         "layout": LAYOUT,
-        "decisions": match told.scene.mind { Mind::Pacemaker => "pacemaker", Mind::Crm => "crm" },
+        "decisions": match told.scene.policy { Policy::Pacemaker => "pacemaker", Policy::Crm => "crm" },
         "at": at.map(|t| t.to_string()),
         "quorum": document.quorate,
         "assumed": told.assumed,

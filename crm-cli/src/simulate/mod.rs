@@ -47,7 +47,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &SimulateArgs) -> Result<(), Fail
     let bare = args.plan_only && !told;
     let scene = load(shell, &args.scene, if bare { Extent::Plan } else { Extent::All })?;
     let ask = Ask {
-        mind: scene.mind,
+        policy: scene.policy,
         scores: args.scores || told,
         plan_only: args.plan_only,
         ..Ask::default()
@@ -65,7 +65,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &SimulateArgs) -> Result<(), Fail
     if let Some(path) = &args.svg {
         write(path, &svg::render(&steps::steps(&run)))?;
     }
-    let facts = told.then(|| Facts::of(&scene.document, scene.mind, &run));
+    let facts = told.then(|| Facts::of(&scene.document, scene.policy, &run));
     let placeless = facts.as_ref().map(without_a_place).unwrap_or_default();
     let causes = facts.map(|facts| facts.causes()).unwrap_or_default();
     let settled = args.settle.then(|| settle(&scene.document, ask, &outcomes));

@@ -18,7 +18,7 @@ pub(super) fn render(told: &SimulationReport<'_>, scores: bool) -> String {
     } else {
         // The present status comes first, then the assumptions. The plan is based on both.
         let scene = told.scene;
-        status(&mut out, &picture(&input_for(scene.unchanged(), scene.mind)));
+        status(&mut out, &picture(&input_for(scene.unchanged(), scene.policy)));
         out.push_str("\nPerforming Requested Modifications:\n");
         for line in told.assumed {
             let _infallible = writeln!(out, "  * {line}");

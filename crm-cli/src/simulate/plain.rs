@@ -18,7 +18,7 @@ pub(super) fn render(told: &SimulationReport<'_>) -> String {
         section(&mut out, "Now", &shown(&run.before));
     } else {
         // The present status, without the assumptions that follow.
-        let now = picture(&input_for(told.scene.unchanged(), told.scene.mind));
+        let now = picture(&input_for(told.scene.unchanged(), told.scene.policy));
         section(&mut out, "Now", &shown(&now));
         let lines: Vec<String> = told.assumed.iter().map(|a| lower(a)).collect();
         section(&mut out, "As if", &lines);

@@ -8,7 +8,7 @@ use crm_core::cib::{Cib, Constraint, Location, LocationTarget, Role, Score};
 use crm_core::operation::{End, Step, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::StatusReply;
-use crm_policy::simulate::Mind;
+use crm_policy::simulate::Policy;
 use crm_policy::why::{Answer, Facts, Standing, why};
 use std::collections::BTreeSet;
 
@@ -58,7 +58,7 @@ fn no(why: String, remedy: impl Into<String>) -> Refusal {
 pub fn already(status: &StatusReply, id: &str, node: &str) -> Option<String> {
     let (subject, present) =
         (Subject::of(&status.state.cib, id), document(status, &status.state.cib));
-    let places = Places::of(&Facts::new(&present, Mind::Crm), &subject);
+    let places = Places::of(&Facts::new(&present, Policy::Crm), &subject);
     let there = places.settled && Goal::To(node.to_owned()).met(&places.now);
     there.then(|| format!("{} already", arrived(&subject, &places.now)))
 }
@@ -75,7 +75,7 @@ pub(super) fn open(
     unclaimed(&status.state, &[wish.resource, whole])?;
     wish.node.map_or(Ok(()), |node| named::node(cib, node))?;
     let (subject, present) = (Subject::of(cib, wish.resource), document(status, cib));
-    let before = Facts::new(&present, Mind::Crm);
+    let before = Facts::new(&present, Policy::Crm);
     let places = Places::of(&before, &subject);
     let goal = match wish.node {
         Some(node) if places.now.len() <= 1 => Goal::To(node.to_owned()),
@@ -86,7 +86,7 @@ pub(super) fn open(
     let mut wanted = cib.clone();
     step.put(&mut wanted);
     let future = document(status, &wanted);
-    step.check(&before, &Facts::new(&future, Mind::Crm), force)
+    step.check(&before, &Facts::new(&future, Policy::Crm), force)
         .map_err(|no| no.about(wish.resource))?;
     // A location that was there before is not this job's to delete, unless it is that of a job.
     let lent = status.state.jobs.open().any(|job| {
@@ -113,7 +113,7 @@ pub(super) fn next(at: At<'_>, id: &str, location: &Location, keep: bool) -> Nex
         return Next::Wait;
     }
     let seen = document(status, cib);
-    let facts = Facts::new(&seen, Mind::Crm);
+    let facts = Facts::new(&seen, Policy::Crm);
     let places = Places::of(&facts, &step.subject);
     let stays = format!("the location {} stays until: crm resource clear {id}", location.id);
     let there = places.settled && step.goal.met(&places.now);
@@ -153,7 +153,7 @@ pub fn ban(
 ) -> Result<Location, Refusal> {
     let cib: &Cib = &status.state.cib;
     let (subject, present) = (Subject::of(cib, id), document(status, cib));
-    let before = Facts::new(&present, Mind::Crm);
+    let before = Facts::new(&present, Policy::Crm);
     let node = match node {
         Some(node) => node.to_owned(),
         None => sole(&subject, &Places::of(&before, &subject).now)?,
@@ -164,7 +164,7 @@ pub fn ban(
         let mut wanted = cib.clone();
         wanted.constraints.retain(|c| c.id() != location.id);
         wanted.constraints.push(Constraint::Location(location.clone()));
-        spare(&before, &Facts::new(&document(status, &wanted), Mind::Crm))?;
+        spare(&before, &Facts::new(&document(status, &wanted), Policy::Crm))?;
     }
     Ok(location)
 }
@@ -251,7 +251,7 @@ impl Move {
     /// stays.
     fn leaves_again(&self, status: &StatusReply, free: &Cib) -> Option<String> {
         let free = document(status, free);
-        let facts = Facts::new(&free, Mind::Crm);
+        let facts = Facts::new(&free, Policy::Crm);
         if self.goal.met(&Places::of(&facts, &self.subject).next) {
             return None;
         }

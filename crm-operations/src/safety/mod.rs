@@ -21,7 +21,7 @@ use crm_core::report::StatusReply;
 use crm_core::secret::Reference;
 use crm_core::status::{NodeStatus, NodeView, Status, split_key};
 use crm_policy::plan::{ActionKind, Plan, Situation, plan_in};
-use crm_policy::simulate::{Ask, Mind, live, settle};
+use crm_policy::simulate::{Ask, Policy, live, settle};
 use crm_policy::why::{Facts, why};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -193,7 +193,7 @@ impl<'p> Safety<'p> {
         if reasons.is_empty() {
             let reply = self.picture.reply;
             let document = live(&reply.state.cib, &status, situation, reply.now_ms);
-            let facts = Facts::new(&document, Mind::Crm);
+            let facts = Facts::new(&document, Policy::Crm);
             let mut told = BTreeSet::new();
             let firsts = parts.iter().filter(|(top, _)| told.insert(*top)).take(EXPLAINED);
             let answers = firsts.filter_map(|(_, id)| why(&facts, id, None));

@@ -183,7 +183,7 @@ fn losses(facts: &Facts<'_>) -> Vec<Loss> {
         if assume(&mut document, &change).is_err() {
             continue;
         }
-        let after = summary(&plan(&input_for(&document, facts.mind)));
+        let after = summary(&plan(&input_for(&document, facts.policy)));
         let mut loss = Loss {
             node: node.name.clone(),
             stops: Vec::new(),

@@ -2,7 +2,7 @@
 //! resources that are not in their planned state.
 
 use super::audit;
-use crate::simulate::{Change, Mind, NodeChange, assume};
+use crate::simulate::{Change, NodeChange, Policy, assume};
 use crate::why::Facts;
 use crm_core::xml::{Document, read};
 
@@ -42,7 +42,7 @@ fn document() -> Document {
 #[test]
 fn the_second_best_node_is_named_with_the_difference() {
     let document = document();
-    let audit = audit(&Facts::new(&document, Mind::Pacemaker));
+    let audit = audit(&Facts::new(&document, Policy::Pacemaker));
     let next = |id: &str| {
         let found = audit.resources.iter().find(|d| d.instance.resource == id).unwrap();
         found.runner_up.as_ref().map(|r| (r.node.clone(), r.less))
@@ -55,7 +55,7 @@ fn the_second_best_node_is_named_with_the_difference() {
 #[test]
 fn the_loss_of_a_node_stops_what_has_no_other_place() {
     let document = document();
-    let audit = audit(&Facts::new(&document, Mind::Pacemaker));
+    let audit = audit(&Facts::new(&document, Policy::Pacemaker));
     let losses: Vec<_> =
         audit.losses.iter().map(|l| (l.node.as_str(), l.stops.clone(), l.moves.clone())).collect();
     let names = |all: &[&str]| all.iter().map(|n| (*n).to_owned()).collect::<Vec<_>>();
@@ -66,7 +66,7 @@ fn the_loss_of_a_node_stops_what_has_no_other_place() {
 #[test]
 fn capacities_are_added_up_by_node() {
     let document = document();
-    let audit = audit(&Facts::new(&document, Mind::Pacemaker));
+    let audit = audit(&Facts::new(&document, Policy::Pacemaker));
     let all: Vec<_> =
         audit.capacity.iter().map(|c| (c.node.as_str(), c.used, c.total, c.counts)).collect();
     assert_eq!(all, [("alpha", 3, 4, true), ("delta", 0, 1, true)]);
@@ -75,17 +75,17 @@ fn capacities_are_added_up_by_node() {
 #[test]
 fn what_is_not_as_wanted_is_listed_and_what_is_wanted_off_is_not() {
     let mut document = document();
-    let before = audit(&Facts::new(&document, Mind::Pacemaker));
+    let before = audit(&Facts::new(&document, Policy::Pacemaker));
     assert!(before.disagreements.is_empty(), "{:?}", before.disagreements);
     let standby = Change::Node("alpha".to_owned(), NodeChange::Standby);
     assume(&mut document, &standby).unwrap();
-    let after = audit(&Facts::new(&document, Mind::Pacemaker));
+    let after = audit(&Facts::new(&document, Policy::Pacemaker));
     let ids: Vec<&str> = after.disagreements.iter().map(|i| i.resource.as_str()).collect();
     assert_eq!(ids, ["web", "ip", "big"]);
     document.cib.primitive_mut("ip").unwrap().meta.set("target-role", "Stopped");
     for node in &mut document.records {
         node.resources.retain(|r| r.id != "ip");
     }
-    let off = audit(&Facts::new(&document, Mind::Pacemaker));
+    let off = audit(&Facts::new(&document, Policy::Pacemaker));
     assert!(off.disagreements.iter().all(|i| i.resource != "ip"));
 }

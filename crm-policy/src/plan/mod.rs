@@ -3,9 +3,9 @@
 //! A plan is made from the beginning each time, and from nothing but its [`Input`]. Its phases
 //! share one `Model`, in which resources and nodes are indices. `make` calls them in order:
 //!
-//! 1. `observe` reads what runs and what has failed.
+//! 1. `read` finds what runs and what has failed, with the parts in `observe`.
 //! 2. `place` chooses nodes and roles.
-//! 3. `act` makes the actions between the two.
+//! 3. `act` makes the actions between the two, in a `table`.
 //! 4. `sequence` orders them. An action is left out if nothing needs it, or if it needs one that is
 //!    impossible.
 //!
@@ -15,12 +15,16 @@
 mod act;
 mod depth;
 mod model;
+mod notify;
 mod observe;
 mod pacemaker;
+mod params;
+mod picture;
 mod place;
+mod read;
 mod rules;
-mod scores;
 mod sequence;
+mod table;
 mod types;
 
 pub use crm_core::digest::digest;
@@ -29,21 +33,23 @@ pub use crm_core::plan::{
     Situation, WithoutQuorum,
 };
 pub use crm_core::status::NodeView;
-pub use observe::picture::{Made, NodePicture, NodePlace, Picture, RscPicture, picture};
 pub use pacemaker::records::digest_of;
+pub use picture::{Made, NodePicture, NodePlace, Picture, RscPicture, picture};
 pub use rules::{Rule, RuleSet};
 pub use types::{Causes, Explained, Input, Recorded, ScorePhase, ScoreRow};
 
-use act::{actions, change, create, monitor, notify, probe};
+use act::{change, create, monitor, probe};
 use crm_core::cib::Cib;
 use crm_core::status::Status;
 use model::{Kind, Model, NodeIx, RscIx};
 use observe::implicit::Implicit;
-use observe::read;
-use pacemaker::{distant, fence, probe_order};
+use pacemaker::{fence, probe_order, remote_nodes};
 use place::{back_off, criteria, ticket};
-use sequence::{cause, collective, configured, graph, internal, order, reach, spread, summary};
+use sequence::{
+    cause, collective, configured, edges, graph, internal, remote_order, spread, summary,
+};
 use std::collections::BTreeSet;
+use table::actions;
 
 #[cfg(test)]
 mod tests;
@@ -88,7 +94,7 @@ pub fn survey(input: &Input<'_>, scores: bool) -> (Picture, Explained) {
     depth::roomy(input, || {
         let implicit = Implicit::of(input);
         let mut model = read::read(input, &implicit);
-        let picture = observe::picture::of(&model);
+        let picture = picture::of(&model);
         model.trace = scores.then(Vec::new);
         (picture, decide(input, &implicit, model))
     })
@@ -126,7 +132,7 @@ fn make(input: &Input<'_>, mut model: Model<'_>) -> (Explained, BTreeSet<(RscIx,
     model.assign_all();
     let ours = input.recorded.is_none();
     if ours {
-        reach::recover_guests(&mut model);
+        remote_order::recover_guests(&mut model);
     } else {
         model.lost_remotes();
     }
@@ -134,12 +140,12 @@ fn make(input: &Input<'_>, mut model: Model<'_>) -> (Explained, BTreeSet<(RscIx,
     create::apply(&mut model, &mut table);
     if ours {
         back_off::delay_starts(&mut model, &mut table, input);
-        reach::order(&model, &mut table);
+        remote_order::order(&model, &mut table);
     } else {
-        distant::order(&mut model, &mut table);
+        remote_nodes::order(&mut model, &mut table);
     }
     fence::schedule(&mut model, &mut table);
-    order::expand(&mut model, &mut table);
+    edges::expand(&mut model, &mut table);
     spread::block(&mut model, &mut table);
     if model.follows(Rule::ProbesDelayStarts) {
         probe_order::before_restarts(&model, &mut table);
@@ -150,8 +156,8 @@ fn make(input: &Input<'_>, mut model: Model<'_>) -> (Explained, BTreeSet<(RscIx,
     let causes = cause::all(&model, &table);
     notify::tell(&mut model, &mut table);
     graph::merge(&mut table);
-    let vacated = reach::give_up(&mut model, &table);
-    let later = reach::postponed(&mut model, &table);
+    let vacated = remote_order::give_up(&mut model, &table);
+    let later = remote_order::postponed(&mut model, &table);
     let actions = graph::emit(&mut model, &table, input.only, later);
     let placements = placements(&model);
     let fences = model.fences.into_iter().map(|(n, why)| (n.to_owned(), why)).collect();

@@ -2,10 +2,8 @@
 //! the reason for each.
 //!
 //! `crm simulate` follows them to predict the decisions of Pacemaker, and the fuzzer follows even
-//! older ones to compare with Pacemaker 2.1.5. The planner asks [`Model::follows`] where a rule
+//! older ones to compare with Pacemaker 2.1.5. The planner asks `Model::follows` where a rule
 //! makes a difference. In a plan of the daemon, the answer is always no.
-
-use super::model::Model;
 
 /// A rule. The text says what happens with it, and then what the daemon does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -122,19 +120,5 @@ impl RuleSet {
     /// Returns whether the set contains any of the old rules.
     pub(crate) const fn has_old(self) -> bool {
         self.0 & !Self::PACEMAKER.0 != 0
-    }
-}
-
-impl Model<'_> {
-    /// Returns whether this plan predicts Pacemaker. It then reads Pacemaker's histories, has the
-    /// form of its graph and summary, and includes what the daemon leaves to its controller:
-    /// fencing, shutdowns and the loss of quorum.
-    pub(crate) const fn predicts(&self) -> bool {
-        self.recorded.is_some()
-    }
-
-    /// Returns whether this plan follows a rule that our own plans do not follow.
-    pub(crate) const fn follows(&self, rule: Rule) -> bool {
-        self.props.follow.has(rule)
     }
 }

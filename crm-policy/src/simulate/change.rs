@@ -1,6 +1,7 @@
 //! Changes the state of a cluster before a simulated plan, to answer "what if".
 
-use super::Outcome;
+use super::input::input;
+use super::world::{self, Outcome};
 use crate::plan::NodeView;
 use crm_core::check::nearest;
 use crm_core::cib::{Role, parse_bool};
@@ -154,7 +155,7 @@ pub fn assume(document: &mut Document, change: &Change) -> Result<String, Imposs
             Ok(format!("Injecting {outcome} into the configuration"))
         }
         Change::Fail { resource, op, node, rc } => {
-            let outcome = failure(document, (resource, op.as_deref()), node, *rc)?;
+            let outcome = failure(document, resource, op.as_deref(), node, *rc)?;
             inject(document, &outcome);
             Ok(format!("Injecting {outcome} into the configuration"))
         }
@@ -281,7 +282,8 @@ fn choice(name: &str, names: &[&str], what: &str) -> String {
 /// Returns the failure that would be reported.
 fn failure(
     document: &Document,
-    (resource, op): (&str, Option<&str>),
+    resource: &str,
+    op: Option<&str>,
     node: &str,
     code: Option<i32>,
 ) -> Result<Outcome, Impossible> {
@@ -323,8 +325,8 @@ fn role_at(document: &Document, resource: &str, node: &str) -> Option<Role> {
     if document.records.is_empty() {
         return document.status.nodes.get(node)?.resources.get(resource)?.role;
     }
-    let picture = crate::plan::picture(&super::input(document));
-    let named = |label: &str| super::same(label, resource);
+    let picture = crate::plan::picture(&input(document));
+    let named = |label: &str| world::same(label, resource);
     let leaves = picture.resources.iter().flat_map(crate::plan::RscPicture::leaves);
     let active = leaves.filter(|l| named(&l.label)).flat_map(|l| l.active.clone());
     active.filter(|(n, _)| n == node).map(|(_, role)| role).max()
@@ -352,7 +354,7 @@ fn watched(document: &Document, key: &str, role: Option<Role>) -> Option<u64> {
 fn inject(document: &mut Document, outcome: &Outcome) {
     let role = role_at(document, &outcome.resource, &outcome.node);
     let when_ms = document.now_ms;
-    let last = super::highest_call(document);
+    let last = world::highest_call(document);
     let expected_rc = match (outcome.op.as_str(), outcome.interval_ms, role) {
         ("monitor", 0, _) => rc::NOT_RUNNING,
         ("monitor", _, Some(Role::Promoted)) => rc::RUNNING_PROMOTED,
@@ -402,7 +404,7 @@ fn record(document: &mut Document, outcome: &Outcome, result: &OpResult, fatal: 
     }
     let id = resource.rsplit_once(':').map_or(resource.as_str(), |(id, _)| id);
     let prim = document.cib.primitive(resource).or_else(|| document.cib.primitive(id));
-    let unknown = || super::agent_of("ocf:unknown:unknown");
+    let unknown = || world::agent_of("ocf:unknown:unknown");
     let agent = prim.map_or_else(unknown, |p| p.agent.clone());
-    super::recorded(document, node).take(agent, result, None);
+    world::recorded(document, node).take(agent, result, None);
 }

@@ -4,7 +4,9 @@
 //! later plan what depends on a probe, a connection or a promotion. Pacemaker does the same with
 //! other things. Only the state in which they come to rest can be compared.
 
-use super::{Ask, Mind, Outcome, Run, World};
+use super::input::{Ask, Policy};
+use super::run::Run;
+use super::world::{Outcome, World};
 use crate::plan::{ActionKind, ClusterOp, NodeView, Picture, Plan, picture, survey};
 use crm_core::lrm::{Exec, OpRecord};
 use crm_core::xml::Document;
@@ -53,7 +55,7 @@ impl Settled {
 /// hold for every plan.
 #[must_use]
 pub fn settle(document: &Document, ask: Ask, outcomes: &[Outcome]) -> Settled {
-    let mut world = World::new(document.clone(), ask.mind);
+    let mut world = World::new(document.clone(), ask.policy);
     let mut rounds = Vec::new();
     let at_rest = (0..PLANS_MAX).any(|_| {
         let plan = survey(&ask.input(&world.document), false).1.plan;
@@ -83,7 +85,7 @@ fn changes(action: &ActionKind) -> bool {
 impl World {
     /// Does what the controller does beside a plan. Returns the nodes that it has fenced.
     fn fence_beside(&mut self, plan: &Plan) -> BTreeMap<String, String> {
-        if self.mind == Mind::Pacemaker {
+        if self.policy == Policy::Pacemaker {
             return BTreeMap::new();
         }
         for node in &plan.vacated {

@@ -1,7 +1,9 @@
 //! Simulated changes and their effects.
 
-use super::{Ask, Mind, settle};
-use super::{Change, NodeChange, Outcome, TicketChange, assume, parse_failure, parse_outcome, run};
+use super::input::{Ask, Policy};
+use super::run::run;
+use super::world::Outcome;
+use super::{Change, NodeChange, TicketChange, assume, parse_failure, parse_outcome, settle};
 use crm_core::xml::{Document, read};
 
 const CIB: &str = r#"<cib have-quorum="1" dc-uuid="1"><configuration>
@@ -156,7 +158,7 @@ fn settling_fences_what_the_daemon_would_and_recovers_in_a_later_plan() {
     {
         let mut document = read(&text, 1_000_000).unwrap();
         assume(&mut document, &change).unwrap();
-        let settled = settle(&document, Ask { mind: Mind::Crm, ..Ask::default() }, &[]);
+        let settled = settle(&document, Ask { policy: Policy::Crm, ..Ask::default() }, &[]);
         let fenced = settled.rounds.iter().flat_map(|round| round.fenced.keys());
         assert_eq!(Vec::from_iter(fenced), ["alpha"]);
         let web = &settled.after.resources[0];
@@ -179,5 +181,5 @@ fn an_instance_without_a_partner_does_not_restart_what_follows_its_clone_forever
         .replace("</resources>", &format!("{}{}</resources>", clone("link"), clone("mount")))
         .replace("</constraints>", constraints);
     let document = read(&text, 1_000_000).unwrap();
-    assert!(settle(&document, Ask { mind: Mind::Crm, ..Ask::default() }, &[]).at_rest);
+    assert!(settle(&document, Ask { policy: Policy::Crm, ..Ask::default() }, &[]).at_rest);
 }

@@ -4,7 +4,7 @@ use crate::plan::{
     ActionKind, ClusterOp, Explained, NodePicture, Picture, Placement, Reason, RscPicture,
     ScorePhase, explain, picture,
 };
-use crate::simulate::{Mind, Run, input_for};
+use crate::simulate::{Policy, Run, input_for};
 use crm_core::cib::{
     Constraint, Group, Index, LocationTarget, NvSet, Primitive, Resource, Role, Score,
 };
@@ -20,7 +20,7 @@ pub struct Facts<'a> {
     /// Its configuration, with the rules evaluated.
     pub cib: std::borrow::Cow<'a, crm_core::cib::Cib>,
     /// The policy that made the decisions.
-    pub mind: Mind,
+    pub policy: Policy,
     /// The plan with its scores.
     pub explained: Explained,
     /// The observed state.
@@ -52,27 +52,32 @@ pub struct Facts<'a> {
 impl<'a> Facts<'a> {
     /// Makes a plan and indexes it.
     #[must_use]
-    pub fn new(document: &'a Document, mind: Mind) -> Self {
-        let input = input_for(document, mind);
-        Self::sorted(document, mind, explain(&input), picture(&input))
+    pub fn new(document: &'a Document, policy: Policy) -> Self {
+        let input = input_for(document, policy);
+        Self::sorted(document, policy, explain(&input), picture(&input))
     }
 
     /// Uses the plan of a simulation that recorded its scores.
     #[must_use]
-    pub fn of(document: &'a Document, mind: Mind, run: &Run) -> Self {
+    pub fn of(document: &'a Document, policy: Policy, run: &Run) -> Self {
         let explained = Explained {
             plan: run.plan.clone(),
             scores: run.scores.clone(),
             ..Explained::default()
         };
-        Self::sorted(document, mind, explained, run.before.clone())
+        Self::sorted(document, policy, explained, run.before.clone())
     }
 
-    fn sorted(document: &'a Document, mind: Mind, explained: Explained, picture: Picture) -> Self {
+    fn sorted(
+        document: &'a Document,
+        policy: Policy,
+        explained: Explained,
+        picture: Picture,
+    ) -> Self {
         let mut facts = Self {
             document,
-            cib: input_for(document, mind).evaluated(),
-            mind,
+            cib: input_for(document, policy).evaluated(),
+            policy,
             picture,
             scores: BTreeMap::new(),
             promotions: BTreeMap::new(),
@@ -427,4 +432,41 @@ pub(super) fn role_note(role: Role) -> &'static str {
         Role::Unpromoted => " (Unpromoted)",
         Role::Promoted => " (Promoted)",
     }
+}
+
+/// Codes of reasons that delay a planned change.
+pub(super) const WAITS: &[&str] =
+    &["order", "order-loop", "unclean", "no-quorum", "blocked", "probe", "back-off"];
+
+/// Returns whether it is on the planned node, in the planned role.
+pub(super) fn settled(placement: &Placement) -> bool {
+    match (placement.now.as_slice(), &placement.node) {
+        ([], None) => true,
+        ([(node, role)], Some(to)) => node == to && *role == placement.role,
+        _ => false,
+    }
+}
+
+/// Codes of reasons that stop a resource on all nodes. The first one found is shown.
+const STOPPERS: &[&str] = &[
+    "stop-all-resources",
+    "target-role",
+    "no-quorum",
+    "orphan",
+    "ticket",
+    "multiple-active",
+    "clone-max",
+    "failed",
+    "no-fencing",
+    "maintenance",
+    "unmanaged",
+];
+
+/// Returns the reason that stops it on all nodes.
+pub(super) fn stopper<'f>(facts: &'f Facts<'_>, chain: &'f [String]) -> Option<&'f Reason> {
+    let of_code = |code: &&str| {
+        let mut all = facts.reasons(chain);
+        all.find(|r| r.code == *code && r.node.is_none())
+    };
+    STOPPERS.iter().find_map(of_code)
 }

@@ -1,6 +1,7 @@
 //! The recorded failures of a resource.
 
-use super::{Facts, Failure};
+use super::Facts;
+use super::answer::Failure;
 use crm_core::cib::{Resource, parse_duration_ms};
 use crm_core::lrm::{Exec, OpRecord};
 use crm_core::status::{ExecStatus, OpResult, ResourceHistory};
@@ -25,7 +26,7 @@ fn all_of(facts: &Facts<'_>, primitive: &str) -> Vec<Failure> {
         for (key, history) in beginning_with(&status.resources, primitive) {
             let mine = same(key, primitive);
             if mine && (history.fail_count > 0 || history.failure.is_some()) {
-                out.push(failure(facts, (node, key), history, timeout));
+                out.push(failure(facts, node, key, history, timeout));
             }
         }
     }
@@ -66,7 +67,7 @@ fn recorded(facts: &Facts<'_>, primitive: &str, timeout: u64) -> Vec<Failure> {
             let since_ms = since.unwrap_or(0).saturating_mul(1000);
             let (op, interval) = op.rsplit_once('_').unwrap_or((op, "0"));
             let interval_ms = interval.parse().unwrap_or(0);
-            let record = record_of(facts, (node, primitive), (op, interval_ms));
+            let record = record_of(facts, node, primitive, op, interval_ms);
             out.push(Failure {
                 resource: key.to_owned(),
                 node: node.clone(),
@@ -88,8 +89,10 @@ fn recorded(facts: &Facts<'_>, primitive: &str, timeout: u64) -> Vec<Failure> {
 /// Returns the last failure of an operation in a node's history.
 fn record_of<'a>(
     facts: &Facts<'a>,
-    (node, primitive): (&str, &str),
-    (op, interval_ms): (&str, u64),
+    node: &str,
+    primitive: &str,
+    op: &str,
+    interval_ms: u64,
 ) -> Option<&'a OpRecord> {
     let node = facts.document.records.iter().find(|r| r.name == node)?;
     let mine = node.resources.iter().filter(|r| same(&r.id, primitive));
@@ -130,7 +133,8 @@ fn last(history: &ResourceHistory) -> Option<&OpResult> {
 
 fn failure(
     facts: &Facts<'_>,
-    (node, key): (&str, &str),
+    node: &str,
+    key: &str,
     history: &ResourceHistory,
     timeout: u64,
 ) -> Failure {

@@ -1,26 +1,12 @@
 //! Writes the answer as one sentence.
 
-use super::facts::role_note;
-use super::{Facts, Standing, Verdict, WAITS, order, settled, verdict};
+use super::answer::{Standing, Verdict};
+use super::facts::{WAITS, role_note, settled, stopper};
+use super::{Facts, order, verdict};
 use crate::plan::{Placement, Reason};
 use crm_core::cib::{Constraint, Role};
 use std::collections::BTreeMap;
 use std::fmt;
-
-/// Codes of reasons that stop a resource on all nodes. The first one found is shown.
-const STOPPERS: &[&str] = &[
-    "stop-all-resources",
-    "target-role",
-    "no-quorum",
-    "orphan",
-    "ticket",
-    "multiple-active",
-    "clone-max",
-    "failed",
-    "no-fencing",
-    "maintenance",
-    "unmanaged",
-];
 
 /// Returns the most informative instance: one that is not in its planned state, else one that has
 /// failed, else the first if it has no node, else any.
@@ -117,7 +103,7 @@ pub(super) fn of_instance(facts: &Facts<'_>, placement: &Placement) -> Sentence 
                 }
             }
         }
-        ([(at, role)], to) => of_active(facts, placement, &name, (at, *role), to),
+        ([(at, role)], to) => of_active(facts, placement, &name, at, *role, to),
         (many, to) => {
             let at: Vec<&str> = many.iter().map(|(n, _)| n.as_str()).collect();
             let then = match to {
@@ -146,7 +132,8 @@ fn of_active(
     facts: &Facts<'_>,
     placement: &Placement,
     name: &str,
-    (at, role): (&str, Role),
+    at: &str,
+    role: Role,
     to: Option<&str>,
 ) -> Sentence {
     let picture = facts.seen(&placement.instance.resource, at);
@@ -185,16 +172,12 @@ fn of_active(
             let why = facts.closed(at).map(|(_, words)| format!("the state of {at} is: {words}"));
             Sentence::new(format!("{name} {verb} on {at}{note}"), why)
         }
-        Some(_) => staying(facts, placement, (name, at, role)),
+        Some(_) => staying(facts, placement, name, at, role),
     }
 }
 
 /// Describes an instance that stays on its node. Its role may change, or it may restart.
-fn staying(
-    facts: &Facts<'_>,
-    placement: &Placement,
-    (name, at, now): (&str, &str, Role),
-) -> Sentence {
+fn staying(facts: &Facts<'_>, placement: &Placement, name: &str, at: &str, now: Role) -> Sentence {
     let note = role_note(now);
     let chain = facts.chain(&placement.instance.resource);
     if now == placement.role {
@@ -316,15 +299,6 @@ fn waiting(facts: &Facts<'_>, placement: &Placement) -> Option<String> {
     let found = facts.reasons(&chain).filter(|r| WAITS.contains(&r.code.as_str())).find(about);
     let ordered = || order::before(facts, &placement.instance.resource).map(|b| b.1);
     found.map(|r| r.text.clone()).or_else(ordered)
-}
-
-/// Returns the reason that stops it on all nodes.
-pub(super) fn stopper<'f>(facts: &'f Facts<'_>, chain: &'f [String]) -> Option<&'f Reason> {
-    let of_code = |code: &&str| {
-        let mut all = facts.reasons(chain);
-        all.find(|r| r.code == *code && r.node.is_none())
-    };
-    STOPPERS.iter().find_map(of_code)
 }
 
 /// Returns why it has no planned node.

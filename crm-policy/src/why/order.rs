@@ -1,7 +1,8 @@
 //! Finds what a resource waits for, from the configured orders and the planned actions on both
 //! sides.
 
-use super::{Facts, settled};
+use super::Facts;
+use super::facts::settled;
 use crate::plan::Placement;
 use crm_core::cib::{Constraint, Order, OrderAction, OrderKind, Resource, Role};
 

@@ -1,6 +1,7 @@
 //! Commands that would change the answer.
 
-use super::{Cause, Facts, Remedy, Results, Standing};
+use super::Facts;
+use super::answer::{Cause, Remedy, Results, Standing};
 use crate::plan::{NodePlace, Placement};
 use crm_core::cib::{Constraint, Score, Term, parse_bool};
 

@@ -1,7 +1,8 @@
 //! Explanations: the text names each kind of cause first, together with what would change it.
 
-use super::{Answer, Facts, Standing, why};
-use crate::simulate::{Change, Mind, NodeChange, TicketChange, assume, parse_failure};
+use super::answer::{Answer, Standing};
+use super::{Facts, why};
+use crate::simulate::{Change, NodeChange, Policy, TicketChange, assume, parse_failure};
 use crm_core::xml::{Document, read};
 
 /// Two nodes. `web` prefers alpha, `ip` may not run on delta and needs a ticket, `db` is promoted
@@ -58,7 +59,7 @@ fn with(property: &str, meta: &str) -> Document {
 }
 
 fn ask(document: &Document, resource: &str, node: Option<&str>) -> Answer {
-    why(&Facts::new(document, Mind::Pacemaker), resource, node).unwrap()
+    why(&Facts::new(document, Policy::Pacemaker), resource, node).unwrap()
 }
 
 fn after(changes: &[Change], resource: &str, node: Option<&str>) -> Answer {
@@ -192,14 +193,14 @@ fn when_nothing_may_run_it_every_node_is_told() {
 #[test]
 fn what_is_not_there_has_no_answer() {
     let document = with("", "");
-    assert!(why(&Facts::new(&document, Mind::Pacemaker), "nosuch", None).is_none());
+    assert!(why(&Facts::new(&document, Policy::Pacemaker), "nosuch", None).is_none());
 }
 
 #[test]
 fn our_own_decisions_are_explained_too() {
     let mut document = with("", "");
     assume(&mut document, &goes("alpha", NodeChange::Standby)).unwrap();
-    let answer = why(&Facts::new(&document, Mind::Crm), "web", None).unwrap();
+    let answer = why(&Facts::new(&document, Policy::Crm), "web", None).unwrap();
     assert_eq!(answer.answer, "web runs on alpha and is to move to delta: alpha is in standby");
 }
 
@@ -223,9 +224,9 @@ fn a_constraint_that_names_what_is_inside_a_clone_is_told_to_be_without_effect()
 #[test]
 fn each_change_is_one_sentence_with_its_cause() {
     let mut document = with("", "");
-    assert_eq!(Facts::new(&document, Mind::Crm).changes(), Vec::<String>::new());
+    assert_eq!(Facts::new(&document, Policy::Crm).changes(), Vec::<String>::new());
     assume(&mut document, &Change::Node("alpha".to_owned(), NodeChange::Standby)).unwrap();
-    let changes = Facts::new(&document, Mind::Crm).changes();
+    let changes = Facts::new(&document, Policy::Crm).changes();
     assert!(
         changes
             .iter()

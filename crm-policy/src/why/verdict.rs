@@ -1,6 +1,7 @@
 //! The reasons for and against each node.
 
-use super::{Cause, Facts, Standing, Verdict, headline};
+use super::answer::{Cause, Standing, Verdict};
+use super::{Facts, facts};
 use crate::plan::Placement;
 use crm_core::cib::Score;
 use std::collections::BTreeMap;
@@ -84,11 +85,11 @@ fn one(facts: &Facts<'_>, placement: &Placement, node: &str, same: &[&Placement]
     let text = match standing {
         Standing::Runs | Standing::Chosen => for_it(facts, placement, node, &parts),
         Standing::Leaves | Standing::Cannot => against(facts, placement, score, &parts),
-        Standing::Possible => weaker(facts, placement, (node, score), same),
+        Standing::Possible => weaker(facts, placement, node, score, same),
     };
     let chain = facts.chain(&placement.instance.resource);
     let resting = standing == Standing::Cannot && placement.node.is_none() && parts.is_empty();
-    if resting && headline::stopper(facts, &chain).is_some() {
+    if resting && facts::stopper(facts, &chain).is_some() {
         // The node itself is fine.
         let (standing, text) = (Standing::Possible, "not to run".to_owned());
         return Verdict { node: node.to_owned(), standing, score: None, text, parts };
@@ -229,7 +230,8 @@ fn for_it(facts: &Facts<'_>, placement: &Placement, node: &str, parts: &[Cause])
 fn weaker(
     facts: &Facts<'_>,
     placement: &Placement,
-    (node, score): (&str, Option<Score>),
+    node: &str,
+    score: Option<Score>,
     same: &[&Placement],
 ) -> String {
     let Some(chosen) = &placement.node else {

@@ -1,11 +1,10 @@
 //! Handles changed definitions: reloads, histories to delete for resources that are no
 //! longer configured, and failures to clear.
 
-use super::actions::{ActIx, Flag, Table, Task};
 use crate::plan::model::{Kind, Model, NodeIx, RscIx};
-use crate::plan::pacemaker::fence;
-use crate::plan::pacemaker::unfence;
-use crate::plan::sequence::order::{End, Link};
+use crate::plan::pacemaker::{fence, unfence};
+use crate::plan::table::actions::{ActIx, End, Table, Task};
+use crate::plan::table::link::Link;
 use std::collections::BTreeSet;
 
 /// Makes these actions. The daemon's plans have only the reloads: it restarts a changed resource
@@ -111,12 +110,4 @@ fn delete(model: &mut Model<'_>, table: &mut Table, r: RscIx, node: NodeIx) {
     for (first, then) in [(Task::Stop, Task::Delete), (Task::Delete, Task::Start)] {
         table.sequence(model, (r, first), (r, then), Link::ORDERED);
     }
-}
-
-/// Returns whether a reload is planned that was not cancelled.
-pub(crate) fn reloads(table: &Table, r: RscIx) -> bool {
-    table.all(r, Task::Reload).iter().any(|a| {
-        let flags = table.flags(*a);
-        !flags.has(Flag::OPTIONAL)
-    })
 }

@@ -5,12 +5,13 @@
 //! steps that the change of role needs. Collections get points in the order, which are needed when
 //! any member needs them.
 
-use super::actions::{ActIx, Flag, Table, Task};
-use super::migrate;
-use super::monitor;
-use super::notify;
+use super::{migrate, monitor};
 use crate::plan::model::{Kind, Model, MultipleActive, NodeIx, RscIx};
+use crate::plan::notify;
 use crate::plan::pacemaker::unfence;
+use crate::plan::table::actions::{ActIx, Flag, Table, Task};
+use crate::plan::table::link::Link;
+use crate::plan::table::places::current_node;
 use crm_core::cib::Role;
 
 /// Makes the actions of all resources.
@@ -20,12 +21,12 @@ pub(crate) fn apply(model: &mut Model<'_>, table: &mut Table) {
     }
 }
 
-pub(crate) fn resource(model: &mut Model<'_>, table: &mut Table, r: RscIx) {
+fn resource(model: &mut Model<'_>, table: &mut Table, r: RscIx) {
     match model.rscs[r].kind.clone() {
         Kind::Primitive => primitive(model, table, r),
         Kind::Group { .. } => group(model, table, r),
         Kind::Clone(_) if model.rscs[r].bundle.is_some() => {
-            crate::plan::sequence::bundle_order::create(model, table, r);
+            bundle(model, table, r);
         }
         Kind::Clone(info) => {
             instances(model, table, r);
@@ -89,13 +90,13 @@ fn instances(model: &mut Model<'_>, table: &mut Table, r: RscIx) {
         resource(model, table, instance);
     }
     let [(start, started), (stop, stopped)] = points(model, table, r);
-    notify::points(model, table, r, (Task::Start, start, started));
-    notify::points(model, table, r, (Task::Stop, stop, stopped));
+    notify::points(model, table, r, start, started);
+    notify::points(model, table, r, stop, stopped);
     notify::sequence(model, table, r, &[(Task::Stop, Task::Start)]);
 }
 
 /// Makes the points of a collection around the starts and stops of its instances.
-pub(crate) fn points(model: &mut Model<'_>, table: &mut Table, r: RscIx) -> [(ActIx, ActIx); 2] {
+fn points(model: &mut Model<'_>, table: &mut Table, r: RscIx) -> [(ActIx, ActIx); 2] {
     let mut sum = Doing::default();
     for instance in &model.rscs[r].children {
         doing(model, table, *instance, &mut sum);
@@ -121,7 +122,7 @@ fn promotions(model: &mut Model<'_>, table: &mut Table, r: RscIx) {
         let needed = any(table, task);
         let begin = table.point(model, r, task, !needed, true);
         let end = table.point(model, r, done, !needed, true);
-        notify::points(model, table, r, (task, begin, end));
+        notify::points(model, table, r, begin, end);
     }
     let order = [
         (Task::Stop, Task::Promote),
@@ -142,22 +143,6 @@ struct Change {
     migrate: bool,
     /// It is active on several nodes, and the instance on the assigned one is left running.
     spare: bool,
-}
-
-/// Returns the node that a resource is considered to run on.
-pub(crate) fn current_node(model: &Model<'_>, r: RscIx) -> Option<NodeIx> {
-    let rsc = &model.rscs[r];
-    if let Some((from, _)) = rsc.now.partial
-        && rsc.active.iter().any(|a| a.node == from)
-    {
-        return Some(from);
-    }
-    let good = |n: NodeIx| model.nodes[n].online && !model.unclean(n);
-    let first = rsc.active.first().map(|a| a.node);
-    if model.needs_fencing(r) {
-        return first;
-    }
-    rsc.active.iter().map(|a| a.node).find(|n| good(*n)).or(first)
 }
 
 fn change(model: &mut Model<'_>, r: RscIx, now: Option<NodeIx>) -> Change {
@@ -339,8 +324,8 @@ impl Steps<'_, '_> {
     fn start(&mut self, optional: bool) {
         let Some(node) = self.model.rscs[self.r].assigned else { return };
         let start = self.table.make(self.model, self.r, Task::Start, Some(node), true);
-        let link = crate::plan::sequence::order::Link::FIRST_IMPLIES_THEN;
-        unfence::before(self.model, self.table, self.r, node, (start, link));
+        let link = Link::FIRST_IMPLIES_THEN;
+        unfence::before(self.model, self.table, self.r, node, start, link);
         if self.table.flags(start).runnable() && !optional {
             self.table.clear(start, Flag::OPTIONAL);
         }
@@ -381,9 +366,20 @@ impl Steps<'_, '_> {
     }
 }
 
-/// Returns the actions of a resource with a task that are needed on some node.
-pub(crate) fn needed(table: &Table, r: RscIx, task: Task) -> Vec<ActIx> {
-    let mut out = table.all(r, task);
-    out.retain(|a| !table.flags(*a).optional() && table.acts[*a].node.is_some());
-    out
+/// Makes the actions of all parts of a bundle, and its own points.
+fn bundle(model: &mut Model<'_>, table: &mut Table, bundle: RscIx) {
+    for replica in model.replicas(bundle) {
+        let parts = [replica.ip, Some(replica.container), replica.connection];
+        for r in parts.into_iter().flatten() {
+            resource(model, table, r);
+        }
+    }
+    points(model, table, bundle);
+    let Some(clone) = model.inner_clone(bundle) else { return };
+    resource(model, table, clone);
+    if model.rscs[clone].promotable() {
+        for task in [Task::Promote, Task::Promoted, Task::Demote, Task::Demoted] {
+            table.point(model, bundle, task, true, true);
+        }
+    }
 }

@@ -4,9 +4,10 @@
 //! part of a migration (`spread` finds out), the halves become impossible and the start becomes a
 //! real one again.
 
-use super::actions::{Flag, Table, Task};
 use crate::plan::model::{Model, NodeIx, RscIx};
-use crate::plan::sequence::order::{End, Link};
+use crate::plan::table::actions::{Flag, Table, Task};
+use crate::plan::table::link::Link;
+use crate::plan::table::places;
 
 /// Returns whether the resource can move without a stop.
 pub(crate) fn possible(model: &Model<'_>, r: RscIx) -> bool {
@@ -18,7 +19,7 @@ pub(crate) fn possible(model: &Model<'_>, r: RscIx) -> bool {
         && !rsc.active.iter().any(|a| a.failed)
         && !rsc.now.start_pending
         && !rsc.now.no_migration
-        && super::create::current_node(model, r).is_some_and(clean)
+        && places::current_node(model, r).is_some_and(clean)
         && rsc.assigned.is_some_and(clean)
 }
 
@@ -59,43 +60,4 @@ pub(crate) fn create(
     }
     table.sequence(model, (r, Task::MigrateFrom), (r, Task::Stop), halves);
     table.sequence(model, (r, Task::MigrateFrom), (r, Task::Start), halves | Link::ELSE_THEN);
-}
-
-/// Records an order between two resources for their migrations too.
-pub(crate) fn equivalents(model: &Model<'_>, table: &mut Table, first: End, then: End) {
-    let ((Some(a), first), (Some(b), then)) = (table.end(first), table.end(then)) else { return };
-    if a == b || model.is_inside(a, b) || model.is_inside(b, a) {
-        return;
-    }
-    let migrates = |r: RscIx| model.rscs[r].meta.allow_migrate;
-    if !migrates(b) {
-        return;
-    }
-    let plain =
-        if migrates(a) { Link::ORDERED | Link::UNLESS_FIRST_MIGRATES } else { Link::ORDERED };
-    match (first, then) {
-        (Task::Start, Task::Start) => {
-            if migrates(a) {
-                table.sequence(model, (a, Task::MigrateFrom), (b, Task::MigrateTo), Link::ORDERED);
-            }
-            table.sequence(model, (a, Task::Start), (b, Task::MigrateTo), plain);
-        }
-        (Task::Stop, Task::Stop) => {
-            // If `a` moves by a restart, it must have stopped before `b` leaves.
-            table.sequence(model, (a, Task::Stop), (b, Task::MigrateTo), plain);
-            if model.rscs[b].now.partial.is_some() {
-                table.sequence(model, (a, Task::Stop), (b, Task::MigrateFrom), plain);
-            }
-        }
-        (Task::Promote, Task::Start) => {
-            table.sequence(model, (a, Task::Promote), (b, Task::MigrateTo), Link::ORDERED);
-        }
-        (Task::Demote, Task::Stop) => {
-            table.sequence(model, (a, Task::Demote), (b, Task::MigrateTo), Link::ORDERED);
-            if model.rscs[b].now.partial.is_some() {
-                table.sequence(model, (a, Task::Demote), (b, Task::MigrateFrom), Link::ORDERED);
-            }
-        }
-        _ => {}
-    }
 }

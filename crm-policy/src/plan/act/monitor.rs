@@ -1,10 +1,10 @@
 //! Recurring monitors: those that run already, and those that begin or end with a plan.
 
-use super::actions::{ActIx, Flag, Table, Task};
 use crate::plan::Rule;
 use crate::plan::model::{Kind, Model, NodeIx, RscIx};
 use crate::plan::observe::history::op_role;
-use crate::plan::sequence::order::{End, Link};
+use crate::plan::table::actions::{ActIx, End, Flag, Table, Task};
+use crate::plan::table::link::Link;
 use crm_core::cib::{Op, Role, parse_bool};
 use crm_core::status::rc;
 
@@ -81,7 +81,7 @@ pub(crate) fn recurring(model: &mut Model<'_>, table: &mut Table, r: RscIx) {
         if one.role == Some(Role::Stopped) {
             where_stopped(model, table, one, node);
         } else if let Some((start, node)) = start {
-            where_active(model, table, one, (start, node));
+            where_active(model, table, one, start, node);
         }
     }
 }
@@ -95,12 +95,7 @@ struct Every {
     role: Option<Role>,
 }
 
-fn where_active(
-    model: &mut Model<'_>,
-    table: &mut Table,
-    one: Every,
-    (start, node): (ActIx, NodeIx),
-) {
+fn where_active(model: &mut Model<'_>, table: &mut Table, one: Every, start: ActIx, node: NodeIx) {
     let Every { r, op, interval, role } = one;
     let known = table.recurring(r, interval, node);
     let runs =

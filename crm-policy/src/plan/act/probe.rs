@@ -1,12 +1,10 @@
 //! Makes probes where the state of a resource is unknown, and orders what waits for them.
 
-use super::actions::{ActIx, Flag, Table, Task};
 use crate::plan::Rule;
 use crate::plan::model::{Kind, Model, RscIx};
-use crate::plan::pacemaker::distant;
-use crate::plan::pacemaker::probe_order;
-use crate::plan::pacemaker::unfence;
-use crate::plan::sequence::order::{End, Link};
+use crate::plan::pacemaker::{probe_order, remote_nodes, unfence};
+use crate::plan::table::actions::{ActIx, End, Flag, Table, Task};
+use crate::plan::table::link::Link;
 use crm_core::status::rc;
 
 /// Makes the probes.
@@ -22,11 +20,11 @@ pub(crate) fn schedule(model: &mut Model<'_>, table: &mut Table) {
             model.link(node).is_some() && model.history(r, node).is_some_and(|h| h.outdated);
         if (model.rscs[r].no_probe.contains(&node) && !again)
             || !usable
-            || distant::empty(model, node)
+            || remote_nodes::empty(model, node)
         {
             continue;
         }
-        if let Some(container) = distant::ending(model, node).filter(|_| single) {
+        if let Some(container) = remote_nodes::ending(model, node).filter(|_| single) {
             // Anything that may still run there ends with the container.
             let start = (probe_order::whole(model, r), Task::Start);
             table.sequence(model, (container, Task::Stop), start, Link::ORDERED);
@@ -36,7 +34,7 @@ pub(crate) fn schedule(model: &mut Model<'_>, table: &mut Table) {
         let probe = table.make(model, r, Task::Monitor, Some(node), false);
         table.clear(probe, Flag::OPTIONAL);
         table.acts[probe].expected_rc = rc::NOT_RUNNING;
-        unfence::before(model, table, r, node, (probe, Link::ORDERED));
+        unfence::before(model, table, r, node, probe, Link::ORDERED);
         probes.push((r, probe));
         if single {
             probe_order::before_start(model, table, r, probe);

@@ -1,9 +1,8 @@
 //! Starts and promotions that the plan holds back: until a lost node is fenced, until a node
 //! has reported what it runs, or until there is quorum.
 
-use super::actions::{Flag, Table, Task};
-use super::create::needed;
 use crate::plan::model::{Model, NoQuorum, NodeIx, RscIx};
+use crate::plan::table::actions::{Flag, Table, Task, needed};
 use crm_core::cib::Role;
 
 /// Makes the starts and promotions of a primitive impossible where they must not happen now.
@@ -42,7 +41,8 @@ impl Model<'_> {
             }
     }
 
-    /// Returns a lost member that may still run resources. For remote nodes see `reach`.
+    /// Returns a lost member that may still run resources. For remote nodes see
+    /// `sequence/remote_order.rs`.
     pub(crate) fn unclean_node(&self) -> Option<NodeIx> {
         self.nodes.iter().position(|n| !n.online && !n.clean && n.kind.connection().is_none())
     }

@@ -1,9 +1,9 @@
 //! Reads a node's history of a primitive: whether it is active, what failed, and what the failure
 //! requires.
 
-use crate::plan::digest;
 use crate::plan::model::{Meta, NodeIx, ObservedState, Properties};
 use crm_core::cib::{NvSet, Primitive, Role};
+use crm_core::digest::digest;
 use crm_core::reload;
 use crm_core::status::{ExecStatus, OpResult, ResourceHistory, rc};
 use std::collections::BTreeMap;

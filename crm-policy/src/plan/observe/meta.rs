@@ -1,10 +1,11 @@
 //! Meta attributes: inheritance (own, then parents, then `rsc_defaults`) and their typed values.
 
+use crate::plan::RuleSet;
 use crate::plan::model::{CloneInfo, Meta, MultipleActive, NoQuorum, Properties, Strategy};
-use crate::plan::{RuleSet, Rules, WithoutQuorum};
 use crm_core::cib::{
     AgentName, Cib, INSTANCES_MAX, NvSet, Resource, Role, Score, parse_bool, parse_duration_ms,
 };
+use crm_core::plan::{Rules, WithoutQuorum};
 
 /// Attribute sets from the nearest to the farthest.
 pub(crate) type Chain<'a> = Vec<&'a NvSet>;

@@ -1,10 +1,9 @@
 //! Turns the configuration and the histories of our nodes into the model.
 
+pub(super) mod builder;
 pub(super) mod history;
 pub(super) mod implicit;
-pub(super) mod linked;
 pub(super) mod meta;
-pub(super) mod moves;
+pub(super) mod migrations;
 pub(super) mod observed;
-pub(super) mod picture;
-pub(super) mod read;
+pub(super) mod remote_nodes;

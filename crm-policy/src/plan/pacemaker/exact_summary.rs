@@ -1,9 +1,8 @@
 //! The summary as `crm_simulate` prints it.
 
-use crate::plan::act::actions::{ActIx, Flag, Table, Task};
-use crate::plan::act::create::current_node;
-use crate::plan::model::{Model, NodeIx, RscIx};
-use crate::plan::sequence::summary::word;
+use crate::plan::model::{Model, NodeIx, RscIx, role_word};
+use crate::plan::table::actions::{self, ActIx, Flag, Table, Task};
+use crate::plan::table::places::current_node;
 use crm_core::cib::Role;
 
 /// Returns the lines: first the fenced nodes, then the resources.
@@ -96,7 +95,7 @@ fn exact(model: &Model<'_>, table: &Table, r: RscIx) -> Vec<String> {
     let failed = rsc.active.iter().any(|a| a.failed);
     let moving = now.is_some() && next.is_some() && now != next;
     if role == next_role {
-        return one.same_role(&acts, (failed, moving, stuck)).into_iter().collect();
+        return one.same_role(&acts, Course { failed, moving, stuck }).into_iter().collect();
     }
     let demotes_only = rsc.active.iter().any(|a| a.demote_only);
     if acts.stop.is_some() && (next_role == Role::Stopped || stuck) {
@@ -106,7 +105,7 @@ fn exact(model: &Model<'_>, table: &Table, r: RscIx) -> Vec<String> {
         one.write("Recover", now, next, acts.stop)
     } else if moving {
         one.write("Move", now, next, acts.stop)
-    } else if crate::plan::act::change::reloads(table, r) {
+    } else if actions::reloads(table, r) {
         one.write("Reload", now, next, acts.start)
     } else if needed(acts.stop) {
         one.write("Restart", now, next, acts.start)
@@ -130,18 +129,23 @@ struct SummaryLine<'l, 'a> {
     next: Option<NodeIx>,
 }
 
+/// What decides the verb for a resource that keeps its role.
+#[derive(Clone, Copy)]
+struct Course {
+    failed: bool,
+    moving: bool,
+    /// Its start is impossible.
+    stuck: bool,
+}
+
 impl SummaryLine<'_, '_> {
-    fn same_role(
-        &self,
-        acts: &About,
-        (failed, moving, stuck): (bool, bool, bool),
-    ) -> Option<String> {
+    fn same_role(&self, acts: &About, Course { failed, moving, stuck }: Course) -> Option<String> {
         let (now, next, table) = (self.now, self.next, self.table);
         let into = table.all(self.r, Task::MigrateFrom);
         let needed = |a: Option<ActIx>| a.is_some_and(|a| !table.flags(a).optional());
         if now.is_some() && into.iter().any(|m| table.flags(*m).runnable()) {
             self.write("Migrate", now, next, acts.start)
-        } else if crate::plan::act::change::reloads(table, self.r) {
+        } else if actions::reloads(table, self.r) {
             self.write("Reload", now, next, acts.start)
         } else if !needed(acts.start) {
             let again = needed(acts.demote) && needed(acts.promote);
@@ -176,7 +180,7 @@ impl SummaryLine<'_, '_> {
         let (role, next) = (shown_role(self.model, self.r), rsc.next_role);
         let roles = role > Role::Started || next > Role::Unpromoted;
         let at = |n: NodeIx| self.model.nodes[n].name;
-        let (old, new) = (word(role), word(next));
+        let (old, new) = (role_word(role), role_word(next));
         let place = match (from, to) {
             (None, None) => return None,
             (None, Some(to)) if roles => format!("{old} -> {new} {}", at(to)),

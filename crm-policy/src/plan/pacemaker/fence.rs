@@ -1,10 +1,10 @@
 //! Fencing and shutdown of nodes, and the actions that wait for them.
 
-use super::distant;
-use crate::plan::act::actions::{ActIx, Flag, Needs, Table, Task};
-use crate::plan::act::notify;
+use super::remote_nodes;
 use crate::plan::model::{Kind, Model, NodeIx, NodeKind, RscIx};
-use crate::plan::sequence::order::{End, Link};
+use crate::plan::notify;
+use crate::plan::table::actions::{ActIx, End, Flag, Needs, Table, Task};
+use crate::plan::table::link::Link;
 
 /// Makes the fencing and shutdown actions, for a prediction. The daemon's controller does both.
 pub(crate) fn schedule(model: &mut Model<'_>, table: &mut Table) {
@@ -17,7 +17,7 @@ pub(crate) fn schedule(model: &mut Model<'_>, table: &mut Table) {
         if let NodeKind::Guest { container, connection } = model.nodes[n].kind {
             // A guest is fenced by the recovery of the resource that it runs inside.
             if managed && model.nodes[n].reset && model.can_fence(n) {
-                let point = distant::recovered(model, table, n, (container, connection));
+                let point = remote_nodes::recovered(model, table, n, container, connection);
                 order(model, table, point, n);
             }
             continue;

@@ -11,11 +11,11 @@ impl Model<'_> {
         if !self.tells_promotion(r, node, unique) || rsc.scores[node] < Score::ZERO {
             return None;
         }
-        let speaker = self.speaker(r, node)?;
+        let source = self.attribute_node(r, node)?;
         // Agents use the name of the history.
         let own = rsc.now.history.clone().unwrap_or_else(|| self.label(r));
-        let alike = || self.promotion_attribute(speaker, rsc.id).filter(|_| !unique);
-        self.promotion_attribute(speaker, &own).or_else(alike)
+        let alike = || self.promotion_attribute(source, rsc.id).filter(|_| !unique);
+        self.promotion_attribute(source, &own).or_else(alike)
     }
 
     /// Returns whether a promotion score on the node applies to this instance. It always does when

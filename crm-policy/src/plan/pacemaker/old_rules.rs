@@ -2,7 +2,7 @@
 
 use crate::plan::Rule;
 use crate::plan::model::{ColocIx, Kind, Model, RscIx};
-use crate::plan::observe::picture::alive;
+use crate::plan::observe::observed::alive;
 use crate::plan::place::pull::{Pull, Table, share};
 use crm_core::cib::{Role, Score};
 use std::cmp::Ordering;

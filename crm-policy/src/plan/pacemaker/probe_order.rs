@@ -1,10 +1,10 @@
 //! Orders probes before single starts and stops ([`Rule::ProbesDelayStarts`]).
 
 use crate::plan::Rule;
-use crate::plan::act::actions::{ActIx, Table, Task};
 use crate::plan::model::{Model, NodeIx, RscIx};
-use crate::plan::sequence::collective;
-use crate::plan::sequence::order::{End, Link};
+use crate::plan::table::actions::{ActIx, End, Table, Task};
+use crate::plan::table::link::Link;
+use crate::plan::table::places;
 
 /// Returns the instance to probe on the node: for an anonymous clone the one assigned there,
 /// otherwise the first.
@@ -30,7 +30,7 @@ pub(crate) fn whole(model: &Model<'_>, r: RscIx) -> RscIx {
 /// Orders the start of a resource after its probes. No instance of a clone starts before all are
 /// probed.
 pub(crate) fn before_start(model: &Model<'_>, table: &mut Table, r: RscIx, probe: ActIx) {
-    crate::plan::sequence::bundle_order::probed(model, table, r, probe);
+    probed(model, table, r, probe);
     let (top, whole) = (model.top(r), whole(model, r));
     let known = if model.follows(Rule::ProbesStop) { r } else { top };
     let blocks = !table.flags(probe).runnable() && model.places(known).is_empty();
@@ -123,7 +123,7 @@ fn further(model: &Model<'_>, table: &Table, probed: RscIx, after: ActIx, work: 
     let interleaves =
         clone.is_some_and(|c| model.rscs[c].clone_info().is_some_and(|i| i.interleave));
     let partner =
-        clone.filter(|_| interleaves).and_then(|c| collective::partner(model, probed, c, false));
+        clone.filter(|_| interleaves).and_then(|c| places::partner(model, probed, c, false));
     for edge in &table.acts[after].after {
         let edge = table.edges[*edge];
         let next = edge.then;
@@ -182,6 +182,30 @@ fn before_stops(model: &Model<'_>, table: &mut Table) {
             for then in &thens {
                 table.bind(probe, *then, link);
             }
+        }
+    }
+}
+
+/// Records further orders for the probe of a bundle's part.
+pub(crate) fn probed(model: &Model<'_>, table: &mut Table, r: RscIx, probe: ActIx) {
+    let Some(bundle) = model.bundle_of(r) else { return };
+    let replicas = model.replicas(bundle);
+    if let Some(own) = replicas.iter().find(|x| x.connection == Some(r)) {
+        // It is known where the connection may be only when it is known where its container is.
+        let start = End::Op(own.container, Task::Start);
+        table.order(model, start, End::Act(probe), Link::NESTED_PROBE);
+    }
+    if let Some(clone) = model.inner_clone(bundle).filter(|_| model.is_container(r)) {
+        // The clone inside starts only when it is known where containers run already.
+        table.order(model, End::Act(probe), End::Op(clone, Task::Start), Link::ORDERED);
+    }
+    let alone = model.rscs[bundle].clone_info().is_some_and(|info| info.node_max == 1);
+    if alone && model.is_container(r) {
+        // Two containers cannot share a node, so none starts before it is known that no other one
+        // runs there.
+        for other in replicas.iter().filter(|x| x.container != r) {
+            let start = End::Op(other.container, Task::Start);
+            table.order(model, End::Act(probe), start, Link::ORDERED | Link::SAME_NODE);
         }
     }
 }

@@ -4,10 +4,10 @@
 use super::md5;
 use super::replay::{Replay, since};
 use crate::plan::Input;
-use crate::plan::act::params;
-use crate::plan::model::{Kind, Model, NodeIx, NodeKind, RscIx};
-use crate::plan::observe::observed::NodeHistory;
-use crate::plan::observe::read::Builder;
+use crate::plan::model::failures::Failures;
+use crate::plan::model::{Kind, Model, NodeHistory, NodeIx, NodeKind, RscIx};
+use crate::plan::observe::builder::Builder;
+use crate::plan::params::{self, OP_META};
 use crm_core::cib::{Op, Role, parse_bool};
 use crm_core::lrm::OpRecord;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +17,7 @@ pub(crate) fn read<'a>(builder: &mut Builder<'a>, input: &Input<'a>) {
     let Some(recorded) = input.recorded else { return };
     let empty = BTreeMap::new();
     let failures = builder.model.nodes.iter().map(|n| n.transient.unwrap_or(&empty));
-    builder.model.failures = failures.map(crate::plan::observe::observed::Failures::of).collect();
+    builder.model.failures = failures.map(Failures::of).collect();
     let mut replay = Replay {
         b: builder,
         records: recorded.records,
@@ -180,7 +180,7 @@ impl<'a> Replay<'_, 'a> {
             if !node.read {
                 // Its attributes are as outdated as its history.
                 self.b.model.nodes[n].transient = None;
-                self.b.model.failures[n] = crate::plan::observe::observed::Failures::default();
+                self.b.model.failures[n] = Failures::default();
                 self.b.model.remote_state(n);
             }
         }
@@ -367,8 +367,8 @@ fn changes(model: &mut Model<'_>, now_ms: u64) {
                     continue;
                 }
                 let timeout = model.timeout_ms(op);
-                let params = call(&own, op, (record.interval_ms, timeout));
-                changed |= note_change(model, (r, n), record, (&params, &own));
+                let params = call(&own, op, record.interval_ms, timeout);
+                changed |= note_change(model, r, n, record, &params, &own);
             }
             if changed {
                 let text = "its parameters are not those it was started with".to_owned();
@@ -386,7 +386,8 @@ fn changes(model: &mut Model<'_>, now_ms: u64) {
 fn call(
     own: &BTreeMap<String, String>,
     op: Option<&Op>,
-    (interval_ms, timeout_ms): (u64, u64),
+    interval_ms: u64,
+    timeout_ms: u64,
 ) -> BTreeMap<String, String> {
     let mut out = own.clone();
     for pair in op.iter().flat_map(|op| &op.attrs.pairs) {
@@ -400,24 +401,6 @@ fn call(
     }
     out
 }
-
-/// Settings of an operation that its agent does not get as parameters.
-pub(crate) const OP_META: &[&str] = &[
-    "interval",
-    "timeout",
-    "start-delay",
-    "interval-origin",
-    "requires",
-    "on-fail",
-    "enabled",
-    "role",
-    "record-pending",
-    "description",
-    "disabled",
-    "prereq",
-    "on_fail",
-    "start_delay",
-];
 
 /// Compares an operation as it was run with the configuration. `None`: no difference; `Some(true)`:
 /// the difference needs a restart.
@@ -434,9 +417,11 @@ fn difference(record: &OpRecord, params: &BTreeMap<String, String>) -> Option<bo
 
 fn note_change(
     model: &mut Model<'_>,
-    (r, n): (RscIx, NodeIx),
+    r: RscIx,
+    n: NodeIx,
     record: &OpRecord,
-    (params, own): (&BTreeMap<String, String>, &BTreeMap<String, String>),
+    params: &BTreeMap<String, String>,
+    own: &BTreeMap<String, String>,
 ) -> bool {
     let Some(restart) = difference(record, params) else { return false };
     if !restart && but_secrets(model, r, record, params) {
@@ -494,7 +479,7 @@ impl Model<'_> {
         let same = |op: &&Op| op.name == task && op.interval_ms() == record.interval_ms;
         let op = prim.ops.iter().find(same);
         let own = self.with_address(&self.attributes_of(r, n), self.nodes[n].name);
-        let params = call(&own, op, (record.interval_ms, self.timeout_ms(op)));
+        let params = call(&own, op, record.interval_ms, self.timeout_ms(op));
         difference(record, &params).is_some()
     }
 

@@ -7,9 +7,8 @@
 
 use super::onfail::OnFail;
 use crate::plan::Rule;
-use crate::plan::model::{Model, NodeIx, NodeKind, RscIx};
-use crate::plan::observe::observed::NodeHistory;
-use crate::plan::observe::read::Builder;
+use crate::plan::model::{Model, NodeHistory, NodeIx, NodeKind, RscIx};
+use crate::plan::observe::builder::Builder;
 use crm_core::cib::Role;
 use crm_core::lrm::{Exec, NodeRecord, OpRecord, RscRecord};
 use crm_core::status::rc;
@@ -181,13 +180,13 @@ impl<'a> Replay<'_, 'a> {
             Exec::Pending => return self.pending(event, course.last_failure),
             Exec::Done => return self.apply(event, event.rc, course),
             Exec::NotInstalled => {
-                let asked = self.b.model.on_fail(r, record);
-                if asked.0 == OnFail::Ignore {
+                let (asked, after) = self.b.model.on_fail(r, record);
+                if asked == OnFail::Ignore {
                     course.on_fail = OnFail::Ban;
                 }
                 let collective = self.b.model.collective(r);
                 self.model().ban(collective, Some(n), "failed", words(record));
-                return self.failure(event, asked, course);
+                return self.failure(event, asked, after, course);
             }
             Exec::NotConnected => {
                 let connection = self.b.model.nodes[n].kind.connection();
@@ -203,19 +202,18 @@ impl<'a> Replay<'_, 'a> {
             | Exec::ErrorFatal
             | Exec::Invalid => {}
         }
-        let asked = self.b.model.on_fail(r, record);
-        if asked.0 == OnFail::Ignore || (asked.0 == OnFail::RestartContainer && record.op == "stop")
-        {
+        let (asked, after) = self.b.model.on_fail(r, record);
+        if asked == OnFail::Ignore || (asked == OnFail::RestartContainer && record.op == "stop") {
             self.apply(event, record.expected_rc.unwrap_or(rc::OK), course);
             self.model().rscs[r].now.failures_ignored = true;
             let text = format!("ignored (on-fail=ignore): {}", words(record));
             self.model().because(r, Some(n), "failed", text);
-            if asked.0 == OnFail::RestartContainer {
-                course.on_fail = course.on_fail.max(asked.0);
+            if asked == OnFail::RestartContainer {
+                course.on_fail = course.on_fail.max(asked);
             }
             return;
         }
-        self.failure(event, asked, course);
+        self.failure(event, asked, after, course);
         let collective = self.b.model.collective(r);
         if event.exec == Exec::ErrorHard {
             self.model().ban(collective, Some(n), "failed", words(record));
@@ -391,12 +389,7 @@ impl<'a> Replay<'_, 'a> {
         }
     }
 
-    fn failure(
-        &mut self,
-        event: &Event<'a>,
-        (asked, after): (OnFail, Role),
-        course: &mut Course<'a>,
-    ) {
+    fn failure(&mut self, event: &Event<'a>, asked: OnFail, after: Role, course: &mut Course<'a>) {
         let (r, n) = (event.r, event.n);
         course.last_failure = Some(event.record);
         self.model().because(r, Some(n), "failed", words(event.record));

@@ -1,9 +1,9 @@
 //! Unfencing: gives a fenced node access to its storage again, before resources that need it are
 //! probed or started.
 
-use crate::plan::act::actions::{ActIx, Flag, Table, Task};
 use crate::plan::model::{Kind, Model, NodeIx, RscIx};
-use crate::plan::sequence::order::{End, Link};
+use crate::plan::table::actions::{ActIx, End, Flag, Table, Task};
+use crate::plan::table::link::Link;
 use std::collections::BTreeMap;
 
 fn action(model: &Model<'_>, table: &mut Table, node: NodeIx) -> ActIx {
@@ -77,7 +77,8 @@ pub(crate) fn before(
     table: &mut Table,
     r: RscIx,
     node: NodeIx,
-    (act, link): (ActIx, Link),
+    act: ActIx,
+    link: Link,
 ) {
     if !concerned(model, r) {
         return;

@@ -74,7 +74,7 @@ impl Model<'_> {
         let this_with = self.this_with_list(r);
         let with_this = self.with_this_list(r);
         let one_go = self.follows(Rule::OneGo);
-        self.voices.promoters.clear();
+        self.cache.promoters.clear();
         for mandatory in [true, false] {
             let now = |s: &Self, ix: usize| {
                 if one_go { mandatory } else { s.colocs[ix].score.is_infinite() == mandatory }

@@ -2,9 +2,8 @@
 //! there. Its history says for how long (`ResourceHistory::pause_left_ms`).
 
 use crate::plan::Input;
-use crate::plan::act::actions::{Flag, Table, Task};
-use crate::plan::act::create::needed;
 use crate::plan::model::{Kind, Model, NodeIx, RscIx};
+use crate::plan::table::actions::{Flag, Table, Task, needed};
 use crm_core::cib::Score;
 use crm_core::status::{PAUSE_MAX_MS, ResourceHistory};
 
@@ -34,7 +33,7 @@ fn troubled(model: &Model<'_>) -> Vec<NodeIx> {
 /// Returns when and where the container of a guest node was stopped after a failure of itself or of
 /// its connection. Its start is left to a later plan.
 fn guest_stopped(model: &Model<'_>, r: RscIx) -> Option<(u64, NodeIx)> {
-    let link = model.linked.iter().find(|link| link.container == Some(r))?;
+    let link = model.remote_nodes.iter().find(|link| link.container == Some(r))?;
     let stops = (0..model.nodes.len()).filter_map(|n| {
         let failed = |r: RscIx| model.history(r, n).is_some_and(|h| h.last_failure.is_some());
         let stop = model.history(r, n)?.last.as_ref().filter(|last| last.op == "stop")?;

@@ -5,8 +5,8 @@ use crate::plan::Rule;
 use crate::plan::model::{
     BundleIx, CloneInfo, Coloc, ColocIx, Kind, Model, NodeIx, ReplicaIx, RscIx,
 };
+use crate::plan::observe::builder::{Builder, Context};
 use crate::plan::observe::meta;
-use crate::plan::observe::read::{Builder, Context};
 use crm_core::cib::{Bundle, Parts, Primitive, Role, Score, parse_bool};
 
 impl<'a> Builder<'a> {
@@ -180,7 +180,7 @@ impl Model<'_> {
 
     /// Returns the node whose attributes have the promotion score of an instance: its own, or
     /// (`container-attribute-target=host`) the host of its container, if there is one.
-    pub(crate) fn speaker(&self, r: RscIx, node: NodeIx) -> Option<NodeIx> {
+    pub(crate) fn attribute_node(&self, r: RscIx, node: NodeIx) -> Option<NodeIx> {
         let on_host = |b: RscIx| self.rscs[b].bundle.as_ref().is_some_and(|b| b.on_host);
         if !self.bundle_of(r).is_some_and(on_host) {
             return Some(node);

@@ -1,5 +1,6 @@
 //! The score of each resource for each node before placement: locations, stickiness, bans.
 
+use super::remote_nodes;
 use crate::plan::Rule;
 use crate::plan::model::{Coloc, Kind, Model, NodeIx, RscIx};
 use crm_core::cib::{Colocation, Constraint, Location, LocationTarget, ResourceSet, Role, Score};
@@ -47,7 +48,7 @@ pub(crate) fn apply<'a>(model: &mut Model<'a>) {
     let cib = model.cib;
     let mut discoveries = Discoveries::default();
     for (r, n, health) in super::health::locations(model) {
-        prefer(model, r, n, (health, None), &mut discoveries);
+        prefer(model, r, n, health, None, &mut discoveries);
         let text = format!("the health of {} counts {health}", model.nodes[n].name);
         model.because(r, Some(n), "health", text).scored(health);
     }
@@ -71,7 +72,7 @@ pub(crate) fn apply<'a>(model: &mut Model<'a>) {
     unmanaged(model);
     stickiness(model);
     internal_colocations(model);
-    super::remote::constrain(model);
+    remote_nodes::constrain(model);
     super::bundled::constrain(model);
     for constraint in &cib.constraints {
         if let Constraint::Colocation(c) = constraint {
@@ -136,7 +137,7 @@ fn location(model: &mut Model<'_>, l: &Location, discoveries: &mut Discoveries) 
             // An instance is unpromoted before it is promoted, so a location for that role applies
             // to all roles.
             Some(Role::Started | Role::Unpromoted) | None => {
-                prefer(model, r, node, (l.score, discovery), discoveries);
+                prefer(model, r, node, l.score, discovery, discoveries);
             }
         }
     }
@@ -164,7 +165,8 @@ fn prefer(
     model: &mut Model<'_>,
     r: RscIx,
     node: NodeIx,
-    (score, discovery): (Score, Option<Discovery>),
+    score: Score,
+    discovery: Option<Discovery>,
     discoveries: &mut Discoveries,
 ) {
     let rsc = &mut model.rscs[r];
@@ -183,10 +185,10 @@ fn prefer(
     }
     for (place, child) in rsc.children.clone().into_iter().enumerate() {
         let share = if colocated && place > 0 { Score::ZERO } else { score };
-        prefer(model, child, node, (share, discovery), discoveries);
+        prefer(model, child, node, share, discovery, discoveries);
     }
     for ip in model.addresses(r) {
-        prefer(model, ip, node, (score, discovery), discoveries);
+        prefer(model, ip, node, score, discovery, discoveries);
     }
 }
 

@@ -3,13 +3,13 @@
 pub(super) mod assign;
 pub(super) mod back_off;
 pub(super) mod bundled;
+pub(super) mod cached_pull;
 pub(super) mod capacity;
 pub(super) mod colocate;
 pub(super) mod criteria;
 pub(super) mod health;
 pub(super) mod promote;
 pub(super) mod pull;
-pub(super) mod remote;
+pub(super) mod remote_nodes;
 pub(super) mod seats;
 pub(super) mod ticket;
-pub(super) mod voice;

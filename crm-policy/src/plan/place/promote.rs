@@ -7,6 +7,15 @@ use crate::plan::model::{CloneInfo, Kind, Model, NoQuorum, NodeIx, RscIx};
 use crm_core::cib::{Role, Score, volume_of};
 use std::cmp::Ordering;
 
+/// Whether one more instance may be promoted.
+#[derive(Clone, Copy)]
+struct Room {
+    /// By `promoted-max`.
+    in_clone: bool,
+    /// By `promoted-node-max`.
+    on_node: bool,
+}
+
 impl<'a> Model<'a> {
     /// Returns whether a clone or an instance manages one of our volumes. Its services follow
     /// the data, and their stop does not demote it.
@@ -36,7 +45,7 @@ impl<'a> Model<'a> {
         if self.predicts() {
             return self.promotion_score_of_instance(r, node);
         }
-        let at = &self.nodes[self.speaker(r, node)?];
+        let at = &self.nodes[self.attribute_node(r, node)?];
         // Whether a replica may be promoted depends on its present state only.
         let volume =
             || rsc.agent.is_some_and(|a| volume_of(&a.to_string(), |_| Some("")).is_some());
@@ -178,8 +187,11 @@ impl<'a> Model<'a> {
         for instance in self.rscs[clone].children.clone() {
             let Some(node) = self.place_of(instance) else { continue };
             self.note_promotion(instance, Some(node), self.rscs[instance].promotion);
-            let seats = (promoted < info.promoted_max, per_node[node] < info.promoted_node_max);
-            match self.verdict(clone, instance, node, seats) {
+            let room = Room {
+                in_clone: promoted < info.promoted_max,
+                on_node: per_node[node] < info.promoted_node_max,
+            };
+            match self.verdict(clone, instance, node, room) {
                 Ok(()) => {
                     promoted += 1;
                     per_node[node] += 1;
@@ -254,14 +266,13 @@ impl<'a> Model<'a> {
         roles.max().unwrap_or(Role::Stopped)
     }
 
-    /// Returns whether the instance may be promoted on its node, or why not. `seats`: whether
-    /// `promoted-max` and `promoted-node-max` allow one more.
+    /// Returns whether the instance may be promoted on its node, or why not.
     fn verdict(
         &self,
         clone: RscIx,
         instance: RscIx,
         node: NodeIx,
-        seats: (bool, bool),
+        room: Room,
     ) -> Result<(), (&'static str, &'static str)> {
         let leaves = self.leaves(instance);
         let promoted = self.current_role(instance) == Role::Promoted;
@@ -277,7 +288,7 @@ impl<'a> Model<'a> {
             }
             return Err(("not-promotable", "no promotion score allows it"));
         }
-        if !seats.0 && self.managed(clone) {
+        if !room.in_clone && self.managed(clone) {
             return Err(("promoted-max", "enough instances are promoted"));
         }
         if leaves.iter().any(|l| self.rscs[*l].assigned.is_none()) {
@@ -290,7 +301,7 @@ impl<'a> Model<'a> {
         if !self.nodes[node].available() || container.is_some_and(|c| self.place_of(c).is_none()) {
             return Err(("node", "its node can not be used"));
         }
-        if !seats.1 {
+        if !room.on_node {
             return Err(("promoted-node-max", "enough instances are promoted on its node"));
         }
         if !promoted && !self.quorate && self.props.no_quorum == NoQuorum::Freeze && self.predicts()

@@ -47,7 +47,8 @@ impl Model<'_> {
             return;
         }
         let positive = matches!(self.rscs[r].kind, Kind::Clone(_));
-        let scores = self.heard(r, ix, positive).unwrap_or_else(|| self.walked(r, ix, positive));
+        let scores =
+            self.pull_cached(r, ix, positive).unwrap_or_else(|| self.walked(r, ix, positive));
         *self.rscs[r].scores = scores;
     }
 
@@ -118,7 +119,7 @@ impl Model<'_> {
                 // The factor covers the whole path: a resource bound only by a finite score can run
                 // elsewhere.
                 if factor >= 1.0 && c.dependent_role == Some(Role::Promoted) {
-                    self.voices.promoters.push(c.dependent);
+                    self.cache.promoters.push(c.dependent);
                 }
                 if pull.positive {
                     for score in &mut work {
@@ -246,7 +247,7 @@ impl Model<'_> {
     /// nodes that all other preferences leave open. Otherwise `r` would move to a node where a
     /// resource that the clone needs must stop, and move back after that stop.
     pub(crate) fn keep_promotable(&mut self, r: RscIx) {
-        for clone in std::mem::take(&mut self.voices.promoters) {
+        for clone in std::mem::take(&mut self.cache.promoters) {
             let can = self.promotable_nodes(clone).filter(|_| self.is_replica(clone));
             let Some(can) = can else { continue };
             let scores = self.rscs[r].scores.iter().zip(can);

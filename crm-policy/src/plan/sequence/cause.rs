@@ -1,7 +1,7 @@
 //! Records which other action has made an action needed or impossible, for summaries.
 
-use crate::plan::act::actions::{Act, ActIx, Cause, Flag, Flags, Table};
 use crate::plan::model::Model;
+use crate::plan::table::actions::{Act, ActIx, Cause, Flag, Flags, Table};
 use crate::plan::types::Causes;
 
 impl Table {

@@ -1,11 +1,12 @@
 //! Actions of groups and clones: derives their flags from the actions of their members, and passes
 //! the effect of edges on to the members.
 
-use super::order::Link;
-use super::spread::{Changed, Meaning, Spread};
+use super::meanings::{Changed, Meaning, Spread};
 use crate::plan::Rule;
-use crate::plan::act::actions::{ActIx, Cause, Flag, Flags, Stage, Task};
 use crate::plan::model::{Kind, Model, NodeIx, RscIx};
+use crate::plan::table::actions::{ActIx, Cause, Flag, Flags, Stage, Task};
+use crate::plan::table::link::Link;
+use crate::plan::table::places::partner;
 use crm_core::cib::{Role, Score};
 
 /// Returns the task of a member that corresponds to a collection's task.
@@ -228,35 +229,6 @@ fn interleaved(
         changed = changed.or(nested(spread, instance, (a, b), Meaning { seen, ..meaning }));
     }
     changed
-}
-
-/// Returns the instance of `clone` that belongs to another clone's instance: the one on the same
-/// node.
-pub(crate) fn partner(
-    model: &Model<'_>,
-    instance: RscIx,
-    clone: RscIx,
-    current: bool,
-) -> Option<RscIx> {
-    let on = |node: NodeIx| {
-        model.rscs[clone].children.iter().copied().find(|i| {
-            *i != instance
-                && !model.leaves(*i).iter().any(|l| model.rscs[*l].blocked())
-                && model.location(*i, current) == Some(node)
-        })
-    };
-    if let Some(node) = model.location(instance, current) {
-        return on(node);
-    }
-    let leaf = model.leaves(instance).first().copied()?;
-    let mut nodes: Vec<NodeIx> =
-        (0..model.nodes.len()).filter(|n| model.nodes[*n].available()).collect();
-    let score = |n: NodeIx| model.rscs[leaf].scores.get(n).copied().unwrap_or(Score::ZERO);
-    nodes.sort_by(|a, b| {
-        let names = || model.nodes[*a].name.cmp(model.nodes[*b].name);
-        score(*b).cmp(&score(*a)).then_with(names)
-    });
-    nodes.into_iter().find_map(on)
 }
 
 /// Why an instance of an interleaved clone does not start.

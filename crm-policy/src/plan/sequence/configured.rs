@@ -1,9 +1,9 @@
 //! Records the orders of the configuration, in its sequence: order constraints, their
 //! sets, and negative colocations.
 
-use super::order::{End, Link};
-use crate::plan::act::actions::{ActIx, Flag, Table, Task};
 use crate::plan::model::{Coloc, Model, RscIx};
+use crate::plan::table::actions::{ActIx, End, Flag, Table, Task};
+use crate::plan::table::link::Link;
 use crm_core::cib::{Constraint, Order, OrderAction, OrderKind, ResourceSet, Role, Score};
 use crm_core::xml::SetWords;
 use std::collections::BTreeMap;
@@ -79,23 +79,22 @@ fn note_order(model: &Model<'_>, table: &mut Table, order: &Order) {
             return;
         };
         let min = model.rscs[first].clone_info().map_or(0, |info| info.min);
-        pair(model, table, (order, symmetry), (first, first_task), (then, then_task), min);
+        pair(model, table, order, (first, first_task), (then, then_task), min);
         return;
     }
     if let Some((first, then)) = one_instance(model, order) {
-        pair(model, table, (order, symmetry), first, then, 1);
+        pair(model, table, order, first, then, 1);
         return;
     }
-    let sets: Vec<Set> = order.sets.iter().map(|set| Set::of(model, set)).collect();
+    let sets: Vec<Set> =
+        (0..).zip(&order.sets).map(|(at, set)| Set::of(model, order, at, set)).collect();
     for (at, set) in sets.iter().enumerate() {
         let kind = set.kind.unwrap_or(order.kind);
         inside(model, table, kind, symmetry_of(order, kind), set);
         let Some(last) = at.checked_sub(1).and_then(|i| sets.get(i)) else { continue };
-        let name = |s: &Set, n: usize| s.id.clone().unwrap_or_else(|| format!("{}:{n}", order.id));
-        between(model, table, (order.kind, symmetry), (last, name(last, at - 1)), set);
+        between(model, table, order.kind, symmetry, last, set);
         if symmetry == Symmetry::Both {
-            let inverse = (order.kind, Symmetry::Inverse);
-            between(model, table, inverse, (set, name(set, at)), last);
+            between(model, table, order.kind, Symmetry::Inverse, set, last);
         }
     }
 }
@@ -117,7 +116,7 @@ fn one_instance(model: &Model<'_>, order: &Order) -> Option<((RscIx, Task), (Rsc
 fn pair(
     model: &Model<'_>,
     table: &mut Table,
-    (order, symmetry): (&Order, Symmetry),
+    order: &Order,
     (first, first_task): (RscIx, Task),
     (then, then_task): (RscIx, Task),
     min: u32,
@@ -125,6 +124,7 @@ fn pair(
     if first == then {
         return;
     }
+    let symmetry = symmetry_of(order, order.kind);
     let link = link_of(order.kind, first_task, symmetry);
     if min > 0 {
         let point = counting(table, &format!("clone-one-or-more:{}", order.id), min);
@@ -162,7 +162,8 @@ impl Model<'_> {
 
 /// A resource set with its resources resolved.
 struct Set {
-    id: Option<String>,
+    /// Its id, or that of its order with its position.
+    name: String,
     members: Vec<RscIx>,
     task: Task,
     sequential: bool,
@@ -174,11 +175,11 @@ struct Set {
 }
 
 impl Set {
-    fn of(model: &Model<'_>, set: &ResourceSet) -> Self {
+    fn of(model: &Model<'_>, order: &Order, at: usize, set: &ResourceSet) -> Self {
         let members = set.members.iter().filter_map(|m| model.constrained(&m.resource)).collect();
         let words = model.set_words(set);
         Self {
-            id: set.id.clone(),
+            name: set.id.clone().unwrap_or_else(|| format!("{}:{at}", order.id)),
             members,
             task: task_of(set.action),
             sequential: set.sequential,
@@ -227,15 +228,16 @@ fn inside(model: &Model<'_>, table: &mut Table, kind: OrderKind, symmetry: Symme
 fn between(
     model: &Model<'_>,
     table: &mut Table,
-    (kind, symmetry): (OrderKind, Symmetry),
-    (first, name): (&Set, String),
+    kind: OrderKind,
+    symmetry: Symmetry,
+    first: &Set,
     then: &Set,
 ) {
     let inverse = symmetry == Symmetry::Inverse;
     let task = |set: &Set| if inverse { set.task.inverse() } else { set.task };
     let link = link_of(kind, task(first), symmetry);
     if !first.require_all && !inverse {
-        let point = counting(table, &format!("one-or-more:{name}"), 1);
+        let point = counting(table, &format!("one-or-more:{}", first.name), 1);
         for member in &first.members {
             let counted = Link::COUNTED | Link::SHOWS_THEN;
             table.order(model, End::Op(*member, task(first)), End::Act(point), counted);

@@ -1,12 +1,13 @@
 //! Turns the needed and possible actions into the graph of the plan. The ids are a
 //! topological order.
 
-use super::order::Link;
-use crate::plan::act::actions::{Act, ActIx, Edge, Flag, Stage, Table, Task};
-use crate::plan::act::notify_env::NotifyVariables;
-use crate::plan::act::params::OpCall;
 use crate::plan::model::{Model, NodeIx};
-use crate::plan::{Action, ActionId, ActionKind, ClusterOp};
+use crate::plan::notify::variables::NotifyVariables;
+use crate::plan::params::OpCall;
+use crate::plan::table::actions::{Act, ActIx, Edge, Flag, Stage, Table, Task};
+use crate::plan::table::link::Link;
+use crate::plan::table::places;
+use crm_core::plan::{Action, ActionId, ActionKind, ClusterOp};
 use crm_core::status::rc;
 use petgraph::algo::{kosaraju_scc, toposort};
 use petgraph::graph::{DiGraph, NodeIndex};
@@ -27,7 +28,7 @@ pub(crate) fn emit(
     }
     wait_for_access(model, table, &mut kept);
     if !model.predicts() {
-        untell(model, table, &mut kept);
+        drop_early_notifications(model, table, &mut kept);
     }
     let points = model.predicts();
     let any = |(act, kept): (&Act, &bool)| *kept && (points || is_real(act));
@@ -217,7 +218,7 @@ fn wait_for_access(model: &Model<'_>, table: &Table, kept: &mut [bool]) {
 }
 
 /// Drops the notifications that announce actions which must wait.
-fn untell(model: &Model<'_>, table: &Table, kept: &mut [bool]) {
+fn drop_early_notifications(model: &Model<'_>, table: &Table, kept: &mut [bool]) {
     let mut coming = BTreeSet::new();
     for (act, _) in table.acts.iter().zip(&*kept).filter(|(a, k)| **k && is_real(a)) {
         coming.extend(act.rsc.and_then(|r| model.rscs[r].clone).map(|clone| (clone, act.task)));
@@ -362,12 +363,12 @@ fn kind(model: &Model<'_>, table: &Table, at: ActIx, told: &mut NotifyVariables)
         Task::ClearFailures => {
             ActionKind::Cluster(ClusterOp::ClearFailures { node: name(), resource: model.key(rsc) })
         }
-        Task::Monitor => monitor(model, act, (rsc, node)),
-        _ => one_shot(model, table, (act, told), (rsc, node)),
+        Task::Monitor => monitor(model, act, rsc, node),
+        _ => one_shot(model, table, act, told, rsc, node),
     }
 }
 
-fn monitor(model: &Model<'_>, act: &Act, (rsc, node): (usize, NodeIx)) -> ActionKind {
+fn monitor(model: &Model<'_>, act: &Act, rsc: usize, node: NodeIx) -> ActionKind {
     let recurring = act.config.and_then(|at| model.rscs[rsc].prim.and_then(|p| p.ops.get(at)));
     ActionKind::Op(Box::new(model.op_spec(OpCall {
         rsc,
@@ -382,8 +383,10 @@ fn monitor(model: &Model<'_>, act: &Act, (rsc, node): (usize, NodeIx)) -> Action
 fn one_shot(
     model: &Model<'_>,
     table: &Table,
-    (act, told): (&Act, &mut NotifyVariables),
-    (rsc, node): (usize, NodeIx),
+    act: &Act,
+    told: &mut NotifyVariables,
+    rsc: usize,
+    node: NodeIx,
 ) -> ActionKind {
     let op = act.task.word();
     let mut spec = model.op_spec(OpCall {
@@ -395,7 +398,7 @@ fn one_shot(
         expected_rc: rc::OK,
     });
     if matches!(act.task, Task::MigrateTo | Task::MigrateFrom) {
-        let from = crate::plan::act::create::current_node(model, rsc);
+        let from = places::current_node(model, rsc);
         for (name, node) in [("source", from), ("target", model.rscs[rsc].assigned)] {
             if let Some(node) = node {
                 let key = format!("CRM_meta_migrate_{name}");

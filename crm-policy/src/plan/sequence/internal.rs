@@ -1,10 +1,10 @@
 //! Records the orders that resources bring with them: stop before start, members of groups
 //! one after the other, clones as a whole.
 
-use super::order::{End, Link};
 use crate::plan::Rule;
-use crate::plan::act::actions::{Table, Task};
-use crate::plan::model::{Kind, Model, RscIx};
+use crate::plan::model::{Kind, Model, ReplicaIx, RscIx};
+use crate::plan::table::actions::{End, Flag, Table, Task};
+use crate::plan::table::link::Link;
 use crm_core::status::split_key;
 use std::collections::BTreeMap;
 
@@ -39,12 +39,12 @@ fn deleted(model: &Model<'_>, table: &mut Table) {
     }
 }
 
-pub(crate) fn resource(model: &Model<'_>, table: &mut Table, r: RscIx) {
+fn resource(model: &Model<'_>, table: &mut Table, r: RscIx) {
     match &model.rscs[r].kind {
         Kind::Primitive => primitive(model, table, r),
         Kind::Group { ordered, .. } => group(model, table, r, *ordered),
         Kind::Clone(_) if model.rscs[r].bundle.is_some() => {
-            super::bundle_order::note(model, table, r);
+            note_bundle(model, table, r);
         }
         Kind::Clone(info) => clone(model, table, r, info.ordered),
     }
@@ -77,7 +77,7 @@ fn primitive(model: &Model<'_>, table: &mut Table, r: RscIx) {
 fn inside(model: &Model<'_>, table: &mut Table, r: RscIx, container: RscIx) {
     let connection = model.rscs[r].connection_of.is_some();
     if connection && !model.predicts() {
-        // Its order depends on whether the container migrates, so `reach` records it.
+        // Its order depends on whether the container migrates, so `remote_order` records it.
         return;
     }
     if connection {
@@ -102,7 +102,7 @@ fn capacity(model: &Model<'_>, table: &mut Table, r: RscIx) {
     let freed = |table: &mut Table, node: usize| {
         let name = format!("load_stopped_{}", model.nodes[node].name);
         let point = table.named(&name, Task::Point, Some(node));
-        table.clear(point, crate::plan::act::actions::Flag::OPTIONAL);
+        table.clear(point, Flag::OPTIONAL);
         point
     };
     for seen in &model.rscs[r].active {
@@ -131,7 +131,7 @@ fn group(model: &Model<'_>, table: &mut Table, r: RscIx, ordered: bool) {
     let mut last_active: Option<RscIx> = None;
     for member in model.rscs[r].children.clone() {
         resource(model, table, member);
-        member_of(model, table, r, member, (ordered, before));
+        member_of(model, table, r, member, ordered, before);
         let active = |m: RscIx| !model.rscs[m].active.is_empty();
         if active(member) {
             let gap = ordered && before.is_some_and(|b| !active(b));
@@ -151,7 +151,8 @@ fn member_of(
     table: &mut Table,
     group: RscIx,
     member: RscIx,
-    (ordered, before): (bool, Option<RscIx>),
+    ordered: bool,
+    before: Option<RscIx>,
 ) {
     let head = ordered && before.is_none();
     let down = if head { Link::SHOWS_FIRST | Link::ORDERED } else { Link::SHOWS_FIRST };
@@ -224,7 +225,7 @@ fn clone(model: &Model<'_>, table: &mut Table, r: RscIx, ordered: bool) {
 
 /// Orders a promotable collection so that all demotions and stops come before starts and
 /// promotions.
-pub(crate) fn roles(model: &Model<'_>, table: &mut Table, r: RscIx) {
+fn roles(model: &Model<'_>, table: &mut Table, r: RscIx) {
     let whole = [
         (Task::Stopped, Task::Start),
         (Task::Stopped, Task::Promote),
@@ -256,5 +257,64 @@ fn promotable_clone(model: &Model<'_>, table: &mut Table, r: RscIx, ordered: boo
             table.sequence(model, (instance, Task::Demote), (before, Task::Demote), Link::ORDERED);
         }
         before = Some(instance);
+    }
+}
+
+/// Records the orders that a bundle brings with it.
+fn note_bundle(model: &Model<'_>, table: &mut Table, bundle: RscIx) {
+    let clone = model.inner_clone(bundle);
+    if let Some(clone) = clone {
+        // With roles, the start of the clone does not bring the bundle's start into the graph. The
+        // containers do.
+        let roles = model.rscs[clone].promotable();
+        let shows = if roles { Link::ORDERED } else { Link::SHOWS_FIRST };
+        table.sequence(model, (bundle, Task::Start), (clone, Task::Start), shows);
+        table.sequence(model, (clone, Task::Running), (bundle, Task::Running), Link::SHOWS_THEN);
+        around(model, table, bundle, clone, (Task::Stop, Task::Stopped));
+    }
+    for replica in model.replicas(bundle) {
+        note_replica(model, table, bundle, replica);
+    }
+    let Some(clone) = clone else { return };
+    resource(model, table, clone);
+    if model.rscs[clone].promotable() {
+        roles(model, table, bundle);
+        around(model, table, bundle, clone, (Task::Demote, Task::Demoted));
+        around(model, table, bundle, clone, (Task::Promote, Task::Promoted));
+    }
+}
+
+/// Orders the points of the clone inside between those of the bundle.
+fn around(
+    model: &Model<'_>,
+    table: &mut Table,
+    bundle: RscIx,
+    clone: RscIx,
+    (begin, end): (Task, Task),
+) {
+    table.sequence(model, (bundle, begin), (clone, begin), Link::SHOWS_FIRST);
+    table.sequence(model, (clone, end), (bundle, end), Link::SHOWS_THEN);
+}
+
+fn note_replica(model: &Model<'_>, table: &mut Table, bundle: RscIx, replica: ReplicaIx) {
+    let container = replica.container;
+    resource(model, table, container);
+    let up = Link::BLOCKS | Link::SHOWS_FIRST;
+    table.sequence(model, (bundle, Task::Start), (container, Task::Start), up);
+    if let Some(child) = replica.child {
+        table.sequence(model, (bundle, Task::Stop), (child, Task::Stop), Link::SHOWS_FIRST);
+    }
+    table.sequence(model, (bundle, Task::Stop), (container, Task::Stop), Link::SHOWS_FIRST);
+    table.sequence(model, (container, Task::Start), (bundle, Task::Running), Link::SHOWS_THEN);
+    table.sequence(model, (container, Task::Stop), (bundle, Task::Stopped), Link::SHOWS_THEN);
+    if let Some(ip) = replica.ip {
+        resource(model, table, ip);
+        let up = Link::BLOCKS | Link::GUEST;
+        table.sequence(model, (ip, Task::Start), (container, Task::Start), up);
+        let down = Link::THEN_IMPLIES_FIRST | Link::GUEST;
+        table.sequence(model, (container, Task::Stop), (ip, Task::Stop), down);
+    }
+    if let Some(connection) = replica.connection {
+        resource(model, table, connection);
     }
 }

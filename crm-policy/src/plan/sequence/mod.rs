@@ -1,12 +1,12 @@
 //! Orders the actions, finds which are needed and possible, and writes the plan.
 
-pub(super) mod bundle_order;
 pub(super) mod cause;
 pub(super) mod collective;
 pub(super) mod configured;
+pub(super) mod edges;
 pub(super) mod graph;
 pub(super) mod internal;
-pub(super) mod order;
-pub(super) mod reach;
+pub(super) mod meanings;
+pub(super) mod remote_order;
 pub(super) mod spread;
 pub(super) mod summary;

@@ -1,18 +1,9 @@
 //! The summary of a plan: one line for each change.
 
-use crate::plan::act::actions::{ActIx, Table, Task};
-use crate::plan::act::create::{current_node, needed as needed_of};
-use crate::plan::model::{Model, RscIx};
+use crate::plan::model::{Model, RscIx, role_word};
+use crate::plan::table::actions::{ActIx, Table, Task, needed as needed_of};
+use crate::plan::table::places::current_node;
 use crm_core::cib::Role;
-
-pub(crate) const fn word(role: Role) -> &'static str {
-    match role {
-        Role::Stopped => "Stopped",
-        Role::Started => "Started",
-        Role::Unpromoted => "Unpromoted",
-        Role::Promoted => "Promoted",
-    }
-}
 
 /// Returns the lines, in resource order.
 pub(crate) fn lines(model: &Model<'_>, table: &Table) -> Vec<String> {
@@ -36,8 +27,9 @@ fn line(model: &Model<'_>, table: &Table, r: RscIx) -> Option<String> {
     let rsc = &model.rscs[r];
     let label = model.label(r);
     let at = |n: usize| model.nodes[n].name;
-    let role =
-        |role: Role| if role == Role::Started { String::new() } else { format!("{} ", word(role)) };
+    let role = |role: Role| {
+        if role == Role::Started { String::new() } else { format!("{} ", role_word(role)) }
+    };
     let now = rsc.active.first();
     let next = rsc.next_role;
     let failed = rsc.active.iter().any(|a| a.failed);
@@ -59,7 +51,13 @@ fn line(model: &Model<'_>, table: &Table, r: RscIx) -> Option<String> {
             let change = if now.role == next {
                 format!("{}{} -> {}", role(next), at(now.node), at(to))
             } else {
-                format!("{} {} -> {} {}", word(now.role), at(now.node), word(next), at(to))
+                format!(
+                    "{} {} -> {} {}",
+                    role_word(now.role),
+                    at(now.node),
+                    role_word(next),
+                    at(to)
+                )
             };
             format!("Move {label} ( {change} )")
         }
@@ -68,13 +66,18 @@ fn line(model: &Model<'_>, table: &Table, r: RscIx) -> Option<String> {
             if now.role == next {
                 format!("{verb} {label} ( {}{} )", role(next), at(to))
             } else {
-                format!("{verb} {label} ( {} -> {} {} )", word(now.role), word(next), at(to))
+                format!(
+                    "{verb} {label} ( {} -> {} {} )",
+                    role_word(now.role),
+                    role_word(next),
+                    at(to)
+                )
             }
         }
         (Some(now), Some(to)) => {
             let verb = if now.role < next { "Promote" } else { "Demote" };
             let verb = if now.role == next { "Re-promote" } else { verb };
-            format!("{verb} {label} ( {} -> {} {} )", word(now.role), word(next), at(to))
+            format!("{verb} {label} ( {} -> {} {} )", role_word(now.role), role_word(next), at(to))
         }
         (None, None) => return None,
     };

@@ -2,9 +2,9 @@
 
 use super::world::{colocation, dummy, location, nv, order};
 use crate::plan::model::Model;
-use crate::plan::observe::{implicit, read};
+use crate::plan::observe::implicit;
 use crate::plan::place::criteria;
-use crate::plan::read::PATIENCE;
+use crate::plan::read::{self, PATIENCE};
 use crate::plan::{ActionKind, Input, NodeView, Rules, plan};
 use crm_core::cib::{Cib, Constraint, Node, OrderKind, Score};
 use crm_core::status::Status;
@@ -100,7 +100,15 @@ fn many_ways_between_few_resources_are_not_all_walked() {
 fn loops_with_many_ways_end_when_patience_does() {
     let mut cib = ladder(Score::INF);
     cib.constraints.push(follows(0, 49, Score::INF));
-    assert!(steps(&cib) <= PATIENCE);
+    with_model(&cib, |model| {
+        assert_eq!(model.patience, PATIENCE);
+        // The limit is a plain count, so a low one ends the walk in the same way, and sooner.
+        model.patience = 100_000;
+        model.assign_all();
+        assert_eq!(model.patience, 0, "the walk has ended by itself");
+        let first = model.rscs[0].assigned;
+        assert!(first.is_some() && model.rscs.iter().all(|r| r.assigned == first));
+    });
 }
 
 #[test]
@@ -132,8 +140,8 @@ fn what_is_summed_up_is_what_the_walk_finds() {
             for ix in 0..model.colocs.len() {
                 let r = model.colocs[ix].primary;
                 for positive in [false, true] {
-                    if let Some(heard) = model.heard(r, ix, positive) {
-                        assert_eq!(heard, model.walked(r, ix, positive), "seed {seed}");
+                    if let Some(cached) = model.pull_cached(r, ix, positive) {
+                        assert_eq!(cached, model.walked(r, ix, positive), "seed {seed}");
                         same += 1;
                     }
                 }
@@ -145,13 +153,13 @@ fn what_is_summed_up_is_what_the_walk_finds() {
 }
 
 #[test]
-fn what_was_heard_is_forgotten_when_a_score_changes() {
+fn what_was_cached_is_dropped_when_a_score_changes() {
     let cib = cluster(60, (1..60).map(|i| follows(i, i - 1, Score::INF)).collect());
     with_model(&cib, |model| {
         let r = model.colocs[0].primary;
-        let before = model.heard(r, 0, false);
+        let before = model.pull_cached(r, 0, false);
         model.rscs[59].scores[1] = Score::new(77);
-        let after = model.heard(r, 0, false);
+        let after = model.pull_cached(r, 0, false);
         assert_eq!(before, Some(vec![Score::ZERO; 3]));
         assert_eq!(after, Some(vec![Score::ZERO, Score::new(77), Score::ZERO]));
     });

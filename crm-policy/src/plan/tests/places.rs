@@ -1,7 +1,7 @@
 //! Placement rules that no public test case covers, on Pacemaker's CIB. The expected scores and
 //! roles are those of a live `crm_simulate`.
 
-use crate::plan::{Explained, ScorePhase, explain};
+use crate::plan::{Explained, ScorePhase, explain, read};
 use crate::simulate::input;
 use crm_core::cib::Role;
 use crm_core::xml;
@@ -212,7 +212,7 @@ fn the_clone_that_a_resource_follows_is_heard_before_the_primitive() {
         .unwrap_or_else(|problems| panic!("{problems:?}"));
     let input = input(&document);
     let implicit = crate::plan::observe::implicit::Implicit::of(&input);
-    let mut model = crate::plan::observe::read::read(&input, &implicit);
+    let mut model = read::read(&input, &implicit);
     crate::plan::place::criteria::apply(&mut model);
     let p = model.by_id["p"];
     let ids: Vec<&str> = model.this_with_list(p).iter().map(|c| model.colocs[*c].id).collect();

@@ -1,6 +1,6 @@
 //! Recorded histories and remote and guest nodes, read from documents as Pacemaker writes them.
 
-use crate::plan::{ActionKind, NodePlace, Plan, picture, plan};
+use crate::plan::{ActionKind, NodePlace, Plan, params, picture, plan};
 use crate::simulate::input;
 use crm_core::xml::{Document, read};
 
@@ -228,7 +228,7 @@ fn parameters_that_rules_give_on_single_nodes_are_those_of_each_node() {
 pub(super) fn written_digest(pairs: &[(&str, &str)]) -> String {
     let pairs: std::collections::BTreeMap<String, String> =
         pairs.iter().map(|(n, v)| ((*n).to_owned(), (*v).to_owned())).collect();
-    crate::plan::pacemaker::md5::hex(&crate::plan::act::params::written(pairs.iter()))
+    crate::plan::pacemaker::md5::hex(&params::written(pairs.iter()))
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Node scores of a resource, with a record of which resources changed since the last check.
 
-use super::model::RscIx;
+use super::RscIx;
 use crm_core::cib::Score;
 use std::cell::RefCell;
 use std::ops::{Deref, DerefMut};

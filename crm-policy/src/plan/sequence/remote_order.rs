@@ -4,16 +4,15 @@
 //! A plan uses only connections that are up when it is made. The next plan continues when a
 //! connection has started or a container has stopped.
 
-use super::order::{End, Link};
-use crate::plan::act::actions::{ActIx, Table, Task};
-use crate::plan::model::{Model, NoQuorum, NodeIx, RscIx};
-use crate::plan::observe::linked::Linked;
+use crate::plan::model::{Model, NoQuorum, NodeIx, RemoteNode, RscIx};
+use crate::plan::table::actions::{ActIx, End, Table, Task};
+use crate::plan::table::link::Link;
 use crm_core::cib::Score;
 use std::collections::BTreeSet;
 
 /// Recovers the containers of guests that may run resources and to which no member can connect.
 pub(crate) fn recover_guests(model: &mut Model<'_>) {
-    for link in model.linked.clone() {
+    for link in model.remote_nodes.clone() {
         let hopeless = model.rscs[link.connection].assigned.is_none() && may_give_up(model, link);
         if let Some(container) = link.container.filter(|_| hopeless) {
             model.recover_container(container, "no member can connect to the node inside");
@@ -22,7 +21,7 @@ pub(crate) fn recover_guests(model: &mut Model<'_>) {
 }
 
 /// Returns whether the node's state is unknown, and no member that may still reach it is awaited.
-fn may_give_up(model: &Model<'_>, link: Linked) -> bool {
+fn may_give_up(model: &Model<'_>, link: RemoteNode) -> bool {
     !model.nodes[link.node].clean
         && model.managed(link.connection)
         && decides(model)
@@ -47,7 +46,7 @@ fn operations(table: &Table, node: NodeIx) -> Vec<ActIx> {
 /// Orders connections inside the life of their containers, and operations inside that of their
 /// connections. A connection that moves restarts nothing; a container that restarts does.
 pub(crate) fn order(model: &Model<'_>, table: &mut Table) {
-    for link in model.linked.iter().filter(|link| model.movable(link.connection)) {
+    for link in model.remote_nodes.iter().filter(|link| model.movable(link.connection)) {
         let (up, down) =
             (End::Op(link.connection, Task::Start), End::Op(link.connection, Task::Stop));
         let in_use = link.up || !model.nodes[link.node].clean;
@@ -96,16 +95,16 @@ fn spare_dependents(table: &mut Table, connection: RscIx) {
 /// running nothing without it.
 pub(crate) fn give_up(model: &mut Model<'_>, table: &Table) -> BTreeSet<String> {
     let mut vacated = BTreeSet::new();
-    for link in model.linked.clone() {
+    for link in model.remote_nodes.clone() {
         let name = model.nodes[link.node].name;
         let gone = if let Some(container) = link.container {
             let unknown =
-                |l: &Linked| !model.nodes[l.node].clean && may_run(model, container, l.node);
+                |l: &RemoteNode| !model.nodes[l.node].clean && may_run(model, container, l.node);
             !model.nodes[link.node].clean
                 && !model.is_active(container)
                 && model.unclean_node().is_none()
                 && table.all(container, Task::Monitor).is_empty()
-                && !model.linked.iter().filter(|l| l.container.is_none()).any(unknown)
+                && !model.remote_nodes.iter().filter(|l| l.container.is_none()).any(unknown)
         } else {
             let tried = [Task::Start, Task::Monitor]
                 .iter()
@@ -152,7 +151,7 @@ fn needed_for(table: &Table, connection: RscIx) -> BTreeSet<ActIx> {
 /// Returns the actions that are left to a later plan.
 pub(crate) fn postponed(model: &mut Model<'_>, table: &Table) -> Vec<ActIx> {
     let mut later = Vec::new();
-    for link in model.linked.clone() {
+    for link in model.remote_nodes.clone() {
         let connects = planned(table, link.connection, Task::Start);
         let unknown = !model.nodes[link.node].clean;
         if !decides(model) {
@@ -182,7 +181,7 @@ pub(crate) fn postponed(model: &mut Model<'_>, table: &Table) -> Vec<ActIx> {
 }
 
 /// Returns what must wait because the connection is to stop in this plan.
-fn while_connected(model: &mut Model<'_>, table: &Table, link: Linked) -> Vec<ActIx> {
+fn while_connected(model: &mut Model<'_>, table: &Table, link: RemoteNode) -> Vec<ActIx> {
     let stops = planned(table, link.connection, Task::Stop);
     let ends = |c: RscIx| {
         !planned(table, c, Task::Stop).is_empty() && table.all(c, Task::MigrateFrom).is_empty()
@@ -206,9 +205,9 @@ fn while_connected(model: &mut Model<'_>, table: &Table, link: Linked) -> Vec<Ac
 }
 
 /// Returns the starts and promotions of everything that may run on the node.
-fn until_probed(model: &mut Model<'_>, table: &Table, link: Linked) -> Vec<ActIx> {
+fn until_probed(model: &mut Model<'_>, table: &Table, link: RemoteNode) -> Vec<ActIx> {
     let own = needed_for(table, link.connection);
-    let down = model.linked.iter().filter(|other| !other.up);
+    let down = model.remote_nodes.iter().filter(|other| !other.up);
     let others: BTreeSet<ActIx> = down.flat_map(|l| needed_for(table, l.connection)).collect();
     let (name, unknown) = (model.nodes[link.node].name, !model.nodes[link.node].clean);
     let mut later = Vec::new();

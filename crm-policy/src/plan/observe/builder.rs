@@ -1,216 +1,19 @@
-//! Converts configuration and status into the dense model.
+//! Adds resources to the model, with what our own histories show of them.
 
-use super::history::{ConfiguredPrimitive, Finding, Reader, expired};
+use super::history::{ConfiguredPrimitive, Finding, Reader};
 use super::implicit::Implicit;
 use super::meta::{self, Chain};
-use super::moves::{self, Moves};
-use crate::plan::act::params;
-use crate::plan::model::{Kind, Model, Node, NodeIx, NodeKind, Rsc, RscIx};
-use crate::plan::scores::Scores;
-use crate::plan::{Input, Rule, RuleSet};
+use super::migrations::{self, Migrations};
+use crate::plan::model::scores::Scores;
+use crate::plan::model::{Kind, Model, NodeIx, Rsc, RscIx};
+use crate::plan::params;
+use crate::plan::rules::Rule;
+use crate::plan::types::Input;
 use crm_core::cib::{
     Primitive, Resource, Role, Score, is_connection, parse_bool, parse_duration_ms,
 };
 use crm_core::status::{Removed, ResourceHistory, split_key};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// Steps along colocations that a plan may take (some seconds). A few resources can have millions
-/// of paths between them, which are then not all walked.
-pub(crate) const PATIENCE: u64 = 20_000_000;
-
-/// Reads everything but the constraints.
-pub(crate) fn read<'a>(input: &Input<'a>, implicit: &'a Implicit) -> Model<'a> {
-    let follow = input.recorded.map_or(RuleSet::OURS, |recorded| recorded.follow);
-    let nodes = read_nodes(input, implicit);
-    let known = nodes.iter().filter(|n| !implicit.late.contains(n.name)).count();
-    let mut builder = Builder {
-        model: Model {
-            cib: input.cib,
-            cib_index: crm_core::cib::Index::of(input.cib),
-            status: input.status,
-            quorate: input.quorate,
-            recorded: input.recorded,
-            props: meta::properties(input.cib, input.rules, follow),
-            nodes,
-            rscs: Vec::new(),
-            tops: Vec::new(),
-            by_id: BTreeMap::new(),
-            instances: BTreeMap::new(),
-            colocs: Vec::new(),
-            this_with: Vec::new(),
-            with_this: Vec::new(),
-            probes: Vec::new(),
-            bans: Vec::new(),
-            unpartnered: BTreeSet::new(),
-            linked: Vec::new(),
-            forgets: Vec::new(),
-            clears: Vec::new(),
-            failures: Vec::new(),
-            free: Vec::new(),
-            reasons: Vec::new(),
-            fences: BTreeMap::new(),
-            trace: None,
-            voices: crate::plan::place::voice::Voices::default(),
-            patience: PATIENCE,
-        },
-        nodes: known,
-        implicit,
-        findings: BTreeMap::new(),
-        moves: BTreeMap::new(),
-        labels: BTreeMap::new(),
-        now_ms: input.now_ms,
-    };
-    for resource in &input.cib.resources {
-        if matches!(resource, Resource::Bundle(b) if !implicit.bundles.contains_key(&b.id)) {
-            // Old members do not run bundles.
-            continue;
-        }
-        let top = builder.add(resource, &Context::top(input));
-        builder.model.tops.push(top);
-    }
-    for prim in &implicit.connections {
-        let top = builder.add_primitive(prim, &Context::top(input));
-        builder.model.tops.push(top);
-    }
-    if input.recorded.is_some() {
-        super::implicit::connect(&mut builder.model);
-        crate::plan::pacemaker::records::read(&mut builder, input);
-    } else {
-        for (id, removed) in &input.status.removed {
-            if !builder.findings.contains_key(id) {
-                builder.add_left_over(removed, input);
-            }
-        }
-        super::implicit::connect(&mut builder.model);
-        builder.note_findings();
-        super::linked::read(&mut builder.model, input.now_ms);
-        note_failures_inside(&mut builder.model, input.now_ms);
-        note_doubles(&mut builder.model);
-        note_places(&mut builder.model);
-        note_monitors(&mut builder.model);
-        orphans(&mut builder.model, input);
-    }
-    builder.model
-}
-
-/// Counts the failures of resources with `meta container=ID` towards the threshold of `ID`.
-fn note_failures_inside(model: &mut Model<'_>, now_ms: u64) {
-    for r in 0..model.rscs.len() {
-        let limit = model.rscs[r].meta.migration_threshold;
-        if limit == 0 || model.rscs[r].fillers.is_empty() || model.bundled(r) {
-            continue;
-        }
-        for n in 0..model.nodes.len() {
-            let fresh = |r: &RscIx| {
-                let meta = &model.rscs[*r].meta;
-                let history = model.history(*r, n).filter(|h| !expired(h, meta, now_ms));
-                history.map_or(0, |history| history.fail_count)
-            };
-            let inside = model.rscs[r].fillers.iter().map(fresh).fold(0, u32::saturating_add);
-            let count = inside.saturating_add(fresh(&r));
-            if inside > 0 && count >= limit {
-                let text = format!(
-                    "fail count {count}, with what runs inside, has reached migration-threshold {limit}"
-                );
-                model.ban(r, Some(n), "migration-threshold", text);
-            }
-        }
-    }
-}
-
-/// Notes what is active on several nodes. Half-way through a live migration, that is right.
-fn note_doubles(model: &mut Model<'_>) {
-    for r in 0..model.rscs.len() {
-        if model.rscs[r].active.len() > 1 && model.rscs[r].now.partial.is_none() {
-            model.found_again(r);
-        }
-    }
-}
-
-/// Returns a sort key that puts `node2` before `node10`.
-fn natural(name: &str) -> Vec<(u64, String)> {
-    let mut out = Vec::new();
-    let mut text = String::new();
-    let mut digits = String::new();
-    for c in name.chars().map(|c| c.to_ascii_lowercase()) {
-        if c.is_ascii_digit() {
-            digits.push(c);
-            continue;
-        }
-        if !digits.is_empty() {
-            out.push((digits.parse().unwrap_or(u64::MAX), std::mem::take(&mut text)));
-            digits.clear();
-        }
-        text.push(c);
-    }
-    out.push((digits.parse().unwrap_or(0), text));
-    // A pair compares its text first, so that words sort before numbers.
-    out
-}
-
-fn read_nodes<'a>(input: &Input<'a>, implicit: &'a Implicit) -> Vec<Node<'a>> {
-    let names: BTreeSet<&'a str> = input
-        .cib
-        .nodes
-        .iter()
-        .map(|n| n.name.as_str())
-        .chain(input.nodes.keys().map(String::as_str))
-        .chain(implicit.remotes.iter().map(String::as_str))
-        .collect();
-    let mut nodes: Vec<Node<'a>> =
-        names.into_iter().map(|name| read_node(input, implicit, name)).collect();
-    nodes.sort_by_cached_key(|n| {
-        let key: Vec<(String, u64)> = natural(n.name).into_iter().map(|(d, t)| (t, d)).collect();
-        (key, n.name.to_owned())
-    });
-    nodes
-}
-
-fn read_node<'a>(input: &Input<'a>, implicit: &Implicit, name: &'a str) -> Node<'a> {
-    let configured = input.cib.node(name);
-    let transient = input.status.nodes.get(name).map(|s| &s.attrs);
-    let view = if input.recorded.is_none() && implicit.remotes.contains(name) {
-        Some(
-            input
-                .status
-                .remote_view(name, |member| input.nodes.get(member).is_some_and(|v| v.online)),
-        )
-    } else {
-        input.nodes.get(name).copied()
-    };
-    let mut node = Node {
-        name,
-        id: configured.map_or(0, |c| c.id),
-        kind: NodeKind::Cluster,
-        online: view.is_some_and(|v| v.online),
-        clean: view.is_none_or(|v| v.clean),
-        pending: view.is_some_and(|v| v.pending),
-        standby: false,
-        maintenance: false,
-        leaving: false,
-        fence: input.recorded.and_then(|r| r.fence.get(name).cloned()),
-        unseen: false,
-        reset: false,
-        was_fenced: false,
-        discovery: true,
-        read: false,
-        permanent: configured.map(|c| &c.attributes),
-        capacity: configured.map(|c| &c.utilization),
-        transient,
-        load: 0,
-    };
-    let on = |name: &str| node.attribute(name).and_then(parse_bool).unwrap_or(false);
-    let leaving = node.attribute("shutdown").is_some_and(|v| v != "0");
-    // The attributes of a node without recorded state are ignored. Such a node is offline in any
-    // case.
-    let told = node.online
-        || input.recorded.is_none_or(|r| r.records.iter().any(|seen| seen.name == name));
-    let standby = told && on("standby") || (leaving && input.recorded.is_none());
-    node.maintenance = told && on("maintenance");
-    node.standby = standby;
-    node.leaving = leaving;
-    node
-}
 
 /// Position of a resource in the resource tree.
 pub(crate) struct Context<'a> {
@@ -225,7 +28,7 @@ pub(crate) struct Context<'a> {
 }
 
 impl<'a> Context<'a> {
-    fn top(input: &Input<'a>) -> Self {
+    pub(crate) fn top(input: &Input<'a>) -> Self {
         Self::of(input.cib)
     }
 
@@ -278,12 +81,17 @@ pub(crate) struct Builder<'a> {
     pub(crate) labels: BTreeMap<String, RscIx>,
     now_ms: u64,
     /// Results of the histories, by their key, then node.
-    findings: BTreeMap<String, Vec<Finding>>,
+    pub(crate) findings: BTreeMap<String, Vec<Finding>>,
     /// State of live migrations, by the key of the history.
-    moves: BTreeMap<String, Moves>,
+    migrations: BTreeMap<String, Migrations>,
 }
 
 impl<'a> Builder<'a> {
+    pub(crate) fn new(model: Model<'a>, nodes: usize, implicit: &'a Implicit, now_ms: u64) -> Self {
+        let (labels, findings, migrations) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        Self { model, nodes, implicit, labels, now_ms, findings, migrations }
+    }
+
     /// Reads the histories that the instances of an anonymous clone share.
     fn find(&mut self, resource: &'a Resource, at: &Context<'a>) {
         match resource {
@@ -345,12 +153,12 @@ impl<'a> Builder<'a> {
                 finding
             });
         }
-        let moves = moves::read(&self.model.nodes, status, key, &mut out);
-        self.moves.insert(key.to_owned(), moves);
+        let migrations = migrations::read(&self.model.nodes, status, key, &mut out);
+        self.migrations.insert(key.to_owned(), migrations);
         self.findings.insert(key.to_owned(), out);
     }
 
-    fn add(&mut self, resource: &'a Resource, at: &Context<'a>) -> RscIx {
+    pub(crate) fn add(&mut self, resource: &'a Resource, at: &Context<'a>) -> RscIx {
         match resource {
             Resource::Primitive(p) => self.add_primitive(p, at),
             Resource::Group(g) => {
@@ -445,7 +253,7 @@ impl<'a> Builder<'a> {
 
     /// Adds a resource that runs on our nodes but is no longer configured: as one resource, on all
     /// nodes where it is active.
-    fn add_left_over(&mut self, removed: &'a Removed, input: &Input<'a>) {
+    pub(crate) fn add_left_over(&mut self, removed: &'a Removed, input: &Input<'a>) {
         let prim = &removed.primitive;
         let mut top = Context::top(input);
         top.cloned = removed.cloned;
@@ -512,8 +320,11 @@ impl<'a> Builder<'a> {
         let mut found: Vec<(Role, NodeIx)> =
             (0..self.model.nodes.len()).filter_map(|n| role_on(n).map(|r| (r, n))).collect();
         // The target of a live migration belongs to the instance on the source.
-        let moves = || prims.iter().filter_map(|p| self.moves.get(&p.id)).flat_map(|m| &m.both);
-        found.retain(|(_, n)| moves().all(|(_, to)| to != n) || moves().any(|(from, _)| from == n));
+        let migrations =
+            || prims.iter().filter_map(|p| self.migrations.get(&p.id)).flat_map(|m| &m.both);
+        found.retain(|(_, n)| {
+            migrations().all(|(_, to)| to != n) || migrations().any(|(from, _)| from == n)
+        });
         if found.len() > max {
             found.sort_by_key(|(role, n)| (std::cmp::Reverse(*role), *n));
         }
@@ -532,8 +343,10 @@ impl<'a> Builder<'a> {
     /// Gives an anonymous instance the state recorded on the node, and where it migrates to.
     fn claim(&mut self, instance: RscIx, node: NodeIx) {
         let leaves = self.model.leaves(instance);
-        let moves = leaves.iter().filter_map(|leaf| self.moves.get(self.model.rscs[*leaf].id));
-        let target = moves.flat_map(|m| &m.both).find(|(from, _)| *from == node).map(|(_, to)| *to);
+        let migrations =
+            leaves.iter().filter_map(|leaf| self.migrations.get(self.model.rscs[*leaf].id));
+        let target =
+            migrations.flat_map(|m| &m.both).find(|(from, _)| *from == node).map(|(_, to)| *to);
         for leaf in leaves {
             self.take_state(leaf, |n| n == node || Some(n) == target);
         }
@@ -542,13 +355,16 @@ impl<'a> Builder<'a> {
     /// Gives a primitive the state that its histories have on some nodes.
     fn take_state(&mut self, r: RscIx, on: impl Fn(NodeIx) -> bool) {
         let key = self.model.key(r);
-        let (Some(findings), Some(moves)) = (self.findings.get(&key), self.moves.get(&key)) else {
+        let (Some(findings), Some(migrations)) =
+            (self.findings.get(&key), self.migrations.get(&key))
+        else {
             return;
         };
         let rsc = &mut self.model.rscs[r];
         rsc.active.extend(findings.iter().filter_map(|f| f.seen).filter(|seen| on(seen.node)));
-        rsc.now.partial = moves.partial.iter().copied().rfind(|(from, _)| on(*from));
-        rsc.now.dangling = moves.left.iter().filter(|(_, to)| on(*to)).map(|(n, _)| *n).collect();
+        rsc.now.partial = migrations.partial.iter().copied().rfind(|(from, _)| on(*from));
+        rsc.now.dangling =
+            migrations.left.iter().filter(|(_, to)| on(*to)).map(|(n, _)| *n).collect();
         rsc.now.no_migration = !rsc.now.dangling.is_empty()
             || rsc.active.iter().any(|seen| seen.changed || seen.reload);
     }
@@ -614,7 +430,7 @@ impl<'a> Builder<'a> {
             meta,
             active: Vec::new(),
             surplus: false,
-            scores: Scores::new(self.model.nodes.len(), r, &self.model.voices.changes),
+            scores: Scores::new(self.model.nodes.len(), r, &self.model.cache.changes),
             no_probe: BTreeSet::new(),
             promoted_scores: Vec::new(),
             located: Vec::new(),
@@ -632,7 +448,7 @@ impl<'a> Builder<'a> {
     }
 
     /// Applies the bans and reasons found in the histories.
-    fn note_findings(&mut self) {
+    pub(crate) fn note_findings(&mut self) {
         let findings = std::mem::take(&mut self.findings);
         for (id, by_node) in findings {
             let of = |id: &str| self.model.instances.get(id);
@@ -687,65 +503,6 @@ impl<'a> Builder<'a> {
                         self.model.rscs[clone].scores[n] = Score::NEG_INF;
                     }
                 }
-            }
-        }
-    }
-}
-
-/// Records where members of collections are active.
-fn note_places(model: &mut Model<'_>) {
-    for r in 0..model.rscs.len() {
-        if matches!(model.rscs[r].kind, Kind::Primitive) {
-            continue;
-        }
-        let mut places: Vec<NodeIx> = Vec::new();
-        for leaf in model.leaves(r) {
-            for seen in &model.rscs[leaf].active {
-                if !places.contains(&seen.node) {
-                    places.push(seen.node);
-                }
-            }
-        }
-        model.rscs[r].now.places = places;
-    }
-}
-
-/// Records the monitors that run. Instances of an anonymous clone share a history, which belongs to
-/// the active instance.
-fn note_monitors(model: &mut Model<'_>) {
-    for r in 0..model.rscs.len() {
-        if !matches!(model.rscs[r].kind, Kind::Primitive) {
-            continue;
-        }
-        let (key, alike) = (model.key(r), model.collective_of_instances(r) != r);
-        let mut running = Vec::new();
-        for (n, node) in model.nodes.iter().enumerate() {
-            let here = || model.rscs[r].active.iter().any(|a| a.node == n);
-            if !node.online || (alike && !here()) {
-                continue;
-            }
-            let history = model.status.nodes.get(node.name).and_then(|s| s.resources.get(&key));
-            let intervals = history.into_iter().flat_map(|h| h.monitors.keys());
-            running.extend(intervals.map(|ms| (n, "monitor".to_owned(), *ms)));
-        }
-        model.rscs[r].now.recurring = running;
-    }
-}
-
-/// Records a reason for each active resource that is in the status but not in the configuration.
-fn orphans(model: &mut Model<'_>, input: &Input<'_>) {
-    for (name, status) in &input.status.nodes {
-        for (id, history) in &status.resources {
-            let active = history.role.is_some_and(|r| r != Role::Stopped);
-            if active && ![id, split_key(id).0].iter().any(|id| model.by_id.contains_key(id)) {
-                model.reasons.push(crate::plan::Reason {
-                    resource: id.clone(),
-                    node: Some(name.clone()),
-                    code: "orphan".to_owned(),
-                    text: "active but not configured: its agent is not known any more, so it is left alone".to_owned(),
-                    score: None,
-                    by: None,
-                });
             }
         }
     }

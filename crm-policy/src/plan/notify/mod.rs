@@ -1,9 +1,11 @@
 //! Notifications: instances of a clone are notified before and after others of them start, stop,
 //! are promoted or demoted (`notify`).
 
-use super::actions::{ActIx, Flag, Of, Stage, Table, Task};
+pub(super) mod variables;
+
 use crate::plan::model::{Kind, Model, NodeIx, RscIx};
-use crate::plan::sequence::order::Link;
+use crate::plan::table::actions::{ActIx, Flag, Of, Stage, Table, Task};
+use crate::plan::table::link::Link;
 use crm_core::cib::Role;
 
 /// Returns whether the clone, or the clone of the instance, uses notifications.
@@ -17,7 +19,8 @@ fn point(
     model: &mut Model<'_>,
     table: &mut Table,
     r: RscIx,
-    (stage, about): (Stage, ActIx),
+    stage: Stage,
+    about: ActIx,
 ) -> Option<ActIx> {
     let of = Of::about(table.acts[about].task)?;
     let optional = table.flags(about).optional();
@@ -25,17 +28,12 @@ fn point(
 }
 
 /// Makes the points around an action of a clone: notify, act, notify again.
-pub(crate) fn points(
-    model: &mut Model<'_>,
-    table: &mut Table,
-    r: RscIx,
-    (_, begin, end): (Task, ActIx, ActIx),
-) {
+pub(crate) fn points(model: &mut Model<'_>, table: &mut Table, r: RscIx, begin: ActIx, end: ActIx) {
     if !wanted(model, r) {
         return;
     }
-    let pre = point(model, table, r, (Stage::Pre, begin));
-    let pre_done = point(model, table, r, (Stage::PreDone, begin));
+    let pre = point(model, table, r, Stage::Pre, begin);
+    let pre_done = point(model, table, r, Stage::PreDone, begin);
     let (Some(pre), Some(pre_done)) = (pre, pre_done) else { return };
     table.bind(pre, pre_done, Link::ORDERED);
     table.bind(pre_done, begin, Link::ORDERED);
@@ -46,8 +44,8 @@ pub(crate) fn points(
 
 /// Makes the points after an action.
 fn after(model: &mut Model<'_>, table: &mut Table, r: RscIx, end: ActIx) -> Option<ActIx> {
-    let post = point(model, table, r, (Stage::Post, end))?;
-    let post_done = point(model, table, r, (Stage::PostDone, end))?;
+    let post = point(model, table, r, Stage::Post, end)?;
+    let post_done = point(model, table, r, Stage::PostDone, end)?;
     if !table.flags(end).runnable() {
         table.clear(post, Flag::RUNNABLE);
         table.clear(post_done, Flag::RUNNABLE);
@@ -184,7 +182,7 @@ fn before(
     points: Points,
 ) {
     if let Some((pre, pre_done)) = points.pre {
-        one(model, table, what, node, (Stage::Pre, pre, pre_done));
+        one(model, table, what, node, Round { stage: Stage::Pre, point: pre, done: pre_done });
     }
 }
 
@@ -195,7 +193,8 @@ fn afterwards(
     node: NodeIx,
     points: Points,
 ) {
-    one(model, table, what, node, (Stage::Post, points.post, points.post_done));
+    let round = Round { stage: Stage::Post, point: points.post, done: points.post_done };
+    one(model, table, what, node, round);
     for act in table.of[what.0].clone() {
         let entry = &table.acts[act];
         if entry.interval_ms > 0 && entry.task == Task::Monitor {
@@ -204,12 +203,20 @@ fn afterwards(
     }
 }
 
+/// The two points between which the notifications of one stage run.
+#[derive(Clone, Copy)]
+struct Round {
+    stage: Stage,
+    point: ActIx,
+    done: ActIx,
+}
+
 fn one(
     model: &mut Model<'_>,
     table: &mut Table,
     (r, task): (RscIx, Task),
     node: NodeIx,
-    (stage, point, done): (Stage, ActIx, ActIx),
+    Round { stage, point, done }: Round,
 ) {
     let flags = table.flags(point);
     let Some(of) = Of::about(task) else { return };

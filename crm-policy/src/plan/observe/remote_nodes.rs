@@ -2,25 +2,10 @@
 //! their connections (ADR-0026).
 
 use super::history::expired;
-use crate::plan::model::{Kind, Model, NodeIx, RscIx};
+use crate::plan::model::{Kind, Model, NodeIx, RemoteNode, RscIx};
 use crm_core::cib::{Score, parse_bool};
 use crm_core::link::LinkState;
 use crm_core::status::ResourceHistory;
-
-/// A remote or guest node.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Linked {
-    pub(crate) node: NodeIx,
-    pub(crate) connection: RscIx,
-    /// The resource that a guest runs inside.
-    pub(crate) container: Option<RscIx>,
-    /// Operations can run there now.
-    pub(crate) up: bool,
-    /// It runs nothing, and resources may wait for it if its connection is about to start.
-    pub(crate) expected: bool,
-    /// The last attempt to connect has failed.
-    pub(crate) refused: bool,
-}
 
 /// Completes the model for these nodes, after all histories are read.
 pub(crate) fn read(model: &mut Model<'_>, now_ms: u64) {
@@ -28,7 +13,7 @@ pub(crate) fn read(model: &mut Model<'_>, now_ms: u64) {
         let kind = model.nodes[node].kind;
         let Some(connection) = kind.connection() else { continue };
         let container = kind.container();
-        let refused = read_connection(model, (node, connection), now_ms);
+        let refused = read_connection(model, node, connection, now_ms);
         if let Some(container) = container {
             // The stop of the connection clears its failure, but the link stays broken.
             let link = model.status.nodes.get(model.nodes[node].name).and_then(|s| s.link.as_ref());
@@ -54,14 +39,14 @@ pub(crate) fn read(model: &mut Model<'_>, now_ms: u64) {
             // What runs elsewhere moves here only when the node has answered.
             rsc.scores[node] = Score::NEG_INF;
         }
-        model.linked.push(Linked { node, connection, container, up, expected, refused });
+        model.remote_nodes.push(RemoteNode { node, connection, container, up, expected, refused });
         choose_probes(model, node, connection);
     }
 }
 
 /// Marks a connection for recovery where it is active without a link. Returns whether the last
 /// attempt to connect has failed.
-fn read_connection(model: &mut Model<'_>, (node, r): (NodeIx, RscIx), now_ms: u64) -> bool {
+fn read_connection(model: &mut Model<'_>, node: NodeIx, r: RscIx, now_ms: u64) -> bool {
     let at = &model.nodes[node];
     let fenceable =
         !at.online && !at.clean && at.kind.container().is_none() && model.can_fence(node);
@@ -119,8 +104,8 @@ fn choose_probes(model: &mut Model<'_>, node: NodeIx, connection: RscIx) {
 
 impl<'a> Model<'a> {
     /// Returns the link of one of our own remote or guest nodes.
-    pub(crate) fn link(&self, node: NodeIx) -> Option<&Linked> {
-        self.linked.iter().find(|link| link.node == node)
+    pub(crate) fn link(&self, node: NodeIx) -> Option<&RemoteNode> {
+        self.remote_nodes.iter().find(|link| link.node == node)
     }
 
     /// Returns our own history of a primitive on a node.

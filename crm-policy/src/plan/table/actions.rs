@@ -6,8 +6,8 @@
 //! change of role, `spread` passes this on along the edges, and `graph` keeps the actions that are
 //! needed and possible.
 
+use super::link::Link;
 use crate::plan::model::{Model, NoQuorum, NodeIx, RscIx};
-use crate::plan::sequence::order::{Link, Ordering};
 use crate::plan::{Rule, RuleSet};
 use crm_core::cib::Role;
 use std::collections::BTreeMap;
@@ -767,4 +767,36 @@ impl Model<'_> {
         }
         found
     }
+}
+
+/// An end of an order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum End {
+    /// This action.
+    Act(ActIx),
+    /// All actions that the resource will have with this task.
+    Op(RscIx, Task),
+}
+
+/// An order that is not yet bound to actions.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Ordering {
+    pub(crate) first: End,
+    pub(crate) then: End,
+    pub(crate) link: Link,
+}
+
+/// Returns the actions of a resource with a task that are needed on some node.
+pub(crate) fn needed(table: &Table, r: RscIx, task: Task) -> Vec<ActIx> {
+    let mut out = table.all(r, task);
+    out.retain(|a| !table.flags(*a).optional() && table.acts[*a].node.is_some());
+    out
+}
+
+/// Returns whether a reload is planned that was not cancelled.
+pub(crate) fn reloads(table: &Table, r: RscIx) -> bool {
+    table.all(r, Task::Reload).iter().any(|a| {
+        let flags = table.flags(*a);
+        !flags.has(Flag::OPTIONAL)
+    })
 }

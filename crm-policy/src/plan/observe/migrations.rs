@@ -8,7 +8,7 @@ use crm_core::status::{ResourceHistory, Status};
 
 /// The state of a primitive's live migrations.
 #[derive(Debug, Default)]
-pub(crate) struct Moves {
+pub(crate) struct Migrations {
     /// Source and target of each migration that has it active on both.
     pub(crate) both: Vec<(NodeIx, NodeIx)>,
     /// Those of them whose first half is done, and which can go on.
@@ -24,8 +24,8 @@ pub(crate) fn read(
     status: &Status,
     id: &str,
     findings: &mut [Finding],
-) -> Moves {
-    let mut out = Moves::default();
+) -> Migrations {
+    let mut out = Migrations::default();
     for n in 0..nodes.len() {
         let Some(history) = told(nodes, status, n, id) else { continue };
         let (Some(target), Some(here)) = (&history.migrated_to, findings[n].seen) else { continue };

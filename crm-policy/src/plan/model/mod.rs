@@ -1,18 +1,22 @@
 //! The dense model that a plan is computed on: nodes and resources have indexes, and names are used
 //! only for input and output.
 
-use super::scores::Scores;
-use super::{Reason, Recorded, Rule, RuleSet, ScorePhase, ScoreRow};
-use crm_core::cib::{AgentName, Cib, NvSet, Primitive, Role, Score};
-use crm_core::status::Status;
-use std::collections::{BTreeMap, BTreeSet};
+pub(super) mod failures;
+mod index;
+pub(super) mod preferences;
+pub(super) mod scores;
 
-/// Index of a node; nodes are in natural order of their names.
-pub(crate) type NodeIx = usize;
-/// Index of a resource; parents come before their children.
-pub(crate) type RscIx = usize;
-/// Index of a colocation.
-pub(crate) type ColocIx = usize;
+pub(crate) use index::{ColocIx, NodeIx, RscIx};
+
+use super::{Recorded, Rule, RuleSet, ScorePhase, ScoreRow};
+use crm_core::cib::{AgentName, Cib, NvSet, Primitive, Role, Score};
+use crm_core::lrm::OpRecord;
+use crm_core::plan::Reason;
+use crm_core::status::Status;
+use failures::Failures;
+use preferences::PreferenceCache;
+use scores::Scores;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How a node belongs to the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -84,7 +88,7 @@ pub(crate) struct Now<'a> {
     /// Recurring operations (by record id) whose failure has expired: they are scheduled again.
     pub(crate) again: Vec<(NodeIx, &'a str)>,
     /// The records it was read from, oldest first, with the positions of the last start and stop.
-    pub(crate) records: Vec<crate::plan::observe::observed::NodeHistory<'a>>,
+    pub(crate) records: Vec<NodeHistory<'a>>,
     /// Nodes where it was found active while it was unmanaged or blocked.
     pub(crate) loose: Vec<NodeIx>,
     /// Nodes where members of a collection were found active, in the order they were found.
@@ -505,13 +509,13 @@ pub(crate) struct Model<'a> {
     /// Interleaved clones, each with a node where an instance would start without a partner.
     pub(crate) unpartnered: BTreeSet<(RscIx, NodeIx)>,
     /// Remote and guest nodes of our own cluster.
-    pub(crate) linked: Vec<crate::plan::observe::linked::Linked>,
+    pub(crate) remote_nodes: Vec<RemoteNode>,
     /// Histories to delete.
     pub(crate) forgets: Vec<(RscIx, NodeIx)>,
     /// Failures to clear.
     pub(crate) clears: Vec<(RscIx, NodeIx)>,
     /// Failure counts, by node.
-    pub(crate) failures: Vec<crate::plan::observe::observed::Failures>,
+    pub(crate) failures: Vec<Failures>,
     /// Free capacity of each node, when capacities count.
     pub(crate) free: Vec<BTreeMap<&'a str, i64>>,
     pub(crate) reasons: Vec<Reason>,
@@ -520,7 +524,7 @@ pub(crate) struct Model<'a> {
     /// Scores at the time of each placement; recorded only on request.
     pub(crate) trace: Option<Vec<ScoreRow>>,
     /// Combined preferences of dependents, cached until a score changes.
-    pub(crate) voices: crate::plan::place::voice::Voices,
+    pub(crate) cache: PreferenceCache,
     /// Steps along colocations that this plan may still take. At 0, more distant colocations are
     /// ignored.
     pub(crate) patience: u64,
@@ -666,5 +670,56 @@ impl<'a> Model<'a> {
     /// Returns whether an available node has a score of at least 0.
     pub(crate) fn any_available(&self, scores: &[Score]) -> bool {
         scores.iter().zip(&self.nodes).any(|(s, n)| *s >= Score::ZERO && n.available())
+    }
+}
+
+impl Model<'_> {
+    /// Returns whether this plan predicts Pacemaker. It then reads Pacemaker's histories, has the
+    /// form of its graph and summary, and includes what the daemon leaves to its controller:
+    /// fencing, shutdowns and the loss of quorum.
+    pub(crate) const fn predicts(&self) -> bool {
+        self.recorded.is_some()
+    }
+
+    /// Returns whether this plan follows a rule that our own plans do not follow.
+    pub(crate) const fn follows(&self, rule: Rule) -> bool {
+        self.props.follow.has(rule)
+    }
+}
+
+/// A remote or guest node.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct RemoteNode {
+    pub(crate) node: NodeIx,
+    pub(crate) connection: RscIx,
+    /// The resource that a guest runs inside.
+    pub(crate) container: Option<RscIx>,
+    /// Operations can run there now.
+    pub(crate) up: bool,
+    /// It runs nothing, and resources may wait for it if its connection is about to start.
+    pub(crate) expected: bool,
+    /// The last attempt to connect has failed.
+    pub(crate) refused: bool,
+}
+
+/// The operations that a node has recorded under one name.
+#[derive(Debug, Clone)]
+pub(crate) struct NodeHistory<'a> {
+    pub(crate) node: NodeIx,
+    /// The recorded name, which may be that of another instance.
+    pub(crate) id: &'a str,
+    /// Oldest first.
+    pub(crate) ops: Vec<&'a OpRecord>,
+    /// Positions of the last start and the last stop.
+    pub(crate) span: (Option<usize>, Option<usize>),
+}
+
+/// Returns the name of a role in summaries.
+pub(crate) const fn role_word(role: Role) -> &'static str {
+    match role {
+        Role::Stopped => "Stopped",
+        Role::Started => "Started",
+        Role::Unpromoted => "Unpromoted",
+        Role::Promoted => "Promoted",
     }
 }

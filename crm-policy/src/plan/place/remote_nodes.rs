@@ -82,6 +82,6 @@ impl Model<'_> {
         } else {
             node.leaving = true;
         }
-        self.voices.forget();
+        self.cache.forget();
     }
 }

@@ -1,7 +1,9 @@
 //! The resource tree with states as read from the histories, for `status` and simulations.
 
-use crate::plan::model::{BundleIx, Kind, Model, NodeKind, ReplicaIx, RscIx};
-use crate::plan::{Input, Rule};
+use super::model::{BundleIx, Kind, Model, NodeKind, ReplicaIx, RscIx};
+use super::observe::implicit::Implicit;
+use super::observe::observed::alive;
+use super::{Input, Rule, read};
 use crm_core::cib::{Resource, Role};
 
 /// The state of a cluster.
@@ -134,8 +136,8 @@ impl RscPicture {
 #[must_use]
 pub fn picture(input: &Input<'_>) -> Picture {
     let input = &Input { cib: &input.evaluated(), ..*input };
-    let implicit = super::implicit::Implicit::of(input);
-    of(&super::read::read(input, &implicit))
+    let implicit = Implicit::of(input);
+    of(&read::read(input, &implicit))
 }
 
 /// Returns the same for a model that was read but not planned on.
@@ -215,13 +217,6 @@ fn bundle(model: &Model<'_>, r: RscIx, parts: &BundleIx) -> RscPicture {
         gone: false,
         hidden: false,
     }
-}
-
-/// Returns whether it is shown as active. Resources on a node that is known to be off have
-/// ended with it.
-pub(crate) fn alive(model: &Model<'_>, r: RscIx) -> bool {
-    let mut at = model.rscs[r].active.iter().map(|a| &model.nodes[a.node]);
-    at.any(|n| n.online || !n.clean || !model.managed(r))
 }
 
 fn in_maintenance(model: &Model<'_>, r: RscIx) -> bool {

@@ -1,8 +1,9 @@
 //! Parameters that tell the agent of a clone instance about the other instances
 //! (`CRM_meta_notify_*`; OCF: Pacemaker Explained, "Clone Notifications").
 
-use super::actions::{Stage, Table, Task};
+use super::wanted;
 use crate::plan::model::{Model, NodeIx, RscIx};
+use crate::plan::table::actions::{Stage, Table, Task};
 use crm_core::cib::Role;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +28,7 @@ impl NotifyVariables {
             task,
             Task::Start | Task::Stop | Task::Promote | Task::Demote | Task::Notify(..)
         );
-        if !changes || !super::notify::wanted(model, r) {
+        if !changes || !wanted(model, r) {
             return;
         }
         if let Task::Notify(stage, of) = task {

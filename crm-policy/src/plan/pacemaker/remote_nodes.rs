@@ -1,9 +1,9 @@
 //! Orders the actions on remote and guest nodes after the start and before the stop of
 //! their connections. Unreachable nodes are fenced.
 
-use crate::plan::act::actions::{ActIx, Flag, Table, Task};
 use crate::plan::model::{Model, NodeIx, NodeKind, RscIx};
-use crate::plan::sequence::order::{End, Link};
+use crate::plan::table::actions::{ActIx, End, Flag, Table, Task};
+use crate::plan::table::link::Link;
 use crm_core::cib::Role;
 
 /// State of the connection to a remote node in this plan.
@@ -50,8 +50,8 @@ pub(crate) fn order(model: &mut Model<'_>, table: &mut Table) {
             }
         }
         match kind {
-            NodeKind::Guest { container, .. } => guest(model, table, (act, n), container),
-            NodeKind::Remote { .. } => remote(model, table, (act, n), connection),
+            NodeKind::Guest { container, .. } => guest(model, table, act, n, container),
+            NodeKind::Remote { .. } => remote(model, table, act, n, connection),
             NodeKind::Cluster => {}
         }
     }
@@ -82,7 +82,7 @@ fn recurring(table: &Table, act: ActIx) -> bool {
 }
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "everything else is alike")]
-fn guest(model: &mut Model<'_>, table: &mut Table, (act, n): (ActIx, NodeIx), container: RscIx) {
+fn guest(model: &mut Model<'_>, table: &mut Table, act: ActIx, n: NodeIx, container: RscIx) {
     let Some(connection) = model.nodes[n].kind.connection() else { return };
     let failed = model.rscs[container].now.failed;
     if failed {
@@ -106,7 +106,7 @@ fn guest(model: &mut Model<'_>, table: &mut Table, (act, n): (ActIx, NodeIx), co
 }
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "everything else is alike")]
-fn remote(model: &mut Model<'_>, table: &mut Table, (act, n): (ActIx, NodeIx), connection: RscIx) {
+fn remote(model: &mut Model<'_>, table: &mut Table, act: ActIx, n: NodeIx, connection: RscIx) {
     let way = model.way(n, connection);
     let ends = model.rscs[connection].next_role == Role::Stopped;
     match ordered_as(table, act) {
@@ -190,7 +190,8 @@ pub(crate) fn recovered(
     model: &Model<'_>,
     table: &mut Table,
     n: NodeIx,
-    (container, connection): (RscIx, RscIx),
+    container: RscIx,
+    connection: RscIx,
 ) -> ActIx {
     let starts = !table.all(container, Task::Start).is_empty();
     let how = if starts { "reboot" } else { "off" };

@@ -1,10 +1,9 @@
 //! Builds the parameters of agent calls: instance attributes, `CRM_meta_*`, timeouts.
 
-use crate::plan::OpSpec;
-use crate::plan::digest;
 use crate::plan::model::{Kind, Model, NodeIx, RscIx};
 use crm_core::cib::{NvSet, Op, parse_duration_ms};
-use crm_core::plan::DEFAULT_TIMEOUT_MS;
+use crm_core::digest::digest;
+use crm_core::plan::{DEFAULT_TIMEOUT_MS, OpSpec};
 use std::collections::BTreeMap;
 
 /// Merges instance attributes: a resource's own override the group's, which override the clone's
@@ -135,7 +134,7 @@ impl<'a> Model<'a> {
         }
         if node.kind.container().is_some() && !self.predicts() {
             // Agents in a bundle set their attributes on the host if they find these two.
-            let host = self.speaker(call.rsc, call.node).filter(|host| *host != call.node);
+            let host = self.attribute_node(call.rsc, call.node).filter(|host| *host != call.node);
             if let Some(host) = host {
                 put("container_attribute_target", "host".to_owned());
                 put("physical_host", self.nodes[host].name.to_owned());
@@ -158,7 +157,7 @@ impl<'a> Model<'a> {
         for pair in call.config.iter().flat_map(|op| &op.attrs.pairs) {
             // An attribute that is no setting of the operation is a parameter (`OCF_CHECK_LEVEL`,
             // `trace_ra`).
-            let meta = crate::plan::pacemaker::records::OP_META.contains(&pair.name.as_str());
+            let meta = OP_META.contains(&pair.name.as_str());
             if let (false, Some(value)) = (meta, &pair.value) {
                 out.insert(pair.name.clone(), value.clone());
             }
@@ -178,3 +177,21 @@ impl<'a> Model<'a> {
         prim.ops.iter().find(|op| op.name == name && op.interval_ms() == 0)
     }
 }
+
+/// Settings of an operation that its agent does not get as parameters.
+pub(crate) const OP_META: &[&str] = &[
+    "interval",
+    "timeout",
+    "start-delay",
+    "interval-origin",
+    "requires",
+    "on-fail",
+    "enabled",
+    "role",
+    "record-pending",
+    "description",
+    "disabled",
+    "prereq",
+    "on_fail",
+    "start_delay",
+];
