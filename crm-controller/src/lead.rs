@@ -1,15 +1,35 @@
 //! Runs transitions: makes a plan when this node may, sends its orders, collects the results, and
 //! plans again.
+//!
+//! # What always holds
+//!
+//! 1. **At most one transition runs.** When its [`Basis`] changes, it is aborted, and the next plan
+//!    is made only when it has ended. A change of mode drops it at once.
+//! 2. **Term and number of the plans only grow**, also when this node takes over from a lost
+//!    leader. The executors refuse the orders of older plans.
+//! 3. **Results come from the status, not from the answers to orders.** So a result counts once,
+//!    and the next leader sees the same ones.
 
-use super::{Controller, Effect, Mode, RECHECK_MS, RETRY_MS};
+use crate::cluster::Cluster;
+use crate::event::Effect;
+use crate::local_node::LocalNode;
+use crate::outbox::Outbox;
+use crate::view::View;
 use crm_core::cib::volume_of;
 use crm_core::status::{Status, Token};
 use crm_core::store::State;
 use crm_policy::plan::{Action, ActionId, ActionKind, NodeView, Plan};
 use crm_policy::transition::{self, Limits, Transition};
-use crm_quorum::mode::Decision;
+use crm_quorum::mode::{Decision, Mode};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+/// Pause after a transition that failed or was refused, in milliseconds.
+pub const RETRY_MS: u64 = 250;
+
+/// Longest time between two plans when nothing has changed, in milliseconds. Time alone can change
+/// a plan, because failures expire.
+pub const RECHECK_MS: u64 = 15_000;
 
 /// The input of a plan, as far as a change of it makes the plan wrong.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,29 +56,46 @@ struct Active {
     aborted: bool,
 }
 
+/// A new plan whose transition has not begun.
+#[derive(Debug)]
+pub(crate) struct Draft {
+    plan: Plan,
+    basis: Basis,
+    status: Status,
+}
+
+impl Draft {
+    pub(crate) const fn plan(&self) -> &Plan {
+        &self.plan
+    }
+}
+
 /// The planning state of a controller.
 #[derive(Debug, Default)]
-pub(super) struct Lead {
+pub(crate) struct Lead {
     active: Option<Active>,
+    /// Number of the last plan.
     number: u64,
+    /// No plan is made before this time; 0 if there is no such pause.
     not_before_ms: u64,
     answers: Vec<(Token, bool)>,
     mode_changed: bool,
+    /// The input of the last plan, if that had nothing to do.
     planned_from: Option<(Basis, Status)>,
     recheck_ms: u64,
 }
 
 impl Lead {
-    pub(super) const fn running(&self) -> bool {
+    pub(crate) const fn running(&self) -> bool {
         self.active.is_some()
     }
 
     /// Checks that the last plan had nothing to do.
-    pub(super) const fn at_rest(&self) -> bool {
+    pub(crate) const fn at_rest(&self) -> bool {
         self.planned_from.is_some()
     }
 
-    pub(super) fn deadline(&self) -> Option<u64> {
+    pub(crate) fn deadline(&self) -> Option<u64> {
         match &self.active {
             Some(active) => active.transition.deadline(),
             None if self.not_before_ms > 0 => Some(self.not_before_ms),
@@ -66,81 +103,47 @@ impl Lead {
         }
     }
 
-    pub(super) fn order_answered(&mut self, token: Token, accepted: bool) {
+    /// Notes the answer to an order. One that was accepted may still be refused later.
+    pub(crate) fn order_answered(&mut self, token: Token, accepted: bool) {
         self.answers.push((token, accepted));
     }
 
-    /// Records that an accepted order cannot be carried out after all.
-    pub(super) fn refused_late(&mut self, token: Token, _why: &str) {
-        self.answers.push((token, false));
-    }
-
-    pub(super) const fn mode_changed(&mut self) {
+    pub(crate) const fn mode_changed(&mut self) {
         self.mode_changed = true;
     }
-}
 
-impl Controller {
-    /// Continues the current transition, or makes the next plan.
-    pub(super) fn drive(&mut self) {
-        if std::mem::take(&mut self.lead.mode_changed) {
+    /// Continues the current transition. Returns true when the next plan may be made.
+    pub(crate) fn advance(&mut self, view: View<'_>, out: &mut Outbox) -> bool {
+        let me = &view.cluster.me;
+        if std::mem::take(&mut self.mode_changed) {
             // Running orders still report through the log. The next plan starts from the known
             // state.
-            self.lead.active = None;
-            self.lead.planned_from = None;
+            self.active = None;
+            self.planned_from = None;
         }
-        let plans = match self.mode() {
+        let plans = match me.mode() {
             Mode::Leader => true,
             // These plans are about this node alone, and a witness runs nothing.
-            Mode::Alone | Mode::NoQuorum => !self.witness,
+            Mode::Alone | Mode::NoQuorum => !me.witness(),
             Mode::Follower | Mode::Joining => false,
         };
         if !plans {
-            return;
+            return false;
         }
-        self.feed();
-        if self.pump() {
-            self.replan();
-        }
-    }
-
-    fn basis(&self, state: &State) -> Basis {
-        let remotes = self.remote_nodes();
-        let names = state.cib.nodes.iter().map(|n| &n.name).chain(&remotes);
-        let nodes = names.map(|name| (name.clone(), self.node_view(name))).collect();
-        let mut failures = Vec::new();
-        let mut known = Vec::new();
-        for (node, status) in &state.status.nodes {
-            for (resource, history) in &status.resources {
-                if history.fail_count > 0 {
-                    failures.push((node.clone(), resource.clone(), history.fail_count));
-                }
-                known.push((node.clone(), resource.clone()));
-            }
-        }
-        let disarmed = self.disarmed().is_some();
-        let (decision, version) = (self.decider.decision(), state.version);
-        Basis {
-            decision,
-            disarmed,
-            version,
-            tickets: state.status.tickets.clone(),
-            nodes,
-            failures,
-            known,
-        }
+        self.feed(view);
+        self.pump(view, out)
     }
 
     /// Passes results and changes to the current transition.
-    fn feed(&mut self) {
-        let answers = std::mem::take(&mut self.lead.answers);
-        if self.lead.active.is_none() {
+    fn feed(&mut self, view: View<'_>) {
+        let answers = std::mem::take(&mut self.answers);
+        if self.active.is_none() {
             return;
         }
-        let state = self.results();
-        let basis = self.basis(&state);
-        let now_ms = self.now_ms;
-        let Some(active) = &mut self.lead.active else { return };
+        let state = view.results();
+        let basis = Basis::of(view.cluster, &state);
+        let now_ms = view.cluster.me.now_ms();
+        let Some(active) = &mut self.active else { return };
         for (token, accepted) in answers {
             if (token.term, token.plan) == active.id && !accepted {
                 let action = ActionId(token.action);
@@ -164,8 +167,8 @@ impl Controller {
                 active.transition.handle(now_ms, transition::Event::Refused { action: *action });
             }
         }
-        for (node, view) in &basis.nodes {
-            if !view.online && active.basis.nodes.get(node).is_some_and(|v| v.online) {
+        for (node, now) in &basis.nodes {
+            if !now.online && active.basis.nodes.get(node).is_some_and(|v| v.online) {
                 let node = node.clone();
                 active.transition.handle(now_ms, transition::Event::NodeLost { node });
             }
@@ -179,10 +182,11 @@ impl Controller {
 
     /// Sends the orders that are ready. Returns true when no transition is running, or none any
     /// more.
-    fn pump(&mut self) -> bool {
+    fn pump(&mut self, view: View<'_>, out: &mut Outbox) -> bool {
+        let me = &view.cluster.me;
         let mut orders = Vec::new();
         let mut ended = None;
-        let Some(active) = &mut self.lead.active else { return true };
+        let Some(active) = &mut self.active else { return true };
         while let Some(effect) = active.transition.poll() {
             match effect {
                 transition::Effect::Run { action, kind } => orders.push((action, kind)),
@@ -190,7 +194,7 @@ impl Controller {
             }
         }
         let (term, plan) = active.id;
-        let state = if orders.is_empty() { Arc::clone(&self.state) } else { self.results() };
+        let state = if orders.is_empty() { Arc::clone(me.state()) } else { view.results() };
         let nodes = &state.status.nodes;
         for (action, work) in orders {
             let node = match &work {
@@ -202,109 +206,134 @@ impl Controller {
             let node = link.map_or(node, |link| link.member.clone());
             let session = nodes.get(&node).map_or(0, |status| status.session);
             let token = Token { term, plan, action: action.0 };
-            self.effects.push_back(Effect::Order { node, session, token, work });
+            out.push(Effect::Order { node, session, token, work });
         }
         let Some(how) = ended else { return false };
-        self.lead.active = None;
+        self.active = None;
         if how == transition::End::Failed {
-            self.lead.not_before_ms = self.now_ms + RETRY_MS;
+            self.not_before_ms = me.now_ms() + RETRY_MS;
         }
         true
     }
 
-    fn replan(&mut self) {
-        if self.now_ms < self.lead.not_before_ms {
-            return;
+    /// Makes the next plan, if one is due.
+    pub(crate) fn draft(&mut self, view: View<'_>) -> Option<Draft> {
+        let me = &view.cluster.me;
+        if me.now_ms() < self.not_before_ms {
+            return None;
         }
-        self.lead.not_before_ms = 0;
-        let state = self.local_state();
-        let (basis, seen) = (self.basis(&state), state.status);
+        self.not_before_ms = 0;
+        let state = view.local_state();
+        let (basis, seen) = (Basis::of(view.cluster, &state), state.status);
         let unchanged = |from: &(Basis, Status)| from.0 == basis && from.1 == seen;
-        if self.lead.planned_from.as_ref().is_some_and(unchanged)
-            && self.now_ms < self.lead.recheck_ms
-        {
-            return; // nothing has changed since a plan that had nothing to do
+        if self.planned_from.as_ref().is_some_and(unchanged) && me.now_ms() < self.recheck_ms {
+            return None; // nothing has changed since a plan that had nothing to do
         }
         let facts = crm_core::xml::Facts {
             status: None,
             coordinator: None,
-            now_ms: self.wall_ms,
-            utc_offset_s: self.utc_offset_s,
+            now_ms: me.wall_ms(),
+            utc_offset_s: me.utc_offset_s(),
         };
         let histories = seen.nodes.values().flat_map(|node| node.resources.values());
-        let pauses = histories.filter_map(|history| history.pause_left_ms(self.wall_ms));
-        let changes = pauses.chain(self.state.cib.next_change_ms(facts));
-        self.lead.recheck_ms = self.now_ms + changes.fold(RECHECK_MS, u64::min);
-        let plan = self.make_plan();
-        if self.vacate(&plan.vacated) {
-            self.note_gone();
-            self.lead.planned_from = None;
-            return self.replan();
-        }
-        self.plan_wants(&plan.fences);
+        let pauses = histories.filter_map(|history| history.pause_left_ms(me.wall_ms()));
+        let changes = pauses.chain(me.state().cib.next_change_ms(facts));
+        self.recheck_ms = me.now_ms() + changes.fold(RECHECK_MS, u64::min);
+        self.planned_from = None;
+        Some(Draft { plan: view.make_plan(), basis, status: seen })
+    }
+
+    /// Begins the transition of a plan, if it has any action.
+    pub(crate) fn begin(&mut self, view: View<'_>, draft: Draft, out: &mut Outbox) {
+        let (me, Draft { plan, basis, status }) = (&view.cluster.me, draft);
         if plan.is_empty() {
-            self.lead.planned_from = Some((basis, seen));
+            self.planned_from = Some((basis, status));
             return;
         }
-        self.lead.planned_from = None;
-        self.lead.number = self.newest_number().max(self.lead.number) + 1;
-        let id = (self.term(), self.lead.number);
-        let limits = Limits::of(&self.state.cib);
+        self.number = newest_number(view).max(self.number) + 1;
+        let id = (term(view.cluster), self.number);
+        let limits = Limits::of(&me.state().cib);
         let transition = Transition::new(plan.clone(), id, limits);
-        let (fed, promotions) = (BTreeSet::new(), self.promotions(&plan));
-        self.lead.active =
-            Some(Active { id, transition, plan, basis, fed, promotions, aborted: false });
-        self.feed();
-        if self.pump() && self.lead.not_before_ms == 0 {
+        let (fed, promotions) = (BTreeSet::new(), promotions(me, &plan));
+        self.active = Some(Active { id, transition, plan, basis, fed, promotions, aborted: false });
+        self.feed(view);
+        if self.pump(view, out) && self.not_before_ms == 0 {
             // It ended at once, with pseudo actions only: pause, to avoid a busy loop.
-            self.lead.not_before_ms = self.now_ms + RETRY_MS;
+            self.not_before_ms = me.now_ms() + RETRY_MS;
         }
-    }
-
-    fn promotions(&self, plan: &Plan) -> Vec<(ActionId, String, String)> {
-        let promotion = |(at, action): (u32, &Action)| {
-            let ActionKind::Op(spec) = &action.kind else { return None };
-            if spec.op != "promote" || spec.node == self.me {
-                return None;
-            }
-            let volume = volume_of(&spec.agent, |name| spec.params.get(name).map(String::as_str))?;
-            self.state.volumes.get(volume)?;
-            Some((ActionId(at), volume.to_owned(), spec.node.clone()))
-        };
-        (0..).zip(&plan.actions).filter_map(promotion).collect()
-    }
-
-    /// Returns the term for new plans. When consensus has failed, raft may report no term, but this
-    /// node takes no orders with a term older than its newest one.
-    fn term(&self) -> u64 {
-        self.leadership.term.max(self.own.newest_term())
-    }
-
-    /// Returns the highest plan number of this term that any node has worked on. A node that
-    /// continues alone keeps the term, so its plan numbers must not repeat those of the lost
-    /// leader.
-    fn newest_number(&self) -> u64 {
-        let term = self.term();
-        let own = self.own.newest_plan(term);
-        let nodes = self.local_state().status.nodes.into_values();
-        let done = nodes.filter(|n| n.done.term == term).map(|n| n.done.plan);
-        done.max().unwrap_or(0).max(own)
     }
 
     /// Returns the term and number of the plan that is being executed, if any.
-    #[must_use]
-    pub fn active_plan_id(&self) -> Option<(u64, u64)> {
-        self.lead.active.as_ref().map(|active| active.id)
+    pub(crate) fn active_plan_id(&self) -> Option<(u64, u64)> {
+        self.active.as_ref().map(|active| active.id)
     }
 
     /// Returns the plan that is being executed, if any.
-    #[must_use]
-    pub fn active_plan(&self) -> Option<&Plan> {
-        self.lead.active.as_ref().map(|a| &a.plan)
+    pub(crate) fn active_plan(&self) -> Option<&Plan> {
+        self.active.as_ref().map(|a| &a.plan)
     }
 }
 
+/// Returns the promotions of volumes on other nodes, each with its volume and node.
+fn promotions(me: &LocalNode, plan: &Plan) -> Vec<(ActionId, String, String)> {
+    let promotion = |(at, action): (u32, &Action)| {
+        let ActionKind::Op(spec) = &action.kind else { return None };
+        if spec.op != "promote" || spec.node == *me.name() {
+            return None;
+        }
+        let volume = volume_of(&spec.agent, |name| spec.params.get(name).map(String::as_str))?;
+        me.state().volumes.get(volume)?;
+        Some((ActionId(at), volume.to_owned(), spec.node.clone()))
+    };
+    (0..).zip(&plan.actions).filter_map(promotion).collect()
+}
+
+/// Returns the term for new plans. When consensus has failed, raft may report no term, but this
+/// node takes no orders with a term older than its newest one.
+fn term(cluster: &Cluster) -> u64 {
+    cluster.me.leadership().term.max(cluster.executor.newest_term())
+}
+
+/// Returns the highest plan number of this term that any node has worked on. A node that
+/// continues alone keeps the term, so its plan numbers must not repeat those of the lost
+/// leader.
+fn newest_number(view: View<'_>) -> u64 {
+    let term = term(view.cluster);
+    let own = view.cluster.executor.newest_plan(term);
+    let nodes = view.local_state().status.nodes.into_values();
+    let done = nodes.filter(|n| n.done.term == term).map(|n| n.done.plan);
+    done.max().unwrap_or(0).max(own)
+}
+
 impl Basis {
+    fn of(cluster: &Cluster, state: &State) -> Self {
+        let me = &cluster.me;
+        let remotes = me.remote_nodes();
+        let names = state.cib.nodes.iter().map(|n| &n.name).chain(&remotes);
+        let nodes = names.map(|name| (name.clone(), cluster.node_view(name))).collect();
+        let mut failures = Vec::new();
+        let mut known = Vec::new();
+        for (node, status) in &state.status.nodes {
+            for (resource, history) in &status.resources {
+                if history.fail_count > 0 {
+                    failures.push((node.clone(), resource.clone(), history.fail_count));
+                }
+                known.push((node.clone(), resource.clone()));
+            }
+        }
+        let disarmed = me.disarmed().is_some();
+        let (decision, version) = (me.decision(), state.version);
+        Self {
+            decision,
+            disarmed,
+            version,
+            tickets: state.status.tickets.clone(),
+            nodes,
+            failures,
+            known,
+        }
+    }
+
     /// Checks for changes that the plan did not expect. Changes that the plan itself causes (a
     /// resource that becomes known) are expected.
     fn outdated_by(&self, now: &Self) -> bool {

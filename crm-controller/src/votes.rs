@@ -2,7 +2,6 @@
 //! without service quorum runs no resources, even if it has a leader. A node with service quorum
 //! but without a leader keeps its running resources.
 
-use super::Controller;
 use crm_quorum::mode;
 use std::collections::BTreeSet;
 
@@ -17,31 +16,22 @@ pub struct Votes {
     pub seen: BTreeSet<String>,
 }
 
-impl Controller {
+impl Votes {
     /// Returns the result as the decider needs it. It is outdated if it counts a peer that is no
     /// longer heard.
-    pub(super) fn counted_votes(&self) -> Option<mode::Votes> {
-        let heard = |node: &String| self.peers.get(node).is_some_and(|peer| peer.alive);
-        let votes = self.votes.as_ref()?;
-        Some(mode::Votes { quorate: votes.quorate, outdated: !votes.seen.iter().all(heard) })
-    }
-
-    /// Checks whether the votes keep this node from taking anything over: they deny service quorum,
-    /// or a new result is about to arrive.
-    pub(super) fn held_by_votes(&self) -> bool {
-        self.counted_votes().is_some_and(|votes| !votes.quorate || votes.outdated)
+    pub(crate) fn counted(&self, heard: impl Fn(&str) -> bool) -> mode::Votes {
+        mode::Votes { quorate: self.quorate, outdated: !self.seen.iter().all(|node| heard(node)) }
     }
 
     /// Explains the votes to the operator.
-    pub(super) fn words_of_votes(&self) -> Option<String> {
-        let votes = self.votes.as_ref()?;
-        Some(if votes.quorate {
+    pub(crate) fn explain(&self) -> String {
+        if self.quorate {
             format!(
                 "no leader, because raft has no majority here, but there is service quorum ({}): resources keep running, nothing new is started",
-                votes.words
+                self.words
             )
         } else {
-            format!("no service quorum: {}", votes.words)
-        })
+            format!("no service quorum: {}", self.words)
+        }
     }
 }

@@ -76,11 +76,11 @@ fn a_node_whose_consensus_failed_stops_what_it_runs() -> Result<(), String> {
 
 /// A node whose log fails stops its resources only if another node can take them over.
 #[test]
-fn a_node_has_relief_while_another_one_lives() -> Result<(), String> {
+fn a_node_has_a_successor_while_another_one_lives() -> Result<(), String> {
     let mut gamma = gamma(cluster(&["alpha", "gamma"], "stonith-enabled=false")?);
     for alive in [false, true, false] {
         gamma.hears(&[("alpha", alive)]);
-        assert_eq!(gamma.controller.has_relief(), alive);
+        assert_eq!(gamma.controller.has_successor(), alive);
     }
     Ok(())
 }

@@ -360,7 +360,7 @@ impl Daemon {
         let maintenance = state.cib.properties.get("maintenance-mode").and_then(parse_bool);
         let hands_off =
             maintenance == Some(true) || state.disarmed_at(crm_host::wall_ms()).is_some();
-        if hands_off || !self.controller.has_relief() {
+        if hands_off || !self.controller.has_successor() {
             return Err(error);
         }
         tracing::error!(error = format!("{error:#}"), "this node stops what it runs");

@@ -360,7 +360,7 @@ impl Fencer {
                         "watchdog fencing not confirmed: the node answered, or this node stalled";
                     let why = why.to_owned();
                     if let Some(request) = self.requests.get_mut(&number) {
-                        request.tell(now_ms, None, false, why);
+                        request.note_attempt(now_ms, None, false, why);
                     }
                     if self.fail(now_ms, number, out) {
                         return true;
@@ -368,7 +368,7 @@ impl Fencer {
                 }
                 Stage::Clock(at) if now_ms >= at => {
                     if let Some(request) = self.requests.get_mut(&number) {
-                        request.tell(
+                        request.note_attempt(
                             now_ms,
                             None,
                             true,
@@ -390,7 +390,7 @@ impl Fencer {
                     }
                     Next::Refuse(why) => {
                         if let Some(request) = self.requests.get_mut(&number) {
-                            request.tell(now_ms, None, false, why);
+                            request.note_attempt(now_ms, None, false, why);
                         }
                         if self.fail(now_ms, number, out) {
                             return true;
@@ -517,7 +517,7 @@ impl Fencer {
             }
             Verb::Off | Verb::Reboot | Verb::On | Verb::Monitor => {
                 let ok = answer.exit == Some(0);
-                request.tell(now_ms, Some(&node), ok, message);
+                request.note_attempt(now_ms, Some(&node), ok, message);
                 if ok {
                     request.pass(Some(&node));
                     return;

@@ -127,7 +127,13 @@ impl Request {
         true
     }
 
-    pub(super) fn tell(&mut self, now_ms: u64, node: Option<&str>, ok: bool, message: String) {
+    pub(super) fn note_attempt(
+        &mut self,
+        now_ms: u64,
+        node: Option<&str>,
+        ok: bool,
+        message: String,
+    ) {
         let Some(step) = self.steps.front() else { return };
         self.attempts.push(Attempt {
             level: self.number,

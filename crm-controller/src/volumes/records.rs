@@ -1,0 +1,201 @@
+//! The in-sync records, and the only way to change one.
+//!
+//! # What always holds
+//!
+//! 1. **One change is under way per volume.** The next one builds on its outcome.
+//! 2. **A change is in force when the log has it, or, on a node that continues alone, when it is on
+//!    this node's disk.** Such a node leaves only peers behind that are gone.
+//! 3. **A local record has a higher epoch than any that this daemon has proposed.** A proposal from
+//!    before the loss of the quorum may still be in the log, and must not replace it.
+
+use super::replicas::{Replicas, logged_primary};
+use crate::cluster::Cluster;
+use crate::event::Effect;
+use crate::local_node::LocalNode;
+use crate::outbox::Outbox;
+use crm_core::store::{Command, State, VolumeRecord};
+use crm_quorum::mode::Mode;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// How long this node waits for the status of the former primary after both nodes continued alone,
+/// in milliseconds.
+const FORMER_PRIMARY_MS: u64 = 10_000;
+
+/// What this node knows of the records beyond the log.
+#[derive(Debug, Default)]
+pub(super) struct Records {
+    /// Records made while there was no quorum, newer than the replicated ones.
+    local: BTreeMap<String, VolumeRecord>,
+    /// The last epoch that was proposed in this quorum.
+    proposed: BTreeMap<String, u64>,
+    /// Epochs that were proposed when the quorum was lost. They may or may not be in the log.
+    floor: BTreeMap<String, u64>,
+    /// Volumes that this node continued alone, each with the node that was their primary in the
+    /// log.
+    taken_from: BTreeMap<String, String>,
+    /// Volumes that this node continued alone, by a record of its own.
+    alone: BTreeSet<String>,
+}
+
+impl Records {
+    /// Starts from the records that an earlier daemon kept.
+    pub(super) fn new(local: BTreeMap<String, VolumeRecord>) -> Self {
+        Self { local, ..Self::default() }
+    }
+
+    /// Forgets what was proposed for deleted volumes. A new one of the same name starts at epoch 1.
+    pub(super) fn forget_deleted(&mut self, is_same: impl Fn(&str) -> bool) {
+        self.proposed.retain(|volume, _| is_same(volume));
+    }
+
+    /// Notes that the replica here is not primary.
+    pub(super) fn demoted(&mut self, volume: &str) {
+        self.alone.remove(volume);
+    }
+
+    /// Returns the newest record of a volume, replicated or local.
+    pub(super) fn get(&self, me: &LocalNode, volume: &str) -> VolumeRecord {
+        let replicated = me.state().volumes.get(volume).cloned().unwrap_or_default();
+        match self.local.get(volume) {
+            Some(local) if local.epoch > replicated.epoch => local.clone(),
+            _ => replicated,
+        }
+    }
+
+    /// Puts the local records into a copy of the replicated state, where they are newer.
+    pub(super) fn overlay(&self, state: &mut State) {
+        for (name, record) in &self.local {
+            let known = state.volumes.entry(name.clone()).or_default();
+            if record.epoch > known.epoch {
+                *known = record.clone();
+            }
+        }
+    }
+
+    /// Checks that the newest record contains the replica here, and that the replica is on the disk
+    /// that the log has recorded.
+    pub(super) fn is_in_sync(&self, me: &LocalNode, replicas: &Replicas, volume: &str) -> bool {
+        replicas.is_on_recorded_disk(me, volume) && self.get(me, volume).in_sync.contains(me.name())
+    }
+
+    /// Checks whether this node may change the in-sync record: its replica is in sync, or it works
+    /// with the disks of replicas that are.
+    pub(super) fn may_record(
+        &self,
+        me: &LocalNode,
+        replicas: &Replicas,
+        volume: &str,
+        in_sync: &BTreeSet<String>,
+    ) -> bool {
+        self.is_in_sync(me, replicas, volume)
+            || (replicas.works_remotely(me, volume) && !in_sync.is_empty())
+    }
+
+    /// Checks whether others continued with a volume while this node was its primary, and this node
+    /// did not continue by a record of its own.
+    pub(super) fn is_left_behind(&self, me: &LocalNode, replicas: &Replicas, volume: &str) -> bool {
+        me.quorate()
+            && me.state().volumes.contains_key(volume)
+            && !self.alone.contains(volume)
+            && !replicas.works_remotely(me, volume)
+            && !self.get(me, volume).in_sync.contains(me.name())
+    }
+
+    /// Records which replicas are in sync: through the log with a quorum, locally when this node
+    /// continues alone. Returns true when the record is in force.
+    pub(super) fn write(
+        &mut self,
+        cluster: &Cluster,
+        volume: &str,
+        in_sync: BTreeSet<String>,
+        out: &mut Outbox,
+    ) -> bool {
+        let me = &cluster.me;
+        let record = self.get(me, volume);
+        if self.proposed.get(volume).is_some_and(|proposed| *proposed > record.epoch) {
+            return false; // a change is pending: its outcome is not known before it has arrived
+        }
+        if record.in_sync == in_sync {
+            return true;
+        }
+        if me.quorate() {
+            let epoch = record.epoch + 1;
+            self.proposed.insert(volume.to_owned(), epoch);
+            out.propose(Command::VolumeInSync { volume: volume.to_owned(), epoch, in_sync });
+            return false;
+        }
+        let leaves = |node: &&String| !in_sync.contains(*node);
+        let unclean =
+            record.in_sync.iter().filter(leaves).any(|node| !cluster.node_view(node).clean);
+        if me.mode() != Mode::Alone || unclean {
+            // A peer that may be alive could be promoted with the data that it has. It is left
+            // behind only when it is confirmed off.
+            return false;
+        }
+        let floor = self.floor.get(volume).copied().unwrap_or_default();
+        let epoch = record.epoch.max(floor) + 1;
+        match logged_primary(me, volume) {
+            Some(node) => self.taken_from.insert(volume.to_owned(), node),
+            None => self.taken_from.remove(volume),
+        };
+        self.local.insert(volume.to_owned(), VolumeRecord { epoch, in_sync });
+        self.alone.insert(volume.to_owned());
+        self.keep(out);
+        true
+    }
+
+    /// With a quorum, proposes the records that were made without one, and drops those that are not
+    /// newer than the log. Returns false when a record has to wait.
+    pub(super) fn publish(&mut self, cluster: &Cluster, out: &mut Outbox) -> bool {
+        let me = &cluster.me;
+        if !me.quorate() {
+            // What was proposed may be lost. It is proposed again when there is a quorum.
+            for (volume, epoch) in std::mem::take(&mut self.proposed) {
+                let floor = self.floor.entry(volume).or_default();
+                *floor = epoch.max(*floor);
+            }
+            return true;
+        }
+        let mut all = true;
+        for (volume, local) in self.local.clone() {
+            let replicated = me.state().volumes.get(&volume).map_or(0, |r| r.epoch);
+            if local.epoch <= replicated {
+                self.local.remove(&volume);
+                self.taken_from.remove(&volume);
+                self.keep(out);
+            } else if self.waits_for_primary(cluster, &volume) {
+                all = false;
+            } else if self.proposed.get(&volume) != Some(&local.epoch) {
+                self.proposed.insert(volume.clone(), local.epoch);
+                let VolumeRecord { epoch, in_sync } = local;
+                out.propose(Command::VolumeInSync { volume, epoch, in_sync });
+            }
+        }
+        all
+    }
+
+    /// Checks whether this node has to wait for the former primary of a volume, after both nodes
+    /// continued alone. If the former primary continued, so did its clients, so its record goes to
+    /// the log first. The wait ends when that node has published its status (its records come
+    /// before that), or when the time is over.
+    fn waits_for_primary(&self, cluster: &Cluster, volume: &str) -> bool {
+        let me = &cluster.me;
+        me.now_ms() < me.quorate_ms() + FORMER_PRIMARY_MS
+            && self
+                .taken_from
+                .get(volume)
+                .is_some_and(|node| cluster.alive(node) && !cluster.node_view(node).online)
+    }
+
+    /// Returns when that wait ends at the latest, if this node waits for a former primary.
+    pub(super) fn deadline(&self, cluster: &Cluster) -> Option<u64> {
+        let me = &cluster.me;
+        let waits =
+            me.quorate() && self.local.keys().any(|volume| self.waits_for_primary(cluster, volume));
+        waits.then_some(me.quorate_ms() + FORMER_PRIMARY_MS)
+    }
+
+    fn keep(&mut self, out: &mut Outbox) {
+        out.push(Effect::KeepRecords(self.local.clone()));
+    }
+}
