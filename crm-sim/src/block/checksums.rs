@@ -2,7 +2,8 @@
 //! blocks and disks. Only their storage is simulated.
 
 use super::medium::{Fail, LOST, Medium};
-use super::{Data, EXTENT_BLOCKS, Plant, World};
+use super::plant::Plant;
+use super::units::{Data, EXTENT_BLOCKS};
 use crm_replica::Token;
 use crm_replica::bitmap::{index, number};
 use crm_replica::checksums::{Batch, Cache, Record, ZERO};
@@ -230,64 +231,65 @@ impl Checksums {
             }
         }
     }
-}
 
-impl World {
     /// Stores the checksums and pins that a write of metadata relies on.
-    pub(super) fn store_checksums(&mut self, at: usize, pieces: &[Piece]) {
-        let node = &mut self.nodes[at];
-        let (sums, medium) = (&mut node.sums, &mut self.media[node.medium]);
+    pub(super) fn store_for(&mut self, pieces: &[Piece], medium: &mut Medium, plant: Plant) {
         let (logged, head) =
             (pieces.iter().find_map(meta::logged), pieces.iter().any(meta::is_head));
         match logged {
-            Some(extents) => sums.hot = extents.into_iter().collect(),
+            Some(extents) => self.hot = extents.into_iter().collect(),
             None if head => {}
             None => return,
         }
         let clean = pieces.iter().any(meta::is_clean_head);
-        let hot = if clean { BTreeSet::new() } else { sums.hot.clone() };
-        let pinning = head && sums.pins.as_mut().is_some_and(Pins::choose);
-        let mut batch = sums.cache.take_cold(&hot);
+        let hot = if clean { BTreeSet::new() } else { self.hot.clone() };
+        let pinning = head && self.pins.as_mut().is_some_and(Pins::choose);
+        let mut batch = self.cache.take_cold(&hot);
         if batch.flush || pinning {
             // The state machine learns of a failure by its own next flush.
             let ok = medium.flushes == Fail::Never;
-            if ok && self.plant != Plant::ChecksumsBeforeData {
+            if ok && plant != Plant::ChecksumsBeforeData {
                 let blocks = medium.begin_flush();
                 medium.harden(u64::MAX, &blocks);
             }
-            sums.flushed(sums.cache.now(), ok);
-            batch = sums.cache.take_cold(&hot);
+            self.flushed(self.cache.now(), ok);
+            batch = self.cache.take_cold(&hot);
         }
-        sums.store(&batch);
+        self.store(&batch);
         if pinning {
-            sums.pins.iter_mut().for_each(Pins::flushed);
-            sums.store_pins();
+            self.pins.iter_mut().for_each(Pins::flushed);
+            self.store_pins();
         }
     }
 
     /// Starts the checksums of a replica, and judges the disk that it finds.
-    pub(super) fn recognise(&mut self, at: usize, stored: &Stored) -> Verdict {
-        let node = &mut self.nodes[at];
+    pub(super) fn recognise(
+        &mut self,
+        stored: &Stored,
+        medium: &Medium,
+        tenant: u64,
+        plant: Plant,
+    ) -> Verdict {
         // Every other machine has its metadata in files. The flushes for pins hide missing ones.
-        node.sums.attach(stored, node.tenant % 2 == 1);
-        if self.plant == Plant::HintsCertain {
-            node.sums.cache = Cache::default();
+        self.attach(stored, tenant % 2 == 1);
+        if plant == Plant::HintsCertain {
+            self.cache = Cache::default();
         }
-        let (head, medium) = (&stored.head, &self.media[node.medium]);
+        let head = &stored.head;
         let label = match medium.label {
             None => Labelled::Missing,
-            Some(label) if label.owner != node.tenant => Labelled::Other("another".to_owned()),
+            Some(label) if label.owner != tenant => Labelled::Other("another".to_owned()),
             Some(label) if label.disk == head.disk => Labelled::Same,
             Some(_) => Labelled::Earlier,
         };
-        let (blocks, pinned) = (meta::blocks(head.size), node.sums.pins.is_some());
+        let (blocks, pinned) = (meta::blocks(head.size), self.pins.is_some());
         let blank = medium.values(0, blocks).iter().all(|value| *value == 0);
         let mut evidence = Evidence { label, blank, written: true, pinned, ..Evidence::default() };
-        for pin in node.sums.pins.iter().flat_map(Pins::all) {
+        for pin in self.pins.iter().flat_map(Pins::all) {
             evidence.pin(*pin, sum(medium.value(pin.block)));
         }
         let sampled = pinned && (head.clean || head.consistent);
-        let telling = node.sums.stored().filter(|(_, record)| sampled && record.has_data());
+        let telling = self.stored().filter(|(_, record)| sampled && record.has_data());
         for (block, record) in telling.step_by(SAMPLED) {
             evidence.sample(record, sum(medium.value(block)));
         }
@@ -296,21 +298,20 @@ impl World {
 
     /// Checks that no undamaged block of a consistent replica that starts differs from a certain
     /// checksum or a pin.
-    pub(super) fn check_checksums(&mut self, at: usize, stored: &Stored) -> Result<(), String> {
-        let node = &mut self.nodes[at];
-        let medium = &self.media[node.medium];
-        let pins = node.sums.pins.iter().flat_map(Pins::all);
+    pub(super) fn check_at_start(
+        &mut self,
+        stored: &Stored,
+        medium: &Medium,
+    ) -> Result<(), String> {
+        let pins = self.pins.iter().flat_map(Pins::all);
         let mut known: Vec<_> = pins.map(|pin| (pin.block, Record::Certain(pin.sum))).collect();
-        known.extend(node.sums.stored().filter(|_| stored.head.consistent));
+        known.extend(self.stored().filter(|_| stored.head.consistent));
         let condemned = |(block, record): &(u64, Record)| {
             matches!(record, Record::Certain(right) if *right != sum(medium.value(*block)))
                 && !medium.is_bad(*block)
         };
         known.into_iter().find(condemned).map_or(Ok(()), |(block, record)| {
-            Err(format!(
-                "node {at} starts with {record:?} for {} in block {block}",
-                medium.value(block)
-            ))
+            Err(format!("{record:?} for {} in block {block}", medium.value(block)))
         })
     }
 }

@@ -110,7 +110,7 @@ plants! {
     new_metadata_that_claims_data: FreshClaims, 2;
     a_blank_disk_that_counts_as_up_to_date: BlankCounts, 2;
     a_failed_disk_that_throws_the_good_peer_out_of_the_record: PeerThrownOut, 2;
-    doubts_that_are_forgotten_after_a_sync: DoubtsForgotten, 3;
+    divergence_that_is_forgotten_after_a_sync: DivergenceForgotten, 3;
     damaged_bitmap_pages_that_count_as_empty: DamagedPagesEmpty, 2;
     an_older_superblock: OlderSuperblock, 2;
     late_writes_of_an_earlier_process: LateWrites, 2;

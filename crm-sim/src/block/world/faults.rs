@@ -1,8 +1,9 @@
 //! Faults, and how they are repaired.
 
-use super::medium::Fail;
-use super::node::Node;
-use super::{BLOCK, EXTENT_BLOCKS, HANGS_MS, Item, World, bit, pair};
+use super::{HANGS_MS, Item, World, pair};
+use crate::block::medium::Fail;
+use crate::block::node::Node;
+use crate::block::units::{BLOCK, EXTENT_BLOCKS, bit};
 use crm_replica::bitmap::{index, number};
 use crm_replica::{Disk, Event, RequestId, meta};
 
@@ -215,7 +216,7 @@ impl World {
         let first = self.dice(self.size() / EXTENT_BLOCKS) * EXTENT_BLOCKS;
         let (from, count) = (self.dice(10), 1 + self.dice(4));
         // Often it hits the block that was written last, which may have no other copy.
-        let (first, from) = if self.dice(2) == 0 { (self.client.last, 0) } else { (first, from) };
+        let (first, from) = if self.dice(2) == 0 { (self.client.last(), 0) } else { (first, from) };
         let medium = self.nodes[node].medium;
         self.media[medium].bad.extend(first + from..first + from + count);
     }

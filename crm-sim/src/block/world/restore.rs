@@ -1,29 +1,11 @@
 //! Machines that are put back to a snapshot, and the checkpoint in the log that reveals them.
 
-use super::checksums::Shelf;
-use super::medium::Medium;
-use super::node::Spec;
-use super::{Item, Plant, World, bit};
+use super::{Item, World};
+use crate::block::node::Snapshot;
+use crate::block::plant::Plant;
+use crate::block::units::bit;
 use crm_replica::lineage::Why;
 use crm_replica::{Disk, Engine, Event, PeerView, RequestId, meta};
-use std::collections::BTreeMap;
-
-/// A running machine at one moment: its disk, its metadata and its definition of the volume.
-#[derive(Debug)]
-pub(super) struct Snapshot {
-    /// Which disk it had.
-    medium: usize,
-    content: Medium,
-    file: Vec<u8>,
-    sums: Shelf,
-    spec: Spec,
-    renewed: u8,
-    checkpoint: u64,
-    /// The epoch of the record, if the replica was in sync.
-    in_sync: Option<u64>,
-    /// How far each block was flushed.
-    flushed: BTreeMap<u64, usize>,
-}
 
 impl World {
     /// Takes a snapshot. An older one is often kept, so that some are far behind.

@@ -1,7 +1,8 @@
 //! A log of the events of one run, to find the cause of a failure.
 
-use super::{Data, Item, Msg, World};
-use crm_replica::{Effect, Engine};
+use super::{Item, World};
+use crate::block::units::Data;
+use crm_replica::{Effect, Engine, Msg};
 
 impl World {
     /// Adds a line to the log, if it is enabled.

@@ -1,6 +1,8 @@
 //! Checks: what must always hold, and what must hold after everything is repaired.
 
-use super::{Data, EXTENT_BLOCKS, Item, Node, World, bit, pair, replica};
+use super::{Item, World, pair};
+use crate::block::node::Node;
+use crate::block::units::{Data, EXTENT_BLOCKS, bit, replica};
 use crm_replica::bitmap::{Bitmap, number};
 use crm_replica::lineage::NEVER;
 use crm_replica::progress::Progress;
@@ -180,7 +182,7 @@ impl World {
         if self.named() != self.members() {
             return Err(format!("the record names only {:b}", self.named()));
         }
-        if let Some(asks) = self.waiting() {
+        if let Some(asks) = self.client.waiting() {
             return Err(format!("requests of the application are not answered at the end: {asks}"));
         }
         if let Some(block) = self.media[self.nodes[primary].medium].first_bad(self.size()) {
