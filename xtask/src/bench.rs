@@ -10,6 +10,7 @@ mod failover;
 mod figures;
 mod growth;
 mod probe;
+mod service;
 mod side;
 mod volumes;
 

@@ -10,7 +10,9 @@ const PACKAGES: &[&str] = &[
     "crm-agents",
     "crm-block",
     "crm-cli",
+    "crm-controller",
     "crm-core",
+    "crm-fuzz",
     "crm-host",
     "crm-import",
     "crm-lab",
@@ -21,8 +23,10 @@ const PACKAGES: &[&str] = &[
     "crm-quorum",
     "crm-remote",
     "crm-replica",
+    "crm-sim",
     "crm-tools",
     "crmd",
+    "xtask",
 ];
 
 /// The path of a module in its package.

@@ -1,9 +1,9 @@
 //! Adds rare features to a finished cluster, on request only: resource patterns, rules in defaults,
-//! lifetimes of constraints, options of resource sets, fencing levels, unfencing, histories that
-//! tell which parameters need a restart, and names of old schemas.
+//! lifetimes of constraints, options of resource sets, fencing levels, unfencing, and histories
+//! that tell which parameters need a restart.
 
+use super::Mask;
 use super::distant::section;
-use super::{Mask, old_names};
 use crate::dice::Dice;
 use crate::tree::Xml;
 use std::collections::BTreeMap;
@@ -16,11 +16,11 @@ pub(super) struct Asked {
     ids: usize,
 }
 
-/// Returns the document with the features that `mask` selects.
-pub(super) fn add(document: Xml, seed: u64, mask: &Mask) -> Xml {
+/// Adds the features that `mask` selects.
+pub(super) fn add(document: Xml, seed: u64, mask: &Mask) -> Asked {
     let mut asked = Asked { dice: Dice::new(seed ^ 0x0061_736b_6564), document, ids: 0 };
     type Add = fn(&mut Asked);
-    let all: [(&str, Add); 8] = [
+    let all: [(&str, Add); 7] = [
         ("patterns", Asked::patterns),
         ("default-rules", Asked::default_rules),
         ("set-options", Asked::set_options),
@@ -28,15 +28,13 @@ pub(super) fn add(document: Xml, seed: u64, mask: &Mask) -> Xml {
         ("levels", Asked::levels),
         ("unfencing", Asked::unfencing),
         ("reloads", Asked::reloads),
-        // This changes the schema, so it must come last.
-        ("old-names", old_names::apply),
     ];
     for (feature, add) in all {
         if mask.wants(feature) {
             add(&mut asked);
         }
     }
-    asked.document
+    asked
 }
 
 impl Asked {

@@ -196,7 +196,12 @@ pub fn cluster(seed: u64, mask: &Mask) -> Xml {
         ids: 0,
     };
     let whole = distant::add(maker.document(), seed, mask);
-    asked::add(trouble::add(whole, seed, mask), seed, mask)
+    let mut asked = asked::add(trouble::add(whole, seed, mask), seed, mask);
+    // This changes the schema, so it must come last.
+    if mask.wants("old-names") {
+        old_names::apply(&mut asked);
+    }
+    asked.document
 }
 
 impl Maker {

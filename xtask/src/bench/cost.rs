@@ -1,9 +1,9 @@
 //! Measures the cost of an idle cluster, and how many running nodes are considered dead on an
 //! overloaded machine.
 
-use super::failover::settled;
 use super::figures::{ACCUSED, AGENTS, CPU, Figures, MEMORY, SHARED};
 use super::probe::{now, stop};
+use super::service::settled;
 use super::side::{NODES, Side, Whose, processes};
 use crate::exec::{command, myself, pause, read, say};
 use std::fs;

@@ -5,6 +5,7 @@
 
 use super::figures::{COLD, DEFAULTS, DRAIN, Figures, GAP, KILL, TOKEN, verdicts};
 use super::probe::{self, Probe, now};
+use super::service::{LIMIT, settled};
 use super::side::{NODES, Side, Whose};
 use super::{cost, keep};
 use crate::exec::{self, is_root, pause, say};
@@ -12,30 +13,12 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Time limit for the address to answer.
-const LIMIT: Duration = Duration::from_secs(90);
 /// Pause before a kill. A survivor that has just started considers no node dead within its first 3
-/// s (`START_GRACE_MS`, crm-controller/src/lib.rs).
+/// s (`START_GRACE_MS`, crm-quorum/src/mode.rs).
 const STEADY: Duration = Duration::from_millis(3500);
 /// Pause before every other failure. A varying time is added, so that the failures do not always
 /// hit a cluster's timers at the same phase.
 const CALM: Duration = Duration::from_millis(700);
-
-/// Configuration of both clusters: an address behind a dummy service. The peer's own measurements
-/// use the same one with a disk.
-const CONFIGURATION: &str = "\
-property stonith-enabled=false
-property no-quorum-policy=ignore
-primitive nfs ocf:heartbeat:Dummy \\
-\top monitor interval=5s
-primitive vip ocf:heartbeat:IPaddr2 \\
-\tparams ip=192.168.7.200 cidr_netmask=24 nic=eth0 \\
-\top monitor interval=5s
-group HA nfs vip
-rsc_defaults resource-stickiness=200
-commit
-quit
-";
 
 /// Parts that can be selected. Without a selection, all but `hogs` run.
 const PARTS: [&str; 6] = ["normal", "fast", "defaults", "token", "nfs", "hogs"];
@@ -159,15 +142,6 @@ fn report(wish: &Wish, figures: &Figures, mut troubles: Vec<String>) -> Result<(
         }
     }
     if troubles.is_empty() { Ok(()) } else { Err(format!("\n{}", troubles.join("\n"))) }
-}
-
-/// Configures a running cluster, and waits until its address answers and the cluster is idle.
-pub(crate) fn settled(side: &Side) -> Result<Probe, String> {
-    let (began, probe) = (now()?, Probe::start(side.client()?)?);
-    side.configure(CONFIGURATION)?;
-    probe.wait(began, "", LIMIT)?;
-    side.settle()?;
-    Ok(probe)
 }
 
 /// Runs all measurements on one cluster.
