@@ -237,8 +237,8 @@ where
 {
     let Ground { context, log, tokens, founds, config, effects, failure: tell_failure } = ground;
     let failure = tell_failure.subscribe();
-    log.tell(&context.succession);
-    context.machine.tell(&context.succession);
+    log.report_to(&context.succession);
+    context.machine.report_to(&context.succession);
     let dir = context.settings.data_dir.clone();
     let state = |source| StartError::State { dir: dir.clone(), source };
     let raft = new_raft(&context, config, log.clone()).await?;
@@ -284,7 +284,7 @@ where
         tokio::spawn(watching),
         tokio::spawn(exchange),
         tokio::spawn(counter.count(Arc::clone(&heartbeats), acted)),
-        tokio::spawn(membership_tasks::tell_of_itself(proposer.clone(), too_old)),
+        tokio::spawn(membership_tasks::publish_own_facts(proposer.clone(), too_old)),
         tokio::spawn(membership_tasks::welcome(raft.clone(), Arc::clone(&context), changed)),
         tokio::spawn(takeover::carry_out(raft, context, effects)),
     ];

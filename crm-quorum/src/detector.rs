@@ -225,7 +225,7 @@ impl Detector {
             if !mercy {
                 peer.judge(now_ms, &self.timing, name, &mut tick);
             }
-            peer.tell_links(name, &mut tick);
+            peer.report_links(name, &mut tick);
         }
         tick
     }
@@ -261,7 +261,7 @@ impl Peer {
         }
     }
 
-    fn tell_links(&mut self, name: &str, tick: &mut Tick) {
+    fn report_links(&mut self, name: &str, tick: &mut Tick) {
         for (index, link) in self.links.iter_mut().enumerate() {
             if link.told_up != link.health.up {
                 link.told_up = link.health.up;

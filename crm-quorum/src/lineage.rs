@@ -92,11 +92,12 @@ pub struct Evidence {
 
 /// Why the node could rule out that the peer had continued without it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Currency {
+pub enum Freshness {
     /// It was up without interruption since it last heard from the peer.
     Up,
     /// An operator stated it.
-    Word {
+    #[serde(rename = "Word")]
+    Operator {
         /// The operator's name.
         operator: String,
     },
@@ -112,7 +113,8 @@ pub enum Cause {
         /// The proof.
         evidence: Evidence,
         /// Why nothing newer can exist.
-        currency: Currency,
+        #[serde(rename = "currency")]
+        freshness: Freshness,
     },
     /// An operator forced it without proof, so the others may have continued. Shown as UNFENCED.
     Forced {
@@ -147,15 +149,15 @@ impl Generation {
         let how = match &self.cause {
             Cause::Founded => "the founding".to_owned(),
             Cause::Forced { operator } => format!("UNFENCED, forced on {by} by {operator}"),
-            Cause::Fenced { evidence, currency } => {
+            Cause::Fenced { evidence, freshness } => {
                 let peer = name(evidence.peer);
                 let off = match &evidence.how {
                     How::Device { agent, device } => format!("fenced by `{device}` ({agent})"),
                     How::Hand { operator } => format!("confirmed off by {operator}"),
                 };
-                let newer = match currency {
-                    Currency::Up => String::new(),
-                    Currency::Word { operator } => {
+                let newer = match freshness {
+                    Freshness::Up => String::new(),
+                    Freshness::Operator { operator } => {
                         format!("; {operator} said that it had nothing newer")
                     }
                 };
@@ -329,7 +331,7 @@ mod tests {
             id: GenerationId(*b"0123456789abcdef"),
             by: 1,
             evicted: BTreeSet::from([2]),
-            cause: Cause::Fenced { evidence, currency: Currency::Up },
+            cause: Cause::Fenced { evidence, freshness: Freshness::Up },
             at_ms: 0,
         };
         let name = "generation 1 (30313233-3435-3637-3839-616263646566): ";

@@ -155,7 +155,7 @@ impl Facts {
             || (self.members > 2 && self.last_two_voters && self.carried() && self.fencing);
         last_two
             && self.silent
-            && self.service != Service::No
+            && self.service != Service::Denied
             && !self.witness
             && self.votes.is_none_or(|votes| votes.quorate && !votes.outdated)
             && (self.ignores || self.fencing || !self.peer_runs)

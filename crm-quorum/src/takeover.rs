@@ -59,7 +59,7 @@
 //! If alpha crashes after step 2, it finds the intent at its next start and continues at step 3.
 //! `takeover/model.rs` checks the rules in every state that two nodes reach within its bounds.
 
-use crate::lineage::{Cause, Currency, Evidence, Gap, Generation, GenerationId, Lineage, RaftId};
+use crate::lineage::{Cause, Evidence, Freshness, Gap, Generation, GenerationId, Lineage, RaftId};
 use crate::reversion::Trust;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -383,7 +383,7 @@ pub enum Service {
     Hold,
     /// No.
     #[default]
-    No,
+    Denied,
 }
 
 /// Faults that tests inject to check that the model finds them.
@@ -392,7 +392,7 @@ enum Flaw {
     /// The lineage is compared in votes only.
     VotesOnly,
     /// A node without a mark may take over.
-    NoCurrency,
+    NoFreshness,
     /// A stale node keeps its quorum.
     StaleKeeps,
     /// A confirmation of an older incarnation counts.
@@ -560,19 +560,19 @@ impl Takeover {
     #[must_use]
     pub fn service(&self) -> Service {
         if self.stale.is_some() || self.log == Trust::Behind {
-            return Service::No;
+            return Service::Denied;
         }
         if self.durable.intent.is_some() {
             return Service::Hold;
         }
         if self.outside() {
-            return Service::No;
+            return Service::Denied;
         }
         if self.quorate && self.proved() {
             return Service::Full;
         }
         let held = self.pair().is_some_and(|peer| self.marked(peer));
-        if held && self.durable.diverged.is_none() { Service::Hold } else { Service::No }
+        if held && self.durable.diverged.is_none() { Service::Hold } else { Service::Denied }
     }
 
     /// Returns the next member to ask for readmission, if a request is due. The node that reported
@@ -697,7 +697,7 @@ impl Takeover {
     }
 
     fn marked(&self, peer: RaftId) -> bool {
-        self.has(Flaw::NoCurrency)
+        self.has(Flaw::NoFreshness)
             || self.known_by.contains(&peer)
             || self.mark.iter().any(|m| m.peer == peer || m.peer == self.me.id)
     }
@@ -814,8 +814,8 @@ impl Takeover {
         let off = self.pair().and_then(|peer| self.confirmed.get(&peer));
         match off {
             Some((evidence, _)) if self.stale.is_none() && self.log != Trust::Behind => {
-                let currency = Currency::Word { operator };
-                Ok(Cause::Fenced { evidence: evidence.clone(), currency })
+                let freshness = Freshness::Operator { operator };
+                Ok(Cause::Fenced { evidence: evidence.clone(), freshness })
             }
             // A living majority commits without a new generation, and would then be taken for
             // stale.
@@ -869,9 +869,10 @@ impl Takeover {
         let ready = self.may_take_over();
         if let Some((evidence, id)) = ready.and_then(|peer| self.confirmed.remove(&peer)) {
             let operator = self.word.take().filter(|_| !self.marked(evidence.peer));
-            let currency = operator.map_or(Currency::Up, |operator| Currency::Word { operator });
+            let freshness =
+                operator.map_or(Freshness::Up, |operator| Freshness::Operator { operator });
             let at_ms = evidence.at_ms;
-            self.decide(Cause::Fenced { evidence, currency }, id, at_ms, out);
+            self.decide(Cause::Fenced { evidence, freshness }, id, at_ms, out);
             before = None;
         }
         let mine = |v: &Voters| v.only(self.me.id) && v.at > self.durable.since;

@@ -267,7 +267,7 @@ impl Quorum {
 
     /// Returns the state to send to the peers.
     #[must_use]
-    pub fn word(&self) -> VoteMessage {
+    pub fn message(&self) -> VoteMessage {
         VoteMessage {
             quorate: self.verdict.quorate,
             waiting: self.waiting,

@@ -687,7 +687,7 @@ impl World {
     fn stale_yields(&self, id: RaftId, theirs: &Greeting) {
         let node = &self.nodes[&id];
         let stale = relation(&node.lineage(), &theirs.lineage) == Relation::MineStale;
-        assert!(!stale || node.core.service() == Service::No, "n{id} goes on from a stale log");
+        assert!(!stale || node.core.service() == Service::Denied, "n{id} goes on from a stale log");
     }
 
     fn come(&mut self, what: &Later) {

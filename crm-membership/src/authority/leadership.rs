@@ -145,7 +145,7 @@ impl Facts {
         }
     }
 
-    fn tell(&self, succession: &Succession) {
+    fn report_to(&self, succession: &Succession) {
         let (effective, committed) = (self.effective.clone(), self.committed.clone());
         succession.handle(Event::Voters { effective, committed });
         succession.handle(Event::Leadership { leads: self.leads, quorate: self.quorate });
@@ -197,7 +197,7 @@ pub(crate) async fn watch_over(
         look = judgement.until.map_or(again, |end| end.min(again));
         let facts = Facts::of(&seen, judgement);
         if told.as_ref() != Some(&facts) {
-            facts.tell(&context.succession);
+            facts.report_to(&context.succession);
             told = Some(facts);
         }
         let brief = *briefs.borrow_and_update();

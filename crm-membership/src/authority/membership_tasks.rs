@@ -259,7 +259,7 @@ async fn fulfil(proposer: &Proposer, duty: Duty) {
 
 /// Keeps the replicated state up to date about this node: its certificate, whether it has the CA's
 /// key, its build, and its addresses.
-pub(crate) async fn tell_of_itself(proposer: Proposer, too_old: watch::Sender<Option<String>>) {
+pub(crate) async fn publish_own_facts(proposer: Proposer, too_old: watch::Sender<Option<String>>) {
     let context = Arc::clone(&proposer.context);
     let mut states = context.machine.states();
     loop {

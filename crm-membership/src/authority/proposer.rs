@@ -220,7 +220,7 @@ impl Proposer {
         let answer = match tokio::time::timeout(limit, call).await {
             Ok(None) => return Attempt::Unknown(format!("the link to `{}` is down", peer.name)),
             Err(_) => {
-                self.context.doubt(id, link);
+                self.context.call_failed(id, link);
                 return Attempt::Unknown(format!("`{}` did not answer", peer.name));
             }
             Ok(Some(answer)) => match self.context.met(Call::Write, id, answer) {

@@ -66,7 +66,7 @@ pub(crate) fn refuses(context: &NodeContext, append: &AppendEntriesRequest<Types
     if old || membership.voter_ids().any(|id| id == me) {
         return false;
     }
-    if *context.stop.borrow() != Stop::No {
+    if *context.stop.borrow() != Stop::Running {
         context.stop.send_replace(Stop::Released);
         return true;
     }

@@ -5,7 +5,7 @@
 //! Writes `quorum.json` in the data directory while an option of quorum is set.
 
 use crate::transport::heartbeat::packet::WORD_MAX;
-use crate::transport::heartbeat::{Heartbeats, Words};
+use crate::transport::heartbeat::{Heartbeats, Payloads};
 use crate::transport::node_context::NodeContext;
 use crm_core::store::State;
 use crm_host::durable;
@@ -131,12 +131,12 @@ impl Counter {
         mut acts: mpsc::UnboundedReceiver<Act>,
     ) {
         let mut states = self.context.machine.states();
-        let mut words = heartbeats.words();
+        let mut payloads = heartbeats.payloads();
         loop {
             let index = *self.context.machine.applied().borrow();
             let state = Arc::clone(&states.borrow_and_update());
             self.adopt(&state, index);
-            let view = read(&words.borrow_and_update());
+            let view = read(&payloads.borrow_and_update());
             self.seen = view.keys().cloned().collect();
             self.apply(Event::View(view));
             if let Err(error) = self.store(index) {
@@ -153,7 +153,7 @@ impl Counter {
                 self.failure.send_replace(Some(why));
                 return;
             }
-            heartbeats.say(self.message());
+            heartbeats.set_payload(self.message());
             self.publish();
             let wake = self.wake();
             let pause = async {
@@ -170,7 +170,7 @@ impl Counter {
                     None => return,
                 },
                 change = states.changed() => if change.is_err() { return },
-                change = words.changed() => if change.is_err() { return },
+                change = payloads.changed() => if change.is_err() { return },
                 () = pause => self.apply(Event::Tick),
             }
         }
@@ -272,11 +272,11 @@ impl Counter {
 
     /// Returns this node's vote message for its heartbeats.
     fn message(&self) -> Arc<[u8]> {
-        let word = match &self.core {
+        let message = match &self.core {
             Core::None => return Arc::default(),
-            Core::Forming { core, .. } | Core::Full { core, .. } => core.word(),
+            Core::Forming { core, .. } | Core::Full { core, .. } => core.message(),
         };
-        match postcard::to_stdvec(&word) {
+        match postcard::to_stdvec(&message) {
             Ok(bytes) if bytes.len() <= WORD_MAX => bytes.into(),
             Ok(bytes) => {
                 let length = bytes.len();
@@ -303,9 +303,10 @@ impl Counter {
     fn publish(&mut self) {
         let next = self.full().map(|(core, _)| {
             let verdict = core.verdict();
-            let (memory, word) = (core.memory(), core.word());
+            let (memory, message) = (core.memory(), core.message());
             // Several ballots may be in force. A node is counted if one of them counts it.
-            let counted: BTreeSet<&String> = word.ballots.iter().flat_map(|b| &b.counted).collect();
+            let counted: BTreeSet<&String> =
+                message.ballots.iter().flat_map(|b| &b.counted).collect();
             let names = memory.members.iter().map(|m| &m.name);
             let struck = names.filter(|name| !counted.contains(name)).cloned().collect();
             let words = verdict.reason.to_string();
@@ -324,16 +325,16 @@ impl Counter {
 }
 
 /// Decodes the peers' vote messages. A peer whose message cannot be read is not counted.
-fn read(words: &Words) -> BTreeMap<String, VoteMessage> {
+fn read(payloads: &Payloads) -> BTreeMap<String, VoteMessage> {
     let read =
         |(name, bytes): (&String, &Arc<[u8]>)| match postcard::from_bytes::<VoteMessage>(bytes) {
-            Ok(word) => Some((name.clone(), word)),
+            Ok(message) => Some((name.clone(), message)),
             Err(error) => {
                 tracing::warn!(%error, peer = name, "cannot read the vote message of a peer");
                 None
             }
         };
-    words.iter().filter_map(read).collect()
+    payloads.iter().filter_map(read).collect()
 }
 
 #[cfg(test)]

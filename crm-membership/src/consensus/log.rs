@@ -245,7 +245,7 @@ impl LogStore {
 
     /// Reports every new generation to `succession`: after its entry is durable, and before the
     /// write is acknowledged.
-    pub(crate) fn tell(&self, succession: &Arc<Succession>) {
+    pub(crate) fn report_to(&self, succession: &Arc<Succession>) {
         if self.succession.set(Arc::clone(succession)).is_err() {
             tracing::error!("the log has a listener for its generations already");
         }

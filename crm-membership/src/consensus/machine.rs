@@ -160,7 +160,7 @@ impl Machine {
 
     /// Reports the generations of an installed snapshot to `succession`, before the snapshot is
     /// acknowledged.
-    pub(crate) fn tell(&self, succession: &Arc<Succession>) {
+    pub(crate) fn report_to(&self, succession: &Arc<Succession>) {
         if self.succession.set(Arc::clone(succession)).is_err() {
             tracing::error!("the state machine has a listener for its generations already");
         }

@@ -189,7 +189,7 @@ impl Succession {
         }
         let mut next = brief_of(&inside.core);
         if inside.broken.is_some() {
-            next.service = Service::No;
+            next.service = Service::Denied;
             next.may_elect = false;
         }
         self.brief.send_if_modified(|shown| std::mem::replace(shown, next) != next);

@@ -100,7 +100,7 @@ impl Doors {
         self.serve(ears.listeners()?.into_iter().chain(new.listeners()?).collect());
         let told = match address_probe::unreached(context, &alive(heartbeats), &to).await {
             Some(why) => refused(why),
-            None => tell(proposer, file, &to).await,
+            None => announce(proposer, file, &to).await,
         };
         if let Err(error) = told {
             self.serve(old);
@@ -123,7 +123,7 @@ fn alive(heartbeats: &Heartbeats) -> BTreeSet<String> {
 }
 
 /// Writes the file, then informs the cluster. Restores the file if that fails.
-async fn tell(proposer: &Proposer, file: &Path, to: &Addresses) -> Result<(), MoveError> {
+async fn announce(proposer: &Proposer, file: &Path, to: &Addresses) -> Result<(), MoveError> {
     let (settings, before) = (&proposer.context.settings, Settings::load(file)?);
     let mut after = before.clone();
     (after.address, after.links) = (to.address.clone(), to.links.clone());

@@ -233,7 +233,7 @@ impl Node {
         let listener = turmoil::net::TcpListener::bind((any, PORT)).await.map_err(state)?;
         let beat = |_: &NodeContext, changes| {
             *self.changes.lock().unwrap() = Some(changes);
-            Ok(Heartbeats::told(self.peers.subscribe()))
+            Ok(Heartbeats::simulated(self.peers.subscribe()))
         };
         Ok(Handle(Arc::new(stand_up(ground, beat, net::incoming(listener)).await?)))
     }

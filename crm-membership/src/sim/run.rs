@@ -112,7 +112,7 @@ pub(super) fn run(seed: u64, plan: Plan) -> Result<String, String> {
             let node =
                 Node::new(newcomer(root.path(), &first, number, (raft_id, run.world.role(number))));
             host(&mut run.sim, &run.world, number, node, seed, Vec::new());
-            run.tell();
+            run.update_heartbeats();
         }
         run.lives()
             .iter()
@@ -265,7 +265,7 @@ impl Run<'_> {
     }
 
     /// Updates the simulated heartbeats after crashes and cuts.
-    fn tell(&self) {
+    fn update_heartbeats(&self) {
         let nodes = self.world.nodes.lock().unwrap().clone();
         for (to, node) in &nodes {
             for from in nodes.keys().filter(|from| *from != to) {
@@ -371,7 +371,7 @@ impl Run<'_> {
             }
         }
         self.faults += 1;
-        self.tell();
+        self.update_heartbeats();
     }
 
     fn break_things(&mut self) -> Result<(), String> {
@@ -428,7 +428,7 @@ impl Run<'_> {
 
     /// Lets some time pass, then starts the nodes that are down.
     fn pause(&mut self) -> Result<(), String> {
-        self.tell();
+        self.update_heartbeats();
         for _ in 0..self.dice.below(3 * PACE) {
             self.step()?;
         }
@@ -439,7 +439,7 @@ impl Run<'_> {
     fn heal(&mut self) {
         self.mend();
         self.restart_all();
-        self.tell();
+        self.update_heartbeats();
         self.world.note("healed");
     }
 

@@ -59,7 +59,7 @@ pub struct LinkSeen {
 pub(crate) type Links = BTreeMap<String, Vec<LinkSeen>>;
 
 /// The latest vote message of each live peer, by name. Peers that send none are missing.
-pub(crate) type Words = BTreeMap<String, Arc<[u8]>>;
+pub(crate) type Payloads = BTreeMap<String, Arc<[u8]>>;
 
 /// Where to send a peer's heartbeats: one address per link, `None` if its name could not be
 /// resolved.
@@ -97,7 +97,7 @@ struct Shared {
     /// New sockets that the thread shall use from the next interval on.
     sockets: Mutex<Option<Vec<UdpSocket>>>,
     /// This node's vote message for service quorum.
-    word: Mutex<Arc<[u8]>>,
+    payload: Mutex<Arc<[u8]>>,
 }
 
 /// Controls the heartbeat thread and publishes its results.
@@ -106,7 +106,7 @@ pub(crate) struct Heartbeats {
     shared: Arc<Shared>,
     peers: watch::Receiver<BTreeMap<String, PeerHealth>>,
     links: watch::Receiver<Links>,
-    words: watch::Receiver<Words>,
+    payloads: watch::Receiver<Payloads>,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -114,9 +114,9 @@ impl Heartbeats {
     /// Starts the thread. It reports returned and dead peers to `changes`.
     pub(crate) fn start(setup: Setup, changes: mpsc::UnboundedSender<Change>) -> io::Result<Self> {
         let shared = Arc::new(Shared::default());
-        let (tell, peers) = watch::channel(BTreeMap::new());
-        let (tell_links, links) = watch::channel(BTreeMap::new());
-        let (tell_words, words) = watch::channel(Words::new());
+        let (peers_tx, peers) = watch::channel(BTreeMap::new());
+        let (links_tx, links) = watch::channel(BTreeMap::new());
+        let (payloads_tx, payloads) = watch::channel(Payloads::new());
         let mut setup = setup;
         let mut pulse = Pulse {
             began: Instant::now(),
@@ -128,24 +128,30 @@ impl Heartbeats {
             wires: BTreeMap::new(),
             setup,
             shared: Arc::clone(&shared),
-            tell,
-            tell_links,
-            tell_words,
-            said: Words::new(),
-            word: Arc::default(),
+            peers_tx,
+            links_tx,
+            payloads_tx,
+            received: Payloads::new(),
+            payload: Arc::default(),
             changes,
         };
         let thread = std::thread::Builder::new()
             .name("crm-heartbeat".to_owned())
             .spawn(move || pulse.run())?;
-        Ok(Self { shared, peers, links, words, thread: Mutex::new(Some(thread)) })
+        Ok(Self { shared, peers, links, payloads, thread: Mutex::new(Some(thread)) })
     }
 
     /// Creates a value without a thread, for simulations: the caller provides the peers' state.
     #[cfg(test)]
-    pub(crate) fn told(peers: watch::Receiver<BTreeMap<String, PeerHealth>>) -> Self {
-        let (links, words) = (watch::channel(Links::new()).1, watch::channel(Words::new()).1);
-        Self { shared: Arc::new(Shared::default()), peers, links, words, thread: Mutex::new(None) }
+    pub(crate) fn simulated(peers: watch::Receiver<BTreeMap<String, PeerHealth>>) -> Self {
+        let (links, payloads) = (watch::channel(Links::new()).1, watch::channel(Payloads::new()).1);
+        Self {
+            shared: Arc::new(Shared::default()),
+            peers,
+            links,
+            payloads,
+            thread: Mutex::new(None),
+        }
     }
 
     pub(crate) fn peers(&self) -> watch::Receiver<BTreeMap<String, PeerHealth>> {
@@ -156,13 +162,13 @@ impl Heartbeats {
         self.links.clone()
     }
 
-    pub(crate) fn words(&self) -> watch::Receiver<Words> {
-        self.words.clone()
+    pub(crate) fn payloads(&self) -> watch::Receiver<Payloads> {
+        self.payloads.clone()
     }
 
     /// Sends this vote message with every heartbeat from the next interval on.
-    pub(crate) fn say(&self, word: Arc<[u8]>) {
-        *self.shared.word.lock().unwrap_or_else(PoisonError::into_inner) = word;
+    pub(crate) fn set_payload(&self, payload: Arc<[u8]>) {
+        *self.shared.payload.lock().unwrap_or_else(PoisonError::into_inner) = payload;
     }
 
     /// Uses these sockets, one per link, from the next interval on.
@@ -226,12 +232,12 @@ struct Pulse {
     /// The links of each peer.
     wires: BTreeMap<String, Vec<Wire>>,
     shared: Arc<Shared>,
-    tell: watch::Sender<BTreeMap<String, PeerHealth>>,
-    tell_links: watch::Sender<Links>,
-    tell_words: watch::Sender<Words>,
+    peers_tx: watch::Sender<BTreeMap<String, PeerHealth>>,
+    links_tx: watch::Sender<Links>,
+    payloads_tx: watch::Sender<Payloads>,
     /// Vote message in each peer's newest heartbeat.
-    said: Words,
-    word: Arc<[u8]>,
+    received: Payloads,
+    payload: Arc<[u8]>,
     changes: mpsc::UnboundedSender<Change>,
 }
 
@@ -255,9 +261,9 @@ impl Pulse {
             self.tick();
         }
         // Send a changed vote message once more: it can say that this node leaves.
-        let said = Arc::clone(&self.word);
+        let sent = Arc::clone(&self.payload);
         self.retarget();
-        if self.word != said {
+        if self.payload != sent {
             self.send_all();
         }
     }
@@ -278,7 +284,8 @@ impl Pulse {
             Ok(None) => {}
             Err(error) => tracing::error!(%error, "the new heartbeat sockets cannot be used"),
         }
-        self.word = Arc::clone(&self.shared.word.lock().unwrap_or_else(PoisonError::into_inner));
+        self.payload =
+            Arc::clone(&self.shared.payload.lock().unwrap_or_else(PoisonError::into_inner));
         let wanted = self.shared.targets.lock().unwrap_or_else(PoisonError::into_inner).clone();
         if rebound || wanted != self.targets {
             let both = |t: &Target| (t.name.clone(), t.addresses.len().min(self.sockets.len()));
@@ -323,7 +330,7 @@ impl Pulse {
             link_heard: came.map_or(0, |(_, seq, _)| seq),
             link_held_us: came.map_or(0, |(_, _, at_us)| now_us.saturating_sub(at_us)),
         };
-        let sealed = packet.seal(&self.setup.key, &self.word);
+        let sealed = packet.seal(&self.setup.key, &self.payload);
         // A failed send (no route, peer's port closed) needs no handling: the peer's missing
         // heartbeats will show the problem.
         if let Err(error) = self.sockets.send(link, &sealed, *address) {
@@ -354,7 +361,7 @@ impl Pulse {
     }
 
     fn take_in(&mut self, link: usize, datagram: &[u8]) {
-        let Some((packet, word)) = Packet::open(datagram, &self.setup.key) else {
+        let Some((packet, payload)) = Packet::open(datagram, &self.setup.key) else {
             tracing::trace!("datagram without a valid seal ignored");
             return;
         };
@@ -379,8 +386,8 @@ impl Pulse {
         if matches!(heard, Heard::Returned | Heard::Fresh) {
             let newest = self.heard_us.entry(name.clone()).or_default();
             *newest = packet.heard.max(*newest);
-            if self.said.get(&name).is_none_or(|known| **known != *word) {
-                self.said.insert(name.clone(), Arc::from(word));
+            if self.received.get(&name).is_none_or(|known| **known != *payload) {
+                self.received.insert(name.clone(), Arc::from(payload));
             }
         }
         if matches!(heard, Heard::Returned | Heard::Fresh | Heard::Overtaken) {
@@ -488,7 +495,7 @@ impl Pulse {
         let essence = |view: &BTreeMap<String, PeerHealth>| -> Vec<(String, bool, u64)> {
             view.iter().map(|(n, h)| (n.clone(), h.alive, h.session)).collect()
         };
-        self.tell.send_if_modified(|shown| {
+        self.peers_tx.send_if_modified(|shown| {
             let news = essence(shown) != essence(&view);
             *shown = view;
             news
@@ -498,17 +505,19 @@ impl Pulse {
         let ups = |links: &Links| -> Vec<Vec<bool>> {
             links.values().map(|all| all.iter().map(|link| link.up).collect()).collect()
         };
-        self.tell_links.send_if_modified(|shown| {
+        self.links_tx.send_if_modified(|shown| {
             let news = !shown.keys().eq(links.keys()) || ups(shown) != ups(&links);
             *shown = links;
             news
         });
         let lives = |name: &String| self.detector.peers().any(|(n, h)| n == name && h.alive);
-        let spoken = self.said.iter().filter(|(name, word)| !word.is_empty() && lives(name));
-        let words: Words = spoken.map(|(name, word)| (name.clone(), Arc::clone(word))).collect();
-        self.tell_words.send_if_modified(|shown| {
-            let news = *shown != words;
-            *shown = words;
+        let current =
+            self.received.iter().filter(|(name, payload)| !payload.is_empty() && lives(name));
+        let payloads: Payloads =
+            current.map(|(name, payload)| (name.clone(), Arc::clone(payload))).collect();
+        self.payloads_tx.send_if_modified(|shown| {
+            let news = *shown != payloads;
+            *shown = payloads;
             news
         });
     }

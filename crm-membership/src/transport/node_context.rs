@@ -36,7 +36,7 @@ pub(crate) struct LeaderSign {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stop {
     /// It does not stop.
-    No,
+    Running,
     /// It is ready to give up its vote.
     Announced,
     /// The others no longer need its vote.
@@ -59,7 +59,7 @@ struct Lines {
 struct Route {
     link: usize,
     /// When a call on each link last failed.
-    doubts: BTreeMap<usize, std::time::Instant>,
+    failures: BTreeMap<usize, std::time::Instant>,
 }
 
 /// The shared context of one node.
@@ -125,7 +125,7 @@ impl NodeContext {
             judged: Mutex::new(Instant::now()),
             expelled: watch::Sender::new(None),
             surrender: watch::Sender::new(None),
-            stop: watch::Sender::new(Stop::No),
+            stop: watch::Sender::new(Stop::Running),
             strangers: Arc::default(),
             roster: Mutex::new(BTreeMap::new()),
             lines: Mutex::default(),
@@ -310,7 +310,7 @@ impl NodeContext {
             Path {
                 up: seen.filter(|seen| seen.up).map(|seen| seen.since),
                 answered: seen.and_then(|seen| seen.answered),
-                doubted: route.doubts.get(&link).copied(),
+                failed: route.failures.get(&link).copied(),
             }
         };
         let paths: Vec<Path> = (0..both).map(path).collect();
@@ -325,10 +325,10 @@ impl NodeContext {
 
     /// Records that a call on a link failed or was not answered in time. Other links are preferred
     /// until a newer heartbeat has got through.
-    pub(crate) fn doubt(&self, raft_id: u64, link: usize) {
+    pub(crate) fn call_failed(&self, raft_id: u64, link: usize) {
         let mut lines = self.lines();
         let route = lines.routes.entry(raft_id).or_default();
-        route.doubts.insert(link, std::time::Instant::now());
+        route.failures.insert(link, std::time::Instant::now());
     }
 
     /// Waits until a link is down while another link to the peer is up. The caller then stops

@@ -151,10 +151,10 @@ impl Connection {
         let question = context.greet(self.target, envelope).map_err(|e| unreachable(&e))?;
         let answer = tokio::time::timeout(limit, client.raft(question))
             .await
-            .inspect_err(|_| context.doubt(self.target, link))
+            .inspect_err(|_| context.call_failed(self.target, link))
             .map_err(|late| failed(&late))?;
         if answer.as_ref().is_err_and(|status| status.code() == tonic::Code::Unavailable) {
-            context.doubt(self.target, link);
+            context.call_failed(self.target, link);
         }
         let answer = context.met(call, self.target, answer);
         let answer =

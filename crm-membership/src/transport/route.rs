@@ -11,22 +11,22 @@ pub(crate) struct Path {
     /// When we sent the newest heartbeat that the peer has received on this link.
     pub(crate) answered: Option<Instant>,
     /// When a call on this link last failed.
-    pub(crate) doubted: Option<Instant>,
+    pub(crate) failed: Option<Instant>,
 }
 
 impl Path {
     /// Returns whether the link is up and no call failed after the newest heartbeat that the peer
     /// received.
     fn is_trusted(&self) -> bool {
-        let doubt_over = |at| self.answered.is_some_and(|answered| answered > at);
-        self.up.is_some() && self.doubted.is_none_or(doubt_over)
+        let answered_since = |at| self.answered.is_some_and(|answered| answered > at);
+        self.up.is_some() && self.failed.is_none_or(answered_since)
     }
 
     /// Returns whether the link has been trusted for at least `settle`, so that it is safe to
     /// return to it.
     fn is_settled(&self, now: Instant, settle: Duration) -> bool {
         let old = |at| now.saturating_duration_since(at) >= settle;
-        self.is_trusted() && self.up.is_some_and(old) && self.doubted.is_none_or(old)
+        self.is_trusted() && self.up.is_some_and(old) && self.failed.is_none_or(old)
     }
 }
 
@@ -57,7 +57,7 @@ mod tests {
 
     const SETTLE: Duration = Duration::from_millis(1800);
 
-    /// Links at 10 s, by words: `up AGE`, then `answered AGE` and `doubted AGE` in milliseconds
+    /// Links at 10 s, by words: `up AGE`, then `answered AGE` and `failed AGE` in milliseconds
     /// ago, or `down`.
     fn check(links: &[&str], current: usize, want: usize) {
         let now = Instant::now() + Duration::from_secs(10);
@@ -70,7 +70,7 @@ mod tests {
                 match word {
                     "up" => path.up = at,
                     "answered" => path.answered = at,
-                    "doubted" => path.doubted = at,
+                    "failed" => path.failed = at,
                     _ => {}
                 }
             }
@@ -92,18 +92,18 @@ mod tests {
 
     #[test]
     fn a_failed_call_is_enough_to_leave_a_link_and_an_answered_beat_to_trust_it_again() {
-        check(&["up 5000 answered 90 doubted 10", "up 5000 answered 90"], 0, 1);
-        check(&["up 5000 answered 10 doubted 90", "up 5000"], 0, 0);
-        check(&["up 5000 answered 10 doubted 90", "up 5000"], 1, 1);
-        check(&["up 5000 answered 10 doubted 2000", "up 5000"], 1, 0);
+        check(&["up 5000 answered 90 failed 10", "up 5000 answered 90"], 0, 1);
+        check(&["up 5000 answered 10 failed 90", "up 5000"], 0, 0);
+        check(&["up 5000 answered 10 failed 90", "up 5000"], 1, 1);
+        check(&["up 5000 answered 10 failed 2000", "up 5000"], 1, 0);
     }
 
     #[test]
     fn without_a_better_one_the_link_in_use_is_kept() {
         check(&["down", "down"], 1, 1);
-        check(&["up 100 doubted 5", "up 100 doubted 5"], 1, 1);
-        check(&["up 100 doubted 5", "down"], 0, 0);
-        check(&["up 100 doubted 5", "down"], 1, 0);
+        check(&["up 100 failed 5", "up 100 failed 5"], 1, 1);
+        check(&["up 100 failed 5", "down"], 0, 0);
+        check(&["up 100 failed 5", "down"], 1, 0);
         check(&["down"], 3, 0);
         check(&[], 0, 0);
     }

@@ -33,8 +33,8 @@ impl Takeover {
                 State::Alone { generation: self.durable.lineage.next().saturating_sub(1) }
             }
             Service::Full => State::Quorate,
-            Service::Hold | Service::No if only => State::Starting,
-            Service::Hold | Service::No => self.waiting(name),
+            Service::Hold | Service::Denied if only => State::Starting,
+            Service::Hold | Service::Denied => self.waiting(name),
         }
     }
 

@@ -448,10 +448,10 @@ fn a_takeover_before_the_confirmation_is_caught() {
 }
 
 #[test]
-fn a_takeover_without_currency_is_caught() {
+fn a_takeover_without_freshness_is_caught() {
     let left = Left { fencings: 2, boots: [0, 1], writes: 1, ..NONE };
-    let bounds = Bounds { left, flaw: Some(Flaw::NoCurrency), ..BOUNDS };
-    caught("takeover without currency", LOST, &bounds);
+    let bounds = Bounds { left, flaw: Some(Flaw::NoFreshness), ..BOUNDS };
+    caught("takeover without freshness", LOST, &bounds);
 }
 
 #[test]

@@ -91,7 +91,7 @@ fn generation(n: u8) -> Generation {
         id: gid(n),
         by: 1,
         evicted: BTreeSet::from([2]),
-        cause: Cause::Fenced { evidence: evidence(20), currency: Currency::Up },
+        cause: Cause::Fenced { evidence: evidence(20), freshness: Freshness::Up },
         at_ms: 5,
     }
 }
@@ -203,7 +203,7 @@ fn a_late_message_of_an_earlier_start_is_no_contact() {
     let (_, out) = fresh.receive(Call::Append, 2, &greeting(&[0], 20, Some(9)));
     assert_eq!(out, [], "it was meant for the start before this one");
     fresh.handle(Event::Lost { peer: 2 });
-    assert_eq!(fresh.service(), Service::No);
+    assert_eq!(fresh.service(), Service::Denied);
 }
 
 #[test]
@@ -214,7 +214,7 @@ fn who_is_told_that_he_is_stale_stops_then_asks_then_serves_again() {
     let (used, out) = core.answered(Call::Append, 2, &greeting(&[0, 1], 20, Some(10)));
     assert!(!used);
     assert_eq!(out, [Effect::Mark(None), Effect::Yield { by: 2 }]);
-    assert_eq!((core.service(), core.may_elect()), (Service::No, false));
+    assert_eq!((core.service(), core.may_elect()), (Service::Denied, false));
     assert_eq!(core.wants_rejoin(), None, "not before it has stopped");
     let word = Order::CancelWait { operator: "root".into() };
     assert_eq!(core.order(word), Err(Refused::GoneOn));
@@ -224,9 +224,9 @@ fn who_is_told_that_he_is_stale_stops_then_asks_then_serves_again() {
     core.handle(Event::Logged { generations: vec![by_two], at: 5 });
     let both = voters(&[&[1, 2]], 8);
     core.handle(Event::Voters { effective: both.clone(), committed: voters(&[&[2]], 6) });
-    assert_eq!(core.service(), Service::No);
+    assert_eq!(core.service(), Service::Denied);
     core.handle(Event::Voters { effective: both.clone(), committed: both });
-    assert_eq!(core.service(), Service::No, "not before the peer is known to know this start");
+    assert_eq!(core.service(), Service::Denied, "not before the peer is known to know this start");
     let (verdict, _) = core.receive(Call::Append, 2, &greeting(&[0, 1], 20, Some(10)));
     assert_eq!((verdict, core.service()), (Ok(()), Service::Full));
 }
@@ -332,7 +332,7 @@ fn a_contact_counts_in_its_generation_only() {
     let two = voters(&[&[1, 2]], 5);
     core.handle(Event::Voters { effective: two.clone(), committed: two });
     core.handle(Event::Leadership { leads: true, quorate: true });
-    assert_eq!(core.service(), Service::No);
+    assert_eq!(core.service(), Service::Denied);
     assert_eq!(core.receive(Call::Append, 2, &greeting(&[0, 1], 20, Some(10))).0, Ok(()));
     assert_eq!(core.service(), Service::Full);
 }
@@ -412,11 +412,11 @@ fn an_operator_can_end_the_wait_but_not_the_fencing() {
     assert_eq!(sentence(&core), want);
     let out = core.order(Order::CancelWait { operator: "root".into() }).unwrap();
     assert_eq!(out, [Effect::Fence { peer: 2, incarnation: 0 }]);
-    assert_eq!(core.service(), Service::No);
+    assert_eq!(core.service(), Service::Denied);
     core.handle(confirmed(0));
     let intent = core.durable().intent.clone().unwrap();
-    let currency = Currency::Word { operator: "root".into() };
-    assert_eq!(intent.cause, Cause::Fenced { evidence: evidence(0), currency });
+    let freshness = Freshness::Operator { operator: "root".into() };
+    assert_eq!(intent.cause, Cause::Fenced { evidence: evidence(0), freshness });
 }
 
 #[test]
@@ -440,7 +440,7 @@ fn a_divergence_lasts_until_a_merge_names_the_winner() {
     assert_eq!(core.order(merge(9)), Err(Refused::UnknownWinner));
     let mut loser = core.clone();
     assert_eq!(loser.order(merge(2)).unwrap().last(), Some(&Effect::GiveUp { to: 2 }));
-    assert_eq!(loser.service(), Service::No);
+    assert_eq!(loser.service(), Service::Denied);
     let mut joined = core.clone();
     let both = voters(&[&[1, 3]], 12);
     joined.handle(Event::Voters { effective: both.clone(), committed: both });
@@ -488,7 +488,7 @@ fn a_node_whose_log_went_back_takes_over_only_if_an_operator_gives_up_what_it_la
     assert_eq!(core.handle(Event::Log(Trust::Behind)), [Effect::Mark(None)]);
     assert_eq!(core.receive(Call::Append, 2, &greeting(&[0], 20, Some(10))), (Ok(()), vec![]));
     core.handle(Event::Leadership { leads: false, quorate: true });
-    assert_eq!((core.service(), core.since_boot()), (Service::No, false));
+    assert_eq!((core.service(), core.since_boot()), (Service::Denied, false));
     assert!(sentence(&core).starts_with("the log of this node went back"));
     core.handle(Event::Lost { peer: 2 });
     assert_eq!(core.handle(confirmed(20)), []);

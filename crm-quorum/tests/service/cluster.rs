@@ -77,7 +77,7 @@ impl Cluster {
         self.up()
             .into_iter()
             .filter(|peer| peer != name && (linked(name, peer) || linked(peer, name)))
-            .map(|peer| (peer.clone(), self.core(&peer).word()))
+            .map(|peer| (peer.clone(), self.core(&peer).message()))
             .collect()
     }
 
@@ -91,7 +91,7 @@ impl Cluster {
         log.push((now, event.clone()));
         let seen = log.iter().rev().find_map(|(_, event)| peers_of(event));
         let settled = seen.is_some_and(|peers| {
-            peers.values().any(|word| word.quorate && !word.waiting && !word.leaving)
+            peers.values().any(|message| message.quorate && !message.waiting && !message.leaving)
         });
         let verdict = core.apply(now, event).clone();
         let all = verdict.count.have >= verdict.count.expected;
@@ -99,9 +99,9 @@ impl Cluster {
             !waited || verdict.waiting || all || settled || cancelled,
             "{name} ended its wait for nothing: {verdict:?}"
         );
-        let again = core.word();
+        let again = core.message();
         core.apply(now, Event::Tick);
-        assert_eq!((core.verdict(), core.word()), (&verdict, again), "{name}: once is enough");
+        assert_eq!((core.verdict(), core.message()), (&verdict, again), "{name}: once is enough");
         self.nodes.get_mut(name).unwrap().memory = self.core(name).memory();
     }
 

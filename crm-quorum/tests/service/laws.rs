@@ -253,7 +253,7 @@ proptest! {
                 again.apply(*now, event.clone());
             }
             prop_assert_eq!(again.verdict(), fresh.core("1").verdict());
-            prop_assert_eq!(again.word(), fresh.core("1").word());
+            prop_assert_eq!(again.message(), fresh.core("1").message());
         }
     }
 
@@ -269,10 +269,10 @@ proptest! {
         for _ in 0..10 {
             cluster.round(&up);
         }
-        let words = |cluster: &Cluster| -> Vec<_> { up.iter().map(|n| cluster.core(n).word()).collect() };
-        let before = words(&cluster);
+        let messages = |cluster: &Cluster| -> Vec<_> { up.iter().map(|n| cluster.core(n).message()).collect() };
+        let before = messages(&cluster);
         cluster.round(&up);
-        prop_assert_eq!(before, words(&cluster));
+        prop_assert_eq!(before, messages(&cluster));
     }
 
     #[test]

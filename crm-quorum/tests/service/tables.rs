@@ -396,9 +396,9 @@ fn who_is_not_quorate_takes_over_what_a_quorate_peer_expects() {
     for (quorate, tracking, expected) in [(true, false, 4), (false, false, 3), (false, true, 4)] {
         let policy = Policy { expected_votes_tracking: tracking, ..Policy::default() };
         let mut quorum = Quorum::new("3", policy, &members(&[1; 3]), Memory::default());
-        let mut word = VoteMessage { quorate, ..quorum.word() };
-        word.ballots[0].total = 4;
-        let peers = ["1", "2"].map(|name| (name.to_owned(), word.clone()));
+        let mut message = VoteMessage { quorate, ..quorum.message() };
+        message.ballots[0].total = 4;
+        let peers = ["1", "2"].map(|name| (name.to_owned(), message.clone()));
         let verdict = quorum.apply(0, Event::View(BTreeMap::from(peers)));
         assert_eq!((verdict.count.have, verdict.count.expected), (3, expected));
         let verdict = quorum.apply(1, Event::View(BTreeMap::new()));
@@ -407,10 +407,10 @@ fn who_is_not_quorate_takes_over_what_a_quorate_peer_expects() {
 }
 
 #[test]
-fn words_that_differ_have_different_fingerprints() {
-    let told = |row: &str| play(row).core("1").word();
-    let word = told("4 auto_tie_breaker=1 | 1234");
-    let mut all: Vec<VoteMessage> = vec![word.clone(), VoteMessage::default()];
+fn messages_that_differ_have_different_fingerprints() {
+    let told = |row: &str| play(row).core("1").message();
+    let message = told("4 auto_tie_breaker=1 | 1234");
+    let mut all: Vec<VoteMessage> = vec![message.clone(), VoteMessage::default()];
     for change in [
         |w: &mut VoteMessage| w.quorate = false,
         |w: &mut VoteMessage| w.waiting = true,
@@ -421,7 +421,7 @@ fn words_that_differ_have_different_fingerprints() {
         |w: &mut VoteMessage| w.ballots[0].counted = ["1".into(), "2".into(), "34".into()].into(),
         |w: &mut VoteMessage| w.ballots.push(w.ballots[0].clone()),
     ] {
-        let mut changed = word.clone();
+        let mut changed = message.clone();
         change(&mut changed);
         all.push(changed);
     }
@@ -440,10 +440,10 @@ fn the_next_tick_that_matters_is_known() {
     assert_eq!(cluster.core("1").wake_ms(), Some(17_000));
     cluster.now = 16_999;
     cluster.apply("1", Event::Tick);
-    assert_eq!(cluster.core("1").word().ballots.len(), 1);
+    assert_eq!(cluster.core("1").message().ballots.len(), 1);
     cluster.now = 17_000;
     cluster.apply("1", Event::Tick);
-    assert_eq!(cluster.core("1").word().ballots.len(), 2);
+    assert_eq!(cluster.core("1").message().ballots.len(), 2);
     assert_eq!(cluster.core("1").wake_ms(), None);
     assert_eq!(play("5 | 12345 123").core("1").wake_ms(), None);
 }
@@ -487,7 +487,7 @@ fn reasons_say_what_how_many_and_what_would_help() {
         let cluster = play(input);
         assert_eq!(cluster.core("1").verdict().reason.to_string(), want.trim(), "{input}");
     }
-    assert!(play("3 | 123 remove1").core("1").word().leaving, "its vote is nobody's any more");
+    assert!(play("3 | 123 remove1").core("1").message().leaving, "its vote is nobody's any more");
     let mut cluster = play("3 | 123");
     cluster.apply("1", Event::Leave);
     let verdict = cluster.core("1").verdict();

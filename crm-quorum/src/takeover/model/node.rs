@@ -375,7 +375,8 @@ impl Node {
     pub(super) fn met(&self, theirs: &Greeting, watch: &mut Watch) -> Relation {
         let met = relation(&self.core.line(), &theirs.lineage);
         let stale = met == Relation::MineStale;
-        watch.law(!stale || self.core.service() == Service::No, "a stale node keeps its quorum");
+        watch
+            .law(!stale || self.core.service() == Service::Denied, "a stale node keeps its quorum");
         met
     }
 }

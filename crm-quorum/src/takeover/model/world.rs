@@ -621,12 +621,13 @@ impl World {
         }
         let common = a.commit.min(b.commit);
         self.watch.law(a.log[..common] == b.log[..common], "two histories are committed");
-        let services = [a, b].map(|n| if n.up { n.core.service() } else { Service::No });
+        let services = [a, b].map(|n| if n.up { n.core.service() } else { Service::Denied });
         let both = services == [Service::Full; 2];
         self.watch.law(!both || a.core.line() == b.core.line(), "both serve, apart");
         for (x, other) in [(a, services[1]), (b, services[0])] {
             let alone = x.up && x.core.service() == Service::Full && x.core.effective.only(x.id);
-            self.watch.law(!alone || other == Service::No, "one serves alone while the other may");
+            self.watch
+                .law(!alone || other == Service::Denied, "one serves alone while the other may");
         }
         let decided = [a, b].map(|n| n.decision());
         for (x, (own, other)) in [(a, (decided[0], decided[1])), (b, (decided[1], decided[0]))] {

@@ -63,7 +63,7 @@ impl World {
             let service = match quorate {
                 true => Service::Full,
                 false if two && since_boot => Service::Hold,
-                false => Service::No,
+                false => Service::Denied,
             };
             let leadership = Leadership {
                 leader,
