@@ -2,7 +2,7 @@
 //! and resize files. A change is answered when it is on the disk. Directories, links, removing and
 //! renaming are refused (`NFS3ERR_NOTSUPP`).
 //!
-//! A handle contains the numbers of the export and of the inode, so it means the same file on every
+//! A handle contains the numbers of the export and of the file, so it means the same file on every
 //! node that mounts the file system.
 
 use super::nfs_own_export::Export;
@@ -15,6 +15,7 @@ use nfs3_server::vfs::{
     DirEntryPlus, FileHandle, NextResult, NfsFileSystem, NfsReadFileSystem, ReadDirPlusIterator,
 };
 use nix::errno::Errno;
+use nix::sys::statfs::{FUSE_SUPER_MAGIC, statfs};
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs::{self, File, Metadata, OpenOptions, Permissions};
@@ -35,10 +36,10 @@ const MODE_BITS: u32 = 0o7777;
 pub(super) struct Handle([u8; 16]);
 
 impl Handle {
-    fn new(export: u64, inode: u64) -> Self {
+    fn new(export: u64, file: u64) -> Self {
         let mut bytes = [0; 16];
         bytes[..8].copy_from_slice(&export.to_be_bytes());
-        bytes[8..].copy_from_slice(&inode.to_be_bytes());
+        bytes[8..].copy_from_slice(&file.to_be_bytes());
         Self(bytes)
     }
 
@@ -51,7 +52,7 @@ impl Handle {
         self.number(0)
     }
 
-    fn inode(self) -> u64 {
+    fn file(self) -> u64 {
         self.number(8)
     }
 }
@@ -67,6 +68,34 @@ impl FileHandle for Handle {
 
     fn from_bytes(bytes: &[u8]) -> Option<Self> {
         bytes.try_into().ok().map(Self)
+    }
+}
+
+/// What the number of a file is made from.
+#[derive(Debug, Clone, Copy)]
+enum Numbering {
+    Inode,
+    /// For FUSE. fuse2fs 1.47.2 numbers the files in the order in which they are looked up, so
+    /// after the next mount a number would mean another file.
+    Path,
+}
+
+impl Numbering {
+    fn of(export: &Export) -> Result<Self, nfsstat3> {
+        let found = statfs(&export.directory).map_err(|errno| answer(errno.into()))?;
+        Ok(if found.filesystem_type() == FUSE_SUPER_MAGIC { Self::Path } else { Self::Inode })
+    }
+
+    fn number(self, path: &Path, found: &Metadata) -> u64 {
+        match self {
+            Self::Inode => found.ino(),
+            // FNV-1a, because all nodes and versions must get the same number.
+            Self::Path => {
+                path.as_os_str().as_bytes().iter().fold(0xcbf2_9ce4_8422_2325, |sum, byte| {
+                    (sum ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
+                })
+            }
+        }
     }
 }
 
@@ -131,9 +160,9 @@ impl Inner {
     }
 
     /// Returns the handle and metadata of the file at `path`, and stores its path.
-    fn meet(&self, export: u64, path: &Path) -> Result<(Handle, Metadata), nfsstat3> {
+    fn meet(&self, export: &Export, path: &Path) -> Result<(Handle, Metadata), nfsstat3> {
         let found = fs::symlink_metadata(path).map_err(answer)?;
-        let handle = Handle::new(export, found.ino());
+        let handle = Handle::new(export.id, Numbering::of(export)?.number(path, &found));
         self.known().insert(handle, path.to_owned());
         Ok((handle, found))
     }
@@ -143,8 +172,9 @@ impl Inner {
         // The export is not on this node now: it is moving away, or will be exported here soon.
         let export = exports.into_iter().find(|e| e.id == handle.export());
         let export = export.ok_or(nfsstat3::NFS3ERR_JUKEBOX)?;
+        let numbering = Numbering::of(&export)?;
         let is_at = |path: &Path| match fs::symlink_metadata(path) {
-            Ok(found) => Ok(found.ino() == handle.inode()),
+            Ok(found) => Ok(numbering.number(path, &found) == handle.file()),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
             Err(error) => Err(answer(error)),
         };
@@ -155,7 +185,8 @@ impl Inner {
         {
             return Ok(Place { export, path });
         }
-        let path = find(&export.directory, handle.inode())?.ok_or(nfsstat3::NFS3ERR_STALE)?;
+        let path =
+            find(&export.directory, numbering, handle.file())?.ok_or(nfsstat3::NFS3ERR_STALE)?;
         self.known().insert(handle, path.clone());
         Ok(Place { export, path })
     }
@@ -167,11 +198,11 @@ impl Inner {
     }
 }
 
-/// Searches for an inode below `top`, on the same file system. Needed when the server on another
+/// Searches for a file below `top`, on the same file system. Needed when the server on another
 /// node issued the handle.
-fn find(top: &Path, inode: u64) -> Result<Option<PathBuf>, nfsstat3> {
+fn find(top: &Path, numbering: Numbering, number: u64) -> Result<Option<PathBuf>, nfsstat3> {
     let own = fs::symlink_metadata(top).map_err(answer)?;
-    if own.ino() == inode {
+    if numbering.number(top, &own) == number {
         return Ok(Some(top.to_owned()));
     }
     let mut todo = vec![top.to_owned()];
@@ -186,7 +217,7 @@ fn find(top: &Path, inode: u64) -> Result<Option<PathBuf>, nfsstat3> {
             if found.dev() != own.dev() {
                 continue;
             }
-            if found.ino() == inode {
+            if numbering.number(&path, &found) == number {
                 return Ok(Some(path));
             }
             if found.is_dir() {
@@ -230,7 +261,7 @@ fn time(seconds: i64, nanoseconds: i64) -> nfstime3 {
     nfstime3 { seconds, nseconds: u32::try_from(nanoseconds).unwrap_or(0) }
 }
 
-fn attributes(export: u64, found: &Metadata) -> fattr3 {
+fn attributes(handle: Handle, found: &Metadata) -> fattr3 {
     let kind = found.file_type();
     let type_ = if kind.is_dir() {
         ftype3::NF3DIR
@@ -248,8 +279,8 @@ fn attributes(export: u64, found: &Metadata) -> fattr3 {
         size: found.size(),
         used: found.blocks().saturating_mul(512),
         rdev: specdata3::default(),
-        fsid: export,
-        fileid: found.ino(),
+        fsid: handle.export(),
+        fileid: handle.file(),
         atime: time(found.atime(), found.atime_nsec()),
         mtime: time(found.mtime(), found.mtime_nsec()),
         ctime: time(found.ctime(), found.ctime_nsec()),
@@ -290,7 +321,7 @@ impl NfsReadFileSystem for Tree {
         let (directory, name) = (*dirid, file_name(name)?.to_owned());
         self.off(move |tree| {
             let place = tree.place(directory)?;
-            tree.meet(place.export.id, &place.path.join(name)).map(|(handle, _)| handle)
+            tree.meet(&place.export, &place.path.join(name)).map(|(handle, _)| handle)
         })
         .await
     }
@@ -300,7 +331,7 @@ impl NfsReadFileSystem for Tree {
         self.off(move |tree| {
             let export = tree.exports()?.into_iter().find(|e| e.directory == wanted);
             let export = export.ok_or(nfsstat3::NFS3ERR_NOENT)?;
-            tree.meet(export.id, &export.directory).map(|(handle, _)| handle)
+            tree.meet(&export, &export.directory).map(|(handle, _)| handle)
         })
         .await
     }
@@ -310,7 +341,7 @@ impl NfsReadFileSystem for Tree {
         self.off(move |tree| {
             let place = tree.place(handle)?;
             let found = fs::symlink_metadata(&place.path).map_err(answer)?;
-            Ok(attributes(place.export.id, &found))
+            Ok(attributes(handle, &found))
         })
         .await
     }
@@ -367,12 +398,12 @@ fn list(tree: &Inner, directory: Handle) -> Result<Vec<DirEntryPlus<Handle>>, nf
     names.sort();
     let mut entries = Vec::new();
     for (name, cookie) in names.into_iter().zip(1..) {
-        let (handle, found) = tree.meet(place.export.id, &place.path.join(&name))?;
+        let (handle, found) = tree.meet(&place.export, &place.path.join(&name))?;
         entries.push(DirEntryPlus {
-            fileid: found.ino(),
+            fileid: handle.file(),
             name: filename3(Opaque::owned(name.into_vec())),
             cookie,
-            name_attributes: Some(attributes(place.export.id, &found)),
+            name_attributes: Some(attributes(handle, &found)),
             name_handle: Some(handle),
         });
     }
@@ -395,7 +426,7 @@ impl NfsFileSystem for Tree {
             let place = tree.place_to_change(handle)?;
             let file = open_to_write(&place.path)?;
             change(&file, &setattr)?;
-            Ok(attributes(place.export.id, &file.metadata().map_err(answer)?))
+            Ok(attributes(handle, &file.metadata().map_err(answer)?))
         })
         .await
     }
@@ -416,7 +447,7 @@ impl NfsFileSystem for Tree {
             // the death of this node.
             file.sync_all().map_err(answer)?;
             let found = file.metadata().map_err(answer)?;
-            Ok((attributes(place.export.id, &found), stable_how::FILE_SYNC))
+            Ok((attributes(handle, &found), stable_how::FILE_SYNC))
         })
         .await
     }
@@ -439,8 +470,8 @@ impl NfsFileSystem for Tree {
             // Syncs the directory too: on some file systems, an fsync of the file does not store
             // its name.
             File::open(&place.path).and_then(|d| d.sync_all()).map_err(answer)?;
-            let (handle, found) = tree.meet(place.export.id, &path)?;
-            Ok((handle, attributes(place.export.id, &found)))
+            let (handle, found) = tree.meet(&place.export, &path)?;
+            Ok((handle, attributes(handle, &found)))
         })
         .await
     }
