@@ -39,6 +39,9 @@ const LINKS: [(&str, &str); 4] = [
     ("crm.fish", "usr/share/fish/vendor_completions.d/crmx.fish"),
 ];
 
+/// The manual, with everything that it links to.
+const PAGES: [&str; 4] = ["README.md", "CONTRIBUTING.md", "docs", "config/examples"];
+
 const SCRIPTS: [&str; 3] = ["postinst", "prerm", "postrm"];
 
 /// A kind of machine that the package can be built for.
@@ -92,10 +95,14 @@ struct Made<'a> {
     licences: &'a str,
 }
 
-/// `cargo xtask package [--target TARGET]`. Returns the path of the package.
+/// `cargo xtask package [--target TARGET]`. Returns the path of the package. `CRM_BIN` names an
+/// executable to pack in place of the release build.
 pub(crate) fn run(words: &[String]) -> Result<PathBuf, String> {
     let architecture = Architecture::wanted(words)?;
-    let built = build(architecture)?;
+    let built = match std::env::var_os("CRM_BIN") {
+        Some(given) => PathBuf::from(given),
+        None => build(architecture)?,
+    };
     let dir = exec::target_dir().join("package");
     fs::create_dir_all(&dir).map_err(|error| failed(&dir, &error))?;
     let stripped = dir.join("crm");
@@ -173,8 +180,9 @@ fn lay_out(tree: &Path, made: &Made<'_>, from: &Source) -> Result<(), String> {
     bytes += put(tree, "usr/share/man/man1/crm.1", made.manual.as_bytes(), 0o644)?;
     bytes += put(tree, "usr/share/doc/crm/copyright", made.licences.as_bytes(), 0o644)?;
     bytes += put(tree, "usr/share/doc/crm/changelog", changelog.as_bytes(), 0o644)?;
-    bytes += put_pages(tree, "README.md")? + put_pages(tree, "docs")?;
-    bytes += put_pages(tree, "config/examples")?;
+    for path in PAGES {
+        bytes += put_pages(tree, path)?;
+    }
     for (name, path) in FILES {
         bytes += put(tree, path, &source(name)?, 0o644)?;
     }

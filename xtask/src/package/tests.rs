@@ -69,6 +69,24 @@ fn the_package_has_these_files_with_these_modes() {
     assert!(listed.lines().filter(|line| line.starts_with('d')).all(open), "{listed}");
 }
 
+#[test]
+fn links_in_the_installed_manual_lead_to_installed_files() {
+    let (dir, _) = packed();
+    let pages = read(command("find").arg(dir.path().join("tree")).args(["-name", "*.md"])).unwrap();
+    let mut followed = 0;
+    for page in pages.lines().map(Path::new) {
+        for rest in fs::read_to_string(page).unwrap().split("](").skip(1) {
+            let target = rest.split([')', '#']).next().unwrap();
+            if !target.contains("://") {
+                let there = page.parent().unwrap().join(target).exists();
+                assert!(there, "{} links to {target}", page.display());
+                followed += 1;
+            }
+        }
+    }
+    assert!(followed > 0);
+}
+
 /// crmsh has `/usr/sbin/crm`, `man8/crm.8.gz` and `completions/crm`. dpkg refuses two packages with
 /// the same file.
 #[test]
