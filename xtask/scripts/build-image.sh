@@ -1,9 +1,9 @@
 #!/bin/bash
-# build-image.sh DIR MIRROR: makes the files of the virtual machines from Debian's packages.
+# build-image.sh DIR SUITE MIRROR: makes the files of the virtual machines from Debian's packages.
 #
-#   root/, root.img           a minimal Debian 12 that boots into a shell on the serial console
-#   vmlinuz61, initrd61.gz    Debian 12's own kernel. It has no ublk, so volumes use NBD.
-#   vmlinuz12, initrd12.gz    6.12 from the backports, with ublk
+#   root/, root.img               a minimal Debian that boots into a shell on the serial console
+#   vmlinuz-own, initrd-own.gz    the kernel of that release
+#   vmlinuz-backport, ..          for Debian 12, whose own kernel has no ublk: 6.12
 #
 # It needs root, debootstrap, cpio, busybox-static, xz-utils and e2fsprogs.
 set -euo pipefail
@@ -11,27 +11,29 @@ export LC_ALL=C
 here=$(dirname "$(realpath "$0")")
 mkdir -p "$1"
 cd "$1"
-mirror=$2
-packages=drbd-utils,nfs-kernel-server,nfs-common,kmod,iproute2,e2fsprogs,fio,procps,udev
-packages+=,iputils-ping,netcat-openbsd,util-linux,strace,python3,psmisc
+suite=$2 mirror=$3
+packages=(drbd-utils nfs-kernel-server nfs-common kmod iproute2 e2fsprogs fio procps udev
+    iputils-ping netcat-openbsd util-linux strace python3 psmisc)
 # Sources and lists of its own, so that those of this machine do not change.
 apt=(-o "Dir::Etc::sourcelist=$PWD/kernels/sources.list" -o Dir::Etc::sourceparts=/dev/null
     -o "Dir::State::lists=$PWD/kernels/lists" -o Dir::Cache::pkgcache= -o Dir::Cache::srcpkgcache=)
 
 # add_kernel MARK PATTERN: takes the newest kernel whose package matches.
 add_kernel() {
-    local mark=$1 package version
+    local mark=$1 package version modules
     package=$(apt-cache "${apt[@]}" search --names-only "$2" | cut -d' ' -f1 | sort -V | tail -n 1)
     version=${package#linux-image-}
     (cd kernels && apt-get "${apt[@]}" -q download "${package:?no kernel matches $2}")
     dpkg-deb -x "kernels/${package}"_*.deb "kernels/$mark"
-    mv "kernels/$mark/boot/vmlinuz-$version" "vmlinuz$mark"
+    mv "kernels/$mark/boot/vmlinuz-$version" "vmlinuz-$mark"
+    # Debian 12 has them in /lib, and Debian 13 in /usr/lib.
+    modules=$(find "kernels/$mark" -type d -path "*/lib/modules/$version")
     # The machines have no such hardware, and these drivers are a third of the modules.
-    rm -rf "kernels/$mark/lib/modules/$version"/kernel/{sound,drivers/{gpu,media,net/wireless}}
+    rm -rf "${modules:?}"/kernel/{sound,drivers/{gpu,media,net/wireless}}
     mkdir -p root/lib/modules
-    mv "kernels/$mark/lib/modules/$version" root/lib/modules/
+    mv "$modules" root/lib/modules/
     chroot root depmod -a "$version"
-    make_initrd "$version" | gzip -1 >"initrd$mark.gz"
+    make_initrd "$version" | gzip -1 >"initrd-$mark.gz"
 }
 
 # make_initrd VERSION: prints an archive with the modules that mounting the root image needs.
@@ -50,16 +52,20 @@ make_initrd() {
     (cd "$tree" && find . | cpio --quiet -o -H newc)
 }
 
-rm -rf root root.img root.new kernels
+rm -rf root.img root.new kernels
 mkdir -p kernels/lists/partial
-printf 'deb %s %s main\n' "$mirror" bookworm "$mirror" bookworm-backports >kernels/sources.list
+printf 'deb %s %s main\n' "$mirror" "$suite" >kernels/sources.list
+[ "$suite" != bookworm ] || echo "deb $mirror $suite-backports main" >>kernels/sources.list
 apt-get "${apt[@]}" -q update
-# In a namespace, so that an interrupt leaves nothing mounted.
-unshare --mount debootstrap --variant=minbase --include="$packages" bookworm root "$mirror" \
-    >debootstrap.log
+"$here/debian-root.sh" root new "$suite" "$mirror"
+"$here/debian-root.sh" root add "${packages[@]}" >>root.log
 install -m 755 "$here/boot/labinit" root/sbin/labinit
-add_kernel 61 '^linux-image-6[.]1[.]0-[0-9]*-amd64$'
-add_kernel 12 '^linux-image-6[.]12[.].*-cloud-amd64$'
+if [ "$suite" = bookworm ]; then
+    add_kernel own '^linux-image-6[.]1[.]0-[0-9]*-amd64$'
+    add_kernel backport '^linux-image-6[.]12[.].*-cloud-amd64$'
+else
+    add_kernel own '^linux-image-6[.]12[.][0-9]*[+]deb13-amd64$'
+fi
 rm -r kernels
 truncate -s 2G root.new
 mkfs.ext4 -q -E lazy_itable_init=0 -d root root.new

@@ -1,11 +1,13 @@
 //! `cargo xtask fuzz-scheduler`: compares this engine with Debian's `crm_simulate` on random
 //! clusters. Fails when there are more differences than in the record.
 
-use crate::exec::{self, Ran, cargo, read, root, say};
+use crate::exec::{self, Ran, cargo, command, read, root, say};
 use std::fs;
 
 /// The record: the lowest number of differences so far, one line for each range of seeds.
 const RECORD: &str = "tests/fuzz.txt";
+/// The version that the record and the old rules of `crm-fuzz` hold for.
+const ORACLE: &str = "Pacemaker 2.1.5";
 /// The seeds of the CI run. The nightly run uses [`NIGHTLY`].
 pub(crate) const CI: &str = "0..300";
 pub(crate) const NIGHTLY: &str = "0..10000";
@@ -32,8 +34,21 @@ const RARE: [&str; 14] = [
     "--seeds 0..150 --only bundles,disconnected",
 ];
 
+/// The nightly runs on machines with Debian 13. The others have the release of this machine.
+const ON_DEBIAN_13: [&str; 3] = ["machines manual::", "vm-writes", "vm-install"];
+
+/// Returns the version of Debian's `crm_simulate`, if it is installed.
+fn installed() -> Option<String> {
+    let said = read(command("/usr/sbin/crm_simulate").arg("--version")).ok()?;
+    said.lines().next().map(str::to_owned)
+}
+
 /// Takes `[--seeds A..B] [--record] ...` and passes the other words on to `crm-fuzz`.
 pub(crate) fn run(words: &[String]) -> Result<Ran, String> {
+    if let Some(found) = installed().filter(|found| found != ORACLE) {
+        say(&format!("SKIPPED: the known differences are those to {ORACLE}, and this is {found}"));
+        return Ok(Ran::Skipped);
+    }
     let at = words.iter().position(|w| w == "--seeds");
     let seeds = at.and_then(|i| words.get(i + 1)).map_or(CI, String::as_str);
     let own = words
@@ -162,6 +177,11 @@ pub(crate) fn nightly() -> Result<(), String> {
     let many = ["test", "--locked", "--workspace", "--test", "crmsh", "--", "--ignored"];
     step("12,000 statements beside crmsh", exec::run(&mut cargo(&many)));
     step("built-in agents beside Debian's", crate::vm::agents());
+    for words in ON_DEBIAN_13 {
+        let mut xtask = cargo(&["xtask"]);
+        xtask.args(words.split(' ')).env(crate::debian::VARIABLE, "13");
+        step(&format!("{words} on Debian 13"), exec::run(&mut xtask));
+    }
     say(&format!("{} failed", broken.len()));
     if broken.is_empty() { Ok(()) } else { Err(String::new()) }
 }

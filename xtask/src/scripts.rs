@@ -6,8 +6,15 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The files, and the folders whose scripts are checked.
-const PLACES: [&str; 6] =
-    ["x", ".ci", "bench", "packaging/debian", "tests/judges", "xtask/scripts"];
+const PLACES: [&str; 7] = [
+    "x",
+    ".ci",
+    "bench",
+    "packaging/debian",
+    "tests/integration/machines/image.sh",
+    "tests/judges",
+    "xtask/scripts",
+];
 
 #[derive(Debug, Default)]
 struct Scripts {

@@ -1,5 +1,6 @@
 //! Installs the Debian packages that a command needs. The names are those of Debian 12 and 13.
 
+use crate::debian::Debian;
 use crate::exec::{self, command, is_root, root, say};
 use std::fs;
 
@@ -23,7 +24,6 @@ const TESTS: &[&str] = &[
     "ansible-core",
     "bzip2",
     "crmsh",
-    "fence-agents",
     "fio",
     "flake8",
     "fuse2fs",
@@ -37,11 +37,24 @@ const TESTS: &[&str] = &[
     "xfsprogs",
     "xz-utils",
 ];
+/// The fence agents that the tests run. In Debian 13, `fence-agents` also brings those for clouds,
+/// with more than 1 GB of libraries.
+const FENCE_AGENTS_13: &[&str] = &[
+    "fence-agents-apc",
+    "fence-agents-dummy",
+    "fence-agents-ipmilan",
+    "fence-agents-scsi",
+    "fence-agents-virsh",
+];
 /// The cluster that the failover benchmark compares with.
 const PEER: &[&str] = &["corosync", "crmsh", "pacemaker", "pacemaker-cli-utils"];
 /// What builds the images of the virtual machines.
 const IMAGES: &[&str] =
     &["binutils", "busybox-static", "cpio", "debootstrap", "e2fsprogs", "xz-utils"];
+/// What builds and boots the containers of `cargo xtask machines`.
+const CONTAINERS: &[&str] = &["debootstrap", "iproute2", "procps", "systemd-container"];
+/// What runs the virtual machines.
+pub(crate) const EMULATOR: &[&str] = &["ipxe-qemu", "qemu-system-x86", "seabios"];
 
 /// Installs packages, and leaves none of their services running or enabled.
 const INSTALL: &str = "xtask/scripts/install-packages.sh";
@@ -85,7 +98,9 @@ fn provide(purpose: &str, lists: &[&[&'static str]]) -> Result<(), String> {
 
 /// `cargo xtask setup`: provides what the tests need.
 pub(crate) fn run() -> Result<(), String> {
-    provide("the tests", &[DEMO, AGENTS, TESTS])
+    let fence_agents =
+        if Debian::host() == Ok(Debian::Trixie) { FENCE_AGENTS_13 } else { &["fence-agents"] };
+    provide("the tests", &[DEMO, AGENTS, TESTS, fence_agents])
 }
 
 /// Provides what `crm demo` needs with these arguments.
@@ -105,6 +120,16 @@ pub(crate) fn failover() -> Result<(), String> {
 /// Provides what the images of the virtual machines are built with.
 pub(crate) fn images() -> Result<(), String> {
     provide("the virtual machines", &[IMAGES])
+}
+
+/// Provides the emulator, where this machine's release has one that is new enough.
+pub(crate) fn emulator() -> Result<(), String> {
+    provide("the virtual machines", &[EMULATOR])
+}
+
+/// Provides what the machines in containers need.
+pub(crate) fn machines() -> Result<(), String> {
+    provide("the machines", &[CONTAINERS])
 }
 
 #[cfg(test)]

@@ -1,8 +1,7 @@
 //! `cargo xtask vm-..`: tests that need a machine with its own kernel.
 //!
 //! The virtual machines are built from Debian packages by `xtask/scripts/build-image.sh`. They run
-//! Debian 12's own kernel, 6.1, where a volume is an NBD device, or 6.12, where it is a ublk
-//! device.
+//! Debian 12 or 13. A volume is a ublk device with kernel 6.12, and an NBD device with 6.1.
 //!
 //! The drain runs the NFS example with the kernel's nfsd as the server, on two nodes and a client
 //! machine. Two clients write to the service address all the time: our own (NFS 3, every record
@@ -54,7 +53,7 @@ pub(crate) use records::run as records;
 pub(crate) enum Front {
     /// Needs kernel 6.12.
     Ublk,
-    /// Used with kernel 6.1.
+    /// Used where the kernel has no ublk.
     Nbd,
 }
 
@@ -69,8 +68,8 @@ impl Front {
 
     const fn kernel(self) -> Kernel {
         match self {
-            Self::Ublk => Kernel::Backport,
-            Self::Nbd => Kernel::Stock,
+            Self::Ublk => Kernel::WithUblk,
+            Self::Nbd => Kernel::WithoutUblk,
         }
     }
 
@@ -128,7 +127,7 @@ pub(crate) fn watchdog() -> Result<(), String> {
         title: "A daemon that hangs, and its node's watchdog, in virtual machines".to_owned(),
         words: "vm-watchdog".to_owned(),
         file: "vm-watchdog.md",
-        kernel: Kernel::Backport,
+        kernel: Kernel::WithUblk,
     };
     perform(&page, &watchdog::MACHINES, Reset::Boots, |play, _| watchdog::run(play))
 }
@@ -139,7 +138,7 @@ pub(crate) fn install() -> Result<(), String> {
         title: "The Debian package on two fresh machines".to_owned(),
         words: "vm-install".to_owned(),
         file: "vm-install.md",
-        kernel: Kernel::Stock,
+        kernel: Kernel::Own,
     };
     perform(&page, &install::MACHINES, Reset::Strip, |play, _| install::run(play))
 }
@@ -147,7 +146,7 @@ pub(crate) fn install() -> Result<(), String> {
 /// `cargo xtask vm-nfs`.
 pub(crate) fn nfs() -> Result<(), String> {
     let title = "Clients of NFS when the node with the share loses power".to_owned();
-    let page = Page { title, words: "vm-nfs".to_owned(), file: "vm-nfs.md", kernel: Kernel::Stock };
+    let page = Page { title, words: "vm-nfs".to_owned(), file: "vm-nfs.md", kernel: Kernel::Own };
     perform(&page, &nfs::MACHINES, Reset::Strip, |play, _| nfs::run(play))
 }
 
@@ -155,7 +154,7 @@ pub(crate) fn nfs() -> Result<(), String> {
 pub(crate) fn adopt() -> Result<(), String> {
     let title = "A cluster of Pacemaker and DRBD is adopted and handed back".to_owned();
     let page =
-        Page { title, words: "vm-adopt".to_owned(), file: "vm-adopt.md", kernel: Kernel::Stock };
+        Page { title, words: "vm-adopt".to_owned(), file: "vm-adopt.md", kernel: Kernel::Own };
     perform(&page, &install::MACHINES, Reset::Strip, |play, _| adopt::run(play))
 }
 
@@ -166,7 +165,7 @@ pub(crate) fn agents() -> Result<(), String> {
         title,
         words: "vm-agents".to_owned(),
         file: "vm-agents.md",
-        kernel: Kernel::Backport,
+        kernel: Kernel::WithUblk,
     };
     perform(&page, &[("alpha", "192.168.7.123")], Reset::Strip, |play, _| {
         play.quiet("alpha", "systemctl is-system-running --wait; mount -o ro /dev/vdc /opt")?;
@@ -206,7 +205,7 @@ fn on_pair(
     test: impl FnOnce(&mut Play) -> Result<(), String>,
 ) -> Result<(), String> {
     let mut play = Play::new(title, &pair::MACHINES);
-    let result = play.boot(images, Reset::Ends, Kernel::Backport).and_then(|()| test(&mut play));
+    let result = play.boot(images, Reset::Ends, Kernel::WithUblk).and_then(|()| test(&mut play));
     play.scene("the end");
     for (key, value) in &play.findings {
         say(&format!("{key:<20} {value}"));

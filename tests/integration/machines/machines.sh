@@ -15,7 +15,7 @@ set -euo pipefail
 script=$(realpath "$0")
 files=$(dirname "$script")
 dir=$(realpath -m "$1") action=$2 name=${3:-}
-image=/var/tmp/crm-machines/image
+image=$dir/image
 home=$dir/$name
 tag=crm-$(basename "$dir")
 groups=$(findmnt -n -t cgroup2 -o TARGET | head -n 1)/$tag
@@ -49,6 +49,7 @@ up)
     shift 2
     mkdir -p "$dir/lab"
     cp -r "$files/." "$dir/lab"
+    ln -s "${CRM_IMAGE:?names the directory that image.sh has made}" "$image"
     printf '%s\n' "$@" >"$dir/lab/names"
     ip netns add "$tag"
     switch link add switch up type bridge
@@ -87,7 +88,8 @@ boot)
     # A volume gets whichever loop device is free. Each machine has device files of its own.
     mkdir -p /run/systemd
     mount -t tmpfs none /run/systemd
-    devices="mknod /dev/sdb b 7 $(tr -dc 0-9 <"$home/loop"); mknod /dev/fuse c 10 229
+    devices="mknod /dev/sdb b 7 $(tr -dc 0-9 <"$home/loop")
+        [ -e /dev/fuse ] || mknod /dev/fuse c 10 229
         mknod /dev/loop-control c 10 237; for n in \$(seq 0 63); do mknod /dev/loop\$n b 7 \$n; done"
     export SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1 SYSTEMD_NSPAWN_API_VFS_WRITABLE=network
     exec systemd-nspawn --quiet --register=no --keep-unit --console=read-only --resolv-conf=off \

@@ -1,7 +1,9 @@
-//! The files of the virtual machines: QEMU, two kernels, a root image, and a small disk with the
+//! The files of the virtual machines: QEMU, kernels, a root image, and a small disk with the
 //! executable.
 
+use crate::debian::{Debian, mirror};
 use crate::exec::{self, command, is_root, read, root, run, say};
+use crate::setup;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -14,7 +16,7 @@ const QEMU_MAJOR: u32 = 10;
 const TICKER: &str = include_str!("ticker.sh");
 
 /// Makes the root image with systemd.
-const SYSTEMD: &str = include_str!("systemd.sh");
+const SYSTEMD: &str = "xtask/scripts/systemd-image.sh";
 
 /// Fence agent for the power strip.
 const FENCE_STRIP: &str = include_str!("fence_strip.sh");
@@ -22,19 +24,27 @@ const FENCE_STRIP: &str = include_str!("fence_strip.sh");
 /// The kernel of the machines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kernel {
-    /// Debian 12's own, 6.1: it has no ublk.
-    Stock,
-    /// 6.12, from Debian's backports.
-    Backport,
+    /// That of the release: 6.1 in Debian 12, 6.12 in Debian 13.
+    Own,
+    /// One with ublk. Debian 12 has it only in its backports.
+    WithUblk,
+    /// That of the release, kept from loading ublk if it has it.
+    WithoutUblk,
 }
 
 impl Kernel {
     /// Returns the suffix that the build script gives to the kernel's files.
-    const fn mark(self) -> &'static str {
-        match self {
-            Self::Stock => "61",
-            Self::Backport => "12",
+    const fn mark(self, debian: Debian) -> &'static str {
+        match (self, debian) {
+            (Self::WithUblk, Debian::Bookworm) => "backport",
+            _ => "own",
         }
+    }
+
+    /// Returns its command line, without what differs between the machines.
+    pub(super) fn options(self) -> String {
+        let more = if self == Self::WithoutUblk { " module_blacklist=ublk_drv" } else { "" };
+        format!("console=ttyS0 panic=-1 quiet mitigations=off{more}")
     }
 }
 
@@ -54,6 +64,7 @@ pub(super) struct Spare {
 #[derive(Debug)]
 pub(super) struct Images {
     dir: PathBuf,
+    debian: Debian,
     /// The name of the image of the nodes.
     nodes: &'static str,
     /// The further disks of each machine.
@@ -63,12 +74,12 @@ pub(super) struct Images {
 impl Images {
     /// Returns the kernel's file.
     pub(super) fn kernel(&self, kernel: Kernel) -> PathBuf {
-        self.dir.join(format!("vmlinuz{}", kernel.mark()))
+        self.dir.join(format!("vmlinuz-{}", kernel.mark(self.debian)))
     }
 
     /// Returns the initial RAM disk of the kernel.
     pub(super) fn initrd(&self, kernel: Kernel) -> PathBuf {
-        self.dir.join(format!("initrd{}.gz", kernel.mark()))
+        self.dir.join(format!("initrd-{}.gz", kernel.mark(self.debian)))
     }
 
     /// Returns a machine's root image with Debian. The machines do not change it: QEMU keeps their
@@ -138,12 +149,7 @@ pub(super) fn prepare_lvm() -> Result<Images, String> {
     let (tree, unfinished) = (images.dir.join("lvm-root"), images.dir.join("lvm.new"));
     run(command("rm").arg("-rf").arg(&tree))?;
     run(command("cp").arg("-a").arg(images.dir.join("root")).arg(&tree))?;
-    // Nothing may start on this machine.
-    let install = "printf '#!/bin/sh\\nexit 101\\n' >/usr/sbin/policy-rc.d \
-        && chmod +x /usr/sbin/policy-rc.d && apt-get -q update \
-        && apt-get -q -y -o Dpkg::Options::=--force-unsafe-io install --no-install-recommends lvm2";
-    let mut chroot = command("chroot");
-    run(chroot.arg(&tree).args(["sh", "-c", install]).env("DEBIAN_FRONTEND", "noninteractive"))?;
+    run(command(root().join("xtask/scripts/debian-root.sh")).arg(&tree).args(["add", "lvm2"]))?;
     fresh(&unfinished, "2G")?;
     run(command("mkfs.ext4")
         .args(["-q", "-Elazy_itable_init=0", "-d"])
@@ -163,10 +169,12 @@ pub(super) fn prepare_package(nodes: &'static str) -> Result<Images, String> {
     let images = base(nodes)?;
     // The image is made again when its script has changed.
     let made_by = images.dir.join(nodes).with_extension("sh");
-    if !fs::read_to_string(&made_by).is_ok_and(|script| script == SYSTEMD) {
+    let script = root().join(SYSTEMD);
+    let text = fs::read(&script).map_err(|e| format!("{SYSTEMD}: {e}"))?;
+    if !fs::read(&made_by).is_ok_and(|earlier| earlier == text) {
         say("vm: build the image with systemd (a minute, once)");
-        run(command("bash").args(["-c", SYSTEMD, "systemd.sh"]).arg(&images.dir).arg(nodes))?;
-        fs::write(&made_by, SYSTEMD).map_err(|e| format!("{}: {e}", made_by.display()))?;
+        run(command(script).arg(&images.dir).arg(nodes))?;
+        fs::write(&made_by, text).map_err(|e| format!("{}: {e}", made_by.display()))?;
     }
     let payload = images.empty_payload()?;
     let name = package.file_name().ok_or("CRM_DEB: it must name a file")?;
@@ -187,14 +195,15 @@ pub(super) fn prepare_package(nodes: &'static str) -> Result<Images, String> {
 
 /// Installs QEMU and builds the minimal root image.
 fn base(nodes: &'static str) -> Result<Images, String> {
-    let dir = exec::target_dir().join("lab-vm");
+    let debian = Debian::wanted()?;
+    let dir = exec::target_dir().join("lab-vm").join(debian.suite());
     fs::create_dir_all(&dir).map_err(|e| format!("{}: {e}", dir.display()))?;
     install_qemu(&dir)?;
-    let images = Images { dir, nodes, spares: &[] };
-    if !(images.dir.join("root.img").exists() && images.kernel(Kernel::Stock).exists()) {
+    let images = Images { dir, debian, nodes, spares: &[] };
+    if !images.dir.join("root.img").exists() {
         say("vm: build the image (debootstrap, some minutes, once)");
         let script = root().join("xtask/scripts/build-image.sh");
-        run(command(script).arg(&images.dir).arg(mirror()?))?;
+        run(command(script).arg(&images.dir).arg(debian.suite()).arg(mirror()?))?;
     }
     Ok(images)
 }
@@ -205,14 +214,17 @@ fn qemu_major() -> Option<u32> {
     text.split_once("version ")?.1.split('.').next()?.parse().ok()
 }
 
-/// Installs QEMU from Debian's backports. Uses separate apt sources and package lists, so that
-/// those of this machine do not change.
+/// Installs QEMU. Debian 12 gets it from its backports, with separate apt sources and package
+/// lists, so that those of this machine do not change.
 fn install_qemu(dir: &Path) -> Result<(), String> {
     if qemu_major().is_some_and(|major| major >= QEMU_MAJOR) {
         return Ok(());
     }
     if !is_root() {
         return Err(format!("vm: {QEMU} {QEMU_MAJOR} is needed, and root to install it"));
+    }
+    if Debian::host()? == Debian::Trixie {
+        return setup::emulator();
     }
     say(&format!("vm: install {QEMU} from bookworm-backports"));
     let place = |e: std::io::Error| format!("{}: {e}", dir.display());
@@ -235,21 +247,12 @@ fn install_qemu(dir: &Path) -> Result<(), String> {
     };
     run(&mut apt(&["update"]))?;
     let words = ["install", "--no-install-recommends", "-t", "bookworm-backports"];
-    run(apt(&words).args(["qemu-system-x86", "ipxe-qemu", "seabios"]))
-}
-
-/// Returns the Debian mirror that this machine uses.
-fn mirror() -> Result<String, String> {
-    let targets = ["indextargets", "--format", "$(REPO_URI)", "Label: Debian"];
-    let text = read(command("apt-get").args(targets))?;
-    let first = text.lines().next().map(str::to_owned);
-    first.ok_or_else(|| "vm: apt knows no mirror of Debian: run `apt-get update`".to_owned())
+    run(apt(&words).args(setup::EMULATOR))
 }
 
 impl Images {
     /// Returns the empty directory for the files of the payload disk. An executable needs no
-    /// libraries there, because this machine and the virtual ones both run Debian 12 with the same
-    /// C library.
+    /// libraries there, unless it was built on a later release than that of the machines.
     fn empty_payload(&self) -> Result<PathBuf, String> {
         let dir = self.dir.join("payload");
         match fs::remove_dir_all(&dir) {

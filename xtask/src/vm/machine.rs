@@ -112,7 +112,7 @@ impl Machine {
         }
         qemu.arg("-kernel").arg(images.kernel(world.kernel));
         qemu.arg("-initrd").arg(images.initrd(world.kernel));
-        let words = "console=ttyS0 panic=-1 quiet mitigations=off";
+        let words = world.kernel.options();
         qemu.args(["-append", &format!("{words} lab.name={name} lab.ip={address}")]);
         qemu.args(["-drive", &drive(images.system(name), "snapshot=on,cache=unsafe")]);
         qemu.args(["-drive", &drive(images.disk(name), "cache=none,aio=threads")]);

@@ -158,7 +158,7 @@ fn round(play: &mut Play, images: &Images, volumes: &mut [Volume], cut: u32) -> 
         NODES.iter().try_for_each(|node| records::check(&images.spare(node, index), *on_both))?;
     }
     play.scene(&format!("cut {cut}: {first}, and {second} {gap} ms later"));
-    play.power_on(images, Reset::Ends, Kernel::Backport)?;
+    play.power_on(images, Reset::Ends, Kernel::WithUblk)?;
     tally(play, volumes)?;
     let flushed: Vec<_> = volumes.iter().map(|v| format!("{} {}", v.name, v.flushed)).collect();
     say(&format!("flushed: {}", flushed.join(", ")));

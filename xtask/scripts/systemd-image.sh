@@ -1,34 +1,29 @@
 #!/bin/bash
-# systemd.sh DIR: makes DIR/systemd.img from DIR/root, the minimal Debian of the other tests. It adds
-# systemd as init, and what an administrator installs before crm. The package itself is not in it.
-# The image has a root shell on the serial console. Its address and name are on the kernel's command
-# line. `systemd.sh DIR pacemaker` makes pacemaker.img, which also has the old cluster programs.
+# systemd-image.sh DIR NAME: makes DIR/NAME.img from DIR/root, the minimal Debian of the other
+# tests. It adds systemd as init, and what an administrator installs before crm. The package itself
+# is not in it. The image has a root shell on the serial console. Its address and name are on the
+# kernel's command line. NAME is `systemd`, or `pacemaker` to add the old cluster programs.
 set -euo pipefail
+here=$(dirname "$(realpath "$0")")
 cd "$1"
 export DEBIAN_FRONTEND=noninteractive LC_ALL=C
 tree=systemd-root
-packages="systemd-sysv dbus udev nfs-kernel-server resource-agents lvm2 tgt"
-name=${2:-systemd}
-[ "$name" = systemd ] || packages="$packages pacemaker pacemaker-cli-utils corosync openssh-server"
+packages=(systemd-sysv dbus udev nfs-kernel-server resource-agents lvm2 tgt)
+name=$2
+[ "$name" = systemd ] || packages+=(pacemaker pacemaker-cli-utils corosync openssh-server)
 rm -rf $tree
 cp -a root $tree
-# Nothing may start on this machine.
-printf '#!/bin/sh\nexit 101\n' >$tree/usr/sbin/policy-rc.d
-chmod +x $tree/usr/sbin/policy-rc.d
-chroot $tree apt-get -q update
-# shellcheck disable=SC2086
-chroot $tree apt-get -q -y -o Dpkg::Options::=--force-unsafe-io install \
-    --no-install-recommends $packages
+"$here/debian-root.sh" $tree add "${packages[@]}"
 if [ "$name" = systemd ]; then
     # The kernel module of DRBD only makes the boot longer.
     chroot $tree apt-get -q -y purge drbd-utils
 else
     chroot $tree systemctl -q disable pacemaker corosync ssh nfs-server
     # All machines come from this image, so they have one key for root and one for the host.
+    # shellcheck disable=SC2016  # The shell inside expands it.
     chroot $tree sh -ec 'mkdir -p /root/.ssh; cd /root/.ssh; ssh-keygen -qt ed25519 -N "" -f id_ed25519
         cp id_ed25519.pub authorized_keys; echo "* $(cat /etc/ssh/ssh_host_ed25519_key.pub)" >known_hosts'
 fi
-chroot $tree apt-get clean
 rm $tree/usr/sbin/policy-rc.d
 
 # The initial RAM disk starts /sbin/labinit. It sets name and network and becomes systemd.
