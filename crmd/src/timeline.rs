@@ -1,7 +1,8 @@
 //! Keeps the timeline: what this node has seen happen in the cluster, one JSON object per line.
 //!
 //! It is a local file and not part of the log, because a node without quorum cannot write to the
-//! log, and what happens then matters most. Nothing depends on it, so a failed write is only logged.
+//! log, and what happens then matters most. Nothing depends on it, so a failed write is only
+//! logged.
 
 use crate::change::Client;
 use crm_core::report::Change;

@@ -160,8 +160,9 @@ fn check_file_system(context: &Context, wanted: &Parameters) -> Result<(), Failu
 
 /// Lets the kernel replay the journal of an ext3 or ext4, by a mount that ends at once.
 ///
-/// e2fsck must not do that. If a write fails, as on a thin pool that is full, it empties the journal
-/// all the same, and flushed changes are lost. The kernel keeps the journal and refuses the mount.
+/// e2fsck must not do that. If a write fails, as on a thin pool that is full, it empties the
+/// journal all the same, and flushed changes are lost. The kernel keeps the journal and refuses the
+/// mount.
 fn replay_journal(context: &Context, wanted: &Parameters) -> Result<(), Failure> {
     let Parameters { device, directory, .. } = wanted;
     if !Superblock::of(device).needs_recovery {

@@ -69,7 +69,7 @@ pub(crate) fn read(
             crm_core::yaml::read(name, text, Some(catalog.as_ref())).map_err(|wrong| refuse(&wrong))
         }
         FileFormat::Xml => {
-            let loaded = crm_core::text::from_xml(text).map_err(|wrong| {
+            let loaded = text::from_xml(text).map_err(|wrong| {
                 refuse(&xml_file::findings(Severity::Error, name, text, &wrong))
             })?;
             for warning in xml_file::findings(Severity::Warning, name, text, &loaded.warnings) {
