@@ -18,6 +18,7 @@ use crate::volume::last_copy;
 use attributes::Kind;
 use crm_core::operation::Operation;
 use crm_core::store::Edit;
+use crm_operations::safety::last_copy::check as check_copies;
 use crm_operations::safety::{Way, stopped_since};
 use crm_proto::local::{Reply, Request, StatusReply};
 use std::time::{Duration, Instant};
@@ -86,7 +87,16 @@ fn standby(shell: &mut Shell<'_>, args: StandbyArgs) -> Result<(), Fail> {
             Operation::Drain { nodes: nodes.clone() },
             format!("crm node standby {}", nodes.join(" ")),
         );
-        crate::job::begin(shell, operation, &command, force || shell.force)?;
+        let force = force || shell.force;
+        if let Err(refusal) = crate::job::begin(shell, operation.clone(), &command, force) {
+            // A volume may have come into use since the check above.
+            let status = shell.daemon.status()?;
+            if force || !args.wait.wait || check_copies(&status, &names).is_ok() {
+                return Err(refusal);
+            }
+            nodes.iter().try_for_each(|node| last_copy::check(shell, node, args.wait))?;
+            crate::job::begin(shell, operation, &command, force)?;
+        }
         shell.daemon.cib()?.0
     };
     for node in &nodes {

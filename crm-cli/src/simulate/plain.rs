@@ -25,8 +25,12 @@ pub(super) fn render(told: &SimulationReport<'_>) -> String {
     }
     let later = told.settled.as_ref().map(|settled| settled.later(run)).unwrap_or_default();
     let decided = changes(&run.plan.summary, &told.causes);
+    let lost = run.before.nodes.iter().find(|node| !node.online && !node.clean && !node.pending);
     if decided.is_empty() && !later.is_empty() {
         section(&mut out, "Decided", &["nothing in the first plan".to_owned()]);
+    } else if let (true, None, Some(lost)) = (decided.is_empty(), &told.settled, lost) {
+        let text = format!("nothing before {} is fenced; --settle shows what follows", lost.name);
+        section(&mut out, "Decided", &[text]);
     } else if decided.is_empty() && !told.placeless.is_empty() {
         section(&mut out, "Decided", &["nothing can be done".to_owned()]);
         section(&mut out, "Not as configured", &told.placeless);
