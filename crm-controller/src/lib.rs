@@ -42,7 +42,7 @@
 //! | `absence.rs` | members that are alive and take no part |
 //! | `losses.rs` | sessions that are fenced, gone, or wanted fenced |
 //! | `executor.rs` | operations and their results, here and on remote nodes |
-//! | `cluster.rs` | the five parts before it; from them, the verdict on each node |
+//! | `cluster.rs` | the five parts before it and `votes.rs`; from them, the verdict on each node |
 //! | `watchdog.rs` | this node's promise to be reset, and its trust in that of others |
 //! | `fences.rs` | fencing requests and their results; `fencer/` tries the devices |
 //! | `volumes.rs` | in-sync records, checkpoints, and promotions that wait for them |

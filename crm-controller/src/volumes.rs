@@ -9,8 +9,8 @@
 //! The *in-sync record* of a volume is in the cluster log. It names the replicas that have every
 //! acknowledged write, and its *epoch* grows with each change. The data plane (`crm-replica`)
 //! acknowledges a write only when it is on all replicas that it was not allowed to leave behind.
-//! As on any disk, only a flushed write survives a power cut of all of them. This module gives that
-//! permission, and keeps the record true:
+//! As on any disk, only a flushed write survives a power cut of all of them. This module decides
+//! when a replica may be left behind, and keeps the record true:
 //!
 //! 1. **The record shrinks first.** A primary that has lost a peer holds its writes and asks
 //!    ([`crate::Event::MayDrop`]). [`Effect::DropPeers`] follows only when a record without that
