@@ -301,7 +301,9 @@ impl Daemon {
             return Ok(());
         }
         let disk = |spec: &VolumeSpec| own(spec).map(|i| spec.replicas[i].disk.clone());
-        if live.is_some() && (disk(&old) != disk(new) || old.device != new.device) {
+        // Only a primary has a device.
+        let renamed = old.device != new.device && lock(&entry.front).is_some();
+        if live.is_some() && (disk(&old) != disk(new) || renamed) {
             return Err(Refused::new(
                 "busy",
                 "the volume is up: its disk or device changes when it is stopped and started here",

@@ -147,7 +147,7 @@ impl<'a> Holder<'a> {
             // No resource will ever stop this replica, so that it can take another disk.
             if refusal.as_ref().is_some_and(|no| no.code == "busy")
                 && wanted.unmanaged.contains(name)
-                && self.stop_if(name, |status| status.up && !status.primary).await?
+                && self.stop_if(name, is_spare).await?
             {
                 refusal = self.order(name, Request::Define(spec.clone())).await?;
             }
@@ -236,6 +236,15 @@ impl<'a> Holder<'a> {
         }
         Ok(Some(Refusal { code, why }))
     }
+}
+
+/// Returns whether a replica is up but not needed: it is secondary, and a peer has all data.
+fn is_spare(status: &VolumeStatus) -> bool {
+    let good = |peer: &PeerStatus| {
+        peer.disk == DiskState::UpToDate
+            && matches!(peer.connection, Connection::Connected | Connection::SyncTarget)
+    };
+    status.up && !status.primary && status.peers.iter().any(good)
 }
 
 fn report(status: &VolumeStatus, specs: &[VolumeSpec]) -> ReplicaReport {

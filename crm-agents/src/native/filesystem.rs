@@ -171,7 +171,7 @@ fn replay_journal(context: &Context, wanted: &Parameters) -> Result<(), Failure>
     mount(wanted, Some("ro")).map_err(|error| {
         let why = format!(
             "cannot replay the journal of {device}: check that its disk works and has room, then \
-             run `crm resource cleanup {}`. Do not run fsck before that. {error}",
+             run `crm resource cleanup {}`. Run fsck only if the disk is sound. {error}",
             context.instance
         );
         Failure::new(rc::ERR_GENERIC, why)

@@ -51,6 +51,15 @@ pub(crate) fn a_disk_that_went_back_gets_all_data() {
     }
 }
 
+pub(crate) fn a_secondary_takes_another_device_at_once_but_no_other_disk() {
+    let [_a, mut b] = running(Layout::Area);
+    b.spec.device.push('2');
+    assert_eq!(b.define(), Reply::Ok);
+    b.wait_in_sync();
+    b.spec.replicas[1].disk.push('2');
+    assert!(refusal(b.define()).starts_with("busy"));
+}
+
 pub(crate) fn a_blank_volume_keeps_its_data() {
     for_each(ALL, |layout| {
         let [a, b] = running(layout);

@@ -51,6 +51,7 @@ fn main() -> ExitCode {
         damage::data_that_a_person_declares_good_is_not_held_against_old_checksums,
         identity::old_hints_do_not_refuse_a_disk,
         identity::a_disk_that_went_back_gets_all_data,
+        identity::a_secondary_takes_another_device_at_once_but_no_other_disk,
         identity::a_blank_volume_keeps_its_data,
         identity::a_disk_with_other_data_is_refused_and_a_blank_one_is_filled,
         identity::the_label_and_the_checksums_of_the_last_release_are_read,

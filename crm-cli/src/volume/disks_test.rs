@@ -287,6 +287,19 @@ fn the_disk_with_the_newest_data_stays_in_use() {
 }
 
 #[test]
+fn a_stopped_volume_does_not_get_blank_disks_one_after_the_other() {
+    let mut bed = bed_with_volume("");
+    let day0 = bed.state.cib.volumes[0].day0;
+    fit(&mut bed, ("alpha", "/dev/a"), 100, Some(FoundReplica { day0, ..found("alpha", &[1], 9) }));
+    fit(&mut bed, ("alpha", "/dev/blank"), 100, None);
+    // delta has got its blank disk already.
+    bed.state.volumes.entry("r0".to_owned()).or_default().in_sync.insert("delta".to_owned());
+    bed.report("r0", "delta", DiskState::Diskless, None);
+    let (code, said) = crm(&mut bed, "volume replace r0 alpha --with alpha:/dev/blank");
+    assert!(code == 1 && said.contains("no such disk would be left"), "{said}");
+}
+
+#[test]
 fn a_blank_replica_is_not_forced_on_one_that_is_away() {
     let mut bed = bed_with_volume("");
     let day0 = bed.state.cib.volumes[0].day0;

@@ -152,8 +152,15 @@ pub(super) fn keep(
         volume.replicas.iter().filter(|replica| good.contains(&replica.node)).cloned().collect()
     };
     let (before, after) = (of_good(old), of_good(new));
+    // A replica that got a blank disk while it was stopped is still in the record.
+    let mut has_data = |replica: &Replica| {
+        let runs =
+            report(state, &old.name, &replica.node).is_none_or(|r| r.disk != DiskState::Diskless);
+        runs || !inspect(replica).is_ok_and(|disk| disk.replica.is_none())
+    };
     // The log itself refuses to remove all of these nodes.
-    if after.is_empty() || before.iter().any(|replica| after.contains(replica)) {
+    if after.is_empty() || before.iter().any(|replica| after.contains(replica) && has_data(replica))
+    {
         return Ok(());
     }
     // In this order, a disk that is being written does not look older under its new path.

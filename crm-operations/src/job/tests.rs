@@ -274,6 +274,12 @@ fn a_replica_that_runs_gets_no_other_disk() {
         assert!(refusal.remedy.starts_with("crm node standby delta"), "{refusal:?}");
     }
     assert_eq!(cluster.state.version, before);
+    cluster.begin(Operation::Drain { nodes: vec!["delta".to_owned()] }, true).unwrap();
+    cluster.settle();
+    cluster.begin(swap, false).unwrap();
+    cluster.settle();
+    assert_eq!(cluster.job().progress.end, Some(End::Finished));
+    assert!(cluster.state.cib.volumes[0].replicas.iter().any(|r| r.disk == "/dev/sdc"));
 }
 
 fn remove(node: &str) -> Operation {

@@ -16,9 +16,14 @@ struct Bed {
 }
 
 fn status(disk: DiskState) -> String {
+    let source = serde_json::json!({
+        "node": "delta", "connection": Connection::SyncTarget, "primary": false,
+        "disk": DiskState::UpToDate, "out_of_sync_bytes": 1, "resynced_bytes": 0,
+    });
+    let peers = Vec::from_iter((disk == DiskState::Inconsistent).then_some(source));
     let status = serde_json::json!({"Status": [{
-        "name": "r0", "up": true, "primary": disk != DiskState::Diskless, "disk": disk,
-        "generation": "1", "epoch": 1, "peers": [],
+        "name": "r0", "up": true, "primary": disk == DiskState::UpToDate, "disk": disk,
+        "generation": "1", "epoch": 1, "peers": peers,
         "counters": {"written": 0, "read": 0, "sent": 0, "received": 0},
     }]});
     status.to_string()
@@ -131,16 +136,23 @@ async fn a_secondary_without_its_disk_is_stopped_to_take_another_one() {
 }
 
 #[tokio::test]
-async fn a_secondary_that_no_resource_manages_is_stopped_for_a_new_definition() {
-    let (volume, spec) = ("r0".to_owned(), VolumeSpec { force: false, ..forced() });
-    let again = Request::Define(spec.clone());
-    for (disk, next) in
-        [(DiskState::Diskless, Request::Down { volume }), (DiskState::UpToDate, again)]
-    {
-        let mut bed = Bed::new(disk, |_| Some(busy()));
+async fn a_spare_replica_that_no_resource_manages_is_stopped_for_a_new_definition() {
+    let spec = VolumeSpec { force: false, ..forced() };
+    let (define, down) = (Request::Define(spec.clone()), Request::Down { volume: "r0".to_owned() });
+    for (disk, orders) in [
+        (DiskState::Inconsistent, vec![&define, &down, &define]),
+        // A primary, and a secondary without a good peer.
+        (DiskState::UpToDate, vec![&define, &define]),
+        (DiskState::Consistent, vec![&define, &define]),
+    ] {
+        let reply = |order: &Request| {
+            Some(if matches!(order, Request::Define(_)) { busy() } else { Reply::Ok })
+        };
+        let mut bed = Bed::new(disk, reply);
         let (specs, unmanaged) = (vec![spec.clone()], ["r0".to_owned()].into());
         bed.wanted.send_replace(LocalVolumes { specs, unmanaged, ..Default::default() });
-        assert_eq!(bed.order().await, Request::Define(spec.clone()));
-        assert_eq!(bed.order().await, next, "a primary goes on");
+        for order in orders {
+            assert_eq!(&bed.order().await, order, "{disk:?}");
+        }
     }
 }
