@@ -288,6 +288,7 @@ fn a_volume_outlasts_a_pause_of_crmd() {
     blockd(vec![Some((false, "Diskless"))]);
     let world = World::new();
     let volume = Resource::new(&world, true, "ocf:crm:volume", &[("volume", "r0")]);
+    std::os::unix::fs::symlink(world.path("crmd.sock"), crm_proto::local::socket_path()).unwrap();
     let mut paused = world.attrs.lock().unwrap();
     paused.insert("master-r1".to_owned(), "1".to_owned());
     let result = std::thread::scope(|scope| {

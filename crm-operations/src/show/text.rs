@@ -438,6 +438,7 @@ fn problems(page: &mut Page, picture: &Picture<'_>, zone: &TimeZone) {
                     | Code::LogBehind
                     | Code::ResourceCrashing
                     | Code::VolumeSuspended
+                    | Code::VolumeFailing
                     | Code::ReplicaNotLoaded
             )
     });
