@@ -99,6 +99,9 @@ fn answer(daemon: &Daemon, request: Request) -> Reply {
         Request::Promote { volume, lost } => reply(daemon.promote(&volume, &lost)),
         Request::Demote { volume } => reply(daemon.demote(&volume)),
         Request::Drop { volume, peers, epoch } => reply(daemon.drop_peers(&volume, &peers, epoch)),
+        Request::Members(_) | Request::Unheard { .. } => {
+            reply(Err(Refused::new("invalid", "unknown request")))
+        }
         Request::Begin { volume } => reply(daemon.begin(&volume)),
         Request::Verify { volume } => reply(daemon.verify(&volume)),
         Request::Invalidate { volume } => reply(daemon.invalidate(&volume)),

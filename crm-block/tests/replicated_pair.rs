@@ -225,6 +225,7 @@ fn specs(dir: &Path, device: &str) -> Vec<VolumeSpec> {
     let replicas: Vec<ReplicaSpec> = names
         .iter()
         .map(|n| ReplicaSpec {
+            links: Vec::new(),
             node: (*n).to_owned(),
             address: format!("127.0.0.1:{}", free_port()),
             disk: dir.join(format!("{n}.img")).display().to_string(),
@@ -245,6 +246,7 @@ fn specs(dir: &Path, device: &str) -> Vec<VolumeSpec> {
         resync_rate: None,
         force: false,
         metadata_in_files: false,
+        skip_flushes: false,
     };
     names.iter().map(spec).collect()
 }

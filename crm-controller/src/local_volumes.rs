@@ -66,6 +66,7 @@ fn spec(state: &State, volume: &Volume, me: &str) -> VolumeSpec {
         ReplicaSpec {
             node: node.to_owned(),
             address: format!("{}:{}", host(node), volume.port),
+            links: Vec::new(),
             disk: disk.unwrap_or_default(),
         }
     };
@@ -88,6 +89,7 @@ fn spec(state: &State, volume: &Volume, me: &str) -> VolumeSpec {
         resync_rate: state.cib.properties.get("resync-rate").and_then(parse_size),
         force: known.taken.contains(me),
         metadata_in_files: state.feature_level() < LEVEL_OF_CHECKPOINTS,
+        skip_flushes: false,
     }
 }
 

@@ -2,6 +2,8 @@
 //! `crm_proto::block::Request::Define`, and blockd stores it as JSON.
 
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 /// One replica as the data plane needs it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -10,6 +12,9 @@ pub struct ReplicaSpec {
     pub node: String,
     /// `HOST:PORT` of the data plane on that node.
     pub address: String,
+    /// Further `HOST:PORT` of it, on other networks. The data uses all of them at once.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub links: Vec<String>,
     /// Backing device or file on that node.
     pub disk: String,
 }
@@ -56,6 +61,41 @@ pub struct VolumeSpec {
     /// because a node may still go back to a build that knows only those.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub metadata_in_files: bool,
+    /// The disks keep their cache over a power cut, so they are never flushed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skip_flushes: bool,
+}
+
+impl ReplicaSpec {
+    /// Returns all addresses of the data plane on that node.
+    pub fn addresses(&self) -> impl Iterator<Item = &String> {
+        std::iter::once(&self.address).chain(&self.links)
+    }
+}
+
+/// Who may connect to the data plane, and how. blockd stores it, so that replicas also connect
+/// while the control plane is down.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Members {
+    /// The directory with this node's `node.pem` and `node.key`.
+    pub tls_dir: PathBuf,
+    /// The SHA-256 of each member's certificate in hexadecimal, by its name. It is empty for a
+    /// member that has not reported one. A node that is missing here is no member.
+    pub certificates: BTreeMap<String, String>,
+    /// Whether the data is encrypted.
+    pub encryption: Encryption,
+}
+
+/// Whether the connections between replicas use TLS.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub enum Encryption {
+    /// This node calls without it, and accepts calls with and without it.
+    #[default]
+    Off,
+    /// It is used with each node that can, because some may run an earlier build.
+    Preferred,
+    /// No new connection is made or accepted without it.
+    Required,
 }
 
 const fn yes() -> bool {

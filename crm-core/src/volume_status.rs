@@ -60,6 +60,20 @@ pub struct PeerStatus {
     pub verified_ms: Option<u64>,
     /// Reason for `StandAlone`.
     pub why: Option<String>,
+    /// The links to the peer, while it is connected.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub links: Vec<LinkStatus>,
+}
+
+/// One network link between two replicas.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinkStatus {
+    /// The peer's host on this link.
+    pub host: String,
+    /// It carries data now.
+    pub up: bool,
+    /// It is up, and uses TLS.
+    pub encrypted: bool,
 }
 
 impl PeerStatus {

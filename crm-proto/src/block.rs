@@ -6,10 +6,12 @@ use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
 pub use crm_core::report::{
-    Connection, Counters, DiskReport, DiskState, FoundReplica, MetadataPlace, PeerStatus,
-    ReplicaReport, VerifyStatus, VolumeStatus,
+    Connection, Counters, DiskReport, DiskState, FoundReplica, LinkStatus, MetadataPlace,
+    PeerStatus, ReplicaReport, VerifyStatus, VolumeStatus,
 };
-pub use crm_core::volume_spec::{ReplicaSpec, VolumeSpec, disk_bytes_for, largest_volume};
+pub use crm_core::volume_spec::{
+    Encryption, Members, ReplicaSpec, VolumeSpec, disk_bytes_for, largest_volume,
+};
 
 /// Default path of the control socket.
 pub const SOCKET: &str = "/run/crm/blockd.sock";
@@ -86,6 +88,14 @@ pub enum Request {
     Exclude {
         /// Name.
         volume: String,
+    },
+    /// Control plane: these are the members of the cluster now. Connections to other nodes end.
+    Members(Members),
+    /// Control plane: the heartbeats of these nodes, and of no others, have stopped. A connection
+    /// to one of them is given up as soon as it is silent too, and not only after its usual time.
+    Unheard {
+        /// Node names.
+        nodes: Vec<String>,
     },
     /// Operator: compares all replicas and repairs differences, in the background.
     Verify {

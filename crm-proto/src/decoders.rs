@@ -210,6 +210,7 @@ fn replies() -> Vec<local::Reply> {
 
 fn volume() -> block::VolumeStatus {
     let peer = block::PeerStatus {
+        links: vec![block::LinkStatus { host: word("h"), up: true, encrypted: true }],
         node: "delta".to_owned(),
         connection: block::Connection::SyncSource,
         primary: false,
@@ -249,8 +250,12 @@ fn volume() -> block::VolumeStatus {
 
 fn definition() -> block::Request {
     let word = |text: &str| text.to_owned();
-    let replica =
-        block::ReplicaSpec { node: word("alpha"), address: word("h:2"), disk: word("/dev/a") };
+    let replica = block::ReplicaSpec {
+        node: word("alpha"),
+        address: word("h:2"),
+        disk: word("/dev/a"),
+        links: vec![word("i:2")],
+    };
     block::Request::Define(block::VolumeSpec {
         name: word("r0"),
         size_bytes: 1 << 30,
@@ -266,6 +271,7 @@ fn definition() -> block::Request {
         resync_rate: None,
         force: false,
         metadata_in_files: false,
+        skip_flushes: false,
     })
 }
 

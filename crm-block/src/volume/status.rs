@@ -180,6 +180,7 @@ impl Volume {
         let node = node.unwrap_or_default();
         let verified = self.verified.lock().unwrap_or_else(PoisonError::into_inner);
         PeerStatus {
+            links: Vec::new(),
             verified_ms: verified.get(&node).copied(),
             node,
             connection: connection(view.link),

@@ -30,6 +30,7 @@ fn specs(dir: &Path, names: &[&str], size: u64, clean: bool) -> Vec<VolumeSpec> 
     let replicas: Vec<ReplicaSpec> = names
         .iter()
         .map(|n| ReplicaSpec {
+            links: Vec::new(),
             node: (*n).to_owned(),
             address: format!("127.0.0.1:{}", free_port()),
             disk: dir.join(format!("{n}.img")).display().to_string(),
@@ -52,6 +53,7 @@ fn specs(dir: &Path, names: &[&str], size: u64, clean: bool) -> Vec<VolumeSpec> 
             resync_rate: None,
             force: false,
             metadata_in_files: false,
+            skip_flushes: false,
         })
         .collect()
 }

@@ -64,6 +64,7 @@ pub(crate) fn nodes<const N: usize>(layout: Layout, size: u64) -> [Node; N] {
     let dirs = [(); N].map(|()| tempfile::tempdir_in("/var/tmp").unwrap());
     let ports = [(); N].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
     let replica = |i: usize| ReplicaSpec {
+        links: Vec::new(),
         node: ["alpha", "beta"][i].to_owned(),
         address: ports[i].local_addr().unwrap().to_string(),
         disk: dirs[i].path().join("disks/v").display().to_string(),

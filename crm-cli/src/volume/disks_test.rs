@@ -151,6 +151,7 @@ fn a_file_system_grows_where_it_is_mounted() {
 /// A replica with these generations, newest first. A removed replica has left number 0 free.
 fn found(node: &str, generations: &[u64], checkpoint: u64) -> FoundReplica {
     let spec = |(node, disk): (&str, &str)| ReplicaSpec {
+        links: Vec::new(),
         node: node.to_owned(),
         address: format!("{node}:7795"),
         disk: disk.to_owned(),

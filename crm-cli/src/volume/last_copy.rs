@@ -167,6 +167,7 @@ commit
 
     fn copying(done: u64, todo: u64) -> VolumeStatus {
         let peer = PeerStatus {
+            links: Vec::new(),
             node: "delta".to_owned(),
             connection: Connection::SyncSource,
             primary: false,

@@ -515,6 +515,7 @@ mod tests {
     fn a_volume_is_told_in_drbds_words() {
         let bed = with_volume();
         let peer = PeerStatus {
+            links: Vec::new(),
             node: "delta".to_owned(),
             connection: Connection::SyncSource,
             primary: false,

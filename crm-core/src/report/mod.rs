@@ -6,8 +6,8 @@ mod cluster;
 pub mod replicas;
 
 pub use crate::volume_status::{
-    Connection, Counters, DiskReport, DiskState, FoundReplica, MetadataPlace, PeerStatus,
-    ReplicaReport, VerifyStatus, VolumeStatus,
+    Connection, Counters, DiskReport, DiskState, FoundReplica, LinkStatus, MetadataPlace,
+    PeerStatus, ReplicaReport, VerifyStatus, VolumeStatus,
 };
 pub use change::{Change, ChangeKind};
 pub use cluster::{LinkLine, Mode, NodeLine, ReversionLine, StatusReply, VotesLine};
