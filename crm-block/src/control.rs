@@ -99,8 +99,10 @@ fn answer(daemon: &Daemon, request: Request) -> Reply {
         Request::Promote { volume, lost } => reply(daemon.promote(&volume, &lost)),
         Request::Demote { volume } => reply(daemon.demote(&volume)),
         Request::Drop { volume, peers, epoch } => reply(daemon.drop_peers(&volume, &peers, epoch)),
-        Request::Members(_) | Request::Unheard { .. } => {
-            reply(Err(Refused::new("invalid", "unknown request")))
+        Request::Members(members) => reply(daemon.set_members(members)),
+        Request::Unheard { nodes } => {
+            daemon.set_unheard(nodes);
+            Reply::Ok
         }
         Request::Begin { volume } => reply(daemon.begin(&volume)),
         Request::Verify { volume } => reply(daemon.verify(&volume)),

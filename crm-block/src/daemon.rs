@@ -2,6 +2,7 @@
 //! socket.
 
 use crate::attach;
+use crate::disk::Disk;
 use crate::front::{self, Front, FrontError, FrontSpec};
 use crate::keeper::KeeperHandle;
 use crate::peers::Peers;
@@ -9,17 +10,21 @@ use crate::refusal::Refused;
 use crate::store::{self, Places};
 use crate::volume::status::down as down_status;
 use crate::volume::{Bus, Volume};
-use crm_proto::block::{DiskReport, Event, VolumeSpec, VolumeStatus};
+use crm_proto::block::{DiskReport, Event, Members, VolumeSpec, VolumeStatus};
 use std::collections::BTreeMap;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 mod revive;
 
 /// Number of volumes that are attached at once when the daemon starts.
 const STARTERS: usize = 16;
+/// How long the disk of a worker that has died may stay in use, and the pause between two looks.
+const LAST_REQUESTS: Duration = Duration::from_secs(30);
+const LOOK: Duration = Duration::from_millis(10);
 
 /// All volumes of this node.
 pub(crate) struct Daemon {
@@ -79,7 +84,7 @@ impl Daemon {
             );
         }
         let daemon = Arc::new(Self {
-            peers: Peers::new(places.clone()),
+            peers: Peers::new(places.clone())?,
             places,
             keeper,
             volumes: Mutex::default(),
@@ -103,6 +108,7 @@ impl Daemon {
             for _ in 0..threads {
                 scope.spawn(|| {
                     while let Some(entry) = next() {
+                        self.wait_for_disk(&entry);
                         if let Err(Refused { code, why }) = self.bring_up(&entry) {
                             let volume = lock(&entry.spec).name.clone();
                             tracing::error!(volume, code, why, "cannot start the volume");
@@ -111,6 +117,21 @@ impl Daemon {
                 });
             }
         });
+    }
+
+    /// Waits until the last requests of a worker that has died have ended. Until then the kernel
+    /// keeps its disk open, and so no old write can land after a new one.
+    fn wait_for_disk(&self, entry: &Entry) {
+        let spec = lock(&entry.spec).clone();
+        let until = Instant::now() + LAST_REQUESTS;
+        let busy = |error: io::Error| error.kind() == io::ErrorKind::ResourceBusy;
+        while matches!(self.places.resume(&spec.name), Ok(Some(_)))
+            && Disk::open(Path::new(store::own_disk(&spec))).is_err_and(busy)
+            && Instant::now() < until
+        {
+            #[expect(clippy::disallowed_methods, reason = "no event reports that a disk is free")]
+            std::thread::sleep(LOOK);
+        }
     }
 
     fn remember(&self, spec: VolumeSpec) -> Arc<Entry> {
@@ -233,7 +254,33 @@ impl Daemon {
         }
     }
 
+    /// Leaves the devices as a worker of any build expects them.
+    pub(crate) fn let_devices_go(&self) {
+        let entries: Vec<_> = lock(&self.volumes).values().cloned().collect();
+        for entry in entries {
+            lock(&entry.front).iter().for_each(|front| front.let_go());
+        }
+    }
+
+    /// Returns when each volume and each event loop has shown that it is not stuck.
+    pub(crate) fn wait_for_all(&self) {
+        let entries: Vec<_> = lock(&self.volumes).values().cloned().collect();
+        entries
+            .iter()
+            .filter_map(|entry| lock(&entry.live).clone())
+            .for_each(|v| v.wait_for_lock());
+        crate::loops::wait_for_a_turn();
+    }
+
     // ---- requests
+
+    pub(crate) fn set_members(&self, members: Members) -> Result<(), Refused> {
+        Ok(self.peers.set_members(members)?)
+    }
+
+    pub(crate) fn set_unheard(&self, nodes: Vec<String>) {
+        self.peers.set_unheard(nodes);
+    }
 
     pub(crate) fn define(&self, spec: &VolumeSpec) -> Result<(), Refused> {
         store::config(spec).map_err(|why| Refused::new("invalid", why))?;
@@ -293,8 +340,15 @@ impl Daemon {
         }
         let renewed = store::renewed(&old.replicas, &new.replicas);
         let live = lock(&entry.live).clone();
-        let VolumeSpec { verify_every_s, resync_rate, metadata_in_files, .. } = *new;
-        if (VolumeSpec { verify_every_s, resync_rate, metadata_in_files, ..old.clone() }) == *new {
+        let VolumeSpec { verify_every_s, resync_rate, metadata_in_files, skip_flushes, .. } = *new;
+        let tuned = VolumeSpec {
+            verify_every_s,
+            resync_rate,
+            metadata_in_files,
+            skip_flushes,
+            ..old.clone()
+        };
+        if tuned == *new {
             if let Some(volume) = live {
                 volume.set_spec(new.clone());
             }
@@ -323,12 +377,7 @@ impl Daemon {
                         "the device keeps its old size until the volume is started again"
                     );
                 }
-                let moved = |i: &usize| {
-                    let address = |s: &VolumeSpec| s.replicas.get(*i).map(|r| r.address.clone());
-                    renewed >> i & 1 == 1 || address(&old) != address(new)
-                };
-                let moved = (0..new.replicas.len()).filter(moved).fold(0, |mask, i| mask | 1 << i);
-                self.peers.join_as(&volume, moved)?;
+                self.peers.join(&volume)?;
             }
             None => {
                 if !force {

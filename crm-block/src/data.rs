@@ -1,6 +1,8 @@
 //! The data of a replica: every read and change of its disk, together with the checksums and the
 //! pins that describe it. The state machine lets no two changes of a block run at once.
 
+mod direct;
+
 use crate::aligned::AlignedBuf;
 use crate::disk::{Disk, Progress, Zeroed};
 use crate::pins::PinFile;
@@ -275,19 +277,25 @@ impl Data {
     /// Flushes before checksums or pins are stored. Returns whether it has succeeded. If not, the
     /// next [`Self::flush`] fails too.
     pub(crate) fn flush_for_metadata(&self) -> bool {
-        self.flush_disk().inspect_err(|_| self.flush_failed.store(true, Ordering::Release)).is_ok()
+        self.flush_disk().inspect_err(|_| self.fail_next_flush()).is_ok()
+    }
+
+    /// Has the next flush fail, because a request has met an error that was meant for it.
+    pub(crate) fn fail_next_flush(&self) {
+        self.flush_failed.store(true, Ordering::Release);
+    }
+
+    /// Notes that what was written since the last flush may be lost.
+    pub(crate) fn flush_has_failed(&self) {
+        self.sums.cache().flush_failed();
+        self.pins().inspect(|file| file.pins().flush_failed());
     }
 
     fn flush_disk(&self) -> io::Result<()> {
         let began = self.sums.cache().now();
-        let flushed = self.disk.flush();
-        if flushed.is_ok() {
-            self.sums.cache().flushed(began);
-        } else {
-            self.sums.cache().flush_failed();
-            self.pins().inspect(|file| file.pins().flush_failed());
-        }
-        flushed
+        self.disk.flush().inspect_err(|_| self.flush_has_failed())?;
+        self.sums.cache().flushed(began);
+        Ok(())
     }
 
     /// Reads the start of a range and writes it back, to see whether a failed disk works again.

@@ -11,8 +11,10 @@ use rustix::fs::FlockOperation;
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::ops::Range;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Number of blocks that are read to find out whether a disk is blank, besides its first and last
 /// MiB.
@@ -27,6 +29,7 @@ pub(crate) struct Disk {
     file: File,
     is_device: bool,
     able: Abilities,
+    skips_flushes: AtomicBool,
 }
 
 /// Opens a file for direct I/O, or for the page cache where there is none.
@@ -64,6 +67,28 @@ fn attribute(dir: &Path, name: &str) -> Option<String> {
 }
 
 impl Disk {
+    fn of(file: File, is_device: bool) -> Self {
+        Self { file, is_device, able: Abilities::default(), skips_flushes: AtomicBool::new(false) }
+    }
+
+    pub(crate) fn fd(&self) -> BorrowedFd<'_> {
+        self.file.as_fd()
+    }
+
+    pub(crate) const fn is_device(&self) -> bool {
+        self.is_device
+    }
+
+    /// Sets whether the disk keeps its cache over a power cut. A file is always flushed, because
+    /// its file system has to store where its blocks are.
+    pub(crate) fn skip_flushes(&self, skip: bool) {
+        self.skips_flushes.store(skip && self.is_device, Ordering::Relaxed);
+    }
+
+    pub(crate) fn skips_flushes(&self) -> bool {
+        self.skips_flushes.load(Ordering::Relaxed)
+    }
+
     /// Opens `path`, which must not be in use.
     pub(crate) fn open(path: &Path) -> io::Result<Self> {
         let is_device = is_device(path)?;
@@ -85,7 +110,7 @@ impl Disk {
                 Err(error) => return Err(error.into()),
             }
         }
-        let mut disk = Self { file, is_device, able: Abilities::default() };
+        let mut disk = Self::of(file, is_device);
         disk.able = Abilities::of(&disk)?;
         Ok(disk)
     }
@@ -94,7 +119,7 @@ impl Disk {
     pub(crate) fn open_to_read(path: &Path) -> io::Result<Self> {
         let is_device = is_device(path)?;
         let file = open_direct(path, OpenOptions::new().read(true), 0)?;
-        Ok(Self { file, is_device, able: Abilities::default() })
+        Ok(Self::of(file, is_device))
     }
 
     /// Creates a sparse file of `size` bytes if `path` does not exist, and returns whether it did.
@@ -206,7 +231,7 @@ impl Disk {
     }
 
     pub(crate) fn flush(&self) -> io::Result<()> {
-        self.file.sync_data()
+        if self.skips_flushes() { Ok(()) } else { self.file.sync_data() }
     }
 }
 

@@ -4,7 +4,7 @@
 pub mod aligned;
 mod area;
 mod attach;
-mod auth;
+mod carrier;
 mod control;
 mod daemon;
 mod data;
@@ -15,17 +15,21 @@ mod identity;
 mod io_thread;
 pub mod keeper;
 mod ledger;
-mod link;
+mod log;
+mod loops;
 mod peers;
 mod pins;
 mod protection;
 mod refusal;
 mod region;
 mod released;
+mod ring;
 mod store;
+mod stream;
 mod sums;
 mod udev;
 mod volume;
+mod workers;
 
 use daemon::{Daemon, Left};
 use keeper::KeeperHandle;
@@ -48,23 +52,8 @@ const LOOK_MS: u16 = 1000;
 /// Runs `crm blockd`: the keeper process, which starts the worker process.
 #[must_use]
 pub fn main(args: Vec<String>) -> ExitCode {
-    log_to_stderr();
+    log::to_stderr();
     keeper::run(worker, args)
-}
-
-fn log_to_stderr() {
-    let filter = tracing_subscriber::EnvFilter::try_from_env("CRM_LOG")
-        .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("info"));
-    let log = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(io::stderr)
-        .with_ansi(false)
-        .with_target(false)
-        // Errors of the log go to stderr too. If its reader is gone, they would end the thread.
-        .log_internal_errors(false);
-    if let Err(error) = log.try_init() {
-        tracing::debug!(%error, "a log is there already");
-    }
 }
 
 /// Runs the worker process until a signal arrives and no device is in use.
@@ -92,9 +81,9 @@ fn work(keeper: KeeperHandle) -> io::Result<()> {
     protection::take();
     allow_many_files();
     let daemon = Daemon::start(keeper)?;
-    // The status needs the lock of each volume, so a deadlock ends the signs of life.
+    // A deadlock of a volume or a loop ends the signs of life.
     let checked = Arc::clone(&daemon);
-    KeeperHandle::alive_while(move || drop(checked.status(None)));
+    KeeperHandle::alive_while(move || checked.wait_for_all());
     let listener = control::open()?;
     let server = Arc::clone(&daemon);
     std::thread::spawn(move || control::serve(&server, &listener));
@@ -141,7 +130,9 @@ fn end(daemon: &Arc<Daemon>, signals: &SignalFd) -> io::Result<()> {
 fn make_way(daemon: &Arc<Daemon>) -> io::Result<()> {
     let (daemon, (done, stored)) = (Arc::clone(daemon), std::sync::mpsc::channel());
     std::thread::spawn(move || {
+        ring::close_all();
         daemon.store_hints();
+        daemon.let_devices_go();
         done.send(())
     });
     if stored.recv_timeout(MAKE_WAY).is_err() {

@@ -88,6 +88,11 @@ impl Places {
         self.data.join("data.key")
     }
 
+    /// Returns the path of the list of the cluster's members.
+    pub(crate) fn members(&self) -> PathBuf {
+        self.data.join("block").join("members.json")
+    }
+
     /// Returns the path of the notes about the disks of deleted volumes.
     pub(crate) fn released(&self) -> PathBuf {
         self.data.join("block").join("released.json")
@@ -272,7 +277,7 @@ fn remove(path: &Path) -> io::Result<()> {
 }
 
 /// Replaces a file unless it has this content, so that a repeated request needs no free space.
-fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+pub(crate) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     if fs::read(path).is_ok_and(|there| there == bytes) {
         return Ok(());
     }

@@ -219,6 +219,44 @@ impl Sums {
     }
 }
 
+/// The checksums of some blocks, whose pages are in memory. The cache is locked meanwhile.
+pub(crate) struct AtHand<'a> {
+    cache: MutexGuard<'a, Cache>,
+    blocks: Range<u64>,
+}
+
+impl Sums {
+    /// Locks the cache if nobody has it.
+    pub(crate) fn free_cache(&self) -> Option<MutexGuard<'_, Cache>> {
+        self.cache.try_lock().ok()
+    }
+
+    /// Returns the checksums of blocks if that needs no waiting.
+    pub(crate) fn at_hand(&self, blocks: Range<u64>) -> Option<AtHand<'_>> {
+        let mut cache = self.free_cache()?;
+        let all = by_extent(blocks.clone()).all(|(extent, _)| cache.need(extent).is_none());
+        all.then_some(AtHand { cache, blocks })
+    }
+}
+
+impl AtHand<'_> {
+    pub(crate) fn get(&mut self) -> Vec<Record> {
+        let mut records = Vec::with_capacity(index(self.blocks.end - self.blocks.start));
+        for (extent, part) in by_extent(self.blocks.clone()) {
+            records.extend(self.cache.get(extent, part));
+        }
+        records
+    }
+
+    pub(crate) fn put(&mut self, mut records: &[Record]) {
+        for (extent, part) in by_extent(self.blocks.clone()) {
+            let own;
+            (own, records) = records.split_at(part.len());
+            self.cache.put(extent, part.start, own);
+        }
+    }
+}
+
 impl Drop for Sums {
     fn drop(&mut self) {
         VOLUMES.fetch_sub(1, Ordering::Relaxed);

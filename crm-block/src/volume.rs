@@ -4,8 +4,9 @@
 use crate::attach::Attachment;
 use crate::data::Data;
 use crate::front::{Buffer, Completion};
-use crate::ledger::Ledger;
+use crate::loops::{self, Handle, Lane};
 use crate::refusal::Refused;
+use crate::ring::Ring;
 use crate::store::{Places, random};
 use crm_proto::block::{self as proto, VolumeSpec};
 use crm_replica::area::Area;
@@ -13,14 +14,14 @@ use crm_replica::{Engine, Features, Found, Refusal, RequestId, Resume, bitmap};
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64};
-use std::sync::mpsc::{Receiver, Sender, SyncSender, channel};
+use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, RwLock, Weak};
-use std::time::Instant;
 
 mod commands;
+mod direct;
 mod drive;
 mod jobs;
-mod links;
+pub(crate) mod links;
 mod metadata;
 mod pool;
 mod reads;
@@ -47,8 +48,10 @@ struct Core {
     next: u64,
     /// Value of `Volume::read` at the last event, to tell the state machine about new reads.
     read: u64,
-    /// When the timer thread wakes up by itself.
+    /// When the timer runs by itself.
     wakes: u64,
+    /// When the state machine last had an event.
+    active: u64,
     /// Where the metadata is on the disk; `None` = it is in files.
     area: Option<Area>,
     noted: Option<Resume>,
@@ -75,13 +78,14 @@ pub(crate) struct Volume {
     /// `None` when the volume is down.
     data: RwLock<Option<Arc<Data>>>,
     features: Features,
-    start: Instant,
+    /// When it went up, in the time of the loops.
+    start: u64,
+    ring: Option<&'static Ring>,
     core: Mutex<Core>,
-    /// Wakes the timer thread.
-    timer: Condvar,
+    timer: Handle,
     /// Wakes all who wait when the volume stops.
     ended: Condvar,
-    metadata: Sender<metadata::MetaJob>,
+    metadata: Mutex<metadata::Metadata>,
     pool: pool::Pool<jobs::Job>,
     reads: Mutex<reads::Reads>,
     watch: watch::Watch,
@@ -106,22 +110,13 @@ impl std::fmt::Debug for Volume {
     }
 }
 
-/// Which thread carries out disk requests.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Here {
-    /// The calling thread carries out one disk request, the disk threads the others.
-    Inline,
-    /// The disk threads carry out all of them.
-    Pool,
-}
-
 /// Returns how many blocks per second a resync may copy; `None` = no limit.
 fn resync_limit(spec: &VolumeSpec) -> Option<u64> {
     spec.resync_rate.map(|bytes| bytes / bitmap::BLOCK)
 }
 
 impl Volume {
-    /// Starts the state machine with the stored metadata, and the threads of the volume.
+    /// Starts the state machine with the stored metadata.
     pub(crate) fn attach(
         spec: VolumeSpec,
         places: &Places,
@@ -136,7 +131,7 @@ impl Volume {
         if pages > 0 {
             tracing::warn!(volume, pages, "damaged bitmap pages: their blocks are copied again");
         }
-        let (metadata, meta_jobs) = channel();
+        data.disk.skip_flushes(spec.skip_flushes);
         let core = Core {
             engine,
             links: spec.replicas.iter().map(|_| links::Link::default()).collect(),
@@ -147,12 +142,14 @@ impl Volume {
             next: 0,
             read: 0,
             wakes: 0,
+            active: 0,
             area: ledger.area(),
             noted: None,
             stopped: false,
         };
         let (zeroes_cheaply, discards) = (data.disk.zeroes_cheaply(), data.disk.discards());
-        let boot = crm_host::boot_id()?;
+        let (boot, lane) = (crm_host::boot_id()?, Lane::of(&spec.name));
+        let timer = lane.handle()?;
         let volume = Arc::new_cyclic(|this| Self {
             this: Weak::clone(this),
             places: places.clone(),
@@ -160,11 +157,12 @@ impl Volume {
             created_ms: places.created_ms(&spec.name),
             data: RwLock::new(Some(data)),
             features: Features { zeroes_cheaply, discards, ..Features::ALL },
-            start: Instant::now(),
+            start: loops::now(),
+            ring: Ring::of(lane),
             core: Mutex::new(core),
-            timer: Condvar::new(),
+            timer,
             ended: Condvar::new(),
-            metadata,
+            metadata: Mutex::new(metadata::Metadata::new(ledger)),
             pool: pool::Pool::default(),
             reads: Mutex::default(),
             watch: watch::Watch::default(),
@@ -182,20 +180,14 @@ impl Volume {
             name: spec.name.clone(),
             spec: RwLock::new(Arc::new(spec)),
         });
-        volume.begin_work(wanted, ledger, meta_jobs).inspect_err(|_| volume.stop())?;
+        volume.begin_work(wanted).inspect_err(|_| volume.stop())?;
         Ok(volume)
     }
 
-    /// Starts the threads. If the volume has outgrown its area while it was down, it grows now.
-    fn begin_work(
-        &self,
-        wanted: VolumeSpec,
-        ledger: Ledger,
-        jobs: Receiver<metadata::MetaJob>,
-    ) -> Result<(), Refused> {
-        self.spawn("meta", move |volume| volume.keep_metadata(ledger, &jobs))?;
-        self.spawn("time", Self::keep_time)?;
-        self.drive(self.lock(), None, Here::Pool);
+    /// Starts the work. If the volume has outgrown its area while it was down, it grows now.
+    fn begin_work(self: &Arc<Self>, wanted: VolumeSpec) -> Result<(), Refused> {
+        self.timer.start(timer::Timer::new(Arc::clone(self), random()?));
+        self.drive(self.lock(), None);
         if wanted != *self.spec() {
             return self.reshape(wanted, 0);
         }
@@ -203,11 +195,15 @@ impl Volume {
         Ok(())
     }
 
-    /// Starts a thread that keeps the volume alive.
-    fn spawn(&self, job: &str, work: impl FnOnce(&Self) + Send + 'static) -> io::Result<()> {
+    /// Starts work that may wait, on another thread. It keeps the volume alive.
+    fn spawn(&self, work: impl FnOnce(&Self) + Send + 'static) -> io::Result<()> {
         let volume = self.this.upgrade().ok_or_else(is_down)?;
-        let thread = std::thread::Builder::new().name(format!("{job}-{}", self.name));
-        thread.spawn(move || work(&volume)).map(drop)
+        crate::workers::run(move || work(&volume))
+    }
+
+    /// Returns when the state machine has been free for a moment.
+    pub(crate) fn wait_for_lock(&self) {
+        drop(self.lock());
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -227,7 +223,7 @@ impl Volume {
     }
 
     fn now(&self) -> u64 {
-        u64::try_from(self.start.elapsed().as_millis()).unwrap_or(u64::MAX)
+        loops::now() - self.start
     }
 }
 

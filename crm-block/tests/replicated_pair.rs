@@ -47,7 +47,7 @@ fn able() -> bool {
     able
 }
 
-const TESTS: [common::Test; 8] = [
+const TESTS: [common::Test; 10] = [
     ("a_primary_tries_a_silent_peer_less_often", a_primary_tries_a_silent_peer_less_often),
     ("a_worker_that_hangs_is_replaced", a_worker_that_hangs_is_replaced),
     ("a_peer_behind_a_wrong_mtu_is_not_met", a_peer_behind_a_wrong_mtu_is_not_met),
@@ -58,7 +58,14 @@ const TESTS: [common::Test; 8] = [
         "a_mounted_volume_outlives_its_keeper_and_a_request_to_end",
         a_mounted_volume_outlives_its_keeper_and_a_request_to_end,
     ),
-    ("pair_survives_kills_of_its_workers", pair_survives_kills_of_its_workers),
+    ("pair_survives_kills_of_its_workers", || pair_survives_kills(&["env"])),
+    ("pair_survives_kills_without_io_uring", || {
+        pair_survives_kills(&["env", "CRM_BLOCK_IO=threads"]);
+    }),
+    (
+        "small_sectors_are_written_one_by_one_and_survive_a_resync",
+        small_sectors_are_written_one_by_one_and_survive_a_resync,
+    ),
 ];
 
 struct Daemon {
@@ -340,15 +347,17 @@ fn a_mounted_volume_outlives_its_keeper_and_a_request_to_end() {
     }
 }
 
-fn pair_survives_kills_of_its_workers() {
+fn pair_survives_kills(through: &[&str]) {
     if !able() {
         return;
     }
     let dir = tempfile::tempdir_in("/var/tmp").unwrap();
     let device = format!("{}/dev", dir.path().display());
     let specs = specs(dir.path(), &device);
-    let a = Daemon::start(&dir.path().join("a"));
-    let b = Daemon::start(&dir.path().join("b"));
+    let [a, b] = ["a", "b"].map(|name| {
+        let dir = dir.path().join(name);
+        Daemon { child: command(&dir, through).spawn().unwrap(), dir }
+    });
     for (daemon, spec) in [(&a, &specs[0]), (&b, &specs[1])] {
         daemon.must(&Request::Define(spec.clone()));
         daemon.must(&Request::Up { volume: "v".into() });
@@ -397,7 +406,6 @@ fn pair_survives_kills_of_its_workers() {
     }
 }
 
-#[test]
 fn small_sectors_are_written_one_by_one_and_survive_a_resync() {
     use std::os::unix::fs::OpenOptionsExt;
     if !able() {
@@ -616,9 +624,11 @@ fn a_refused_peer_is_logged_once() {
     let mut specs = specs(dir.path(), "/no");
     specs[1].size_bytes *= 2;
     specs[1].day0 += 1;
-    let (network, both) = Network::between(dir.path(), &mut specs, [false; 2]);
+    let (_network, both) = Network::between(dir.path(), &mut specs, [false; 2]);
     common::eventually("the refusal", LIMIT, || both[0].logged("the peer is refused") > 0);
-    network.wait_for_calls(4);
+    // Each attempt sends one greeting, which counts as its header.
+    let wanted = both[0].status().counters.sent + 4 * crm_replica::wire::head_len();
+    both[0].wait("four more attempts", |status| status.counters.sent >= wanted);
     assert_eq!(both.each_ref().map(|daemon| daemon.logged("the peer is refused")), [1, 1]);
 }
 

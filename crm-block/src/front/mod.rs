@@ -64,6 +64,10 @@ pub trait Front: Send + Sync + fmt::Debug {
     /// when it is next created.
     fn grow(&self, size_bytes: u64) -> Result<(), FrontError>;
 
+    /// Prepares the device for the next worker, which may be of an earlier build. This process must
+    /// end afterwards.
+    fn let_go(&self) {}
+
     /// Removes the device. Everything that was written through the page cache reaches the volume
     /// first. A second call after success does nothing.
     ///

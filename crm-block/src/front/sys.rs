@@ -1,9 +1,9 @@
-//! System calls of the front ends that have no safe wrapper: ioctls of FUSE and loop devices.
+//! System calls of the front ends that have no safe wrapper: ioctls of loop devices.
 #![expect(unsafe_code, reason = "device ioctls have no safe API")]
 
 use nix::libc;
 use std::io;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
+use std::os::fd::{AsFd, AsRawFd};
 
 const LOOP_CLR_FD: libc::c_ulong = 0x4C01;
 const LOOP_SET_STATUS64: libc::c_ulong = 0x4C04;
@@ -11,8 +11,6 @@ const LOOP_GET_STATUS64: libc::c_ulong = 0x4C05;
 const LOOP_SET_CAPACITY: libc::c_ulong = 0x4C07;
 const LOOP_CONFIGURE: libc::c_ulong = 0x4C0A;
 const LOOP_CTL_GET_FREE: libc::c_ulong = 0x4C82;
-/// `_IOR(229, 0, uint32_t)`.
-const FUSE_DEV_IOC_CLONE: libc::c_ulong = 0x8004_E500;
 
 /// `struct loop_info64` of `linux/loop.h`.
 #[repr(C)]
@@ -62,14 +60,6 @@ struct LoopConfig {
 
 fn checked(outcome: libc::c_int) -> io::Result<libc::c_int> {
     if outcome < 0 { Err(io::Error::last_os_error()) } else { Ok(outcome) }
-}
-
-/// Attaches the fresh `/dev/fuse` descriptor `fresh` to the session of `session`.
-pub(super) fn fuse_clone(fresh: BorrowedFd<'_>, session: BorrowedFd<'_>) -> io::Result<()> {
-    let source = session.as_raw_fd().cast_unsigned();
-    // SAFETY: the ioctl reads one u32 from the pointer, which outlives the call.
-    let outcome = unsafe { libc::ioctl(fresh.as_raw_fd(), FUSE_DEV_IOC_CLONE, &raw const source) };
-    checked(outcome).map(drop)
 }
 
 /// Returns the number of a free loop device.

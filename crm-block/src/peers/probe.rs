@@ -28,7 +28,8 @@ pub(super) fn answer(stream: &mut (impl Read + Write)) -> io::Result<()> {
     back.and_then(|()| stream.read_exact(&mut [0])).map_err(|error| explain(&error, began))
 }
 
-fn explain(error: &io::Error, began: Instant) -> io::Error {
+/// Returns what an error most likely means, for a step that began at this time.
+pub(super) fn explain(error: &io::Error, began: Instant) -> io::Error {
     let why = if began.elapsed() >= STALLED {
         "small packets pass, large ones do not: check the MTU with `crm doctor`"
     } else {

@@ -1,6 +1,6 @@
 //! Commands to a volume: changes of its role, decisions of the control plane, and its end.
 
-use super::{Here, Volume};
+use super::Volume;
 use crate::front::Buffer;
 use crate::refusal::Refused;
 use crm_replica::{Disk, Event, Refusal, RequestId};
@@ -50,7 +50,7 @@ impl Volume {
         let mut core = self.lock();
         let id = core.id();
         core.replies.insert(id, reply);
-        self.drive(core, Some(make(id)), Here::Pool);
+        self.drive(core, Some(make(id)));
         match answer.recv_timeout(COMMAND) {
             Ok(result) => Ok(result?),
             Err(_) => {
@@ -103,12 +103,12 @@ impl Volume {
 
     /// Confirms that the cluster log has recorded the loss of this replica's disk.
     pub(crate) fn recorded(&self) {
-        self.drive(self.lock(), Some(Event::Recorded), Here::Pool);
+        self.drive(self.lock(), Some(Event::Recorded));
     }
 
     /// Excludes this replica: the recorded set of in-sync replicas does not contain it.
     pub(crate) fn exclude(&self) {
-        self.drive(self.lock(), Some(Event::Exclude), Here::Pool);
+        self.drive(self.lock(), Some(Event::Exclude));
     }
 
     /// Discards the changes that only this replica has.
@@ -119,10 +119,10 @@ impl Volume {
     /// Continues without `peers`: record `epoch` of the cluster log allows it.
     pub(crate) fn drop_peers(&self, peers: &[String], epoch: u64) {
         let peers = self.mask(peers);
-        self.drive(self.lock(), Some(Event::Drop { peers, epoch }), Here::Pool);
+        self.drive(self.lock(), Some(Event::Drop { peers, epoch }));
     }
 
-    /// Detaches the volume cleanly and ends its threads.
+    /// Detaches the volume cleanly.
     pub(crate) fn down(&self) -> Result<(), CommandError> {
         self.command(|id| Event::Down { id })?;
         self.stop();
@@ -132,16 +132,15 @@ impl Volume {
         Ok(())
     }
 
-    /// Closes the connections, ends the threads and closes the disk. It stores nothing.
+    /// Closes the connections and the disk. It stores nothing.
     pub(super) fn stop(&self) {
         let mut core = self.lock();
         core.stopped = true;
         core.links.iter_mut().filter_map(|link| link.out.take()).for_each(|out| out.close());
         self.stopping.store(true, Ordering::Release);
         drop(core);
-        self.timer.notify_all();
+        self.timer.wake();
         self.ended.notify_all();
-        self.pool.close();
         self.end_metadata();
         let data = self.data.write().unwrap_or_else(PoisonError::into_inner).take();
         let Some(disk) = data.map(|data| Arc::clone(&data.disk)) else { return };

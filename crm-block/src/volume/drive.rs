@@ -3,8 +3,9 @@
 use super::jobs::Job;
 use super::metadata::MetaJob;
 use super::requests::Gate;
-use super::{Core, Here, Volume};
+use super::{Core, Volume};
 use crate::aligned::AlignedBuf;
+use crate::carrier::wire_bytes;
 use crate::data::Reader;
 use crate::front::{Buffer, Completion};
 use crm_proto::block as proto;
@@ -24,26 +25,14 @@ enum Later {
 
 impl Volume {
     /// Passes an event to the state machine and carries out the effects.
-    pub(super) fn drive(
-        &self,
-        core: MutexGuard<'_, Core>,
-        event: Option<Event<Buffer>>,
-        here: Here,
-    ) {
+    pub(super) fn drive(&self, core: MutexGuard<'_, Core>, event: Option<Event<Buffer>>) {
         let mut todo = VecDeque::new();
         self.step(core, event, &mut todo);
-        let mut own = None;
         for later in todo {
             match later {
                 Later::Done(done, result) => done(result),
-                Later::Job(job) if here == Here::Inline && own.is_none() && job.is_short() => {
-                    own = Some(job);
-                }
                 Later::Job(job) => self.post(job),
             }
-        }
-        if let Some(job) = own {
-            self.perform(job);
         }
     }
 
@@ -54,6 +43,7 @@ impl Volume {
         todo: &mut VecDeque<Later>,
     ) {
         let (core, now) = (&mut *guard, self.now());
+        core.active = now;
         let read = self.read.load(Ordering::Relaxed);
         if std::mem::replace(&mut core.read, read) != read {
             core.engine.app_reads(now);
@@ -89,7 +79,7 @@ impl Volume {
         }
         if let Some(at) = core.engine.deadline().filter(|at| *at < core.wakes) {
             core.wakes = at;
-            self.timer.notify_one();
+            self.timer.wake();
         }
     }
 
@@ -100,7 +90,8 @@ impl Volume {
         match effect {
             Effect::Send { peer, msg } => {
                 if let Some(out) = &core.links[usize::from(peer)].out {
-                    out.push(msg);
+                    self.sent.fetch_add(wire_bytes(&msg), Ordering::Relaxed);
+                    out.send(msg);
                 }
             }
             Effect::Disconnect { peer } => {

@@ -1,8 +1,8 @@
 //! Requests to the data disk, as the disk threads carry them out.
 
+use super::Volume;
 use super::pool::Length;
 use super::watch::Lane;
-use super::{Here, Volume};
 use crate::data::{Data, ReadError, Reader};
 use crate::disk::Progress;
 use crate::front::Buffer;
@@ -22,18 +22,57 @@ const QUIET: Duration = Duration::from_secs(60);
 /// The status shows the error of a write for this long.
 const SHOWN: Duration = Duration::from_secs(10);
 
-/// A job for the disk threads. All but one are effects of the state machine.
+/// A job for the disk threads. Most are effects of the state machine.
 pub(super) enum Job {
-    Write { op: OpId, offset: u64, data: Buffer },
-    Zero { op: OpId, at: Range<u64> },
-    Discard { op: OpId, at: Range<u64> },
-    Lose { op: OpId, offset: u64 },
-    Certify { op: OpId, offset: u64, sums: Vec<u32> },
-    Probe { op: OpId, at: Range<u64> },
-    Read { op: OpId, offset: u64, len: u64, by: Reader },
-    Sum { op: OpId, at: Range<u64> },
-    Flush { token: Token },
-    AppRead { id: RequestId, offset: u64, len: u32 },
+    Write {
+        op: OpId,
+        offset: u64,
+        data: Buffer,
+    },
+    Zero {
+        op: OpId,
+        at: Range<u64>,
+    },
+    Discard {
+        op: OpId,
+        at: Range<u64>,
+    },
+    Lose {
+        op: OpId,
+        offset: u64,
+    },
+    Certify {
+        op: OpId,
+        offset: u64,
+        sums: Vec<u32>,
+    },
+    Probe {
+        op: OpId,
+        at: Range<u64>,
+    },
+    Read {
+        op: OpId,
+        offset: u64,
+        len: u64,
+        by: Reader,
+    },
+    Sum {
+        op: OpId,
+        at: Range<u64>,
+    },
+    Flush {
+        token: Token,
+    },
+    AppRead {
+        id: RequestId,
+        offset: u64,
+        len: u32,
+    },
+    /// A job has met the failure of a flush on the event loop.
+    Unflushed {
+        error: io::Error,
+        by: Box<Self>,
+    },
 }
 
 /// The last error of the disk.
@@ -47,11 +86,6 @@ pub(super) struct Trouble {
 }
 
 impl Job {
-    /// Returns whether a thread with other duties may carry it out.
-    pub(super) const fn is_short(&self) -> bool {
-        matches!(self, Self::Write { .. } | Self::Read { .. })
-    }
-
     const fn length(&self) -> Length {
         match self {
             Self::Zero { at, .. } | Self::Discard { at, .. } if at.end - at.start > LONG => {
@@ -63,8 +97,14 @@ impl Job {
 }
 
 impl Volume {
-    /// Hands a job to the disk threads.
+    /// Starts a job.
     pub(super) fn post(&self, job: Job) {
+        if let Some(job) = self.start_directly(job) {
+            self.post_to_threads(job);
+        }
+    }
+
+    pub(super) fn post_to_threads(&self, job: Job) {
         let length = job.length();
         if self.pool.push(job, length) {
             self.start_disk_thread();
@@ -72,10 +112,7 @@ impl Volume {
     }
 
     pub(super) fn start_disk_thread(&self) {
-        let started = self.spawn("disk", |volume| {
-            crate::front::mark_io_thread();
-            volume.pool.work(|job| volume.perform(job));
-        });
+        let started = self.spawn(|volume| volume.pool.work(|job| volume.perform(job)));
         if let Err(error) = started {
             tracing::debug!(volume = self.name, %error, "cannot start another disk thread");
             self.pool.not_started();
@@ -83,7 +120,7 @@ impl Volume {
     }
 
     /// Carries out a job and reports its outcome.
-    pub(super) fn perform(&self, job: Job) {
+    fn perform(&self, job: Job) {
         let event = match job {
             Job::Write { op, offset, data } => {
                 let at = offset..offset + crm_replica::bitmap::number(data.len());
@@ -121,18 +158,31 @@ impl Volume {
                 let ok = flushed.inspect_err(|error| self.failed("flush", None, error)).is_ok();
                 Event::Stored { token, ok }
             }
+            Job::Unflushed { error, by } => return self.unflushed(&error, *by),
             Job::AppRead { id, offset, len } => {
                 return self.end_read(id, self.read(offset, u64::from(len), Reader::Application));
             }
         };
-        self.drive(self.lock(), Some(event), Here::Pool);
+        self.drive(self.lock(), Some(event));
+    }
+
+    fn unflushed(&self, error: &io::Error, by: Job) {
+        let Ok(data) = self.data() else { return };
+        data.flush_has_failed();
+        self.failed("flush", None, error);
+        if let Job::Flush { token } = by {
+            self.drive(self.lock(), Some(Event::Stored { token, ok: false }));
+        } else {
+            data.fail_next_flush();
+            self.perform(by);
+        }
     }
 
     /// Uses the disk so that it is noticed if it hangs.
     fn watched<T>(&self, work: impl FnOnce(&Data, Progress<'_>) -> T) -> io::Result<T> {
         let (data, flight) = (self.data()?, self.watch.begin(Lane::Data));
         let outcome = work(&data, &|| flight.progress());
-        flight.progress();
+        flight.finish();
         Ok(outcome)
     }
 

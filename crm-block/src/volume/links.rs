@@ -1,21 +1,35 @@
 //! The connections of a volume to its peers.
 
-use super::{Here, Volume};
-use crate::link::{Inbox, Outbox, tune};
-use crm_replica::{Event, Features, ReplicaId};
-use std::io;
-use std::net::TcpStream;
+use super::Volume;
+use crate::carrier::{Carrier, wire_bytes};
+use crate::front::Buffer;
+use crm_replica::{Event, Features, Msg, ReplicaId};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 /// The connection to one peer.
 #[derive(Default)]
 pub(super) struct Link {
-    number: u64,
-    pub(super) out: Option<Arc<Outbox>>,
+    /// How many there have been.
+    pub(super) number: u64,
+    pub(super) out: Option<Arc<dyn Carrier>>,
     pub(super) features: Features,
     /// When the running resync was first noticed.
     pub(super) syncs: Option<Instant>,
+}
+
+/// Names one connection. What comes with the ticket of an earlier one is ignored.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Ticket {
+    peer: ReplicaId,
+    number: u64,
+}
+
+impl Link {
+    fn is(&self, ticket: Ticket) -> bool {
+        self.number == ticket.number && self.out.is_some()
+    }
 }
 
 impl Volume {
@@ -24,67 +38,45 @@ impl Volume {
         self.features.bits()
     }
 
-    /// Serves an authenticated connection to replica `peer` until it ends.
-    pub(crate) fn serve(
-        self: &Arc<Self>,
+    /// Takes an authenticated connection to replica `peer`, in place of the one before. Returns
+    /// `None` if the volume has no use for it.
+    pub(crate) fn connect(
+        &self,
         peer: ReplicaId,
         features: u32,
-        socket: TcpStream,
-    ) -> io::Result<()> {
-        tune(&socket)?;
-        let out = Arc::new(Outbox::new(socket.try_clone()?));
+        out: Arc<dyn Carrier>,
+    ) -> Option<Ticket> {
         let mut core = self.lock();
-        if core.stopped {
-            return Ok(());
-        }
-        let Some(link) = core.links.get_mut(usize::from(peer)) else { return Ok(()) };
-        link.number += 1;
-        let number = link.number;
-        if let Some(old) = link.out.replace(Arc::clone(&out)) {
+        let stopped = core.stopped;
+        let link = core.links.get_mut(usize::from(peer)).filter(|_| !stopped)?;
+        if let Some(old) = link.out.replace(out) {
             old.close();
         }
         let features = Features::from_bits(features);
-        link.features = features;
-        self.drive(core, Some(Event::PeerUp { peer, features }), Here::Pool);
-        let writer = {
-            let (volume, out) = (Arc::clone(self), Arc::clone(&out));
-            std::thread::spawn(move || {
-                crate::front::mark_io_thread();
-                out.write_all(&volume.sent);
-            })
-        };
-        crate::front::mark_io_thread();
-        let ended = self.listen(peer, number, &mut Inbox::new(socket));
-        out.heard_all();
-        let core = self.lock();
-        if core.links[usize::from(peer)].number == number
-            && core.links[usize::from(peer)].out.is_some()
-        {
-            let mut core = core;
-            core.links[usize::from(peer)].out = None;
-            self.drive(core, Some(Event::PeerDown { peer }), Here::Pool);
-        } else {
-            drop(core);
-        }
-        if writer.join().is_err() {
-            tracing::error!("a writer thread panicked");
-        }
-        ended
+        (link.number, link.features) = (link.number + 1, features);
+        let ticket = Ticket { peer, number: link.number };
+        self.drive(core, Some(Event::PeerUp { peer, features }));
+        Some(ticket)
     }
 
-    fn listen(&self, peer: ReplicaId, number: u64, inbox: &mut Inbox) -> io::Result<()> {
-        loop {
-            let msg = inbox.read(&self.received)?;
-            if matches!(msg, crm_replica::Msg::Ping) {
-                continue;
-            }
-            let here = if inbox.more() { Here::Pool } else { Here::Inline };
-            let core = self.lock();
-            let link = &core.links[usize::from(peer)];
-            if link.number != number || link.out.is_none() {
-                return Ok(());
-            }
-            self.drive(core, Some(Event::PeerMsg { peer, msg }), here);
+    /// Takes a message of a peer. Returns whether its connection still counts.
+    pub(crate) fn receive(&self, ticket: Ticket, msg: Msg<Buffer>) -> bool {
+        self.received.fetch_add(wire_bytes(&msg), Ordering::Relaxed);
+        let core = self.lock();
+        let counts = core.links[usize::from(ticket.peer)].is(ticket);
+        if counts {
+            self.drive(core, Some(Event::PeerMsg { peer: ticket.peer, msg }));
+        }
+        counts
+    }
+
+    /// Notes that a connection has ended.
+    pub(crate) fn disconnect(&self, ticket: Ticket) {
+        let mut core = self.lock();
+        let link = &mut core.links[usize::from(ticket.peer)];
+        if link.is(ticket) {
+            link.out = None;
+            self.drive(core, Some(Event::PeerDown { peer: ticket.peer }));
         }
     }
 }

@@ -1,19 +1,22 @@
-//! The thread that writes the metadata of a volume, in order, and its checksums in between.
+//! Writes the metadata of a volume, in order, and its checksums in between. It borrows one thread
+//! while there is work.
 
 use super::commands::COMMAND;
 use super::watch::Lane;
-use super::{Here, Volume, is_down};
+use super::{Volume, is_down};
 use crate::area::Definition;
 use crate::disk::Progress;
 use crate::ledger::Ledger;
 use crm_replica::meta::{Layout, Piece};
 use crm_replica::{Disk, Event, Token};
+use std::collections::VecDeque;
 use std::io;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
+use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::sync::{MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Shortest pause between two rounds of background work.
-const ROUND: Duration = Duration::from_secs(1);
+/// Shortest pause between two rounds of background work. It is less than a tick of the timer.
+const ROUND: Duration = Duration::from_millis(900);
 /// The pause is this many times as long as a slow round, so that a slow disk is not kept busy.
 const REST: u32 = 10;
 
@@ -30,16 +33,62 @@ pub(super) enum MetaJob {
     Run(Work),
 }
 
+/// The jobs that wait, and the means to carry them out.
+pub(super) struct Metadata {
+    jobs: VecDeque<MetaJob>,
+    /// `None` while a thread has it, and when the volume has stopped.
+    writer: Option<Writer>,
+    /// A thread has been started.
+    running: bool,
+}
+
+struct Writer {
+    ledger: Ledger,
+    next_round: Instant,
+    /// Each write relies on those before it. After a failure, none may count as stored.
+    broken: bool,
+    warned: bool,
+}
+
+impl Metadata {
+    pub(super) fn new(ledger: Ledger) -> Self {
+        let writer =
+            Writer { ledger, next_round: Instant::now() + ROUND, broken: false, warned: false };
+        Self { jobs: VecDeque::new(), writer: Some(writer), running: false }
+    }
+}
+
 impl Volume {
+    fn metadata(&self) -> MutexGuard<'_, Metadata> {
+        self.metadata.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(super) fn post_metadata(&self, job: MetaJob) {
-        if self.metadata.send(job).is_err() {
-            tracing::debug!(volume = self.name, "the metadata thread has ended");
+        let mut metadata = self.metadata();
+        if !self.is_stopped() {
+            metadata.jobs.push_back(job);
+            drop(metadata);
+            self.start_metadata();
         }
     }
 
-    /// Wakes the thread of a volume that has stopped.
+    /// Has a thread do the jobs that wait, and a round of background work if that is due.
+    pub(super) fn start_metadata(&self) {
+        if std::mem::replace(&mut self.metadata().running, true) {
+            return;
+        }
+        if let Err(error) = self.spawn(Self::keep_metadata) {
+            tracing::debug!(volume = self.name, %error, "the metadata waits for a thread");
+            self.metadata().running = false;
+        }
+    }
+
+    /// Drops the jobs and the ledger of a volume that has stopped.
     pub(super) fn end_metadata(&self) {
-        self.post_metadata(MetaJob::Run(Box::new(|_, _| {})));
+        let mut metadata = self.metadata();
+        let left = (std::mem::take(&mut metadata.jobs), metadata.writer.take());
+        drop(metadata);
+        drop(left);
     }
 
     /// Runs `work` after the metadata writes that were begun until now, and waits for it.
@@ -92,42 +141,49 @@ impl Volume {
         })));
     }
 
-    pub(super) fn keep_metadata(&self, mut ledger: Ledger, jobs: &Receiver<MetaJob>) {
-        crate::front::mark_io_thread();
-        let mut round = Instant::now() + ROUND;
-        // Each write relies on those before it. After a failure, none may count as stored.
-        let mut broken = false;
-        let mut warned = false;
+    fn keep_metadata(&self) {
+        let Some(mut writer) = self.metadata().writer.take() else { return };
         loop {
-            let job = jobs.recv_timeout(round.saturating_duration_since(Instant::now())).ok();
+            let mut metadata = self.metadata();
             if self.is_stopped() {
                 return;
             }
-            let flight = self.watch.begin(ledger.area().map_or(Lane::Files, |_| Lane::Data));
+            let job = metadata.jobs.pop_front();
+            if job.is_none() && Instant::now() < writer.next_round {
+                (metadata.writer, metadata.running) = (Some(writer), false);
+                return;
+            }
+            drop(metadata);
+            let flight = self.watch.begin(writer.ledger.area().map_or(Lane::Files, |_| Lane::Data));
             let progress = || flight.progress();
             match job {
                 Some(MetaJob::Store { token, layout, pieces }) => {
-                    broken = broken || !self.store(&mut ledger, layout, &pieces, &progress);
+                    let Writer { ledger, broken, .. } = &mut writer;
+                    *broken = *broken || !self.store(ledger, layout, &pieces, &progress);
                     let mut core = self.lock();
                     core.area = ledger.area();
-                    self.drive(core, Some(Event::Stored { token, ok: !broken }), Here::Pool);
+                    self.drive(core, Some(Event::Stored { token, ok: !*broken }));
                 }
-                Some(MetaJob::Run(work)) => work(&mut ledger, &progress),
+                Some(MetaJob::Run(work)) => work(&mut writer.ledger, &progress),
                 None => {}
             }
-            let began = Instant::now();
-            if began >= round {
-                let stores = !broken && self.lock().engine.disk() != Disk::Diskless;
-                let outcome = if stores { ledger.round(&progress) } else { Ok(()) };
-                if let Err(error) = &outcome
-                    && !warned
-                {
-                    tracing::warn!(volume = self.name, %error, "checksums cannot be stored");
-                }
-                warned = outcome.is_err();
-                round = Instant::now() + (began.elapsed() * REST).clamp(ROUND, ROUND * REST);
+            if Instant::now() >= writer.next_round {
+                self.round(&mut writer, &progress);
             }
         }
+    }
+
+    fn round(&self, writer: &mut Writer, progress: Progress<'_>) {
+        let began = Instant::now();
+        let stores = !writer.broken && self.lock().engine.disk() != Disk::Diskless;
+        let outcome = if stores { writer.ledger.round(progress) } else { Ok(()) };
+        if let Err(error) = &outcome
+            && !writer.warned
+        {
+            tracing::warn!(volume = self.name, %error, "checksums cannot be stored");
+        }
+        writer.warned = outcome.is_err();
+        writer.next_round = Instant::now() + (began.elapsed() * REST).clamp(ROUND, ROUND * REST);
     }
 
     fn store(

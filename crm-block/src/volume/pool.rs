@@ -1,21 +1,17 @@
-//! The queue of the disk threads of a volume. Threads start when they are needed and end when they
-//! are idle, so an idle volume has none.
+//! The queue of the disk threads of a volume. It borrows them from [`crate::workers`] while it has
+//! jobs, so an idle volume has none.
 
 use std::collections::VecDeque;
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Largest number of threads.
 const THREADS: usize = 16;
 /// Largest number of them that do long jobs. The others stay free for reads and writes.
 const LONG: usize = 2;
-/// A thread ends after this time without a job.
-const IDLE: Duration = Duration::from_secs(5);
 
 /// Jobs that wait for a thread.
 pub(super) struct Pool<J> {
     state: Mutex<State<J>>,
-    work: Condvar,
 }
 
 struct State<J> {
@@ -25,9 +21,6 @@ struct State<J> {
     /// Threads that have a job, and those of them whose job is long.
     busy: usize,
     busy_long: usize,
-    /// Threads that wait for a job.
-    asleep: usize,
-    closed: bool,
 }
 
 /// How long a job may take.
@@ -40,9 +33,8 @@ pub(super) enum Length {
 impl<J> Default for Pool<J> {
     fn default() -> Self {
         let (short, long) = (VecDeque::new(), VecDeque::new());
-        let state =
-            State { short, long, threads: 0, busy: 0, busy_long: 0, asleep: 0, closed: false };
-        Self { state: Mutex::new(state), work: Condvar::new() }
+        let state = State { short, long, threads: 0, busy: 0, busy_long: 0 };
+        Self { state: Mutex::new(state) }
     }
 }
 
@@ -75,12 +67,7 @@ impl<J> Pool<J> {
             Length::Short => state.short.push_back(job),
             Length::Long => state.long.push_back(job),
         }
-        let (grows, wakes) = (state.grow(), state.asleep > 0);
-        drop(state);
-        if wakes {
-            self.work.notify_one();
-        }
-        grows
+        state.grow()
     }
 
     /// Returns whether the caller must start a thread, because an earlier start has failed.
@@ -93,28 +80,17 @@ impl<J> Pool<J> {
         self.lock().threads -= 1;
     }
 
-    /// Carries out jobs until there have been none for a while.
+    /// Carries out jobs until none is left for this thread.
     pub(super) fn work(&self, perform: impl Fn(J)) {
         let mut state = self.lock();
-        let mut rested = false;
-        loop {
-            if let Some((job, length)) = state.take() {
-                drop(state);
-                perform(job);
-                (state, rested) = (self.lock(), false);
-                state.busy -= 1;
-                state.busy_long -= usize::from(length == Length::Long);
-            } else if rested || state.closed {
-                state.threads -= 1;
-                return;
-            } else {
-                state.asleep += 1;
-                let woken = self.work.wait_timeout(state, IDLE);
-                let (back, wait) = woken.unwrap_or_else(PoisonError::into_inner);
-                (state, rested) = (back, wait.timed_out());
-                state.asleep -= 1;
-            }
+        while let Some((job, length)) = state.take() {
+            drop(state);
+            perform(job);
+            state = self.lock();
+            state.busy -= 1;
+            state.busy_long -= usize::from(length == Length::Long);
         }
+        state.threads -= 1;
     }
 
     /// Returns whether no job waits or runs.
@@ -122,18 +98,13 @@ impl<J> Pool<J> {
         let state = self.lock();
         state.busy == 0 && state.short.is_empty() && state.long.is_empty()
     }
-
-    /// Lets each thread end as soon as it has no job.
-    pub(super) fn close(&self) {
-        self.lock().closed = true;
-        self.work.notify_all();
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use std::sync::mpsc::{Receiver, Sender, channel};
+    use std::time::Duration;
 
     #[test]
     fn long_jobs_leave_threads_for_short_ones() {
@@ -154,10 +125,9 @@ mod tests {
             waits.into_iter().for_each(|gate| push(Some(gate), Length::Long));
             push(None, Length::Short);
             ended.recv_timeout(Duration::from_secs(20)).unwrap();
-            assert_eq!(pool.lock().threads, LONG + 1);
+            assert_eq!(pool.lock().long.len(), 40 - LONG);
             drop(gates);
             assert_eq!(ended.iter().take(40).count(), 40);
-            pool.close();
         });
         assert!(pool.is_idle() && pool.lock().threads == 0);
     }

@@ -1,6 +1,6 @@
 //! Requests from the front end: reads, writes, flushes, zeroing and discards.
 
-use super::{Core, Here, Volume};
+use super::{Core, Volume};
 use crate::front::{Buffer, Completion, Io, Target};
 use crm_replica::bitmap::{BLOCK, index, number};
 use crm_replica::{Engine, Event, Failure, RequestId};
@@ -119,7 +119,7 @@ impl Volume {
     ) {
         let id = core.id();
         core.apps.insert(id, done);
-        self.drive(core, Some(make(id)), Here::Pool);
+        self.drive(core, Some(make(id)));
     }
 
     fn submit_write(&self, offset: u64, data: Buffer, fua: bool, done: Completion) {
@@ -186,7 +186,7 @@ impl Volume {
             core.apps.insert(id, Box::new(move |result| sum.one(result)));
             core.pieces.waiting.push_back(Piece { id, at: from..range.end.min(from + PIECE), how });
         }
-        self.drive(core, None, Here::Pool);
+        self.drive(core, None);
     }
 }
 

@@ -1,7 +1,7 @@
 //! Changes of the definition while the volume is up, and the moves of the metadata that they need.
 
 use super::links::Link;
-use super::{Here, Volume, resync_limit};
+use super::{Volume, resync_limit};
 use crate::area::{self, DiskArea, place_to_move};
 use crate::ledger::{Home, Next};
 use crate::pins::PinFile;
@@ -21,7 +21,14 @@ impl Volume {
     /// Applies a new definition that changes nothing that is stored with the data.
     pub(crate) fn set_spec(&self, spec: VolumeSpec) {
         self.lock().engine.set_resync_limit(resync_limit(&spec));
+        self.skip_flushes(&spec);
         *self.spec.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(spec);
+    }
+
+    fn skip_flushes(&self, spec: &VolumeSpec) {
+        if let Ok(data) = self.data() {
+            data.disk.skip_flushes(spec.skip_flushes);
+        }
     }
 
     /// Applies a changed definition. `renewed` is the mask of replicas that belong to other nodes
@@ -51,11 +58,12 @@ impl Volume {
             assume_clean: spec.assume_clean,
             room: area.map(|area| area.room),
         };
+        self.skip_flushes(&spec);
         let mut core = self.lock();
         core.engine.set_resync_limit(resync_limit(&spec));
         core.links.resize_with(spec.replicas.len(), Link::default);
         *self.spec.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(spec);
-        self.drive(core, Some(Event::Reshape(shape)), Here::Pool);
+        self.drive(core, Some(Event::Reshape(shape)));
         Ok(())
     }
 

@@ -173,14 +173,16 @@ impl Volume {
     }
 
     fn peer(&self, core: &Core, view: &PeerView) -> PeerStatus {
-        let since = core.links.get(usize::from(view.index)).and_then(|link| link.syncs);
+        let link = core.links.get(usize::from(view.index));
+        let (since, out) =
+            (link.and_then(|link| link.syncs), link.and_then(|link| link.out.as_ref()));
         let seconds = since.map_or(0, |since| since.elapsed().as_secs().max(1));
         let spec = self.spec();
         let node = spec.replicas.get(usize::from(view.index)).map(|r| r.node.clone());
         let node = node.unwrap_or_default();
         let verified = self.verified.lock().unwrap_or_else(PoisonError::into_inner);
         PeerStatus {
-            links: Vec::new(),
+            links: out.map(|out| out.links()).unwrap_or_default(),
             verified_ms: verified.get(&node).copied(),
             node,
             connection: connection(view.link),

@@ -1,6 +1,7 @@
 //! Two replicas in one process over loopback: replicate, lose, resync, compare bytes.
 
 mod faults;
+mod links;
 
 use super::*;
 use crate::aligned::AlignedBuf;
@@ -10,7 +11,8 @@ use crate::peers::Peers;
 use crm_proto::block::{DiskState, ReplicaSpec};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::sync::mpsc::{Receiver, channel};
+use std::time::{Duration, Instant};
 
 const KEY: &str = "000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f";
 
@@ -78,7 +80,7 @@ impl Node {
         let bus: Bus = Arc::new(move |event| drop(sender.send(event)));
         let attachment = crate::attach::open(&places, spec).unwrap();
         let volume = Volume::attach(spec.clone(), &places, attachment, bus).unwrap();
-        let peers = peers.unwrap_or_else(|| Peers::new(places.clone()));
+        let peers = peers.unwrap_or_else(|| Peers::new(places.clone()).unwrap());
         peers.join(&volume).unwrap();
         Self { places, spec: spec.clone(), peers, volume, events }
     }

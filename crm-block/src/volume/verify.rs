@@ -1,6 +1,6 @@
 //! Verification of a volume: compares all replicas piece by piece while the volume is in use.
 
-use super::{Here, Volume};
+use super::Volume;
 use crm_host::wall_ms;
 use crm_proto::block::VerifyStatus;
 use crm_replica::{Disk, Event, Found};
@@ -52,7 +52,7 @@ impl Volume {
             lost: 0,
             problem: None,
         });
-        let started = self.spawn("verify", move |volume| volume.run_verify(total));
+        let started = self.spawn(move |volume| volume.run_verify(total));
         started.inspect_err(|_| *verifying = None).map_err(|error| error.to_string())
     }
 
@@ -104,7 +104,7 @@ impl Volume {
         let mut core = self.lock();
         let id = core.id();
         core.comparisons.insert(id, reply);
-        self.drive(core, Some(Event::Verify { id, offset, len }), Here::Pool);
+        self.drive(core, Some(Event::Verify { id, offset, len }));
         let found = answer.recv_timeout(PIECE_LIMIT).ok().flatten();
         self.lock().comparisons.remove(&id);
         found

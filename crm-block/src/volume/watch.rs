@@ -4,7 +4,7 @@
 //! tick. A disk that is slow but ends requests, or parts of them, does not count as hanging.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Ticks for which requests may wait while their disk makes no progress at all.
 const WITHOUT_PROGRESS: u64 = 10;
@@ -20,8 +20,8 @@ pub(super) enum Lane {
 }
 
 /// The requests that are in progress.
-#[derive(Debug, Default)]
-pub(super) struct Watch(Mutex<State>);
+#[derive(Debug, Default, Clone)]
+pub(super) struct Watch(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -41,8 +41,8 @@ struct Requests {
 
 /// A request in progress. It ends when this is dropped.
 #[derive(Debug)]
-pub(super) struct Flight<'a> {
-    watch: &'a Watch,
+pub(super) struct Flight {
+    watch: Watch,
     lane: Lane,
     number: u64,
 }
@@ -60,7 +60,7 @@ impl Watch {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn begin(&self, lane: Lane) -> Flight<'_> {
+    pub(super) fn begin(&self, lane: Lane) -> Flight {
         let state = &mut *self.lock();
         let requests = &mut state.lanes[lane as usize];
         if requests.flying.is_empty() {
@@ -68,7 +68,7 @@ impl Watch {
         }
         state.next += 1;
         requests.flying.insert(state.next, state.tick);
-        Flight { watch: self, lane, number: state.next }
+        Flight { watch: self.clone(), lane, number: state.next }
     }
 
     pub(super) fn tick(&self) {
@@ -91,7 +91,13 @@ impl Watch {
     }
 }
 
-impl Flight<'_> {
+impl Flight {
+    /// Notes that the disk has done the request.
+    pub(super) fn finish(self) {
+        let state = &mut *self.watch.lock();
+        state.lanes[self.lane as usize].progress = state.tick;
+    }
+
     /// Notes that the disk has done the request, or a part of it.
     pub(super) fn progress(&self) {
         let state = &mut *self.watch.lock();
@@ -101,7 +107,7 @@ impl Flight<'_> {
     }
 }
 
-impl Drop for Flight<'_> {
+impl Drop for Flight {
     fn drop(&mut self) {
         self.watch.lock().lanes[self.lane as usize].flying.remove(&self.number);
     }
@@ -112,7 +118,7 @@ mod tests {
     use super::*;
 
     /// Returns the tick at which a request counts as hanging while `meanwhile` runs at each tick.
-    fn stalls_at(meanwhile: impl Fn(&Watch, &Flight<'_>)) -> Option<u64> {
+    fn stalls_at(meanwhile: impl Fn(&Watch, &Flight)) -> Option<u64> {
         let watch = Watch::default();
         (0..100).for_each(|_| watch.tick());
         let flight = watch.begin(Lane::Data);

@@ -18,15 +18,12 @@ use std::fs::{self, OpenOptions};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use std::sync::mpsc::Receiver;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::thread::JoinHandle;
 
 mod serve;
 mod wire;
 
-/// Number of threads that read requests, each on its own clone of the device. They pass the
-/// requests on and never wait for a disk.
-const THREADS: usize = 4;
 /// File system type in `/proc/mounts`.
 const TYPE: &str = "fuse.crm";
 const DEVICE: &str = "/dev/fuse";
@@ -36,6 +33,7 @@ pub(super) struct FuseFront {
     spec: FrontSpec,
     mount_point: PathBuf,
     keeper: KeeperHandle,
+    /// Only the first one is read. An earlier build has made more.
     channels: Vec<Arc<OwnedFd>>,
     session: Arc<Session>,
     /// Users open a loop device, not the file.
@@ -47,7 +45,8 @@ pub(super) struct FuseFront {
 struct State {
     /// `None` = closed, or without a loop device.
     loop_number: Option<u32>,
-    threads: Vec<JoinHandle<()>>,
+    /// It is disconnected when the mount is served no longer. `None` = closed.
+    served: Option<Receiver<()>>,
 }
 
 impl std::fmt::Debug for FuseFront {
@@ -74,7 +73,7 @@ impl FuseFront {
         if mounts::at(&mount_point)?.is_some() {
             return Err(FrontError::Busy { device: mount_point });
         }
-        let channels = mount_session(&mount_point, &spec, under_loop)?;
+        let channels = vec![mount_session(&mount_point, &spec, under_loop)?];
         let session = Session::new(spec.size_bytes, target, under_loop, false);
         let front = Self::serving(spec, mount_point, channels, session, keeper)?;
         match front.attach_and_show() {
@@ -106,8 +105,7 @@ impl FuseFront {
         let Some(first) = channels.first() else {
             return Err(FrontError::OtherVolume { label: label(&spec) });
         };
-        // Ask before the reader threads start: they would otherwise take requests that are then
-        // repeated.
+        // Ask before reading starts: requests would otherwise be taken and then repeated.
         if let Err(error) = rustix::io::write(first, &wire::resend()) {
             force_unmount(&mount_point);
             return Err(step("ask for requests in flight", &mount_point)(error));
@@ -132,7 +130,7 @@ impl FuseFront {
         Ok(front)
     }
 
-    /// Starts the reader threads.
+    /// Starts to serve the mount.
     fn serving(
         spec: FrontSpec,
         mount_point: PathBuf,
@@ -142,15 +140,10 @@ impl FuseFront {
     ) -> Result<Self, FrontError> {
         let under_loop = session.under_loop();
         let session = Arc::new(session);
-        let mut threads = Vec::new();
-        for (index, channel) in channels.iter().enumerate() {
-            let session = Arc::clone(&session);
-            let channel = Arc::clone(channel);
-            let builder = std::thread::Builder::new().name(format!("fuse{index}-{}", spec.name));
-            let thread = builder.spawn(move || session.serve(&channel));
-            threads.push(thread.map_err(step("start a thread for", &mount_point))?);
-        }
-        let state = Mutex::new(State { loop_number: None, threads });
+        let first =
+            channels.first().ok_or_else(|| FrontError::OtherVolume { label: label(&spec) })?;
+        let served = session.serve(&spec.name, first).map_err(step("serve", &mount_point))?;
+        let state = Mutex::new(State { loop_number: None, served: Some(served) });
         Ok(Self { spec, mount_point, keeper: keeper.clone(), channels, session, under_loop, state })
     }
 
@@ -231,13 +224,22 @@ impl Front for FuseFront {
         loopdev::grow(loop_number)
     }
 
+    fn let_go(&self) {
+        // The threads of an earlier build would spin on a descriptor that does not block.
+        if let Some(Err(error)) =
+            self.channels.first().map(|fd| rustix::io::ioctl_fionbio(fd, false))
+        {
+            tracing::debug!(%error, "/dev/fuse still does not block");
+        }
+    }
+
     fn close(&self) -> Result<(), FrontError> {
         let mut state = self.lock();
         if let Some(loop_number) = state.loop_number {
             loopdev::detach(loop_number, &self.spec.device)?;
             state.loop_number = None;
         }
-        if state.threads.is_empty() {
+        if state.served.is_none() {
             return Ok(());
         }
         if !self.under_loop {
@@ -255,11 +257,7 @@ impl Front for FuseFront {
             Ok(()) | Err(Errno::EINVAL) => {}
             Err(_somebody_looks_into_it) => force_unmount(&self.mount_point),
         }
-        for thread in state.threads.drain(..) {
-            if thread.join().is_err() {
-                tracing::error!(volume = self.spec.name, "a front-end thread had panicked");
-            }
-        }
+        state.served.take().into_iter().flatten().for_each(drop);
         drop(state);
         fs::remove_dir(&self.mount_point).map_err(step("remove", &self.mount_point))
     }
@@ -269,13 +267,12 @@ fn mounts_dir(run_dir: &Path) -> PathBuf {
     run_dir.join("fuse")
 }
 
-/// Mounts the file system, answers the kernel's first request, and clones the device for each
-/// thread.
+/// Mounts the file system, and answers the kernel's first request.
 fn mount_session(
     mount_point: &Path,
     spec: &FrontSpec,
     under_loop: bool,
-) -> Result<Vec<Arc<OwnedFd>>, FrontError> {
+) -> Result<Arc<OwnedFd>, FrontError> {
     let first = open_device()?;
     let options = format!(
         "fd={},rootmode=40000,user_id=0,group_id=0,max_read={}",
@@ -287,25 +284,7 @@ fn mount_session(
         .map_err(step("mount", mount_point))?;
     let outcome =
         serve::greet(&first, under_loop).map_err(step("greet the kernel for", mount_point));
-    match outcome.and_then(|()| clones(first)) {
-        Ok(channels) => Ok(channels),
-        Err(error) => {
-            force_unmount(mount_point);
-            Err(error)
-        }
-    }
-}
-
-fn clones(first: OwnedFd) -> Result<Vec<Arc<OwnedFd>>, FrontError> {
-    let first = Arc::new(first);
-    let mut channels = vec![Arc::clone(&first)];
-    for _ in 1..THREADS {
-        let fresh = open_device()?;
-        let cloned = super::sys::fuse_clone(fresh.as_fd(), first.as_fd());
-        cloned.map_err(step("clone", Path::new(DEVICE)))?;
-        channels.push(Arc::new(fresh));
-    }
-    Ok(channels)
+    outcome.map(|()| Arc::new(first)).inspect_err(|_| force_unmount(mount_point))
 }
 
 fn open_device() -> Result<OwnedFd, FrontError> {

@@ -1,15 +1,18 @@
-//! Threads that read the kernel's requests from `/dev/fuse`, and the replies, which may be sent
-//! from any thread.
+//! Reads the kernel's requests from `/dev/fuse` on an event loop. The replies may be sent from any
+//! thread.
 
-use super::super::{Buffer, Io, Target, mark_io_thread};
+use super::super::{Buffer, Io, Target};
 use super::wire::{self, Call, HEAD_BYTES, Request};
 use crate::aligned::AlignedBuf;
+use crate::loops::{Handle, Lane, Next, Source, Why};
 use nix::libc::{EINVAL, EIO, ENOENT, ENOSPC, ENOSYS};
 use rustix::io::Errno;
+use std::cell::RefCell;
 use std::io::{self, IoSlice, IoSliceMut};
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::mpsc::{Receiver, Sender, channel};
 
 /// Largest payload that is copied out of the receive buffer, in bytes. For larger ones the receive
 /// buffer itself is passed on. A copy of this size takes about 5 microseconds; a spare buffer of 1
@@ -18,7 +21,33 @@ const COPY_BYTES: usize = 64 << 10;
 /// Unit of the offsets and lengths that a volume accepts, in bytes.
 const UNIT: u64 = 512;
 
-/// State that the threads of a mount share.
+/// Largest number of requests, and of their bytes, that are taken in one turn of the loop.
+const TURN: (usize, usize) = (64, 256 << 10);
+
+thread_local! {
+    /// The kernel wants room for the largest request at each read. All mounts of a loop share it.
+    static PAYLOAD: RefCell<AlignedBuf> = RefCell::new(receive_buffer());
+}
+
+/// A mount on its event loop.
+struct Reader {
+    session: Arc<Session>,
+    channel: Arc<OwnedFd>,
+    handle: Handle,
+    _serving: Sender<()>,
+}
+
+impl Source for Reader {
+    fn run(&mut self, _: Why) -> Next {
+        if PAYLOAD.with_borrow_mut(|payload| self.session.take_requests(&self.channel, payload)) {
+            return Next::Nothing;
+        }
+        self.handle.unwatch(&self.channel);
+        Next::End
+    }
+}
+
+/// The state of a mount.
 pub(super) struct Session {
     size_bytes: AtomicU64,
     target: Arc<dyn Target>,
@@ -56,29 +85,45 @@ impl Session {
         self.under_loop
     }
 
-    /// Reads requests from `channel` until the mount is gone.
-    pub(super) fn serve(&self, channel: &Arc<OwnedFd>) {
-        mark_io_thread();
-        let mut head = [0; HEAD_BYTES];
-        let mut payload = receive_buffer();
-        loop {
-            let mut slices = [IoSliceMut::new(&mut head), IoSliceMut::new(&mut payload)];
+    /// Serves `fd` until the mount is gone. The result is disconnected then.
+    pub(super) fn serve(
+        self: &Arc<Self>,
+        volume: &str,
+        fd: &Arc<OwnedFd>,
+    ) -> io::Result<Receiver<()>> {
+        let (handle, (_serving, served)) = (Lane::of(volume).handle()?, channel());
+        rustix::io::ioctl_fionbio(fd, true)?;
+        handle.watch(fd, 0)?;
+        let (session, channel) = (Arc::clone(self), Arc::clone(fd));
+        handle.start(Reader { session, channel, handle: handle.clone(), _serving });
+        Ok(served)
+    }
+
+    /// Starts the requests that wait. Returns whether the mount is still there.
+    fn take_requests(&self, channel: &Arc<OwnedFd>, payload: &mut AlignedBuf) -> bool {
+        let (mut head, mut bytes) = ([0; HEAD_BYTES], 0);
+        for _ in 0..TURN.0 {
+            let mut slices = [IoSliceMut::new(&mut head), IoSliceMut::new(payload)];
             let len = match rustix::io::readv(channel, &mut slices) {
                 Ok(len) => len,
                 // ENOENT: the request was interrupted before it was read
-                Err(Errno::INTR | Errno::AGAIN | Errno::NOENT) => continue,
-                Err(Errno::NODEV | Errno::CONNABORTED) => return,
+                Err(Errno::INTR | Errno::AGAIN | Errno::NOENT) => break,
+                Err(Errno::NODEV | Errno::CONNABORTED) => return false,
                 Err(error) => {
                     tracing::error!(%error, "read /dev/fuse");
-                    return;
+                    return false;
                 }
             };
-            let Some(request) = wire::parse(&head, len) else {
-                tracing::error!(len, "cannot read a request of the kernel");
-                continue;
-            };
-            self.handle(channel, request, &mut payload);
+            match wire::parse(&head, len) {
+                Some(request) => self.handle(channel, request, payload),
+                None => tracing::error!(len, "cannot read a request of the kernel"),
+            }
+            bytes += len;
+            if bytes >= TURN.1 {
+                break;
+            }
         }
+        true
     }
 
     fn handle(&self, channel: &Arc<OwnedFd>, request: Request, payload: &mut AlignedBuf) {

@@ -20,10 +20,9 @@
 //!    after it had started.
 
 use super::super::Buffer;
+use super::client::Client;
 use super::request::Request;
 use std::collections::BTreeMap;
-use std::io::{self, IoSlice, Write};
-use std::os::unix::net::UnixStream;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 pub(super) const REPLY_MAGIC: u32 = 0x6744_6698;
@@ -44,7 +43,7 @@ struct Work {
     request: Request,
     data: Option<Buffer>,
     /// Connection for the reply.
-    client: Arc<Mutex<UnixStream>>,
+    client: Arc<Client>,
     /// No later request changes bytes in its range.
     is_last: bool,
 }
@@ -71,7 +70,7 @@ impl InFlight {
         self: &Arc<Self>,
         request: Request,
         data: Option<Buffer>,
-        client: &Arc<Mutex<UnixStream>>,
+        client: &Arc<Client>,
     ) -> Option<Reply> {
         let new = Work { request, data, client: Arc::clone(client), is_last: true };
         let mut table = self.lock();
@@ -99,19 +98,15 @@ pub(super) struct Reply {
 
 impl Reply {
     /// Sends the reply to the request, or to the repetition that joined it. `error` is 0 or an
-    /// error number of the protocol.
-    pub(super) fn send(mut self, error: i32, payload: &[u8]) {
+    /// error number of the protocol. `payload` is a buffer, and how many of its bytes to send.
+    pub(super) fn send(mut self, error: i32, payload: Option<(Buffer, usize)>) {
         self.sent = true;
         let Some(work) = self.in_flight.lock().works.remove(&self.id) else { return };
         let mut head = [0; 16];
         head[..4].copy_from_slice(&REPLY_MAGIC.to_be_bytes());
         head[4..8].copy_from_slice(&error.to_be_bytes());
         head[8..].copy_from_slice(&work.request.cookie);
-        let mut socket = work.client.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Err(error) = write_all(&mut socket, &head, payload) {
-            // The kernel repeats the request over the next connection.
-            tracing::debug!(%error, "NBD reply");
-        }
+        work.client.send(&head, payload);
     }
 }
 
@@ -122,13 +117,4 @@ impl Drop for Reply {
             tracing::error!("a request was dropped, not completed");
         }
     }
-}
-
-fn write_all(socket: &mut UnixStream, head: &[u8], payload: &[u8]) -> io::Result<()> {
-    let written = socket.write_vectored(&[IoSlice::new(head), IoSlice::new(payload)])?;
-    if written < head.len() {
-        socket.write_all(&head[written..])?;
-        return socket.write_all(payload);
-    }
-    socket.write_all(&payload[written - head.len()..])
 }

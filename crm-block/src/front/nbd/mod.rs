@@ -7,18 +7,20 @@ use super::node::{self, KernelDevice};
 use super::{
     Front, FrontSpec, KeeperHandle, Means, Record, Target, identity, label, pause, run_dir,
 };
+use crate::loops::Lane;
 use netlink::{Netlink, Wish};
 use nix::errno::Errno;
-use serve::End;
+use serve::{End, Export};
 use std::fs;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::thread::JoinHandle;
 
+mod client;
 mod in_flight;
 mod netlink;
 mod request;
@@ -44,8 +46,35 @@ pub(super) struct NbdFront {
     device: KernelDevice,
     keeper: KeeperHandle,
     closing: Arc<AtomicBool>,
-    /// `None` = closed.
-    thread: Mutex<Option<JoinHandle<()>>>,
+    /// It is disconnected when the last connection has ended. `None` = closed.
+    served: Mutex<Option<Receiver<()>>>,
+}
+
+/// Keeps a device connected until it is closed.
+struct Server {
+    index: u32,
+    identity: String,
+    export: Export,
+    closing: Arc<AtomicBool>,
+    _serving: Sender<()>,
+}
+
+impl Server {
+    fn serve(self, connection: UnixStream) -> io::Result<()> {
+        serve::start(connection, self.export.clone(), move |end| {
+            if end == End::Disconnect || self.closing.load(Ordering::SeqCst) {
+                return;
+            }
+            // A request took longer than the timeout, and the kernel has dropped the connection.
+            let index = self.index;
+            let lost = move |error: io::Error| tracing::error!(index, %error, "NBD device is lost");
+            let again = move || {
+                let fresh = reconnect(index, &self.identity).map_err(io::Error::other);
+                fresh.and_then(|fresh| self.serve(fresh)).unwrap_or_else(lost);
+            };
+            crate::workers::run(again).unwrap_or_else(lost);
+        })
+    }
 }
 
 /// Returns whether this kernel has NBD. Tries to load the module first.
@@ -112,34 +141,18 @@ impl NbdFront {
         let closing = Arc::new(AtomicBool::new(false));
         let identity = identity(&run_dir(), &spec.name)?;
         let name = format!("nbd{index}");
-        let size_bytes = spec.size_bytes;
-        let flag = Arc::clone(&closing);
-        let body = move || {
-            let mut connection = connection;
-            let in_flight = Arc::default();
-            while serve::serve(&connection, size_bytes, target.as_ref(), &in_flight) == End::Broken
-                && !flag.load(Ordering::SeqCst)
-            {
-                // A request took longer than the timeout, and the kernel has dropped the
-                // connection.
-                match reconnect(index, &identity) {
-                    Ok(fresh) => connection = fresh,
-                    Err(error) => {
-                        tracing::error!(index, %error, "NBD device is lost");
-                        return;
-                    }
-                }
-            }
-        };
-        let builder = std::thread::Builder::new().name(name.clone());
-        let thread = builder.spawn(body).map_err(step("start a thread for", Path::new(&name)))?;
+        let (lane, in_flight, (_serving, served)) =
+            (Lane::of(&spec.name), Arc::default(), channel());
+        let export = Export { lane, size_bytes: spec.size_bytes, target, in_flight };
+        let server = Server { index, identity, export, closing: Arc::clone(&closing), _serving };
+        server.serve(connection).map_err(step("serve", Path::new(&name)))?;
         Ok(Self {
             spec,
             index,
             device: KernelDevice { name, major: node::NBD_MAJOR, minor: 0 },
             keeper: keeper.clone(),
             closing,
-            thread: Mutex::new(Some(thread)),
+            served: Mutex::new(Some(served)),
         }
         .with_numbers())
     }
@@ -183,8 +196,8 @@ impl Front for NbdFront {
     }
 
     fn close(&self) -> Result<(), FrontError> {
-        let mut thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner);
-        if thread.is_none() {
+        let mut served = self.served.lock().unwrap_or_else(PoisonError::into_inner);
+        if served.is_none() {
             return Ok(());
         }
         let claim = self.device.claim(&self.spec.device)?;
@@ -194,9 +207,7 @@ impl Front for NbdFront {
         drop(claim);
         node::remove_node(&self.spec.device)?;
         self.keeper.withdraw(&label(&self.spec)).map_err(FrontError::Keeper)?;
-        if thread.take().is_some_and(|thread| thread.join().is_err()) {
-            tracing::error!(volume = self.spec.name, "the front-end thread had panicked");
-        }
+        served.take().into_iter().flatten().for_each(drop);
         Ok(())
     }
 }

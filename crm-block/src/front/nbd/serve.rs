@@ -1,17 +1,23 @@
 //! The server side of an NBD connection: the transmission phase of the protocol, with simple
 //! replies.
 
-use super::super::{Buffer, Completion, Io, Target, mark_io_thread};
+use super::super::{Buffer, Completion, Io, Target};
+use super::client::Client;
 use super::in_flight::{InFlight, Reply};
 use super::request::{DISCONNECT, FLUSH, READ, REQUEST_BYTES, Request, TRIM, WRITE, WRITE_ZEROES};
 use crate::aligned::AlignedBuf;
+use crate::loops::{Interest, Lane, Next, Source, Why};
+use crate::stream::{Inlet, fill};
 use nix::libc::{EINVAL, EIO, ENOMEM, ENOSPC, EOPNOTSUPP, EPERM};
-use std::io::{self, Read};
+use std::io;
 use std::os::unix::net::UnixStream;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+use std::sync::mpsc::channel;
 
 /// Largest request that is accepted, in bytes. The queue limit is far lower.
 const MAX_IO: u32 = 32 << 20;
+/// No request is read while this many bytes of replies wait for the client.
+const MOST_WAITING: usize = 64 << 20;
 const FLAG_FUA: u16 = 1;
 
 /// Server flags of `linux/nbd.h`: has-flags, flush, FUA, trim, write-zeroes.
@@ -26,59 +32,124 @@ pub(super) enum End {
     Broken,
 }
 
-/// Serves `connection` until it ends.
-pub(super) fn serve(
-    connection: &UnixStream,
-    size_bytes: u64,
-    target: &dyn Target,
-    in_flight: &Arc<InFlight>,
-) -> End {
-    mark_io_thread();
-    let replies = match connection.try_clone() {
-        Ok(clone) => Arc::new(Mutex::new(clone)),
-        Err(error) => {
-            tracing::error!(%error, "NBD connection");
-            return End::Broken;
+/// What the connections to one device share.
+#[derive(Clone)]
+pub(super) struct Export {
+    pub(super) lane: Lane,
+    pub(super) size_bytes: u64,
+    pub(super) target: Arc<dyn Target>,
+    pub(super) in_flight: Arc<InFlight>,
+}
+
+/// Has the event loop serve `connection`. `ended` runs there when it has ended.
+pub(super) fn start(
+    connection: UnixStream,
+    export: Export,
+    ended: impl FnOnce(End) + Send + 'static,
+) -> io::Result<()> {
+    let handle = export.lane.handle()?;
+    connection.set_nonblocking(true)?;
+    handle.watch(&connection, 0)?;
+    handle.start(Server {
+        export,
+        client: Arc::new(Client::new(connection, handle.clone())),
+        inlet: Inlet::default(),
+        head: [0; REQUEST_BYTES],
+        write: None,
+        at: 0,
+        interest: Interest::Read,
+        ended: Some(Box::new(ended)),
+    });
+    Ok(())
+}
+
+/// Serves `connection`, and waits until it has ended.
+pub(super) fn serve(connection: &UnixStream, export: Export) -> io::Result<End> {
+    let (sender, ended) = channel();
+    start(connection.try_clone()?, export, move |end| {
+        if sender.send(end).is_err() {
+            tracing::debug!("nobody waits for the end of an NBD connection");
         }
-    };
-    let mut reader = connection;
-    let mut head = [0; REQUEST_BYTES];
-    loop {
-        if let Err(error) = reader.read_exact(&mut head) {
-            tracing::debug!(%error, "NBD connection ended");
-            return End::Broken;
-        }
-        let Some(request) = Request::parse(&head) else {
-            tracing::error!("NBD request without its magic");
-            return End::Broken;
-        };
-        if request.command == DISCONNECT {
-            return End::Disconnect;
-        }
-        let data = match payload(reader, request) {
-            Ok(data) => data,
+    })?;
+    ended.recv().map_err(io::Error::other)
+}
+
+struct Server {
+    export: Export,
+    client: Arc<Client>,
+    inlet: Inlet,
+    head: [u8; REQUEST_BYTES],
+    /// The write whose payload is being read.
+    write: Option<(Request, AlignedBuf)>,
+    /// Bytes of the header or the payload that have been read.
+    at: usize,
+    interest: Interest,
+    ended: Option<Box<dyn FnOnce(End) + Send>>,
+}
+
+impl Source for Server {
+    fn run(&mut self, why: Why) -> Next {
+        let end = match self.turn(why) {
+            Ok(true) => return Next::Nothing,
+            Ok(false) => End::Disconnect,
             Err(error) => {
                 tracing::debug!(%error, "NBD connection ended");
-                return End::Broken;
+                End::Broken
             }
         };
-        if let Some(reply) = in_flight.add(request, data.clone(), &replies) {
-            handle(request, data, reply, size_bytes, target);
-        }
+        self.client.end();
+        self.ended.take().into_iter().for_each(|ended| ended(end));
+        Next::End
     }
 }
 
-/// Reads the payload of a write.
-fn payload(mut reader: &UnixStream, request: Request) -> io::Result<Option<Buffer>> {
-    let Request { command, len, .. } = request;
-    match command {
-        READ | WRITE if len > MAX_IO => Err(io::ErrorKind::InvalidData.into()),
-        WRITE => {
-            let mut data = AlignedBuf::scratch(usize::try_from(len).map_err(io::Error::other)?);
-            reader.read_exact(&mut data)?;
-            Ok(Some(Arc::new(data)))
+impl Server {
+    /// Returns false when the client has disconnected.
+    fn turn(&mut self, why: Why) -> io::Result<bool> {
+        if why != Why::Woken && self.interest != Interest::Write && !self.take_requests()? {
+            return Ok(false);
         }
-        _ => Ok(None),
+        let interest = match self.client.flush()? {
+            0 => Interest::Read,
+            1..MOST_WAITING => Interest::Both,
+            MOST_WAITING.. => Interest::Write,
+        };
+        if std::mem::replace(&mut self.interest, interest) != interest {
+            self.client.handle.rewatch(&self.client.socket, 0, interest)?;
+        }
+        Ok(true)
+    }
+
+    fn take_requests(&mut self) -> io::Result<bool> {
+        self.inlet.begin_turn();
+        let mut from = self.inlet.of(&self.client.socket);
+        loop {
+            let part = self.write.as_mut().map_or(&mut self.head[..], |(_, data)| data);
+            if !fill(&mut from, part, &mut self.at)? {
+                return Ok(true);
+            }
+            let (request, data) = if let Some((request, data)) = self.write.take() {
+                (request, Some(Arc::new(data)))
+            } else {
+                let request = Request::parse(&self.head).ok_or(io::ErrorKind::InvalidData)?;
+                match request.command {
+                    DISCONNECT => return Ok(false),
+                    READ | WRITE if request.len > MAX_IO => {
+                        return Err(io::ErrorKind::InvalidData.into());
+                    }
+                    WRITE => {
+                        let len = usize::try_from(request.len).map_err(io::Error::other)?;
+                        self.write = Some((request, AlignedBuf::scratch(len)));
+                        continue;
+                    }
+                    _ => (request, None),
+                }
+            };
+            let Export { size_bytes, target, in_flight, lane: _ } = &self.export;
+            if let Some(reply) = in_flight.add(request, data.clone(), &self.client) {
+                handle(request, data, reply, *size_bytes, target.as_ref());
+            }
+        }
     }
 }
 
@@ -91,17 +162,17 @@ fn handle(
     target: &dyn Target,
 ) {
     let Request { flags, command, offset, len, cookie: _ } = request;
-    let Ok(bytes) = usize::try_from(len) else { return reply.send(EINVAL, &[]) };
+    let Ok(bytes) = usize::try_from(len) else { return reply.send(EINVAL, None) };
     // Clients other than the kernel may not use the units of a volume.
     let whole = |number: u64| number.is_multiple_of(512);
     if !(whole(offset) && whole(u64::from(len))) {
-        return reply.send(EINVAL, &[]);
+        return reply.send(EINVAL, None);
     }
     // The volume may have grown since the connection was made.
     let size = size_bytes.max(target.size_bytes());
     let fits = offset.checked_add(u64::from(len)).is_some_and(|end| end <= size);
     if !fits {
-        return reply.send(ENOSPC, &[]);
+        return reply.send(ENOSPC, None);
     }
     let range = u64::from(len);
     let fua = flags & FLAG_FUA != 0;
@@ -111,7 +182,7 @@ fn handle(
         (FLUSH, _) => Io::Flush,
         (TRIM, _) => Io::Discard { offset, len: range, fua },
         (WRITE_ZEROES, _) => Io::Zero { offset, len: range, fua },
-        _ => return reply.send(EINVAL, &[]),
+        _ => return reply.send(EINVAL, None),
     };
     target.submit(io, completion(reply, if command == READ { bytes } else { 0 }));
 }
@@ -119,11 +190,11 @@ fn handle(
 fn completion(reply: Reply, read_bytes: usize) -> Completion {
     Box::new(move |outcome: io::Result<Option<Buffer>>| match outcome {
         Ok(Some(data)) if read_bytes > 0 && data.len() >= read_bytes => {
-            reply.send(0, &data[..read_bytes]);
+            reply.send(0, Some((data, read_bytes)));
         }
-        Ok(_) if read_bytes == 0 => reply.send(0, &[]),
-        Ok(_) => reply.send(EIO, &[]),
-        Err(error) => reply.send(code(&error), &[]),
+        Ok(_) if read_bytes == 0 => reply.send(0, None),
+        Ok(_) => reply.send(EIO, None),
+        Err(error) => reply.send(code(&error), None),
     })
 }
 

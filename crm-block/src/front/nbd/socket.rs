@@ -5,7 +5,8 @@
 
 use super::super::error::{FrontError, step};
 use super::super::{Front, FrontSpec, KeeperHandle, Means, Record, Target, label, pause, run_dir};
-use super::serve;
+use super::serve::{self, Export};
+use crate::loops::Lane;
 use std::fs;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::Shutdown;
@@ -92,10 +93,12 @@ impl SocketFront {
             .map_err(step("guard", &path))?;
         let mine = listener.try_clone().map_err(step("share", &path))?;
         let users = Arc::new(Users::default());
-        let (theirs, size_bytes) = (Arc::clone(&users), spec.size_bytes);
+        let (theirs, lane) = (Arc::clone(&users), Lane::of(&spec.name));
+        let export =
+            Export { lane, size_bytes: spec.size_bytes, target, in_flight: Arc::default() };
         let builder = std::thread::Builder::new().name(format!("nbd-{}", spec.name));
         let thread = builder
-            .spawn(move || accept(&listener, &theirs, size_bytes, &target))
+            .spawn(move || accept(&listener, &theirs, &export))
             .map_err(step("start a thread for", &path))?;
         let record = Record { spec: spec.clone(), means: Means::Socket };
         record.deposit(keeper, &[])?;
@@ -143,7 +146,7 @@ impl Front for SocketFront {
     }
 }
 
-fn accept(listener: &UnixListener, users: &Arc<Users>, size_bytes: u64, target: &Arc<dyn Target>) {
+fn accept(listener: &UnixListener, users: &Arc<Users>, export: &Export) {
     loop {
         let stream = match listener.accept() {
             Ok((stream, _)) => stream,
@@ -156,20 +159,17 @@ fn accept(listener: &UnixListener, users: &Arc<Users>, size_bytes: u64, target: 
                 continue;
             }
         };
-        if let Err(error) = admit(stream, users, size_bytes, target) {
+        if let Err(error) = admit(stream, users, export) {
             tracing::warn!(%error, "NBD socket");
         }
     }
 }
 
-fn admit(
-    stream: UnixStream,
-    users: &Arc<Users>,
-    size_bytes: u64,
-    target: &Arc<dyn Target>,
-) -> io::Result<()> {
+fn admit(stream: UnixStream, users: &Arc<Users>, export: &Export) -> io::Result<()> {
     let kept = stream.try_clone()?;
-    let (own, target) = (Arc::clone(users), Arc::clone(target));
+    // The table of requests is new for each connection, so a request that the client repeats on its
+    // next connection is started again.
+    let (own, export) = (Arc::clone(users), Export { in_flight: Arc::default(), ..export.clone() });
     let mut state = users.lock();
     if state.closed {
         return Ok(());
@@ -178,12 +178,9 @@ fn admit(
     state.next += 1;
     state.threads.retain(|thread| !thread.is_finished());
     let thread = std::thread::Builder::new().name("nbd-user".to_owned()).spawn(move || {
-        match greet(&stream, size_bytes) {
+        match greet(&stream, export.size_bytes) {
             Ok(true) => {
-                // The table of requests is new for each connection, so a request that the client
-                // repeats on its next connection is started again.
-                let in_flight = Arc::default();
-                let end = serve::serve(&stream, size_bytes, target.as_ref(), &in_flight);
+                let end = serve::serve(&stream, export);
                 tracing::debug!(?end, "NBD user");
             }
             Ok(false) => {}

@@ -15,8 +15,8 @@ use std::fs::{self, File, OpenOptions};
 use std::hash::Hasher;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
-use std::thread::JoinHandle;
+use std::sync::mpsc::Receiver;
+use std::sync::{Arc, Mutex, PoisonError};
 
 mod control;
 mod serve;
@@ -32,8 +32,8 @@ pub(super) struct UblkFront {
     spec: FrontSpec,
     number: u32,
     keeper: KeeperHandle,
-    /// `None` = closed.
-    thread: Mutex<Option<JoinHandle<()>>>,
+    /// It is disconnected when the queue has ended. `None` = closed.
+    served: Mutex<Option<Receiver<io::Result<()>>>>,
 }
 
 /// Returns whether this kernel has ublk. Tries to load the module first.
@@ -89,14 +89,10 @@ impl UblkFront {
         mark(number)?;
         let path = character_device(number)?;
         let device = until_not_busy(|| open(&path))?;
-        let (ready, started) = mpsc::channel();
-        let target = Arc::clone(target);
-        let builder = std::thread::Builder::new().name(format!("ublk{number}"));
-        let thread = builder.spawn(move || serve::serve(device, &target, &ready));
-        let thread = thread.map_err(step("start a thread for", &path))?;
+        let served = serve::serve(&spec.name, device, target).map_err(step("serve", &path))?;
         let gone = |_| io::Error::from(io::ErrorKind::BrokenPipe);
-        started.recv().map_err(gone).flatten().map_err(step("serve", &path))?;
-        Ok(Self { spec, number, keeper: keeper.clone(), thread: Mutex::new(Some(thread)) })
+        served.recv().map_err(gone).flatten().map_err(step("serve", &path))?;
+        Ok(Self { spec, number, keeper: keeper.clone(), served: Mutex::new(Some(served)) })
     }
 
     fn start_and_show(&self, control: &mut Control) -> Result<(), FrontError> {
@@ -126,8 +122,8 @@ impl Front for UblkFront {
     }
 
     fn close(&self) -> Result<(), FrontError> {
-        let mut thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner);
-        if thread.is_none() {
+        let mut served = self.served.lock().unwrap_or_else(PoisonError::into_inner);
+        if served.is_none() {
             return Ok(());
         }
         let claim = self.block_device()?.claim(&self.spec.device)?;
@@ -135,9 +131,7 @@ impl Front for UblkFront {
         control.stop(self.number)?;
         drop(claim);
         node::remove_node(&self.spec.device)?;
-        if thread.take().is_some_and(|thread| thread.join().is_err()) {
-            tracing::error!(volume = self.spec.name, "the front-end thread had panicked");
-        }
+        served.take().into_iter().flatten().for_each(drop);
         control.delete(self.number)?;
         self.keeper.withdraw(&label(&self.spec)).map_err(FrontError::Keeper)
     }

@@ -1,17 +1,17 @@
-//! The queue thread of a ublk device: fetches requests, passes them to the volume and commits the
-//! results.
+//! The queue of a ublk device, on its event loop: fetches requests, passes them to the volume and
+//! commits the results.
 
-use super::super::{Buffer, Completion, Io, Target, mark_io_thread};
+use super::super::{Buffer, Completion, Io, Target};
 use super::control::DEPTH;
 use super::sys::{Descriptor, Event, Queue};
 use crate::aligned::AlignedBuf;
+use crate::loops::{Lane, Mailbox, Next, Source, Why};
 use nix::libc::{EINVAL, EIO, EOPNOTSUPP};
 use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io;
 use std::os::unix::fs::FileExt;
-use std::os::unix::net::UnixStream;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, Sender, channel};
 
 /// Offset of the requests' data in the character device. The tag is added in bits 25 and up.
 const DATA_OFFSET: u64 = 0x8000_0000;
@@ -19,48 +19,49 @@ const TAG_SHIFT: u32 = 25;
 const SECTOR: u64 = 512;
 const FLAG_FUA: u32 = 1 << 13;
 
-/// Serves the device until the kernel stops it. Sends one message to `ready`: that requests can be
-/// served, or why not.
-pub(super) fn serve(device: File, target: &Arc<dyn Target>, ready: &mpsc::Sender<io::Result<()>>) {
-    mark_io_thread();
-    let server = Server::new(device, target);
-    let started = server.and_then(|mut server| server.fetch_all().map(|()| server));
-    match started {
-        Ok(mut server) => {
-            if ready.send(Ok(())).is_ok()
-                && let Err(error) = server.run()
-            {
-                tracing::error!(%error, "ublk queue");
-            }
-        }
-        Err(error) => {
-            if let Err(error) = ready.send(Err(error)) {
-                tracing::error!(%error, "no thread waits for the ublk queue");
-            }
-        }
-    }
+/// Serves the device until the kernel stops it. The result gets one message: that requests can be
+/// served, or why not. It is disconnected when the device has been closed.
+pub(super) fn serve(
+    volume: &str,
+    device: File,
+    target: &Arc<dyn Target>,
+) -> io::Result<Receiver<io::Result<()>>> {
+    let (queue, outcomes) =
+        (Queue::new(device.try_clone()?, DEPTH)?, Outcomes::new(Lane::of(volume))?);
+    let (handle, (news, served)) = (outcomes.handle.clone(), channel());
+    let (device, target, done, events) =
+        (Arc::new(device), Arc::clone(target), Vec::new(), Vec::new());
+    handle.start(Served(Some(Server {
+        queue,
+        device,
+        target,
+        outcomes,
+        done,
+        events,
+        alive: None,
+        news,
+    })));
+    Ok(served)
 }
 
-/// Results of completed requests, for the queue thread.
-struct Outcomes {
-    list: Mutex<Vec<(u16, i32)>>,
-    /// The queue thread is waiting or about to wait, and must be woken.
-    sleeping: AtomicBool,
-    wake: UnixStream,
-}
+/// The tag and the result of each request that has ended.
+type Outcomes = Mailbox<(u16, i32)>;
 
-impl Outcomes {
-    fn push(&self, tag: u16, result: i32) {
-        self.list.lock().unwrap_or_else(PoisonError::into_inner).push((tag, result));
-        if self.sleeping.swap(false, Ordering::SeqCst)
-            && let Err(error) = (&self.wake).write_all(&[1])
-        {
-            tracing::error!(%error, "wake the ublk queue");
+/// `None` = it has ended.
+struct Served(Option<Server>);
+
+impl Source for Served {
+    fn run(&mut self, _: Why) -> Next {
+        let ended = |server: &mut Server| {
+            server.turn().inspect_err(|error| tracing::error!(%error, "ublk queue")).unwrap_or(true)
+        };
+        let Some(server) = self.0.take_if(ended) else { return Next::Nothing };
+        server.outcomes.handle.unwatch(server.queue.fd());
+        // Closing the device may wait for the kernel.
+        if let Err(error) = crate::workers::run(move || drop(server)) {
+            tracing::debug!(%error, "the loop has closed a ublk device itself");
         }
-    }
-
-    fn take(&self) -> Vec<(u16, i32)> {
-        std::mem::take(&mut *self.list.lock().unwrap_or_else(PoisonError::into_inner))
+        Next::End
     }
 }
 
@@ -69,66 +70,40 @@ struct Server {
     device: Arc<File>,
     target: Arc<dyn Target>,
     outcomes: Arc<Outcomes>,
-    /// Number of tags that the kernel has not aborted.
-    alive: u16,
-    /// The other end of `outcomes.wake`.
-    woken: UnixStream,
+    done: Vec<(u16, i32)>,
+    events: Vec<Event>,
+    /// Number of tags that the kernel has not aborted; `None` = none has been fetched yet.
+    alive: Option<u16>,
+    /// It is dropped last.
+    news: Sender<io::Result<()>>,
 }
 
 impl Server {
-    fn new(device: File, target: &Arc<dyn Target>) -> io::Result<Self> {
-        let queue = Queue::new(device.try_clone()?, DEPTH)?;
-        let (woken, wake) = UnixStream::pair()?;
-        woken.set_nonblocking(true)?;
-        let outcomes =
-            Outcomes { list: Mutex::new(Vec::new()), sleeping: AtomicBool::new(false), wake };
-        let (device, target) = (Arc::new(device), Arc::clone(target));
-        Ok(Self { queue, device, target, outcomes: Arc::new(outcomes), alive: DEPTH, woken })
-    }
-
+    /// The kernel hands requests to the thread that has fetched them, so this runs on the loop.
     fn fetch_all(&mut self) -> io::Result<()> {
-        for tag in 0..DEPTH {
-            self.queue.fetch(tag)?;
-        }
-        self.queue.watch(&self.woken)?;
+        self.outcomes.handle.watch(self.queue.fd(), 0)?;
+        (0..DEPTH).try_for_each(|tag| self.queue.fetch(tag))?;
         self.queue.submit()
     }
 
-    fn run(&mut self) -> io::Result<()> {
-        let mut events = Vec::new();
-        while self.alive > 0 {
-            self.outcomes.sleeping.store(true, Ordering::SeqCst);
-            let done = self.outcomes.take();
-            if done.is_empty() {
-                self.queue.wait()?;
-            }
-            self.outcomes.sleeping.store(false, Ordering::SeqCst);
-            for (tag, result) in done.into_iter().chain(self.outcomes.take()) {
-                self.queue.commit(tag, result)?;
-            }
-            self.queue.submit()?;
-            self.queue.events(&mut events);
-            for event in events.drain(..) {
-                self.handle(event)?;
-            }
+    /// Returns whether the queue has ended.
+    fn turn(&mut self) -> io::Result<bool> {
+        let Some(mut alive) = self.alive else {
+            self.alive = Some(DEPTH);
+            let fetched = self.fetch_all();
+            let failed = fetched.is_err();
+            return Ok(self.news.send(fetched).is_err() || failed);
+        };
+        self.outcomes.take(&mut self.done);
+        self.done.drain(..).try_for_each(|(tag, result)| self.queue.commit(tag, result))?;
+        self.queue.submit()?;
+        self.queue.events(&mut self.events);
+        for Event { tag, result } in &self.events {
+            if *result == 0 { self.start(*tag) } else { alive -= 1 }
         }
-        Ok(())
-    }
-
-    fn handle(&mut self, event: Event) -> io::Result<()> {
-        match event {
-            Event::Wake => {
-                match self.woken.read(&mut [0; 16]) {
-                    Ok(_) => {}
-                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                    Err(error) => return Err(error),
-                }
-                self.queue.watch(&self.woken)?;
-            }
-            Event::Request { tag, result: 0 } => self.start(tag),
-            Event::Request { tag: _, result: _aborted } => self.alive -= 1,
-        }
-        Ok(())
+        self.events.clear();
+        self.alive = Some(alive);
+        Ok(alive == 0)
     }
 
     fn start(&self, tag: u16) {
@@ -213,7 +188,7 @@ struct Reply {
 impl Reply {
     fn send(mut self, result: i32) {
         self.sent = true;
-        self.outcomes.push(self.tag, result);
+        self.outcomes.post((self.tag, result));
     }
 }
 

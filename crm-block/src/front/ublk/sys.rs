@@ -6,7 +6,7 @@ use io_uring::{IoUring, cqueue, opcode, squeue, types};
 use rustix::mm::{MapFlags, ProtFlags, mmap, munmap};
 use std::fs::File;
 use std::io;
-use std::os::fd::{AsFd, AsRawFd};
+use std::os::fd::{AsRawFd, BorrowedFd};
 use std::ptr::NonNull;
 
 /// Bytes of `struct ublksrv_io_desc`.
@@ -16,8 +16,6 @@ const PAGE: usize = 4096;
 const FETCH: u32 = 0xC010_7520;
 /// `_IOWR('u', 0x21, struct ublksrv_io_cmd)`.
 const COMMIT_AND_FETCH: u32 = 0xC010_7521;
-/// User data of the wake-up poll; tags are below.
-const WAKE: u64 = 1 << 32;
 
 /// `/dev/ublk-control`.
 pub(super) struct Control {
@@ -75,16 +73,14 @@ pub(super) struct Descriptor {
     pub(super) start_sector: u64,
 }
 
-/// A completion from the ring.
+/// A request has arrived for `tag`; a negative result = the kernel has aborted the tag.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Event {
-    /// A request has arrived for `tag`; a negative result = the kernel has aborted the tag.
-    Request { tag: u16, result: i32 },
-    /// The wake-up descriptor is readable; it must be watched again.
-    Wake,
+pub(super) struct Event {
+    pub(super) tag: u16,
+    pub(super) result: i32,
 }
 
-/// The request queue of a device. It must stay on the thread that created it.
+/// The request queue of a device. All its commands must come from one thread.
 pub(super) struct Queue {
     ring: IoUring,
     device: File,
@@ -92,6 +88,9 @@ pub(super) struct Queue {
     mapped: usize,
     depth: u16,
 }
+
+// SAFETY: the mapping belongs to the queue alone, and is not tied to a thread.
+unsafe impl Send for Queue {}
 
 impl Queue {
     /// Creates the queue of the `/dev/ublkcN` that is open as `device`.
@@ -116,32 +115,27 @@ impl Queue {
         self.push_command(COMMIT_AND_FETCH, tag, result)
     }
 
-    /// Asks for [`Event::Wake`] when `wake` becomes readable.
-    pub(super) fn watch(&mut self, wake: impl AsFd) -> io::Result<()> {
-        let fd = types::Fd(wake.as_fd().as_raw_fd());
-        let events = u32::try_from(nix::libc::POLLIN).map_err(io::Error::other)?;
-        self.push(&opcode::PollAdd::new(fd, events).build().user_data(WAKE))
-    }
-
-    /// Submits the queued commands and waits until there is a completion.
-    pub(super) fn wait(&mut self) -> io::Result<()> {
-        match self.ring.submit_and_wait(1) {
-            Ok(_) => Ok(()),
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => Ok(()),
-            Err(error) => Err(error),
-        }
+    /// Returns the descriptor that can be read while there are completions.
+    pub(super) fn fd(&self) -> BorrowedFd<'_> {
+        // SAFETY: the ring owns the descriptor, and the result borrows the ring.
+        unsafe { BorrowedFd::borrow_raw(self.ring.as_raw_fd()) }
     }
 
     /// Submits the queued commands.
     pub(super) fn submit(&mut self) -> io::Result<()> {
-        self.ring.submit().map(drop)
+        while !self.ring.submission().is_empty() {
+            match self.ring.submit() {
+                Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(error),
+                Ok(_) | Err(_) => {}
+            }
+        }
+        Ok(())
     }
 
     /// Moves the completions of the ring to `into`.
     pub(super) fn events(&mut self, into: &mut Vec<Event>) {
-        into.extend(self.ring.completion().map(|done| match u16::try_from(done.user_data()) {
-            Ok(tag) => Event::Request { tag, result: done.result() },
-            Err(_not_a_tag) => Event::Wake,
+        into.extend(self.ring.completion().filter_map(|done| {
+            Some(Event { tag: u16::try_from(done.user_data()).ok()?, result: done.result() })
         }));
     }
 

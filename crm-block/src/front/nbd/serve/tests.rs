@@ -4,7 +4,12 @@ use super::super::super::MemTarget;
 use super::super::in_flight::REPLY_MAGIC;
 use super::super::request::REQUEST_MAGIC;
 use super::*;
-use std::io::Write;
+use std::io::{Read, Write};
+use std::sync::Mutex;
+
+fn export(target: Arc<dyn Target>, in_flight: &Arc<InFlight>) -> Export {
+    Export { lane: Lane::of("v"), size_bytes: 1 << 20, target, in_flight: Arc::clone(in_flight) }
+}
 
 fn request(command: u16, flags: u16, offset: u64, len: u32) -> Vec<u8> {
     let mut bytes = REQUEST_MAGIC.to_be_bytes().to_vec();
@@ -28,8 +33,8 @@ fn error_of(client: &mut UnixStream) -> u32 {
 fn written_bytes_come_back_and_out_of_range_is_refused() {
     let (mut client, server) = UnixStream::pair().unwrap();
     let thread = std::thread::spawn(move || {
-        let target = MemTarget::new(1 << 20).unwrap();
-        serve(&server, 1 << 20, &target, &Arc::default())
+        let target = Arc::new(MemTarget::new(1 << 20).unwrap());
+        serve(&server, export(target, &Arc::default())).unwrap()
     });
     client.write_all(&request(1, FLAG_FUA, 4096, 4096)).unwrap();
     client.write_all(&[5; 4096]).unwrap();
@@ -74,8 +79,8 @@ proptest::proptest! {
         // Read the answers, or the server waits for room.
         let listening = std::thread::spawn(move || io::copy(&mut &reader, &mut io::sink()));
         let serving = std::thread::spawn(move || {
-            let target = MemTarget::new(1 << 20).unwrap();
-            serve(&server, 1 << 20, &target, &Arc::default())
+            let target = Arc::new(MemTarget::new(1 << 20).unwrap());
+serve(&server, export(target, &Arc::default())).unwrap()
         });
         drop(client.write_all(&said));
         // The server may have closed the connection before everything was sent.
@@ -125,7 +130,7 @@ struct Kernel {
 
 impl Kernel {
     /// Sends `requests`, each with its cookie, and starts them.
-    fn sends(slow: &Slow, in_flight: &Arc<InFlight>, requests: &[([u8; 8], Vec<u8>)]) -> Self {
+    fn sends(slow: &Arc<Slow>, in_flight: &Arc<InFlight>, requests: &[([u8; 8], Vec<u8>)]) -> Self {
         let (mut client, server) = UnixStream::pair().unwrap();
         for (cookie, request) in requests {
             let mut request = request.clone();
@@ -133,7 +138,7 @@ impl Kernel {
             client.write_all(&request).unwrap();
         }
         client.shutdown(std::net::Shutdown::Write).unwrap();
-        assert_eq!(serve(&server, 1 << 20, slow, in_flight), End::Broken);
+        assert_eq!(serve(&server, export(Arc::clone(slow) as _, in_flight)).unwrap(), End::Broken);
         client.set_nonblocking(true).unwrap();
         Self { client, _server: server }
     }
@@ -161,7 +166,7 @@ fn write_of(offset: u64, byte: u8) -> Vec<u8> {
 #[test]
 fn each_of_several_requests_in_flight_gets_its_own_answer() {
     for layout in LAYOUTS {
-        let slow = Slow::default();
+        let slow = Arc::<Slow>::default();
         // Every tag is sent for the first time, so the kernel's count is 1 for all.
         let requests: Vec<_> =
             (0..8u8).map(|i| (layout(1, i.into()), write_of(u64::from(i) * 4096, i))).collect();
@@ -180,7 +185,7 @@ fn each_of_several_requests_in_flight_gets_its_own_answer() {
 #[test]
 fn a_repeated_write_is_answered_for_itself_whatever_its_tag_is_now() {
     for layout in LAYOUTS {
-        let (slow, in_flight) = (Slow::default(), Arc::default());
+        let (slow, in_flight) = (Arc::<Slow>::default(), Arc::default());
         let (a, b) = (write_of(0, 1), write_of(8192, 2));
         let first = [(layout(1, 0), a.clone()), (layout(1, 1), b.clone())];
         let mut old = Kernel::sends(&slow, &in_flight, &first);
@@ -201,7 +206,7 @@ fn a_repeated_write_is_answered_for_itself_whatever_its_tag_is_now() {
 
 #[test]
 fn repeated_writes_to_one_place_are_answered_when_their_own_bytes_are_written() {
-    let (slow, in_flight) = (Slow::default(), Arc::default());
+    let (slow, in_flight) = (Arc::<Slow>::default(), Arc::default());
     let cookie = LAYOUTS[1];
     let first = [(cookie(1, 0), write_of(0, 1)), (cookie(1, 1), write_of(0, 2))];
     drop(Kernel::sends(&slow, &in_flight, &first));
@@ -227,7 +232,7 @@ fn byte_of(io: &Io) -> u8 {
 
 #[test]
 fn a_write_that_only_looks_like_one_in_work_is_written() {
-    let (slow, in_flight) = (Slow::default(), Arc::default());
+    let (slow, in_flight) = (Arc::<Slow>::default(), Arc::default());
     let cookie = LAYOUTS[0];
     drop(Kernel::sends(&slow, &in_flight, &[(cookie(1, 0), write_of(0, 1))]));
     // Other bytes; other bytes around it; the same bytes after those; FUA; the same connection.
@@ -243,7 +248,7 @@ fn a_write_that_only_looks_like_one_in_work_is_written() {
 
 #[test]
 fn reads_and_flushes_are_begun_again_because_a_write_may_have_ended_meanwhile() {
-    let (slow, in_flight) = (Slow::default(), Arc::default());
+    let (slow, in_flight) = (Arc::<Slow>::default(), Arc::default());
     let asked = |count| {
         let cookie = LAYOUTS[0];
         [(cookie(count, 0), request(0, 0, 0, 4096)), (cookie(count, 1), request(3, 0, 0, 0))]
@@ -265,7 +270,7 @@ fn every_command_that_changes_bytes_carries_fua() {
         let mut write = request(WRITE, flags, 0, 4096);
         write.extend([1; 4096]);
         let others = [TRIM, WRITE_ZEROES].map(|command| request(command, flags, 8192, 4096));
-        let slow = Slow::default();
+        let slow = Arc::<Slow>::default();
         let requests = [write].into_iter().chain(others).map(|request| (cookie(1, 0), request));
         drop(Kernel::sends(&slow, &Arc::default(), &requests.collect::<Vec<_>>()));
         let durable = slow.take().into_iter().map(|(io, _)| match io {

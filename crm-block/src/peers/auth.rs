@@ -1,5 +1,5 @@
-//! Handshake of a connection between replicas: names the volume and both nodes, and proves on both
-//! sides that the shared key is known.
+//! Handshake of a connection without TLS: names both nodes, and proves on both sides that the shared
+//! key is known. A connection to an earlier build also names its volume.
 //!
 //! The caller sends: magic, features, volume, its own name, the name of the called node, and a
 //! nonce. The called node replies with its features, a nonce and its proof. The caller then sends
@@ -10,7 +10,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 use std::io::{self, Read, Write};
 use std::path::Path;
 
-const MAGIC: &[u8; 8] = b"CRMBLK1\n";
+pub(super) const MAGIC: &[u8; 8] = b"CRMBLK1\n";
 const NONCE: usize = 32;
 const PROOF: usize = 32;
 const MOST_NAME: usize = 255;
@@ -30,6 +30,9 @@ pub(crate) enum AuthError {
     /// The other side has another key.
     #[error("the other side has another key")]
     Proof,
+    /// One side does not accept the other, for this reason.
+    #[error("{0}")]
+    Refused(String),
     /// No such volume, or it is down.
     #[error("volume `{0}` is not up here")]
     Volume(String),
@@ -82,14 +85,14 @@ fn check(key: &hmac::Key, role: &str, said: &[u8], tag: &[u8]) -> Result<(), Aut
     hmac::verify(key, &text, tag).map_err(|_| AuthError::Proof)
 }
 
-fn put_name(out: &mut Vec<u8>, name: &str) -> Result<(), AuthError> {
+pub(super) fn put_name(out: &mut Vec<u8>, name: &str) -> Result<(), AuthError> {
     let len = u8::try_from(name.len()).map_err(|_| AuthError::Protocol)?;
     out.push(len);
     out.extend_from_slice(name.as_bytes());
     Ok(())
 }
 
-fn get_name(stream: &mut impl Read, said: &mut Vec<u8>) -> Result<String, AuthError> {
+pub(super) fn get_name(stream: &mut impl Read, said: &mut Vec<u8>) -> Result<String, AuthError> {
     let mut len = [0];
     stream.read_exact(&mut len)?;
     let mut name = [0; MOST_NAME];
@@ -128,14 +131,16 @@ pub(crate) fn call(
 }
 
 /// Runs the handshake on the called side. `known` returns the features of this side if the call is
-/// expected. Returns the call and the features of the caller.
+/// expected. `read` are the first bytes, if they have been read already. Returns the call and the
+/// features of the caller.
 pub(crate) fn answer(
     stream: &mut (impl Read + Write),
+    read: &[u8],
     key: &hmac::Key,
     known: impl FnOnce(&Call) -> Option<u32>,
 ) -> Result<(Call, u32), AuthError> {
     let mut said = vec![0; MAGIC.len() + 4];
-    stream.read_exact(&mut said)?;
+    read.chain(&mut *stream).read_exact(&mut said)?;
     if said[..MAGIC.len()] != MAGIC[..] {
         return Err(AuthError::Protocol);
     }
@@ -173,7 +178,7 @@ mod tests {
             let words = Call { volume: "v".into(), from: "a".into(), to: "b".into() };
             call(&mut a, &hmac::Key::new(hmac::HMAC_SHA256, &caller_key), &words, 3)
         });
-        let answered = answer(&mut b, &hmac::Key::new(hmac::HMAC_SHA256, &called_key), |c| {
+        let answered = answer(&mut b, &[], &hmac::Key::new(hmac::HMAC_SHA256, &called_key), |c| {
             (c.volume == "v").then_some(5)
         });
         drop(b);
@@ -213,7 +218,7 @@ mod tests {
             stranger.write_all(&said).unwrap();
             stranger.shutdown(std::net::Shutdown::Write).unwrap();
             let key = hmac::Key::new(hmac::HMAC_SHA256, &[1; 32]);
-            assert!(answer(&mut server, &key, |_| Some(1)).is_err());
+            assert!(answer(&mut server, &[], &key, |_| Some(1)).is_err());
         }
     }
 }

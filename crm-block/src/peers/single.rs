@@ -1,14 +1,14 @@
-//! A connection to a peer: the outgoing queue with its writer thread, and the reading side.
+//! A connection for a single volume: the outgoing queue with its writer thread, and the reading side.
 
 use crate::aligned::AlignedBuf;
+use crate::carrier::Carrier;
 use crate::front::Buffer;
+use crm_proto::block::LinkStatus;
 use crm_replica::Msg;
-use crm_replica::bitmap::number;
 use crm_replica::wire::{self, Bad, HEAD, Head};
 use std::collections::VecDeque;
 use std::io::{self, BufReader, IoSlice, Read, Write};
 use std::net::{Shutdown, TcpStream};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -58,8 +58,19 @@ impl Outbox {
     fn lock(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
 
-    pub(crate) fn push(&self, msg: Msg<Buffer>) {
+impl Carrier for Outbox {
+    fn links(&self) -> Vec<LinkStatus> {
+        let link = |at: std::net::SocketAddr| LinkStatus {
+            host: at.ip().to_string(),
+            up: true,
+            encrypted: false,
+        };
+        self.socket.peer_addr().map(link).into_iter().collect()
+    }
+
+    fn send(&self, msg: Msg<Buffer>) {
         let mut queue = self.lock();
         queue.messages.push_back(msg);
         drop(queue);
@@ -67,7 +78,7 @@ impl Outbox {
     }
 
     /// Closes the connection. The reader and writer threads then exit.
-    pub(crate) fn close(&self) {
+    fn close(&self) {
         self.lock().closed = true;
         self.wake.notify_one();
         if let Err(error) = self.socket.shutdown(Shutdown::Both) {
@@ -75,10 +86,8 @@ impl Outbox {
         }
     }
 
-    /// Ends the connection after the first messages have been written. They let a peer that is
-    /// refused find the reason itself, as this side did from the peer's messages. Nothing more is
-    /// read.
-    pub(crate) fn part(&self) {
+    /// Nothing more is read.
+    fn part(&self) {
         let mut queue = self.lock();
         if queue.greeted || queue.closed {
             drop(queue);
@@ -92,8 +101,10 @@ impl Outbox {
             tracing::debug!(%error, "end of a connection");
         }
     }
+}
 
-    /// Closes the connection when the reader has ended. If [`Self::part`] is still waiting for the
+impl Outbox {
+    /// Closes the connection when the reader has ended. If [`Carrier::part`] is still waiting for the
     /// first messages, the writer thread closes it after them.
     pub(crate) fn heard_all(&self) {
         if !self.lock().parting {
@@ -122,7 +133,7 @@ impl Outbox {
     }
 
     /// Writes until the connection ends.
-    pub(crate) fn write_all(&self, sent: &AtomicU64) {
+    pub(crate) fn write_all(&self) {
         let mut socket = &self.socket;
         loop {
             let messages = self.next();
@@ -139,13 +150,11 @@ impl Outbox {
                     slices.push(IoSlice::new(&frame.body));
                 }
             }
-            let total: usize = slices.iter().map(|s| s.len()).sum();
             if let Err(error) = write_slices(&mut socket, &mut slices) {
                 tracing::debug!(%error, "send to a peer");
                 self.close();
                 return;
             }
-            sent.fetch_add(number(total), Ordering::Relaxed);
             self.lock().greeted = true;
         }
     }
@@ -179,11 +188,10 @@ impl Inbox {
     }
 
     /// Waits for the next message.
-    pub(crate) fn read(&mut self, received: &AtomicU64) -> io::Result<Msg<Buffer>> {
+    pub(crate) fn read(&mut self) -> io::Result<Msg<Buffer>> {
         let mut raw = [0; HEAD];
         self.reader.read_exact(&mut raw)?;
         let head = Head::parse(&raw).map_err(bad)?;
-        received.fetch_add(number(HEAD + head.body_len()), Ordering::Relaxed);
         if head.carries_data() {
             let mut data = AlignedBuf::scratch(head.body_len());
             self.reader.read_exact(&mut data)?;
@@ -192,11 +200,6 @@ impl Inbox {
         let mut body = vec![0; head.body_len()];
         self.reader.read_exact(&mut body)?;
         head.decode(&body).map_err(bad)
-    }
-
-    /// Returns whether the next message has begun to arrive.
-    pub(crate) fn more(&self) -> bool {
-        !self.reader.buffer().is_empty()
     }
 }
 
@@ -219,34 +222,32 @@ mod tests {
     fn the_first_words_go_also_when_the_peer_is_refused_before_they_went() {
         let (near, far) = pair();
         let out = Outbox::new(near);
-        out.push(Msg::Ready { target: false });
+        out.send(Msg::Ready { target: false });
         out.part();
         out.heard_all();
-        out.write_all(&AtomicU64::new(0));
+        out.write_all();
         let mut inbox = Inbox::new(far);
-        let received = AtomicU64::new(0);
-        assert!(matches!(inbox.read(&received).unwrap(), Msg::Ready { target: false }));
-        assert_eq!(inbox.read(&received).unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
+        assert!(matches!(inbox.read().unwrap(), Msg::Ready { target: false }));
+        assert_eq!(inbox.read().unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
     }
 
     #[test]
     fn later_words_do_not_hold_up_the_end() {
         let (near, far) = pair();
         let out = Outbox::new(near);
-        out.push(Msg::Ready { target: false });
+        out.send(Msg::Ready { target: false });
         std::thread::scope(|scope| {
-            let writer = scope.spawn(|| out.write_all(&AtomicU64::new(0)));
+            let writer = scope.spawn(|| out.write_all());
             let mut inbox = Inbox::new(far);
-            let received = AtomicU64::new(0);
-            assert!(matches!(inbox.read(&received).unwrap(), Msg::Ready { .. }));
+            assert!(matches!(inbox.read().unwrap(), Msg::Ready { .. }));
             while !out.lock().greeted {
                 std::thread::yield_now();
             }
             out.part();
-            out.push(Msg::Ready { target: true });
+            out.send(Msg::Ready { target: true });
             writer.join().unwrap();
             let rest = loop {
-                match inbox.read(&received) {
+                match inbox.read() {
                     Ok(Msg::Ping) => {}
                     other => break other,
                 }
