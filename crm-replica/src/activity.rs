@@ -1,6 +1,7 @@
 //! The activity log: the extents of 4 MiB that may differ between replicas after a crash, and the
 //! replicas from which they may differ.
 
+use crate::bitmap::index;
 use crate::ids::ReplicaId;
 use std::collections::BTreeMap;
 
@@ -17,7 +18,8 @@ const BATCH: usize = 64;
 struct Hot {
     used: u64,
     refs: u32,
-    stored: bool,
+    /// Number of the first write of the log that has it.
+    since: u64,
     suspects: Suspects,
 }
 
@@ -57,13 +59,26 @@ pub struct ActivityLog {
     hot: BTreeMap<u32, Hot>,
     clock: u64,
     most: usize,
-    /// The mask of suspects in the stored log.
-    stored: u32,
+    /// The suspects of all hot extents after a crash.
+    suspects: u32,
+    /// Number of the write of the log that the newest extent needs.
+    wanted: u64,
+    /// The last write of the log that has begun, and the last that has ended.
+    begun: Written,
+    stored: Written,
 }
 
-impl Hot {
-    fn new(used: u64) -> Self {
-        Self { used, refs: 0, stored: false, suspects: Suspects::default() }
+/// A write of the log.
+#[derive(Debug, Clone, Copy, Default)]
+struct Written {
+    number: u64,
+    /// The suspects that it names, as do all later ones that have begun.
+    suspects: u32,
+}
+
+impl Written {
+    fn has(self, hot: &Hot) -> bool {
+        hot.since <= self.number && hot.suspects.crashed & !self.suspects == 0
     }
 }
 
@@ -82,42 +97,57 @@ impl ActivityLog {
     /// Returns an empty log with room for `most` extents.
     #[must_use]
     pub fn new(most: usize) -> Self {
-        Self { hot: BTreeMap::new(), clock: 0, most: most.clamp(1, MOST_HOT), stored: 0 }
+        let (most, none) = (most.clamp(1, MOST_HOT), Written::default());
+        Self {
+            hot: BTreeMap::new(),
+            clock: 0,
+            most,
+            suspects: 0,
+            wanted: 0,
+            begun: none,
+            stored: none,
+        }
     }
 
     /// Loads the stored extents and their suspects.
     pub fn load(&mut self, extents: &[u32], suspects: u32) {
-        self.stored = suspects;
+        self.stored.suspects = suspects;
+        self.suspects = if extents.is_empty() { 0 } else { suspects };
         let suspects = Suspects { now: suspects, crashed: suspects };
         for &extent in extents {
-            self.hot.insert(extent, Hot { used: 0, refs: 0, stored: true, suspects });
+            self.hot.insert(extent, Hot { used: 0, refs: 0, since: 0, suspects });
         }
     }
 
     /// Holds the extents `first..=last` for a write: all or none.
     pub fn acquire(&mut self, first: u32, last: u32, suspects: Suspects) -> Acquired {
         self.clock += 1;
-        if let (true, Some(hot)) = (first == last, self.hot.get_mut(&first)) {
-            hot.used = self.clock;
-            hot.refs += 1;
-            hot.suspects.add(suspects);
-            return if self.durable(first, last) {
-                Acquired::Durable
-            } else {
-                Acquired::WriteFirst
-            };
-        }
-        let missing = (first..=last).filter(|e| !self.hot.contains_key(e)).count();
-        if self.hot.len() + missing > self.most && !self.hot.is_empty() {
+        let len = self.hot.len();
+        let missing = || (first..=last).filter(|e| !self.hot.contains_key(e)).count();
+        if len + index(u64::from(last - first)) >= self.most
+            && len > 0
+            && len + missing() > self.most
+        {
             return Acquired::Full;
         }
+        self.suspects |= suspects.crashed;
+        let (clock, stored, mut durable) = (self.clock, self.stored, true);
         for extent in first..=last {
-            let hot = self.hot.entry(extent).or_insert_with(|| Hot::new(0));
-            hot.used = self.clock;
+            let hot = self.heat(extent);
+            hot.used = clock;
             hot.refs += 1;
             hot.suspects.add(suspects);
+            durable &= stored.has(hot);
         }
-        if self.durable(first, last) { Acquired::Durable } else { Acquired::WriteFirst }
+        if durable { Acquired::Durable } else { Acquired::WriteFirst }
+    }
+
+    /// Makes an extent hot, if it is not.
+    fn heat(&mut self, extent: u32) -> &mut Hot {
+        self.hot.entry(extent).or_insert_with(|| {
+            self.wanted = self.begun.number + 1;
+            Hot { used: self.clock, refs: 0, since: self.wanted, suspects: Suspects::default() }
+        })
     }
 
     /// Makes the following extents hot too, if the writes are sequential and there is room to
@@ -129,8 +159,7 @@ impl ActivityLog {
         }
         for extent in last.saturating_add(1)..end.min(last.saturating_add(5)) {
             if self.hot.len() + 8 < self.most {
-                let clock = self.clock;
-                self.hot.entry(extent).or_insert_with(|| Hot::new(clock));
+                self.heat(extent);
             }
         }
     }
@@ -150,37 +179,42 @@ impl ActivityLog {
         u32::try_from(extent).is_ok_and(|extent| self.hot.contains_key(&extent))
     }
 
-    fn holds(&self, hot: &Hot) -> bool {
-        hot.stored && hot.suspects.crashed & !self.stored == 0
-    }
-
     /// Returns whether the stored log has all these extents and their suspects.
     #[must_use]
     pub fn durable(&self, first: u32, last: u32) -> bool {
-        (first..=last).all(|e| self.hot.get(&e).is_some_and(|h| self.holds(h)))
+        (first..=last).all(|e| self.hot.get(&e).is_some_and(|h| self.stored.has(h)))
     }
 
-    /// Returns the extents that the stored log lacks, or whose suspects it lacks.
+    /// Returns whether the stored log lacks an extent or a suspect.
     #[must_use]
-    pub fn fresh(&self) -> Vec<u32> {
-        self.hot.iter().filter(|(_, h)| !self.holds(h)).map(|(e, _)| *e).collect()
+    pub fn is_ahead(&self) -> bool {
+        self.wanted > self.stored.number || self.suspects & !self.stored.suspects != 0
     }
 
-    /// Records that the stored log has these extents and this mask of suspects.
-    pub fn written(&mut self, extents: &[u32], suspects: u32) {
-        self.stored = suspects;
-        for extent in extents {
-            if let Some(hot) = self.hot.get_mut(extent) {
-                hot.stored = true;
-            }
-        }
+    /// Returns the extents and the suspects for a write of the log. A suspect that it leaves out
+    /// does not count as stored from now on.
+    pub fn image(&mut self) -> (Vec<u32>, u32) {
+        self.begun.suspects &= self.suspects;
+        self.stored.suspects &= self.suspects;
+        (self.extents(), self.suspects)
+    }
+
+    /// Records that the next [`Self::image`] is one whose end [`Self::written`] will report. Only
+    /// one such write is in progress at a time.
+    pub fn begin_write(&mut self) {
+        self.begun = Written { number: self.begun.number + 1, suspects: self.suspects };
+    }
+
+    /// Records that this write is stored.
+    pub fn written(&mut self) {
+        self.stored = self.begun;
     }
 
     /// Returns the replicas from which any hot extent may differ if this process dies. The mask is
     /// stored with the log.
     #[must_use]
     pub fn suspects(&self) -> u32 {
-        self.hot.values().fold(0, |all, hot| all | hot.suspects.crashed)
+        self.suspects
     }
 
     /// Returns the hot extents in which `peer` may differ from this replica although no bit says
@@ -195,13 +229,14 @@ impl ActivityLog {
     pub fn source_of(&mut self, peer: ReplicaId) {
         for hot in self.hot.values_mut() {
             hot.suspects.crashed |= peer.bit();
+            self.suspects |= peer.bit();
         }
     }
 
     /// Returns whether the stored log names this replica as a suspect, if it is one.
     #[must_use]
     pub fn tells_of(&self, peer: ReplicaId) -> bool {
-        peer.is_in(self.stored) || !peer.is_in(self.suspects())
+        peer.is_in(self.stored.suspects) || !peer.is_in(self.suspects())
     }
 
     /// Clears the mask of peers that may differ, because the bitmaps in memory now mark them.
@@ -240,7 +275,7 @@ impl ActivityLog {
         let mut idle: Vec<(u64, u32)> = self
             .hot
             .iter()
-            .filter(|(_, h)| h.refs == 0 && self.holds(h))
+            .filter(|(_, h)| h.refs == 0 && self.stored.has(h))
             .map(|(e, h)| (h.used, *e))
             .collect();
         idle.sort_unstable();
@@ -264,6 +299,7 @@ impl ActivityLog {
         for extent in &gone {
             self.hot.remove(extent);
         }
+        self.suspects = self.hot.values().fold(0, |all, hot| all | hot.suspects.crashed);
         gone
     }
 
@@ -278,16 +314,37 @@ impl ActivityLog {
 mod tests {
     use super::*;
 
+    fn store(al: &mut ActivityLog) {
+        al.begin_write();
+        al.image();
+        al.written();
+    }
+
+    #[test]
+    fn a_suspect_that_a_write_in_progress_leaves_out_is_stored_again() {
+        let mut al = ActivityLog::new(4);
+        al.acquire(1, 1, Suspects::OWN);
+        al.acquire(2, 2, Suspects::of_primary(ReplicaId(1), 7));
+        store(&mut al);
+        al.release(1, 1);
+        al.evict(&[1], al.stamp());
+        al.begin_write();
+        al.image();
+        assert_eq!(al.acquire(2, 2, Suspects::OWN), Acquired::WriteFirst);
+        al.written();
+        assert!(al.is_ahead() && !al.durable(2, 2));
+    }
+
     #[test]
     fn held_extents_are_never_evicted_and_room_is_made() {
         let mut al = ActivityLog::new(4);
         assert_eq!(al.acquire(0, 0, Suspects::OWN), Acquired::WriteFirst);
-        al.written(&al.fresh(), al.suspects());
+        store(&mut al);
         assert_eq!(al.acquire(0, 0, Suspects::OWN), Acquired::Durable);
         for e in 1..4 {
             assert_eq!(al.acquire(e, e, Suspects::OWN), Acquired::WriteFirst);
         }
-        al.written(&al.fresh(), al.suspects());
+        store(&mut al);
         assert_eq!(al.acquire(9, 9, Suspects::OWN), Acquired::Full);
         assert!(al.victims().is_empty());
         al.release(2, 2);
@@ -301,18 +358,18 @@ mod tests {
     fn a_new_suspect_of_a_hot_extent_is_stored_before_the_write() {
         let mut al = ActivityLog::new(4);
         al.acquire(3, 3, Suspects::of_primary(ReplicaId(1), 7));
-        al.written(&al.fresh(), al.suspects());
+        store(&mut al);
         assert_eq!(al.acquire(3, 3, Suspects::of_primary(ReplicaId(1), 7)), Acquired::Durable);
         assert_eq!(
             (al.suspect_extents(ReplicaId(1)), al.suspect_extents(ReplicaId(2))),
             (vec![], vec![3])
         );
-        let (fresh, before) = (al.fresh(), al.suspects());
+        al.begin_write();
         assert_eq!(al.acquire(3, 3, Suspects::of_primary(ReplicaId(2), 7)), Acquired::WriteFirst);
         // A write of the log that was already in flight does not contain the new suspect.
-        al.written(&fresh, before);
+        al.written();
         assert!(!al.durable(3, 3));
-        al.written(&al.fresh(), al.suspects());
+        store(&mut al);
         assert!(al.durable(3, 3));
         assert_eq!(
             (al.suspect_extents(ReplicaId(1)), al.suspect_extents(ReplicaId(2))),
@@ -338,11 +395,11 @@ mod tests {
         let mut al = ActivityLog::new(4);
         assert!(al.tells_of(ReplicaId(1)), "nothing is hot");
         al.acquire(3, 3, Suspects::of_primary(ReplicaId(1), 7));
-        al.written(&al.fresh(), al.suspects());
+        store(&mut al);
         assert!(al.tells_of(ReplicaId(1)) && al.durable(3, 3));
         al.source_of(ReplicaId(1));
         assert!(!al.tells_of(ReplicaId(1)) && al.suspect_extents(ReplicaId(1)).is_empty());
-        al.written(&al.fresh(), al.suspects());
+        store(&mut al);
         assert!(al.tells_of(ReplicaId(1)) && al.durable(3, 3));
     }
 

@@ -21,7 +21,8 @@ type Run = (u16, u16);
 enum Page {
     /// Ascending, with a gap between any two.
     Runs(Vec<Run>),
-    Bits(Box<[u64; WORDS]>),
+    /// With the number of bits that are set.
+    Bits(Box<[u64; WORDS]>, u64),
 }
 
 const END: u16 = 32768;
@@ -47,7 +48,12 @@ fn change_bits(words: &mut [u64; WORDS], (first, end): Run, on: bool) -> u64 {
 /// Sets or clears `first..end` in a list of runs. Returns how many blocks changed.
 fn change_runs(runs: &mut Vec<Run>, (first, end): Run, on: bool) -> u64 {
     // These runs overlap or touch the range.
-    let (from, to) = (runs.partition_point(|r| r.1 < first), runs.partition_point(|r| r.0 <= end));
+    let from = runs.partition_point(|r| r.1 < first);
+    let to = from + runs[from..].iter().take_while(|r| r.0 <= end).count();
+    if on && from == to {
+        runs.insert(from, (first, end));
+        return u64::from(end - first);
+    }
     let overlap = |r: &Run| u64::from(r.1.min(end) - r.0.max(first));
     let were_set: u64 = runs[from..to].iter().map(overlap).sum();
     let (low, high) = match &runs[from..to] {
@@ -64,9 +70,23 @@ fn change_runs(runs: &mut Vec<Run>, (first, end): Run, on: bool) -> u64 {
 }
 
 impl Page {
+    fn of(words: Box<[u64; WORDS]>) -> Self {
+        let count = words.iter().map(|word| u64::from(word.count_ones())).sum();
+        Self::Bits(words, count)
+    }
+
+    /// Returns whether it has all blocks (`on`), or none.
+    fn is_all(&self, on: bool) -> bool {
+        match self {
+            Self::Runs(runs) if on => runs[..] == [(0, END)],
+            Self::Runs(runs) => runs.is_empty(),
+            Self::Bits(_, count) => *count == if on { PAGE_BLOCKS } else { 0 },
+        }
+    }
+
     fn words(&self) -> Box<[u64; WORDS]> {
         match self {
-            Self::Bits(words) => words.clone(),
+            Self::Bits(words, _) => words.clone(),
             Self::Runs(runs) => {
                 let mut words = Box::new([0; WORDS]);
                 for run in runs {
@@ -80,11 +100,15 @@ impl Page {
     /// Sets or clears a run. Returns how many blocks changed.
     fn change(&mut self, run: Run, on: bool) -> u64 {
         match self {
-            Self::Bits(words) => change_bits(words, run, on),
+            Self::Bits(words, count) => {
+                let changed = change_bits(words, run, on);
+                *count = if on { *count + changed } else { *count - changed };
+                changed
+            }
             Self::Runs(runs) => {
                 let changed = change_runs(runs, run, on);
                 if runs.len() > MOST_RUNS {
-                    *self = Self::Bits(self.words());
+                    *self = Self::of(self.words());
                 }
                 changed
             }
@@ -102,7 +126,7 @@ impl Page {
                     _ => (!on).then_some(from),
                 }
             }
-            Self::Bits(words) => (from / 64..END / 64).find_map(|at| {
+            Self::Bits(words, _) => (from / 64..END / 64).find_map(|at| {
                 let word = if on { words[usize::from(at)] } else { !words[usize::from(at)] };
                 let word = if at == from / 64 { word & (u64::MAX << (from % 64)) } else { word };
                 (word != 0).then(|| at * 64 + within(u64::from(word.trailing_zeros())))
@@ -199,7 +223,7 @@ impl BlockSet {
         let content = self.partial.entry(page).or_insert_with(before);
         let changed = content.change(run, on);
         self.count = if on { self.count + changed } else { self.count - changed };
-        if content.find(0, !on).is_none() {
+        if content.is_all(on) {
             self.partial.remove(&page);
             if on {
                 self.full.insert(page..page + 1);
@@ -305,7 +329,7 @@ impl BlockSet {
         for (word, raw) in words.iter_mut().zip(bytes.as_chunks().0) {
             *word = u64::from_le_bytes(*raw);
         }
-        let (stored, mut at) = (Page::Bits(words), 0);
+        let (stored, mut at) = (Page::of(words), 0);
         while let Some(first) = stored.find(at, true) {
             at = stored.find(first, false).unwrap_or(END);
             self.insert(low + u64::from(first), end.min(low + u64::from(at)));

@@ -83,6 +83,7 @@ mod status;
 mod storing;
 mod sweep;
 mod sync;
+mod unflushed;
 
 pub use state::QUORUM_FAIL_MS;
 
@@ -128,6 +129,8 @@ pub struct Engine<D> {
     ops: BTreeMap<OpId, io::Op<D>>,
     /// Requests that wait for a lock, for room in the log, or for a peer.
     queue: VecDeque<OpId>,
+    /// The ranges of the queued requests that were looked at. It is kept only for its memory.
+    blocked: Vec<(u64, u64)>,
     /// Something has changed that may let queued requests continue.
     pump: bool,
     locks: locks::Locks,
@@ -168,7 +171,7 @@ enum After {
     Group,
     EvictFlush(Vec<u32>, u64),
     EvictBits(Vec<u32>, u64),
-    Log(Vec<u32>, u32),
+    Log,
     Cold(Vec<u32>, u64),
     PeerFlush { peer: ReplicaId, conn: Connection, id: RoundId },
     Ready { peer: ReplicaId, conn: Connection },
@@ -334,7 +337,7 @@ impl<D: Clone> Engine<D> {
             After::Group => self.group_local_done(),
             After::EvictFlush(extents, stamp) => self.evict_bits(extents, stamp),
             After::EvictBits(extents, stamp) => self.evicted(&extents, stamp),
-            After::Log(extents, suspects) => self.log_written(&extents, suspects),
+            After::Log => self.log_written(),
             After::Cold(extents, stamp) => self.cold_done(&extents, stamp),
             After::PeerFlush { peer, conn, id } => self.flushed_for(peer, conn, id),
             After::PeerFlushStored { peer, conn, id } => {
@@ -365,9 +368,8 @@ impl<D: Clone> Engine<D> {
     // ---- helpers
 
     fn others(&self) -> impl Iterator<Item = ReplicaId> + use<D> {
-        let me = self.config.index;
-        let free = self.config.free;
-        ReplicaId::all(self.config.replicas).filter(move |p| *p != me && !p.is_in(free))
+        let all = (1 << self.config.replicas) - 1;
+        ReplicaId::each(all & !self.config.index.bit() & !u32::from(self.config.free))
     }
 
     /// Returns a random number that is not 0.
@@ -458,8 +460,7 @@ impl<D: Clone> Engine<D> {
 
     fn majority(&self) -> bool {
         let n = 1 + self.others().count();
-        let there = 1 + self.others().filter(|p| self.established(*p)).count();
-        n < 3 || there > n / 2
+        n < 3 || 1 + self.others().filter(|p| self.established(*p)).count() > n / 2
     }
 
     fn suspended(&self) -> Option<&'static str> {

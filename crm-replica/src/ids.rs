@@ -35,6 +35,15 @@ impl ReplicaId {
         (0..count).map(Self)
     }
 
+    /// Returns the replicas of a mask, ascending.
+    pub fn each(mut mask: u32) -> impl Iterator<Item = Self> {
+        std::iter::from_fn(move || {
+            let lowest = (mask != 0).then(|| Self(mask.trailing_zeros().to_le_bytes()[0]));
+            mask &= mask.wrapping_sub(1);
+            lowest
+        })
+    }
+
     /// Returns the mask that has only this replica.
     #[must_use]
     pub const fn bit(self) -> u32 {

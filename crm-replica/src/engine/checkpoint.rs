@@ -192,12 +192,17 @@ impl<D: Clone> Engine<D> {
         if !self.drives_checkpoints() {
             self.checkpoints.due = None;
         }
-        let may = self.suspended().is_none()
+        let due = !self.checkpoints.is_running() && self.checkpoints.is_busy(self.now);
+        let may = due
+            && self.suspended().is_none()
             && self.role != Role::Excluded
             && !self.change.is_stepping_down();
         let usable = self.disk != Disk::Diskless || self.backing.is_remote();
-        if may && usable && !self.checkpoints.is_running() && self.checkpoints.is_busy(self.now) {
+        if may && usable {
             self.begin_round();
+        }
+        if self.checkpoints.waiting.is_empty() {
+            return;
         }
         for job in std::mem::take(&mut self.checkpoints.waiting) {
             let mut earlier = self.ops.range(..job.after_op).map(|(_, op)| op);

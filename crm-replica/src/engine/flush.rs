@@ -1,8 +1,8 @@
 //! Flushes of the whole replica set. One is in progress at a time, and the requests that arrive
 //! meanwhile share the next one.
 
+use super::unflushed::Unflushed;
 use super::{After, Engine};
-use crate::blocks::BlockSet;
 use crate::event::{Effect, Failure};
 use crate::ids::{Connection, ReplicaId, RequestId, RoundId};
 use crate::lineage::Disk;
@@ -68,11 +68,10 @@ const MOST_UNFLUSHED: usize = 2048;
 
 impl<D: Clone> Engine<D> {
     /// Records blocks that are in the cache of a peer's disk.
-    pub(super) fn note_unflushed(&mut self, peer: ReplicaId, (first, end): (u64, u64)) {
+    pub(super) fn note_unflushed(&mut self, peer: ReplicaId, range: (u64, u64)) {
         let p = &mut self.peers[usize::from(peer)];
-        p.unflushed.insert(first, end);
-        p.unflushed_writes += 1;
-        self.flush.force |= p.unflushed_writes > MOST_UNFLUSHED;
+        p.unflushed.add(range);
+        self.flush.force |= p.unflushed.writes() > MOST_UNFLUSHED;
     }
 
     pub(super) fn app_flush(&mut self, id: RequestId) {
@@ -102,7 +101,6 @@ impl<D: Clone> Engine<D> {
         for p in self.others().filter(|p| p.is_in(pending)) {
             let peer = &mut self.peers[usize::from(p)];
             peer.flushing = std::mem::take(&mut peer.unflushed);
-            peer.unflushed_writes = 0;
             self.send(p, Msg::Flush { id: number });
         }
         let waiters = std::mem::take(&mut self.flush.next);
@@ -148,7 +146,7 @@ impl<D: Clone> Engine<D> {
         {
             group.pending &= !peer.bit();
             let p = &mut self.peers[usize::from(peer)];
-            p.flushing = BlockSet::default();
+            p.flushing = Unflushed::default();
             p.flushed = number;
             self.group_check();
         }

@@ -193,14 +193,13 @@ impl<D: Clone> Engine<D> {
     }
 
     fn admit(&mut self, id: OpId) -> bool {
-        let gate_closed = self.suspended().is_some() || !self.attached;
         let Some(op) = self.ops.get(&id) else { return true };
         let (first, end) = op.blocks();
         let (low, high) = op.extents();
         let app = matches!(op.kind, Kind::App { .. } | Kind::Read { .. });
         let sends =
             matches!(op.kind, Kind::App { .. } | Kind::SyncOut { .. } | Kind::FillOut { .. });
-        if (app && gate_closed)
+        if (app && (self.suspended().is_some() || !self.attached))
             || (sends && !self.peers_have(end))
             || self.locks.overlap(first, end)
         {
@@ -258,15 +257,18 @@ impl<D: Clone> Engine<D> {
     /// Tries to start the queued requests, in order. A request never overtakes one that it
     /// overlaps.
     pub(super) fn pump_queue(&mut self) {
-        let mut blocked: Vec<(u64, u64)> = Vec::new();
-        for id in std::mem::take(&mut self.queue) {
-            let Some((first, end)) = self.ops.get(&id).map(Op::blocks) else { continue };
+        let (mut queue, mut blocked) =
+            (std::mem::take(&mut self.queue), std::mem::take(&mut self.blocked));
+        blocked.clear();
+        queue.retain(|id| {
+            let Some((first, end)) = self.ops.get(id).map(Op::blocks) else { return false };
             let overtakes = blocked.iter().any(|(f, e)| first < *e && *f < end);
-            if overtakes || !self.admit(id) {
-                blocked.push((first, end));
-                self.queue.push_back(id);
-            }
-        }
+            let waits = overtakes || !self.admit(*id);
+            blocked.extend(waits.then_some((first, end)));
+            waits
+        });
+        queue.append(&mut self.queue);
+        (self.queue, self.blocked) = (queue, blocked);
     }
 
     /// Sends a request to the disk and to the peers. The activity log already holds its extents.
@@ -499,9 +501,8 @@ impl<D: Clone> Engine<D> {
     /// Marks what a peer may lack in its bitmap when it disconnects. Returns these blocks.
     pub(super) fn mark_unsafe(&mut self, peer: ReplicaId) -> BlockSet {
         let p = &mut self.peers[usize::from(peer)];
-        let mut blocks = std::mem::take(&mut p.unflushed);
-        blocks.absorb(&std::mem::take(&mut p.flushing));
-        p.unflushed_writes = 0;
+        let mut blocks = std::mem::take(&mut p.unflushed).blocks().clone();
+        blocks.absorb(std::mem::take(&mut p.flushing).blocks());
         let resync = Kind::SyncOut { peer, conn: p.conn };
         let mut over = Vec::new();
         for (id, op) in &mut self.ops {

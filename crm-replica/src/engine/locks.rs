@@ -12,8 +12,8 @@ pub(super) struct Locks {
 impl Locks {
     /// Locks a free range, or shortens the one that starts at `first`.
     pub(super) fn lock(&mut self, (first, end): (u64, u64)) {
-        self.ends.remove(&first);
-        debug_assert!(!self.overlap(first, end), "blocks {first}..{end} are locked twice");
+        let own = || self.ends.get(&first).is_some_and(|stop| *stop >= end);
+        debug_assert!(own() || !self.overlap(first, end), "blocks {first}..{end} are locked twice");
         self.ends.insert(first, end);
     }
 

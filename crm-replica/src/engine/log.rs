@@ -64,8 +64,8 @@ impl<D: Clone> Engine<D> {
     /// Returns the next write of the log.
     pub(super) fn log_pieces(&mut self) -> Vec<meta::Piece> {
         self.logging.seq += 1;
-        let suspects = self.al.suspects();
-        meta::encode_log(self.layout, self.logging.seq, &self.al.extents(), suspects)
+        let (extents, suspects) = self.al.image();
+        meta::encode_log(self.layout, self.logging.seq, &extents, suspects)
     }
 
     /// Starts the next step if none is in progress.
@@ -82,19 +82,18 @@ impl<D: Clone> Engine<D> {
                 return;
             }
         }
-        let fresh = self.al.fresh();
-        if !fresh.is_empty() || self.logging.stale {
+        if self.al.is_ahead() || self.logging.stale {
             self.logging.stale = false;
             self.logging.busy = Busy::Writing;
-            let suspects = self.al.suspects();
+            self.al.begin_write();
             let pieces = self.log_pieces();
-            self.store(pieces, After::Log(fresh, suspects));
+            self.store(pieces, After::Log);
         }
     }
 
-    pub(super) fn log_written(&mut self, extents: &[u32], suspects: u32) {
+    pub(super) fn log_written(&mut self) {
         self.logging.busy = Busy::Idle;
-        self.al.written(extents, suspects);
+        self.al.written();
         for id in std::mem::take(&mut self.logging.waiting) {
             if self.log_holds(id) {
                 self.issue(id);
@@ -152,9 +151,9 @@ impl<D: Clone> Engine<D> {
             extents.iter().map(|e| u64::from(*e) * EXTENT_BLOCKS / PAGE_BLOCKS).collect();
         let mut pieces = Vec::new();
         for peer in self.others().map(usize::from) {
-            let p = &self.peers[peer];
-            let hidden = |page: u64| p.unsafe_blocks().iter().any(|blocks| blocks.touches(page));
-            let differs = |page: &u64| p.bits.dirty_pages().contains(*page) || hidden(*page);
+            let (extra, bits) = self.peers[peer].unsafe_blocks();
+            let hidden = |page: u64| extra.iter().any(|blocks| blocks.touches(page));
+            let differs = |page: &u64| bits.dirty_pages().contains(*page) || hidden(*page);
             let changed = pages.iter().copied().filter(differs).map(|at| at..at + 1).collect();
             pieces.extend(self.pages(peer, &changed));
         }

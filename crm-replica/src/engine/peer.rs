@@ -8,6 +8,8 @@ use crate::lineage::{Disk, Hello, Verdict, Why};
 
 use super::position::Sweep;
 use super::recent::Recent;
+use super::unflushed::Unflushed;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stage {
     Down,
@@ -52,11 +54,9 @@ pub(super) struct Peer {
     /// Blocks that it may lack.
     pub(super) bits: Bitmap,
     /// Blocks that it has acknowledged but not flushed.
-    pub(super) unflushed: BlockSet,
-    /// Number of writes in `unflushed`.
-    pub(super) unflushed_writes: usize,
+    pub(super) unflushed: Unflushed,
     /// Blocks that it has acknowledged and is flushing now.
-    pub(super) flushing: BlockSet,
+    pub(super) flushing: Unflushed,
     /// Blocks that it got after its last confirmed checkpoint.
     pub(super) recent: Recent,
     /// Id of the last round of a checkpoint that ended with it.
@@ -91,8 +91,17 @@ pub(super) struct Peer {
 
 impl Peer {
     /// Returns the blocks that it has, but could lose in a crash or a restore.
-    pub(super) fn unsafe_blocks(&self) -> [&BlockSet; 4] {
-        [&self.unflushed, &self.flushing, self.recent.parts()[0], self.recent.parts()[1]]
+    /// The bitmap comes with them.
+    pub(super) fn unsafe_blocks(&mut self) -> ([&BlockSet; 4], &mut Bitmap) {
+        let [open, sealed] = self.recent.parts();
+        ([self.unflushed.blocks(), self.flushing.blocks(), open, sealed], &mut self.bits)
+    }
+
+    /// Returns whether a block is among [`Self::unsafe_blocks`].
+    pub(super) fn may_lose(&self, block: u64) -> bool {
+        self.unflushed.contains(block)
+            || self.flushing.contains(block)
+            || self.recent.parts().iter().any(|blocks| blocks.contains(block))
     }
 
     pub(super) fn new(bits: Bitmap) -> Self {
@@ -109,9 +118,8 @@ impl Peer {
             disk: None,
             sees_primary: None,
             bits,
-            unflushed: BlockSet::default(),
-            unflushed_writes: 0,
-            flushing: BlockSet::default(),
+            unflushed: Unflushed::default(),
+            flushing: Unflushed::default(),
             recent: Recent::default(),
             checkpointed: RoundId(0),
             size: 0,

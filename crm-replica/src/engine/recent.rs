@@ -17,6 +17,10 @@ impl Recent {
     }
 
     pub(super) fn seal(&mut self) {
+        // Usually the last round has ended, and then no block has to be copied.
+        if self.sealed.count() < self.open.count() {
+            std::mem::swap(&mut self.sealed, &mut self.open);
+        }
         self.sealed.absorb(&std::mem::take(&mut self.open));
     }
 

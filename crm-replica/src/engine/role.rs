@@ -84,9 +84,9 @@ impl<D: Clone> Engine<D> {
     /// Continues the commands whose conditions are met.
     pub(super) fn advance_commands(&mut self) {
         self.promotion_check();
-        if self.serves()
+        if self.rotation_due()
+            && self.serves()
             && self.role != Role::Excluded
-            && self.rotation_due()
             && self.majority() // without one nothing is acknowledged in it
             && self.attached
             && self.lost() & !self.change.to_drop == 0
@@ -97,7 +97,7 @@ impl<D: Clone> Engine<D> {
             self.change.to_drop = 0;
             self.change.rotate = false;
         }
-        if !self.app_busy() && self.change.rotation.is_none() {
+        if self.change.is_demoting() && !self.app_busy() && self.change.rotation.is_none() {
             self.advance_demotion();
         }
         if self.change.closing.as_ref().is_some_and(|c| !c.begun) && !self.disk_busy() {

@@ -85,8 +85,8 @@ impl<D: Clone> Engine<D> {
         self.layout = layout;
         let mut pieces = vec![layout.no_bits()];
         for peer in 0..self.peers.len() {
-            let p = &self.peers[peer];
-            let sets = p.unsafe_blocks().into_iter().chain([p.bits.marked()]);
+            let (extra, bits) = self.peers[peer].unsafe_blocks();
+            let sets = extra.into_iter().chain([bits.marked()]);
             let pages = sets.flat_map(BlockSet::pages).collect();
             pieces.extend(self.pages(peer, &pages));
         }

@@ -64,6 +64,7 @@ impl<D: Clone> Engine<D> {
             attached: false,
             ops: BTreeMap::new(),
             queue: VecDeque::new(),
+            blocked: Vec::new(),
             pump: false,
             locks: locks::Locks::default(),
             flush: flush::Flushes::default(),

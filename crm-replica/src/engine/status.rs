@@ -6,10 +6,11 @@ use super::state::{Quorum, Role};
 use crate::activity::EXTENT_BLOCKS;
 use crate::bitmap::BLOCK;
 use crate::event::{Effect, Failure, Link, PeerView, Resume, View};
-use crate::ids::{Generation, ReplicaId};
+use crate::ids::{Generation, MOST_REPLICAS, ReplicaId};
 use crate::lineage::{Disk, NEVER};
 use crate::progress::Progress;
 use crate::wire::Msg;
+use std::mem::{Discriminant, discriminant};
 
 /// The part of the state that peers follow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,12 +21,24 @@ struct Told {
     current: Generation,
 }
 
+/// The part of the state of a peer that the caller follows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Seen {
+    stage: Stage,
+    disk: Option<Disk>,
+    primary: bool,
+    refused: bool,
+    sync: Discriminant<Sync>,
+}
+
 /// The state as it was last reported, so that only changes are reported.
 #[derive(Debug, Default)]
 pub(super) struct Reported {
     to_peers: Option<Told>,
     /// A digest of the state at the last [`Effect::Changed`].
-    to_caller: Vec<u64>,
+    to_caller: Option<[u64; 6]>,
+    /// The same for each peer.
+    peers: [Option<Seen>; MOST_REPLICAS],
 }
 
 impl<D: Clone> Engine<D> {
@@ -38,31 +51,19 @@ impl<D: Clone> Engine<D> {
                 self.send_state(p);
             }
         }
-        let mut seen = vec![
-            current.0,
-            self.head.epoch,
-            u64::from(primary),
-            u64::from(self.suspended().is_some()),
-            u64::from(self.quorum == Quorum::Failed),
-        ];
-        let progress = &self.head.progress;
-        seen.extend([self.disk as u64, progress.checkpoint, progress.confirmed, self.unreadable()]);
-        for p in &self.peers {
-            seen.extend([
-                p.stage as u64,
-                p.disk.map_or(9, |d| d as u64),
-                u64::from(p.primary),
-                u64::from(p.why.is_some()),
-            ]);
-            seen.push(match p.sync {
-                Sync::None => 0,
-                Sync::Starting => 1,
-                Sync::Source { .. } => 2,
-                Sync::Target { .. } => 3,
-            });
+        let flags = u64::from(primary)
+            | u64::from(self.suspended().is_some()) << 1
+            | u64::from(self.quorum == Quorum::Failed) << 2
+            | (disk as u64) << 3;
+        let Progress { checkpoint, confirmed, .. } = self.head.progress;
+        let own = [current.0, self.head.epoch, flags, checkpoint, confirmed, self.unreadable()];
+        let mut changed = self.reported.to_caller.replace(own) != Some(own);
+        for (p, reported) in self.peers.iter().zip(&mut self.reported.peers) {
+            let (refused, sync) = (p.why.is_some(), discriminant(&p.sync));
+            let seen = Seen { stage: p.stage, disk: p.disk, primary: p.primary, refused, sync };
+            changed |= reported.replace(seen) != Some(seen);
         }
-        if self.reported.to_caller != seen {
-            self.reported.to_caller = seen;
+        if changed {
             self.out.push(Effect::Changed);
         }
     }
@@ -115,7 +116,7 @@ impl<D: Clone> Engine<D> {
             || self.head.full[usize::from(peer)]
             || self.al.is_hot(block / EXTENT_BLOCKS)
             || block >= self.head.progress.filled / BLOCK
-            || p.unsafe_blocks().iter().any(|blocks| blocks.contains(block))
+            || p.may_lose(block)
     }
 
     /// Returns the identity of the data disk. Each disk that this replica starts on gets a new one.

@@ -1,6 +1,5 @@
 //! Writing the superblock and the bitmaps.
 
-use super::peer::Peer;
 use super::{After, Engine};
 use crate::blocks::BlockSet;
 use crate::event::Effect;
@@ -35,8 +34,10 @@ impl<D: Clone> Engine<D> {
     /// Returns the pieces that store some pages of the bitmap for a peer. What the peer could lose
     /// in a crash or a restore counts as marked.
     pub(super) fn pages(&mut self, peer: usize, pages: &Ranges<u64>) -> Vec<Piece> {
-        let Peer { bits, unflushed, flushing, recent, .. } = &mut self.peers[peer];
-        let extra = [&*unflushed, &*flushing, recent.parts()[0], recent.parts()[1]];
+        if pages.next(0).is_none() {
+            return Vec::new();
+        }
+        let (extra, bits) = self.peers[peer].unsafe_blocks();
         self.layout.bits(peer, pages.runs().flat_map(|run| bits.take_pages(run, &extra)))
     }
 
@@ -53,8 +54,9 @@ impl<D: Clone> Engine<D> {
     pub(super) fn store_all_bits(&mut self) {
         let mut pieces = Vec::new();
         for peer in 0..self.peers.len() {
-            let mut pages = self.peers[peer].bits.dirty_pages().clone();
-            pages.extend(self.peers[peer].unsafe_blocks().into_iter().flat_map(BlockSet::pages));
+            let (extra, bits) = self.peers[peer].unsafe_blocks();
+            let mut pages = bits.dirty_pages().clone();
+            pages.extend(extra.into_iter().flat_map(BlockSet::pages));
             pieces.extend(self.pages(peer, &pages));
         }
         self.store(pieces, After::Nothing);
