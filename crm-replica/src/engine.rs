@@ -8,7 +8,8 @@
 //! - *Extent*: 4 MiB of the volume. A *bitmap* has one bit for each block that a peer may lack.
 //! - *Acknowledged* means what it means for a disk. A completed write survives the loss of the
 //!   primary. It survives a power cut of all nodes once a flush has completed after it, or if it
-//!   has the FUA flag. A flush waits for the peers as a write does (`flush.rs`).
+//!   has the FUA flag. A flush waits for the peers as a write does (`flush.rs`). FUA goes down to
+//!   each disk. Where it cannot, a flush follows the write.
 //!
 //! # Why it is safe
 //!

@@ -176,12 +176,14 @@ pub struct Features {
     pub zeroes_cheaply: bool,
     /// Its disk gains something from a discard.
     pub discards: bool,
+    /// It acknowledges a [`Msg::Write`] with the flag `fua` only when the write is durable.
+    pub fua: bool,
 }
 
 impl Features {
     /// This build, on a disk that can do everything.
     pub const ALL: Self =
-        Self { supplies: true, checkpoints: true, zeroes_cheaply: true, discards: true };
+        Self { supplies: true, checkpoints: true, zeroes_cheaply: true, discards: true, fua: true };
 
     /// Returns the number for the greeting.
     #[must_use]
@@ -190,13 +192,20 @@ impl Features {
             | u32::from(self.checkpoints) << 1
             | u32::from(self.zeroes_cheaply) << 2
             | u32::from(self.discards) << 3
+            | u32::from(self.fua) << 4
     }
 
     /// Reads the number of a greeting. Unknown bits are ignored.
     #[must_use]
     pub fn from_bits(bits: u32) -> Self {
         let has = |bit: u32| bits >> bit & 1 == 1;
-        Self { supplies: has(0), checkpoints: has(1), zeroes_cheaply: has(2), discards: has(3) }
+        Self {
+            supplies: has(0),
+            checkpoints: has(1),
+            zeroes_cheaply: has(2),
+            discards: has(3),
+            fua: has(4),
+        }
     }
 }
 
@@ -232,6 +241,8 @@ pub enum Effect<D> {
         offset: u64,
         /// Payload.
         data: D,
+        /// The write must be durable when [`Event::DiskDone`] reports success.
+        fua: bool,
     },
     /// Make a range of the local disk zero.
     DiskZero {

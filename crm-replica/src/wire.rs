@@ -16,7 +16,8 @@
 //! | 44 | crc32c of bytes 0..44 u32 |
 //!
 //! The types from 33 on, and the trail at the end of a hello, go only to peers that have the
-//! feature [`crate::Features::checkpoints`].
+//! feature [`crate::Features::checkpoints`]. Flag 1 of a write (FUA) goes only to peers that have
+//! [`crate::Features::fua`].
 
 use crate::bitmap::{index, number};
 use crate::checksums::Checked;
@@ -68,6 +69,8 @@ pub enum Msg<D> {
         mask: u32,
         /// Payload.
         data: D,
+        /// The write must be durable before it is acknowledged.
+        fua: bool,
     },
     /// The application writes zeroes.
     Zero {
@@ -80,7 +83,7 @@ pub enum Msg<D> {
         /// Mask of the replicas that get the write.
         mask: u32,
     },
-    /// The write is on the disk of the sender (maybe only in its cache).
+    /// The write is on the disk of the sender (without FUA, maybe only in its cache).
     WriteAck {
         /// Id of the request.
         id: OpId,
@@ -467,6 +470,7 @@ impl Head {
                 len: number(self.body_len()),
                 mask: self.mask,
                 data,
+                fua: self.flags & 1 != 0,
             }),
             SYNC_DATA => Ok(Msg::SyncData {
                 id: OpId(self.id),
@@ -778,8 +782,8 @@ fn head<D>(msg: &Msg<D>) -> Head {
         Msg::Hello(_) => plain(1, 0),
         Msg::Bits { last, .. } => flagged(2, 0, last),
         Msg::Ready { target } => flagged(3, 0, target),
-        Msg::Write { id, offset, len, mask, .. } => {
-            Head { mask, ..range(WRITE, id.0, offset, len) }
+        Msg::Write { id, offset, len, mask, fua, .. } => {
+            Head { mask, flags: u8::from(fua), ..range(WRITE, id.0, offset, len) }
         }
         Msg::Zero { id, offset, len, mask } => Head { mask, ..range(5, id.0, offset, len) },
         Msg::WriteAck { id } => plain(6, id.0),

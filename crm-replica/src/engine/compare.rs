@@ -319,7 +319,9 @@ impl<D: Clone> Engine<D> {
         c.writing = true;
         let (op, offset) = (id, block * BLOCK);
         match data {
-            Some(Read::Data(data)) => self.out.push(Effect::DiskWrite { op, offset, data }),
+            Some(Read::Data(data)) => {
+                self.out.push(Effect::DiskWrite { op, offset, data, fua: false });
+            }
             Some(Read::Zero) => self.out.push(Effect::DiskZero { op, offset, len: BLOCK }),
             None => {
                 (c.writing, c.incomplete) = (false, true);

@@ -108,7 +108,7 @@ impl<D: Clone> Engine<D> {
             }
         }
         for op in self.ops.values_mut().filter(|op| matches!(op.kind, Kind::App { .. })) {
-            op.local = true;
+            (op.local, op.durable) = (true, false);
         }
         self.group_local_done();
     }

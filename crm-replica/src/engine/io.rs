@@ -46,7 +46,11 @@ pub(super) enum Body<D> {
     Read,
     /// It first asks whether the range is a hole, and reads it if not.
     Probe,
-    Data(D),
+    /// With `fua`, it is durable on the disk when it ends.
+    Data {
+        data: D,
+        fua: bool,
+    },
     Zero,
     Trim,
     /// It marks a block as lost.
@@ -56,7 +60,7 @@ pub(super) enum Body<D> {
 
 impl<D> From<Option<D>> for Body<D> {
     fn from(data: Option<D>) -> Self {
-        data.map_or(Self::Zero, Self::Data)
+        data.map_or(Self::Zero, |data| Self::Data { data, fua: false })
     }
 }
 
@@ -87,6 +91,8 @@ pub(super) struct Op<D> {
     step: Step,
     logged: bool,
     pub(super) local: bool,
+    /// It went to all disks with FUA, and none has dropped out. So it needs no flush.
+    pub(super) durable: bool,
     pub(super) pending: u32,
     sent: u32,
 }
@@ -102,6 +108,7 @@ impl<D> Op<D> {
             step: Step::Queued,
             logged: false,
             local: false,
+            durable: false,
             pending: 0,
             sent: 0,
         }
@@ -275,10 +282,10 @@ impl<D: Clone> Engine<D> {
     pub(super) fn issue(&mut self, id: OpId) {
         let Some(op) = self.ops.get_mut(&id) else { return };
         op.step = Step::Begun;
-        let body = std::mem::replace(&mut op.body, Body::Read);
+        let mut body = std::mem::replace(&mut op.body, Body::Read);
         let (kind, offset, len, (first, end)) = (op.kind, op.offset, op.len, op.blocks());
         match kind {
-            Kind::App { .. } => self.issue_app(id, (offset, len), &body),
+            Kind::App { fua, .. } => self.issue_app(id, (offset, len), &mut body, fua),
             Kind::Remote { mask, .. } | Kind::FillIn { mask, .. } => {
                 self.others().filter(|q| !q.is_in(mask)).for_each(|q| self.mark(q, first, end));
             }
@@ -307,13 +314,13 @@ impl<D: Clone> Engine<D> {
         }
         // A peer asks only for blocks whose checksum it knows, or when it has no disk to compare.
         let strict = !matches!(kind, Kind::Serve { .. });
-        if matches!(body, Body::Data(_) | Body::Zero | Body::Trim) {
+        if matches!(body, Body::Data { .. } | Body::Zero | Body::Trim) {
             self.unreadable.forget(first, end);
         }
         self.out.push(match body {
             Body::Read => Effect::DiskRead { op: id, offset, len, strict },
             Body::Probe => Effect::DiskProbe { op: id, offset, len },
-            Body::Data(data) => Effect::DiskWrite { op: id, offset, data },
+            Body::Data { data, fua } => Effect::DiskWrite { op: id, offset, data, fua },
             Body::Zero => Effect::DiskZero { op: id, offset, len },
             Body::Trim => Effect::DiskDiscard { op: id, offset, len },
             Body::Certify(sums) => Effect::DiskCertify { op: id, offset, sums },
@@ -324,12 +331,17 @@ impl<D: Clone> Engine<D> {
         });
     }
 
-    fn issue_app(&mut self, id: OpId, (offset, len): (u64, u64), body: &Body<D>) {
+    fn issue_app(&mut self, id: OpId, (offset, len): (u64, u64), body: &mut Body<D>, fua: bool) {
         let (first, end) = (offset / BLOCK, (offset + len).div_ceil(BLOCK));
         let sent = self.mask_of(|p| self.established(p));
         let mut pending = sent;
         let mask = sent | self.own_bit();
         self.note_recent(sent, (first, end));
+        let mut durable = false;
+        if let Body::Data { fua: passed, .. } = body {
+            durable = fua && ReplicaId::each(sent).all(|p| self.peers[usize::from(p)].features.fua);
+            *passed = durable;
+        }
         for p in self.others() {
             if sent & p.bit() == 0 {
                 self.mark(p, first, end);
@@ -342,8 +354,10 @@ impl<D: Clone> Engine<D> {
                 }
             } else {
                 let trims = self.peers[usize::from(p)].features.checkpoints;
-                let msg = match body {
-                    Body::Data(data) => Msg::Write { id, offset, len, mask, data: data.clone() },
+                let msg = match &*body {
+                    Body::Data { data, fua } => {
+                        Msg::Write { id, offset, len, mask, data: data.clone(), fua: *fua }
+                    }
                     Body::Trim if trims => Msg::Trim { id, offset, len, mask },
                     _ => Msg::Zero { id, offset, len, mask },
                 };
@@ -353,6 +367,7 @@ impl<D: Clone> Engine<D> {
         if let Some(op) = self.ops.get_mut(&id) {
             op.pending = pending;
             op.sent = sent;
+            op.durable = durable && pending == sent;
         }
     }
 
@@ -403,8 +418,10 @@ impl<D: Clone> Engine<D> {
             Kind::App { .. } if op.pending & peer.bit() != 0 => {
                 op.pending &= !peer.bit();
                 op.sent &= !peer.bit();
-                let range = op.blocks();
-                self.note_unflushed(peer, range);
+                if !op.durable {
+                    let range = op.blocks();
+                    self.note_unflushed(peer, range);
+                }
                 self.try_finish(id);
             }
             _ => {}
@@ -442,9 +459,10 @@ impl<D: Clone> Engine<D> {
             return;
         }
         let Kind::App { id: app, fua } = op.kind else { return };
+        let needs_flush = fua && !op.durable;
         self.finish(id);
         match app {
-            Some(app) if fua => self.flush.join(app),
+            Some(app) if needs_flush => self.flush.join(app),
             Some(app) => self.out.push(Effect::Complete { id: app, result: Ok(()) }),
             None => {}
         }
@@ -508,6 +526,7 @@ impl<D: Clone> Engine<D> {
         for (id, op) in &mut self.ops {
             if op.sent & peer.bit() != 0 {
                 op.sent &= !peer.bit();
+                op.durable = false;
                 blocks.insert(op.blocks().0, op.blocks().1);
             }
             if op.kind == resync && (op.local || !op.begun()) {

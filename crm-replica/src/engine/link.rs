@@ -167,8 +167,8 @@ impl<D: Clone> Engine<D> {
 
     fn established_message(&mut self, peer: ReplicaId, msg: Msg<D>) {
         match msg {
-            Msg::Write { id, offset, len, mask, data } => {
-                self.remote_write(peer, id, (offset, len), mask, Body::Data(data));
+            Msg::Write { id, offset, len, mask, data, fua } => {
+                self.remote_write(peer, id, (offset, len), mask, Body::Data { data, fua });
             }
             Msg::Zero { id, offset, len, mask } => {
                 self.remote_write(peer, id, (offset, len), mask, Body::Zero);
@@ -186,7 +186,7 @@ impl<D: Clone> Engine<D> {
             }
             Msg::FlushAck { id } => self.flush_acked(peer, id),
             Msg::SyncData { id, offset, len, data } => {
-                self.sync_in(peer, id, (offset, len), Body::Data(data));
+                self.sync_in(peer, id, (offset, len), Some(data).into());
             }
             Msg::SyncZero { id, offset, len } => self.sync_in(peer, id, (offset, len), Body::Zero),
             Msg::SyncLost { id, offset } => self.sync_in(peer, id, (offset, BLOCK), Body::Lost),

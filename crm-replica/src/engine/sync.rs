@@ -78,7 +78,9 @@ impl<D: Clone> Engine<D> {
         let p = &mut self.peers[usize::from(peer)];
         let mask = u32::MAX; // the others get it too, or were sent what the rest lacks
         let msg = match data {
-            Ok(Read::Data(data)) if p.resends => Msg::Write { id, offset, len, mask, data },
+            Ok(Read::Data(data)) if p.resends => {
+                Msg::Write { id, offset, len, mask, data, fua: false }
+            }
             Ok(Read::Zero) if p.resends => Msg::Zero { id, offset, len, mask },
             Ok(Read::Data(data)) => Msg::SyncData { id, offset, len, data },
             Ok(Read::Zero) => Msg::SyncZero { id, offset, len },

@@ -66,12 +66,8 @@ fn any_msg() -> impl Strategy<Value = Msg<Vec<u8>>> {
         any_hello().prop_map(Msg::Hello),
         (runs(), any::<bool>()).prop_map(|(runs, last)| Msg::Bits { runs, last }),
         any::<bool>().prop_map(|target| Msg::Ready { target }),
-        (any::<(u64, u64, u32)>(), data()).prop_map(|((id, offset, mask), data)| Msg::Write {
-            id: OpId(id),
-            offset,
-            len: number(data.len()),
-            mask,
-            data
+        (any::<(u64, u64, u32, bool)>(), data()).prop_map(|((id, offset, mask, fua), data)| {
+            Msg::Write { id: OpId(id), offset, len: number(data.len()), mask, data, fua }
         }),
         any::<(u64, u64, u64, u32)>().prop_map(|(id, offset, len, mask)| Msg::Zero {
             id: OpId(id),

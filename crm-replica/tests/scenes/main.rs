@@ -5,6 +5,7 @@
 mod checksums;
 mod disks;
 mod failures;
+mod fua;
 mod outages;
 mod restores;
 mod size;

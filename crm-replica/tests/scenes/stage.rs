@@ -58,6 +58,8 @@ pub(crate) struct Stage {
     pub(crate) longest_list: usize,
     /// Number of messages that resyncs have sent.
     pub(crate) pieces: u64,
+    /// Number of writes that reached a disk with FUA.
+    pub(crate) fua_writes: u64,
     /// Blocks copied by resyncs.
     pub(crate) copied: u64,
     /// Nodes whose metadata is not stored until [`Self::resume`].
@@ -116,6 +118,7 @@ impl Stage {
             old_builds: false,
             pieces: 0,
             longest_list: 0,
+            fua_writes: 0,
             copied: 0,
             hangs: BTreeSet::new(),
             mute: BTreeSet::new(),
@@ -430,7 +433,8 @@ impl Stage {
             Effect::DiskWrite { offset, .. } if self.slow.contains(&(at, offset / BLOCK)) => {
                 self.late.push((at, effect));
             }
-            Effect::DiskWrite { op, offset, data } => {
+            Effect::DiskWrite { op, offset, data, fua } => {
+                self.fua_writes += u64::from(fua);
                 for (block, value) in (offset / BLOCK..).zip(data).filter(|_| !broken) {
                     self.bad.remove(&(at, block)); // a block that is written can be read again
                     self.sums.remove(&(at, block));
@@ -446,7 +450,10 @@ impl Stage {
                 self.event(at, Event::DiskDone { op, ok: !broken });
             }
             Effect::DiskLose { op, offset } => {
-                self.disk_effect(at, Effect::DiskWrite { op, offset, data: vec![LOST] });
+                self.disk_effect(
+                    at,
+                    Effect::DiskWrite { op, offset, data: vec![LOST], fua: false },
+                );
             }
             Effect::DiskCertify { op, offset, sums } => {
                 for (block, _) in (offset / BLOCK..).zip(sums).filter(|(_, sum)| *sum != 0) {
@@ -504,10 +511,14 @@ impl Stage {
 
     /// Starts a write of a unique value. Nothing is delivered yet.
     pub(crate) fn begin_write(&mut self, at: usize, first: u64, count: u64) -> u64 {
+        self.begin_write_with(at, first, count, false)
+    }
+
+    pub(crate) fn begin_write_with(&mut self, at: usize, first: u64, count: u64, fua: bool) -> u64 {
         let id = self.id();
         let data = Some(vec![id; bitmap::index(count)]);
         let (offset, len) = (first * BLOCK, count * BLOCK);
-        self.event(at, Event::Write { id: RequestId(id), offset, len, data, fua: false });
+        self.event(at, Event::Write { id: RequestId(id), offset, len, data, fua });
         id
     }
 

@@ -183,6 +183,18 @@ impl Client {
         Ok(true)
     }
 
+    /// Returns a block in which a power cut would take an open write with FUA from a disk.
+    pub(super) fn volatile(&self, id: u64, medium: &Medium) -> Option<u64> {
+        let Some((_, Ask::Write { first, fua: true, at, .. })) = self.open.get(&id) else {
+            return None;
+        };
+        let lacks = |(block, at): &(u64, &usize)| {
+            let kept = |past: &Past| past.place(medium.stored(*block), **at).is_some();
+            !medium.is_bad(*block) && !self.past.get(block).is_none_or(kept)
+        };
+        (*first..).zip(at).find(lacks).map(|(block, _)| block)
+    }
+
     /// Notes the end of a request. Returns true for an acknowledged write. `repaired`: no fault is
     /// left, so a read that fails has lost its data.
     pub(super) fn completed(&mut self, id: u64, ok: bool, repaired: bool) -> bool {

@@ -3,6 +3,7 @@
 use crm_replica::bitmap::{index, number};
 use crm_replica::{OpId, Token};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 /// Marks a block that was written only in part when the power failed.
 pub(super) const TORN: u64 = 1 << 62;
@@ -41,6 +42,7 @@ pub(super) enum Work {
         op: OpId,
         first: u64,
         values: Vec<u64>,
+        fua: bool,
     },
     Read {
         op: OpId,
@@ -176,6 +178,18 @@ impl Medium {
         }
         if !self.bad.is_empty() {
             self.bad.retain(|b| !(first..end).contains(b));
+        }
+    }
+
+    /// Makes some blocks durable, and no others. A flush that began earlier must not bring their
+    /// old values back.
+    pub(super) fn force(&mut self, blocks: &Range<u64>) {
+        let at = index(blocks.start)..index(blocks.end);
+        self.durable[at.clone()].copy_from_slice(&self.cache[at]);
+        for job in self.jobs.values_mut() {
+            if let Work::Flush { blocks: flushed, .. } = &mut job.work {
+                flushed.retain(|(block, _)| !blocks.contains(block));
+            }
         }
     }
 

@@ -11,6 +11,8 @@ pub enum Plant {
     NoSecondaryLog,
     /// Flushes of the disk do nothing.
     LazyFlush,
+    /// A secondary acknowledges a write with FUA when it is in the cache of its disk.
+    FuaIgnored,
     /// New metadata claims to hold the data of the volume.
     FreshClaims,
     /// A blank disk counts as the one that was there before.

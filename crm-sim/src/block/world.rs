@@ -370,9 +370,11 @@ impl World {
         Ok(())
     }
 
-    /// Returns what a node announces. Some disks cannot make a range zero cheaply.
+    /// Returns what a node announces. Some disks cannot make a range zero cheaply, and some
+    /// processes do not know FUA.
     fn features(&self, node: usize) -> Features {
-        Features { zeroes_cheaply: self.nodes[node].medium % 3 != 1, ..Features::ALL }
+        let Node { medium, life, .. } = self.nodes[node];
+        Features { zeroes_cheaply: medium % 3 != 1, fua: life % 5 != 0, ..Features::ALL }
     }
 
     /// Breaks a link. Each side notices this after its own delay. When one side has closed the
@@ -480,12 +482,14 @@ impl World {
         match effect {
             Effect::Send { peer, msg } => self.post(node, usize::from(peer), msg),
             Effect::Disconnect { peer } => self.unlink(node, usize::from(peer), Some(node)),
-            Effect::DiskWrite { op, offset, data } => self.disk_write(node, op, offset, data),
+            Effect::DiskWrite { op, offset, data, fua } => {
+                self.disk_write(node, op, offset, data, fua);
+            }
             Effect::DiskZero { op, offset, len } | Effect::DiskDiscard { op, offset, len } => {
-                self.disk_write(node, op, offset, vec![0; index(len / BLOCK)]);
+                self.disk_write(node, op, offset, vec![0; index(len / BLOCK)], false);
             }
             Effect::DiskLose { op, offset } => {
-                self.disk_write(node, op, offset, vec![medium::LOST]);
+                self.disk_write(node, op, offset, vec![medium::LOST], false);
             }
             Effect::DiskCertify { op, offset, sums } => {
                 self.work(node, Work::Certify { op, first: offset / BLOCK, sums });
@@ -509,7 +513,9 @@ impl World {
             Effect::MetaMove { token, layout, pieces } => {
                 self.meta_write(node, token, Some(layout), pieces);
             }
-            Effect::Complete { id: RequestId(id), result } => self.completed(id, result.is_ok()),
+            Effect::Complete { id: RequestId(id), result } => {
+                self.answered(node, id, result.is_ok())?;
+            }
             Effect::CompleteRead { id: RequestId(id), data, len } => {
                 let values = match data {
                     Read::Data(values) => values,
@@ -539,7 +545,7 @@ impl World {
 
     // ---- disks
 
-    fn disk_write(&mut self, node: usize, op: OpId, offset: u64, mut values: Data) {
+    fn disk_write(&mut self, node: usize, op: OpId, offset: u64, mut values: Data, fua: bool) {
         let mut first = offset / BLOCK;
         if self.plant == Plant::RoundedZeroes
             && self.syncing == Some(node)
@@ -554,7 +560,7 @@ impl World {
             self.at(30, Item::LateWrite { medium, first, values });
             values = Vec::new();
         }
-        self.work(node, Work::Write { op, first, values });
+        self.work(node, Work::Write { op, first, values, fua });
     }
 
     /// Sends a request to the disk.
@@ -613,13 +619,16 @@ impl World {
         let (medium, random) = (&mut self.media[medium], &mut self.random);
         let sums = node.map(|node| &mut self.nodes[node].sums);
         match work {
-            Work::Write { op, first, values } => {
+            Work::Write { op, first, values, fua } => {
                 let ok = !medium.writes.strikes();
                 for (block, value) in (first..).zip(&values) {
                     // A write that fails may have reached the disk, or a part of it.
                     if ok || roll(random, 2) == 0 {
                         medium.write(block, &[*value]);
                     }
+                }
+                if ok && fua {
+                    medium.force(&(first..first + number(values.len())));
                 }
                 sums?.wrote(first, &values, ok);
                 Some(Event::DiskDone { op, ok })

@@ -132,7 +132,16 @@ impl World {
         open.map(|(id, _)| id).collect()
     }
 
-    pub(super) fn completed(&mut self, id: u64, ok: bool) {
+    /// Handles the answer of the state machine to a request.
+    pub(super) fn answered(&mut self, node: usize, id: u64, ok: bool) -> Result<(), String> {
+        if ok {
+            self.check_fua(node, id)?;
+        }
+        self.completed(id, ok);
+        Ok(())
+    }
+
+    fn completed(&mut self, id: u64, ok: bool) {
         let repaired = self.calm && self.absent.is_none();
         self.outcome.acked += u64::from(self.client.completed(id, ok, repaired));
     }

@@ -111,6 +111,21 @@ impl World {
         engine.map_or(0, |e| e.questions().1) & linked
     }
 
+    /// Checks that a write with FUA that ends now would survive a power cut of all: it is durable
+    /// on the primary and on each replica that it counts as in sync.
+    pub(super) fn check_fua(&self, primary: usize, id: u64) -> Result<(), String> {
+        let own = self.nodes[primary].disk() > Some(Disk::Diskless);
+        let holders = self.equals(primary) | if own { bit(primary) } else { 0 };
+        for at in (0..self.nodes.len()).filter(|at| holders & bit(*at) != 0) {
+            if let Some(block) = self.client.volatile(id, &self.media[self.nodes[at].medium]) {
+                return Err(format!(
+                    "write {id} has FUA, but block {block} is not durable on {at}"
+                ));
+            }
+        }
+        Ok(())
+    }
+
     /// Checks that at least one of two usable replicas has recorded each block in which they
     /// differ. For a replica that a primary counts as in sync, the primary must have recorded it.
     fn check_differences(&self) -> Result<(), String> {

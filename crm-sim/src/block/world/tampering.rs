@@ -18,6 +18,9 @@ impl World {
             (_, Msg::Bits { last, .. }) if forgets || self.plant == Plant::EqualGenerations => {
                 Some(Msg::Bits { runs: Vec::new(), last })
             }
+            (Plant::FuaIgnored, Msg::Write { id, offset, len, mask, data, .. }) => {
+                Some(Msg::Write { id, offset, len, mask, data, fua: false })
+            }
             (Plant::UnstoredGeneration, Msg::NewGen { id, .. }) => {
                 self.answer_for(to, from, Msg::GenAck { id })
             }

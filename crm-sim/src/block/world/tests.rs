@@ -107,6 +107,7 @@ plants! {
     forgotten_hot_extents: ForgetHot, 2;
     secondaries_without_an_activity_log: NoSecondaryLog, 3;
     disks_that_do_not_flush: LazyFlush, 2;
+    fua_that_does_not_reach_the_disk_of_a_peer: FuaIgnored, 2;
     new_metadata_that_claims_data: FreshClaims, 2;
     a_blank_disk_that_counts_as_up_to_date: BlankCounts, 2;
     a_failed_disk_that_throws_the_good_peer_out_of_the_record: PeerThrownOut, 2;
