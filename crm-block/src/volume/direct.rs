@@ -80,8 +80,11 @@ fn is_passing(error: &io::Error) -> bool {
 /// Returns the transfer for a job, and for a flush the time of its checksums.
 fn transfer_for(job: &Job, data: &Data) -> Option<(Transfer, u64)> {
     let transfer = match job {
-        Job::Write { offset, data: bytes, .. } if data.may_write(*offset, number(bytes.len())) => {
-            Transfer::Write { offset: *offset, data: Arc::clone(bytes), durable: false }
+        Job::Write { offset, data: bytes, fua, .. }
+            if data.may_write(*offset, number(bytes.len())) =>
+        {
+            let durable = *fua && !data.disk.skips_flushes();
+            Transfer::Write { offset: *offset, data: Arc::clone(bytes), durable }
         }
         Job::AppRead { offset, len, .. } if data.is_at_hand(*offset, u64::from(*len)) => {
             Transfer::Read { offset: *offset, into: AlignedBuf::scratch(index(u64::from(*len))) }

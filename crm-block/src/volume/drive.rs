@@ -105,7 +105,9 @@ impl Volume {
             Effect::MetaMove { token, layout, pieces } => {
                 self.post_metadata(MetaJob::Store { token, layout: Some(layout), pieces });
             }
-            Effect::DiskWrite { op, offset, data } => job(Job::Write { op, offset, data }),
+            Effect::DiskWrite { op, offset, data, fua } => {
+                job(Job::Write { op, offset, data, fua });
+            }
             Effect::DiskZero { op, offset, len } => job(Job::Zero { op, at: offset..offset + len }),
             Effect::DiskDiscard { op, offset, len } => {
                 job(Job::Discard { op, at: offset..offset + len });

@@ -28,6 +28,7 @@ pub(super) enum Job {
         op: OpId,
         offset: u64,
         data: Buffer,
+        fua: bool,
     },
     Zero {
         op: OpId,
@@ -122,9 +123,12 @@ impl Volume {
     /// Carries out a job and reports its outcome.
     fn perform(&self, job: Job) {
         let event = match job {
-            Job::Write { op, offset, data } => {
+            Job::Write { op, offset, data, fua } => {
                 let at = offset..offset + crm_replica::bitmap::number(data.len());
-                self.change(op, "write", &at, |disk, _| disk.write(offset, &data))
+                self.change(op, "write", &at, |disk, _| {
+                    disk.write(offset, &data)?;
+                    if fua { disk.flush() } else { Ok(()) }
+                })
             }
             Job::Zero { op, at } => {
                 self.change(op, "zeroing", &at, |disk, step| disk.zero(&at, step))
