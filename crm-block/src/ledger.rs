@@ -6,11 +6,12 @@ use crate::data::Data;
 use crate::disk::Progress;
 use crate::files;
 use crate::region::Region;
-use crate::sums::Shelf;
+use crate::sums::{AT_ONCE, Shelf};
 use crm_replica::area::Area;
 use crm_replica::bitmap::PAGE;
 use crm_replica::checksums::Batch;
 use crm_replica::meta::{self, Layout, Piece};
+use crm_replica::ranges::Ranges;
 use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
@@ -19,6 +20,10 @@ use std::sync::Arc;
 
 /// Number of pages that one round stores as hints.
 const HINTS: usize = 64;
+/// When memory is short, a round stores up to this many batches more. The log waits for it.
+const CROWDED: usize = 16;
+/// Number of pages in such a batch.
+const BATCH: usize = AT_ONCE as usize;
 /// Changed pages of cold extents are stored when there are this many, or after [`ROUNDS`] rounds.
 /// A resync and a verification make them.
 const COLD: usize = 256;
@@ -46,7 +51,7 @@ pub(crate) struct Ledger {
     home: Home,
     meta: Region,
     /// Extents in the stored activity log.
-    hot: BTreeSet<u32>,
+    hot: Ranges<u32>,
     /// During a move, both places get all checksums.
     next: Option<Next>,
     /// Checksums were written since they were last made durable, perhaps by an earlier process.
@@ -56,7 +61,8 @@ pub(crate) struct Ledger {
 }
 
 impl Ledger {
-    pub(crate) const fn new(data: Arc<Data>, home: Home, meta: Region, hot: BTreeSet<u32>) -> Self {
+    pub(crate) fn new(data: Arc<Data>, home: Home, meta: Region, hot: BTreeSet<u32>) -> Self {
+        let hot = hot.into_iter().map(|extent| extent..extent + 1).collect();
         Self { data, home, meta, hot, next: None, unsynced: true, waited: 0 }
     }
 
@@ -121,7 +127,7 @@ impl Ledger {
             return Ok(());
         }
         if let Some(extents) = logged {
-            self.hot = extents.into_iter().collect();
+            self.hot = extents;
         }
         let pins = self.data.pins().filter(|file| head && file.pins().choose());
         // After a clean stop, all checksums count as certain.
@@ -136,17 +142,33 @@ impl Ledger {
 
     /// Makes the stored checksums of the cold extents certain and durable.
     fn settle(&mut self, how: Settle, progress: Progress<'_>) -> io::Result<()> {
-        let none = BTreeSet::new();
-        let hot = if how.all { &none } else { &self.hot };
+        let hot = if how.all { Ranges::default() } else { self.hot.clone() };
+        let leaving = self.data.sums.cache().leaving(&hot);
+        // A wide log has more pages than fit into memory.
+        for some in leaving.chunks(BATCH) {
+            self.data.sums.load(some);
+            self.store_cold(&hot, false, progress)?;
+            self.data.sums.keep_budget(&mut self.data.sums.cache());
+        }
+        self.store_cold(&hot, how.flush, progress)?;
+        self.waited = 0;
+        self.sync_sums()
+    }
+
+    /// Stores the cold pages that are in memory. With `flush`, the data is flushed in any case.
+    fn store_cold(
+        &mut self,
+        hot: &Ranges<u32>,
+        flush: bool,
+        progress: Progress<'_>,
+    ) -> io::Result<()> {
         let mut batch = self.data.sums.cache().take_cold(hot);
-        if (batch.flush || how.flush) && !self.data.flush_for_metadata() {
+        if (batch.flush || flush) && !self.data.flush_for_metadata() {
             let mut cache = self.data.sums.cache();
             cache.flush_failed();
             batch = cache.take_cold(hot);
         }
-        self.waited = 0;
-        self.apply(&batch, progress)?;
-        self.sync_sums()
+        self.apply(&batch, progress)
     }
 
     fn apply(&mut self, batch: &Batch, progress: Progress<'_>) -> io::Result<()> {
@@ -170,11 +192,13 @@ impl Ledger {
 
     /// Does a round of the work that nobody waits for.
     pub(crate) fn round(&mut self, progress: Progress<'_>) -> io::Result<()> {
-        let mut cache = self.data.sums.cache();
-        self.data.sums.keep_budget(&mut cache);
-        let (hints, cold) = (cache.take_hints(&self.hot, HINTS), cache.cold_pages(&self.hot));
-        drop(cache);
-        self.apply(&hints, progress)?;
+        self.next_hints(HINTS, progress)?;
+        for _ in 0..CROWDED {
+            if self.data.sums.is_crowded() {
+                self.next_hints(BATCH, progress)?;
+            }
+        }
+        let cold = self.data.sums.cache().cold_pages(&self.hot);
         self.waited += u32::from(cold > 0);
         if cold >= COLD || self.waited >= ROUNDS {
             self.settle(Settle { all: false, flush: false }, progress)?;
@@ -188,8 +212,18 @@ impl Ledger {
 
     /// Stores all hints at once, for the next process.
     pub(crate) fn store_hints(&mut self, progress: Progress<'_>) -> io::Result<()> {
-        let hints = self.data.sums.cache().take_hints(&self.hot, self.hot.len());
-        self.apply(&hints, progress)
+        let batches = self.data.sums.cache().changed_extents().div_ceil(BATCH);
+        (0..batches).try_for_each(|_| self.next_hints(BATCH, progress))
+    }
+
+    /// Stores the hints of the `most` extents whose turn it is.
+    fn next_hints(&mut self, most: usize, progress: Progress<'_>) -> io::Result<()> {
+        let noted = self.data.sums.cache().next_noted(most);
+        self.data.sums.load(&noted);
+        let hints = self.data.sums.cache().take_hints(&self.hot, most);
+        self.apply(&hints, progress)?;
+        self.data.sums.keep_budget(&mut self.data.sums.cache());
+        Ok(())
     }
 
     /// Discards all checksums and pins, durably.
@@ -253,4 +287,44 @@ struct Settle {
     all: bool,
     /// Flushes the data even if no checksum needs it.
     flush: bool,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::Disk;
+    use crate::sums::Sums;
+    use crm_replica::activity::{EXTENT, EXTENT_BLOCKS, Image};
+    use crm_replica::checksums::Record;
+
+    /// More than two batches.
+    const EXTENTS: u32 = 640;
+
+    #[test]
+    fn checksums_of_scattered_writes_are_merged_with_the_stored_ones() {
+        let (dir, size) = (tempfile::tempdir().unwrap(), u64::from(EXTENTS) * EXTENT);
+        let (path, layout) = (|name: &str| dir.path().join(name), Layout::new(size, 1));
+        let sums = || Sums::new(files::open_sums(&path("sums"), size).ok(), BTreeSet::new());
+        let firsts = || (0..EXTENTS).map(|extent| (u64::from(extent) * EXTENT_BLOCKS, extent + 1));
+        Disk::create_missing(&path("disk"), EXTENT).unwrap();
+        for (block, cools) in [(0, true), (1, false), (2, true)] {
+            let data = Arc::new(Data::new(Disk::open(&path("disk")).unwrap().into(), sums(), 7));
+            let meta = files::replace_meta(&path("meta"), layout, &[]).unwrap();
+            let home = Home::Files(path("meta"));
+            let mut ledger = Ledger::new(Arc::clone(&data), home, meta, BTreeSet::new());
+            let wide = Image { shift: 6, zones: (0..EXTENTS >> 6).collect(), suspects: 0 };
+            ledger.write(&meta::encode_zones(layout, 0, &wide), &|| {}).unwrap();
+            firsts().for_each(|(first, sum)| data.sums.put(first + block, &[Record::Certain(sum)]));
+            assert!(data.sums.cache().pages() < 20, "no page was loaded");
+            if cools {
+                ledger.write(&meta::encode_log(layout, 1, &[], 0), &|| {}).unwrap();
+            } else {
+                ledger.store_hints(&|| {}).unwrap();
+            }
+        }
+        let stored = sums();
+        for (first, sum) in firsts() {
+            assert_eq!(stored.get(first..first + 3), [Record::Certain(sum); 3]);
+        }
+    }
 }

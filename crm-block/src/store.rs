@@ -355,6 +355,7 @@ pub(crate) const fn plain_config(day0: u64) -> Config {
         free: 0,
         renewed: 0,
         hot: crm_replica::activity::MOST_HOT,
+        widening: crm_replica::Widening::USUAL,
         grace_ms: GRACE_MS,
         checkpoint_ms: crm_replica::CHECKPOINT_MS,
         room: None,

@@ -2,10 +2,10 @@
 
 use crate::disk::Progress;
 use crate::region::Region;
-use crm_replica::activity::EXTENT_BLOCKS;
+use crm_replica::activity::{EXTENT_BLOCKS, MOST_HOT};
 use crm_replica::bitmap::{index, number};
 use crm_replica::checksums::{self, Batch, Cache, Record, STORED, ZERO, place};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -15,6 +15,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 const BUDGET: usize = 12_000;
 /// Number of extents whose checksums are read or written in one request: 1 MiB, for 1 GiB of data.
 pub(crate) const AT_ONCE: u32 = 256;
+
+/// Two extents that are at most this far apart are read in one request.
+const NEAR: u32 = 8;
 
 /// Number of pages that all volumes have in memory.
 static PAGES: AtomicUsize = AtomicUsize::new(0);
@@ -102,6 +105,11 @@ fn by_extent(blocks: Range<u64>) -> impl Iterator<Item = (u32, Range<usize>)> {
     parts.filter(|(_, part)| !part.is_empty())
 }
 
+/// Returns the number of pages that each volume may keep when memory is short.
+fn share() -> usize {
+    BUDGET / VOLUMES.load(Ordering::Relaxed).max(1)
+}
+
 fn extent_number(extent: u64) -> u32 {
     u32::try_from(extent).unwrap_or(u32::MAX)
 }
@@ -144,6 +152,28 @@ impl Sums {
         cache
     }
 
+    /// Loads the pages of extents, which are in ascending order, with few requests.
+    pub(crate) fn load(&self, extents: &[u32]) {
+        for near in extents.chunk_by(|a, b| b - a <= NEAR && a / AT_ONCE == b / AT_ONCE) {
+            let need = |extent: &u32| Some((*extent, self.cache().need(*extent)?));
+            let tickets: Vec<_> = near.iter().filter_map(need).collect();
+            let Some((first, last)) = tickets.first().zip(tickets.last()) else { continue };
+            match self.shelf().map(|shelf| shelf.load(first.0..last.0 + 1)) {
+                Some(Ok(pages)) => {
+                    let (mut pages, mut cache) = (BTreeMap::from_iter(pages), self.cache());
+                    tickets.iter().for_each(|(extent, t)| cache.loaded(*t, pages.remove(extent)));
+                }
+                // One bad sector must not cost the checksums around it.
+                None | Some(Err(_)) => near.iter().for_each(|extent| drop(self.with_page(*extent))),
+            }
+        }
+    }
+
+    /// Returns whether the checksums that are not stored take too much of the budget.
+    pub(crate) fn is_crowded(&self) -> bool {
+        self.cache().unstored() > MOST_HOT.max(share() / 2)
+    }
+
     /// Drops pages if all volumes together have too many, and this one has more than its share.
     pub(crate) fn keep_budget(&self, cache: &mut Cache) {
         let count = |cache: &Cache| {
@@ -151,7 +181,7 @@ impl Sums {
             let before = self.counted.swap(cache.pages(), Ordering::Relaxed);
             PAGES.fetch_sub(before, Ordering::Relaxed) - before
         };
-        let share = BUDGET / VOLUMES.load(Ordering::Relaxed).max(1);
+        let share = share();
         if count(cache) > BUDGET && cache.pages() > share {
             cache.shrink(share - share / 8);
             count(cache);
@@ -172,7 +202,8 @@ impl Sums {
         for (extent, part) in by_extent(first..first + number(records.len())) {
             let own;
             (own, records) = records.split_at(part.len());
-            self.with_page(extent).put(extent, part.start, own);
+            let ready = Some(self.cache()).filter(|cache| cache.takes(extent, own));
+            ready.unwrap_or_else(|| self.with_page(extent)).put(extent, part.start, own);
         }
     }
 

@@ -1,5 +1,10 @@
 //! The activity log: the extents of 4 MiB that may differ between replicas after a crash, and the
 //! replicas from which they may differ.
+//!
+//! The stored log is one block with up to 900 *zones*. A zone is usually one extent. Under
+//! scattered writes the log *widens*: each zone then has 2, 4 or up to 64 extents, and a write
+//! anywhere in a stored zone need not wait. Memory still tells the extents that were written. Only
+//! a replica that crashes has to take all extents of its zones for hot.
 
 use crate::bitmap::index;
 use crate::ids::ReplicaId;
@@ -9,18 +14,51 @@ use std::collections::BTreeMap;
 pub const EXTENT: u64 = 4 << 20;
 /// Blocks in an extent.
 pub const EXTENT_BLOCKS: u64 = EXTENT / crate::bitmap::BLOCK;
-/// Maximum number of extents in a stored log.
+/// Maximum number of zones in a stored log.
 pub const MOST_HOT: usize = 900;
-/// Maximum number of extents that are evicted together.
+/// A zone has at most 2 to the power of this many extents. The log then covers 225 GiB.
+pub const WIDEST: u8 = 6;
+/// Maximum number of zones that are evicted together.
 const BATCH: usize = 64;
 
-#[derive(Debug, Clone, Copy)]
+/// A hot extent.
+#[derive(Debug, Clone, Copy, Default)]
 struct Hot {
     used: u64,
     refs: u32,
+    /// [`Suspects::now`].
+    suspects: u32,
+}
+
+/// Neighbouring extents that are one entry of the stored log. At least one of them is hot.
+#[derive(Debug, Clone)]
+struct Zone {
+    extents: Vec<Option<Hot>>,
     /// Number of the first write of the log that has it.
     since: u64,
-    suspects: Suspects,
+    /// [`Suspects::crashed`].
+    suspects: u32,
+}
+
+impl Zone {
+    fn new(shift: u8, since: u64) -> Self {
+        Self { extents: vec![None; 1 << shift], since, suspects: 0 }
+    }
+
+    fn hot(&self) -> impl Iterator<Item = &Hot> {
+        self.extents.iter().flatten()
+    }
+
+    /// Returns the hot extents with their numbers, if this is the zone `number`.
+    fn numbered(&self, number: u32) -> impl Iterator<Item = (u32, &Hot)> {
+        let first = number << self.extents.len().ilog2();
+        self.extents.iter().zip(0..).filter_map(move |(hot, at)| Some((first + at, hot.as_ref()?)))
+    }
+}
+
+/// Returns the place of an extent in its zone.
+fn slot(extent: u32, shift: u8) -> usize {
+    index(u64::from(extent) & ((1 << shift) - 1))
 }
 
 /// Masks of the replicas from which an extent may differ although no bit of a bitmap says so.
@@ -46,22 +84,21 @@ impl Suspects {
     pub fn of_primary(peer: ReplicaId, mask: u32) -> Self {
         Self { now: !peer.bit(), crashed: !(mask & peer.bit()) }
     }
-
-    fn add(&mut self, more: Self) {
-        self.now |= more.now;
-        self.crashed |= more.crashed;
-    }
 }
 
 /// The hot extents, and how they are used.
 #[derive(Debug, Clone)]
 pub struct ActivityLog {
-    hot: BTreeMap<u32, Hot>,
+    zones: BTreeMap<u32, Zone>,
+    /// A zone has 2 to the power of this many extents.
+    shift: u8,
+    /// The largest `shift` that is allowed.
+    widest: u8,
     clock: u64,
     most: usize,
-    /// The suspects of all hot extents after a crash.
+    /// The suspects of all zones.
     suspects: u32,
-    /// Number of the write of the log that the newest extent needs.
+    /// Number of the write of the log that the newest zone needs.
     wanted: u64,
     /// The last write of the log that has begun, and the last that has ended.
     begun: Written,
@@ -77,8 +114,28 @@ struct Written {
 }
 
 impl Written {
-    fn has(self, hot: &Hot) -> bool {
-        hot.since <= self.number && hot.suspects.crashed & !self.suspects == 0
+    fn has(self, zone: &Zone) -> bool {
+        zone.since <= self.number && zone.suspects & !self.suspects == 0
+    }
+}
+
+/// What a stored log holds.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Image {
+    /// A zone has 2 to the power of this many extents.
+    pub shift: u8,
+    /// The zones with hot extents, ascending.
+    pub zones: Vec<u32>,
+    /// Mask of the replicas from which they may differ after a crash.
+    pub suspects: u32,
+}
+
+impl Image {
+    /// Returns the extents of each zone.
+    pub fn extents(&self) -> impl Iterator<Item = std::ops::Range<u32>> {
+        let width = 1 << self.shift;
+        let firsts = self.zones.iter().map(move |zone| zone.saturating_mul(width));
+        firsts.map(move |first| first..first.saturating_add(width))
     }
 }
 
@@ -94,72 +151,96 @@ pub enum Acquired {
 }
 
 impl ActivityLog {
-    /// Returns an empty log with room for `most` extents.
+    /// Returns an empty log with room for `most` zones. It does not widen.
     #[must_use]
     pub fn new(most: usize) -> Self {
-        let (most, none) = (most.clamp(1, MOST_HOT), Written::default());
         Self {
-            hot: BTreeMap::new(),
+            zones: BTreeMap::new(),
+            shift: 0,
+            widest: 0,
             clock: 0,
-            most,
+            most: most.clamp(1, MOST_HOT),
             suspects: 0,
             wanted: 0,
-            begun: none,
-            stored: none,
+            begun: Written::default(),
+            stored: Written::default(),
         }
     }
 
-    /// Loads the stored extents and their suspects.
-    pub fn load(&mut self, extents: &[u32], suspects: u32) {
+    /// Loads all extents of the stored zones, and their suspects.
+    pub fn load(&mut self, extents: &[u32], shift: u8, suspects: u32) {
         self.stored.suspects = suspects;
-        self.suspects = if extents.is_empty() { 0 } else { suspects };
-        let suspects = Suspects { now: suspects, crashed: suspects };
         for &extent in extents {
-            self.hot.insert(extent, Hot { used: 0, refs: 0, since: 0, suspects });
+            (self.shift, self.suspects) = (shift, suspects);
+            let new = || Zone { suspects, ..Zone::new(shift, 0) };
+            let zone = self.zones.entry(extent >> shift).or_insert_with(new);
+            zone.extents[slot(extent, shift)] = Some(Hot { suspects, ..Hot::default() });
         }
+    }
+
+    fn all(&self) -> impl Iterator<Item = (u32, &Hot)> {
+        self.zones.iter().flat_map(|(number, zone)| zone.numbered(*number))
+    }
+
+    fn all_mut(&mut self) -> impl Iterator<Item = &mut Hot> {
+        self.zones.values_mut().flat_map(|zone| zone.extents.iter_mut().flatten())
+    }
+
+    fn get(&self, extent: u32) -> Option<&Hot> {
+        self.zones.get(&(extent >> self.shift))?.extents[slot(extent, self.shift)].as_ref()
+    }
+
+    fn get_mut(&mut self, extent: u32) -> Option<&mut Hot> {
+        self.zones.get_mut(&(extent >> self.shift))?.extents[slot(extent, self.shift)].as_mut()
+    }
+
+    fn has_room(&self, first: u32, last: u32) -> bool {
+        if self.is_too_wide() {
+            return (first..=last).all(|extent| self.get(extent).is_some());
+        }
+        let (low, high, len) = (first >> self.shift, last >> self.shift, self.zones.len());
+        let missing = || (low..=high).filter(|zone| !self.zones.contains_key(zone)).count();
+        len == 0 || len + index(u64::from(high - low)) < self.most || len + missing() <= self.most
     }
 
     /// Holds the extents `first..=last` for a write: all or none.
     pub fn acquire(&mut self, first: u32, last: u32, suspects: Suspects) -> Acquired {
         self.clock += 1;
-        let len = self.hot.len();
-        let missing = || (first..=last).filter(|e| !self.hot.contains_key(e)).count();
-        if len + index(u64::from(last - first)) >= self.most
-            && len > 0
-            && len + missing() > self.most
-        {
+        if !self.has_room(first, last) {
             return Acquired::Full;
         }
         self.suspects |= suspects.crashed;
-        let (clock, stored, mut durable) = (self.clock, self.stored, true);
+        let (clock, shift, stored, mut durable) = (self.clock, self.shift, self.stored, true);
         for extent in first..=last {
-            let hot = self.heat(extent);
+            let zone = self.zone(extent);
+            zone.suspects |= suspects.crashed;
+            durable &= stored.has(zone);
+            let hot = zone.extents[slot(extent, shift)].get_or_insert_default();
             hot.used = clock;
             hot.refs += 1;
-            hot.suspects.add(suspects);
-            durable &= stored.has(hot);
+            hot.suspects |= suspects.now;
         }
         if durable { Acquired::Durable } else { Acquired::WriteFirst }
     }
 
-    /// Makes an extent hot, if it is not.
-    fn heat(&mut self, extent: u32) -> &mut Hot {
-        self.hot.entry(extent).or_insert_with(|| {
+    /// Returns the zone of an extent that is about to be hot.
+    fn zone(&mut self, extent: u32) -> &mut Zone {
+        self.zones.entry(extent >> self.shift).or_insert_with(|| {
             self.wanted = self.begun.number + 1;
-            Hot { used: self.clock, refs: 0, since: self.wanted, suspects: Suspects::default() }
+            Zone::new(self.shift, self.wanted)
         })
     }
 
     /// Makes the following extents hot too, if the writes are sequential and there is room to
-    /// spare.
+    /// spare. A wide zone has them anyway.
     pub fn read_ahead(&mut self, last: u32, end: u32) {
-        let Some(before) = last.checked_sub(1) else { return };
-        if !self.hot.contains_key(&before) {
+        if self.is_wide() || last.checked_sub(1).is_none_or(|before| self.get(before).is_none()) {
             return;
         }
+        let new = Hot { used: self.clock, ..Hot::default() };
         for extent in last.saturating_add(1)..end.min(last.saturating_add(5)) {
-            if self.hot.len() + 8 < self.most {
-                self.heat(extent);
+            if self.zones.len() + 8 < self.most {
+                self.zone(extent).extents[0].get_or_insert(new);
             }
         }
     }
@@ -167,7 +248,7 @@ impl ActivityLog {
     /// Releases what [`Self::acquire`] held.
     pub fn release(&mut self, first: u32, last: u32) {
         for extent in first..=last {
-            if let Some(hot) = self.hot.get_mut(&extent) {
+            if let Some(hot) = self.get_mut(extent) {
                 hot.refs = hot.refs.saturating_sub(1);
             }
         }
@@ -176,13 +257,16 @@ impl ActivityLog {
     /// Returns whether an extent is hot.
     #[must_use]
     pub fn is_hot(&self, extent: u64) -> bool {
-        u32::try_from(extent).is_ok_and(|extent| self.hot.contains_key(&extent))
+        u32::try_from(extent).is_ok_and(|extent| self.get(extent).is_some())
     }
+
+    // ---- the stored log
 
     /// Returns whether the stored log has all these extents and their suspects.
     #[must_use]
     pub fn durable(&self, first: u32, last: u32) -> bool {
-        (first..=last).all(|e| self.hot.get(&e).is_some_and(|h| self.stored.has(h)))
+        let mut zones = first >> self.shift..=last >> self.shift;
+        zones.all(|number| self.zones.get(&number).is_some_and(|zone| self.stored.has(zone)))
     }
 
     /// Returns whether the stored log lacks an extent or a suspect.
@@ -191,12 +275,13 @@ impl ActivityLog {
         self.wanted > self.stored.number || self.suspects & !self.stored.suspects != 0
     }
 
-    /// Returns the extents and the suspects for a write of the log. A suspect that it leaves out
-    /// does not count as stored from now on.
-    pub fn image(&mut self) -> (Vec<u32>, u32) {
+    /// Returns the content for a write of the log. A suspect that it leaves out does not count as
+    /// stored from now on.
+    pub fn image(&mut self) -> Image {
         self.begun.suspects &= self.suspects;
         self.stored.suspects &= self.suspects;
-        (self.extents(), self.suspects)
+        let zones = self.zones.keys().copied().collect();
+        Image { shift: self.shift, zones, suspects: self.suspects }
     }
 
     /// Records that the next [`Self::image`] is one whose end [`Self::written`] will report. Only
@@ -210,25 +295,86 @@ impl ActivityLog {
         self.stored = self.begun;
     }
 
-    /// Returns the replicas from which any hot extent may differ if this process dies. The mask is
-    /// stored with the log.
-    #[must_use]
-    pub fn suspects(&self) -> u32 {
-        self.suspects
+    // ---- the width of the zones
+
+    /// Lets a zone have up to 2 to the power of `widest` extents.
+    pub fn allow(&mut self, widest: u8) {
+        self.widest = widest.min(WIDEST);
     }
 
-    /// Returns the hot extents in which `peer` may differ from this replica although no bit says
-    /// so.
+    /// Returns whether a zone has more than one extent.
+    #[must_use]
+    pub fn is_wide(&self) -> bool {
+        self.shift > 0
+    }
+
+    /// Returns whether the zones are wider than is allowed now. No extent becomes hot until they
+    /// have narrowed.
+    #[must_use]
+    pub fn is_too_wide(&self) -> bool {
+        self.shift > self.widest
+    }
+
+    /// Returns how many zones the hot extents would take with another `shift`.
+    fn count_with(&self, shift: u8) -> usize {
+        let mut last = None;
+        self.all()
+            .filter(|(extent, _)| last.replace(extent >> shift) != Some(extent >> shift))
+            .count()
+    }
+
+    /// Makes room by wider zones, and returns whether it did. It does not if even the widest would
+    /// free few entries: a crash would then cost more for nothing.
+    pub fn widen(&mut self) -> bool {
+        if self.shift >= self.widest || self.count_with(self.widest) > self.most * 4 / 5 {
+            return false;
+        }
+        let frees = |shift: &u8| self.count_with(*shift) < self.zones.len();
+        let Some(shift) = (self.shift + 1..=self.widest).find(frees) else { return false };
+        self.wanted = self.begun.number + 1;
+        self.regroup(shift);
+        true
+    }
+
+    /// Makes the zones as narrow as the hot extents allow. Returns whether they have changed.
+    pub fn narrow(&mut self) -> bool {
+        let fitting = (0..self.shift).find(|shift| self.count_with(*shift) <= self.most);
+        fitting.map(|shift| self.regroup(shift)).is_some()
+    }
+
+    fn regroup(&mut self, shift: u8) {
+        for (number, old) in std::mem::take(&mut self.zones) {
+            // A part of a stored zone is stored too. A larger one is not.
+            let since = if shift < self.shift { old.since } else { self.wanted };
+            for (extent, hot) in old.numbered(number) {
+                let zone =
+                    self.zones.entry(extent >> shift).or_insert_with(|| Zone::new(shift, since));
+                zone.suspects |= old.suspects;
+                zone.extents[slot(extent, shift)] = Some(*hot);
+            }
+        }
+        self.shift = shift;
+    }
+
+    // ---- suspects
+
+    /// Returns whether `peer` may differ from this replica in an extent although no bit says so.
+    #[must_use]
+    pub fn is_suspect(&self, peer: ReplicaId, extent: u32) -> bool {
+        self.get(extent).is_some_and(|hot| peer.is_in(hot.suspects))
+    }
+
+    /// Returns all extents for which [`Self::is_suspect`] holds.
     #[must_use]
     pub fn suspect_extents(&self, peer: ReplicaId) -> Vec<u32> {
-        self.hot.iter().filter(|(_, h)| peer.is_in(h.suspects.now)).map(|(e, _)| *e).collect()
+        self.all().filter(|(_, hot)| peer.is_in(hot.suspects)).map(|(extent, _)| extent).collect()
     }
 
     /// Records that this replica is about to resync `peer`. The peer then clears its own marks
     /// about the two, so only the log here can tell what a crash here may lose.
     pub fn source_of(&mut self, peer: ReplicaId) {
-        for hot in self.hot.values_mut() {
-            hot.suspects.crashed |= peer.bit();
+        for zone in self.zones.values_mut() {
+            zone.suspects |= peer.bit();
             self.suspects |= peer.bit();
         }
     }
@@ -236,51 +382,61 @@ impl ActivityLog {
     /// Returns whether the stored log names this replica as a suspect, if it is one.
     #[must_use]
     pub fn tells_of(&self, peer: ReplicaId) -> bool {
-        peer.is_in(self.stored.suspects) || !peer.is_in(self.suspects())
+        peer.is_in(self.stored.suspects) || !peer.is_in(self.suspects)
     }
 
     /// Clears the mask of peers that may differ, because the bitmaps in memory now mark them.
     pub fn noted(&mut self) {
-        for hot in self.hot.values_mut() {
-            hot.suspects.now = 0;
-        }
+        self.all_mut().for_each(|hot| hot.suspects = 0);
     }
 
     /// Takes a replica that has the same data out of the mask of peers that may differ.
     pub fn same_as(&mut self, peer: ReplicaId) {
-        for hot in self.hot.values_mut() {
-            hot.suspects.now &= !peer.bit();
-        }
+        self.all_mut().for_each(|hot| hot.suspects &= !peer.bit());
     }
 
     /// Records that these extents are equal on all replicas in `mask`, except for extents that are
     /// held.
     pub fn agreed(&mut self, extents: &[u32], mask: u32) {
         for extent in extents {
-            if let Some(hot) = self.hot.get_mut(extent).filter(|h| h.refs == 0) {
-                hot.suspects.now &= !mask;
+            if let Some(hot) = self.get_mut(*extent).filter(|hot| hot.refs == 0) {
+                hot.suspects &= !mask;
             }
         }
     }
 
+    // ---- eviction
+
     /// Returns all hot extents, ascending.
     #[must_use]
     pub fn extents(&self) -> Vec<u32> {
-        self.hot.keys().copied().collect()
+        self.all().map(|(extent, _)| extent).collect()
     }
 
-    /// Returns the least recently used extents that are not held.
+    /// Returns how many zones are evicted together.
+    #[must_use]
+    pub fn batch(&self) -> usize {
+        BATCH.min(self.most.div_ceil(4))
+    }
+
+    /// Returns the extents of the least recently used zones that are not held.
     #[must_use]
     pub fn victims(&self) -> Vec<u32> {
-        let mut idle: Vec<(u64, u32)> = self
-            .hot
-            .iter()
-            .filter(|(_, h)| h.refs == 0 && self.stored.has(h))
-            .map(|(e, h)| (h.used, *e))
-            .collect();
-        idle.sort_unstable();
-        idle.truncate(BATCH.min(self.most.div_ceil(4).max(1)));
-        idle.into_iter().map(|(_, e)| e).collect()
+        let free = |zone: &Zone| self.stored.has(zone) && zone.hot().all(|hot| hot.refs == 0);
+        let mut idle: Vec<_> = self.zones.iter().filter(|(_, zone)| free(zone)).collect();
+        idle.sort_by_cached_key(|(_, zone)| zone.hot().map(|hot| hot.used).max());
+        idle.truncate(self.batch());
+        let extents = idle.into_iter().flat_map(|(number, zone)| zone.numbered(*number));
+        extents.map(|(extent, _)| extent).collect()
+    }
+
+    /// Returns a batch of the extents that were not used after `stamp`, and have no suspect among
+    /// `peers`.
+    #[must_use]
+    pub fn idle(&self, stamp: u64, peers: u32) -> Vec<u32> {
+        let idle = |hot: &Hot| hot.refs == 0 && hot.used <= stamp && hot.suspects & peers == 0;
+        let all = self.all().filter(|(_, hot)| idle(hot));
+        all.take(BATCH << self.shift).map(|(extent, _)| extent).collect()
     }
 
     /// Returns the present time stamp, for [`Self::evict`].
@@ -291,22 +447,18 @@ impl ActivityLog {
 
     /// Removes those of `extents` that are not held and were not used after `stamp`. Returns them.
     pub fn evict(&mut self, extents: &[u32], stamp: u64) -> Vec<u32> {
-        let gone: Vec<u32> = extents
-            .iter()
-            .copied()
-            .filter(|e| self.hot.get(e).is_some_and(|h| h.refs == 0 && h.used <= stamp))
-            .collect();
-        for extent in &gone {
-            self.hot.remove(extent);
+        let mut gone = Vec::new();
+        for &extent in extents {
+            let Some(zone) = self.zones.get_mut(&(extent >> self.shift)) else { continue };
+            let hot = &mut zone.extents[slot(extent, self.shift)];
+            gone.extend(hot.take_if(|hot| hot.refs == 0 && hot.used <= stamp).map(|_| extent));
         }
-        self.suspects = self.hot.values().fold(0, |all, hot| all | hot.suspects.crashed);
+        self.zones.retain(|_, zone| zone.hot().next().is_some());
+        self.suspects = self.zones.values().fold(0, |all, zone| all | zone.suspects);
+        if self.zones.is_empty() {
+            self.shift = 0;
+        }
         gone
-    }
-
-    /// Returns whether no extent is hot.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.hot.is_empty()
     }
 }
 
@@ -387,7 +539,7 @@ mod tests {
         assert_eq!(al.suspect_extents(ReplicaId(2)), vec![]);
         al.acquire(3, 3, Suspects::of_primary(ReplicaId(1), 7));
         al.noted();
-        assert_eq!((al.suspect_extents(ReplicaId(2)), al.suspects()), (vec![], u32::MAX));
+        assert_eq!((al.suspect_extents(ReplicaId(2)), al.suspects), (vec![], u32::MAX));
     }
 
     #[test]
@@ -407,5 +559,36 @@ mod tests {
     fn a_write_wider_than_the_log_still_goes_when_the_log_is_empty() {
         let mut al = ActivityLog::new(2);
         assert_eq!(al.acquire(0, 3, Suspects::OWN), Acquired::WriteFirst);
+    }
+
+    /// Returns a full log of five extents that may widen.
+    fn full(extents: [u32; 5]) -> ActivityLog {
+        let mut al = ActivityLog::new(5);
+        al.allow(3);
+        for extent in extents {
+            al.acquire(extent, extent, Suspects::OWN);
+            al.release(extent, extent);
+        }
+        store(&mut al);
+        al
+    }
+
+    #[test]
+    fn a_wide_log_names_neighbours_and_narrows_when_they_are_gone() {
+        let mut al = full([0, 3, 4, 9, 17]);
+        assert!(al.widen() && !al.durable(3, 3));
+        assert_eq!(al.image(), Image { shift: 2, zones: vec![0, 1, 2, 4], suspects: u32::MAX });
+        store(&mut al);
+        let stamp = al.stamp();
+        assert_eq!(al.acquire(18, 18, Suspects::OWN), Acquired::Durable);
+        assert!(!al.narrow(), "the six extents lie in six pairs");
+        assert_eq!(al.evict(&al.idle(stamp, 0), stamp), [0, 3, 4, 9, 17]);
+        assert!(al.narrow() && al.durable(18, 18));
+        assert_eq!(al.acquire(19, 19, Suspects::OWN), Acquired::WriteFirst);
+    }
+
+    #[test]
+    fn extents_that_lie_far_apart_do_not_widen_the_log() {
+        assert!(!full([0, 8, 16, 24, 32]).widen());
     }
 }

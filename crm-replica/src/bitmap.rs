@@ -17,6 +17,8 @@ pub struct Bitmap {
     set: BlockSet,
     blocks: u64,
     dirty: Ranges<u64>,
+    /// The dirty pages whose own bits have changed. The others were stored with extra marks.
+    changed: Ranges<u64>,
 }
 
 /// Converts a number to a size in memory. Volumes of this crate fit, so a failure would be a
@@ -36,7 +38,12 @@ impl Bitmap {
     /// Returns an empty bitmap for this number of blocks.
     #[must_use]
     pub fn new(blocks: u64) -> Self {
-        Self { set: BlockSet::default(), blocks, dirty: Ranges::default() }
+        Self {
+            set: BlockSet::default(),
+            blocks,
+            dirty: Ranges::default(),
+            changed: Ranges::default(),
+        }
     }
 
     /// Adds a page as it is stored. Bits behind the end are ignored.
@@ -69,7 +76,7 @@ impl Bitmap {
 
     /// Sets `first..end`.
     pub fn set(&mut self, first: u64, end: u64) {
-        self.set.change(first..end.min(self.blocks), true, |pages| self.dirty.insert(pages));
+        self.change(first..end.min(self.blocks), true);
     }
 
     /// Sets the bits of all these blocks.
@@ -79,7 +86,14 @@ impl Bitmap {
 
     /// Clears `first..end`.
     pub fn clear(&mut self, first: u64, end: u64) {
-        self.set.change(first..end, false, |pages| self.dirty.insert(pages));
+        self.change(first..end, false);
+    }
+
+    fn change(&mut self, blocks: Range<u64>, on: bool) {
+        self.set.change(blocks, on, |pages| {
+            self.dirty.insert(pages.clone());
+            self.changed.insert(pages);
+        });
     }
 
     /// Returns whether the bit of a block is set.
@@ -97,6 +111,7 @@ impl Bitmap {
         extra: &[&BlockSet],
     ) -> Vec<(Range<u64>, PageImage)> {
         let sets: Vec<&BlockSet> = extra.iter().copied().chain([&self.set]).collect();
+        self.changed.remove(pages.clone());
         let (mut runs, mut page) = (Vec::new(), pages.start);
         while page < pages.end {
             let (image, end) = BlockSet::image(&sets, page);
@@ -110,6 +125,17 @@ impl Bitmap {
             runs.push((run, image));
         }
         runs
+    }
+
+    /// Returns the dirty pages, except those that would only get other extra marks.
+    #[must_use]
+    pub fn urgent_pages(&self, extra: &[&BlockSet]) -> Ranges<u64> {
+        let mut pages = self.dirty.clone();
+        for touched in extra.iter().flat_map(|set| set.pages()) {
+            pages.remove(touched);
+        }
+        pages.extend(self.changed.runs());
+        pages
     }
 
     /// Returns the pages that may differ from their stored form.
@@ -133,6 +159,9 @@ mod tests {
         assert_eq!(back.marked().runs().collect::<Vec<_>>(), [(3, 5), (10, 12)]);
         assert_eq!(map.marked().runs().collect::<Vec<_>>(), [(3, 5)]);
         assert!(map.dirty_pages().contains(0));
+        assert!(!map.urgent_pages(&[&extra]).contains(0) && map.urgent_pages(&[]).contains(0));
+        map.set(7, 8);
+        assert!(map.urgent_pages(&[&extra]).contains(0));
         map.take_pages(0..1, &[]);
         assert!(!map.dirty_pages().contains(0));
     }

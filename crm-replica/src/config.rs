@@ -6,6 +6,21 @@ use crate::ids::{Generation, ReplicaId};
 /// metadata. Writes that are younger than the last one are those that a restored snapshot can hide.
 pub const CHECKPOINT_MS: u64 = 2000;
 
+/// How far the activity log widens under scattered writes ([`crate::activity`]).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Widening {
+    /// A zone has at most 2 to the power of this many extents.
+    pub shift: u8,
+    /// An extent leaves a wide log when it was not written for one to two times this many
+    /// milliseconds.
+    pub cool_ms: u64,
+}
+
+impl Widening {
+    /// The usual limits.
+    pub const USUAL: Self = Self { shift: crate::activity::WIDEST, cool_ms: 30_000 };
+}
+
 /// Definition of a volume, for the replica that runs the engine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
@@ -27,8 +42,10 @@ pub struct Config {
     /// Mask of the replica indexes that were given to another node since the volume was last up
     /// here.
     pub renewed: u8,
-    /// Maximum number of hot extents, at most [`crate::activity::MOST_HOT`].
+    /// Maximum number of zones in the activity log, at most [`crate::activity::MOST_HOT`].
     pub hot: usize,
+    /// It applies only with [`Self::room`], because earlier builds cannot read a wide log.
+    pub widening: Widening,
     /// How long, in milliseconds, a resumed primary waits for its peers before it asks whether it
     /// may continue without them ([`crate::Effect::MayIDrop`]).
     pub grace_ms: u64,

@@ -260,7 +260,9 @@ impl<D: Clone> Engine<D> {
         let quorum = self.quorum.deadline();
         let grace = (self.is_primary() && self.grace_until > self.now).then_some(self.grace_until);
         let (retry, checkpoint) = (self.unreadable.retry_at(), self.checkpoints.deadline(self.now));
-        let all = [quorum, grace, retry, checkpoint, self.follow_until, self.pace.resume_at];
+        let cooling = self.logging.deadline(self.now);
+        let all =
+            [quorum, grace, retry, checkpoint, cooling, self.follow_until, self.pace.resume_at];
         all.into_iter().flatten().min()
     }
 

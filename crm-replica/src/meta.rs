@@ -55,23 +55,25 @@
 //!
 //! | offset | what |
 //! |---|---|
-//! | 0 | magic `CRMALOG1` |
+//! | 0 | magic `CRMALOG1`, or `CRMALOG2` if the shift is not 0 |
 //! | 8 | crc32c of bytes 12.. |
 //! | 12 | count u32 |
 //! | 16 | sequence number u64 |
-//! | 24 | extent u32 × count |
+//! | 24 | zone u32 × count |
+//! | 4088 | shift u8, 0 to 6: a zone has 2 to the power of this many extents |
 //! | 4092 | mask of the replicas from which these extents do not differ after a crash u32 |
 //!
 //! Earlier builds wrote neither the checksums nor the second copies, and did not set flag 16. Their
 //! files are read as they are, and completed when the volume is attached.
 
-use crate::activity::MOST_HOT;
+use crate::activity::{Image, MOST_HOT, WIDEST};
 use crate::bitmap::{BLOCK, Bitmap, PAGE, PAGE_BLOCKS, index, number};
 use crate::blocks::PageImage;
 pub use crate::ids::MOST_REPLICAS;
 use crate::ids::{Generation, ReplicaId};
 use crate::lineage::{HISTORY, NEVER};
 use crate::progress::{MOST_ENDS, Progress};
+use crate::ranges::Ranges;
 use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::LazyLock;
@@ -80,6 +82,9 @@ const SLOT: usize = 4096;
 const BITMAPS: u64 = 16384;
 const SUPER_MAGIC: &[u8; 8] = b"CRMBLK01";
 const LOG_MAGIC: &[u8; 8] = b"CRMALOG1";
+/// Earlier builds must not take zones for extents.
+const WIDE_LOG_MAGIC: &[u8; 8] = b"CRMALOG2";
+const SHIFT_AT: usize = SLOT - 8;
 const VERSION: u32 = 1;
 /// Stands for no replica: no resync was in progress.
 pub const NOBODY: ReplicaId = ReplicaId(255);
@@ -342,27 +347,37 @@ fn sealed(bytes: &[u8], magic: &[u8; 8]) -> bool {
     bytes.len() == SLOT && &bytes[..8] == magic && get32(bytes, 8) == crc32c::crc32c(&bytes[12..])
 }
 
-/// Encodes the hot extents and the replicas from which they may differ after a crash. `seq` picks
-/// the slot.
+/// Encodes a log whose zones are single extents.
 #[must_use]
 pub fn encode_log(layout: Layout, seq: u64, extents: &[u32], suspects: u32) -> Vec<Piece> {
+    encode_zones(layout, seq, &Image { shift: 0, zones: extents.to_vec(), suspects })
+}
+
+const fn log_magic(shift: u8) -> &'static [u8; 8] {
+    if shift == 0 { LOG_MAGIC } else { WIDE_LOG_MAGIC }
+}
+
+/// Encodes an activity log. `seq` picks the slot.
+#[must_use]
+pub fn encode_zones(layout: Layout, seq: u64, log: &Image) -> Vec<Piece> {
     let mut bytes = vec![0; SLOT];
-    bytes[..8].copy_from_slice(LOG_MAGIC);
-    let extents = &extents[..extents.len().min(MOST_HOT)];
-    put32(&mut bytes, 12, u32::try_from(extents.len()).unwrap_or(0));
+    bytes[..8].copy_from_slice(log_magic(log.shift));
+    let zones = &log.zones[..log.zones.len().min(MOST_HOT)];
+    put32(&mut bytes, 12, u32::try_from(zones.len()).unwrap_or(0));
     put64(&mut bytes, 16, seq);
-    for (i, extent) in extents.iter().enumerate() {
-        put32(&mut bytes, 24 + 4 * i, *extent);
+    for (i, zone) in zones.iter().enumerate() {
+        put32(&mut bytes, 24 + 4 * i, *zone);
     }
-    put32(&mut bytes, SLOT - 4, !suspects);
+    bytes[SHIFT_AT] = log.shift;
+    put32(&mut bytes, SLOT - 4, !log.suspects);
     seal(&mut bytes);
     layout.both(2 + seq % 2, bytes)
 }
 
 /// Returns the extents that a piece stores as hot, when it stores the activity log.
 #[must_use]
-pub fn logged(piece: &Piece) -> Option<Vec<u32>> {
-    decode_log(&piece.1).map(|(_, hot, _)| hot)
+pub fn logged(piece: &Piece) -> Option<Ranges<u32>> {
+    decode_log(&piece.1).map(|(_, image)| image.extents().collect())
 }
 
 /// Returns whether a piece stores a superblock.
@@ -377,13 +392,14 @@ pub fn is_clean_head(piece: &Piece) -> bool {
     Super::decode(&piece.1).is_ok_and(|head| head.clean)
 }
 
-fn decode_log(bytes: &[u8]) -> Option<(u64, Vec<u32>, u32)> {
-    if !sealed(bytes, LOG_MAGIC) {
+fn decode_log(bytes: &[u8]) -> Option<(u64, Image)> {
+    let shift = *bytes.get(SHIFT_AT).filter(|shift| **shift <= WIDEST)?;
+    let count = index(u64::from(get32(bytes, 12)));
+    if !sealed(bytes, log_magic(shift)) || count > MOST_HOT {
         return None;
     }
-    let count = index(u64::from(get32(bytes, 12)));
-    let hot = || (0..count).map(|i| get32(bytes, 24 + 4 * i)).collect();
-    (count <= MOST_HOT).then(|| (get64(bytes, 16), hot(), !get32(bytes, SLOT - 4)))
+    let zones = (0..count).map(|i| get32(bytes, 24 + 4 * i)).collect();
+    Some((get64(bytes, 16), Image { shift, zones, suspects: !get32(bytes, SLOT - 4) }))
 }
 
 /// Returns the number of blocks of a volume.
@@ -509,8 +525,10 @@ pub struct Stored {
     pub layout: Layout,
     /// Sequence number of the activity log.
     pub log_seq: u64,
-    /// Hot extents.
+    /// Hot extents: all those of the stored zones.
     pub hot: Vec<u32>,
+    /// [`Image::shift`].
+    pub shift: u8,
     /// Replicas from which these may differ after a crash.
     pub suspects: u32,
     /// For every replica: the blocks that it lacks.
@@ -606,12 +624,13 @@ pub fn read(config: &crate::Config, source: &(impl Source + ?Sized)) -> Result<S
         return Err(MetaError::Contradicts("order or number of replicas"));
     }
     let logs = slots[2..].iter().flatten().filter_map(|bytes| decode_log(bytes));
-    let (log_seq, hot, suspects) = logs.max_by_key(|log| log.0).ok_or(MetaError::NoSuperblock)?;
+    let (log_seq, log) = logs.max_by_key(|log| log.0).ok_or(MetaError::NoSuperblock)?;
     let extents = head.size.div_ceil(crate::activity::EXTENT);
-    let hot = hot.into_iter().filter(|e| u64::from(*e) < extents).collect();
+    let hot = log.extents().flatten().filter(|e| u64::from(*e) < extents).collect();
+    let Image { shift, suspects, .. } = log;
     let (layout, bitmaps, completion) = (layout_of(&head), Vec::new(), Vec::new());
     let mut stored =
-        Stored { head, layout, log_seq, hot, suspects, bitmaps, damaged: 0, completion };
+        Stored { head, layout, log_seq, hot, shift, suspects, bitmaps, damaged: 0, completion };
     (0..replicas).for_each(|replica| stored.read_bitmap(replica, source));
     Ok(stored)
 }
@@ -665,6 +684,7 @@ mod tests {
             free: 0,
             renewed: 0,
             hot: 8,
+            widening: crate::Widening::USUAL,
             grace_ms: 0,
             checkpoint_ms: 0,
             room: None,
@@ -702,6 +722,19 @@ mod tests {
         assert_eq!(read(&config, &file).unwrap().head.current.0, 0, "a write that was torn");
         file[index(3 * number(SLOT)) + 30] ^= 1;
         assert_eq!(read(&config, &file).unwrap().hot, vec![3, 5], "the copy of the log");
+    }
+
+    #[test]
+    fn a_wide_log_names_all_extents_of_its_zones_and_is_never_taken_for_a_narrow_one() {
+        let (config, layout, mut file) = (config(), Layout::of(&config()), fresh());
+        let mut pieces =
+            encode_zones(layout, 2, &Image { shift: 2, zones: vec![1, 9], suspects: 6 });
+        apply(&mut file, &pieces);
+        let stored = read(&config, &file).unwrap();
+        assert_eq!((stored.hot, stored.shift, stored.suspects), (vec![4, 5, 6, 7], 2, 6));
+        assert_eq!(logged(&pieces[0]), Some([4..8, 36..40].into()));
+        pieces[0].1[..8].copy_from_slice(LOG_MAGIC);
+        assert_eq!(logged(&pieces[0]), None);
     }
 
     #[test]

@@ -29,6 +29,16 @@ impl<T: Ord + Copy> Ranges<T> {
         self.0.iter().map(|(start, end)| *start..*end)
     }
 
+    /// Returns the runs of numbers that are not in the set, ascending, up to an `end` behind the
+    /// set. The first and the last may be empty.
+    pub fn gaps(&self, end: T) -> impl Iterator<Item = Range<T>>
+    where
+        T: Default,
+    {
+        let starts = std::iter::once(T::default()).chain(self.0.values().copied());
+        starts.zip(self.0.keys().copied().chain([end])).map(|(start, end)| start..end)
+    }
+
     /// Adds a range.
     pub fn insert(&mut self, Range { mut start, mut end }: Range<T>) {
         if start >= end || self.end_of(start).is_some_and(|stop| stop >= end) {
@@ -73,6 +83,12 @@ impl<T: Ord + Copy> FromIterator<Range<T>> for Ranges<T> {
     }
 }
 
+impl<T: Ord + Copy, const N: usize> From<[Range<T>; N]> for Ranges<T> {
+    fn from(ranges: [Range<T>; N]) -> Self {
+        ranges.into_iter().collect()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -95,6 +111,7 @@ mod tests {
                 }
                 prop_assert_eq!(set.next(start), plain.range(start..).next().copied());
                 prop_assert!(set.runs().flatten().eq(plain.iter().copied()));
+                prop_assert!(set.gaps(40).flatten().eq((0..40).filter(|n| !plain.contains(n))));
                 prop_assert!(set.runs().all(|run| !run.is_empty() && !set.contains(run.end)));
             }
         }

@@ -17,6 +17,7 @@ fn metadata_of_81924d0_opens() {
         free: 0,
         renewed: 0,
         hot: 16,
+        widening: crm_replica::Widening::USUAL,
         grace_ms: 0,
         checkpoint_ms: 0,
         room: None,

@@ -241,6 +241,7 @@ impl<D: Clone> Engine<D> {
                 _ => false,
             };
             op.step = Step::Log;
+            self.logging.count(if op.logged { end - first } else { 0 });
         }
         if acquired == Acquired::WriteFirst {
             let extents = u32::try_from(self.config.size.div_ceil(EXTENT)).unwrap_or(u32::MAX);

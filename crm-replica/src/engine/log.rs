@@ -1,15 +1,21 @@
 //! Use of the activity log: it is written before the data, extents are evicted to make room, and
 //! the secondaries learn which extents are equal.
 
-use super::peer::Stage;
+use super::peer::{Stage, Sync};
 use super::{After, Engine};
 use crate::activity::EXTENT_BLOCKS;
-use crate::bitmap::PAGE_BLOCKS;
+use crate::bitmap::{PAGE_BLOCKS, number};
 use crate::ids::{OpId, ReplicaId};
 use crate::lineage::Disk;
 use crate::meta;
 use crate::wire::Msg;
 use std::collections::BTreeSet;
+
+/// The log widens only if room was last made less than this part of a checkpoint ago: usually 0.5
+/// s, which means 128 new extents a second. A light load must not make a crash expensive.
+const THRASHING: u64 = 4;
+/// Nor does it widen if each new extent got this many blocks, 1 MiB. Sequential writes do.
+const THOROUGH: u64 = 256;
 
 /// What the engine is doing with the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,12 +42,36 @@ pub(super) struct Logging {
     cooled: BTreeSet<u32>,
     /// Requests that wait until the log is stored.
     waiting: Vec<OpId>,
+    /// When extents were last evicted to make room, and how many blocks were written since.
+    evicted_at: Option<u64>,
+    blocks: u64,
+    /// While the log is wide: when to evict the extents that were not used after a stamp.
+    cooling: Option<(u64, u64)>,
 }
 
 impl Logging {
     pub(super) fn new(seq: u64) -> Self {
-        let (cooled, waiting) = (BTreeSet::new(), Vec::new());
-        Self { seq, busy: Busy::Idle, wants_room: false, stale: true, cooled, waiting }
+        Self {
+            seq,
+            busy: Busy::Idle,
+            wants_room: false,
+            stale: true,
+            cooled: BTreeSet::new(),
+            waiting: Vec::new(),
+            evicted_at: None,
+            blocks: 0,
+            cooling: None,
+        }
+    }
+
+    /// Counts the blocks of a write.
+    pub(super) fn count(&mut self, blocks: u64) {
+        self.blocks = self.blocks.saturating_add(blocks);
+    }
+
+    /// Returns when to look for idle extents. If that is overdue, it waits for another event.
+    pub(super) fn deadline(&self, now: u64) -> Option<u64> {
+        self.cooling.map(|(at, _)| at).filter(|at| *at > now)
     }
 
     /// Has extents evicted, because a write waits for room.
@@ -64,8 +94,7 @@ impl<D: Clone> Engine<D> {
     /// Returns the next write of the log.
     pub(super) fn log_pieces(&mut self) -> Vec<meta::Piece> {
         self.logging.seq += 1;
-        let (extents, suspects) = self.al.image();
-        meta::encode_log(self.layout, self.logging.seq, &extents, suspects)
+        meta::encode_zones(self.layout, self.logging.seq, &self.al.image())
     }
 
     /// Starts the next step if none is in progress.
@@ -73,22 +102,73 @@ impl<D: Clone> Engine<D> {
         if self.logging.busy != Busy::Idle || !self.attached || self.disk == Disk::Diskless {
             return;
         }
-        if self.logging.wants_room {
-            let victims = self.al.victims();
-            if !victims.is_empty() {
-                self.logging.busy = Busy::Evicting;
-                let stamp = self.al.stamp();
-                self.disk_flush(After::EvictFlush(victims, stamp));
-                return;
-            }
+        if self.logging.wants_room || self.al.is_too_wide() {
+            self.room_step();
         }
-        if self.al.is_ahead() || self.logging.stale {
+        if !self.log_is_due() && self.logging.busy == Busy::Idle {
+            self.cool_step();
+        }
+        if self.log_is_due() && self.logging.busy == Busy::Idle {
             self.logging.stale = false;
             self.logging.busy = Busy::Writing;
             self.al.begin_write();
             let pieces = self.log_pieces();
             self.store(pieces, After::Log);
         }
+    }
+
+    fn log_is_due(&self) -> bool {
+        self.al.is_ahead() || self.logging.stale
+    }
+
+    /// Makes room in the log: by wider zones, or else by an eviction.
+    fn room_step(&mut self) {
+        let recent = |at: u64| self.now < at + self.config.checkpoint_ms / THRASHING;
+        let thrashes = self.logging.evicted_at.is_some_and(recent)
+            && self.logging.blocks < number(self.al.batch()) * THOROUGH;
+        while (thrashes && self.logging.wants_room && self.al.widen())
+            || (self.al.is_too_wide() && self.al.narrow())
+        {
+            (self.logging.wants_room, self.logging.stale) = (false, true);
+            self.pump_queue();
+        }
+        if self.logging.wants_room || self.al.is_too_wide() {
+            let victims = self.al.victims();
+            if !victims.is_empty() {
+                (self.logging.evicted_at, self.logging.blocks) = (Some(self.now), 0);
+                self.begin_eviction(victims, self.al.stamp());
+            }
+        }
+    }
+
+    /// Evicts the idle extents of a wide log and narrows it, so that a crash costs only what was
+    /// written lately.
+    fn cool_step(&mut self) {
+        if !self.al.is_wide() {
+            self.logging.cooling = None;
+            return;
+        }
+        // An eviction drops the hints that a resync is about to confirm.
+        let busy = || self.peers.iter().any(|p| p.sync != Sync::None);
+        match self.logging.cooling {
+            Some((at, _)) if self.now < at => return,
+            Some((_, stamp)) if !(busy() || self.closing() || self.change.is_demoting()) => {
+                // Whether the other secondaries have an extent, only the primary can tell.
+                let idle = self.al.idle(stamp, self.mask_of(|_| true));
+                if !idle.is_empty() {
+                    return self.begin_eviction(idle, stamp);
+                }
+                self.logging.stale |= self.al.narrow();
+            }
+            _ => {}
+        }
+        let next = (self.now + self.config.widening.cool_ms, self.al.stamp());
+        self.logging.cooling = self.al.is_wide().then_some(next);
+    }
+
+    fn begin_eviction(&mut self, extents: Vec<u32>, stamp: u64) {
+        self.logging.busy = Busy::Evicting;
+        self.disk_flush(After::EvictFlush(extents, stamp));
     }
 
     pub(super) fn log_written(&mut self) {
@@ -136,9 +216,11 @@ impl<D: Clone> Engine<D> {
     pub(super) fn evict_bits(&mut self, extents: Vec<u32>, stamp: u64) {
         // Only the primary knows whether the other secondaries have these writes.
         for q in self.others().collect::<Vec<_>>() {
-            for extent in self.al.suspect_extents(q).into_iter().filter(|e| extents.contains(e)) {
-                self.mark_extent(q, extent);
-                self.logging.cooled.insert(extent);
+            for &extent in &extents {
+                if self.al.is_suspect(q, extent) {
+                    self.mark_extent(q, extent);
+                    self.logging.cooled.insert(extent);
+                }
             }
         }
         let pieces = self.pages_of(&extents);
@@ -164,6 +246,7 @@ impl<D: Clone> Engine<D> {
         self.logging.busy = Busy::Idle;
         self.logging.wants_room = false;
         let extents = self.al.evict(extents, stamp);
+        self.logging.stale |= !extents.is_empty();
         if self.is_primary() {
             self.tell_cold(&extents);
         }

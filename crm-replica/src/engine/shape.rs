@@ -53,6 +53,7 @@ impl<D: Clone> Engine<D> {
         self.config.assume_clean = shape.assume_clean;
         // Two sizes of room may have the same layout, but never the same place on the disk.
         let moves = std::mem::replace(&mut self.config.room, shape.room) != shape.room;
+        self.al.allow(shape.room.map_or(0, |_| self.config.widening.shift));
         while self.peers.len() < usize::from(self.config.replicas) {
             self.peers.push(Peer::new(Bitmap::new(0)));
             self.head.bitmap.push(NEVER);

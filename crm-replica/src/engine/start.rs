@@ -48,7 +48,7 @@ impl<D: Clone> Engine<D> {
         // not continue as if nothing had happened.
         resume.primary &= resume.up_to_date;
         let mut al = ActivityLog::new(config.hot);
-        al.load(&stored.hot, stored.suspects);
+        al.load(&stored.hot, stored.shift, stored.suspects);
         let peers = stored.bitmaps.into_iter().map(Peer::new).collect();
         let mut engine = Self {
             now,

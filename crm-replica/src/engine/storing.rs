@@ -45,7 +45,14 @@ impl<D: Clone> Engine<D> {
     pub(super) fn store_changed_bits(&mut self) {
         let mut pieces = Vec::new();
         for peer in 0..self.peers.len() {
-            pieces.extend(self.pages(peer, &self.peers[peer].bits.dirty_pages().clone()));
+            let mut pages = self.peers[peer].bits.dirty_pages().clone();
+            if self.al.is_wide() && pages.next(0).is_some() {
+                // Scattered writes touch thousands of pages between two checkpoints. The log covers
+                // the new ones, and the marks of the old ones do no harm.
+                let (extra, bits) = self.peers[peer].unsafe_blocks();
+                pages = bits.urgent_pages(&extra);
+            }
+            pieces.extend(self.pages(peer, &pages));
         }
         self.store(pieces, After::Nothing);
     }

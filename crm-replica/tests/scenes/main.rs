@@ -10,6 +10,7 @@ mod outages;
 mod restores;
 mod size;
 mod stage;
+mod zones;
 
 use crm_replica::{CHECKPOINT_MS, Disk, Link, Refusal, ReplicaId};
 use stage::{EXTENT_BLOCKS, Stage};

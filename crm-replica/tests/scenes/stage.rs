@@ -3,7 +3,7 @@
 use crm_replica::event::{Checked, Read};
 use crm_replica::{
     CHECKPOINT_MS, Config, Disk, Effect, Engine, Event, Features, Found, Generation, Link, Msg,
-    Refusal, ReplicaId, RequestId, Resume, Shape, bitmap, meta,
+    Refusal, ReplicaId, RequestId, Resume, Shape, Widening, bitmap, meta,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -37,6 +37,8 @@ struct Letter {
 pub(crate) struct Stage {
     now: u64,
     next: u64,
+    /// The metadata lies in an area with this room.
+    room: Option<u64>,
     nodes: Vec<Node>,
     links: BTreeSet<(usize, usize)>,
     cut: BTreeSet<(usize, usize)>,
@@ -103,6 +105,7 @@ impl Stage {
         let mut stage = Self {
             now: 0,
             next: 0,
+            room: None,
             nodes: (0..n).map(|_| Node { size, ..Node::default() }).collect(),
             links: BTreeSet::new(),
             cut: BTreeSet::new(),
@@ -153,9 +156,10 @@ impl Stage {
             free: 0,
             renewed: 0,
             hot: 16,
+            widening: Widening::USUAL,
             grace_ms: 0,
             checkpoint_ms: CHECKPOINT_MS,
-            room: None,
+            room: self.room,
         }
     }
 
@@ -583,9 +587,21 @@ impl Stage {
     /// Tells a node that the volume has grown. Nothing is delivered yet.
     pub(crate) fn grow(&mut self, at: usize, size: u64) {
         self.nodes[at].size = size;
-        let Config { replicas, assume_clean, .. } = self.config(at);
-        let shape = Shape { size, replicas, free: 0, renewed: 0, assume_clean, room: None };
+        let Config { replicas, assume_clean, room, .. } = self.config(at);
+        let shape = Shape { size, replicas, free: 0, renewed: 0, assume_clean, room };
         self.event(at, Event::Reshape(shape));
+    }
+
+    /// Moves the metadata of all nodes to an area, or to files.
+    pub(crate) fn move_metadata(&mut self, to_area: bool) {
+        self.room = to_area.then_some(self.nodes[0].size);
+        (0..self.nodes.len()).for_each(|at| self.grow(at, self.nodes[at].size));
+        self.settle();
+    }
+
+    /// Returns the metadata that a node has stored.
+    pub(crate) fn stored(&self, at: usize) -> meta::Stored {
+        meta::read(&self.config(at), &self.nodes[at].file).unwrap()
     }
 
     /// Starts a comparison. Nothing is delivered yet.

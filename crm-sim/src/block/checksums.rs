@@ -10,6 +10,7 @@ use crm_replica::checksums::{Batch, Cache, Record, ZERO};
 use crm_replica::event::{Checked, Read};
 use crm_replica::identity::{Evidence, Labelled, Pins, Verdict};
 use crm_replica::meta::{self, Piece, Stored};
+use crm_replica::ranges::Ranges;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
@@ -33,7 +34,7 @@ pub(super) struct Checksums {
     /// `None` = the metadata is on the disk itself, which needs none.
     pins: Option<Pins>,
     /// Extents in the stored activity log.
-    hot: BTreeSet<u32>,
+    hot: Ranges<u32>,
     /// When each flush in progress began, by its token.
     flushes: BTreeMap<Token, u64>,
     writes: u64,
@@ -56,8 +57,9 @@ fn by_extent(blocks: Range<u64>) -> impl Iterator<Item = (u32, Range<usize>)> {
 impl Checksums {
     /// Starts as a new process does, with what is stored.
     fn attach(&mut self, stored: &Stored, pinned: bool) {
-        let hot: BTreeSet<u32> = stored.hot.iter().copied().collect();
-        let doubted = if stored.head.clean { BTreeSet::new() } else { hot.clone() };
+        let hot = stored.hot.iter().map(|extent| *extent..extent + 1).collect();
+        let doubted: BTreeSet<u32> =
+            stored.hot.iter().copied().filter(|_| !stored.head.clean).collect();
         let pins = pinned.then(|| Pins::decode(&self.shelf.pins, 0).unwrap_or_default());
         let shelf = std::mem::take(&mut self.shelf);
         *self = Self { shelf, cache: Cache::new(doubted), pins, hot, ..Self::default() };
@@ -105,7 +107,9 @@ impl Checksums {
             if number(own.len()) == EXTENT_BLOCKS && !own.iter().any(|record| record.has_data()) {
                 self.cache.forget(extent..extent + 1);
             } else if !own.is_empty() {
-                self.load(extent);
+                if !self.cache.takes(extent, own) {
+                    self.load(extent);
+                }
                 self.cache.put(extent, part.start, own);
             }
         }
@@ -147,6 +151,7 @@ impl Checksums {
         self.put(first, &records);
         self.writes += 1;
         if self.writes.is_multiple_of(WRITES_PER_HINT) {
+            self.cache.next_noted(1).into_iter().for_each(|extent| self.load(extent));
             let hints = self.cache.take_hints(&self.hot, 1);
             self.store(&hints);
         }
@@ -237,12 +242,13 @@ impl Checksums {
         let (logged, head) =
             (pieces.iter().find_map(meta::logged), pieces.iter().any(meta::is_head));
         match logged {
-            Some(extents) => self.hot = extents.into_iter().collect(),
+            Some(extents) => self.hot = extents,
             None if head => {}
             None => return,
         }
         let clean = pieces.iter().any(meta::is_clean_head);
-        let hot = if clean { BTreeSet::new() } else { self.hot.clone() };
+        let hot = if clean { Ranges::default() } else { self.hot.clone() };
+        self.cache.leaving(&hot).into_iter().for_each(|extent| self.load(extent));
         let pinning = head && self.pins.as_mut().is_some_and(Pins::choose);
         let mut batch = self.cache.take_cold(&hot);
         if batch.flush || pinning {

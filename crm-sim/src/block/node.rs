@@ -6,7 +6,7 @@ use super::medium::{self, Medium};
 use super::units::{Data, replica};
 use crm_replica::bitmap::index;
 use crm_replica::meta::{Layout, Piece};
-use crm_replica::{Config, Disk, Engine, Event, Generation, Resume, Token};
+use crm_replica::{Config, Disk, Engine, Event, Generation, Resume, Token, Widening};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The definition of the volume that a node has.
@@ -16,6 +16,8 @@ pub(super) struct Spec {
     /// The machine of each replica index; 0 = not in use.
     pub(super) tenants: Vec<u64>,
     pub(super) assume_clean: bool,
+    /// The metadata has a fixed layout with this room, and its activity log may widen.
+    pub(super) room: Option<u64>,
 }
 
 impl Spec {
@@ -23,6 +25,10 @@ impl Spec {
     fn mask(&self, so: impl Fn(usize, u64) -> bool) -> u8 {
         let all = self.tenants.iter().enumerate();
         all.filter(|(i, tenant)| so(*i, **tenant)).fold(0, |mask, (i, _)| mask | 1 << i)
+    }
+
+    pub(super) fn layout(&self) -> Layout {
+        self.room.map_or_else(|| Layout::new(self.size, self.tenants.len()), Layout::fixed)
     }
 
     pub(super) fn free(&self) -> u8 {
@@ -156,10 +162,11 @@ impl Node {
             recorded: true,
             free: self.spec.free(),
             renewed: self.renewed,
-            hot: 3,
+            hot: if self.spec.room.is_some() { 2 } else { 3 },
+            widening: Widening { shift: 2, cool_ms: 40 },
             grace_ms: 50,
             checkpoint_ms: 120,
-            room: None,
+            room: self.spec.room,
         }
     }
 

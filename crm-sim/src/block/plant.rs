@@ -7,6 +7,8 @@ pub enum Plant {
     Nothing,
     /// The activity log is forgotten in a crash.
     ForgetHot,
+    /// Only the first extent of a wide zone counts as hot after a crash.
+    ZonesNarrowed,
     /// Only the primary keeps an activity log.
     NoSecondaryLog,
     /// Flushes of the disk do nothing.

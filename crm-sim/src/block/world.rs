@@ -54,6 +54,8 @@ pub struct Outcome {
     pub restored: u64,
     /// Ranges that were compared on request.
     pub verified: u64,
+    /// Replicas that started with a wide activity log.
+    pub wide: u64,
 }
 
 #[derive(Debug, Clone)]
@@ -149,6 +151,8 @@ pub struct World {
     /// arrives.
     fading: BTreeMap<(usize, usize), u64>,
     cut: BTreeSet<(usize, usize)>,
+    /// Mask of the replicas whose activity log may widen.
+    areas: u32,
     /// Messages to and from this node take long.
     far: Option<usize>,
     /// Maximum time, in milliseconds, until a lost connection is noticed.
@@ -206,6 +210,7 @@ impl World {
             links: BTreeMap::new(),
             fading: BTreeMap::new(),
             cut: BTreeSet::new(),
+            areas: [0, u32::MAX, 0b101, 0, u32::MAX][index(seed % 5)],
             far: seed.is_multiple_of(2).then_some(index(seed / 2) % n),
             // A machine may be back before the others have noticed that it was away.
             noticed_ms: if seed % 8 == 3 { 20 * NOTICED_MS } else { NOTICED_MS },

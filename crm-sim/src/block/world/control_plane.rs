@@ -94,7 +94,8 @@ impl World {
         let tenants = self.log.numbers(volume).iter().enumerate().map(number).collect();
         // Once a replica was left behind, a new disk in its place needs a full copy.
         let assume_clean = volume.assume_clean && self.epoch() <= 1;
-        Spec { size: volume.size_bytes, tenants, assume_clean }
+        let room = (self.areas & bit(at) != 0).then_some(self.room() * BLOCK);
+        Spec { size: volume.size_bytes, tenants, assume_clean, room }
     }
 
     pub(super) fn size(&self) -> u64 {
@@ -251,13 +252,13 @@ impl World {
         }
         let renewed = new.renewed(&node.spec);
         let replicas = u8::try_from(new.tenants.len()).unwrap_or(u8::MAX);
-        let (size, free, assume_clean) = (new.size, new.free(), new.assume_clean);
+        let (size, free, assume_clean, room) = (new.size, new.free(), new.assume_clean, new.room);
         node.spec = new;
         if node.engine.is_none() {
             node.renewed |= renewed;
             return Ok(());
         }
-        let shape = crm_replica::Shape { size, replicas, free, renewed, assume_clean, room: None };
+        let shape = crm_replica::Shape { size, replicas, free, renewed, assume_clean, room };
         self.event(at, Event::Reshape(shape))
     }
 

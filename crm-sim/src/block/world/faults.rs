@@ -5,7 +5,7 @@ use crate::block::medium::Fail;
 use crate::block::node::Node;
 use crate::block::units::{BLOCK, EXTENT_BLOCKS, bit};
 use crm_replica::bitmap::{index, number};
-use crm_replica::{Disk, Event, RequestId, meta};
+use crm_replica::{Disk, Event, RequestId};
 
 /// Time without faults, in milliseconds, after which the cluster must have settled.
 const SETTLED_MS: u64 = 4000;
@@ -256,7 +256,7 @@ impl World {
         let at = self.dice(4);
         let (page, cut) = (self.dice(8), self.dice(40_000));
         let Node { file: Some(file), spec, wrecked, .. } = &mut self.nodes[node] else { return };
-        let layout = meta::Layout::new(spec.size, spec.tenants.len());
+        let layout = spec.layout();
         match kind {
             0 => {
                 (self.nodes[node].file, self.nodes[node].wrecked) = (None, true);

@@ -143,6 +143,7 @@ impl World {
             None | Some(Err(MetaError::NoSuperblock)) if foreign => return Ok(Found::Foreign),
             None | Some(Err(MetaError::NoSuperblock)) => return Ok(Found::Lost),
         };
+        self.outcome.wide += u64::from(stored.shift > 0);
         let own = !copied && label.is_some_and(|label| label.disk == stored.head.disk);
         match self.recognise(at, &stored) {
             _ if self.plant == Plant::BlankCounts && !foreign => Ok(Found::Own),
@@ -189,7 +190,7 @@ impl World {
         };
         let mut head = stored.head;
         change(&mut head);
-        let layout = Layout::new(head.size, head.bitmap.len());
+        let layout = stored.layout;
         for _ in 0..2 {
             let pieces = head.next_write(layout);
             node.store(&pieces);

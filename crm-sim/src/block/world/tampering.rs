@@ -68,10 +68,15 @@ impl World {
         let config = self.nodes[at].config(at);
         let Some(file) = &self.nodes[at].file else { return };
         let Ok(stored) = meta::read(&config, file) else { return };
-        let layout = meta::Layout::new(stored.head.size, stored.head.bitmap.len());
+        let layout = stored.layout;
         let pieces = match self.plant {
             Plant::ForgetHot => forget(layout, stored.log_seq),
             Plant::NoSecondaryLog if !stored.head.primary => forget(layout, stored.log_seq),
+            Plant::ZonesNarrowed => {
+                let firsts = stored.hot.iter().filter(|extent| *extent % (1 << stored.shift) == 0);
+                let firsts: Vec<u32> = firsts.copied().collect();
+                meta::encode_log(layout, stored.log_seq + 1, &firsts, stored.suspects)
+            }
             Plant::DamagedPagesEmpty => {
                 // Each crash damages all of them.
                 let empty = |replica| layout.bits(replica, [(0..1, PageImage::Empty)]);

@@ -4,9 +4,9 @@
 //! is left to the codec, which has checksums and its own tests. Memory errors in bitmaps cannot
 //! happen, because the bitmaps are values. Hostile peers are covered by fuzzing the codec. An
 //! activity log without room, which stopped I/O, needs no deliberate mistake: the log here holds
-//! three extents of at least five, and a run that stops fails. Bitmap slots that a crash leaves out
-//! for a later replica cannot be simulated either, because a new replica has no data and gets
-//! everything.
+//! two or three zones for at least five extents, and a run that stops fails. Bitmap slots that a
+//! crash leaves out for a later replica cannot be simulated either, because a new replica has no
+//! data and gets everything.
 
 use super::*;
 
@@ -42,6 +42,7 @@ fn add(sum: &mut Outcome, one: Outcome) {
         (&mut sum.trusted, trusted),
         (&mut sum.restored, restored),
         (&mut sum.verified, verified),
+        (&mut sum.wide, one.wide),
     ] {
         *sum += one;
     }
@@ -64,7 +65,7 @@ fn sweep(n: usize, seeds: std::ops::Range<u64>) {
     assert!(failed.is_empty(), "{} of {count} seeds failed: {}", failed.len(), failed[0]);
     assert!(sum.acked > count * 40 && sum.reads > count * 20, "the client works: {sum:?}");
     assert!(sum.promotions > count && sum.faults > count * 5, "the world does something: {sum:?}");
-    let rare = [sum.deposed, sum.remote, sum.trusted, sum.restored, sum.verified];
+    let rare = [sum.deposed, sum.remote, sum.trusted, sum.restored, sum.verified, sum.wide];
     assert!(rare.iter().all(|events| events * 200 > count), "rare faults happen: {sum:?}");
     assert!(sum.trusted * 20 < count, "a person has to decide only now and then: {sum:?}");
 }
@@ -105,6 +106,7 @@ macro_rules! plants {
 
 plants! {
     forgotten_hot_extents: ForgetHot, 2;
+    wide_zones_that_count_as_one_extent: ZonesNarrowed, 2;
     secondaries_without_an_activity_log: NoSecondaryLog, 3;
     disks_that_do_not_flush: LazyFlush, 2;
     fua_that_does_not_reach_the_disk_of_a_peer: FuaIgnored, 2;
