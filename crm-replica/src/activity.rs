@@ -460,6 +460,12 @@ impl ActivityLog {
         }
         gone
     }
+
+    /// Returns whether no extent is hot.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.zones.is_empty()
+    }
 }
 
 #[cfg(test)]

@@ -74,6 +74,7 @@ mod pace;
 mod peer;
 mod position;
 mod promotion;
+mod quiesce;
 mod read;
 mod recent;
 mod role;
@@ -162,6 +163,8 @@ pub struct Engine<D> {
     damaged: usize,
     /// The speed limit of resyncs.
     pace: pace::Pace,
+    /// The preparation for the end of this process.
+    quiesce: quiesce::Quiesce,
 }
 
 /// What to do when a flush or a write of metadata is done.
@@ -229,6 +232,7 @@ impl<D: Clone> Engine<D> {
             Event::Promote { id, lost } => self.promote(id, lost),
             Event::Demote { id } => self.demote(id),
             Event::Down { id } => self.down(id),
+            Event::Quiesce { id } => self.quiesce(id),
             Event::Drop { peers, epoch } => self.drop_peers(peers, epoch),
             Event::Discard { id } => self.discard(id),
             Event::Begin { id } => self.begin_data(id),
@@ -502,6 +506,7 @@ impl<D: Clone> Engine<D> {
         if std::mem::take(&mut self.pump) {
             self.pump_queue();
         }
+        self.quiesce_step();
         self.log_step();
         self.flush_step();
         self.retry_unreadable();

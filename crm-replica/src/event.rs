@@ -129,6 +129,13 @@ pub enum Event<D> {
         /// For [`Effect::Reply`].
         id: RequestId,
     },
+    /// This process is about to make way for the next one. No write starts any more. The reply
+    /// comes when the activity log is empty, so that the next process has nothing to copy. A lost
+    /// peer can delay it without limit, and the process may end at any time without it.
+    Quiesce {
+        /// For [`Effect::Reply`].
+        id: RequestId,
+    },
     /// The control plane has left these peers behind, with the in-sync record of this epoch.
     Drop {
         /// Mask.

@@ -204,9 +204,11 @@ impl<D: Clone> Engine<D> {
         let (first, end) = op.blocks();
         let (low, high) = op.extents();
         let app = matches!(op.kind, Kind::App { .. } | Kind::Read { .. });
+        let writes = matches!(op.kind, Kind::App { .. } | Kind::Remote { .. });
         let sends =
             matches!(op.kind, Kind::App { .. } | Kind::SyncOut { .. } | Kind::FillOut { .. });
         if (app && (self.suspended().is_some() || !self.attached))
+            || (writes && self.quiesce.holds_writes())
             || (sends && !self.peers_have(end))
             || self.locks.overlap(first, end)
         {
@@ -501,6 +503,11 @@ impl<D: Clone> Engine<D> {
         for id in waiting.collect::<Vec<_>>() {
             self.finish(id);
         }
+    }
+
+    /// Returns whether a write holds extents of the activity log.
+    pub(super) fn has_logged_writes(&self) -> bool {
+        self.ops.values().any(|op| op.logged)
     }
 
     /// Returns whether writes that a peer has caused are on their way to the disk.

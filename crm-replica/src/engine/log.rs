@@ -106,7 +106,11 @@ impl<D: Clone> Engine<D> {
             self.room_step();
         }
         if !self.log_is_due() && self.logging.busy == Busy::Idle {
-            self.cool_step();
+            if self.quiesce.evicts() && !self.al.is_empty() {
+                self.begin_eviction(self.al.extents(), self.al.stamp());
+            } else {
+                self.cool_step();
+            }
         }
         if self.log_is_due() && self.logging.busy == Busy::Idle {
             self.logging.stale = false;
@@ -115,6 +119,11 @@ impl<D: Clone> Engine<D> {
             let pieces = self.log_pieces();
             self.store(pieces, After::Log);
         }
+    }
+
+    /// Returns whether the stored log names no extent.
+    pub(super) fn log_is_empty(&self) -> bool {
+        self.al.is_empty() && self.logging.busy == Busy::Idle && !self.log_is_due()
     }
 
     fn log_is_due(&self) -> bool {

@@ -1,6 +1,7 @@
 //! How a replica starts from its stored metadata, also after a crash.
 
 use super::peer::Peer;
+use super::quiesce::Quiesce;
 use super::state::{Backing, Quorum, Role};
 use super::{After, Engine};
 use crate::Config;
@@ -81,6 +82,7 @@ impl<D: Clone> Engine<D> {
             layout: stored.layout,
             damaged: stored.damaged,
             pace: pace::Pace::default(),
+            quiesce: Quiesce::No,
             head: stored.head,
             config,
         };

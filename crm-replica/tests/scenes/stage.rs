@@ -62,6 +62,8 @@ pub(crate) struct Stage {
     pub(crate) pieces: u64,
     /// Number of writes that reached a disk with FUA.
     pub(crate) fua_writes: u64,
+    /// Blocks that were sent as writes, also those that a new process sends again.
+    pub(crate) sent: u64,
     /// Blocks copied by resyncs.
     pub(crate) copied: u64,
     /// Nodes whose metadata is not stored until [`Self::resume`].
@@ -122,6 +124,7 @@ impl Stage {
             pieces: 0,
             longest_list: 0,
             fua_writes: 0,
+            sent: 0,
             copied: 0,
             hangs: BTreeSet::new(),
             mute: BTreeSet::new(),
@@ -194,6 +197,13 @@ impl Stage {
     pub(crate) fn exclude(&mut self, at: usize) {
         self.event(at, Event::Exclude);
         self.settle();
+    }
+
+    /// Has a replica prepare for the end of its process. Nothing is delivered yet.
+    pub(crate) fn begin_quiesce(&mut self, at: usize) -> u64 {
+        let id = self.id();
+        self.event(at, Event::Quiesce { id: RequestId(id) });
+        id
     }
 
     /// Replaces the process by a new one in the same boot.
@@ -356,20 +366,25 @@ impl Stage {
         }
     }
 
+    fn count(&mut self, msg: &Msg<Data>) {
+        match msg {
+            Msg::SyncData { len, .. } | Msg::SyncZero { len, .. } => {
+                self.copied += len / BLOCK;
+                self.pieces += 1;
+            }
+            Msg::Write { len, .. } | Msg::Zero { len, .. } => self.sent += len / BLOCK,
+            Msg::PromoteAns { hot, .. } => {
+                self.longest_list = self.longest_list.max(hot.len());
+            }
+            _ => {}
+        }
+    }
+
     fn effect(&mut self, at: usize, effect: Effect<Data>) {
         match effect {
             Effect::Send { peer, msg } => {
                 let to = usize::from(peer);
-                match &msg {
-                    Msg::SyncData { len, .. } | Msg::SyncZero { len, .. } => {
-                        self.copied += len / BLOCK;
-                        self.pieces += 1;
-                    }
-                    Msg::PromoteAns { hot, .. } => {
-                        self.longest_list = self.longest_list.max(hot.len());
-                    }
-                    _ => {}
-                }
+                self.count(&msg);
                 if self.links.contains(&pair(at, to)) {
                     self.post.push_back(Letter { from: at, to, msg });
                 }

@@ -83,3 +83,22 @@ fn a_log_that_moves_to_files_narrows_at_once() {
     assert_eq!(shifts(&stage, 2), [0, 0]);
     stage.assert_in_sync();
 }
+
+#[test]
+fn a_primary_that_has_quiesced_leaves_nothing_to_copy() {
+    for replicas in [2, 3] {
+        let mut stage = volume(replicas, true);
+        scatter(&mut stage, 100, 0);
+        let early = stage.begin_write(0, 1, 1);
+        let quiesce = stage.begin_quiesce(0);
+        let late = stage.begin_write(0, 2, 1);
+        stage.settle();
+        assert_eq!([early, late].map(|write| stage.answer(write)), [Some(true), None]);
+        assert_eq!(stage.reply(quiesce), Some(Ok(())));
+        stage.sent = 0;
+        stage.replace(0);
+        stage.mend();
+        stage.assert_in_sync();
+        assert_eq!((stage.sent, stage.copied), (0, 0));
+    }
+}

@@ -102,6 +102,11 @@ enum Item {
     Start {
         node: usize,
     },
+    /// A process that is being reloaded ends.
+    Kill {
+        node: usize,
+        life: u64,
+    },
     /// The log applies a command that a node has proposed.
     Commit {
         node: usize,
@@ -322,6 +327,11 @@ impl World {
                 }
             }
             Item::Start { node } => self.start(node)?,
+            Item::Kill { node, life } => {
+                if self.nodes[node].life == life {
+                    self.kill(node);
+                }
+            }
             Item::Commit { node, command } => self.commit(node, *command)?,
             Item::Control { node } => self.control(node)?,
             Item::Authority => self.authority()?,

@@ -53,7 +53,8 @@ impl World {
                 self.cut.insert(pair(node, other));
                 self.unlink(node, other, None);
             }
-            4..7 => self.kill(node),
+            4 | 5 => self.kill(node),
+            6 => self.reload(node)?,
             7..9 => self.power_loss(node),
             9 => (0..self.nodes.len()).for_each(|node| self.power_loss(node)),
             10 => self.hand_over()?,
@@ -101,6 +102,13 @@ impl World {
             Some(node) if self.isolated != Some(node) && !self.waits_for(node) => self.demote(node),
             _ => Ok(()),
         }
+    }
+
+    /// Replaces the process, whether or not it has quiesced by then.
+    fn reload(&mut self, node: usize) -> Result<(), String> {
+        let (life, delay) = (self.nodes[node].life, self.dice(150));
+        self.at(delay, Item::Kill { node, life });
+        self.event(node, Event::Quiesce { id: RequestId(0) })
     }
 
     fn clean_stop(&mut self, at: usize) -> Result<(), String> {

@@ -20,6 +20,7 @@ impl World {
             Item::LinkLost { .. }
             | Item::Tell { .. }
             | Item::Start { .. }
+            | Item::Kill { .. }
             | Item::Commit { .. }
             | Item::Rejoin { .. }
             | Item::Newcomer { .. }
