@@ -272,6 +272,16 @@ impl Daemon {
         crate::loops::wait_for_a_turn();
     }
 
+    /// Holds the writes of all volumes and empties their activity logs. The worker must end next.
+    pub(crate) fn quiesce(&self) {
+        let entries: Vec<_> = lock(&self.volumes).values().cloned().collect();
+        for volume in entries.iter().filter_map(|entry| lock(&entry.live).clone()) {
+            if let Err(error) = volume.quiesce() {
+                tracing::warn!(volume = volume.name(), %error, "the hot extents are copied again");
+            }
+        }
+    }
+
     // ---- requests
 
     pub(crate) fn set_members(&self, members: Members) -> Result<(), Refused> {

@@ -42,7 +42,7 @@ use std::os::fd::AsFd;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-/// How long a reload waits for a slow disk to store checksums.
+/// How long a reload waits for each of its steps.
 const MAKE_WAY: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// Pause between two checks of devices that are in use while the daemon ends, in milliseconds. No
@@ -125,21 +125,29 @@ fn end(daemon: &Arc<Daemon>, signals: &SignalFd) -> io::Result<()> {
     }
 }
 
-/// Dies of SIGHUP, so that the keeper starts the next worker. That one copies the hot extents to
-/// the peers, and needs their newest checksums to tell damage from data.
+/// Dies of SIGHUP, so that the keeper starts the next worker. That one copies the extents that are
+/// still hot to the peers, and needs their newest checksums to tell damage from data.
 fn make_way(daemon: &Arc<Daemon>) -> io::Result<()> {
-    let (daemon, (done, stored)) = (Arc::clone(daemon), std::sync::mpsc::channel());
-    std::thread::spawn(move || {
+    reload_step(daemon, "empty activity logs", Daemon::quiesce);
+    reload_step(daemon, "the newest checksums", |daemon| {
         ring::close_all();
         daemon.store_hints();
         daemon.let_devices_go();
-        done.send(())
     });
-    if stored.recv_timeout(MAKE_WAY).is_err() {
-        tracing::warn!("the reload does not wait for the newest checksums any longer");
-    }
     SigSet::from(Signal::SIGHUP).thread_unblock()?;
     Ok(nix::sys::signal::raise(Signal::SIGHUP)?)
+}
+
+/// Runs a step of a reload, and waits a limited time for `what` it brings.
+fn reload_step(daemon: &Arc<Daemon>, what: &str, step: fn(&Daemon)) {
+    let (daemon, (done, ended)) = (Arc::clone(daemon), std::sync::mpsc::channel());
+    std::thread::spawn(move || {
+        step(&daemon);
+        done.send(())
+    });
+    if ended.recv_timeout(MAKE_WAY).is_err() {
+        tracing::warn!("the reload does not wait for {what} any longer");
+    }
 }
 
 /// Returns whether a signal to end arrived within `limit`.

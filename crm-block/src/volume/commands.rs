@@ -60,6 +60,11 @@ impl Volume {
         }
     }
 
+    /// Holds all writes and empties the activity log, for the next worker.
+    pub(crate) fn quiesce(&self) -> Result<(), CommandError> {
+        self.command(|id| Event::Quiesce { id })
+    }
+
     fn mask(&self, names: &[String]) -> u32 {
         let spec = self.spec();
         let at = |name: &String| spec.replicas.iter().position(|r| r.node == *name);
