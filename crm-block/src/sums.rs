@@ -268,6 +268,14 @@ impl Sums {
         let all = by_extent(blocks.clone()).all(|(extent, _)| cache.need(extent).is_none());
         all.then_some(AtHand { cache, blocks })
     }
+
+    /// Like [`Self::at_hand`], but only to set checksums that are not hints. That needs no page of
+    /// a hot extent.
+    pub(crate) fn to_put(&self, blocks: Range<u64>) -> Option<AtHand<'_>> {
+        let mut cache = self.free_cache()?;
+        let ready = |(extent, _)| cache.takes(extent, &[]) || cache.need(extent).is_none();
+        by_extent(blocks.clone()).all(ready).then_some(AtHand { cache, blocks })
+    }
 }
 
 impl AtHand<'_> {

@@ -2,30 +2,44 @@
 //! would have to, it declines, and the request goes to a thread.
 
 use super::{Data, touched};
+use crate::sums::AtHand;
 use crm_replica::bitmap::{BLOCK, PAGE, number};
 use crm_replica::checksums::Record;
 use crm_replica::event::Checked;
+use std::ops::Range;
 use std::sync::atomic::Ordering;
+
+const fn is_whole(offset: u64, len: u64) -> bool {
+    len > 0 && offset.is_multiple_of(BLOCK) && len.is_multiple_of(BLOCK)
+}
 
 impl Data {
     /// Returns whether a range is whole blocks whose checksums are in memory.
     pub(crate) fn is_at_hand(&self, offset: u64, len: u64) -> bool {
-        let whole = len > 0 && offset.is_multiple_of(BLOCK) && len.is_multiple_of(BLOCK);
-        whole && self.sums.at_hand(touched(&(offset..offset + len))).is_some()
+        is_whole(offset, len) && self.sums.at_hand(touched(&(offset..offset + len))).is_some()
+    }
+
+    /// Returns what a write needs of the checksums. Only pins need the old ones.
+    fn for_write(&self, blocks: Range<u64>, pinned: bool) -> Option<AtHand<'_>> {
+        if pinned { self.sums.at_hand(blocks) } else { self.sums.to_put(blocks) }
     }
 
     /// Returns whether a range can be written without storing anything first.
     pub(crate) fn may_write(&self, offset: u64, len: u64) -> bool {
         let blocks = touched(&(offset..offset + len));
-        self.is_at_hand(offset, len) && self.pins().is_none_or(|file| !file.pins().release(&blocks))
+        let pins = self.pins();
+        let ready =
+            is_whole(offset, len) && self.for_write(blocks.clone(), pins.is_some()).is_some();
+        ready && pins.is_none_or(|file| !file.pins().release(&blocks))
     }
 
     /// Records the checksums of blocks that were written. Returns whether it could.
     pub(crate) fn wrote(&self, offset: u64, bytes: &[u8]) -> bool {
         let records: Vec<Record> = bytes.chunks(PAGE).map(Record::of).collect();
         let blocks = touched(&(offset..offset + number(bytes.len())));
-        let Some(mut pages) = self.sums.at_hand(blocks.clone()) else { return false };
-        if let Some(file) = self.pins() {
+        let pins = self.pins();
+        let Some(mut pages) = self.for_write(blocks.clone(), pins.is_some()) else { return false };
+        if let Some(file) = pins {
             file.pins().wrote(blocks.start, &pages.get(), &records);
         }
         pages.put(&records);
