@@ -1,11 +1,14 @@
 //! `cargo xtask bench`: measures service gaps, disk speed and commits, or only the policy engine,
-//! the commits of the CIB, large configurations, large volumes, or the failover in comparison with
-//! Pacemaker. The results are JSON files that also describe the machine.
+//! the commits of the CIB, large configurations, large volumes, the data path of volumes, or the
+//! failover in comparison with Pacemaker. The results are JSON files that also describe the
+//! machine.
 //!
 //! `crm demo --bench` does the measuring. This module adds the machine and stores the results.
 
+mod block;
 mod cib;
 mod cost;
+mod daemon;
 mod failover;
 mod figures;
 mod growth;
@@ -41,15 +44,16 @@ pub(crate) fn run(words: &[String]) -> Result<(), String> {
     match words.first().map(String::as_str) {
         None => whole(),
         Some("scheduler") => scheduler(words.get(1).map(PathBuf::from)),
+        Some("block") => block::run(rest),
+        Some("block-inside") => block::inside(rest),
         Some("cib") => cib::run(words.get(1)),
         Some("failover") => failover::run(rest),
         Some("growth") => growth::run(),
         Some("volumes") => volumes::run(),
         Some("volumes-inside") => volumes::inside(rest),
         Some(other) => failover::part(other, rest).unwrap_or_else(|| {
-            Err(format!(
-                "there is no bench `{other}`: `cargo xtask bench [scheduler|cib|failover|growth|volumes]`"
-            ))
+            let all = "scheduler|block|cib|failover|growth|volumes";
+            Err(format!("there is no bench `{other}`: `cargo xtask bench [{all}]`"))
         }),
     }
 }

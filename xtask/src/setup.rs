@@ -48,6 +48,9 @@ const FENCE_AGENTS_13: &[&str] = &[
 ];
 /// The cluster that the failover benchmark compares with.
 const PEER: &[&str] = &["corosync", "crmsh", "pacemaker", "pacemaker-cli-utils"];
+/// What the benchmark of the data path runs.
+const BLOCK: &[&str] =
+    &["e2fsprogs", "fio", "iproute2", "kmod", "mount", "openssl", "postgresql", "procps"];
 /// What builds the images of the virtual machines.
 const IMAGES: &[&str] =
     &["binutils", "busybox-static", "cpio", "debootstrap", "e2fsprogs", "xz-utils"];
@@ -115,6 +118,11 @@ pub(crate) fn demo(words: &[String]) -> Result<(), String> {
 /// Provides what the failover benchmark needs.
 pub(crate) fn failover() -> Result<(), String> {
     provide("the benchmark", &[DEMO, AGENTS, PEER])
+}
+
+/// Provides what the benchmark of the data path needs.
+pub(crate) fn block() -> Result<(), String> {
+    provide("the benchmark", &[BLOCK])
 }
 
 /// Provides what the images of the virtual machines are built with.

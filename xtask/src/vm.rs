@@ -39,12 +39,16 @@ use crate::exec::{command, read, say, target_dir};
 use crate::setup;
 use image::{Images, Kernel};
 use machine::Reset;
-use play::{Cast, Play};
+use play::Cast;
 use std::fmt::Write as _;
 use std::fs;
 use std::num::NonZeroU32;
+use std::path::Path;
 use std::time::Instant;
 
+pub(crate) use image::Spare;
+pub(crate) use pair::MACHINES;
+pub(crate) use play::Play;
 pub(crate) use records::run as records;
 
 /// The kind of block device for the volume. blockd uses the best one that its kernel has, so this
@@ -198,13 +202,24 @@ pub(crate) fn power(cuts: Option<&String>) -> Result<(), String> {
     on_pair("Power cuts of both nodes", &images, |play| power::run(play, &images, cuts.get()))
 }
 
+/// Boots two machines that have ublk, further disks, and an executable as the command `crm`.
+pub(crate) fn pair_for(binary: &Path, spares: &'static [Spare]) -> Result<Play, String> {
+    setup::images()?;
+    let mut images = image::prepare_for(binary)?;
+    images.spares = spares;
+    let mut play = Play::new("Two virtual machines", &MACHINES);
+    play.boot(&images, Reset::Ends, Kernel::WithUblk)?;
+    MACHINES.iter().try_for_each(|(name, _)| play.install(name))?;
+    Ok(play)
+}
+
 /// Runs a test on two nodes and prints its findings.
 fn on_pair(
     title: &str,
     images: &Images,
     test: impl FnOnce(&mut Play) -> Result<(), String>,
 ) -> Result<(), String> {
-    let mut play = Play::new(title, &pair::MACHINES);
+    let mut play = Play::new(title, &MACHINES);
     let result = play.boot(images, Reset::Ends, Kernel::WithUblk).and_then(|()| test(&mut play));
     play.scene("the end");
     for (key, value) in &play.findings {

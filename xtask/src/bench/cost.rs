@@ -37,6 +37,17 @@ fn ticks(pid: u32) -> Option<(u64, u64)> {
     Some((user + system, their_user + their_system))
 }
 
+/// Returns the processor time of all threads of a process so far, in seconds.
+pub(super) fn processor_s(pid: u32) -> Option<f64> {
+    // A tick of `/proc` is 10 ms on every architecture that Debian releases.
+    Some(f64::from(u32::try_from(ticks(pid)?.0).ok()?) / 100.0)
+}
+
+/// Returns the number of threads of a process.
+pub(super) fn threads(pid: u32) -> Option<f64> {
+    Some(number(fs::read_dir(format!("/proc/{pid}/task")).ok()?.count()))
+}
+
 /// Returns a value from `/proc/PID/smaps_rollup`, in MiB.
 pub(super) fn memory(pid: u32, key: &str) -> Option<f64> {
     let text = fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).ok()?;
@@ -120,7 +131,8 @@ fn count(logs: &str, sign: &str) -> usize {
     logs.lines().filter(|line| line.contains(sign)).count()
 }
 
-fn number(count: usize) -> f64 {
+/// Converts a count.
+pub(super) fn number(count: usize) -> f64 {
     u32::try_from(count).map_or(f64::INFINITY, f64::from)
 }
 

@@ -74,7 +74,8 @@ const LOCK: &str = "/var/tmp/crm-bench.lock";
 /// A higher load than this before the start comes from other processes.
 const QUIET: f64 = 0.5;
 
-fn lock() -> Result<fs::File, String> {
+/// Takes the lock of the benchmarks.
+pub(super) fn lock() -> Result<fs::File, String> {
     let file = fs::File::create(LOCK).map_err(|e| format!("{LOCK}: {e}"))?;
     file.try_lock().map_err(|e| format!("another bench runs ({LOCK}: {e})"))?;
     Ok(file)

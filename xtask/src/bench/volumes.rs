@@ -2,16 +2,15 @@
 //! volumes. Two real `crm blockd` talk over loopback, and their disks are sparse files. The results
 //! are in docs/internals/bench.md.
 
+use super::daemon::{Daemon, at};
 use super::figures::median;
-use super::probe::stop;
-use super::{cost, keep, stripped};
+use super::{keep, stripped};
 use crate::blockd::{self, Status};
 use crate::exec::{self, command, is_root, myself, pause, say};
 use std::fs::{self, File};
 use std::io::Read;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
 const MIB: u64 = 1 << 20;
@@ -23,7 +22,7 @@ const PIECE: u64 = 4 * MIB;
 const DATA: u64 = GIB;
 /// Number of runs that a median is taken from.
 const ROUNDS: usize = 5;
-/// Time limit for a start, and for a sync.
+/// Time limit for a sync.
 const LIMIT: Duration = Duration::from_secs(120);
 
 /// Runs the benchmark in its own namespaces. Its processes and mounts end with them.
@@ -40,10 +39,6 @@ pub(super) fn run() -> Result<(), String> {
     let result = exec::run(unshare.args(["bench", "volumes-inside"]).arg(binary).arg(&dir));
     fs::remove_dir_all(&dir).map_err(at(&dir))?;
     result
-}
-
-fn at(path: &Path) -> impl Fn(std::io::Error) -> String {
-    move |error| format!("{}: {error}", path.display())
 }
 
 /// Runs the hidden subcommand `volumes-inside EXECUTABLE DIRECTORY`.
@@ -181,7 +176,7 @@ impl Bench {
             first_sync(&nodes, &volume)?;
             nodes[0].order(&format!(r#"{{"Promote":{{"volume":"v{number}","lost":[]}}}}"#))?;
         }
-        nodes.iter().try_fold(0.0_f64, |most, node| Ok(most.max(node.memory()?)))
+        nodes.iter().try_fold(0.0_f64, |most, node| Ok(most.max(node.daemon.memory()?)))
     }
 }
 
@@ -195,7 +190,7 @@ fn first_sync(nodes: &[Node; 2], volume: &Volume) -> Result<(f64, f64), String> 
         .map_err(at(random))?;
     let (from, to) = (source.blank(volume)?, target.blank(volume)?);
     let filled = volume.pieces().try_for_each(|offset| from.write_all_at(&piece, offset));
-    filled.and_then(|()| from.sync_all()).map_err(at(&source.dir))?;
+    filled.and_then(|()| from.sync_all()).map_err(at(&source.daemon.dir))?;
     let up = blockd::request("Up", &volume.name());
     let create_s = source.order(&source.definition(nodes, volume))? + source.order(&up)?;
     target.order(&target.definition(nodes, volume))?;
@@ -205,7 +200,7 @@ fn first_sync(nodes: &[Node; 2], volume: &Volume) -> Result<(f64, f64), String> 
     let sync_s = start.elapsed().as_secs_f64();
     let mut copy = vec![0; piece.len()];
     for offset in volume.pieces() {
-        to.read_exact_at(&mut copy, offset).map_err(at(&target.dir))?;
+        to.read_exact_at(&mut copy, offset).map_err(at(&target.daemon.dir))?;
         if copy != piece {
             return Err(format!("after the sync the target lacks the data at byte {offset}"));
         }
@@ -217,7 +212,7 @@ fn in_sync(nodes: &[Node; 2], volume: &Volume) -> Result<(), String> {
     let until = Instant::now() + LIMIT;
     for node in nodes {
         loop {
-            let status = Status(node.ask(&blockd::request("Status", &volume.name()))?);
+            let status = Status(node.daemon.ask(&blockd::request("Status", &volume.name()))?);
             if status.in_sync() {
                 break;
             }
@@ -230,48 +225,32 @@ fn in_sync(nodes: &[Node; 2], volume: &Volume) -> Result<(), String> {
     Ok(())
 }
 
-/// A running `crm blockd`. Dropping it ends the daemon and removes its files.
+/// A node and its daemon.
 struct Node {
     name: &'static str,
-    dir: PathBuf,
-    keeper: Child,
+    daemon: Daemon,
 }
 
 impl Node {
     fn start(bench: &Bench, name: &'static str) -> Result<Self, String> {
         let dir = bench.dir.join(name);
         fs::create_dir(&dir).map_err(at(&dir))?;
-        fs::write(dir.join("data.key"), "ab".repeat(32)).map_err(at(&dir))?;
-        let mut blockd = command(&bench.binary);
-        blockd.arg("blockd").env("CRM_DATA_DIR", &dir).env("CRM_RUN_DIR", dir.join("run"));
-        blockd.env("CRM_BLOCKD_SOCKET", dir.join("sock")).env("CRM_BLOCK_FRONT", "socket");
-        blockd.stdin(Stdio::null()).stderr(File::create(dir.join("log")).map_err(at(&dir))?);
-        let node = Self { name, keeper: blockd.spawn().map_err(at(&bench.binary))?, dir };
-        let until = Instant::now() + LIMIT;
-        while let Err(why) = node.ask(r#"{"Status":{}}"#) {
-            if Instant::now() > until {
-                return Err(why);
-            }
-            pause(Duration::from_millis(10));
-        }
-        Ok(node)
-    }
-
-    fn ask(&self, request: &str) -> Result<String, String> {
-        blockd::ask(&self.dir.join("sock"), request)
+        let mut crm = command(&bench.binary);
+        crm.stderr(File::create(dir.join("log")).map_err(at(&dir))?);
+        Ok(Self { name, daemon: Daemon::start(&mut crm, dir, "socket")? })
     }
 
     /// Has a request carried out, and returns the seconds that it took.
     fn order(&self, request: &str) -> Result<f64, String> {
         let start = Instant::now();
-        match self.ask(request)?.as_str() {
+        match self.daemon.ask(request)?.as_str() {
             "\"Ok\"" => Ok(start.elapsed().as_secs_f64()),
             other => Err(format!("{}: {request}: {other}", self.name)),
         }
     }
 
     fn disk(&self, volume: &Volume) -> PathBuf {
-        self.dir.join(volume.name()).with_extension("img")
+        self.daemon.dir.join(volume.name()).with_extension("img")
     }
 
     /// Creates the disk of a volume, with 0.2 % more for the metadata.
@@ -296,35 +275,11 @@ impl Node {
             format!(
                 r#""me":"{}","device":"{}""#,
                 self.name,
-                self.dir.join(volume.name()).display()
+                self.daemon.dir.join(volume.name()).display()
             ),
             format!(r#""replicas":[{}]"#, replicas.join(",")),
             r#""day0":1,"assume_clean":false,"force":true"#.to_owned(),
         ];
         format!(r#"{{"Define":{{{}}}}}"#, fields.join(","))
-    }
-
-    /// Returns the resident MiB of the keeper and the worker.
-    fn memory(&self) -> Result<f64, String> {
-        let keeper = self.keeper.id();
-        let children = PathBuf::from(format!("/proc/{keeper}/task/{keeper}/children"));
-        let worker = fs::read_to_string(&children).map_err(at(&children))?;
-        let worker = worker.trim().parse().map_err(|e| format!("the worker `{worker}`: {e}"))?;
-        let both: Option<f64> =
-            [keeper, worker].map(|pid| cost::memory(pid, "Rss:")).into_iter().sum();
-        both.ok_or_else(|| format!("{}: the daemon has ended", self.name))
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        // After TERM the keeper takes the volumes down and ends its worker.
-        if exec::works("kill", &[&self.keeper.id().to_string()]) {
-            drop(self.keeper.wait());
-        }
-        stop(&mut self.keeper);
-        if let Err(error) = fs::remove_dir_all(&self.dir) {
-            say(&at(&self.dir)(error));
-        }
     }
 }

@@ -8,9 +8,9 @@ use crate::exec::say;
 
 /// `/dev/vdd` and `/dev/vde` are slow, `/dev/vdf` is fast.
 pub(super) const SPARES: [Spare; 3] = [
-    Spare { size: "4G", speed: Some(50_000_000) },
-    Spare { size: "4G", speed: Some(50_000_000) },
-    Spare { size: "4G", speed: None },
+    Spare { size: "4G", speed: Some(50_000_000), requests: None },
+    Spare { size: "4G", speed: Some(50_000_000), requests: None },
+    Spare { size: "4G", speed: None, requests: None },
 ];
 const MIB: u64 = 1 << 20;
 /// A volume may take this many times as long as its bare disk.

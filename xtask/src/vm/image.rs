@@ -53,11 +53,13 @@ const DISK_SIZE: &str = "256M";
 
 /// A further disk of each machine. The first one is `/dev/vdd`.
 #[derive(Debug)]
-pub(super) struct Spare {
+pub(crate) struct Spare {
     /// Its size, as `truncate` takes it.
-    pub(super) size: &'static str,
+    pub(crate) size: &'static str,
     /// Its speed in bytes per second; `None` = as fast as the host.
-    pub(super) speed: Option<u64>,
+    pub(crate) speed: Option<u64>,
+    /// The same in requests per second.
+    pub(crate) requests: Option<u64>,
 }
 
 /// The directory with all these files.
@@ -120,13 +122,17 @@ impl Images {
 
 /// Installs, builds and copies what is missing for the tests of the executable.
 pub(super) fn prepare() -> Result<Images, String> {
-    let binary = exec::under_test()?;
+    prepare_for(&exec::under_test()?)
+}
+
+/// The same as [`prepare`], for a given executable.
+pub(super) fn prepare_for(binary: &Path) -> Result<Images, String> {
     let images = base("root")?;
     let payload = images.empty_payload()?;
     let copy = |from: &Path, name: &str| {
         fs::copy(from, payload.join(name)).map_err(|e| format!("{}: {e}", from.display()))
     };
-    copy(&binary, "crm")?;
+    copy(binary, "crm")?;
     copy(&exec::myself()?, "xtask")?;
     run(command("strip").args([payload.join("crm"), payload.join("xtask")]))?;
     run(command("cp").arg("-r").args(["packaging", "xtask/scripts/guest"]).arg(&payload))?;

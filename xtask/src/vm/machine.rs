@@ -119,8 +119,9 @@ impl Machine {
         qemu.args(["-drive", &drive(images.payload(), "readonly=on")]);
         for (index, spare) in images.spares.iter().enumerate() {
             // The host's page cache stands for the disk: it survives the end of QEMU.
-            let speed = spare.speed.unwrap_or(0);
-            let options = format!("cache=unsafe,discard=unmap,throttling.bps-total={speed}");
+            let [speed, requests] = [spare.speed, spare.requests].map(Option::unwrap_or_default);
+            let limits = format!("throttling.bps-total={speed},throttling.iops-total={requests}");
+            let options = format!("cache=unsafe,discard=unmap,{limits}");
             qemu.args(["-drive", &drive(images.spare(name, index), &options)]);
         }
         let netdev = format!("socket,id=n0,mcast=230.0.0.1:{},localaddr=127.0.0.1", world.wire);

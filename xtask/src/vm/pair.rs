@@ -6,7 +6,7 @@ use crate::exec::pause;
 use std::time::{Duration, Instant};
 
 /// The nodes and their addresses.
-pub(super) const MACHINES: [(&str, &str); 2] =
+pub(crate) const MACHINES: [(&str, &str); 2] =
     [("alpha", "192.168.7.123"), ("delta", "192.168.7.140")];
 /// The names of the nodes.
 pub(super) const NODES: [&str; 2] = [MACHINES[0].0, MACHINES[1].0];

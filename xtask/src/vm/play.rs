@@ -19,7 +19,7 @@ const OFF_LIMIT: Duration = Duration::from_secs(30);
 
 /// The machines of a test and what was recorded so far.
 #[derive(Debug)]
-pub(super) struct Play {
+pub(crate) struct Play {
     cast: Cast,
     machines: BTreeMap<&'static str, Machine>,
     tells: Sender<Line>,
@@ -158,13 +158,13 @@ impl Play {
     }
 
     /// Runs a command on a machine without recording it. It must exit with 0.
-    pub(super) fn quiet(&mut self, name: &str, line: &str) -> Result<String, String> {
+    pub(crate) fn quiet(&mut self, name: &str, line: &str) -> Result<String, String> {
         self.machine(name)?.demand(line)
     }
 
     /// Runs a command on all machines at the same time, without recording it. It must exit with 0.
     /// Returns the outputs in the order of the machines' names.
-    pub(super) fn everywhere(&mut self, line: &str) -> Result<Vec<String>, String> {
+    pub(crate) fn everywhere(&mut self, line: &str) -> Result<Vec<String>, String> {
         std::thread::scope(|scope| {
             let machines = self.machines.values_mut();
             let asked: Vec<_> = machines.map(|one| scope.spawn(|| one.demand(line))).collect();

@@ -15,9 +15,9 @@ use std::time::Duration;
 
 /// The disks of the two volumes, and `/var`.
 pub(super) const SPARES: [Spare; 3] = [
-    Spare { size: "4M", speed: None },
-    Spare { size: "64M", speed: None },
-    Spare { size: "1G", speed: None },
+    Spare { size: "4M", speed: None, requests: None },
+    Spare { size: "64M", speed: None, requests: None },
+    Spare { size: "1G", speed: None, requests: None },
 ];
 /// What a node keeps from one boot to the next.
 const MOUNT: &str = "mount /dev/vdf /var && mkdir -p /var/log /var/etc /etc/crm \
