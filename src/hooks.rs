@@ -5,9 +5,9 @@ use crm_agents::{fence, secret};
 use crm_cli::{FenceAgent, FenceParameter, FenceTrial, InitArgs, JoinArgs, NodeSettings};
 use crm_core::check::AgentCatalog;
 use crm_core::cib::AgentName;
+use crm_core::cib::FIRST_VOLUME_PORT;
 use crm_core::fencing::{Call, Params, Verb, is_own_parameter};
 use crm_core::store::MemberRole;
-use crm_core::text::FIRST_VOLUME_PORT;
 use crm_membership::bootstrap::{self, Newcomer};
 use crm_membership::{Addresses, Dirs, Settings, SettingsError};
 use std::collections::{BTreeMap, BTreeSet};
@@ -114,7 +114,7 @@ fn ports_of(settings: &Settings) -> String {
     let ports = addresses.all().filter_map(|address| Some(address.rsplit_once(':')?.1));
     let ports = ports.collect::<BTreeSet<_>>().into_iter().collect::<Vec<_>>().join(", ");
     let volumes = match settings.role {
-        MemberRole::Node => format!("; TCP {FIRST_VOLUME_PORT} and up, one for each volume"),
+        MemberRole::Node => format!("; TCP {FIRST_VOLUME_PORT} for the data of volumes"),
         MemberRole::Witness => String::new(),
     };
     format!("TCP and UDP {ports}{volumes}")

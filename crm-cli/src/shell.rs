@@ -4,7 +4,7 @@ use crate::fail::Fail;
 use crate::ui::Ui;
 use anyhow::Context;
 use crm_core::check::AgentCatalog;
-use crm_core::cib::{AgentName, Replica};
+use crm_core::cib::{AgentName, Ports, Replica};
 use crm_core::refusal::Refusal;
 use crm_host::paths;
 use crm_operations::admission::Facts;
@@ -170,6 +170,12 @@ impl Options {
 }
 
 impl Shell<'_> {
+    /// Returns how new volumes get their ports. Without a cluster to ask, each gets its own, which
+    /// every cluster accepts.
+    pub(crate) fn ports(&mut self) -> Ports {
+        self.daemon.status().map_or(Ports::OneEach, |status| status.state.ports())
+    }
+
     /// Runs a guard here, for a preview or for a cluster whose daemons are too old to run it.
     pub(crate) fn judge<T>(
         &mut self,

@@ -1,10 +1,11 @@
 //! Decides from the replicated state which volumes the data plane of a node must have, and how.
 
 use crm_core::check::VERIFY_SCHEDULES;
-use crm_core::cib::{Primitive, Volume, parse_size, volume_of};
-use crm_core::store::{LEVEL_OF_CHECKPOINTS, State};
-use crm_core::volume_spec::{ReplicaSpec, VolumeSpec};
+use crm_core::cib::{Primitive, Volume, parse_links, parse_size, volume_of};
+use crm_core::store::{LEVEL_OF_CHECKPOINTS, LEVEL_OF_SESSIONS, State};
+use crm_core::volume_spec::{Encryption, Members, ReplicaSpec, VolumeSpec};
 use std::collections::BTreeSet;
+use std::path::Path;
 
 /// The volumes that the data plane of one node must have.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -18,6 +19,8 @@ pub struct LocalVolumes {
     /// Volumes with a replica on this node; all others are removed. `None` while the configuration
     /// is not known.
     pub keep: Option<BTreeSet<String>>,
+    /// Who may connect to the data plane. `None` while the configuration is not known.
+    pub members: Option<Members>,
 }
 
 impl LocalVolumes {
@@ -25,7 +28,7 @@ impl LocalVolumes {
     /// after a start, older states may describe an earlier member with the same name; they are
     /// ignored.
     #[must_use]
-    pub fn of(state: &State, me: &str, raft_id: u64) -> Self {
+    pub fn of(state: &State, me: &str, raft_id: u64, tls_dir: &Path) -> Self {
         if state.members.get(me).is_none_or(|member| member.raft_id != raft_id) {
             return Self::default();
         }
@@ -47,26 +50,57 @@ impl LocalVolumes {
             unmanaged: names(&|v| !primitives.iter().any(|p| starts(p, &v.name))),
             given_up: names(&given_up),
             keep: (state.version > 0).then(|| names(&|_| true)),
+            members: (state.version > 0).then(|| members(state, tls_dir)),
         }
     }
+}
+
+/// Returns the members that may have replicas. A member reports its certificate before its build,
+/// so the log has all of them when the level requires encryption.
+fn members(state: &State, tls_dir: &Path) -> Members {
+    let certificate = |node: &String| {
+        let fingerprint = state.certificates.get(node).map(|known| known.fingerprint.clone());
+        (node.clone(), fingerprint.unwrap_or_default())
+    };
+    let encryption = if state.cib.properties.flag("encrypt-volumes") == Some(false) {
+        Encryption::Off
+    } else if state.feature_level() < LEVEL_OF_SESSIONS {
+        Encryption::Preferred
+    } else {
+        Encryption::Required
+    };
+    let certificates = state.nodes().map(certificate).collect();
+    Members { tls_dir: tls_dir.to_owned(), certificates, encryption }
+}
+
+/// Returns the hosts of a node that carry the data of volumes. They are in the order of the links,
+/// so the links that two nodes both have are at the same places.
+fn hosts<'a>(state: &'a State, node: &str) -> Vec<&'a str> {
+    let Some(member) = state.members.get(node) else { return Vec::new() };
+    let host = |address: &'a String| address.rsplit_once(':').map_or(&**address, |(host, _)| host);
+    // An older member uses the first link, whatever the property says.
+    let known = state.feature_level() >= LEVEL_OF_SESSIONS;
+    let chosen = state.cib.properties.get("volume-links").filter(|_| known);
+    let chosen = chosen.and_then(parse_links).unwrap_or_default();
+    let numbered = (1..).zip(member.addresses()).filter(|(number, _)| chosen.contains(number));
+    let hosts: Vec<&str> = numbered.map(|(_, address)| host(address)).collect();
+    if hosts.is_empty() { vec![host(&member.address)] } else { hosts }
 }
 
 /// Returns the definition of a volume for node `me`.
 fn spec(state: &State, volume: &Volume, me: &str) -> VolumeSpec {
     let known = state.replicas.get(&volume.name).cloned().unwrap_or_default();
-    let host = |node: &str| {
-        let address = state.members.get(node).map(|m| m.address.as_str()).unwrap_or_default();
-        address.rsplit_once(':').map_or(address, |(host, _)| host).to_owned()
-    };
     let replica = |node: &String| {
         // Leave out a replica whose data must be discarded until it has restarted without that
         // data, so that it does not become the source of a sync.
         let node = if node != me && known.given_up.contains(node) { "" } else { node.as_str() };
         let disk = volume.replicas.iter().find(|r| r.node == node).map(|r| r.disk.clone());
+        let with_port = |host: &str| format!("{host}:{}", volume.port);
+        let mut addresses = hosts(state, node).into_iter().map(with_port);
         ReplicaSpec {
             node: node.to_owned(),
-            address: format!("{}:{}", host(node), volume.port),
-            links: Vec::new(),
+            address: addresses.next().unwrap_or_else(|| with_port("")),
+            links: addresses.collect(),
             disk: disk.unwrap_or_default(),
         }
     };
@@ -89,7 +123,7 @@ fn spec(state: &State, volume: &Volume, me: &str) -> VolumeSpec {
         resync_rate: state.cib.properties.get("resync-rate").and_then(parse_size),
         force: known.taken.contains(me),
         metadata_in_files: state.feature_level() < LEVEL_OF_CHECKPOINTS,
-        skip_flushes: false,
+        skip_flushes: state.cib.properties.flag("skip-flushes") == Some(true),
     }
 }
 
@@ -97,8 +131,12 @@ fn spec(state: &State, volume: &Volume, me: &str) -> VolumeSpec {
 mod tests {
     use super::*;
     use crm_core::cib::Replica;
-    use crm_core::store::{Command, Member, Replicas, VolumeRecord};
+    use crm_core::store::{Certificate, Command, Member, Replicas, VolumeRecord};
     use std::sync::Arc;
+
+    fn of(state: &State, me: &str, raft_id: u64) -> LocalVolumes {
+        LocalVolumes::of(state, me, raft_id, Path::new("/tls"))
+    }
 
     /// Two members, and a volume with a replica on each.
     fn state() -> State {
@@ -124,8 +162,8 @@ mod tests {
 
     #[test]
     fn a_node_that_joins_again_ignores_the_volumes_of_its_earlier_life() {
-        assert_eq!(LocalVolumes::of(&state(), "alpha", 9), LocalVolumes::default());
-        assert_eq!(LocalVolumes::of(&state(), "alpha", 2).specs.len(), 1);
+        assert_eq!(of(&state(), "alpha", 9), LocalVolumes::default());
+        assert_eq!(of(&state(), "alpha", 2).specs.len(), 1);
     }
 
     #[test]
@@ -133,35 +171,67 @@ mod tests {
         let mut state = state();
         for (level, in_files) in [(4, true), (5, false)] {
             state.level = level;
-            assert_eq!(LocalVolumes::of(&state, "alpha", 2).specs[0].metadata_in_files, in_files);
+            assert_eq!(of(&state, "alpha", 2).specs[0].metadata_in_files, in_files);
         }
     }
 
     #[test]
     fn a_volume_waits_for_its_nodes_and_needs_no_resource() {
         let mut state = state();
-        let volumes = LocalVolumes::of(&state, "alpha", 2);
+        let volumes = of(&state, "alpha", 2);
         let address = &volumes.specs[0].replicas[1].address;
         assert_eq!((address.as_str(), volumes.unmanaged.len()), ("10.0.0.3:7789", 1));
         state.members.remove("delta");
-        assert!(LocalVolumes::of(&state, "alpha", 2).specs.is_empty());
+        assert!(of(&state, "alpha", 2).specs.is_empty());
     }
 
     #[test]
     fn discarded_data_does_not_count_and_disks_are_not_equal_after_a_change_of_the_record() {
         let mut state = state();
-        assert!(LocalVolumes::of(&state, "alpha", 2).specs[0].assume_clean);
+        assert!(of(&state, "alpha", 2).specs[0].assume_clean);
         let in_sync = BTreeSet::from(["alpha".to_owned()]);
         state.volumes.insert("r0".to_owned(), VolumeRecord { epoch: 2, in_sync });
         let numbers = vec!["alpha".to_owned(), "delta".to_owned()];
         let given_up = BTreeSet::from(["delta".to_owned()]);
         let replicas = Replicas { numbers, given_up, ..Replicas::default() };
         state.replicas.insert("r0".to_owned(), replicas);
-        let alpha = LocalVolumes::of(&state, "alpha", 2);
+        let alpha = of(&state, "alpha", 2);
         assert!(!alpha.specs[0].assume_clean && alpha.given_up.is_empty());
         assert_eq!(alpha.specs[0].replicas[1].node, "", "delta must not fill alpha");
-        let delta = LocalVolumes::of(&state, "delta", 3);
+        let delta = of(&state, "delta", 3);
         assert_eq!(delta.specs[0].replicas[1].node, "delta");
         assert!(delta.given_up.contains("r0"));
+    }
+
+    #[test]
+    fn the_data_uses_those_of_the_chosen_links_that_a_node_has() {
+        let mut state = state();
+        state.members.get_mut("alpha").unwrap().links = vec!["b:1".to_owned(), "c:1".to_owned()];
+        for (level, chosen, alpha) in [
+            (5, "2", "10.0.0.2:7789"),
+            (6, "2", "b:7789"),
+            (6, "3 1", "10.0.0.2:7789 c:7789"),
+            (6, "2,3,4", "b:7789 c:7789"),
+        ] {
+            state.level = level;
+            Arc::make_mut(&mut state.cib).properties.set("volume-links", chosen);
+            let replicas = of(&state, "alpha", 2).specs.remove(0).replicas;
+            let words = |r: &ReplicaSpec| Vec::from_iter(r.addresses().cloned()).join(" ");
+            assert_eq!(Vec::from_iter(replicas.iter().map(words)), [alpha, "10.0.0.3:7789"]);
+        }
+    }
+
+    #[test]
+    fn encryption_is_required_when_all_members_can_do_it() {
+        let mut state = state();
+        let certificate = Certificate { fingerprint: "aa".to_owned(), signs: false };
+        state.apply(Command::Certificate { node: "delta".to_owned(), raft_id: 3, certificate });
+        let members = |state: &State| of(state, "alpha", 2).members.unwrap();
+        assert_eq!(Vec::from_iter(members(&state).certificates.values()), ["", "aa"]);
+        assert_eq!(members(&state).encryption, Encryption::Preferred);
+        state.level = LEVEL_OF_SESSIONS;
+        assert_eq!(members(&state).encryption, Encryption::Required);
+        Arc::make_mut(&mut state.cib).properties.set("encrypt-volumes", "false");
+        assert_eq!(members(&state).encryption, Encryption::Off);
     }
 }

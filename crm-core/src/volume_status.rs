@@ -142,6 +142,9 @@ pub struct ReplicaReport {
     /// As [`VolumeStatus::lost_blocks`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost_blocks: Vec<u64>,
+    /// Links that are down while another one to the same peer works: the peer, and its host.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub links_down: Vec<(String, String)>,
 }
 
 impl ReplicaReport {
@@ -160,6 +163,7 @@ impl ReplicaReport {
             split_brain: Vec::new(),
             metadata: None,
             lost_blocks: Vec::new(),
+            links_down: Vec::new(),
         }
     }
 

@@ -210,7 +210,7 @@ fn replies() -> Vec<local::Reply> {
 
 fn volume() -> block::VolumeStatus {
     let peer = block::PeerStatus {
-        links: vec![block::LinkStatus { host: word("h"), up: true, encrypted: true }],
+        links: vec![block::LinkStatus { host: "h".to_owned(), up: true, encrypted: true }],
         node: "delta".to_owned(),
         connection: block::Connection::SyncSource,
         primary: false,

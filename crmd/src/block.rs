@@ -5,7 +5,7 @@ use crate::input::Input;
 use anyhow::Context;
 use crm_controller::{Event, LocalVolumes, VolumeSeen};
 use crm_proto::block::{
-    Connection, DiskState, Event as BlockEvent, PeerStatus, ReplicaReport, Reply, Request,
+    Connection, DiskState, Event as BlockEvent, Members, PeerStatus, ReplicaReport, Reply, Request,
     VolumeSpec, VolumeStatus,
 };
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -29,11 +29,12 @@ const RETRY: Duration = Duration::from_secs(2);
 pub(crate) async fn run(
     link: Link,
     mut volumes: watch::Receiver<LocalVolumes>,
+    mut unheard: watch::Receiver<Vec<String>>,
     events: mpsc::UnboundedSender<Input>,
 ) {
     let mut holder = Holder::new(&link, &events);
     loop {
-        let Err(error) = session(&mut holder, &mut volumes).await else { continue };
+        let Err(error) = session(&mut holder, &mut volumes, &mut unheard).await else { continue };
         tracing::debug!(error = format!("{error:#}"), "no link to crm-blockd");
         // Without the connection, the state of the peers' data planes is unknown.
         if events.send(Input::Event(Event::DataPeers(BTreeSet::new()))).is_err() {
@@ -48,9 +49,37 @@ pub(crate) async fn run(
 async fn session(
     holder: &mut Holder<'_>,
     volumes: &mut watch::Receiver<LocalVolumes>,
+    unheard: &mut watch::Receiver<Vec<String>>,
+) -> anyhow::Result<()> {
+    let link = holder.link;
+    let stream = UnixStream::connect(&link.socket).await.context("connect to crm-blockd")?;
+    holder.members = None;
+    // A failover must not wait for the definitions of many volumes.
+    tokio::select! {
+        biased;
+        ended = tell_unheard(link, unheard) => ended,
+        ended = watch_volumes(stream, holder, volumes) => ended,
+    }
+}
+
+/// Tells the data plane whose heartbeats have stopped, now and after each change.
+async fn tell_unheard(
+    link: &Link,
+    unheard: &mut watch::Receiver<Vec<String>>,
+) -> anyhow::Result<()> {
+    loop {
+        let nodes = unheard.borrow_and_update().clone();
+        link.inform(Request::Unheard { nodes }).await?;
+        unheard.changed().await?;
+    }
+}
+
+async fn watch_volumes(
+    stream: UnixStream,
+    holder: &mut Holder<'_>,
+    volumes: &mut watch::Receiver<LocalVolumes>,
 ) -> anyhow::Result<()> {
     let (link, events) = (holder.link, holder.events);
-    let stream = UnixStream::connect(&link.socket).await.context("connect to crm-blockd")?;
     let (read, mut write) = stream.into_split();
     let mut request = serde_json::to_vec(&Request::Watch)?;
     request.push(b'\n');
@@ -90,7 +119,7 @@ async fn session(
                 seen.specs = wanted.specs;
             }
             () = link.failed.notified() => return Ok(()),
-            () = tokio::time::sleep_until(holder.retry_at), if !holder.again.is_empty() => {
+            () = tokio::time::sleep_until(holder.retry_at), if holder.retries() => {
                 let (wanted, again) = (volumes.borrow().clone(), holder.again.clone());
                 holder.follow(&wanted, Some(&again)).await?;
             }
@@ -108,6 +137,10 @@ struct Refusal {
 struct Holder<'a> {
     link: &'a Link,
     events: &'a mpsc::UnboundedSender<Input>,
+    /// The members that the data plane has taken on this connection.
+    members: Option<Members>,
+    /// It has refused newer ones, so they are sent again.
+    members_refused: bool,
     /// Volumes whose data was discarded on request of the log. They are kept until the log records
     /// it, so that it happens once.
     given_up: BTreeSet<String>,
@@ -122,8 +155,27 @@ struct Holder<'a> {
 
 impl<'a> Holder<'a> {
     fn new(link: &'a Link, events: &'a mpsc::UnboundedSender<Input>) -> Self {
-        let (given_up, refused, again, logged) = Default::default();
-        Self { link, events, given_up, refused, again, retry_at: Instant::now(), logged }
+        let (members, members_refused, given_up, refused, again, logged) = Default::default();
+        let retry_at = Instant::now();
+        Self { link, events, members, members_refused, given_up, refused, again, retry_at, logged }
+    }
+
+    /// Returns whether something is to be tried again at `retry_at`.
+    fn retries(&self) -> bool {
+        self.members_refused || !self.again.is_empty()
+    }
+
+    async fn tell_members(&mut self, wanted: Option<&Members>) -> anyhow::Result<()> {
+        self.members_refused = false;
+        let Some(members) = wanted.filter(|_| wanted != self.members.as_ref()) else {
+            return Ok(());
+        };
+        let taken = self.link.inform(Request::Members(members.clone())).await?;
+        self.members = taken.then(|| members.clone());
+        if !taken {
+            (self.members_refused, self.retry_at) = (true, Instant::now() + RETRY);
+        }
+        Ok(())
     }
 
     /// Applies what is wanted now. With `only`, other volumes are not defined again.
@@ -133,6 +185,7 @@ impl<'a> Holder<'a> {
         only: Option<&BTreeSet<String>>,
     ) -> anyhow::Result<()> {
         self.again.clear();
+        self.tell_members(wanted.members.as_ref()).await?;
         let mut refused = BTreeSet::new();
         for spec in &wanted.specs {
             let name = &spec.name;
@@ -252,6 +305,7 @@ fn report(status: &VolumeStatus, specs: &[VolumeSpec]) -> ReplicaReport {
     let (day0, size_bytes) = (spec.map_or(0, |s| s.day0), spec.map(|s| s.size_bytes));
     let VolumeStatus { disk, disk_bytes, problem, primary, metadata, lost_blocks, peers, .. } =
         status.clone();
+    let links_down = peers.iter().flat_map(links_down).collect();
     let split_brain =
         peers.into_iter().filter(PeerStatus::is_split_brain).map(|p| p.node).collect();
     ReplicaReport {
@@ -266,7 +320,15 @@ fn report(status: &VolumeStatus, specs: &[VolumeSpec]) -> ReplicaReport {
         split_brain,
         metadata,
         lost_blocks,
+        links_down,
     }
+}
+
+/// Returns the links to a peer that are down while another one works.
+fn links_down(peer: &PeerStatus) -> impl Iterator<Item = (String, String)> {
+    let works = peer.links.iter().any(|link| link.up);
+    let down = peer.links.iter().filter(move |link| works && !link.up);
+    down.map(|link| (peer.node.clone(), link.host.clone()))
 }
 
 /// Creates the event that publishes the report of a replica to the other nodes.

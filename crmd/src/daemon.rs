@@ -57,6 +57,7 @@ pub(crate) struct Daemon {
     pub(crate) adopted: Arc<State>,
     answers: Answers,
     pub(crate) data_dir: PathBuf,
+    tls_dir: PathBuf,
     /// The error after which no more effects may be carried out. The daemon then ends.
     broken: Option<anyhow::Error>,
     /// Set after a fatal failure. The node first stops its resources, then the daemon ends.
@@ -108,7 +109,7 @@ pub(crate) async fn run() -> anyhow::Result<Ending> {
     crm_membership::settle(&Settings::path()).context("archive the discarded history")?;
     let settings = Settings::load(&Settings::path()).context("read the node's settings")?;
     let (me, data_dir) = (settings.name.clone(), settings.data_dir.clone());
-    let raft_id = settings.raft_id;
+    let (raft_id, tls_dir) = (settings.raft_id, std::path::absolute(&settings.tls_dir)?);
     let feeder = Feeder::new(settings.watchdog.clone());
     let self_check = crate::self_check::SelfCheck::new(&settings);
     let run_dir = crm_host::paths::run_dir();
@@ -118,13 +119,11 @@ pub(crate) async fn run() -> anyhow::Result<Ending> {
     let (events, inputs) = mpsc::unbounded_channel();
     let (proposals, queue) = mpsc::unbounded_channel();
     let (generation, generation_seen) = watch::channel(0);
-    let (volumes, volumes_seen) = watch::channel(LocalVolumes::default());
     let (changes, changes_seen) = watch::channel(0);
     let executor =
         Arc::new(Executor::new(ExecutorConfig::new(&run_dir)).context("set up the executor")?);
     tokio::spawn(propose::run(handle.clone(), queue, generation_seen, events.clone()));
-    let blockd = block::Link::new();
-    tokio::spawn(block::run(blockd.clone(), volumes_seen, events.clone()));
+    let (blockd, volumes) = reach_blockd(&handle, &events);
     let client = watch_the_log(&handle, &events);
     tokio::spawn(Timeline::new(&data_dir).keep(client, changes_seen.clone()));
     tokio::spawn(self_check.run(handle.clone(), events.clone()));
@@ -146,6 +145,7 @@ pub(crate) async fn run() -> anyhow::Result<Ending> {
         raft_id,
         answers,
         data_dir,
+        tls_dir,
         broken: None,
         failing: None,
         handle,
@@ -173,6 +173,31 @@ pub(crate) async fn run() -> anyhow::Result<Ending> {
         fencing_of: BTreeMap::new(),
     };
     daemon.work(inputs).await
+}
+
+/// Starts the task that keeps the data plane up to date. Returns the ways to its orders and to its
+/// volumes.
+fn reach_blockd(
+    handle: &Handle,
+    events: &mpsc::UnboundedSender<Input>,
+) -> (block::Link, watch::Sender<LocalVolumes>) {
+    let (volumes, volumes_seen) = watch::channel(LocalVolumes::default());
+    let (unheard, unheard_seen) = watch::channel(Vec::new());
+    let (link, mut peers) = (block::Link::new(), handle.peers());
+    tokio::spawn(block::run(link.clone(), volumes_seen, unheard_seen, events.clone()));
+    tokio::spawn(async move {
+        loop {
+            let all = peers.borrow_and_update().clone().into_iter();
+            // A node without a session was never heard: this daemon may just have started.
+            let stopped = all.filter(|(_, health)| !health.alive && health.session != 0);
+            let nodes: Vec<String> = stopped.map(|(node, _)| node).collect();
+            unheard.send_if_modified(|known| std::mem::replace(known, nodes) != *known);
+            if peers.changed().await.is_err() {
+                return;
+            }
+        }
+    });
+    (link, volumes)
 }
 
 /// Answers the questions of other nodes about the agents and disks of this one.
@@ -515,7 +540,7 @@ impl Daemon {
     }
 
     fn define_volumes(&self, state: &State) {
-        let wanted = LocalVolumes::of(state, &self.me, self.raft_id);
+        let wanted = LocalVolumes::of(state, &self.me, self.raft_id, &self.tls_dir);
         self.volumes.send_if_modified(|known| {
             let changed = *known != wanted;
             *known = wanted;

@@ -74,7 +74,7 @@ pub(super) fn survey(
     cib.nodes.iter_mut().for_each(|node| node.id = 0);
     cib.volumes = record.disks.iter().map(|disk| disk.volume.clone()).collect();
     use_volumes(&mut cib).iter().for_each(|line| shell.ui.say(&format!("left out: {line}")));
-    fill_in(&state.cib, &mut cib)?;
+    fill_in(&state.cib, &mut cib, state.ports())?;
     crate::change::apply::verify(shell, &state.cib, &cib, &spans)?;
     let (base, author, message) = (state.version, String::new(), String::new());
     version_of(state.apply(Command::CommitCib {

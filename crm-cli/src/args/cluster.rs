@@ -119,8 +119,8 @@ pub(crate) enum ClusterCmd {
     /// the new addresses.
     #[command(
         after_help = "Run it on the node itself. Give all addresses, also those that stay. The node listens on the new ones, writes them\n\
-        to node.yaml, announces them to the cluster, and then stops listening on the old ones. A node with a replica of a volume\n\
-        has to keep the host of its first address."
+        to node.yaml, announces them to the cluster, and then stops listening on the old ones. Its volumes go on at the new addresses.\n\
+        Below feature level 6, a node with a replica has to keep the host of its first address."
     )]
     Address {
         /// Name of this node.

@@ -143,7 +143,7 @@ pub(crate) struct VolumeCreate {
     /// Use disks that hold a file system or other data, which is lost.
     #[arg(long)]
     pub(crate) force: bool,
-    /// TCP port of the data plane; default the lowest free one.
+    /// TCP port of the data plane; default 7789, or below feature level 6 the next free one.
     #[arg(long)]
     pub(crate) port: Option<u16>,
     #[command(flatten)]

@@ -3,7 +3,7 @@
 use crate::change::running::Consent;
 use crate::change::{missing_agents, running};
 use crate::fail::{Fail, version_of};
-use crate::files::text_file::{fill_in, refuse};
+use crate::files::text_file::{fill_in_for, refuse};
 use crate::shell::Shell;
 use crate::volume;
 use crm_core::check::{Findings, Spans, findings};
@@ -40,7 +40,7 @@ pub(crate) fn commit(
     let NewConfiguration { base, version, mut cib, spans, message, force } = wanted;
     let names = base.nodes.iter().map(|node| &node.name);
     let deleted: Vec<&String> = names.filter(|name| cib.node(name).is_none()).collect();
-    fill_in(base, &mut cib)?;
+    fill_in_for(shell, base, &mut cib)?;
     if !deleted.is_empty() && shell.options.shadow.is_none() {
         let state = shell.daemon.status()?.state;
         cib.nodes.retain(|node| !deleted.contains(&&node.name) || state.needs_node(&node.name));

@@ -37,7 +37,7 @@ pub(crate) fn has_drifted(shell: &mut Shell<'_>, now: &Cib) -> Result<bool, Fail
 
 /// Adds to `wanted` those parts of `now` that do not count as drift.
 pub(crate) fn expected(mut wanted: Cib, now: &Cib) -> Result<Cib, Fail> {
-    crate::files::text_file::fill_in(now, &mut wanted)?;
+    crate::files::text_file::fill_in(now, &mut wanted, crm_core::cib::Ports::OneEach)?;
     temporary::keep(now, &mut wanted);
     temporary::keep_starts(now, &mut wanted);
     Ok(wanted)

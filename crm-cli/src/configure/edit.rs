@@ -4,7 +4,7 @@
 use crate::change::commit::check;
 use crate::fail::Fail;
 use crate::files::random;
-use crate::files::text_file::{fill_in, rebuild, refuse};
+use crate::files::text_file::{fill_in_for, rebuild, refuse};
 use crate::shell::Shell;
 use crm_core::check::{Diagnostic, Severity};
 use crm_core::text::{Session, StatementKind, listed, parse, show_object};
@@ -190,7 +190,8 @@ fn replace(
     wrong.extend(unreadable);
     let (mut cib, spans) = rebuild(all, wrong, session.cib(), (shell.hooks.agent_catalog)())?;
     // Nodes that the session has deleted return with the commit.
-    fill_in(
+    fill_in_for(
+        shell,
         &crm_core::cib::Cib { nodes: session.cib().nodes.clone(), ..session.base().clone() },
         &mut cib,
     )?;

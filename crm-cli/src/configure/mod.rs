@@ -170,7 +170,9 @@ impl Level {
             false => String::new(),
         };
         let (version, cib) = shell.daemon.cib()?;
-        let session = Session::new(cib, version).with_catalog((shell.hooks.agent_catalog)());
+        let session = Session::new(cib, version)
+            .with_open_ports()
+            .with_catalog((shell.hooks.agent_catalog)());
         Ok(Self {
             session,
             place,

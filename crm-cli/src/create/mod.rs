@@ -77,7 +77,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: &CreateCmd) -> Result<(), Fail
         }
         CreateCmd::Vm(args) => (recipe::vm(view, args, installed::vm(shell, args)?)?, &args.common),
     };
-    let service = recipe.service(&status.state.cib)?;
+    let service = recipe.service(&status.state.cib, status.state.ports())?;
     let force = shell.force || command.storage().is_some_and(|storage| storage.force);
     let wanted = check_possible(shell, &status, &service, force)?;
     if let Some(disks) = &disks {

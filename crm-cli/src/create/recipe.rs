@@ -5,7 +5,7 @@ use crate::args::{NfsArgs, ServerArgs, StorageArgs, VipArgs, VmArgs, VolumeSize}
 use crate::fail::Fail;
 use crate::named::known_node;
 use crate::volume::plain_volume;
-use crm_core::cib::{Cib, Replica, show_size};
+use crm_core::cib::{Cib, Ports, Replica, show_size};
 use crm_core::operation::{Files, Service};
 use ipnet::IpNet;
 use std::net::IpAddr;
@@ -66,8 +66,9 @@ impl NewVolume {
 
 impl Recipe {
     /// Returns what the cluster has to make.
-    pub(crate) fn service(&self, cib: &Cib) -> Result<Service, Fail> {
-        let volume = |new: &NewVolume| plain_volume(cib, &new.name, new.size, new.replicas.clone());
+    pub(crate) fn service(&self, cib: &Cib, ports: Ports) -> Result<Service, Fail> {
+        let volume =
+            |new: &NewVolume| plain_volume(cib, ports, &new.name, new.size, new.replicas.clone());
         Ok(Service {
             name: self.name.clone(),
             statements: self.statements.clone(),

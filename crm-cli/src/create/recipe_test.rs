@@ -45,7 +45,10 @@ fn made(base: &Cib, line: &str) -> Result<(Recipe, Cib), Fail> {
         CreateCmd::Iscsi(args) => recipe::iscsi(view, args, ip)?,
         CreateCmd::Vm(args) => recipe::vm(view, args, 2 << 30)?,
     };
-    let mut cib = crm_operations::job::with_service(base, &recipe.service(base)?)?;
+    let mut cib = crm_operations::job::with_service(
+        base,
+        &recipe.service(base, crm_core::cib::Ports::Shared)?,
+    )?;
     cib.volumes.iter_mut().for_each(|volume| (volume.port, volume.day0) = (0, 0));
     Ok((recipe, cib))
 }

@@ -7,7 +7,7 @@ use crate::files::foreign;
 use crate::files::xml_file;
 use crate::shell::Shell;
 use crm_core::check::{self, AgentCatalog, AgentInfo, Diagnostic, Severity, Spans};
-use crm_core::cib::{AgentName, Cib, Constraint, Node, Notation, Resource};
+use crm_core::cib::{AgentName, Cib, Constraint, Node, Notation, Ports, Resource};
 use crm_core::temporary;
 use crm_core::text::{self, Event, Session, Statement, StatementKind, complete};
 use std::collections::{BTreeMap, BTreeSet};
@@ -119,7 +119,7 @@ pub(crate) fn whole(
             .filter(|node| base.node(&node.name).is_some())
             .for_each(|node| node.id = 0);
     }
-    fill_in(base, &mut cib)?;
+    fill_in_for(shell, base, &mut cib)?;
     shell.ui.say(&temporary::keep(base, &mut cib));
     Ok((cib, spans))
 }
@@ -147,7 +147,7 @@ pub(crate) fn scene_text(
     named: &[String],
 ) -> Result<(Cib, Vec<Diagnostic>), Fail> {
     let (mut cib, spans) = read(shell, file, format)?;
-    fill_in(&Cib::default(), &mut cib)?;
+    fill_in(&Cib::default(), &mut cib, Ports::OneEach)?;
     let mut whole = cib.clone();
     for (number, name) in (1..).zip(named).filter(|_| cib.nodes.is_empty()) {
         whole.nodes.push(Node { id: number, name: name.clone(), ..Node::default() });
@@ -173,14 +173,22 @@ pub(crate) fn examined(whole: &Cib, spans: &Spans) -> Result<Vec<Diagnostic>, Fa
     Ok(found)
 }
 
+/// Same as [`fill_in`], with the ports that the cluster of `base` gives to new volumes.
+pub(crate) fn fill_in_for(shell: &mut Shell<'_>, base: &Cib, wanted: &mut Cib) -> Result<(), Fail> {
+    let open = wanted.volumes.iter().any(|v| v.port == 0 && base.volume(&v.name).is_none());
+    // A base without nodes is that of no cluster.
+    let ports = if open && !base.nodes.is_empty() { shell.ports() } else { Ports::OneEach };
+    fill_in(base, wanted, ports)
+}
+
 /// Fills in what a new configuration leaves out. New volumes get a random first generation.
-pub(crate) fn fill_in(base: &Cib, wanted: &mut Cib) -> Result<(), Fail> {
+pub(crate) fn fill_in(base: &Cib, wanted: &mut Cib, ports: Ports) -> Result<(), Fail> {
     // `complete` cannot report an error, so as many random numbers as it can need are read before.
     let mut numbers = Vec::new();
     for _ in &wanted.volumes {
         numbers.push(crate::files::random::nonzero()?);
     }
-    complete(base, wanted, &mut || numbers.pop().unwrap_or(1));
+    complete(base, wanted, ports, &mut || numbers.pop().unwrap_or(1));
     Ok(())
 }
 

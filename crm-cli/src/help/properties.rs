@@ -18,6 +18,7 @@ const PROPERTIES: &[(&str, &str, &str)] = &[
     ("concurrent-fencing", "true", BOOLEAN),
     ("dc-deadtime", "20s", ""),
     ("enable-startup-probes", "true", BOOLEAN),
+    ("encrypt-volumes", "true", BOOLEAN),
     ("expected_votes", "", ""),
     ("expected_votes_tracking", "false", BOOLEAN),
     ("last_man_standing", "false", BOOLEAN),
@@ -35,6 +36,7 @@ const PROPERTIES: &[(&str, &str, &str)] = &[
     ("placement-strategy", "default", "default utilization minimal balanced"),
     ("priority-fencing-delay", "0", ""),
     ("resync-rate", "", ""),
+    ("skip-flushes", "false", BOOLEAN),
     ("start-failure-is-fatal", "true", BOOLEAN),
     ("startup-fencing", "true", BOOLEAN),
     ("stonith-action", "reboot", "reboot off"),
@@ -46,6 +48,7 @@ const PROPERTIES: &[(&str, &str, &str)] = &[
     ("symmetric-cluster", "true", BOOLEAN),
     ("two_node", "false", BOOLEAN),
     ("verify-volumes", "never", "never daily weekly monthly"),
+    ("volume-links", "1", ""),
     ("wait_for_all", "false", BOOLEAN),
 ];
 

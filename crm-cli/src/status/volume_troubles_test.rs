@@ -64,3 +64,14 @@ fn the_check_names_a_split_brain() {
     let (_, out, _) = bed.crm(&["status", "--check"]);
     assert!(out.contains("volume r0: split brain of alpha and delta (run on"), "{out}");
 }
+
+#[test]
+fn a_data_link_that_is_down_is_a_warning() {
+    let mut bed = bed(|day0| {
+        let links_down = vec![("delta".to_owned(), "10.1.0.2".to_owned())];
+        let report = ReplicaReport { links_down, ..ReplicaReport::new(DiskState::UpToDate, day0) };
+        (ReplicaReport::attribute("r0"), serde_json::to_string(&report).unwrap())
+    });
+    let (_, out, _) = bed.crm(&["status", "--check"]);
+    assert!(out.contains("the data of volumes to delta is down (10.1.0.2)"), "{out}");
+}

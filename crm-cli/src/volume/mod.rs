@@ -9,10 +9,9 @@ use crate::status::replica_reports;
 use crate::status::wait::settled;
 use crate::ui::table;
 use crm_core::cib::show_size;
-use crm_core::cib::{Cib, Replica, Volume};
+use crm_core::cib::{Cib, Ports, Replica, Volume};
 use crm_core::operation::{Operation, Service};
 use crm_core::store::{Decision, LEVEL_OF_CHECKPOINTS};
-use crm_core::text::FIRST_VOLUME_PORT;
 use crm_operations::status::volume_troubles;
 use crm_proto::block::{self, Connection, DiskState, MetadataPlace, VolumeStatus};
 use crm_proto::local::{Request, StatusReply};
@@ -95,7 +94,7 @@ fn events(shell: &mut Shell<'_>) -> Result<(), Fail> {
 fn create(shell: &mut Shell<'_>, args: &VolumeCreate) -> Result<(), Fail> {
     // Mistakes in the arguments are named before those in the disks.
     let (_, cib) = shell.daemon.cib()?;
-    let mut volume = definition(&cib, args)?;
+    let mut volume = definition(&cib, shell.ports(), args)?;
     let disks = Disks::inspect(shell, &args.replicas, args.size)?;
     volume.size_bytes = disks.bytes(args.size)?;
     let name = &args.name;
@@ -121,7 +120,7 @@ fn create(shell: &mut Shell<'_>, args: &VolumeCreate) -> Result<(), Fail> {
 }
 
 /// Returns the definition of a new volume, with the defaults filled in and without a size.
-fn definition(cib: &Cib, args: &VolumeCreate) -> Result<Volume, Fail> {
+fn definition(cib: &Cib, ports: Ports, args: &VolumeCreate) -> Result<Volume, Fail> {
     let name = &args.name;
     let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.');
     if !name.starts_with(|c: char| c.is_ascii_alphanumeric()) || !name.chars().all(plain) {
@@ -131,7 +130,7 @@ fn definition(cib: &Cib, args: &VolumeCreate) -> Result<Volume, Fail> {
         ));
     }
     args.replicas.iter().try_for_each(|replica| known_node(cib, &replica.node))?;
-    let usual = plain_volume(cib, name, 0, args.replicas.clone())?;
+    let usual = plain_volume(cib, ports, name, 0, args.replicas.clone())?;
     let device = args.device.clone().unwrap_or(usual.device);
     if !device.starts_with("/dev/") {
         return Err(Fail::refused(format!("`{device}` is not a path under /dev")));
@@ -141,14 +140,15 @@ fn definition(cib: &Cib, args: &VolumeCreate) -> Result<Volume, Fail> {
     Ok(Volume { device, port, assume_clean, small_sectors, ..usual })
 }
 
-/// Returns a new volume with the usual device, and the first free port.
+/// Returns a new volume with the usual device and port.
 pub(crate) fn plain_volume(
     cib: &Cib,
+    ports: Ports,
     name: &str,
     size: u64,
     replicas: Vec<Replica>,
 ) -> Result<Volume, Fail> {
-    let free = (FIRST_VOLUME_PORT..=u16::MAX).find(|p| cib.volumes.iter().all(|v| v.port != *p));
+    let free = ports.defaults(&cib.volumes).next();
     Ok(Volume {
         name: name.to_owned(),
         size_bytes: size,
@@ -405,6 +405,9 @@ fn remarks(status: &StatusReply, here: Option<&VolumeStatus>) -> String {
         out.push_str(&format!("  {}\n", verified(verify)));
     }
     for peer in &here.peers {
+        if !peer.links.is_empty() {
+            out.push_str(&format!("  links to {}: {}\n", peer.node, words::links(&peer.links)));
+        }
         if let Some(when) = peer.verified_ms {
             let ago = clock::span(status.now_ms.saturating_sub(when));
             out.push_str(&format!("  {} and {} were compared {ago} ago\n", status.me, peer.node));
@@ -472,6 +475,18 @@ mod tests {
             ["volume", "create", "r0", "1G", "--replica", "alpha:/a", "--replica", "delta:/d"];
         assert_eq!(bed.crm(&words).0, 0);
         bed
+    }
+
+    #[test]
+    fn new_volumes_share_their_port_from_level_6() {
+        for (level, ports) in [(5, [7789, 7790, 7791]), (6, [7789; 3])] {
+            let mut bed = with_volume();
+            bed.state.level = level;
+            assert_eq!(bed.crm(&["volume", "create", "r1", "1G", "--replica", "alpha:/b"]).0, 0);
+            let words = ["configure", "volume", "r2", "size=1G", "replica=alpha:/c"];
+            assert_eq!(bed.crm(&words).0, 0);
+            assert_eq!(Vec::from_iter(bed.state.cib.volumes.iter().map(|v| v.port)), ports);
+        }
     }
 
     #[test]

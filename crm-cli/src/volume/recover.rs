@@ -7,10 +7,9 @@ use crate::files::source::confirmed;
 use crate::named::known_node;
 use crate::shell::Shell;
 use crate::ui::table;
-use crm_core::cib::{Cib, Replica, Volume, show_size};
+use crm_core::cib::{Cib, Ports, Replica, Volume, show_size};
 use crm_core::recovery::{Doubt, newest};
 use crm_core::store::{Edit, Recovered};
-use crm_core::text::FIRST_VOLUME_PORT;
 use crm_operations::admission::newest::lineage;
 use crm_proto::block::FoundReplica;
 use crm_proto::local::StatusReply;
@@ -45,7 +44,7 @@ pub(super) fn run(shell: &mut Shell<'_>, args: &VolumeRecover) -> Result<(), Fai
             Some(_) => return Err(ambiguous(name, "another volume of this name exists", &own)),
             None => {
                 let replicas = gather(shell, &cib, &own, &args.without)?;
-                let recovered = decide(&cib, name, &replicas)?;
+                let recovered = decide(&cib, shell.ports(), name, &replicas)?;
                 shell.ui.data(&preview(&recovered, &replicas));
                 cib.volumes.push(recovered.volume.clone());
                 all.push(recovered);
@@ -254,7 +253,7 @@ fn age(found: &FoundReplica) -> (u64, usize, u64, usize) {
 }
 
 /// Returns the volume as it comes back. Refuses if no replica is certainly the newest.
-fn decide(cib: &Cib, name: &str, replicas: &Sightings) -> Result<Recovered, Fail> {
+fn decide(cib: &Cib, ports: Ports, name: &str, replicas: &Sightings) -> Result<Recovered, Fail> {
     let latest = latest(replicas)
         .ok_or_else(|| Fail::refused(format!("--without leaves no replica of {name}")))?;
     let lineages = replicas.iter().map(|(node, s)| Ok((node.clone(), lineage(&s.found)?)));
@@ -277,8 +276,8 @@ fn decide(cib: &Cib, name: &str, replicas: &Sightings) -> Result<Recovered, Fail
     let numbers: Vec<String> = latest.replicas.iter().map(|r| kept(&r.node)).collect();
     let own = latest.replicas.iter().find(|r| r.node == latest.node);
     let port = own.and_then(|r| r.address.rsplit_once(':')?.1.parse().ok());
-    let mut ports = port.into_iter().chain(FIRST_VOLUME_PORT..=u16::MAX);
-    let port = ports.find(|port| cib.volumes.iter().all(|v| v.port != *port));
+    let free = |port: &u16| ports == Ports::Shared || cib.volumes.iter().all(|v| v.port != *port);
+    let port = port.filter(free).or_else(|| ports.defaults(&cib.volumes).next());
     let sizes = replicas.values().map(|s| s.found.size_bytes);
     let volume = Volume {
         name: name.to_owned(),

@@ -1,7 +1,17 @@
-//! Formats amounts of data and the results of verifications.
+//! Formats amounts of data, links and the results of verifications.
 
 use crate::clock;
-use crm_proto::block::VerifyStatus;
+use crm_proto::block::{LinkStatus, VerifyStatus};
+
+/// Describes the links to a peer.
+pub(crate) fn links(links: &[LinkStatus]) -> String {
+    let words = |link: &LinkStatus| match (link.up, link.encrypted) {
+        (false, _) => format!("{} DOWN", link.host),
+        (true, false) => format!("{} up, not encrypted", link.host),
+        (true, true) => format!("{} up, encrypted", link.host),
+    };
+    Vec::from_iter(links.iter().map(words)).join("; ")
+}
 
 /// Describes a verification in one sentence.
 pub(crate) fn verified(verify: &VerifyStatus) -> String {
@@ -43,7 +53,7 @@ pub(crate) fn bytes(number: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::bytes;
+    use super::{LinkStatus, bytes, links};
 
     #[test]
     fn bytes_are_short() {
@@ -51,5 +61,12 @@ mod tests {
         assert_eq!(bytes(1536), "1.5 KiB");
         assert_eq!(bytes(256 << 20), "256.0 MiB");
         assert_eq!(bytes(u64::MAX), "16777215.9 TiB");
+    }
+
+    #[test]
+    fn a_link_is_down_or_says_whether_it_is_encrypted() {
+        let link = |host: &str, up, encrypted| LinkStatus { host: host.to_owned(), up, encrypted };
+        let all = [link("a", true, true), link("b", true, false), link("c", false, false)];
+        assert_eq!(links(&all), "a up, encrypted; b up, not encrypted; c DOWN");
     }
 }

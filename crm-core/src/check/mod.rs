@@ -14,7 +14,8 @@ pub use crate::nearest::{Risk, nearest, safest};
 use crate::catalog::{nearest_agent, successor};
 use crate::cib::{
     Bundle, Cib, Constraint, FencingTarget, INSTANCES_MAX, Index, LocationTarget, Nv, NvSet,
-    Primitive, QUORUM_OPTIONS, Resource, Role, parse_bool, parse_duration_ms, parse_size,
+    Primitive, QUORUM_OPTIONS, Resource, Role, parse_bool, parse_duration_ms, parse_links,
+    parse_size,
 };
 use crate::fencing::is_own_parameter;
 use crate::xml::ON_FAIL;
@@ -643,40 +644,35 @@ impl Check<'_> {
                 self.add(Severity::Warning, finding);
             } else if known::DURATION_PROPERTIES.contains(&name) {
                 self.duration("property:", &part, name, value);
-            } else if known::BOOLEAN_PROPERTIES.contains(&name) && parse_bool(value).is_none() {
-                let message = format!("`{value}` is not a valid value for `{name}`");
-                let finding =
-                    Finding::new("CRM0031", "property:", &part, message).expected("true or false");
-                self.add(Severity::Error, finding);
-            } else if name == "no-quorum-policy" && !known::NO_QUORUM_POLICIES.contains(&value) {
-                let near = nearest(value, known::NO_QUORUM_POLICIES.iter().copied());
-                let message = format!("`{value}` is not a valid value for `{name}`");
-                let finding = Finding::new("CRM0031", "property:", &part, message)
-                    .near(near)
-                    .expected(known::NO_QUORUM_POLICIES.join(", "));
-                self.add(Severity::Error, finding);
-            } else if name == "verify-volumes"
-                && !VERIFY_SCHEDULES.iter().any(|(word, _)| *word == value)
-            {
-                let words: Vec<&str> = VERIFY_SCHEDULES.iter().map(|(word, _)| *word).collect();
-                let message = format!("`{value}` is not a valid value for `{name}`");
-                let finding = Finding::new("CRM0031", "property:", &part, message)
-                    .near(nearest(value, words.iter().copied()))
-                    .expected(words.join(", "));
-                self.add(Severity::Error, finding);
-            } else if name == "resync-rate" && parse_size(value).is_none() {
-                let message = format!("`{value}` is not a valid value for `{name}`");
-                let finding = Finding::new("CRM0031", "property:", &part, message)
-                    .expected("bytes per second, for example 100MiB");
-                self.add(Severity::Error, finding);
-            } else if QUORUM_OPTIONS.contains(&name)
-                && let Err(PolicyError::BadValue { takes, .. }) = Policy::default().set(name, value)
-            {
-                let message = format!("`{value}` is not a valid value for `{name}`");
-                let finding = Finding::new("CRM0031", "property:", &part, message).expected(takes);
-                self.add(Severity::Error, finding);
+            } else {
+                self.property_value(&part, name, value);
             }
         }
+    }
+
+    fn property_value(&mut self, part: &str, name: &str, value: &str) {
+        let message = format!("`{value}` is not a valid value for `{name}`");
+        let wrong = Finding::new("CRM0031", "property:", part, message);
+        let schedules: Vec<&str> = VERIFY_SCHEDULES.iter().map(|(word, _)| *word).collect();
+        let finding = if known::BOOLEAN_PROPERTIES.contains(&name) && parse_bool(value).is_none() {
+            wrong.expected("true or false")
+        } else if name == "no-quorum-policy" && !known::NO_QUORUM_POLICIES.contains(&value) {
+            let near = nearest(value, known::NO_QUORUM_POLICIES.iter().copied());
+            wrong.near(near).expected(known::NO_QUORUM_POLICIES.join(", "))
+        } else if name == "verify-volumes" && !schedules.contains(&value) {
+            wrong.near(nearest(value, schedules.iter().copied())).expected(schedules.join(", "))
+        } else if name == "resync-rate" && parse_size(value).is_none() {
+            wrong.expected("bytes per second, for example 100MiB")
+        } else if name == "volume-links" && parse_links(value).is_none() {
+            wrong.expected("numbers of links, counted from 1, for example \"1 2\"")
+        } else if QUORUM_OPTIONS.contains(&name)
+            && let Err(PolicyError::BadValue { takes, .. }) = Policy::default().set(name, value)
+        {
+            wrong.expected(takes)
+        } else {
+            return;
+        };
+        self.add(Severity::Error, finding);
     }
 
     fn loops(&mut self) {

@@ -20,6 +20,9 @@ fn must_be_fixed(property: &str) -> bool {
         "dc-deadtime",
         "resync-rate",
         "verify-volumes",
+        "encrypt-volumes",
+        "volume-links",
+        "skip-flushes",
     ];
     parts.iter().any(|part| property.contains(part)) || QUORUM_OPTIONS.contains(&property)
 }

@@ -15,7 +15,6 @@ const BLOCK: u64 = 4096;
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Claim<'a> {
     Name(&'a str),
-    Port(u16),
     Device(&'a str),
     Disk { node: &'a str, path: &'a str },
 }
@@ -27,12 +26,10 @@ impl Check<'_> {
         for volume in &cib.volumes {
             self.shape(volume);
             self.nodes_of(volume);
-            // Port 0 is a port that is not chosen yet.
-            let port = (volume.port != 0).then_some(Claim::Port(volume.port));
             let disks =
                 volume.replicas.iter().map(|r| Claim::Disk { node: &r.node, path: &r.disk });
             let own = [Claim::Name(&volume.name), Claim::Device(&volume.device)];
-            for claim in own.into_iter().chain(port).chain(disks).collect::<BTreeSet<_>>() {
+            for claim in own.into_iter().chain(disks).collect::<BTreeSet<_>>() {
                 match owners.get(&claim).copied() {
                     Some(other) => self.taken(volume, &claim, other),
                     None => drop(owners.insert(claim, volume.name.as_str())),
@@ -58,7 +55,6 @@ impl Check<'_> {
     fn taken(&mut self, volume: &Volume, claim: &Claim<'_>, other: &str) {
         let (part, what) = match claim {
             Claim::Name(_) => (String::new(), "this name".to_owned()),
-            Claim::Port(port) => ("port".to_owned(), format!("port {port}")),
             Claim::Device(device) => ("device".to_owned(), format!("the device {device}")),
             Claim::Disk { node, path } => (format!("replica/{node}"), format!("{path} on {node}")),
         };

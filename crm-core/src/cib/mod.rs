@@ -57,4 +57,4 @@ pub use sets::Options;
 pub(crate) use sets::element_of;
 pub use size::{parse_size, show_size};
 pub use value::{parse_bool, parse_duration_ms};
-pub use volume::{Replica, Volume, volume_of};
+pub use volume::{FIRST_VOLUME_PORT, Ports, Replica, Volume, parse_links, volume_of};

@@ -1,6 +1,10 @@
 //! A replicated volume as configured.
 
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// The lowest port that a volume gets by default.
+pub const FIRST_VOLUME_PORT: u16 = 7789;
 
 /// A replicated volume as configured by `crm volume create` (ADR-0004).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +36,35 @@ pub struct Replica {
     pub node: String,
     /// Backing block device or file on that node.
     pub disk: String,
+}
+
+/// Whether volumes may have the same port. That depends on the cluster's feature level.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Ports {
+    /// Each volume needs a port of its own.
+    OneEach,
+    /// They may share one.
+    Shared,
+}
+
+impl Ports {
+    /// Returns the default ports of new volumes beside these ones, one after another.
+    pub fn defaults(self, volumes: &[Volume]) -> impl Iterator<Item = u16> + use<> {
+        let used: BTreeSet<u16> = volumes.iter().map(|volume| volume.port).collect();
+        let mut free = (FIRST_VOLUME_PORT..=u16::MAX).filter(move |port| !used.contains(port));
+        std::iter::from_fn(move || match self {
+            Self::OneEach => free.next(),
+            Self::Shared => Some(FIRST_VOLUME_PORT),
+        })
+    }
+}
+
+/// Reads the property `volume-links`: the numbers of links, counted from 1.
+#[must_use]
+pub fn parse_links(text: &str) -> Option<BTreeSet<usize>> {
+    let words = text.split([' ', ',']).filter(|word| !word.is_empty());
+    let numbers = words.map(|word| word.parse::<usize>().ok().filter(|number| *number > 0));
+    numbers.collect::<Option<BTreeSet<usize>>>().filter(|numbers| !numbers.is_empty())
 }
 
 /// Returns the name of the volume that a primitive with this agent and these parameters manages, if

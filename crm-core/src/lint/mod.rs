@@ -49,6 +49,7 @@ pub fn lint(cib: &Cib) -> Vec<Finding> {
     lint.reversed_colocation();
     lint.failback();
     lint.cluster();
+    lint.skipped_flushes();
     for primitive in cib.primitives() {
         lint.primitive(primitive);
         lint.passwords(primitive);
@@ -247,6 +248,18 @@ impl Lint<'_> {
                     "remove on-fail=ignore from `op stop`".to_owned(),
                 );
             }
+        }
+    }
+
+    /// LINT022: disks that are never flushed.
+    fn skipped_flushes(&mut self) {
+        if self.cib.properties.flag("skip-flushes") == Some(true) {
+            self.add(
+                "LINT022",
+                "cib-bootstrap-options",
+                "the disks of volumes are never flushed (skip-flushes=true): a power cut damages the data unless every disk has a protected cache".to_owned(),
+                "set skip-flushes=false, unless all replicas are on such disks".to_owned(),
+            );
         }
     }
 

@@ -113,3 +113,9 @@ fn a_password_in_plain_text_is_named_and_a_reference_is_not() {
     assert_eq!(found[0].remedy, "crm resource secret f set passwd");
     assert!(!found[0].text.contains("geheim"));
 }
+
+#[test]
+fn skipped_flushes_are_found() {
+    assert_eq!(codes("property skip-flushes=true"), ["LINT022 cib-bootstrap-options"]);
+    assert_eq!(codes("property skip-flushes=false"), [""; 0]);
+}

@@ -28,7 +28,13 @@ use crate::cib::{Cib, Resource};
 /// from which a volume can be recovered. Members announce a clean stop, a new witness changes
 /// nothing, and certificates are compared with the reported ones. Operations of several steps are
 /// jobs in the log.
-pub const LEVEL: u32 = 5;
+///
+/// 6: see [`LEVEL_OF_SESSIONS`].
+pub const LEVEL: u32 = 6;
+
+/// The feature level from which the data planes of all members talk in sessions. Volumes may then
+/// share a port, use several links and change their addresses, and encryption is required.
+pub const LEVEL_OF_SESSIONS: u32 = 6;
 
 impl Build {
     /// Returns the description of this build.

@@ -1,6 +1,7 @@
 //! Removal of members, their addresses and certificates, and disarming (ADR-0014, ADR-0015).
 
 use super::command::{Command, Outcome};
+use super::level::LEVEL_OF_SESSIONS;
 use super::records::{Certificate, Departed, Disarmed};
 use super::state::State;
 use crate::cib::{Cib, Constraint, FencingTarget, Role, parse_bool};
@@ -124,9 +125,10 @@ impl State {
         let host = |address: &str| address.rsplit_once(':').map(|(host, _)| host.to_owned());
         let here = |v: &&crate::cib::Volume| v.replicas.iter().any(|r| r.node == name);
         let volume = self.cib.volumes.iter().find(here);
-        match volume.filter(|_| host(address) != host(&member.address)) {
+        let fixed = self.feature_level() < LEVEL_OF_SESSIONS;
+        match volume.filter(|_| fixed && host(address) != host(&member.address)) {
             Some(volume) => Err(format!(
-                "volume `{0}` has a replica on {name} that uses the host of the first address: remove that replica first (`crm volume remove-replica {0} {name}`), or keep that host",
+                "volume `{0}` has a replica on {name} that uses the host of the first address: upgrade crm on all members first, or keep that host",
                 volume.name
             )),
             None => Ok(()),
@@ -364,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_moves_alone_to_addresses_of_its_own_and_takes_no_volume_along() {
+    fn a_node_moves_alone_to_addresses_of_its_own_and_takes_volumes_along_from_level_6() {
         let mut state = cluster();
         let to = |raft_id, address: &str, links: &[&str]| Command::SetAddresses {
             name: "gamma".to_owned(),
@@ -394,6 +396,8 @@ mod tests {
             panic!("moved away from its replica's peers")
         };
         assert!(why.contains("`r0` has a replica on gamma"), "{why}");
+        state.level = LEVEL_OF_SESSIONS;
+        assert!(matches!(state.apply(to(7, "far:7631", &[])), Outcome::Done { .. }));
     }
 
     #[test]

@@ -3,9 +3,10 @@
 
 use super::LEVEL_OF_CHECKPOINTS;
 use super::command::Outcome;
+use super::level::LEVEL_OF_SESSIONS;
 use super::records::{Decision, Recovered, Replicas};
 use super::state::State;
-use crate::cib::{Cib, Volume};
+use crate::cib::{Cib, Ports, Volume};
 use crate::in_sync::VolumeRecord;
 use std::collections::BTreeSet;
 
@@ -60,12 +61,27 @@ impl State {
         known.unwrap_or_else(|| Replicas::new(volume)).numbers
     }
 
-    /// Returns why a configuration is refused because it gives a volume the port of the cluster.
+    /// Returns whether the volumes of this cluster may share a port.
+    #[must_use]
+    pub fn ports(&self) -> Ports {
+        if self.feature_level() < LEVEL_OF_SESSIONS { Ports::OneEach } else { Ports::Shared }
+    }
+
+    /// Returns why a configuration is refused because it gives a volume the port of the cluster, or
+    /// one that it may not share.
     #[must_use]
     pub fn refused_port(&self, cib: &Cib) -> Option<String> {
         let changed =
             |new: &&Volume| self.cib.volume(&new.name).is_none_or(|old| old.port != new.port);
         cib.volumes.iter().filter(changed).find_map(|Volume { name, port, replicas, .. }| {
+            let clashes = |other: &&Volume| other.port == *port && other.name != *name;
+            if self.ports() == Ports::OneEach
+                && let Some(Volume { name: other, .. }) = cib.volumes.iter().find(clashes)
+            {
+                return Some(format!(
+                    "volume `{name}`: volume `{other}` uses port {port}: choose another one, or upgrade crm on all members"
+                ));
+            }
             let mut members = replicas.iter().filter_map(|r| self.members.get(&r.node));
             members.any(|member| member.address.ends_with(&format!(":{port}"))).then(|| {
                 format!("volume `{name}`: the cluster itself uses port {port}: choose another one")
@@ -326,6 +342,18 @@ mod tests {
             |port| Cib { volumes: vec![Volume { port, ..volume(&["beta"]) }], ..Cib::default() };
         assert!(state().refused_port(&with(1)).is_some_and(|why| why.contains("uses port 1")));
         assert_eq!(state().refused_port(&with(11)), None);
+    }
+
+    #[test]
+    fn volumes_share_a_port_from_level_6() {
+        let named = |name: &str| Volume { name: name.to_owned(), port: 7789, ..volume(&["beta"]) };
+        let cib = Cib { volumes: vec![named("a"), named("b")], ..Cib::default() };
+        let defaults = |state: &State| Vec::from_iter(state.ports().defaults(&cib.volumes).take(2));
+        let mut state = state();
+        assert!(state.refused_port(&cib).is_some_and(|why| why.contains("`b` uses port 7789")));
+        assert_eq!(defaults(&state), [7790, 7791]);
+        state.level = LEVEL_OF_SESSIONS;
+        assert_eq!((state.refused_port(&cib), defaults(&state)), (None, vec![7789, 7789]));
     }
 
     #[test]

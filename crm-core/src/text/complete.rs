@@ -1,13 +1,13 @@
 //! Fills in what a new CIB leaves out, from the CIB that it replaces: node numbers, and ports and
 //! first data generations of volumes.
 
-use crate::cib::{Cib, NvSet, Volume};
-use std::collections::{BTreeMap, BTreeSet};
+use crate::cib::{Cib, NvSet, Ports, Volume};
+use std::collections::BTreeMap;
 
 /// Fills in what `wanted` leaves out: node numbers, nodes that it does not mention (a node is
 /// removed by `crm cluster remove`, not by a text), and ports and first data generations of
 /// volumes. `fresh` returns random numbers for new volumes.
-pub fn complete(base: &Cib, wanted: &mut Cib, fresh: &mut dyn FnMut() -> u64) {
+pub fn complete(base: &Cib, wanted: &mut Cib, ports: Ports, fresh: &mut dyn FnMut() -> u64) {
     for node in &base.nodes {
         match wanted.node_mut(&node.name) {
             Some(found) => {
@@ -44,17 +44,8 @@ pub fn complete(base: &Cib, wanted: &mut Cib, fresh: &mut dyn FnMut() -> u64) {
         }
     }
     // Existing volumes have their ports now, so a new one does not take one of them.
-    let mut ports = free_ports(wanted);
+    let mut ports = ports.defaults(&wanted.volumes);
     for volume in wanted.volumes.iter_mut().filter(|volume| volume.port == 0) {
         volume.port = ports.next().unwrap_or_default();
     }
-}
-
-/// The lowest port that a volume gets by default.
-pub const FIRST_VOLUME_PORT: u16 = 7789;
-
-/// Returns the ports from [`FIRST_VOLUME_PORT`] that no volume uses, the lowest first.
-pub(crate) fn free_ports(cib: &Cib) -> impl Iterator<Item = u16> + use<> {
-    let used: BTreeSet<u16> = cib.volumes.iter().map(|volume| volume.port).collect();
-    (FIRST_VOLUME_PORT..=u16::MAX).filter(move |port| !used.contains(port))
 }

@@ -19,7 +19,7 @@ pub(crate) mod tests;
 mod values;
 
 pub use as_xml::{from_xml, to_xml};
-pub use complete::{FIRST_VOLUME_PORT, complete};
+pub use complete::complete;
 pub use edit::deleted;
 pub use session::{Event, Session, read};
 pub use show::{Object, listed, objects, show, show_object};

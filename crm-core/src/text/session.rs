@@ -1,7 +1,6 @@
 //! A configure session reads statements and changes a copy of the CIB. After an error `commit` is
 //! refused, so that a text is applied completely or not at all.
 
-use super::complete::free_ports;
 use super::lexer::{Lines, Logical};
 use super::show::show;
 use super::statement::{
@@ -12,7 +11,7 @@ use super::{edit, line};
 use crate::catalog::{self, AgentCatalog};
 use crate::cib::{
     AgentName, Block, Cib, CloneResource, Definition, FencingRule, Group, Node, Notation, NvSet,
-    Op, Options, Primitive, Resource, Volume,
+    Op, Options, Ports, Primitive, Resource, Volume,
 };
 use crate::diagnostic::{Diagnostic, Place, Spans};
 use crate::nearest::nearest;
@@ -86,11 +85,16 @@ impl Session {
         }
     }
 
-    /// Starts a session that reads a whole file. It leaves the ports of volumes to
-    /// [`super::complete()`], so that existing volumes keep theirs.
+    /// Starts a session that reads a whole file. Existing volumes keep their ports.
     #[must_use]
     pub fn for_file() -> Self {
-        Self { open_ports: true, ..Self::new(Cib::default(), 0) }
+        Self::new(Cib::default(), 0).with_open_ports()
+    }
+
+    /// Leaves the ports of volumes to [`super::complete()`].
+    #[must_use]
+    pub fn with_open_ports(self) -> Self {
+        Self { open_ports: true, ..self }
     }
 
     /// Sets the catalog in which agent types without a provider (`Filesystem`) are looked up:
@@ -508,7 +512,7 @@ impl Session {
         let port = match volume.port {
             Some(port) => port,
             None if self.open_ports => 0,
-            None => free_ports(&self.cib).next().ok_or_else(|| {
+            None => Ports::OneEach.defaults(&self.cib.volumes).next().ok_or_else(|| {
                 Diagnostic::error("CRM0025", &place, "no port is free for the volume")
             })?,
         };

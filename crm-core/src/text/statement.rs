@@ -41,7 +41,7 @@ pub struct VolumeStatement {
     pub size_bytes: u64,
     /// Device; default `/dev/crm/by-name/NAME`.
     pub device: Option<String>,
-    /// Port; default the lowest free one from [`super::FIRST_VOLUME_PORT`].
+    /// Port; the default is that of [`crate::cib::Ports`].
     pub port: Option<u16>,
     /// First data generation; 0 until [`super::complete()`] chooses one.
     pub day0: u64,

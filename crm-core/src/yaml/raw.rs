@@ -70,7 +70,7 @@ pub(super) struct Volume {
     pub(super) size: Word,
     /// The path of its block device. The default is `/dev/crm/by-name/NAME`.
     pub(super) device: Option<String>,
-    /// The TCP port for replication. The default is the first free one from 7789.
+    /// The TCP port for replication. The default is 7789; below feature level 6, the next free one.
     pub(super) port: Option<u16>,
     /// Identifies its first data. The cluster chooses it.
     pub(super) day0: Option<Word>,

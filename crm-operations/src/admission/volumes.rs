@@ -2,7 +2,7 @@
 
 use crate::named::managers;
 use crate::record::{Asker, active_on, begin};
-use crm_core::cib::{Cib, Volume};
+use crm_core::cib::{Cib, Ports, Volume};
 use crm_core::operation::{Doomed, Step, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::replicas::report;
@@ -68,7 +68,7 @@ pub(super) fn deferred(
     // A new volume that takes the place of an old one cannot wait beside it.
     let clashes = |old: &Volume| {
         cib.volumes.iter().any(|new| {
-            new.port == old.port
+            (new.port == old.port && state.ports() == Ports::OneEach)
                 || new.device == old.device
                 || new.replicas.iter().any(|replica| old.replicas.contains(replica))
         })

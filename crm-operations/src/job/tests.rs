@@ -535,12 +535,10 @@ fn a_commit_keeps_the_rules_of_volumes() {
     let new = Volume {
         name: "r1".into(),
         device: "/dev/r1".into(),
-        port: 7790,
         replicas: vec![disk("alpha")],
         ..old.clone()
     };
     for (wrong, words) in [
-        (Volume { port: old.port, ..new.clone() }, "uses port 7789"),
         (Volume { device: old.device.clone(), ..new.clone() }, "uses the device /dev/db"),
         (Volume { device: "/dev/sdc".into(), ..new.clone() }, "is a disk of `r1`"),
         (Volume { replicas: old.replicas, ..new.clone() }, "uses /dev/sdb on alpha"),

@@ -5,6 +5,7 @@ use crate::status::picture::Picture;
 use crate::status::replicas::{self, Condition};
 use crate::status::volume_troubles::{self, Trouble};
 use crm_core::report::StatusReply;
+use std::collections::BTreeSet;
 
 fn problem(code: Code, volume: &str, what: &str) -> Problem {
     Problem::new(code, Subject::Volume(volume.to_owned()), format!("volume {volume}: {what}"))
@@ -24,7 +25,25 @@ pub fn volumes(picture: &Picture<'_>) -> Vec<Problem> {
         out.extend(missing.into_iter().map(|trouble| of(Code::DataMissing, trouble)));
         out.extend(volume.replicas.iter().filter_map(|r| replica(reply, name, &r.node)));
     }
+    out.extend(links(reply));
     out
+}
+
+/// Returns the data links that are down. All volumes use the same links, so each is named once.
+fn links(reply: &StatusReply) -> Vec<Problem> {
+    let mut down = BTreeSet::new();
+    for volume in &reply.state.cib.volumes {
+        for node in replicas::living(reply, volume) {
+            let report = replicas::of(reply, &volume.name, node).into_iter();
+            down.extend(report.flat_map(|report| report.links_down));
+        }
+    }
+    let problem = |(peer, host): (String, String)| {
+        let text = format!("a link for the data of volumes to {peer} is down ({host})");
+        Problem::new(Code::LinkDown, Subject::Node(peer), text)
+            .remedy("check that network, and that its firewall opens the ports of the volumes")
+    };
+    down.into_iter().map(problem).collect()
 }
 
 fn replica(reply: &StatusReply, volume: &str, node: &str) -> Option<Problem> {

@@ -1,7 +1,7 @@
 //! Converts the changed XML back to the configuration.
 
 use crate::fail::Fail;
-use crm_core::cib::Cib;
+use crm_core::cib::{Cib, Ports};
 use crm_core::text::{complete, from_xml};
 use crm_core::xml::Tag;
 
@@ -20,7 +20,7 @@ pub(super) fn read(old: &Cib, root: &Tag) -> Result<Cib, Fail> {
         node.id = old.node(&node.name).map_or(node.id, |old| old.id);
     }
     // No random number is needed, because the document has no volumes.
-    complete(old, &mut cib, &mut || 1);
+    complete(old, &mut cib, Ports::OneEach, &mut || 1);
     cib.volumes.clone_from(&old.volumes);
     for (key, notation) in old.notation.iter().filter(|(_, old)| !old.comments.is_empty()) {
         cib.notation.entry(key.clone()).or_default().comments.clone_from(&notation.comments);

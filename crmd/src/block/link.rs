@@ -47,6 +47,21 @@ impl Link {
         answer.await.context("ask crm-blockd")?.context("ask crm-blockd")
     }
 
+    /// Sends a fact about the cluster. Returns false if the data plane has failed to take it.
+    ///
+    /// # Errors
+    /// As [`Self::call`].
+    pub(super) async fn inform(&self, request: Request) -> anyhow::Result<bool> {
+        match self.call(request).await? {
+            // An older build does not know these requests, and works without them.
+            Reply::Refused { code, why } if code != "invalid" => {
+                tracing::warn!(code, why, "crm-blockd has not taken news of the members");
+                Ok(false)
+            }
+            Reply::Refused { .. } | Reply::Ok | Reply::Status(_) | Reply::Disk(_) => Ok(true),
+        }
+    }
+
     /// Sends an order of the controller, and does not wait for the reply.
     pub(crate) fn order(&self, request: Request) {
         let link = self.clone();

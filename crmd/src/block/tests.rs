@@ -10,7 +10,10 @@ struct Bed {
     link: Link,
     wanted: watch::Sender<LocalVolumes>,
     events: mpsc::UnboundedReceiver<Input>,
-    /// All requests but those for the status.
+    unheard: watch::Sender<Vec<String>>,
+    /// The nodes that the data plane was told are unheard.
+    told: mpsc::UnboundedReceiver<Vec<String>>,
+    /// All other requests but those for the status.
     orders: mpsc::UnboundedReceiver<Request>,
     _dir: tempfile::TempDir,
 }
@@ -36,6 +39,7 @@ impl Bed {
         let link = Link { socket: dir.path().join("sock"), ..Link::new() };
         let listener = UnixListener::bind(&link.socket).unwrap();
         let (heard, orders) = mpsc::unbounded_channel();
+        let (tell, told) = mpsc::unbounded_channel();
         std::thread::spawn(move || {
             let mut watchers = Vec::new();
             for mut stream in listener.incoming().flatten() {
@@ -49,6 +53,10 @@ impl Bed {
                         watchers.push(stream);
                     }
                     Request::Status { .. } => writeln!(stream, "{}", status(disk))?,
+                    Request::Unheard { nodes } => {
+                        writeln!(stream, "{}", serde_json::json!(unknown()))?;
+                        tell.send(nodes)?;
+                    }
                     order => {
                         if let Some(reply) = reply(&order) {
                             writeln!(stream, "{}", serde_json::json!(reply))?;
@@ -61,8 +69,9 @@ impl Bed {
         });
         let (wanted, volumes) = watch::channel(LocalVolumes::default());
         let (sender, events) = mpsc::unbounded_channel();
-        tokio::spawn(run(link.clone(), volumes, sender));
-        Self { link, wanted, events, orders, _dir: dir }
+        let (unheard, nodes) = watch::channel(Vec::new());
+        tokio::spawn(run(link.clone(), volumes, nodes, sender));
+        Self { link, wanted, events, unheard, told, orders, _dir: dir }
     }
 
     async fn order(&mut self) -> Request {
@@ -88,6 +97,11 @@ async fn within<T>(work: impl Future<Output = T>) -> T {
 
 fn busy() -> Reply {
     Reply::Refused { code: "busy".to_owned(), why: "not now".to_owned() }
+}
+
+/// The reply of an older build to a request that it does not know.
+fn unknown() -> Reply {
+    Reply::Refused { code: "invalid".to_owned(), why: "unknown request".to_owned() }
 }
 
 fn forced() -> VolumeSpec {
@@ -154,5 +168,38 @@ async fn a_spare_replica_that_no_resource_manages_is_stopped_for_a_new_definitio
         for order in orders {
             assert_eq!(&bed.order().await, order, "{disk:?}");
         }
+    }
+}
+
+#[tokio::test]
+async fn each_connection_begins_with_the_members_and_the_unheard_nodes() {
+    let mut bed = Bed::new(DiskState::UpToDate, |order| match order {
+        Request::Members(_) => Some(unknown()),
+        Request::Exclude { .. } => None,
+        _ => Some(Reply::Ok),
+    });
+    assert_eq!(within(bed.told.recv()).await.unwrap(), [""; 0]);
+    let (specs, members) = (vec![forced()], Some(Members::default()));
+    bed.wanted.send_replace(LocalVolumes { specs, members, ..Default::default() });
+    bed.unheard.send_replace(vec!["delta".to_owned()]);
+    for last in [false, true] {
+        assert_eq!(bed.order().await, Request::Members(Members::default()));
+        assert_eq!(bed.order().await, Request::Define(forced()));
+        assert_eq!(within(bed.told.recv()).await.unwrap(), ["delta"]);
+        if !last {
+            // An order that fails ends the connection.
+            bed.link.order(Request::Exclude { volume: "r0".to_owned() });
+            bed.order().await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn members_that_could_not_be_stored_are_sent_again() {
+    let mut bed = Bed::new(DiskState::UpToDate, |_| Some(busy()));
+    let members = Some(Members::default());
+    bed.wanted.send_replace(LocalVolumes { members, ..Default::default() });
+    for _ in 0..2 {
+        assert_eq!(bed.order().await, Request::Members(Members::default()));
     }
 }

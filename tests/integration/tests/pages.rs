@@ -105,7 +105,7 @@ impl Share {
     }
 }
 
-/// `docs/tasks/replication-link.md`, "Change it later": first for delta, then for alpha.
+/// `docs/tasks/replication-link.md`, "Change it later".
 #[test]
 fn the_replication_moves_to_another_network() -> Result<()> {
     let Some(share) = Share::new("network")? else { return Ok(()) };
@@ -113,43 +113,17 @@ fn the_replication_moves_to_another_network() -> Result<()> {
     for (name, address) in [("alpha", "10.0.0.1/24"), ("delta", "10.0.0.2/24")] {
         share.enter(name, &format!("ip addr add {address} dev eth0"))?;
     }
-    let exchange = [
-        ("delta", "alpha"),
-        ("alpha", "delta"),
-        ("10.0.0.2", "10.0.0.1"),
-        ("192.168.7.140", "192.168.7.123"),
-    ];
-    let commands = manual::commands(NETWORK, "## Change it later")?;
-    for round in 0..2 {
-        share.in_sync()?;
-        for typed in &commands {
-            let [mut on, mut command] = [typed.node.clone(), typed.command.clone()];
-            if round == 1 {
-                let other = |name: &str| {
-                    exchange[..2].iter().find(|(old, _)| *old == name).map_or("", |(_, new)| new)
-                };
-                on = other(&on).to_owned();
-                let words = command.split(' ').map(|word| {
-                    exchange
-                        .iter()
-                        .find(|(old, _)| word.contains(old))
-                        .map_or_else(|| word.to_owned(), |(old, new)| word.replace(old, new))
-                });
-                command = words.collect::<Vec<_>>().join(" ");
-            }
-            share.enter(&on, &command)?;
-        }
-    }
     share.in_sync()?;
-    share.check("kept")?;
-    let connections = share.enter("alpha", "ss -Htn state established")?;
-    let replication = |line: &&str| line.contains(":77") || line.contains(":7789");
-    let lines: Vec<&str> = connections.lines().filter(replication).collect();
-    ensure!(
-        !lines.is_empty() && lines.iter().all(|line| line.contains("10.0.0.2")),
-        "the data uses the old network:\n{connections}"
-    );
-    Ok(())
+    for typed in manual::commands(NETWORK, "## Change it later")? {
+        share.enter(&typed.node, &typed.command)?;
+    }
+    wait::until("the data on the new network only", SOON, || {
+        let connections = share.enter("alpha", "ss -Htn state established")?;
+        let lines: Vec<&str> = connections.lines().filter(|line| line.contains(":7789")).collect();
+        Ok((!lines.is_empty() && lines.iter().all(|line| line.contains("10.0.0.2"))).then_some(()))
+    })?;
+    share.in_sync()?;
+    share.check("kept")
 }
 
 /// `docs/tasks/back-up-and-restore.md`, "All nodes are lost".

@@ -215,7 +215,7 @@ fn complete_keeps_what_a_text_does_not_say() {
     let text = "nodes:\n  alpha: {standby: on}\nvolumes:\n  r0: {size: 1MiB, replicas: {alpha: /a}}\n  r1: {size: 1MiB, replicas: {alpha: /b}}\n";
     let mut wanted = yaml::from_yaml("t", text).unwrap();
     let mut random = [0, 99].into_iter();
-    super::complete(&base, &mut wanted, &mut || random.next().unwrap());
+    super::complete(&base, &mut wanted, crate::cib::Ports::OneEach, &mut || random.next().unwrap());
     assert_eq!(wanted.nodes.iter().map(|n| n.id).collect::<Vec<_>>(), [1, 2]);
     let volumes: Vec<_> = wanted.volumes.iter().map(|v| (v.port, v.day0)).collect();
     assert_eq!(volumes, [(9000, 7), (7789, 99)]);

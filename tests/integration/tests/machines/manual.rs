@@ -207,12 +207,13 @@ fn networks() -> Result<()> {
     let machines = fresh("networks", &["gamma"])?;
     machines.run("alpha", "ip address add 10.0.0.1/24 dev eth0")?;
     machines.run("delta", "ip address add 10.0.0.2/24 dev eth0")?;
-    let instead = [VOLUME, ("TOKEN", "$(cat /lab/token)")];
+    let instead = [("TOKEN", "$(cat /lab/token)")];
     let mut page = Reader::open(&machines, "tasks/replication-link.md", &instead)?;
     page.next()?;
     machines.run("alpha", "crm cluster start; crm cluster token >/lab/token")?;
-    page.up_to("crm node standby")?;
+    page.next()?;
     machines.run("delta", "crm cluster start")?;
+    page.up_to("crm cluster address")?;
     Reader::open(&machines, "tasks/replace-cable.md", &[])?.finish()?;
     machines.run("alpha", "crm configure load update /lab/fencing.crm")?;
     Reader::open(&machines, "reference/recipes.md", &[])?.next()?;
