@@ -115,6 +115,11 @@ impl Executor {
             let verdict = device::run(&self.config.run_dir, agent, spec).await;
             return result_of(spec, call_id, started, verdict);
         }
+        if spec.op == "notify" && self.is_volume(spec) {
+            // The agent would only set the score, which the daemon has from the data plane. These
+            // are half of the operations when a volume moves.
+            return result_of(spec, call_id, started, verdict::success());
+        }
         let mut call = spec.clone();
         if spec.op == reload::OP
             && let Some(action) = self.metadata(spec).await.as_ref().and_then(reload::action)
@@ -127,6 +132,13 @@ impl Executor {
             result.reloadable = self.metadata(spec).await.and_then(|m| Reloadable::of(&m, spec));
         }
         result
+    }
+
+    /// Returns whether the native agent for volumes runs this operation.
+    fn is_volume(&self, spec: &OpSpec) -> bool {
+        let name = spec.agent.strip_prefix("ocf:").and_then(|name| name.split_once(':'));
+        let agent = name.and_then(|(provider, kind)| self.native(spec, provider, kind));
+        agent.is_some_and(|agent| agent.name == "volume")
     }
 
     /// Returns the metadata of the OCF agent that runs this operation. Without any, each change of

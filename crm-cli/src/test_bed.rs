@@ -11,6 +11,7 @@ use crm_core::check::{AgentCatalog, AgentInfo, ListedAgents};
 use crm_core::cib::{AgentName, Cib, Replica, Role};
 use crm_core::fencing::{Answer, Answers, Config};
 use crm_core::operation::Operation;
+use crm_core::shared_map::SharedMap;
 use crm_core::status::{NodeStatus, ResourceHistory};
 use crm_core::store::{Command, Disarmed, Member, Outcome, State, TrialStep};
 use crm_operations::admission::{Facts, admit};
@@ -249,7 +250,7 @@ impl Bed {
     }
 
     /// Returns the histories of a node's resources.
-    pub(crate) fn history(&mut self, node: &str) -> &mut BTreeMap<String, ResourceHistory> {
+    pub(crate) fn history(&mut self, node: &str) -> &mut SharedMap<String, ResourceHistory> {
         let status: &mut NodeStatus = self.state.status.nodes.entry(node.to_owned()).or_default();
         &mut status.resources
     }

@@ -373,6 +373,17 @@ impl Controller {
         self.cluster.executor.status()
     }
 
+    /// Checks that an attribute of this node has this value, and that no proposal of it is pending.
+    #[must_use]
+    pub fn has_settled(&self, name: &str, value: Option<&String>) -> bool {
+        let carries = |command: &Command| {
+            matches!(command, Command::SyncNode { .. })
+                || matches!(command, Command::SetAttrs { attrs, .. }
+                    if attrs.iter().any(|(set, _)| set == name))
+        };
+        self.own_status().attrs.get(name) == value && !self.out.is_pending(carries)
+    }
+
     /// Returns the planner's input other than configuration and status.
     #[must_use]
     pub fn situation(&self) -> Situation {

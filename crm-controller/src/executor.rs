@@ -13,6 +13,7 @@
 //! The executor does not know volumes. It hands back each order that could begin
 //! ([`Executor::accept`]), so that the controller can hold up a promotion.
 
+mod monitors;
 mod operations;
 mod remotes;
 

@@ -9,7 +9,7 @@
 use crate::cluster::Cluster;
 use crate::event::Effect;
 use crate::outbox::Outbox;
-use crm_core::cib::{Role, volume_of};
+use crm_core::cib::Role;
 use crm_quorum::mode::Mode;
 
 /// How long a volume has no primary before the leader passes the lead on, in milliseconds.
@@ -81,11 +81,9 @@ fn volume_without_primary(cluster: &Cluster) -> Option<String> {
         return None;
     }
     let online = Vec::from_iter(status.nodes.iter().filter(|(node, _)| cluster.online(node)));
-    cib.primitives().into_iter().find_map(|primitive| {
-        let roles = || online.iter().filter_map(|(_, n)| n.resources.get(&primitive.id)?.role);
-        let waits =
-            roles().any(|role| role != Role::Stopped) && roles().all(|role| role != Role::Promoted);
-        let agent = waits.then(|| primitive.agent.to_string())?;
-        volume_of(&agent, |name| primitive.params.get(name)).map(str::to_owned)
-    })
+    let waits = |(_, id): &(&String, &String)| {
+        let roles = || online.iter().filter_map(|(_, node)| node.resources.get(*id)?.role);
+        roles().any(|role| role != Role::Stopped) && roles().all(|role| role != Role::Promoted)
+    };
+    me.managed().find(waits).map(|(volume, _)| volume.clone())
 }

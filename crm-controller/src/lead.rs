@@ -16,7 +16,7 @@ use crate::local_node::LocalNode;
 use crate::outbox::Outbox;
 use crate::view::View;
 use crm_core::cib::volume_of;
-use crm_core::status::{Status, Token};
+use crm_core::status::{Done, NodeStatus, Status, Token};
 use crm_core::store::State;
 use crm_policy::plan::{Action, ActionId, ActionKind, NodeView, Plan};
 use crm_policy::transition::{self, Limits, Transition};
@@ -31,7 +31,8 @@ pub const RETRY_MS: u64 = 250;
 /// a plan, because failures expire.
 pub const RECHECK_MS: u64 = 15_000;
 
-/// The input of a plan, as far as a change of it makes the plan wrong.
+/// The input of a plan, as far as a change of it makes the plan wrong. The histories of resources
+/// are compared apart from it ([`surprises`]).
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Basis {
     decision: Decision,
@@ -39,9 +40,6 @@ struct Basis {
     version: u64,
     tickets: BTreeMap<String, crm_core::status::Ticket>,
     nodes: BTreeMap<String, NodeView>,
-    failures: Vec<(String, String, u32)>,
-    /// The nodes and resources with a history, sorted.
-    known: Vec<(String, String)>,
 }
 
 #[derive(Debug)]
@@ -50,6 +48,10 @@ struct Active {
     transition: Transition,
     plan: Plan,
     basis: Basis,
+    /// The status that the plan was made from.
+    planned: Status,
+    /// The state whose results the transition has got.
+    seen: Option<Arc<State>>,
     fed: BTreeSet<ActionId>,
     /// The promotions of volumes on other nodes, each with its volume and node.
     promotions: Vec<(ActionId, String, String)>,
@@ -150,15 +152,12 @@ impl Lead {
                 active.transition.handle(now_ms, transition::Event::Refused { action });
             }
         }
-        for status in state.status.nodes.values() {
-            if (status.done.term, status.done.plan) != active.id {
-                continue;
-            }
-            for (action, ok) in &status.done.actions {
-                let action = ActionId(*action);
-                if active.fed.insert(action) {
-                    active.transition.handle(now_ms, transition::Event::Done { action, ok: *ok });
-                }
+        let seen = active.seen.replace(Arc::clone(&state));
+        let before = seen.as_ref().map_or(&active.planned, |seen| &seen.status);
+        let surprised = surprises(&active.planned, before, &state.status);
+        for (action, ok) in new_results(active.id, before, &state.status) {
+            if active.fed.insert(action) {
+                active.transition.handle(now_ms, transition::Event::Done { action, ok });
             }
         }
         // Such a node drops a promotion that it has held back, and reports no result for it.
@@ -173,7 +172,7 @@ impl Lead {
                 active.transition.handle(now_ms, transition::Event::NodeLost { node });
             }
         }
-        if !active.aborted && active.basis.outdated_by(&basis) {
+        if !active.aborted && (surprised || active.basis != basis) {
             active.aborted = true;
             active.transition.handle(now_ms, transition::Event::Abort);
         }
@@ -255,7 +254,9 @@ impl Lead {
         let limits = Limits::of(&me.state().cib);
         let transition = Transition::new(plan.clone(), id, limits);
         let (fed, promotions) = (BTreeSet::new(), promotions(me, &plan));
-        self.active = Some(Active { id, transition, plan, basis, fed, promotions, aborted: false });
+        let (planned, seen, aborted) = (status, None, false);
+        self.active =
+            Some(Active { id, transition, plan, basis, planned, seen, fed, promotions, aborted });
         self.feed(view);
         if self.pump(view, out) && self.not_before_ms == 0 {
             // It ended at once, with pseudo actions only: pause, to avoid a busy loop.
@@ -272,6 +273,35 @@ impl Lead {
     pub(crate) fn active_plan(&self) -> Option<&Plan> {
         self.active.as_ref().map(|a| &a.plan)
     }
+}
+
+/// Returns the results of the plan `id` that `before` does not have yet.
+fn new_results(id: (u64, u64), before: &Status, now: &Status) -> Vec<(ActionId, bool)> {
+    let of_plan = |done: &&Done| (done.term, done.plan) == id;
+    let (none, mut results) = (Done::default(), Vec::new());
+    for (node, status) in now.nodes.iter().filter(|(_, status)| of_plan(&&status.done)) {
+        let known = before.nodes.get(node).map(|known| &known.done).filter(of_plan);
+        let actions = &status.done.actions;
+        let new = actions.changed_since(&known.unwrap_or(&none).actions);
+        results.extend(new.filter_map(|action| Some((ActionId(*action), *actions.get(action)?))));
+    }
+    results
+}
+
+/// Checks whether a history has changed since `before` in a way that the plan did not expect: it
+/// has another number of failures, or is gone. The plan itself causes new histories.
+fn surprises(planned: &Status, before: &Status, now: &Status) -> bool {
+    let none = NodeStatus::default();
+    let left = before.nodes.keys().filter(|node| !now.nodes.contains_key(*node));
+    now.nodes.keys().chain(left).any(|node| {
+        let [planned, before, now] =
+            [planned, before, now].map(|all| &all.nodes.get(node).unwrap_or(&none).resources);
+        now.changed_since(before).any(|id| match (planned.get(id), now.get(id)) {
+            (Some(planned), Some(now)) => planned.fail_count != now.fail_count,
+            (None, Some(now)) => now.fail_count > 0,
+            (planned, None) => planned.is_some(),
+        })
+    })
 }
 
 /// Returns the promotions of volumes on other nodes, each with its volume and node.
@@ -311,38 +341,7 @@ impl Basis {
         let remotes = me.remote_nodes();
         let names = state.cib.nodes.iter().map(|n| &n.name).chain(&remotes);
         let nodes = names.map(|name| (name.clone(), cluster.node_view(name))).collect();
-        let mut failures = Vec::new();
-        let mut known = Vec::new();
-        for (node, status) in &state.status.nodes {
-            for (resource, history) in &status.resources {
-                if history.fail_count > 0 {
-                    failures.push((node.clone(), resource.clone(), history.fail_count));
-                }
-                known.push((node.clone(), resource.clone()));
-            }
-        }
-        let disarmed = me.disarmed().is_some();
-        let (decision, version) = (me.decision(), state.version);
-        Self {
-            decision,
-            disarmed,
-            version,
-            tickets: state.status.tickets.clone(),
-            nodes,
-            failures,
-            known,
-        }
-    }
-
-    /// Checks for changes that the plan did not expect. Changes that the plan itself causes (a
-    /// resource that becomes known) are expected.
-    fn outdated_by(&self, now: &Self) -> bool {
-        self.decision != now.decision
-            || self.disarmed != now.disarmed
-            || self.version != now.version
-            || self.tickets != now.tickets
-            || self.nodes != now.nodes
-            || self.failures != now.failures
-            || self.known.iter().any(|k| now.known.binary_search(k).is_err())
+        let (disarmed, tickets) = (me.disarmed().is_some(), state.status.tickets.clone());
+        Self { decision: me.decision(), disarmed, version: state.version, tickets, nodes }
     }
 }

@@ -12,16 +12,42 @@
 //!    parts that settle afterwards act in the same mode.
 
 use crate::event::Leadership;
-use crm_core::cib::{parse_bool, parse_duration_ms};
+use crm_core::cib::{Cib, Volume, parse_bool, parse_duration_ms, volume_of};
 use crm_core::store::{Disarmed, State};
 use crm_policy::plan::WithoutQuorum;
 use crm_quorum::mode::{Decider, Decision, Facts, Mode, Running};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// How long a node that has just started waits for others that it has not heard, in milliseconds,
 /// unless `dc-deadtime` is set.
 const STARTUP_MS: u64 = 20_000;
+
+/// What is asked of the configuration after each event. It is searched once, when it changes.
+#[derive(Debug, Default)]
+struct Index {
+    remote_nodes: BTreeSet<String>,
+    /// The place of each volume in the configuration.
+    volumes: BTreeMap<String, usize>,
+    /// The primitives that manage each volume.
+    managers: BTreeMap<String, Vec<String>>,
+}
+
+impl Index {
+    fn of(cib: &Cib) -> Self {
+        let mut managers: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for p in cib.primitives() {
+            if let Some(volume) = volume_of(&p.agent.to_string(), |name| p.params.get(name)) {
+                managers.entry(volume.to_owned()).or_default().push(p.id.clone());
+            }
+        }
+        Self {
+            remote_nodes: cib.remote_nodes().into_iter().map(|(name, _)| name).collect(),
+            volumes: cib.volumes.iter().map(|volume| volume.name.clone()).zip(0..).collect(),
+            managers,
+        }
+    }
+}
 
 /// The node that this controller runs on.
 #[derive(Debug)]
@@ -44,6 +70,7 @@ pub(crate) struct LocalNode {
     decider: Decider,
     /// The replicated state, as of the last log entry applied here.
     state: Arc<State>,
+    index: Index,
     /// Leader and majority, as reported by raft.
     leadership: Leadership,
     /// The other members removed this node. The text explains this to the operator.
@@ -63,6 +90,7 @@ impl LocalNode {
             published: false,
             decider: Decider::new(now_ms),
             state: Arc::default(),
+            index: Index::default(),
             leadership: Leadership::default(),
             expelled: None,
         }
@@ -81,6 +109,9 @@ impl LocalNode {
     pub(crate) fn adopt_state(&mut self, state: Arc<State>) -> Arc<State> {
         if state.members.contains_key(&self.name) {
             self.witness = state.is_witness(&self.name);
+        }
+        if !Arc::ptr_eq(&state.cib, &self.state.cib) {
+            self.index = Index::of(&state.cib);
         }
         std::mem::replace(&mut self.state, state)
     }
@@ -241,12 +272,27 @@ impl LocalNode {
             return BTreeSet::new();
         }
         let used = self.state.status.nodes.iter().filter(|(_, status)| status.in_use());
-        let configured = self.state.cib.remote_nodes().into_iter().map(|(name, _)| name);
+        let configured = self.index.remote_nodes.iter().cloned();
         configured.chain(used.map(|(name, _)| name.clone())).collect()
     }
 
     pub(crate) fn is_remote(&self, node: &str) -> bool {
         !self.state.members.contains_key(node) && self.remote_nodes().contains(node)
+    }
+
+    /// Returns the definition of a volume.
+    pub(crate) fn volume(&self, name: &str) -> Option<&Volume> {
+        self.state.cib.volumes.get(*self.index.volumes.get(name)?)
+    }
+
+    /// Returns the primitives that manage a volume.
+    pub(crate) fn managers(&self, volume: &str) -> &[String] {
+        self.index.managers.get(volume).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the volumes that a primitive manages, each with that primitive.
+    pub(crate) fn managed(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.index.managers.iter().flat_map(|(volume, ids)| ids.iter().map(move |id| (volume, id)))
     }
 
     pub(crate) fn fencing_enabled(&self) -> bool {

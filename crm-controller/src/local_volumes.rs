@@ -1,7 +1,7 @@
 //! Decides from the replicated state which volumes the data plane of a node must have, and how.
 
 use crm_core::check::VERIFY_SCHEDULES;
-use crm_core::cib::{Primitive, Volume, parse_links, parse_size, volume_of};
+use crm_core::cib::{Volume, parse_links, parse_size, volume_of};
 use crm_core::store::{LEVEL_OF_CHECKPOINTS, LEVEL_OF_SESSIONS, State};
 use crm_core::volume_spec::{Encryption, Members, ReplicaSpec, VolumeSpec};
 use std::collections::BTreeSet;
@@ -41,13 +41,13 @@ impl LocalVolumes {
             state.replicas.get(&v.name).is_some_and(|replicas| replicas.given_up.contains(me))
         };
         let joined = |v: &&&Volume| v.replicas.iter().all(|r| state.members.contains_key(&r.node));
-        let primitives = state.cib.primitives();
-        let starts = |p: &&Primitive, volume: &str| {
-            volume_of(&p.agent.to_string(), |key| p.params.get(key)) == Some(volume)
-        };
+        let primitives = if mine.is_empty() { Vec::new() } else { state.cib.primitives() };
+        let managed: BTreeSet<&str> = (primitives.into_iter())
+            .filter_map(|p| volume_of(&p.agent.to_string(), |key| p.params.get(key)))
+            .collect();
         Self {
             specs: mine.iter().filter(joined).map(|v| spec(state, v, me)).collect(),
-            unmanaged: names(&|v| !primitives.iter().any(|p| starts(p, &v.name))),
+            unmanaged: names(&|v| !managed.contains(v.name.as_str())),
             given_up: names(&given_up),
             keep: (state.version > 0).then(|| names(&|_| true)),
             members: (state.version > 0).then(|| members(state, tls_dir)),

@@ -70,7 +70,7 @@ impl<'a> View<'a> {
             }
         }
         state.status.nodes.extend(self.cluster.executor.remotes().all_unreported(me));
-        self.volumes.overlay(&mut state);
+        self.volumes.overlay(me, &mut state);
         state
     }
 

@@ -63,8 +63,9 @@ use crm_core::status::Token;
 use crm_core::store::{BEHIND_PREFIX, Command, State, VolumeRecord};
 use crm_policy::plan::OpSpec;
 use records::Records;
-use replicas::{Disk, Replicas, managers, recorded_disk};
+use replicas::{Disk, Replicas, recorded_disk};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// Promotion score of a replica that is known to be the newest only by the record. Any other
 /// replica that may be promoted is preferred.
@@ -116,6 +117,9 @@ impl Volumes {
 
     /// Forgets what is known of deleted volumes, because a new one may get the same name.
     pub(crate) fn forget_deleted(&mut self, before: &State, now: &State) {
+        if Arc::ptr_eq(&before.cib, &now.cib) {
+            return;
+        }
         let day0 = |state: &State, name: &str| state.cib.volume(name).map(|volume| volume.day0);
         let is_same = |name: &str| day0(before, name) == day0(now, name);
         self.records.forget_deleted(is_same);
@@ -186,7 +190,7 @@ impl Volumes {
         // Its reports of peers in sync may be out of date, because others may have continued
         // since. With two replicas they are still valid: the other node cannot continue without
         // leaving this one behind, which ends the connection.
-        if me.state().cib.volume(volume).is_none_or(|v| v.replicas.len() > 2) {
+        if me.volume(volume).is_none_or(|v| v.replicas.len() > 2) {
             self.back.remove(volume);
         }
     }
@@ -407,7 +411,7 @@ impl Volumes {
     fn record_peers(&mut self, cluster: &Cluster, out: &mut Outbox) {
         let me = &cluster.me;
         for (volume, mut peers) in self.back.clone() {
-            let replicas = me.state().cib.volume(&volume).map(|v| v.replicas.as_slice());
+            let replicas = me.volume(&volume).map(|v| v.replicas.as_slice());
             let stays = |n: &String| replicas.unwrap_or_default().iter().any(|r| r.node == *n);
             peers.retain(stays);
             self.back.insert(volume.clone(), peers);
@@ -429,16 +433,14 @@ impl Volumes {
 
     /// Corrects a copy of the replicated state: the newest records, and no promotion score for
     /// replicas that lack acknowledged writes.
-    pub(crate) fn overlay(&self, state: &mut State) {
+    pub(crate) fn overlay(&self, me: &LocalNode, state: &mut State) {
         self.records.overlay(state);
         let mut behind: Vec<(String, String)> = Vec::new();
-        for primitive in state.cib.primitives() {
-            let agent = primitive.agent.to_string();
-            let Some(volume) = volume_of(&agent, |n| primitive.params.get(n)) else { continue };
+        for (volume, manager) in me.managed() {
             let Some(record) = state.volumes.get(volume) else { continue };
             for node in state.status.nodes.keys() {
                 if !record.in_sync.contains(node) || state.is_behind(volume, node) {
-                    behind.push((node.clone(), format!("master-{}", primitive.id)));
+                    behind.push((node.clone(), format!("master-{manager}")));
                 }
             }
         }
@@ -459,7 +461,7 @@ impl Volumes {
     ) -> Result<Option<Order>, String> {
         let (me, spec) = (&cluster.me, &mut order.spec);
         let Some(volume) = promoted_volume(spec) else { return Ok(Some(order)) };
-        let Some(definition) = me.state().cib.volume(&volume) else { return Ok(Some(order)) };
+        let Some(definition) = me.volume(&volume) else { return Ok(Some(order)) };
         let record = self.records.get(me, &volume);
         if !self.is_in_sync(me, &volume) {
             return Err(format!(
@@ -545,7 +547,7 @@ fn promoted_volume(spec: &OpSpec) -> Option<String> {
 
 /// Sets the promotion score of the resources that manage a volume.
 fn set_score(cluster: &mut Cluster, volume: &str, score: Option<i32>, out: &mut Outbox) {
-    for resource in managers(&cluster.me, volume) {
+    for resource in cluster.me.managers(volume) {
         let (name, value) = (format!("master-{resource}"), score.map(|s| s.to_string()));
         cluster.executor.set_attr(&cluster.me, &name, value, out);
     }
@@ -555,9 +557,8 @@ fn set_score(cluster: &mut Cluster, volume: &str, score: Option<i32>, out: &mut 
 /// there was one to report.
 fn report_failure(cluster: &mut Cluster, volume: &str, reason: &str, out: &mut Outbox) -> bool {
     let mut reported = false;
-    for resource in managers(&cluster.me, volume) {
-        reported |=
-            cluster.executor.promoted_failed(&cluster.me, &resource, reason.to_owned(), out);
+    for resource in cluster.me.managers(volume) {
+        reported |= cluster.executor.promoted_failed(&cluster.me, resource, reason.to_owned(), out);
     }
     reported
 }

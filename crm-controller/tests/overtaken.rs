@@ -24,7 +24,7 @@ fn delta() -> Result<Actor, String> {
 
 fn runs_web() -> NodeStatus {
     let history = ResourceHistory { role: Some(Role::Started), ..ResourceHistory::default() };
-    let resources = [("web".to_owned(), history)].into();
+    let resources = [("web".to_owned(), history)].into_iter().collect();
     NodeStatus { session: 7, resources, ..NodeStatus::default() }
 }
 

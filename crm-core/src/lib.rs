@@ -30,6 +30,7 @@ pub mod refusal;
 pub mod reload;
 pub mod report;
 pub mod secret;
+pub mod shared_map;
 pub mod status;
 pub mod store;
 pub mod temporary;

@@ -6,6 +6,7 @@
 use crate::cib::{AgentName, Primitive, Role};
 use crate::link::{Link, LinkState};
 use crate::reload::{self, Reloadable};
+use crate::shared_map::SharedMap;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -255,14 +256,14 @@ pub struct Done {
     /// Number of the plan within the term.
     pub plan: u64,
     /// By action index: whether the result was the expected one.
-    pub actions: BTreeMap<u32, bool>,
+    pub actions: SharedMap<u32, bool>,
 }
 
 impl Done {
     /// Records that an action has ended. Reports for older plans are ignored.
     pub fn note(&mut self, token: Token, ok: bool) {
         if (token.term, token.plan) > (self.term, self.plan) {
-            *self = Self { term: token.term, plan: token.plan, actions: BTreeMap::new() };
+            *self = Self { term: token.term, plan: token.plan, actions: SharedMap::default() };
         }
         if (token.term, token.plan) == (self.term, self.plan) {
             self.actions.insert(token.action, ok);
@@ -282,7 +283,7 @@ pub struct NodeStatus {
     /// Transient attributes (`master-RSC` promotion scores, and the user's own).
     pub attrs: BTreeMap<String, String>,
     /// History of each resource, by primitive id.
-    pub resources: BTreeMap<String, ResourceHistory>,
+    pub resources: SharedMap<String, ResourceHistory>,
     /// Of a remote or guest node: the connection over which this status was observed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub link: Option<Link>,
@@ -314,7 +315,7 @@ impl NodeStatus {
         if result.is_told() {
             return false;
         }
-        let entry = self.resources.entry(result.resource.clone()).or_default();
+        let entry = self.resources.or_default(result.resource.clone());
         entry.record(result)
     }
 
@@ -502,9 +503,9 @@ impl Status {
         let told = |s: &Self, id: &str| {
             s.nodes.get(node).and_then(|n| n.resources.get(id)?.migrated_to.as_ref()).is_some()
         };
-        for (id, history) in old.into_iter().flat_map(|o| o.resources) {
-            if !told(self, &id) {
-                self.look_again(&id, &history);
+        for (id, history) in old.iter().flat_map(|o| &o.resources) {
+            if !told(self, id) {
+                self.look_again(id, history);
             }
         }
     }
@@ -522,10 +523,8 @@ impl Status {
     /// Records that a resource was stopped on a node, so live migrations to this node are over.
     pub fn arrived_in_vain(&mut self, node: &str, id: &str) {
         for status in self.nodes.values_mut() {
-            if let Some(history) = status.resources.get_mut(id)
-                && history.migrated_to.as_deref() == Some(node)
-            {
-                history.migrated_to = Some(String::new());
+            if status.resources.get(id).is_some_and(|h| h.migrated_to.as_deref() == Some(node)) {
+                status.resources.or_default(id.to_owned()).migrated_to = Some(String::new());
             }
         }
     }

@@ -59,13 +59,7 @@ impl Daemon {
                 self.wake_at(until);
                 return;
             }
-            Request::SetAttr { name, value } => {
-                self.step(Event::SetAttr { name, value });
-                let until = Instant::now() + SET_LIMIT;
-                self.proposed.wait(until, reply);
-                self.wake_at(until);
-                return;
-            }
+            Request::SetAttr { name, value } => return self.set_attribute(name, value, reply),
             Request::GetAttr { node, name, transient } => {
                 Reply::Attr(self.attribute(node, &name, transient))
             }
@@ -114,6 +108,23 @@ impl Daemon {
             | Request::Watch => refused("not for the daemon's task", "report this as a bug"),
         };
         if reply.send(answer).is_err() {
+            tracing::debug!("a local client did not wait for its answer");
+        }
+    }
+
+    fn set_attribute(
+        &mut self,
+        name: String,
+        value: Option<String>,
+        reply: oneshot::Sender<Reply>,
+    ) {
+        // Each action of a volume's agent sets its score, which seldom changes.
+        if !self.controller.has_settled(&name, value.as_ref()) {
+            self.step(Event::SetAttr { name, value });
+            let until = Instant::now() + SET_LIMIT;
+            self.proposed.wait(until, reply);
+            self.wake_at(until);
+        } else if reply.send(Reply::Waited { idle: true }).is_err() {
             tracing::debug!("a local client did not wait for its answer");
         }
     }
@@ -263,11 +274,13 @@ impl Daemon {
     pub(crate) fn answer_waiters(&mut self) {
         self.answer_attribute_waiters();
         self.answer_fence_waiters();
-        if self.waiters.is_empty() {
+        let now = Instant::now();
+        let over = self.waiters.iter().any(|waiter| waiter.until <= now);
+        if self.waiters.is_empty() || !(self.idle_checks.allows(now) || over) {
             return;
         }
-        let now = Instant::now();
         let idle = self.idle();
+        self.idle_checks.looked(now, now.elapsed());
         let version = self.adopted.version;
         for waiter in std::mem::take(&mut self.waiters) {
             let reached = idle && version >= waiter.version;
@@ -287,8 +300,7 @@ impl Daemon {
             Mode::Follower => true,
             Mode::Joining => false,
         };
-        let state = self.controller.view();
-        let settled = state.nodes().all(|n| self.controller.settled(n));
+        let settled = self.adopted.nodes().all(|n| self.controller.settled(n));
         known && settled && !self.controller.moving() && self.controller.plan_now().is_empty()
     }
 

@@ -92,9 +92,9 @@ async fn watch_volumes(
             seen.changed(status, holder, events)?;
         }
     }
-    let wanted = volumes.borrow_and_update().clone();
-    holder.follow(&wanted, None).await?;
-    seen.specs = wanted.specs;
+    let mut before = volumes.borrow_and_update().clone();
+    holder.follow(&before, None).await?;
+    seen.specs = by_name(&before);
     loop {
         tokio::select! {
             biased;
@@ -115,13 +115,13 @@ async fn watch_volumes(
             changed = volumes.changed() => {
                 changed?;
                 let wanted = volumes.borrow_and_update().clone();
-                holder.follow(&wanted, None).await?;
-                seen.specs = wanted.specs;
+                holder.follow(&wanted, Some(&holder.open(&before, &wanted))).await?;
+                seen.specs = by_name(&wanted);
+                before = wanted;
             }
             () = link.failed.notified() => return Ok(()),
             () = tokio::time::sleep_until(holder.retry_at), if holder.retries() => {
-                let (wanted, again) = (volumes.borrow().clone(), holder.again.clone());
-                holder.follow(&wanted, Some(&again)).await?;
+                holder.follow(&before, Some(&holder.again.clone())).await?;
             }
         }
     }
@@ -178,6 +178,20 @@ impl<'a> Holder<'a> {
         Ok(())
     }
 
+    /// Returns the volumes that have to be defined when `wanted` follows `before`: those that have
+    /// changed, and those that the data plane may not have as they are wanted.
+    fn open(&self, before: &LocalVolumes, wanted: &LocalVolumes) -> BTreeSet<String> {
+        let known = by_name(before);
+        let open = |spec: &&VolumeSpec| {
+            let name = &spec.name;
+            known.get(name) != Some(*spec)
+                || spec.force
+                || before.unmanaged.contains(name) != wanted.unmanaged.contains(name)
+                || self.logged.get(name).is_some_and(|refusals| !refusals.is_empty())
+        };
+        wanted.specs.iter().filter(open).map(|spec| spec.name.clone()).collect()
+    }
+
     /// Applies what is wanted now. With `only`, other volumes are not defined again.
     async fn follow(
         &mut self,
@@ -186,7 +200,7 @@ impl<'a> Holder<'a> {
     ) -> anyhow::Result<()> {
         self.again.clear();
         self.tell_members(wanted.members.as_ref()).await?;
-        let mut refused = BTreeSet::new();
+        let (mut refused, specs) = (BTreeSet::new(), by_name(wanted));
         for spec in &wanted.specs {
             let name = &spec.name;
             if only.is_some_and(|only| !only.contains(name)) {
@@ -210,7 +224,7 @@ impl<'a> Holder<'a> {
                 if code == "busy"
                     && let Some(status) = self.status(name).await?
                 {
-                    now = ReplicaReport { size_bytes: None, ..report(&status, &wanted.specs) };
+                    now = ReplicaReport { size_bytes: None, ..report(&status, &specs) };
                 }
                 let report =
                     ReplicaReport { problem: Some(why), refused: true, code: Some(code), ..now };
@@ -221,7 +235,7 @@ impl<'a> Holder<'a> {
             }
         }
         for gone in std::mem::replace(&mut self.refused, refused.clone()) {
-            if !wanted.specs.iter().any(|spec| spec.name == gone) {
+            if !specs.contains_key(&gone) {
                 self.events.send(Input::Event(told(&gone, None)?))?;
             }
         }
@@ -238,8 +252,7 @@ impl<'a> Holder<'a> {
         };
         let (kept, gone): (Vec<_>, Vec<_>) = all.into_iter().partition(|v| keep.contains(&v.name));
         for status in kept.iter().filter(|v| !refused.contains(&v.name)) {
-            self.events
-                .send(Input::Event(told(&status.name, Some(&report(status, &wanted.specs)))?))?;
+            self.events.send(Input::Event(told(&status.name, Some(&report(status, &specs)))?))?;
         }
         for volume in gone.into_iter().map(|v| v.name) {
             let down = Request::Down { volume: volume.clone() };
@@ -300,8 +313,12 @@ fn is_spare(status: &VolumeStatus) -> bool {
     status.up && !status.primary && status.peers.iter().any(good)
 }
 
-fn report(status: &VolumeStatus, specs: &[VolumeSpec]) -> ReplicaReport {
-    let spec = specs.iter().find(|spec| spec.name == status.name);
+fn by_name(volumes: &LocalVolumes) -> BTreeMap<String, VolumeSpec> {
+    volumes.specs.iter().map(|spec| (spec.name.clone(), spec.clone())).collect()
+}
+
+fn report(status: &VolumeStatus, specs: &BTreeMap<String, VolumeSpec>) -> ReplicaReport {
+    let spec = specs.get(&status.name);
     let (day0, size_bytes) = (spec.map_or(0, |s| s.day0), spec.map(|s| s.size_bytes));
     let VolumeStatus { disk, disk_bytes, problem, primary, metadata, lost_blocks, peers, .. } =
         status.clone();
@@ -341,7 +358,7 @@ fn told(volume: &str, report: Option<&ReplicaReport>) -> anyhow::Result<Event> {
 #[derive(Default)]
 struct KnownVolumes {
     /// The definitions that the data plane has got.
-    specs: Vec<VolumeSpec>,
+    specs: BTreeMap<String, VolumeSpec>,
     connected: BTreeMap<String, BTreeSet<String>>,
     /// Volumes that are up without their disk.
     diskless: BTreeSet<String>,
@@ -369,6 +386,7 @@ impl KnownVolumes {
                 )
         };
         let without_data = status.peers.iter().filter(hollow).map(|p| p.node.clone()).collect();
+        let same = self.connected.get(&status.name) == Some(&connected);
         let first = self.connected.insert(status.name.clone(), connected).is_none();
         if !status.up || status.disk != DiskState::Diskless {
             self.diskless.remove(&status.name);
@@ -378,12 +396,14 @@ impl KnownVolumes {
         }
         // Each new attempt reports the status together with the refusal, which must not flicker.
         if !(holder.refused.contains(&status.name) && holder.again.contains(&status.name)) {
-            let known = self.specs.iter().any(|spec| spec.name == status.name);
+            let known = self.specs.contains_key(&status.name);
             let report = known.then(|| report(&status, &self.specs));
             events.send(Input::Event(told(&status.name, report.as_ref())?))?;
         }
-        let nodes = self.connected.values().flatten().cloned().collect();
-        events.send(Input::Event(Event::DataPeers(nodes)))?;
+        if !same {
+            let nodes = self.connected.values().flatten().cloned().collect();
+            events.send(Input::Event(Event::DataPeers(nodes)))?;
+        }
         events.send(Input::Event(Event::Volume(VolumeSeen {
             name: status.name,
             up: status.up,

@@ -6,6 +6,7 @@ use crate::decisions::Decisions;
 use crate::fencing::{Agents, Runs};
 use crate::input::{FenceWaiter, Input, Waiter};
 use crate::operations::Operations;
+use crate::pace::Pace;
 use crate::proposed::Proposed;
 use crate::secrets::Secrets;
 use crate::socket::{self, Answers};
@@ -51,6 +52,8 @@ pub(crate) struct Daemon {
     pub(crate) handle: Handle,
     pub(crate) controller: Controller,
     pub(crate) waiters: Vec<Waiter>,
+    /// How often it is checked for them whether the cluster is idle. That takes a plan.
+    pub(crate) idle_checks: Pace,
     pub(crate) fence_waiters: Vec<FenceWaiter>,
     pub(crate) proposed: Proposed,
     /// The replicated state that the controller has.
@@ -151,6 +154,7 @@ pub(crate) async fn run() -> anyhow::Result<Ending> {
         handle,
         controller,
         waiters: Vec::new(),
+        idle_checks: Pace::default(),
         fence_waiters: Vec::new(),
         proposed: Proposed::default(),
         adopted: Arc::default(),
@@ -463,7 +467,8 @@ impl Daemon {
     fn until_deadline(&self) -> Duration {
         let now = boot::since_ms(self.start);
         let due = self.controller.deadline().map(|at| at.saturating_sub(now));
-        let paces = [self.feeder.pace(), self.manager.pace()];
+        let paces =
+            [self.feeder.pace(), self.manager.pace(), self.idle_checks.due_in(Instant::now())];
         let longest = paces.into_iter().flatten().fold(TICK, Duration::min);
         due.map_or(longest, Duration::from_millis).min(longest)
     }
@@ -472,6 +477,9 @@ impl Daemon {
         match input {
             // The state may have changed again since it was sent.
             Input::Event(Event::State(_)) => self.catch_up(),
+            // The data plane reports on all volumes when one of them is defined.
+            Input::Event(Event::SetAttr { name, value })
+                if self.controller.has_settled(&name, value.as_ref()) => {}
             Input::Event(event) => {
                 if matches!(event, Event::Proposed | Event::Refused) {
                     self.proposed.settled();

@@ -19,6 +19,7 @@ mod jobs;
 mod merge;
 mod missing_agents;
 mod operations;
+mod pace;
 mod propose;
 mod proposed;
 mod seats;

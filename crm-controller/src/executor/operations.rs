@@ -8,6 +8,7 @@
 //! 2. **Each report has the next number.** The log uses it to apply a repeated proposal only once.
 //! 3. **A resource is stopped with the parameters that it was started with.**
 
+use super::monitors::{Key, Monitors};
 use crate::local_node::LocalNode;
 use crate::outbox::Outbox;
 use crm_core::cib::{Cib, parse_bool};
@@ -55,13 +56,6 @@ pub(super) struct Running {
     delayed: bool,
 }
 
-#[derive(Debug)]
-struct Monitor {
-    call: Call,
-    /// When it runs next; `None` while it waits for a suspended volume.
-    due_ms: Option<u64>,
-}
-
 /// Operations of this node, or of a remote node that is connected to it.
 #[derive(Debug, Default)]
 pub(super) struct Operations {
@@ -74,7 +68,7 @@ pub(super) struct Operations {
     queued: BTreeMap<String, Order>,
     /// Live migrations that wait until the log has recorded that they begin.
     leaving: BTreeMap<String, Call>,
-    monitors: BTreeMap<(String, u64), Monitor>,
+    monitors: Monitors<Call>,
     /// For each active resource, the operation whose parameters it runs with.
     started: BTreeMap<String, OpSpec>,
     /// When failed stops were last cleared, to be tried again.
@@ -117,11 +111,8 @@ impl Operations {
 
     /// Returns when the next recurring monitor is due.
     pub(super) fn next_due(&self) -> Option<u64> {
-        self.monitors
-            .iter()
-            .filter(|((resource, _), _)| !self.busy(resource))
-            .filter_map(|(_, m)| m.due_ms)
-            .min()
+        let mut free = self.monitors.by_time().filter(|(_, (resource, _))| !self.busy(resource));
+        free.find_map(|(due_ms, _)| *due_ms)
     }
 
     /// Checks whether an operation on the resource is running, or is about to.
@@ -140,17 +131,18 @@ impl Operations {
 
     /// Ends all recurring monitors.
     pub(super) fn end_monitors(&mut self) {
-        self.monitors.clear();
+        self.monitors = Monitors::default();
     }
 
     /// Takes the status from the log. A cleanup of a deleted resource ends its monitors, because
     /// no plan knows them any more.
     pub(super) fn adopt(&mut self, status: NodeStatus, cib: &Cib) {
         let old = std::mem::replace(&mut self.status, status);
-        self.monitors.retain(|(id, _), monitor| {
-            let cleaned = old.resources.contains_key(id) && !self.status.resources.contains_key(id);
-            !cleaned || !monitor.call.tokens.is_empty() || cib.primitive(split_key(id).0).is_some()
-        });
+        let now = &self.status.resources;
+        let cleaned = now.changed_since(&old.resources).filter(|id| !now.contains_key(*id));
+        for id in cleaned.filter(|id| cib.primitive(split_key(id).0).is_none()) {
+            self.monitors.remove_of(id, |call| call.tokens.is_empty());
+        }
     }
 
     /// Drops all operations, because their results can no longer arrive.
@@ -158,7 +150,7 @@ impl Operations {
         self.forget_migrations();
         self.running.clear();
         self.queued.clear();
-        self.monitors.clear();
+        self.monitors = Monitors::default();
     }
 
     /// Drops live migrations that have not begun, because their session is over.
@@ -182,7 +174,7 @@ impl Operations {
         }
         if spec.interval_ms > 0 {
             let key = (spec.resource.clone(), spec.interval_ms);
-            self.monitors.insert(key, Monitor { call: order.into(), due_ms: Some(now_ms) });
+            self.monitors.insert(key, order.into(), now_ms);
             return Ok(None);
         }
         if let Some(Running { call, .. }) = self.running.get_mut(&spec.resource) {
@@ -262,18 +254,16 @@ impl Operations {
 
     /// Takes the recurring monitors that are due and whose resource is free, one for a resource.
     pub(super) fn take_due(&mut self, now_ms: u64, suspended: bool) -> Vec<Call> {
-        let mut due: Vec<Call> = Vec::new();
-        for ((resource, interval_ms), monitor) in &mut self.monitors {
-            let busy = self.running.contains_key(resource)
-                || self.leaving.contains_key(resource)
-                || due.last().is_some_and(|call| call.spec.resource == *resource);
-            if !busy && monitor.due_ms.map_or(!suspended, |at| at <= now_ms) {
-                monitor.due_ms = Some(now_ms + interval_ms);
-                let tokens = std::mem::take(&mut monitor.call.tokens);
-                due.push(Call { spec: monitor.call.spec.clone(), tokens });
-            }
-        }
-        due
+        let reached = self.monitors.by_time().take_while(|(due_ms, _)| *due_ms <= Some(now_ms));
+        let free = reached.filter(|(at, (id, _))| (at.is_some() || !suspended) && !self.busy(id));
+        let mut keys: Vec<Key> = free.map(|(_, key)| key.clone()).collect();
+        keys.sort();
+        keys.dedup_by(|later, first| later.0 == first.0);
+        let begin = |key: Key| {
+            let call = self.monitors.schedule(&key, Some(now_ms + key.1))?;
+            Some(Call { spec: call.spec.clone(), tokens: std::mem::take(&mut call.tokens) })
+        };
+        keys.into_iter().filter_map(begin).collect()
     }
 
     /// Gives a stop or demotion the parameters that the resource runs with. With changed ones, the
@@ -299,7 +289,7 @@ impl Operations {
         if matches!(spec.op.as_str(), "stop" | "demote" | "migrate_to" | reload::OP) {
             // Monitors would only report that the resource stops, or use the old parameters. The
             // plan starts those that are needed afterwards.
-            self.monitors.retain(|(resource, _), _| *resource != spec.resource);
+            self.monitors.remove_of(&spec.resource, |_| true);
         }
         self.running.insert(spec.resource.clone(), Running { call_id, call, delayed: false });
     }
@@ -316,7 +306,7 @@ impl Operations {
 
     /// Notes that the state of a resource is for a probe to find.
     pub(super) fn mark_outdated(&mut self, resource: String) {
-        self.status.resources.entry(resource).or_default().outdated = true;
+        self.status.resources.or_default(resource).outdated = true;
     }
 
     /// Records and reports the result of an operation.
@@ -333,13 +323,11 @@ impl Operations {
         // A monitor that waited for a suspended volume says nothing about its resource, and a stop
         // would hang, too. It runs again when the volume goes on.
         let waited = running.delayed && result.status == ExecStatus::Timeout;
-        if let Some(monitor) = self.monitors.get_mut(&key) {
-            monitor.due_ms = (!waited).then_some(me.now_ms() + spec.interval_ms);
-        }
+        self.monitors.schedule(&key, (!waited).then_some(me.now_ms() + spec.interval_ms));
         // A monitor's result is out of date if the monitor was cancelled, or another operation was
         // queued, while it ran.
         let outdated =
-            waited || !self.monitors.contains_key(&key) || self.queued.contains_key(&spec.resource);
+            waited || !self.monitors.contains(&key) || self.queued.contains_key(&spec.resource);
         let unasked = spec.interval_ms > 0 && tokens.is_empty();
         if !(unasked && (outdated || self.nothing_new(&result))) {
             self.report(me, &spec.node, tokens, result, out);

@@ -63,7 +63,7 @@ impl Replica {
         if !self.wrote || number <= me.state().checkpoint(volume) {
             return None;
         }
-        let (day0, record) = (me.state().cib.volume(volume)?.day0, me.state().volumes.get(volume)?);
+        let (day0, record) = (me.volume(volume)?.day0, me.state().volumes.get(volume)?);
         let checkpoint = Checkpoint { number, day0, epoch: record.epoch };
         (records.may_record(me, replicas, volume, &record.in_sync)
             && self.proposed != Some(checkpoint))
@@ -112,8 +112,7 @@ impl Checkpoints {
         let Some(replica) = self.replicas.get(volume) else { return Progress::Reached };
         let overdue = |(number, until): (u64, u64)| replica.stored < number && until <= me.now_ms();
         // Without a peer it gets no checkpoints, so no newer report can be on its way.
-        let alone =
-            me.state().cib.volume(volume).is_some_and(|v| v.replicas.len() <= replica.away + 1);
+        let alone = me.volume(volume).is_some_and(|v| v.replicas.len() <= replica.away + 1);
         if replica.primary || replica.stored >= me.state().checkpoint(volume) {
             Progress::Reached
         } else if alone || replica.awaited.is_some_and(overdue) {

@@ -156,13 +156,12 @@ impl Records {
             }
             return true;
         }
-        let mut all = true;
+        let (mut all, kept) = (true, self.local.len());
         for (volume, local) in self.local.clone() {
             let replicated = me.state().volumes.get(&volume).map_or(0, |r| r.epoch);
             if local.epoch <= replicated {
                 self.local.remove(&volume);
                 self.taken_from.remove(&volume);
-                self.keep(out);
             } else if self.waits_for_primary(cluster, &volume) {
                 all = false;
             } else if self.proposed.get(&volume) != Some(&local.epoch) {
@@ -170,6 +169,9 @@ impl Records {
                 let VolumeRecord { epoch, in_sync } = local;
                 out.propose(Command::VolumeInSync { volume, epoch, in_sync });
             }
+        }
+        if self.local.len() < kept {
+            self.keep(out);
         }
         all
     }

@@ -5,7 +5,7 @@
 
 use crate::event::VolumeSeen;
 use crate::local_node::LocalNode;
-use crm_core::cib::{Role, volume_of};
+use crm_core::cib::Role;
 use crm_core::status::NodeStatus;
 use std::collections::BTreeMap;
 
@@ -76,7 +76,7 @@ impl Replicas {
 
     /// Checks whether the replica here is one of three or more, and is not connected to a majority.
     pub(super) fn is_outnumbered(&self, me: &LocalNode, volume: &str) -> bool {
-        let Some(definition) = me.state().cib.volume(volume) else { return false };
+        let Some(definition) = me.volume(volume) else { return false };
         let all = definition.replicas.len();
         let connected = definition.replicas.iter().filter(|r| !self.is_away(volume, &r.node));
         all > 2 && connected.count() * 2 <= all
@@ -110,18 +110,9 @@ pub(super) fn recorded_disk<'a>(me: &'a LocalNode, volume: &str) -> Option<&'a S
     me.state().replicas.get(volume)?.disks.get(me.name())
 }
 
-/// Returns the resources that manage a volume.
-pub(super) fn managers(me: &LocalNode, volume: &str) -> Vec<String> {
-    let cib = &me.state().cib;
-    let primitives = cib.primitives().into_iter();
-    let managing =
-        primitives.filter(|p| volume_of(&p.agent.to_string(), |n| p.params.get(n)) == Some(volume));
-    managing.map(|p| p.id.clone()).collect()
-}
-
 /// Returns another node on which the volume is promoted, according to the log.
 pub(super) fn logged_primary(me: &LocalNode, volume: &str) -> Option<String> {
-    let managers = managers(me, volume);
+    let managers = me.managers(volume);
     let promoted = |status: &NodeStatus| {
         let role = |id: &String| status.resources.get(id).and_then(|history| history.role);
         managers.iter().any(|id| role(id) == Some(Role::Promoted))

@@ -273,6 +273,9 @@ pub enum Command {
     },
     /// Applies these commands as one: all of them, or none. At most one changes the configuration.
     All(Vec<Self>),
+    /// Applies these commands in their order, each by itself. All must be reports
+    /// ([`Self::is_report`]). One entry for many of them saves their syncs and round trips.
+    Reports(Vec<Self>),
     /// Changes the record of a job.
     Job(JobEntry),
     /// Records that a node has been a member without interruption for long enough
@@ -299,6 +302,22 @@ pub enum Command {
         /// Random id of the version.
         id: String,
     },
+}
+
+impl Command {
+    /// Returns whether this is one of the frequent reports of a node. They may be stale, but the
+    /// log never refuses one.
+    #[must_use]
+    pub const fn is_report(&self) -> bool {
+        matches!(
+            self,
+            Self::OpDone { .. }
+                | Self::MonitorCancelled { .. }
+                | Self::SetAttrs { .. }
+                | Self::VolumeInSync { .. }
+                | Self::VolumeCheckpoints { .. }
+        )
+    }
 }
 
 /// The result of applying a command.

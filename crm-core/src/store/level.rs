@@ -29,12 +29,15 @@ use crate::cib::{Cib, Resource};
 /// nothing, and certificates are compared with the reported ones. Operations of several steps are
 /// jobs in the log.
 ///
-/// 6: see [`LEVEL_OF_SESSIONS`].
+/// 6: see [`LEVEL_OF_SESSIONS`] and [`LEVEL_OF_REPORTS`].
 pub const LEVEL: u32 = 6;
 
 /// The feature level from which the data planes of all members talk in sessions. Volumes may then
 /// share a port, use several links and change their addresses, and encryption is required.
 pub const LEVEL_OF_SESSIONS: u32 = 6;
+
+/// The feature level from which one entry of the log may hold several reports.
+pub const LEVEL_OF_REPORTS: u32 = 6;
 
 impl Build {
     /// Returns the description of this build.
@@ -63,6 +66,8 @@ impl Command {
             )
         {
             LEVEL_OF_CHECKPOINTS
+        } else if matches!(self, Self::Reports(_)) {
+            LEVEL_OF_REPORTS
         } else if matches!(self, Self::Stopping { .. }) {
             super::voting::LEVEL_OF_STOPS
         } else if matches!(self, Self::Secret { .. }) {
@@ -312,5 +317,22 @@ mod tests {
         assert_eq!(state.apply(new.clone()), Outcome::Stale);
         told(&mut state, "delta", 2, 2);
         assert_eq!(state.may_propose(&new), Ok(()));
+    }
+
+    #[test]
+    fn reports_are_applied_each_by_itself_from_their_level() {
+        let set = |session, name: &str| {
+            let attrs = vec![(name.to_owned(), Some(String::new()))];
+            Command::SetAttrs { node: "alpha".to_owned(), session, attrs }
+        };
+        let reports = Command::Reports(vec![set(None, "a"), set(Some(9), "stale"), set(None, "b")]);
+        let mut state = State { level: 5, ..State::default() };
+        assert!(state.may_propose(&reports).is_err());
+        assert_eq!(state.apply(reports.clone()), Outcome::Stale);
+        state.level = LEVEL_OF_REPORTS;
+        let other = Command::Reports(vec![Command::Rename { name: "new".to_owned() }]);
+        assert_eq!(state.apply(other), Outcome::Stale);
+        assert_eq!(state.apply(reports), state.done());
+        assert_eq!(Vec::from_iter(state.status.nodes["alpha"].attrs.keys()), ["a", "b"]);
     }
 }

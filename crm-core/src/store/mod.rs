@@ -35,7 +35,7 @@ pub use crate::in_sync::VolumeRecord;
 pub use checkpoints::{BEHIND_PREFIX, LEVEL_OF_CHECKPOINTS};
 pub use command::{Command, Edit, JobEntry, Outcome, TrialStep};
 pub use jobs::{JOBS_KEPT, LEVEL_OF_JOBS};
-pub use level::{LEVEL, LEVEL_OF_SESSIONS};
+pub use level::{LEVEL, LEVEL_OF_REPORTS, LEVEL_OF_SESSIONS};
 pub use member_removal::NotRemoved;
 pub use records::{
     Build, Certificate, Checkpoint, Decision, Departed, Disarmed, FenceRequest, Fencing, Jobs,
@@ -76,6 +76,7 @@ impl State {
             }
             Command::Trial(step) => self.trial_step(step),
             Command::All(commands) => self.all(commands),
+            Command::Reports(reports) => self.reports(reports),
             Command::Job(entry) => self.job_entry(entry),
             Command::Ticket { name, ticket } => self.set_ticket(name, ticket),
             Command::Secret { file, id } => self.set_secret(file, id),
@@ -116,6 +117,17 @@ impl State {
                 self.done()
             }
         }
+    }
+
+    fn reports(&mut self, reports: Vec<Command>) -> Outcome {
+        if self.feature_level() < LEVEL_OF_REPORTS || !reports.iter().all(Command::is_report) {
+            return Outcome::Stale;
+        }
+        for report in reports {
+            // None can be refused, and a stale one is of no concern to the others.
+            self.apply(report);
+        }
+        self.done()
     }
 
     fn op_done(
@@ -259,7 +271,7 @@ impl State {
     ) -> Outcome {
         match self.status.nodes.get_mut(node) {
             Some(status) if status.session == session => {
-                let history = status.resources.entry(resource).or_default();
+                let history = status.resources.or_default(resource);
                 history.migrated_to = Some(target);
                 history.pending = Some(Pending { op: "migrate_to".to_owned(), interval_ms: 0 });
                 self.done()
@@ -317,7 +329,7 @@ impl State {
                 }
                 continue;
             }
-            forgotten.extend(status.resources.extract_if(.., |id, history| cleaned(id, history)));
+            forgotten.extend(status.resources.extract(cleaned));
         }
         for (id, history) in forgotten {
             self.status.look_again(&id, &history);

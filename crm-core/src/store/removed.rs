@@ -109,7 +109,7 @@ impl State {
     pub(super) fn other_agent(&self, wanted: &Cib) -> Option<String> {
         let runs = |id: &str| {
             let known = |node: &crate::status::NodeStatus| {
-                let numbered = node.resources.range(format!("{id}:")..format!("{id};"));
+                let numbered = node.resources.with_prefix(format!("{id}:"));
                 let mut all = numbered.map(|(_, history)| history).chain(node.resources.get(id));
                 all.any(|history| history.role.is_some_and(|role| role != Role::Stopped))
             };

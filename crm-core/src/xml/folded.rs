@@ -42,7 +42,7 @@ impl Document {
             }
             if let Some(status) = self.status.nodes.get_mut(&node.name) {
                 fold.fail_counts(&status.attrs, &mut found);
-                status.resources = found;
+                status.resources = found.into();
             }
         }
     }

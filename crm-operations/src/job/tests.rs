@@ -145,7 +145,7 @@ impl Cluster {
         };
         let node = self.state.status.nodes.get_mut(&spec.node).unwrap();
         node.attrs.insert("master-db-disk".to_owned(), "100".to_owned());
-        let history = node.resources.entry(spec.resource.clone()).or_default();
+        let history = node.resources.or_default(spec.resource.clone());
         history.role = Some(match spec.op.as_str() {
             "start" | "demote" => Role::Started,
             "promote" => Role::Promoted,

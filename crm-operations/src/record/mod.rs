@@ -167,7 +167,7 @@ pub(crate) fn begin(
 /// Returns the nodes on which a primitive is active. A lost node counts until it is fenced.
 pub(crate) fn active_on<'a>(state: &'a State, id: &str) -> Vec<&'a str> {
     let nodes = state.status.nodes.iter().filter(|(_, node)| {
-        let numbered = node.resources.range(format!("{id}:")..format!("{id};"));
+        let numbered = node.resources.with_prefix(format!("{id}:"));
         let mut all = numbered.map(|(_, history)| history).chain(node.resources.get(id));
         all.any(|history| history.role.is_some_and(|role| role != Role::Stopped))
     });

@@ -142,7 +142,7 @@ pub fn not_running(status: &StatusReply, resources: &[String]) -> Option<String>
 
 /// Records a failed start, which keeps a resource away from a node.
 fn fail_start(node: &mut NodeStatus, prim: &Prim<'_>, now_ms: u64) {
-    let history = node.resources.entry(prim.primitive.id.clone()).or_default();
+    let history = node.resources.or_default(prim.primitive.id.clone());
     (history.fail_count, history.start_failed) = (FAILED_FOR_GOOD, true);
     history.last_failure_ms = now_ms;
 }

@@ -225,7 +225,7 @@ impl World {
             reloadable: None,
             peer: spec.peer(),
         };
-        let history = self.node(&spec.node).resources.entry(spec.resource.clone()).or_default();
+        let history = self.node(&spec.node).resources.or_default(spec.resource.clone());
         history.pending = None;
         if matches!(spec.op.as_str(), "start" | "migrate_from") {
             history.params_md5 = None;

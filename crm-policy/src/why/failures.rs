@@ -23,7 +23,7 @@ fn all_of(facts: &Facts<'_>, primitive: &str) -> Vec<Failure> {
     }
     let mut out = Vec::new();
     for (node, status) in &facts.document.status.nodes {
-        for (key, history) in beginning_with(&status.resources, primitive) {
+        for (key, history) in status.resources.with_prefix(primitive.to_owned()) {
             let mine = same(key, primitive);
             if mine && (history.fail_count > 0 || history.failure.is_some()) {
                 out.push(failure(facts, node, key, history, timeout));

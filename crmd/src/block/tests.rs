@@ -203,3 +203,13 @@ async fn members_that_could_not_be_stored_are_sent_again() {
         assert_eq!(bed.order().await, Request::Members(Members::default()));
     }
 }
+
+#[tokio::test]
+async fn a_new_volume_is_the_only_one_to_be_defined() {
+    let mut bed = Bed::new(DiskState::UpToDate, |_| Some(Reply::Ok));
+    for number in 0..4 {
+        let spec = VolumeSpec { name: format!("r{number}"), force: false, ..forced() };
+        bed.wanted.send_modify(|wanted| wanted.specs.push(spec.clone()));
+        assert_eq!(bed.order().await, Request::Define(spec));
+    }
+}
