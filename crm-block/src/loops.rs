@@ -1,4 +1,4 @@
-//! The event loops of the node (ADR-0039). A few threads serve the devices, the disks, the sessions
+//! The event loops of the node (ADR-0040). A few threads serve the devices, the disks, the sessions
 //! and the timers of all volumes.
 //!
 //! A turn of a loop handles all descriptors that are ready, then the timers, and then the sources

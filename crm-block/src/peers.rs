@@ -1,4 +1,4 @@
-//! Connections between replicas (ADR-0040). The node with the smaller name calls, and the other one
+//! Connections between replicas (ADR-0041). The node with the smaller name calls, and the other one
 //! answers.
 //!
 //! All volumes of a lane share one session with each peer (`exchange.rs`). Its connections go to
