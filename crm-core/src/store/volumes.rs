@@ -349,7 +349,7 @@ mod tests {
         let named = |name: &str| Volume { name: name.to_owned(), port: 7789, ..volume(&["beta"]) };
         let cib = Cib { volumes: vec![named("a"), named("b")], ..Cib::default() };
         let defaults = |state: &State| Vec::from_iter(state.ports().defaults(&cib.volumes).take(2));
-        let mut state = state();
+        let mut state = State { level: LEVEL_OF_SESSIONS - 1, ..state() };
         assert!(state.refused_port(&cib).is_some_and(|why| why.contains("`b` uses port 7789")));
         assert_eq!(defaults(&state), [7790, 7791]);
         state.level = LEVEL_OF_SESSIONS;
