@@ -5,15 +5,17 @@ use super::load::{self, DEEP, Load, READ, SINGLE, STREAM, Sample};
 use super::report::{Goal, Report, ratios};
 use super::volume::{Daemons, Volume, privacy};
 use crate::bench::daemon::at;
+use crate::blockd::request;
 use crate::vm::{self, MACHINES, Play, Spare};
 use std::cell::RefCell;
 use std::fs;
 use std::path::Path;
 
-const SIZE: u64 = 32 * MIB;
+/// A slow disk is filled in a few seconds.
+const SIZE: u64 = 12 * MIB;
 const FAST: Spare = Spare { size: "64M", speed: None, requests: None };
-/// An emulated processor can serve several times as much.
-const SLOW: Spare = Spare { size: "64M", speed: Some(8 * MIB), requests: Some(200) };
+/// An emulated processor can write at least twice as much.
+const SLOW: Spare = Spare { size: "64M", speed: Some(3 * MIB), requests: Some(30) };
 /// For each limit: the disks of DRBD, of ublk and of NBD.
 const SPARES: [Spare; 6] = [FAST, FAST, FAST, SLOW, SLOW, SLOW];
 const LOADS: [Load; 4] = [SINGLE, DEEP, STREAM, READ];
@@ -23,6 +25,8 @@ struct Limit {
     name: &'static str,
     /// The names of the three disks in the machines.
     disks: [&'static str; 3],
+    /// The ports of ublk and of NBD.
+    ports: [u16; 2],
     encrypted: bool,
     /// The least share of DRBD's rate for each of [`LOADS`].
     goals: [f64; 4],
@@ -32,10 +36,17 @@ const LIMITS: [Limit; 2] = [
     Limit {
         name: "processor",
         disks: ["vdd", "vde", "vdf"],
+        ports: [7700, 7701],
         encrypted: false,
         goals: [1.0, 1.1, 0.9, 0.55],
     },
-    Limit { name: "disk", disks: ["vdg", "vdh", "vdi"], encrypted: true, goals: [0.95; 4] },
+    Limit {
+        name: "disk",
+        disks: ["vdg", "vdh", "vdi"],
+        ports: [7702, 7703],
+        encrypted: true,
+        goals: [0.95; 4],
+    },
 ];
 
 /// Runs both comparisons.
@@ -64,7 +75,7 @@ fn compare(
     let [theirs, ublk, nbd] = limit.disks;
     start_drbd(&mut play.borrow_mut(), theirs)?;
     let (mut names, mut devices) = (vec!["DRBD".to_owned()], vec!["/dev/drbd0".to_owned()]);
-    let ours = [("ublk", ublk, 7700), ("nbd", nbd, 7701)];
+    let ours = [("ublk", ublk, limit.ports[0]), ("nbd", nbd, limit.ports[1])];
     let ours = ours.map(|(front, disk, port)| Guests { play, front, disk, port });
     for guests in &ours {
         let (device, encrypted) = guests.start(bench, limit.encrypted)?;
@@ -91,7 +102,7 @@ fn compare(
     }
     // DRBD goes on alone when it loses its peer, and is much faster then.
     on_primary("cat /proc/drbd && grep -q 'cs:Connected .* ds:UpToDate/UpToDate' /proc/drbd")?;
-    play.borrow_mut().everywhere("drbdadm down r0")?;
+    play.borrow_mut().everywhere("drbdadm down r0 </dev/null")?;
     ours.iter().try_for_each(Guests::stop)
 }
 
@@ -135,11 +146,11 @@ impl Guests<'_> {
         Ok((device, encrypt && known))
     }
 
-    /// Ends the daemons, and waits until their port is free.
+    /// Takes the volume down, and ends the daemons.
     fn stop(&self) -> Result<(), String> {
-        let Self { play, disk, port, .. } = self;
-        let wait = format!("while ss -Hltn | grep -q :{port}; do sleep 0.2; done");
-        play.borrow_mut().everywhere(&format!("kill $(cat /run/{disk}/pid) && {wait}")).map(drop)
+        // The primary goes first, because its last flush needs the peer.
+        (0..self.count()).try_for_each(|node| self.order(node, &request("Down", VOLUME)))?;
+        self.play.borrow_mut().everywhere(&format!("kill $(cat /run/{}/pid)", self.disk)).map(drop)
     }
 }
 
