@@ -29,12 +29,8 @@ use crate::cib::{Cib, Resource};
 /// nothing, and certificates are compared with the reported ones. Operations of several steps are
 /// jobs in the log.
 ///
-/// 6: see [`LEVEL_OF_SESSIONS`] and [`LEVEL_OF_REPORTS`].
+/// 6: see [`super::LEVEL_OF_SESSIONS`] and [`LEVEL_OF_REPORTS`].
 pub const LEVEL: u32 = 6;
-
-/// The feature level from which the data planes of all members talk in sessions. Volumes may then
-/// share a port, use several links and change their addresses, and encryption is required.
-pub const LEVEL_OF_SESSIONS: u32 = 6;
 
 /// The feature level from which one entry of the log may hold several reports.
 pub const LEVEL_OF_REPORTS: u32 = 6;

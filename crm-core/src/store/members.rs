@@ -1,9 +1,9 @@
 //! Removal of members, their addresses and certificates, and disarming (ADR-0014, ADR-0015).
 
 use super::command::{Command, Outcome};
-use super::level::LEVEL_OF_SESSIONS;
 use super::records::{Certificate, Departed, Disarmed};
 use super::state::State;
+use super::volumes::LEVEL_OF_SESSIONS;
 use crate::cib::{Cib, Constraint, FencingTarget, Role, parse_bool};
 use crate::status::{NodeStatus, ResourceHistory};
 

@@ -35,7 +35,7 @@ pub use crate::in_sync::VolumeRecord;
 pub use checkpoints::{BEHIND_PREFIX, LEVEL_OF_CHECKPOINTS};
 pub use command::{Command, Edit, JobEntry, Outcome, TrialStep};
 pub use jobs::{JOBS_KEPT, LEVEL_OF_JOBS};
-pub use level::{LEVEL, LEVEL_OF_REPORTS, LEVEL_OF_SESSIONS};
+pub use level::{LEVEL, LEVEL_OF_REPORTS};
 pub use member_removal::NotRemoved;
 pub use records::{
     Build, Certificate, Checkpoint, Decision, Departed, Disarmed, FenceRequest, Fencing, Jobs,
@@ -43,6 +43,7 @@ pub use records::{
 };
 pub use secrets::LEVEL_OF_SECRETS;
 pub use state::{REVISIONS_KEPT, State};
+pub use volumes::LEVEL_OF_SESSIONS;
 
 impl State {
     /// Applies one command of the log.

@@ -3,12 +3,15 @@
 
 use super::LEVEL_OF_CHECKPOINTS;
 use super::command::Outcome;
-use super::level::LEVEL_OF_SESSIONS;
 use super::records::{Decision, Recovered, Replicas};
 use super::state::State;
 use crate::cib::{Cib, Ports, Volume};
 use crate::in_sync::VolumeRecord;
 use std::collections::BTreeSet;
+
+/// The feature level from which the data planes of all members talk in sessions. Volumes may then
+/// share a port, use several links and change their addresses, and encryption is required.
+pub const LEVEL_OF_SESSIONS: u32 = 6;
 
 /// The feature level from which the log keeps [`Replicas`].
 pub(super) const LEVEL_OF_REPLICAS: u32 = 2;
