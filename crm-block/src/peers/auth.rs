@@ -1,5 +1,5 @@
-//! Handshake of a connection without TLS: names both nodes, and proves on both sides that the shared
-//! key is known. A connection to an earlier build also names its volume.
+//! Handshake of a connection without TLS: names both nodes, and proves on both sides that the
+//! shared key is known. A connection to an earlier build also names its volume.
 //!
 //! The caller sends: magic, features, volume, its own name, the name of the called node, and a
 //! nonce. The called node replies with its features, a nonce and its proof. The caller then sends

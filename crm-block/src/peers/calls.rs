@@ -1,5 +1,5 @@
-//! The calling side of a session: keeps a connection on each link that a volume needs, and a channel
-//! for each volume.
+//! The calling side of a session: keeps a connection on each link that a volume needs, and a
+//! channel for each volume.
 
 use super::auth::AuthError;
 use super::doors::host_of;

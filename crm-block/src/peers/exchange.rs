@@ -1,5 +1,5 @@
-//! The session with one peer, on the event loop of its lane. [`crm_replica::session`] has the rules.
-//! This joins its paths to connections, and its channels to volumes.
+//! The session with one peer, on the event loop of its lane. [`crm_replica::session`] has the
+//! rules. This joins its paths to connections, and its channels to volumes.
 
 use super::calls::Calls;
 use super::doors::host_of;
@@ -213,7 +213,8 @@ impl Exchange {
         }
     }
 
-    /// Closes the connections that must not or need not stay, and brings calls and links up to date.
+    /// Closes the connections that must not or need not stay, and brings calls and links up to
+    /// date.
     fn look_over(&mut self) {
         let terms = self.roster.terms(&self.me, &self.node);
         let known = terms.keys.as_ref().map(|keys| &keys.theirs);

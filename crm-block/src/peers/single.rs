@@ -1,4 +1,5 @@
-//! A connection for a single volume: the outgoing queue with its writer thread, and the reading side.
+//! A connection for a single volume: the outgoing queue with its writer thread, and the reading
+//! side.
 
 use crate::aligned::AlignedBuf;
 use crate::carrier::Carrier;
@@ -104,8 +105,8 @@ impl Carrier for Outbox {
 }
 
 impl Outbox {
-    /// Closes the connection when the reader has ended. If [`Carrier::part`] is still waiting for the
-    /// first messages, the writer thread closes it after them.
+    /// Closes the connection when the reader has ended. If [`Carrier::part`] is still waiting for
+    /// the first messages, the writer thread closes it after them.
     pub(crate) fn heard_all(&self) {
         if !self.lock().parting {
             self.close();

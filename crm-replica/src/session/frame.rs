@@ -159,7 +159,8 @@ impl Envelope {
         Ok(Self { kind: b[0], name: b[1], word, got: long(8), channel: long(16), number: long(24) })
     }
 
-    /// Returns whether a message follows. Then use [`Self::with_message`], else [`Self::with_name`].
+    /// Returns whether a message follows. Then use [`Self::with_message`], else
+    /// [`Self::with_name`].
     #[must_use]
     pub fn has_message(&self) -> bool {
         self.kind == MESSAGE
