@@ -13,7 +13,7 @@ use crm_replica::event::Checked;
 use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
 /// Number of blocks that are pinned on a disk that has data and no pins.
@@ -31,6 +31,9 @@ pub(crate) struct Data {
     day0: u64,
     /// A flush for the metadata has failed. The kernel may report that only once.
     flush_failed: AtomicBool,
+    /// Number of flushes that have failed on an event loop and are not reported yet. Meanwhile no
+    /// other flush may succeed: the kernel has told the loss of its writes to one of those.
+    pub(crate) unreported: AtomicUsize,
 }
 
 /// Who reads, and so which blocks are taken.
@@ -70,7 +73,8 @@ fn split(range: &Range<u64>) -> [Range<u64>; 3] {
 
 impl Data {
     pub(crate) fn new(disk: Arc<Disk>, sums: Sums, day0: u64) -> Self {
-        Self { disk, sums, pins: RwLock::default(), day0, flush_failed: AtomicBool::new(false) }
+        let (pins, flush_failed, unreported) = Default::default();
+        Self { disk, sums, pins, day0, flush_failed, unreported }
     }
 
     pub(crate) fn pins(&self) -> Option<Arc<PinFile>> {
@@ -293,7 +297,11 @@ impl Data {
 
     fn flush_disk(&self) -> io::Result<()> {
         let began = self.sums.cache().now();
-        self.disk.flush().inspect_err(|_| self.flush_has_failed())?;
+        let alone = |()| match self.unreported.load(Ordering::SeqCst) {
+            0 => Ok(()),
+            _ => Err(io::Error::other("a flush beside this one has failed")),
+        };
+        self.disk.flush().and_then(alone).inspect_err(|_| self.flush_has_failed())?;
         self.sums.cache().flushed(began);
         Ok(())
     }

@@ -129,11 +129,9 @@ fn end(daemon: &Arc<Daemon>, signals: &SignalFd) -> io::Result<()> {
 /// still hot to the peers, and needs their newest checksums to tell damage from data.
 fn make_way(daemon: &Arc<Daemon>) -> io::Result<()> {
     reload_step(daemon, "empty activity logs", Daemon::quiesce);
-    reload_step(daemon, "the newest checksums", |daemon| {
-        ring::close_all();
-        daemon.store_hints();
-        daemon.let_devices_go();
-    });
+    reload_step(daemon, "the last requests to the disks", |_| ring::close_all());
+    reload_step(daemon, "the newest checksums", Daemon::store_hints);
+    reload_step(daemon, "the devices", Daemon::let_devices_go);
     SigSet::from(Signal::SIGHUP).thread_unblock()?;
     Ok(nix::sys::signal::raise(Signal::SIGHUP)?)
 }

@@ -84,7 +84,11 @@ pub(crate) fn close_all() {
     CLOSED.store(true, Ordering::SeqCst);
     let rings = || RINGS.iter().filter_map(OnceLock::get).flatten();
     while rings().any(|ring| ring.flying.load(Ordering::SeqCst) > 0) {
-        loops::wait_for_a_turn();
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "requests do not pay for an event at each end"
+        )]
+        std::thread::sleep(std::time::Duration::from_millis(1));
     }
 }
 

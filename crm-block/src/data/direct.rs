@@ -65,7 +65,8 @@ impl Data {
     /// Records a flush that has succeeded. Returns whether that can be reported.
     pub(crate) fn flushed(&self, began: u64) -> bool {
         // The kernel may have reported the loss of these writes to another flush.
-        let clean = !self.flush_failed.load(Ordering::Acquire);
+        let clean = self.unreported.load(Ordering::SeqCst) == 0
+            && !self.flush_failed.load(Ordering::Acquire);
         clean && self.sums.free_cache().map(|mut cache| cache.flushed(began)).is_some()
     }
 }

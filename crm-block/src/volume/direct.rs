@@ -14,6 +14,7 @@ use crm_replica::Event;
 use crm_replica::bitmap::{index, number};
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 impl Volume {
     /// Starts a job on the ring. Returns it if it needs a disk thread.
@@ -62,6 +63,7 @@ impl Volume {
             (_, Transfer::Flush | Transfer::Write { durable: true, .. }, Err(error))
                 if !is_passing(&error) =>
             {
+                data.unreported.fetch_add(1, Ordering::SeqCst);
                 return Some(Job::Unflushed { error, by: Box::new(job) });
             }
             _ => return Some(job),

@@ -12,6 +12,7 @@ use crm_replica::event::Read;
 use crm_replica::{Disk, Event, OpId, RequestId, Token};
 use std::io;
 use std::ops::Range;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -176,8 +177,10 @@ impl Volume {
         self.failed("flush", None, error);
         if let Job::Flush { token } = by {
             self.drive(self.lock(), Some(Event::Stored { token, ok: false }));
+            data.unreported.fetch_sub(1, Ordering::SeqCst);
         } else {
             data.fail_next_flush();
+            data.unreported.fetch_sub(1, Ordering::SeqCst);
             self.perform(by);
         }
     }

@@ -6,7 +6,7 @@ use super::client::Client;
 use super::in_flight::{InFlight, Reply};
 use super::request::{DISCONNECT, FLUSH, READ, REQUEST_BYTES, Request, TRIM, WRITE, WRITE_ZEROES};
 use crate::aligned::AlignedBuf;
-use crate::loops::{Interest, Lane, Next, Source, Why};
+use crate::loops::{self, Interest, Lane, Next, Source, Why};
 use crate::stream::{Inlet, fill};
 use nix::libc::{EINVAL, EIO, ENOMEM, ENOSPC, EOPNOTSUPP, EPERM};
 use std::io;
@@ -18,6 +18,8 @@ use std::sync::mpsc::channel;
 const MAX_IO: u32 = 32 << 20;
 /// No request is read while this many bytes of replies wait for the client.
 const MOST_WAITING: usize = 64 << 20;
+/// Pause between two looks at a client that has disconnected, in milliseconds.
+const LEAVING_MS: u64 = 2;
 const FLAG_FUA: u16 = 1;
 
 /// Server flags of `linux/nbd.h`: has-flags, flush, FUA, trim, write-zeroes.
@@ -58,6 +60,7 @@ pub(super) fn start(
         write: None,
         at: 0,
         interest: Interest::Read,
+        leaving: false,
         ended: Some(Box::new(ended)),
     });
     Ok(())
@@ -84,12 +87,15 @@ struct Server {
     /// Bytes of the header or the payload that have been read.
     at: usize,
     interest: Interest,
+    /// The client has disconnected. It still gets the replies to its open requests.
+    leaving: bool,
     ended: Option<Box<dyn FnOnce(End) + Send>>,
 }
 
 impl Source for Server {
     fn run(&mut self, why: Why) -> Next {
         let end = match self.turn(why) {
+            Ok(true) if self.leaving => return Next::Time(loops::now() + LEAVING_MS),
             Ok(true) => return Next::Nothing,
             Ok(false) => End::Disconnect,
             Err(error) => {
@@ -104,10 +110,17 @@ impl Source for Server {
 }
 
 impl Server {
-    /// Returns false when the client has disconnected.
+    /// Returns false when the client has disconnected and has all its replies.
     fn turn(&mut self, why: Why) -> io::Result<bool> {
-        if why != Why::Woken && self.interest != Interest::Write && !self.take_requests()? {
-            return Ok(false);
+        let reads = why != Why::Woken && self.interest != Interest::Write && !self.leaving;
+        if reads && !self.take_requests()? {
+            self.leaving = true;
+            self.client.handle.unwatch(&self.client.socket);
+        }
+        if self.leaving {
+            // Each open request holds the client.
+            let open = Arc::strong_count(&self.client) > 1;
+            return Ok(self.client.flush().is_ok_and(|waiting| open || waiting > 0));
         }
         let interest = match self.client.flush()? {
             0 => Interest::Read,

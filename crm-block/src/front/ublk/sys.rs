@@ -121,12 +121,14 @@ impl Queue {
         unsafe { BorrowedFd::borrow_raw(self.ring.as_raw_fd()) }
     }
 
-    /// Submits the queued commands.
+    /// Submits the queued commands. If the kernel is short of memory, it tries again: a queue that
+    /// ends leaves its device hanging.
     pub(super) fn submit(&mut self) -> io::Result<()> {
+        let passing = [nix::libc::EINTR, nix::libc::EAGAIN, nix::libc::ENOMEM].map(Some);
         while !self.ring.submission().is_empty() {
             match self.ring.submit() {
-                Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(error),
-                Ok(_) | Err(_) => {}
+                Err(error) if !passing.contains(&error.raw_os_error()) => return Err(error),
+                Ok(_) | Err(_) => std::thread::yield_now(),
             }
         }
         Ok(())

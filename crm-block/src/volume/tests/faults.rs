@@ -176,3 +176,12 @@ fn zeroing_with_fua_ends_when_it_is_durable() {
     node.volume.demote().unwrap();
     node.stop();
 }
+
+#[test]
+fn no_flush_succeeds_while_the_failure_of_another_is_on_its_way() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = single(dir.path());
+    ok(&node.write(0, 7, 8192));
+    node.volume.data().unwrap().unreported.store(1, std::sync::atomic::Ordering::SeqCst);
+    assert!(node.io(Io::Flush).recv_timeout(Duration::from_secs(20)).unwrap().is_err());
+}

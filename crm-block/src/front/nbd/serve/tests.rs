@@ -54,6 +54,19 @@ fn written_bytes_come_back_and_out_of_range_is_refused() {
     assert_eq!(thread.join().unwrap(), End::Disconnect);
 }
 
+#[test]
+fn a_read_before_a_disconnect_is_answered_whole() {
+    let (mut client, server) = UnixStream::pair().unwrap();
+    let target = Arc::new(MemTarget::new(1 << 20).unwrap());
+    let thread = std::thread::spawn(move || serve(&server, export(target, &Arc::default())));
+    client
+        .write_all(&[request(READ, 0, 0, 1 << 20), request(DISCONNECT, 0, 0, 0)].concat())
+        .unwrap();
+    assert_eq!(error_of(&mut client), 0);
+    client.read_exact(&mut vec![0; 1 << 20]).unwrap();
+    assert_eq!(thread.join().unwrap().unwrap(), End::Disconnect);
+}
+
 proptest::proptest! {
     #![proptest_config(proptest::prelude::ProptestConfig { failure_persistence: None, ..Default::default() })]
     #[test]
