@@ -43,7 +43,8 @@ pub struct Recorder {
 }
 
 impl Recorder {
-    /// Returns the changes to store. The first look finds only that the daemon has started.
+    /// Returns the changes to store. The first look finds only that the daemon has started, and
+    /// whether it has quorum already.
     pub fn look(&mut self, reply: &StatusReply) -> Vec<Change> {
         let mut changes = self.observer.look(reply);
         changes.retain(|change| sentence(change).is_some());
@@ -61,7 +62,11 @@ impl Recorder {
             time_ms: reply.now_ms,
         };
         let Some(known) = self.failures.replace(results.keys().cloned().collect()) else {
-            return vec![event(Kind::Daemon, &reply.me, "started".to_owned())];
+            // The quorum may have come before the first look, or only after it.
+            changes.retain(|c| c.name == "quorum" && c.kind == Kind::Cluster);
+            changes.retain(|c| c.state.as_deref() == Some("yes"));
+            changes.insert(0, event(Kind::Daemon, &reply.me, "started".to_owned()));
+            return changes;
         };
         let new = results.iter().filter(|(key, _)| !known.contains(key));
         let failures = new.map(|((node, resource, when_ms), result)| Change {
