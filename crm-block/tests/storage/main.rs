@@ -62,6 +62,6 @@ fn main() -> ExitCode {
         outages::the_status_tells_when_writes_to_the_only_disk_fail,
         size::nine_terabytes_of_holes_are_synced_with_little_space_and_memory,
         size::a_first_sync_goes_on_after_a_power_cut,
-        size::idle_volumes_take_two_threads_each,
+        size::idle_volumes_take_no_threads,
     ])
 }

@@ -58,7 +58,7 @@ pub(crate) fn a_first_sync_goes_on_after_a_power_cut() {
     });
 }
 
-pub(crate) fn idle_volumes_take_two_threads_each() {
+pub(crate) fn idle_volumes_take_no_threads() {
     const VOLUMES: u64 = 40;
     let [mut a] = nodes(Layout::Area, MIB);
     a.start();
@@ -70,7 +70,7 @@ pub(crate) fn idle_volumes_take_two_threads_each() {
     }
     a.kill_worker();
     assert!(a.status().up);
-    eventually("few threads", LIMIT, || worker_has(&a, "Threads:") < 2 * VOLUMES + 10);
+    eventually("few threads", LIMIT, || worker_has(&a, "Threads:") < VOLUMES);
     let limits = fs::read_to_string(format!("/proc/{}/limits", a.worker().unwrap())).unwrap();
     let files = limits.lines().find_map(|line| line.strip_prefix("Max open files")).unwrap();
     let mut numbers = files.split_whitespace();
