@@ -78,7 +78,7 @@ pub enum End {
     ByPeer,
     /// Its last path broke.
     Broken,
-    /// Its last path fell silent.
+    /// Its last path fell silent, or stood still before it broke.
     Silent,
 }
 
@@ -122,7 +122,9 @@ impl<M: Clone> Session<M> {
 
     /// Removes a path whose connection has ended.
     pub fn end_path(&mut self, now: u64, path: PathId) {
-        self.remove_path(now, path, End::Broken);
+        // The peer may have been the first to notice the silence.
+        let stood = self.paths.get(&path).is_some_and(|path| path.stands(now));
+        self.remove_path(now, path, if stood { End::Silent } else { End::Broken });
     }
 
     /// Notes that bytes have arrived on a path, even if they do not complete a frame.
@@ -138,6 +140,13 @@ impl<M: Clone> Session<M> {
     /// Returns the paths on which a channel sends while they work.
     pub fn paths_of(&self, channel: ChannelId) -> impl Iterator<Item = PathId> {
         self.channels.get(&channel).into_iter().flat_map(Channel::chosen)
+    }
+
+    /// Returns whether all paths of a channel stand still.
+    #[must_use]
+    pub fn stands(&self, now: u64, channel: ChannelId) -> bool {
+        let stands = |(id, _)| self.paths.get(&id).is_none_or(|path| path.stands(now));
+        self.channels.get(&channel).is_some_and(|channel| channel.uses().all(stands))
     }
 
     fn remove_path(&mut self, now: u64, id: PathId, end: End) {

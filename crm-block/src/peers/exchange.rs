@@ -310,6 +310,15 @@ impl Exchange {
     fn asked(&mut self, channel: ChannelId, path: PathId, name: &str, features: u32) {
         let encrypted = self.paths.get(&path).is_some_and(|path| path.keys.is_some());
         let allowed = encrypted || self.roster.terms(&self.me, &self.node).allow_plain();
+        // The caller has given up the channel before this one, maybe for a silence that has not
+        // lasted long enough here.
+        let silent = |(id, served): (&ChannelId, &Served)| {
+            (served.volume.name() == name && self.session.stands(self.now, *id)).then_some(*id)
+        };
+        if allowed && let Some(earlier) = self.channels.iter().find_map(silent) {
+            self.session.close(self.now, earlier);
+            self.forget(earlier, Ending::Silent);
+        }
         match self.roster.expected(name, &self.node) {
             Some(volume) if allowed && !self.roster.keeps_out(&volume, &self.node) => {
                 self.session.accept(channel, volume.features());

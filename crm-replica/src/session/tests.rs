@@ -298,3 +298,16 @@ fn a_silent_peer_is_given_up_sooner_when_its_heartbeats_have_stopped() {
         assert!(world.streams[CALLER].is_empty());
     }
 }
+
+#[test]
+fn a_silence_counts_although_the_peer_has_noticed_it_first() {
+    for (held, end) in [([false; 2], End::Broken), ([true, false], End::Silent)] {
+        let mut world = World::new(&[8]);
+        world.wires.get_mut(&PathId(0)).unwrap().held = held;
+        world.run(SILENCE_MS / 2);
+        let channel = world.streams[CALLER]["r0"].channel;
+        assert_eq!(world.sides[CALLER].stands(world.now, channel), end == End::Silent);
+        world.cut(CALLER, PathId(0));
+        assert_eq!(world.sides[CALLER].note(), Some(Note::Closed(channel, end)));
+    }
+}
