@@ -334,16 +334,27 @@ impl<D: Clone> Engine<D> {
         }
     }
 
+    /// Returns whether this replica, or one that it is connected to, has stored a checkpoint.
+    fn has_seen_a_primary(&self) -> bool {
+        let mut trails = self.peers.iter().filter_map(|p| p.theirs.as_ref()?.trail.as_ref());
+        self.head.progress.checkpoint != 0 || trails.any(|trail| trail.progress.checkpoint != 0)
+    }
+
     /// Stores the end of a round, on each replica that took part.
     pub(super) fn confirmed(&mut self, end: Confirmation) {
         let Confirmation { number, confirmed, filled, mask } = end;
+        let written = self.has_seen_a_primary();
         for q in self.others() {
             let at = usize::from(q);
             let gone = self.head.behind(at) || !self.established(q);
             let p = &mut self.peers[at];
-            if mask & q.bit() != 0 || (number != 0 && !gone) {
+            if number == 0 {
+                if q.is_in(mask) {
+                    p.recent.end_unnumbered(written);
+                }
+            } else if q.is_in(mask) || !gone {
                 p.recent.sealed = BlockSet::default();
-            } else if number != 0 {
+            } else {
                 p.bits.set_all(&p.recent.take());
             }
         }

@@ -2,6 +2,9 @@
 
 use crate::blocks::BlockSet;
 
+/// Largest number of blocks that are kept beyond a round without a number: 1 GiB.
+const KEPT: u64 = 1 << 18;
+
 /// The blocks that a peer got after its last confirmed checkpoint.
 #[derive(Debug, Default)]
 pub(super) struct Recent {
@@ -22,6 +25,14 @@ impl Recent {
             std::mem::swap(&mut self.sealed, &mut self.open);
         }
         self.sealed.absorb(&std::mem::take(&mut self.open));
+    }
+
+    /// Ends a round that has no number. A snapshot from before it looks like the present, so its
+    /// blocks stay. But a long resync has to be able to go on where it was.
+    pub(super) fn end_unnumbered(&mut self, ever_written: bool) {
+        if !ever_written || self.sealed.count() > KEPT {
+            self.sealed = BlockSet::default();
+        }
     }
 
     /// Removes all blocks, and returns them.

@@ -171,9 +171,6 @@ impl<D: Clone> Engine<D> {
         }
         p.sync = Sync::Target { done: true };
         p.bits.clear(0, u64::MAX);
-        if !p.primary {
-            p.recent.take();
-        }
         let (conn, compared) = (p.conn, p.compared);
         if compared {
             self.al.same_as(peer);

@@ -48,6 +48,22 @@ fn a_snapshot_that_lacks_only_the_last_write_is_made_equal_too() {
 }
 
 #[test]
+fn a_resync_without_a_primary_does_not_hide_a_snapshot() {
+    for restored in [0, 1] {
+        let (mut stage, snapshot, _) = written_after_a_snapshot_of(restored, 0);
+        stage.kill(0);
+        stage.start(0);
+        stage.mend();
+        stage.assert_in_sync();
+        stage.kill(restored);
+        stage.restore(restored, snapshot);
+        stage.start(restored);
+        stage.mend();
+        stage.assert_in_sync();
+    }
+}
+
+#[test]
 fn a_new_process_does_not_hide_that_its_machine_has_booted() {
     let (mut stage, snapshot, _) = written_after_a_snapshot_of(0, 0);
     stage.kill(0);
