@@ -28,6 +28,10 @@ const TERM_GRACE_MIN: Duration = Duration::from_millis(200);
 /// pipes.
 const PIPE_GRACE: Duration = Duration::from_millis(200);
 
+/// The last argument of a native agent that has to enter a session. Its limit of open files
+/// follows.
+const SESSION: &str = "--session=";
+
 /// The limit of open files with which this process was started, if it has raised it since.
 static FILES_AT_START: OnceLock<rlimit> = OnceLock::new();
 
@@ -86,16 +90,49 @@ pub async fn run(job: &Job, limit: Duration) -> Outcome {
 
 /// Like [`run`], with `input` on stdin. The input may contain passwords and is never logged.
 pub async fn run_with(job: &Job, input: String, limit: Duration) -> Outcome {
+    let mut command = prepare(job, !input.is_empty());
+    sys::own_session(&mut command, FILES_AT_START.get().copied());
+    watch(job, command, input, limit).await
+}
+
+/// Like [`run`], for a native agent. It enters its session by itself ([`enter_session`]), so the
+/// daemon need not fork. With many resources, copying its page tables costs more than the agent.
+pub(crate) async fn run_native(job: &Job, limit: Duration) -> Outcome {
+    let mut command = prepare(job, false);
+    let files = FILES_AT_START.get().map(|files| files.rlim_cur.to_string());
+    command.arg(format!("{SESSION}{}", files.unwrap_or_default()));
+    watch(job, command, String::new(), limit).await
+}
+
+/// Enters a new session if [`run_native`] has started this process.
+pub(crate) fn enter_session() -> io::Result<()> {
+    let last = std::env::args_os().last().unwrap_or_default();
+    let Some(files) = last.to_str().and_then(|last| last.strip_prefix(SESSION)) else {
+        return Ok(());
+    };
+    let (_, rlim_max) = getrlimit(Resource::RLIMIT_NOFILE)?;
+    sys::enter_session(files.parse().ok().map(|rlim_cur| rlimit { rlim_cur, rlim_max }))
+}
+
+fn prepare(job: &Job, has_input: bool) -> std::process::Command {
     let mut command = std::process::Command::new(&job.program);
     command
         .args(&job.args)
         .env_clear()
         .envs(&job.env)
         .current_dir("/")
-        .stdin(if input.is_empty() { Stdio::null() } else { Stdio::piped() })
+        .stdin(if has_input { Stdio::piped() } else { Stdio::null() })
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());
-    sys::own_session(&mut command, FILES_AT_START.get().copied());
+    command
+}
+
+async fn watch(
+    job: &Job,
+    command: std::process::Command,
+    input: String,
+    limit: Duration,
+) -> Outcome {
     let mut child = match tokio::process::Command::from(command).spawn() {
         Ok(child) => child,
         Err(error) => {
@@ -121,6 +158,10 @@ pub async fn run_with(job: &Job, input: String, limit: Duration) -> Outcome {
             () = out.read(), if out.open() => {}
             () = err.read(), if err.open() => {}
             () = sleep_until(until) => {
+                // A native agent has no group before it has entered its session.
+                if phase == Phase::Asked && let Err(error) = child.start_kill() {
+                    tracing::warn!(%error, "kill a process");
+                }
                 let Some(next) = escalate(phase, group, limit) else { break None };
                 (phase, until) = next;
             }

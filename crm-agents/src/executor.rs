@@ -18,6 +18,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+/// The first argument of a native agent. Scripts get an action there.
+const NATIVE: &str = "agent";
+
 /// Directory of Debian's OCF agents.
 const OCF_ROOT: &str = "/usr/lib/ocf";
 /// Pause before a program is started again that the system had no room for.
@@ -235,7 +238,7 @@ impl Executor {
             let program = self.config.self_exe.display().to_string();
             return Ok(Job {
                 program,
-                args: vec!["agent".to_owned(), name, spec.op.clone()],
+                args: vec![NATIVE.to_owned(), name, spec.op.clone()],
                 env,
                 leashed: false,
             });
@@ -346,7 +349,9 @@ async fn run_job(job: &Job, limit: Duration) -> Outcome {
     let until = Instant::now() + limit;
     loop {
         let left = until.saturating_duration_since(Instant::now());
-        let outcome = exec::run(job, left).await;
+        let native = job.args.first().is_some_and(|first| first == NATIVE);
+        let outcome =
+            if native { exec::run_native(job, left).await } else { exec::run(job, left).await };
         let short = matches!(&outcome.ended, Ended::NotStarted(e) if verdict::is_shortage(e));
         if !short || left < PAUSE {
             return outcome;

@@ -8,31 +8,35 @@ use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-/// Makes the child the leader of its own session, with default nice and OOM values, because the
+/// Makes this process the leader of its own session, with default nice and OOM values, because the
 /// daemon's own may differ. `files` is its limit of open files, if the daemon has raised its own.
 /// Sets no parent-death signal: if the daemon dies, a running stop operation continues.
+pub(crate) fn enter_session(files: Option<libc::rlimit>) -> io::Result<()> {
+    // SAFETY: the pointers are valid during the calls.
+    unsafe {
+        if libc::setsid() == -1 {
+            return Err(io::Error::last_os_error());
+        }
+        if let Some(files) = &files {
+            libc::setrlimit(libc::RLIMIT_NOFILE, files);
+        }
+        // An ordinary user may not be allowed to change them. It then keeps the daemon's values.
+        libc::setpriority(libc::PRIO_PROCESS, 0, 0);
+        let fd = libc::open(c"/proc/self/oom_score_adj".as_ptr(), libc::O_WRONLY | libc::O_CLOEXEC);
+        if fd >= 0 {
+            libc::write(fd, c"0".as_ptr().cast(), 1);
+            libc::close(fd);
+        }
+    }
+    Ok(())
+}
+
+/// Has the child call [`enter_session`] before its program starts.
 pub(crate) fn own_session(command: &mut Command, files: Option<libc::rlimit>) {
     // SAFETY: between fork and exec only async-signal-safe calls are made: setsid, setpriority,
     // setrlimit, open, write, close.
     unsafe {
-        command.pre_exec(move || {
-            if libc::setsid() == -1 {
-                return Err(io::Error::last_os_error());
-            }
-            if let Some(files) = &files {
-                libc::setrlimit(libc::RLIMIT_NOFILE, files);
-            }
-            // An ordinary user may not be allowed to change them. The child then keeps the daemon's
-            // values.
-            libc::setpriority(libc::PRIO_PROCESS, 0, 0);
-            let path = c"/proc/self/oom_score_adj";
-            let fd = libc::open(path.as_ptr(), libc::O_WRONLY | libc::O_CLOEXEC);
-            if fd >= 0 {
-                libc::write(fd, c"0".as_ptr().cast(), 1);
-                libc::close(fd);
-            }
-            Ok(())
-        });
+        command.pre_exec(move || enter_session(files));
     }
 }
 

@@ -131,6 +131,10 @@ pub(crate) fn find(name: &str) -> Option<&'static Agent> {
 /// Runs one action of a native agent; `agent` is `ocf:crm:NAME` or `NAME`.
 #[must_use]
 pub fn main(agent: &str, action: &str) -> ExitCode {
+    if let Err(error) = crate::exec::enter_session() {
+        context::say(&format!("cannot enter a new session: {error}"));
+        return exit(rc::ERR_GENERIC);
+    }
     let name = agent.rsplit(':').next().unwrap_or_default();
     let Some(found) = find(name) else {
         context::say(&format!("there is no native agent called `{agent}`"));
