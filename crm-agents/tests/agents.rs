@@ -551,6 +551,25 @@ fn a_held_file_system_names_its_holder_or_ends_it() {
 }
 
 #[test]
+fn a_stop_waits_for_a_holder_that_cannot_be_seen() {
+    if !inside("a_stop_waits_for_a_holder_that_cannot_be_seen") {
+        return;
+    }
+    let mut world = World::new();
+    let device = world.loop_device();
+    let point = world.path("mnt").display().to_string();
+    let params = [("device", device.as_str()), ("directory", &point), ("fstype", "ext4")];
+    let fs = Resource::new(&world, true, "ocf:crm:Filesystem", &params);
+    fs.expect("start", rc::OK);
+    let inner = sh(&format!("truncate -s 1M {point}/file; losetup -f --show {point}/file"));
+    let late = format!("sleep 1; losetup -d {inner}");
+    let mut release = Command::new("sh").args(["-c", &late]).spawn().unwrap();
+    let stopped = fs.run("stop");
+    assert!(release.wait().unwrap().success());
+    assert_eq!(stopped.rc, rc::OK, "{stopped:?}");
+}
+
+#[test]
 fn addresses_come_and_go_and_are_announced() {
     if !inside("addresses_come_and_go_and_are_announced") {
         return;

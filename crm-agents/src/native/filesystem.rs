@@ -17,8 +17,8 @@ use std::time::Duration;
 
 /// How long to wait after each signal for the processes that hold a mount.
 const LEAVE: Duration = Duration::from_secs(2);
-/// Number of rounds of signals before an unmount is given up.
-const ROUNDS: u32 = 3;
+/// Pause before a busy mount without a known holder is tried again, in milliseconds.
+const AGAIN_MS: u8 = 100;
 
 /// The agent.
 pub(super) static AGENT: Agent = Agent {
@@ -217,11 +217,12 @@ fn stop(context: &Context, wanted: &Parameters) -> Result<i32, Failure> {
     Ok(rc::OK)
 }
 
-/// Unmounts. If the mount is busy, sends SIGTERM to the processes that hold it, then SIGKILL, and
-/// finally fails with their names.
+/// Unmounts. If the mount is busy, sends SIGTERM to the processes that hold it, then SIGKILL. Fails
+/// with their names when the time is up. A holder may be invisible: the last thread of a killed
+/// process keeps its files until a slow disk has answered.
 fn unmount(context: &Context, mount: &mounts::Mount, may_kill: bool) -> Result<(), Failure> {
-    let mut found = Vec::new();
-    for round in 0..=ROUNDS {
+    let mut signal = Signal::SIGTERM;
+    loop {
         match umount2(&mount.target, MntFlags::empty()) {
             // It is not mounted any more.
             Ok(()) | Err(nix::errno::Errno::EINVAL | nix::errno::Errno::ENOENT) => return Ok(()),
@@ -230,14 +231,17 @@ fn unmount(context: &Context, mount: &mounts::Mount, may_kill: bool) -> Result<(
                 return Err(Failure::io(&format!("unmount {}", mount.target.display()), &error));
             }
         }
-        found = holders::of_mount(mount);
-        if !may_kill {
-            break;
+        let found = holders::of_mount(mount);
+        if !may_kill || context.left().is_zero() {
+            return Err(busy(&mount.target, &found));
         }
-        let signal = if round == 0 { Signal::SIGTERM } else { Signal::SIGKILL };
-        holders::send_away(&found, signal, LEAVE.min(context.left()));
+        if found.is_empty() {
+            nix::poll::poll(&mut [], AGAIN_MS).map_err(|e| Failure::io("wait", &e))?;
+        } else {
+            holders::send_away(&found, signal, LEAVE.min(context.left()));
+            signal = Signal::SIGKILL;
+        }
     }
-    Err(busy(&mount.target, &found))
 }
 
 fn busy(directory: &Path, found: &[holders::Holder]) -> Failure {
