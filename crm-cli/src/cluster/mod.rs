@@ -218,7 +218,7 @@ fn links(status: &StatusReply) -> String {
     let titles = ["LINK TO", "NO", "ADDRESS", "STATE", "RTT", "LAST HEARD", ""];
     let mut rows = vec![titles.map(str::to_owned).to_vec()];
     for (name, line) in &status.nodes {
-        for (number, link) in line.links.iter().enumerate() {
+        for (number, link) in (1..).zip(&line.links) {
             let state = if link.up { "up" } else { "DOWN" };
             let rtt = link.rtt_us.filter(|_| link.up).map_or_else(|| "-".to_owned(), millis);
             let heard = link.heard_ms_ago.map_or_else(|| "never".to_owned(), ago);
@@ -323,8 +323,8 @@ mod tests {
         let (_, links) = shown.split_once("\n\n").unwrap();
         let want = "\
 LINK TO  NO  ADDRESS        STATE  RTT      LAST HEARD
-delta    0   10.0.0.2:7631  DOWN   -        never
-delta    1   10.0.1.2:7631  up     1.23 ms  0.1 s ago   in use
+delta    1   10.0.0.2:7631  DOWN   -        never
+delta    2   10.0.1.2:7631  up     1.23 ms  0.1 s ago   in use
 ";
         assert_eq!(links, want);
         let members = &json(&status)["members"];

@@ -12,6 +12,16 @@ const PAGES: [(&str, &str); 3] = [
     ("attribute", include_str!("../../../docs/reference/attributes.md")),
 ];
 
+/// Replaces each link of a text from the manual by its words.
+pub(super) fn without_links(text: &str) -> String {
+    let plain = || {
+        let (front, rest) = text.split_once("](")?;
+        let ((before, words), (_, after)) = (front.rsplit_once('[')?, rest.split_once(')')?);
+        Some(format!("{before}{words}{}", without_links(after)))
+    };
+    plain().unwrap_or_else(|| text.to_owned())
+}
+
 /// Returns the name, the kind and the description of everything that can be explained.
 fn entries() -> Vec<(String, &'static str, String)> {
     let fields = crm_core::yaml::fields().into_iter();
@@ -24,7 +34,9 @@ fn entries() -> Vec<(String, &'static str, String)> {
             for mut cells in rows.skip(1) {
                 let names = cells.next().unwrap_or_default().split(", ");
                 let lines = heads.iter().zip(cells).filter(|(_, cell)| !cell.is_empty());
-                let about: String = lines.map(|(head, cell)| format!("{head}: {cell}\n")).collect();
+                let about: String = lines
+                    .map(|(head, cell)| format!("{head}: {}\n", without_links(cell)))
+                    .collect();
                 out.extend(names.map(|name| (name.replace('`', ""), kind, about.clone())));
             }
         }
