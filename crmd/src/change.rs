@@ -95,6 +95,10 @@ impl Client {
                     self.has_hope().await?;
                     new_leadership(&self.handle).await;
                 }
+                Err(error @ ProposeError::Invalid { .. }) => {
+                    return Err(Refusal::new(Code::Unavailable, error.to_string())
+                        .remedy("see `crm cluster status`"));
+                }
                 Err(error) => {
                     let status = self.ask_daemon(Request::Status).await;
                     return Err(
