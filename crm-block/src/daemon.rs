@@ -356,6 +356,7 @@ impl Daemon {
             resync_rate,
             metadata_in_files,
             skip_flushes,
+            max_lag: new.max_lag,
             ..old.clone()
         };
         if tuned == *new {

@@ -339,6 +339,7 @@ pub(crate) fn config(spec: &VolumeSpec) -> Result<Config, String> {
         assume_clean: spec.assume_clean,
         recorded: spec.recorded,
         free: mask(spec, |r| r.node.is_empty()),
+        far: mask(spec, |r| spec.far.contains(&r.node)),
         ..plain_config(spec.day0)
     })
 }
@@ -353,6 +354,7 @@ pub(crate) const fn plain_config(day0: u64) -> Config {
         assume_clean: false,
         recorded: false,
         free: 0,
+        far: 0,
         renewed: 0,
         hot: crm_replica::activity::MOST_HOT,
         widening: crm_replica::Widening::USUAL,

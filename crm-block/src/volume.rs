@@ -110,9 +110,10 @@ impl std::fmt::Debug for Volume {
     }
 }
 
-/// Returns how many blocks per second a resync may copy; `None` = no limit.
-fn resync_limit(spec: &VolumeSpec) -> Option<u64> {
-    spec.resync_rate.map(|bytes| bytes / bitmap::BLOCK)
+/// Gives the state machine the limits of a definition.
+fn set_limits(engine: &mut Engine<Buffer>, spec: &VolumeSpec) {
+    engine.set_resync_limit(spec.resync_rate.map(|bytes| bytes / bitmap::BLOCK));
+    engine.set_most_lag(spec.max_lag.unwrap_or(crm_replica::MOST_LAG));
 }
 
 impl Volume {
@@ -126,7 +127,7 @@ impl Volume {
         let Attachment { data, ledger, config, stored } = attachment;
         let (wanted, spec) = (spec.clone(), VolumeSpec { size_bytes: config.size, ..spec });
         let mut engine = Engine::start(config, stored, places.resume(&spec.name)?, random()?, 0);
-        engine.set_resync_limit(resync_limit(&spec));
+        set_limits(&mut engine, &spec);
         let (volume, pages) = (&spec.name, engine.damaged_pages());
         if pages > 0 {
             tracing::warn!(volume, pages, "damaged bitmap pages: their blocks are copied again");

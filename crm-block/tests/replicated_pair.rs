@@ -47,7 +47,8 @@ fn able() -> bool {
     able
 }
 
-const TESTS: [common::Test; 10] = [
+const TESTS: [common::Test; 11] = [
+    ("the_released_build_is_a_peer_until_its_upgrade", the_released_build_is_a_peer),
     ("a_primary_tries_a_silent_peer_less_often", a_primary_tries_a_silent_peer_less_often),
     ("a_worker_that_hangs_is_replaced", a_worker_that_hangs_is_replaced),
     ("a_peer_behind_a_wrong_mtu_is_not_met", a_peer_behind_a_wrong_mtu_is_not_met),
@@ -254,6 +255,8 @@ fn specs(dir: &Path, device: &str) -> Vec<VolumeSpec> {
         force: false,
         metadata_in_files: false,
         skip_flushes: false,
+        far: [].into(),
+        max_lag: None,
     };
     names.iter().map(spec).collect()
 }
@@ -617,6 +620,59 @@ fn a_primary_tries_a_silent_peer_less_often() {
         scope.spawn(|| test(0));
         test(1);
     });
+}
+
+/// Unpacks the build of commit 8f64f37, if it lies beside that of `CRM_RELEASED`.
+fn released(dir: &Path) -> Option<PathBuf> {
+    let first = PathBuf::from(std::env::var_os("CRM_RELEASED").unwrap_or_default());
+    let packed = first.with_file_name("../8f64f37/crm-x86_64.xz");
+    if !packed.exists() {
+        eprintln!("SKIPPED: the released build is not in {}", packed.display());
+        return None;
+    }
+    let program = dir.join("crm");
+    fs::write(&program, common::run("xz", &[Path::new("-dc"), &packed]).stdout).unwrap();
+    common::must("chmod", &[Path::new("+x"), &program]);
+    Some(program)
+}
+
+fn the_released_build_is_a_peer() {
+    let place = tempfile::tempdir_in("/var/tmp").unwrap();
+    let Some(program) = able().then(|| released(place.path())).flatten() else { return };
+    let line = format!("exec {} blockd", program.display());
+    // The old build calls, and is called.
+    for old in [0, 1] {
+        let dir = tempfile::tempdir_in("/var/tmp").unwrap();
+        let specs = specs(dir.path(), &format!("{}/dev", dir.path().display()));
+        let start = |at: usize, through: &[&str]| {
+            let spec = VolumeSpec { metadata_in_files: true, ..specs[at].clone() };
+            Daemon::with_log(dir.path(), through, &spec)
+        };
+        let (before, new) = (start(old, &["sh", "-c", &line]), start(1 - old, &["env"]));
+        let write = |daemon: &Daemon, at: usize, byte: u8| {
+            daemon.wait_in_sync();
+            daemon.must(&Request::Promote { volume: "v".into(), lost: vec![] });
+            let file = OpenOptions::new().write(true).open(&specs[at].device).unwrap();
+            file.write_all_at(&[byte; 1 << 16], 0).and_then(|()| file.sync_all()).unwrap();
+            drop(file);
+            for replica in &specs[0].replicas {
+                let mut read = vec![0; 1 << 16];
+                File::open(&replica.disk).unwrap().read_exact_at(&mut read, 0).unwrap();
+                assert!(read.iter().all(|got| *got == byte), "{} lacks {byte}", replica.node);
+            }
+            daemon.must(&Request::Demote { volume: "v".into() });
+        };
+        write(&new, 1 - old, 1);
+        before.wait("the demotion", |status| !status.peers[0].primary);
+        write(&before, old, 2);
+        new.wait("the demotion", |status| !status.peers[0].primary);
+        drop(before);
+        let after = start(old, &["env"]);
+        after.wait_in_sync();
+        assert_eq!(after.status().peers[0].resynced_bytes, 0);
+        write(&after, old, 3);
+        assert_eq!(new.status().peers[0].links.len(), 1, "they have a session now");
+    }
 }
 
 fn a_refused_peer_is_logged_once() {

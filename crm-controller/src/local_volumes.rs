@@ -124,6 +124,8 @@ fn spec(state: &State, volume: &Volume, me: &str) -> VolumeSpec {
         force: known.taken.contains(me),
         metadata_in_files: state.feature_level() < LEVEL_OF_CHECKPOINTS,
         skip_flushes: state.cib.properties.flag("skip-flushes") == Some(true),
+        far: volume.far.clone(),
+        max_lag: state.cib.properties.get("max-lag").and_then(parse_size),
     }
 }
 
@@ -156,6 +158,7 @@ mod tests {
             day0: 7,
             assume_clean: true,
             small_sectors: false,
+            far: BTreeSet::new(),
         });
         state
     }

@@ -190,7 +190,7 @@ impl Volumes {
         // Its reports of peers in sync may be out of date, because others may have continued
         // since. With two replicas they are still valid: the other node cannot continue without
         // leaving this one behind, which ends the connection.
-        if me.volume(volume).is_none_or(|v| v.replicas.len() > 2) {
+        if me.volume(volume).is_none_or(|v| v.near().count() > 2) {
             self.back.remove(volume);
         }
     }
@@ -215,6 +215,8 @@ impl Volumes {
     fn score_undecided(&self, cluster: &mut Cluster, out: &mut Outbox) {
         for VolumeSeen { name, away, without_data, .. } in self.replicas.undecided() {
             let me = &cluster.me;
+            let far = me.volume(name).map(|volume| volume.far.clone()).unwrap_or_default();
+            let (away, without_data) = (away - &far, without_data - &far);
             let vouched = me.quorate()
                 && self.is_in_sync(me, name)
                 && self.has_every_write(me, name)
@@ -411,8 +413,8 @@ impl Volumes {
     fn record_peers(&mut self, cluster: &Cluster, out: &mut Outbox) {
         let me = &cluster.me;
         for (volume, mut peers) in self.back.clone() {
-            let replicas = me.volume(&volume).map(|v| v.replicas.as_slice());
-            let stays = |n: &String| replicas.unwrap_or_default().iter().any(|r| r.node == *n);
+            let definition = me.volume(&volume);
+            let stays = |n: &String| definition.is_some_and(|v| v.near().any(|r| r.node == *n));
             peers.retain(stays);
             self.back.insert(volume.clone(), peers);
             let peers = self.peers_back(me, &volume);

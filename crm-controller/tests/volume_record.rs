@@ -32,6 +32,7 @@ fn state(nodes: &[&str]) -> State {
         day0: 1,
         assume_clean: true,
         small_sectors: false,
+        far: [].into(),
     };
     let cib = Cib { nodes: state.cib.nodes.clone(), volumes: vec![volume], ..Cib::default() };
     let (author, message) = ("test".to_owned(), "load".to_owned());
@@ -338,11 +339,15 @@ fn a_former_primary_that_says_nothing_is_not_waited_for_for_ever() {
 
 /// Orders alpha to promote its replica. Returns the records that it proposes for that.
 fn promote(alpha: &mut Alpha) -> Vec<(u64, BTreeSet<String>)> {
+    order(alpha, "promote", 1)
+}
+
+fn order(alpha: &mut Alpha, op: &str, action: u32) -> Vec<(u64, BTreeSet<String>)> {
     let spec = OpSpec {
         node: "alpha".to_owned(),
         resource: "drbd".to_owned(),
         agent: "ocf:crm:volume".to_owned(),
-        op: "promote".to_owned(),
+        op: op.to_owned(),
         interval_ms: 0,
         timeout_ms: 1000,
         expected_rc: 0,
@@ -350,8 +355,18 @@ fn promote(alpha: &mut Alpha) -> Vec<(u64, BTreeSet<String>)> {
         digest: 0,
     };
     let (session, work) = (alpha.session, ActionKind::Op(Box::new(spec)));
-    let token = Token { term: 1, plan: 1, action: 1 };
+    let token = Token { term: 1, plan: 1, action };
     alpha.happens(Event::Ordered { reply: 1, session, token, work }).1
+}
+
+#[test]
+fn a_notification_does_not_wait_for_a_monitor_that_hangs() {
+    let mut alpha = Alpha::new(&state(&["alpha", "delta"]));
+    order(&mut alpha, "monitor", 1);
+    order(&mut alpha, "notify", 2);
+    let told = |c: &Command| matches!(c, Command::OpDone { result, .. } if result.op == "notify");
+    assert!(alpha.proposed.iter().any(told) && alpha.failures.is_empty(), "{:?}", alpha.proposed);
+    assert_eq!(Vec::from_iter(alpha.begun.iter().map(|spec| &*spec.op)), ["monitor"]);
 }
 
 /// Orders a promotion while delta is away. The record has to leave delta behind first.

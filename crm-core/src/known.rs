@@ -147,6 +147,7 @@ pub(crate) const PROPERTIES: &[&str] = &[
     "priority-fencing-delay",
     "remove-after-stop",
     "resync-rate",
+    "max-lag",
     "shutdown-escalation",
     "shutdown-lock",
     "shutdown-lock-limit",

@@ -62,6 +62,9 @@ pub enum Operation {
         volume: String,
         /// The place of the replica.
         replica: Replica,
+        /// The replica is far.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        far: bool,
     },
     /// Removes a replica from a volume.
     RemoveReplica {

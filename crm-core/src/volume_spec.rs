@@ -2,7 +2,7 @@
 //! `crm_proto::block::Request::Define`, and blockd stores it as JSON.
 
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 /// One replica as the data plane needs it.
@@ -64,6 +64,12 @@ pub struct VolumeSpec {
     /// The disks keep their cache over a power cut, so they are never flushed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skip_flushes: bool,
+    /// The nodes whose replica is far.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub far: BTreeSet<String>,
+    /// Bytes of answered writes that a connected far replica may lack; `None` = the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_lag: Option<u64>,
 }
 
 impl ReplicaSpec {

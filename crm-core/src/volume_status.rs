@@ -63,6 +63,18 @@ pub struct PeerStatus {
     /// The links to the peer, while it is connected.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub links: Vec<LinkStatus>,
+    /// What a far replica lacks, while it is connected to this primary.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lag: Option<Lag>,
+}
+
+/// The writes that the application has been answered for, and that a far replica still lacks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lag {
+    /// Their bytes.
+    pub bytes: u64,
+    /// The age of the oldest one in milliseconds.
+    pub ms: u64,
 }
 
 /// One network link between two replicas.
@@ -145,6 +157,9 @@ pub struct ReplicaReport {
     /// Links that are down while another one to the same peer works: the peer, and its host.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub links_down: Vec<(String, String)>,
+    /// Of a far replica: the up-to-date peers that it is connected to.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sources: Vec<String>,
 }
 
 impl ReplicaReport {
@@ -164,6 +179,7 @@ impl ReplicaReport {
             metadata: None,
             lost_blocks: Vec::new(),
             links_down: Vec::new(),
+            sources: Vec::new(),
         }
     }
 

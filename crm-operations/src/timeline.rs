@@ -148,13 +148,12 @@ fn states(reply: &StatusReply) -> States {
     }
     for volume in &state.cib.volumes {
         for node in volume.replicas.iter().map(|replica| replica.node.as_str()) {
-            let good = replicas::up_to_date(reply, &volume.name, node);
-            put(
-                Kind::Replica,
-                &volume.name,
-                Some(node),
-                if good { "up-to-date" } else { "behind" },
-            );
+            let word = match replicas::condition(reply, &volume.name, node) {
+                replicas::Condition::Follows => "following",
+                _ if replicas::up_to_date(reply, &volume.name, node) => "up-to-date",
+                _ => "behind",
+            };
+            put(Kind::Replica, &volume.name, Some(node), word);
         }
     }
     for record in state.fencing.history.records() {

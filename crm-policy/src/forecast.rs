@@ -80,7 +80,7 @@ fn offer_promotions(document: &mut Document, plan: &Plan) {
             .and_then(|p| volume_of(&p.agent.to_string(), |name| p.params.get(name)));
         if volume
             .and_then(|name| volumes.get(name))
-            .is_none_or(|v| v.replicas.iter().any(|r| r.node == *node))
+            .is_none_or(|v| v.near().any(|r| r.node == *node))
         {
             let attributes = &mut document.status.nodes.entry(node.clone()).or_default().attrs;
             attributes.entry(format!("master-{id}")).or_insert_with(|| "1".to_owned());

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
 pub use crm_core::report::{
-    Connection, Counters, DiskReport, DiskState, FoundReplica, LinkStatus, MetadataPlace,
+    Connection, Counters, DiskReport, DiskState, FoundReplica, Lag, LinkStatus, MetadataPlace,
     PeerStatus, ReplicaReport, VerifyStatus, VolumeStatus,
 };
 pub use crm_core::volume_spec::{

@@ -210,6 +210,7 @@ fn replies() -> Vec<local::Reply> {
 
 fn volume() -> block::VolumeStatus {
     let peer = block::PeerStatus {
+        lag: None,
         links: vec![block::LinkStatus { host: "h".to_owned(), up: true, encrypted: true }],
         node: "delta".to_owned(),
         connection: block::Connection::SyncSource,
@@ -272,6 +273,8 @@ fn definition() -> block::Request {
         force: false,
         metadata_in_files: false,
         skip_flushes: false,
+        far: [].into(),
+        max_lag: None,
     })
 }
 

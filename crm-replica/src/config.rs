@@ -6,6 +6,9 @@ use crate::ids::{Generation, ReplicaId};
 /// metadata. Writes that are younger than the last one are those that a restored snapshot can hide.
 pub const CHECKPOINT_MS: u64 = 2000;
 
+/// The usual number of bytes of answered writes that a connected far replica may lack.
+pub const MOST_LAG: u64 = 16 << 20;
+
 /// How far the activity log widens under scattered writes ([`crate::activity`]).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Widening {
@@ -39,6 +42,8 @@ pub struct Config {
     pub recorded: bool,
     /// Mask of the replica indexes that are not in use.
     pub free: u8,
+    /// Mask of the far replicas. They count for no majority, and writes do not wait for them.
+    pub far: u8,
     /// Mask of the replica indexes that were given to another node since the volume was last up
     /// here.
     pub renewed: u8,

@@ -18,7 +18,8 @@
 //! 1. **One primary orders all writes.** It locks the range, sends the write to all connected
 //!    peers, and acknowledges it when all disks have it. Overlapping writes never run side by side,
 //!    so they land in the same order everywhere (`io.rs`). A promotion needs the consent of every
-//!    connected peer, and the control plane must have left the others behind (`promotion.rs`).
+//!    connected peer, and the control plane must have left the others behind (`promotion.rs`). A
+//!    far replica is not waited for, and so may never become primary (`far.rs`).
 //! 2. **Nobody is left behind in silence.** When a peer is lost, writes wait. They go on when it is
 //!    back. Or the control plane takes it out of the in-sync record, and the others store a new
 //!    *generation*; of three or more replicas, they must be a majority. The record keeps the peer
@@ -49,7 +50,7 @@
 //! | 1 | marks the write and beta's unflushed blocks, holds the acknowledgement, asks | |
 //! | 2 | | records that only alpha is in sync |
 //! | 3 | stores generation H, and that its bitmap for beta counts from G; acknowledges | |
-//! | 4 | beta returns with G and a checkpoint that is high enough; alpha sends the marked blocks | |
+//! | 4 | beta returns with G and a high enough checkpoint; alpha sends the marked blocks | |
 //! | 5 | beta stores H; alpha stores that beta may be named again, and reports it | |
 //! | 6 | | records both as in sync |
 //!
@@ -61,6 +62,7 @@ mod compare;
 mod demotion;
 mod effects;
 mod failure;
+mod far;
 mod fill;
 mod flush;
 mod generation;
@@ -165,6 +167,9 @@ pub struct Engine<D> {
     pace: pace::Pace,
     /// The preparation for the end of this process.
     quiesce: quiesce::Quiesce,
+    /// What this replica tells its peers. It follows the definition, except on a primary.
+    distance: far::Distance,
+    trailing: far::Trailing,
 }
 
 /// What to do when a flush or a write of metadata is done.
@@ -190,6 +195,8 @@ enum After {
     PeerFlushStored { peer: ReplicaId, conn: Connection, id: RoundId },
     SourceReady { peer: ReplicaId, conn: Connection },
     Trusted(RequestId),
+    Barrier(OpId),
+    Far,
     DemoteFlush,
     Demoted,
     DownFlush,
@@ -267,7 +274,7 @@ impl<D: Clone> Engine<D> {
         let cooling = self.logging.deadline(self.now);
         let all =
             [quorum, grace, retry, checkpoint, cooling, self.follow_until, self.pace.resume_at];
-        all.into_iter().flatten().min()
+        all.into_iter().chain(self.others().map(|p| self.patience_ends(p))).flatten().min()
     }
 
     /// Sets how many blocks per second a resync may copy from here; `None` = as many as it can.
@@ -319,6 +326,7 @@ impl<D: Clone> Engine<D> {
                 | After::EvictFlush(..)
                 | After::Cold(..)
                 | After::PeerFlush { .. }
+                | After::Barrier(_)
                 | After::DemoteFlush
                 | After::DownFlush => self.disk_failed(),
                 After::Trusted(id) => {
@@ -339,7 +347,8 @@ impl<D: Clone> Engine<D> {
 
     fn continue_after(&mut self, after: After) {
         match after {
-            After::Nothing => {}
+            After::Nothing | After::Far => {}
+            After::Barrier(op) => self.barrier_passed(op),
             After::Attached => self.attached_now(),
             After::Group => self.group_local_done(),
             After::EvictFlush(extents, stamp) => self.evict_bits(extents, stamp),
@@ -466,8 +475,8 @@ impl<D: Clone> Engine<D> {
     }
 
     fn majority(&self) -> bool {
-        let n = 1 + self.others().count();
-        n < 3 || 1 + self.others().filter(|p| self.established(*p)).count() > n / 2
+        let n = 1 + self.near().count();
+        n < 3 || 1 + self.near().filter(|p| self.established(*p)).count() > n / 2
     }
 
     fn suspended(&self) -> Option<&'static str> {
@@ -502,6 +511,7 @@ impl<D: Clone> Engine<D> {
     /// Does everything that follows from the changed state.
     fn settle(&mut self) {
         self.watch_quorum();
+        self.far_step();
         self.advance_commands();
         if std::mem::take(&mut self.pump) {
             self.pump_queue();

@@ -467,8 +467,19 @@ pub struct PeerView {
     pub out_of_sync: u64,
     /// Blocks resynced since the last resync began.
     pub resynced: u64,
+    /// What it lacks, if it is far and connected to this primary.
+    pub lag: Option<Lag>,
     /// Why the peer is `StandAlone`, or why its last connection was refused.
     pub why: Option<String>,
+}
+
+/// The writes that the application has been answered for, and that a far replica still lacks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Lag {
+    /// Their bytes.
+    pub bytes: u64,
+    /// The age of the oldest one in milliseconds.
+    pub ms: u64,
 }
 
 /// State of the volume here.
@@ -510,6 +521,8 @@ pub struct Shape {
     pub replicas: u8,
     /// Mask of the replica indexes that are not in use.
     pub free: u8,
+    /// Mask of the far replicas.
+    pub far: u8,
     /// Mask of the replica indexes that were given to another node.
     pub renewed: u8,
     /// The replicas start with the same data. False once one of them was left behind.

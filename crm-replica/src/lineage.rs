@@ -74,11 +74,19 @@ pub struct Trail {
     pub unbroken: bool,
     /// The receiver was primary when the sender lost it, so it may have gone on alone.
     pub lost_as_primary: bool,
+    /// The sender is far: it has stored that it is outdated, and stays so on this connection.
+    pub far: bool,
 }
 
 impl Hello {
     fn progress(&self) -> Option<&Progress> {
         self.trail.as_ref().map(|trail| &trail.progress)
+    }
+
+    /// Returns whether the sender says that it is far.
+    #[must_use]
+    pub fn is_far(&self) -> bool {
+        self.trail.as_ref().is_some_and(|trail| trail.far)
     }
 
     /// Returns whether this replica lacks acknowledged writes of the generation that `other` is in,
@@ -251,6 +259,10 @@ pub fn compare(me: &Hello, peer: &Hello) -> Verdict {
     if source.disk <= Disk::Inconsistent {
         return Verdict::Wait;
     }
+    if source.is_far() && !target.is_far() && !target.discard {
+        // Even an inconsistent target may have answered writes that the far replica lacks.
+        return Verdict::Wait;
+    }
     if target.has_forgotten(source) && !target.discard && !source.is_surely_newest() {
         // The target may have been the newest before it lost its metadata, and its disk may still
         // be. Only a replica that is known to be up to date may overwrite it.
@@ -343,8 +355,8 @@ fn by_generations(me: &Hello, peer: &Hello) -> Verdict {
 
 /// Returns the direction for equal generations. The source is the replica that wins the first of
 /// these comparisons: lacks no acknowledged write (unless the operator has discarded it), primary,
-/// changes not discarded, consistent, up to date, later checkpoint, crashed as primary, better disk
-/// state, smaller index.
+/// changes not discarded, consistent, up to date, not outdated, later checkpoint, crashed as
+/// primary, better disk state, smaller index.
 fn equal_direction(me: &Hello, peer: &Hello) -> Direction {
     let key = |h: &Hello, other: &Hello| {
         (
@@ -353,7 +365,7 @@ fn equal_direction(me: &Hello, peer: &Hello) -> Direction {
             !h.discard,
             h.disk > Disk::Inconsistent,
             h.disk == Disk::UpToDate,
-            h.progress().map(|progress| progress.checkpoint),
+            h.progress().map(|progress| (h.disk > Disk::Outdated, progress.checkpoint)),
             h.crashed,
             h.disk,
         )
@@ -576,6 +588,7 @@ mod tests {
                 offer: 0,
                 unbroken: false,
                 lost_as_primary: false,
+                far: false,
             }),
             ..hello
         }
@@ -594,6 +607,15 @@ mod tests {
         assert_eq!(compare(&in_time, &whole), Verdict::Differ(Source, Bitmap));
         let discarded = Hello { discard: true, ..whole };
         assert_eq!(compare(&early, &discarded), Verdict::Differ(Source, Full));
+    }
+
+    #[test]
+    fn a_far_replica_is_not_the_source_of_a_near_one() {
+        let torn = at(Hello { disk: Disk::Inconsistent, ..hello(0, 9) }, 5, &[]);
+        let mut other = at(Hello { disk: Disk::Outdated, ..hello(1, 9) }, 5, &[]);
+        assert_eq!(compare(&torn, &other), Verdict::Equal(Target));
+        other.trail.as_mut().unwrap().far = true;
+        assert_eq!(compare(&torn, &other), Verdict::Wait);
     }
 
     fn any_hello(index: u8) -> impl Strategy<Value = Hello> {

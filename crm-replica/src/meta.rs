@@ -682,6 +682,7 @@ mod tests {
             assume_clean: true,
             recorded: false,
             free: 0,
+            far: 0,
             renewed: 0,
             hot: 8,
             widening: crate::Widening::USUAL,

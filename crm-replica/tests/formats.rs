@@ -15,6 +15,7 @@ fn metadata_of_81924d0_opens() {
         assume_clean: false,
         recorded: false,
         free: 0,
+        far: 0,
         renewed: 0,
         hot: 16,
         widening: crm_replica::Widening::USUAL,

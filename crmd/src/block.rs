@@ -323,6 +323,9 @@ fn report(status: &VolumeStatus, specs: &BTreeMap<String, VolumeSpec>) -> Replic
     let VolumeStatus { disk, disk_bytes, problem, primary, metadata, lost_blocks, peers, .. } =
         status.clone();
     let links_down = peers.iter().flat_map(links_down).collect();
+    let far = spec.is_some_and(|spec| spec.far.contains(&spec.me));
+    let sources = peers.iter().filter(|peer| far && peer.disk == DiskState::UpToDate);
+    let sources = sources.map(|peer| peer.node.clone()).collect();
     let split_brain =
         peers.into_iter().filter(PeerStatus::is_split_brain).map(|p| p.node).collect();
     ReplicaReport {
@@ -338,6 +341,7 @@ fn report(status: &VolumeStatus, specs: &BTreeMap<String, VolumeSpec>) -> Replic
         metadata,
         lost_blocks,
         links_down,
+        sources,
     }
 }
 

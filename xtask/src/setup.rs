@@ -50,7 +50,7 @@ const FENCE_AGENTS_13: &[&str] = &[
 const PEER: &[&str] = &["corosync", "crmsh", "pacemaker", "pacemaker-cli-utils"];
 /// What the benchmark of the data path runs.
 const BLOCK: &[&str] =
-    &["e2fsprogs", "fio", "iproute2", "kmod", "mount", "openssl", "postgresql", "procps"];
+    &["e2fsprogs", "fio", "iproute2", "kmod", "mount", "openssl", "postgresql", "procps", "socat"];
 /// What builds the images of the virtual machines.
 const IMAGES: &[&str] =
     &["binutils", "busybox-static", "cpio", "debootstrap", "e2fsprogs", "xz-utils"];

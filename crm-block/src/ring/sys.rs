@@ -65,7 +65,11 @@ pub(super) struct Uring {
 impl Uring {
     pub(super) fn new() -> io::Result<Self> {
         let most = u32::try_from(MOST_FLYING).map_err(io::Error::other)?;
-        let ring = IoUring::builder().setup_cqsize(most).build(BATCH)?;
+        let mut builder = IoUring::builder();
+        builder.setup_cqsize(most);
+        // From Linux 5.19 on, a completion need not interrupt a loop that is working.
+        let quiet = builder.clone().setup_coop_taskrun().build(BATCH);
+        let ring = quiet.or_else(|_| builder.build(BATCH))?;
         Ok(Self { ring, flying: ManuallyDrop::default(), free: Vec::new() })
     }
 

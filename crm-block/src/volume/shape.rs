@@ -1,7 +1,7 @@
 //! Changes of the definition while the volume is up, and the moves of the metadata that they need.
 
 use super::links::Link;
-use super::{Volume, resync_limit};
+use super::{Volume, set_limits};
 use crate::area::{self, DiskArea, place_to_move};
 use crate::ledger::{Home, Next};
 use crate::pins::PinFile;
@@ -20,7 +20,7 @@ use std::sync::{Arc, PoisonError};
 impl Volume {
     /// Applies a new definition that changes nothing that is stored with the data.
     pub(crate) fn set_spec(&self, spec: VolumeSpec) {
-        self.lock().engine.set_resync_limit(resync_limit(&spec));
+        set_limits(&mut self.lock().engine, &spec);
         self.skip_flushes(&spec);
         *self.spec.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(spec);
     }
@@ -54,13 +54,14 @@ impl Volume {
             size: spec.size_bytes,
             replicas: u8::try_from(spec.replicas.len()).map_err(io::Error::other)?,
             free: store::mask(&spec, |r| r.node.is_empty()),
+            far: store::mask(&spec, |r| spec.far.contains(&r.node)),
             renewed,
             assume_clean: spec.assume_clean,
             room: area.map(|area| area.room),
         };
         self.skip_flushes(&spec);
         let mut core = self.lock();
-        core.engine.set_resync_limit(resync_limit(&spec));
+        set_limits(&mut core.engine, &spec);
         core.links.resize_with(spec.replicas.len(), Link::default);
         *self.spec.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(spec);
         self.drive(core, Some(Event::Reshape(shape)));

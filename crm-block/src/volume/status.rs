@@ -191,6 +191,7 @@ impl Volume {
             out_of_sync_bytes: view.out_of_sync * BLOCK,
             resynced_bytes: view.resynced * BLOCK,
             resync_rate: (view.resynced * BLOCK).checked_div(seconds).unwrap_or(0),
+            lag: view.lag.map(|lag| proto::Lag { bytes: lag.bytes, ms: lag.ms }),
             why: view.why.clone(),
         }
     }

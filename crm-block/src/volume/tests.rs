@@ -56,6 +56,8 @@ fn specs(dir: &Path, names: &[&str], size: u64, clean: bool) -> Vec<VolumeSpec> 
             force: false,
             metadata_in_files: false,
             skip_flushes: false,
+            far: [].into(),
+            max_lag: None,
         })
         .collect()
 }

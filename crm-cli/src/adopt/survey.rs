@@ -125,6 +125,7 @@ fn disks(old: &Old, name: &str, node: &str) -> Result<Vec<Disk>, Fail> {
             day0: 0,
             assume_clean: true,
             // File systems and partition tables depend on the size of a sector.
+            far: [].into(),
             small_sectors: match old
                 .on(node, &format!("cat /sys/block/drbd{minor}/queue/logical_block_size"))?
                 .trim()

@@ -46,9 +46,18 @@ pub(crate) enum VolumeCmd {
         /// The node and its backing block device or file.
         #[arg(value_name = "NODE:DISK", value_parser = replica)]
         replica: crm_core::cib::Replica,
+        /// Make it a far replica, for which writes do not wait.
+        #[arg(long)]
+        far: bool,
         #[command(flatten)]
         wait: WaitArgs,
     },
+    /// Make a replica far: writes do not wait for it, and the cluster never promotes it.
+    ///
+    /// While it is connected, it lacks at most the bytes of the property `max-lag`.
+    Far(VolumeDistance),
+    /// Make a far replica an ordinary one again. Each write then waits for it.
+    Near(VolumeDistance),
     /// Remove a replica from a volume. The last up-to-date one cannot be removed.
     RemoveReplica {
         /// The volume.
@@ -131,6 +140,9 @@ pub(crate) struct VolumeCreate {
     /// first sync.
     #[arg(long = "replica", value_name = "NODE:DISK", required = true, value_parser = replica)]
     pub(crate) replicas: Vec<crm_core::cib::Replica>,
+    /// The replica on this node is far: writes do not wait for it.
+    #[arg(long, value_name = "NODE")]
+    pub(crate) far: Vec<String>,
     /// Device path shown to the system; default `/dev/crm/by-name/NAME`.
     #[arg(long)]
     pub(crate) device: Option<String>,
@@ -146,6 +158,17 @@ pub(crate) struct VolumeCreate {
     /// TCP port of the data plane; default 7789, or below feature level 6 the next free one.
     #[arg(long)]
     pub(crate) port: Option<u16>,
+    #[command(flatten)]
+    pub(crate) wait: WaitArgs,
+}
+
+/// `crm volume far` and `crm volume near`.
+#[derive(Debug, Args)]
+pub(crate) struct VolumeDistance {
+    /// The volume.
+    pub(crate) name: String,
+    /// Node of the replica.
+    pub(crate) node: String,
     #[command(flatten)]
     pub(crate) wait: WaitArgs,
 }

@@ -53,7 +53,7 @@ pub(crate) fn commit(
     if !errors.is_empty() {
         return Err(refuse(&errors));
     }
-    volume::check_sizes(shell, base, &cib)?;
+    volume::check_change(shell, base, &cib)?;
     brief_lint(shell, base, &cib);
     fits_members(shell, &cib)?;
     let (sent, words) = (cib.clone(), message.clone());

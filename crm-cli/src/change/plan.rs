@@ -48,7 +48,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &PlanArgs) -> Result<(), Fail> {
     let (cib, spans) = whole(shell, &files, &base, args.input.no_prune.then_some(&base))?;
     if status.is_some() {
         verify(shell, &base, &cib, &spans)?;
-        crate::volume::check_sizes(shell, &base, &cib)?;
+        crate::volume::check_change(shell, &base, &cib)?;
     } else {
         crate::files::text_file::examined(&cib, &spans)?
             .iter()

@@ -457,6 +457,7 @@ mod tests {
             day0: 1,
             assume_clean: false,
             small_sectors: false,
+            far: [].into(),
         };
         let status = facts.status.as_mut().unwrap();
         Arc::make_mut(&mut status.state.cib).volumes.push(volume);

@@ -36,6 +36,7 @@ const PROPERTIES: &[(&str, &str, &str)] = &[
     ("placement-strategy", "default", "default utilization minimal balanced"),
     ("priority-fencing-delay", "0", ""),
     ("resync-rate", "", ""),
+    ("max-lag", "16MiB", ""),
     ("skip-flushes", "false", BOOLEAN),
     ("start-failure-is-fatal", "true", BOOLEAN),
     ("startup-fencing", "true", BOOLEAN),
@@ -65,11 +66,8 @@ pub(crate) fn about(name: &str) -> Option<String> {
     let mut rows = page.lines().filter_map(|line| line.strip_prefix("| ")?.split_once(" | "));
     let (_, cells) =
         rows.find(|(names, _)| names.split(", ").any(|n| n.trim_matches('`') == name))?;
-    let mut parts = cells.trim_end_matches(" |").rsplit(" | ").next()?.split("](");
-    // Each further part begins with the target of a link.
-    let mut text = parts.next()?.to_owned();
-    text.extend(parts.filter_map(|part| Some(part.split_once(')')?.1)));
-    Some(text.replace(['[', '`'], ""))
+    let cell = cells.trim_end_matches(" |").rsplit(" | ").next()?;
+    Some(super::explain::without_links(cell).replace('`', ""))
 }
 
 /// Returns each property with its possible values.

@@ -3,6 +3,7 @@
 use crate::fail::Fail;
 use crate::shell::Shell;
 use crm_core::cib::Volume;
+use crm_operations::status::replicas::{Condition, condition};
 pub(crate) use crm_operations::status::replicas::{living, of, up_to_date};
 use crm_proto::block::DiskState;
 use crm_proto::local::StatusReply;
@@ -30,10 +31,13 @@ pub(crate) fn until<T>(
     }
 }
 
-/// Returns whether all replicas are up to date, according to their nodes and to the log.
-pub(crate) fn in_sync(status: &StatusReply, volume: &Volume) -> bool {
-    volume.replicas.iter().all(|r| {
-        of(status, &volume.name, &r.node).is_some_and(|r| r.disk == DiskState::UpToDate)
-            && up_to_date(status, &volume.name, &r.node)
-    })
+/// Returns whether all near replicas are up to date, according to their nodes and to the log, and
+/// whether the one on the node `far` follows, if it is far.
+pub(crate) fn in_sync(status: &StatusReply, volume: &Volume, far: Option<&str>) -> bool {
+    let follows = |node: &String| condition(status, &volume.name, node) == Condition::Follows;
+    volume.far.iter().filter(|node| far == Some(node)).all(follows)
+        && volume.near().all(|r| {
+            of(status, &volume.name, &r.node).is_some_and(|r| r.disk == DiskState::UpToDate)
+                && up_to_date(status, &volume.name, &r.node)
+        })
 }

@@ -7,10 +7,11 @@ use crate::job::{self, Begun};
 use crate::named;
 use crate::shell::Shell;
 use crate::status::replica_reports;
-use crm_core::cib::{Cib, Replica, Volume};
+use crm_core::cib::{Cib, Replica, Resource, Volume};
 use crm_core::operation::Operation;
 use crm_core::report::replicas::{refused_size, resized};
 use crm_core::store::Decision;
+use crm_operations::admission::refused_far;
 use crm_operations::job::acceptance;
 use crm_operations::named::manager;
 use crm_proto::block;
@@ -60,10 +61,10 @@ pub(super) fn followed(
     }
 }
 
-/// With `--wait`, waits until all replicas are in sync.
+/// With `--wait`, waits until the near replicas are in sync, and the one on `node`.
 pub(super) fn synced(
     shell: &mut Shell<'_>,
-    name: &str,
+    (name, node): (&str, Option<&str>),
     wait: WaitArgs,
     done: &str,
 ) -> Result<(), Fail> {
@@ -74,7 +75,7 @@ pub(super) fn synced(
     let (_, cib) = shell.daemon.cib()?;
     let volume = named::volume(&cib, name)?.clone();
     let ready = replica_reports::until(shell, wait.timeout, |status| {
-        replica_reports::in_sync(status, &volume).then_some(())
+        replica_reports::in_sync(status, &volume, node).then_some(())
     })?;
     ready.ok_or_else(|| {
         Fail::with_remedy(
@@ -133,8 +134,15 @@ pub(super) fn can_resize(status: &StatusReply, volume: &Volume, size: u64) -> Re
     refusal.map_or(Ok(()), |refusal| Err(Fail::with_remedy(refusal.why, refusal.remedy)))
 }
 
-/// Refuses a configuration that gives a volume a size that it cannot get.
-pub(crate) fn check_sizes(shell: &mut Shell<'_>, base: &Cib, cib: &Cib) -> Result<(), Fail> {
+/// Refuses a configuration that gives a volume a size that it cannot get, or a far primary.
+pub(crate) fn check_change(shell: &mut Shell<'_>, base: &Cib, cib: &Cib) -> Result<(), Fail> {
+    let further = |new: &Volume| base.volume(&new.name).is_some_and(|v| !new.far.is_subset(&v.far));
+    if shell.options.shadow.is_none()
+        && cib.volumes.iter().any(further)
+        && let Some(why) = refused_far(&shell.daemon.status()?.state, cib)
+    {
+        return Err(Fail::refused(why));
+    }
     resized(base, cib).try_for_each(|(old, size)| can_resize(&*shell.daemon.status()?, old, size))
 }
 
@@ -173,14 +181,26 @@ pub(super) fn add_replica(
     shell: &mut Shell<'_>,
     name: &str,
     new: Replica,
+    far: bool,
     wait: WaitArgs,
 ) -> Result<(), Fail> {
     let node = new.node.clone();
-    let operation = Operation::AddReplica { volume: name.to_owned(), replica: new };
+    let operation = Operation::AddReplica { volume: name.to_owned(), replica: new, far };
     job::begin(shell, operation, &format!("crm volume add-replica {name} {node}"), false)?
         .finish(shell, JOB_MS)?;
-    let done = format!("to run on {node}, the resource of {name} may need a higher clone-max");
-    synced(shell, name, wait, &done)
+    let (_, cib) = shell.daemon.cib()?;
+    let done = raise_clone_max(&cib, named::volume(&cib, name)?)
+        .map(|command| format!("the copy begins when its resource may run on {node}: {command}"));
+    synced(shell, (name, Some(&node)), wait, &done.unwrap_or_default())
+}
+
+/// Returns the command that gives the resource of a volume an instance for each replica, if it has
+/// too few.
+fn raise_clone_max(cib: &Cib, volume: &Volume) -> Option<String> {
+    let Resource::Clone(clone) = cib.top_of(manager(cib, &volume.name)?)? else { return None };
+    let (most, needed) =
+        (clone.meta.get("clone-max")?.parse::<usize>().ok()?, volume.replicas.len());
+    (most < needed).then(|| format!("crm resource meta {} set clone-max {needed}", clone.id))
 }
 
 /// `crm volume remove-replica`.
@@ -201,9 +221,10 @@ pub(super) fn replace(
     wait: WaitArgs,
 ) -> Result<(), Fail> {
     let command = format!("crm volume replace {name} {node}");
+    let new = with.as_ref().map_or(node, |new| &new.node).to_owned();
     let operation = Operation::Replace { volume: name.to_owned(), node: node.to_owned(), with };
     job::begin(shell, operation, &command, force)?.finish(shell, JOB_MS)?;
-    synced(shell, name, wait, "")
+    synced(shell, (name, Some(&new)), wait, "")
 }
 
 /// Records a decision about a replica in the replicated log.
@@ -231,7 +252,7 @@ fn on_this_node(shell: &mut Shell<'_>, name: &str, verb: &str) -> Result<Volume,
 
 /// `crm volume verify`.
 pub(super) fn verify(shell: &mut Shell<'_>, name: &str, wait: WaitArgs) -> Result<(), Fail> {
-    on_this_node(shell, name, "verify")?;
+    let volume = on_this_node(shell, name, "verify")?;
     shell.daemon.order(block::Request::Verify { volume: name.to_owned() })?;
     if !wait.wait {
         shell.ui.say(&format!("comparing the replicas of {name}: see `crm volume status {name}`"));
@@ -245,7 +266,11 @@ pub(super) fn verify(shell: &mut Shell<'_>, name: &str, wait: WaitArgs) -> Resul
         let Some((seen, peers)) = seen else { return Err(Fail::refused("the volume was stopped")) };
         if !seen.running {
             let mut words = verified(&seen);
-            for peer in peers.iter().filter(|peer| peer.disk != block::DiskState::UpToDate) {
+            let best = |peer: &block::PeerStatus| match peer.disk {
+                block::DiskState::Outdated => volume.far.contains(&peer.node),
+                disk => disk == block::DiskState::UpToDate,
+            };
+            for peer in peers.iter().filter(|peer| !best(peer)) {
                 words = format!("{words}; NOT COMPARED: {} is not in sync", peer.node);
             }
             let bad = seen.problem.is_some() || seen.lost_blocks > 0;
@@ -279,19 +304,32 @@ pub(super) fn invalidate(shell: &mut Shell<'_>, name: &str, wait: WaitArgs) -> R
         ));
     }
     shell.daemon.order(block::Request::Invalidate { volume: name.to_owned() })?;
-    synced(shell, name, wait, &format!("all data of {name} is copied to {} again", status.me))
+    let done = format!("all data of {name} is copied to {} again", status.me);
+    synced(shell, (name, Some(&status.me)), wait, &done)
 }
 
 /// `crm volume promote`: makes the volume primary on this node, with `--force` even if its data is
 /// not up to date.
 pub(super) fn promote(shell: &mut Shell<'_>, name: &str, force: bool) -> Result<(), Fail> {
-    on_this_node(shell, name, "promote")?;
-    let status = shell.daemon.status()?;
+    let far = on_this_node(shell, name, "promote")?.far;
+    let mut status = shell.daemon.status()?;
+    if force && far.contains(&status.me) {
+        *status = super::far::started(shell, name)?;
+    }
     let good = status.state.up_to_date(name);
     if force {
         let operation = Operation::Trust { volume: name.to_owned(), node: status.me.clone() };
         job::begin(shell, operation, &format!("crm volume promote {name} --force"), force)?
             .finish(shell, JOB_MS)?;
+    } else if far.contains(&status.me) {
+        let most = status.state.cib.properties.get("max-lag").unwrap_or("16MiB");
+        return Err(Fail::with_remedy(
+            format!(
+                "the replica of {name} on {} is far. It lacks up to {most} of the last writes, and all since it was last connected (`crm history events` shows when)",
+                status.me
+            ),
+            format!("if no near one is left: crm volume promote {name} --force"),
+        ));
     } else if !good.contains(&status.me) || went_back(shell, &status, name)? {
         return Err(Fail::with_remedy(
             format!("the replica of {name} on {} lacks acknowledged writes", status.me),

@@ -21,7 +21,7 @@ const MEASURE: Duration = Duration::from_secs(1);
 pub(crate) fn await_starts(shell: &mut Shell<'_>, wait: WaitArgs) -> Result<(), Fail> {
     let status = shell.daemon.status()?;
     let state = &status.state;
-    let copied = |volume: &Volume| state.up_to_date(&volume.name).len() < volume.replicas.len();
+    let copied = |volume: &Volume| state.up_to_date(&volume.name).len() < volume.near().count();
     let planned = status.busy || !status.plan.actions.is_empty();
     if wait.wait && planned && state.cib.volumes.iter().any(copied) {
         // A cluster that stays busy is drained all the same: that may be what it needs.
@@ -167,6 +167,7 @@ commit
 
     fn copying(done: u64, todo: u64) -> VolumeStatus {
         let peer = PeerStatus {
+            lag: None,
             links: Vec::new(),
             node: "delta".to_owned(),
             connection: Connection::SyncSource,

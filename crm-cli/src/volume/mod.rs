@@ -12,17 +12,20 @@ use crm_core::cib::show_size;
 use crm_core::cib::{Cib, Ports, Replica, Volume};
 use crm_core::operation::{Operation, Service};
 use crm_core::store::{Decision, LEVEL_OF_CHECKPOINTS};
+use crm_operations::status::replicas::is_far;
 use crm_operations::status::volume_troubles;
 use crm_proto::block::{self, Connection, DiskState, MetadataPlace, VolumeStatus};
 use crm_proto::local::{Request, StatusReply};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use words::{bytes, verified};
 
 mod change;
 pub(crate) mod last_copy;
-pub(crate) use change::{check_sizes, follow};
+pub(crate) use change::{check_change, follow};
 #[cfg(test)]
 mod disks_test;
+mod far;
 mod recover;
 mod resize;
 mod room;
@@ -42,9 +45,11 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: VolumeCmd) -> Result<(), Fail>
         VolumeCmd::Resize(args) => resize::run(shell, &args),
         VolumeCmd::Migrate { name } => room::migrate(shell, &name),
         VolumeCmd::Recover(args) => recover::run(shell, &args),
-        VolumeCmd::AddReplica { name, replica, wait } => {
-            change::add_replica(shell, &name, replica, wait)
+        VolumeCmd::AddReplica { name, replica, far, wait } => {
+            change::add_replica(shell, &name, replica, far, wait)
         }
+        VolumeCmd::Far(args) => far::set(shell, &args.name, &args.node, true, args.wait),
+        VolumeCmd::Near(args) => far::set(shell, &args.name, &args.node, false, args.wait),
         VolumeCmd::RemoveReplica { name, node } => change::remove_replica(shell, &name, &node),
         VolumeCmd::Replace { name, node, with, force, wait } => {
             change::replace(shell, &name, &node, with, force, wait)
@@ -80,6 +85,7 @@ fn events(shell: &mut Shell<'_>) -> Result<(), Fail> {
             counters: Default::default(),
             checkpoint: 0,
             confirmed_checkpoint: 0,
+            peers: v.peers.iter().map(|p| block::PeerStatus { lag: None, ..p.clone() }).collect(),
             ..v.clone()
         };
         let seen: Vec<VolumeStatus> = now.iter().map(counted).collect();
@@ -131,13 +137,15 @@ fn definition(cib: &Cib, ports: Ports, args: &VolumeCreate) -> Result<Volume, Fa
     }
     args.replicas.iter().try_for_each(|replica| known_node(cib, &replica.node))?;
     let usual = plain_volume(cib, ports, name, 0, args.replicas.clone())?;
+    args.far.iter().try_for_each(|node| crm_operations::named::replica(&usual, node).map(drop))?;
     let device = args.device.clone().unwrap_or(usual.device);
     if !device.starts_with("/dev/") {
         return Err(Fail::refused(format!("`{device}` is not a path under /dev")));
     }
     let VolumeCreate { assume_clean, small_sectors, .. } = *args;
     let port = args.port.unwrap_or(usual.port);
-    Ok(Volume { device, port, assume_clean, small_sectors, ..usual })
+    let far = args.far.iter().cloned().collect();
+    Ok(Volume { device, port, assume_clean, small_sectors, far, ..usual })
 }
 
 /// Returns a new volume with the usual device and port.
@@ -158,6 +166,7 @@ pub(crate) fn plain_volume(
         day0: crate::files::random::nonzero()?,
         assume_clean: false,
         small_sectors: false,
+        far: BTreeSet::new(),
     })
 }
 
@@ -250,6 +259,7 @@ fn json(status: &StatusReply, volume: &Volume, seen: &[VolumeStatus]) -> serde_j
         "device": volume.device,
         "port": volume.port,
         "replicas": volume.replicas,
+        "far": volume.far,
         "in_sync": record.map(|r| &r.in_sync),
         "epoch": record.map(|r| r.epoch),
         "checkpoint": status.state.checkpoint(&volume.name),
@@ -283,6 +293,7 @@ pub(crate) fn text(status: &StatusReply, volume: &Volume, seen: &[VolumeStatus])
         rows.push(row(status, &replica.node, here));
     }
     out.push_str(&table(&rows, "  "));
+    out.push_str(&far::lines(status, volume, here));
     out.push_str(&remarks(status, here));
     out.push_str(&metadata(status, volume));
     if let Some(why) = here.and_then(|here| here.unprotected.as_ref()) {
@@ -368,11 +379,16 @@ fn row(status: &StatusReply, node: &str, here: Option<&VolumeStatus>) -> Vec<Str
                     role(p.primary)
                 }
             };
+            // A secondary marks what may be on its way. Only a primary knows what has arrived.
+            let guessed = here.is_some_and(|h| {
+                let far = [node, &status.me].iter().any(|node| is_far(status, &h.name, node));
+                far && !h.primary && !p.primary
+            });
             [
                 known.to_owned(),
                 disk(p.disk, p.primary).to_owned(),
                 connection(p.connection).to_owned(),
-                bytes(p.out_of_sync_bytes),
+                if guessed { "-".to_owned() } else { bytes(p.out_of_sync_bytes) },
                 bytes(p.resynced_bytes),
             ]
         }
@@ -530,6 +546,7 @@ mod tests {
     fn a_volume_is_told_in_drbds_words() {
         let bed = with_volume();
         let peer = PeerStatus {
+            lag: None,
             links: Vec::new(),
             node: "delta".to_owned(),
             connection: Connection::SyncSource,

@@ -39,7 +39,7 @@ pub(super) fn run(shell: &mut Shell<'_>, args: &VolumeResize) -> Result<(), Fail
         true => format!("{has}, and its file system fills it"),
         false => format!("{has}; to grow a mounted ext4 or XFS, too: {}", again(&new)),
     };
-    synced(shell, name, args.wait, &done)
+    synced(shell, (name, None), args.wait, &done)
 }
 
 fn again(volume: &Volume) -> String {

@@ -74,11 +74,11 @@ impl Replicas {
         self.reports.get(volume).is_some_and(|seen| seen.away.contains(node))
     }
 
-    /// Checks whether the replica here is one of three or more, and is not connected to a majority.
+    /// Checks whether the replica here is one of three or more near ones, and reaches no majority.
     pub(super) fn is_outnumbered(&self, me: &LocalNode, volume: &str) -> bool {
         let Some(definition) = me.volume(volume) else { return false };
-        let all = definition.replicas.len();
-        let connected = definition.replicas.iter().filter(|r| !self.is_away(volume, &r.node));
+        let all = definition.near().count();
+        let connected = definition.near().filter(|r| !self.is_away(volume, &r.node));
         all > 2 && connected.count() * 2 <= all
     }
 

@@ -663,6 +663,8 @@ impl Check<'_> {
             wrong.near(nearest(value, schedules.iter().copied())).expected(schedules.join(", "))
         } else if name == "resync-rate" && parse_size(value).is_none() {
             wrong.expected("bytes per second, for example 100MiB")
+        } else if name == "max-lag" && parse_size(value).is_none_or(|bytes| bytes > 1 << 30) {
+            wrong.expected("bytes, for example 16MiB, and at most 1GiB")
         } else if name == "volume-links" && parse_links(value).is_none() {
             wrong.expected("numbers of links, counted from 1, for example \"1 2\"")
         } else if QUORUM_OPTIONS.contains(&name)

@@ -18,6 +18,7 @@ fn must_be_fixed(property: &str) -> bool {
         "quorum",
         "acl",
         "dc-deadtime",
+        "max-lag",
         "resync-rate",
         "verify-volumes",
         "encrypt-volumes",

@@ -26,6 +26,7 @@ impl Check<'_> {
         for volume in &cib.volumes {
             self.shape(volume);
             self.nodes_of(volume);
+            self.far_nodes(volume);
             let disks =
                 volume.replicas.iter().map(|r| Claim::Disk { node: &r.node, path: &r.disk });
             let own = [Claim::Name(&volume.name), Claim::Device(&volume.device)];
@@ -95,6 +96,17 @@ impl Check<'_> {
                 let why = format!("node `{node}` has two replicas");
                 self.wrong(volume, &part, &why, "give each node one replica at most");
             }
+        }
+    }
+
+    fn far_nodes(&mut self, volume: &Volume) {
+        let nodes = Vec::from_iter(volume.replicas.iter().map(|replica| replica.node.as_str()));
+        for node in volume.far.iter().filter(|node| !nodes.contains(&node.as_str())) {
+            let help = format!("`far` takes nodes of its replicas: {}", nodes.join(", "));
+            self.wrong(volume, "far", &format!("it has no replica on `{node}`"), &help);
+        }
+        if !nodes.is_empty() && volume.near().next().is_none() {
+            self.wrong(volume, "far", "all its replicas are far", "only a near one can be used");
         }
     }
 

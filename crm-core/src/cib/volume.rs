@@ -27,6 +27,16 @@ pub struct Volume {
     /// The device has sectors of 512 bytes instead of 4096, for data from a disk with such sectors.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub small_sectors: bool,
+    /// The nodes whose replica is far: writes do not wait for it, and only a person promotes it.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub far: BTreeSet<String>,
+}
+
+impl Volume {
+    /// Returns the replicas that are not far.
+    pub fn near(&self) -> impl Iterator<Item = &Replica> {
+        self.replicas.iter().filter(|replica| !self.far.contains(&replica.node))
+    }
 }
 
 /// One replica of a [`Volume`].

@@ -6,7 +6,7 @@ mod cluster;
 pub mod replicas;
 
 pub use crate::volume_status::{
-    Connection, Counters, DiskReport, DiskState, FoundReplica, LinkStatus, MetadataPlace,
+    Connection, Counters, DiskReport, DiskState, FoundReplica, Lag, LinkStatus, MetadataPlace,
     PeerStatus, ReplicaReport, VerifyStatus, VolumeStatus,
 };
 pub use change::{Change, ChangeKind};

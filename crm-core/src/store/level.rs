@@ -80,6 +80,13 @@ impl Command {
     }
 }
 
+fn has_far_replica(command: &Command) -> bool {
+    let adds = |edit: &Edit| matches!(edit, Edit::AddVolume(volume) if !volume.far.is_empty());
+    matches!(command, Command::Edit { edits, .. } if edits.iter().any(adds))
+        || matches!(command, Command::CommitCib { cib, .. }
+            if cib.volumes.iter().any(|volume| !volume.far.is_empty()))
+}
+
 /// Names the parts of a configuration that need level 3.
 fn of_level_3(cib: &Cib) -> Vec<String> {
     let bundles = cib.resources.iter().filter(|r| matches!(r, Resource::Bundle(_)));
@@ -175,6 +182,9 @@ impl State {
                 && let Err(part) = cib.fits_level_3() =>
             {
                 (part.to_owned(), 4)
+            }
+            None if has_far_replica(command) => {
+                ("a far replica".to_owned(), super::LEVEL_OF_SESSIONS)
             }
             None => ("this".to_owned(), command.level()),
         };

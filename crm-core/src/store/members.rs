@@ -358,6 +358,7 @@ mod tests {
             day0: 1,
             assume_clean: true,
             small_sectors: false,
+            far: [].into(),
         });
         let Outcome::Refused { why } = state.apply(remove("gamma", 7, true)) else {
             panic!("removed with its replica")
@@ -390,6 +391,7 @@ mod tests {
             day0: 1,
             assume_clean: true,
             small_sectors: false,
+            far: [].into(),
         });
         assert!(matches!(state.apply(to(7, "new:7632", &[])), Outcome::Done { .. }));
         let Outcome::Refused { why } = state.apply(to(7, "far:7631", &[])) else {

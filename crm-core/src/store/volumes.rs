@@ -10,7 +10,8 @@ use crate::in_sync::VolumeRecord;
 use std::collections::BTreeSet;
 
 /// The feature level from which the data planes of all members talk in sessions. Volumes may then
-/// share a port, use several links and change their addresses, and encryption is required.
+/// share a port, use several links, change their addresses and have far replicas, and encryption
+/// is required.
 pub const LEVEL_OF_SESSIONS: u32 = 6;
 
 /// The feature level from which the log keeps [`Replicas`].
@@ -49,7 +50,7 @@ impl Replicas {
 /// Returns the nodes that hold the initial data of a new volume.
 fn first(volume: &Volume) -> BTreeSet<String> {
     let count = if volume.assume_clean { volume.replicas.len() } else { 1 };
-    volume.replicas.iter().take(count).map(|r| r.node.clone()).collect()
+    volume.near().take(count).map(|r| r.node.clone()).collect()
 }
 
 impl State {
@@ -99,7 +100,7 @@ impl State {
         }
         cib.volumes.iter().find_map(|new| {
             let (name, old) = (&new.name, self.cib.volume(&new.name)?);
-            let stays = |node: &String| new.replicas.iter().any(|r| r.node == *node);
+            let stays = |node: &String| new.near().any(|r| r.node == *node);
             let (recorded, good) = (&self.volumes.get(name)?.in_sync, self.up_to_date(name));
             let in_sync = if good.is_empty() { recorded } else { &good };
             if new.day0 != old.day0 {
@@ -107,8 +108,10 @@ impl State {
             }
             if !in_sync.is_empty() && !in_sync.iter().any(stays) {
                 let nodes = in_sync.iter().cloned().collect::<Vec<_>>().join(", ");
+                let far = in_sync.iter().any(|node| new.far.contains(node));
+                let does = if far { "makes it far" } else { "removes it" };
                 return Some(format!(
-                    "volume `{name}`: only the replica on {nodes} is up to date, and this change removes it: add the new one first and wait until it is in sync (`crm volume status {name}`)"
+                    "volume `{name}`: only the replica on {nodes} is up to date, and this change {does}: add the new one first and wait until it is in sync (`crm volume status {name}`)"
                 ));
             }
             if new.small_sectors != old.small_sectors {
@@ -149,7 +152,7 @@ impl State {
             let unused = replicas.first == first(of)
                 && replicas.first == record.in_sync
                 && replicas.first.iter().all(|node| !replicas.disks.contains_key(node));
-            let head = |volume: &Volume| volume.replicas.first().map(|r| r.node.clone());
+            let head = |volume: &Volume| volume.near().next().map(|r| r.node.clone());
             let alike = of.assume_clean || volume.assume_clean;
             let listed = head(volume).is_some_and(|node| replicas.numbers.contains(&node));
             if reorders && unused && listed && !alike && head(of) != head(volume) {
@@ -159,7 +162,7 @@ impl State {
             }
             replicas.renumber(volume);
             let named = record.in_sync.len();
-            record.in_sync.retain(|node| replicas.numbers.contains(node));
+            record.in_sync.retain(|node| volume.near().any(|replica| replica.node == *node));
             if record.in_sync.len() != named {
                 record.epoch += 1;
             }
@@ -181,9 +184,10 @@ impl State {
         let replicas = self.replicas.get(&volume);
         let leaves = |node: &String| {
             replicas.is_some_and(|r| r.given_up.contains(node) || r.empty.contains(node))
+                || self.cib.volume(&volume).is_some_and(|volume| volume.far.contains(node))
         };
         let useless = !with.in_sync.is_empty() && with.in_sync.iter().all(leaves);
-        // These replicas have no data, or will start without it, whatever they hold now.
+        // These replicas have no data, will start without it, or will fall behind.
         with.in_sync.retain(|node| !leaves(node));
         let record = self.volumes.entry(volume).or_default();
         if with.epoch <= record.epoch {
@@ -297,6 +301,7 @@ mod tests {
             day0: 1,
             assume_clean: false,
             small_sectors: false,
+            far: BTreeSet::new(),
         }
     }
 
@@ -436,6 +441,30 @@ mod tests {
         assert_eq!(in_sync(&state), ["beta"]);
         commit(&mut state, volume(&["alpha", "beta"]));
         assert_eq!(in_sync(&state), ["beta"]);
+    }
+
+    #[test]
+    fn a_far_replica_is_never_in_the_record() {
+        let far = |node: &str| Volume {
+            far: [node.to_owned()].into(),
+            assume_clean: true,
+            ..volume(&["alpha", "beta", "delta"])
+        };
+        let mut state = state();
+        commit(&mut state, far("delta"));
+        assert_eq!(in_sync(&state), ["alpha", "beta"]);
+        record(&mut state, &["alpha", "delta"]);
+        assert_eq!(in_sync(&state), ["alpha"]);
+        let refused = commit(&mut state, far("alpha"));
+        assert!(matches!(refused, Outcome::Refused { why } if why.contains("makes it far")));
+        record(&mut state, &["alpha", "beta"]);
+        commit(&mut state, far("alpha"));
+        assert_eq!(in_sync(&state), ["beta"]);
+        state.level = LEVEL_OF_SESSIONS - 1;
+        let (base, cib) = (state.version, Box::new(Cib::clone(&state.cib)));
+        let (author, message) = (String::new(), String::new());
+        let again = Command::CommitCib { base, cib, author, message, when_ms: 0 };
+        assert!(state.may_propose(&again).unwrap_err().contains("a far replica needs"));
     }
 
     #[test]

@@ -527,6 +527,7 @@ impl Session {
             day0: volume.day0,
             assume_clean: volume.assume_clean,
             small_sectors: volume.small_sectors,
+            far: volume.far,
         });
         Ok(())
     }

@@ -6,6 +6,7 @@ use crate::cib::{
 };
 use crate::diagnostic::Place;
 use crate::known::FENCING;
+use std::collections::BTreeSet;
 
 /// One statement with its place.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,6 +50,8 @@ pub struct VolumeStatement {
     pub assume_clean: bool,
     /// Sectors have 512 bytes.
     pub small_sectors: bool,
+    /// The nodes whose replica is far.
+    pub far: BTreeSet<String>,
     /// Replicas.
     pub replicas: Vec<Replica>,
 }

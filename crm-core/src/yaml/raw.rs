@@ -82,6 +82,9 @@ pub(super) struct Volume {
     pub(super) small_sectors: bool,
     /// The disk on each node. The data of the first is copied to the others.
     pub(super) replicas: Ordered<String>,
+    /// The nodes whose replica is far: writes do not wait for it, and only a person promotes it.
+    #[serde(default)]
+    pub(super) far: Vec<Word>,
 }
 
 /// A resource or a template. It has exactly one of the first six fields.

@@ -141,6 +141,9 @@ fn volume(v: &Volume) -> Tree {
     }
     let replica = |r: &crate::cib::Replica| (r.node.clone(), Tree::text(&r.disk));
     out.put("replicas", Tree::Map(v.replicas.iter().map(replica).collect()));
+    if !v.far.is_empty() {
+        out.list("far", &v.far);
+    }
     out.tree()
 }
 

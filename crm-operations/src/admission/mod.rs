@@ -9,6 +9,8 @@ pub mod newest;
 pub mod restore;
 mod volumes;
 
+pub use volumes::refused_far;
+
 use crm_core::check::{AgentCatalog, AgentInfo, Diagnostic, Findings, Spans, findings};
 use crm_core::cib::{AgentName, Cib, Replica};
 use crm_core::refusal::{Code, Refusal};
@@ -112,7 +114,7 @@ pub fn valid(state: &State, cib: &Cib, catalog: &dyn AgentCatalog) -> Result<(),
     if let Some(SizeRefusal { why, remedy }) = size {
         return Err(format!("{why}: {remedy}"));
     }
-    state.refused_port(cib).map_or(Ok(()), Err)?;
+    state.refused_port(cib).or_else(|| refused_far(state, cib)).map_or(Ok(()), Err)?;
     let Findings { errors, .. } = findings(&state.cib, cib, &Spans::new(), catalog);
     if errors.is_empty() {
         return state.refused_on_trial(cib, catalog).map_or(Ok(()), Err);

@@ -124,7 +124,7 @@ pub(super) fn adopt(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result
     let all = held.iter().map(|(on, found)| Ok((on.node.clone(), lineage(found)?)));
     let best = newest(&all.collect::<Result<_, Refusal>>()?).unwrap_or_default();
     let sources = if new.assume_clean { new.replicas.len() } else { 1 };
-    if fits && new.replicas.iter().take(sources).all(|replica| best.contains(&replica.node)) {
+    if fits && new.near().take(sources).all(|replica| best.contains(&replica.node)) {
         return Ok(());
     }
     Err(no(

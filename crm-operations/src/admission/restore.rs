@@ -60,7 +60,8 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
         let Ok(disk) = inspect(replica) else { continue };
         untouched.extend((disk.untouched == Some(old.day0)).then(|| node.clone()));
     }
-    let Some(source) = untouched.iter().find(|node| complete.contains(*node)).cloned() else {
+    let whole = |node: &&String| complete.contains(*node) && !new.far.contains(*node);
+    let Some(source) = untouched.iter().find(whole).cloned() else {
         return Err(no(Code::DataLoss, "no disk with all of its data is unchanged".to_owned()));
     };
     Ok(Restored { source, untouched })
@@ -95,11 +96,11 @@ pub(super) fn decisions(
         // No disk is taken without a person. But if one is, an older disk must not be the source.
         Err(_) => {
             let newest = |r: &&Replica| old.replicas.contains(r) && complete.contains(&r.node);
-            let source = new.replicas.iter().find(newest);
+            let source = new.near().find(newest);
             if source.is_none() && !complete.is_empty() && !facts.force {
                 return Err(only_older_disks(&new.name, complete));
             }
-            let source = source.filter(|r| new.replicas.first() != Some(r));
+            let source = source.filter(|r| new.near().next() != Some(r));
             Ok(Vec::from_iter(source.map(|r| decide(r.node.clone(), Decision::Source))))
         }
     }

@@ -1,4 +1,4 @@
-//! Guards the volumes that a new configuration deletes.
+//! Guards the volumes that a new configuration deletes, and the replicas that it makes far.
 
 use crate::named::managers;
 use crate::record::{Asker, active_on, begin};
@@ -7,6 +7,20 @@ use crm_core::operation::{Doomed, Step, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::replicas::report;
 use crm_core::store::{Command, JobEntry, LEVEL_OF_JOBS, State};
+
+/// Returns why a replica cannot become far: it is primary.
+#[must_use]
+pub fn refused_far(state: &State, cib: &Cib) -> Option<String> {
+    let mut all = cib.volumes.iter().flat_map(|v| v.far.iter().map(move |node| (&v.name, node)));
+    let (name, node) = all.find(|(name, node)| {
+        state.cib.volume(name).is_some_and(|old| !old.far.contains(*node))
+            && report(state, name, node).is_some_and(|report| report.primary)
+    })?;
+    Some(format!(
+        "volume `{name}`: the replica on {node} cannot be far, because it is primary: move its \
+         services first"
+    ))
+}
 
 /// Refuses to delete a volume in use without `force`. Returns those whose resource is deleted, too,
 /// and has not stopped yet.

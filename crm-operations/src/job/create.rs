@@ -96,7 +96,7 @@ pub(super) fn next(at: At<'_>, service: &Service, force: bool) -> Next {
             return Next::Go(at.to(Step::Remove).because(trouble));
         }
     }
-    match (step, &service.files, volume.replicas.first()) {
+    match (step, &service.files, volume.near().next()) {
         (Step::Attach, ..) => attached(at, service, volume, force).map_or(Next::Wait, Next::Go),
         (Step::Format, Some(files), Some(first)) => {
             Next::Work(Work::format(&first.node, volume, files))
@@ -158,7 +158,7 @@ fn attached(at: At<'_>, service: &Service, volume: &Volume, force: bool) -> Opti
             && replicas::of(status, name, node).is_some_and(|r| r.disk == DiskState::UpToDate)
     };
     let all = volume.replicas.iter().all(|r| replicas::of(status, name, &r.node).is_some());
-    if accepted && all && volume.replicas.first().is_some_and(|first| ready(&first.node)) {
+    if accepted && all && volume.near().next().is_some_and(|first| ready(&first.node)) {
         return Some(at.to(if service.files.is_some() { Step::Format } else { Step::Configure }));
     }
     let why = format!("{name} is not created: not all nodes have accepted their disks in time");

@@ -88,11 +88,11 @@ pub fn start(
             replicas::replace(status, asker, replicas::Swap { volume, node, with }, facts)?
         }
         Operation::Resize(resize) => replicas::resize(status, asker, resize)?,
-        Operation::AddReplica { volume, replica } => {
-            replicas::add(status, asker, volume, replica, facts)?
+        Operation::AddReplica { volume, replica, far } => {
+            replicas::add(status, asker, volume, (replica, far), facts)?
         }
         Operation::RemoveReplica { volume, node } => replicas::remove(status, asker, volume, node)?,
-        Operation::Trust { volume, node } => trust::open(status, volume, node, facts)?,
+        Operation::Trust { volume, node } => trust::open(status, asker, volume, node, facts)?,
     };
     Ok(Start { job: record::begin(&status.state, asker, task, step)?, changes })
 }

@@ -65,7 +65,7 @@ fn followed(at: At<'_>, volume: &Volume, stale: bool, then: impl FnOnce() -> Adv
     })
 }
 
-fn with_volume(cib: &Cib, new: Volume) -> Cib {
+pub(super) fn with_volume(cib: &Cib, new: Volume) -> Cib {
     let mut cib = cib.clone();
     if let Some(old) = cib.volumes.iter_mut().find(|old| old.name == new.name) {
         *old = new;
@@ -96,13 +96,14 @@ pub(super) fn add(
     status: &StatusReply,
     asker: Asker<'_>,
     name: String,
-    new: Replica,
+    (new, far): (Replica, bool),
     facts: &mut Facts<'_>,
 ) -> Result<Opening, Refusal> {
     let state = &status.state;
     let mut volume = named::volume(&state.cib, &name)?.clone();
     fits(status, &volume, &new, facts)?;
     let task = Task::Replace { volume: name, node: new.node.clone(), stale: false };
+    volume.far.extend(far.then(|| new.node.clone()));
     volume.replicas.push(new);
     let changes = vec![asker.commit(state, with_volume(&state.cib, volume))];
     Ok(Opening { task, step: Step::Attach, changes })
@@ -117,6 +118,7 @@ pub(super) fn remove(
     let state = &status.state;
     let mut volume = named::volume(&state.cib, &name)?.clone();
     volume.replicas.remove(named::replica(&volume, &node)?);
+    volume.far.remove(&node);
     let no = |code, why: String, remedy: String| {
         Err(Refusal::new(code, why).about(&name).about(&node).remedy(remedy))
     };
@@ -205,6 +207,9 @@ pub(super) fn replace(
             fits(status, &volume, &new, facts)?;
             if old.node == new.node && old.disk != new.disk {
                 may_swap(status, &name, &new)?;
+            }
+            if volume.far.remove(&old.node) {
+                volume.far.insert(new.node.clone());
             }
             volume.replicas.insert(index, new.clone());
             new.node

@@ -224,6 +224,7 @@ fn create() -> Operation {
         day0: 7,
         assume_clean: true,
         small_sectors: false,
+        far: [].into(),
     };
     let files = Some(Files { directory: "/srv".to_owned(), fill: Vec::new() });
     Operation::Create(Box::new(Service {
@@ -255,7 +256,7 @@ fn operations() -> Vec<(Cluster, Operation)> {
     single.begin(remove("delta"), false).unwrap();
     single.settle();
     let replica = Replica { node: "delta".to_owned(), disk: "/dev/sdc".to_owned() };
-    let add = Operation::AddReplica { volume: "db-data".to_owned(), replica };
+    let add = Operation::AddReplica { volume: "db-data".to_owned(), replica, far: false };
     others
         .map(|operation| (cluster.clone(), operation))
         .into_iter()

@@ -3,11 +3,11 @@
 //! The replica begins a new generation first, and the log records the decision afterwards. So the
 //! log never names a source whose disk does not know of it.
 
-use super::replicas::FOLLOW_MS;
+use super::replicas::{FOLLOW_MS, with_volume};
 use crate::admission::{Facts, newest};
 use crate::named;
 use crate::record::work::Work;
-use crate::record::{At, Next, Opening};
+use crate::record::{Asker, At, Next, Opening};
 use crm_core::operation::{End, Step, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::StatusReply;
@@ -30,11 +30,14 @@ fn none_better(status: &StatusReply, volume: &str, node: &str) -> Result<(), Ref
 
 pub(super) fn open(
     status: &StatusReply,
+    asker: Asker<'_>,
     volume: String,
     node: String,
     facts: &mut Facts<'_>,
 ) -> Result<Opening, Refusal> {
-    named::replica(named::volume(&status.state.cib, &volume)?, &node)?;
+    let state = &status.state;
+    let mut definition = named::volume(&state.cib, &volume)?.clone();
+    named::replica(&definition, &node)?;
     if !facts.force {
         let why = format!("the writes to {volume} that {node} lacks would be lost");
         let remedy = format!("if no better replica is left: crm volume promote {volume} --force");
@@ -42,7 +45,11 @@ pub(super) fn open(
     }
     none_better(status, &volume, &node)?;
     newest::may_trust(status, &volume, &node, facts.inspect)?;
-    Ok(Opening { task: Task::Trust { volume, node }, step: Step::Trust, changes: Vec::new() })
+    // A far replica cannot be primary.
+    let was_far = definition.far.remove(&node);
+    let near = was_far.then(|| asker.commit(state, with_volume(&state.cib, definition)));
+    let changes = Vec::from_iter(near);
+    Ok(Opening { task: Task::Trust { volume, node }, step: Step::Trust, changes })
 }
 
 pub(super) fn next(at: At<'_>, volume: &str, node: &str) -> Next {

@@ -54,6 +54,7 @@ fn replica(reply: &StatusReply, volume: &str, node: &str) -> Option<Problem> {
     match replicas::condition(reply, volume, node) {
         // The node has a problem of its own.
         Condition::UpToDate | Condition::Unknown => None,
+        Condition::Follows | Condition::CatchesUp => None,
         Condition::NotLoaded => {
             let what = format!("crm-blockd on {node} has not loaded it");
             let remedy = format!("see `journalctl -u crm-blockd -u crmd` on {node}");
@@ -61,7 +62,9 @@ fn replica(reply: &StatusReply, volume: &str, node: &str) -> Option<Problem> {
         }
         Condition::Behind if reply.state.is_behind(volume, node) => None,
         Condition::Behind => {
-            let behind = problem(Code::ReplicaBehind, volume, &format!("{node} is not up to date"));
+            let far = replicas::is_far(reply, volume, node);
+            let what = if far { "is far, and gets no data" } else { "is not up to date" };
+            let behind = problem(Code::ReplicaBehind, volume, &format!("{node} {what}"));
             Some(behind.remedy(if reply.state.in_standby(node) {
                 format!("crm node online {node} (standby stops the replica, too)")
             } else {

@@ -110,12 +110,12 @@ pub(super) fn lacking_in(picture: &Picture<'_>, node: &str, drained: &[&str]) ->
         if replicas::of(status, &volume.name, node).is_some_and(|report| report.primary) {
             good.retain(|name| name == node || !waits(name));
         }
-        let others = volume.replicas.iter().map(|replica| replica.node.as_str());
+        let others = volume.near().map(|replica| replica.node.as_str());
         let others: Vec<&str> =
             others.filter(|name| !drained.contains(name) && !standby(name)).collect();
         let serving: Vec<&str> = others.iter().copied().filter(|name| serves(name)).collect();
         let last = good.contains(node) && !serving.iter().any(|name| good.contains(*name));
-        let replicas = volume.replicas.len();
+        let replicas = volume.near().count();
         let minority = replicas >= 3 && serving.len() <= replicas / 2;
         let lacks =
             |name: &&str| (last || minority) && !serves(name) || last && !good.contains(*name);

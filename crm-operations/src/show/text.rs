@@ -376,6 +376,8 @@ fn volumes(page: &mut Page, picture: &Picture<'_>) {
         let fresh = list(&having(Condition::UpToDate));
         let mut words = format!("{}\t({}):\t UpToDate: {fresh}", volume.name, volume.device);
         for (condition, word) in [
+            (Condition::Follows, "far"),
+            (Condition::CatchesUp, "far, catching up"),
             (Condition::Behind, "not in sync"),
             (Condition::NotLoaded, "not loaded"),
             (Condition::Unknown, "unknown"),

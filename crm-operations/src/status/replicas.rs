@@ -29,6 +29,33 @@ pub enum Condition {
     Unknown,
     /// It has every write by the record, but crm-blockd on its node has not loaded the volume.
     NotLoaded,
+    /// It is far, and gets the writes a little later.
+    Follows,
+    /// It is far, and gets what it has missed.
+    CatchesUp,
+}
+
+/// Returns whether the replica of a node is far.
+#[must_use]
+pub fn is_far(status: &StatusReply, volume: &str, node: &str) -> bool {
+    status.state.cib.volume(volume).is_some_and(|volume| volume.far.contains(node))
+}
+
+/// Returns the condition of a far replica on a node that answers.
+fn far_condition(status: &StatusReply, volume: &Volume, node: &str) -> Condition {
+    let report = |node: &str| of(status, &volume.name, node);
+    let near = living(status, volume).into_iter().filter(|node| !volume.far.contains(*node));
+    let near = Vec::from_iter(near.filter_map(|node| Some((node, report(node)?))));
+    if near.iter().all(|(_, report)| report.disk == DiskState::Diskless && !report.primary) {
+        return Condition::Unknown;
+    }
+    let primary = near.iter().find(|(_, report)| report.primary).map(|(node, _)| *node);
+    let feeds = |source: &String| primary.is_none_or(|primary| primary == source);
+    match report(node).filter(|own| own.sources.iter().any(feeds)).map(|own| own.disk) {
+        Some(DiskState::Outdated) => Condition::Follows,
+        Some(DiskState::Inconsistent) => Condition::CatchesUp,
+        _ => Condition::Behind,
+    }
 }
 
 /// Returns the condition of a node's replica.
@@ -36,6 +63,10 @@ pub enum Condition {
 pub fn condition(status: &StatusReply, volume: &str, node: &str) -> Condition {
     let online = status.nodes.get(node).is_some_and(|line| line.online);
     let silent = || findings(&status.state, node).iter().any(|f| f.kind == Kind::BlockdSilent);
+    if let Some(volume) = status.state.cib.volume(volume).filter(|v| v.far.contains(node)) {
+        let answers = online && !silent();
+        return if answers { far_condition(status, volume, node) } else { Condition::Unknown };
+    }
     let stopped = of(status, volume, node)
         .is_some_and(|r| (r.disk, r.disk_bytes, r.problem) == (DiskState::Diskless, 0, None));
     if stopped && status.state.up_to_date(volume).contains(node) {

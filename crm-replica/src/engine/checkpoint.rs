@@ -241,6 +241,7 @@ impl<D: Clone> Engine<D> {
         });
         for p in self.others().filter(|p| p.is_in(peers)) {
             self.peers[usize::from(p)].recent.seal();
+            self.send_barrier(p);
             self.send(p, Msg::Checkpoint { id, number, filled: self.head.progress.filled });
         }
     }
@@ -323,9 +324,8 @@ impl<D: Clone> Engine<D> {
     /// Tells the members of a round again that all are in sync. A secondary that met another one
     /// after that was first said has marked its recent writes, and nothing else would clear them.
     fn repeat_in_sync(&mut self, members: u32) {
-        let whole =
-            |p: ReplicaId| p.is_in(members) && self.in_sync(p) && !self.head.left(usize::from(p));
-        let peers = self.mask_of(whole);
+        let whole = |p: ReplicaId| self.in_sync(p) && !self.head.left(usize::from(p));
+        let peers = self.mask_of(|p| p.is_in(members) && (whole(p) || self.follows(p)));
         if peers.count_ones() < 2 || self.change.naming != 0 {
             return;
         }

@@ -149,7 +149,11 @@ impl<D: Clone> Engine<D> {
 
     /// Returns what the content of a peer counts for.
     fn standing(&self, peer: ReplicaId) -> Standing {
-        if self.in_sync(peer) {
+        // Only a primary knows which writes a far replica lacks.
+        let unsure = self.peers[usize::from(peer)].far.is_some() && !self.is_primary();
+        if unsure {
+            Standing::Behind
+        } else if self.keeps_up(peer) {
             Standing::InSync
         } else if self.peers[usize::from(peer)].current {
             Standing::Current
@@ -245,7 +249,7 @@ impl<D: Clone> Engine<D> {
     /// Returns whether replicas in sync may differ in a block without any damage: in added space,
     /// and where the last primary left writes that only the next one will make equal.
     fn is_unsettled(&self, block: u64) -> bool {
-        let suspected = |p: ReplicaId| self.in_sync(p) && self.suspects(p, block);
+        let suspected = |p: ReplicaId| self.keeps_up(p) && self.suspects(p, block);
         block >= self.head.progress.filled / BLOCK
             || (!self.is_primary() && self.others().any(suspected))
     }

@@ -11,6 +11,7 @@ use crate::wire::Msg;
 #[derive(Debug)]
 pub(super) struct Demoting {
     pub(super) id: RequestId,
+    pub(super) asked_at: u64,
     /// The flush of the whole replica set, which comes first, has been requested.
     pub(super) flushed: bool,
     /// The last checkpoint, which comes next, has been requested.
@@ -89,6 +90,7 @@ impl<D: Clone> Engine<D> {
         } else {
             self.change.demoting = Some(Demoting {
                 id,
+                asked_at: self.now,
                 flushed: false,
                 checkpointed: false,
                 begun: false,

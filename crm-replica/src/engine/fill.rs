@@ -53,7 +53,8 @@ impl<D: Clone> Engine<D> {
             let stopped = self.suspended().is_some()
                 || self.change.is_demoting()
                 || self.role == Role::Excluded;
-            if stopped || sweep.cursor >= end || !sweep.has_room(self.pace.window(self.now)) {
+            let (window, read) = self.stride(self.far_peers() != 0);
+            if stopped || sweep.cursor >= end || !sweep.has_room(window) {
                 return;
             }
             let (first, members) = (sweep.cursor, self.checkpoint_members());
@@ -68,7 +69,8 @@ impl<D: Clone> Engine<D> {
                 return;
             }
             let cheap = self.mask_of(|p| self.peers[usize::from(p)].features.zeroes_cheaply);
-            let stop = end.min(first + self.longest_piece(&sweep, first, members & !cheap == 0));
+            let holes = members & !cheap == 0;
+            let stop = end.min(first + self.longest_piece(&sweep, first, holes, read));
             let op = self.next_piece(&mut sweep, Kind::FillOut { pass }, first, stop);
             self.fill = Some(Fill { pass, sweep });
             self.add(op);

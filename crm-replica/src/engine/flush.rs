@@ -71,7 +71,7 @@ impl<D: Clone> Engine<D> {
     pub(super) fn note_unflushed(&mut self, peer: ReplicaId, range: (u64, u64)) {
         let p = &mut self.peers[usize::from(peer)];
         p.unflushed.add(range);
-        self.flush.force |= p.unflushed.writes() > MOST_UNFLUSHED;
+        self.flush.force |= p.far.is_none() && p.unflushed.writes() > MOST_UNFLUSHED;
     }
 
     pub(super) fn app_flush(&mut self, id: RequestId) {
@@ -97,7 +97,9 @@ impl<D: Clone> Engine<D> {
         self.flush.force = false;
         self.flush.number.0 += 1;
         let number = self.flush.number;
-        let pending = self.mask_of(|p| self.established(p));
+        let far = self.far_peers();
+        ReplicaId::each(far).for_each(|p| self.send_barrier(p));
+        let pending = self.mask_of(|p| self.established(p)) & !far;
         for p in self.others().filter(|p| p.is_in(pending)) {
             let peer = &mut self.peers[usize::from(p)];
             peer.flushing = std::mem::take(&mut peer.unflushed);
@@ -141,7 +143,11 @@ impl<D: Clone> Engine<D> {
     }
 
     pub(super) fn flush_acked(&mut self, peer: ReplicaId, number: RoundId) {
-        if let Some(group) =
+        let p = &mut self.peers[usize::from(peer)];
+        if p.far.is_some() {
+            // No write ends there during a barrier, so it covers all that were acknowledged.
+            p.unflushed = Unflushed::default();
+        } else if let Some(group) =
             self.flush.now.as_mut().filter(|g| g.number == number && g.pending & peer.bit() != 0)
         {
             group.pending &= !peer.bit();

@@ -41,6 +41,7 @@ impl<D: Clone> Engine<D> {
     pub(super) fn in_lineage(&self, peer: ReplicaId) -> bool {
         self.established(peer)
             && match self.peers[usize::from(peer)].sync {
+                Sync::None if self.peers[usize::from(peer)].far.is_some() => self.follows(peer),
                 Sync::None => {
                     !self.head.behind(usize::from(peer))
                         && self.peers[usize::from(peer)].disk >= Some(Disk::Consistent)
@@ -53,9 +54,8 @@ impl<D: Clone> Engine<D> {
     /// Starts a new generation without the replicas that are not connected. `reply` is the id of a
     /// promotion, for which the generation changes only if `absent` is not zero.
     pub(super) fn rotate(&mut self, absent: u32, reply: Option<RequestId>) {
-        for p in self.others().filter(|p| self.meets(*p)).collect::<Vec<_>>() {
-            self.hang_up(p);
-        }
+        let gone = self.mask_of(|p| self.meets(p)) | self.far_peers();
+        ReplicaId::each(gone).for_each(|p| self.hang_up(p));
         self.abort_checkpoint();
         let id = RoundId(self.out.next_id());
         let reply = reply.or_else(|| self.change.rotation.take().and_then(|r| r.reply));
@@ -288,10 +288,10 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Returns whether this replica reports which peers are in sync. The primary does. Of two
-    /// replicas without a primary, the up-to-date one does.
+    /// near replicas without a primary, the up-to-date one does.
     pub(super) fn announces(&self) -> bool {
         let alone = self.disk == Disk::UpToDate && self.sees_primary().is_none();
-        self.is_primary() || (alone && self.others().count() == 1)
+        self.is_primary() || (alone && self.near().count() == 1)
     }
 
     /// Reports peers that are in sync (again) to the control plane and to the other replicas.

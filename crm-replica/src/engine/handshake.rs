@@ -3,7 +3,7 @@
 //! Both sides decide from the same two [`Hello`]s, so they agree without a further message. If the
 //! state of one side changes before the end, it hangs up and the two begin again.
 
-use super::peer::{Stage, Sync};
+use super::peer::{Follower, Stage, Sync};
 use super::{After, Engine};
 use crate::blocks::BlockSet;
 use crate::ids::{Connection, Generation, ReplicaId};
@@ -26,6 +26,7 @@ impl<D: Clone> Engine<D> {
             offer: self.fresh_number(),
             unbroken: self.peers[at].known,
             lost_as_primary: self.peers[at].lost_as_primary,
+            far: self.is_far(),
         };
         Hello { trail: self.peers[at].features.checkpoints.then_some(trail), ..self.hello() }
     }
@@ -90,6 +91,7 @@ impl<D: Clone> Engine<D> {
         p.disk = Some(theirs.disk);
         p.sees_primary = theirs.sees_primary;
         p.size = theirs.size;
+        p.far = theirs.is_far().then(Follower::default);
         p.verdict = Some(verdict);
         p.compared = false;
         p.resynced = 0;
@@ -150,11 +152,13 @@ impl<D: Clone> Engine<D> {
         let downgraded = source && theirs.trail.is_none() && self.head.progress.floor(peer) != 0;
         let restored = downgraded || mine.went_back(theirs) || theirs.went_back(mine);
         let full = self.head.full[at] || matches!(verdict, Verdict::Differ(_, Extent::Full));
+        // A replica that was far may lack answered writes, and is about to become up to date.
+        let was_far = [mine, theirs].iter().any(|h| h.disk == Disk::Outdated && !h.is_far());
         let p = &mut self.peers[at];
         if restored || (full && resumed_copy(mine, theirs).is_none()) {
             (p.compared, p.resends, p.current) = (true, false, false);
             p.bits.set(0, u64::MAX);
-        } else if !equal || mine.primary || theirs.primary {
+        } else if !equal || mine.primary || theirs.primary || was_far {
             // An earlier primary may have been lost. Which of its last writes each side has is not
             // known. Two secondaries leave these extents to the next primary, which marks them.
             p.compared = true;
@@ -328,10 +332,15 @@ impl<D: Clone> Engine<D> {
             return;
         }
         (p.stage, p.known) = (Stage::Established, true);
+        let far = p.far.is_some();
         p.lost_as_primary &= p.verdict == Some(Verdict::Wait);
         if p.sync == Sync::Starting {
             p.disk = Some(Disk::Inconsistent);
             self.source_now(peer);
+        }
+        if far && self.is_primary() {
+            // It cannot be promoted, whatever the in-sync record says.
+            self.head.left |= 1 << peer.0;
         }
         self.checkpoint_peer_up(peer);
         let p = &self.peers[usize::from(peer)];
@@ -345,9 +354,10 @@ impl<D: Clone> Engine<D> {
             self.equal_again(peer);
         }
         self.judge();
-        if self.is_primary() && self.others().any(|q| self.is_left(q) && !self.established(q)) {
+        let absent = self.others().any(|q| self.is_left(q) && !self.established(q));
+        if self.is_primary() && absent && !far {
             // The peer may have resynced that replica in the meantime. Continue in another
-            // generation.
+            // generation. A far peer can only have made it outdated.
             self.want_rotation();
         }
         self.back(peer);
@@ -374,17 +384,17 @@ impl<D: Clone> Engine<D> {
         }
     }
 
-    /// Marks this replica as up to date if all others are connected and have the same or older
+    /// Marks this replica as up to date if all near ones are connected and have the same or older
     /// data. A replica that was emptied or restored does not count, because it may have been the
     /// newest.
-    fn judge(&mut self) {
+    pub(super) fn judge(&mut self) {
         let older = |p: ReplicaId| {
             let peer = &self.peers[usize::from(p)];
             self.established(p)
                 && !self.has_forgotten(p)
                 && !matches!(peer.sync, Sync::Target { .. })
         };
-        let best = self.disk == Disk::Consistent && self.others().all(older);
+        let best = self.disk == Disk::Consistent && self.near().all(older);
         if best {
             self.become_up_to_date();
         }

@@ -1,6 +1,6 @@
 //! Requests: their queue, and the path of a write.
 
-use super::Engine;
+use super::{After, Engine};
 use crate::activity::{Acquired, EXTENT, Suspects};
 use crate::bitmap::BLOCK;
 use crate::blocks::BlockSet;
@@ -37,6 +37,8 @@ pub(super) enum Kind {
     Certify,
     /// Checksums of a range that a peer has requested.
     Sum { peer: ReplicaId, conn: Connection, wid: OpId },
+    /// A flush on a far replica. It keeps the writes before and behind it apart.
+    Barrier { peer: ReplicaId, conn: Connection, id: RoundId },
 }
 
 /// What a request does to the disk.
@@ -78,6 +80,8 @@ enum Step {
     Queued,
     Log,
     Begun,
+    /// It has given up its lock, and only a far replica still lacks it. A write is answered.
+    Trailing,
 }
 
 /// A request in progress.
@@ -115,7 +119,7 @@ impl<D> Op<D> {
     }
 
     pub(super) fn begun(&self) -> bool {
-        self.step == Step::Begun
+        matches!(self.step, Step::Begun | Step::Trailing)
     }
 
     /// Returns whether it is a read of one block that no replica can supply.
@@ -229,6 +233,7 @@ impl<D: Clone> Engine<D> {
             | Kind::Read { .. }
             | Kind::Serve { .. }
             | Kind::Verify { .. }
+            | Kind::Barrier { .. }
             | Kind::Sum { .. } => Acquired::Durable,
         };
         if acquired == Acquired::Full {
@@ -296,6 +301,7 @@ impl<D: Clone> Engine<D> {
                 self.others().filter(|q| *q != peer).for_each(|q| self.mark(q, first, end));
             }
             Kind::Read { .. } if self.disk == Disk::Diskless => return self.read_remotely(id),
+            Kind::Barrier { .. } => return self.disk_flush(After::Barrier(id)),
             Kind::Verify { .. } => return self.begin_comparison(id),
             Kind::Repair { from } => return self.begin_repair(id, from),
             Kind::Sum { .. } => return self.out.push(Effect::DiskSum { op: id, offset, len }),
@@ -365,6 +371,7 @@ impl<D: Clone> Engine<D> {
                     _ => Msg::Zero { id, offset, len, mask },
                 };
                 self.send(p, msg);
+                self.wrote_to(p, durable);
             }
         }
         if let Some(op) = self.ops.get_mut(&id) {
@@ -425,6 +432,7 @@ impl<D: Clone> Engine<D> {
                     let range = op.blocks();
                     self.note_unflushed(peer, range);
                 }
+                self.peers[usize::from(peer)].far.iter_mut().for_each(|far| far.owed -= 1);
                 self.try_finish(id);
             }
             _ => {}
@@ -438,6 +446,13 @@ impl<D: Clone> Engine<D> {
         for p in self.others() {
             self.mark(p, first, end);
         }
+        // Their acknowledgement would clear these marks.
+        let older = |op: &Op<D>| {
+            matches!((op.kind, op.step), (Kind::SyncOut { .. }, Step::Trailing))
+                && op.overlaps(first, end)
+        };
+        let pieces = self.ops.iter().filter(|(_, op)| older(op)).map(|(id, _)| *id);
+        pieces.collect::<Vec<_>>().into_iter().for_each(|piece| self.finish(piece));
         let Some(Kind::App { id: app, .. }) = self.ops.get_mut(&id).map(|op| &mut op.kind) else {
             return;
         };
@@ -456,14 +471,24 @@ impl<D: Clone> Engine<D> {
         self.group_check();
     }
 
-    fn try_finish(&mut self, id: OpId) {
-        let Some(op) = self.ops.get(&id) else { return };
-        if op.step != Step::Begun || !op.local || op.pending != 0 || self.backing.is_leaving() {
+    /// Answers a write that all near replicas have, and ends one that all replicas have.
+    pub(super) fn try_finish(&mut self, id: OpId) {
+        let far = self.far_peers();
+        let Some(op) = self.ops.get_mut(&id) else { return };
+        let waits = op.pending & !(far & op.sent) != 0;
+        if !op.begun() || !op.local || waits || self.backing.is_leaving() {
             return;
         }
         let Kind::App { id: app, fua } = op.kind else { return };
         let needs_flush = fua && !op.durable;
-        self.finish(id);
+        if op.pending == 0 {
+            self.finish(id);
+        } else if op.step == Step::Begun && self.trailing.admit(id, self.now, op.len) {
+            op.kind = Kind::App { id: None, fua };
+            self.trail(id);
+        } else {
+            return;
+        }
         match app {
             Some(app) if needs_flush => self.flush.join(app),
             Some(app) => self.out.push(Effect::Complete { id: app, result: Ok(()) }),
@@ -471,12 +496,21 @@ impl<D: Clone> Engine<D> {
         }
     }
 
+    /// Releases the lock of a request that was sent to a far replica. Later ones arrive after it.
+    pub(super) fn trail(&mut self, id: OpId) {
+        let Some(op) = self.ops.get_mut(&id) else { return };
+        op.step = Step::Trailing;
+        self.locks.unlock(op.blocks().0);
+        self.pump |= !self.queue.is_empty();
+    }
+
     /// Removes a request, and releases its lock and its extents.
     pub(super) fn finish(&mut self, id: OpId) {
         let Some(op) = self.ops.remove(&id) else { return };
-        if op.step != Step::Queued {
+        if matches!(op.step, Step::Log | Step::Begun) {
             self.locks.unlock(op.blocks().0);
         }
+        self.trailing.remove(id);
         if op.logged {
             let (low, high) = op.extents();
             self.al.release(low, high);
@@ -494,6 +528,7 @@ impl<D: Clone> Engine<D> {
             let from = match op.kind {
                 Kind::Remote { peer, .. }
                 | Kind::SyncIn { peer, .. }
+                | Kind::Barrier { peer, .. }
                 | Kind::FillIn { peer, .. } => Some(peer),
                 _ => None,
             };
@@ -609,6 +644,7 @@ impl<D: Clone> Engine<D> {
             | Kind::SyncOut { .. }
             | Kind::Serve { .. }
             | Kind::Verify { .. }
+            | Kind::Barrier { .. }
             | Kind::Sum { .. } => false,
         };
         self.flush.is_busy(connected) || self.ops.values().any(working)

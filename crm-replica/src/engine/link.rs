@@ -48,8 +48,9 @@ impl<D: Clone> Engine<D> {
         // Without a usable disk, this replica cannot resync a peer.
         let useless = self.disk == Disk::Diskless || self.role == Role::Excluded;
         // A crash would take a generation back that is not stored. A target that was told to need
-        // it would then accept no source any more.
-        let unstored = self.out.awaits(|after| matches!(after, After::GenStored { .. }));
+        // it would then accept no source any more. Nor may a crash take back that this one is far.
+        let unstored =
+            self.out.awaits(|after| matches!(after, After::GenStored { .. } | After::Far));
         if useless || unstored || self.change.busy() || self.being_dropped(peer) {
             self.out.push(Effect::Disconnect { peer });
             return;
@@ -81,6 +82,7 @@ impl<D: Clone> Engine<D> {
         }
         p.stage = Stage::Down;
         p.sync = Sync::None;
+        p.far = None;
         p.untold = false;
         p.primary = false;
         p.disk = None;
@@ -141,9 +143,10 @@ impl<D: Clone> Engine<D> {
     }
 
     pub(super) fn message(&mut self, peer: ReplicaId, msg: Msg<D>) {
-        let Some(p) = self.peers.get(usize::from(peer)) else { return };
-        if self.closing() {
-            return;
+        let closing = self.closing();
+        let Some(p) = self.peers.get_mut(usize::from(peer)).filter(|_| !closing) else { return };
+        if let Some(far) = p.far.as_mut().filter(|_| !matches!(msg, Msg::Ping)) {
+            far.heard = self.now;
         }
         match (p.stage, msg) {
             (Stage::Down, _) | (_, Msg::Ping) => {}
@@ -157,11 +160,15 @@ impl<D: Clone> Engine<D> {
         }
     }
 
+    /// Makes the disk as good as it can be. That of a far replica stays outdated.
     pub(super) fn become_up_to_date(&mut self) {
-        self.disk = Disk::UpToDate;
+        if self.is_far() && self.disk == Disk::Outdated && !self.crashed {
+            return;
+        }
+        self.disk = if self.is_far() { Disk::Outdated } else { Disk::UpToDate };
         self.crashed = false;
         self.head.primary = self.is_primary();
-        self.head.up_to_date = true;
+        self.head.up_to_date = !self.is_far();
         self.store_head(After::Nothing);
     }
 
@@ -180,10 +187,7 @@ impl<D: Clone> Engine<D> {
                 self.fill_in(peer, id, (offset, len), mask, data.into());
             }
             Msg::WriteAck { id } => self.write_acked(peer, id),
-            Msg::Flush { id } => {
-                let conn = self.peers[usize::from(peer)].conn;
-                self.disk_flush(After::PeerFlush { peer, conn, id });
-            }
+            Msg::Flush { id } => self.flush_asked(peer, id),
             Msg::FlushAck { id } => self.flush_acked(peer, id),
             Msg::SyncData { id, offset, len, data } => {
                 self.sync_in(peer, id, (offset, len), Some(data).into());
@@ -328,7 +332,8 @@ impl<D: Clone> Engine<D> {
     }
 
     fn all_in_sync(&mut self, peer: ReplicaId, mask: u32) {
-        if self.disk != Disk::UpToDate || !self.peers[usize::from(peer)].primary {
+        let follows = self.is_far() && self.disk == Disk::Outdated && self.config.index.is_in(mask);
+        if !(self.disk == Disk::UpToDate || follows) || !self.peers[usize::from(peer)].primary {
             return;
         }
         for q in self.others().filter(|q| q.is_in(mask)) {

@@ -265,7 +265,7 @@ impl<D: Clone> Engine<D> {
 
     /// Reports to all peers in sync that they have the same data in these extents.
     pub(super) fn tell_cold(&mut self, extents: &[u32]) {
-        let peers = self.mask_of(|p| self.in_sync(p));
+        let peers = self.mask_of(|p| self.keeps_up(p));
         for p in self.others().filter(|p| p.is_in(peers)) {
             self.send(p, Msg::Cold { extents: extents.to_vec(), mask: peers | self.own_bit() });
         }

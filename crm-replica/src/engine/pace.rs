@@ -8,6 +8,9 @@ const POLITE: u32 = 4;
 /// How long, in milliseconds, the application counts as active after its last request.
 const WORKS_MS: u64 = 100;
 
+/// For this many milliseconds after a request, the next one is likely to come at once.
+const BUSY_MS: u64 = 5;
+
 /// The pace of all resyncs of which this replica is the source.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
@@ -34,7 +37,17 @@ impl Pace {
 
     /// Returns how many requests may be in flight to one peer.
     pub(super) fn window(&self, now: u64) -> u32 {
+        if self.is_busy(now) { 1 } else { self.far_window(now) }
+    }
+
+    /// Returns the same for a far peer.
+    pub(super) fn far_window(&self, now: u64) -> u32 {
         if self.is_polite(now) { POLITE } else { WINDOW }
+    }
+
+    /// Returns whether each piece of a resync would delay a request of the application.
+    pub(super) fn is_busy(&self, now: u64) -> bool {
+        self.app_at.is_some_and(|at| now < at + BUSY_MS)
     }
 
     /// Returns whether the application uses the volume.
@@ -92,6 +105,7 @@ mod tests {
         }
         assert!((20_000..20_300).contains(&sent), "{sent} blocks in 10 s");
         pace.app_works(now);
-        assert_eq!((pace.window(now), pace.window(now + WORKS_MS)), (POLITE, WINDOW));
+        let windows = [0, BUSY_MS, WORKS_MS].map(|later| pace.window(now + later));
+        assert_eq!(windows, [1, POLITE, WINDOW]);
     }
 }

@@ -27,6 +27,17 @@ pub(super) enum Sync {
     Target { done: bool },
 }
 
+/// What is kept about a peer that is far (`far.rs`).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(super) struct Follower {
+    /// Number of writes that it has not acknowledged.
+    pub(super) owed: u32,
+    /// When it last sent a message, or began to owe one.
+    pub(super) heard: u64,
+    /// Number of writes that it got since the last barrier.
+    pub(super) unordered: u32,
+}
+
 #[expect(clippy::struct_excessive_bools, reason = "independent facts, not states of one thing")]
 #[derive(Debug)]
 pub(super) struct Peer {
@@ -85,6 +96,8 @@ pub(super) struct Peer {
     pub(super) compared: bool,
     /// Blocks copied since the resync began.
     pub(super) resynced: u64,
+    /// It has said on this connection that it is far.
+    pub(super) far: Option<Follower>,
     /// Why it was refused.
     pub(super) why: Option<Why>,
 }
@@ -108,6 +121,7 @@ impl Peer {
         Self {
             conn: Connection(0),
             stage: Stage::Down,
+            far: None,
             waiting: false,
             mine: None,
             theirs: None,

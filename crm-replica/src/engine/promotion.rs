@@ -32,7 +32,9 @@ impl<D: Clone> Engine<D> {
             self.change.early = Some((id, lost));
             return;
         }
-        let absent = self.mask_of(|p| !self.established(p));
+        // A far replica is not asked: it may be slow, and it cannot be primary.
+        let far = self.far_peers() | (lost & u32::from(self.config.far));
+        let (absent, lost) = (self.mask_of(|p| !self.established(p) || p.is_in(far)), lost | far);
         let refusal = if self.is_primary() {
             let settled = self.change.rotation.as_ref().is_none_or(|r| r.reply.is_none());
             self.reply(id, if settled { Ok(()) } else { Err(Refusal::Busy) });
@@ -157,6 +159,8 @@ impl<D: Clone> Engine<D> {
         {
             Refusal::Busy
         } else {
+            self.config.far &= !(1 << self.config.index.0);
+            self.set_far(false);
             self.head.history.clear();
             self.peers.iter_mut().for_each(|p| p.lost_as_primary = false);
             self.head.current = Generation(self.fresh_number());

@@ -103,6 +103,7 @@ impl<D: Clone> Engine<D> {
             | Kind::FillIn { .. }
             | Kind::Serve { .. }
             | Kind::Sum { .. }
+            | Kind::Barrier { .. }
             | Kind::Certify => true,
             Kind::Verify { .. } | Kind::Repair { .. } => self.yields_to(*id, peer),
             Kind::App { .. } | Kind::Read { .. } | Kind::SyncOut { .. } | Kind::FillOut { .. } => {

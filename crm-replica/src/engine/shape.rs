@@ -19,6 +19,7 @@ impl<D: Clone> Engine<D> {
     pub(super) fn reshape(&mut self, shape: Shape) {
         let grows = shape.size > self.config.size;
         let gone = u32::from(shape.free | shape.renewed);
+        let others_far = shape.far & !self.config.far != 0 && !self.config.index.is_in(shape.far);
         // Pairs that waited for their first data have to compare their state again.
         let compare = shape.assume_clean != self.config.assume_clean;
         let waits = |p: ReplicaId| self.peers[usize::from(p)].verdict == Some(Verdict::Wait);
@@ -42,6 +43,10 @@ impl<D: Clone> Engine<D> {
         self.store_changed_bits();
         self.store_head(After::Nothing);
         self.forgive(gone);
+        if others_far {
+            // An absent replica that is far now no longer has to be heard.
+            self.judge();
+        }
     }
 
     /// Adapts the state to the new definition, and moves the metadata if its layout changes.
@@ -49,7 +54,7 @@ impl<D: Clone> Engine<D> {
         self.config.size = shape.size;
         self.head.size = shape.size;
         self.config.replicas = shape.replicas.max(self.config.replicas);
-        self.config.free = shape.free;
+        (self.config.free, self.config.far) = (shape.free, shape.far);
         self.config.assume_clean = shape.assume_clean;
         // Two sizes of room may have the same layout, but never the same place on the disk.
         let moves = std::mem::replace(&mut self.config.room, shape.room) != shape.room;

@@ -1,5 +1,6 @@
 //! How a replica starts from its stored metadata, also after a crash.
 
+use super::far::{Distance, Trailing};
 use super::peer::Peer;
 use super::quiesce::Quiesce;
 use super::state::{Backing, Quorum, Role};
@@ -40,8 +41,8 @@ impl<D: Clone> Engine<D> {
         now: u64,
     ) -> Self {
         let completion = std::mem::take(&mut stored.completion);
-        let Config { size, replicas, free, renewed, assume_clean, room, .. } = config;
-        let shape = Shape { size, replicas, free, renewed, assume_clean, room };
+        let Config { size, replicas, free, far, renewed, assume_clean, room, .. } = config;
+        let shape = Shape { size, replicas, free, far, renewed, assume_clean, room };
         (config.size, config.replicas) =
             (stored.head.size, u8::try_from(stored.bitmaps.len()).unwrap_or(replicas));
         let mut resume = resume.unwrap_or_default();
@@ -83,10 +84,13 @@ impl<D: Clone> Engine<D> {
             damaged: stored.damaged,
             pace: pace::Pace::default(),
             quiesce: Quiesce::No,
+            distance: Distance::Near,
+            trailing: Trailing::default(),
             head: stored.head,
             config,
         };
         engine.disk = engine.first_disk_state(resume);
+        engine.set_far(engine.wants_to_be_far());
         engine.store(completion, After::Nothing);
         for (at, peer) in engine.peers.iter_mut().enumerate() {
             // A primary has met each peer or left it behind. A secondary may have done neither.
@@ -111,11 +115,11 @@ impl<D: Clone> Engine<D> {
         }
     }
 
-    /// Returns whether all other replicas are known to lack something. So none of them can have
+    /// Returns whether all other near replicas are known to lack something. So none can have
     /// gone on without this one.
     fn is_only_copy(&self) -> bool {
         let at = |p: ReplicaId| usize::from(p);
-        self.others().all(|p| self.head.behind(at(p)) || p.is_in(self.config.renewed))
+        self.near().all(|p| self.head.behind(at(p)) || p.is_in(self.config.renewed))
     }
 
     /// Marks what a crash may have left different: the `hot` extents, for the replicas in

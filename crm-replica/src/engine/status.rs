@@ -200,7 +200,7 @@ impl<D: Clone> Engine<D> {
     /// Returns the state to show to people and programs.
     #[must_use]
     pub fn view(&self) -> View {
-        let all_known = self.others().all(|p| self.established(p));
+        let all_known = self.near().all(|p| self.established(p));
         let score = match (self.is_primary(), self.disk) {
             // It cannot write, and the other replicas may be a majority that can.
             (true, _) if self.quorum == Quorum::Failed => None,
@@ -244,6 +244,7 @@ impl<D: Clone> Engine<D> {
             disk: p.disk.filter(|_| p.stage == Stage::Established),
             out_of_sync: p.bits.count(),
             resynced: p.resynced,
+            lag: self.lag_of(peer),
             why: p.why.map(|w| w.to_string()),
         }
     }

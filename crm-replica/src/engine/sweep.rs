@@ -12,6 +12,8 @@ use crate::ids::OpId;
 
 /// Maximum number of blocks in one read: 256 KiB.
 const CHUNK: u64 = 64;
+/// The same while the application is busy: 64 KiB.
+const BUSY_CHUNK: u64 = 16;
 /// Maximum number of blocks in one hole while the application works: 64 MiB. Its writes there wait
 /// until the peer has made the range zero.
 const POLITE_HOLE: u64 = 1 << 14;
@@ -40,11 +42,20 @@ impl<D: Clone> Engine<D> {
         }
     }
 
+    /// Returns how many pieces may be in progress for a peer, and how many blocks each may read.
+    /// The application does not wait for a far peer, whose link needs many pieces on their way.
+    pub(super) fn stride(&self, far: bool) -> (u32, u64) {
+        if far {
+            return (self.pace.far_window(self.now), CHUNK);
+        }
+        (self.pace.window(self.now), if self.pace.is_busy(self.now) { BUSY_CHUNK } else { CHUNK })
+    }
+
     /// Returns how many blocks a piece that starts at `first` may have. `holes` says that the
-    /// receivers make a range zero cheaply.
-    pub(super) fn longest_piece(&self, sweep: &Sweep, first: u64, holes: bool) -> u64 {
+    /// receivers make a range zero cheaply. Without a hole, it has `read` blocks.
+    pub(super) fn longest_piece(&self, sweep: &Sweep, first: u64, holes: bool, read: u64) -> u64 {
         if !holes || first < sweep.probe_from {
-            return CHUNK;
+            return read;
         }
         let most = if self.pace.is_polite(self.now) { POLITE_HOLE } else { HOLE };
         let share = (self.config.size / BLOCK / STEPS).clamp(CHUNK, most);

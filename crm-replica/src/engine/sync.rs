@@ -29,11 +29,12 @@ impl<D: Clone> Engine<D> {
         loop {
             let p = &self.peers[usize::from(peer)];
             let Sync::Source { mut sweep, done: false, mut wanted } = p.sync else { return };
-            if !sweep.has_room(self.pace.window(self.now)) || self.unreadable.is_full() {
+            let (window, read) = self.stride(p.far.is_some());
+            if !sweep.has_room(window) || self.unreadable.is_full() {
                 return;
             }
             let holes = p.features.zeroes_cheaply && !p.resends;
-            let longest = |first: u64| self.longest_piece(&sweep, first, holes);
+            let longest = |first: u64| self.longest_piece(&sweep, first, holes, read);
             let marked = p.bits.marked();
             let run = marked.next(sweep.cursor).and_then(|first| marked.run(first, longest(first)));
             let (kind, mut piece) = (Kind::SyncOut { peer, conn: p.conn }, None);
@@ -76,6 +77,8 @@ impl<D: Clone> Engine<D> {
         op.local = true;
         let (offset, len, hopeless) = (op.offset, op.len, op.is_hopeless());
         let p = &mut self.peers[usize::from(peer)];
+        // The application must not wait for the link of a far replica.
+        let trails = p.far.is_some() && data.is_ok();
         let mask = u32::MAX; // the others get it too, or were sent what the rest lacks
         let msg = match data {
             Ok(Read::Data(data)) if p.resends => {
@@ -102,6 +105,9 @@ impl<D: Clone> Engine<D> {
             }
         };
         self.send(peer, msg);
+        if trails && self.is_primary() {
+            self.trail(id);
+        }
     }
 
     /// Handles the target's acknowledgement of a write of a resync.
@@ -199,6 +205,7 @@ impl<D: Clone> Engine<D> {
             self.head.full[at] = q != peer && full & q.bit() != 0;
         }
         let disk = match hello.disk {
+            _ if self.is_far() => Disk::Outdated,
             Disk::UpToDate => Disk::UpToDate,
             Disk::Consistent => Disk::Consistent,
             Disk::Outdated | Disk::Inconsistent | Disk::Diskless => Disk::Outdated,
@@ -244,7 +251,7 @@ impl<D: Clone> Engine<D> {
         let p = &mut self.peers[at];
         p.sync = Sync::None;
         p.verdict = Some(Verdict::Equal(Direction::Source));
-        p.disk = Some(disk);
+        p.disk = Some(if p.far.is_some() { disk.min(Disk::Outdated) } else { disk });
         let old = std::mem::take(&mut self.head.bitmap[at]);
         self.head.remember(old);
         self.head.full[at] = false;

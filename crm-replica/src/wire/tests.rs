@@ -46,6 +46,7 @@ fn any_hello() -> impl Strategy<Value = Box<Hello>> {
                         offer: n[3],
                         unbroken: f[1],
                         lost_as_primary: f[2],
+                        far: n[0] % 2 == 0,
                     }
                 }),
             })

@@ -5,6 +5,7 @@
 mod checksums;
 mod disks;
 mod failures;
+mod far;
 mod fua;
 mod outages;
 mod restores;

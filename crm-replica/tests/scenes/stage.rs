@@ -39,6 +39,8 @@ pub(crate) struct Stage {
     next: u64,
     /// The metadata lies in an area with this room.
     room: Option<u64>,
+    /// Mask of the far replicas.
+    far: u8,
     nodes: Vec<Node>,
     links: BTreeSet<(usize, usize)>,
     cut: BTreeSet<(usize, usize)>,
@@ -108,6 +110,7 @@ impl Stage {
             now: 0,
             next: 0,
             room: None,
+            far: 0,
             nodes: (0..n).map(|_| Node { size, ..Node::default() }).collect(),
             links: BTreeSet::new(),
             cut: BTreeSet::new(),
@@ -157,6 +160,7 @@ impl Stage {
             assume_clean: !self.left_behind,
             recorded: self.recorded,
             free: 0,
+            far: self.far,
             renewed: 0,
             hot: 16,
             widening: Widening::USUAL,
@@ -603,8 +607,19 @@ impl Stage {
     pub(crate) fn grow(&mut self, at: usize, size: u64) {
         self.nodes[at].size = size;
         let Config { replicas, assume_clean, room, .. } = self.config(at);
-        let shape = Shape { size, replicas, free: 0, renewed: 0, assume_clean, room };
+        let shape =
+            Shape { size, replicas, free: 0, far: self.far, renewed: 0, assume_clean, room };
         self.event(at, Event::Reshape(shape));
+    }
+
+    /// Tells all nodes which replicas are far, and how many blocks they may lack.
+    pub(crate) fn set_far(&mut self, far: &[usize], blocks: u64) {
+        self.far = u8::try_from(mask(far)).unwrap();
+        for at in 0..self.nodes.len() {
+            self.nodes[at].engine.iter_mut().for_each(|e| e.set_most_lag(blocks * BLOCK));
+            self.grow(at, self.nodes[at].size);
+        }
+        self.mend();
     }
 
     /// Moves the metadata of all nodes to an area, or to files.
@@ -685,8 +700,15 @@ impl Stage {
     /// Gives the place of a replica to another node.
     pub(crate) fn renew(&mut self, at: usize, renewed: usize) {
         let Config { size, replicas, assume_clean, .. } = self.config(at);
-        let shape =
-            Shape { size, replicas, free: 0, renewed: 1 << renewed, assume_clean, room: None };
+        let shape = Shape {
+            size,
+            replicas,
+            free: 0,
+            far: self.far,
+            renewed: 1 << renewed,
+            assume_clean,
+            room: None,
+        };
         self.event(at, Event::Reshape(shape));
         self.settle();
     }
@@ -695,9 +717,7 @@ impl Stage {
     pub(crate) fn leave_behind(&mut self) {
         self.left_behind = true;
         for at in 0..self.nodes.len() {
-            let Config { size, replicas, assume_clean, .. } = self.config(at);
-            let shape = Shape { size, replicas, free: 0, renewed: 0, assume_clean, room: None };
-            self.event(at, Event::Reshape(shape));
+            self.grow(at, self.nodes[at].size);
             self.settle();
         }
         self.mend();

@@ -15,6 +15,8 @@ pub(super) struct Spec {
     pub(super) size: u64,
     /// The machine of each replica index; 0 = not in use.
     pub(super) tenants: Vec<u64>,
+    /// Mask of the far replicas.
+    pub(super) far: u8,
     pub(super) assume_clean: bool,
     /// The metadata has a fixed layout with this room, and its activity log may widen.
     pub(super) room: Option<u64>,
@@ -161,6 +163,7 @@ impl Node {
             assume_clean: self.spec.assume_clean,
             recorded: true,
             free: self.spec.free(),
+            far: self.spec.far,
             renewed: self.renewed,
             hot: if self.spec.room.is_some() { 2 } else { 3 },
             widening: Widening { shift: 2, cool_ms: 40 },

@@ -14,3 +14,6 @@ pub(super) fn replica(n: usize) -> ReplicaId {
 pub(super) fn bit(n: usize) -> u32 {
     1 << n
 }
+
+/// Bytes of answered writes that a far replica may lack. Clients often reach this bound.
+pub(super) const MOST_LAG: u64 = 5 * BLOCK;

@@ -7,6 +7,7 @@ mod faults;
 mod laws;
 mod machines;
 mod restore;
+mod sessions;
 mod story;
 mod tampering;
 
@@ -56,6 +57,10 @@ pub struct Outcome {
     pub verified: u64,
     /// Replicas that started with a wide activity log.
     pub wide: u64,
+    /// Writes that were answered before a far replica had them.
+    pub trailing: u64,
+    /// Paths under a session that were stopped or broken.
+    pub disturbed: u64,
 }
 
 #[derive(Debug, Clone)]
@@ -70,6 +75,11 @@ enum Item {
         at: usize,
         peer: usize,
         link: u64,
+    },
+    Session {
+        nodes: (usize, usize),
+        link: u64,
+        step: sessions::Step,
     },
     /// All replicas that are not connected try to connect.
     Meet,
@@ -141,6 +151,18 @@ enum Item {
     Check,
 }
 
+/// How a run differs from the usual one.
+#[derive(Debug, Clone, Copy)]
+struct Variant {
+    /// Only links, processes and machines fail, and not disks, so that the replicas are equal when
+    /// the next one fails.
+    mild: bool,
+    /// The last replica starts as a far one, and replicas become far and near.
+    distant: bool,
+    /// Each link is a session on several paths.
+    bundled: bool,
+}
+
 /// The simulated world.
 #[derive(Debug)]
 pub struct World {
@@ -156,10 +178,11 @@ pub struct World {
     /// arrives.
     fading: BTreeMap<(usize, usize), u64>,
     cut: BTreeSet<(usize, usize)>,
+    sessions: BTreeMap<(usize, usize), sessions::Pair>,
     /// Mask of the replicas whose activity log may widen.
     areas: u32,
     /// Messages to and from this node take long.
-    far: Option<usize>,
+    slow: Option<usize>,
     /// Maximum time, in milliseconds, until a lost connection is noticed.
     noticed_ms: u64,
     /// This node can reach neither its peers nor the control plane.
@@ -178,9 +201,7 @@ pub struct World {
     /// Number of times in a row that the operator has found no replica that can serve.
     patience: u32,
     client: Client,
-    /// Only links, processes and machines fail, and not disks, so that the replicas are equal when
-    /// the next one fails.
-    mild: bool,
+    variant: Variant,
     /// Every other fault is of this kind, so that a rare case is met in few runs.
     favoured: Option<u64>,
     /// The next fault is injected at the next write.
@@ -215,8 +236,9 @@ impl World {
             links: BTreeMap::new(),
             fading: BTreeMap::new(),
             cut: BTreeSet::new(),
+            sessions: BTreeMap::new(),
             areas: [0, u32::MAX, 0b101, 0, u32::MAX][index(seed % 5)],
-            far: seed.is_multiple_of(2).then_some(index(seed / 2) % n),
+            slow: seed.is_multiple_of(2).then_some(index(seed / 2) % n),
             // A machine may be back before the others have noticed that it was away.
             noticed_ms: if seed % 8 == 3 { 20 * NOTICED_MS } else { NOTICED_MS },
             isolated: None,
@@ -230,7 +252,11 @@ impl World {
             asked: None,
             patience: 0,
             client: Client::default(),
-            mild: seed % 3 == 1,
+            variant: Variant {
+                mild: seed % 3 == 1,
+                distant: seed % 7 == 6,
+                bundled: seed % 11 == 10,
+            },
             favoured: None,
             armed: false,
             calm: false,
@@ -312,6 +338,7 @@ impl World {
                     self.event(at, Event::PeerDown { peer: replica(peer) })?;
                 }
             }
+            Item::Session { nodes, link, step } => self.session_step(nodes, link, step)?,
             Item::Meet => self.meet()?,
             Item::Job { medium, job } => self.job(medium, job)?,
             Item::Meta { node, life } => self.meta_done(node, life)?,
@@ -378,6 +405,9 @@ impl World {
         self.links.insert(pair(a, b), link);
         self.fading.remove(&(a, b));
         self.fading.remove(&(b, a));
+        if self.variant.bundled {
+            self.open_session(pair(a, b), link)?;
+        }
         self.event(a, Event::PeerUp { peer: replica(b), features: self.features(b) })?;
         if self.links.get(&pair(a, b)) == Some(&link) {
             self.event(b, Event::PeerUp { peer: replica(a), features: self.features(a) })?;
@@ -425,10 +455,14 @@ impl World {
         let Some(msg) = self.tamper(from, to, msg) else { return };
         // Messages keep their order.
         let key = (from + 100, to + 100);
-        let most = if [Some(from), Some(to)].contains(&self.far) { 30 } else { 6 };
+        let most = if [Some(from), Some(to)].contains(&self.slow) { 30 } else { 6 };
         let due = (self.now + 1 + self.dice(most)).max(self.last.get(&key).copied().unwrap_or(0));
         self.last.insert(key, due);
-        self.at(due - self.now, Item::Deliver { from, to, link, msg });
+        if self.variant.bundled {
+            self.send_in_session(from, to, msg);
+        } else {
+            self.at(due - self.now, Item::Deliver { from, to, link, msg });
+        }
     }
 
     fn deliver(

@@ -141,6 +141,7 @@ impl World {
             day0: 1,
             assume_clean: true,
             small_sectors: false,
+            far: [].into(),
         }];
         let base = state.version;
         let (author, message) = ("sim".to_owned(), "load".to_owned());

@@ -2,6 +2,7 @@
 //! build and kernel DRBD. docs/internals/bench.md describes the parts.
 
 mod drbd;
+mod far;
 mod lab;
 mod load;
 mod parts;
@@ -21,13 +22,14 @@ use std::time::Instant;
 
 type Part = fn(&Bench, &mut Report) -> Result<(), String>;
 
-const PARTS: [(&str, Part); 7] = [
+const PARTS: [(&str, Part); 8] = [
     ("loads", parts::loads),
     ("wide", parts::wide),
     ("pgbench", pgbench::run),
     ("resync", parts::resync),
     ("idle", parts::idle),
     ("links", parts::links),
+    ("far", far::run),
     ("drbd", drbd::run),
 ];
 

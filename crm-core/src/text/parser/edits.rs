@@ -8,9 +8,10 @@ use crate::diagnostic::Diagnostic;
 use crate::nearest::nearest;
 use crate::text::lexer::Token;
 use crate::text::statement::{ModgroupStatement, StatementKind, VolumeStatement};
+use std::collections::BTreeSet;
 
-const VOLUME_WORDS: [&str; 7] =
-    ["size", "device", "port", "day0", "assume-clean", "small-sectors", "replica"];
+const VOLUME_WORDS: [&str; 8] =
+    ["size", "device", "port", "day0", "assume-clean", "small-sectors", "replica", "far"];
 
 /// `volume NAME size=.. [OPTION=VALUE ..] replica=NODE:DISK ...`.
 pub(crate) fn volume(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
@@ -26,6 +27,7 @@ pub(crate) fn volume(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
         day0: 0,
         assume_clean: false,
         small_sectors: false,
+        far: BTreeSet::new(),
         replicas: Vec::new(),
     };
     while let Some(token) = cursor.next() {
@@ -94,6 +96,7 @@ fn volume_word(out: &mut VolumeStatement, name: &str, value: &str, token: &Token
             }
             out.replicas.push(Replica { node: node.to_owned(), disk: disk.to_owned() });
         }
+        "far" => drop(out.far.insert(value.to_owned())),
         other => {
             return Err(unexpected(token, &VOLUME_WORDS.join("=, "))
                 .suggesting(nearest(other, VOLUME_WORDS)));

@@ -45,6 +45,9 @@ pub(super) fn volume(v: &Volume) -> String {
         let _ =
             write!(out, "{JOIN}replica={}", value(&format!("{}:{}", replica.node, replica.disk)));
     }
+    for node in &v.far {
+        let _ = write!(out, "{JOIN}far={}", value(node));
+    }
     out
 }
 

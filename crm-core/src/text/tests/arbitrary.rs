@@ -294,6 +294,7 @@ fn constraint() -> impl Strategy<Value = Constraint> {
 fn volume() -> impl Strategy<Value = Volume> {
     (1_u64..1 << 30, any::<u64>(), any::<bool>(), vec("/[ -~]{0,8}", 1..3)).prop_map(
         |(blocks, day0, assume_clean, disks)| Volume {
+            far: (1..disks.len()).filter(|_| blocks % 3 == 0).map(|i| format!("n{i}")).collect(),
             name: String::new(),
             size_bytes: blocks * 4096,
             device: String::new(),

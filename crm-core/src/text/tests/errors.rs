@@ -142,6 +142,7 @@ fn bad_values_are_found() {
     assert_eq!(found("property stonith-enabled=flase\n"), ["CRM0031 1:10"]);
     assert_eq!(found("property no-quorum-policy=ingore\n"), ["CRM0031 1:10"]);
     assert_eq!(found("property resync-rate=fast\n"), ["CRM0031 1:10"]);
+    assert_eq!(found("property max-lag=2GiB\n"), ["CRM0031 1:10"]);
     assert_eq!(found("property volume-links=\"0 1\"\n"), ["CRM0031 1:10"]);
     assert_eq!(found("property verify-volumes=weakly resync-rate=100M\n"), ["CRM0031 1:10"]);
     assert_eq!(found("node 1: a\nnode 1: b\n"), ["CRM0010 2:9"]);

@@ -225,6 +225,7 @@ impl Reader<'_> {
             day0,
             assume_clean: raw.assume_clean,
             small_sectors: raw.small_sectors,
+            far: raw.far.iter().map(|node| node.value.clone()).collect(),
         }
     }
 

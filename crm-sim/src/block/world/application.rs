@@ -136,6 +136,7 @@ impl World {
     pub(super) fn answered(&mut self, node: usize, id: u64, ok: bool) -> Result<(), String> {
         if ok {
             self.check_fua(node, id)?;
+            self.check_lag(node)?;
         }
         self.completed(id, ok);
         Ok(())

@@ -37,6 +37,7 @@ impl World {
             day0: 7,
             assume_clean,
             small_sectors: false,
+            far: replicas.last().filter(|_| self.variant.distant).into_iter().cloned().collect(),
         };
         for name in &replicas {
             self.join(name);
@@ -62,7 +63,8 @@ impl World {
     /// Commits a changed volume. Returns false if the log refuses it.
     fn configure(&mut self, volume: Volume, nodes: Vec<String>) -> bool {
         let replicas = nodes.into_iter().map(|node| Replica { node, disk: "/d".to_owned() });
-        let volume = Volume { replicas: replicas.collect(), ..volume };
+        let mut volume = Volume { replicas: replicas.collect(), ..volume };
+        volume.far.retain(|node| volume.replicas.iter().any(|replica| replica.node == *node));
         let cib = Cib { volumes: vec![volume], ..Cib::clone(&self.log.cib) };
         let (author, message) = (String::new(), String::new());
         let (base, cib) = (self.log.version, Box::new(cib));
@@ -95,7 +97,29 @@ impl World {
         // Once a replica was left behind, a new disk in its place needs a full copy.
         let assume_clean = volume.assume_clean && self.epoch() <= 1;
         let room = (self.areas & bit(at) != 0).then_some(self.room() * BLOCK);
-        Spec { size: volume.size_bytes, tenants, assume_clean, room }
+        let far = self.far_replicas().to_le_bytes()[0];
+        Spec { size: volume.size_bytes, tenants, far, assume_clean, room }
+    }
+
+    /// Returns the mask of the replicas that are far according to the log.
+    pub(super) fn far_replicas(&self) -> u32 {
+        self.mask(|name| self.volume().is_some_and(|volume| volume.far.contains(name)))
+    }
+
+    /// Makes a far replica near, or one that is not in use far.
+    pub(super) fn change_distance(&mut self, at: usize) {
+        let Some(mut volume) = self.volume().cloned().filter(|_| self.is_member(at)) else {
+            return;
+        };
+        let (name, names) = (self.nodes[at].tenant.to_string(), self.log.numbers(&volume));
+        if !volume.far.remove(&name) {
+            if self.primary == Some(at) || self.asked.is_some() || !self.has_copy(at) {
+                return;
+            }
+            volume.far.insert(name);
+            self.nodes[at].wrecked = true;
+        }
+        self.configure(volume, names);
     }
 
     pub(super) fn size(&self) -> u64 {
@@ -197,7 +221,7 @@ impl World {
         self.nodes[at].control.back &= !useless;
         if !primary {
             self.nodes[at].control.asks = 0;
-            if self.mask(|_| true).count_ones() > 2 {
+            if (self.mask(|_| true) & !self.far_replicas()).count_ones() > 2 {
                 self.nodes[at].control.back = 0;
             }
             self.deposed.remove(&at);
@@ -253,12 +277,13 @@ impl World {
         let renewed = new.renewed(&node.spec);
         let replicas = u8::try_from(new.tenants.len()).unwrap_or(u8::MAX);
         let (size, free, assume_clean, room) = (new.size, new.free(), new.assume_clean, new.room);
+        let far = new.far;
         node.spec = new;
         if node.engine.is_none() {
             node.renewed |= renewed;
             return Ok(());
         }
-        let shape = crm_replica::Shape { size, replicas, free, renewed, assume_clean, room };
+        let shape = crm_replica::Shape { size, replicas, free, far, renewed, assume_clean, room };
         self.event(at, Event::Reshape(shape))
     }
 
@@ -362,7 +387,7 @@ impl World {
                 }
             }
         }
-        let back = back & self.mask(|_| true) & !self.empty();
+        let back = back & self.mask(|_| true) & !self.empty() & !self.far_replicas();
         // A promotion that waits may be about to leave them behind.
         let waits = self.asked.as_ref().is_some_and(|a| a.node == at && !a.begun);
         if back & !named != 0 && !waits && (self.is_in_sync(at) || remote) {
@@ -563,6 +588,10 @@ impl World {
             engine.map(|e| (!e.is_empty(), whole(e), self.named() & bit(*n) != 0, e.disk()))
         };
         match all.into_iter().max_by_key(worth) {
+            Some(node) if self.far_replicas() & bit(node) != 0 => {
+                self.change_distance(node);
+                self.event(node, Event::Trust { id: TRUST })
+            }
             Some(node) => self.event(node, Event::Trust { id: TRUST }),
             None => Ok(()),
         }

@@ -18,7 +18,7 @@ impl World {
         if self.calm {
             return Ok(());
         }
-        let delay = 20 + self.dice(if self.mild { 800 } else { 500 });
+        let delay = 20 + self.dice(if self.variant.mild { 800 } else { 500 });
         self.at(delay, Item::Fault);
         // Every other fault is injected when a write is on its way to the peers.
         self.armed = !self.armed && self.primary.is_some() && self.dice(2) == 0;
@@ -41,12 +41,15 @@ impl World {
             self.take_snapshot(other);
         }
         // Mild runs have the faults up to 13, and those from 30 on.
-        let kind = match self.dice(if self.mild { 20 } else { 36 }) {
-            kind @ 14.. if self.mild => kind + 16,
+        let kind = match self.dice(if self.variant.mild { 20 } else { 36 }) {
+            kind @ 14.. if self.variant.mild => kind + 16,
             kind => kind,
         };
         let kind = self.favoured.filter(|_| self.dice(2) == 0).unwrap_or(kind);
         self.tell(|| format!("fault {kind} of node {node}, other {other}"));
+        if self.variant.distant && self.dice(8) == 0 {
+            self.change_distance(other);
+        }
         match kind {
             0..3 => self.unlink(node, other, None),
             3 => {

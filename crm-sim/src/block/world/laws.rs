@@ -2,11 +2,11 @@
 
 use super::{Item, World, pair};
 use crate::block::node::Node;
-use crate::block::units::{Data, EXTENT_BLOCKS, bit, replica};
+use crate::block::units::{Data, EXTENT_BLOCKS, MOST_LAG, bit, replica};
 use crm_replica::bitmap::{Bitmap, number};
 use crm_replica::lineage::NEVER;
 use crm_replica::progress::Progress;
-use crm_replica::{Disk, Engine, Generation, meta};
+use crm_replica::{Disk, Engine, Generation, ReplicaId, meta};
 use std::collections::BTreeSet;
 
 /// The state in which a replica records its differences from others.
@@ -126,6 +126,15 @@ impl World {
         Ok(())
     }
 
+    /// Checks that no far replica lacks more answered writes than it may.
+    pub(super) fn check_lag(&mut self, primary: usize) -> Result<(), String> {
+        let engine = self.nodes[primary].engine.as_ref().filter(|_| self.variant.distant);
+        let peers = engine.into_iter().flat_map(|engine| engine.view().peers);
+        let lag = peers.filter_map(|peer| Some(peer.lag?.bytes)).max().unwrap_or(0);
+        self.outcome.trailing += u64::from(lag > 0);
+        if lag > MOST_LAG { Err(format!("a far replica lacks {lag} bytes")) } else { Ok(()) }
+    }
+
     /// Checks that at least one of two usable replicas has recorded each block in which they
     /// differ. For a replica that a primary counts as in sync, the primary must have recorded it.
     fn check_differences(&self) -> Result<(), String> {
@@ -175,8 +184,8 @@ impl World {
         })
     }
 
-    /// Checks the state after everything is repaired: there is one primary, and all replicas are up
-    /// to date and equal.
+    /// Checks the state after everything is repaired: there is one primary, all replicas are equal,
+    /// and the near ones are up to date.
     pub(super) fn check_end(&self) -> Result<(), String> {
         let Some(primary) = self.primary else {
             let disks: Vec<_> = self.nodes.iter().map(Node::disk).collect();
@@ -185,16 +194,18 @@ impl World {
                 "no primary at the end: disks {disks:?}, record {named:b}, promotion {asked:?}"
             ));
         };
+        let far = self.far_replicas();
+        let best = |at: ReplicaId| if at.is_in(far) { Disk::Outdated } else { Disk::UpToDate };
         for (i, node) in self.nodes.iter().enumerate() {
             let Some(engine) = &node.engine else { return Err(format!("node {i} is down")) };
             let view = engine.view();
-            let torn = view.disk != Disk::UpToDate
-                || view.peers.iter().any(|p| p.disk != Some(Disk::UpToDate));
+            let torn = view.disk != best(replica(i))
+                || view.peers.iter().any(|p| p.disk != Some(best(p.index)));
             if torn || view.suspended.is_some() || engine.unfilled() > 0 || node.verifying > 0 {
                 return Err(format!("node {i} is not in sync at the end: {view:#?}"));
             }
         }
-        if self.named() != self.members() {
+        if self.named() != self.members() & !far {
             return Err(format!("the record names only {:b}", self.named()));
         }
         if let Some(asks) = self.client.waiting() {

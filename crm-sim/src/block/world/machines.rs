@@ -4,6 +4,7 @@ use super::{HANGS_MS, Item, World, roll};
 use crate::block::medium::{Label, Medium};
 use crate::block::node::MetaJob;
 use crate::block::plant::Plant;
+use crate::block::units::MOST_LAG;
 use crm_replica::bitmap::index;
 use crm_replica::identity::Verdict;
 use crm_replica::meta::{self, Layout, MetaError, Piece, Stored};
@@ -121,8 +122,9 @@ impl World {
         (node.closing, node.mute, node.damaged) = (false, false, false);
         (node.renewed, node.tick) = (0, 0);
         let file = node.file.as_deref().unwrap_or_default();
-        let engine = Engine::attach(config, file, node.note, seed, now)
+        let mut engine = Engine::attach(config, file, node.note, seed, now)
             .map_err(|e| format!("node {at} does not attach: {e}"))?;
+        engine.set_most_lag(MOST_LAG);
         node.engine = Some(engine);
         self.effects(at)?;
         self.settle_question(at)?;

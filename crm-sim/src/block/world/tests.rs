@@ -43,6 +43,8 @@ fn add(sum: &mut Outcome, one: Outcome) {
         (&mut sum.restored, restored),
         (&mut sum.verified, verified),
         (&mut sum.wide, one.wide),
+        (&mut sum.trailing, one.trailing),
+        (&mut sum.disturbed, one.disturbed),
     ] {
         *sum += one;
     }
@@ -67,6 +69,8 @@ fn sweep(n: usize, seeds: std::ops::Range<u64>) {
     assert!(sum.promotions > count && sum.faults > count * 5, "the world does something: {sum:?}");
     let rare = [sum.deposed, sum.remote, sum.trusted, sum.restored, sum.verified, sum.wide];
     assert!(rare.iter().all(|events| events * 200 > count), "rare faults happen: {sum:?}");
+    assert!(sum.trailing > count, "far replicas lag: {sum:?}");
+    assert!(sum.disturbed * 10 > count, "paths under a session fail: {sum:?}");
     assert!(sum.trusted * 20 < count, "a person has to decide only now and then: {sum:?}");
 }
 

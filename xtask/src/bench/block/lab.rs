@@ -42,6 +42,8 @@ pub(super) struct Shape {
     pub(super) front: &'static str,
     pub(super) nodes: usize,
     pub(super) links: usize,
+    /// The replica of the last node is far.
+    pub(super) far: bool,
 }
 
 /// Returns the directory with a node's certificate and key.
@@ -104,13 +106,13 @@ impl Bench {
 
     /// Returns the usual shape: two nodes with the new build, one link, the best front end.
     pub(super) fn pair(&self) -> Shape {
-        Shape { old: false, front: self.fronts[0], nodes: 2, links: 1 }
+        Shape { old: false, front: self.fronts[0], nodes: 2, links: 1, far: false }
     }
 
     /// Starts daemons. Each pair of them has its own cables.
     pub(super) fn cluster(&self, shape: Shape) -> Result<Cluster, String> {
         let binary = if shape.old { self.old.as_ref().ok_or("no old build")? } else { &self.new };
-        let mut cluster = Cluster { daemons: Vec::new(), links: shape.links, encrypted: false };
+        let mut cluster = Cluster { links: shape.links, far: shape.far, ..Cluster::default() };
         for (node, name) in NODES.iter().enumerate().take(shape.nodes) {
             let name = self.fresh(name);
             let (dir, log) = (Path::new(DIR).join(&name), self.logs.join(name + ".log"));
@@ -196,11 +198,12 @@ pub(super) struct Side {
 pub(super) struct Cluster {
     pub(super) daemons: Vec<Daemon>,
     links: usize,
+    far: bool,
     /// The daemons have accepted that encryption is required.
     pub(super) encrypted: bool,
 }
 
-fn host(node: usize, link: usize) -> String {
+pub(super) fn host(node: usize, link: usize) -> String {
     format!("10.0.{link}.{}", node + 1)
 }
 
@@ -238,6 +241,10 @@ impl Cluster {
 impl Daemons for Cluster {
     fn count(&self) -> usize {
         self.daemons.len()
+    }
+
+    fn far(&self) -> usize {
+        usize::from(self.far)
     }
 
     fn addresses(&self, node: usize) -> Vec<String> {

@@ -18,7 +18,7 @@ const O_DIRECT: i32 = if cfg!(target_arch = "aarch64") { 0o200_000 } else { 0o40
 pub(super) struct Load {
     pub(super) name: &'static str,
     /// The size of a request.
-    kib: u32,
+    pub(super) kib: u32,
     options: &'static str,
 }
 

@@ -38,7 +38,7 @@ pub(super) fn metered(
     Ok(Sample { processor_s: (side.cluster.count() > 0).then_some(used), ..sample })
 }
 
-fn fio(side: &Side, load: &Load, seconds: u32) -> Result<Sample, String> {
+pub(super) fn fio(side: &Side, load: &Load, seconds: u32) -> Result<Sample, String> {
     metered(side, || load.sample(&load::output(&load.line(&side.device, side.size, seconds))?))
 }
 

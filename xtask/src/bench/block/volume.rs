@@ -23,6 +23,11 @@ pub(super) trait Daemons {
     /// Returns the number of nodes.
     fn count(&self) -> usize;
 
+    /// Returns how many of the last nodes have far replicas.
+    fn far(&self) -> usize {
+        0
+    }
+
     /// Returns a node's `HOST:PORT` on each link.
     fn addresses(&self, node: usize) -> Vec<String>;
 
@@ -65,6 +70,7 @@ pub(super) trait Daemons {
             let fields = [
                 format!(r#""name":"{name}","size_bytes":{size},"device":"{device}","me":"{me}""#),
                 format!(r#""replicas":[{}],"day0":1,"assume_clean":true"#, replicas.join(",")),
+                format!(r#""far":{:?}"#, &NODES[self.count() - self.far()..self.count()]),
             ];
             self.order(node, &format!(r#"{{"Define":{{{}}}}}"#, fields.join(",")))?;
             self.order(node, &request("Up", name))?;
@@ -95,7 +101,9 @@ pub(super) trait Daemons {
     /// Waits until all replicas are in sync, over links that are up and encrypted as stated.
     fn settle(&self, volume: &str, encrypted: bool) -> Result<(), String> {
         let what = format!("in sync and {}", privacy(encrypted));
-        self.until(volume, &what, |status| is_settled(status, self.count(), encrypted))
+        // A far replica is outdated at best.
+        let near = |status: &str| status.replacen("Outdated", "UpToDate", self.far());
+        self.until(volume, &what, |status| is_settled(&near(status), self.count(), encrypted))
     }
 
     /// Makes the first node primary, once the volume has settled.
