@@ -10,7 +10,7 @@
 //! 3. **No plan sees a sound connection without its link.** A link opens before the start of its
 //!    connection is reported, and is cut after a failure is.
 //!
-//! The executor does not know volumes. It hands back each order that could begin
+//! The executor does not know the state of volumes. It hands back each order that could begin
 //! ([`Executor::accept`]), so that the controller can hold up a promotion.
 
 mod monitors;
@@ -22,7 +22,7 @@ pub(crate) use operations::Order;
 use crate::event::Effect;
 use crate::local_node::LocalNode;
 use crate::outbox::Outbox;
-use crm_core::cib::{Cib, Resource, Role};
+use crm_core::cib::{Cib, Resource, Role, volume_of};
 use crm_core::status::{ExecStatus, NodeStatus, OpResult, ResourceHistory, Token, rc};
 use crm_core::store::{Command, State};
 use crm_policy::plan::{ActionKind, OpSpec};
@@ -63,6 +63,25 @@ struct Failure<'a> {
     rc: i32,
     expected_rc: i32,
     reason: String,
+}
+
+/// Returns the result of an operation that succeeds without an agent.
+fn success(me: &LocalNode, spec: &OpSpec, call_id: u64) -> OpResult {
+    OpResult {
+        resource: spec.resource.clone(),
+        op: spec.op.clone(),
+        interval_ms: 0,
+        rc: rc::OK,
+        expected_rc: spec.expected_rc,
+        status: ExecStatus::Complete,
+        reason: String::new(),
+        digest: spec.digest,
+        call_id,
+        when_ms: me.wall_ms(),
+        exec_ms: 0,
+        reloadable: None,
+        peer: None,
+    }
 }
 
 /// The operations of all nodes that this member reaches.
@@ -214,6 +233,12 @@ impl Executor {
         match work {
             ActionKind::Op(spec) => {
                 self.reaches(me, &spec.node)?;
+                if self.is_idle_notice(me, &spec) {
+                    self.calls += 1;
+                    let result = success(me, &spec, self.calls);
+                    self.own.report(me, me.name(), &[token], result, out);
+                    return Ok(None);
+                }
                 self.operations(&spec.node).accept(Order { spec: *spec, token }, me.now_ms())
             }
             ActionKind::CancelMonitor { node, resource, interval_ms } => {
@@ -225,6 +250,17 @@ impl Executor {
             ActionKind::Cluster(what) => Err(format!("{what:?} is not for a node")),
             ActionKind::Pseudo { name } => Err(format!("`{name}` is not for a node")),
         }
+    }
+
+    /// Checks for a notification of a volume that would have to wait for another operation. Its
+    /// agent does nothing with it, and a monitor that hangs here must not delay a promotion
+    /// elsewhere.
+    fn is_idle_notice(&self, me: &LocalNode, spec: &OpSpec) -> bool {
+        let volume = || volume_of(&spec.agent, |name| spec.params.get(name).map(String::as_str));
+        spec.op == "notify"
+            && spec.node == *me.name()
+            && self.own.is_running(&spec.resource)
+            && volume().is_some_and(|volume| me.volume(volume).is_some())
     }
 
     /// Begins an operation that was accepted. A live migration first waits for the log.
