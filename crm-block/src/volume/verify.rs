@@ -6,11 +6,14 @@ use crm_proto::block::VerifyStatus;
 use crm_replica::{Disk, Event, Found};
 use std::collections::BTreeMap;
 use std::sync::PoisonError;
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::sync_channel;
 use std::time::{Duration, Instant};
 
 /// Bytes compared in one step. Writes to them wait until the step has ended.
 const PIECE: u64 = 1 << 20;
+/// The same while the application uses the volume.
+const POLITE_PIECE: u64 = 128 << 10;
 /// Time limit for comparing one piece.
 const PIECE_LIMIT: Duration = Duration::from_secs(60);
 
@@ -59,10 +62,12 @@ impl Volume {
     fn run_verify(&self, total: u64) {
         let mut compared = u32::MAX;
         let mut problem = None;
-        let mut at = 0;
+        let (mut at, mut used) = (0, 0);
         while at < total && problem.is_none() {
             let began = Instant::now();
-            let len = PIECE.min(total - at);
+            let now = self.written.load(Ordering::Relaxed) + self.read.load(Ordering::Relaxed);
+            let piece = if std::mem::replace(&mut used, now) == now { PIECE } else { POLITE_PIECE };
+            let len = piece.min(total - at);
             match self.compare(at, len) {
                 Some(found) => {
                     compared &= found.compared;
