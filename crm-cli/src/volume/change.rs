@@ -25,6 +25,8 @@ const FOLLOW_MS: u64 = 15_000;
 pub(super) const JOB_MS: u64 = 600_000;
 /// How long a promotion waits for replicas to connect.
 const MEET: Duration = Duration::from_secs(10);
+/// How long a promotion waits for the start of a far replica, in milliseconds.
+const START_MS: u64 = 60_000;
 
 fn names(volume: &Volume) -> String {
     volume.replicas.iter().map(|r| r.node.as_str()).collect::<Vec<_>>().join(", ")
@@ -314,7 +316,7 @@ pub(super) fn promote(shell: &mut Shell<'_>, name: &str, force: bool) -> Result<
     let far = on_this_node(shell, name, "promote")?.far;
     let mut status = shell.daemon.status()?;
     if force && far.contains(&status.me) {
-        *status = super::far::started(shell, name)?;
+        *status = started(shell, name)?;
     }
     let good = status.state.up_to_date(name);
     if force {
@@ -362,6 +364,22 @@ pub(super) fn promote(shell: &mut Shell<'_>, name: &str, force: bool) -> Result<
     }
     shell.ui.say(&format!("{name} is primary on {}: {}", status.me, volume.device));
     Ok(())
+}
+
+/// Waits until the replica here runs. Its resource was stopped without the quorum, and starts again
+/// some time after `crm cluster force`.
+fn started(shell: &mut Shell<'_>, name: &str) -> Result<StatusReply, Fail> {
+    let runs = |status: &StatusReply| {
+        let report = replica_reports::of(status, name, &status.me);
+        let attached = report.is_some_and(|report| report.disk != block::DiskState::Diskless);
+        (status.quorate && attached).then(|| status.clone())
+    };
+    replica_reports::until(shell, START_MS, runs)?.ok_or_else(|| {
+        Fail::with_remedy(
+            format!("the replica of {name} does not run here with a quorum; nothing was changed"),
+            "see `crm status`; if the other nodes are lost, `crm cluster force` comes first",
+        )
+    })
 }
 
 /// Checks whether the replica here is below the recorded checkpoint. blockd is asked after the log

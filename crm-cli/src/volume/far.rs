@@ -6,14 +6,10 @@ use crate::args::WaitArgs;
 use crate::fail::Fail;
 use crate::named;
 use crate::shell::Shell;
-use crate::status::replica_reports;
 use crm_core::cib::Volume;
 use crm_operations::status::replicas::{Condition, condition};
-use crm_proto::block::{DiskState, Lag, VolumeStatus};
+use crm_proto::block::{Lag, VolumeStatus};
 use crm_proto::local::StatusReply;
-
-/// How long a promotion waits for the start of the replica, in milliseconds.
-const START_MS: u64 = 60_000;
 
 /// Makes a replica far or near.
 pub(super) fn set(
@@ -38,22 +34,6 @@ pub(super) fn set(
         done.push_str("\nWARNING: one near replica is left, so its services cannot fail over");
     }
     synced(shell, (name, Some(node)), wait, &done)
-}
-
-/// Waits until the replica here runs. Its resource was stopped without the quorum, and starts again
-/// some time after `crm cluster force`.
-pub(super) fn started(shell: &mut Shell<'_>, name: &str) -> Result<StatusReply, Fail> {
-    let runs = |status: &StatusReply| {
-        let report = replica_reports::of(status, name, &status.me);
-        let attached = report.is_some_and(|report| report.disk != DiskState::Diskless);
-        (status.quorate && attached).then(|| status.clone())
-    };
-    replica_reports::until(shell, START_MS, runs)?.ok_or_else(|| {
-        Fail::with_remedy(
-            format!("the replica of {name} does not run here with a quorum; nothing was changed"),
-            "see `crm status`; if the other nodes are lost, `crm cluster force` comes first",
-        )
-    })
 }
 
 /// Returns a line for each far replica. Only the primary knows the lag.
