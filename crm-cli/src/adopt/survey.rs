@@ -124,8 +124,8 @@ fn disks(old: &Old, name: &str, node: &str) -> Result<Vec<Disk>, Fail> {
             port: first.port.filter(|_| out.is_empty()).unwrap_or(0),
             day0: 0,
             assume_clean: true,
-            // File systems and partition tables depend on the size of a sector.
             far: [].into(),
+            // File systems and partition tables depend on the size of a sector.
             small_sectors: match old
                 .on(node, &format!("cat /sys/block/drbd{minor}/queue/logical_block_size"))?
                 .trim()

@@ -20,6 +20,14 @@ fn lag(stage: &Stage) -> Option<u64> {
     stage.engine(0).view().peers[1].lag.map(|lag| lag.bytes / BLOCK)
 }
 
+/// Has a write to block 7 answered that has not reached the far replica.
+fn write_ahead_of_the_far_one(stage: &mut Stage) {
+    let write = stage.begin_write(0, 7, 1);
+    stage.deliver(0, 1);
+    stage.deliver(1, 0);
+    assert_eq!((stage.answer(write), stage.value(FAR, 7)), (Some(true), 0));
+}
+
 fn assert_follows(stage: &Stage, primary: usize) {
     let view = stage.engine(primary).view();
     let far = &view.peers[1];
@@ -94,10 +102,7 @@ fn it_is_no_part_of_the_majority_and_is_not_promoted() {
 #[test]
 fn the_next_primary_sends_what_was_on_its_way() {
     let mut stage = stage();
-    let write = stage.begin_write(0, 7, 1);
-    stage.deliver(0, 1);
-    stage.deliver(1, 0);
-    assert_eq!((stage.answer(write), stage.value(FAR, 7)), (Some(true), 0));
+    write_ahead_of_the_far_one(&mut stage);
     stage.kill(0);
     stage.promote(1, &[0, FAR]).unwrap();
     stage.mend();
@@ -107,10 +112,7 @@ fn the_next_primary_sends_what_was_on_its_way() {
 #[test]
 fn a_replica_that_becomes_near_never_overwrites_what_it_lacks() {
     let mut stage = stage();
-    let write = stage.begin_write(0, 7, 1);
-    stage.deliver(0, 1);
-    stage.deliver(1, 0);
-    assert_eq!(stage.answer(write), Some(true));
+    write_ahead_of_the_far_one(&mut stage);
     let value = stage.value(0, 7);
     (0..2).for_each(|node| stage.kill(node));
     stage.set_far(&[], 4);
@@ -147,12 +149,9 @@ fn it_is_verified_and_repaired() {
     assert_follows(&stage, 0);
 }
 
-/// Has a write to block 7 answered that the far replica lacks, and ends the primary.
+/// Returns the value of block 7, which the far replica lacks.
 fn lose_the_primary_after_a_write(stage: &mut Stage) -> u64 {
-    let write = stage.begin_write(0, 7, 1);
-    stage.deliver(0, 1);
-    stage.deliver(1, 0);
-    assert_eq!((stage.answer(write), stage.value(FAR, 7)), (Some(true), 0));
+    write_ahead_of_the_far_one(stage);
     stage.kill(0);
     stage.mend();
     stage.value(1, 7)
