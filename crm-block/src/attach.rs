@@ -393,7 +393,7 @@ impl<'a> Site<'a> {
     /// Attaches with the metadata that was found. `Ok(Err)` says why it does not describe the disk.
     fn attach(&self, found: Found) -> Result<Result<Attachment, &'static str>, Refused> {
         let Found { home, meta, mut stored } = found;
-        let hot: BTreeSet<u32> = stored.hot.iter().copied().collect();
+        let hot = stored.logged.clone();
         let doubted = if stored.head.clean { BTreeSet::new() } else { hot.clone() };
         let mut config = Config { renewed: self.memory.renewed, ..self.config.clone() };
         let shelf = match &home {

@@ -309,7 +309,7 @@ impl<D: Clone> Engine<D> {
     /// [`Event::Read`].
     #[must_use]
     pub fn reads_locally(&self) -> bool {
-        self.disk != Disk::Diskless && self.suspended().is_none()
+        self.disk != Disk::Diskless && self.suspended().is_none() && !self.judges_a_suspect()
     }
 
     fn stored(&mut self, token: Token, ok: bool) {

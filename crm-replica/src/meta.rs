@@ -75,6 +75,7 @@ use crate::lineage::{HISTORY, NEVER};
 use crate::progress::{MOST_ENDS, Progress};
 use crate::ranges::Ranges;
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::LazyLock;
 
@@ -525,8 +526,11 @@ pub struct Stored {
     pub layout: Layout,
     /// Sequence number of the activity log.
     pub log_seq: u64,
-    /// Hot extents: all those of the stored zones.
+    /// Hot extents: all those of the stored zones, within the stored size.
     pub hot: Vec<u32>,
+    /// The same with those beyond that size. A volume that grows may be written there before its
+    /// new size is stored, so their checksums are hints too.
+    pub logged: BTreeSet<u32>,
     /// [`Image::shift`].
     pub shift: u8,
     /// Replicas from which these may differ after a crash.
@@ -627,10 +631,21 @@ pub fn read(config: &crate::Config, source: &(impl Source + ?Sized)) -> Result<S
     let (log_seq, log) = logs.max_by_key(|log| log.0).ok_or(MetaError::NoSuperblock)?;
     let extents = head.size.div_ceil(crate::activity::EXTENT);
     let hot = log.extents().flatten().filter(|e| u64::from(*e) < extents).collect();
+    let logged = log.extents().flatten().collect();
     let Image { shift, suspects, .. } = log;
-    let (layout, bitmaps, completion) = (layout_of(&head), Vec::new(), Vec::new());
-    let mut stored =
-        Stored { head, layout, log_seq, hot, shift, suspects, bitmaps, damaged: 0, completion };
+    let (layout, bitmaps, completion, damaged) = (layout_of(&head), Vec::new(), Vec::new(), 0);
+    let mut stored = Stored {
+        head,
+        layout,
+        log_seq,
+        hot,
+        logged,
+        shift,
+        suspects,
+        bitmaps,
+        damaged,
+        completion,
+    };
     (0..replicas).for_each(|replica| stored.read_bitmap(replica, source));
     Ok(stored)
 }

@@ -36,6 +36,8 @@ pub(super) struct Comparison {
     pending: u32,
     /// A peer that was asked could not take part.
     incomplete: bool,
+    /// How many blocks here differ from their hints, and may be replaced.
+    suspects: usize,
     answers: BTreeMap<ReplicaId, Vec<Checked>>,
     /// Blocks to read from a peer. The first one is in progress.
     fetch: VecDeque<(u64, ReplicaId)>,
@@ -112,6 +114,13 @@ impl<D: Clone> Engine<D> {
     /// Returns when to try a block again that cannot be read now.
     pub(super) fn retry_at(&self) -> u64 {
         self.now + RETRY_CHECKPOINTS * self.config.checkpoint_ms
+    }
+
+    /// Returns whether a comparison may replace a block because of its hint. Only the hint keeps a
+    /// direct read away from such a block, and it is dropped when its extent leaves the activity
+    /// log. So all reads have to take the locks meanwhile.
+    pub(super) fn judges_a_suspect(&self) -> bool {
+        self.comparisons.values().any(|comparison| comparison.suspects > 0)
     }
 
     fn may_drive(&self) -> bool {
@@ -235,6 +244,10 @@ impl<D: Clone> Engine<D> {
         let waits = |c: &&mut Comparison| from.is_in(c.pending);
         let Some(comparison) = self.comparisons.get_mut(&id).filter(waits) else { return };
         comparison.pending &= !from.bit();
+        if from == self.config.index {
+            let suspect = |block: &&Checked| matches!(block, Checked::Suspect { .. });
+            comparison.suspects = blocks.iter().filter(suspect).count();
+        }
         if blocks.is_empty() {
             comparison.incomplete = true;
         } else {

@@ -57,9 +57,9 @@ fn by_extent(blocks: Range<u64>) -> impl Iterator<Item = (u32, Range<usize>)> {
 impl Checksums {
     /// Starts as a new process does, with what is stored.
     fn attach(&mut self, stored: &Stored, pinned: bool) {
-        let hot = stored.hot.iter().map(|extent| *extent..extent + 1).collect();
+        let hot = stored.logged.iter().map(|extent| *extent..extent + 1).collect();
         let doubted: BTreeSet<u32> =
-            stored.hot.iter().copied().filter(|_| !stored.head.clean).collect();
+            stored.logged.iter().copied().filter(|_| !stored.head.clean).collect();
         let pins = pinned.then(|| Pins::decode(&self.shelf.pins, 0).unwrap_or_default());
         let shelf = std::mem::take(&mut self.shelf);
         *self = Self { shelf, cache: Cache::new(doubted), pins, hot, ..Self::default() };

@@ -84,6 +84,14 @@ fn three_replicas_keep_their_promises() {
     sweep(3, 0..500);
 }
 
+/// The wide sweep found these. A change of the random choices gives the seeds other stories.
+#[test]
+fn hints_count_beyond_the_stored_size_and_until_their_repair_has_ended() {
+    for seed in [6884, 11883] {
+        assert_eq!(run(seed, 2, Plant::Nothing).err(), None);
+    }
+}
+
 #[test]
 fn same_seed_same_run() {
     assert_eq!(run(7, 3, Plant::Nothing), run(7, 3, Plant::Nothing));
