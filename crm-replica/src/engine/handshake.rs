@@ -102,8 +102,15 @@ impl<D: Clone> Engine<D> {
         // they are still here. It is up to date after a boot too, if the record names only it.
         let booted = theirs.trail.as_ref().is_some_and(|trail| !trail.unbroken);
         let kept = (theirs.disk == Disk::UpToDate && !booted) || mine.disk != Disk::UpToDate;
-        p.current &=
-            matches!(verdict, Verdict::Equal(_)) && theirs.disk >= Disk::Consistent && kept;
+        // The confirmation of the last checkpoint may not have been stored here. So a peer that
+        // lacks that checkpoint may be from a snapshot.
+        let level = theirs.trail.as_ref().zip(mine.trail.as_ref());
+        let level = level
+            .is_none_or(|(theirs, mine)| theirs.progress.checkpoint >= mine.progress.checkpoint);
+        p.current &= matches!(verdict, Verdict::Equal(_))
+            && theirs.disk >= Disk::Consistent
+            && kept
+            && level;
         p.theirs = Some(theirs.clone());
         if let Verdict::Refuse(why) = verdict {
             self.hang_up(peer);

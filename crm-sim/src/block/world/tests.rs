@@ -86,8 +86,8 @@ fn three_replicas_keep_their_promises() {
 
 /// The wide sweep found these. A change of the random choices gives the seeds other stories.
 #[test]
-fn hints_count_beyond_the_stored_size_and_until_their_repair_has_ended() {
-    for seed in [6884, 11883] {
+fn hints_survive_a_resize_and_a_repair_and_never_bring_back_a_snapshot() {
+    for seed in [6884, 11883, 47811] {
         assert_eq!(run(seed, 2, Plant::Nothing).err(), None);
     }
 }
