@@ -145,3 +145,23 @@ pub(crate) fn cluster_join(args: JoinArgs) -> anyhow::Result<String> {
         ports_of(&settings)
     ))
 }
+
+struct NfsProbe(crm_nfs_client::Records);
+
+impl crm_cli::Probe for NfsProbe {
+    fn write(&mut self, number: u64) -> Result<(), String> {
+        self.0.write(number).map_err(|trouble| trouble.to_string())
+    }
+
+    fn finish(&mut self, acknowledged: u64) -> Result<Option<u64>, String> {
+        self.0.finish(acknowledged).map(Some).map_err(|trouble| trouble.to_string())
+    }
+}
+
+pub(crate) fn nfs_probe(
+    ip: std::net::IpAddr,
+    export: &str,
+    name: &str,
+) -> anyhow::Result<Box<dyn crm_cli::Probe>> {
+    Ok(Box::new(NfsProbe(crm_nfs_client::Records::new(ip, export, name)?)))
+}

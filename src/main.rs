@@ -24,6 +24,8 @@ fn main() -> ExitCode {
         ("fence_lab", _) => crm_lab::power::agent(),
         // For the scripts of the package.
         (_, "__tools") => help::print(&crm_proto::tools::NAMES.join("\n")),
+        (_, "__deliver") => crm_notify::main(),
+        (_, "web") if args.len() == 2 => crm_web::main(),
         ("crmd", _) | (_, "daemon") => crmd::main(),
         ("crm-blockd", _) => crm_block::main(text(&args, 1)),
         (_, "blockd") => crm_block::main(text(&args, 2)),
@@ -53,6 +55,9 @@ fn command_line(args: Vec<OsString>) -> ExitCode {
             run_program: crm_agents::exec::call,
             node_settings: hooks::node_settings,
             secret_check: hooks::secret_check,
+            check_destination: crm_notify::check,
+            prepare_web: crm_web::prepare,
+            nfs_probe: hooks::nfs_probe,
         },
     )
 }

@@ -16,6 +16,7 @@ use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64};
 use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, RwLock, Weak};
+use std::time::{Duration, Instant};
 
 mod commands;
 mod direct;
@@ -42,6 +43,10 @@ struct Core {
     engine: Engine<Buffer>,
     links: Vec<links::Link>,
     apps: HashMap<RequestId, Completion>,
+    /// When each of those began that is a write with data.
+    writing: HashMap<RequestId, Instant>,
+    /// The number of those writes that have ended, and the sum of their durations.
+    timed: (u64, Duration),
     pieces: requests::Pieces,
     replies: HashMap<RequestId, SyncSender<Result<(), Refusal>>>,
     comparisons: HashMap<RequestId, SyncSender<Option<Found>>>,
@@ -137,6 +142,8 @@ impl Volume {
             engine,
             links: spec.replicas.iter().map(|_| links::Link::default()).collect(),
             apps: HashMap::new(),
+            writing: HashMap::new(),
+            timed: (0, Duration::ZERO),
             pieces: requests::Pieces::default(),
             replies: HashMap::new(),
             comparisons: HashMap::new(),

@@ -12,6 +12,9 @@ use std::process::ExitCode;
 
 fn main() -> ExitCode {
     let hooks = crm_cli::Hooks {
+        check_destination: |_, to| Ok(to.url.clone()),
+        prepare_web: |_| Ok(String::new()),
+        nfs_probe: |_, _, _| anyhow::bail!("there is no NFS client here"),
         agent_catalog: || -> Box<dyn AgentCatalog> { Box::new(ListedAgents::default()) },
         agent_metadata: |_| Err(anyhow::anyhow!("this executable knows no agents: use `crm`")),
         cluster_init: |_| Err(anyhow::anyhow!("this executable has no cluster in it: use `crm`")),

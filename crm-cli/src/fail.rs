@@ -20,6 +20,9 @@ pub(crate) enum Fail {
     /// The errors have already been printed. Only the exit code is left to set.
     #[error("refused")]
     Said,
+    /// No failure: the command has begun a job, and `--detach` ends it there.
+    #[error("detached")]
+    Detached,
     /// The command has failed, for example because crmd or a file could not be reached.
     #[error("{0:#}")]
     Broken(#[from] anyhow::Error),
@@ -47,13 +50,14 @@ impl Fail {
         match self {
             Self::Refused { .. } | Self::Said => 1,
             Self::Broken(_) => 2,
+            Self::Detached => 0,
         }
     }
 
     /// Returns the message for standard error.
     pub(crate) fn words(&self) -> String {
         match self {
-            Self::Said => String::new(),
+            Self::Said | Self::Detached => String::new(),
             Self::Refused { why, remedy } => {
                 let mut text = format!("crm: {why}");
                 if !remedy.is_empty() {

@@ -2,6 +2,7 @@
 //! `crmd` over its local socket and makes no cluster decisions itself.
 
 mod adopt;
+mod alert;
 mod args;
 mod change;
 mod clock;
@@ -10,6 +11,7 @@ mod completion;
 mod configure;
 mod create;
 mod doctor;
+mod drill;
 mod fail;
 mod fence;
 mod files;
@@ -26,16 +28,20 @@ mod scene;
 mod shell;
 mod simulate;
 mod status;
+mod top;
 mod ui;
 mod verbs;
 mod volume;
+mod web;
 
 #[cfg(test)]
 mod test_bed;
 #[cfg(test)]
 mod tests;
 
-pub use shell::{FenceAgent, FenceParameter, FenceTrial, Hooks, InitArgs, JoinArgs, NodeSettings};
+pub use shell::{
+    FenceAgent, FenceParameter, FenceTrial, Hooks, InitArgs, JoinArgs, NodeSettings, Probe,
+};
 
 use crate::args::{CibCmd, Cmd};
 use crate::completion::complete_words;
@@ -67,7 +73,7 @@ pub fn main(args: Vec<OsString>, hooks: Hooks) -> ExitCode {
             hooks: &hooks,
             zone: clock::local_zone(),
             force: false,
-            options: Options::of_process(),
+            options: Options { runner: Some(run), ..Options::of_process() },
         };
         run(&mut shell, args)
     };

@@ -32,7 +32,7 @@ pub(crate) fn command(shell: &mut Shell<'_>, command: Cmd) -> Result<(), Fail> {
         return on_shadow(shell, &name, command);
     }
     let cleanup = matches!(command, Cmd::Resource(ResourceCmd::Cleanup { .. }));
-    let before = if shell.options.wait { version(shell) } else { None };
+    let before = if shell.options.waits() { version(shell) } else { None };
     dispatch(shell, command)?;
     match before {
         Some(before) => {
@@ -56,7 +56,8 @@ fn on_shadow(shell: &mut Shell<'_>, name: &str, command: Cmd) -> Result<(), Fail
         | Cmd::Schema
         | Cmd::Log { .. }
         | Cmd::History(_)
-        | Cmd::Events { .. }
+        | Cmd::Events(_)
+        | Cmd::Incident(_)
         | Cmd::Monitor { .. } => dispatch(shell, command),
         Cmd::Configure(_)
         | Cmd::Apply(_)
@@ -126,7 +127,14 @@ fn dispatch(shell: &mut Shell<'_>, command: Cmd) -> Result<(), Fail> {
         Cmd::Safe(args) => crate::inspect::safe::run(shell, &args),
         Cmd::Log { version, output } => versions::log(shell, version, output),
         Cmd::History(command) => crate::inspect::history::run(shell, command),
-        Cmd::Events { follow } => crate::inspect::events::run(shell, follow),
+        Cmd::Events(args) => crate::inspect::events::run(shell, &args),
+        Cmd::Incident(args) => crate::inspect::incident::run(shell, &args),
+        Cmd::Top => crate::top::run(shell),
+        Cmd::Alert(command) => crate::alert::run(shell, command),
+        Cmd::Web(command) => crate::web::run(shell, command),
+        Cmd::ApiToken(command) => crate::web::tokens(shell, command),
+        Cmd::Upgrade(args) => crate::job::upgrade::run(shell, &args),
+        Cmd::Drill(args) => crate::drill::run(shell, &args),
         Cmd::Simulate(args) => simulate::run(shell, &args),
         Cmd::Monitor { output } => print::monitor(shell, output),
     }
@@ -174,7 +182,10 @@ pub(crate) fn lines(shell: &mut Shell<'_>, source: &mut Source) -> Result<(), Fa
                 Ok(Next::Up | Next::Stay) => Ok(()),
                 Err(fail) => Err(fail),
             },
-            Ok(Line::Command(words)) => line(shell, words),
+            Ok(Line::Command(words)) => match line(shell, words) {
+                Err(Fail::Detached) => Ok(()),
+                other => other,
+            },
             Err(fail) => Err(fail),
         };
         if let Err(fail) = result {
@@ -184,7 +195,7 @@ pub(crate) fn lines(shell: &mut Shell<'_>, source: &mut Source) -> Result<(), Fa
                 shell.ui.say(&format!("crm: stopped at {at}"));
                 return Err(match fail {
                     Fail::Refused { .. } | Fail::Said => Fail::Said,
-                    Fail::Broken(error) => Fail::Broken(error),
+                    Fail::Detached | Fail::Broken(_) => fail,
                 });
             }
             shell.ui.say(&fail.words());

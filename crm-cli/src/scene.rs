@@ -145,7 +145,7 @@ fn live(shell: &mut Shell<'_>, args: &SceneArgs, at: Option<u64>) -> Result<Docu
         Fail::Broken(error) => Fail::Broken(
             error.context("no live cluster answers; use --cib FILE to examine a file instead"),
         ),
-        Fail::Refused { .. } | Fail::Said => fail,
+        Fail::Refused { .. } | Fail::Said | Fail::Detached => fail,
     })?;
     let mut document = of_reply(&reply);
     document.now_ms = at.unwrap_or(document.now_ms);

@@ -3,6 +3,7 @@
 use crate::fail::Fail;
 use crate::ui::Ui;
 use anyhow::Context;
+use crm_core::alarm::{Destination, Medium};
 use crm_core::check::AgentCatalog;
 use crm_core::cib::{AgentName, Ports, Replica};
 use crm_core::refusal::Refusal;
@@ -11,6 +12,8 @@ use crm_operations::admission::Facts;
 use crm_proto::client::Daemon;
 use jiff::tz::TimeZone;
 use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 /// Functions of packages on which this one may not depend.
@@ -38,6 +41,28 @@ pub struct Hooks {
     /// Checks that this node can read a secret: that of a resource, its parameter and the reference
     /// in it.
     pub secret_check: fn(&str, &str, &str) -> anyhow::Result<()>,
+    /// Checks where alerts are to go, and returns what everybody may know of that.
+    pub check_destination: fn(Medium, &Destination) -> anyhow::Result<String>,
+    /// Checks the settings of `crm web`, and makes its certificate. Returns lines about that.
+    pub prepare_web: fn(&crm_proto::web::Settings) -> anyhow::Result<String>,
+    /// Returns a client that writes to a file: by the server, its export, and the file's name.
+    pub nfs_probe: fn(IpAddr, &str, &str) -> anyhow::Result<Box<dyn Probe>>,
+}
+
+/// The client of a drill.
+pub trait Probe: Send {
+    /// Writes the record with this number. It may be called again with the same one.
+    ///
+    /// # Errors
+    /// The service has not acknowledged it.
+    fn write(&mut self, number: u64) -> Result<(), String>;
+
+    /// Returns how many of the acknowledged records are lost, and removes them all. `None` if this
+    /// client stores nothing.
+    ///
+    /// # Errors
+    /// They cannot be read.
+    fn finish(&mut self, acknowledged: u64) -> Result<Option<u64>, String>;
 }
 
 /// The settings of this node that `crm doctor` checks.
@@ -130,11 +155,25 @@ pub(crate) struct Shell<'a> {
     pub(crate) options: Options,
 }
 
+/// Whether commands wait for the cluster.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Waiting {
+    /// Each command has its own way.
+    #[default]
+    AsUsual,
+    /// After a change, they wait until the cluster has carried it out.
+    Always,
+    /// They end as soon as they have begun a job.
+    Never,
+}
+
 /// What the environment and the options before the command set.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Options {
-    /// After a change, wait until the cluster has carried it out.
-    pub(crate) wait: bool,
+    /// Whether commands wait for the cluster.
+    pub(crate) waiting: Waiting,
+    /// Runs a whole command line, for a command that offers others.
+    pub(crate) runner: Option<fn(&mut Shell<'_>, Vec<OsString>) -> u8>,
     /// Leave `configure` without asking whether to commit.
     pub(crate) no: bool,
     /// The shadow configuration in use; `None` is the cluster's own.
@@ -161,6 +200,11 @@ impl Options {
         let editor = editor.unwrap_or_else(|| "vi".to_owned());
         let xml_shadows = Some(PathBuf::from("/var/lib/pacemaker/cib"));
         Self { shadows: data.join("shadow"), xml_shadows, settings, editor, ..Self::default() }
+    }
+
+    /// Returns whether `--wait` stands before the command.
+    pub(crate) fn waits(&self) -> bool {
+        self.waiting == Waiting::Always
     }
 
     /// Returns the name of the configuration in use, as the prompt shows it.

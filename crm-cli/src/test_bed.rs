@@ -223,6 +223,9 @@ impl Bed {
             run_program: self.programs,
             node_settings: self.settings,
             secret_check: readable,
+            check_destination: |_, to| Ok(to.url.clone()),
+            prepare_web: |_| Ok(String::new()),
+            nfs_probe: |_, _, _| anyhow::bail!("there is no NFS client here"),
         };
         let options = self.options.clone();
         let mut ui = Ui::memory_with(self.terminal);
@@ -411,6 +414,7 @@ impl Bed {
             state: self.state.clone(),
             plan,
             busy: false,
+            dead_after_ms: 1_000,
             now_ms: 1_544_450_001_000,
         };
         (self.retouch)(&mut reply);
@@ -478,6 +482,19 @@ impl Bed {
                 Reply::Outcome(self.state.apply(Command::Rename { name: name.clone() }))
             }
             Request::Revision { version } => self.revision(*version),
+            Request::Incidents => {
+                Reply::Incidents(Vec::from_iter(self.state.incidents.iter().map(|i| (**i).clone())))
+            }
+            Request::SetChannel { name, channel } => {
+                let (name, channel) = (name.clone(), channel.clone());
+                self.write(
+                    Command::Alert(crm_core::alarm::AlertEntry::Channel { name, channel }),
+                    false,
+                )
+            }
+            Request::SetSecret { file, .. } if file.starts_with("secret.alert") => {
+                Reply::Said(String::new())
+            }
             Request::Timeline => Reply::Timeline(Vec::new()),
             Request::Volumes => Reply::Block(crm_proto::block::Reply::Status(self.volumes.clone())),
             Request::Divergence => self.lines(),
@@ -530,7 +547,19 @@ impl Bed {
             | Request::SetSecret { .. }
             | Request::Leave
             | Request::Renew { .. }
-            | Request::Relocate { .. } => {
+            | Request::Relocate { .. }
+            | Request::Events { .. }
+            | Request::Changed { .. }
+            | Request::VolumesOf { .. }
+            | Request::TestChannel { .. }
+            | Request::Silence { .. }
+            | Request::PauseJob { .. }
+            | Request::CreateApiToken { .. }
+            | Request::RevokeApiToken { .. }
+            | Request::LoginLink
+            | Request::Redeem { .. }
+            | Request::Login { .. }
+            | Request::Logout { .. } => {
                 Reply::Refused { why: "not asked in tests".to_owned(), remedy: String::new() }
             }
         }

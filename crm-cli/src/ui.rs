@@ -11,8 +11,7 @@ use std::io::{ErrorKind, IsTerminal, Write};
 enum Sink {
     /// The process's own standard output and error.
     Process,
-    /// Kept in memory (tests).
-    #[cfg(test)]
+    /// Kept in memory.
     Memory { out: String, err: String, terminal: Option<bool> },
 }
 
@@ -24,32 +23,32 @@ pub(crate) struct Ui {
     broken: Option<std::io::Error>,
     /// The reader of standard output has closed it.
     closed: bool,
+    /// A progress bar is on the terminal.
+    bar: bool,
 }
 
 impl Ui {
     /// Writes to the process's standard output and error.
     pub(crate) const fn process() -> Self {
-        Self { sink: Sink::Process, broken: None, closed: false }
+        Self { sink: Sink::Process, broken: None, closed: false, bar: false }
     }
 
     /// Keeps everything in memory.
-    #[cfg(test)]
     pub(crate) const fn memory() -> Self {
         Self::memory_with(None)
     }
 
     /// The same. With `terminal`, it stands for a terminal at which a person gives this answer.
-    #[cfg(test)]
     pub(crate) const fn memory_with(terminal: Option<bool>) -> Self {
         Self {
             sink: Sink::Memory { out: String::new(), err: String::new(), terminal },
             broken: None,
             closed: false,
+            bar: false,
         }
     }
 
     /// Returns what was written to memory so far: data and messages.
-    #[cfg(test)]
     pub(crate) fn taken(&mut self) -> (String, String) {
         match &mut self.sink {
             Sink::Process => (String::new(), String::new()),
@@ -72,7 +71,36 @@ impl Ui {
         self.write(&format!("\x1b[H{}\x1b[J", printable::text(text).replace('\n', "\x1b[K\n")));
     }
 
+    /// Returns whether a person sees a progress bar.
+    pub(crate) fn shows_progress(&self) -> bool {
+        let dumb = std::env::var_os("TERM").is_none_or(|name| name == "dumb");
+        matches!(self.sink, Sink::Process) && std::io::stderr().is_terminal() && !dumb
+    }
+
+    /// Shows how many of how many parts are done. The next output takes its place.
+    pub(crate) fn progress(&mut self, (done, all): (usize, usize), text: &str) {
+        const WIDTH: usize = 24;
+        if self.shows_progress() {
+            let full = "#".repeat((done * WIDTH).checked_div(all).unwrap_or(0).min(WIDTH));
+            self.redraw(&format!("[{full:.<WIDTH$}] {:.50}", printable::line(text)));
+            self.bar = true;
+        }
+    }
+
+    fn redraw(&mut self, line: &str) {
+        if let Err(error) = write!(std::io::stderr(), "\r{line}\x1b[K") {
+            self.broken.get_or_insert(error);
+        }
+    }
+
+    fn clear_bar(&mut self) {
+        if std::mem::take(&mut self.bar) {
+            self.redraw("");
+        }
+    }
+
     fn write(&mut self, text: &str) {
+        self.clear_bar();
         if text.is_empty() || self.closed {
             return;
         }
@@ -88,7 +116,6 @@ impl Ui {
                     }
                 }
             }
-            #[cfg(test)]
             Sink::Memory { out, .. } => {
                 out.push_str(text);
                 out.push_str(end);
@@ -98,6 +125,7 @@ impl Ui {
 
     /// Prints a message for the operator.
     pub(crate) fn say(&mut self, text: &str) {
+        self.clear_bar();
         let text = &*printable::text(text);
         if text.is_empty() {
             return;
@@ -109,7 +137,6 @@ impl Ui {
                     self.broken.get_or_insert(error);
                 }
             }
-            #[cfg(test)]
             Sink::Memory { err, .. } => {
                 err.push_str(text);
                 err.push_str(end);
@@ -126,7 +153,6 @@ impl Ui {
     pub(crate) fn out_is_terminal(&self) -> bool {
         match &self.sink {
             Sink::Process => std::io::stdout().is_terminal(),
-            #[cfg(test)]
             Sink::Memory { terminal, .. } => terminal.is_some(),
         }
     }
@@ -141,13 +167,13 @@ impl Ui {
                 Ok(Some(matches!(answer.trim(), "y" | "yes")))
             }
             Sink::Process => Ok(None),
-            #[cfg(test)]
             Sink::Memory { terminal, .. } => Ok(*terminal),
         }
     }
 
     /// Returns the first failure to write, if there was one.
-    pub(crate) fn finish(self) -> Result<(), std::io::Error> {
+    pub(crate) fn finish(mut self) -> Result<(), std::io::Error> {
+        self.clear_bar();
         self.broken.map_or(Ok(()), Err)
     }
 }

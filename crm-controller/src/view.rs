@@ -59,6 +59,9 @@ impl<'a> View<'a> {
             jobs: log.jobs.clone(),
             retired: log.retired.clone(),
             secrets: log.secrets.clone(),
+            alerts: log.alerts.clone(),
+            tokens: log.tokens.clone(),
+            incidents: log.incidents.clone(),
             revisions: Vec::new(),
         };
         if !me.reports_to_log() && !me.witness() {

@@ -140,9 +140,15 @@ pub struct Call {
 pub fn calls(cib: &Cib, occasion: &Occasion) -> Vec<Call> {
     let (kind, attribute) =
         (occasion.get("kind").map_or("", String::as_str), occasion.get("attribute_name"));
+    // Pacemaker's syntax has no words for our own kinds.
+    let selector = match kind {
+        "quorum" => "node",
+        "volume" => "resource",
+        other => other,
+    };
     let (mut out, nobody) = (Vec::new(), [AlertPart::default()]);
     for alert in cib.alerts() {
-        let selected = alert.select.iter().any(|word| word.starts_with(kind))
+        let selected = alert.select.iter().any(|word| word.starts_with(selector))
             || (alert.select.is_empty() && attribute.is_none());
         let watched =
             alert.watched.is_empty() || attribute.is_none_or(|name| alert.watched.contains(name));

@@ -5,6 +5,8 @@
 //! the same bytes.
 #![deny(clippy::wildcard_enum_match_arm)]
 
+pub mod access;
+pub mod alarm;
 pub mod alert;
 mod catalog;
 pub mod check;
@@ -14,6 +16,7 @@ pub mod diff;
 pub mod digest;
 pub mod fencing;
 mod in_sync;
+pub mod incident;
 mod known;
 pub mod link;
 pub mod lint;

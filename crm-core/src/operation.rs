@@ -80,6 +80,49 @@ pub enum Operation {
         /// The node of the replica.
         node: String,
     },
+    /// Upgrades members, one after the other.
+    Upgrade(Upgrade),
+}
+
+/// How members are upgraded. The scripts are for `sh -c`, and run as root on each member.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Upgrade {
+    /// The members in their order. In an operation, none stands for all.
+    pub members: Vec<String>,
+    /// Runs before the drain. With the exit code [`Self::NOTHING`], the member is left out.
+    pub look: String,
+    /// Installs the packages.
+    pub install: String,
+    /// Runs afterwards. With the exit code 0 the member reboots, with [`Self::NOTHING`] it does
+    /// not. `None`: no member reboots.
+    pub reboot_if: Option<String>,
+}
+
+impl Upgrade {
+    /// The exit code with which a script says that there is nothing to do.
+    pub const NOTHING: i32 = 3;
+}
+
+/// How far the upgrade of one member is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Phase {
+    /// It looks for something to install.
+    Look,
+    /// The job waits until the cluster can do without it.
+    Check,
+    /// Its services move away.
+    Drain,
+    /// It installs.
+    Install,
+    /// It finds out whether it has to reboot.
+    Ask,
+    /// It reboots. The number is a digest of the id of the boot that has to end.
+    Reboot(u64),
+    /// It joins the cluster again.
+    Join,
+    /// Its replicas catch up.
+    Sync,
 }
 
 /// A program with its arguments.
@@ -203,6 +246,17 @@ pub enum Task {
         /// The node of the replica.
         node: String,
     },
+    /// [`Operation::Upgrade`].
+    Upgrade {
+        /// What is done.
+        upgrade: Upgrade,
+        /// The nodes that were in standby before, and stay so.
+        resting: Vec<String>,
+        /// Services that cannot move are stopped.
+        force: bool,
+        /// It waits before the next member.
+        paused: bool,
+    },
 }
 
 /// What a job deletes.
@@ -226,6 +280,7 @@ impl Task {
         match self {
             Self::Restart { held, .. } => held.iter().map(|h| h.resource.as_str()).collect(),
             Self::Move { .. } | Self::Drain { .. } => Vec::new(),
+            Self::Upgrade { .. } => vec!["the members"],
             Self::Create { service, .. } => {
                 let volume = service.volume.iter().map(|volume| volume.name.as_str());
                 volume.chain([service.name.as_str()]).collect()
@@ -270,6 +325,8 @@ pub enum Step {
     Release,
     /// A node erases the signatures on the disk with this index.
     Wipe(usize),
+    /// The member with this index is upgraded.
+    Upgrade(usize, Phase),
 }
 
 /// The number of a job. Numbers count up, and are not used again.
@@ -343,6 +400,12 @@ impl Job {
         self.progress.end.is_none()
     }
 
+    /// Returns whether it is an upgrade that is to wait before its next member.
+    #[must_use]
+    pub const fn is_paused(&self) -> bool {
+        matches!(self.task, Task::Upgrade { paused: true, .. })
+    }
+
     /// Returns what the job does in its present step, or how it has ended.
     #[must_use]
     pub const fn doing(&self) -> &'static str {
@@ -362,6 +425,16 @@ impl Job {
             (None, Step::Remove) => "removing the volume",
             (None, Step::Release) => "releasing the disks",
             (None, Step::Wipe(_)) => "wiping the disks",
+            (None, Step::Upgrade(_, phase)) => match phase {
+                Phase::Look | Phase::Check if self.is_paused() => "paused",
+                Phase::Look => "looking for packages",
+                Phase::Check => "waiting until a member can stop",
+                Phase::Drain => "draining a node",
+                Phase::Install | Phase::Ask => "installing packages",
+                Phase::Reboot(_) => "rebooting a member",
+                Phase::Join => "waiting for a member",
+                Phase::Sync => "waiting for the copies",
+            },
         }
     }
 }

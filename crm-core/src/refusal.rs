@@ -1,9 +1,10 @@
 //! Why the cluster does not do what was asked: a code for programs, and sentences for people.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The kind of a refusal. A code keeps its name and its meaning in all later versions.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Code {
     /// No resource, node, volume or job has this name.
@@ -32,13 +33,17 @@ pub enum Code {
     Failed,
     /// A person has cancelled the job, or has changed what it works on.
     Cancelled,
+    /// The token is missing, unknown or expired.
+    Unauthorized,
+    /// The caller's role does not allow it.
+    Forbidden,
     /// A code of a newer version.
     #[serde(other)]
     Other,
 }
 
 /// A refusal, or the reason why a job has failed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Refusal {
     /// Its kind.
     pub code: Code,

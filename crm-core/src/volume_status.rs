@@ -280,7 +280,7 @@ impl VolumeStatus {
     }
 }
 
-/// Byte counters since the daemon's start.
+/// Counters since the daemon's start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Counters {
     /// Written by the application.
@@ -291,6 +291,12 @@ pub struct Counters {
     pub sent: u64,
     /// Received from peers.
     pub received: u64,
+    /// The number of the application's writes that have ended.
+    #[serde(default)]
+    pub writes: u64,
+    /// The sum of their durations in microseconds.
+    #[serde(default)]
+    pub write_us: u64,
 }
 
 /// What a disk holds.

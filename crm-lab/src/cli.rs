@@ -6,7 +6,7 @@ use crate::down::down;
 use crate::lab::{Lab, Plan, VOLUME, is_rootless};
 use crate::rootless::{self, Ground};
 use crate::up::{bare, up};
-use crate::{bench, cluster, cost, init, loopback, net, node, ns, power, script, ui, view};
+use crate::{bench, cluster, cost, init, loopback, net, node, ns, page, power, script, ui, view};
 use anyhow::{Context, Result, bail};
 use clap::{Args, Parser, Subcommand};
 use std::ffi::OsString;
@@ -97,6 +97,11 @@ enum LabCommand {
         #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
         words: Vec<String>,
     },
+    /// Print a link to the web page, and serve it until interrupted
+    Page {
+        /// The node whose page it is [default: one without the service]
+        node: Option<String>,
+    },
     /// Take everything away
     Down,
     #[command(hide = true)]
@@ -176,6 +181,7 @@ fn run(demo: Demo) -> Result<()> {
         None => {
             build(&lab, &plan, &ground, demo.build.profile)?;
             client::start(&lab, "/srv")?;
+            offer_page(&lab, None)?;
             view::watch(&lab, None)
         }
         Some(LabCommand::Up { plain: true }) => plain(&lab, &plan, demo.build.profile),
@@ -183,6 +189,7 @@ fn run(demo: Demo) -> Result<()> {
             build(&lab, &plan, &ground, demo.build.profile)?;
             client::start(&lab, "/srv")?;
             ui::say(&view::picture(&lab)?);
+            ui::say("  page    crm demo page");
             Ok(())
         }
         Some(word) => run_word(&lab, word),
@@ -215,6 +222,12 @@ fn run_word(lab: &Lab, word: LabCommand) -> Result<()> {
             let words: Vec<&str> = words.iter().map(String::as_str).collect();
             ui::raw(&node::exec(lab, &node, &words)?);
             Ok(())
+        }
+        LabCommand::Page { node } => {
+            offer_page(lab, node)?;
+            loop {
+                std::thread::park();
+            }
         }
         LabCommand::Down => down(lab),
         LabCommand::Spawn { name, kind } => ns::spawn(lab, &name, &kind),
@@ -277,6 +290,20 @@ fn told(lab: &Lab, name: &str, act: impl FnOnce() -> Result<String>) -> Result<(
     let scene = script::scene(lab, name, act)?;
     ui::say(&format!("  {name}: {}  service on {}", scene.note, scene.active));
     ui::say(&format!("  client: {}", scene.tally.line()));
+    Ok(())
+}
+
+/// Serves the page of a node. By default that is one that outlives the loss of the service's node.
+fn offer_page(lab: &Lab, node: Option<String>) -> Result<()> {
+    let active = cluster::active(lab)?;
+    let spare =
+        lab.nodes()?.into_iter().find(|n| Some(n) != active.as_ref() && node::is_on(lab, n));
+    let node = node.or(spare).or(active).context("all nodes are off")?;
+    lab.check_node(&node)?;
+    ui::say(&format!("  page      {}", page::link(lab, &node)?));
+    ui::say(&format!(
+        "            of {node}; the link is good for a minute, and `crm demo page` prints another"
+    ));
     Ok(())
 }
 

@@ -20,6 +20,7 @@ mod loops;
 pub mod net;
 pub mod node;
 mod ns;
+pub mod page;
 mod pid;
 pub mod power;
 mod rootless;

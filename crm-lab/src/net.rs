@@ -5,6 +5,9 @@ use crate::lab::{self, CLIENT_ADDRESS, Lab};
 use crate::ns::{self, CLIENT, HUB};
 use crate::{pid, shell};
 use anyhow::{Result, bail};
+use nix::sched::{CloneFlags, setns};
+use std::fs::File;
+use std::net::TcpListener;
 
 const BRIDGE: &str = "br0";
 
@@ -83,4 +86,18 @@ fn is_wire_up(lab: &Lab, name: &str) -> bool {
 
 fn has_up(flags: &str) -> bool {
     flags.split(',').any(|flag| flag == "UP")
+}
+
+/// Listens at a free port of the client's machine, which all nodes reach.
+///
+/// # Errors
+/// When the lab does not exist.
+pub fn listen(lab: &Lab) -> Result<TcpListener> {
+    let network = File::open(format!("/proc/{}/ns/net", pid::get(lab, CLIENT)?))?;
+    // A socket stays in the network of the thread that has made it.
+    let bind = std::thread::spawn(move || {
+        setns(network, CloneFlags::CLONE_NEWNET)?;
+        TcpListener::bind((CLIENT_ADDRESS, 0))
+    });
+    Ok(bind.join().map_err(|_| anyhow::anyhow!("a thread has crashed"))??)
 }

@@ -13,7 +13,9 @@ use crate::lifecycle::admission::{Admission, AdmitError};
 use crate::lifecycle::departure;
 use crate::lifecycle::relocation::{Doors, MoveError};
 use crate::lifecycle::renewal::{self, RenewError};
-use crate::orders::{AgentQuery, DiskQuery, FenceWork, Inbox, Incoming, Queues, SPREAD_LIMIT};
+use crate::orders::{
+    AgentQuery, DiskQuery, FenceWork, Inbox, Incoming, Inquiry, Queues, SPREAD_LIMIT,
+};
 use crate::settings::Addresses;
 use crate::transport::heartbeat::{Heartbeats, LinkSeen, PeerHealth};
 use crate::transport::node_context::Stop;
@@ -431,6 +433,40 @@ impl Handle {
         let answer = client.on_disk(question.map_err(|e| lost(e.to_string()))?).await;
         let answer = context.met(Call::Order, raft_id, answer).map_err(|e| lost(e.to_string()))?;
         serde_json::from_slice(&answer.body).map_err(|e| lost(e.to_string()))
+    }
+
+    /// Returns the answer of the daemon of a member, which may be this one.
+    ///
+    /// # Errors
+    /// When the member cannot be reached, or its version is too old to answer.
+    pub async fn inquire(
+        &self,
+        member: &str,
+        question: peer::Question,
+    ) -> Result<peer::Response, ExecuteError> {
+        let context = &self.0.proposer.context;
+        let lost = |why: String| ExecuteError::Unreachable { node: member.to_owned(), why };
+        if member == context.settings.name {
+            return self.0.inbox.inquire(question).await.map_err(lost);
+        }
+        let body = serde_json::to_vec(&question).map_err(|e| lost(e.to_string()))?;
+        let (raft_id, mut client) = self.client_of(member)?;
+        let inquiry = context.greet(raft_id, pb::Inquiry { body });
+        let answer = client.inquire(inquiry.map_err(|e| lost(e.to_string()))?).await;
+        let answer = context.met(Call::Order, raft_id, answer).map_err(|e| lost(e.to_string()))?;
+        serde_json::from_slice(&answer.body).map_err(|e| lost(e.to_string()))
+    }
+
+    /// Returns after how many milliseconds without a heartbeat a member counts as lost.
+    #[must_use]
+    pub fn dead_after_ms(&self) -> u64 {
+        self.0.proposer.context.settings.profile.timing().dead_after_ms
+    }
+
+    /// Returns the queue of questions to this node's daemon; `None` from the second call on.
+    #[must_use]
+    pub fn inquiries(&self) -> Option<mpsc::Receiver<Inquiry>> {
+        self.0.queues.inquiries.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
     /// Returns the queue of requests for the disks of this node; `None` from the second call on.

@@ -51,6 +51,15 @@ pub struct DiskQuery {
     pub reply: oneshot::Sender<Result<block::Reply, String>>,
 }
 
+/// A question of a member to the daemon of this one.
+#[derive(Debug)]
+pub struct Inquiry {
+    /// The question.
+    pub question: peer::Question,
+    /// Receives the answer, or why there is none.
+    pub reply: oneshot::Sender<Result<peer::Response, String>>,
+}
+
 /// A request of a node for the content of a secret's file.
 #[derive(Debug)]
 pub struct SecretQuery {
@@ -70,6 +79,7 @@ pub(crate) struct Inbox {
     agent_queries: mpsc::Sender<AgentQuery>,
     disk_queries: mpsc::Sender<DiskQuery>,
     secret_queries: mpsc::Sender<SecretQuery>,
+    inquiries: mpsc::Sender<Inquiry>,
 }
 
 /// The other ends of an [`Inbox`]'s queues. The daemon takes each of them once.
@@ -80,6 +90,7 @@ pub(crate) struct Queues {
     pub(crate) agent_queries: Mutex<Option<mpsc::Receiver<AgentQuery>>>,
     pub(crate) disk_queries: Mutex<Option<mpsc::Receiver<DiskQuery>>>,
     pub(crate) secret_queries: Mutex<Option<mpsc::Receiver<SecretQuery>>>,
+    pub(crate) inquiries: Mutex<Option<mpsc::Receiver<Inquiry>>>,
 }
 
 impl Inbox {
@@ -90,14 +101,16 @@ impl Inbox {
         let (agent_queries, for_executor) = mpsc::channel(WAITING);
         let (disk_queries, for_blockd) = mpsc::channel(WAITING);
         let (secret_queries, for_secrets) = mpsc::channel(WAITING);
+        let (inquiries, for_daemon) = mpsc::channel(WAITING);
         let queues = Queues {
+            inquiries: Mutex::new(Some(for_daemon)),
             orders: Mutex::new(Some(for_controller)),
             fencing: Mutex::new(Some(for_fence_agents)),
             agent_queries: Mutex::new(Some(for_executor)),
             disk_queries: Mutex::new(Some(for_blockd)),
             secret_queries: Mutex::new(Some(for_secrets)),
         };
-        (Self { orders, fencing, agent_queries, disk_queries, secret_queries }, queues)
+        (Self { orders, fencing, agent_queries, disk_queries, secret_queries, inquiries }, queues)
     }
 
     /// Passes an order to this node's controller and waits until it accepts or refuses.
@@ -119,6 +132,15 @@ impl Inbox {
         self.disk_queries
             .try_send(DiskQuery { work, reply })
             .map_err(|_| "the node is not ready to look at disks".to_owned())?;
+        answer.await.map_err(|_| "the node's daemon ends".to_owned())?
+    }
+
+    /// Returns the answer of this node's daemon.
+    pub(crate) async fn inquire(&self, question: peer::Question) -> Result<peer::Response, String> {
+        let (reply, answer) = oneshot::channel();
+        self.inquiries
+            .try_send(Inquiry { question, reply })
+            .map_err(|_| "the node is not ready for questions".to_owned())?;
         answer.await.map_err(|_| "the node's daemon ends".to_owned())?
     }
 

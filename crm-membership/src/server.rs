@@ -213,6 +213,14 @@ impl pb::peer_server::Peer for PeerService {
         self.context().reply(caller, self.serve_disk_call(caller, request).await)
     }
 
+    async fn inquire(
+        &self,
+        request: Request<pb::Inquiry>,
+    ) -> Result<Response<pb::Inquiry>, Status> {
+        let caller = self.caller(&request)?;
+        self.context().reply(caller, self.serve_inquiry(caller, request).await)
+    }
+
     async fn wait_applied(
         &self,
         request: Request<pb::Applied>,
@@ -381,6 +389,18 @@ impl PeerService {
             .map_err(|e| Status::invalid_argument(e.to_string()))?;
         let reply = self.inbox.on_disk(work).await.map_err(Status::failed_precondition)?;
         Ok(pb::DiskCall { body: serde_json::to_vec(&reply).map_err(internal)? })
+    }
+
+    async fn serve_inquiry(
+        &self,
+        caller: u64,
+        request: Request<pb::Inquiry>,
+    ) -> Result<pb::Inquiry, Status> {
+        self.admit_order(caller, &request)?;
+        let question = serde_json::from_slice(&request.into_inner().body)
+            .map_err(|e| Status::invalid_argument(e.to_string()))?;
+        let response = self.inbox.inquire(question).await.map_err(Status::failed_precondition)?;
+        Ok(pb::Inquiry { body: serde_json::to_vec(&response).map_err(internal)? })
     }
 
     async fn serve_secret(

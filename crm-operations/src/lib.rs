@@ -4,9 +4,16 @@
 //! `crmd` and its clients share this package, so that all of them judge alike. It uses no clock,
 //! files, sockets, threads or randomness, and it prints nothing.
 
+pub mod action;
 pub mod admission;
+pub mod alarm;
+pub mod explain;
+pub mod handlers;
+pub mod health;
+pub mod incident;
 pub mod job;
 pub mod named;
+pub mod overview;
 pub mod placement;
 pub mod preview;
 pub mod printable;
@@ -15,5 +22,7 @@ mod record;
 pub mod safety;
 pub mod show;
 pub mod status;
+#[cfg(test)]
+mod test_cluster;
 pub mod time;
 pub mod timeline;

@@ -34,6 +34,18 @@ pub fn span(ms: u64) -> String {
     }
 }
 
+/// Formats a measured duration as `1.8 s`, `4 min 2 s` or `3 h 12 min`.
+#[must_use]
+pub fn measured(ms: u64) -> String {
+    let (tenths, s) = (ms.saturating_add(50) / 100, ms / 1_000);
+    match s {
+        0..120 => format!("{}.{} s", tenths / 10, tenths % 10),
+        120..3_600 => format!("{} min {} s", s / 60, s % 60),
+        3_600..172_800 => format!("{} h {} min", s / 3_600, s / 60 % 60),
+        _ => format!("{} days", s / 86_400),
+    }
+}
+
 /// Returns by how many seconds a zone is ahead of UTC at a time.
 pub fn offset_s(when_ms: u64, zone: &TimeZone) -> i32 {
     moment(when_ms).map_or(0, |at| zone.to_offset(at).seconds())

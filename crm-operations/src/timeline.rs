@@ -1,8 +1,9 @@
 //! Turns a series of statuses into changes, for `crm events` and for the timeline of a node.
 
+use crate::problem::{Code, Problem, Severity, Subject};
 use crate::status::picture::{NodeState, Picture, Tree, exec_word, rc_word};
 use crate::status::replicas;
-use crm_core::report::{Change, ChangeKind as Kind, StatusReply};
+use crm_core::report::{Change, ChangeKind as Kind, Event, Mode, StatusReply};
 use crm_core::status::{ExecStatus, OpResult};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +19,11 @@ pub struct Observer {
 impl Observer {
     /// Returns what has ended since the last look, and then what is new or differs.
     pub fn look(&mut self, reply: &StatusReply) -> Vec<Change> {
-        let before = std::mem::replace(&mut self.known, states(reply));
+        self.compare(states(&Picture::new(reply)), reply.now_ms)
+    }
+
+    fn compare(&mut self, states: States, time_ms: u64) -> Vec<Change> {
+        let before = std::mem::replace(&mut self.known, states);
         let now = &self.known;
         let gone = before.keys().filter(|subject| !now.contains_key(subject));
         let changed = now.keys().filter(|subject| now.get(subject) != before.get(subject));
@@ -28,13 +33,13 @@ impl Observer {
             name: subject.1.clone(),
             node: subject.2.clone(),
             state: now.get(subject).cloned(),
-            time_ms: reply.now_ms,
+            time_ms,
         });
         changes.collect()
     }
 }
 
-/// Selects what the timeline keeps: that which the replicated state forgets.
+/// Selects what the timeline keeps.
 #[derive(Debug, Default)]
 pub struct Recorder {
     observer: Observer,
@@ -45,9 +50,14 @@ pub struct Recorder {
 impl Recorder {
     /// Returns the changes to store. The first look finds only that the daemon has started, and
     /// whether it has quorum already.
-    pub fn look(&mut self, reply: &StatusReply) -> Vec<Change> {
-        let mut changes = self.observer.look(reply);
-        changes.retain(|change| sentence(change).is_some());
+    pub fn look(&mut self, picture: &Picture<'_>, problems: &[Problem]) -> Vec<Change> {
+        let (reply, mut states) = (picture.reply, states(picture));
+        states.extend(lasting(picture, problems, &self.observer.known));
+        let mut changes = self.observer.compare(states, reply.now_ms);
+        changes.retain(|change| words(change).is_some());
+        // A daemon that starts sees the old fencings again.
+        changes
+            .retain(|c| c.kind != Kind::Fencing || c.name.parse().is_ok_and(|ms| is_recent(ms, c)));
         let results = reply.state.status.nodes.iter().flat_map(|(node, status)| {
             let failures = status.resources.values().filter_map(|h| h.last_failure.as_ref());
             failures.map(move |r| ((node.clone(), r.resource.clone(), r.when_ms), r))
@@ -78,7 +88,42 @@ impl Recorder {
     }
 }
 
+const fn is_recent(ms: u64, change: &Change) -> bool {
+    change.time_ms.abs_diff(ms) < 60_000
+}
+
+/// Returns the problems that the timeline keeps. The other changes tell of nodes and resources. A
+/// problem keeps its first text, because some texts count attempts.
+fn lasting(picture: &Picture<'_>, problems: &[Problem], known: &States) -> States {
+    let kept = problems.iter().filter(|problem| match (&problem.subject, problem.code) {
+        // It is only an election.
+        (_, Code::NoQuorum) => picture.reply.mode != Mode::Joining,
+        (Subject::Resource(_), _) | (_, Code::ReplicaBehind) => false,
+        (Subject::Node(_), code) => code.is_of_machine() || code == Code::LinkDown,
+        _ => problem.severity > Severity::Notice,
+    });
+    let entry = |problem: &Problem| {
+        let name = format!("{} {}", problem.code.name(), problem.subject.word());
+        let key = (Kind::Problem, name, None);
+        let text = known.get(&key).unwrap_or(&problem.text).clone();
+        (key, text)
+    };
+    kept.map(entry).collect()
+}
+
 /// Describes a change of the timeline; `None` for a change that the timeline does not keep.
+#[must_use]
+pub fn words(change: &Change) -> Option<String> {
+    match (change.kind, change.name.as_str(), &change.state) {
+        (Kind::Fencing, _, Some(sentence)) => Some(sentence.clone()),
+        (Kind::Cluster, "version", Some(version)) => {
+            Some(format!("the configuration has version {version}"))
+        }
+        _ => sentence(change),
+    }
+}
+
+/// As [`words`], without the versions and the fencing, which the replicated state tells better.
 #[must_use]
 pub fn sentence(change: &Change) -> Option<String> {
     let (name, node) = (&change.name, change.node.as_deref().unwrap_or_default());
@@ -97,9 +142,34 @@ pub fn sentence(change: &Change) -> Option<String> {
         (Kind::Resource, _, None) => format!("{name} no longer runs on {node}"),
         (Kind::Replica, _, Some(state)) => format!("the replica of {name} on {node} is {state}"),
         (Kind::Failure, _, Some(words)) => words.to_owned(),
-        // The replicated state has the versions and the fencing.
+        (Kind::Problem, _, Some(text)) => text.to_owned(),
+        (Kind::Problem, _, None) => format!("ended: {}", change.before.as_deref()?),
         _ => return None,
     })
+}
+
+/// Describes an event of the timeline, and says who has seen it without a quorum.
+#[must_use]
+pub fn told(event: &Event) -> Option<String> {
+    let words = words(&event.change)?;
+    Some(
+        match &event.seen_by {
+            Some(member) if event.alone => format!("as {member} saw it: {words}"),
+            Some(_) | None => words,
+        }
+        .replace("this node", event.seen_by.as_deref().unwrap_or("this node")),
+    )
+}
+
+/// Returns an event as a change for `crm history`, which cannot say who has seen it. What is only
+/// the view of another member becomes a sentence.
+#[must_use]
+pub fn attributed(event: Event) -> Change {
+    let own_view = event.alone || event.change.name == "quorum";
+    match told(&event).filter(|_| own_view && event.seen_by.is_some()) {
+        Some(words) => Change { kind: Kind::Problem, state: Some(words), ..event.change },
+        None => event.change,
+    }
 }
 
 /// Describes how an operation has ended.
@@ -113,8 +183,8 @@ pub fn operation(node: &str, result: &OpResult) -> String {
     format!("{op} of {resource} on {node}: {how}{why}")
 }
 
-fn states(reply: &StatusReply) -> States {
-    let (picture, state) = (Picture::new(reply), &reply.state);
+fn states(picture: &Picture<'_>) -> States {
+    let (reply, state) = (picture.reply, &picture.reply.state);
     let mut all = BTreeMap::new();
     let mut put = |kind, name: &str, node: Option<&str>, value: &str| {
         all.insert((kind, name.to_owned(), node.map(str::to_owned)), value.to_owned());

@@ -11,6 +11,7 @@ use crate::peer::DiskWork;
 use crm_core::cib::Cib;
 use crm_core::fencing::{Answer, Coverage, History, Record, Task};
 use crm_core::operation::Operation;
+use crm_core::secret::Content;
 use crm_core::store::{Edit, FenceRequest, Outcome, Revision};
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -50,13 +51,34 @@ pub trait Daemon<E> {
 #[derive(Debug)]
 pub struct Socket {
     path: PathBuf,
+    token: Option<Content>,
 }
 
 impl Socket {
     /// Returns the socket of this node's daemon.
     #[must_use]
     pub fn here() -> Self {
-        Self { path: crate::local::socket_path() }
+        let token = std::env::var(crate::web::TOKEN_VARIABLE).ok().map(Content);
+        Self { path: crate::local::socket_path(), token }
+    }
+
+    /// Connects, logs in if there is a token, and sends a request. If the token is refused, the
+    /// daemon closes the connection, and its refusal is the reply.
+    fn send(
+        &self,
+        limit: Option<Duration>,
+        request: &Request,
+    ) -> Result<(DaemonConnection, Option<Reply>), CallError> {
+        let mut line = DaemonConnection::connect(&self.path, limit)?;
+        if let Some(token) = &self.token {
+            line.send(&Request::Login(token.clone()))?;
+            let reply = line.receive()?;
+            if !matches!(reply, Reply::Caller { .. }) {
+                return Ok((line, Some(reply)));
+            }
+        }
+        line.send(request)?;
+        Ok((line, None))
     }
 }
 
@@ -67,11 +89,14 @@ impl<E> Daemon<E> for Socket {
                 Duration::from_millis(*timeout_ms)
             }
             Request::FenceCheck { timeout_ms, .. } => Duration::from_millis(*timeout_ms),
+            Request::Events { wait_ms, .. } => Duration::from_millis(*wait_ms),
+            Request::TestChannel { .. } => ANSWER_LIMIT,
             // The guards may wait for the disks of other nodes.
             Request::Operate { .. } | Request::Commit { .. } => 2 * ANSWER_LIMIT,
             _ => Duration::ZERO,
         };
-        DaemonConnection::call(&self.path, Some(ANSWER_LIMIT + extra), request)
+        let (mut line, refusal) = self.send(Some(ANSWER_LIMIT + extra), request)?;
+        refusal.map_or_else(|| line.receive(), Ok)
     }
 
     fn stream(
@@ -80,8 +105,11 @@ impl<E> Daemon<E> for Socket {
         until: Option<Instant>,
         each: &mut dyn FnMut(Reply) -> bool,
     ) -> Result<(), CallError> {
-        let mut line = DaemonConnection::connect(&self.path, None)?;
-        line.send(request)?;
+        let (mut line, refusal) = self.send(None, request)?;
+        if let Some(refusal) = refusal {
+            each(refusal);
+            return Ok(());
+        }
         loop {
             if let Some(until) = until {
                 let left = until.saturating_duration_since(Instant::now());
@@ -148,6 +176,16 @@ impl<E: ClientError> dyn Daemon<E> + '_ {
         match self.call(&Request::Timeline)? {
             Reply::Timeline(changes) => Ok(changes),
             // An older daemon refuses what it does not know without a code.
+            Reply::Refused { .. } => Ok(Vec::new()),
+            Reply::Denied(refusal) => Err(E::refusal(refusal.why, refusal.remedy)),
+            _ => Err(E::unexpected()),
+        }
+    }
+
+    /// Returns the incidents, the oldest first. There are none if the daemon is too old.
+    pub fn incidents(&mut self) -> Result<Vec<crm_core::incident::Incident>, E> {
+        match self.call(&Request::Incidents)? {
+            Reply::Incidents(incidents) => Ok(incidents),
             Reply::Refused { .. } => Ok(Vec::new()),
             Reply::Denied(refusal) => Err(E::refusal(refusal.why, refusal.remedy)),
             _ => Err(E::unexpected()),

@@ -147,6 +147,7 @@ fn picture() -> StatusReply {
         state: state(),
         plan: Plan::default(),
         busy: false,
+        dead_after_ms: 1_000,
         now_ms: 5,
     }
 }

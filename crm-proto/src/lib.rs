@@ -12,6 +12,7 @@ pub mod notify;
 pub mod peer;
 pub mod role;
 pub mod tools;
+pub mod web;
 
 /// Generated from `proto/crm.proto`.
 #[expect(

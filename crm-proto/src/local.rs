@@ -2,11 +2,14 @@
 //! `crm`, the helper commands of resource agents (`crm_attribute`, ...) and tests.
 
 use crate::peer::{DiskWork, DivergedSide};
+use crm_core::access::Role;
+use crm_core::alarm::Channel;
 use crm_core::cib::Cib;
 use crm_core::fencing::{Answer, Coverage, History, Record, Task};
+use crm_core::incident::Incident;
 use crm_core::operation::{JobId, Operation};
 use crm_core::refusal::Refusal;
-use crm_core::report::Change;
+use crm_core::report::{Change, Event};
 use crm_core::store::{Decision, Edit, FenceRequest, Outcome, Revision};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,6 +27,20 @@ pub fn socket_path() -> PathBuf {
     std::env::var_os("CRM_SOCKET").map_or_else(|| PathBuf::from(SOCKET), PathBuf::from)
 }
 
+/// Where in the timeline a client begins to read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Cursor {
+    /// After the event with this id.
+    After(u64),
+    /// At the first event of this time or later, in milliseconds since the epoch.
+    Since(u64),
+    /// This many events before the end.
+    Last(usize),
+}
+
+/// A reply has at most this many events. Ask for the rest with [`Cursor::After`].
+pub const EVENTS_MAX: usize = 2_000;
+
 /// The two sides of a diverged cluster, as shown by `crm cluster merge`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Divergence {
@@ -37,7 +54,7 @@ pub struct Divergence {
     pub base: Option<Revision>,
 }
 
-/// A request to crmd. [`crate::role::Role::needed`] defines what users other than root and the
+/// A request to crmd. [`crate::role::needed`] defines what users other than root and the
 /// daemon's own may send.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
@@ -265,6 +282,74 @@ pub enum Request {
         /// What the file is to hold.
         content: crm_core::secret::Content,
     },
+    /// Returns events of this node's timeline. If there are none yet, waits for one.
+    Events {
+        /// Where to begin.
+        from: Cursor,
+        /// How long to wait at most, in milliseconds.
+        wait_ms: u64,
+    },
+    /// Returns the incidents, the oldest first.
+    Incidents,
+    /// Waits until the status may have changed. The reply is [`Reply::Changed`].
+    Changed {
+        /// The number in the last such reply.
+        after: u64,
+        /// How long to wait at most, in milliseconds.
+        wait_ms: u64,
+    },
+    /// Returns the volumes as the blockd of any node reports them.
+    VolumesOf {
+        /// The node.
+        node: String,
+    },
+    /// Adds, replaces or removes a channel of alerts. Its destination is set as a secret first.
+    SetChannel {
+        /// Its name.
+        name: String,
+        /// `None` removes it.
+        channel: Option<Channel>,
+    },
+    /// Sends a test message from this node, and waits for the result.
+    TestChannel {
+        /// The name of the channel.
+        name: String,
+    },
+    /// Tells no new problem for a time, or ends that (`None`).
+    Silence {
+        /// The time in milliseconds.
+        for_ms: Option<u64>,
+    },
+    /// Has an upgrade wait before its next member, or go on.
+    PauseJob {
+        /// The job.
+        id: JobId,
+        /// True to wait.
+        pause: bool,
+    },
+    /// Creates a token of the HTTP API. The reply is [`Reply::Token`].
+    CreateApiToken {
+        /// Its name.
+        name: String,
+        /// Its role.
+        role: Role,
+        /// Its lifetime in milliseconds.
+        for_ms: u64,
+    },
+    /// Revokes a token of the HTTP API.
+    RevokeApiToken {
+        /// Its name.
+        name: String,
+    },
+    /// Creates a secret that logs in once on this node, with the caller's role. The reply is
+    /// [`Reply::Token`].
+    LoginLink,
+    /// Exchanges such a secret for the token of a session. The reply is [`Reply::Token`].
+    Redeem(crm_core::secret::Content),
+    /// From now on, this connection has the role of a token. The reply is [`Reply::Caller`].
+    Login(crm_core::secret::Content),
+    /// Ends the session with which this connection has logged in.
+    Logout,
 }
 
 /// A reply of crmd.
@@ -329,4 +414,22 @@ pub enum Reply {
     /// The hardware address of the machine that has the address. `None`: nobody answers for it, or
     /// this node is not on its network.
     AddressOwner(Option<String>),
+    /// Events, the oldest first.
+    Events {
+        /// The events.
+        events: Vec<Event>,
+        /// The ids of the first and the last event that the timeline has.
+        kept: (u64, u64),
+    },
+    /// Incidents, the oldest first.
+    Incidents(Vec<Incident>),
+    /// A number that changes whenever the status may have changed.
+    Changed(u64),
+    /// Whom a token stands for.
+    Caller {
+        /// The name for the log.
+        name: String,
+        /// The role.
+        role: Role,
+    },
 }

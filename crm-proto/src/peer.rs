@@ -156,7 +156,7 @@ pub struct Branch {
     pub at_ms: u64,
 }
 
-/// What a node may ask of the blockd of another one. Nothing here changes the data of a volume.
+/// What a node may ask of the blockd of another one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DiskWork {
     /// [`crate::block::Request::Inspect`].
@@ -169,6 +169,51 @@ pub enum DiskWork {
         /// Name of the volume.
         volume: String,
     },
+    /// [`crate::block::Request::Status`] of all volumes.
+    Status,
+    /// [`crate::block::Request::DiscardMyData`].
+    Discard {
+        /// Name of the volume.
+        volume: String,
+    },
+}
+
+/// What the daemon of one member asks that of another.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Question {
+    /// The events that the member has seen itself between two times, in milliseconds since the
+    /// epoch.
+    Events {
+        /// After this time.
+        after_ms: u64,
+        /// Up to this time.
+        until_ms: u64,
+        /// True for those that it has seen without a quorum, false for the others.
+        alone: bool,
+    },
+    /// Starts a script of an upgrade, unless it was started in this boot, and tells how far it is.
+    Chore {
+        /// Identifies the run.
+        name: String,
+        /// For `sh -c`.
+        script: String,
+        /// It is started only in this boot.
+        boot: Option<u64>,
+    },
+}
+
+/// The answer to a [`Question`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Response {
+    /// The events, the oldest first.
+    Events(Vec<crm_core::report::Event>),
+    /// How far a script is.
+    Chore {
+        /// A digest of the id of the member's boot.
+        boot: u64,
+        /// Its exit code and the end of its output, if it has ended.
+        end: Option<(i32, String)>,
+    },
 }
 
 impl From<DiskWork> for crate::block::Request {
@@ -176,6 +221,8 @@ impl From<DiskWork> for crate::block::Request {
         match work {
             DiskWork::Inspect { disk } => Self::Inspect { disk },
             DiskWork::Migrate { volume } => Self::Migrate { volume },
+            DiskWork::Status => Self::Status { volume: None },
+            DiskWork::Discard { volume } => Self::DiscardMyData { volume },
         }
     }
 }

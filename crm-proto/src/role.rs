@@ -4,119 +4,97 @@
 //! Pacemaker's access rules give roles, too, but never more than they allow.
 
 use crate::local::{Reply, Request};
-use crm_core::cib::{AclKind, Cib, Permission, Resource};
+use crm_core::cib::{AclKind, Cib, Definition, Permission, Resource};
 use crm_core::operation::{Operation, Task};
 use crm_core::plan::ActionKind;
 use crm_core::secret::{is_plain, plain_texts, plain_values};
 use crm_core::store::Edit;
-use serde::{Deserialize, Serialize};
-use std::fmt;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The role of a user. Roles are ordered: each includes the rights of the lower ones.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Role {
-    /// May read everything except passwords.
-    ReadOnly,
-    /// May also use standby, maintenance, start, stop and cleanup.
-    Operator,
-    /// May do everything.
-    Admin,
+pub use crm_core::access::Role;
+
+/// Returns the lowest role that may send the request.
+#[must_use]
+pub fn needed(request: &Request) -> Role {
+    match request {
+        Request::Status
+        | Request::Cib
+        | Request::Text
+        | Request::WaitIdle { .. }
+        | Request::GetAttr { .. }
+        | Request::Revision { .. }
+        | Request::Timeline
+        | Request::Fencing
+        | Request::Volumes
+        | Request::Events { .. }
+        | Request::Incidents
+        | Request::Changed { .. }
+        | Request::VolumesOf { .. }
+        | Request::LoginLink
+        | Request::Redeem(_)
+        | Request::Login(_)
+        | Request::Logout
+        | Request::Watch => Role::ReadOnly,
+        Request::Edit { edits, .. } if edits.iter().all(everyday) => Role::Operator,
+        Request::Cleanup { .. }
+        | Request::TestChannel { .. }
+        | Request::Silence { .. }
+        | Request::Operate {
+            operation: Operation::Restart { .. } | Operation::Move { .. } | Operation::Drain { .. },
+            ..
+        } => Role::Operator,
+        Request::SetNodeAttr { name, .. } if name == "standby" => Role::Operator,
+        Request::Edit { .. }
+        | Request::Commit { .. }
+        | Request::SetAttr { .. }
+        | Request::SetNodeAttr { .. }
+        | Request::DecideReplica { .. }
+        | Request::Token { .. }
+        | Request::Fence { .. }
+        | Request::Force { .. }
+        | Request::Divergence
+        | Request::Merge { .. }
+        | Request::FenceCheck { .. }
+        | Request::RemoveNode { .. }
+        | Request::Leave
+        | Request::Renew { .. }
+        | Request::Relocate { .. }
+        | Request::Rename { .. }
+        | Request::CommitOnTrial { .. }
+        | Request::Confirm
+        | Request::Ticket { .. }
+        | Request::CancelWait
+        | Request::Disarm { .. }
+        | Request::MissingAgents { .. }
+        | Request::OnDisk { .. }
+        | Request::SetSecret { .. }
+        | Request::ProbeAddress { .. }
+        | Request::Operate { .. }
+        | Request::CancelJob(_)
+        | Request::PauseJob { .. }
+        | Request::SetChannel { .. }
+        | Request::CreateApiToken { .. }
+        | Request::RevokeApiToken { .. }
+        | Request::Block(_) => Role::Admin,
+    }
 }
 
-impl Role {
-    const ALL: [Self; 3] = [Self::ReadOnly, Self::Operator, Self::Admin];
-
-    /// Returns the property that lists the groups with this role, separated by blanks or commas.
-    #[must_use]
-    pub const fn property(self) -> &'static str {
-        match self {
-            Self::ReadOnly => "acl-read-only-groups",
-            Self::Operator => "acl-operator-groups",
-            Self::Admin => "acl-admin-groups",
-        }
-    }
-
-    /// Returns the highest role that the configuration gives to a member of these groups.
-    #[must_use]
-    pub fn of(cib: &Cib, groups: &[String]) -> Option<Self> {
-        let named = |role: &Self| {
-            let value = cib.properties.get(role.property()).unwrap_or_default();
-            let mut words = value.split([' ', ',', '\t']).filter(|word| !word.is_empty());
-            words.any(|word| groups.iter().any(|group| group == word))
-        };
-        Self::ALL.into_iter().rev().find(named)
-    }
-
-    /// Returns whether any group has a role. If so, users other than root may connect.
-    #[must_use]
-    pub fn given(cib: &Cib) -> bool {
-        Self::ALL.iter().any(|role| cib.properties.get(role.property()).is_some())
-            || cib.properties.flag("enable-acl") == Some(true)
-    }
-
-    /// Returns the lowest role that may send the request.
-    #[must_use]
-    pub fn needed(request: &Request) -> Self {
-        match request {
-            Request::Status
-            | Request::Cib
-            | Request::Text
-            | Request::WaitIdle { .. }
-            | Request::GetAttr { .. }
-            | Request::Revision { .. }
-            | Request::Timeline
-            | Request::Fencing
-            | Request::Volumes
-            | Request::Watch => Self::ReadOnly,
-            Request::Edit { edits, .. } if edits.iter().all(everyday) => Self::Operator,
-            Request::Cleanup { .. }
-            | Request::Operate {
-                operation:
-                    Operation::Restart { .. } | Operation::Move { .. } | Operation::Drain { .. },
-                ..
-            } => Self::Operator,
-            Request::SetNodeAttr { name, .. } if name == "standby" => Self::Operator,
-            Request::Edit { .. }
-            | Request::Commit { .. }
-            | Request::SetAttr { .. }
-            | Request::SetNodeAttr { .. }
-            | Request::DecideReplica { .. }
-            | Request::Token { .. }
-            | Request::Fence { .. }
+/// Returns whether a request may come with a token. The others give out secrets, or overrule the
+/// cluster.
+#[must_use]
+pub const fn takes_tokens(request: &Request) -> bool {
+    !matches!(
+        request,
+        Request::Token { .. }
             | Request::Force { .. }
             | Request::Divergence
             | Request::Merge { .. }
-            | Request::FenceCheck { .. }
-            | Request::RemoveNode { .. }
-            | Request::Leave
-            | Request::Renew { .. }
-            | Request::Relocate { .. }
-            | Request::Rename { .. }
-            | Request::CommitOnTrial { .. }
-            | Request::Confirm
-            | Request::Ticket { .. }
-            | Request::CancelWait
-            | Request::Disarm { .. }
-            | Request::MissingAgents { .. }
-            | Request::OnDisk { .. }
             | Request::SetSecret { .. }
-            | Request::ProbeAddress { .. }
-            | Request::Operate { .. }
-            | Request::CancelJob(_)
-            | Request::Block(_) => Self::Admin,
-        }
-    }
-}
-
-impl fmt::Display for Role {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::ReadOnly => "read-only",
-            Self::Operator => "operator",
-            Self::Admin => "admin",
-        })
-    }
+            | Request::CreateApiToken { .. }
+            | Request::LoginLink
+            | Request::Operate { force: true, .. }
+    )
 }
 
 /// What Pacemaker's access rules allow one user.
@@ -197,6 +175,7 @@ pub fn hide_secrets(reply: &mut Reply) {
     match reply {
         Reply::Status(status) => {
             hide(Arc::make_mut(&mut status.state.cib));
+            status.state.tokens.values_mut().for_each(|grant| grant.hash.clear());
             for revision in &mut status.state.revisions {
                 hide(Arc::make_mut(&mut Arc::make_mut(revision).cib));
             }
@@ -213,6 +192,9 @@ pub fn hide_secrets(reply: &mut Reply) {
                 if let Task::Create { service, .. } = &mut Arc::make_mut(job).task {
                     (service.statements, service.files) = (HIDDEN.to_owned(), None);
                 }
+                if let Task::Upgrade { upgrade, .. } = &mut Arc::make_mut(job).task {
+                    (upgrade.look, upgrade.install) = (HIDDEN.to_owned(), HIDDEN.to_owned());
+                }
             }
             for action in &mut status.plan.actions {
                 let ActionKind::Op(spec) = &mut action.kind else { continue };
@@ -227,6 +209,10 @@ pub fn hide_secrets(reply: &mut Reply) {
         Reply::Revision(Some(revision)) => hide(Arc::make_mut(&mut revision.cib)),
         Reply::Revision(None)
         | Reply::Timeline(_)
+        | Reply::Events { .. }
+        | Reply::Incidents(_)
+        | Reply::Changed(_)
+        | Reply::Caller { .. }
         | Reply::Outcome(_)
         | Reply::Waited { .. }
         | Reply::Attr(_)
@@ -249,6 +235,55 @@ pub fn hide_secrets(reply: &mut Reply) {
 fn hide(cib: &mut Cib) {
     plain_values(cib).for_each(|value| HIDDEN.clone_into(value));
     plain_texts(cib).for_each(|text| HIDDEN.clone_into(text));
+}
+
+/// The place of a value: its object, the kind of its set, its name, and which of several it is.
+type Place = (String, &'static str, String, usize);
+
+/// Returns all values that [`hide`] may have replaced.
+fn places(cib: &mut Cib, mut each: impl FnMut(Place, &mut String)) {
+    let mut counts = BTreeMap::new();
+    let mut visit = |id: &str, kind, name: &str, value: &mut String| {
+        let count = counts.entry((id.to_owned(), kind, name.to_owned())).or_insert(0);
+        each((id.to_owned(), kind, name.to_owned(), *count), value);
+        *count += 1;
+    };
+    for (id, keyword, set) in cib.sets_mut() {
+        let written = set.written.iter_mut().flatten().flat_map(|block| &mut block.pairs);
+        let pairs = set.pairs.iter_mut().map(|nv| (&nv.name, &mut nv.value));
+        for (name, value) in pairs.chain(written.map(|pair| (&pair.name, &mut pair.value))) {
+            value.iter_mut().for_each(|value| visit(id, keyword, name, value));
+        }
+    }
+    for resource in &mut cib.resources {
+        let Resource::Bundle(bundle) = resource else { continue };
+        for nv in &mut bundle.container.attrs.pairs {
+            nv.value.iter_mut().for_each(|value| visit(&bundle.id, "container", &nv.name, value));
+        }
+    }
+    for definition in &mut cib.definitions {
+        let Definition::Alert(alert) = definition else { continue };
+        alert.recipients.iter_mut().for_each(|to| visit(&alert.id, "to", "", &mut to.value));
+    }
+}
+
+/// Puts the passwords of `base` back into a configuration that was made from a hidden one.
+///
+/// # Errors
+/// Names a hidden value that `base` does not have at that place.
+pub fn reveal(base: &Cib, cib: &mut Cib) -> Result<(), String> {
+    let (mut known, mut missing) = (BTreeMap::new(), None);
+    places(&mut base.clone(), |place, value| drop(known.insert(place, value.clone())));
+    places(cib, |place, value| match known.remove(&place).filter(|_| value == HIDDEN) {
+        Some(real) => *value = real,
+        None if value == HIDDEN => missing = Some(place),
+        None => {}
+    });
+    missing.map_or(Ok(()), |(id, kind, name, _)| {
+        Err(format!(
+            "`{id}` has a hidden value in `{kind} {name}`, which the cluster does not know"
+        ))
+    })
 }
 
 #[cfg(test)]
@@ -315,7 +350,7 @@ mod tests {
             (held("site"), Role::Admin),
         ];
         for (request, role) in cases {
-            assert_eq!(Role::needed(&request), role, "{request:?}");
+            assert_eq!(needed(&request), role, "{request:?}");
         }
     }
 
@@ -327,7 +362,7 @@ mod tests {
              bundle b podman image=i options=\"-e DB_PASSWORD=geheim\"\n\
              alert a /bin/true to \"https://u:geheim@host/\"\n",
         );
-        let mut reply = Reply::Cib { version: 1, cib: Arc::new(cib) };
+        let (mut reply, real) = (Reply::Cib { version: 1, cib: Arc::new(cib.clone()) }, cib);
         hide_secrets(&mut reply);
         let Reply::Cib { cib, .. } = reply else { panic!("another reply") };
         let params = &cib.primitive("p").unwrap().params;
@@ -335,6 +370,9 @@ mod tests {
         assert_eq!((params.get("ip"), params.get("login")), (Some("10.0.0.9"), Some("root")));
         assert_eq!(params.get("token"), Some("secret:file:/t"));
         assert!(!format!("{cib:?}").contains("geheim"), "{cib:?}");
+        let mut back = Cib::clone(&cib);
+        assert_eq!((reveal(&real, &mut back), &back), (Ok(()), &real));
+        assert!(reveal(&Cib::default(), &mut Cib::clone(&cib)).unwrap_err().contains("hidden"));
     }
 
     #[test]

@@ -105,6 +105,7 @@ impl Fake {
             plan: Plan::default(),
             situation: None,
             busy: false,
+            dead_after_ms: 1_000,
             now_ms: 1_700_000_100_000,
         }
     }

@@ -2,7 +2,7 @@
 
 use crm_agents::exec::{self, Ended, Job};
 use crm_controller::Event;
-use crm_core::alert::{Call, Observer, calls, changes};
+use crm_core::alert::{Call, Observer, Occasion, calls, changes};
 use crm_core::store::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -53,6 +53,11 @@ impl Alerts {
             }
             _ => return,
         };
+        self.announce(me, &occasions);
+    }
+
+    /// Runs the programs that have selected these occasions.
+    pub(crate) fn announce(&mut self, me: &str, occasions: &[Occasion]) {
         // A witness is no node of the configuration, and runs no programs.
         let cib = Arc::clone(&self.state.cib);
         for occasion in occasions.iter().filter(|_| cib.node(me).is_some()) {

@@ -3,10 +3,8 @@
 use crate::change::refused;
 use crate::daemon::Daemon;
 use crate::input::{Call, FenceWaiter, Waiter};
-use crate::timeline::Timeline;
 use crm_controller::{Event, Mode};
 use crm_core::fencing::{Task, Verb};
-use crm_core::refusal::{Code, Refusal};
 use crm_core::secret::Content;
 use crm_core::store::{FenceRequest, State};
 use crm_membership::{Link, Recovery};
@@ -64,7 +62,6 @@ impl Daemon {
                 Reply::Attr(self.attribute(node, &name, transient))
             }
             Request::Revision { version } => self.revision(version),
-            Request::Timeline => return self.read_timeline(reply),
             Request::Fence { request, timeout_ms } => {
                 return self.fence(request, timeout_ms, reply);
             }
@@ -77,35 +74,8 @@ impl Daemon {
                 pending: self.controller.fencing_now(),
                 history: Box::new(self.controller.fencing_history()),
             },
-            Request::Cib
-            | Request::Text
-            | Request::Commit { .. }
-            | Request::SetNodeAttr { .. }
-            | Request::DecideReplica { .. }
-            | Request::Edit { .. }
-            | Request::Cleanup { .. }
-            | Request::Token { .. }
-            | Request::Force { .. }
-            | Request::Divergence
-            | Request::Merge { .. }
-            | Request::RemoveNode { .. }
-            | Request::Leave
-            | Request::Renew { .. }
-            | Request::Relocate { .. }
-            | Request::Rename { .. }
-            | Request::CommitOnTrial { .. }
-            | Request::Confirm
-            | Request::Ticket { .. }
-            | Request::CancelWait
-            | Request::Disarm { .. }
-            | Request::MissingAgents { .. }
-            | Request::Volumes
-            | Request::Block(_)
-            | Request::OnDisk { .. }
-            | Request::ProbeAddress { .. }
-            | Request::Operate { .. }
-            | Request::CancelJob(_)
-            | Request::Watch => refused("not for the daemon's task", "report this as a bug"),
+            // `Connection::answer` names every request, and passes only those above to this task.
+            _ => refused("not for the daemon's task", "report this as a bug"),
         };
         if reply.send(answer).is_err() {
             tracing::debug!("a local client did not wait for its answer");
@@ -133,19 +103,6 @@ impl Daemon {
         let mut revisions = self.controller.view().revisions.into_iter();
         let found = revisions.find(|r| r.version == version);
         Reply::Revision(found.map(|r| Box::new(Arc::unwrap_or_clone(r))))
-    }
-
-    fn read_timeline(&self, reply: oneshot::Sender<Reply>) {
-        let timeline = Timeline::new(&self.data_dir);
-        tokio::task::spawn_blocking(move || {
-            let unreadable = |error| {
-                let why = format!("cannot read the timeline: {error}");
-                Reply::Denied(Refusal::new(Code::Unavailable, why).remedy("run `crm doctor`"))
-            };
-            if reply.send(timeline.read().map_or_else(unreadable, Reply::Timeline)).is_err() {
-                tracing::debug!("a local client did not wait for its answer");
-            }
-        });
     }
 
     fn set_secret(&self, file: String, content: Content, reply: oneshot::Sender<Reply>) {
@@ -309,6 +266,8 @@ impl Daemon {
         if let Some(last) = state.revisions.pop() {
             state.revisions = vec![last];
         }
+        // They have a request of their own.
+        state.incidents.clear();
         // A node that is alone cannot write its failed attempts to the log.
         state.fencing.history = self.controller.fencing_history();
         let leadership = self.handle.leadership().borrow().clone();
@@ -369,6 +328,7 @@ impl Daemon {
             plan: self.controller.plan_now(),
             situation: Some(self.controller.situation()),
             busy: self.controller.busy(),
+            dead_after_ms: self.handle.dead_after_ms(),
             now_ms: crm_host::wall_ms(),
             state,
         }

@@ -1,8 +1,13 @@
 //! Identifies the users of the local socket and checks their permissions.
 
+use crate::logins;
+use crate::watching::unknown_secret;
+use crm_core::operation::Operation;
+use crm_core::refusal::{Code, Refusal};
+use crm_core::secret::Content;
 use crm_core::store::State;
 use crm_proto::local::{Reply, Request};
-use crm_proto::role::{Access, Role, hide_secrets};
+use crm_proto::role::{Access, Role, hide_secrets, needed, reveal, takes_tokens};
 use nix::unistd::{Gid, Group, Uid, User, getgrouplist};
 use std::ffi::CString;
 use std::os::unix::fs::PermissionsExt;
@@ -26,6 +31,17 @@ pub(crate) struct Caller {
     /// For the log: `root@alpha`.
     pub(crate) name: String,
     groups: Vec<String>,
+    /// What counts in place of the user.
+    pass: Option<Pass>,
+}
+
+/// A right that does not come from the caller's user.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Pass {
+    /// The caller has reached the socket of `crm web`.
+    Web,
+    /// The caller has shown a secret with this hash.
+    Token(String),
 }
 
 impl Caller {
@@ -41,15 +57,38 @@ impl Caller {
         ids.dedup();
         let names = ids.into_iter().filter_map(|id| Group::from_gid(id).ok()?);
         let groups = names.map(|group| group.name).collect();
-        Ok(Self { uid, name: format!("{login}@{node}"), groups })
+        Ok(Self { uid, name: format!("{login}@{node}"), groups, pass: None })
+    }
+
+    /// Returns the caller on the socket of `crm web`, whatever its user is.
+    pub(crate) fn web(node: &str) -> Self {
+        let name = format!("crm web on {node}");
+        Self { uid: u32::MAX, name, groups: Vec::new(), pass: Some(Pass::Web) }
+    }
+
+    /// Gives the caller the rights of a token, in place of its own. If the token is not good, the
+    /// caller has none.
+    pub(crate) fn log_in(&mut self, state: &State, secret: &Content) -> Reply {
+        let hash = logins::hash(secret);
+        let holder = logins::holder(state, &hash);
+        self.pass = Some(Pass::Token(hash));
+        let Some((name, role)) = holder else { return unknown_secret() };
+        self.name.clone_from(&name);
+        Reply::Caller { name, role }
+    }
+
+    /// Returns the hash of the secret that the caller has shown.
+    pub(crate) fn token(&self) -> Option<&str> {
+        if let Some(Pass::Token(hash)) = &self.pass { Some(hash) } else { None }
     }
 
     /// Returns the user's role. Call it for each request, because the configuration may change.
     pub(crate) fn role(&self, state: &State) -> Option<Role> {
-        if is_master(self.uid) {
-            Some(Role::Admin)
-        } else {
-            Role::of(&state.cib, &self.groups).max(self.access(state).role())
+        match &self.pass {
+            Some(Pass::Web) => Some(Role::ReadOnly),
+            Some(Pass::Token(hash)) => logins::holder(state, hash).map(|(_, role)| role),
+            None if is_master(self.uid) => Some(Role::Admin),
+            None => Role::of(&state.cib, &self.groups).max(self.access(state).role()),
         }
     }
 
@@ -68,9 +107,9 @@ impl Caller {
         }
     }
 
-    /// Hides passwords in a reply to a user who is not an admin.
+    /// Hides passwords in a reply to a user who is not an admin, or who has come with a token.
     pub(crate) fn blind(&self, state: &State, reply: &mut Reply) {
-        if self.role(state) < Some(Role::Admin) {
+        if self.pass.is_some() || self.role(state) < Some(Role::Admin) {
             hide_secrets(reply);
         }
     }
@@ -91,8 +130,20 @@ impl Caller {
 
     /// Returns the refusal if the user's role does not allow the request.
     pub(crate) fn refusal(&self, state: &State, request: &Request) -> Option<Reply> {
-        let needed = Role::needed(request);
-        let has = self.role(state);
+        let (needed, has) = (needed(request), self.role(state));
+        if self.pass.is_some() {
+            let why = match has {
+                None => return Some(unknown_secret()),
+                Some(_) if !takes_tokens(request) => {
+                    "this needs the command line of a node".to_owned()
+                }
+                Some(has) if has < needed => {
+                    format!("{} has the role {has}; this needs {needed}", self.name)
+                }
+                Some(_) => return None,
+            };
+            return Some(Reply::Denied(Refusal::new(Code::Forbidden, why)));
+        }
         if has.is_some_and(|has| has >= needed) || self.access(state).allows(request) {
             return None;
         }
@@ -102,6 +153,20 @@ impl Caller {
             None => format!("{who} has no role in this cluster; this needs {needed}"),
         };
         Some(Reply::Refused { why, remedy: self.remedy(needed.property()) })
+    }
+}
+
+impl Caller {
+    /// Puts the passwords back into a configuration that was sent to a caller with a token.
+    pub(crate) fn reveal(&self, state: &State, request: &mut Request) -> Option<Reply> {
+        let (Request::Commit { cib, .. }
+        | Request::CommitOnTrial { cib, .. }
+        | Request::Operate { operation: Operation::Configure { cib, .. }, .. }) = request
+        else {
+            return None;
+        };
+        let why = self.pass.as_ref().and_then(|_| reveal(&state.cib, cib).err())?;
+        Some(Reply::Refused { why, remedy: "write the password itself there".to_owned() })
     }
 }
 
@@ -147,6 +212,7 @@ mod tests {
             uid,
             name: "somebody@alpha".to_owned(),
             groups: vec![group.to_owned()],
+            pass: None,
         };
         let cases = [
             (of(0, "root"), LINE_MAX),

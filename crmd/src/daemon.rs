@@ -8,9 +8,9 @@ use crate::input::{FenceWaiter, Input, Waiter};
 use crate::operations::Operations;
 use crate::pace::Pace;
 use crate::proposed::Proposed;
+use crate::reporting::Reporting;
 use crate::secrets::Secrets;
 use crate::socket::{self, Answers};
-use crate::timeline::Timeline;
 use crate::watchdog::Feeder;
 use crate::{block, boot, missing_agents, propose};
 use anyhow::Context;
@@ -59,7 +59,7 @@ pub(crate) struct Daemon {
     /// The replicated state that the controller has.
     pub(crate) adopted: Arc<State>,
     answers: Answers,
-    pub(crate) data_dir: PathBuf,
+    data_dir: PathBuf,
     tls_dir: PathBuf,
     /// The error after which no more effects may be carried out. The daemon then ends.
     broken: Option<anyhow::Error>,
@@ -128,7 +128,7 @@ pub(crate) async fn run() -> anyhow::Result<Ending> {
     tokio::spawn(propose::run(handle.clone(), queue, generation_seen, events.clone()));
     let (blockd, volumes) = reach_blockd(&handle, &events);
     let client = watch_the_log(&handle, &events);
-    tokio::spawn(Timeline::new(&data_dir).keep(client, changes_seen.clone()));
+    let reporting = report(&data_dir, client, changes_seen.clone())?;
     tokio::spawn(self_check.run(handle.clone(), events.clone()));
     forward(&handle, &events)?;
     let agents = Agents::new(handle.clone(), me.clone());
@@ -136,7 +136,7 @@ pub(crate) async fn run() -> anyhow::Result<Ending> {
     serve_queries(&handle, &agents, &executor, &volumes)?;
     let secrets = Secrets::start(handle.clone(), raft_id, &data_dir, events.clone())?;
     let answers = Answers::default();
-    socket::listen(handle.clone(), events.clone(), changes_seen, answers.clone())
+    socket::listen(handle.clone(), events.clone(), changes_seen, answers.clone(), reporting)
         .context("open the local socket")?;
     let start = Instant::now();
     let controller = new_controller(&me, &data_dir)?;
@@ -227,6 +227,19 @@ fn watch_the_log(handle: &Handle, events: &mpsc::UnboundedSender<Input>) -> Clie
     let client = Client { handle: handle.clone(), events: events.clone() };
     tokio::spawn(crate::jobs::run(client.clone()));
     client
+}
+
+/// Starts the tasks that report to the owner, and answer the questions of other members.
+fn report(
+    data_dir: &Path,
+    client: Client,
+    steps: watch::Receiver<u64>,
+) -> anyhow::Result<Reporting> {
+    let reporting = Reporting::new(data_dir);
+    let inquiries = client.handle.inquiries().context("the inquiries are taken already")?;
+    tokio::spawn(crate::inquiries::serve(reporting.timeline.clone(), inquiries));
+    tokio::spawn(reporting.clone().run(client, steps));
+    Ok(reporting)
 }
 
 fn new_controller(me: &str, data_dir: &Path) -> anyhow::Result<Controller> {
@@ -500,6 +513,7 @@ impl Daemon {
                 };
                 self.step(Event::Ordered { reply: self.next_reply, session, token, work });
             }
+            Input::Occasion(occasion) => self.alerts.announce(&self.me, &[occasion]),
             Input::Call(call) => self.call(call),
         }
     }

@@ -13,6 +13,8 @@ pub(crate) enum Input {
     Event(Event),
     /// An order from the leader.
     Order(crm_membership::Incoming),
+    /// Something that the programs of alerts are to hear of.
+    Occasion(crm_core::alert::Occasion),
     /// A call on the local socket.
     Call(Call),
 }

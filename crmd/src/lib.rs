@@ -15,21 +15,24 @@ mod decisions;
 mod disks;
 mod fencing;
 mod input;
+mod inquiries;
 mod jobs;
+mod logins;
 mod merge;
 mod missing_agents;
 mod operations;
 mod pace;
 mod propose;
 mod proposed;
+mod reporting;
 mod seats;
 mod secrets;
 mod self_check;
 mod socket;
 mod sys;
-mod timeline;
 mod trial;
 mod watchdog;
+mod watching;
 
 use std::process::ExitCode;
 

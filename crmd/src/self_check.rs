@@ -240,7 +240,7 @@ fn mounts(state: &State, me: &str) -> BTreeSet<String> {
 }
 
 /// Asks crm-blockd for its volumes. Unlike a call in a thread, this can be given up at any time.
-async fn volumes() -> anyhow::Result<Vec<VolumeStatus>> {
+pub(crate) async fn volumes() -> anyhow::Result<Vec<VolumeStatus>> {
     let mut stream = UnixStream::connect(socket_path()).await?;
     let mut request = serde_json::to_vec(&Request::Status { volume: None })?;
     request.push(b'\n');

@@ -5,14 +5,19 @@ use crate::block;
 use crate::caller::{self, Caller};
 use crate::change::{AGAIN, Client, refused};
 use crate::input::Input;
+use crate::reporting::Reporting;
 use crate::seats::{Seat, Seats};
+use crate::watching;
 use anyhow::Context;
+use crm_core::alarm::AlertEntry;
 use crm_core::cib::Cib;
 use crm_core::store::{Command, TrialStep};
 use crm_membership::{Addresses, Handle};
 use crm_operations::job::Asker;
 use crm_proto::local::{self, Reply, Request};
-use std::os::unix::fs::PermissionsExt;
+use crm_proto::peer::DiskWork;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::path::Path;
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
@@ -49,58 +54,65 @@ impl Drop for UnderWay {
     }
 }
 
-/// Opens the socket and serves it as long as the daemon runs.
+/// Opens the sockets and serves them as long as the daemon runs.
 ///
 /// # Errors
-/// When the socket cannot be created.
+/// When a socket cannot be created.
 pub(crate) fn listen(
     handle: Handle,
     events: mpsc::UnboundedSender<Input>,
     changes: watch::Receiver<u64>,
     answers: Answers,
+    reporting: Reporting,
 ) -> anyhow::Result<()> {
-    let path = local::socket_path();
-    match std::fs::remove_file(&path) {
+    let (path, for_web) = (local::socket_path(), crm_proto::web::socket_path());
+    let listener = bind(&path, 0o600)?;
+    tokio::spawn(caller::guard(path, handle.state()));
+    let first =
+        Connection { client: Client { handle, events }, changes, answers, reporting, web: false };
+    if let Some(dir) = for_web.parent() {
+        let made = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
+        made.with_context(|| format!("create {}", dir.display()))?;
+    }
+    tokio::spawn(accept(bind(&for_web, 0o666)?, Connection { web: true, ..first.clone() }));
+    tokio::spawn(accept(listener, first));
+    Ok(())
+}
+
+fn bind(path: &Path, mode: u32) -> anyhow::Result<UnixListener> {
+    match std::fs::remove_file(path) {
         Ok(()) => {}
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
         Err(error) => {
             return Err(error).with_context(|| format!("remove the old {}", path.display()));
         }
     }
-    let listener = UnixListener::bind(&path).with_context(|| format!("bind {}", path.display()))?;
-    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))
+    let listener = UnixListener::bind(path).with_context(|| format!("bind {}", path.display()))?;
+    std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode))
         .context("restrict the socket")?;
-    tokio::spawn(caller::guard(path, handle.state()));
-    tokio::spawn(async move {
-        let seats = Seats::default();
-        loop {
-            match listener.accept().await {
-                Ok((mut stream, _)) => {
-                    let seat = match seat(&seats, &stream) {
-                        Ok(seat) => seat,
-                        Err(why) => {
-                            turn_away(&mut stream, &why).await;
-                            continue;
-                        }
-                    };
-                    let connection = Connection {
-                        client: Client { handle: handle.clone(), events: events.clone() },
-                        changes: changes.clone(),
-                        answers: answers.clone(),
-                    };
+    Ok(listener)
+}
+
+async fn accept(listener: UnixListener, pattern: Connection) {
+    let seats = Seats::default();
+    loop {
+        match listener.accept().await {
+            Ok((mut stream, _)) => match seat(&seats, &stream) {
+                Ok(seat) => {
+                    let connection = pattern.clone();
                     tokio::spawn(async move {
                         connection.serve(stream).await;
                         drop(seat);
                     });
                 }
-                Err(error) => {
-                    tracing::warn!(%error, "accept on the local socket");
-                    tokio::time::sleep(AGAIN).await;
-                }
+                Err(why) => turn_away(&mut stream, &why).await,
+            },
+            Err(error) => {
+                tracing::warn!(%error, "accept on the local socket");
+                tokio::time::sleep(AGAIN).await;
             }
         }
-    });
-    Ok(())
+    }
 }
 
 /// Counts the connection among those of its user. Root always gets in.
@@ -118,10 +130,14 @@ async fn turn_away(stream: &mut UnixStream, why: &str) {
 }
 
 /// A client of the local socket.
+#[derive(Clone)]
 struct Connection {
     client: Client,
     changes: watch::Receiver<u64>,
     answers: Answers,
+    reporting: Reporting,
+    /// It has come through the socket of `crm web`.
+    web: bool,
 }
 
 impl Connection {
@@ -134,8 +150,12 @@ impl Connection {
     async fn talk(&mut self, stream: UnixStream) -> anyhow::Result<()> {
         let (credentials, node) = (stream.peer_cred()?, self.client.handle.name().to_owned());
         // The database of users may be on the network.
-        let asked = tokio::task::spawn_blocking(move || Caller::of(credentials, &node));
-        let caller = asked.await?.context("ask who the client is")?;
+        let mut caller = if self.web {
+            Caller::web(&node)
+        } else {
+            let asked = tokio::task::spawn_blocking(move || Caller::of(credentials, &node));
+            asked.await?.context("ask who the client is")?
+        };
         let (read, mut write) = stream.into_split();
         let stranger = caller.without_role(&self.client.handle.state().borrow().clone());
         if let Some(refusal) = stranger {
@@ -156,9 +176,14 @@ impl Connection {
                 }
             };
             match request {
-                Ok(request) => {
+                Ok(Request::Login(secret)) => {
+                    let state = self.client.handle.state().borrow().clone();
+                    send(&mut write, &caller.log_in(&state, &secret)).await?;
+                }
+                Ok(mut request) => {
                     let state = self.client.handle.state().borrow().clone();
                     let refusal = caller.refusal(&state, &request);
+                    let refusal = refusal.or_else(|| caller.reveal(&state, &mut request));
                     if refusal.is_none() && request == Request::Watch {
                         drop(under_way);
                         return self.watch(&mut write, &caller).await;
@@ -166,7 +191,7 @@ impl Connection {
                     let as_text = request == Request::Text;
                     let mut reply = match refusal {
                         Some(refusal) => refusal,
-                        None => self.answer(request, &caller.name).await,
+                        None => self.answer(request, &caller).await,
                     };
                     caller.blind(&state, &mut reply);
                     // Only now, when the passwords are hidden.
@@ -240,8 +265,33 @@ impl Connection {
     }
 
     #[expect(clippy::too_many_lines, reason = "one table, which has to name every request")]
-    async fn answer(&self, request: Request, by: &str) -> Reply {
+    async fn answer(&self, request: Request, caller: &Caller) -> Reply {
+        let (by, timeline) = (caller.name.as_str(), &self.reporting.timeline);
         match request {
+            Request::Timeline => watching::history(timeline).await,
+            Request::Events { from, wait_ms } => watching::events(timeline, from, wait_ms).await,
+            Request::Incidents => Reply::Incidents(self.reporting.incidents(&self.client)),
+            Request::Changed { after, wait_ms } => {
+                watching::changed(self.changes.clone(), after, wait_ms).await
+            }
+            Request::VolumesOf { node } => self.client.on_disk(&node, DiskWork::Status).await,
+            Request::SetChannel { name, channel } => {
+                self.client.spread(Command::Alert(AlertEntry::Channel { name, channel })).await
+            }
+            Request::TestChannel { name } => self.client.test_channel(&name, by).await,
+            Request::Silence { for_ms } => self.client.silence(for_ms, by).await,
+            Request::PauseJob { id, pause } => self.client.pause_job(id, pause).await,
+            Request::CreateApiToken { name, role, for_ms } => {
+                self.client.create_api_token(name, role, for_ms, by).await
+            }
+            Request::RevokeApiToken { name } => {
+                self.client.spread(Command::Token { name, grant: None }).await
+            }
+            Request::LoginLink => {
+                watching::login_link(caller.role(&self.client.handle.state().borrow().clone()), by)
+            }
+            Request::Redeem(secret) => watching::redeem(&secret),
+            Request::Logout => watching::logout(caller.token()),
             Request::Commit { base, cib, message } => {
                 self.commit(base, *cib, by, message, None).await
             }
@@ -313,7 +363,7 @@ impl Connection {
             | Request::GetAttr { .. }
             | Request::Revision { .. }
             | Request::Fence { .. }
-            | Request::Timeline
+            | Request::Login(_)
             | Request::Fencing
             | Request::FenceCheck { .. }
             | Request::SetSecret { .. }

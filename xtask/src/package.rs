@@ -15,7 +15,7 @@ use version::{RELEASE, Source};
 const SIZE_MAX: u64 = 15_000_000;
 
 /// The files that are copied: the name in `packaging/`, and the path on the machine.
-const FILES: [(&str, &str); 13] = [
+const FILES: [(&str, &str); 16] = [
     ("needrestart/crm.conf", "etc/needrestart/conf.d/crm.conf"),
     ("systemd/container.conf", "usr/lib/systemd/system/docker-.scope.d/50-crm.conf"),
     ("systemd/container.conf", "usr/lib/systemd/system/libpod-.scope.d/50-crm.conf"),
@@ -24,6 +24,9 @@ const FILES: [(&str, &str); 13] = [
     ("systemd/crm-blockd.service", "usr/lib/systemd/system/crm-blockd.service"),
     ("systemd/crm-drain.service", "usr/lib/systemd/system/crm-drain.service"),
     ("systemd/crm-initramfs.service", "usr/lib/systemd/system/crm-initramfs.service"),
+    ("systemd/crm-web.service", "usr/lib/systemd/system/crm-web.service"),
+    ("monitoring/dashboard.json", "usr/share/crm/monitoring/dashboard.json"),
+    ("monitoring/rules.yaml", "usr/share/crm/monitoring/rules.yaml"),
     ("udev/64-20-crm.rules", "usr/lib/udev/rules.d/64-20-crm.rules"),
     ("ansible/crm_config.py", "usr/share/ansible/plugins/modules/crm_config.py"),
     ("completion/crm.bash", "usr/share/bash-completion/completions/crm.bash"),

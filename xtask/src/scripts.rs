@@ -1,5 +1,5 @@
 //! Checks the scripts that build machines, judge results and install the package: shellcheck for
-//! shell, flake8 and mypy for Python.
+//! shell, flake8 and mypy for Python. Also checks the script of the web page, with eslint.
 
 use crate::exec::{self, Ran, command, root, say};
 use std::fs;
@@ -43,7 +43,10 @@ pub(crate) fn check() -> Result<Ran, String> {
         scripts.collect(&root().join(place)).map_err(|error| format!("{place}: {error}"))?;
     }
     let cache = format!("--cache-dir={}", exec::target_dir().join("mypy").display());
+    let page = vec![root().join("crm-web/src/page/crm.js")];
+    let rules = format!("--config={}", root().join("crm-web/eslint.json").display());
     let checks = [
+        ("eslint", vec!["--no-eslintrc", &rules], &page),
         ("shellcheck", vec!["--norc"], &scripts.shell),
         ("flake8", vec!["--isolated", "--max-line-length=100"], &scripts.python),
         ("mypy", vec!["--strict", &cache], &scripts.python),

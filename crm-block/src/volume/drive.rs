@@ -125,6 +125,9 @@ impl Volume {
             Effect::DiskFlush { token } => job(Job::Flush { token }),
             Effect::Complete { id, result } => {
                 core.pieces.ended(id);
+                if let Some(began) = core.writing.remove(&id) {
+                    core.timed = (core.timed.0 + 1, core.timed.1 + began.elapsed());
+                }
                 if let Some(done) = core.apps.remove(&id) {
                     todo.push_back(Later::Done(
                         done,

@@ -9,6 +9,7 @@ use std::io;
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 /// Largest piece, in bytes, into which zeroing and discard requests are split.
 const PIECE: u64 = 128 << 20;
@@ -129,7 +130,10 @@ impl Volume {
         for piece in core.pieces.before(&(offset..offset.saturating_add(len))) {
             core.engine.handle(self.now(), piece);
         }
-        self.request(core, done, |id| Event::Write { id, offset, len, data: Some(data), fua });
+        let id = core.id();
+        core.apps.insert(id, done);
+        core.writing.insert(id, Instant::now());
+        self.drive(core, Some(Event::Write { id, offset, len, data: Some(data), fua }));
     }
 
     fn submit_read(&self, offset: u64, len: u32, done: Completion) {

@@ -134,6 +134,8 @@ impl Volume {
                 read: self.read.load(Ordering::Relaxed),
                 sent: self.sent.load(Ordering::Relaxed),
                 received: self.received.load(Ordering::Relaxed),
+                writes: core.timed.0,
+                write_us: u64::try_from(core.timed.1.as_micros()).unwrap_or(u64::MAX),
             },
             peers: view.peers.iter().map(|p| self.peer(core, p)).collect(),
         }

@@ -164,6 +164,9 @@ pub(crate) struct CommonArgs {
     /// Do not ask for confirmation.
     #[arg(long)]
     pub(crate) yes: bool,
+    /// Only show what would be created.
+    #[arg(long)]
+    pub(crate) dry_run: bool,
     /// How long to wait at most until the service runs.
     #[arg(long, value_parser = duration_ms, default_value = "5min", value_name = "TIME")]
     pub(crate) timeout: u64,

@@ -17,6 +17,9 @@ pub(crate) struct ApplyArgs {
     /// Leave new services stopped, for a restore. Volumes and fence devices do start.
     #[arg(long)]
     pub(crate) stopped: bool,
+    /// Refuse unless the configuration still has this version.
+    #[arg(long, value_name = "VERSION")]
+    pub(crate) base: Option<u64>,
     #[command(flatten)]
     pub(crate) how: ChangeArgs,
 }

@@ -1,6 +1,6 @@
 //! Options before the command, as in crmsh.
 
-use crate::shell::Options;
+use crate::shell::{Options, Waiting};
 use clap::{Args, ValueEnum};
 
 /// Options before the command.
@@ -10,6 +10,9 @@ pub(crate) struct GlobalArgs {
     /// After each change, wait until the cluster has carried it out.
     #[arg(short = 'w', long)]
     pub(crate) wait: bool,
+    /// If the command begins a job, print its number and do not wait for it.
+    #[arg(long, conflicts_with = "wait")]
+    pub(crate) detach: bool,
     /// Work on a shadow copy of the configuration (see `crm cib --help`).
     #[arg(short = 'c', long = "cib", value_name = "SHADOW")]
     pub(crate) shadow: Option<String>,
@@ -30,7 +33,11 @@ pub(crate) struct GlobalArgs {
 impl GlobalArgs {
     /// Sets what the options say.
     pub(crate) fn set(self, options: &mut Options) {
-        options.wait = self.wait;
+        options.waiting = match (self.wait, self.detach) {
+            (true, _) => Waiting::Always,
+            (false, true) => Waiting::Never,
+            (false, false) => Waiting::AsUsual,
+        };
         options.no = self.no;
         options.shadow = self.shadow.filter(|name| name != "live");
     }

@@ -1,6 +1,7 @@
 //! The command line, as clap reads it.
 
 mod adopt;
+mod alert;
 mod cib;
 mod cluster;
 mod configure;
@@ -16,12 +17,15 @@ mod options;
 mod ra;
 mod report;
 mod resource;
+mod routine;
 mod simulate;
 mod site;
 mod status;
 mod volume;
+mod web;
 
 pub(crate) use adopt::AdoptCmd;
+pub(crate) use alert::{AlertCmd, ChannelArgs, ChannelCmd};
 pub(crate) use cib::{CibCmd, NewWord};
 pub(crate) use cluster::{
     ClusterCmd, CrashTestArgs, HereArgs, Members, MergeArgs, PreferredSide, StopArgs,
@@ -46,6 +50,9 @@ pub(crate) use resource::{
     BanArgs, MoveArgs, PlaceArgs, ResourceArgs, ResourceCmd, SecretArgs, SecretVerb, TraceArgs,
     ValueArgs,
 };
+pub(crate) use routine::{
+    Blow, DrillArgs, EventsArgs, IncidentArgs, Reboot, UpgradeArgs, UpgradeCmd,
+};
 pub(crate) use simulate::{
     AuditArgs, Decider, FileFormat, SceneArgs, SimulateArgs, Style, WhyArgs,
 };
@@ -54,6 +61,7 @@ pub(crate) use status::{SafeArgs, StatusArgs, StatusWord};
 pub(crate) use volume::{
     DiskPlace, VolumeCmd, VolumeCreate, VolumeRecover, VolumeResize, VolumeSize,
 };
+pub(crate) use web::{EnableArgs, TokenCmd, WebCmd};
 
 use clap::{Parser, Subcommand};
 use options::TEMPORARY;
@@ -219,12 +227,25 @@ pub(crate) enum Cmd {
     /// Show what has happened to resources, nodes and the configuration.
     #[command(subcommand)]
     History(HistoryCmd),
-    /// Print the state of nodes, resources and replicas as JSON lines.
-    Events {
-        /// Go on, and print a line for each change.
-        #[arg(short, long)]
-        follow: bool,
-    },
+    /// Print the state of nodes, resources and replicas, or the timeline, as JSON lines.
+    Events(EventsArgs),
+    /// Tell a failure: its cause, each step, the downtime, and what became of the data.
+    Incident(IncidentArgs),
+    /// Show the cluster in a terminal, worst first, with keys for the usual actions.
+    Top,
+    /// Have the cluster tell you of its problems.
+    #[command(subcommand)]
+    Alert(AlertCmd),
+    /// Serve the web page, the HTTP API and the metrics. Without a command: the server itself.
+    #[command(subcommand)]
+    Web(WebCmd),
+    /// Create, list and revoke tokens of the HTTP API.
+    #[command(subcommand, name = "api-token")]
+    ApiToken(TokenCmd),
+    /// Install packages on one member after the other, while the services run.
+    Upgrade(UpgradeArgs),
+    /// Fail a service over for real while a client counts its wait and its losses.
+    Drill(DrillArgs),
     /// Check this machine, and print the command that corrects each problem.
     Doctor(DoctorArgs),
     /// Collect the status, configuration and logs in a file for support.

@@ -125,6 +125,9 @@ pub(crate) enum VolumeCmd {
         /// Node whose changes are discarded.
         #[arg(long, value_name = "NODE")]
         discard: String,
+        /// Do it although this command does not run on NODE.
+        #[arg(long)]
+        from_here: bool,
     },
 }
 

@@ -31,6 +31,9 @@ pub(crate) struct SavedPlan {
 
 pub(crate) fn run(shell: &mut Shell<'_>, args: &ApplyArgs) -> Result<(), Fail> {
     let ((version, base), files) = (shell.daemon.cib()?, texts(shell, &args.input.files)?);
+    if args.base.is_some_and(|base| base != version) {
+        version_of(crm_core::store::Outcome::Outdated { version })?;
+    }
     let (mut cib, spans) = match files.as_slice() {
         [(name, text)] if is_plan(text) => {
             if args.input.no_prune {

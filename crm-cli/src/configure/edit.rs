@@ -72,7 +72,7 @@ pub(crate) fn edit(shell: &mut Shell<'_>, session: &mut Session, ids: &[&str]) -
                 ),
             ))
         }
-        Err(fail @ (Fail::Said | Fail::Broken(_))) => Err(fail),
+        Err(fail @ (Fail::Said | Fail::Detached | Fail::Broken(_))) => Err(fail),
     }
 }
 

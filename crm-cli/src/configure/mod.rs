@@ -251,6 +251,7 @@ impl Level {
                     }
                     Ok(Next::Stay)
                 }
+                Err(Fail::Detached) => Ok(Next::Stay),
                 Err(fail @ Fail::Broken(_)) => Err(fail),
             },
         }
@@ -497,7 +498,7 @@ impl Level {
         match source.next("commit these changes? (y/n/c) ")? {
             Input::Line(answer) if answer.trim().eq_ignore_ascii_case("y") => {
                 match self.commit(shell) {
-                    Ok(()) => Ok(true),
+                    Ok(()) | Err(Fail::Detached) => Ok(true),
                     Err(fail @ Fail::Broken(_)) => Err(fail),
                     Err(fail) => {
                         shell.ui.say(&fail.words());

@@ -83,6 +83,10 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: &CreateCmd) -> Result<(), Fail
     if let Some(disks) = &disks {
         disks.note_room(shell, size);
     }
+    if common.dry_run {
+        shell.ui.say("nothing was changed (--dry-run)");
+        return Ok(());
+    }
     if !common.yes && !confirmed("create it?", "--yes")? {
         shell.ui.say("nothing was changed");
         return Ok(());

@@ -5,16 +5,17 @@ use clap::builder::StyledStr;
 use std::ffi::OsString;
 
 /// The headings and their commands, in the order in which they are shown.
-const GROUPS: [(&str, &[&str]); 7] = [
+const GROUPS: [(&str, &[&str]); 8] = [
     ("Set up", &["cluster", "fence", "create", "delete", "volume", "adopt"]),
-    ("Watch", &["status", "monitor", "events", "history", "log"]),
-    ("Operate", &["resource", "node", "maintenance", "disarm", "arm", "job", "site"]),
+    ("Watch", &["status", "top", "monitor", "incident", "events", "history", "log"]),
+    ("Be told", &["alert", "web", "api-token"]),
+    ("Operate", &["resource", "node", "maintenance", "disarm", "arm", "upgrade", "job", "site"]),
     (
         "Change the configuration",
         &["configure", "plan", "apply", "confirm", "undo", "revert", "cib"],
     ),
     ("Work with files", &["export", "diff", "drift", "verify", "lint", "convert", "import"]),
-    ("Find causes and risks", &["why", "safe", "audit", "simulate", "doctor", "report"]),
+    ("Find causes and risks", &["why", "safe", "audit", "drill", "simulate", "doctor", "report"]),
     ("Look up", &["explain", "ra", "schema"]),
 ];
 

@@ -6,12 +6,16 @@ use crate::inspect::safe::{self, Row};
 use crate::inspect::why::failure_words;
 use crate::scene::{Extent, load};
 use crate::shell::Shell;
+use crate::status::picture::Picture;
 use crate::ui::table;
 use crm_core::cib::Role;
-use crm_operations::safety::{Answer, Lack};
+use crm_operations::safety::downtime::{Expected, last_real};
+use crm_operations::safety::{Answer, Lack, Safety};
+use crm_operations::time::measured;
 use crm_policy::audit::{Audit, Decision, audit};
 use crm_policy::simulate::Policy;
 use crm_policy::why::Facts;
+use crm_proto::local::StatusReply;
 use jiff::tz::TimeZone;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -27,8 +31,9 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &AuditArgs) -> Result<(), Fail> {
     let audit = audit(&facts);
     // Only a live cluster has votes, fence devices and copies to count.
     let live = args.scene.cib.is_none() && !args.scene.pipe && scene.assumed.is_empty();
-    let safety = if live { safe::rows(&*shell.daemon.status()?, None) } else { None };
-    let safety = safety.unwrap_or_default();
+    let status = live.then(|| shell.daemon.status()).transpose()?;
+    let safety = status.as_ref().and_then(|status| safe::rows(status, None)).unwrap_or_default();
+    let gaps = status.map(|status| gaps(shell, &status)).transpose()?.unwrap_or_default();
     match args.output {
         Format::Json => {
             let mut value = serde_json::to_value(&audit)
@@ -36,6 +41,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &AuditArgs) -> Result<(), Fail> {
             if let Value::Object(map) = &mut value {
                 map.insert("layout".to_owned(), LAYOUT.into());
                 map.insert("safety".to_owned(), json!(safety));
+                map.insert("downtime".to_owned(), json!(gaps));
                 map.insert("assumed".to_owned(), json!(scene.assumed));
                 map.insert("warnings".to_owned(), json!(scene.warnings));
                 let policy = if scene.policy == Policy::Crm { "crm" } else { "pacemaker" };
@@ -44,14 +50,65 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &AuditArgs) -> Result<(), Fail> {
             shell.json(&value)
         }
         Format::Text => {
-            let text = render(&audit, &safety, &shell.zone);
+            let text = render(&audit, &safety, &gaps, &shell.zone);
             shell.ui.data(&text);
             Ok(())
         }
     }
 }
 
-fn render(audit: &Audit, safety: &[Row], zone: &TimeZone) -> String {
+/// How long the loss of a node interrupts the services that can move.
+#[derive(Debug, serde::Serialize)]
+struct Gap {
+    node: String,
+    expected_ms: u64,
+    parts: Expected,
+    /// Of the last incident in which it was lost.
+    last_ms: Option<u64>,
+    incident: Option<u64>,
+}
+
+fn gaps(shell: &mut Shell<'_>, status: &StatusReply) -> Result<Vec<Gap>, Fail> {
+    let (picture, incidents) = (Picture::new(status), shell.daemon.incidents()?);
+    let Some(safety) = Safety::new(&picture) else { return Ok(Vec::new()) };
+    let gap = |node: &str| {
+        let (parts, (incident, last_ms)) =
+            (safety.downtime(node), last_real(&incidents, node).unzip());
+        let (expected_ms, incident) =
+            (parts.total_ms().or(last_ms.and(Some(0)))?, incident.and_then(|i| i.number));
+        Some(Gap { node: node.to_owned(), expected_ms, parts, last_ms, incident })
+    };
+    Ok(safety.members().into_iter().filter_map(gap).collect())
+}
+
+fn downtime(gaps: &[Gap]) -> String {
+    let mut rows = vec![
+        ["NODE", "EXPECTED", "DETECTION", "FENCING", "START", "LAST TIME"]
+            .map(str::to_owned)
+            .to_vec(),
+    ];
+    for Gap { node, parts, last_ms, incident, .. } in gaps {
+        let or = |ms: Option<u64>, word: &str| ms.map_or_else(|| word.to_owned(), measured);
+        let more =
+            if parts.fencing_ms.is_none() && parts.start_ms.is_some() { " + fencing" } else { "" };
+        let incident = incident.map(|number| format!(" (incident {number})")).unwrap_or_default();
+        rows.push(vec![
+            node.clone(),
+            or(parts.total_ms(), "nothing moves") + more,
+            measured(parts.detection_ms),
+            or(parts.fencing_ms, "not timed yet"),
+            or(parts.start_ms, "-"),
+            or(*last_ms, "never") + &incident,
+        ]);
+    }
+    if gaps.is_empty() {
+        String::new()
+    } else {
+        format!("Downtime if a node is lost:\n{}", table(&rows, "  "))
+    }
+}
+
+fn render(audit: &Audit, safety: &[Row], gaps: &[Gap], zone: &TimeZone) -> String {
     let mut out = String::from("Decisions:\n");
     let mut rows =
         vec![["RESOURCE", "NODE", "SCORE", "NEXT BEST", "WHY"].map(str::to_owned).to_vec()];
@@ -62,6 +119,7 @@ fn render(audit: &Audit, safety: &[Row], zone: &TimeZone) -> String {
         table(&rows, "  ")
     });
     losses(&mut out, audit, safety);
+    out.push_str(&downtime(gaps));
     if !audit.capacity.is_empty() {
         let unused = audit.capacity.iter().any(|c| !c.counts);
         let note = if unused { " (not counted: placement-strategy=default)" } else { "" };

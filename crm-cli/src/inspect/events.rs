@@ -1,13 +1,65 @@
-//! `crm events`: the state of the cluster and its changes, as one JSON object per line.
+//! `crm events`: the state of the cluster and its changes, or the timeline, as one JSON
+//! object per line.
 
+use crate::args::EventsArgs;
 use crate::fail::Fail;
 use crate::shell::Shell;
 use crate::status::print::follow;
-use crm_operations::timeline::Observer;
-use crm_proto::local::StatusReply;
+use crm_operations::timeline::{Observer, told};
+use crm_proto::client::ClientError;
+use crm_proto::local::{Cursor, Reply, Request, StatusReply};
+
+/// How long one request waits for the next event, in milliseconds.
+const WAIT_MS: u64 = 20_000;
+
+/// Runs the command.
+pub(crate) fn run(shell: &mut Shell<'_>, args: &EventsArgs) -> Result<(), Fail> {
+    let since = args.since.map(|ms| Cursor::Since(crm_host::wall_ms().saturating_sub(ms)));
+    match args.after.map(Cursor::After).or(since) {
+        Some(from) => timeline(shell, from, args.follow),
+        None => state(shell, args.follow),
+    }
+}
+
+/// Prints the timeline. With `more`, waits for further events until it is interrupted.
+fn timeline(shell: &mut Shell<'_>, mut from: Cursor, more: bool) -> Result<(), Fail> {
+    let mut wait_ms = 0;
+    while !shell.ui.closed() {
+        let Reply::Events { events, kept } =
+            shell.daemon.ask(&Request::Events { from, wait_ms })?
+        else {
+            return Err(Fail::unexpected());
+        };
+        match from {
+            Cursor::After(id) if id > kept.1 => {
+                let why = format!("the timeline of this member ends at {}, not at {id}", kept.1);
+                return Err(Fail::with_remedy(
+                    why,
+                    "resume on the member that gave this id, or use --since",
+                ));
+            }
+            Cursor::After(id) if id > 0 && id + 1 < kept.0 => {
+                shell.ui.say(&format!("warning: the events before {} are no longer kept", kept.0));
+            }
+            _ => {}
+        }
+        let line = |event| {
+            let mut value = serde_json::json!(event);
+            value["text"] = told(event).into();
+            format!("{value}\n")
+        };
+        shell.ui.data(&events.iter().map(line).collect::<String>());
+        from = Cursor::After(events.last().map_or(kept.1, |event| event.id));
+        if events.is_empty() && !more {
+            break;
+        }
+        wait_ms = if more { WAIT_MS } else { 0 };
+    }
+    Ok(())
+}
 
 /// Prints the present state. With `more`, also prints each change until it is interrupted.
-pub(crate) fn run(shell: &mut Shell<'_>, more: bool) -> Result<(), Fail> {
+fn state(shell: &mut Shell<'_>, more: bool) -> Result<(), Fail> {
     let mut observer = Observer::default();
     let mut news = |reply: &StatusReply| -> String {
         let changes = observer.look(reply);

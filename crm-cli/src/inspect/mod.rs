@@ -3,5 +3,6 @@
 pub(crate) mod audit;
 pub(crate) mod events;
 pub(crate) mod history;
+pub(crate) mod incident;
 pub(crate) mod safe;
 pub(crate) mod why;

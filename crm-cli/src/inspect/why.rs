@@ -10,11 +10,9 @@ use crate::shell::Shell;
 use crate::status::picture::rc_word;
 use crate::ui::table;
 use crm_core::check::nearest;
-use crm_core::cib::{Role, volume_of};
+use crm_operations::explain::add_volumes;
 use crm_operations::printable;
-use crm_operations::status::volume_troubles;
-use crm_policy::why::{Answer, Cause, Facts, Failure, Remedy, Standing, Verdict, why};
-use crm_proto::local::StatusReply;
+use crm_policy::why::{Answer, Facts, Failure, Standing, Verdict, why};
 use jiff::tz::TimeZone;
 use serde_json::{Value, json};
 use std::fmt::Write as _;
@@ -51,33 +49,6 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &WhyArgs) -> Result<(), Fail> {
             let text = render(&answer, args.node.is_some(), &facts, &shell.zone);
             shell.ui.data(&text);
             Ok(())
-        }
-    }
-}
-
-/// Adds why a volume is promoted nowhere, if the resource manages it or does not run. The planner
-/// sees only that a promotion score is missing.
-fn add_volumes(status: &StatusReply, answer: &mut Answer) {
-    let stopped = answer.instances.iter().all(|instance| instance.node.is_none());
-    for primitive in status.state.cib.primitives() {
-        let managed = volume_of(&primitive.agent.to_string(), |key| primitive.params.get(key));
-        let Some(volume) = managed.and_then(|name| status.state.cib.volume(name)) else { continue };
-        let manages = answer.instances.iter().any(|instance| instance.resource == primitive.id);
-        let promoted = status.state.status.nodes.values().any(|node| {
-            node.resources.get(&primitive.id).is_some_and(|h| h.role == Some(Role::Promoted))
-        });
-        if !manages && (promoted || !stopped) {
-            continue;
-        }
-        for trouble in volume_troubles::all(status, volume) {
-            answer.waits.push(Cause {
-                code: "volume".to_owned(),
-                resource: primitive.id.clone(),
-                by: Some(volume.name.clone()),
-                score: None,
-                text: format!("volume {}: {}", volume.name, trouble.what),
-            });
-            answer.remedies.push(Remedy { command: String::new(), effect: trouble.remedy });
         }
     }
 }

@@ -2,12 +2,15 @@
 
 pub(crate) mod commands;
 mod unrecorded;
+pub(crate) mod upgrade;
 
 use crate::clock;
 use crate::fail::Fail;
-use crate::shell::Shell;
+use crate::shell::{Shell, Waiting};
+use crate::status::picture::Picture;
 use crm_core::operation::{End, Job, JobId, Operation};
 use crm_core::refusal::Code;
+use crm_operations::job::upgrade::position;
 use crm_proto::connection::CallError;
 use crm_proto::local::{Reply, Request};
 use std::time::{Duration, Instant};
@@ -34,6 +37,10 @@ pub(crate) fn begin(
     let request =
         Request::Operate { operation: operation.clone(), force, message: command.to_owned() };
     match shell.daemon.call(&request)? {
+        Reply::Job(id) if shell.options.waiting == Waiting::Never => {
+            shell.ui.data(&format!("job {id}"));
+            Err(Fail::Detached)
+        }
         Reply::Job(id) => Ok(Begun::Recorded(id)),
         Reply::Denied(refusal) if refusal.code != Code::FeatureLevel => Err(refusal.into()),
         // An older daemon does not know the request.
@@ -70,10 +77,21 @@ impl Begun {
     }
 }
 
+/// Returns how many of how many parts of a job are done, and what it does. `most` remembers the
+/// largest number of actions that the cluster has had to do.
+fn progress(job: &Job, pending: usize, most: &mut usize) -> ((usize, usize), String) {
+    *most = pending.max(*most);
+    match position(job) {
+        Some((member, number, all)) => ((number - 1, all), format!("{member}: {}", job.doing())),
+        None => ((*most - pending, *most), job.doing().to_owned()),
+    }
+}
+
 /// Returns a job when it has ended. The daemon of this node may restart meanwhile.
 fn watch(shell: &mut Shell<'_>, id: JobId, timeout_ms: u64) -> Result<Job, Fail> {
     let (now, mut last) = (Instant::now(), None::<Job>);
     let until = now.checked_add(Duration::from_millis(timeout_ms).max(AGAIN));
+    let (ui, mut most) = (&mut *shell.ui, 0);
     loop {
         let watched = shell.daemon.stream(&Request::Watch, until, &mut |reply| {
             if let Reply::Status(status) = reply
@@ -81,6 +99,10 @@ fn watch(shell: &mut Shell<'_>, id: JobId, timeout_ms: u64) -> Result<Job, Fail>
                 && last.as_ref().is_none_or(|last| last.turn <= job.turn)
             {
                 last = Some(job.clone());
+                if ui.shows_progress() {
+                    let (bar, text) = progress(job, Picture::new(&status).pending(), &mut most);
+                    ui.progress(bar, &text);
+                }
             }
             last.as_ref().is_none_or(Job::is_open)
         });

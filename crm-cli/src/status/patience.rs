@@ -21,6 +21,7 @@ pub(crate) fn ask(shell: &mut Shell<'_>) -> Result<Box<StatusReply>, Fail> {
     match answer {
         Some(Reply::Status(status)) => Ok(status),
         Some(Reply::Refused { why, remedy }) => Err(Fail::Refused { why, remedy }),
+        Some(Reply::Denied(refusal)) => Err(refusal.into()),
         Some(_) | None => Err(Fail::Broken(anyhow::anyhow!(
             "crmd on this node has sent no status within {} s: ask another node, and see `journalctl -u crmd`",
             PATIENCE.as_secs()

@@ -77,23 +77,8 @@ pub(crate) fn follow(
         match reply {
             Reply::Status(reply) => print(ui, &reply),
             Reply::Refused { why, remedy } => refused = Some(Fail::Refused { why, remedy }),
-            Reply::Cib { .. }
-            | Reply::Outcome(_)
-            | Reply::Waited { .. }
-            | Reply::Attr(_)
-            | Reply::Token(_)
-            | Reply::Revision(_)
-            | Reply::Timeline(_)
-            | Reply::Fenced(_)
-            | Reply::Fencing { .. }
-            | Reply::FenceAnswer(_)
-            | Reply::Divergence(_)
-            | Reply::MissingAgents(_)
-            | Reply::AddressOwner(_)
-            | Reply::Said(_)
-            | Reply::Job(_)
-            | Reply::Denied(_)
-            | Reply::Block(_) => {}
+            Reply::Denied(refusal) => refused = Some(refusal.into()),
+            _ => {}
         }
         refused.is_none() && !ui.closed()
     })?;

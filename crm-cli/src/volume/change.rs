@@ -282,6 +282,8 @@ pub(super) fn verify(shell: &mut Shell<'_>, name: &str, wait: WaitArgs) -> Resul
             shell.ui.say(&words);
             return Ok(());
         }
+        let mebibytes = |bytes: u64| usize::try_from(bytes >> 20).unwrap_or(usize::MAX);
+        shell.ui.progress((mebibytes(seen.done_bytes), mebibytes(seen.total_bytes)), "comparing");
         if Instant::now() >= end {
             return Err(Fail::with_remedy(
                 format!("not done yet; {}", verified(&seen)),

@@ -59,7 +59,9 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: VolumeCmd) -> Result<(), Fail>
         VolumeCmd::Promote { name, force } => change::promote(shell, &name, force),
         VolumeCmd::Demote { name } => change::demote(shell, &name),
         VolumeCmd::Events => events(shell),
-        VolumeCmd::Resolve { name, discard } => resolve(shell, &name, &discard),
+        VolumeCmd::Resolve { name, discard, from_here } => {
+            resolve(shell, &name, &discard, from_here)
+        }
     }
 }
 
@@ -178,7 +180,7 @@ fn is_busy(reply: &block::Reply) -> bool {
     matches!(reply, block::Reply::Refused { code, .. } if code == "busy")
 }
 
-fn resolve(shell: &mut Shell<'_>, name: &str, discard: &str) -> Result<(), Fail> {
+fn resolve(shell: &mut Shell<'_>, name: &str, discard: &str, from_here: bool) -> Result<(), Fail> {
     let status = shell.daemon.status()?;
     let volume = named::volume(&status.state.cib, name)?;
     if !volume.replicas.iter().any(|r| r.node == discard) {
@@ -188,13 +190,21 @@ fn resolve(shell: &mut Shell<'_>, name: &str, discard: &str) -> Result<(), Fail>
             format!("its replicas are on: {}", nodes.join(", ")),
         ));
     }
-    if discard != status.me {
+    if discard != status.me && !from_here {
         return Err(Fail::with_remedy(
             format!("the changes of {discard} can only be discarded on {discard} itself"),
             format!("run there: crm volume resolve {name} --discard {discard}"),
         ));
     }
-    let request = Request::Block(block::Request::DiscardMyData { volume: name.to_owned() });
+    let volume = name.to_owned();
+    let request = if discard == status.me {
+        Request::Block(block::Request::DiscardMyData { volume })
+    } else {
+        Request::OnDisk {
+            node: discard.to_owned(),
+            work: crm_proto::peer::DiskWork::Discard { volume },
+        }
+    };
     let mut reply = shell.daemon.block(&request)?;
     if is_busy(&reply) {
         // Both sides run the service, so the cluster is about to stop it here.
@@ -232,7 +242,7 @@ fn status(shell: &mut Shell<'_>, only: Option<&str>, output: Format) -> Result<(
             shell.ui.say(&fail.words());
             Vec::new()
         }
-        Err(fail @ (Fail::Said | Fail::Broken(_))) => return Err(fail),
+        Err(fail @ (Fail::Said | Fail::Detached | Fail::Broken(_))) => return Err(fail),
     };
     let defined = status.state.cib.volumes.iter().filter(|v| only.is_none_or(|o| o == v.name));
     match output {
@@ -580,7 +590,7 @@ mod tests {
             lost_blocks: Vec::new(),
             unprotected: None,
             write_error: None,
-            counters: Counters { written: 4096, read: 0, sent: 1 << 20, received: 0 },
+            counters: Counters { written: 4096, read: 0, sent: 1 << 20, ..Counters::default() },
             peers: vec![peer],
         };
         let picture = bed.picture();

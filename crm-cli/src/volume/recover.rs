@@ -63,7 +63,7 @@ pub(super) fn run(shell: &mut Shell<'_>, args: &VolumeRecover) -> Result<(), Fai
                 format!("{} is in the configuration again, but {why}", volume.name),
                 format!("crm volume status {}", volume.name),
             ),
-            Fail::Said | Fail::Broken(_) => fail,
+            Fail::Said | Fail::Detached | Fail::Broken(_) => fail,
         })?;
         shell.ui.say(&format!("{} is back", volume.name));
     }
@@ -206,7 +206,7 @@ fn gather(
             }
             Ok(_) => return Err(missing(format!("{} holds another volume", next.disk))),
             Err(Fail::Refused { why, .. }) => return Err(missing(why)),
-            Err(fail @ (Fail::Said | Fail::Broken(_))) => return Err(fail),
+            Err(fail @ (Fail::Said | Fail::Detached | Fail::Broken(_))) => return Err(fail),
         }
     }
 }
@@ -223,7 +223,7 @@ fn successor(shell: &mut Shell<'_>, replicas: &Sightings) -> Result<Option<Sight
                 return Ok(Some(s));
             }
             Ok(_) | Err(Fail::Refused { .. }) => {}
-            Err(fail @ (Fail::Said | Fail::Broken(_))) => return Err(fail),
+            Err(fail @ (Fail::Said | Fail::Detached | Fail::Broken(_))) => return Err(fail),
         }
     }
     Ok(None)
@@ -238,7 +238,7 @@ fn under_old_name(shell: &mut Shell<'_>, sighting: &Sighting) -> Result<Sighting
     match look(shell, Replica { node: node.clone(), disk: old.disk.clone() }) {
         Ok(same) if same.found == sighting.found => Ok(same),
         Ok(_) | Err(Fail::Refused { .. }) => Ok(sighting.clone()),
-        Err(fail @ (Fail::Said | Fail::Broken(_))) => Err(fail),
+        Err(fail @ (Fail::Said | Fail::Detached | Fail::Broken(_))) => Err(fail),
     }
 }
 

@@ -36,7 +36,7 @@ impl<'a> Disks<'a> {
                     ));
                 }
                 Err(Fail::Refused { .. }) => {}
-                Err(fail @ (Fail::Said | Fail::Broken(_))) => return Err(fail),
+                Err(fail @ (Fail::Said | Fail::Detached | Fail::Broken(_))) => return Err(fail),
             }
         }
         Ok(Self(disks))
@@ -140,7 +140,7 @@ pub(super) fn migrate(shell: &mut Shell<'_>, name: &str) -> Result<(), Fail> {
                 moved.push(node.as_str());
             }
             Err(Fail::Refused { why, .. }) => left.push(why),
-            Err(fail @ (Fail::Said | Fail::Broken(_))) => return Err(fail),
+            Err(fail @ (Fail::Said | Fail::Detached | Fail::Broken(_))) => return Err(fail),
         }
     }
     // The next command may be a resize, whose check needs the new place.

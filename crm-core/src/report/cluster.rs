@@ -120,6 +120,10 @@ pub struct StatusReply {
     pub situation: Option<Situation>,
     /// A plan is being executed.
     pub busy: bool,
+    /// After how many milliseconds without a heartbeat a member counts as lost; 0 from older
+    /// daemons.
+    #[serde(default)]
+    pub dead_after_ms: u64,
     /// Wall clock when the reply was made, in milliseconds since the epoch.
     pub now_ms: u64,
 }

@@ -302,6 +302,17 @@ pub enum Command {
         /// Random id of the version.
         id: String,
     },
+    /// Changes the channels of alerts, or records what was told through them.
+    Alert(crate::alarm::AlertEntry),
+    /// Creates or revokes a token of the HTTP API.
+    Token {
+        /// Its name.
+        name: String,
+        /// `None` revokes it.
+        grant: Option<crate::access::Grant>,
+    },
+    /// Records an incident that has ended.
+    Incident(Box<crate::incident::Incident>),
 }
 
 impl Command {
@@ -381,4 +392,6 @@ pub enum JobEntry {
     },
     /// Notes that a person wants a job undone.
     Cancel(JobId),
+    /// Has an upgrade wait before its next member (true), or go on.
+    Pause(JobId, bool),
 }

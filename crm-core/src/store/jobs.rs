@@ -55,6 +55,11 @@ impl Jobs {
                 let Some(job) = self.open_mut(id) else { return false };
                 (job.cancelled, job.turn) = (true, job.turn + 1);
             }
+            JobEntry::Pause(id, wish) => {
+                let Some(job) = self.open_mut(id) else { return false };
+                let Task::Upgrade { paused, .. } = &mut job.task else { return false };
+                (*paused, job.turn) = (wish, job.turn + 1);
+            }
         }
         // A long job may have the lowest number, and its client has still to read how it ended.
         let ended = || self.all.iter().enumerate().filter(|(_, job)| !job.is_open());

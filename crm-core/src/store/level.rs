@@ -30,7 +30,9 @@ use crate::cib::{Cib, Resource};
 /// jobs in the log.
 ///
 /// 6: see [`super::LEVEL_OF_SESSIONS`] and [`LEVEL_OF_REPORTS`].
-pub const LEVEL: u32 = 6;
+///
+/// 7: see [`super::LEVEL_OF_REPORTING`].
+pub const LEVEL: u32 = 7;
 
 /// The feature level from which one entry of the log may hold several reports.
 pub const LEVEL_OF_REPORTS: u32 = 6;
@@ -62,6 +64,8 @@ impl Command {
             )
         {
             LEVEL_OF_CHECKPOINTS
+        } else if matches!(self, Self::Alert(_) | Self::Token { .. } | Self::Incident(_)) {
+            super::LEVEL_OF_REPORTING
         } else if matches!(self, Self::Reports(_)) {
             LEVEL_OF_REPORTS
         } else if matches!(self, Self::Stopping { .. }) {

@@ -14,6 +14,7 @@ mod records;
 mod remotes;
 mod removed;
 pub(crate) mod replica_reports;
+mod reporting;
 mod retired;
 mod secrets;
 mod state;
@@ -41,6 +42,7 @@ pub use records::{
     Build, Certificate, Checkpoint, Decision, Departed, Disarmed, FenceRequest, Fencing, Jobs,
     Member, MemberRole, Recovered, Replicas, Retired, SecretVersion, Trial,
 };
+pub use reporting::{INCIDENTS_KEPT, LEVEL_OF_REPORTING, plain_name};
 pub use secrets::LEVEL_OF_SECRETS;
 pub use state::{REVISIONS_KEPT, State};
 pub use volumes::LEVEL_OF_SESSIONS;
@@ -81,6 +83,9 @@ impl State {
             Command::Job(entry) => self.job_entry(entry),
             Command::Ticket { name, ticket } => self.set_ticket(name, ticket),
             Command::Secret { file, id } => self.set_secret(file, id),
+            Command::Alert(entry) => self.alert_entry(entry),
+            Command::Token { name, grant } => self.set_token(name, grant),
+            Command::Incident(incident) => self.add_incident(*incident),
             Command::SyncNode { node, status } => self.sync_node(&node, *status),
             Command::SyncRemote { node, replaces, status } => {
                 self.sync_remote(&node, replaces, *status)
@@ -113,11 +118,13 @@ impl State {
             }
             Command::AskFencing { request } => self.ask_fencing(request),
             Command::Fenced { record, requests } => self.fenced(*record, &requests),
-            Command::NodeHealthy { node, when_ms } => {
-                self.fencing.history.healthy(&node, when_ms);
-                self.done()
-            }
+            Command::NodeHealthy { node, when_ms } => self.node_healthy(&node, when_ms),
         }
+    }
+
+    fn node_healthy(&mut self, node: &str, when_ms: u64) -> Outcome {
+        self.fencing.history.healthy(node, when_ms);
+        self.done()
     }
 
     fn reports(&mut self, reports: Vec<Command>) -> Outcome {

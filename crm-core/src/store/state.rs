@@ -5,8 +5,11 @@ use super::records::{
     Build, Certificate, Departed, Disarmed, Fencing, Jobs, Member, Replicas, Retired,
     SecretVersion, Trial,
 };
+use crate::access::Grant;
+use crate::alarm::Alerts;
 use crate::cib::{Cib, Revision};
 use crate::in_sync::VolumeRecord;
+use crate::incident::Incident;
 use crate::status::Status;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -70,6 +73,15 @@ pub struct State {
     /// The newest version of each secret, by the name of its file.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub secrets: BTreeMap<String, SecretVersion>,
+    /// The channels of alerts, and what was told through them.
+    #[serde(default, skip_serializing_if = "Alerts::is_unused")]
+    pub alerts: Alerts,
+    /// The tokens of the HTTP API, by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub tokens: BTreeMap<String, Grant>,
+    /// The last incidents, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub incidents: Vec<Arc<Incident>>,
     /// The last revisions, oldest first. Shared for the same reason as `cib`.
     pub revisions: Vec<Arc<Revision>>,
 }

@@ -8,7 +8,6 @@
 //! acknowledgements.
 
 mod record;
-mod session;
 mod tally;
 mod volume;
 mod worker;

@@ -1,7 +1,7 @@
 //! Writes records directly to the volume, for labs that cannot mount a file system. It connects to
 //! the NBD socket of the primary node (fixed newstyle, one request at a time).
 
-use super::session::Trouble;
+use crm_nfs_client::Trouble;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -2,12 +2,12 @@
 
 use super::Question;
 use super::record::{self, RECORD_BYTES};
-use super::session::{self, Session, Trouble};
 use super::tally::{Gap, Tally};
 use super::volume::Connection;
 use crate::lab::{Lab, VIP};
 use crate::loopback;
 use anyhow::{Context, Result, bail};
+use crm_nfs_client::{Session, Trouble};
 use nfs3_client::nfs3_types::nfs3::{nfs_fh3, nfsstat3};
 use std::collections::VecDeque;
 use std::fs::File;
@@ -342,7 +342,7 @@ impl Writer {
         if let Some(file) = &self.file {
             return Ok(file.clone());
         }
-        let root = session::mount(self.ip, &self.export).await?;
+        let root = crm_nfs_client::mount(self.ip, &self.export).await?;
         let file = session.open(&root, "records").await?;
         Ok(self.file.insert(file).clone())
     }

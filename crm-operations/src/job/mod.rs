@@ -24,6 +24,7 @@ mod restart;
 #[cfg(test)]
 mod tests;
 mod trust;
+pub mod upgrade;
 
 pub use crate::record::work::{Act, Work};
 pub use crate::record::{Advance, Asker, Next, Seen};
@@ -93,6 +94,7 @@ pub fn start(
         }
         Operation::RemoveReplica { volume, node } => replicas::remove(status, asker, volume, node)?,
         Operation::Trust { volume, node } => trust::open(status, asker, volume, node, facts)?,
+        Operation::Upgrade(wish) => upgrade::open(status, wish, facts.force)?,
     };
     Ok(Start { job: record::begin(&status.state, asker, task, step)?, changes })
 }
@@ -111,6 +113,7 @@ pub fn next(job: &Job, seen: Seen<'_>) -> Next {
         Task::Resize(resize) => replicas::resizing(at, resize),
         Task::RemoveReplica { volume, node } => replicas::removing(at, volume, node),
         Task::Trust { volume, node } => trust::next(at, volume, node),
+        Task::Upgrade { .. } => upgrade::next(at),
     };
     let Next::Work(Work { node, .. }) = &next else { return next };
     if seen.status.nodes.get(node).is_some_and(|line| line.alive) {
@@ -187,7 +190,7 @@ pub fn may_cancel(job: &Job) -> Result<(), Refusal> {
     match (&job.task, job.progress.step) {
         _ if !job.is_open() => no("has ended", format!("crm job show {id}")),
         (Task::Restart { .. } | Task::Delete(_), Step::Stop)
-        | (Task::Move { .. } | Task::Drain { .. }, _)
+        | (Task::Move { .. } | Task::Drain { .. } | Task::Upgrade { .. }, _)
         | (Task::Create { .. }, Step::Attach | Step::Format | Step::Configure) => Ok(()),
         (Task::Create { service, .. }, Step::Start) => {
             no("has configured its service already", format!("crm delete {}", service.name))

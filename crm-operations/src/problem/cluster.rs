@@ -2,12 +2,14 @@
 
 use super::{Code, Problem, Severity, Subject};
 use crate::status::picture::{Picture, disarmed_words, trial_notice};
-use crm_core::operation::Step;
+use crm_core::operation::{Phase, Step};
 use crm_core::report::Mode;
 use jiff::tz::TimeZone;
 
 /// A step of a job that lasts longer than this needs attention.
 const SLOW_JOB_MS: u64 = 600_000;
+/// The same for a step of an upgrade, such as an installation.
+const SLOW_UPGRADE_MS: u64 = 3_600_000;
 
 fn problem(code: Code, text: impl Into<String>) -> Problem {
     Problem::new(code, Subject::Cluster, text)
@@ -47,12 +49,22 @@ pub(super) fn settings(picture: &Picture<'_>, zone: &TimeZone) -> Vec<Problem> {
     }
     for job in reply.state.jobs.open() {
         let (id, progress) = (job.id, &job.progress);
-        // The copy of an image may take hours.
-        let slow = reply.now_ms.saturating_sub(progress.since_ms) > SLOW_JOB_MS
-            && progress.step != Step::Format;
+        let limit_ms = match progress.step {
+            // A copy may take hours, and a pause as long as its owner likes.
+            Step::Format | Step::Upgrade(_, Phase::Sync) => u64::MAX,
+            Step::Upgrade(_, Phase::Look | Phase::Check) if job.is_paused() => u64::MAX,
+            Step::Upgrade(..) => SLOW_UPGRADE_MS,
+            _ => SLOW_JOB_MS,
+        };
+        let slow = reply.now_ms.saturating_sub(progress.since_ms) > limit_ms;
         let open = problem(Code::JobOpen, format!("job {id} is {}: {}", job.doing(), job.command));
         let open = open.since(progress.since_ms).remedy(format!("crm job wait {id}"));
         out.push(if slow { open } else { open.severity(Severity::Notice) });
+    }
+    for (name, channel) in &reply.state.alerts.channels {
+        let Some(why) = &channel.failing else { continue };
+        let failing = problem(Code::AlertFailing, format!("alerts do not reach {name}: {why}"));
+        out.push(failing.remedy(format!("repair that, then: crm alert test {name}")));
     }
     if !reply.state.cib.fencing_enabled() {
         let off = problem(Code::FencingOff, "fencing is off (stonith-enabled=false)");

@@ -7,11 +7,13 @@ mod machines;
 mod model;
 mod nodes;
 mod resources;
+pub(crate) mod serving;
 mod volumes;
 
 pub use machines::{of_address, of_finding};
 pub(crate) use model::few;
 pub use model::{Code, Problem, Severity, Subject};
+pub(crate) use nodes::last_heard;
 pub use resources::services;
 pub use volumes::volumes;
 

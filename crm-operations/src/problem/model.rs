@@ -1,10 +1,11 @@
 //! What a problem consists of.
 
 use crate::printable;
+use schemars::JsonSchema;
 use serde::Serialize;
 
 /// How bad a problem is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Severity {
     /// A person should know it, but it is no reason for an alarm.
@@ -16,7 +17,7 @@ pub enum Severity {
 }
 
 /// The kind of a problem. `docs/reference/status.md` explains each.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 #[expect(missing_docs, reason = "the reference has the table")]
 pub enum Code {
@@ -54,6 +55,7 @@ pub enum Code {
     AddressMissing,
     SecretMissing,
     AlertMissing,
+    AlertFailing,
     Settings,
     Units,
     Clock,
@@ -65,7 +67,41 @@ pub enum Code {
     OtherCrm,
 }
 
+/// Returns the name that a value without fields has in JSON.
+fn name_of(value: impl Serialize) -> String {
+    let json = serde_json::to_value(value).unwrap_or_default();
+    json.as_str().unwrap_or_default().to_owned()
+}
+
+impl Severity {
+    /// Returns its name for programs.
+    #[must_use]
+    pub fn name(self) -> String {
+        name_of(self)
+    }
+}
+
+impl Subject {
+    /// Returns it as one word, such as `node:alpha`.
+    #[must_use]
+    pub fn word(&self) -> String {
+        match self {
+            Self::Cluster => "cluster".to_owned(),
+            Self::Machine => "machine".to_owned(),
+            Self::Node(name) => format!("node:{name}"),
+            Self::Resource(id) => format!("resource:{id}"),
+            Self::Volume(name) => format!("volume:{name}"),
+        }
+    }
+}
+
 impl Code {
+    /// Returns its name for programs.
+    #[must_use]
+    pub fn name(self) -> String {
+        name_of(self)
+    }
+
     /// Returns whether an operator has asked for this state.
     #[must_use]
     pub const fn is_chosen(self) -> bool {
@@ -88,7 +124,7 @@ impl Code {
 }
 
 /// What a problem is about.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "kebab-case", tag = "kind", content = "name")]
 pub enum Subject {
     /// The whole cluster.
@@ -104,7 +140,7 @@ pub enum Subject {
 }
 
 /// Something that needs attention.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct Problem {
     /// Its kind.
     pub code: Code,

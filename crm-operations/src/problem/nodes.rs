@@ -11,7 +11,7 @@ fn problem(code: Code, node: &str, text: String) -> Problem {
 }
 
 /// Returns when the last heartbeat of a silent node arrived.
-fn last_heard(reply: &StatusReply, node: &str) -> Option<u64> {
+pub(crate) fn last_heard(reply: &StatusReply, node: &str) -> Option<u64> {
     let line = reply.nodes.get(node).filter(|line| !line.alive)?;
     reply.now_ms.checked_sub(line.links.iter().filter_map(|link| link.heard_ms_ago).min()?)
 }

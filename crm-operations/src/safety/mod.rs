@@ -3,6 +3,7 @@
 //! The planner gives the answer, so placement, capacity and missing agents count as they do in the
 //! cluster. Votes, fencing and the copies of volumes change its input first.
 
+pub mod downtime;
 mod fencing;
 pub mod last_copy;
 pub mod overview;
@@ -32,7 +33,7 @@ const EXPLAINED: usize = 3;
 const FAILED_FOR_GOOD: u32 = 1_000_000;
 
 /// What happens without some members.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, schemars::JsonSchema)]
 pub struct Answer {
     /// The top-level resources that run now, and would stop or be promoted nowhere.
     pub stops: Vec<String>,
@@ -200,6 +201,18 @@ impl<'p> Safety<'p> {
             reasons.extend(answers.map(|answer| Reason { code: Lack::Place, text: answer.answer }));
         }
         Answer { stops: services(&parts), reasons }
+    }
+
+    /// Returns the plan that would follow the loss of a member.
+    fn after_loss(&self, member: &str) -> Plan {
+        let (reply, input) = (self.picture.reply, self.input(&[member], Way::Loss));
+        plan_in(&input.situation, &reply.state.cib, &input.status, reply.now_ms)
+    }
+
+    /// Predicts how long the loss of a member would interrupt services that can move.
+    #[must_use]
+    pub fn downtime(&self, member: &str) -> downtime::Expected {
+        downtime::expected(self.picture.reply, member, &self.after_loss(member))
     }
 
     fn stopping(&self, members: &[&str], way: Way) -> (Vec<Part<'p>>, Without) {

@@ -10,14 +10,14 @@ use std::sync::Arc;
 const PLANNED_MAX: usize = 1_000;
 
 /// The members whose clean stop, and those whose sudden loss, would stop a service.
-struct Needed<'p> {
-    stop: Vec<&'p str>,
-    loss: Vec<&'p str>,
+pub(crate) struct Needed<'p> {
+    pub(crate) stop: Vec<&'p str>,
+    pub(crate) loss: Vec<&'p str>,
     /// The planner was asked. Otherwise only votes, fencing and copies were counted.
     planned: bool,
 }
 
-fn needed<'p>(picture: &'p Picture<'p>) -> Option<Needed<'p>> {
+pub(crate) fn needed<'p>(picture: &'p Picture<'p>) -> Option<Needed<'p>> {
     let reply = picture.reply;
     parts(picture).find(|(_, prim)| prim.serving().next().is_some())?;
     let members = votes::alive(reply);

@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 /// How a member goes out of service.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Way {
     /// It runs no resources any more, but keeps its vote.
@@ -15,7 +15,7 @@ pub enum Way {
 }
 
 /// What is lacking without a member.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Lack {
     /// The others have no quorum.
@@ -33,7 +33,7 @@ pub enum Lack {
 }
 
 /// A reason why services would stop.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, schemars::JsonSchema)]
 pub struct Reason {
     /// Its kind.
     pub code: Lack,

@@ -1,6 +1,7 @@
 //! Begins jobs and drives them (ADR-0038). The leader makes their steps, and each node does the
 //! work on its own disks. `crm_operations::job` decides what these are.
 
+pub(crate) mod chores;
 mod worker;
 
 use crate::change::Client;
@@ -167,6 +168,10 @@ async fn look(
             }
             Next::Work(work) if work.node == client.handle.name() => {
                 let task = || tokio::spawn(worker::run(client.clone(), job.clone(), work));
+                workers.entry(job.id).or_insert_with(task);
+            }
+            Next::Wait if leadership.me_leader && job::upgrade::chore(job).is_some() => {
+                let task = || tokio::spawn(chores::follow(client.clone(), job.clone()));
                 workers.entry(job.id).or_insert_with(task);
             }
             Next::Go(_) | Next::Work(_) | Next::Wait => {}

@@ -54,6 +54,8 @@ impl Desk {
             client: Client { handle: self.handle.clone(), events: self.events.clone() },
             changes: self.changes.subscribe(),
             answers: self.answers.clone(),
+            reporting: Reporting::new(self.dir.path()),
+            web: false,
         };
         tokio::spawn(serving.serve(UnixStream::from_std(server).unwrap()));
         client

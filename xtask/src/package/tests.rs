@@ -40,12 +40,15 @@ fn the_package_has_these_files_with_these_modes() {
         format!("{unit}/crm-drain.service"),
         format!("{unit}/crm-initramfs.service"),
         format!("{unit}/crm-remote.service"),
+        format!("{unit}/crm-web.service"),
         format!("{unit}/crmd.service"),
         format!("{unit}/docker-.scope.d/50-crm.conf"),
         format!("{unit}/libpod-.scope.d/50-crm.conf"),
         "-rw-r--r-- root/root ./usr/lib/udev/rules.d/64-20-crm.rules".to_owned(),
         "-rw-r--r-- root/root ./usr/share/ansible/plugins/modules/crm_config.py".to_owned(),
         "-rw-r--r-- root/root ./usr/share/bash-completion/completions/crm.bash".to_owned(),
+        "-rw-r--r-- root/root ./usr/share/crm/monitoring/dashboard.json".to_owned(),
+        "-rw-r--r-- root/root ./usr/share/crm/monitoring/rules.yaml".to_owned(),
         "-rw-r--r-- root/root ./usr/share/doc/crm/changelog.gz".to_owned(),
         "-rw-r--r-- root/root ./usr/share/doc/crm/copyright".to_owned(),
         "-rw-r--r-- root/root ./usr/share/fish/vendor_completions.d/crm.fish".to_owned(),
@@ -53,7 +56,7 @@ fn the_package_has_these_files_with_these_modes() {
         "-rw-r--r-- root/root ./usr/share/man/man1/crm.1.gz".to_owned(),
         "-rw-r--r-- root/root ./usr/share/zsh/vendor-completions/_crm".to_owned(),
     ];
-    let manual = |row: &String| row.ends_with(".md") || row.contains("/config/examples/");
+    let manual = |row: &String| [".md", "/docs/page.png"].iter().any(|end| row.ends_with(end)) || row.contains("/config/examples/");
     let (pages, rows): (Vec<_>, Vec<_>) = rows.into_iter().partition(manual);
     for page in
         ["README.md", "docs/start.md", "config/examples/base.crm", "docs/tasks/coming-from-drbd.md"]
@@ -258,6 +261,9 @@ fn a_purge_deletes_the_state_of_the_node_and_no_disk() {
         "incarnation",
         "takeover.json",
         "tokens.json",
+        "timeline",
+        "timeline.old",
+        "running",
         "data.key",
         "departed",
         "20260101.departed/raft.redb",

@@ -1,11 +1,12 @@
 //! A connection to the NFS server (version 3, TCP, fixed ports) and the few operations that the
-//! client needs.
+//! clients need.
+#![expect(clippy::missing_errors_doc, reason = "every call fails with a `Trouble`")]
 
 use nfs3_client::io::{AsyncRead, AsyncWrite};
 use nfs3_client::nfs3_types::mount::{dirpath, mountstat3};
 use nfs3_client::nfs3_types::nfs3::{
-    CREATE3args, LOOKUP3args, Nfs3Option, Nfs3Result, READ3args, WRITE3args, createhow3,
-    diropargs3, filename3, nfs_fh3, nfsstat3, sattr3, stable_how,
+    CREATE3args, LOOKUP3args, Nfs3Option, Nfs3Result, READ3args, REMOVE3args, WRITE3args,
+    createhow3, diropargs3, filename3, nfs_fh3, nfsstat3, sattr3, stable_how,
 };
 use nfs3_client::nfs3_types::rpc::{auth_unix, opaque_auth};
 use nfs3_client::nfs3_types::xdr_codec::Opaque;
@@ -28,7 +29,7 @@ const CALL_LIMIT: Duration = Duration::from_millis(500);
 
 /// Why an operation failed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Trouble {
+pub enum Trouble {
     /// The connection was refused, broken or timed out. The operation can be repeated.
     #[error("{0}")]
     Transport(String),
@@ -56,6 +57,7 @@ impl From<MountError> for Trouble {
 }
 
 /// A TCP stream for the NFS crate. Unlike the crate's own wrapper it detects the end of the stream.
+#[derive(Debug)]
 struct Wire(TcpStream);
 
 impl AsyncRead for Wire {
@@ -89,8 +91,9 @@ async fn limited<T, E: Into<Trouble>>(
 async fn dial(ip: IpAddr, port: u16) -> Result<Wire, Trouble> {
     let connect = async {
         for local in (700..1000).rev() {
-            let socket = TcpSocket::new_v4()?;
-            match socket.bind(SocketAddr::new(IpAddr::from([0, 0, 0, 0]), local)) {
+            let socket = if ip.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+            let any = if ip.is_ipv4() { IpAddr::from([0; 4]) } else { IpAddr::from([0_u8; 16]) };
+            match socket.bind(SocketAddr::new(any, local)) {
                 Ok(()) => {}
                 Err(error) if error.kind() == std::io::ErrorKind::AddrInUse => continue,
                 Err(error) => return Err(error),
@@ -126,7 +129,7 @@ fn credential() -> opaque_auth<'static> {
 }
 
 /// Mounts an export and returns the handle of its root.
-pub(crate) async fn mount(ip: IpAddr, export: &str) -> Result<nfs_fh3, Trouble> {
+pub async fn mount(ip: IpAddr, export: &str) -> Result<nfs_fh3, Trouble> {
     let wire = dial(ip, MOUNT_PORT).await?;
     let mut client = MountClient::new_with_auth(wire, credential(), opaque_auth::default());
     let path = dirpath(Opaque::borrowed(export.as_bytes()));
@@ -135,20 +138,21 @@ pub(crate) async fn mount(ip: IpAddr, export: &str) -> Result<nfs_fh3, Trouble> 
 }
 
 /// A connection to the NFS service.
-pub(crate) struct Session {
+#[derive(Debug)]
+pub struct Session {
     client: Nfs3Client<Wire>,
 }
 
 impl Session {
     /// Connects to the NFS service.
-    pub(crate) async fn connect(ip: IpAddr) -> Result<Self, Trouble> {
+    pub async fn connect(ip: IpAddr) -> Result<Self, Trouble> {
         let wire = dial(ip, NFS_PORT).await?;
         let verifier = opaque_auth::default();
         Ok(Self { client: Nfs3Client::new_with_auth(wire, credential(), verifier) })
     }
 
     /// Returns the handle of a file in the export's root. A missing file is created.
-    pub(crate) async fn open(&mut self, root: &nfs_fh3, name: &str) -> Result<nfs_fh3, Trouble> {
+    pub async fn open(&mut self, root: &nfs_fh3, name: &str) -> Result<nfs_fh3, Trouble> {
         let place =
             || diropargs3 { dir: root.clone(), name: filename3(Opaque::borrowed(name.as_bytes())) };
         match limited(CALL_LIMIT, self.client.lookup(&LOOKUP3args { what: place() })).await? {
@@ -171,7 +175,7 @@ impl Session {
     }
 
     /// Writes all of `bytes` and returns when the server reports them on stable storage.
-    pub(crate) async fn write(
+    pub async fn write(
         &mut self,
         file: &nfs_fh3,
         offset: u64,
@@ -199,8 +203,18 @@ impl Session {
         }
     }
 
+    /// Removes a file in the export's root.
+    pub async fn remove(&mut self, root: &nfs_fh3, name: &str) -> Result<(), Trouble> {
+        let object =
+            diropargs3 { dir: root.clone(), name: filename3(Opaque::borrowed(name.as_bytes())) };
+        match limited(CALL_LIMIT, self.client.remove(&REMOVE3args { object })).await? {
+            Nfs3Result::Ok(_) => Ok(()),
+            Nfs3Result::Err((status, _)) => Err(Trouble::Answer(status)),
+        }
+    }
+
     /// Reads up to `count` bytes.
-    pub(crate) async fn read(
+    pub async fn read(
         &mut self,
         file: &nfs_fh3,
         offset: u64,

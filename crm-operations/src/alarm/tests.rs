@@ -1,0 +1,80 @@
+//! Plays faults on a cluster of the real log and planner, and reads the messages.
+
+use super::{Book, View, Watcher};
+use crate::problem;
+use crate::status::picture::Picture;
+use crate::test_cluster::Cluster;
+use crm_core::alarm::{AlertEntry, Ledger, Silence, Tone};
+use crm_core::store::Command;
+use jiff::tz::TimeZone;
+use proptest::prelude::*;
+
+/// Lets the leader decide for some ticks of 100 ms. Returns the tones of its messages.
+fn play(cluster: &mut Cluster, watcher: &mut Watcher, ticks: usize) -> Vec<Tone> {
+    let mut tones = Vec::new();
+    for _ in 0..ticks {
+        let status = cluster.status();
+        let (picture, own) = (&Picture::new(&status), &Ledger::default());
+        let problems = &problem::all(picture, &TimeZone::UTC);
+        let view = View { picture, problems, stored: &[], unstored: &[], own };
+        if let Some((book, telling)) = watcher.look(view) {
+            assert_eq!(book, Book::Cluster);
+            tones.extend(telling.letter.as_ref().map(|letter| letter.message.tone));
+            let entry = Command::Alert(AlertEntry::Tell(Box::new(telling)));
+            cluster.state.apply(entry.clone());
+            // The leader before this one has proposed the same message.
+            let before = cluster.state.alerts.clone();
+            cluster.state.apply(entry);
+            assert_eq!(cluster.state.alerts, before);
+        }
+        cluster.tick(&Ok(()));
+    }
+    tones
+}
+
+fn watched() -> (Cluster, Watcher) {
+    let (mut cluster, mut watcher) = (Cluster::new(), Watcher::default());
+    assert_eq!(play(&mut cluster, &mut watcher, 20), []);
+    (cluster, watcher)
+}
+
+fn mend(cluster: &mut Cluster) {
+    cluster.silent = None;
+    cluster.state.status.nodes.get_mut("delta").unwrap().session = 2;
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 8, rng_seed: prop::test_runner::RngSeed::Fixed(31), ..ProptestConfig::default() })]
+
+    #[test]
+    fn a_lost_node_is_told_once_whenever_the_leader_changes(first in 0..80_usize, second in 0..60_usize) {
+        let (mut cluster, mut watcher) = watched();
+        cluster.cut("delta");
+        let mut tones = play(&mut cluster, &mut watcher, first);
+        watcher = Watcher::default();
+        tones.extend(play(&mut cluster, &mut watcher, 100));
+        mend(&mut cluster);
+        tones.extend(play(&mut cluster, &mut watcher, second));
+        tones.extend(play(&mut cluster, &mut Watcher::default(), 100));
+        prop_assert_eq!(tones, [Tone::Warning, Tone::Resolved]);
+    }
+}
+
+#[test]
+fn what_outlasts_a_silence_is_told_at_its_end() {
+    let (mut cluster, mut watcher) = watched();
+    let silence = Silence { until_ms: cluster.now_ms + 12_000, by: "root".to_owned() };
+    cluster.state.apply(Command::Alert(AlertEntry::Silence(Some(silence))));
+    cluster.cut("delta");
+    assert_eq!(play(&mut cluster, &mut watcher, 100), []);
+    assert_eq!(play(&mut cluster, &mut watcher, 20), [Tone::Warning]);
+}
+
+#[test]
+fn a_node_that_is_back_at_once_is_not_told() {
+    let (mut cluster, mut watcher) = watched();
+    cluster.cut("delta");
+    assert_eq!(play(&mut cluster, &mut watcher, 10), []);
+    mend(&mut cluster);
+    assert_eq!(play(&mut cluster, &mut watcher, 100), []);
+}

@@ -1,0 +1,66 @@
+//! Plays faults on a cluster of the real log and planner, and reads the incidents.
+
+use super::{Recorder, text};
+use crate::problem;
+use crate::status::picture::Picture;
+use crate::test_cluster::{ASKER, Cluster, NODES};
+use crm_core::incident::{Incident, Interruption};
+use crm_core::store::Edit;
+use jiff::tz::TimeZone;
+
+fn look(cluster: &Cluster, recorder: &mut Recorder) {
+    let status = cluster.status();
+    let picture = Picture::new(&status);
+    recorder.look(&picture, &problem::all(&picture, &TimeZone::UTC), &[]);
+}
+
+fn play(cluster: &mut Cluster, recorder: &mut Recorder, ticks: usize) -> Vec<Incident> {
+    for _ in 0..ticks {
+        look(cluster, recorder);
+        cluster.tick(&Ok(()));
+    }
+    recorder.unstored("me")
+}
+
+fn watched() -> (Cluster, Recorder) {
+    let (mut cluster, mut recorder) = (Cluster::with_service(), Recorder::default());
+    assert_eq!(play(&mut cluster, &mut recorder, 5), []);
+    (cluster, recorder)
+}
+
+#[test]
+fn a_drain_is_no_incident() {
+    let (mut cluster, mut recorder) = watched();
+    let node = cluster.place("db-server").unwrap();
+    let (name, value) = ("standby".to_owned(), Some("on".to_owned()));
+    cluster.write(ASKER.edit(vec![Edit::NodeAttr { node: node.to_owned(), name, value }]), true).unwrap();
+    assert_eq!(play(&mut cluster, &mut recorder, 60), []);
+    assert_eq!(cluster.place("db-server"), NODES.into_iter().find(|other| *other != node));
+}
+
+#[test]
+fn a_service_is_down_from_the_last_heartbeat_of_its_node_to_its_start() {
+    let (mut cluster, mut recorder) = watched();
+    let (node, heard_ms) = (cluster.place("web").unwrap(), cluster.now_ms);
+    cluster.cut(node);
+    let [incident] = play(&mut cluster, &mut recorder, 60).try_into().unwrap();
+    let story = text::story(&incident, cluster.now_ms, &TimeZone::UTC);
+    assert!(story.lines().next().unwrap().contains(&format!("{node} stopped answering")), "{story}");
+    let web = incident.outages.iter().find(|outage| outage.name == "web").unwrap();
+    let start = &cluster.state.status.nodes[cluster.place("web").unwrap()].resources.get("web");
+    let started_ms = start.unwrap().last.as_ref().unwrap().when_ms;
+    assert_eq!((web.how, web.from_ms, web.until_ms), (Interruption::Down, heard_ms, Some(started_ms)));
+}
+
+#[test]
+fn an_open_incident_outlasts_a_restart_of_the_daemon() {
+    let (mut cluster, mut recorder) = watched();
+    let (node, heard_ms) = (cluster.place("web").unwrap(), cluster.now_ms);
+    cluster.cut(node);
+    look(&cluster, &mut recorder);
+    let stored = serde_json::to_string(recorder.memory()).unwrap();
+    let mut recorder = Recorder::resume(serde_json::from_str(&stored).unwrap(), Some(cluster.now_ms));
+    let [incident] = play(&mut cluster, &mut recorder, 60).try_into().unwrap();
+    assert_eq!((incident.began_ms, incident.partial), (heard_ms, true));
+    assert!(incident.ended_ms.is_some(), "{incident:?}");
+}

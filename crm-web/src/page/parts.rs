@@ -1,0 +1,164 @@
+//! The small pieces that several views show.
+
+use super::frame::{Visitor, encoded};
+use crate::traffic::Resync;
+use crm_core::incident::Incident;
+use crm_operations::action::Action;
+use crm_operations::incident::text::{headline, title};
+use crm_operations::overview::{Health, Replica};
+use crm_operations::problem::{Code, Problem, Subject};
+use crm_operations::time::measured;
+use maud::{Markup, html};
+use serde_json::Value;
+
+/// Returns a link to a service, a node or a volume.
+pub(super) fn link(kind: &str, name: &str) -> Markup {
+    html! { a href={ "/" (kind) "/" (encoded(name)) } { (name) } }
+}
+
+pub(super) const fn class(health: Health) -> &'static str {
+    match health {
+        Health::Idle => "idle",
+        Health::Good => "good",
+        Health::Warning => "warning",
+        Health::Critical => "critical",
+    }
+}
+
+/// Returns a word in the colour of its health, with a sign for those who do not see colours.
+pub(super) fn pill(health: Health, text: &str) -> Markup {
+    html! { span.pill.(class(health)) { (text) } }
+}
+
+/// Formats a size: `1.5 MiB`.
+pub(super) fn bytes(count: u64) -> String {
+    let unit = (count.checked_ilog2().unwrap_or(0) / 10).min(5);
+    let tenths = (u128::from(count) * 10) >> (10 * unit);
+    let name = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"][unit as usize];
+    if tenths >= 1_000 || tenths % 10 == 0 {
+        return format!("{} {name}", tenths / 10);
+    }
+    format!("{}.{} {name}", tenths / 10, tenths % 10)
+}
+
+/// Returns the fields of an action, as a form has them.
+pub(super) fn fields(action: &Action) -> Vec<(String, String)> {
+    let Ok(Value::Object(all)) = serde_json::to_value(action) else { return Vec::new() };
+    let text = |(name, value): (String, Value)| match value {
+        Value::Null => None,
+        Value::String(text) => Some((name, text)),
+        Value::Array(all) => {
+            Some((name, all.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(" ")))
+        }
+        other => Some((name, other.to_string())),
+    };
+    all.into_iter().filter_map(text).collect()
+}
+
+/// Returns the link to the preview of an action; nothing if the visitor's role is too low.
+pub(super) fn offer(visitor: &Visitor, label: &str, action: &Action) -> Markup {
+    let query =
+        url::form_urlencoded::Serializer::new(String::new()).extend_pairs(fields(action)).finish();
+    html! {
+        @if visitor.caller.role >= action.role() {
+            a.button href={ "/do?" (query) } aria-label=(action.title()) { (label) }
+        }
+    }
+}
+
+/// Returns the title of a view, with its state and its actions.
+pub(super) fn heading(kind: &str, name: &str, state: &Markup, actions: &Markup) -> Markup {
+    html! {
+        div.heading {
+            div { p.kind { (kind) } h1 { (name) " " (state) } }
+            div.actions { (actions) }
+        }
+    }
+}
+
+pub(super) fn copy(volume: &str, replica: &Replica) -> Markup {
+    html! { a.copy.(class(replica.health)) href={ "/volumes/" (encoded(volume)) } { (volume) ": " (replica.state) } }
+}
+
+pub(super) fn resync(resync: &Resync) -> Markup {
+    let total = resync.done_bytes + resync.left_bytes;
+    html! {
+        div.resync {
+            progress value=(resync.done_bytes) max=(total.max(1)) aria-label={ "Resync to " (resync.to) } {}
+            span {
+                (resync.from) " → " (resync.to) ": " (bytes(resync.left_bytes)) " left"
+                @if let Some(ms) = resync.left_bytes.saturating_mul(1_000).checked_div(resync.rate) {
+                    ", " (bytes(resync.rate)) "/s, about " (measured(ms))
+                }
+            }
+        }
+    }
+}
+
+/// Returns what repairs a problem, if the page can do that.
+fn repair(visitor: &Visitor, problem: &Problem) -> Markup {
+    match (problem.code, problem.subject.clone()) {
+        (Code::NodeStandby, Subject::Node(node)) => {
+            offer(visitor, "Bring back", &Action::Online { node })
+        }
+        (Code::ResourceFailed | Code::ResourceCrashing, Subject::Resource(resource)) => {
+            offer(visitor, "Clean up", &Action::Cleanup { resource })
+        }
+        (Code::Unconfirmed, _) => offer(visitor, "Keep the change", &Action::Confirm {}),
+        (Code::SplitBrain, Subject::Volume(name)) => {
+            html! { a.button href={ "/volumes/" (encoded(&name)) } { "Resolve" } }
+        }
+        (Code::JobOpen, _) => html! { a.button href="/history#jobs" { "Jobs" } },
+        (_, Subject::Resource(id)) => {
+            html! { a.button href={ "/services/" (encoded(&id)) } { "Why" } }
+        }
+        _ => html! {},
+    }
+}
+
+/// Returns a list of problems; nothing if there is none.
+pub(super) fn problems<'a>(visitor: &Visitor, all: impl Iterator<Item = &'a Problem>) -> Markup {
+    const SHOWN: usize = 12;
+    let all: Vec<&Problem> = all.collect();
+    html! {
+        @if !all.is_empty() {
+            ul.problems aria-label="Problems" {
+                @for problem in all.iter().take(SHOWN) {
+                    li.(class(problem.severity.into())) {
+                        div {
+                            strong { (problem.text) }
+                            @if let Some(since) = problem.since_ms { span.muted { " · since " (visitor.time(since)) } }
+                            @if !problem.remedy.is_empty() { p.remedy { (problem.remedy) } }
+                        }
+                        (repair(visitor, problem))
+                    }
+                }
+                @if all.len() > SHOWN { li.idle { div { (all.len() - SHOWN) " more: see " code { "crm cluster health" } } } }
+            }
+        }
+    }
+}
+
+/// Returns incidents as the rows of a list.
+pub(super) fn incidents(visitor: &Visitor, all: &[Incident]) -> Markup {
+    html! {
+        ul.rows {
+            @for incident in all {
+                @let which = incident.number.map_or_else(|| "last".to_owned(), |number| number.to_string());
+                li {
+                    time { (visitor.time(incident.began_ms)) }
+                    span { a href={ "/incidents/" (which) } { (title(incident)) } " " (headline(incident, visitor.now_ms())) }
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn sizes_have_at_most_three_digits_and_a_half() {
+        let shown = [0, 1_023, 1_536, 200 << 30, u64::MAX].map(super::bytes);
+        assert_eq!(shown, ["0 B", "1023 B", "1.5 KiB", "200 GiB", "16383 PiB"]);
+    }
+}
