@@ -16,6 +16,7 @@ mod probe;
 mod service;
 mod side;
 mod volumes;
+mod web;
 
 use crate::exec::{self, cargo, command, read, root, say};
 use crate::setup;
@@ -51,8 +52,9 @@ pub(crate) fn run(words: &[String]) -> Result<(), String> {
         Some("growth") => growth::run(),
         Some("volumes") => volumes::run(),
         Some("volumes-inside") => volumes::inside(rest),
+        Some("web") => web::run(words.get(1)),
         Some(other) => failover::part(other, rest).unwrap_or_else(|| {
-            let all = "scheduler|block|cib|failover|growth|volumes";
+            let all = "scheduler|block|cib|failover|growth|volumes|web";
             Err(format!("there is no bench `{other}`: `cargo xtask bench [{all}]`"))
         }),
     }
