@@ -5,7 +5,7 @@ use crate::app::App;
 use crate::guard::Caller;
 use crate::problem::Problem;
 use crm_core::refusal::Code;
-use crm_operations::action::{Action, Preview};
+use crm_operations::action::{Action, NewService, Preview, Recipe};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::process::{Output, Stdio};
@@ -87,12 +87,17 @@ async fn run(
         .split("\n\nFor more information")
         .next()
         .unwrap_or(why);
-    Err(Problem::new(code, why.trim_start_matches("crm: ").replace("\ncrm: ", "\n")).remedy(remedy))
+    let why = why.trim_start_matches("crm: ").trim_start_matches("error: ");
+    Err(Problem::new(code, why.replace("\ncrm: ", "\n")).remedy(remedy))
 }
 
 /// Returns what an action would do, as far as that is known without its command.
 fn check(app: &App, action: &Action, caller: &Caller) -> Result<Preview, Problem> {
     caller.needs(action.role())?;
+    // The command would take the size for the directory.
+    if let Action::Create(NewService { recipe: Recipe::Nfs, directory: None, .. }) = action {
+        return Err(Problem::new(Code::Invalid, "an NFS share needs a directory, such as `/srv`"));
+    }
     let snapshot = app.feed.current()?;
     if let Action::Apply { version, .. } = action
         && *version != snapshot.status.state.version

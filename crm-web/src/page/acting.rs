@@ -3,7 +3,7 @@
 use super::configuration::{Typed, editor, recipe};
 use super::frame::{Tab, View, Visitor, refusal};
 use super::history::difference;
-use super::parts::{fields, pill};
+use super::parts::{fields, pill, prose};
 use crate::guard::{self, BODY_MAX};
 use crate::problem::Problem;
 use crate::{actions, api};
@@ -16,7 +16,7 @@ use crm_core::refusal::Code;
 use crm_operations::action::{Action, Preview};
 use crm_operations::overview::Health;
 use crm_operations::time::measured;
-use maud::html;
+use maud::{Markup, html};
 use serde_json::Map;
 
 /// Reads the fields of a form. An empty one counts as left out.
@@ -87,42 +87,66 @@ fn refused(visitor: &Visitor, typed: &Typed, problem: Option<&Problem>) -> Respo
     }
 }
 
+/// Returns the steps of a preview. For a new service, the words come before the configuration.
+fn plan(action: &Action, steps: &[String]) -> Markup {
+    let (text, steps): (Vec<&str>, Vec<&str>) =
+        steps.iter().map(String::as_str).partition(|line| match action {
+            Action::Create(_) => line.starts_with('+'),
+            _ => action.has_dry_run(),
+        });
+    let plain = |step: &str| {
+        let step = step.trim_start_matches([' ', '*']);
+        step.replace("( ", "(").replace(" )", ")").replace("->", "→")
+    };
+    html! {
+        @if !steps.is_empty() || text.is_empty() { section { h2 { "What happens" } div.card.padded {
+            @if steps.is_empty() { p.muted { "Nothing starts, stops or moves." } }
+            @else { ul.steps { @for step in steps.iter().filter(|step| **step != "the cluster would:") { li { (plain(step)) } } } }
+        } } }
+        @if !text.is_empty() { section { h2 { "What changes" } div.card.padded { (difference(text.iter().copied())) } } }
+    }
+}
+
+const fn tab(action: &Action) -> Tab {
+    match action {
+        Action::Apply { .. } | Action::Undo { .. } => Tab::Configuration,
+        Action::Test { .. } | Action::Silence { .. } | Action::Revoke { .. } => Tab::Settings,
+        _ => Tab::Overview,
+    }
+}
+
 async fn show(visitor: &Visitor, typed: &Typed) -> Result<Response, Problem> {
     let action = action(typed.clone())?;
-    let Preview { command, steps, downtime_ms, warnings } =
+    let Preview { command, steps, mut downtime_ms, warnings } =
         actions::preview(&visitor.app, &action, &visitor.caller).await?;
+    // Clients do not use the resource that manages a volume, so the service on it says enough.
+    let serves = |id: &String| visitor.overview().service(id).is_ok_and(|found| !found.auxiliary);
+    if downtime_ms.keys().any(serves) {
+        downtime_ms.retain(|id, _| serves(id));
+    }
     let has_form = matches!(action, Action::Apply { .. } | Action::Create(_));
     let harms = action.victim().is_some() || downtime_ms.values().any(Option::is_none);
     let content = html! {
         p.kind { "Preview · nothing has changed yet" }
         h1 { (action.title()) }
-        @for warning in &warnings { div.notice.warning { pre.why { (warning) } } }
-        @if !downtime_ms.is_empty() { p.downtime { @for (id, ms) in &downtime_ms { @match ms {
-            Some(ms) => (pill(Health::Warning, &format!("{id} is away for about {}", measured(*ms.max(&100))))),
-            None => (pill(Health::Critical, &format!("{id} stops"))),
-        } " " } } }
-        section { h2 { "What happens" } div.card.padded {
-            @if action.has_dry_run() { (difference(steps.iter().map(String::as_str))) }
-            @else if steps.is_empty() { p.muted { "Nothing starts, stops or moves." } }
-            @else { ul.steps { @for step in &steps { li { (step) } } } }
+        @for warning in &warnings { div.notice.warning { pre.why { (prose(warning)) } } }
+        @for (id, ms) in &downtime_ms { @match ms {
+            Some(ms) => p.notice.downtime.warning { strong { (id) } " is down for about " strong { (measured(*ms.max(&100))) } "." },
+            None => p.notice.downtime.critical { strong { (id) } " stops, and stays stopped." },
         } }
+        (plan(&action, &steps))
         section { h2 { "The command" } pre.command { (command) } }
         form.submit method="post" action="/do" {
             (visitor.form_token())
             @for (name, value) in fields(&action) { input type="hidden" name=(name) value=(value); }
             @if let Some(victim) = action.victim() {
-                label { "This cannot be undone. Type " strong { (victim) } " " input name="victim" required autocomplete="off"; }
+                label.field.victim { span { "This cannot be undone. Type " code { (victim) } " to go on." } input name="victim" required autocomplete="off"; }
             }
             button #run .primary[!harms].danger[harms] name="step" value="run" { (action.title()) }
             @if has_form { button name="step" value="edit" { "Back" } } @else { a.button href="/" { "Leave it" } }
         }
     };
-    let tab = match action {
-        Action::Create(_) => Tab::New,
-        Action::Apply { .. } | Action::Undo { .. } => Tab::Configuration,
-        _ => Tab::Overview,
-    };
-    Ok(visitor.still(StatusCode::OK, tab, &action.title(), &content))
+    Ok(visitor.still(StatusCode::OK, tab(&action), &action.title(), &content))
 }
 
 async fn run(visitor: &Visitor, typed: &Typed, victim: Option<&str>) -> Result<Response, Problem> {
@@ -143,5 +167,5 @@ async fn run(visitor: &Visitor, typed: &Typed, victim: Option<&str>) -> Result<R
         @if !done.output.is_empty() { div.card.padded { (difference(done.output.lines())) } }
         div.submit { a.button.primary href="/" { "To the overview" } }
     };
-    Ok(visitor.still(StatusCode::OK, Tab::Overview, &action.title(), &content))
+    Ok(visitor.still(StatusCode::OK, tab(&action), &action.title(), &content))
 }

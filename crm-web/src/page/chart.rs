@@ -31,7 +31,10 @@ impl Chart<'_> {
     /// Returns the time that the drawing covers. A young history gets a shorter one.
     fn span_ms(self) -> u64 {
         let age = self.samples.front().map_or(0, |first| self.now_ms.saturating_sub(first.time_ms));
-        [HOUR_MS / 12, HOUR_MS / 4].into_iter().find(|span| age < *span).unwrap_or(HOUR_MS)
+        [HOUR_MS / 60, HOUR_MS / 12, HOUR_MS / 4]
+            .into_iter()
+            .find(|span| age < *span)
+            .unwrap_or(HOUR_MS)
     }
 
     fn top(self, all: &[(&str, Series)]) -> u64 {

@@ -1,6 +1,7 @@
 //! The forms that change the configuration: its text, and a new service.
 
 use super::frame::{Tab, View, Visitor, refusal};
+use super::parts::{prose, remedy};
 use crate::problem::Problem;
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -29,7 +30,7 @@ pub(super) fn editor(visitor: &Visitor, typed: &Typed, problem: Option<&Problem>
     let content = html! {
         div.heading {
             div { p.kind { "Version " (version) } h1 { "Configuration" } }
-            div.actions { a.button href={ "/revisions/" (state.version) } { "Last change" } a.button href="/history" { "All changes" } }
+            div.actions { a.button href={ "/revisions/" (state.version) } { "Last change" } a.button href="/history#changes" { "All changes" } }
         }
         @if let Some(problem) = problem { (refusal(&problem.refusal)) }
         @if visitor.caller.role == Role::Admin {
@@ -51,7 +52,13 @@ pub(super) fn editor(visitor: &Visitor, typed: &Typed, problem: Option<&Problem>
             div.card.padded { pre.diff { (text) } }
         }
         @if !findings.is_empty() { section { h2 { "Valid, but unwise" } div.card { ul.rows {
-            @for finding in findings.iter().take(30) { li { pre.why { (finding.to_string()) } } }
+            @for finding in findings.iter().take(30) { li {
+                span {
+                    strong { (finding.object) } ": " (prose(&finding.text))
+                    p.remedy { "Do this: " (remedy(&finding.remedy)) }
+                }
+                small { (finding.code) }
+            } }
         } } } }
     };
     visitor.still(status(problem), Tab::Configuration, "Configuration", &content)
@@ -105,5 +112,5 @@ pub(super) fn recipe(visitor: &Visitor, typed: &Typed, problem: Option<&Problem>
             div.submit { button.primary name="step" value="preview" { "Show the plan" } }
         }
     };
-    visitor.still(status(problem), Tab::New, "New service", &content)
+    visitor.still(status(problem), Tab::Overview, "New service", &content)
 }

@@ -38,6 +38,8 @@ function replace(main, fresh) {
 
 function follow(main, banner) {
   const live = main.hasAttribute("data-live");
+  const cluster = document.querySelector(".brand").textContent;
+  let title = document.title;
   let shown = main.innerHTML;
   let currentAt = Date.now();
   let trouble = "";
@@ -50,6 +52,8 @@ function follow(main, banner) {
     const stale = !document.hidden && (trouble !== "" || age > SILENCE_MS);
     document.body.classList.toggle("stale", stale);
     banner.hidden = !stale;
+    // The title has the state, and a hidden tab hears of no change.
+    document.title = stale || (live && document.hidden) ? cluster : title;
     const since = new Date(currentAt).toLocaleTimeString();
     const text = stale ? `Out of date since ${since}: ${trouble || "this node does not answer"}.` : "";
     // A screen reader reads the banner out after each change.
@@ -75,10 +79,10 @@ function follow(main, banner) {
       return;
     }
     // A person may be copying a command. A change of the state is shown all the same.
-    const selecting = !getSelection().isCollapsed && page.title === document.title;
+    const selecting = !getSelection().isCollapsed && page.title === title;
     if (fresh.innerHTML !== shown && !selecting) {
       shown = fresh.innerHTML;
-      document.title = page.title;
+      title = page.title;
       replace(main, fresh);
     }
     isCurrent();

@@ -74,7 +74,7 @@ fn service_actions(visitor: &Visitor, service: &Service) -> Markup {
 fn reasons(visitor: &Visitor, service: &Service, answer: &why::Answer) -> Markup {
     html! {
         div.card.table {
-            p.answer { (answer.answer) }
+            p.answer { (parts::prose(&answer.answer)) }
             table { tbody { @for verdict in &answer.nodes {
                 @let (health, word) = match verdict.standing {
                     Standing::Runs => (Health::Good, "runs here"),
@@ -86,7 +86,12 @@ fn reasons(visitor: &Visitor, service: &Service, answer: &why::Answer) -> Markup
                 tr {
                     th scope="row" { (link("nodes", &verdict.node)) }
                     td { (pill(health, word)) }
-                    td.wide { (verdict.text) @if let Some(score) = verdict.score { span.muted { " · score " (score.to_string()) } } }
+                    td.wide {
+                        (parts::prose(&verdict.text))
+                        @if let Some(score) = verdict.score.filter(|_| !verdict.text.starts_with("score")) {
+                            span.muted { " · score " (score.to_string()) }
+                        }
+                    }
                     td.end { @if service.nodes.len() == 1 && !service.nodes.contains(&verdict.node) {
                         (offer(visitor, "Move here", &Action::Move { resource: service.id.clone(), node: Some(verdict.node.clone()) }))
                     } }
@@ -95,7 +100,7 @@ fn reasons(visitor: &Visitor, service: &Service, answer: &why::Answer) -> Markup
             @if !answer.waits.is_empty() || !answer.remedies.is_empty() { ul.rows {
                 @for cause in &answer.waits { li { span { (cause.resource) " waits: " (cause.text) } } }
                 @for remedy in &answer.remedies {
-                    li { span { @if !remedy.command.is_empty() { code { (remedy.command) } " " } (remedy.effect) } }
+                    li { span { @if !remedy.command.is_empty() { code { (remedy.command) } " " } (parts::prose(&remedy.effect)) } }
                 }
             } }
         }
@@ -147,7 +152,7 @@ fn without(title: &str, answer: &Answer, downtime_ms: Option<u64>) -> Markup {
             h3 { (title) }
             @if answer.is_safe() {
                 p { (pill(Health::Good, "All services go on")) }
-                @if let Some(ms) = downtime_ms { p.muted { "Those that move are away for about " (measured(ms)) "." } }
+                @if let Some(ms) = downtime_ms { p.muted { "Those that move are down for about " (measured(ms)) "." } }
             } @else {
                 p { (pill(Health::Warning, &format!("This stops {}", answer.stops.join(", ")))) }
                 @for reason in &answer.reasons { p.muted { (reason.text) } }
@@ -187,12 +192,12 @@ pub(super) async fn volume(visitor: Visitor, Path(name): Path<String>) -> View {
         (heading(&format!("Volume · {}", bytes(volume.size_bytes)), &name, &state, &verify))
         @if volume.health == Health::Critical { (split_brain(&visitor, &known, volume)) } @else { (parts::problems(&visitor, problems)) }
         section { h2 { "Copies" } div.card.table { table {
-            thead { tr { th { "Node" } th { "State" } th { "Disk" } th { "Last verified" } } }
+            thead { tr { th { "Node" } th { "State" } th { "Disk" } th { "Comparison" } } }
             tbody { @for replica in &volume.replicas { tr {
                 td { (link("nodes", &replica.node)) @if replica.primary { span.muted { " · in use" } } }
                 td { (pill(replica.health, replica.state)) }
                 td { code { (replica.disk) } }
-                td.muted { (verified(&replica.node).map_or_else(|| "never".to_owned(), |ms| visitor.time(ms))) }
+                td.muted { (verified(&replica.node).map_or_else(|| "never verified".to_owned(), |ms| format!("verified {}", visitor.time(ms)))) }
             } } }
         } } }
         @for verify in known.reports(&name).filter_map(|(_, report)| report.verify.as_ref()).filter(|v| v.running) {
@@ -226,7 +231,7 @@ fn split_brain(visitor: &Visitor, known: &Known, volume: &Volume) -> Markup {
                 div.card.padded {
                     h3 { (replica.node) @if replica.primary { " " (pill(Health::Good, "in use now")) } }
                     p { @match own_bytes(&replica.node) {
-                        Some(count) => { "It would lose its changes, which are within " strong { (bytes(count)) } " of the volume." }
+                        Some(count) => { "It has changed up to " strong { (bytes(count)) } " since the split." }
                         None => "It does not say how much it has changed.",
                     } }
                     (offer(visitor, &format!("Discard the changes of {}", replica.node), &Action::Resolve { volume: volume.name.clone(), discard: replica.node.clone() }))

@@ -1,5 +1,6 @@
 //! What surrounds every view: who looks at it, the navigation, and the page for an error.
 
+use super::parts::{prose, remedy};
 use crate::app::Shared;
 use crate::feed::Snapshot;
 use crate::guard::Caller;
@@ -8,7 +9,6 @@ use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::{Html, IntoResponse, Redirect, Response};
-use crm_core::access::Role;
 use crm_core::refusal::Refusal;
 use crm_operations::overview::Overview;
 use crm_operations::time::sortable;
@@ -46,7 +46,6 @@ pub(super) enum Tab {
     Overview,
     History,
     Configuration,
-    New,
     Settings,
 }
 
@@ -93,8 +92,8 @@ pub(super) fn document(title: &str, body: &Markup) -> Html<String> {
 pub(super) fn refusal(refusal: &Refusal) -> Markup {
     html! {
         div.notice.critical role="alert" {
-            pre.why { (refusal.why) }
-            @if !refusal.remedy.is_empty() { p.remedy { "Do this: " (refusal.remedy) } }
+            pre.why { (prose(&refusal.why)) }
+            @if !refusal.remedy.is_empty() { p.remedy { "Do this: " (remedy(&refusal.remedy)) } }
         }
     }
 }
@@ -158,7 +157,6 @@ impl Visitor {
             (Tab::Overview, "/", "Overview"),
             (Tab::History, "/history", "History"),
             (Tab::Configuration, "/configuration", "Configuration"),
-            (Tab::New, "/new", "New service"),
             (Tab::Settings, "/settings", "Settings"),
         ];
         let body = html! {
@@ -166,7 +164,7 @@ impl Visitor {
             header.bar {
                 a.brand href="/" { img src="/crm.svg" alt="" width="22" height="22"; (overview.cluster) }
                 nav aria-label="Main" {
-                    @for (own, path, name) in tabs.into_iter().filter(|t| t.0 != Tab::New || self.caller.role == Role::Admin) {
+                    @for (own, path, name) in tabs {
                         a href=(path) aria-current=[(own == tab).then_some("page")] { (name) }
                     }
                 }

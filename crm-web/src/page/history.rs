@@ -50,10 +50,10 @@ pub(super) async fn page(visitor: Visitor) -> View {
                 (state(job))
             } }
         } } } }
-        section { h2 { "Changes of the configuration" } div.card { ul.rows {
+        section #changes { h2 { "Changes of the configuration" } div.card { ul.rows {
             @for revision in &revisions { li {
                 time { (visitor.time(revision.when_ms)) }
-                span { a href={ "/revisions/" (revision.version) } { "Version " (revision.version) } " " (revision.message) span.muted { " · " (revision.author) } }
+                span { a href={ "/revisions/" (revision.version) } { "Version " (revision.version) } ": " (revision.message) span.muted { " · " (revision.author) } }
             } }
         } } }
         section { h2 { "Timeline" } div.card { ul.rows.dense {
@@ -138,7 +138,7 @@ pub(super) async fn job(visitor: Visitor, Path(id): Path<String>) -> View {
             } @else {
                 p { "It took " (measured(job.progress.since_ms.saturating_sub(job.began_ms))) "." }
             }
-            @for note in &job.progress.notes { p { (note) } }
+            @for note in &job.progress.notes { p { (parts::prose(note)) } }
         }
     };
     Ok(visitor.live(Tab::History, &format!("Job {id}"), &content))

@@ -8,19 +8,20 @@ use axum::extract::RawQuery;
 use crm_core::access::Role;
 use crm_operations::action::Action;
 use crm_operations::overview::{Health, Member, Service, Volume};
-use crm_operations::problem::Code;
+use crm_operations::problem::{Code, Problem, Subject};
 use maud::{Markup, html};
 
 /// Without `?all`, the view has this many services, and this many volumes. The worst come first.
 const SHOWN: (usize, usize) = (40, 12);
+/// It has this many problems.
+const PROBLEMS: usize = 5;
 /// With more nodes than this, the services are a list and no longer a grid.
 const COLUMNS_MAX: usize = 5;
 
 pub(super) async fn page(visitor: Visitor, RawQuery(query): RawQuery) -> View {
     let (overview, incidents) = (visitor.overview(), crmd::incidents().await?);
-    let most = if query.as_deref() == Some("all") { (usize::MAX, usize::MAX) } else { SHOWN };
-    // The line about the next failure says what the missing fencing means.
-    let problems = overview.problems.iter().filter(|problem| problem.code != Code::FencingOff);
+    let whole = query.as_deref() == Some("all");
+    let most = if whole { (usize::MAX, usize::MAX) } else { SHOWN };
     let content = html! {
         section.verdict.(class(overview.health)) {
             span.sign aria-hidden="true" {}
@@ -35,9 +36,15 @@ pub(super) async fn page(visitor: Visitor, RawQuery(query): RawQuery) -> View {
                 }
             }
         }
-        (parts::problems(&visitor, problems))
+        (problems(&visitor, whole))
         section { h2 { "Members" } ul.members { @for one in &overview.nodes { (member(&visitor, one)) } } }
-        section { h2 { "Services" } (services(&visitor, most.0)) }
+        section {
+            div.line {
+                h2 { "Services" }
+                @if visitor.caller.role == Role::Admin { a.button href="/new" { "New service" } }
+            }
+            (services(&visitor, most.0))
+        }
         @if !overview.volumes.is_empty() { section { h2 { "Volumes" } (volumes(&visitor, most.1)) } }
         @if !incidents.is_empty() {
             section { h2 { "Last incidents" } div.card { (parts::incidents(&visitor, &incidents[..incidents.len().min(3)])) } }
@@ -46,11 +53,37 @@ pub(super) async fn page(visitor: Visitor, RawQuery(query): RawQuery) -> View {
     Ok(visitor.live(Tab::Overview, &overview.verdict, &content))
 }
 
+/// Returns the problems. Unless all are wanted, a service has one of each kind, so that an outage
+/// does not push the members and the services off the screen.
+fn problems(visitor: &Visitor, whole: bool) -> Markup {
+    let overview = visitor.overview();
+    // The line about the next failure says what the missing fencing means.
+    let all = Vec::from_iter(overview.problems.iter().filter(|p| p.code != Code::FencingOff));
+    let mut seen = Vec::new();
+    let is_new = |problem: &&Problem| {
+        let Subject::Resource(id) = &problem.subject else { return true };
+        let Ok(service) = overview.service(id) else { return true };
+        let known = seen.contains(&(problem.code, &service.id));
+        seen.extend((!known).then_some((problem.code, &service.id)));
+        !known
+    };
+    let shown: Vec<&Problem> = if whole {
+        all.clone()
+    } else {
+        all.iter().copied().filter(is_new).take(PROBLEMS).collect()
+    };
+    html! {
+        @if !all.is_empty() {
+            section { (parts::problems(visitor, shown.iter().copied())) (more(shown.len(), all.len(), "problems")) }
+        }
+    }
+}
+
 /// Returns what can be done with a member.
 pub(super) fn member_action(visitor: &Visitor, member: &Member) -> Markup {
     let node = member.name.clone();
     match member.state {
-        _ if member.kind == "witness" => html! {},
+        _ if member.kind == "witness" || !visitor.overview().quorate => html! {},
         _ if visitor.snapshot.status.state.in_standby(&node) => {
             offer(visitor, "Bring back", &Action::Online { node })
         }
@@ -78,8 +111,8 @@ fn member(visitor: &Visitor, member: &Member) -> Markup {
     }
 }
 
-fn more(shown: usize, all: usize) -> Markup {
-    html! { @if all > shown { p.more { a href="/?all" { "Show all " (all) } } } }
+fn more(shown: usize, all: usize, what: &str) -> Markup {
+    html! { @if all > shown { p.more { a href="/?all" { "Show all " (all) " " (what) } } } }
 }
 
 fn services(visitor: &Visitor, most: usize) -> Markup {
@@ -91,15 +124,14 @@ fn services(visitor: &Visitor, most: usize) -> Markup {
     let grid = nodes.len() <= COLUMNS_MAX;
     html! {
         @if all.is_empty() {
-            div.card.empty {
-                p { "This cluster runs no service yet." }
-                @if visitor.caller.role == Role::Admin { a.button.primary href="/new" { "Create a service" } }
-            }
+            div.card.empty { p { "This cluster runs no service yet." } }
         } @else {
-            div.card.table { table.grid {
+            div.card.table { table.grid.many[grid && nodes.len() > 2] {
                 thead { tr {
                     th scope="col" { "Service" }
-                    @if grid { @for node in &nodes { th scope="col" { (node.name) } } } @else { th scope="col" { "Runs on" } }
+                    @if grid { @for node in &nodes {
+                        th scope="col" { (node.name) @if node.health != Health::Good { " · " (node.state) } }
+                    } } @else { th scope="col" { "Runs on" } }
                 } }
                 tbody { @for service in all.iter().take(most) { tr {
                     th scope="row" {
@@ -114,7 +146,7 @@ fn services(visitor: &Visitor, most: usize) -> Markup {
                     }
                 } } }
             } }
-            (more(most, all.len()))
+            (more(most, all.len(), "services"))
         }
     }
 }
@@ -150,6 +182,6 @@ fn volumes(visitor: &Visitor, most: usize) -> Markup {
             }
             @if let Some(samples) = known.history.get(&volume.name) { (Chart { samples, now_ms: visitor.now_ms() }.spark()) }
         } } } }
-        (more(most, all.len()))
+        (more(most, all.len(), "volumes"))
     }
 }

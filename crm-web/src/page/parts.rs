@@ -30,6 +30,28 @@ pub(super) fn pill(health: Health, text: &str) -> Markup {
     html! { span.pill.(class(health)) { (text) } }
 }
 
+/// Returns a message of the command line, with its quoted names and commands set as code.
+pub(super) fn prose(text: &str) -> Markup {
+    html! {
+        @if text.matches('`').count().is_multiple_of(2) {
+            @for (index, part) in text.split('`').enumerate() {
+                @if index.is_multiple_of(2) { (part) } @else { code { (part) } }
+            }
+        } @else { (text) }
+    }
+}
+
+/// Returns a remedy. Many end in a command without quotes, which a remark may follow.
+pub(super) fn remedy(text: &str) -> Markup {
+    let start =
+        if text.starts_with("crm ") { Some(0) } else { text.find(": crm ").map(|at| at + 2) };
+    let Some(start) = start.filter(|_| !text.contains('`')) else { return prose(text) };
+    let (before, rest) = text.split_at(start);
+    let end = [" (", ", ", "; "].iter().filter_map(|mark| rest.find(mark)).min();
+    let (command, after) = rest.split_at(end.unwrap_or(rest.len()));
+    html! { (before) code { (command) } (after) }
+}
+
 /// Formats a size: `1.5 MiB`.
 pub(super) fn bytes(count: u64) -> String {
     let unit = (count.checked_ilog2().unwrap_or(0) / 10).min(5);
@@ -118,7 +140,7 @@ fn repair(visitor: &Visitor, problem: &Problem) -> Markup {
 
 /// Returns a list of problems; nothing if there is none.
 pub(super) fn problems<'a>(visitor: &Visitor, all: impl Iterator<Item = &'a Problem>) -> Markup {
-    const SHOWN: usize = 12;
+    const SHOWN: usize = 100;
     let all: Vec<&Problem> = all.collect();
     html! {
         @if !all.is_empty() {
@@ -126,9 +148,9 @@ pub(super) fn problems<'a>(visitor: &Visitor, all: impl Iterator<Item = &'a Prob
                 @for problem in all.iter().take(SHOWN) {
                     li.(class(problem.severity.into())) {
                         div {
-                            strong { (problem.text) }
+                            strong { (prose(&problem.text)) }
                             @if let Some(since) = problem.since_ms { span.muted { " · since " (visitor.time(since)) } }
-                            @if !problem.remedy.is_empty() { p.remedy { (problem.remedy) } }
+                            @if !problem.remedy.is_empty() { p.remedy { (remedy(&problem.remedy)) } }
                         }
                         (repair(visitor, problem))
                     }
@@ -147,7 +169,7 @@ pub(super) fn incidents(visitor: &Visitor, all: &[Incident]) -> Markup {
                 @let which = incident.number.map_or_else(|| "last".to_owned(), |number| number.to_string());
                 li {
                     time { (visitor.time(incident.began_ms)) }
-                    span { a href={ "/incidents/" (which) } { (title(incident)) } " " (headline(incident, visitor.now_ms())) }
+                    span { a href={ "/incidents/" (which) } { (title(incident)) } ": " (headline(incident, visitor.now_ms())) }
                 }
             }
         }
@@ -156,6 +178,18 @@ pub(super) fn incidents(visitor: &Visitor, all: &[Incident]) -> Markup {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn commands_in_a_remedy_are_code_and_markup_in_it_is_text() {
+        for (text, shown) in [
+            ("crm node online a (soon)", "<code>crm node online a</code> (soon)"),
+            ("on a: crm confirm", "on a: <code>crm confirm</code>"),
+            ("remove `<b>` from <i>", "remove <code>&lt;b&gt;</code> from &lt;i&gt;"),
+            ("one ` alone", "one ` alone"),
+        ] {
+            assert_eq!(super::remedy(text).into_string(), shown);
+        }
+    }
+
     #[test]
     fn sizes_have_at_most_three_digits_and_a_half() {
         let shown = [0, 1_023, 1_536, 200 << 30, u64::MAX].map(super::bytes);
