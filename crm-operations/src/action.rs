@@ -49,7 +49,7 @@ pub enum Action {
 pub enum Recipe {
     /// An NFS share.
     Nfs,
-    /// A PostgreSQL server.
+    /// A `PostgreSQL` server.
     Postgres,
     /// An iSCSI disk.
     Iscsi,

@@ -159,6 +159,9 @@ impl Cluster {
         self.silent = Some((node, self.now_ms));
         self.now_ms += 1_000;
         self.state.status.nodes.insert(node.to_owned(), NodeStatus::default());
+        for record in self.state.volumes.values_mut() {
+            record.in_sync.retain(|other| other != node);
+        }
     }
 
     /// Carries out the first action of the plan. Returns whether there was one.

@@ -1,11 +1,12 @@
 //! Writes the messages of alerts.
 
+use super::conditions::is_absence;
 use crate::incident::text;
 use crate::printable;
-use crate::problem::{Problem, Severity};
+use crate::problem::{Code, Problem, Severity};
 use crate::time::measured;
 use crm_core::alarm::{Alarm, Message, Tone};
-use crm_core::incident::Incident;
+use crm_core::incident::{Incident, Interruption};
 use crm_core::report::StatusReply;
 use std::collections::BTreeSet;
 
@@ -83,7 +84,17 @@ pub(super) fn of_problems(
     let mut lines = listed(problems);
     lines.extend(incident.into_iter().flat_map(|incident| summary(incident, reply.now_ms)));
     let first = problems.first().map(|problem| problem.text.as_str()).unwrap_or_default();
-    let message = message(reply, worst(problems), &title(first, problems.len()), lines);
+    // A lost node is not the news if a service has moved because of it.
+    let absence = |problem: &&Problem| problem.code == Code::NoQuorum || is_absence(problem.code);
+    let moved = |incident: &&Incident| {
+        let down = incident.outages.iter().any(|outage| outage.how == Interruption::Down);
+        down && incident.ended_ms.is_some() && problems.iter().all(absence)
+    };
+    let title = incident.filter(moved).map_or_else(
+        || title(first, problems.len()),
+        |incident| text::headline(incident, reply.now_ms),
+    );
+    let message = message(reply, worst(problems), &title, lines);
     coded(message, problems, incident)
 }
 

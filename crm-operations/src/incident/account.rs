@@ -1,6 +1,5 @@
 //! Collects what happens during one incident.
 
-use super::Known;
 use super::faults::{Fault, Kind, QUORUM, primary};
 use crate::problem::few;
 use crate::problem::serving::Serving;
@@ -23,6 +22,15 @@ const KEPT: usize = 2_000;
 /// An incident describes this many volumes.
 const VOLUMES_TOLD: usize = 6;
 
+/// What is remembered of a service.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Known {
+    /// As it was when it last served.
+    pub(super) last: Serving,
+    /// When it was first seen down since then.
+    pub(super) down_ms: Option<u64>,
+}
+
 /// An incident that has not ended.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Account {
@@ -34,6 +42,8 @@ pub(super) struct Account {
     data: Vec<String>,
     /// The leader when a service last came back.
     leader: Option<String>,
+    /// The version of the configuration at the last fault.
+    version: u64,
     pub(super) partial: bool,
     /// When it was last known not to be over. That is not worth a write to the disk.
     #[serde(skip)]
@@ -41,10 +51,15 @@ pub(super) struct Account {
 }
 
 impl Account {
-    pub(super) fn add(&mut self, faults: Vec<Fault>, now_ms: u64) {
+    pub(super) fn add(&mut self, faults: Vec<Fault>, reply: &StatusReply) {
         self.partial |= faults.iter().any(|f| f.kind == Kind::Blackout || f.topic == QUORUM);
         self.faults.extend(faults.into_iter().take(KEPT.saturating_sub(self.faults.len())));
-        self.news_ms = now_ms;
+        (self.news_ms, self.version) = (reply.now_ms, reply.state.version);
+    }
+
+    /// Returns whether somebody has changed the configuration since the last fault.
+    pub(super) const fn is_overtaken(&self, reply: &StatusReply) -> bool {
+        reply.state.version != self.version
     }
 
     fn began_ms(&self) -> u64 {
@@ -97,15 +112,20 @@ impl Account {
         &mut self,
         before: &BTreeMap<String, Known>,
         now: &BTreeMap<String, Serving>,
-        now_ms: u64,
+        reply: &StatusReply,
     ) {
+        let now_ms = reply.now_ms;
         let lasting = self.outages.iter().filter(|o| o.until_ms.is_none() && !is_stall(o));
         let lasting: BTreeSet<String> = lasting.map(|outage| outage.name.clone()).collect();
         for (id, known) in before.iter().filter(|(id, _)| !lasting.contains(*id)) {
             let Some(service) = now.get(id) else { continue };
             // A restart may fit between two looks.
             let restarted = service.started_ms > known.last.started_ms.max(self.began_ms());
-            if (restarted || !service.up) && self.outages.len() < KEPT {
+            // A drain or a change that follows a fault at once is not its effect.
+            let drained = known.last.nodes.iter().any(|node| reply.state.in_standby(node));
+            let asked = (drained || self.is_overtaken(reply))
+                && !self.faults.iter().any(|fault| hits(fault, known));
+            if (restarted || !service.up) && !asked && self.outages.len() < KEPT {
                 let from_ms = self.down_since(id, known, service).unwrap_or(now_ms);
                 let (name, before) = (id.clone(), known.last.nodes.clone());
                 let (how, until_ms, after) = (Interruption::Down, None, Vec::new());
@@ -133,12 +153,8 @@ impl Account {
     fn down_since(&self, id: &str, known: &Known, now: &Serving) -> Option<u64> {
         let earlier = self.outages.iter().rfind(|outage| outage.name == id && !is_stall(outage));
         let floor = earlier.and_then(|outage| outage.until_ms).unwrap_or(0);
-        let hits = |fault: &&Fault| match (fault.kind, &fault.node) {
-            (Kind::Blackout, _) => true,
-            (Kind::Silence | Kind::Break, Some(node)) => known.last.nodes.contains(node),
-            _ => false,
-        };
-        let faults = self.faults.iter().filter(hits).map(|fault| fault.time_ms);
+        let faults =
+            self.faults.iter().filter(|fault| hits(fault, known)).map(|fault| fault.time_ms);
         let stops = now.stops_ms.iter().copied().filter(|ms| *ms >= self.began_ms());
         let all = faults.chain(stops).chain(known.down_ms);
         all.filter(|ms| *ms >= floor.max(known.last.started_ms)).min()
@@ -177,7 +193,7 @@ impl Account {
     }
 
     pub(super) fn note_data(&mut self, reply: &StatusReply) {
-        let volumes = reply.state.cib.volumes.iter().filter(|_| reply.may_run());
+        let volumes = reply.state.cib.volumes.iter();
         let mut lines: Vec<(bool, String)> = volumes.map(|v| data(reply, v)).collect();
         lines.sort_by_key(|(well, _)| *well);
         let more = lines.len().saturating_sub(VOLUMES_TOLD);
@@ -209,6 +225,15 @@ impl Account {
     /// Returns the record.
     pub(super) fn incident(&self, me: &str, ended_ms: Option<u64>) -> Incident {
         let (first, cause) = self.cause(me).unzip();
+        // Damage to a volume outlasts the incident, so the first line has it.
+        let harms = |f: &&Fault| f.kind == Kind::Damage && f.topic.starts_with("volume");
+        let harm = self
+            .faults
+            .iter()
+            .find(harms)
+            .filter(|harm| first.is_some_and(|f| f.topic != harm.topic));
+        let cause = cause.unwrap_or_default()
+            + &harm.map(|f| format!("; then {}", f.text)).unwrap_or_default();
         let mut outages = self.outages.clone();
         outages.sort_by_key(|o| std::cmp::Reverse((o.until_ms.is_none(), o.lasted_ms(0))));
         let services = outages.iter().filter(|outage| !is_stall(outage));
@@ -223,7 +248,7 @@ impl Account {
             number: None,
             began_ms: self.began_ms(),
             ended_ms,
-            cause: cause.unwrap_or_default(),
+            cause,
             topics: firsts(topics),
             evidence: firsts(self.faults.iter().filter_map(|fault| fault.evidence.clone())),
             decisions: firsts(self.decisions.iter().cloned().chain(placed)),
@@ -233,6 +258,15 @@ impl Account {
             seen_by: me.to_owned(),
             partial: self.partial,
         }
+    }
+}
+
+/// Returns whether a fault has happened where a service ran.
+fn hits(fault: &Fault, known: &Known) -> bool {
+    match (fault.kind, &fault.node) {
+        (Kind::Blackout, _) => true,
+        (Kind::Silence | Kind::Break, Some(node)) => known.last.nodes.contains(node),
+        _ => false,
     }
 }
 
@@ -261,6 +295,15 @@ fn abridged(all: BTreeSet<Moment>) -> Vec<Moment> {
 /// Returns whether all is well with a volume, and what has become of its data.
 fn data(reply: &StatusReply, volume: &Volume) -> (bool, String) {
     let name = &volume.name;
+    if !reply.may_run() {
+        return (
+            false,
+            format!(
+                "{name}: without a quorum, {} cannot tell what the other replicas have",
+                reply.me
+            ),
+        );
+    }
     if let Some(trouble) = volume_troubles::all(reply, volume).into_iter().next() {
         return (false, format!("{name}: {}", trouble.what));
     }

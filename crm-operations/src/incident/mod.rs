@@ -13,7 +13,7 @@ use crate::problem::serving::{self, Serving};
 use crate::problem::{Code, Problem, Subject};
 use crate::status::picture::Picture;
 use crate::timeline;
-use account::Account;
+use account::{Account, Known};
 use crm_core::incident::{Incident, Moment};
 use crm_core::report::{Change, ChangeKind, Mode, StatusReply};
 use faults::{Fault, Kind, Signs};
@@ -30,15 +30,6 @@ const NOTICED_MS: u64 = 15_000;
 const DEFERENCE_MS: u64 = 5_000;
 /// How many incidents wait for the log at most.
 const UNFILED_MAX: usize = 16;
-
-/// What is remembered of a service.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Known {
-    /// As it was when it last served.
-    last: Serving,
-    /// When it was first seen down since then.
-    down_ms: Option<u64>,
-}
 
 /// What has to outlast a restart of the daemon.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -117,12 +108,12 @@ impl Recorder {
         }
         let (faults, services) = (self.faults(picture, problems), serving::all(picture, problems));
         if !faults.is_empty() {
-            self.memory.open.get_or_insert_default().add(faults, reply.now_ms);
+            self.memory.open.get_or_insert_default().add(faults, reply);
         }
         if let Some(account) = &mut self.memory.open {
             let mirrors = self.signs.as_ref().map(|signs| &signs.mirrors);
             account.note_steps(reply, &self.lately);
-            account.note_services(&self.memory.services, &services, reply.now_ms);
+            account.note_services(&self.memory.services, &services, reply);
             account.note_stalls(stalls(account, reply, problems, mirrors), reply.now_ms);
             account.note_dropped(&self.dropped);
         }
@@ -184,7 +175,8 @@ impl Recorder {
         let reply = picture.reply;
         let Some(account) = &mut self.memory.open else { return };
         account.note_data(reply);
-        let settled = (reply.may_run() || reply.mode == Mode::Alone) && !reply.busy;
+        let recovers = reply.busy && !account.is_overtaken(reply);
+        let settled = (reply.may_run() || reply.mode == Mode::Alone) && !recovers;
         if !settled || !account.is_over() || !reply.plan.fences.is_empty() {
             account.news_ms = reply.now_ms;
         }

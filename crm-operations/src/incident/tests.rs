@@ -28,12 +28,18 @@ fn watched() -> (Cluster, Recorder) {
     (cluster, recorder)
 }
 
+fn drain(cluster: &mut Cluster, node: &str) {
+    let (name, value) = ("standby".to_owned(), Some("on".to_owned()));
+    cluster
+        .write(ASKER.edit(vec![Edit::NodeAttr { node: node.to_owned(), name, value }]), true)
+        .unwrap();
+}
+
 #[test]
 fn a_drain_is_no_incident() {
     let (mut cluster, mut recorder) = watched();
     let node = cluster.place("db-server").unwrap();
-    let (name, value) = ("standby".to_owned(), Some("on".to_owned()));
-    cluster.write(ASKER.edit(vec![Edit::NodeAttr { node: node.to_owned(), name, value }]), true).unwrap();
+    drain(&mut cluster, node);
     assert_eq!(play(&mut cluster, &mut recorder, 60), []);
     assert_eq!(cluster.place("db-server"), NODES.into_iter().find(|other| *other != node));
 }
@@ -45,11 +51,17 @@ fn a_service_is_down_from_the_last_heartbeat_of_its_node_to_its_start() {
     cluster.cut(node);
     let [incident] = play(&mut cluster, &mut recorder, 60).try_into().unwrap();
     let story = text::story(&incident, cluster.now_ms, &TimeZone::UTC);
-    assert!(story.lines().next().unwrap().contains(&format!("{node} stopped answering")), "{story}");
+    assert!(
+        story.lines().next().unwrap().contains(&format!("{node} stopped answering")),
+        "{story}"
+    );
     let web = incident.outages.iter().find(|outage| outage.name == "web").unwrap();
     let start = &cluster.state.status.nodes[cluster.place("web").unwrap()].resources.get("web");
     let started_ms = start.unwrap().last.as_ref().unwrap().when_ms;
-    assert_eq!((web.how, web.from_ms, web.until_ms), (Interruption::Down, heard_ms, Some(started_ms)));
+    assert_eq!(
+        (web.how, web.from_ms, web.until_ms),
+        (Interruption::Down, heard_ms, Some(started_ms))
+    );
 }
 
 #[test]
@@ -59,8 +71,24 @@ fn an_open_incident_outlasts_a_restart_of_the_daemon() {
     cluster.cut(node);
     look(&cluster, &mut recorder);
     let stored = serde_json::to_string(recorder.memory()).unwrap();
-    let mut recorder = Recorder::resume(serde_json::from_str(&stored).unwrap(), Some(cluster.now_ms));
+    let mut recorder =
+        Recorder::resume(serde_json::from_str(&stored).unwrap(), Some(cluster.now_ms));
     let [incident] = play(&mut cluster, &mut recorder, 60).try_into().unwrap();
     assert_eq!((incident.began_ms, incident.partial), (heard_ms, true));
     assert!(incident.ended_ms.is_some(), "{incident:?}");
+}
+
+#[test]
+fn a_drain_right_after_a_fault_elsewhere_is_not_its_effect() {
+    let (mut cluster, mut recorder) = (Cluster::new(), Recorder::default());
+    play(&mut cluster, &mut recorder, 5);
+    let node = cluster.place("web").unwrap();
+    let other = NODES.into_iter().find(|other| *other != node).unwrap();
+    cluster.cut(other);
+    play(&mut cluster, &mut recorder, 2);
+    cluster.silent = None;
+    cluster.state.status.nodes.get_mut(other).unwrap().session = 2;
+    drain(&mut cluster, node);
+    let [incident] = play(&mut cluster, &mut recorder, 60).try_into().unwrap();
+    assert_eq!((cluster.place("web"), incident.outages), (Some(other), Vec::new()));
 }

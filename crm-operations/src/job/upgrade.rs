@@ -1,7 +1,7 @@
 //! `crm upgrade`: takes the members out of service one after the other, and has each run scripts.
 //!
 //! The leader asks the member for each script ([`chore`]), and asks again until it has ended. A
-//! member runs a script once in a boot, and not as a child of its daemon: the package restarts that.
+//! member runs a script once in a boot, and not as a child of crmd, which the package restarts.
 //! So a new leader, or a daemon that has restarted, finds the same run.
 //!
 //! Nothing is done to a member before the one before it serves again with all its copies.
@@ -135,7 +135,7 @@ pub fn chore(job: &Job) -> Option<Chore<'_>> {
 pub fn reported(job: &Job, report: &Report, now_ms: u64) -> Option<Advance> {
     let (upgrade, member, index, phase) = place(job)?;
     let to = |phase| Some(Advance::to(job, Step::Upgrade(index, phase), now_ms));
-    let failed = |what: String| Some(failure(job, format!("{member} {what}"), now_ms));
+    let failed = |what: String| Some(failure(job, &format!("{member} {what}"), now_ms));
     let lasted_ms = now_ms.saturating_sub(job.progress.since_ms);
     match (phase, report) {
         (Phase::Reboot(old), Report::Running(boot) | Report::Ended { boot, .. })
@@ -167,7 +167,7 @@ pub fn reported(job: &Job, report: &Report, now_ms: u64) -> Option<Advance> {
 }
 
 /// Ends a job. A node that was drained stays so, because its software may be broken.
-fn failure(job: &Job, why: String, now_ms: u64) -> Advance {
+fn failure(job: &Job, why: &str, now_ms: u64) -> Advance {
     let remedy = match place(job) {
         Some((_, member, _, phase))
             if !matches!(phase, Phase::Look | Phase::Check | Phase::Drain) =>
@@ -264,14 +264,14 @@ pub(super) fn next(at: At<'_>) -> Next {
         Phase::Drain => drained(at, member, index),
         Phase::Join if joined && armed => Some(to(Phase::Sync).with(standby(at, member, "off"))),
         Phase::Join if at.age_ms() > RESTART_MS + SETTLE_MS => {
-            Some(failure(at.job, format!("{member} has not joined the cluster again"), now_ms))
+            Some(failure(at.job, &format!("{member} has not joined the cluster again"), now_ms))
         }
         Phase::Sync => match hindrance(status) {
             None if at.seen.idle => {
                 Some(onward(at.job, index, now_ms).saying(format!("{member} is upgraded")))
             }
             Some(Hindrance::Stops(refusal)) if at.seen.idle && at.age_ms() > SETTLE_MS => {
-                Some(failure(at.job, refusal.why, now_ms))
+                Some(failure(at.job, &refusal.why, now_ms))
             }
             _ => at.cancelled().map(|trouble| at.end(End::Undone).because(trouble)),
         },
@@ -301,11 +301,11 @@ fn check(at: At<'_>, member: &str, index: usize) -> Option<Advance> {
                     few(&answer.stops),
                     reasons.join("; ")
                 );
-                return Some(failure(at.job, why, at.seen.now_ms));
+                return Some(failure(at.job, &why, at.seen.now_ms));
             }
         },
     };
-    (at.age_ms() > SETTLE_MS).then(|| failure(at.job, why, at.seen.now_ms))
+    (at.age_ms() > SETTLE_MS).then(|| failure(at.job, &why, at.seen.now_ms))
 }
 
 /// Goes on when nothing runs on a member any more, and its services run elsewhere.
@@ -321,6 +321,6 @@ fn drained(at: At<'_>, member: &str, index: usize) -> Option<Advance> {
         (false, Some(problem)) => format!("after the drain of {member}: {}", problem.text),
     };
     // Nothing has been installed, so the node can take its services back.
-    let failed = || failure(at.job, why, at.seen.now_ms).with(standby(at, member, "off"));
+    let failed = || failure(at.job, &why, at.seen.now_ms).with(standby(at, member, "off"));
     (at.age_ms() > LATE_MS).then(failed)
 }
