@@ -9,3 +9,4 @@ mod recipes;
 mod remote;
 mod services;
 mod shutdown;
+mod upgrade;

@@ -105,7 +105,11 @@ fn start() -> Result<()> {
 #[ignore = "cargo xtask machines"]
 fn everyday_work() -> Result<()> {
     let machines = share("everyday", &["gamma"])?;
-    let instead = [(" web delta", " nfs delta"), ("web set port 8080", "nfs-export set fsid 3")];
+    let instead = [
+        (" web delta", " nfs delta"),
+        ("web set port 8080", "nfs-export set fsid 3"),
+        ("--package /root/crm_0.2.0_amd64.deb", "--package /lab/crm.deb"),
+    ];
     for page in [
         "concepts/witness.md",
         "tasks/drain.md",
@@ -132,6 +136,27 @@ fn everyday_work() -> Result<()> {
     )?;
     let log = machines.run("alpha", "crm history log")?;
     ensure!(log.contains("decision: ") && !log.contains("WARN openraft"), "{log}");
+    whole(&machines, "delta")
+}
+
+#[test]
+#[ignore = "cargo xtask machines"]
+fn alerts_the_page_and_a_drill() -> Result<()> {
+    let machines = share("reporting", &[])?;
+    let smtp = r"printf '220 ready\r\n'; while read -r word _; do case $word in
+        DATA*) echo 354 go; sed -u '/^\.\r$/q' >>/lab/mail; echo 250 taken ;; QUIT*) echo 221 bye ;; *) echo 250 ok ;;
+        esac | sed -u 's/$/\r/'; done";
+    std::fs::write(machines.shared("smtp.sh"), smtp)?;
+    machines
+        .run("alpha", "systemd-run systemd-socket-activate -l 2525 -a --inetd bash /lab/smtp.sh")?;
+    machines.until("alpha", "ss -ltn | grep :2525")?;
+    let instead = [("smtp://mail.example.org", "smtp://alpha:2525")];
+    Reader::open(&machines, "tasks/alerts.md", &instead)?.finish()?;
+    machines.run("alpha", "grep TEST /lab/mail")?;
+    Reader::open(&machines, "tasks/web.md", &[])?.finish()?;
+    machines.run("alpha", "[ $(ps -o user= $(systemctl show -P MainPID crm-web)) = crm-web ]")?;
+    machines.run("delta", "curl -fsSk https://alpha:7640/login")?;
+    Reader::open(&machines, "tasks/incidents.md", &[])?.finish()?;
     whole(&machines, "delta")
 }
 
