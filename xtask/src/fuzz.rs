@@ -164,6 +164,10 @@ pub(crate) fn nightly() -> Result<(), String> {
     step("silent connections", exec::run(cargo(&flood).env("CRM_FLOOD_SECONDS", "60")));
     let jobs = ["test", "--locked", "--workspace", "--test", "jobs", "--", "--ignored"];
     step("jobs without their leader", exec::run(&mut cargo(&jobs)));
+    let api = ["test", "--locked", "--workspace", "--test", "web", "--", "--ignored"];
+    let generated =
+        crate::setup::schemathesis().and_then(|path| exec::run(cargo(&api).env("PATH", path)));
+    step("generated requests to the API", generated);
     step("the package on machines", crate::machines::run(&[]));
     let again = ["--rounds", "30", "manual::back_up_and_restore"].map(str::to_owned);
     step("30 restores in a row", crate::machines::run(&again));

@@ -46,7 +46,7 @@ pub(crate) fn check() -> Result<Ran, String> {
     let page = vec![root().join("crm-web/src/page/crm.js")];
     let rules = format!("--config={}", root().join("crm-web/eslint.json").display());
     let checks = [
-        ("eslint", vec!["--no-eslintrc", &rules], &page),
+        ("eslint", vec!["--no-eslintrc", "--format=unix", &rules], &page),
         ("shellcheck", vec!["--norc"], &scripts.shell),
         ("flake8", vec!["--isolated", "--max-line-length=100"], &scripts.python),
         ("mypy", vec!["--strict", &cache], &scripts.python),
@@ -56,7 +56,9 @@ pub(crate) fn check() -> Result<Ran, String> {
         // Debian's own version: another one in the path may have other rules.
         let program = Path::new("/usr/bin").join(name);
         if program.exists() {
-            exec::run(command(program).args(options).args(files))?;
+            // A Node.js that is not Debian's does not look for Debian's modules by itself.
+            let modules = "/usr/share/nodejs";
+            exec::run(command(program).args(options).args(files).env("NODE_PATH", modules))?;
         } else {
             say(&format!("SKIPPED: {name} is not installed"));
             ran = Ran::Skipped;

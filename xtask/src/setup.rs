@@ -26,6 +26,7 @@ const TESTS: &[&str] = &[
     "chromium",
     "chromium-driver",
     "crmsh",
+    "curl",
     "eslint",
     "fio",
     "flake8",
@@ -118,6 +119,16 @@ pub(crate) fn demo(words: &[String]) -> Result<(), String> {
         return Ok(());
     }
     provide("the demo", &[DEMO, if has("--debian-agents") { AGENTS } else { &[] }])
+}
+
+/// Installs schemathesis, which Debian lacks, in the target directory. Returns a `PATH` with it.
+pub(crate) fn schemathesis() -> Result<String, String> {
+    provide("the API's test", &[&["python3-venv"]])?;
+    let home = exec::target_dir().join("schemathesis");
+    exec::run(command("/usr/bin/python3").args(["-m", "venv"]).arg(&home))?;
+    exec::run(command(home.join("bin/pip")).args(["install", "--quiet", "schemathesis==4.32.5"]))?;
+    let path = std::env::var("PATH").map_err(|error| format!("PATH: {error}"))?;
+    Ok(format!("{path}:{}/bin", home.display()))
 }
 
 /// Provides what the failover benchmark needs.

@@ -88,19 +88,26 @@ function follow(main, banner) {
     isCurrent();
   }
 
-  async function refresh() {
+  async function catchUp() {
+    while (wanted) {
+      wanted = false;
+      await load().catch(() => {
+        trouble = "this node does not answer";
+      });
+      await new Promise((resolve) => setTimeout(resolve, PACE_MS));
+    }
+    loading = false;
+  }
+
+  function refresh() {
     if (!live) {
       isCurrent();
       return;
     }
     wanted = true;
-    while (wanted && !loading) {
-      [wanted, loading] = [false, true];
-      await load().catch(() => {
-        trouble = "this node does not answer";
-      });
-      await new Promise((resolve) => setTimeout(resolve, PACE_MS));
-      loading = false;
+    if (!loading) {
+      loading = true;
+      catchUp();
     }
   }
 
@@ -120,13 +127,13 @@ function follow(main, banner) {
   }
 
   // A stream that was refused stays closed, and one to a dead machine stays open.
-  async function revive() {
+  function revive() {
     if (document.hidden || Date.now() - currentAt <= SILENCE_MS) {
       return;
     }
     listen();
     if (live) {
-      await refresh();
+      refresh();
     }
   }
 

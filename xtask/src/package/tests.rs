@@ -56,7 +56,10 @@ fn the_package_has_these_files_with_these_modes() {
         "-rw-r--r-- root/root ./usr/share/man/man1/crm.1.gz".to_owned(),
         "-rw-r--r-- root/root ./usr/share/zsh/vendor-completions/_crm".to_owned(),
     ];
-    let manual = |row: &String| [".md", "/docs/page.png"].iter().any(|end| row.ends_with(end)) || row.contains("/config/examples/");
+    let manual = |row: &String| {
+        [".md", "/docs/page.png"].iter().any(|end| row.ends_with(end))
+            || row.contains("/config/examples/")
+    };
     let (pages, rows): (Vec<_>, Vec<_>) = rows.into_iter().partition(manual);
     for page in
         ["README.md", "docs/start.md", "config/examples/base.crm", "docs/tasks/coming-from-drbd.md"]
@@ -113,7 +116,7 @@ fn the_description_names_version_architecture_and_libraries() {
     assert_eq!(field("Package"), "crm");
     assert_eq!(field("Version"), format!("{RELEASE}+20010909014640.7.g1a2b3c4"));
     assert_eq!(field("Architecture"), "amd64");
-    assert_eq!(field("Depends"), "libc6 (>= 2.34), libgcc-s1, kmod, mount");
+    assert_eq!(field("Depends"), "libc6 (>= 2.34), libgcc-s1, kmod, mount, passwd");
     assert!(field("Installed-Size").parse::<u32>().unwrap() > 0);
     assert_eq!(package.file_name().unwrap().to_str().unwrap(), format!("crm_{RELEASE}_amd64.deb"));
 }
