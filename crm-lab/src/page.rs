@@ -93,7 +93,8 @@ pub fn forward(lab: &Lab, node: &str, port: u16) -> Result<SocketAddr> {
 
 fn pass(mut from: TcpStream, mut to: &TcpStream) -> io::Result<()> {
     let copied = to.set_nodelay(true).and_then(|()| io::copy(&mut from, &mut to));
-    copied.and(to.shutdown(Shutdown::Write))
+    let closed = to.shutdown(Shutdown::Write);
+    copied.and(closed)
 }
 
 /// Serves the page of a node as long as this process runs. Returns a link that logs in.

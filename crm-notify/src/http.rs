@@ -38,7 +38,7 @@ fn begin(method: Method, to: &Destination) -> anyhow::Result<Builder> {
             .header(header::AUTHORIZATION, format!("Basic {}", BASE64_STANDARD.encode(login)));
     }
     url.set_username("")
-        .and(url.set_password(None))
+        .and_then(|()| url.set_password(None))
         .map_err(|()| anyhow!("the URL has no host"))?;
     Ok(request.uri(url.as_str()))
 }

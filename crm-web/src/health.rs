@@ -15,7 +15,8 @@ type Answer = (StatusCode, String);
 
 pub(crate) fn routes() -> Router<Shared> {
     // The default check of HAProxy is OPTIONS.
-    let (runs, promoted) = (|app, id| resource(app, id, false), |app, id| resource(app, id, true));
+    let (runs, promoted) =
+        (async |app, id| resource(app, id, false), async |app, id| resource(app, id, true));
     Router::new()
         .route("/metrics", get(scrape))
         .route("/health", get(cluster).options(cluster))
@@ -46,7 +47,7 @@ async fn cluster(State(app): State<Shared>) -> Answer {
     }
 }
 
-async fn resource(State(app): State<Shared>, Path(id): Path<String>, promoted: bool) -> Answer {
+fn resource(State(app): State<Shared>, Path(id): Path<String>, promoted: bool) -> Answer {
     let snapshot = match app.feed.patient() {
         Ok(snapshot) => snapshot,
         Err(problem) => return answer(false, &problem.refusal.why),

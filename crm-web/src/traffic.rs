@@ -159,7 +159,7 @@ impl Traffic {
             let idle = Duration::from_millis(if nodes.is_empty() { 1_000 } else { SAMPLE_MS });
             let answers = join_all(nodes.into_iter().map(volumes_of)).await;
             self.known.send_modify(|known| {
-                known.note(crm_host::wall_ms(), answers.into_iter().flatten().collect())
+                known.note(crm_host::wall_ms(), answers.into_iter().flatten().collect());
             });
             tokio::time::sleep(QUICK).await;
             tokio::select! {

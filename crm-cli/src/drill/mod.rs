@@ -60,7 +60,9 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &DrillArgs) -> Result<(), Fail> {
     let (gap, error) = watched.map_err(|_| anyhow::anyhow!("the client has crashed"))?;
     let acknowledged = counter.acknowledged.into_inner();
     if acknowledged < STEADY {
-        if acknowledged > 0 && let Err(why) = probe.finish(acknowledged) {
+        if acknowledged > 0
+            && let Err(why) = probe.finish(acknowledged)
+        {
             shell.ui.say(&format!("the records of the client are left: {why}"));
         }
         let why = format!("nothing was tested, because the client gets no answer: {error}");

@@ -75,7 +75,7 @@ fn gaps(shell: &mut Shell<'_>, status: &StatusReply) -> Result<Vec<Gap>, Fail> {
         let (parts, (incident, last_ms)) =
             (safety.downtime(node), last_real(&incidents, node).unzip());
         let (expected_ms, incident) =
-            (parts.total_ms().or(last_ms.and(Some(0)))?, incident.and_then(|i| i.number));
+            (parts.total_ms().or_else(|| last_ms.map(|_| 0))?, incident.and_then(|i| i.number));
         Some(Gap { node: node.to_owned(), expected_ms, parts, last_ms, incident })
     };
     Ok(safety.members().into_iter().filter_map(gap).collect())

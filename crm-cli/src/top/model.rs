@@ -154,10 +154,10 @@ impl Screen {
                     return Some(Wish::Run { title: action.title(), words: action.words().ok()? });
                 }
                 (KeyCode::Down | KeyCode::Char('j'), _) => {
-                    popup.scroll = popup.scroll.saturating_add(1)
+                    popup.scroll = popup.scroll.saturating_add(1);
                 }
                 (KeyCode::Up | KeyCode::Char('k'), _) => {
-                    popup.scroll = popup.scroll.saturating_sub(1)
+                    popup.scroll = popup.scroll.saturating_sub(1);
                 }
                 _ => return None,
             }
@@ -177,7 +177,7 @@ impl Screen {
             (KeyCode::Enter, Some(Item::Service(id))) => return run(&["why", &id]),
             (KeyCode::Enter, Some(Item::Node(name))) => return run(&["safe", &name]),
             (KeyCode::Enter, Some(Item::Volume(name))) => return run(&["volume", "status", &name]),
-            (KeyCode::Char(key), Some(item)) => self.offer(action(key, item)?),
+            (KeyCode::Char(key), Some(item)) => self.offer(&action(key, item)?),
             _ => {}
         }
         None
@@ -187,7 +187,7 @@ impl Screen {
         self.selected = self.rows.get(index).map(|row| row.item.clone()).or_else(|| self.item());
     }
 
-    fn offer(&mut self, action: Action) {
+    fn offer(&mut self, action: &Action) {
         let preview = action.preview(&self.status).map_err(|refusal| Fail::from(refusal).words());
         let possible = preview.is_ok();
         self.show(action.title(), &preview.map_or_else(|why| why, words));

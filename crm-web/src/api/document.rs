@@ -1,4 +1,4 @@
-//! Writes the OpenAPI document from the table of routes.
+//! Writes the `OpenAPI` document from the table of routes.
 
 use super::reads::Read;
 use super::{BASE, Kind, ROUTES};

@@ -1,4 +1,4 @@
-//! The HTTP API. One table makes its routes and its OpenAPI document.
+//! The HTTP API. One table makes its routes and its `OpenAPI` document.
 
 mod document;
 mod reads;

@@ -57,7 +57,7 @@ pub(super) fn bytes(count: u64) -> String {
     let unit = (count.checked_ilog2().unwrap_or(0) / 10).min(5);
     let tenths = (u128::from(count) * 10) >> (10 * unit);
     let name = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"][unit as usize];
-    if tenths >= 1_000 || tenths % 10 == 0 {
+    if tenths >= 1_000 || tenths.is_multiple_of(10) {
         return format!("{} {name}", tenths / 10);
     }
     format!("{}.{} {name}", tenths / 10, tenths % 10)

@@ -230,7 +230,7 @@ async fn record(client: &Client, command: Command) -> bool {
     true
 }
 
-/// Keeps the time of a file up to date. It is not flushed, so a power cut may take it back a little.
+/// Keeps the time of a file up to date. It is not flushed, so a power cut may set it back.
 async fn keep_stamp(path: PathBuf) {
     loop {
         let path = path.clone();

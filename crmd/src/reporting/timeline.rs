@@ -299,7 +299,8 @@ mod tests {
         }
         let timeline = opened(dir.path()).await;
         let all = read(&timeline, Cursor::After(0)).await;
-        assert!((500..EVENTS_MAX).contains(&all.len()) && all.iter().all(|(id, ms)| id == ms));
+        assert!((2_001..4_500).contains(&all[0].0), "{:?}", all[0]);
+        assert!(all.iter().zip(all[0].0..).all(|(event, id)| *event == (id, id)));
         assert_eq!(read(&timeline, Cursor::After(4_998)).await, [(4_999, 4_999), (5_000, 5_000)]);
         assert_eq!(read(&timeline, Cursor::Last(400)).await.first(), Some(&(4_601, 4_601)));
     }
