@@ -5,6 +5,8 @@ use serde::{Deserialize, Serialize};
 
 /// The clocks of two nodes, and the moments at which they notice a failure, may differ this much.
 const SLACK_MS: u64 = 1_500;
+/// A member notices within this time that the others have lost it.
+const CUT_OFF_MS: u64 = 10_000;
 /// How many steps an incident keeps, and how many outages.
 pub const LINES_MAX: usize = 40;
 
@@ -90,12 +92,24 @@ impl Incident {
         let reaches = |one: &Self, other: &Self| {
             one.ended_ms.is_none_or(|end| other.began_ms <= end.saturating_add(SLACK_MS))
         };
-        self.seen_by != other.seen_by && reaches(self, other) && reaches(other, self)
+        // A member that is cut off in one direction notices that after the others have recovered.
+        let lost = |one: &Self, other: &Self| {
+            let named = other.topics.contains(&format!("node:{}", one.seen_by));
+            named
+                && one.partial
+                && !other.partial
+                && one.began_ms.abs_diff(other.began_ms) <= CUT_OFF_MS
+        };
+        let together = reaches(self, other) && reaches(other, self);
+        self.seen_by != other.seen_by && (together || lost(self, other) || lost(other, self))
     }
 
     /// Adds another account. That of a member with a quorum wins, and the other becomes evidence.
     pub fn merge(&mut self, mut other: Self) {
-        if self.partial && !other.partial {
+        // When all nodes were down, the one that ran longest knows since when.
+        let blackout = |one: &Self| one.topics.first().is_some_and(|topic| topic == "cluster");
+        let later = blackout(self) && blackout(&other) && other.began_ms > self.began_ms;
+        if self.partial && (later || !other.partial) {
             other.number = self.number;
             std::mem::swap(self, &mut other);
         }

@@ -56,6 +56,11 @@ impl State {
                 }
             }
             AlertEntry::Tried { channel, id, failure } => {
+                // A leader that was paused reports on a message that its successor has delivered.
+                let next = alerts.ledger.next_for(&channel).map(|message| &message.id);
+                if failure.is_some() && id.is_some() && next != id.as_ref() {
+                    return Outcome::Stale;
+                }
                 if failure.is_none() && id.is_some() {
                     alerts.ledger.strike(&channel, id.as_deref());
                 }
@@ -171,6 +176,7 @@ mod tests {
         assert_eq!(state.apply(tell(0)), Outcome::Stale, "an old leader has decided the same");
         state.apply(tried("a", None));
         state.apply(tried("b", Some("refused")));
+        assert_eq!(state.apply(tried("a", Some("late"))), Outcome::Stale);
         let waiting = ["a", "b"].map(|name| state.alerts.ledger.next_for(name).is_some());
         assert_eq!(waiting, [false, true]);
         assert_eq!(state.alerts.channels["b"].failing.as_deref(), Some("refused"));

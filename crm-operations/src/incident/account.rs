@@ -76,6 +76,10 @@ impl Account {
         self.outages.iter().all(|outage| outage.until_ms.is_some())
     }
 
+    pub(super) fn is_stalled(&self) -> bool {
+        self.outages.iter().any(|outage| outage.until_ms.is_none() && is_stall(outage))
+    }
+
     /// Returns false if only the daemons have restarted.
     pub(super) fn matters(&self) -> bool {
         self.faults.iter().any(|fault| fault.kind != Kind::Blackout)
@@ -83,7 +87,7 @@ impl Account {
     }
 
     /// Returns when a member last fell silent.
-    pub(super) fn silent_since(&self, node: &str) -> Option<u64> {
+    fn silent_since(&self, node: &str) -> Option<u64> {
         let of_node = |f: &&Fault| f.kind == Kind::Silence && f.node.as_deref() == Some(node);
         self.faults.iter().rfind(of_node).map(|fault| fault.time_ms)
     }

@@ -18,10 +18,12 @@ use crm_core::incident::{Incident, Moment};
 use crm_core::report::{Change, ChangeKind, Mode, StatusReply};
 use faults::{Fault, Kind, Signs};
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// An incident ends after this time without news.
 const QUIET_MS: u64 = 2_000;
+/// An incident is set aside when the cluster has had nothing left to try for this long.
+const GIVEN_UP_MS: u64 = 4_000;
 /// A service that was down for this long before a fault is not its victim.
 const RECENT_MS: u64 = 120_000;
 /// A fault is noticed within this time, so its steps are no older than that.
@@ -37,6 +39,8 @@ const UNFILED_MAX: usize = 16;
 pub struct Memory {
     services: BTreeMap<String, Known>,
     open: Option<Account>,
+    /// The incidents that only wait for a repair of their services. New faults are not theirs.
+    aside: Vec<Account>,
     /// The incidents that have ended, and that the log does not have yet.
     unfiled: Vec<Incident>,
 }
@@ -77,6 +81,13 @@ impl Recorder {
     /// Returns the incidents that the log does not have yet. The last one may be open.
     #[must_use]
     pub fn unstored(&self, me: &str) -> Vec<Incident> {
+        let aside = self.memory.aside.iter().map(|account| account.incident(me, None));
+        aside.chain(self.recent(me)).collect()
+    }
+
+    /// The same without those that wait for a repair, whose end is not worth waiting for.
+    #[must_use]
+    pub fn recent(&self, me: &str) -> Vec<Incident> {
         let open = self.memory.open.iter().map(|account| account.incident(me, None));
         self.memory.unfiled.iter().cloned().chain(open).collect()
     }
@@ -111,12 +122,12 @@ impl Recorder {
             self.memory.open.get_or_insert_default().add(faults, reply);
         }
         if let Some(account) = &mut self.memory.open {
-            let mirrors = self.signs.as_ref().map(|signs| &signs.mirrors);
             account.note_steps(reply, &self.lately);
             account.note_services(&self.memory.services, &services, reply);
-            account.note_stalls(stalls(account, reply, problems, mirrors), reply.now_ms);
+            account.note_stalls(stalls(reply, problems), reply.now_ms);
             account.note_dropped(&self.dropped);
         }
+        self.follow_repairs(reply, &services);
         self.close(picture);
         self.remember(services, reply.now_ms);
     }
@@ -171,16 +182,37 @@ impl Recorder {
         vec![Fault { evidence: Some(evidence), ..fault }]
     }
 
+    fn follow_repairs(&mut self, reply: &StatusReply, services: &BTreeMap<String, Serving>) {
+        let Memory { aside, unfiled, .. } = &mut self.memory;
+        for account in &mut *aside {
+            account.note_services(&BTreeMap::new(), services, reply);
+        }
+        for mut account in aside.extract_if(.., |account| account.is_over()) {
+            account.note_data(reply);
+            unfiled.push(account.incident(&reply.me, Some(account.last_ms())));
+        }
+    }
+
     fn close(&mut self, picture: &Picture<'_>) {
         let reply = picture.reply;
         let Some(account) = &mut self.memory.open else { return };
         account.note_data(reply);
         let recovers = reply.busy && !account.is_overtaken(reply);
         let settled = (reply.may_run() || reply.mode == Mode::Alone) && !recovers;
-        if !settled || !account.is_over() || !reply.plan.fences.is_empty() {
+        if !settled || account.is_stalled() || !reply.plan.fences.is_empty() {
             account.news_ms = reply.now_ms;
         }
-        let quiet = |account: &mut Account| reply.now_ms.abs_diff(account.news_ms) >= QUIET_MS;
+        if !account.is_over() {
+            let room = self.memory.aside.len() < UNFILED_MAX;
+            if room && reply.now_ms.abs_diff(account.news_ms) >= GIVEN_UP_MS {
+                self.memory.services.retain(|_, known| known.down_ms.is_none());
+                self.memory.aside.extend(self.memory.open.take());
+            }
+            return;
+        }
+        let quiet = |account: &mut Account| {
+            reply.now_ms.abs_diff(account.news_ms.max(account.last_ms())) >= QUIET_MS
+        };
         let ended = self.memory.open.take_if(quiet).filter(Account::matters);
         let unfiled = &mut self.memory.unfiled;
         unfiled.extend(ended.map(|account| account.incident(&reply.me, Some(account.last_ms()))));
@@ -203,12 +235,7 @@ impl Recorder {
 }
 
 /// Returns the volumes whose writes wait or fail now, and since when.
-fn stalls(
-    account: &Account,
-    reply: &StatusReply,
-    problems: &[Problem],
-    mirrors: Option<&BTreeSet<(String, String)>>,
-) -> BTreeMap<String, u64> {
+fn stalls(reply: &StatusReply, problems: &[Problem]) -> BTreeMap<String, u64> {
     let mut out = BTreeMap::new();
     for problem in problems {
         if let (Code::VolumeSuspended | Code::VolumeFailing, Subject::Volume(name)) =
@@ -216,11 +243,6 @@ fn stalls(
         {
             out.insert(name.clone(), problem.since_ms.unwrap_or(reply.now_ms));
         }
-    }
-    // A primary waits for a silent replica until the log has it as out of sync.
-    for (volume, node) in mirrors.into_iter().flatten() {
-        let silent = reply.nodes.get(node).is_some_and(|line| !line.alive);
-        out.extend(account.silent_since(node).filter(|_| silent).map(|ms| (volume.clone(), ms)));
     }
     out
 }

@@ -4,8 +4,10 @@ use super::{Recorder, text};
 use crate::problem;
 use crate::status::picture::Picture;
 use crate::test_cluster::{ASKER, Cluster, NODES};
+use crm_core::cib::Cib;
 use crm_core::incident::{Incident, Interruption};
 use crm_core::store::Edit;
+use crm_core::text::{Session, read};
 use jiff::tz::TimeZone;
 
 fn look(cluster: &Cluster, recorder: &mut Recorder) {
@@ -91,4 +93,52 @@ fn a_drain_right_after_a_fault_elsewhere_is_not_its_effect() {
     drain(&mut cluster, node);
     let [incident] = play(&mut cluster, &mut recorder, 60).try_into().unwrap();
     assert_eq!((cluster.place("web"), incident.outages), (Some(other), Vec::new()));
+}
+
+#[test]
+fn of_two_accounts_of_a_blackout_the_later_beginning_counts() {
+    let (mut cluster, mut recorder) = watched();
+    cluster.cut("delta");
+    let [one] = play(&mut cluster, &mut recorder, 60).try_into().unwrap();
+    let from = |began_ms| Incident {
+        began_ms,
+        topics: vec!["cluster".to_owned()],
+        partial: true,
+        ..one.clone()
+    };
+    for (mut stored, other) in [(from(1), from(2)), (from(2), from(1))] {
+        stored.merge(other);
+        assert_eq!(stored.began_ms, 2);
+    }
+}
+
+#[test]
+fn a_service_that_stays_down_does_not_swallow_the_next_fault() {
+    let (mut cluster, mut recorder) = (Cluster::new(), Recorder::default());
+    let mut session = Session::new(Cib::clone(&cluster.state.cib), 0);
+    read("t", "location only web -inf: alpha\n", &mut session).unwrap();
+    cluster.commit(session.cib().clone(), true).unwrap();
+    play(&mut cluster, &mut recorder, 10);
+    cluster.cut("delta");
+    let [waiting] = play(&mut cluster, &mut recorder, 60).try_into().unwrap();
+    assert_eq!((waiting.ended_ms, recorder.recent("me")), (None, Vec::new()));
+    cluster.silent = None;
+    cluster.state.status.nodes.get_mut("delta").unwrap().session = 2;
+    let [ended] = play(&mut cluster, &mut recorder, 10).try_into().unwrap();
+    assert!(ended.ended_ms.is_some() && ended.outages[0].lasted_ms(0) > 7_000, "{ended:?}");
+}
+
+#[test]
+fn a_member_that_notices_late_that_it_was_lost_tells_the_same_incident() {
+    let (mut cluster, mut recorder) = watched();
+    cluster.cut("delta");
+    let [all] = play(&mut cluster, &mut recorder, 60).try_into().unwrap();
+    let own = |began_ms| Incident {
+        began_ms,
+        ended_ms: Some(began_ms + 20_000),
+        seen_by: "delta".to_owned(),
+        partial: true,
+        ..all.clone()
+    };
+    assert!(all.overlaps(&own(all.began_ms + 5_000)) && !all.overlaps(&own(all.began_ms + 60_000)));
 }

@@ -17,6 +17,7 @@ pub fn joined(mut stored: Vec<Incident>, own: Vec<Incident>) -> Vec<Incident> {
     };
     let new: Vec<Incident> = own.into_iter().filter(|new| !is_known(new)).collect();
     stored.extend(new);
+    stored.sort_by_key(|incident| incident.began_ms);
     stored
 }
 

@@ -257,6 +257,11 @@ impl<'a> Picture<'a> {
         if let Some(disarmed) = self.reply.state.disarmed_at(self.reply.now_ms) {
             out.push(disarmed_words(disarmed, zone));
         }
+        let channels = self.reply.state.alerts.channels.iter();
+        let failing = channels.filter(|(_, channel)| channel.failing.is_some());
+        out.extend(
+            failing.map(|(name, _)| format!("Alerts do not reach {name}: see `crm alert list`")),
+        );
         if let Some(waiting) = &self.reply.waiting {
             out.push(format!("WAITING: {waiting}"));
         }

@@ -164,6 +164,7 @@ impl Client {
         };
         let message = crm_operations::alarm::test_message(&status, by);
         if let Err(why) = deliver(name, medium, Some(&message)).await {
+            note(self, name, None, Some(why.clone())).await;
             let remedy =
                 format!("repair that, or replace the channel: crm alert add .. --name {name}");
             return refused(&format!("{name} was not reached from {}: {why}", status.me), &remedy);

@@ -178,10 +178,9 @@ impl Lookout {
     }
 
     fn publish(&self, status: &StatusReply) -> Vec<Incident> {
-        let unstored = self.incidents.unstored(&status.me);
-        self.shared.unstored.send_replace(unstored.clone());
+        self.shared.unstored.send_replace(self.incidents.unstored(&status.me));
         self.company.send_if_modified(|company| company.update(status));
-        unstored
+        self.incidents.recent(&status.me)
     }
 
     /// Adds changes to the timeline, and tells the programs of alerts.

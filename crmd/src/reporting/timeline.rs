@@ -17,6 +17,8 @@ use tokio::sync::{Mutex, watch};
 
 /// A file of this size in bytes becomes the older one, and replaces the one before it.
 const FILE_MAX: u64 = 16 << 20;
+/// A higher id comes from a damaged line.
+const ID_MAX: u64 = 1 << 53;
 /// This many events are also in memory, for the clients that follow the timeline.
 const TAIL: usize = 256;
 
@@ -243,7 +245,7 @@ impl Files {
             for line in BufReader::new(file).split(b'\n') {
                 let Ok(event) = serde_json::from_slice::<Event>(&line?) else { continue };
                 // The lines of an earlier version have no id.
-                id = event.id.max(id + 1);
+                id = if (id + 1..ID_MAX).contains(&event.id) { event.id } else { id + 1 };
                 if visit(Event { id, ..event }).is_break() {
                     return Ok(());
                 }
