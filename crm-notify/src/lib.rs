@@ -16,7 +16,22 @@ use std::process::ExitCode;
 #[must_use]
 pub fn main() -> ExitCode {
     let Err(error) = deliver() else { return ExitCode::SUCCESS };
-    ExitCode::from(if writeln!(std::io::stderr(), "{error:#}").is_ok() { 1 } else { 2 })
+    ExitCode::from(if writeln!(std::io::stderr(), "{}", explained(&format!("{error:#}"))).is_ok() {
+        1
+    } else {
+        2
+    })
+}
+
+/// Replaces what the libraries say about common mistakes.
+fn explained(error: &str) -> String {
+    [
+        ("received corrupt message of type InvalidContentType", "this port does not speak TLS"),
+        ("Resource temporarily unavailable (os error 11)", "the server does not answer in time"),
+        ("internal client error: ", ""),
+    ]
+    .into_iter()
+    .fold(error.to_owned(), |text, (theirs, ours)| text.replace(theirs, ours))
 }
 
 fn deliver() -> anyhow::Result<()> {
@@ -49,6 +64,10 @@ pub fn check(medium: Medium, to: &Destination) -> anyhow::Result<String> {
     }
     let url = http::address(&to.url)?;
     http::heartbeat(to)?;
+    anyhow::ensure!(
+        medium != Medium::Ntfy || url.path() != "/",
+        "the URL has no topic: write https://SERVER/TOPIC"
+    );
     // The path of a webhook or a topic is as good as a password.
     let port = url.port().map(|port| format!(":{port}")).unwrap_or_default();
     Ok(format!("{}://{}{port}/..", url.scheme(), url.host_str().unwrap_or_default()))

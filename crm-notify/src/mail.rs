@@ -1,7 +1,8 @@
 //! Mail through an SMTP server.
 
 use anyhow::{Context, bail, ensure};
-use crm_core::alarm::{Destination, Message};
+use crm_core::alarm::{Destination, Message, Tone};
+use lettre::address::Envelope;
 use lettre::message::Mailbox;
 use lettre::message::header::ContentType;
 use lettre::transport::smtp::authentication::Credentials;
@@ -91,14 +92,70 @@ pub(crate) fn send(to: &Destination, message: &Message) -> anyhow::Result<()> {
     if let Some((user, password)) = login {
         transport = transport.credentials(Credentials::new(user, password));
     }
-    // The error names its cause itself.
-    transport.build().send(&mail).map_err(|error| anyhow::anyhow!("{host}:{port}: {error}"))?;
+    // One envelope each, so that an address that no longer exists keeps no mail from the others.
+    let (transport, mut refusals) = (transport.build(), Vec::new());
+    for address in mail.envelope().to() {
+        let envelope = Envelope::new(mail.envelope().from().cloned(), vec![address.clone()])?;
+        match transport.send_raw(&envelope, &mail.formatted()) {
+            Ok(_) => {}
+            Err(error) if error.is_permanent() => refusals.push(format!("{address}: {error}")),
+            Err(error) => bail!("{host}:{port}: {error}"),
+        }
+    }
+    let enough = refusals.len() < to.to.len() && message.tone != Tone::Test;
+    ensure!(refusals.is_empty() || enough, "{host}:{port} refuses {}", refusals.join("; "));
     Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::io::{BufRead, BufReader, Write};
+    use std::net::TcpListener;
+
+    /// Takes two connections, refuses `gone@`, and returns how many mails it has taken.
+    fn server(listener: &TcpListener) -> usize {
+        let mut taken = 0;
+        for mut stream in listener.incoming().take(2).map(Result::unwrap) {
+            stream.write_all(b"220 ready\r\n").unwrap();
+            let mut in_data = false;
+            for line in BufReader::new(&stream).lines().map_while(Result::ok) {
+                let answer = match line.as_str() {
+                    "." => {
+                        (in_data, taken) = (false, taken + 1);
+                        "250 taken"
+                    }
+                    _ if in_data => continue,
+                    "DATA" => {
+                        in_data = true;
+                        "354 go on"
+                    }
+                    "QUIT" => break,
+                    line if line.contains("gone@") => "550 no such user",
+                    _ => "250 ok",
+                };
+                write!(&stream, "{answer}\r\n").unwrap();
+            }
+        }
+        taken
+    }
+
+    #[test]
+    fn a_refused_address_fails_a_test_and_keeps_no_alert_from_the_others() {
+        for tone in ["critical", "test"] {
+            let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+            let url = format!("smtp://{}", listener.local_addr().unwrap());
+            let to = ["gone@example.org", "ops@example.org"].map(str::to_owned).to_vec();
+            let message = serde_json::json!({
+                "id": "1", "tone": tone, "title": "t", "text": "t", "codes": [], "topics": [], "time_ms": 0,
+            });
+            let taken = std::thread::spawn(move || server(&listener));
+            let to = Destination { url, to, ..Destination::default() };
+            let sent = send(&to, &serde_json::from_value(message).unwrap());
+            let named = sent.err().map(|error| error.to_string().contains("gone@example.org"));
+            assert_eq!((named, taken.join().unwrap()), ((tone == "test").then_some(true), 1));
+        }
+    }
 
     #[test]
     fn a_password_needs_tls_and_a_wrong_server_is_refused() {
