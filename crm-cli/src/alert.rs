@@ -35,7 +35,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: AlertCmd) -> Result<(), Fail> 
         })),
         AlertCmd::Test { name } => test(shell, alerts, name),
         AlertCmd::Silence { span, .. } => {
-            if span.is_some_and(|ms| ms == 0 || ms > SILENCE_MAX_MS) {
+            if span.is_some_and(|ms| ms > SILENCE_MAX_MS) {
                 return Err(Fail::with_remedy(
                     "a silence lasts up to 168h",
                     "give a time such as 2h",

@@ -120,7 +120,10 @@ fn enable(shell: &mut Shell<'_>, args: EnableArgs) -> Result<(), Fail> {
 pub(crate) fn tokens(shell: &mut Shell<'_>, command: TokenCmd) -> Result<(), Fail> {
     match command {
         TokenCmd::Create { name, role, span } => {
-            let words = format!("the token {name} has the role {role}. It is shown this once:");
+            let words = format!(
+                "the token {name} has the role {role} until {}. It is shown this once:",
+                sortable(crm_host::wall_ms() + span, &shell.zone)
+            );
             let secret = secret(shell, &Request::CreateApiToken { name, role, for_ms: span })?;
             shell.ui.say(&words);
             shell.ui.data(&secret);

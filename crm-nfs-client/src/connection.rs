@@ -93,6 +93,8 @@ async fn dial(ip: IpAddr, port: u16) -> Result<Wire, Trouble> {
         for local in (700..1000).rev() {
             let socket = if ip.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
             let any = if ip.is_ipv4() { IpAddr::from([0; 4]) } else { IpAddr::from([0_u8; 16]) };
+            // A client that tries again and again must not use up the low ports of the machine.
+            socket.set_zero_linger()?;
             match socket.bind(SocketAddr::new(any, local)) {
                 Ok(()) => {}
                 Err(error) if error.kind() == std::io::ErrorKind::AddrInUse => continue,

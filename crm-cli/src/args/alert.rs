@@ -1,6 +1,7 @@
 //! Arguments of `crm alert`.
 
-use super::options::{Format, duration_ms};
+use super::options::Format;
+use super::web::lifetime_ms;
 use clap::{Args, Subcommand};
 use crm_core::alarm::Hook;
 use std::path::PathBuf;
@@ -26,7 +27,7 @@ pub(crate) enum AlertCmd {
     #[command(group = clap::ArgGroup::new("how").required(true))]
     Silence {
         /// How long: `30min`, `2h`.
-        #[arg(long = "for", value_parser = duration_ms, value_name = "TIME", group = "how")]
+        #[arg(long = "for", value_parser = lifetime_ms, value_name = "TIME", group = "how")]
         span: Option<u64>,
         /// End the silence now.
         #[arg(long, group = "how")]

@@ -95,6 +95,14 @@ pub(crate) fn command(
     tree: fn() -> Command,
     words: &[OsString],
 ) -> Option<Fail> {
+    if matches!(error.get(ContextKind::InvalidArg), Some(ContextValue::String(arg)) if arg == "--detach")
+        && error.kind() == ErrorKind::UnknownArgument
+    {
+        return Some(Fail::with_remedy(
+            "--detach comes before the command",
+            "crm --detach COMMAND",
+        ));
+    }
     if error.kind() != ErrorKind::InvalidSubcommand {
         return None;
     }
@@ -103,8 +111,13 @@ pub(crate) fn command(
     };
     let tree = tree();
     let before = words.iter().filter_map(|w| w.to_str()).take_while(|w| w != word);
-    let level = before.fold(&tree, |at, word| at.find_subcommand(word).unwrap_or(at));
-    Some(refuse(level, word))
+    let (mut level, mut path) = (&tree, "crm".to_owned());
+    for below in before {
+        if let Some(found) = level.find_subcommand(below) {
+            (level, path) = (found, format!("{path} {}", found.get_name()));
+        }
+    }
+    Some(refuse(level, &path, word))
 }
 
 /// Returns the name of a level as the tables here have it: empty for the top.
@@ -126,9 +139,8 @@ pub(crate) fn is_missing(level: &Command, word: &str) -> bool {
     level.find_subcommand(word).is_none() && missing(name_of(level)).any(|(name, ..)| name == word)
 }
 
-fn refuse(level: &Command, word: &str) -> Fail {
+fn refuse(level: &Command, path: &str, word: &str) -> Fail {
     let at = name_of(level);
-    let path = if at.is_empty() { "crm".to_owned() } else { format!("crm {at}") };
     let missing = missing(at).filter(|(name, ..)| level.find_subcommand(name).is_none());
     let missing: Vec<(&str, Risk, &str)> = missing.collect();
     let instead = |word: &str| missing.iter().find(|(name, ..)| *name == word).map(|m| m.2);
@@ -162,6 +174,8 @@ mod tests {
         ("cib import 2289", "crm simulate --cib", "did you mean"),
         ("cluster diff x", "crm cluster run", "did you mean"),
         // Typing errors: the least risky command that can be meant.
+        ("alert add email x", "`crm alert add mail`", "`crm add"),
+        ("node online alpha --detach", "crm --detach COMMAND", "tip"),
         ("resource claer web", "`crm resource clear`", "cleanup"),
         ("resource mvoe web alpha", "`crm resource move`", "remove"),
         ("resource satus web", "`crm resource status`", "start"),

@@ -52,6 +52,13 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &UpgradeArgs) -> Result<(), Fail>
 /// Returns the scripts, and the command for the history.
 fn scripts(args: &UpgradeArgs) -> Result<(Upgrade, String), Fail> {
     let nothing = Upgrade::NOTHING;
+    if args.command.as_ref().is_some_and(|command| command.trim().is_empty()) {
+        return Err(Fail::refused("--command is empty"));
+    }
+    let mut seen = std::collections::BTreeSet::new();
+    if let Some(twice) = args.members.iter().find(|member| !seen.insert(*member)) {
+        return Err(Fail::refused(format!("--node {twice} is given twice")));
+    }
     let reboot = if args.reboot_only { Reboot::Always } else { args.reboot };
     let needed = match reboot {
         Reboot::Auto => NEEDS_REBOOT,
@@ -70,7 +77,7 @@ fn scripts(args: &UpgradeArgs) -> Result<(Upgrade, String), Fail> {
             let file = std::path::absolute(file).context("find the current directory")?;
             if !file.is_file() || file.extension().is_none_or(|ending| ending != "deb") {
                 return Err(Fail::refused(format!(
-                    "there is no package file `{}`",
+                    "`{}` is missing, or its name does not end in .deb",
                     file.display()
                 )));
             }

@@ -61,6 +61,8 @@ fn watch(
 
 /// Runs a command, and returns all that it has printed. A job goes on in the background.
 fn captured(shell: &mut Shell<'_>, words: Vec<String>) -> String {
+    // These give their answer in the exit code.
+    let judges = matches!(words.first().map(String::as_str), Some("cluster" | "safe"));
     let args = ["crm".to_owned(), "--detach".to_owned()].into_iter().chain(words);
     let (mut ui, options, zone) = (Ui::memory(), shell.options.clone(), shell.zone.clone());
     let mut inner = Shell {
@@ -76,5 +78,8 @@ fn captured(shell: &mut Shell<'_>, words: Vec<String>) -> String {
     };
     let code = runner(&mut inner, args.map(Into::into).collect());
     let (data, messages) = ui.taken();
-    format!("{data}{messages}{}", if code == 0 { "" } else { "\nThe command has failed." })
+    format!(
+        "{data}{messages}{}",
+        if code == 0 || judges { "" } else { "\nThe command has failed." }
+    )
 }

@@ -76,7 +76,7 @@ fn every_page_with_commands_has_a_test() -> Result<()> {
     for folder in ["", "concepts/", "tasks/", "reference/"] {
         for entry in std::fs::read_dir(format!("{DOCS}/{folder}"))? {
             let entry = entry?;
-            if entry.path().is_file()
+            if entry.path().extension().is_some_and(|ending| ending == "md")
                 && !all_commands(&std::fs::read_to_string(entry.path())?).is_empty()
             {
                 let page = format!("\"{folder}{}\"", entry.file_name().display());
