@@ -73,7 +73,23 @@ impl Feed {
         self.within(Duration::ZERO)
     }
 
-    /// The same, but a restart of crmd goes unnoticed.
+    /// The same, but waits a moment for a new one. After a pause of this process the status is old,
+    /// although crmd answers.
+    pub(crate) async fn renewed(&self) -> Result<Arc<Snapshot>, Problem> {
+        let (mut latest, limit) = (self.latest.subscribe(), tokio::time::Instant::now() + GRACE);
+        loop {
+            let problem = match self.current() {
+                Ok(snapshot) => return Ok(snapshot),
+                Err(problem) => problem,
+            };
+            self.hurry.notify_one();
+            if !matches!(tokio::time::timeout_at(limit, latest.changed()).await, Ok(Ok(()))) {
+                return Err(problem);
+            }
+        }
+    }
+
+    /// The same as [`Self::current`], but a restart of crmd goes unnoticed.
     pub(crate) fn patient(&self) -> Result<Arc<Snapshot>, Problem> {
         self.within(GRACE)
     }

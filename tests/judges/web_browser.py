@@ -8,6 +8,7 @@ import base64
 import json
 import os
 import tempfile
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -250,9 +251,12 @@ def other_views(page: Browser, lab: Lab) -> None:
 
 def grey_when_stale(page: Browser, lab: Lab) -> None:
     lab.signal_web(lab.spare, "STOP")
+    paused = time.monotonic()
     try:
         page.see(".stale #stale", "Out of date")
         page.look("stale")
+        # The server's own status has to grow old too, which takes 7 s.
+        until("a long pause", lambda: time.monotonic() > paused + 7.5)
     finally:
         lab.signal_web(lab.spare, "CONT")
     page.see("body:not(.stale)")

@@ -65,7 +65,7 @@ impl FromRequestParts<Shared> for Visitor {
             }
             other => other?,
         };
-        Ok(Self { snapshot: app.feed.current()?, app: Arc::clone(app), caller })
+        Ok(Self { snapshot: app.feed.renewed().await?, app: Arc::clone(app), caller })
     }
 }
 
