@@ -222,9 +222,13 @@ fn a_dead_disk_is_told_once_although_the_leader_dies_and_so_is_a_lost_quorum() -
     node::kill(lab, other)?;
     owner.hears(TOLD_WITHIN, &["CRITICAL", "no-quorum"])?;
     node::start(lab, &leader)?;
-    // The quorum is back, and one node is still away. These come from different ledgers.
-    let both = owner.hears(SOON, &["demo"])? + &owner.hears(SOON, &["demo"])?;
-    let expected = ["RESOLVED: no quorum".to_owned(), format!("WARNING: node {other}")];
-    ensure!(expected.iter().all(|title| both.contains(title)), "{both}");
+    // These come from two ledgers, so their order is open.
+    let all = (0..3).map(|_| owner.hears(SOON, &["demo"])).collect::<Result<String>>()?;
+    let titles = [
+        "RESOLVED: no quorum".to_owned(),
+        format!("RESOLVED: node {leader}"),
+        format!("WARNING: node {other}"),
+    ];
+    ensure!(titles.iter().all(|title| all.contains(title)), "{all}");
     Ok(())
 }
