@@ -11,6 +11,9 @@ use tokio::sync::watch;
 
 /// How long another node may take to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
+/// A node counts as online before its connection works, so a question is repeated.
+const TRIES: usize = 5;
+const RETRY: Duration = Duration::from_secs(1);
 
 /// The nodes that this one can ask.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -78,16 +81,18 @@ pub(super) async fn run(timeline: Timeline, handle: Handle, mut company: watch::
 
 /// Adds the events that a node answers with. Returns whether there were any.
 async fn fetch(timeline: &Timeline, handle: &Handle, node: &str, question: Question) -> bool {
-    match tokio::time::timeout(ANSWER_LIMIT, handle.inquire(node, question)).await {
-        Ok(Ok(Response::Events(events))) if !events.is_empty() => {
-            let signed = |event| Event { seen_by: Some(node.to_owned()), ..event };
-            timeline.add(events.into_iter().map(signed).collect()).await;
-            true
+    for _ in 0..TRIES {
+        match tokio::time::timeout(ANSWER_LIMIT, handle.inquire(node, question.clone())).await {
+            Ok(Ok(Response::Events(events))) if !events.is_empty() => {
+                let signed = |event| Event { seen_by: Some(node.to_owned()), ..event };
+                timeline.add(events.into_iter().map(signed).collect()).await;
+                return true;
+            }
+            Ok(Ok(_)) => return false,
+            Ok(Err(error)) => tracing::info!(node, %error, "cannot ask for events"),
+            Err(_) => tracing::info!(node, "no answer to the question for events"),
         }
-        Ok(Err(error)) => {
-            tracing::debug!(node, %error, "cannot ask for events");
-            false
-        }
-        Ok(Ok(_)) | Err(_) => false,
+        tokio::time::sleep(RETRY).await;
     }
+    false
 }
