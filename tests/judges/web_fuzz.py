@@ -23,9 +23,10 @@ dry_run = "true"
 "path.resource" = { dictionary = "resources", probability = 0.5 }
 "path.volume" = { dictionary = "volumes", probability = 0.5 }
 """
+# Wrong tokens are left to web_api.py: after many of them, the server answers 429 by design.
 CHECKS = [
     "not_a_server_error", "status_code_conformance", "content_type_conformance",
-    "response_schema_conformance", "ignored_auth",
+    "response_schema_conformance",
 ]
 
 

@@ -131,6 +131,8 @@ fn last_incident(lab: &Lab, on: &str) -> Result<Incident> {
 
 fn failover(stage: &Stage, owner: &Owner) -> Result<()> {
     let (lab, victim) = (&stage.lab, stage.active()?);
+    // A start that the log does not have yet would count as downtime.
+    cluster::wait_idle(lab, &stage.other(&victim)?)?;
     let scene = stage.scene("power cut", || node::kill(lab, &victim).map(|()| String::new()))?;
     let cause = format!("lost contact with {victim}");
     owner.hears(TOLD_WITHIN, &["CRITICAL", &cause, "was down for"])?;
