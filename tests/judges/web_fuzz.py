@@ -23,11 +23,12 @@ dry_run = "true"
 "path.resource" = { dictionary = "resources", probability = 0.5 }
 "path.volume" = { dictionary = "volumes", probability = 0.5 }
 """
-# Wrong tokens are left to web_api.py: after many of them, the server answers 429 by design.
 CHECKS = [
     "not_a_server_error", "status_code_conformance", "content_type_conformance",
     "response_schema_conformance",
 ]
+# After 20 wrong tokens in a minute the server answers 429, so only one phase sends them.
+PHASES = {"coverage": [*CHECKS, "ignored_auth"], "fuzzing": CHECKS}
 
 
 def main() -> None:
@@ -37,12 +38,13 @@ def main() -> None:
         Path(home, "schemathesis.toml").write_text(SETTINGS)
         words = [
             "schemathesis", "run", f"http://{address}/api/v1/openapi.json",
-            "--header", f"Authorization: Bearer {token}", "--checks", ",".join(CHECKS),
-            "--phases", "coverage,fuzzing", "--max-examples", "30",
+            "--header", f"Authorization: Bearer {token}", "--max-examples", "30",
             # The stream never ends.
             "--exclude-path", "/events",
         ]
-        subprocess.run(words, cwd=home, check=True)
+        for phase, checks in PHASES.items():
+            more = ["--phases", phase, "--checks", ",".join(checks)]
+            subprocess.run([*words, *more], cwd=home, check=True)
 
 
 if __name__ == "__main__":
