@@ -1,8 +1,9 @@
 //! Decides what the owner is told about problems, and when (ADR-0043).
 //!
-//! Problems are grouped by topic: a member, a service, a volume. A topic gets one message when it
-//! begins, another if it gets worse, and one when it ends. Topics that are due together share a
-//! message. Every node keeps the times, so a new leader goes on where the old one stopped.
+//! Problems are grouped by topic: a member, a service, a volume, a channel. A topic gets one
+//! message when it begins, another if it gets worse, and one when it ends. Topics that are due
+//! together share a message. Every node keeps the times, so a new leader goes on where the old one
+//! stopped.
 
 mod conditions;
 #[cfg(test)]
@@ -264,7 +265,7 @@ fn can_be_seen(reply: &StatusReply, topic: &str) -> bool {
     informed
         && match kind {
             "volume" => all_serve(reply, name),
-            "service" => true,
+            "service" | "channel" => true,
             _ => reply.nodes.get(name).is_none_or(|line| line.online),
         }
 }

@@ -4,7 +4,7 @@ use super::{Book, View, Watcher};
 use crate::problem;
 use crate::status::picture::Picture;
 use crate::test_cluster::Cluster;
-use crm_core::alarm::{AlertEntry, Ledger, Silence, Tone};
+use crm_core::alarm::{AlertEntry, Channel, Ledger, Medium, Silence, Tone};
 use crm_core::store::Command;
 use jiff::tz::TimeZone;
 use proptest::prelude::*;
@@ -77,4 +77,19 @@ fn a_node_that_is_back_at_once_is_not_told() {
     assert_eq!(play(&mut cluster, &mut watcher, 10), []);
     mend(&mut cluster);
     assert_eq!(play(&mut cluster, &mut watcher, 100), []);
+}
+
+#[test]
+fn each_failing_channel_is_told_and_ends_by_itself() {
+    let (mut cluster, mut watcher) = watched();
+    let mut set = |name: &str, failing: Option<&str>| {
+        let failing = failing.map(str::to_owned);
+        let channel = Channel { medium: Medium::Mail, shown: String::new(), failing };
+        cluster.state.alerts.channels.insert(name.to_owned(), channel);
+        play(&mut cluster, &mut watcher, 320)
+    };
+    assert_eq!(set("mail", Some("refused")), [Tone::Warning]);
+    assert_eq!(set("pager", Some("refused")), [Tone::Warning]);
+    assert_eq!(set("mail", None), [Tone::Resolved]);
+    assert_eq!(set("pager", None), [Tone::Resolved]);
 }

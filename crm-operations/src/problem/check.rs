@@ -18,7 +18,9 @@ pub fn verdict(picture: &Picture<'_>, zone: &TimeZone) -> (u8, String) {
     problems.retain(|problem| problem.severity > Severity::Notice);
     if !picture.reply.may_run() && picture.reply.mode != Mode::Alone {
         // The services have stopped because of that, or run on nodes that this one does not see.
-        problems.retain(|p| matches!(p.subject, Subject::Cluster | Subject::Node(_)));
+        problems.retain(|p| {
+            matches!(p.subject, Subject::Cluster | Subject::Node(_) | Subject::Channel(_))
+        });
     }
     let (code, word) = match problems.first().map(|problem| problem.severity) {
         Some(Severity::Critical) => (2, "CRITICAL"),

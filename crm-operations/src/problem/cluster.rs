@@ -63,7 +63,8 @@ pub(super) fn settings(picture: &Picture<'_>, zone: &TimeZone) -> Vec<Problem> {
     }
     for (name, channel) in &reply.state.alerts.channels {
         let Some(why) = &channel.failing else { continue };
-        let failing = problem(Code::AlertFailing, format!("alerts do not reach {name}: {why}"));
+        let text = format!("alerts do not reach {name}: {why}");
+        let failing = Problem::new(Code::AlertFailing, Subject::Channel(name.clone()), text);
         out.push(failing.remedy(format!("repair that, then: crm alert test {name}")));
     }
     if !reply.state.cib.fencing_enabled() {

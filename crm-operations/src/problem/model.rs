@@ -91,6 +91,7 @@ impl Subject {
             Self::Node(name) => format!("node:{name}"),
             Self::Resource(id) => format!("resource:{id}"),
             Self::Volume(name) => format!("volume:{name}"),
+            Self::Channel(name) => format!("channel:{name}"),
         }
     }
 }
@@ -137,6 +138,8 @@ pub enum Subject {
     Resource(String),
     /// A volume.
     Volume(String),
+    /// A channel of alerts.
+    Channel(String),
 }
 
 /// Something that needs attention.
