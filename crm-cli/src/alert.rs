@@ -11,6 +11,7 @@ use crm_core::secret::Content;
 use crm_core::store::{Command, State, plain_name};
 use crm_proto::local::Request;
 use serde_json::json;
+use std::os::unix::fs::PermissionsExt;
 
 /// The longest silence, in milliseconds. One that is forgotten must end.
 const SILENCE_MAX_MS: u64 = 7 * 86_400_000;
@@ -73,6 +74,39 @@ fn store(shell: &mut Shell<'_>, name: &str, to: &Destination) -> Result<(), Fail
     shell.daemon.done(&Request::SetSecret { file: Channel::file(name), content }).map(drop)
 }
 
+/// Returns the first word of a command line, without the quotes of the shell.
+fn first_word(command: &str) -> String {
+    let (mut word, mut quote, mut chars) = (String::new(), None, command.trim_start().chars());
+    while let Some(c) = chars.next() {
+        match (quote, c) {
+            (None, '\'' | '"') => quote = Some(c),
+            (None, '\\') => word.extend(chars.next()),
+            (None, _) if c.is_whitespace() || ";&|<>".contains(c) => break,
+            _ if quote == Some(c) => quote = None,
+            _ => word.push(c),
+        }
+    }
+    word
+}
+
+/// Refuses a handler that cannot start. Nobody would notice that before the fault that it is for.
+fn check_program(command: &str) -> Result<(), Fail> {
+    let program = first_word(command);
+    let absolute = "begin the command with the whole path of its program, such as /usr/bin/logger";
+    if program.is_empty() {
+        return Err(Fail::with_remedy("the handler has no command", absolute));
+    }
+    if !program.starts_with('/') {
+        return Err(Fail::with_remedy(format!("`{program}` is not an absolute path"), absolute));
+    }
+    let why = match std::fs::metadata(&program) {
+        Ok(file) if file.is_file() && file.permissions().mode() & 0o111 != 0 => return Ok(()),
+        Ok(_) => format!("{program} on this node is not an executable file"),
+        Err(error) => format!("{program} on this node: {error}"),
+    };
+    Err(Fail::with_remedy(why, "correct the path, or install the program on every node"))
+}
+
 fn add(shell: &mut Shell<'_>, state: &State, command: ChannelCmd) -> Result<(), Fail> {
     let at = |url| Destination { url, ..Destination::default() };
     let named = |name| ChannelArgs { name: Some(name), ..ChannelArgs::default() };
@@ -84,6 +118,7 @@ fn add(shell: &mut Shell<'_>, state: &State, command: ChannelCmd) -> Result<(), 
         ChannelCmd::Ntfy { url, common } => (Medium::Ntfy, at(url), common),
         ChannelCmd::Heartbeat { url, name } => (Medium::Heartbeat, at(url), named(name)),
         ChannelCmd::Handler { when, command, name } => {
+            check_program(&command)?;
             (Medium::Handler(when), at(command), named(name.unwrap_or_else(|| when.to_string())))
         }
     };
@@ -190,7 +225,7 @@ fn list(shell: &Shell<'_>, alerts: &Alerts, now_ms: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use crate::test_bed::Bed;
+    use crate::test_bed::{Bed, Scratch};
 
     #[test]
     fn a_channel_is_not_replaced_by_accident_and_needs_the_feature_level() {
@@ -206,5 +241,27 @@ mod tests {
         assert!(bed.crm(&["alert", "remove", "webhok"]).2.contains("no channel `webhok`"));
         assert_eq!(bed.crm(&["alert", "remove", "webhook"]).0, 0);
         assert!(bed.crm(&["alert", "list"]).1.starts_with("No channel"));
+    }
+
+    #[test]
+    fn a_handler_needs_the_absolute_path_of_a_program_of_this_node() {
+        let mut bed = Bed::new();
+        bed.state.level = crm_core::store::LEVEL;
+        let plain = Scratch::new("handler", "");
+        for (command, why) in [
+            ("sh -c true", "`sh` is not an absolute path"),
+            (" ", "the handler has no command"),
+            ("/no/such/program root", "/no/such/program on this node: No such file"),
+            ("/bin", "/bin on this node is not an executable file"),
+            (&plain.path(), "is not an executable file"),
+        ] {
+            let (code, _, words) = bed.crm(&["alert", "add", "handler", "split-brain", command]);
+            assert!(code == 1 && words.contains(why), "{command}: {words}");
+        }
+        assert!(bed.state.alerts.channels.is_empty());
+        for command in ["/bin/sh", " /bin/sh -c true", "'/bin/sh' x", "\"/bin/sh\"", "/bin/sh;x"] {
+            let (code, _, words) = bed.crm(&["alert", "add", "handler", "split-brain", command]);
+            assert_eq!(code, 0, "{command}: {words}");
+        }
     }
 }

@@ -91,7 +91,7 @@ pub(crate) enum ChannelCmd {
         /// `split-brain`, `out-of-sync` or `local-io-error`.
         #[arg(value_parser = hook)]
         when: Hook,
-        /// The command line.
+        /// The command line. It begins with the absolute path of a program.
         command: String,
         /// The name of the channel. Default: WHEN.
         #[arg(long)]
