@@ -11,6 +11,7 @@ use crm_core::diff::{diff, render};
 use crm_core::operation::{End, Job, JobId, Operation};
 use crm_operations::job::{Parts, find, parts};
 use crm_proto::local::{Reply, Request};
+use jiff::tz::TimeZone;
 
 /// Carries out one command.
 pub(crate) fn run(shell: &mut Shell<'_>, command: &JobCmd) -> Result<(), Fail> {
@@ -32,7 +33,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: &JobCmd) -> Result<(), Fail> {
         }
         JobCmd::Show { id, output: Format::Json } => shell.json(&json(find(&state, JobId(id))?)),
         JobCmd::Show { id, output: Format::Text } => {
-            let text = text(shell, find(&state, JobId(id))?);
+            let text = text(&shell.zone, find(&state, JobId(id))?);
             shell.ui.data(&text);
             Ok(())
         }
@@ -76,9 +77,9 @@ fn json(job: &Job) -> serde_json::Value {
     })
 }
 
-fn text(shell: &Shell<'_>, job: &Job) -> String {
-    let [began, since] =
-        [job.began_ms, job.progress.since_ms].map(|ms| clock::sortable(ms, &shell.zone));
+/// Returns what a job does, and how it has ended.
+pub(crate) fn text(zone: &TimeZone, job: &Job) -> String {
+    let [began, since] = [job.began_ms, job.progress.since_ms].map(|ms| clock::sortable(ms, zone));
     let mut lines = vec![
         format!("job {}: {}", job.id, job.command),
         format!("  began: {began}, by {}", job.author),

@@ -96,6 +96,8 @@ mod tests {
     use super::*;
     use crate::fail::Fail;
     use crate::test_bed::Bed;
+    use crm_core::operation::{End, Job, JobId, Progress, Step, Task};
+    use crm_core::refusal::{Code, Refusal};
     use crm_proto::client::Daemon;
     use ratatui::Terminal;
     use ratatui::backend::TestBackend;
@@ -126,5 +128,41 @@ mod tests {
         assert_eq!(words, ["node", "standby", "alpha"]);
         screen.update(Err("crmd is gone".to_owned()));
         assert!(shown(&screen).contains("OUT OF DATE: crmd is gone"));
+    }
+
+    #[test]
+    fn the_job_of_an_action_is_followed_to_its_result() {
+        let mut bed = Bed::seeded();
+        let mut screen = Screen::new(bed.picture(), jiff::tz::TimeZone::UTC);
+        screen.show("Drain alpha".to_owned(), "job 7\nalpha has the only copy\n");
+        let mut job = Job {
+            id: JobId(7),
+            author: "root@alpha".to_owned(),
+            command: "crm node standby alpha".to_owned(),
+            began_ms: 0,
+            task: Task::Drain { nodes: Vec::new(), served: Vec::new() },
+            progress: Progress {
+                step: Step::Move,
+                since_ms: 0,
+                attempts: 0,
+                wrote: false,
+                trouble: None,
+                notes: Vec::new(),
+                end: None,
+            },
+            turn: 0,
+            cancelled: false,
+            versions: Vec::new(),
+        };
+        let mut shows = |job: &Job, parts: [&str; 3]| {
+            bed.state.jobs.all = vec![job.clone().into()];
+            screen.update(Ok(bed.picture()));
+            let text = shown(&screen);
+            assert!(parts.iter().all(|part| text.contains(part)), "{text}");
+        };
+        shows(&job, ["job 7: crm node standby alpha", "moving resources", "goes on"]);
+        job.progress.end = Some(End::Failed);
+        job.progress.trouble = Some(Refusal::new(Code::Invalid, "HA has not started"));
+        shows(&job, ["state: failed", "HA has not started", "alpha has the only copy"]);
     }
 }

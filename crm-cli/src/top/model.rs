@@ -1,6 +1,8 @@
 //! What `crm top` shows, and what its keys do.
 
 use crate::fail::Fail;
+use crate::job::commands;
+use crm_core::operation::JobId;
 use crm_operations::action::{Action, Preview};
 use crm_operations::overview::{Health, Overview};
 use crm_operations::printable;
@@ -34,6 +36,8 @@ pub(super) struct Popup {
     pub(super) scroll: u16,
     /// What `y` does.
     pub(super) action: Option<Action>,
+    /// The job that the text follows, and what its command has said besides.
+    job: Option<(JobId, String)>,
 }
 
 /// What the loop has to do after a key.
@@ -105,6 +109,13 @@ fn words(Preview { command, steps, downtime_ms, warnings }: Preview) -> String {
     lines.chain([String::new()]).chain(steps).collect::<Vec<_>>().join("\n")
 }
 
+/// Takes the line of `crm --detach` that names a job out of the output of a command.
+fn begun(output: &str) -> Option<(JobId, String)> {
+    let id = |line: &str| line.strip_prefix("job ")?.parse().ok().map(JobId);
+    let rest: Vec<&str> = output.lines().filter(|line| id(line).is_none()).collect();
+    Some((output.lines().find_map(id)?, rest.join("\n")))
+}
+
 impl Screen {
     pub(super) fn new(status: StatusReply, zone: TimeZone) -> Self {
         let overview = Overview::new(&status, &zone);
@@ -124,8 +135,20 @@ impl Screen {
             Ok(status) => {
                 let (selected, popup) = (self.item(), self.popup.take());
                 *self = Self { selected, popup, ..Self::new(status, self.zone.clone()) };
+                self.follow_job();
             }
             Err(why) => self.stale = Some(why),
+        }
+    }
+
+    /// Shows the job as the status has it. The last text stays if the status lacks the job.
+    fn follow_job(&mut self) {
+        if let Some(Popup { text, job: Some((id, said)), .. }) = &mut self.popup
+            && let Some(job) = self.status.state.jobs.get(*id)
+        {
+            let hint = if job.is_open() { "The job goes on if you leave.\n" } else { "" };
+            let all = format!("{}\n\n{hint}{said}", commands::text(&self.zone, job));
+            *text = printable::text(&all).into_owned();
         }
     }
 
@@ -144,6 +167,7 @@ impl Screen {
             text: printable::text(text).into_owned(),
             scroll: 0,
             action: None,
+            job: begun(text),
         });
     }
 
