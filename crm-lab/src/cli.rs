@@ -211,10 +211,7 @@ fn run_word(lab: &Lab, word: LabCommand) -> Result<()> {
             lab.check_node(&node)?;
             told(lab, &format!("online {node}"), || script::bring_back(lab, &node))
         }
-        LabCommand::Kill { node } => told(lab, &format!("kill {node}"), || {
-            node::kill(lab, &node)?;
-            Ok(String::new())
-        }),
+        LabCommand::Kill { node } => kill(lab, &node),
         LabCommand::Partition { node } => partition(lab, node),
         LabCommand::Heal => heal(lab),
         LabCommand::Exec { node, words } => {
@@ -290,6 +287,23 @@ fn told(lab: &Lab, name: &str, act: impl FnOnce() -> Result<String>) -> Result<(
     let scene = script::scene(lab, name, act)?;
     ui::say(&format!("  {name}: {}  service on {}", scene.note, scene.active));
     ui::say(&format!("  client: {}", scene.tally.line()));
+    Ok(())
+}
+
+/// Cuts the power of a member. Waits for the service only if the others can run it.
+fn kill(lab: &Lab, victim: &str) -> Result<()> {
+    let members = lab.members()?;
+    let stays =
+        |name: &&String| *name != victim && node::is_on(lab, name) && net::is_plugged(lab, name);
+    let (left, all) = (members.iter().filter(stays).count(), members.len());
+    // One of two goes on alone, because such a lab has no-quorum-policy=ignore.
+    if left * 2 > all || (left, all) == (1, 2) {
+        let act = || node::kill(lab, victim).map(|()| String::new());
+        return told(lab, &format!("kill {victim}"), act);
+    }
+    node::kill(lab, victim)?;
+    ui::say(&format!("  kill {victim}: {left} of {all} members left: no quorum"));
+    ui::say("  `crm demo heal` brings the others back");
     Ok(())
 }
 
