@@ -11,6 +11,7 @@ mod data;
 mod disk;
 mod files;
 pub mod front;
+mod gaps;
 mod identity;
 mod io_thread;
 pub mod keeper;
@@ -32,6 +33,7 @@ mod volume;
 mod workers;
 
 use daemon::{Daemon, Left};
+use gaps::Journal;
 use keeper::KeeperHandle;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -82,15 +84,21 @@ fn work(keeper: KeeperHandle) -> io::Result<()> {
     allow_many_files();
     let daemon = Daemon::start(keeper)?;
     // A deadlock of a volume or a loop ends the signs of life.
-    let checked = Arc::clone(&daemon);
-    KeeperHandle::alive_while(move || checked.wait_for_all());
+    let journal = Arc::new(Journal::open(&crm_host::paths::run_dir()));
+    journal.beat();
+    let (checked, beating) = (Arc::clone(&daemon), Arc::clone(&journal));
+    KeeperHandle::alive_while(move || {
+        checked.wait_for_all();
+        beating.beat();
+    });
     let listener = control::open()?;
     let server = Arc::clone(&daemon);
     std::thread::spawn(move || control::serve(&server, &listener));
     udev::follow(Arc::clone(&daemon))?;
     tracing::info!("blockd serves");
-    while !signal_within(&daemon, &signals, PollTimeout::NONE)? {}
-    end(&daemon, &signals)
+    while !signal_within(&daemon, &journal, &signals, PollTimeout::NONE)? {}
+    journal.close();
+    end(&daemon, &journal, &signals)
 }
 
 /// Raises the limit of open files as far as it goes. The usual 1024 suffice for about 140 volumes.
@@ -104,7 +112,7 @@ fn allow_many_files() {
 
 /// Takes down all volumes whose device is free. Serves the others until they are free too, because
 /// a file system that is mounted on them would be lost. A further signal logs their names again.
-fn end(daemon: &Arc<Daemon>, signals: &SignalFd) -> io::Result<()> {
+fn end(daemon: &Arc<Daemon>, journal: &Journal, signals: &SignalFd) -> io::Result<()> {
     let mut named = Vec::new();
     loop {
         let left = daemon.end();
@@ -119,7 +127,7 @@ fn end(daemon: &Arc<Daemon>, signals: &SignalFd) -> io::Result<()> {
             return Ok(());
         }
         named = left;
-        if signal_within(daemon, signals, PollTimeout::from(LOOK_MS))? {
+        if signal_within(daemon, journal, signals, PollTimeout::from(LOOK_MS))? {
             named.clear();
         }
     }
@@ -149,10 +157,16 @@ fn reload_step(daemon: &Arc<Daemon>, what: &str, step: fn(&Daemon)) {
 }
 
 /// Returns whether a signal to end arrived within `limit`.
-fn signal_within(daemon: &Arc<Daemon>, signals: &SignalFd, limit: PollTimeout) -> io::Result<bool> {
+fn signal_within(
+    daemon: &Arc<Daemon>,
+    journal: &Journal,
+    signals: &SignalFd,
+    limit: PollTimeout,
+) -> io::Result<bool> {
     match poll(&mut [PollFd::new(signals.as_fd(), PollFlags::POLLIN)], limit) {
         Ok(_) | Err(Errno::EINTR) => match signals.read_signal()? {
             Some(signal) if signal.ssi_signo == Signal::SIGHUP as u32 => {
+                journal.close();
                 make_way(daemon).map(|()| false)
             }
             signal => Ok(signal.is_some()),

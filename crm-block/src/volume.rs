@@ -43,6 +43,8 @@ struct Core {
     engine: Engine<Buffer>,
     links: Vec<links::Link>,
     apps: HashMap<RequestId, Completion>,
+    /// Since when some of those have been under way, and none has ended.
+    waiting: u64,
     /// When each of those began that is a write with data.
     writing: HashMap<RequestId, Instant>,
     /// The number of those writes that have ended, and the sum of their durations.
@@ -142,6 +144,7 @@ impl Volume {
             engine,
             links: spec.replicas.iter().map(|_| links::Link::default()).collect(),
             apps: HashMap::new(),
+            waiting: 0,
             writing: HashMap::new(),
             timed: (0, Duration::ZERO),
             pieces: requests::Pieces::default(),

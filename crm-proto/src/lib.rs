@@ -7,6 +7,7 @@ pub mod client;
 pub mod connection;
 #[cfg(test)]
 mod decoders;
+pub mod gaps;
 pub mod local;
 pub mod notify;
 pub mod peer;

@@ -61,7 +61,7 @@ impl Volume {
             }
         }
         self.gate.store(Gate::of(&core.engine, &core.pieces) as u8, Ordering::Release);
-        let due = core.pieces.take_due().into_iter().filter_map(|id| core.apps.remove(&id));
+        let due = core.pieces.take_due().into_iter().filter_map(|id| self.release(core, id));
         todo.extend(due.map(|done| Later::Done(done, Ok(None))));
         for (link, peer) in core.links.iter_mut().zip((0..).map(ReplicaId)) {
             if core.engine.syncs(peer) {
@@ -128,7 +128,7 @@ impl Volume {
                 if let Some(began) = core.writing.remove(&id) {
                     core.timed = (core.timed.0 + 1, core.timed.1 + began.elapsed());
                 }
-                if let Some(done) = core.apps.remove(&id) {
+                if let Some(done) = self.release(core, id) {
                     todo.push_back(Later::Done(
                         done,
                         result.map(|()| None).map_err(io::Error::other),
@@ -146,7 +146,7 @@ impl Volume {
                 }
             }
             Effect::CompleteRead { id, len, data } => {
-                if let Some(done) = core.apps.remove(&id) {
+                if let Some(done) = self.release(core, id) {
                     let bytes = match data {
                         Read::Data(data) => data,
                         Read::Zero => Arc::new(AlignedBuf::zeroed(bitmap::index(len))),

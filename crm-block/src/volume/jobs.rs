@@ -6,6 +6,7 @@ use super::watch::Lane;
 use crate::data::{Data, ReadError, Reader};
 use crate::disk::Progress;
 use crate::front::Buffer;
+use crm_proto::gaps::What;
 use crm_replica::bitmap::{BLOCK, index};
 use crm_replica::checksums::{Record, is_zero};
 use crm_replica::event::Read;
@@ -228,6 +229,7 @@ impl Volume {
         let news = trouble.when.replace(Instant::now()).is_none_or(|last| last.elapsed() > QUIET);
         if matches!(what, "write" | "zeroing" | "flush") {
             trouble.write = Some((Instant::now(), error.to_string()));
+            crate::gaps::note(What::Failed { volume: self.name.clone() }, 0);
         }
         drop(trouble);
         if news {

@@ -2,6 +2,8 @@
 
 use super::{Core, Volume};
 use crate::front::{Buffer, Completion, Io, Target};
+use crate::gaps;
+use crm_proto::gaps::What;
 use crm_replica::bitmap::{BLOCK, index, number};
 use crm_replica::{Engine, Event, Failure, RequestId};
 use std::collections::{BTreeSet, VecDeque};
@@ -111,6 +113,27 @@ impl Pieces {
 }
 
 impl Volume {
+    /// Gives a request its id, and keeps its completion.
+    fn admit(&self, core: &mut Core, done: Completion) -> RequestId {
+        if core.apps.is_empty() {
+            core.waiting = self.now();
+        }
+        let id = core.id();
+        core.apps.insert(id, done);
+        id
+    }
+
+    /// Returns the completion of a request that ends. A queue that moves is no wait, however long
+    /// it is, so only the time since the end of the last request counts.
+    pub(super) fn release(&self, core: &mut Core, id: RequestId) -> Option<Completion> {
+        let done = core.apps.remove(&id)?;
+        let waited = core.active.saturating_sub(std::mem::replace(&mut core.waiting, core.active));
+        if waited >= gaps::WAIT_MS {
+            gaps::note(What::Waited { volume: self.name.clone() }, waited);
+        }
+        Some(done)
+    }
+
     /// Hands a request to the state machine.
     fn request(
         &self,
@@ -118,8 +141,7 @@ impl Volume {
         done: Completion,
         make: impl FnOnce(RequestId) -> Event<Buffer>,
     ) {
-        let id = core.id();
-        core.apps.insert(id, done);
+        let id = self.admit(&mut core, done);
         self.drive(core, Some(make(id)));
     }
 
@@ -130,8 +152,7 @@ impl Volume {
         for piece in core.pieces.before(&(offset..offset.saturating_add(len))) {
             core.engine.handle(self.now(), piece);
         }
-        let id = core.id();
-        core.apps.insert(id, done);
+        let id = self.admit(&mut core, done);
         core.writing.insert(id, Instant::now());
         self.drive(core, Some(Event::Write { id, offset, len, data: Some(data), fua }));
     }
@@ -186,8 +207,8 @@ impl Volume {
         });
         let mut core = self.lock();
         for from in range.clone().step_by(index(PIECE)) {
-            let (id, sum) = (core.id(), Arc::clone(&sum));
-            core.apps.insert(id, Box::new(move |result| sum.one(result)));
+            let sum = Arc::clone(&sum);
+            let id = self.admit(&mut core, Box::new(move |result| sum.one(result)));
             core.pieces.waiting.push_back(Piece { id, at: from..range.end.min(from + PIECE), how });
         }
         self.drive(core, None);

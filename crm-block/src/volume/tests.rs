@@ -188,6 +188,34 @@ fn pair_replicates_loses_a_peer_and_resyncs() {
 }
 
 #[test]
+fn a_flush_that_waits_for_a_lost_peer_is_noted_and_an_idle_time_is_not() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut specs = specs(dir.path(), &["alpha", "beta"], 8 << 20, true);
+    // The gaps of all tests of this process are in one list.
+    specs.iter_mut().for_each(|spec| spec.name = "held".into());
+    let what = crm_proto::gaps::What::Waited { volume: "held".into() };
+    let (a, b) = (Node::start(dir.path(), &specs[0]), Node::start(dir.path(), &specs[1]));
+    a.wait_in_sync();
+    a.volume.promote(&[]).unwrap();
+    ok(&a.write(0, 1, 4096));
+    b.stop();
+    a.wait_question();
+    // As if the volume had been idle since it went up.
+    a.volume.lock().waiting = 0;
+    let began_ms = crm_host::wall_ms();
+    let held = [a.write(0, 2, 4096), a.io(Io::Flush)];
+    assert!(held[1].recv_timeout(Duration::from_millis(1_100)).is_err());
+    a.volume.drop_peers(&["beta".into()], 5);
+    held.iter().for_each(ok);
+    let gaps = crate::gaps::unwritten();
+    let gap = gaps.iter().find(|gap| gap.what == what && gap.until_ms > began_ms).unwrap();
+    // Both clocks are rounded to milliseconds.
+    assert!(gap.from_ms + 2 >= began_ms && gap.until_ms >= began_ms + 1_100, "{gap:?}");
+    a.volume.demote().unwrap();
+    a.stop();
+}
+
+#[test]
 fn fresh_volume_is_fully_synced_fast_enough() {
     let dir = tempfile::tempdir_in("/var/tmp").unwrap();
     let size = 256 << 20;

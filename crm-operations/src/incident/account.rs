@@ -1,6 +1,9 @@
 //! Collects what happens during one incident.
 
+mod waits;
+
 use super::faults::{Fault, Kind, QUORUM, primary};
+use super::lapses::Lapse;
 use crate::problem::few;
 use crate::problem::serving::Serving;
 use crate::status::replicas::{self, Condition};
@@ -14,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Members that fall silent within this time have one cause.
-const TOGETHER_MS: u64 = 1_500;
+pub(super) const TOGETHER_MS: u64 = 1_500;
 /// A fault may be reported this much later than its symptom.
 const LATE_MS: u64 = 10_000;
 /// An incident in which services fail again and again keeps this many faults, steps and outages.
@@ -38,6 +41,12 @@ pub(super) struct Account {
     faults: BTreeSet<Fault>,
     steps: BTreeSet<Moment>,
     outages: Vec<Outage>,
+    /// What the nodes have measured, each with its node.
+    #[serde(default)]
+    lapses: BTreeSet<(String, Lapse)>,
+    /// The stalls that follow from those. They are more exact than the ones in `outages`.
+    #[serde(default)]
+    waits: Vec<Outage>,
     decisions: BTreeSet<String>,
     data: Vec<String>,
     /// The leader when a service last came back.
@@ -52,9 +61,19 @@ pub(super) struct Account {
 
 impl Account {
     pub(super) fn add(&mut self, faults: Vec<Fault>, reply: &StatusReply) {
-        self.partial |= faults.iter().any(|f| f.kind == Kind::Blackout || f.topic == QUORUM);
+        let paused = |f: &Fault| f.kind == Kind::Pause && f.node.as_ref() == Some(&reply.me);
+        let blind = |f: &Fault| f.kind == Kind::Blackout || f.topic == QUORUM || paused(f);
+        self.partial |= faults.iter().any(blind);
         self.faults.extend(faults.into_iter().take(KEPT.saturating_sub(self.faults.len())));
         (self.news_ms, self.version) = (reply.now_ms, reply.state.version);
+    }
+
+    /// Adds those of these faults that it does not have.
+    pub(super) fn add_new(&mut self, mut faults: Vec<Fault>, reply: &StatusReply) {
+        faults.retain(|fault| !self.faults.contains(fault));
+        if !faults.is_empty() && self.faults.len() < KEPT {
+            self.add(faults, reply);
+        }
     }
 
     /// Returns whether somebody has changed the configuration since the last fault.
@@ -69,7 +88,8 @@ impl Account {
     /// Returns the time of the last thing that happened.
     pub(super) fn last_ms(&self) -> u64 {
         let faults = self.faults.iter().map(|fault| fault.time_ms);
-        faults.chain(self.outages.iter().filter_map(|outage| outage.until_ms)).max().unwrap_or(0)
+        let ends = self.outages.iter().chain(&self.waits).filter_map(|outage| outage.until_ms);
+        faults.chain(ends).max().unwrap_or(0)
     }
 
     pub(super) fn is_over(&self) -> bool {
@@ -165,9 +185,13 @@ impl Account {
     }
 
     pub(super) fn note_stalls(&mut self, mut stalls: BTreeMap<String, u64>, now_ms: u64) {
-        for outage in self.outages.iter_mut().filter(|o| o.until_ms.is_none() && is_stall(o)) {
-            if stalls.remove(&outage.name).is_none() {
-                outage.until_ms = Some(now_ms);
+        for at in 0..self.outages.len() {
+            let outage = &self.outages[at];
+            let lasted = outage.until_ms.is_none() && is_stall(outage);
+            if lasted && stalls.remove(&outage.name).is_none() {
+                let (from_ms, until_ms) =
+                    self.failed(outage, now_ms).unwrap_or((outage.from_ms, now_ms));
+                (self.outages[at].from_ms, self.outages[at].until_ms) = (from_ms, Some(until_ms));
             }
         }
         for (volume, from_ms) in stalls {
@@ -213,17 +237,21 @@ impl Account {
         let near = self.faults.iter().filter(|f| f.time_ms.abs_diff(first.time_ms) <= TOGETHER_MS);
         let damage = near.clone().find(|f| f.kind == Kind::Damage && f.topic.starts_with("volume"));
         let first = damage.filter(|_| first.kind == Kind::Break).unwrap_or(first);
-        if first.kind != Kind::Silence {
-            return Some((first, first.text.clone()));
-        }
-        let silent = near.filter(|fault| fault.kind == Kind::Silence);
-        let silent: BTreeSet<&str> = silent.filter_map(|fault| fault.node.as_deref()).collect();
-        let silent = few(&Vec::from_iter(silent));
-        Some(if self.faults.iter().any(|fault| fault.topic == QUORUM) {
-            (first, format!("{me} lost contact with {silent}, and had no quorum"))
-        } else {
-            (first, format!("{silent} stopped answering"))
-        })
+        // A paused machine is silent, and hears nobody.
+        let pause = near.clone().find(|fault| fault.kind == Kind::Pause);
+        let first = pause.filter(|_| first.kind == Kind::Silence).unwrap_or(first);
+        let alike = near.filter(|fault| fault.kind == first.kind);
+        let nodes: BTreeSet<&str> = alike.filter_map(|fault| fault.node.as_deref()).collect();
+        let (several, nodes) = (nodes.len() > 1, few(&Vec::from_iter(nodes)));
+        let text = match first.kind {
+            Kind::Silence if self.faults.iter().any(|fault| fault.topic == QUORUM) => {
+                format!("{me} lost contact with {nodes}, and had no quorum")
+            }
+            Kind::Silence if several => format!("{nodes} stopped answering"),
+            Kind::Pause if several => format!("{nodes} were paused"),
+            _ => first.text.clone(),
+        };
+        Some((first, text))
     }
 
     /// Returns the record.
@@ -238,7 +266,7 @@ impl Account {
             .filter(|harm| first.is_some_and(|f| f.topic != harm.topic));
         let cause = cause.unwrap_or_default()
             + &harm.map(|f| format!("; then {}", f.text)).unwrap_or_default();
-        let mut outages = self.outages.clone();
+        let mut outages = self.all_outages();
         outages.sort_by_key(|o| std::cmp::Reverse((o.until_ms.is_none(), o.lasted_ms(0))));
         let services = outages.iter().filter(|outage| !is_stall(outage));
         let topics = first.into_iter().chain(&self.faults).map(|fault| fault.topic.clone());
@@ -269,7 +297,7 @@ impl Account {
 fn hits(fault: &Fault, known: &Known) -> bool {
     match (fault.kind, &fault.node) {
         (Kind::Blackout, _) => true,
-        (Kind::Silence | Kind::Break, Some(node)) => known.last.nodes.contains(node),
+        (Kind::Pause | Kind::Silence | Kind::Break, Some(node)) => known.last.nodes.contains(node),
         _ => false,
     }
 }

@@ -8,7 +8,7 @@ use crate::time::measured;
 use crate::timeline::operation;
 use crm_core::fencing::Action;
 use crm_core::operation::Task;
-use crm_core::report::{Mode, StatusReply};
+use crm_core::report::{LinkLine, Mode, StatusReply};
 use crm_core::status::split_key;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +23,9 @@ pub(crate) const QUORUM: &str = "no-quorum:cluster";
 pub(super) enum Kind {
     /// No member has run the cluster for some time.
     Blackout,
-    /// A member is silent.
+    /// A machine has stood still.
+    Pause,
+    /// A member is silent, or does not hear this one.
     Silence,
     /// Something has broken, and services with it.
     Break,
@@ -50,6 +52,8 @@ pub(super) struct Fault {
 pub(super) struct Signs {
     /// The members that answer, and whether somebody is expected to stop each.
     alive: BTreeMap<String, bool>,
+    /// When each other node was last seen not to be online.
+    away: BTreeMap<String, u64>,
     quorate: bool,
     problems: BTreeSet<(Code, String)>,
     /// The node, resource and time of failed operations.
@@ -109,7 +113,7 @@ impl Signs {
     fn members(&mut self, picture: &Picture<'_>) -> Vec<Fault> {
         let reply = picture.reply;
         let answers = |name: &String, state| match reply.nodes.get(name) {
-            Some(line) => line.alive,
+            Some(line) => line.alive && deaf_since(reply, name).is_none(),
             // A remote node that was stopped in order is offline.
             None => state != NodeState::Unclean,
         };
@@ -132,10 +136,14 @@ impl Signs {
 
     fn operations(&mut self, picture: &Picture<'_>) -> Vec<Fault> {
         let (before, mut faults) = (std::mem::take(&mut self.failures), Vec::new());
-        let mut belongs = None;
+        let (mut belongs, reply) = (None, picture.reply);
+        let away = reply.nodes.iter().filter(|(name, line)| !line.online && **name != reply.me);
+        self.away.extend(away.map(|(name, _)| (name.clone(), reply.now_ms)));
         for (node, result) in &picture.failures {
             let key = ((*node).to_owned(), result.resource.clone(), result.when_ms);
-            if !before.contains(&key) && picture.reply.now_ms < result.when_ms + NEWS_MS {
+            // A node that returns reports what has failed because it was cut off.
+            let late = self.away.get(*node).is_some_and(|ms| result.when_ms < *ms);
+            if !before.contains(&key) && !late && reply.now_ms < result.when_ms + NEWS_MS {
                 let id = split_key(&result.resource).0;
                 let topic = belongs.get_or_insert_with(|| topics(picture)).get(id).cloned();
                 let topic = topic.unwrap_or_else(|| format!("service:{id}"));
@@ -182,7 +190,25 @@ impl Fault {
     }
 }
 
+/// Returns since when a node has not heard this one, although its own heartbeats arrive.
+fn deaf_since(reply: &StatusReply, node: &str) -> Option<u64> {
+    let line = reply.nodes.get(node).filter(|line| line.alive)?;
+    let down_ms = line.links.iter().map(|link| (!link.up).then_some(link.for_ms)).min()??;
+    let heard_ms = line.links.iter().filter_map(|link| link.heard_ms_ago).min()?;
+    // The links of a node that dies or restarts are down too, but not for long while it is heard.
+    let lasts = heard_ms + reply.dead_after_ms < down_ms;
+    // A link needs about as long to go down in one direction as a node needs to count as dead.
+    lasts.then(|| reply.now_ms.saturating_sub(down_ms + reply.dead_after_ms))
+}
+
 fn silence(reply: &StatusReply, member: &str) -> Fault {
+    if let Some(time_ms) = deaf_since(reply, member) {
+        let (me, topic) = (&reply.me, format!("node:{member}"));
+        let how = format!("the heartbeats of {member} arrived, but confirmed none of {me}");
+        let fault =
+            Fault::new(time_ms, Kind::Silence, topic, format!("{member} stopped hearing {me}"));
+        return Fault { node: Some(member.to_owned()), evidence: Some(how), ..fault };
+    }
     let noticed = reply.now_ms.saturating_sub(reply.dead_after_ms);
     let time_ms = last_heard(reply, member).unwrap_or(noticed);
     let how = match reply.nodes.get(member).map(|line| &line.links) {
@@ -246,5 +272,26 @@ fn left_behind(reply: &StatusReply, (volume, node): &(String, String)) -> Option
     (behind && !expected).then(|| {
         let text = format!("volume {volume} lost its replica on {node}");
         Fault::new(reply.now_ms, Kind::Symptom, format!("volume:{volume}"), text)
+    })
+}
+
+/// Returns the fault of a replica for which writes have waited since `from_ms`, if its node has
+/// been heard meanwhile.
+pub(super) fn unanswered(
+    reply: &StatusReply,
+    (volume, node): &(String, String),
+    from_ms: u64,
+) -> Option<Fault> {
+    let line = reply.nodes.get(node).filter(|line| line.alive && line.online)?;
+    let steady = |link: &LinkLine| link.up && reply.now_ms.saturating_sub(link.for_ms) < from_ms;
+    (line.links.is_empty() || line.links.iter().any(steady)).then(|| {
+        let text = format!(
+            "volume {volume}: the replica on {node} stopped answering, but heartbeats went on"
+        );
+        let evidence = format!(
+            "{node} was heard all the time: check its disk, the port of {volume}, and whether large packets pass"
+        );
+        let fault = Fault::new(from_ms, Kind::Symptom, format!("volume:{volume}"), text);
+        Fault { evidence: Some(evidence), ..fault }
     })
 }

@@ -5,6 +5,7 @@
 
 mod account;
 pub(crate) mod faults;
+pub mod lapses;
 #[cfg(test)]
 mod tests;
 pub mod text;
@@ -13,7 +14,7 @@ use crate::problem::serving::{self, Serving};
 use crate::problem::{Code, Problem, Subject};
 use crate::status::picture::Picture;
 use crate::timeline;
-use account::{Account, Known};
+use account::{Account, Known, TOGETHER_MS};
 use crm_core::incident::{Incident, Moment};
 use crm_core::report::{Change, ChangeKind, Mode, StatusReply};
 use faults::{Fault, Kind, Signs};
@@ -57,6 +58,8 @@ pub struct Recorder {
     dropped: BTreeMap<(String, String), u64>,
     /// The latest changes, which may turn out to be steps of an incident.
     lately: Vec<Moment>,
+    /// A lapse that began before this time belongs to an earlier incident, or to an earlier daemon.
+    told_ms: u64,
 }
 
 impl Recorder {
@@ -117,15 +120,21 @@ impl Recorder {
         if self.signs.is_none() && !current {
             return;
         }
+        if self.signs.is_none() {
+            self.told_ms = reply.now_ms;
+        }
         let (faults, services) = (self.faults(picture, problems), serving::all(picture, problems));
         if !faults.is_empty() {
             self.memory.open.get_or_insert_default().add(faults, reply);
         }
+        self.note_lapses(reply);
         if let Some(account) = &mut self.memory.open {
             account.note_steps(reply, &self.lately);
             account.note_services(&self.memory.services, &services, reply);
             account.note_stalls(stalls(reply, problems), reply.now_ms);
             account.note_dropped(&self.dropped);
+            account.note_pauses(&self.memory.services);
+            account.note_unanswered(&self.dropped, reply);
         }
         self.follow_repairs(reply, &services);
         self.close(picture);
@@ -152,6 +161,23 @@ impl Recorder {
         self.dropped.retain(|_, when_ms| reply.now_ms.abs_diff(*when_ms) < NOTICED_MS);
         self.dropped.extend(before.difference(&signs.mirrors).map(|at| (at.clone(), reply.now_ms)));
         faults
+    }
+
+    fn note_lapses(&mut self, reply: &StatusReply) {
+        if self.told_ms > reply.now_ms + TOGETHER_MS {
+            // The clock was set back.
+            self.told_ms = reply.now_ms;
+        }
+        let mut lapses = lapses::all(reply);
+        lapses.retain(|(_, lapse)| (self.told_ms..=reply.now_ms).contains(&lapse.from_ms));
+        let begins = lapses.iter().filter(|(_, lapse)| lapse.is_fault());
+        let faults = Vec::from_iter(begins.filter_map(|(node, lapse)| lapse.fault(node)));
+        if !faults.is_empty() {
+            self.memory.open.get_or_insert_default().add_new(faults, reply);
+        }
+        if let Some(account) = &mut self.memory.open {
+            account.note_lapses(lapses, reply);
+        }
     }
 
     /// Returns the fault if services ran when this node stopped, and no other node has run since.
@@ -202,10 +228,12 @@ impl Recorder {
         if !settled || account.is_stalled() || !reply.plan.fences.is_empty() {
             account.news_ms = reply.now_ms;
         }
+        let told_ms = self.told_ms.max(account.last_ms() + TOGETHER_MS);
         if !account.is_over() {
             let room = self.memory.aside.len() < UNFILED_MAX;
             if room && reply.now_ms.abs_diff(account.news_ms) >= GIVEN_UP_MS {
                 self.memory.services.retain(|_, known| known.down_ms.is_none());
+                self.told_ms = told_ms;
                 self.memory.aside.extend(self.memory.open.take());
             }
             return;
@@ -213,7 +241,8 @@ impl Recorder {
         let quiet = |account: &mut Account| {
             reply.now_ms.abs_diff(account.news_ms.max(account.last_ms())) >= QUIET_MS
         };
-        let ended = self.memory.open.take_if(quiet).filter(Account::matters);
+        let ended = self.memory.open.take_if(quiet).inspect(|_| self.told_ms = told_ms);
+        let ended = ended.filter(Account::matters);
         let unfiled = &mut self.memory.unfiled;
         unfiled.extend(ended.map(|account| account.incident(&reply.me, Some(account.last_ms()))));
         unfiled.drain(..unfiled.len().saturating_sub(UNFILED_MAX));

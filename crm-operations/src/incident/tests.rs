@@ -1,5 +1,7 @@
 //! Plays faults on a cluster of the real log and planner, and reads the incidents.
 
+mod waits;
+
 use super::{Recorder, text};
 use crate::problem;
 use crate::status::picture::Picture;

@@ -4,6 +4,7 @@
 mod couriers;
 mod exchange;
 mod handlers;
+mod lapses;
 mod timeline;
 
 use crate::change::Client;
@@ -62,6 +63,8 @@ struct Lookout {
     stored: incident::Memory,
     alarms: Watcher,
     company: watch::Sender<Company>,
+    /// This node is writing an incident.
+    open: watch::Sender<bool>,
 }
 
 impl Reporting {
@@ -91,6 +94,8 @@ impl Reporting {
         tokio::spawn(exchange::run(self.timeline.clone(), client.handle.clone(), seen));
         tokio::spawn(couriers::run(self.clone(), client.clone()));
         tokio::spawn(handlers::run(client.handle.clone()));
+        let open = watch::Sender::new(false);
+        tokio::spawn(lapses::run(client.events.clone(), open.subscribe()));
         let mut lookout = Lookout {
             shared: self,
             client,
@@ -100,6 +105,7 @@ impl Reporting {
             stored,
             alarms: Watcher::default(),
             company,
+            open,
         };
         loop {
             steps.borrow_and_update();
@@ -174,6 +180,7 @@ impl Lookout {
         let files = status.state.feature_level() >= LEVEL_OF_REPORTING;
         self.file(&status, files).await;
         let open = unstored.last().is_some_and(|incident| incident.ended_ms.is_none());
+        self.open.send_replace(open);
         Some((cost, busy || open || (files && self.incidents.is_busy())))
     }
 
