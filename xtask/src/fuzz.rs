@@ -173,6 +173,7 @@ pub(crate) fn nightly() -> Result<(), String> {
     step("30 restores in a row", crate::machines::run(&again));
     step("the first hour in virtual machines", crate::vm::install());
     step("volumes on real disks", crate::vm::disks(&[]));
+    step("pools on LVM", crate::vm::pools());
     step("power cuts", crate::vm::power(None));
     step("large configurations", crate::bench::run(&["growth".to_owned()]));
     step("large volumes", crate::bench::run(&["volumes".to_owned()]));

@@ -6,10 +6,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The files, and the folders whose scripts are checked.
-const PLACES: [&str; 7] = [
+const PLACES: [&str; 8] = [
     "x",
     ".ci",
     "bench",
+    "crm-pool/tests",
     "packaging/debian",
     "tests/integration/machines/image.sh",
     "tests/judges",

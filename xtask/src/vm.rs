@@ -192,6 +192,11 @@ pub(crate) fn disks(words: &[String]) -> Result<(), String> {
     on_pair("Volumes on the kernel's disks", &images, |play| disks::run(play, &scenes))
 }
 
+/// `cargo xtask vm-pools`.
+pub(crate) fn pools() -> Result<(), String> {
+    crate::exec::run(&mut command(crate::exec::root().join("crm-pool/tests/guest.sh")))
+}
+
 /// `cargo xtask vm-power [CUTS]`.
 pub(crate) fn power(cuts: Option<&String>) -> Result<(), String> {
     let word = cuts.map_or("50", String::as_str);

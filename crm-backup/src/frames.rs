@@ -1,0 +1,175 @@
+//! The bytes of a stream: `CRMSEND1`, a frame with the header as JSON, frames of data and of zeroes,
+//! and a last frame.
+//!
+//! A frame is its kind (1 byte), an offset and a length (8 bytes each, big-endian), its content, and
+//! a SHA-256. That covers the SHA-256 before it, so a frame that is missing or out of place shows.
+
+use crate::{Error, Header};
+use ring::digest::{Context, SHA256};
+use std::io::{self, ErrorKind, Read, Write};
+
+const MAGIC: &[u8; 8] = b"CRMSEND1";
+/// The longest content of a frame.
+pub(crate) const CONTENT_MAX: u64 = 1 << 20;
+const HEAD: usize = 17;
+
+const HEADER: u8 = b'H';
+const DATA: u8 = b'D';
+const ZERO: u8 = b'Z';
+const END: u8 = b'E';
+
+type Sum = [u8; 32];
+
+/// A part of a snapshot.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Frame {
+    /// These bytes, from this offset on.
+    Data(u64, Vec<u8>),
+    /// From this offset on, so many zeroes.
+    Zero(u64, u64),
+}
+
+fn sum(before: &Sum, head: &[u8], content: &[u8]) -> Sum {
+    let (mut context, mut sum) = (Context::new(&SHA256), Sum::default());
+    [before, head, content].into_iter().for_each(|part| context.update(part));
+    sum.copy_from_slice(context.finish().as_ref());
+    sum
+}
+
+/// Writes a stream.
+#[derive(Debug)]
+pub struct Writer<W> {
+    out: W,
+    sum: Sum,
+    offset: u64,
+}
+
+impl<W: Write> Writer<W> {
+    /// Begins a stream.
+    ///
+    /// # Errors
+    /// It cannot be written.
+    pub fn begin(mut out: W, header: &Header) -> io::Result<Self> {
+        out.write_all(MAGIC)?;
+        let (mut writer, json) =
+            (Self { out, sum: Sum::default(), offset: header.from }, serde_json::to_vec(header)?);
+        writer.put(HEADER, (0, json.len() as u64), &json)?;
+        Ok(writer)
+    }
+
+    /// Goes on behind the last good frame of a stream. `out` must be at [`Reader::length`].
+    pub const fn resume<R>(out: W, read: &Reader<R>) -> Self {
+        Self { out, sum: read.sum, offset: read.offset }
+    }
+
+    /// Returns the offset in the snapshot up to which the stream has come.
+    pub const fn offset(&self) -> u64 {
+        self.offset
+    }
+
+    fn put(&mut self, kind: u8, (offset, len): (u64, u64), content: &[u8]) -> io::Result<()> {
+        let head = [&[kind][..], &offset.to_be_bytes(), &len.to_be_bytes()].concat();
+        self.sum = sum(&self.sum, &head, content);
+        [&head, content, &self.sum].into_iter().try_for_each(|part| self.out.write_all(part))
+    }
+
+    pub(crate) fn write(&mut self, frame: &Frame) -> io::Result<()> {
+        let (kind, offset, len, content) = match frame {
+            Frame::Data(offset, bytes) => (DATA, *offset, bytes.len() as u64, bytes.as_slice()),
+            Frame::Zero(offset, len) => (ZERO, *offset, *len, &[][..]),
+        };
+        self.offset = offset + len;
+        self.put(kind, (offset, len), content)
+    }
+
+    pub(crate) fn finish(mut self) -> io::Result<()> {
+        self.put(END, (0, 0), &[])?;
+        self.out.flush()
+    }
+}
+
+/// Reads a stream, and checks each frame.
+#[derive(Debug)]
+pub struct Reader<R> {
+    input: R,
+    sum: Sum,
+    /// The good frames reach this offset in the snapshot, and have so many bytes.
+    offset: u64,
+    length: u64,
+    size: u64,
+}
+
+impl<R: Read> Reader<R> {
+    /// Reads the beginning of a stream.
+    ///
+    /// # Errors
+    /// It is none, or is damaged.
+    pub fn begin(input: R) -> Result<(Self, Header), Error> {
+        let mut reader = Self { input, sum: Sum::default(), offset: 0, length: 8, size: 0 };
+        let mut magic = [0; 8];
+        reader.fill(&mut magic)?;
+        if magic != *MAGIC {
+            return Err(Error::Foreign);
+        }
+        let (HEADER, _, _, json) = reader.take()? else { return Err(Error::Damaged) };
+        let header: Header = serde_json::from_slice(&json).map_err(|_| Error::Foreign)?;
+        (reader.offset, reader.size) = (header.from, header.size_bytes);
+        Ok((reader, header))
+    }
+
+    /// Returns the offset in the snapshot up to which the good frames reach.
+    pub const fn offset(&self) -> u64 {
+        self.offset
+    }
+
+    /// Returns how many bytes of the stream are good.
+    pub const fn length(&self) -> u64 {
+        self.length
+    }
+
+    fn fill(&mut self, bytes: &mut [u8]) -> Result<(), Error> {
+        self.input.read_exact(bytes).map_err(|error| match error.kind() {
+            ErrorKind::UnexpectedEof => Error::Short,
+            _ => error.into(),
+        })
+    }
+
+    fn take(&mut self) -> Result<(u8, u64, u64, Vec<u8>), Error> {
+        let (mut head, mut sent) = ([0; HEAD], Sum::default());
+        self.fill(&mut head)?;
+        let number =
+            |at: usize| head[at..at + 8].iter().fold(0, |n, byte| n << 8 | u64::from(*byte));
+        let (kind, offset, len) = (head[0], number(1), number(9));
+        let follows = if kind == ZERO { 0 } else { len };
+        let follows = usize::try_from(follows).ok().filter(|_| follows <= CONTENT_MAX);
+        let mut content = vec![0; follows.ok_or(Error::Damaged)?];
+        self.fill(&mut content)?;
+        self.fill(&mut sent)?;
+        if sent != sum(&self.sum, &head, &content) {
+            return Err(Error::Damaged);
+        }
+        self.sum = sent;
+        self.length += (HEAD + content.len() + sent.len()) as u64;
+        Ok((kind, offset, len, content))
+    }
+
+    /// Returns the next frame, or `None` after the last one.
+    ///
+    /// # Errors
+    /// The stream is damaged or short.
+    pub fn read(&mut self) -> Result<Option<Frame>, Error> {
+        let (kind, offset, len, content) = self.take()?;
+        if kind == END {
+            self.offset = self.size;
+            return Ok(None);
+        }
+        let end = offset.checked_add(len).filter(|end| offset >= self.offset && *end <= self.size);
+        let frame = match kind {
+            DATA => Frame::Data(offset, content),
+            ZERO => Frame::Zero(offset, len),
+            _ => return Err(Error::Damaged),
+        };
+        self.offset = end.ok_or(Error::Damaged)?;
+        Ok(Some(frame))
+    }
+}

@@ -1,0 +1,144 @@
+//! Reads snapshots and finds their differences, and writes frames to a file or a device.
+
+use crate::frames::{CONTENT_MAX, Frame};
+use rustix::fs::{Advice, FallocateFlags, SeekFrom};
+use rustix::io::Errno;
+use std::fs::File;
+use std::io;
+use std::num::NonZeroU64;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+/// Snapshots are compared in blocks of this many bytes.
+const BLOCK: usize = 4096;
+
+/// A snapshot, or any other file or device that is read.
+#[derive(Debug)]
+pub struct Image {
+    file: File,
+    size: u64,
+}
+
+impl Image {
+    /// Opens the first `size` bytes of a file or device.
+    ///
+    /// # Errors
+    /// It cannot be opened.
+    pub fn open(path: &Path, size: u64) -> io::Result<Self> {
+        let file = File::open(path)?;
+        // Writes with direct I/O may have passed by what an earlier reader has left in the cache.
+        rustix::fs::fadvise(&file, 0, None, Advice::DontNeed)?;
+        Ok(Self { file, size })
+    }
+
+    /// Returns where the next data may be. A device does not tell its holes.
+    fn next_data(&self, offset: u64) -> io::Result<u64> {
+        match rustix::fs::seek(&self.file, SeekFrom::Data(offset)) {
+            Ok(at) => Ok(at / BLOCK as u64 * BLOCK as u64),
+            Err(Errno::NXIO) if self.file.metadata()?.len() >= self.size => Ok(u64::MAX),
+            Err(_) => Ok(offset),
+        }
+    }
+
+    fn read(&self, offset: u64, len: u64) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; usize::try_from(len).map_err(io::Error::other)?];
+        self.file.read_exact_at(&mut bytes, offset)?;
+        // A backup must not push the data of services out of memory.
+        rustix::fs::fadvise(&self.file, offset, NonZeroU64::new(len), Advice::DontNeed)?;
+        Ok(bytes)
+    }
+}
+
+/// Calls `each` with the parts of `new` from an offset on that differ from `base`, or with all parts
+/// without one. It ends early when `each` returns false.
+///
+/// # Errors
+/// An image cannot be read, or `each` fails.
+pub fn differences(
+    new: &Image,
+    base: Option<&Image>,
+    mut offset: u64,
+    each: &mut dyn FnMut(Frame) -> io::Result<bool>,
+) -> io::Result<()> {
+    while offset < new.size {
+        // What a volume has gained since its base is sent whole.
+        let base = base.filter(|base| offset < base.size);
+        let limit = base.map_or(new.size, |base| base.size.min(new.size));
+        let other = base.map_or(Ok(u64::MAX), |base| base.next_data(offset))?;
+        let data = new.next_data(offset)?.min(other).clamp(offset, limit);
+        let (end, frames) = if data > offset {
+            (data, Vec::from_iter(base.is_none().then_some(Frame::Zero(offset, data - offset))))
+        } else {
+            let len = CONTENT_MAX.min(limit - offset);
+            let old = base.map(|base| base.read(offset, len)).transpose()?;
+            (offset + len, compare(offset, &new.read(offset, len)?, old.as_deref()))
+        };
+        for frame in frames {
+            if !each(frame)? {
+                return Ok(());
+            }
+        }
+        offset = end;
+    }
+    Ok(())
+}
+
+fn compare(offset: u64, new: &[u8], old: Option<&[u8]>) -> Vec<Frame> {
+    let mut frames = Vec::new();
+    for (at, block) in (0..).step_by(BLOCK).zip(new.chunks(BLOCK)) {
+        if old.is_some_and(|old| old[at..at + block.len()] == *block) {
+            continue;
+        }
+        let (start, zero) = (offset + at as u64, *block == [0; BLOCK][..block.len()]);
+        match frames.last_mut() {
+            Some(Frame::Zero(from, len)) if zero && *from + *len == start => {
+                *len += block.len() as u64
+            }
+            Some(Frame::Data(from, bytes)) if !zero && *from + bytes.len() as u64 == start => {
+                bytes.extend_from_slice(block);
+            }
+            _ if zero => frames.push(Frame::Zero(start, block.len() as u64)),
+            _ => frames.push(Frame::Data(start, block.to_vec())),
+        }
+    }
+    frames
+}
+
+/// A file or a device that gets a stream.
+#[derive(Debug)]
+pub struct Target {
+    /// It is open for writing.
+    pub file: File,
+    /// It was zero everywhere before the first frame.
+    pub blank: bool,
+}
+
+impl Target {
+    /// Returns how many bytes were written.
+    pub(crate) fn write(&self, frame: &Frame) -> io::Result<u64> {
+        match *frame {
+            Frame::Data(offset, ref bytes) => {
+                self.file.write_all_at(bytes, offset).map(|()| bytes.len() as u64)
+            }
+            Frame::Zero(..) if self.blank => Ok(0),
+            Frame::Zero(offset, len) => self.zero(offset, len).map(|()| len),
+        }
+    }
+
+    fn zero(&self, offset: u64, len: u64) -> io::Result<()> {
+        let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+        match rustix::fs::fallocate(&self.file, flags, offset, len) {
+            Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => {}
+            done => return Ok(done?),
+        }
+        let zeroes = vec![0; 1 << 20];
+        (offset..offset + len).step_by(zeroes.len()).try_for_each(|at| {
+            let rest = usize::try_from(offset + len - at).unwrap_or(usize::MAX);
+            self.file.write_all_at(&zeroes[..rest.min(zeroes.len())], at)
+        })
+    }
+
+    pub(crate) fn flush(&self) -> io::Result<()> {
+        self.file.sync_all()
+    }
+}
