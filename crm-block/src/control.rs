@@ -112,6 +112,16 @@ fn answer(daemon: &Daemon, request: Request) -> Reply {
         Request::Exclude { volume } => reply(daemon.exclude(&volume)),
         Request::DiscardMyData { volume } => reply(daemon.discard(&volume)),
         Request::Migrate { volume } => reply(daemon.migrate(&volume)),
+        Request::Hold { volume, key } => {
+            let held = daemon.volume(&volume).and_then(|volume| volume.hold(key));
+            held.map_or_else(|no| reply(Err(no)), Reply::Held)
+        }
+        Request::Release { volume, key } => {
+            reply(daemon.volume(&volume).and_then(|volume| volume.end_hold(key)))
+        }
+        Request::Consent { volume, given } => {
+            reply(daemon.volume(&volume).map(|volume| volume.consent(given)))
+        }
         Request::Inspect { disk } => daemon
             .inspect(&disk)
             .map_or_else(|no| reply(Err(no)), |report| Reply::Disk(Box::new(report))),

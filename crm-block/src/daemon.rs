@@ -179,6 +179,11 @@ impl Daemon {
         Ok((entry, live))
     }
 
+    /// Returns a volume that is up.
+    pub(crate) fn volume(&self, name: &str) -> Result<Arc<Volume>, Refused> {
+        self.live(name).map(|(_, volume)| volume)
+    }
+
     fn bus(&self) -> Bus {
         let watchers = Arc::clone(&self.watchers);
         Arc::new(move |event| lock(&watchers).retain(|w| w.send(event.clone()).is_ok()))
@@ -296,6 +301,7 @@ impl Daemon {
         store::config(spec).map_err(|why| Refused::new("invalid", why))?;
         let told = spec;
         let spec = &VolumeSpec { create: true, force: false, ..told.clone() };
+        self.make_way(spec)?;
         let defining = lock(&self.defining);
         let known = lock(&self.volumes).get(&spec.name).cloned();
         let Some(entry) = known else { return self.define_new(told, spec) };
@@ -310,6 +316,18 @@ impl Daemon {
         self.places.save(spec)?;
         *lock(&entry.spec) = spec.clone();
         if stopped && self.places.is_up(&spec.name) { self.bring_up(&entry) } else { Ok(()) }
+    }
+
+    /// Removes an earlier volume of the same name, if the new one has another disk in a pool. That
+    /// is a rollback, and the old disk keeps its data.
+    fn make_way(&self, new: &VolumeSpec) -> Result<(), Refused> {
+        let Ok(entry) = self.entry(&new.name) else { return Ok(()) };
+        let old = lock(&entry.spec).clone();
+        if !new.thin || old.day0 == new.day0 || store::own_disk(&old) == store::own_disk(new) {
+            return Ok(());
+        }
+        self.down(&new.name)?;
+        self.undefine(&new.name)
     }
 
     /// Defines a volume that this node does not know. Leaves no files behind if it is refused.
@@ -357,6 +375,8 @@ impl Daemon {
             metadata_in_files,
             skip_flushes,
             max_lag: new.max_lag,
+            thin: new.thin,
+            asks_before_resync: new.asks_before_resync,
             ..old.clone()
         };
         if tuned == *new {

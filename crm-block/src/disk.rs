@@ -14,7 +14,7 @@ use std::ops::Range;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// Number of blocks that are read to find out whether a disk is blank, besides its first and last
 /// MiB.
@@ -30,6 +30,8 @@ pub(crate) struct Disk {
     is_device: bool,
     able: Abilities,
     skips_flushes: AtomicBool,
+    /// A device in a thin pool reads as zeroes where chunks of this size were discarded; else 0.
+    chunk: AtomicU64,
 }
 
 /// Opens a file for direct I/O, or for the page cache where there is none.
@@ -68,7 +70,8 @@ fn attribute(dir: &Path, name: &str) -> Option<String> {
 
 impl Disk {
     fn of(file: File, is_device: bool) -> Self {
-        Self { file, is_device, able: Abilities::default(), skips_flushes: AtomicBool::new(false) }
+        let (able, skips_flushes, chunk) = Default::default();
+        Self { file, is_device, able, skips_flushes, chunk }
     }
 
     pub(crate) fn fd(&self) -> BorrowedFd<'_> {
@@ -83,6 +86,15 @@ impl Disk {
     /// its file system has to store where its blocks are.
     pub(crate) fn skip_flushes(&self, skip: bool) {
         self.skips_flushes.store(skip && self.is_device, Ordering::Relaxed);
+    }
+
+    /// Sets whether the disk is in a thin pool.
+    pub(crate) fn set_thin(&self, thin: bool) {
+        let dirs = sys_dirs(&self.file).filter(|_| thin && self.is_device && self.able.discards);
+        let chunk = dirs.and_then(|[_, whole]| attribute(&whole, "queue/discard_granularity"));
+        let chunk =
+            chunk.and_then(|text| text.parse().ok()).filter(|c: &u64| c.is_multiple_of(BLOCK));
+        self.chunk.store(chunk.unwrap_or(0), Ordering::Relaxed);
     }
 
     pub(crate) fn skips_flushes(&self) -> bool {

@@ -191,6 +191,20 @@ impl Places {
         since.and_then(|since| u64::try_from(since.as_millis()).ok()).unwrap_or(0)
     }
 
+    fn promotion(&self, volume: &str) -> PathBuf {
+        self.data.join("block").join(format!("{volume}.promoted"))
+    }
+
+    /// Returns when the volume was last promoted here, as [`Self::created_ms`] does.
+    pub(crate) fn promoted_ms(&self, volume: &str) -> u64 {
+        let text = fs::read_to_string(self.promotion(volume));
+        text.ok().and_then(|text| text.parse().ok()).unwrap_or(0)
+    }
+
+    pub(crate) fn note_promotion(&self, volume: &str, ms: u64) -> io::Result<()> {
+        replace(&self.promotion(volume), ms.to_string().as_bytes())
+    }
+
     /// Returns whether the volume is to be up.
     pub(crate) fn is_up(&self, volume: &str) -> bool {
         self.up_mark(volume).exists()
@@ -203,6 +217,7 @@ impl Places {
             self.definition(volume),
             self.memory_of_disk(volume),
             self.note(volume),
+            self.promotion(volume),
         ];
         files.iter().try_for_each(|path| remove(path))?;
         self.remove_metadata(volume)

@@ -28,6 +28,7 @@ mod pool;
 mod reads;
 mod requests;
 mod shape;
+mod snapshots;
 pub(crate) mod status;
 mod timer;
 mod verify;
@@ -82,6 +83,8 @@ pub(crate) struct Volume {
     boot: String,
     /// When the volume was defined on this node, in milliseconds since the epoch.
     created_ms: u64,
+    /// When it was last promoted here, in the same way; 0 = not known.
+    promoted_ms: AtomicU64,
     /// `None` when the volume is down.
     data: RwLock<Option<Arc<Data>>>,
     features: Features,
@@ -121,6 +124,7 @@ impl std::fmt::Debug for Volume {
 fn set_limits(engine: &mut Engine<Buffer>, spec: &VolumeSpec) {
     engine.set_resync_limit(spec.resync_rate.map(|bytes| bytes / bitmap::BLOCK));
     engine.set_most_lag(spec.max_lag.unwrap_or(crm_replica::MOST_LAG));
+    engine.ask_before_resync(spec.asks_before_resync);
 }
 
 impl Volume {
@@ -140,6 +144,7 @@ impl Volume {
             tracing::warn!(volume, pages, "damaged bitmap pages: their blocks are copied again");
         }
         data.disk.skip_flushes(spec.skip_flushes);
+        data.disk.set_thin(spec.thin);
         let core = Core {
             engine,
             links: spec.replicas.iter().map(|_| links::Link::default()).collect(),
@@ -166,6 +171,7 @@ impl Volume {
             places: places.clone(),
             boot,
             created_ms: places.created_ms(&spec.name),
+            promoted_ms: AtomicU64::new(places.promoted_ms(&spec.name)),
             data: RwLock::new(Some(data)),
             features: Features { zeroes_cheaply, discards, ..Features::ALL },
             start: loops::now(),

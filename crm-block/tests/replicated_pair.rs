@@ -248,6 +248,8 @@ fn specs(dir: &Path, device: &str) -> Vec<VolumeSpec> {
         day0: 4711,
         assume_clean: true,
         small_sectors: false,
+        thin: false,
+        asks_before_resync: false,
         recorded: false,
         create: true,
         verify_every_s: None,

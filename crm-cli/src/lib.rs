@@ -28,6 +28,7 @@ mod scene;
 mod shell;
 mod simulate;
 mod status;
+mod storage;
 mod top;
 mod ui;
 mod verbs;

@@ -92,6 +92,8 @@ fn dispatch(shell: &mut Shell<'_>, command: Cmd) -> Result<(), Fail> {
         Cmd::Create(command) => crate::create::run(shell, &command),
         Cmd::Delete(args) => crate::job::commands::delete(shell, &args),
         Cmd::Job(command) => crate::job::commands::run(shell, &command),
+        Cmd::Pool(command) => crate::storage::pools::run(shell, command),
+        Cmd::Snapshot(command) => crate::storage::snapshots::run(shell, command),
         Cmd::Volume(command) => volume::run(shell, command),
         Cmd::Doctor(args) => crate::doctor::run(shell, &args),
         Cmd::Report(args) => crate::doctor::report::run(shell, &args),

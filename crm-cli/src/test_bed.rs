@@ -559,6 +559,7 @@ impl Bed {
             | Request::LoginLink
             | Request::Redeem { .. }
             | Request::Login { .. }
+            | Request::Storage(_)
             | Request::Logout => {
                 Reply::Refused { why: "not asked in tests".to_owned(), remedy: String::new() }
             }

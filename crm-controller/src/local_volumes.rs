@@ -1,7 +1,9 @@
 //! Decides from the replicated state which volumes the data plane of a node must have, and how.
 
+use crm_core::alarm::{Hook, Medium};
 use crm_core::check::VERIFY_SCHEDULES;
 use crm_core::cib::{Volume, parse_links, parse_size, volume_of};
+use crm_core::storage::{Made, PoolDisk};
 use crm_core::store::{LEVEL_OF_CHECKPOINTS, LEVEL_OF_SESSIONS, State};
 use crm_core::volume_spec::{Encryption, Members, ReplicaSpec, VolumeSpec};
 use std::collections::BTreeSet;
@@ -10,7 +12,8 @@ use std::path::Path;
 /// The volumes that the data plane of one node must have.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LocalVolumes {
-    /// Their definitions. A volume is missing here while one of its nodes has not joined yet.
+    /// Their definitions. A volume is missing here while one of its nodes has not joined yet, or
+    /// its pool has not made its disk.
     pub specs: Vec<VolumeSpec>,
     /// Volumes that no resource starts. They are always up.
     pub unmanaged: BTreeSet<String>,
@@ -41,12 +44,15 @@ impl LocalVolumes {
             state.replicas.get(&v.name).is_some_and(|replicas| replicas.given_up.contains(me))
         };
         let joined = |v: &&&Volume| v.replicas.iter().all(|r| state.members.contains_key(&r.node));
+        let made = |v: &&&Volume| {
+            own_disk(state, v, me).is_none_or(|disk| matches!(disk.made, Made::For(_)))
+        };
         let primitives = if mine.is_empty() { Vec::new() } else { state.cib.primitives() };
         let managed: BTreeSet<&str> = (primitives.into_iter())
             .filter_map(|p| volume_of(&p.agent.to_string(), |key| p.params.get(key)))
             .collect();
         Self {
-            specs: mine.iter().filter(joined).map(|v| spec(state, v, me)).collect(),
+            specs: mine.iter().filter(joined).filter(made).map(|v| spec(state, v, me)).collect(),
             unmanaged: names(&|v| !managed.contains(v.name.as_str())),
             given_up: names(&given_up),
             keep: (state.version > 0).then(|| names(&|_| true)),
@@ -87,6 +93,11 @@ fn hosts<'a>(state: &'a State, node: &str) -> Vec<&'a str> {
     if hosts.is_empty() { vec![host(&member.address)] } else { hosts }
 }
 
+/// Returns the disk of a volume on node `me`, if it is in a pool.
+fn own_disk<'a>(state: &'a State, volume: &Volume, me: &str) -> Option<&'a PoolDisk> {
+    state.storage.disk(me, &volume.replicas.iter().find(|replica| replica.node == me)?.disk)
+}
+
 /// Returns the definition of a volume for node `me`.
 fn spec(state: &State, volume: &Volume, me: &str) -> VolumeSpec {
     let known = state.replicas.get(&volume.name).cloned().unwrap_or_default();
@@ -106,9 +117,12 @@ fn spec(state: &State, volume: &Volume, me: &str) -> VolumeSpec {
     };
     let schedule = state.cib.properties.get("verify-volumes");
     let schedule = schedule.and_then(|word| VERIFY_SCHEDULES.iter().find(|(w, _)| *w == word));
+    let thin = own_disk(state, volume, me).is_some_and(|disk| disk.site.kind.is_thin());
+    let handler = Medium::Handler(Hook::BeforeResyncTarget);
+    let handled = state.alerts.channels.values().any(|channel| channel.medium == handler);
     VolumeSpec {
         name: volume.name.clone(),
-        size_bytes: volume.size_bytes,
+        size_bytes: state.storage.usable_size(volume),
         device: volume.device.clone(),
         me: me.to_owned(),
         replicas: state.numbers(volume).iter().map(replica).collect(),
@@ -117,6 +131,8 @@ fn spec(state: &State, volume: &Volume, me: &str) -> VolumeSpec {
         assume_clean: volume.assume_clean
             && state.volumes.get(&volume.name).is_none_or(|record| record.epoch <= 1),
         small_sectors: volume.small_sectors,
+        thin,
+        asks_before_resync: handled || thin && volume.options.auto_snapshot(),
         recorded: state.feature_level() >= 2,
         create: !known.disks.contains_key(me),
         verify_every_s: schedule.and_then(|(_, seconds)| *seconds),
@@ -158,6 +174,7 @@ mod tests {
             day0: 7,
             assume_clean: true,
             small_sectors: false,
+            options: crm_core::cib::VolumeOptions::default(),
             far: BTreeSet::new(),
         });
         state

@@ -62,6 +62,7 @@ impl<'a> View<'a> {
             alerts: log.alerts.clone(),
             tokens: log.tokens.clone(),
             incidents: log.incidents.clone(),
+            storage: Arc::clone(&log.storage),
             revisions: Vec::new(),
         };
         if !me.reports_to_log() && !me.witness() {

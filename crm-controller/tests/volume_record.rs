@@ -32,6 +32,7 @@ fn state(nodes: &[&str]) -> State {
         day0: 1,
         assume_clean: true,
         small_sectors: false,
+        options: crm_core::cib::VolumeOptions::default(),
         far: [].into(),
     };
     let cib = Cib { nodes: state.cib.nodes.clone(), volumes: vec![volume], ..Cib::default() };

@@ -37,11 +37,14 @@ pub enum Hook {
     OutOfSync,
     /// The disk of the replica has failed.
     LocalIoError,
+    /// A resync is about to overwrite the replica. It waits until the handler has succeeded.
+    BeforeResyncTarget,
 }
 
 impl Hook {
     /// All of them.
-    pub const ALL: [Self; 3] = [Self::SplitBrain, Self::OutOfSync, Self::LocalIoError];
+    pub const ALL: [Self; 4] =
+        [Self::SplitBrain, Self::OutOfSync, Self::LocalIoError, Self::BeforeResyncTarget];
 }
 
 impl fmt::Display for Hook {
@@ -50,6 +53,7 @@ impl fmt::Display for Hook {
             Self::SplitBrain => "split-brain",
             Self::OutOfSync => "out-of-sync",
             Self::LocalIoError => "local-io-error",
+            Self::BeforeResyncTarget => "before-resync-target",
         })
     }
 }

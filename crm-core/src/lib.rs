@@ -35,6 +35,7 @@ pub mod report;
 pub mod secret;
 pub mod shared_map;
 pub mod status;
+pub mod storage;
 pub mod store;
 pub mod temporary;
 pub mod text;

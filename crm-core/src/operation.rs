@@ -82,6 +82,45 @@ pub enum Operation {
     },
     /// Upgrades members, one after the other.
     Upgrade(Upgrade),
+    /// Moves a replica into a pool on another node.
+    MoveReplica {
+        /// Name of the volume.
+        volume: String,
+        /// The node of the replica.
+        from: String,
+        /// Its new node; `None` = the cluster chooses.
+        to: Option<String>,
+        /// The pool there; `None` = the one that the volume is in.
+        pool: Option<String>,
+    },
+    /// Moves all replicas off a node.
+    Evacuate {
+        /// Its name.
+        node: String,
+    },
+    /// Gives a volume the data of one of its snapshots.
+    RollBack {
+        /// `VOLUME@NAME`.
+        snapshot: String,
+    },
+    /// Makes a new volume with the data of a snapshot.
+    Clone {
+        /// `VOLUME@NAME`.
+        snapshot: String,
+        /// The name of the new volume.
+        volume: String,
+    },
+}
+
+/// A replica that moves.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Relocation {
+    /// Name of the volume.
+    pub volume: String,
+    /// The old replica. One that has no good data leaves at once, the others last.
+    pub from: Replica,
+    /// The new one.
+    pub to: Replica,
 }
 
 /// How members are upgraded. The scripts are for `sh -c`, and run as root on each member.
@@ -257,6 +296,22 @@ pub enum Task {
         /// It waits before the next member.
         paused: bool,
     },
+    /// [`Operation::MoveReplica`].
+    MoveReplica(Relocation),
+    /// [`Operation::Evacuate`]. It begins a job for each replica.
+    Evacuate {
+        /// The node.
+        node: String,
+    },
+    /// [`Operation::RollBack`].
+    RollBack {
+        /// Name of the volume.
+        volume: String,
+        /// `VOLUME@NAME`.
+        snapshot: String,
+        /// The resource of the volume.
+        held: Vec<Held>,
+    },
 }
 
 /// What a job deletes.
@@ -279,7 +334,10 @@ impl Task {
     pub fn claims(&self) -> Vec<&str> {
         match self {
             Self::Restart { held, .. } => held.iter().map(|h| h.resource.as_str()).collect(),
-            Self::Move { .. } | Self::Drain { .. } => Vec::new(),
+            Self::Move { .. } | Self::Drain { .. } | Self::Evacuate { .. } => Vec::new(),
+            Self::RollBack { volume, held, .. } => {
+                held.iter().map(|h| h.resource.as_str()).chain([volume.as_str()]).collect()
+            }
             Self::Upgrade { .. } => vec!["the members"],
             Self::Create { service, .. } => {
                 let volume = service.volume.iter().map(|volume| volume.name.as_str());
@@ -292,6 +350,7 @@ impl Task {
             Self::Replace { volume, .. }
             | Self::RemoveReplica { volume, .. }
             | Self::Trust { volume, .. }
+            | Self::MoveReplica(Relocation { volume, .. })
             | Self::Resize(Resize { volume, .. }) => vec![volume],
         }
     }
@@ -327,6 +386,8 @@ pub enum Step {
     Wipe(usize),
     /// The member with this index is upgraded.
     Upgrade(usize, Phase),
+    /// New replicas get the data.
+    Copy,
 }
 
 /// The number of a job. Numbers count up, and are not used again.
@@ -423,6 +484,7 @@ impl Job {
             (None, Step::Configure) => "adding the resources",
             (None, Step::Grow) => "growing the file system",
             (None, Step::Remove) => "removing the volume",
+            (None, Step::Copy) => "copying the data",
             (None, Step::Release) => "releasing the disks",
             (None, Step::Wipe(_)) => "wiping the disks",
             (None, Step::Upgrade(_, phase)) => match phase {

@@ -70,6 +70,12 @@ pub struct VolumeSpec {
     /// Bytes of answered writes that a connected far replica may lack; `None` = the default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_lag: Option<u64>,
+    /// The disk here is in a thin pool, so what is discarded of it reads as zeroes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub thin: bool,
+    /// A resync waits for the control plane before it overwrites the data here.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub asks_before_resync: bool,
 }
 
 impl ReplicaSpec {

@@ -265,6 +265,9 @@ pub struct VolumeStatus {
     /// copy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub write_error: Option<String>,
+    /// When this replica was last promoted, in milliseconds since the epoch, if that is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub promoted_ms: Option<u64>,
     /// Bytes written and read by the application, sent to peers and received from peers, since the
     /// daemon's start.
     pub counters: Counters,

@@ -22,6 +22,7 @@ mod record;
 pub mod safety;
 pub mod show;
 pub mod status;
+pub mod storage;
 #[cfg(test)]
 mod test_cluster;
 pub mod time;

@@ -1,7 +1,7 @@
 //! Finds nodes, resources and volumes by name, and suggests similar names.
 
 use crm_core::check::nearest;
-use crm_core::cib::{Cib, Resource, Volume, volume_of};
+use crm_core::cib::{Cib, Pool, Resource, Volume, volume_of};
 use crm_core::refusal::{Code, Refusal};
 
 fn unknown(kind: &str, name: &str, known: &[&str]) -> Refusal {
@@ -45,6 +45,15 @@ pub fn resource(cib: &Cib, id: &str) -> Result<(), Refusal> {
 pub fn volume<'a>(cib: &'a Cib, name: &str) -> Result<&'a Volume, Refusal> {
     let names = || Vec::from_iter(cib.volumes.iter().map(|v| v.name.as_str()));
     cib.volume(name).ok_or_else(|| unknown("volume", name, &names()))
+}
+
+/// Returns a pool.
+///
+/// # Errors
+/// It is not configured.
+pub fn pool<'a>(cib: &'a Cib, name: &str) -> Result<&'a Pool, Refusal> {
+    let names = || Vec::from_iter(cib.pools.iter().map(|pool| pool.name.as_str()));
+    cib.pool(name).ok_or_else(|| unknown("pool", name, &names()))
 }
 
 /// Returns the place of a node's replica in the list of a volume.

@@ -257,6 +257,7 @@ pub(crate) fn create() -> Operation {
         day0: 7,
         assume_clean: true,
         small_sectors: false,
+        options: crm_core::cib::VolumeOptions::default(),
         far: [].into(),
     };
     let files = Some(Files { directory: "/srv".to_owned(), fill: Vec::new() });

@@ -8,6 +8,7 @@ pub mod adopt;
 pub mod audit;
 pub mod forecast;
 pub mod plan;
+pub mod replicas;
 pub mod simulate;
 pub mod transition;
 pub mod why;

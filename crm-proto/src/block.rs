@@ -126,6 +126,27 @@ pub enum Request {
         /// Name.
         volume: String,
     },
+    /// Control plane: holds writes for a snapshot, for less than 2 s. The reply is [`Reply::Held`].
+    Hold {
+        /// Name.
+        volume: String,
+        /// Identifies the snapshot.
+        key: u64,
+    },
+    /// Control plane: ends that hold. Refused if a snapshot that was taken meanwhile does not count.
+    Release {
+        /// Name.
+        volume: String,
+        /// The `key` of the hold.
+        key: u64,
+    },
+    /// Control plane: answers [`Event::MayIResync`].
+    Consent {
+        /// Name.
+        volume: String,
+        /// False has the resync wait for another 10 s.
+        given: bool,
+    },
     /// Returns what a disk holds ([`Reply::Disk`]). Only reads, and needs no definition.
     Inspect {
         /// Absolute path of a block device or file.
@@ -176,6 +197,8 @@ pub enum Reply {
     Status(Vec<VolumeStatus>),
     /// What a disk holds.
     Disk(Box<DiskReport>),
+    /// Writes are held. These peers have a disk that is equal to the one here.
+    Held(Vec<String>),
 }
 
 /// An event that blockd sends to clients of [`Request::Watch`].
@@ -200,6 +223,16 @@ pub enum Event {
         peers: Vec<String>,
         /// Epoch of the newest record known to this node.
         epoch: u64,
+    },
+    /// A resync is about to overwrite the data here, and waits 10 s for [`Request::Consent`]. Only
+    /// a volume with [`VolumeSpec::asks_before_resync`] sends this.
+    MayIResync {
+        /// Name.
+        volume: String,
+        /// The source.
+        peer: String,
+        /// The resync discards changes that only this replica has.
+        discards: bool,
     },
     /// The state of a volume changed.
     Changed(Box<VolumeStatus>),

@@ -300,7 +300,9 @@ impl<E: ClientError> dyn Daemon<E> + '_ {
     pub fn volumes(&mut self) -> Result<Vec<crate::block::VolumeStatus>, E> {
         match self.block(&Request::Volumes)? {
             crate::block::Reply::Status(volumes) => Ok(volumes),
-            crate::block::Reply::Ok | crate::block::Reply::Disk(_) => Ok(Vec::new()),
+            crate::block::Reply::Ok
+            | crate::block::Reply::Disk(_)
+            | crate::block::Reply::Held(_) => Ok(Vec::new()),
             crate::block::Reply::Refused { why, .. } => Err(refused(why)),
         }
     }

@@ -245,6 +245,7 @@ fn volume() -> block::VolumeStatus {
         lost_blocks: Vec::new(),
         unprotected: None,
         write_error: None,
+        promoted_ms: None,
         counters: block::Counters::default(),
         peers: vec![peer],
     }
@@ -267,6 +268,8 @@ fn definition() -> block::Request {
         day0: u64::MAX,
         assume_clean: true,
         small_sectors: false,
+        thin: false,
+        asks_before_resync: false,
         recorded: false,
         create: true,
         verify_every_s: None,

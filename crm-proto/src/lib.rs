@@ -12,6 +12,7 @@ pub mod local;
 pub mod notify;
 pub mod peer;
 pub mod role;
+pub mod storage;
 pub mod tools;
 pub mod web;
 

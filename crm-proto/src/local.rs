@@ -350,6 +350,8 @@ pub enum Request {
     Login(crm_core::secret::Content),
     /// Ends the session with which this connection has logged in.
     Logout,
+    /// Works on pools and snapshots.
+    Storage(crate::storage::StorageRequest),
 }
 
 /// A reply of crmd.

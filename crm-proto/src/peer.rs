@@ -200,6 +200,8 @@ pub enum Question {
         /// It is started only in this boot.
         boot: Option<u64>,
     },
+    /// Has the member do something for a pool or a snapshot.
+    Errand(crate::storage::Errand),
 }
 
 /// The answer to a [`Question`].
@@ -214,6 +216,8 @@ pub enum Response {
         /// Its exit code and the end of its output, if it has ended.
         end: Option<(i32, String)>,
     },
+    /// The result of an errand.
+    Errand(Result<Vec<String>, String>),
 }
 
 impl From<DiskWork> for crate::block::Request {

@@ -76,6 +76,7 @@ pub fn needed(request: &Request) -> Role {
         | Request::SetChannel { .. }
         | Request::CreateApiToken { .. }
         | Request::RevokeApiToken { .. }
+        | Request::Storage(_)
         | Request::Block(_) => Role::Admin,
     }
 }
@@ -93,6 +94,7 @@ pub const fn takes_tokens(request: &Request) -> bool {
             | Request::SetSecret { .. }
             | Request::CreateApiToken { .. }
             | Request::LoginLink
+            | Request::Storage(crate::storage::StorageRequest::OnPool { .. })
             | Request::Operate { force: true, .. }
     )
 }

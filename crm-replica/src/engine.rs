@@ -59,6 +59,7 @@
 
 mod checkpoint;
 mod compare;
+mod consent;
 mod demotion;
 mod effects;
 mod failure;
@@ -67,6 +68,7 @@ mod fill;
 mod flush;
 mod generation;
 mod handshake;
+mod hold;
 mod invariants;
 mod io;
 mod link;
@@ -89,6 +91,8 @@ mod sweep;
 mod sync;
 mod unflushed;
 
+pub use consent::CONSENT_MS;
+pub use hold::HOLD_MS;
 pub use state::QUORUM_FAIL_MS;
 
 use crate::Config;
@@ -167,6 +171,9 @@ pub struct Engine<D> {
     pace: pace::Pace,
     /// The preparation for the end of this process.
     quiesce: quiesce::Quiesce,
+    /// The snapshot for which writes wait.
+    hold: Option<hold::Hold>,
+    consent: consent::Consent,
     /// What this replica tells its peers. It follows the definition, except on a primary.
     distance: far::Distance,
     trailing: far::Trailing,
@@ -240,6 +247,9 @@ impl<D: Clone> Engine<D> {
             Event::Demote { id } => self.demote(id),
             Event::Down { id } => self.down(id),
             Event::Quiesce { id } => self.quiesce(id),
+            Event::Hold { id, key } => self.hold(id, key),
+            Event::Release { id, key } => self.release(id, key),
+            Event::Consent { given } => self.consent(given),
             Event::Drop { peers, epoch } => self.drop_peers(peers, epoch),
             Event::Discard { id } => self.discard(id),
             Event::Begin { id } => self.begin_data(id),
@@ -274,7 +284,8 @@ impl<D: Clone> Engine<D> {
         let cooling = self.logging.deadline(self.now);
         let all =
             [quorum, grace, retry, checkpoint, cooling, self.follow_until, self.pace.resume_at];
-        all.into_iter().chain(self.others().map(|p| self.patience_ends(p))).flatten().min()
+        let all = all.into_iter().chain([self.hold.map(|hold| hold.until)]);
+        all.chain(self.others().map(|p| self.patience_ends(p))).flatten().min()
     }
 
     /// Sets how many blocks per second a resync may copy from here; `None` = as many as it can.
@@ -513,6 +524,7 @@ impl<D: Clone> Engine<D> {
         self.watch_quorum();
         self.far_step();
         self.advance_commands();
+        self.hold_step();
         if std::mem::take(&mut self.pump) {
             self.pump_queue();
         }

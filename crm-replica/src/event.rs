@@ -136,6 +136,26 @@ pub enum Event<D> {
         /// For [`Effect::Reply`].
         id: RequestId,
     },
+    /// A snapshot is about to be taken. No write starts for up to [`crate::HOLD_MS`]. The reply
+    /// comes when those that have begun have ended on all replicas.
+    Hold {
+        /// For [`Effect::Reply`].
+        id: RequestId,
+        /// Identifies the snapshot.
+        key: u64,
+    },
+    /// Ends that hold. The reply is an error unless the disk was unchanged from its reply until now.
+    Release {
+        /// For [`Effect::Reply`].
+        id: RequestId,
+        /// The `key` of the hold.
+        key: u64,
+    },
+    /// Answers [`Effect::MayIResync`].
+    Consent {
+        /// False has the resync wait for another [`crate::CONSENT_MS`].
+        given: bool,
+    },
     /// The control plane has left these peers behind, with the in-sync record of this epoch.
     Drop {
         /// Mask.
@@ -372,6 +392,13 @@ pub enum Effect<D> {
     MayIDrop {
         /// Mask.
         peers: u32,
+    },
+    /// A resync is about to overwrite the data here. It waits for [`Event::Consent`].
+    MayIResync {
+        /// Its source.
+        peer: ReplicaId,
+        /// It discards changes that only this replica has.
+        discards: bool,
     },
     /// These peers have every acknowledged write (again).
     InSync {

@@ -106,6 +106,9 @@ async fn watch_volumes(
                         let peers = peers.into_iter().collect();
                         events.send(Input::Event(Event::MayDrop { volume, peers }))?;
                     }
+                    BlockEvent::MayIResync { volume, peer, discards } => {
+                        events.send(Input::Resync { volume, peer, discards })?;
+                    }
                     BlockEvent::InSync { volume, peers, epoch: _ } => {
                         let peers = peers.into_iter().collect();
                         events.send(Input::Event(Event::Resynced { volume, peers }))?;

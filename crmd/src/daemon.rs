@@ -128,7 +128,7 @@ pub(crate) async fn run() -> anyhow::Result<Ending> {
     tokio::spawn(propose::run(handle.clone(), queue, generation_seen, events.clone()));
     let (blockd, volumes) = reach_blockd(&handle, &events);
     let client = watch_the_log(&handle, &events);
-    let reporting = report(&data_dir, client, changes_seen.clone())?;
+    let reporting = report(&data_dir, client, raft_id, changes_seen.clone())?;
     tokio::spawn(self_check.run(handle.clone(), events.clone()));
     forward(&handle, &events)?;
     let agents = Agents::new(handle.clone(), me.clone());
@@ -229,15 +229,17 @@ fn watch_the_log(handle: &Handle, events: &mpsc::UnboundedSender<Input>) -> Clie
     client
 }
 
-/// Starts the tasks that report to the owner, and answer the questions of other members.
+/// Starts the tasks that report to the owner, look after pools, and answer other members.
 fn report(
     data_dir: &Path,
     client: Client,
+    raft_id: u64,
     steps: watch::Receiver<u64>,
 ) -> anyhow::Result<Reporting> {
     let reporting = Reporting::new(data_dir);
     let inquiries = client.handle.inquiries().context("the inquiries are taken already")?;
-    tokio::spawn(crate::inquiries::serve(reporting.timeline.clone(), inquiries));
+    let (timeline, tools) = (reporting.timeline.clone(), crate::storage::start(&client, raft_id));
+    tokio::spawn(crate::inquiries::serve(client.handle.clone(), timeline, tools, inquiries));
     tokio::spawn(reporting.clone().run(client, steps));
     Ok(reporting)
 }
@@ -514,6 +516,10 @@ impl Daemon {
                 self.step(Event::Ordered { reply: self.next_reply, session, token, work });
             }
             Input::Occasion(occasion) => self.alerts.announce(&self.me, &[occasion]),
+            Input::Resync { volume, peer, discards } => {
+                let client = Client { handle: self.handle.clone(), events: self.events.clone() };
+                tokio::spawn(crate::storage::answer_resync(client, volume, peer, discards));
+            }
             Input::Call(call) => self.call(call),
         }
     }

@@ -15,6 +15,8 @@ pub(crate) enum Input {
     Order(crm_membership::Incoming),
     /// Something that the programs of alerts are to hear of.
     Occasion(crm_core::alert::Occasion),
+    /// A replica asks whether a resync from this peer may overwrite it.
+    Resync { volume: String, peer: String, discards: bool },
     /// A call on the local socket.
     Call(Call),
 }

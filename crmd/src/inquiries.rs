@@ -2,18 +2,26 @@
 
 use crate::jobs::chores;
 use crate::reporting::Timeline;
+use crate::storage::{self, Tools};
 use crm_core::report::Event;
-use crm_membership::Inquiry;
+use crm_membership::{Handle, Inquiry};
 use crm_proto::local::EVENTS_MAX;
 use crm_proto::peer::{Question, Response};
 use tokio::sync::mpsc;
 
 /// Answers as long as the daemon runs.
-pub(crate) async fn serve(timeline: Timeline, mut inquiries: mpsc::Receiver<Inquiry>) {
+pub(crate) async fn serve(
+    handle: Handle,
+    timeline: Timeline,
+    tools: Tools,
+    mut inquiries: mpsc::Receiver<Inquiry>,
+) {
     while let Some(Inquiry { question, reply }) = inquiries.recv().await {
-        let timeline = timeline.clone();
+        let (handle, timeline, tools) = (handle.clone(), timeline.clone(), tools.clone());
         tokio::spawn(async move {
-            let answer = answer(&timeline, question).await.map_err(|error| error.to_string());
+            let answer = answer(&handle, &timeline, &tools, question)
+                .await
+                .map_err(|error| error.to_string());
             if reply.send(answer).is_err() {
                 tracing::debug!("a member did not wait for its answer");
             }
@@ -21,7 +29,12 @@ pub(crate) async fn serve(timeline: Timeline, mut inquiries: mpsc::Receiver<Inqu
     }
 }
 
-async fn answer(timeline: &Timeline, question: Question) -> std::io::Result<Response> {
+async fn answer(
+    handle: &Handle,
+    timeline: &Timeline,
+    tools: &Tools,
+    question: Question,
+) -> std::io::Result<Response> {
     match question {
         Question::Events { after_ms, until_ms, alone } => {
             let wanted = move |event: &Event| {
@@ -32,6 +45,9 @@ async fn answer(timeline: &Timeline, question: Question) -> std::io::Result<Resp
                     && time_ms <= until_ms
             };
             timeline.last(EVENTS_MAX, wanted).await.map(Response::Events)
+        }
+        Question::Errand(errand) => {
+            Ok(Response::Errand(storage::errand(handle, tools, errand).await))
         }
         Question::Chore { name, script, boot } => {
             let dir = crm_host::paths::run_dir().join("upgrade");

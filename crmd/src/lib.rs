@@ -29,6 +29,7 @@ mod seats;
 mod secrets;
 mod self_check;
 mod socket;
+mod storage;
 mod sys;
 mod trial;
 mod watchdog;

@@ -302,6 +302,9 @@ impl Connection {
                 let asker = Asker { author: by, command: &message, now_ms: crm_host::wall_ms() };
                 self.client.operate(operation, force, asker).await.unwrap_or_else(Reply::Denied)
             }
+            Request::Storage(request) => {
+                self.client.storage(request).await.unwrap_or_else(Reply::Denied)
+            }
             Request::CancelJob(id) => {
                 self.client.cancel_job(id).await.unwrap_or_else(Reply::Denied)
             }

@@ -111,7 +111,7 @@ fn status(context: &Context, volume: &str, away: Duration) -> Result<VolumeStatu
     };
     match ask(context, &Request::Status { volume: Some(volume.to_owned()) }, away)? {
         Reply::Status(all) => all.into_iter().find(|s| s.name == volume).ok_or_else(unknown),
-        Reply::Ok | Reply::Disk(_) | Reply::Refused { .. } => Err(Refusal::No(
+        Reply::Ok | Reply::Disk(_) | Reply::Held(_) | Reply::Refused { .. } => Err(Refusal::No(
             "io".to_owned(),
             "blockd gave an answer to another question".to_owned(),
         )),
@@ -122,7 +122,9 @@ fn status(context: &Context, volume: &str, away: Duration) -> Result<VolumeStatu
 pub(super) fn devices() -> Vec<String> {
     match DaemonConnection::call(&socket_path(), Some(AWAY), &Request::Status { volume: None }) {
         Ok(Reply::Status(all)) => all.into_iter().filter_map(|status| status.device).collect(),
-        Ok(Reply::Ok | Reply::Refused { .. } | Reply::Disk(_)) | Err(_) => Vec::new(),
+        Ok(Reply::Ok | Reply::Refused { .. } | Reply::Disk(_) | Reply::Held(_)) | Err(_) => {
+            Vec::new()
+        }
     }
 }
 
@@ -228,13 +230,18 @@ fn settle(context: &Context, volume: &str) -> Result<VolumeStatus, Failure> {
     let mut line = watch().map_err(|e| Failure::io("watch crm-blockd", &e))?;
     let mut last = match line.receive::<Reply>() {
         Ok(Reply::Status(all)) => all.into_iter().find(|s| s.name == volume),
-        Ok(Reply::Ok | Reply::Disk(_) | Reply::Refused { .. }) => None,
+        Ok(Reply::Ok | Reply::Disk(_) | Reply::Held(_) | Reply::Refused { .. }) => None,
         Err(error) => return Err(Failure::io("watch crm-blockd", &error)),
     };
     while !last.as_ref().is_some_and(done) && Instant::now() < until {
         match line.receive::<Event>() {
             Ok(Event::Changed(now)) if now.name == volume => last = Some(*now),
-            Ok(Event::Changed(_) | Event::MayIDrop { .. } | Event::InSync { .. }) => {}
+            Ok(
+                Event::Changed(_)
+                | Event::MayIDrop { .. }
+                | Event::InSync { .. }
+                | Event::MayIResync { .. },
+            ) => {}
             // No more events arrive. The current status has to be enough.
             Err(_) => break,
         }

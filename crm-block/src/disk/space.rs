@@ -8,6 +8,7 @@ use nix::errno::Errno;
 use rustix::fs::FallocateFlags;
 use std::io;
 use std::ops::Range;
+use std::sync::atomic::Ordering;
 
 /// Bytes that a block device zeroes in one request.
 const STEP: u64 = 32 << 20;
@@ -24,8 +25,30 @@ fn pieces(range: Range<u64>, step: u64) -> impl Iterator<Item = Range<u64>> {
 impl Disk {
     /// Returns whether the disk makes a large range zero at once. A disk that cannot also discard
     /// has to write the zeroes itself.
-    pub(crate) const fn zeroes_cheaply(&self) -> bool {
-        self.able.zeroes && self.able.discards
+    pub(crate) fn zeroes_cheaply(&self) -> bool {
+        self.able.zeroes && self.able.discards || self.chunk.load(Ordering::Relaxed) > 0
+    }
+
+    /// Makes a range of a device in a thin pool zero: it discards whole chunks, and clears the rest.
+    /// So the snapshots of all replicas are equal there, too. Returns false for any other disk.
+    fn unmap(&self, range: &Range<u64>, progress: Progress<'_>) -> io::Result<bool> {
+        let chunk = self.chunk.load(Ordering::Relaxed);
+        if chunk == 0 {
+            return Ok(false);
+        }
+        let from = range.start.next_multiple_of(chunk).min(range.end);
+        let to = (range.end / chunk * chunk).max(from);
+        for piece in pieces(from..to, DISCARD_STEP.next_multiple_of(chunk)) {
+            if !self.trim(&piece)? {
+                return Ok(false);
+            }
+            progress();
+        }
+        for part in [range.start..from, to..range.end].into_iter().flat_map(|e| pieces(e, ZEROES)) {
+            self.zero_rest(&part)?;
+            progress();
+        }
+        Ok(true)
     }
 
     /// Returns whether a discard frees space.
@@ -77,6 +100,9 @@ impl Disk {
     /// Makes a range zero, and takes as little space for it as the disk allows.
     pub(crate) fn zero(&self, range: Range<u64>, progress: Progress<'_>) -> io::Result<Zeroed> {
         let mut how = Zeroed::Firmly;
+        if self.unmap(&range, progress)? {
+            return Ok(how);
+        }
         for piece in self.outside_holes(range) {
             if !(self.able.zeroes && self.punch(piece.clone())?) {
                 let discarded = self.trim(&piece)?;
@@ -110,10 +136,13 @@ impl Disk {
         Ok(())
     }
 
-    /// Frees the space of a range if the disk can. It never writes, so the range may hold anything
-    /// afterwards unless it is zeroed [`Zeroed::Firmly`].
+    /// Frees the space of a range if the disk can. Outside of thin pools it never writes, so the
+    /// range may hold anything afterwards unless it is zeroed [`Zeroed::Firmly`].
     pub(crate) fn discard(&self, range: Range<u64>, progress: Progress<'_>) -> io::Result<Zeroed> {
         let mut how = Zeroed::Firmly;
+        if self.unmap(&range, progress)? {
+            return Ok(how);
+        }
         for piece in pieces(range, DISCARD_STEP) {
             if !(self.zeroes_cheaply() && self.punch(piece.clone())?) {
                 self.trim(&piece)?;

@@ -45,7 +45,10 @@ impl From<CommandError> for Refused {
 }
 
 impl Volume {
-    fn command(&self, make: impl FnOnce(RequestId) -> Event<Buffer>) -> Result<(), CommandError> {
+    pub(super) fn command(
+        &self,
+        make: impl FnOnce(RequestId) -> Event<Buffer>,
+    ) -> Result<(), CommandError> {
         let (reply, answer) = sync_channel(1);
         let mut core = self.lock();
         let id = core.id();
@@ -80,7 +83,25 @@ impl Volume {
     /// Makes this replica primary. `lost` names the peers that are known to be gone.
     pub(crate) fn promote(&self, lost: &[String]) -> Result<(), CommandError> {
         let lost = self.mask(lost);
-        self.command(|id| Event::Promote { id, lost })
+        let was_primary = self.lock().engine.is_primary();
+        self.command(|id| Event::Promote { id, lost })?;
+        if !was_primary {
+            self.note_promotion();
+        }
+        Ok(())
+    }
+
+    /// Stores the time for the rules of a split brain. A failover must not wait for that.
+    fn note_promotion(&self) {
+        let now = crm_host::wall_ms();
+        self.promoted_ms.store(now, Ordering::Relaxed);
+        let warn = |volume: &Self, error: io::Error| {
+            tracing::warn!(volume = volume.name, %error, "cannot store the time of the promotion");
+        };
+        let store = move |volume: &Self| {
+            volume.places.note_promotion(&volume.name, now).unwrap_or_else(|e| warn(volume, e));
+        };
+        self.spawn(store).unwrap_or_else(|error| warn(self, error));
     }
 
     /// Makes this replica secondary.

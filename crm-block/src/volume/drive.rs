@@ -173,6 +173,10 @@ impl Volume {
                     epoch: core.engine.epoch(),
                 });
             }
+            Effect::MayIResync { peer, discards } => {
+                let peer = self.names(peer.bit()).concat();
+                (self.bus)(proto::Event::MayIResync { volume: name(), peer, discards });
+            }
             Effect::InSync { peers } => {
                 let peers = self.names(peers);
                 (self.bus)(proto::Event::InSync {

@@ -21,13 +21,14 @@ impl Volume {
     /// Applies a new definition that changes nothing that is stored with the data.
     pub(crate) fn set_spec(&self, spec: VolumeSpec) {
         set_limits(&mut self.lock().engine, &spec);
-        self.skip_flushes(&spec);
+        self.tune_disk(&spec);
         *self.spec.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(spec);
     }
 
-    fn skip_flushes(&self, spec: &VolumeSpec) {
+    fn tune_disk(&self, spec: &VolumeSpec) {
         if let Ok(data) = self.data() {
             data.disk.skip_flushes(spec.skip_flushes);
+            data.disk.set_thin(spec.thin);
         }
     }
 
@@ -59,7 +60,7 @@ impl Volume {
             assume_clean: spec.assume_clean,
             room: area.map(|area| area.room),
         };
-        self.skip_flushes(&spec);
+        self.tune_disk(&spec);
         let mut core = self.lock();
         set_limits(&mut core.engine, &spec);
         core.links.resize_with(spec.replicas.len(), Link::default);

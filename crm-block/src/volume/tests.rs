@@ -49,6 +49,8 @@ fn specs(dir: &Path, names: &[&str], size: u64, clean: bool) -> Vec<VolumeSpec> 
             day0: 77,
             assume_clean: clean,
             small_sectors: false,
+            thin: false,
+            asks_before_resync: false,
             recorded: false,
             create: true,
             verify_every_s: None,
@@ -106,7 +108,9 @@ impl Node {
         loop {
             match self.events.recv_timeout(Duration::from_secs(10)).unwrap() {
                 proto::Event::MayIDrop { epoch, .. } => return epoch,
-                proto::Event::InSync { .. } | proto::Event::Changed(_) => {}
+                proto::Event::InSync { .. }
+                | proto::Event::MayIResync { .. }
+                | proto::Event::Changed(_) => {}
             }
         }
     }

@@ -125,6 +125,7 @@ fn disks(old: &Old, name: &str, node: &str) -> Result<Vec<Disk>, Fail> {
             day0: 0,
             assume_clean: true,
             far: [].into(),
+            options: crm_core::cib::VolumeOptions::default(),
             // File systems and partition tables depend on the size of a sector.
             small_sectors: match old
                 .on(node, &format!("cat /sys/block/drbd{minor}/queue/logical_block_size"))?

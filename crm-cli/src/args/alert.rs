@@ -115,7 +115,6 @@ pub(crate) struct ChannelArgs {
 
 fn hook(text: &str) -> Result<Hook, String> {
     Hook::ALL.into_iter().find(|hook| hook.to_string() == text).ok_or_else(|| {
-        let why = if text.contains("resync") { "a resync waits for no program yet; " } else { "" };
-        format!("{why}the handlers are split-brain, out-of-sync and local-io-error")
+        format!("the handlers are {}", Hook::ALL.map(|hook| hook.to_string()).join(", "))
     })
 }

@@ -135,9 +135,11 @@ pub(crate) struct StorageArgs {
     #[arg(value_parser = volume_size)]
     pub(crate) size: VolumeSize,
     /// An unused disk, partition or logical volume; repeat the option for each node. A disk that
-    /// holds data is refused without --force.
+    /// holds data is refused without --force. Without any, the cluster takes them from a pool.
     #[arg(long = "disk", value_name = "NODE:DISK", value_parser = replica)]
     pub(crate) disks: Vec<Replica>,
+    #[command(flatten)]
+    pub(crate) placing: super::storage::Placing,
     /// Use the disks whatever they hold. Their data is lost.
     #[arg(long)]
     pub(crate) force: bool,

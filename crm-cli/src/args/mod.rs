@@ -21,6 +21,7 @@ mod routine;
 mod simulate;
 mod site;
 mod status;
+mod storage;
 mod volume;
 mod web;
 
@@ -32,7 +33,7 @@ pub(crate) use cluster::{
 };
 pub(crate) use configure::ConfigureArgs;
 pub(crate) use create::{
-    CreateCmd, NfsArgs, ServerArgs, ServiceAddress, StorageArgs, VipArgs, VmArgs,
+    CommonArgs, CreateCmd, NfsArgs, ServerArgs, ServiceAddress, StorageArgs, VipArgs, VmArgs,
 };
 pub(crate) use doctor::DoctorArgs;
 pub(crate) use fence::{FenceAction, FenceArgs, FenceCmd, FenceSetupArgs, FenceTestArgs};
@@ -58,6 +59,9 @@ pub(crate) use simulate::{
 };
 pub(crate) use site::{SiteCmd, TicketVerb};
 pub(crate) use status::{SafeArgs, StatusArgs, StatusWord};
+pub(crate) use storage::{
+    Placing, PoolCmd, PoolCreate, SnapshotCmd, VolumeMove, VolumeReceive, VolumeSend,
+};
 pub(crate) use volume::{
     DiskPlace, VolumeCmd, VolumeCreate, VolumeRecover, VolumeResize, VolumeSize,
 };
@@ -137,6 +141,12 @@ pub(crate) enum Cmd {
     /// Create, change, show and repair replicated volumes.
     #[command(subcommand)]
     Volume(VolumeCmd),
+    /// Create, show and delete the pools from which volumes get their disks.
+    #[command(subcommand)]
+    Pool(PoolCmd),
+    /// Take, list, mount, clone, roll back and delete snapshots of volumes.
+    #[command(subcommand)]
+    Snapshot(SnapshotCmd),
     /// Create the cluster, add and remove members, show them.
     #[command(subcommand)]
     Cluster(ClusterCmd),

@@ -11,6 +11,16 @@ pub(crate) enum NodeCmd {
     Standby(StandbyArgs),
     /// Let nodes run resources again.
     Online(NodeArgs),
+    /// Move all replicas off a node into pools of other nodes, and give it no new ones.
+    ///
+    /// Each old replica goes only when the new one has all data. Services move with their volumes.
+    Evacuate {
+        /// The node.
+        node: String,
+        /// How long to wait at most. The job goes on after that.
+        #[arg(long, value_parser = duration_ms, default_value = "24h", value_name = "TIME")]
+        timeout: u64,
+    },
     /// Run no operations on nodes. Their resources stay as they are.
     Maintenance(NodeArgs),
     /// End the maintenance of nodes.

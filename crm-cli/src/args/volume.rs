@@ -1,12 +1,13 @@
 //! Arguments of `crm volume`.
 
 use super::options::{Format, WaitArgs};
+use super::storage::{Placing, VolumeMove, VolumeReceive, VolumeSend, option};
 use clap::{Args, Subcommand};
 
 /// `crm volume`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum VolumeCmd {
-    /// Create a replicated volume.
+    /// Create a replicated volume, in a pool or on disks that you name.
     Create(VolumeCreate),
     /// Show the roles, disks, connections and missing data of the replicas, as seen from this node.
     #[command(visible_alias = "show")]
@@ -19,13 +20,28 @@ pub(crate) enum VolumeCmd {
     },
     /// List the names, sizes and devices of all volumes.
     List,
-    /// Delete a volume that is not in use. The disks keep their content.
+    /// Delete a volume that is not in use. Its disks in pools are removed; others keep their content.
     Delete {
         /// The volume.
         name: String,
     },
-    /// Make a volume larger while it is in use. The disks have to be large enough.
+    /// Make a volume larger while it is in use. Disks outside of pools have to be large enough.
     Resize(VolumeResize),
+    /// Set options of a volume. An empty value takes one back.
+    #[command(after_help = "Example: crm volume set r0 snapshot-every=1h snapshot-keep=48")]
+    Set {
+        /// The volume.
+        name: String,
+        /// The options.
+        #[arg(required = true, value_name = "NAME=VALUE", value_parser = option)]
+        options: Vec<(String, String)>,
+    },
+    /// Move a replica into a pool on another node. The old one goes when the new one has all data.
+    Move(VolumeMove),
+    /// Write a snapshot as a stream: all of it, or what differs from an earlier one.
+    Send(VolumeSend),
+    /// Write such a stream to a volume or to a disk image, or check it.
+    Receive(VolumeReceive),
     /// Move the metadata of all replicas from /var to the end of their disks, while in use.
     ///
     /// The disks need room after the volume. Then a slow, full or reinstalled root file system no
@@ -43,8 +59,8 @@ pub(crate) enum VolumeCmd {
     AddReplica {
         /// The volume.
         name: String,
-        /// The node and its backing block device or file.
-        #[arg(value_name = "NODE:DISK", value_parser = replica)]
+        /// The node and its backing block device or file, or `NODE:@POOL`.
+        #[arg(value_name = "NODE:DISK", value_parser = disk_or_pool)]
         replica: crm_core::cib::Replica,
         /// Make it a far replica, for which writes do not wait.
         #[arg(long)]
@@ -74,8 +90,8 @@ pub(crate) enum VolumeCmd {
         name: String,
         /// Node of the replica that is replaced.
         node: String,
-        /// The new replica: another node, or another disk on the same node.
-        #[arg(long, value_name = "NODE:DISK", value_parser = replica)]
+        /// The new replica: another node, or another disk on the same node. DISK may be `@POOL`.
+        #[arg(long, value_name = "NODE:DISK", value_parser = disk_or_pool)]
         with: Option<crm_core::cib::Replica>,
         /// Use the disk even if it holds other data, which is lost.
         #[arg(long)]
@@ -140,9 +156,11 @@ pub(crate) struct VolumeCreate {
     #[arg(value_parser = volume_size)]
     pub(crate) size: VolumeSize,
     /// A replica: the node and its backing block device or file. The first one is the source of the
-    /// first sync.
-    #[arg(long = "replica", value_name = "NODE:DISK", required = true, value_parser = replica)]
+    /// first sync. Without any, the cluster places the replicas in a pool.
+    #[arg(long = "replica", value_name = "NODE:DISK", value_parser = replica)]
     pub(crate) replicas: Vec<crm_core::cib::Replica>,
+    #[command(flatten)]
+    pub(crate) placing: Placing,
     /// The replica on this node is far: writes do not wait for it.
     #[arg(long, value_name = "NODE")]
     pub(crate) far: Vec<String>,
@@ -251,6 +269,11 @@ fn disk_place(text: &str) -> Result<DiskPlace, String> {
 pub(super) fn size_bytes(text: &str) -> Result<u64, String> {
     crm_core::cib::parse_size(text)
         .ok_or_else(|| format!("`{text}` is not a size (examples: 512M, 1GiB, 1073741824)"))
+}
+
+fn disk_or_pool(text: &str) -> Result<crm_core::cib::Replica, String> {
+    let Some((node, pool)) = text.split_once(":@") else { return replica(text) };
+    Ok(crm_core::cib::Replica { node: node.to_owned(), disk: format!("@{pool}") })
 }
 
 pub(super) fn replica(text: &str) -> Result<crm_core::cib::Replica, String> {

@@ -7,7 +7,7 @@ mod recipe;
 #[cfg(test)]
 mod recipe_test;
 
-use crate::args::{CreateCmd, ServiceAddress};
+use crate::args::{CommonArgs, CreateCmd, ServiceAddress};
 use crate::change::commit::check;
 use crate::change::{missing_agents, preview};
 use crate::fail::Fail;
@@ -17,7 +17,8 @@ use crate::job;
 use crate::named::known_node;
 use crate::networks;
 use crate::shell::Shell;
-use crate::volume::Disks;
+use crate::storage::placing;
+use crate::volume::{Disks, plain_volume};
 use crm_core::check::{Findings, Spans};
 use crm_core::cib::{Cib, show_size};
 use crm_core::diff::{diff, render};
@@ -25,7 +26,7 @@ use crm_core::operation::{Operation, Service};
 use crm_operations::job::{Asker, start, with_service};
 use crm_proto::local::{Reply, Request, StatusReply};
 use ipnet::IpNet;
-use recipe::ClusterView;
+use recipe::{ClusterView, Recipe};
 use std::net::IpAddr;
 
 /// Carries out one recipe.
@@ -38,6 +39,9 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: &CreateCmd) -> Result<(), Fail
     }
     let status = shell.daemon.status()?;
     let (mut size, mut unused, mut disks) = (0, Vec::new(), None);
+    // The recipe chooses the name of the volume.
+    let mut draft =
+        plain_volume(&status.state.cib, status.state.ports(), "the volume", 0, Vec::new())?;
     if let Some(storage) = command.storage() {
         storage
             .disks
@@ -46,38 +50,27 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: &CreateCmd) -> Result<(), Fail
         let found = disks.insert(Disks::inspect(shell, &storage.disks, storage.size)?);
         size = found.bytes(storage.size)?;
         unused = unused_disks(shell, &status, size);
+        draft.size_bytes = size;
+        if !storage.disks.is_empty() {
+            placing::beside_disks(&mut draft, &storage.placing)?;
+        } else if !status.state.cib.pools.is_empty() {
+            placing::place(shell, &mut draft, &storage.placing, true)?;
+        }
     }
     let unique = crate::files::random::nonzero()?;
-    let view =
-        ClusterView { cib: &status.state.cib, me: &status.me, unused: &unused, size, unique };
-    let (recipe, common) = match command {
-        CreateCmd::Nfs(args) => {
-            let ip = free_address(shell, &status, args.clients.ip)?;
-            installed::nfs(shell)?;
-            (recipe::nfs(view, args, ip)?, &args.common)
-        }
-        CreateCmd::Vip(args) => {
-            let ip = free_address(shell, &status, args.ip)?;
-            (recipe::vip(view, args, ip)?, &args.common)
-        }
-        CreateCmd::Haproxy(args) => {
-            let ip = free_address(shell, &status, args.ip)?;
-            installed::haproxy(shell)?;
-            (recipe::haproxy(view, args, ip)?, &args.common)
-        }
-        CreateCmd::Postgres(args) => {
-            let ip = free_address(shell, &status, args.clients.ip)?;
-            let version = installed::postgres(shell)?;
-            (recipe::postgres(view, args, ip, version)?, &args.common)
-        }
-        CreateCmd::Iscsi(args) => {
-            let ip = free_address(shell, &status, args.clients.ip)?;
-            installed::iscsi(shell)?;
-            (recipe::iscsi(view, args, ip)?, &args.common)
-        }
-        CreateCmd::Vm(args) => (recipe::vm(view, args, installed::vm(shell, args)?)?, &args.common),
+    let view = ClusterView {
+        cib: &status.state.cib,
+        me: &status.me,
+        unused: &unused,
+        size,
+        unique,
+        placed: &draft.replicas,
     };
-    let service = recipe.service(&status.state.cib, status.state.ports())?;
+    let (recipe, common) = choose(shell, &status, view, command)?;
+    let mut service = recipe.service(&status.state.cib, status.state.ports())?;
+    if let Some(volume) = &mut service.volume {
+        (volume.assume_clean, volume.options) = (draft.assume_clean, draft.options);
+    }
     let force = shell.force || command.storage().is_some_and(|storage| storage.force);
     let wanted = check_possible(shell, &status, &service, force)?;
     if let Some(disks) = &disks {
@@ -96,6 +89,42 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: &CreateCmd) -> Result<(), Fail
     job.finish(shell, common.timeout)?;
     shell.ui.data(&recipe.usage);
     Ok(())
+}
+
+/// Checks this machine for a recipe, and returns it with its options.
+fn choose<'a>(
+    shell: &mut Shell<'_>,
+    status: &StatusReply,
+    view: ClusterView<'_>,
+    command: &'a CreateCmd,
+) -> Result<(Recipe, &'a CommonArgs), Fail> {
+    Ok(match command {
+        CreateCmd::Nfs(args) => {
+            let ip = free_address(shell, status, args.clients.ip)?;
+            installed::nfs(shell)?;
+            (recipe::nfs(view, args, ip)?, &args.common)
+        }
+        CreateCmd::Vip(args) => {
+            let ip = free_address(shell, status, args.ip)?;
+            (recipe::vip(view, args, ip)?, &args.common)
+        }
+        CreateCmd::Haproxy(args) => {
+            let ip = free_address(shell, status, args.ip)?;
+            installed::haproxy(shell)?;
+            (recipe::haproxy(view, args, ip)?, &args.common)
+        }
+        CreateCmd::Postgres(args) => {
+            let ip = free_address(shell, status, args.clients.ip)?;
+            let version = installed::postgres(shell)?;
+            (recipe::postgres(view, args, ip, version)?, &args.common)
+        }
+        CreateCmd::Iscsi(args) => {
+            let ip = free_address(shell, status, args.clients.ip)?;
+            installed::iscsi(shell)?;
+            (recipe::iscsi(view, args, ip)?, &args.common)
+        }
+        CreateCmd::Vm(args) => (recipe::vm(view, args, installed::vm(shell, args)?)?, &args.common),
+    })
 }
 
 /// Returns the service address with its network, which is taken from this node's interfaces if it

@@ -5,7 +5,7 @@ use crate::args::{NfsArgs, ServerArgs, StorageArgs, VipArgs, VmArgs, VolumeSize}
 use crate::fail::Fail;
 use crate::named::known_node;
 use crate::volume::plain_volume;
-use crm_core::cib::{Cib, Ports, Replica, show_size};
+use crm_core::cib::{Cib, Ports, Replica, pool_of, show_size};
 use crm_core::operation::{Files, Service};
 use ipnet::IpNet;
 use std::net::IpAddr;
@@ -27,6 +27,8 @@ pub(crate) struct ClusterView<'a> {
     pub(crate) size: u64,
     /// A random number, for ids that no other cluster may have.
     pub(crate) unique: u64,
+    /// The replicas that the cluster has chosen in a pool, if no disks were named.
+    pub(crate) placed: &'a [Replica],
 }
 
 /// A service to create.
@@ -281,7 +283,7 @@ pub(crate) fn iscsi(view: ClusterView<'_>, args: &ServerArgs, ip: IpNet) -> Resu
 pub(crate) fn vm(view: ClusterView<'_>, args: &VmArgs, image_bytes: u64) -> Result<Recipe, Fail> {
     let name = free_name(view.cib, args.common.name.as_deref(), "vm")?;
     let command = format!("crm create vm {} --image {}", args.storage.size, args.image);
-    if args.storage.disks.is_empty() {
+    if args.storage.disks.is_empty() && view.placed.is_empty() {
         return Err(missing_disks(view, &args.storage, &command));
     }
     let size = guest::disk_bytes(view.size, image_bytes)?.to_string();
@@ -426,6 +428,17 @@ fn new_volume(
     files: Option<Files>,
     command: &str,
 ) -> Result<NewVolume, Fail> {
+    let data = format!("{name}-data");
+    if !view.placed.is_empty() {
+        let named = |Replica { node, disk }: &Replica| {
+            let site = pool_of(&view.cib.pools, node, disk).map(|(_, site)| site);
+            let disk =
+                site.map_or_else(|| disk.clone(), |site| site.new_disk(&data, [view.unique, 0]));
+            Replica { node: node.clone(), disk }
+        };
+        let replicas = view.placed.iter().map(named).collect();
+        return Ok(NewVolume { name: data, size: view.size, replicas, files });
+    }
     for disk in &storage.disks {
         known_node(view.cib, &disk.node)?;
     }
@@ -441,7 +454,7 @@ fn new_volume(
         ));
     }
     replicas.sort_by_key(|r| r.node != view.me);
-    Ok(NewVolume { name: format!("{name}-data"), size: view.size, replicas, files })
+    Ok(NewVolume { name: data, size: view.size, replicas, files })
 }
 
 /// Returns the error for nodes without a disk, with an example of the whole command.

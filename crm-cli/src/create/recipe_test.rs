@@ -35,8 +35,14 @@ fn made(base: &Cib, line: &str) -> Result<(Recipe, Cib), Fail> {
         Some(VolumeSize::Bytes(bytes)) => bytes,
         Some(VolumeSize::Max) | None => 0,
     };
-    let view =
-        ClusterView { size, cib: base, me: "alpha", unused: &["/dev/sdb".to_owned()], unique: 7 };
+    let view = ClusterView {
+        size,
+        cib: base,
+        me: "alpha",
+        unused: &["/dev/sdb".to_owned()],
+        unique: 7,
+        placed: &[],
+    };
     let recipe = match &command {
         CreateCmd::Nfs(args) => recipe::nfs(view, args, ip)?,
         CreateCmd::Vip(args) => recipe::vip(view, args, ip)?,

@@ -457,6 +457,7 @@ mod tests {
             day0: 1,
             assume_clean: false,
             small_sectors: false,
+            options: crm_core::cib::VolumeOptions::default(),
             far: [].into(),
         };
         let status = facts.status.as_mut().unwrap();

@@ -6,10 +6,13 @@ use std::ffi::OsString;
 
 /// The headings and their commands, in the order in which they are shown.
 const GROUPS: [(&str, &[&str]); 8] = [
-    ("Set up", &["cluster", "fence", "create", "delete", "volume", "adopt"]),
+    ("Set up", &["cluster", "fence", "create", "delete", "pool", "volume", "adopt"]),
     ("Watch", &["status", "top", "monitor", "incident", "events", "history", "log"]),
     ("Be told", &["alert", "web", "api-token"]),
-    ("Operate", &["resource", "node", "maintenance", "disarm", "arm", "upgrade", "job", "site"]),
+    (
+        "Operate",
+        &["resource", "node", "snapshot", "maintenance", "disarm", "arm", "upgrade", "job", "site"],
+    ),
     (
         "Change the configuration",
         &["configure", "plan", "apply", "confirm", "undo", "revert", "cib"],

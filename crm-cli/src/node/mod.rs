@@ -33,6 +33,9 @@ const LATE: Duration = Duration::from_secs(5);
 pub(crate) fn run(shell: &mut Shell<'_>, command: NodeCmd) -> Result<(), Fail> {
     match command {
         NodeCmd::Standby(args) => standby(shell, args),
+        NodeCmd::Evacuate { node, timeout } => {
+            crate::storage::placing::evacuate(shell, &node, timeout)
+        }
         NodeCmd::Online(args) => online(shell, &args),
         NodeCmd::Maintenance(args) => {
             let nodes = named(shell, &args)?;

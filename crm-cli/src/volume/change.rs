@@ -108,6 +108,7 @@ pub(super) fn delete(shell: &mut Shell<'_>, name: &str) -> Result<(), Fail> {
         ));
     }
     let gone = remove(shell, name, &format!("delete {name}"))?;
+    crate::storage::placing::reclaim(shell, &status, volume)?;
     shell.ui.say(if gone {
         "deleted; the disks are free"
     } else {
@@ -361,7 +362,10 @@ pub(super) fn promote(shell: &mut Shell<'_>, name: &str, force: bool) -> Result<
             block::Reply::Refused { code, why } => {
                 return Err(Fail::refused(format!("{why} ({code})")));
             }
-            block::Reply::Ok | block::Reply::Status(_) | block::Reply::Disk(_) => break,
+            block::Reply::Ok
+            | block::Reply::Status(_)
+            | block::Reply::Disk(_)
+            | block::Reply::Held(_) => break,
         }
     }
     shell.ui.say(&format!("{name} is primary on {}: {}", status.me, volume.device));

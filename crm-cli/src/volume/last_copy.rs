@@ -201,6 +201,7 @@ commit
             lost_blocks: Vec::new(),
             unprotected: None,
             write_error: None,
+            promoted_ms: None,
             counters: Counters::default(),
             peers: vec![peer],
         }

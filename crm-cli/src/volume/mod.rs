@@ -7,6 +7,7 @@ use crate::named::{self, known_node};
 use crate::shell::Shell;
 use crate::status::replica_reports;
 use crate::status::wait::settled;
+use crate::storage::placing;
 use crate::ui::table;
 use crm_core::cib::show_size;
 use crm_core::cib::{Cib, Ports, Replica, Volume};
@@ -26,6 +27,7 @@ pub(crate) use change::{check_change, follow};
 #[cfg(test)]
 mod disks_test;
 mod far;
+mod receive;
 mod recover;
 mod resize;
 mod room;
@@ -40,18 +42,24 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: VolumeCmd) -> Result<(), Fail>
     match command {
         VolumeCmd::Create(args) => create(shell, &args),
         VolumeCmd::Status { name, output } => status(shell, name.as_deref(), output),
+        VolumeCmd::Set { name, options } => placing::set(shell, &name, &options),
+        VolumeCmd::Move(args) => placing::relocate(shell, args),
+        VolumeCmd::Send(args) => crate::storage::send::run(shell, &args),
+        VolumeCmd::Receive(args) => receive::run(shell, &args),
         VolumeCmd::List => list(shell),
         VolumeCmd::Delete { name } => change::delete(shell, &name),
         VolumeCmd::Resize(args) => resize::run(shell, &args),
         VolumeCmd::Migrate { name } => room::migrate(shell, &name),
         VolumeCmd::Recover(args) => recover::run(shell, &args),
         VolumeCmd::AddReplica { name, replica, far, wait } => {
+            let replica = placing::named_pool(shell, &name, replica)?;
             change::add_replica(shell, &name, replica, far, wait)
         }
         VolumeCmd::Far(args) => far::set(shell, &args.name, &args.node, true, args.wait),
         VolumeCmd::Near(args) => far::set(shell, &args.name, &args.node, false, args.wait),
         VolumeCmd::RemoveReplica { name, node } => change::remove_replica(shell, &name, &node),
         VolumeCmd::Replace { name, node, with, force, wait } => {
+            let with = with.map(|new| placing::named_pool(shell, &name, new)).transpose()?;
             change::replace(shell, &name, &node, with, force, wait)
         }
         VolumeCmd::Verify { name, wait } => change::verify(shell, &name, wait),
@@ -105,6 +113,12 @@ fn create(shell: &mut Shell<'_>, args: &VolumeCreate) -> Result<(), Fail> {
     let mut volume = definition(&cib, shell.ports(), args)?;
     let disks = Disks::inspect(shell, &args.replicas, args.size)?;
     volume.size_bytes = disks.bytes(args.size)?;
+    if args.replicas.is_empty() {
+        placing::place(shell, &mut volume, &args.placing, false)?;
+    } else {
+        placing::beside_disks(&mut volume, &args.placing)?;
+    }
+    args.far.iter().try_for_each(|node| crm_operations::named::replica(&volume, node).map(drop))?;
     let name = &args.name;
     let replicas: Vec<&str> = volume.replicas.iter().map(|r| r.node.as_str()).collect();
     let (size, device, port) = (volume.size_bytes, &volume.device, volume.port);
@@ -139,7 +153,6 @@ fn definition(cib: &Cib, ports: Ports, args: &VolumeCreate) -> Result<Volume, Fa
     }
     args.replicas.iter().try_for_each(|replica| known_node(cib, &replica.node))?;
     let usual = plain_volume(cib, ports, name, 0, args.replicas.clone())?;
-    args.far.iter().try_for_each(|node| crm_operations::named::replica(&usual, node).map(drop))?;
     let device = args.device.clone().unwrap_or(usual.device);
     if !device.starts_with("/dev/") {
         return Err(Fail::refused(format!("`{device}` is not a path under /dev")));
@@ -168,6 +181,7 @@ pub(crate) fn plain_volume(
         day0: crate::files::random::nonzero()?,
         assume_clean: false,
         small_sectors: false,
+        options: crm_core::cib::VolumeOptions::default(),
         far: BTreeSet::new(),
     })
 }
@@ -217,7 +231,10 @@ fn resolve(shell: &mut Shell<'_>, name: &str, discard: &str, from_here: bool) ->
             format!("{why} ({code})"),
             format!("move the services off {discard} first: crm node standby {discard} --wait"),
         )),
-        block::Reply::Ok | block::Reply::Status(_) | block::Reply::Disk(_) => {
+        block::Reply::Ok
+        | block::Reply::Status(_)
+        | block::Reply::Disk(_)
+        | block::Reply::Held(_) => {
             if status.state.feature_level() >= LEVEL_OF_CHECKPOINTS {
                 change::decide(shell, name, discard, Decision::Discard)?;
             }
@@ -590,6 +607,7 @@ mod tests {
             lost_blocks: Vec::new(),
             unprotected: None,
             write_error: None,
+            promoted_ms: None,
             counters: Counters { written: 4096, read: 0, sent: 1 << 20, ..Counters::default() },
             peers: vec![peer],
         };

@@ -288,6 +288,7 @@ fn decide(cib: &Cib, ports: Ports, name: &str, replicas: &Sightings) -> Result<R
         day0: latest.day0,
         assume_clean: false,
         small_sectors: latest.small_sectors,
+        options: crm_core::cib::VolumeOptions::default(),
         far: BTreeSet::new(),
     };
     Ok(Recovered { volume, numbers, in_sync })

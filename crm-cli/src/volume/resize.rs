@@ -7,14 +7,22 @@ use crate::fail::Fail;
 use crate::named;
 use crate::shell::Shell;
 use crate::status::replica_reports;
-use crm_core::cib::{Volume, show_size};
+use crm_core::cib::{Volume, pool_of, show_size};
 use crm_core::operation::{Operation, Program, Resize};
 use crm_proto::local::StatusReply;
 
 pub(super) fn run(shell: &mut Shell<'_>, args: &VolumeResize) -> Result<(), Fail> {
     let (name, (_, cib)) = (&args.name, shell.daemon.cib()?);
     let old = named::volume(&cib, name)?;
-    let disks = Disks::inspect(shell, &old.replicas, args.size)?;
+    let mut fixed = old.replicas.clone();
+    fixed.retain(|replica| pool_of(&cib.pools, &replica.node, &replica.disk).is_none());
+    if fixed.is_empty() && args.size == VolumeSize::Max {
+        return Err(Fail::with_remedy(
+            format!("{name} grows with its pool"),
+            "give a size such as 200G",
+        ));
+    }
+    let disks = Disks::inspect(shell, &fixed, args.size)?;
     let size = match args.size {
         // A volume with its metadata in files may be larger than that already.
         VolumeSize::Max => disks.bytes(VolumeSize::Max)?.max(old.size_bytes),

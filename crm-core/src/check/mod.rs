@@ -2,6 +2,7 @@
 //! there must be no loops. The command line and the daemon both use [`findings`].
 
 mod environment;
+mod pools;
 mod references;
 mod volumes;
 
@@ -80,6 +81,7 @@ pub fn validate(cib: &Cib, spans: &Spans, catalog: &dyn AgentCatalog) -> Vec<Dia
     }
     check.fencing();
     check.volumes();
+    check.pools();
     check.properties();
     check.set("rsc_defaults:", "options", &cib.rsc_defaults, known::META, "resource default");
     check.set(
@@ -665,6 +667,8 @@ impl Check<'_> {
             wrong.expected("bytes per second, for example 100MiB")
         } else if name == "max-lag" && parse_size(value).is_none_or(|bytes| bytes > 1 << 30) {
             wrong.expected("bytes, for example 16MiB, and at most 1GiB")
+        } else if name == "pool-overcommit" && !value.parse().is_ok_and(|times: u16| times > 0) {
+            wrong.expected("how many times its capacity a thin pool may promise, for example 10")
         } else if name == "volume-links" && parse_links(value).is_none() {
             wrong.expected("numbers of links, counted from 1, for example \"1 2\"")
         } else if QUORUM_OPTIONS.contains(&name)

@@ -27,8 +27,8 @@ impl Check<'_> {
             self.shape(volume);
             self.nodes_of(volume);
             self.far_nodes(volume);
-            let disks =
-                volume.replicas.iter().map(|r| Claim::Disk { node: &r.node, path: &r.disk });
+            let named = volume.replicas.iter().filter(|r| !r.disk.starts_with('@'));
+            let disks = named.map(|r| Claim::Disk { node: &r.node, path: &r.disk });
             let own = [Claim::Name(&volume.name), Claim::Device(&volume.device)];
             for claim in own.into_iter().chain(disks).collect::<BTreeSet<_>>() {
                 match owners.get(&claim).copied() {
@@ -47,7 +47,7 @@ impl Check<'_> {
         self.managers();
     }
 
-    fn wrong(&mut self, volume: &Volume, part: &str, why: &str, help: &str) {
+    pub(super) fn wrong(&mut self, volume: &Volume, part: &str, why: &str, help: &str) {
         let (object, message) =
             (format!("volume:{}", volume.name), format!("volume `{}`: {why}", volume.name));
         self.add(Severity::Error, Finding::new("CRM0025", &object, part, message).help(help));

@@ -7,6 +7,7 @@ use super::fencing::FencingRule;
 use super::node::Node;
 use super::notation::Notation;
 use super::nv::NvSet;
+use super::pool::{Pool, Site};
 use super::primitive::Primitive;
 use super::resource::Resource;
 use super::value::{parse_bool, unused};
@@ -31,6 +32,9 @@ pub struct Cib {
     pub op_defaults: NvSet,
     /// Replicated volumes.
     pub volumes: Vec<Volume>,
+    /// Pools for the disks of volumes.
+    #[serde(default, skip_serializing_if = "unused")]
+    pub pools: Vec<Pool>,
     /// Resources that need a ticket.
     #[serde(default)]
     pub rsc_tickets: Vec<RscTicket>,
@@ -148,6 +152,18 @@ impl Cib {
     #[must_use]
     pub fn volume(&self, name: &str) -> Option<&Volume> {
         self.volumes.iter().find(|v| v.name == name)
+    }
+
+    /// Returns the pool with this name.
+    #[must_use]
+    pub fn pool(&self, name: &str) -> Option<&Pool> {
+        self.pools.iter().find(|pool| pool.name == name)
+    }
+
+    /// Returns the part of a pool on a node.
+    #[must_use]
+    pub fn site(&self, pool: &str, node: &str) -> Option<&Site> {
+        self.pool(pool)?.sites.get(node)
     }
 
     /// Returns the permissions of a user or group, with those of its roles.

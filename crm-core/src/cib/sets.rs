@@ -181,11 +181,12 @@ impl Cib {
         out
     }
 
-    /// Returns a unique name for each object: its id, `node:NAME` or `volume:NAME`.
+    /// Returns a unique name for each object: its id, `node:NAME`, `pool:NAME` or `volume:NAME`.
     #[must_use]
     pub fn keys(&self) -> Vec<String> {
         let mut out = self.ids();
         out.extend(self.nodes.iter().map(|node| format!("node:{}", node.name)));
+        out.extend(self.pools.iter().map(|pool| format!("pool:{}", pool.name)));
         out.extend(self.volumes.iter().map(|volume| format!("volume:{}", volume.name)));
         out.extend(self.fencing.first().map(|_| FENCING.to_owned()));
         for options in Options::ALL {

@@ -1,5 +1,6 @@
 //! A replicated volume as configured.
 
+use super::volume_options::VolumeOptions;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -30,6 +31,9 @@ pub struct Volume {
     /// The nodes whose replica is far: writes do not wait for it, and only a person promotes it.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub far: BTreeSet<String>,
+    /// Where new replicas go, when snapshots are taken, and what ends a split brain.
+    #[serde(default, skip_serializing_if = "VolumeOptions::is_empty")]
+    pub options: VolumeOptions,
 }
 
 impl Volume {
@@ -44,7 +48,7 @@ impl Volume {
 pub struct Replica {
     /// Name of the node.
     pub node: String,
-    /// Backing block device or file on that node.
+    /// Backing block device or file on that node. A file may have `@POOL` for a disk in that pool.
     pub disk: String,
 }
 

@@ -2,7 +2,7 @@
 //! from such objects.
 
 use crate::cib::{
-    Block, Cib, CloneResource, Constraint, Definition, FencingRule, Group, Node, Nv, Options,
+    Block, Cib, CloneResource, Constraint, Definition, FencingRule, Group, Node, Nv, Options, Pool,
     Primitive, Resource, RscTicket, Volume,
 };
 use crate::known::FENCING;
@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Space {
     Node,
+    Pool,
     Volume,
     /// Resources, constraints, definitions, and option sets that are merged as a whole.
     Object,
@@ -44,6 +45,7 @@ impl Key {
             Space::SetId => format!("{}.id", self.id),
             Space::Option(Options::Property)
             | Space::Node
+            | Space::Pool
             | Space::Volume
             | Space::Object
             | Space::Fencing => self.id.clone(),
@@ -55,6 +57,7 @@ impl Key {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Piece {
     Node(Node),
+    Pool(Pool),
     Volume(Volume),
     Primitive(Primitive),
     Group(GroupStatement),
@@ -83,6 +86,9 @@ impl Flat {
         let mut out = Self::default();
         for node in &cib.nodes {
             out.add(Space::Node, &node.name, Piece::Node(node.clone()));
+        }
+        for pool in &cib.pools {
+            out.add(Space::Pool, &pool.name, Piece::Pool(pool.clone()));
         }
         for volume in &cib.volumes {
             out.add(Space::Volume, &volume.name, Piece::Volume(volume.clone()));
@@ -181,6 +187,7 @@ pub(super) fn texts(cib: &Cib) -> BTreeMap<Key, String> {
     for object in listed(cib) {
         let key = match object.text.split(' ').next().unwrap_or_default() {
             "node" => Key::new(Space::Node, &object.name),
+            "pool" => Key::new(Space::Pool, &object.name),
             "volume" => Key::new(Space::Volume, &object.name),
             FENCING => Key::new(Space::Fencing, FENCING),
             _ => Key::new(Space::Object, &object.key),
@@ -211,6 +218,7 @@ fn inside(pieces: &BTreeMap<Key, Piece>, faults: &mut Vec<String>) -> BTreeSet<S
             Piece::Clone(clone) => vec![&clone.child],
             Piece::Bundle(bundle) => bundle.child.iter().map(String::as_str).collect(),
             Piece::Node(_)
+            | Piece::Pool(_)
             | Piece::Volume(_)
             | Piece::Primitive(_)
             | Piece::Constraint(_)
@@ -276,6 +284,7 @@ impl Builder {
     fn place(&mut self, cib: &mut Cib, space: Space, piece: Piece) {
         match (space, piece) {
             (_, Piece::Node(node)) => cib.nodes.push(node),
+            (_, Piece::Pool(pool)) => cib.pools.push(pool),
             (_, Piece::Volume(volume)) => cib.volumes.push(volume),
             (_, Piece::Primitive(primitive)) => {
                 cib.resources.push(Resource::Primitive(primitive));

@@ -36,6 +36,9 @@ pub fn refused_size(state: &State, volume: &Volume, size: u64) -> Option<SizeRef
     }
     volume.replicas.iter().find_map(|replica| {
         let (node, disk) = (&replica.node, &replica.disk);
+        if state.storage.disk(node, disk).is_some() {
+            return None; // its pool enlarges it
+        }
         let report = report(state, &volume.name, node);
         match report.map_or(0, |r| r.disk_bytes) {
             0 => Some(SizeRefusal {

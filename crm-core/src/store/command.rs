@@ -313,6 +313,8 @@ pub enum Command {
     },
     /// Records an incident that has ended.
     Incident(Box<crate::incident::Incident>),
+    /// Changes the records of disks and snapshots in pools.
+    Storage(crate::storage::StorageEntry),
 }
 
 impl Command {

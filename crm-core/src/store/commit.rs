@@ -29,7 +29,8 @@ impl State {
     fn refusal(&self, cib: &Cib) -> Option<String> {
         // A change is refused only if it removes the fencing, not if storage was unfenced before.
         let unfenced = || cib.unfenced_storage().filter(|_| self.cib.unfenced_storage().is_none());
-        self.other_agent(cib).or_else(unfenced).or_else(|| self.loses_data(cib))
+        let loses = || self.loses_data(cib).or_else(|| self.refused_storage(cib));
+        self.other_agent(cib).or_else(unfenced).or_else(loses)
     }
 
     pub(super) fn adopt(
@@ -41,6 +42,7 @@ impl State {
     ) -> Outcome {
         self.retire_volumes(&cib);
         self.adopt_volumes(&cib);
+        self.adopt_storage(&cib, when_ms);
         self.forget_removed();
         self.version += 1;
         let cib = Arc::new(cib);
@@ -74,7 +76,8 @@ impl State {
             }
         }
         cib.link();
-        if let Some(why) = self.loses_data(&cib).or_else(|| self.remote_member(&cib)) {
+        let loses = self.loses_data(&cib).or_else(|| self.refused_storage(&cib));
+        if let Some(why) = loses.or_else(|| self.remote_member(&cib)) {
             return Outcome::Refused { why };
         }
         self.jobs.yield_to(edits);

@@ -80,8 +80,9 @@ impl Jobs {
                 name == "target-role" && job.is_open() && job.task.claims().contains(&&**resource)
             };
             for job in self.all.iter_mut().filter(holds).map(Arc::make_mut) {
-                if let Task::Restart { held, .. } | Task::Delete(Doomed { held, .. }) =
-                    &mut job.task
+                if let Task::Restart { held, .. }
+                | Task::RollBack { held, .. }
+                | Task::Delete(Doomed { held, .. }) = &mut job.task
                 {
                     let own = held.iter_mut().filter(|held| held.resource == *resource);
                     own.for_each(|held| held.role.clone_from(value));

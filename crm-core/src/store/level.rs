@@ -6,12 +6,14 @@
 //! meaning at a higher level, is written to the log only once the cluster has that level. From then
 //! on, a member with a lower level is refused.
 
-use super::command::{Command, Edit, Outcome};
+use super::command::{Command, Edit, JobEntry, Outcome, TrialStep};
 use super::commit::apply_edit;
 use super::records::Build;
 use super::state::State;
 use super::{Decision, LEVEL_OF_CHECKPOINTS};
-use crate::cib::{Cib, Resource};
+use crate::alarm::{AlertEntry, Hook, Medium};
+use crate::cib::{Cib, Resource, Volume};
+use crate::operation::Task;
 
 /// The feature level of this build. It is increased with each change that an older build would not
 /// understand or would apply differently.
@@ -32,7 +34,9 @@ use crate::cib::{Cib, Resource};
 /// 6: see [`super::LEVEL_OF_SESSIONS`] and [`LEVEL_OF_REPORTS`].
 ///
 /// 7: see [`super::LEVEL_OF_REPORTING`].
-pub const LEVEL: u32 = 7;
+///
+/// 8: see [`super::LEVEL_OF_POOLS`].
+pub const LEVEL: u32 = 8;
 
 /// The feature level from which one entry of the log may hold several reports.
 pub const LEVEL_OF_REPORTS: u32 = 6;
@@ -54,7 +58,9 @@ impl Command {
     #[must_use]
     pub fn level(&self) -> u32 {
         let recovers = |edit: &Edit| matches!(edit, Edit::RecoverVolume(_));
-        if matches!(self, Self::Edit { edits, .. } if edits.iter().any(recovers))
+        if uses_pools(self) {
+            super::LEVEL_OF_POOLS
+        } else if matches!(self, Self::Edit { edits, .. } if edits.iter().any(recovers))
             || matches!(
                 self,
                 Self::VolumeCheckpoints { .. }
@@ -82,6 +88,22 @@ impl Command {
             FIRST
         }
     }
+}
+
+/// Returns whether a command has something that came with pools.
+fn uses_pools(command: &Command) -> bool {
+    let opted = |volume: &Volume| !volume.options.is_empty();
+    let adds = |edit: &Edit| matches!(edit, Edit::AddVolume(volume) if opted(volume));
+    matches!(command, Command::Storage(_))
+        || matches!(command, Command::All(all) if all.iter().any(uses_pools))
+        || matches!(command, Command::Trial(TrialStep::Begin { commit, .. }) if uses_pools(commit))
+        || matches!(command, Command::Edit { edits, .. } if edits.iter().any(adds))
+        || matches!(command, Command::CommitCib { cib, .. }
+            if !cib.pools.is_empty() || cib.volumes.iter().any(opted))
+        || matches!(command, Command::Job(JobEntry::Begin(job))
+            if matches!(job.task, Task::Evacuate { .. }))
+        || matches!(command, Command::Alert(AlertEntry::Channel { channel: Some(channel), .. })
+            if channel.medium == Medium::Handler(Hook::BeforeResyncTarget))
 }
 
 fn has_far_replica(command: &Command) -> bool {

@@ -42,7 +42,7 @@ impl State {
         if let Some(volume) = self.cib.volumes.iter().find(here) {
             let volume = &volume.name;
             return Err(format!(
-                "volume `{volume}` has a replica on {name}: remove it first (`crm volume remove-replica {volume} {name}`)"
+                "volume `{volume}` has a replica on {name}: remove it first (`crm volume remove-replica {volume} {name}`), or move all replicas (`crm node evacuate {name}`)"
             ));
         }
         let running = self.running_on(name);
@@ -260,6 +260,7 @@ fn forget(cib: &mut Cib, name: &str) -> Vec<String> {
         }
         Constraint::Location(_) | Constraint::Colocation(_) | Constraint::Order(_) => true,
     });
+    cib.pools.retain_mut(|pool| pool.sites.remove(name).is_none() || !pool.sites.is_empty());
     let before = cib.fencing.len();
     cib.fencing.retain(|rule| rule.target != FencingTarget::Node(name.to_owned()));
     if cib.fencing.len() < before {
@@ -358,6 +359,7 @@ mod tests {
             day0: 1,
             assume_clean: true,
             small_sectors: false,
+            options: crate::cib::VolumeOptions::default(),
             far: [].into(),
         });
         let Outcome::Refused { why } = state.apply(remove("gamma", 7, true)) else {
@@ -391,6 +393,7 @@ mod tests {
             day0: 1,
             assume_clean: true,
             small_sectors: false,
+            options: crate::cib::VolumeOptions::default(),
             far: [].into(),
         });
         assert!(matches!(state.apply(to(7, "new:7632", &[])), Outcome::Done { .. }));

@@ -19,6 +19,7 @@ mod retired;
 mod secrets;
 mod state;
 mod stop_order;
+mod storage;
 mod trial;
 mod unfenced;
 mod volumes;
@@ -45,6 +46,7 @@ pub use records::{
 pub use reporting::{INCIDENTS_KEPT, LEVEL_OF_REPORTING, plain_name};
 pub use secrets::LEVEL_OF_SECRETS;
 pub use state::{REVISIONS_KEPT, State};
+pub use storage::LEVEL_OF_POOLS;
 pub use volumes::LEVEL_OF_SESSIONS;
 
 impl State {
@@ -85,6 +87,7 @@ impl State {
             Command::Secret { file, id } => self.set_secret(file, id),
             Command::Alert(entry) => self.alert_entry(entry),
             Command::Token { name, grant } => self.set_token(name, grant),
+            Command::Storage(entry) => self.storage_entry(entry),
             Command::Incident(incident) => self.add_incident(*incident),
             Command::SyncNode { node, status } => self.sync_node(&node, *status),
             Command::SyncRemote { node, replaces, status } => {

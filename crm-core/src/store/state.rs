@@ -11,6 +11,7 @@ use crate::cib::{Cib, Revision};
 use crate::in_sync::VolumeRecord;
 use crate::incident::Incident;
 use crate::status::Status;
+use crate::storage::Storage;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -82,6 +83,9 @@ pub struct State {
     /// The last incidents, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub incidents: Vec<Arc<Incident>>,
+    /// The disks and snapshots in pools. Shared for the same reason as `cib`.
+    #[serde(default, skip_serializing_if = "Storage::is_unused")]
+    pub storage: Arc<Storage>,
     /// The last revisions, oldest first. Shared for the same reason as `cib`.
     pub revisions: Vec<Arc<Revision>>,
 }

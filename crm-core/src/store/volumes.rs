@@ -166,6 +166,7 @@ impl State {
             if record.in_sync.len() != named {
                 record.epoch += 1;
             }
+            self.end_equal_start(cib, &volume.name);
         }
         self.volumes.retain(|name, _| cib.volume(name).is_some());
         self.replicas.retain(|name, _| cib.volume(name).is_some());
@@ -244,6 +245,7 @@ impl State {
         {
             record.epoch += 1;
         }
+        self.end_equal_start(&std::sync::Arc::clone(&self.cib), name);
         self.done()
     }
 }
@@ -301,6 +303,7 @@ mod tests {
             day0: 1,
             assume_clean: false,
             small_sectors: false,
+            options: crate::cib::VolumeOptions::default(),
             far: BTreeSet::new(),
         }
     }

@@ -18,7 +18,7 @@ pub fn from_xml(text: &str) -> Result<Loaded, Vec<Problem>> {
 /// Returns a CIB without a status, from which [`from_xml`] reads the whole configuration again.
 #[must_use]
 pub fn to_xml(cib: &Cib) -> String {
-    let rest =
-        Cib { volumes: cib.volumes.clone(), notation: cib.notation.clone(), ..Cib::default() };
+    let (pools, volumes) = (cib.pools.clone(), cib.volumes.clone());
+    let rest = Cib { pools, volumes, notation: cib.notation.clone(), ..Cib::default() };
     xml::with_comments(cib, show(&rest).replace(" \\\n\t", " ")).to_string()
 }

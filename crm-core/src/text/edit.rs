@@ -42,6 +42,7 @@ pub(crate) fn take_primitive(cib: &mut Cib, id: &str) -> Option<Primitive> {
 fn missing(cib: &Cib, id: &str, place: &Place) -> Box<Diagnostic> {
     let mut known = cib.ids();
     known.extend(cib.nodes.iter().map(|n| n.name.clone()));
+    known.extend(cib.pools.iter().map(|pool| pool.name.clone()));
     known.extend(cib.volumes.iter().map(|v| v.name.clone()));
     known.extend((!cib.fencing.is_empty()).then(|| known::FENCING.to_owned()));
     Diagnostic::error("CRM0011", place, format!("there is no object `{id}`"))
@@ -109,6 +110,7 @@ fn remove_other(cib: &mut Cib, id: &str) -> bool {
         || remove(&mut cib.definitions, |d| d.key() == id)
         || remove(&mut cib.nodes, |node| node.name == id)
             | remove(&mut cib.volumes, |v| v.name == id)
+        || remove(&mut cib.pools, |pool| pool.name == id)
         || remove(&mut cib.definitions, |d| d.id() == id)
         || Options::ALL.iter().any(|kind| {
             kind.of_mut(cib).change(|blocks| remove(blocks, |block| kind.name_of(block) == id))

@@ -157,9 +157,15 @@ pub const STATEMENTS: &[Syntax] = &[
     ),
     syntax(
         "volume",
-        "+ NAME size=SIZE replica=NODE:PATH { replica=NODE:PATH } [ device=PATH ] [ port=NUMBER ] [ small-sectors=BOOL ] { far=NODE }",
+        "+ NAME size=SIZE replica=NODE:PATH { replica=NODE:PATH } [ device=PATH ] [ port=NUMBER ] [ small-sectors=BOOL ] { far=NODE } { NAME=VALUE }",
         "Define a replicated volume",
         edits::volume,
+    ),
+    syntax(
+        "pool",
+        "+ NAME NODE=KIND:SOURCE { NODE=KIND:SOURCE }",
+        "Define a pool for the disks of volumes",
+        edits::pool,
     ),
     syntax(
         "monitor",

@@ -11,7 +11,7 @@ use super::{edit, line};
 use crate::catalog::{self, AgentCatalog};
 use crate::cib::{
     AgentName, Block, Cib, CloneResource, Definition, FencingRule, Group, Node, Notation, NvSet,
-    Op, Options, Ports, Primitive, Resource, Volume,
+    Op, Options, Pool, Ports, Primitive, Resource, Volume,
 };
 use crate::diagnostic::{Diagnostic, Place, Spans};
 use crate::nearest::nearest;
@@ -309,6 +309,7 @@ impl Session {
             StatementKind::Definition(definition, bare) => {
                 self.definition(definition, bare, &at)?;
             }
+            StatementKind::Pool(pool) => self.pool(pool, &at)?,
             StatementKind::Volume(volume) => self.volume(volume, &at)?,
             StatementKind::Monitor { resource, attrs } => {
                 let found = self.cib.primitive_mut(&resource);
@@ -502,6 +503,19 @@ impl Session {
         Ok(())
     }
 
+    fn pool(&mut self, pool: Pool, at: &dyn Fn(&str, &str) -> Place) -> Done {
+        if self.cib.pool(&pool.name).is_some() {
+            let message = format!("the pool `{}` exists already", pool.name);
+            return Err(Diagnostic::error(
+                "CRM0010",
+                &at(&format!("pool:{}", pool.name), ""),
+                message,
+            ));
+        }
+        self.cib.pools.push(pool);
+        Ok(())
+    }
+
     fn volume(&mut self, volume: VolumeStatement, at: &dyn Fn(&str, &str) -> Place) -> Done {
         let object = format!("volume:{}", volume.name);
         let place = at(&object, "");
@@ -528,6 +542,7 @@ impl Session {
             assume_clean: volume.assume_clean,
             small_sectors: volume.small_sectors,
             far: volume.far,
+            options: volume.options,
         });
         Ok(())
     }

@@ -1,8 +1,8 @@
 //! The parsed statements of a configure text.
 
 use crate::cib::{
-    Block, Bundle, Constraint, Definition, FencingRule, Node, Notation, NvSet, Options, Primitive,
-    Replica, RscTicket,
+    Block, Bundle, Constraint, Definition, FencingRule, Node, Notation, NvSet, Options, Pool,
+    Primitive, Replica, RscTicket, VolumeOptions,
 };
 use crate::diagnostic::Place;
 use crate::known::FENCING;
@@ -54,6 +54,8 @@ pub struct VolumeStatement {
     pub far: BTreeSet<String>,
     /// Replicas.
     pub replicas: Vec<Replica>,
+    /// Options.
+    pub options: VolumeOptions,
 }
 
 /// `group`.
@@ -135,6 +137,8 @@ pub enum StatementKind {
     Definition(Definition, bool),
     /// `volume`.
     Volume(VolumeStatement),
+    /// `pool`.
+    Pool(Pool),
     /// `monitor RSC[:ROLE] INTERVAL[:TIMEOUT]`: adds an operation.
     Monitor {
         /// Primitive.
@@ -186,6 +190,7 @@ impl StatementKind {
             Self::Options(kind, block) => kind.name_of(block),
             Self::Ticket(c) => c.id.clone(),
             Self::Definition(definition, _) => definition.key(),
+            Self::Pool(pool) => format!("pool:{}", pool.name),
             Self::Volume(v) => format!("volume:{}", v.name),
             Self::Monitor { .. }
             | Self::Delete { .. }

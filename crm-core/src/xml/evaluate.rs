@@ -90,8 +90,12 @@ impl Cib {
         reader.note_names();
         reader.params_on_nodes(root);
         reader.constraints(root);
-        let mut out =
-            Self { volumes: self.volumes.clone(), fencing: self.fencing.clone(), ..reader.out.cib };
+        let mut out = Self {
+            pools: self.pools.clone(),
+            volumes: self.volumes.clone(),
+            fencing: self.fencing.clone(),
+            ..reader.out.cib
+        };
         for (id, _, set) in out.sets_mut().into_iter().filter(|set| set.1 == "params") {
             set.on_nodes = reader.out.params.remove(id).unwrap_or_default();
         }

@@ -20,6 +20,9 @@ pub(super) struct Document {
     pub(super) nodes: Ordered<Blocks>,
     /// What each node offers to the `utilization` of resources.
     pub(super) capacities: Ordered<Blocks>,
+    /// The pools for the disks of volumes, by name. Each has `lvm:GROUP`, `lvm-thin:GROUP/POOL`,
+    /// `zfs:DATASET` or `directory:/PATH` for each of its nodes.
+    pub(super) pools: Ordered<Ordered<Word>>,
     /// The replicated volumes, by name.
     pub(super) volumes: Ordered<Volume>,
     /// What the cluster runs.
@@ -80,11 +83,14 @@ pub(super) struct Volume {
     /// The device has sectors of 512 bytes instead of 4096, for data from a disk with such sectors.
     #[serde(default)]
     pub(super) small_sectors: bool,
-    /// The disk on each node. The data of the first is copied to the others.
+    /// The disk on each node, or `"@POOL"`. The data of the first is copied to the others.
     pub(super) replicas: Ordered<String>,
     /// The nodes whose replica is far: writes do not wait for it, and only a person promotes it.
     #[serde(default)]
     pub(super) far: Vec<Word>,
+    /// Options such as `snapshot-every`, `spread`, `rebuild-after` and `after-sb-0pri`.
+    #[serde(default)]
+    pub(super) options: Ordered<String>,
 }
 
 /// A resource or a template. It has exactly one of the first six fields.

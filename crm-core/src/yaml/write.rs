@@ -24,6 +24,12 @@ pub fn to_yaml(cib: &Cib) -> String {
     let able = cib.nodes.iter().filter(|n| !n.utilization.is_blank());
     let able = able.map(|n| (n.name.clone(), set(&n.utilization)));
     out.put("capacities", Tree::Map(able.collect()));
+    let pools = cib.pools.iter().map(|pool| {
+        let sites =
+            pool.sites.iter().map(|(node, site)| (node.clone(), Tree::text(site.to_string())));
+        (pool.name.clone(), Tree::Map(sites.collect()))
+    });
+    out.put("pools", Tree::Map(pools.collect()));
     let volumes = cib.volumes.iter().map(|v| (v.name.clone(), volume(v)));
     out.put("volumes", Tree::Map(volumes.collect()));
     let templates = cib.templates().map(|template| settings("template", template));
@@ -144,6 +150,8 @@ fn volume(v: &Volume) -> Tree {
     if !v.far.is_empty() {
         out.list("far", &v.far);
     }
+    let options = v.options.0.iter().map(|(name, text)| (name.clone(), Tree::text(text)));
+    out.put("options", Tree::Map(options.collect()));
     out.tree()
 }
 

@@ -72,6 +72,7 @@ pub fn admit(state: &State, command: Command, facts: &mut Facts<'_>) -> Result<C
     if cib.volumes == state.cib.volumes {
         return Ok(command);
     }
+    crate::storage::placing::room(state, &cib)?;
     let in_use = volumes::deleted_in_use(state, &cib, facts.force)?;
     for old in &state.cib.volumes {
         cib.volume(&old.name).map_or(Ok(()), |new| newest::keep(state, old, new, facts.inspect))?;

@@ -4,7 +4,7 @@
 use super::Inspect;
 use crate::named;
 use crate::status::replicas;
-use crm_core::cib::{Cib, Replica, Volume, show_size};
+use crm_core::cib::{Cib, Replica, Volume, pool_of, show_size};
 use crm_core::recovery::{Lineage, newest};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::replicas::report;
@@ -85,6 +85,9 @@ pub(crate) fn new_disk(
     inspect: Inspect<'_>,
 ) -> Result<(), Refusal> {
     let size = named::volume(&status.state.cib, volume)?.size_bytes;
+    if pool_of(&status.state.cib.pools, &new.node, &new.disk).is_some() {
+        return Ok(()); // its pool makes it
+    }
     let answers = status.state.feature_level() >= LEVEL_OF_CHECKPOINTS
         && status.nodes.get(&new.node).is_some_and(|node| node.online);
     // blockd creates a missing file only for the first disk of a replica.

@@ -115,7 +115,8 @@ pub(super) fn next(at: At<'_>, service: &Service, force: bool) -> Next {
             let step = at
                 .to(Step::Release)
                 .saying(format!("undone: the volume {} was deleted", volume.name));
-            Next::Go(step.with(there.then(|| at.commit(without, "taken back"))))
+            let step = step.with(there.then(|| at.commit(without, "taken back")));
+            Next::Go(step.with(super::relocation::free(at.state(), &volume.replicas)))
         }
         // Without their new file system, the disks can be given to the same command again.
         _ => {

@@ -6,7 +6,7 @@ use crate::named;
 use crate::record::work::Work;
 use crate::record::{Asker, At, Next, Opening, active_on, hold};
 use crate::status::replicas;
-use crm_core::cib::{Cib, Constraint, Replica, Resource, Volume};
+use crm_core::cib::{Cib, Constraint, Replica, Resource, Volume, pool_of};
 use crm_core::operation::{Doomed, End, Step, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::StatusReply;
@@ -137,7 +137,10 @@ pub(super) fn next(at: At<'_>, doomed: &Doomed) -> Next {
             let names: Vec<String> =
                 resources.iter().map(|id| (*id).to_owned()).chain(volumes).collect();
             let step = at.to(Step::Release).saying(format!("deleted: {}", names.join(", ")));
-            Next::Go(step.with([at.commit(rest, "deleted")]))
+            // A volume that a file has left out stays for a while, like any other.
+            let disks = doomed.volumes.iter().filter(|_| !resources.is_empty());
+            let free = super::relocation::free(at.state(), disks.flat_map(|v| &v.replicas));
+            Next::Go(step.with([at.commit(rest, "deleted")]).with(free))
         }
     }
 }
@@ -160,7 +163,10 @@ pub(super) fn release(at: At<'_>, volumes: &[Volume], wipe: &[Replica], end: End
     };
     match wipe.get(index) {
         None => Next::Go(at.end(end)),
-        Some(disk) if cib.volumes.iter().any(|volume| volume.replicas.contains(disk)) => {
+        Some(disk)
+            if cib.volumes.iter().any(|volume| volume.replicas.contains(disk))
+                || pool_of(&cib.pools, &disk.node, &disk.disk).is_some() =>
+        {
             Next::Go(at.to(Step::Wipe(index + 1)))
         }
         Some(Replica { node, disk }) => Next::Work(Work::wipe(node, disk)),

@@ -19,8 +19,10 @@ mod create;
 mod delete;
 mod drain;
 mod moves;
+mod relocation;
 mod replicas;
 mod restart;
+mod rollback;
 #[cfg(test)]
 mod tests;
 mod trust;
@@ -94,6 +96,17 @@ pub fn start(
         }
         Operation::RemoveReplica { volume, node } => replicas::remove(status, asker, volume, node)?,
         Operation::Trust { volume, node } => trust::open(status, asker, volume, node, facts)?,
+        Operation::MoveReplica { volume, from, to, pool } => {
+            let (to, pool) = (to.as_deref(), pool.as_deref());
+            relocation::open(
+                status,
+                asker,
+                relocation::Wish { volume: &volume, from: &from, to, pool },
+            )?
+        }
+        Operation::Evacuate { node } => relocation::evacuate(status, asker, node)?,
+        Operation::RollBack { snapshot } => rollback::open(status, asker, snapshot, facts.force)?,
+        Operation::Clone { snapshot, volume } => rollback::clone(status, asker, &snapshot, volume)?,
         Operation::Upgrade(wish) => upgrade::open(status, wish, facts.force)?,
     };
     Ok(Start { job: record::begin(&status.state, asker, task, step)?, changes })
@@ -114,6 +127,9 @@ pub fn next(job: &Job, seen: Seen<'_>) -> Next {
         Task::RemoveReplica { volume, node } => replicas::removing(at, volume, node),
         Task::Trust { volume, node } => trust::next(at, volume, node),
         Task::Upgrade { .. } => upgrade::next(at),
+        Task::MoveReplica(relocation) => relocation::next(at, relocation),
+        Task::Evacuate { node } => relocation::evacuating(at, node),
+        Task::RollBack { volume, snapshot, held } => rollback::next(at, volume, snapshot, held),
     };
     let Next::Work(Work { node, .. }) = &next else { return next };
     if seen.status.nodes.get(node).is_some_and(|line| line.alive) {
@@ -162,7 +178,9 @@ pub fn worked(job: &Job, result: Result<(), String>, now_ms: u64) -> Advance {
 pub fn refused(job: &Job, refusal: Refusal, now_ms: u64) -> Advance {
     match (&job.task, job.progress.step) {
         (Task::Create { .. }, Step::Configure) => Advance::to(job, Step::Remove, now_ms),
-        (Task::Delete(_), Step::Stop) => Advance::to(job, Step::Start, now_ms),
+        (Task::Delete(_) | Task::RollBack { .. }, Step::Stop) => {
+            Advance::to(job, Step::Start, now_ms)
+        }
         _ => Advance::end(job, End::Failed, now_ms),
     }
     .because(refusal)
@@ -189,7 +207,8 @@ pub fn may_cancel(job: &Job) -> Result<(), Refusal> {
     };
     match (&job.task, job.progress.step) {
         _ if !job.is_open() => no("has ended", format!("crm job show {id}")),
-        (Task::Restart { .. } | Task::Delete(_), Step::Stop)
+        (Task::Restart { .. } | Task::Delete(_) | Task::RollBack { .. }, Step::Stop)
+        | (Task::MoveReplica(_) | Task::Evacuate { .. }, _)
         | (Task::Move { .. } | Task::Drain { .. } | Task::Upgrade { .. }, _)
         | (Task::Create { .. }, Step::Attach | Step::Format | Step::Configure) => Ok(()),
         (Task::Create { service, .. }, Step::Start) => {

@@ -25,6 +25,13 @@ pub(super) const PATIENCE_MS: u64 = 5000;
 pub fn acceptance(status: &StatusReply, volume: &Volume) -> Result<bool, Refusal> {
     let (name, mut all) = (&volume.name, true);
     for node in living(status, volume) {
+        let mut own = volume.replicas.iter().filter(|replica| replica.node == node);
+        if let Some(why) =
+            own.find_map(|r| status.state.storage.disk(node, &r.disk)?.trouble.as_ref())
+        {
+            let refusal = Refusal::new(Code::Disk, format!("{node}: {why}"));
+            return Err(refusal.about(name).about(node).remedy("crm pool status"));
+        }
         let Some(report) = of(status, name, node) else {
             all = false;
             continue;
@@ -117,7 +124,7 @@ pub(super) fn remove(
 ) -> Result<Opening, Refusal> {
     let state = &status.state;
     let mut volume = named::volume(&state.cib, &name)?.clone();
-    volume.replicas.remove(named::replica(&volume, &node)?);
+    let gone = volume.replicas.remove(named::replica(&volume, &node)?);
     volume.far.remove(&node);
     let no = |code, why: String, remedy: String| {
         Err(Refusal::new(code, why).about(&name).about(&node).remedy(remedy))
@@ -140,7 +147,8 @@ pub(super) fn remove(
         let remedy = format!("move its services first: crm node standby {node} --wait");
         return no(Code::InUse, why, remedy);
     }
-    let changes = vec![asker.commit(state, with_volume(&state.cib, volume))];
+    let mut changes = vec![asker.commit(state, with_volume(&state.cib, volume))];
+    changes.extend(super::relocation::free(state, [&gone]));
     Ok(Opening { task: Task::RemoveReplica { volume: name, node }, step: Step::Release, changes })
 }
 

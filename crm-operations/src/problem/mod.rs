@@ -6,6 +6,7 @@ mod cluster;
 mod machines;
 mod model;
 mod nodes;
+mod pools;
 mod resources;
 pub(crate) mod serving;
 mod volumes;
@@ -28,6 +29,7 @@ pub fn all(picture: &Picture<'_>, zone: &TimeZone) -> Vec<Problem> {
     all.extend(machines::reported(picture));
     all.extend(nodes::states(picture));
     all.extend(services(picture));
+    all.extend(pools::pools(picture));
     all.extend(volumes(picture));
     all.extend(resources::failures(picture, zone));
     all.extend(cluster::settings(picture, zone));

@@ -49,6 +49,9 @@ pub enum Code {
     ReplicaBehind,
     ReplicaNotLoaded,
     ReplicaFault,
+    PoolFault,
+    PoolFilling,
+    SnapshotLate,
     DaemonSilent,
     NoSpace,
     FileSystemDamaged,
@@ -90,6 +93,7 @@ impl Subject {
             Self::Machine => "machine".to_owned(),
             Self::Node(name) => format!("node:{name}"),
             Self::Resource(id) => format!("resource:{id}"),
+            Self::Pool(name) => format!("pool:{name}"),
             Self::Volume(name) => format!("volume:{name}"),
             Self::Channel(name) => format!("channel:{name}"),
         }
@@ -140,6 +144,8 @@ pub enum Subject {
     Volume(String),
     /// A channel of alerts.
     Channel(String),
+    /// A pool on a node, as `POOL@NODE`.
+    Pool(String),
 }
 
 /// Something that needs attention.

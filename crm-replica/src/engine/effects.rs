@@ -16,6 +16,8 @@ pub(super) struct Effects<D> {
     skipped: VecDeque<After>,
     /// The last number that was given to a request or a token.
     last_id: u64,
+    /// The number of effects so far that change the data on the disk.
+    changes: u64,
 }
 
 impl<D> Effects<D> {
@@ -25,11 +27,23 @@ impl<D> Effects<D> {
             pending: BTreeMap::new(),
             skipped: VecDeque::new(),
             last_id: 1,
+            changes: 0,
         }
     }
 
     pub(super) fn push(&mut self, effect: Effect<D>) {
+        self.changes += u64::from(matches!(
+            effect,
+            Effect::DiskWrite { .. }
+                | Effect::DiskZero { .. }
+                | Effect::DiskDiscard { .. }
+                | Effect::DiskLose { .. }
+        ));
         self.queue.push_back(effect);
+    }
+
+    pub(super) const fn changes(&self) -> u64 {
+        self.changes
     }
 
     pub(super) fn pop(&mut self) -> Option<Effect<D>> {

@@ -77,6 +77,10 @@ impl<D: Clone> Engine<D> {
         } else {
             compare(&mine, theirs)
         };
+        if matches!(verdict, Verdict::Differ(Direction::Target, _)) && self.awaits_consent(peer) {
+            self.hang_up(peer);
+            return;
+        }
         let sink = matches!(verdict, Verdict::Equal(Direction::Target))
             || matches!(verdict, Verdict::Differ(Direction::Target, _));
         if let Some(source) = mine.target_of.filter(|source| sink && *source != peer) {
@@ -273,6 +277,7 @@ impl<D: Clone> Engine<D> {
                 self.hang_up(q);
             }
         }
+        self.use_consent();
         if std::mem::take(&mut self.change.discard) {
             // From here on this counts as an old replica, also after a crash during the resync.
             let parent = self.head.bitmap[usize::from(peer)];

@@ -213,6 +213,7 @@ impl<D: Clone> Engine<D> {
             matches!(op.kind, Kind::App { .. } | Kind::SyncOut { .. } | Kind::FillOut { .. });
         if (app && (self.suspended().is_some() || !self.attached))
             || (writes && self.quiesce.holds_writes())
+            || (self.hold.is_some() && matches!(op.kind, Kind::App { .. }))
             || (sends && !self.peers_have(end))
             || self.locks.overlap(first, end)
         {

@@ -84,6 +84,8 @@ impl<D: Clone> Engine<D> {
             damaged: stored.damaged,
             pace: pace::Pace::default(),
             quiesce: Quiesce::No,
+            hold: None,
+            consent: super::consent::Consent::Unneeded,
             distance: Distance::Near,
             trailing: Trailing::default(),
             head: stored.head,

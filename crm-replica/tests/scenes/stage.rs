@@ -443,6 +443,7 @@ impl Stage {
             Effect::Reply { id: RequestId(id), result } => {
                 self.replies.insert(id, result);
             }
+            Effect::MayIResync { .. } => panic!("no scene asks before a resync"),
             Effect::MayIDrop { peers } => self.asked.push((at, peers)),
             Effect::InSync { peers } => drop(self.announced.insert((at, peers))),
             Effect::Changed => {}

@@ -587,7 +587,7 @@ impl World {
                 self.nodes[node].verifying -= 1;
                 self.outcome.verified += u64::from(found.is_some());
             }
-            Effect::Changed => {}
+            Effect::MayIResync { .. } | Effect::Changed => {}
         }
         Ok(())
     }

@@ -141,6 +141,7 @@ impl World {
             day0: 1,
             assume_clean: true,
             small_sectors: false,
+            options: crm_core::cib::VolumeOptions::default(),
             far: [].into(),
         }];
         let base = state.version;

@@ -58,7 +58,11 @@ impl Link {
                 tracing::warn!(code, why, "crm-blockd has not taken news of the members");
                 Ok(false)
             }
-            Reply::Refused { .. } | Reply::Ok | Reply::Status(_) | Reply::Disk(_) => Ok(true),
+            Reply::Refused { .. }
+            | Reply::Ok
+            | Reply::Status(_)
+            | Reply::Disk(_)
+            | Reply::Held(_) => Ok(true),
         }
     }
 
@@ -68,7 +72,7 @@ impl Link {
         tokio::spawn(async move {
             let said = format!("{request:?}");
             match link.call(request).await {
-                Ok(Reply::Ok | Reply::Status(_) | Reply::Disk(_)) => return,
+                Ok(Reply::Ok | Reply::Status(_) | Reply::Disk(_) | Reply::Held(_)) => return,
                 Ok(Reply::Refused { code, why }) => {
                     tracing::warn!(code, why, request = said, "refused by crm-blockd");
                     // The other causes end with a change of the volume, which is reported.

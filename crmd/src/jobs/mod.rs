@@ -25,7 +25,7 @@ const LOOK: Duration = Duration::from_millis(250);
 const PAUSE_FACTOR: u32 = 4;
 
 impl Client {
-    async fn status(&self) -> Result<Arc<StatusReply>, Refusal> {
+    pub(crate) async fn status(&self) -> Result<Arc<StatusReply>, Refusal> {
         match self.ask_daemon(Request::Status).await {
             Reply::Status(status) => Ok(Arc::from(status)),
             _ => Err(Refusal::new(Code::Unavailable, "crmd is stopping")

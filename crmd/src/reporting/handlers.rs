@@ -34,7 +34,13 @@ pub(super) async fn run(handle: Handle) {
     }
 }
 
-async fn call(state: &State, me: &str, Trigger { hook, volume, peer }: &Trigger) {
+/// Runs the handlers of a hook. Returns whether all have succeeded.
+pub(crate) async fn call(
+    state: &State,
+    me: &str,
+    Trigger { hook, volume, peer }: &Trigger,
+) -> bool {
+    let mut all = true;
     let device = state.cib.volume(volume).map(|volume| volume.device.as_str());
     let minor = device.and_then(|path| path.strip_prefix("/dev/drbd")).unwrap_or("0");
     let env = [
@@ -50,9 +56,11 @@ async fn call(state: &State, me: &str, Trigger { hook, volume, peer }: &Trigger)
         let env =
             env.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         let outcome = exec::run(&Job { program, args, env, leashed: true }, LIMIT).await;
+        all &= matches!(outcome.ended, Ended::Exit(0));
         match outcome.ended {
             Ended::Exit(0) => tracing::info!(%hook, volume, "a handler has run"),
             ended => tracing::warn!(%hook, volume, ?ended, outcome.stderr, "a handler has failed"),
         }
     }
+    all
 }

@@ -3,7 +3,7 @@
 
 mod couriers;
 mod exchange;
-mod handlers;
+pub(crate) mod handlers;
 mod lapses;
 mod timeline;
 

@@ -156,6 +156,7 @@ fn fill_slowly(lab: &Lab) -> Result<JobId> {
         day0: node::status(lab, "alpha")?.now_ms,
         assume_clean: false,
         small_sectors: false,
+        options: crm_core::cib::VolumeOptions::default(),
         far: [].into(),
     };
     let fill = "echo >>/run/begun; until test -e /run/full; do sleep 0.1; done";

@@ -1,14 +1,14 @@
-//! Parses crm's own statement `volume`, and the statements that edit: `monitor`, `delete`,
-//! `modgroup`, `rename`, `set`.
+//! Parses crm's own statements `volume` and `pool`, and the statements that edit: `monitor`,
+//! `delete`, `modgroup`, `rename`, `set`.
 
 use super::cursor::{Cursor, Parsed, check_id, unexpected};
 use super::words::role_at;
-use crate::cib::{NvSet, Replica, parse_bool, parse_size};
+use crate::cib::{NvSet, Pool, Replica, Site, VolumeOptions, parse_bool, parse_size};
 use crate::diagnostic::Diagnostic;
 use crate::nearest::nearest;
 use crate::text::lexer::Token;
 use crate::text::statement::{ModgroupStatement, StatementKind, VolumeStatement};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 const VOLUME_WORDS: [&str; 8] =
     ["size", "device", "port", "day0", "assume-clean", "small-sectors", "replica", "far"];
@@ -29,6 +29,7 @@ pub(crate) fn volume(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
         small_sectors: false,
         far: BTreeSet::new(),
         replicas: Vec::new(),
+        options: VolumeOptions::default(),
     };
     while let Some(token) = cursor.next() {
         let Some((name, value)) = token.text.split_once('=') else {
@@ -89,7 +90,7 @@ fn volume_word(out: &mut VolumeStatement, name: &str, value: &str, token: &Token
         "replica" => {
             let (node, disk) = value
                 .split_once(':')
-                .filter(|(node, disk)| !node.is_empty() && disk.starts_with('/'))
+                .filter(|(node, disk)| !node.is_empty() && disk.starts_with(['/', '@']))
                 .ok_or_else(|| wrong(format!("`{value}` is not a replica"), "NODE:/path"))?;
             if out.replicas.iter().any(|r| r.node == node) {
                 return Err(wrong(format!("`{node}` has two replicas"), "one replica on a node"));
@@ -97,12 +98,39 @@ fn volume_word(out: &mut VolumeStatement, name: &str, value: &str, token: &Token
             out.replicas.push(Replica { node: node.to_owned(), disk: disk.to_owned() });
         }
         "far" => drop(out.far.insert(value.to_owned())),
+        option if VolumeOptions::NAMES.contains(&option) => {
+            out.options.0.insert(option.to_owned(), value.to_owned());
+        }
         other => {
-            return Err(unexpected(token, &VOLUME_WORDS.join("=, "))
-                .suggesting(nearest(other, VOLUME_WORDS)));
+            let all = VOLUME_WORDS.into_iter().chain(VolumeOptions::NAMES);
+            return Err(
+                unexpected(token, &VOLUME_WORDS.join("=, ")).suggesting(nearest(other, all))
+            );
         }
     }
     Ok(())
+}
+
+/// `pool NAME NODE=KIND:SOURCE ...`.
+pub(crate) fn pool(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
+    let token = cursor.word("the pool's name")?;
+    check_id(&token.text, token)?;
+    let object = format!("pool:{}", token.text);
+    cursor.mark(&object, "", token.place.clone());
+    let mut pool = Pool { name: token.text.clone(), sites: BTreeMap::new() };
+    while pool.sites.is_empty() || cursor.peek().is_some() {
+        let token = cursor.word("NODE=KIND:SOURCE")?;
+        let wrong = |why: String| Diagnostic::error("CRM0025", &token.place, why);
+        let (node, source) =
+            token.text.split_once('=').ok_or_else(|| unexpected(token, "NODE=KIND:SOURCE"))?;
+        let site = Site::parse(source)
+            .ok_or_else(|| wrong(format!("`{source}` is not a source")).expecting(Site::FORMS))?;
+        if pool.sites.insert(node.to_owned(), site).is_some() {
+            return Err(wrong(format!("`{node}` is named twice")).expecting("each node once"));
+        }
+        cursor.mark(&object, node, token.place.clone());
+    }
+    Ok(StatementKind::Pool(pool))
 }
 
 /// `monitor RSC[:ROLE] INTERVAL[:TIMEOUT]`.

@@ -66,8 +66,12 @@ pub fn listed(cib: &Cib) -> Vec<Object<'_>> {
         let key = format!("node:{}", node.name);
         list.keyed((0, node.uuid()), &node.name, key, |notation| resource::node(node, notation));
     }
+    for pool in &cib.pools {
+        let key = format!("pool:{}", pool.name);
+        list.keyed((1, String::new()), &pool.name, key, |_| resource::pool(pool));
+    }
     for v in &cib.volumes {
-        list.keyed((1, String::new()), &v.name, format!("volume:{}", v.name), |_| {
+        list.keyed((1, "volume".to_owned()), &v.name, format!("volume:{}", v.name), |_| {
             resource::volume(v)
         });
     }

@@ -2,7 +2,7 @@
 
 use super::words::{JOIN, blocks, line, option, ordered, pairs, statement, value, word};
 use crate::cib::{
-    Bundle, CloneResource, Group, Node, Notation, NvSet, Primitive, Volume, show_size,
+    Bundle, CloneResource, Group, Node, Notation, NvSet, Pool, Primitive, Volume, show_size,
 };
 use std::fmt::Write as _;
 
@@ -48,7 +48,16 @@ pub(super) fn volume(v: &Volume) -> String {
     for node in &v.far {
         let _ = write!(out, "{JOIN}far={}", value(node));
     }
+    for (name, text) in &v.options.0 {
+        let _ = write!(out, "{JOIN}{name}={}", value(text));
+    }
     out
+}
+
+pub(super) fn pool(pool: &Pool) -> String {
+    let sites =
+        pool.sites.iter().map(|(node, site)| format!("{node}={}", value(&site.to_string())));
+    Vec::from_iter(std::iter::once(format!("pool {}", pool.name)).chain(sites)).join(JOIN)
 }
 
 pub(super) fn primitive(keyword: &str, p: &Primitive) -> String {

@@ -307,6 +307,7 @@ fn volume() -> impl Strategy<Value = Volume> {
             day0,
             assume_clean,
             small_sectors: blocks % 2 == 0,
+            options: crate::cib::VolumeOptions::default(),
         },
     )
 }

@@ -10,7 +10,9 @@ use super::comments::{self, Starts};
 use super::placed::{Blocks, Spanned};
 use super::raw::{self, Word};
 use crate::catalog::AgentCatalog;
-use crate::cib::{Cib, Node, Notation, Options, Replica, Volume, parse_size};
+use crate::cib::{
+    Cib, Node, Notation, Options, Pool, Replica, Site, Volume, VolumeOptions, parse_size,
+};
 use crate::diagnostic::{Diagnostic, Place, Severity, Spans};
 use crate::known::FENCING;
 use crate::nearest::nearest;
@@ -145,6 +147,7 @@ impl Reader<'_> {
                 .into_iter()
                 .map(|(name, sets)| self.node(&name, sets))
                 .collect(),
+            pools: document.pools.0.iter().map(|(name, raw)| self.pool(name, &raw.0)).collect(),
             volumes: document.volumes.0.iter().map(|(name, raw)| self.volume(name, raw)).collect(),
             resources: document
                 .resources
@@ -194,6 +197,19 @@ impl Reader<'_> {
         Node { attributes: self.set(&object, "attributes", sets), ..node }
     }
 
+    fn pool(&mut self, name: &Word, raw: &[(Word, Word)]) -> Pool {
+        self.begins(&format!("pool:{}", name.value), self.word(name));
+        let sites = raw.iter().filter_map(|(node, source)| {
+            let site = Site::parse(&source.value);
+            if site.is_none() {
+                let message = format!("`{}` is not a source", source.value);
+                self.bad("CRM0025", &self.word(source), message, Site::FORMS);
+            }
+            Some((node.value.clone(), site?))
+        });
+        Pool { name: name.value.clone(), sites: sites.collect() }
+    }
+
     fn volume(&mut self, name: &Word, raw: &raw::Volume) -> Volume {
         self.begins(&format!("volume:{}", name.value), self.word(name));
         let name = name.value.clone();
@@ -226,6 +242,13 @@ impl Reader<'_> {
             assume_clean: raw.assume_clean,
             small_sectors: raw.small_sectors,
             far: raw.far.iter().map(|node| node.value.clone()).collect(),
+            options: VolumeOptions(
+                raw.options
+                    .0
+                    .iter()
+                    .map(|(name, text)| (name.value.clone(), text.clone()))
+                    .collect(),
+            ),
         }
     }
 

@@ -419,6 +419,7 @@ pub(super) fn seed(full: bool) -> Cib {
         day0: 1,
         assume_clean: false,
         small_sectors: false,
+        options: crm_core::cib::VolumeOptions::default(),
         far: [].into(),
     }];
     let start = Some(OrderAction::Start);

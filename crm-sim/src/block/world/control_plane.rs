@@ -37,6 +37,7 @@ impl World {
             day0: 7,
             assume_clean,
             small_sectors: false,
+            options: crm_core::cib::VolumeOptions::default(),
             far: replicas.last().filter(|_| self.variant.distant).into_iter().cloned().collect(),
         };
         for name in &replicas {

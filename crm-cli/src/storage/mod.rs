@@ -1,0 +1,7 @@
+//! The commands for pools, placement, snapshots and backups.
+
+pub(crate) mod placing;
+pub(crate) mod pools;
+pub(crate) mod send;
+pub(crate) mod snapshots;
+pub(crate) mod talk;

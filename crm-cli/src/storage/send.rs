@@ -1,0 +1,125 @@
+//! `crm volume send`: writes a snapshot, or what differs from an earlier one, as a stream.
+
+use super::talk::{self, about, local, on_pool};
+use crate::args::VolumeSend;
+use crate::fail::Fail;
+use crate::shell::Shell;
+use crm_backup::{Error, Header, Image, Mark, Reader, Writer};
+use crm_core::storage::Snapshot;
+use crm_proto::storage::PoolWork;
+use std::fs::{self, File};
+use std::io::{BufReader, BufWriter, Seek, SeekFrom, Write};
+use std::os::fd::AsFd;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+
+/// Opens this node's copy of a snapshot.
+pub(crate) fn open(shell: &mut Shell<'_>, me: &str, snapshot: &Snapshot) -> Result<Image, Fail> {
+    let path = on_pool(shell, me, PoolWork::Open(snapshot.key()))?;
+    Image::open(Path::new(&path), snapshot.size_bytes).map_err(about(Path::new(&path)))
+}
+
+/// Shows how far a stream has come.
+pub(crate) fn progress(shell: &mut Shell<'_>, done: u64, header: &Header) {
+    let mebibytes = |bytes: u64| usize::try_from(bytes >> 20).unwrap_or(usize::MAX);
+    shell.ui.progress((mebibytes(done), mebibytes(header.size_bytes)), &header.snapshot.name);
+}
+
+pub(crate) fn run(shell: &mut Shell<'_>, args: &VolumeSend) -> Result<(), Fail> {
+    let status = talk::status(shell)?;
+    let snapshot = local(&status, &args.snapshot)?;
+    let key = |name: &String| {
+        if name.contains('@') { name.clone() } else { format!("{}@{name}", snapshot.volume) }
+    };
+    let base = args.base.as_ref().map(|name| local(&status, &key(name))).transpose()?;
+    if base.is_some_and(|base| base.size_bytes > snapshot.size_bytes || base.id == snapshot.id) {
+        return Err(Fail::with_remedy(
+            "the base is the same snapshot, or a larger one",
+            "name an earlier one",
+        ));
+    }
+    if args.resume > snapshot.size_bytes || !args.resume.is_multiple_of(4096) {
+        let why = format!("{} is no offset of a block in {}", args.resume, args.snapshot);
+        return Err(Fail::with_remedy(why, "give the one that `crm volume receive` has named"));
+    }
+    if args.to.is_none() && shell.ui.out_is_terminal() {
+        return Err(Fail::with_remedy(
+            "a stream is not for a terminal",
+            "add --to FILE, or a pipe",
+        ));
+    }
+    let mark = |of: &Snapshot| Mark { name: of.name.clone(), id: of.id };
+    let header = Header {
+        volume: snapshot.volume.clone(),
+        snapshot: mark(snapshot),
+        base: base.map(mark),
+        size_bytes: snapshot.size_bytes,
+        small_sectors: snapshot.small_sectors,
+        from: args.resume,
+    };
+    let new = open(shell, &status.me, snapshot)?;
+    let base = base.map(|base| open(shell, &status.me, base)).transpose()?;
+    let mut send = |stream: Writer<&mut dyn Write>| {
+        crm_backup::send(stream, &new, base.as_ref(), &mut |done| progress(shell, done, &header))
+    };
+    let Some(path) = &args.to else {
+        let sent =
+            std::io::stdout().as_fd().try_clone_to_owned().map_err(Error::from).and_then(|out| {
+                send(Writer::begin(
+                    &mut BufWriter::new(File::from(out)) as &mut dyn Write,
+                    &header,
+                )?)
+            });
+        return sent
+            .map_err(|error| Fail::refused(format!("{} was not sent: {error}", args.snapshot)));
+    };
+    if path.exists() {
+        return Err(Fail::with_remedy(
+            format!("{} exists already", path.display()),
+            "choose another name",
+        ));
+    }
+    to_file(path, &header, &mut send).map_err(|error| {
+        Fail::with_remedy(
+            format!("{}: {error}", path.display()),
+            "the same command goes on from there",
+        )
+    })?;
+    shell.ui.say(&format!("{} is in {}", args.snapshot, path.display()));
+    Ok(())
+}
+
+/// Writes to `PATH.part`, behind the good frames that an earlier run has left there. The file gets
+/// its name only when it is whole.
+fn to_file(
+    path: &Path,
+    header: &Header,
+    send: &mut dyn FnMut(Writer<&mut dyn Write>) -> Result<(), Error>,
+) -> Result<(), Error> {
+    let part = path.with_added_extension("part");
+    let file = File::options()
+        .read(true)
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .mode(0o600)
+        .open(&part)?;
+    file.try_lock().map_err(std::io::Error::from)?;
+    let earlier = Reader::begin(BufReader::new(&file)).ok().filter(|(_, found)| found == header);
+    let (mut earlier, mut whole) = (earlier.map(|(reader, _)| reader), false);
+    while let Some(Ok(frame)) = earlier.as_mut().filter(|_| !whole).map(Reader::read) {
+        whole = frame.is_none();
+    }
+    let length = earlier.as_ref().map_or(0, Reader::length);
+    file.set_len(length)?;
+    (&file).seek(SeekFrom::Start(length))?;
+    let out: &mut dyn Write = &mut BufWriter::new(&file);
+    match &earlier {
+        Some(_) if whole => {}
+        Some(read) => send(Writer::resume(out, read))?,
+        None => send(Writer::begin(out, header)?)?,
+    }
+    file.sync_all()?;
+    fs::rename(&part, path)?;
+    Ok(crm_host::durable::sync_dir(&std::path::absolute(path)?)?)
+}

@@ -1,0 +1,154 @@
+//! `crm snapshot`.
+
+use super::talk::{self, about, ask, local, on_pool};
+use crate::args::{Format, SnapshotCmd};
+use crate::fail::Fail;
+use crate::files::source::confirmed;
+use crate::job;
+use crate::shell::Shell;
+use crate::ui::table;
+use crm_core::cib::show_size;
+use crm_core::operation::Operation;
+use crm_operations::storage::snapshots::{dated, find};
+use crm_operations::storage::view;
+use crm_operations::{named, time};
+use crm_proto::storage::{PoolWork, SCRATCH, StorageRequest};
+use std::fs;
+use std::path::Path;
+
+/// How long a command waits for a clone or a rollback, in milliseconds.
+const JOB_MS: u64 = 600_000;
+
+pub(crate) fn run(shell: &mut Shell<'_>, command: SnapshotCmd) -> Result<(), Fail> {
+    let status = talk::status(shell)?;
+    let said = match command {
+        SnapshotCmd::Create { volumes, name, keep } => {
+            let name = name.unwrap_or_else(|| dated("snap", status.now_ms));
+            ask(shell, StorageRequest::Snapshot { volumes, name, keep_ms: keep, received: None })?
+        }
+        SnapshotCmd::List { volume, output } => return list(shell, volume.as_deref(), output),
+        SnapshotCmd::Mount { snapshot, directory } => {
+            local(&status, &snapshot)?;
+            mount(shell, &status.me, &snapshot, &directory)?
+        }
+        SnapshotCmd::Umount { directory } => unmount(shell, &directory)?,
+        SnapshotCmd::Clone { snapshot, name } => {
+            let command = format!("crm snapshot clone {snapshot} {name}");
+            let said = format!("volume {name} has the data of {snapshot}");
+            let operation = Operation::Clone { snapshot, volume: name };
+            job::begin(shell, operation, &command, false)?.finish(shell, JOB_MS)?;
+            said
+        }
+        SnapshotCmd::Rollback { snapshot, yes } => {
+            let found = find(&status.state, &snapshot)?;
+            let (volume, when) = (&found.volume, time::sortable(found.when_ms, &shell.zone));
+            shell.ui.say(&format!("{volume} goes back to {when}, and the services on it restart"));
+            if !(yes || shell.force || confirmed("roll it back?", "--yes")?) {
+                shell.ui.say("nothing was changed");
+                return Ok(());
+            }
+            let command = format!("crm snapshot rollback {snapshot}");
+            let begun = job::begin(shell, Operation::RollBack { snapshot }, &command, true)?;
+            return begun.finish(shell, JOB_MS).map(drop);
+        }
+        SnapshotCmd::Delete { mut snapshots } => {
+            snapshots.sort();
+            snapshots.dedup();
+            snapshots.iter().try_for_each(|key| find(&status.state, key).map(drop))?;
+            let each =
+                snapshots.into_iter().map(|snapshot| StorageRequest::DeleteSnapshot { snapshot });
+            each.map(|request| ask(shell, request)).collect::<Result<Vec<_>, _>>()?.join("\n")
+        }
+    };
+    shell.ui.say(&said);
+    Ok(())
+}
+
+fn list(shell: &mut Shell<'_>, only: Option<&str>, output: Format) -> Result<(), Fail> {
+    let status = shell.daemon.status()?;
+    let mut all = view::snapshots(&status);
+    all.retain(|one| only.is_none_or(|name| name == one.volume));
+    // A deleted volume may still have snapshots.
+    if let Some(name) = only.filter(|_| all.is_empty()) {
+        named::volume(&status.state.cib, name)?;
+    }
+    if output == Format::Json {
+        return shell.json(&serde_json::json!(all));
+    }
+    let head = ["SNAPSHOT", "TAKEN", "SIZE", "CAUSE", "EXPIRES", "NODES"];
+    let mut rows = vec![head.map(str::to_owned).to_vec()];
+    let when = |ms| time::sortable(ms, &shell.zone);
+    for one in all {
+        let (expires, size) =
+            (one.expires_ms.map_or_else(|| "-".to_owned(), when), show_size(one.size_bytes));
+        rows.push(vec![
+            one.snapshot,
+            when(one.when_ms),
+            size,
+            one.cause,
+            expires,
+            one.nodes.join(" "),
+        ]);
+    }
+    if rows.len() == 1 {
+        shell.ui.say("there are no snapshots");
+    } else {
+        shell.ui.data(&table(&rows, ""));
+    }
+    Ok(())
+}
+
+/// Mounts a scratch copy, because the journal has to be replayed, and the snapshot must not change.
+fn mount(shell: &mut Shell<'_>, me: &str, key: &str, directory: &str) -> Result<String, Fail> {
+    let (run, place) = (shell.hooks.run_program, Path::new(directory));
+    fs::create_dir_all(place).map_err(about(place))?;
+    let busy = run("mountpoint", &["--quiet", "--", directory]).is_ok();
+    if busy || fs::read_dir(place).map_err(about(place))?.next().is_some() {
+        return Err(Fail::with_remedy(
+            format!("{directory} is in use or not empty"),
+            "choose another directory",
+        ));
+    }
+    let path = on_pool(shell, me, PoolWork::Scratch(key.to_owned()))?;
+    let kind = run("/sbin/blkid", &["--probe", "--match-tag", "TYPE", "--output", "value", &path]);
+    let mounted = kind.map_err(|_| "it holds no file system".to_owned()).and_then(|kind| {
+        // XFS refuses a second file system with the id of one that is mounted.
+        let options = if kind.trim() == "xfs" { "nodev,nosuid,nouuid" } else { "nodev,nosuid" };
+        let words = ["-t", kind.trim(), "-o", options, "--", &path, directory];
+        let mounted =
+            run("mount", &words).and_then(|_| run("mount", &["-o", "remount,ro", "--", directory]));
+        mounted.map_err(|error| error.to_string())
+    });
+    if let Err(why) = mounted {
+        on_pool(shell, me, PoolWork::DropScratch(key.to_owned()))?;
+        let remedy = format!("make a volume of it: crm snapshot clone {key} NAME");
+        return Err(Fail::with_remedy(format!("cannot mount {key}: {why}"), remedy));
+    }
+    Ok(format!("{key} is at {directory}, until: crm snapshot umount {directory}"))
+}
+
+fn unmount(shell: &mut Shell<'_>, directory: &str) -> Result<String, Fail> {
+    let (status, run) = (shell.daemon.status()?, shell.hooks.run_program);
+    let none = || Fail::refused(format!("no snapshot is mounted at {directory}"));
+    let words = ["--noheadings", "--output", "SOURCE", "--mountpoint", directory];
+    let mut source = run("findmnt", &words).map_err(|_| none())?.trim().to_owned();
+    if let Some(device) = source.strip_prefix("/dev/").filter(|name| name.starts_with("loop")) {
+        let file = fs::read_to_string(format!("/sys/block/{device}/loop/backing_file"));
+        file.map_err(|_| none())?.trim().clone_into(&mut source);
+    }
+    // The snapshot may have been deleted meanwhile. The name of a mapped device has `--` for `-`.
+    if !source.trim_end_matches(" (deleted)").ends_with(SCRATCH) && !source.starts_with("/dev/zd") {
+        return Err(none());
+    }
+    let real = |path: &str| fs::canonicalize(path).ok();
+    let found = status.state.storage.snapshots.iter().find(|(_, snapshot)| {
+        let scratch =
+            snapshot.copies.get(&status.me).and_then(|path| real(&format!("{path}{SCRATCH}")));
+        scratch.is_some() && scratch == real(&source)
+    });
+    run("umount", &["--", directory]).map_err(|error| Fail::refused(error.to_string()))?;
+    if let Some((key, _)) = found {
+        on_pool(shell, &status.me, PoolWork::DropScratch(key.clone()))?;
+    }
+    Ok(format!("{directory} is unmounted"))
+}

@@ -1,0 +1,275 @@
+//! What the log records about pools: their disks and snapshots (ADR-0045). These are only the
+//! values. `store/storage.rs` changes them.
+
+use crate::cib::{Site, Volume};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// How long a disk stays after it has left the configuration, in milliseconds. A file that was
+/// applied by mistake can be taken back meanwhile.
+pub const KEPT_MS: u64 = 24 * 3_600_000;
+/// From this share of a thin pool on, its owner is warned.
+pub const WARN_PERCENT: u64 = 80;
+/// From this share on, a thin pool takes no new disks and snapshots.
+pub const FULL_PERCENT: u64 = 90;
+
+/// The disks and snapshots in all pools.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Storage {
+    /// Each disk that exists or may exist, by node and path.
+    pub disks: BTreeMap<String, BTreeMap<String, PoolDisk>>,
+    /// The snapshots, by [`Snapshot::key`].
+    pub snapshots: BTreeMap<String, Snapshot>,
+    /// The sites that their nodes have taken into use. One that is missing later is not made again.
+    pub adopted: BTreeSet<(String, Site)>,
+}
+
+/// A disk in a pool.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PoolDisk {
+    /// Where it is.
+    pub site: Site,
+    /// The volume whose data it has.
+    pub volume: String,
+    /// What it is for.
+    pub purpose: Purpose,
+    /// The size of the volume that it has to hold.
+    pub size_bytes: u64,
+    /// How far its node has made it.
+    pub made: Made,
+    /// The path of the snapshot that it starts as a copy of.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<String>,
+    /// Why its node cannot do the [`Self::task`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trouble: Option<String>,
+}
+
+/// What a disk is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Purpose {
+    /// A replica in the configuration.
+    Replica,
+    /// A copy of a snapshot.
+    Snapshot,
+    /// It has left the configuration, and stays until this time: milliseconds since the epoch.
+    Kept(u64),
+    /// Its node removes it, when it returns at the latest.
+    Doomed,
+}
+
+/// How far a node has made a disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Made {
+    /// It has not begun. A disk of this name is older than the record, and may hold data.
+    No,
+    /// It has begun. Nothing has used the disk.
+    Begun,
+    /// The disk holds a volume of this size.
+    For(u64),
+}
+
+/// What a node has to do with a disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum DiskTask {
+    /// Make it for a volume of this size.
+    Make(u64),
+    /// Enlarge it for a volume of this size.
+    Grow(u64),
+    /// Remove it.
+    Remove,
+}
+
+impl PoolDisk {
+    /// Returns what its node has to do.
+    #[must_use]
+    pub const fn task(&self) -> Option<DiskTask> {
+        match (self.purpose, self.made) {
+            (Purpose::Replica, Made::No | Made::Begun) => Some(DiskTask::Make(self.size_bytes)),
+            (Purpose::Replica, Made::For(size)) if size < self.size_bytes => {
+                Some(DiskTask::Grow(self.size_bytes))
+            }
+            (Purpose::Doomed, _) => Some(DiskTask::Remove),
+            (Purpose::Replica | Purpose::Snapshot | Purpose::Kept(_), _) => None,
+        }
+    }
+}
+
+/// Why a snapshot was taken.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Cause {
+    /// A person has asked for it.
+    Person,
+    /// The option `snapshot-every`.
+    Schedule,
+    /// A resync was about to overwrite the replica.
+    Resync,
+    /// The changes of the replica were about to be discarded.
+    SplitBrain,
+    /// The volume was rolled back to another snapshot.
+    Rollback,
+}
+
+/// The data of a volume at one moment.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Snapshot {
+    /// The name of the volume. The snapshot outlives it.
+    pub volume: String,
+    /// Its own name.
+    pub name: String,
+    /// Identifies its data, also in another cluster that has received it.
+    pub id: u64,
+    /// The size of the volume then.
+    pub size_bytes: u64,
+    /// The volume had sectors of 512 bytes.
+    pub small_sectors: bool,
+    /// When it was taken: milliseconds since the epoch.
+    pub when_ms: u64,
+    /// Why.
+    pub cause: Cause,
+    /// When it is deleted.
+    pub expires_ms: Option<u64>,
+    /// The path of each copy, by node. All copies are equal.
+    pub copies: BTreeMap<String, String>,
+    /// False until the copies are confirmed. Nothing may use it before.
+    pub complete: bool,
+}
+
+impl Snapshot {
+    /// Returns `VOLUME@NAME`.
+    #[must_use]
+    pub fn key(&self) -> String {
+        format!("{}@{}", self.volume, self.name)
+    }
+}
+
+/// What a node reports about its site of a pool. It reaches the cluster as a node attribute.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PoolReport {
+    /// The capacity in bytes.
+    pub total_bytes: u64,
+    /// What is left of it.
+    pub free_bytes: u64,
+    /// How much of the metadata space of a thin pool of LVM is used.
+    pub metadata_percent: Option<u8>,
+    /// It can take snapshots.
+    pub snapshots: bool,
+    /// Why it cannot be used.
+    pub problem: Option<String>,
+}
+
+impl PoolReport {
+    /// Returns the name of the node attribute for a pool.
+    #[must_use]
+    pub fn attribute(pool: &str) -> String {
+        format!("#pool-{pool}")
+    }
+
+    /// Returns how much of the data or the metadata space is used, whichever is more.
+    #[must_use]
+    pub fn used_percent(&self) -> u64 {
+        let used = self.total_bytes.saturating_sub(self.free_bytes);
+        let data = used.saturating_mul(100).checked_div(self.total_bytes).unwrap_or(0);
+        data.max(self.metadata_percent.map_or(0, u64::from))
+    }
+}
+
+impl Storage {
+    /// Returns whether no pool was ever used.
+    #[must_use]
+    pub fn is_unused(&self) -> bool {
+        self.disks.is_empty() && self.snapshots.is_empty() && self.adopted.is_empty()
+    }
+
+    /// Returns the record of a disk.
+    #[must_use]
+    pub fn disk(&self, node: &str, path: &str) -> Option<&PoolDisk> {
+        self.disks.get(node)?.get(path)
+    }
+
+    /// Returns the disks of a node with their paths.
+    pub fn disks_of(&self, node: &str) -> impl Iterator<Item = (&String, &PoolDisk)> + use<'_> {
+        self.disks.get(node).into_iter().flatten()
+    }
+
+    /// Returns the size that the data plane may give a volume. It grows when all its disks have.
+    #[must_use]
+    pub fn usable_size(&self, volume: &Volume) -> u64 {
+        let disks = volume.replicas.iter().filter_map(|r| self.disk(&r.node, &r.disk));
+        disks.fold(volume.size_bytes, |size, disk| match disk.made {
+            Made::For(holds) => size.min(holds),
+            Made::No | Made::Begun => size,
+        })
+    }
+
+    /// Returns the complete snapshots of a volume, the oldest first.
+    #[must_use]
+    pub fn snapshots_of(&self, volume: &str) -> Vec<&Snapshot> {
+        let prefix = format!("{volume}@");
+        let after = self.snapshots.range(prefix.clone()..);
+        let own = after.take_while(|(key, _)| key.starts_with(&prefix)).map(|(_, one)| one);
+        let mut all = Vec::from_iter(own.filter(|one| one.complete && one.volume == volume));
+        all.sort_by_key(|one| one.when_ms);
+        all
+    }
+}
+
+/// A change of the records.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StorageEntry {
+    /// A node has taken a site into use.
+    Adopted(String, Site),
+    /// A node reports on a task. Stale unless the disk still needs that task.
+    Work {
+        /// The node.
+        node: String,
+        /// The path of the disk.
+        path: String,
+        /// The task.
+        task: DiskTask,
+        /// How far it is.
+        stage: Stage,
+    },
+    /// The disks of a volume that is new in this entry start as copies of a snapshot.
+    Origin {
+        /// The volume.
+        volume: String,
+        /// The key of the snapshot.
+        snapshot: String,
+    },
+    /// Records a snapshot before its copies are made, so that none of them is ever forgotten.
+    Begin(Box<Snapshot>),
+    /// These copies of a snapshot are good. The others are removed.
+    Confirm {
+        /// Its key.
+        snapshot: String,
+        /// Its id.
+        id: u64,
+        /// The nodes. Without any, the snapshot is given up.
+        nodes: BTreeSet<String>,
+    },
+    /// Deletes a snapshot.
+    Delete {
+        /// Its key.
+        snapshot: String,
+        /// Its id.
+        id: u64,
+    },
+    /// Removes these disks now, if they are only kept: nodes and paths.
+    Free(Vec<(String, String)>),
+}
+
+/// How far a node is with a task.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Stage {
+    /// It is about to begin. A node with an old state learns from the outcome that it must not.
+    Claimed,
+    /// It is done.
+    Done,
+    /// It has failed, and tries again.
+    Failed(String),
+}

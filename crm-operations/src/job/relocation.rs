@@ -1,0 +1,316 @@
+//! `crm volume move` and `crm node evacuate`: add a replica, wait until it has all data, and only
+//! then remove the old one. A replica without good data leaves at once, because a third one that
+//! does not answer would count against the majority.
+
+use super::moves;
+use super::replicas::{acceptance, with_volume};
+use crate::named;
+use crate::record::{Advance, Asker, At, Next, Opening, active_on, begin, unclaimed};
+use crate::status::replicas::{self, Condition, condition};
+use crate::storage::placing::{self, Request};
+use crate::storage::steward::MOVES_AT_ONCE;
+use crm_core::cib::{
+    Cib, Constraint, Legacy, Location, LocationTarget, Replica, Resource, Score, Volume,
+};
+use crm_core::operation::{End, Job, Relocation, Step, Task};
+use crm_core::refusal::{Code, Refusal};
+use crm_core::report::StatusReply;
+use crm_core::storage::StorageEntry;
+use crm_core::store::{Command, Edit, JobEntry};
+use crm_policy::replicas::EVACUATED;
+use std::collections::BTreeMap;
+
+/// How long the new node may be away before a move is undone, in milliseconds.
+const AWAY_MS: u64 = 60_000;
+/// How long the services may take to leave the old node, in milliseconds.
+const LEAVE_MS: u64 = 600_000;
+
+/// What a person has asked for.
+#[derive(Clone, Copy)]
+pub(super) struct Wish<'a> {
+    pub(super) volume: &'a str,
+    pub(super) from: &'a str,
+    pub(super) to: Option<&'a str>,
+    pub(super) pool: Option<&'a str>,
+}
+
+fn good(status: &StatusReply, volume: &str, node: &str) -> bool {
+    condition(status, volume, node) == Condition::UpToDate
+}
+
+fn is_primary(status: &StatusReply, volume: &str, node: &str) -> bool {
+    status.nodes.get(node).is_some_and(|line| line.alive)
+        && replicas::of(status, volume, node).is_some_and(|report| report.primary)
+}
+
+/// Returns the outermost resource that runs a volume.
+fn runner<'a>(cib: &'a Cib, volume: &str) -> Option<&'a str> {
+    cib.top_of(named::manager(cib, volume)?).map(Resource::id)
+}
+
+/// Returns the locations that keep a resource off a node in any role.
+fn bans<'a>(cib: &'a Cib, id: &'a str) -> impl Iterator<Item = &'a Location> {
+    cib.constraints.iter().filter_map(move |constraint| match constraint {
+        Constraint::Location(one) if one.score == Score::NEG_INF && one.role.is_none() => {
+            (constraint.resources() == [id]).then_some(one)
+        }
+        _ => None,
+    })
+}
+
+/// Returns whether a ban only says that its node has no replica, as those of `crm create` do.
+fn follows_replicas(ban: &Location) -> bool {
+    ban.id.ends_with(&format!("-not-on-{}", ban.node))
+}
+
+/// Returns the configuration with this volume, whose resource runs on the nodes of its replicas.
+fn following(base: &Cib, volume: Volume) -> Cib {
+    let nodes = Vec::from_iter(volume.replicas.iter().map(|replica| replica.node.clone()));
+    let (id, mut cib) = (runner(base, &volume.name), with_volume(base, volume));
+    let Some(id) = id else { return cib };
+    for ban in bans(base, id).filter(|ban| follows_replicas(ban) && nodes.contains(&ban.node)) {
+        cib.constraints.retain(|constraint| constraint.id() != ban.id);
+    }
+    let (stem, ids) = (id.strip_suffix("-disks").unwrap_or(id), base.ids());
+    for node in base.nodes.iter().map(|node| &node.name).filter(|node| !nodes.contains(node)) {
+        let name = format!("{stem}-not-on-{node}");
+        if bans(base, id).all(|ban| ban.node != *node) && !ids.contains(&name) {
+            cib.constraints.push(Constraint::Location(Location {
+                id: name,
+                target: LocationTarget::Resource(id.to_owned()),
+                score: Score::NEG_INF,
+                node: node.clone(),
+                role: None,
+                discovery: None,
+                rules: Vec::new(),
+                legacy: Legacy::default(),
+            }));
+        }
+    }
+    if let Some(Resource::Clone(clone)) = cib.resource_mut(id)
+        && clone.meta.get("clone-max").is_some()
+    {
+        clone.meta.set("clone-max", &nodes.len().to_string());
+    }
+    cib
+}
+
+/// Checks that a replica can leave without a risk to the others.
+fn may_leave(status: &StatusReply, volume: &Volume, from: &str) -> Result<(), Refusal> {
+    let (state, name) = (&status.state, &volume.name);
+    let no = |code, why: String, remedy: String| {
+        Err(Refusal::new(code, why).about(name).about(from).remedy(remedy))
+    };
+    let (look, manager) = (format!("crm volume status {name}"), named::manager(&state.cib, name));
+    if volume.far.contains(from) {
+        let why = format!("the replica of {name} on {from} is far");
+        return no(
+            Code::Invalid,
+            why,
+            format!("crm volume replace {name} {from} --with NODE:DISK"),
+        );
+    }
+    if let Some(id) = manager.filter(|id| active_on(state, id).is_empty()) {
+        let why = format!("{name} is stopped, so nothing can be copied");
+        return no(
+            Code::Invalid,
+            why,
+            format!("crm resource start {}", named::carrier(&state.cib, id)),
+        );
+    }
+    if manager.is_none() && is_primary(status, name, from) {
+        let why = format!("{name} is primary on {from}, and no resource can move its users");
+        return no(
+            Code::InUse,
+            why,
+            format!("unmount it there, then run there: crm volume demote {name}"),
+        );
+    }
+    let mut others = volume.near().map(|replica| &replica.node).filter(|node| *node != from);
+    if !good(status, name, from) {
+        let why = format!("no other replica of {name} is up to date and online");
+        return if others.any(|node| good(status, name, node)) {
+            Ok(())
+        } else {
+            no(Code::DataLoss, why, look)
+        };
+    }
+    others.find(|node| !good(status, name, node)).map_or(Ok(()), |node| {
+        let why = format!("the replica of {name} on {node} is not up to date and online");
+        no(Code::DataLoss, why, format!("repair that one first, or move it: {look}"))
+    })
+}
+
+pub(super) fn open(
+    status: &StatusReply,
+    asker: Asker<'_>,
+    wish: Wish<'_>,
+) -> Result<Opening, Refusal> {
+    let (state, Wish { volume: name, from: node, to, pool }) = (&status.state, wish);
+    let mut volume = named::volume(&state.cib, name)?.clone();
+    let index = named::replica(&volume, node)?;
+    unclaimed(state, &[name])?;
+    may_leave(status, &volume, node)?;
+    let foreign = runner(&state.cib, name).into_iter().flat_map(|id| bans(&state.cib, id));
+    let barred: BTreeMap<String, String> = (foreign.filter(|ban| !follows_replicas(ban)))
+        .map(|ban| (ban.node.clone(), format!("the location {} keeps the volume off it", ban.id)))
+        .collect();
+    let nodes = Vec::from_iter(to.map(str::to_owned));
+    let ask = Request { count: 1, pool, nodes, leaving: Some(node), barred };
+    let to = placing::replicas(status, &volume, ask)?.replicas.remove(0);
+    let from = volume.replicas[index].clone();
+    volume.replicas.push(to.clone());
+    if !good(status, name, node) {
+        volume.replicas.remove(index);
+    }
+    let changes = vec![asker.commit(state, following(&state.cib, volume))];
+    let task = Task::MoveReplica(Relocation { volume: name.to_owned(), from, to });
+    Ok(Opening { task, step: Step::Copy, changes })
+}
+
+/// Returns the change that removes the disks of these replicas, if they are in pools.
+pub(super) fn free<'a>(
+    at: &crm_core::store::State,
+    disks: impl IntoIterator<Item = &'a Replica>,
+) -> Option<Command> {
+    let pooled = disks.into_iter().filter(|r| at.storage.disk(&r.node, &r.disk).is_some());
+    let disks = Vec::from_iter(pooled.map(|r| (r.node.clone(), r.disk.clone())));
+    (!disks.is_empty()).then_some(Command::Storage(StorageEntry::Free(disks)))
+}
+
+/// Ends a job without one of its two replicas.
+fn without(at: At<'_>, volume: &Volume, gone: &Replica, job: &Relocation, end: End) -> Advance {
+    let mut rest = volume.clone();
+    rest.replicas.retain(|replica| replica != gone);
+    let mut cib = following(&at.state().cib, rest);
+    if at.job.progress.step == Step::Move
+        && let Some(id) = runner(&at.state().cib, &volume.name)
+    {
+        let ban = format!("cli-ban-{id}-on-{}", job.from.node);
+        cib.constraints.retain(|constraint| constraint.id() != ban);
+    }
+    let commit = (cib != *at.state().cib).then(|| at.commit(cib, "ended"));
+    at.end(end).with(commit).with(free(at.state(), [gone]))
+}
+
+pub(super) fn next(at: At<'_>, job: &Relocation) -> Next {
+    let (status, Relocation { volume: name, from, to }) = (at.seen.status, job);
+    let Some(volume) = at.state().cib.volume(name).filter(|v| v.replicas.contains(to)) else {
+        let why = format!("somebody has removed the new replica of {name}");
+        return Next::Go(at.end(End::Failed).because(Refusal::new(Code::Cancelled, why)));
+    };
+    let stays = volume.replicas.contains(from);
+    let give_up = |trouble: Refusal| {
+        let undone = stays.then(|| without(at, volume, to, job, End::Undone));
+        Next::Go(undone.unwrap_or_else(|| at.end(End::Failed)).because(trouble))
+    };
+    let away = status.nodes.get(&to.node).is_none_or(|line| !line.alive) && at.age_ms() > AWAY_MS;
+    let away = away.then(|| Refusal::new(Code::Unavailable, format!("{} is not online", to.node)));
+    let refused =
+        acceptance(status, &Volume { replicas: vec![to.clone()], ..volume.clone() }).err();
+    if let Some(trouble) = at.cancelled().or(refused).or(away) {
+        return give_up(trouble);
+    }
+    // A good replica leaves only when all that stay are good.
+    let mut needed = volume.near().filter(|r| *r == to || stays && *r != from);
+    if !needed.all(|replica| good(status, name, &replica.node)) {
+        return Next::Wait;
+    }
+    if !stays || !is_primary(status, name, &from.node) {
+        // The demotion may be over while the services have yet to start elsewhere.
+        if at.job.progress.step == Step::Move && !at.seen.idle && at.age_ms() <= LEAVE_MS {
+            return Next::Wait;
+        }
+        let said = format!("the replica of {name} has moved from {} to {}", from.node, to.node);
+        return Next::Go(without(at, volume, from, job, End::Finished).saying(said));
+    }
+    let in_use =
+        Refusal::new(Code::InUse, format!("{name} is in use on {}", from.node)).about(name);
+    match (runner(&at.state().cib, name), at.job.progress.step) {
+        (_, Step::Copy) if !at.seen.idle => Next::Wait,
+        (Some(resource), Step::Copy) => {
+            let wish = moves::Wish { resource, node: None, keep: true };
+            match moves::open(status, at.asker(), wish, false) {
+                Ok(opening) => Next::Go(at.to(Step::Move).with(opening.changes)),
+                Err(refusal) => give_up(refusal),
+            }
+        }
+        (Some(_), _) if at.age_ms() <= LEAVE_MS => Next::Wait,
+        _ => give_up(in_use),
+    }
+}
+
+pub(super) fn evacuate(
+    status: &StatusReply,
+    asker: Asker<'_>,
+    node: String,
+) -> Result<Opening, Refusal> {
+    let state = &status.state;
+    named::node(&state.cib, &node)?;
+    if let Some(job) =
+        state.jobs.open().find(|j| matches!(&j.task, Task::Evacuate { node: n } if *n == node))
+    {
+        let why = format!("job {} evacuates {node} already", job.id);
+        return Err(Refusal::new(Code::Busy, why).remedy(format!("crm job wait {}", job.id)));
+    }
+    // What would be refused later is refused now. Each move takes room from the next one.
+    let mut future = status.clone();
+    for volume in state.cib.volumes.iter().filter(|v| named::replica(v, &node).is_ok()) {
+        let wish = Wish { volume: &volume.name, from: &node, to: None, pool: None };
+        for change in open(&future, asker, wish)?.changes {
+            future.state.apply(change);
+        }
+    }
+    let closed = Edit::NodeAttr {
+        node: node.clone(),
+        name: EVACUATED.to_owned(),
+        value: Some("true".to_owned()),
+    };
+    let changes = vec![asker.edit(vec![closed])];
+    Ok(Opening { task: Task::Evacuate { node }, step: Step::Copy, changes })
+}
+
+pub(super) fn evacuating(at: At<'_>, node: &str) -> Next {
+    let (status, state) = (at.seen.status, at.state());
+    let again = format!("when that is mended: crm node evacuate {node}");
+    let own = |job: &&Job| {
+        job.id > at.job.id && matches!(&job.task, Task::MoveReplica(one) if one.from.node == node)
+    };
+    let moves = Vec::from_iter(state.jobs.all.iter().map(AsRef::as_ref).filter(own));
+    let running = moves.iter().filter(|job| job.is_open()).count();
+    let failed = moves.iter().find_map(|job| job.progress.trouble.clone());
+    let stop = |trouble: Refusal| match running {
+        0 => Next::Go(at.end(End::Failed).because(trouble.remedy(&again))),
+        _ => Next::Wait,
+    };
+    if let Some(trouble) = at.cancelled().or(failed) {
+        return stop(trouble);
+    }
+    let left = Vec::from_iter(state.cib.volumes.iter().filter(|v| named::replica(v, node).is_ok()));
+    if left.is_empty() && running == 0 {
+        let only = state.storage.snapshots.values().filter(|s| s.copies.keys().eq([node]));
+        let only = Vec::from_iter(only.map(crm_core::storage::Snapshot::key));
+        let done =
+            at.end(End::Finished).saying(format!("{node} has no replicas, and gets no new ones"));
+        let lost = format!("these snapshots are only there: {}", crate::problem::few(&only));
+        return Next::Go(if only.is_empty() { done } else { done.saying(lost) });
+    }
+    let next = left.into_iter().find(|volume| unclaimed(state, &[&volume.name]).is_ok());
+    let Some(volume) = next.filter(|_| running < MOVES_AT_ONCE) else { return Next::Wait };
+    let command = format!("crm volume move {} {node}", volume.name);
+    let asker = Asker { command: &command, ..at.asker() };
+    let wish = Wish { volume: &volume.name, from: node, to: None, pool: None };
+    let begun = open(status, asker, wish).and_then(|Opening { task, step, changes }| {
+        Ok((begin(state, asker, task, step)?, changes))
+    });
+    match begun {
+        Ok((job, changes)) => {
+            let entry = Command::Job(JobEntry::Begin(Box::new(job)));
+            Next::Go(at.to(Step::Copy).with(changes).with([entry]))
+        }
+        // After a change of the leader, the nodes have yet to report.
+        Err(_) if status.nodes.values().any(|line| line.alive && !line.online) => Next::Wait,
+        Err(_) if at.age_ms() <= super::replicas::FOLLOW_MS => Next::Wait,
+        Err(refusal) => stop(refusal),
+    }
+}

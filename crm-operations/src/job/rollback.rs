@@ -1,0 +1,188 @@
+//! `crm snapshot rollback` and `crm snapshot clone`: a volume whose disks start as copies of a
+//! snapshot.
+//!
+//! A rollback overwrites nothing. One entry of the log replaces the volume by a new one of the same
+//! name, and turns its old disks into a snapshot. So it is either done or not.
+
+use super::replicas::{acceptance, with_volume};
+use crate::named;
+use crate::record::{Asker, At, Next, Opening, active_on, hold};
+use crate::status::replicas;
+use crate::storage::snapshots::{Occasion, beside, dated, find, number};
+use crm_core::cib::{Replica, Volume, VolumeOptions};
+use crm_core::operation::{End, Held, Service, Step, Task};
+use crm_core::refusal::{Code, Refusal};
+use crm_core::report::StatusReply;
+use crm_core::storage::{Cause, Snapshot, StorageEntry};
+use crm_core::store::{Command, Edit, plain_name};
+
+/// How long the data from before a rollback is kept, in milliseconds.
+const UNDO_MS: u64 = 7 * 24 * 3_600_000;
+/// How long the nodes may take to make and accept the new disks, in milliseconds.
+const ATTACH_MS: u64 = 120_000;
+
+fn origin(volume: &str, snapshot: &str) -> Command {
+    Command::Storage(StorageEntry::Origin {
+        volume: volume.to_owned(),
+        snapshot: snapshot.to_owned(),
+    })
+}
+
+pub(super) fn clone(
+    status: &StatusReply,
+    asker: Asker<'_>,
+    key: &str,
+    name: String,
+) -> Result<Opening, Refusal> {
+    let (state, snapshot) = (&status.state, find(&status.state, key)?);
+    plain_name(&name).map_err(|why| Refusal::new(Code::Invalid, why))?;
+    let mut volume = Volume {
+        name: name.clone(),
+        size_bytes: snapshot.size_bytes,
+        device: format!("/dev/crm/by-name/{name}"),
+        replicas: Vec::new(),
+        port: crm_core::cib::FIRST_VOLUME_PORT,
+        day0: number(&format!("{name} {}", state.version), snapshot.id),
+        assume_clean: true,
+        small_sectors: snapshot.small_sectors,
+        far: [].into(),
+        options: VolumeOptions::default(),
+    };
+    volume.replicas = beside(status, snapshot, &volume)?;
+    let changes = vec![asker.edit(vec![Edit::AddVolume(volume.clone())]), origin(&name, key)];
+    let service = Service { name, statements: String::new(), volume: Some(volume), files: None };
+    let task = Task::Create { service: Box::new(service), force: false };
+    Ok(Opening { task, step: Step::Attach, changes })
+}
+
+/// Returns the volume that takes the place of `old`. A replica without a copy gets a blank disk.
+fn successor(status: &StatusReply, old: &Volume, snapshot: &Snapshot) -> Result<Volume, Refusal> {
+    let (state, name) = (&status.state, &old.name);
+    let mut new = Volume {
+        size_bytes: snapshot.size_bytes,
+        small_sectors: snapshot.small_sectors,
+        day0: number(&format!("{} {}", old.day0, state.version), snapshot.id),
+        assume_clean: true,
+        ..old.clone()
+    };
+    let copies = beside(status, snapshot, &new)?;
+    let elsewhere = |why: String| {
+        let remedy = format!("make a new volume of it: crm snapshot clone {} NAME", snapshot.key());
+        Refusal::new(Code::NoPlace, why).about(name).remedy(remedy)
+    };
+    if !old.near().any(|replica| copies.iter().any(|copy| copy.node == replica.node)) {
+        return Err(elsewhere(format!("no replica of {name} is online beside a copy of it")));
+    }
+    for Replica { node, disk } in &mut new.replicas {
+        let record = state.storage.disk(node, disk);
+        let record = record.ok_or_else(|| elsewhere(format!("{disk} on {node} is in no pool")))?;
+        *disk = match copies.iter().find(|copy| copy.node == *node) {
+            Some(copy) => copy.disk.clone(),
+            None => record.site.new_disk(name, [new.day0, snapshot.id]),
+        };
+    }
+    Ok(new)
+}
+
+/// Refuses while somebody uses the volume.
+fn unused(status: &StatusReply, volume: &Volume) -> Result<(), Refusal> {
+    let name = &volume.name;
+    let primary = |r: &&Replica| replicas::of(status, name, &r.node).is_some_and(|r| r.primary);
+    volume.replicas.iter().find(primary).map_or(Ok(()), |Replica { node, .. }| {
+        let remedy = format!("unmount it there, then run there: crm volume demote {name}");
+        Err(Refusal::new(Code::InUse, format!("{name} is primary on {node}"))
+            .about(name)
+            .remedy(remedy))
+    })
+}
+
+pub(super) fn open(
+    status: &StatusReply,
+    asker: Asker<'_>,
+    key: String,
+    force: bool,
+) -> Result<Opening, Refusal> {
+    let (state, snapshot) = (&status.state, find(&status.state, &key)?);
+    let (name, cib) = (&snapshot.volume, &state.cib);
+    let old = named::volume(cib, name)?;
+    let new = successor(status, old, snapshot)?;
+    crate::storage::placing::room(state, &with_volume(cib, new))?;
+    let (held, changes) = match named::manager(cib, name) {
+        Some(id) if !force && !active_on(state, id).is_empty() => {
+            let why = format!("a rollback stops the services on {name} for a moment");
+            let remedy = format!("if that is meant: crm snapshot rollback {key} --yes");
+            return Err(Refusal::new(Code::WouldStop, why).about(name).remedy(remedy));
+        }
+        Some(id) => {
+            let (held, stop) = hold(cib, asker, &[named::carrier(cib, id)]);
+            (held, vec![stop])
+        }
+        None => unused(status, old).map(|()| (Vec::new(), Vec::new()))?,
+    };
+    let task = Task::RollBack { volume: name.clone(), snapshot: key, held };
+    Ok(Opening { task, step: Step::Stop, changes })
+}
+
+/// Returns the changes that replace the volume, and the key of the snapshot of its present data.
+fn swap(at: At<'_>, name: &str, key: &str) -> Result<(Vec<Command>, Option<String>), Refusal> {
+    let (status, state, now_ms) = (at.seen.status, at.state(), at.seen.now_ms);
+    let old = named::volume(&state.cib, name)?;
+    unused(status, old)?;
+    let new = successor(status, old, find(state, key)?)?;
+    let mut changes =
+        vec![at.commit(with_volume(&state.cib, new), "rolled back"), origin(name, key)];
+    let label = dated(&format!("before-rollback-{}", at.job.id), now_ms);
+    let (cause, keep_ms) = (Cause::Rollback, Some(UNDO_MS));
+    let occasion = Occasion { name: &label, cause, now_ms, keep_ms, unique: old.day0 };
+    let good = state.up_to_date(name);
+    let whole = old.near().filter(|replica| good.contains(&replica.node));
+    // Replicas that were not stopped in order may differ in their last writes.
+    let alive = replicas::living(status, old).len() == old.replicas.len();
+    let mut whole = Vec::from_iter(whole);
+    whole.sort_by_key(|replica| !replicas::living(status, old).contains(&replica.node.as_str()));
+    whole.truncate(if alive { whole.len() } else { 1 });
+    let copies = whole.iter().map(|r| (r.node.clone(), r.disk.clone())).collect();
+    let before = Snapshot { copies, complete: true, ..occasion.of(old) };
+    let key = (!whole.is_empty()).then(|| before.key());
+    changes.extend(key.is_some().then(|| Command::Storage(StorageEntry::Begin(Box::new(before)))));
+    Ok((changes, key))
+}
+
+pub(super) fn next(at: At<'_>, name: &str, key: &str, held: &[Held]) -> Next {
+    let (status, cib) = (at.seen.status, &at.state().cib);
+    let primitives = Vec::from_iter(held.iter().flat_map(|h| named::primitives(cib, &h.resource)));
+    Next::Go(match at.job.progress.step {
+        Step::Stop => {
+            let stopped = at.cancelled().map_or_else(|| at.stopped(&primitives), Err);
+            match stopped.and_then(|stopped| stopped.then(|| swap(at, name, key)).transpose()) {
+                Ok(None) => return Next::Wait,
+                // The report of a replica may be a moment later than the stop of its resource.
+                Err(no)
+                    if no.code == Code::InUse && at.age_ms() < ATTACH_MS && !held.is_empty() =>
+                {
+                    return Next::Wait;
+                }
+                Err(trouble) => at.end(End::Undone).because(trouble).with(at.release(held)),
+                Ok(Some((changes, None))) => at.to(Step::Attach).with(changes),
+                Ok(Some((changes, Some(before)))) => {
+                    let note = format!("its data until now is the snapshot {before}, for 7 days");
+                    at.to(Step::Attach).with(changes).saying(note)
+                }
+            }
+        }
+        Step::Attach => {
+            let accepted = named::volume(cib, name).and_then(|volume| acceptance(status, volume));
+            match accepted {
+                Ok(true) => at.to(Step::Start),
+                _ if at.age_ms() <= ATTACH_MS => return Next::Wait,
+                Ok(false) => at.to(Step::Start).saying("some nodes have not answered yet"),
+                Err(trouble) => at.end(End::Failed).because(trouble),
+            }
+            .with(at.release(held))
+        }
+        // The change of the volume was refused.
+        _ if at.job.progress.trouble.is_some() => at.end(End::Undone).with(at.release(held)),
+        _ if !at.seen.idle && at.age_ms() <= ATTACH_MS => return Next::Wait,
+        _ => at.end(End::Finished).saying(format!("{name} has the data of {key}")),
+    })
+}

@@ -1,0 +1,93 @@
+//! Applies the options `after-sb-*`: whose changes are discarded after a split brain.
+
+use crm_core::cib::{BesidePrimary, Victim, VolumeOptions};
+use crm_core::report::VolumeStatus;
+
+/// One of the two replicas of a split brain.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Side {
+    /// Its node.
+    pub node: String,
+    /// It is primary now.
+    pub primary: bool,
+    /// The bytes that it has changed alone.
+    pub changed_bytes: u64,
+    /// When it was last promoted.
+    pub promoted_ms: Option<u64>,
+}
+
+impl Side {
+    /// Reads the status of a replica. `None`: it has no split brain with that peer.
+    #[must_use]
+    pub fn of(node: &str, status: &VolumeStatus, peer: &str) -> Option<Self> {
+        let other = status.peers.iter().find(|p| p.node == peer && p.is_split_brain())?;
+        let (primary, promoted_ms) = (status.primary, status.promoted_ms);
+        let changed_bytes = other.out_of_sync_bytes;
+        Some(Self { node: node.to_owned(), primary, changed_bytes, promoted_ms })
+    }
+}
+
+/// Returns the side with the lower value. A tie decides nothing: data is never given up by chance.
+fn lower<T: Ord>([a, b]: &[Side; 2], value: impl Fn(&Side) -> Option<T>) -> Option<&Side> {
+    let order = value(a)?.cmp(&value(b)?);
+    order.is_ne().then_some(if order.is_lt() { a } else { b })
+}
+
+/// Returns the side whose changes the options give up. It is never a primary.
+#[must_use]
+pub fn victim<'a>(options: &VolumeOptions, sides: &'a [Side; 2]) -> Option<&'a Side> {
+    let (rule, beside_primary) = options.after_split_brain();
+    let named = match rule {
+        Victim::Nobody => None,
+        Victim::YoungerPrimary => lower(sides, |side| side.promoted_ms.map(std::cmp::Reverse)),
+        Victim::OlderPrimary => lower(sides, |side| side.promoted_ms),
+        Victim::ZeroChanges => sides.iter().find(|side| side.changed_bytes == 0),
+        Victim::LeastChanges => lower(sides, |side| Some(side.changed_bytes)),
+        Victim::Node(node) => sides.iter().find(|side| side.node == node),
+    };
+    let chosen = match beside_primary {
+        _ if sides.iter().all(|side| !side.primary) => named,
+        BesidePrimary::Nobody => None,
+        BesidePrimary::Consensus => named,
+        BesidePrimary::Secondary => sides.iter().find(|side| !side.primary),
+    };
+    chosen.filter(|side| !side.primary)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_rule_names_its_side_and_never_a_primary() {
+        // Alpha was promoted first, and has changed more.
+        let cases = [
+            ("disconnect", "disconnect", "", 4096, ""),
+            ("discard-younger-primary", "disconnect", "", 4096, "delta"),
+            ("discard-older-primary", "disconnect", "", 4096, "alpha"),
+            ("discard-zero-changes", "disconnect", "", 4096, ""),
+            ("discard-zero-changes", "disconnect", "", 0, "delta"),
+            ("discard-least-changes", "disconnect", "", 4096, "delta"),
+            ("discard-least-changes", "disconnect", "", 8192, ""),
+            ("discard-node-alpha", "disconnect", "", 4096, "alpha"),
+            ("discard-least-changes", "disconnect", "alpha", 4096, ""),
+            ("discard-least-changes", "consensus", "alpha", 4096, "delta"),
+            ("discard-least-changes", "consensus", "delta", 4096, ""),
+            ("disconnect", "discard-secondary", "delta", 4096, "alpha"),
+            ("disconnect", "discard-secondary", "", 4096, ""),
+            ("discard-node-alpha", "discard-secondary", "alpha delta", 4096, ""),
+        ];
+        for case @ (none, one, primaries, changed, expected) in cases {
+            let rules = [("after-sb-0pri", none), ("after-sb-1pri", one)];
+            let options = VolumeOptions(rules.map(|(k, v)| (k.to_owned(), v.to_owned())).into());
+            let sides = [("alpha", 8192, 1), ("delta", changed, 2)].map(|(node, bytes, ms)| Side {
+                node: node.to_owned(),
+                primary: primaries.contains(node),
+                changed_bytes: bytes,
+                promoted_ms: Some(ms),
+            });
+            let found = victim(&options, &sides).map_or("", |side| &side.node);
+            assert_eq!(found, expected, "{case:?}");
+        }
+    }
+}

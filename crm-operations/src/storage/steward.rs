@@ -1,0 +1,120 @@
+//! What the leader does about pools by itself: scheduled snapshots, expiry, the rebuilding of lost
+//! replicas, and the rules for a split brain.
+
+use crate::status::replicas;
+use crm_core::cib::{BesidePrimary, Victim, Volume, parse_duration_ms};
+use crm_core::report::StatusReply;
+use crm_core::storage::{Cause, Purpose, Snapshot, StorageEntry};
+use crm_core::store::{LEVEL_OF_POOLS, State};
+use std::collections::BTreeMap;
+
+/// A snapshot that is not confirmed after this time was interrupted, in milliseconds.
+pub const ABANDONED_MS: u64 = 30_000;
+/// How many replicas are rebuilt or moved at once.
+pub const MOVES_AT_ONCE: usize = 4;
+
+/// Something that is due.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Duty {
+    /// Write this entry.
+    Record(StorageEntry),
+    /// Take a scheduled snapshot of this volume.
+    Snapshot(String),
+    /// Move the replica of this volume away from this node.
+    Rebuild(String, String),
+    /// Apply the rules for the split brain of this volume between these nodes.
+    Resolve(String, [String; 2]),
+}
+
+/// Returns whether anything can be due.
+#[must_use]
+pub fn has_work(state: &State) -> bool {
+    state.feature_level() >= LEVEL_OF_POOLS
+        && (!state.storage.is_unused() || state.cib.volumes.iter().any(|v| !v.options.is_empty()))
+}
+
+/// Returns what is due. `lost` has the time for which each lost node has been away.
+#[must_use]
+pub fn due(status: &StatusReply, lost: &BTreeMap<String, u64>) -> Vec<Duty> {
+    let (state, now) = (&status.state, status.now_ms);
+    let mut all = Vec::from_iter(expired(state, now).map(Duty::Record));
+    for volume in &state.cib.volumes {
+        let (name, taken) = (&volume.name, state.storage.snapshots_of(&volume.name));
+        let scheduled = Vec::from_iter(taken.into_iter().filter(|s| s.cause == Cause::Schedule));
+        if let Some((every, keep)) = volume.options.schedule() {
+            // Whole periods, so that late snapshots do not add up.
+            if scheduled.last().is_none_or(|last| last.when_ms / every != now / every) {
+                all.push(Duty::Snapshot(name.clone()));
+            }
+            let old = &scheduled[..scheduled.len().saturating_sub(keep)];
+            all.extend(old.iter().map(|snapshot| Duty::Record(delete(snapshot))));
+        }
+        all.extend(rebuild(state, volume, lost));
+        all.extend(resolve(status, volume));
+    }
+    all
+}
+
+fn delete(snapshot: &Snapshot) -> StorageEntry {
+    StorageEntry::Delete { snapshot: snapshot.key(), id: snapshot.id }
+}
+
+fn expired(state: &State, now: u64) -> impl Iterator<Item = StorageEntry> {
+    let snapshots = state.storage.snapshots.values().filter_map(move |one| {
+        if !one.complete {
+            // Unlike a deletion, this does nothing if the snapshot is confirmed first.
+            let give_up =
+                StorageEntry::Confirm { snapshot: one.key(), id: one.id, nodes: [].into() };
+            return (now.abs_diff(one.when_ms) > ABANDONED_MS).then_some(give_up);
+        }
+        // Until the resync has ended, this may be the only other whole copy.
+        let needed = one.cause == Cause::Resync
+            && state.cib.volume(&one.volume).is_some_and(|volume| {
+                let good = state.up_to_date(&one.volume);
+                volume.near().any(|r| one.copies.contains_key(&r.node) && !good.contains(&r.node))
+            });
+        let newest = || {
+            let mut all = state.storage.snapshots_of(&one.volume).into_iter().rev();
+            all.find(|other| {
+                other.cause == Cause::Resync && other.copies.keys().eq(one.copies.keys())
+            })
+        };
+        let replaced = one.cause == Cause::Resync && newest() != Some(one);
+        (replaced || one.expires_ms.is_some_and(|at| at <= now) && !needed).then(|| delete(one))
+    });
+    let disks = state.storage.disks.iter().flat_map(|(node, disks)| {
+        let old = disks.iter().filter(|(_, d)| matches!(d.purpose, Purpose::Kept(at) if at <= now));
+        old.map(|(path, _)| (node.clone(), path.clone()))
+    });
+    let disks = Vec::from_iter(disks);
+    snapshots.chain((!disks.is_empty()).then_some(StorageEntry::Free(disks)))
+}
+
+fn rebuild(state: &State, volume: &Volume, lost: &BTreeMap<String, u64>) -> Option<Duty> {
+    let after =
+        volume.options.get("rebuild-after").or_else(|| state.cib.properties.get("rebuild-after"));
+    let after = parse_duration_ms(after?).filter(|ms| *ms > 0)?;
+    // A person has taken such a node out of service, and expects it back.
+    let resting = |node: &str| {
+        state.in_standby(node)
+            || state.cib.node(node).is_some_and(|n| n.attributes.flag("maintenance") == Some(true))
+    };
+    let paused = state.cib.properties.flag("maintenance-mode") == Some(true);
+    let gone = volume.near().find(|replica| {
+        lost.get(&replica.node).is_some_and(|ms| *ms >= after)
+            && state.storage.disk(&replica.node, &replica.disk).is_some()
+            && !resting(&replica.node)
+    })?;
+    let busy = state.jobs.open().any(|job| job.task.claims().contains(&volume.name.as_str()));
+    (!paused && !busy).then(|| Duty::Rebuild(volume.name.clone(), gone.node.clone()))
+}
+
+fn resolve(status: &StatusReply, volume: &Volume) -> Option<Duty> {
+    let ruled = volume.options.after_split_brain() != (Victim::Nobody, BesidePrimary::Nobody);
+    let [a, b] = volume.replicas.as_slice() else { return None };
+    let split = |node: &str| {
+        replicas::of(status, &volume.name, node).is_some_and(|r| !r.split_brain.is_empty())
+    };
+    (ruled && split(&a.node) && split(&b.node))
+        .then(|| Duty::Resolve(volume.name.clone(), [a.node.clone(), b.node.clone()]))
+}

@@ -1,0 +1,81 @@
+//! Answers a replica that asks whether a resync may overwrite it: first a snapshot is taken, and
+//! the handler `before-resync-target` runs.
+
+use super::errands::block;
+use super::snapshots::{Wish, take_own};
+use crate::change::Client;
+use crate::reporting::handlers;
+use crm_core::alarm::Hook;
+use crm_core::refusal::Code;
+use crm_core::storage::Cause;
+use crm_operations::handlers::Trigger;
+use crm_operations::storage::snapshots::dated;
+use crm_proto::block::Request;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+/// How long a snapshot before a resync is kept at least, and one of a split brain's loser.
+const RESYNC_MS: u64 = 3_600_000;
+const SPLIT_BRAIN_MS: u64 = 7 * 24 * 3_600_000;
+/// How long the snapshot may take. Without a quorum the log takes none.
+const SNAPSHOT_LIMIT: Duration = Duration::from_secs(20);
+/// How often the replica is told to wait. It goes on after 10 s without a word.
+const REMIND: Duration = Duration::from_secs(3);
+/// Pause before a handler that has failed runs again.
+const AGAIN: Duration = Duration::from_secs(30);
+
+pub(crate) async fn answer(client: Client, volume: String, peer: String, discards: bool) {
+    let tell = |given| block(Request::Consent { volume: volume.clone(), given });
+    let remind = async {
+        loop {
+            sleep(REMIND).await;
+            if let Err(why) = tell(false).await {
+                return why;
+            }
+        }
+    };
+    let trigger =
+        Trigger { hook: Hook::BeforeResyncTarget, volume: volume.clone(), peer: Some(peer) };
+    let prepare = async {
+        keep(&client, &volume, discards).await;
+        loop {
+            let state = client.handle.state().borrow().clone();
+            if handlers::call(&state, client.handle.name(), &trigger).await {
+                return;
+            }
+            sleep(AGAIN).await;
+        }
+    };
+    let told = tokio::select! {
+        biased;
+        () = prepare => tell(true).await,
+        why = remind => Err(why),
+    };
+    if let Err(why) = told {
+        tracing::info!(volume, why, "the replica no longer waits for its resync");
+    }
+}
+
+/// Takes the snapshot, where the pool can. The resync does not depend on it: a replica that stays
+/// behind is the greater risk.
+async fn keep(client: &Client, name: &str, discards: bool) {
+    let state = client.handle.state().borrow().clone();
+    let me = client.handle.name();
+    // With two other good copies, the one here is not needed.
+    let spare = state.up_to_date(name).iter().filter(|node| *node != me).count() > 1;
+    if !state.cib.volume(name).is_some_and(|v| v.options.auto_snapshot()) || spare && !discards {
+        return;
+    }
+    let (word, cause, keep_ms) = match discards {
+        true => ("split-brain", Cause::SplitBrain, SPLIT_BRAIN_MS),
+        false => ("before-resync", Cause::Resync, RESYNC_MS),
+    };
+    let label = dated(word, crm_host::wall_ms());
+    let wish = Wish { name: &label, cause, keep_ms: Some(keep_ms), received: None };
+    match timeout(SNAPSHOT_LIMIT, take_own(client, name, wish)).await {
+        Ok(Ok(said)) => tracing::info!(volume = name, "{said}"),
+        Ok(Err(no)) if no.code == Code::NoPlace => tracing::info!(volume = name, "{}", no.why),
+        Ok(Err(no)) => tracing::warn!(volume = name, why = no.why, "no snapshot before the resync"),
+        Err(_) => tracing::warn!(volume = name, "the snapshot before the resync takes too long"),
+    }
+}

@@ -1,0 +1,202 @@
+//! Takes snapshots: records them, holds the writes, has each pool make its copy, lets the writes go
+//! on, and confirms the copies that count (ADR-0046).
+//!
+//! This may die at any point. Each hold ends by itself, and the leader gives up a snapshot that is
+//! not confirmed.
+
+use super::errands::{Answer, send};
+use crate::change::Client;
+use crm_core::refusal::{Code, Refusal};
+use crm_core::storage::{Cause, StorageEntry};
+use crm_core::store::{Command, Outcome};
+use crm_operations::storage::snapshots::{Occasion, Planned, plan, plan_one};
+use crm_proto::storage::Errand;
+use futures::future::join_all;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// How many volumes one snapshot may have.
+const VOLUMES_MAX: usize = 32;
+/// How often a snapshot is tried.
+const ATTEMPTS: usize = 3;
+/// How long a node may take to get ready.
+const READY_LIMIT: Duration = Duration::from_secs(10);
+/// How long a node may take to hold or release, and to make its copies. Together they are less than
+/// a hold lasts, so that a slow node does not spoil the copies of the others.
+const HOLD_LIMIT: Duration = Duration::from_millis(1500);
+const WATCH_LIMIT: Duration = Duration::from_millis(300);
+const COPY_LIMIT: Duration = Duration::from_millis(1200);
+
+/// What is asked for.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Wish<'a> {
+    pub(super) name: &'a str,
+    pub(super) cause: Cause,
+    pub(super) keep_ms: Option<u64>,
+    /// The id of the snapshot that the volume has received.
+    pub(super) received: Option<u64>,
+}
+
+impl<'a> Wish<'a> {
+    fn occasion(self) -> Occasion<'a> {
+        let Self { name, cause, keep_ms, .. } = self;
+        let (now_ms, unique) = (crm_host::wall_ms(), uuid::Uuid::new_v4().as_u64_pair().1);
+        Occasion { name, cause, now_ms, keep_ms, unique }
+    }
+}
+
+/// Takes a snapshot of these volumes at one instant. Returns a sentence for each.
+pub(super) async fn take(
+    client: &Client,
+    volumes: &[String],
+    wish: Wish<'_>,
+) -> Result<String, Refusal> {
+    let volumes = BTreeSet::from_iter(volumes);
+    if !(1..=VOLUMES_MAX).contains(&volumes.len()) {
+        return Err(Refusal::new(Code::Invalid, format!("name 1 to {VOLUMES_MAX} volumes")));
+    }
+    let mut attempt = 1;
+    loop {
+        let (status, occasion) = (client.status().await?, wish.occasion());
+        let plans = volumes.iter().map(|volume| plan(&status, volume, occasion));
+        let mut plans = plans.collect::<Result<Vec<_>, _>>()?;
+        for Planned { snapshot, .. } in &mut plans {
+            snapshot.id = wish.received.unwrap_or(snapshot.id);
+        }
+        match attempt_all(client, &plans, occasion.unique).await {
+            Err(refusal) if refusal.code == Code::Busy && attempt < ATTEMPTS => attempt += 1,
+            done => return done,
+        }
+    }
+}
+
+/// Takes a snapshot of what the replica on this node holds.
+pub(super) async fn take_own(
+    client: &Client,
+    volume: &str,
+    wish: Wish<'_>,
+) -> Result<String, Refusal> {
+    let (state, occasion) = (client.handle.state().borrow().clone(), wish.occasion());
+    let plan = plan_one(&state, volume, client.handle.name(), occasion)?;
+    attempt_all(client, &[plan], occasion.unique).await
+}
+
+/// Each copy that still counts: the index of its plan, and its node.
+type Copies = BTreeSet<(usize, String)>;
+
+/// One attempt.
+struct Round<'a> {
+    client: &'a Client,
+    plans: &'a [Planned],
+    copies: Copies,
+    /// Why the other copies do not count.
+    reasons: BTreeMap<(usize, String), String>,
+}
+
+impl Round<'_> {
+    /// Sends an errand for each of these copies at once. Those for which it fails no longer count.
+    async fn ask(
+        &mut self,
+        these: Copies,
+        limit: Duration,
+        errand: impl Fn(&Planned) -> Errand,
+    ) -> Vec<Answer> {
+        let sent =
+            these.iter().map(|(at, node)| send(self.client, node, errand(&self.plans[*at]), limit));
+        let answers = join_all(sent).await;
+        for (copy, answer) in these.into_iter().zip(&answers) {
+            if let Err(why) = answer {
+                self.give_up(copy, why.clone());
+            }
+        }
+        answers
+    }
+
+    fn give_up(&mut self, copy: (usize, String), why: String) {
+        self.copies.remove(&copy);
+        self.reasons.entry(copy).or_insert(why);
+    }
+
+    fn heads(&self) -> Copies {
+        self.plans.iter().map(|plan| plan.head.clone()).enumerate().collect()
+    }
+
+    fn has_heads(&self) -> bool {
+        self.heads().is_subset(&self.copies)
+    }
+
+    /// Makes the copies. `key` tells its holds from those of any other attempt.
+    async fn play(&mut self, key: u64) {
+        let hold = |plan: &Planned| Errand::Hold(plan.snapshot.volume.clone(), key);
+        let prepare = |plan: &Planned| Errand::Prepare(plan.snapshot.key(), plan.snapshot.id);
+        self.ask(self.copies.clone(), READY_LIMIT, prepare).await;
+        if !self.has_heads() {
+            return;
+        }
+        let mut held = self.heads();
+        let equal = self.ask(held.clone(), HOLD_LIMIT, hold).await;
+        if self.has_heads() {
+            for (at, node) in &self.copies - &held {
+                if !equal[at].as_ref().is_ok_and(|peers| peers.contains(&node)) {
+                    let why = format!("{node}: its replica may differ at this moment");
+                    self.give_up((at, node), why);
+                }
+            }
+            // A secondary is watched only from now on, when the writes that had begun have ended.
+            let others = &self.copies - &held;
+            held.extend(others.clone());
+            self.ask(others, WATCH_LIMIT, hold).await;
+            let copy = |plan: &Planned| Errand::Snapshot(plan.snapshot.key(), plan.snapshot.id);
+            self.ask(self.copies.clone(), COPY_LIMIT, copy).await;
+        }
+        // The secondaries first: once the primary is released, its next write reaches them.
+        let (release, heads) =
+            (|p: &Planned| Errand::Release(p.snapshot.volume.clone(), key), self.heads());
+        self.ask(&held - &heads, WATCH_LIMIT, release).await;
+        self.ask(heads, HOLD_LIMIT, release).await;
+    }
+}
+
+async fn attempt_all(client: &Client, plans: &[Planned], key: u64) -> Result<String, Refusal> {
+    let entries = |entry: &dyn Fn(usize, &Planned) -> StorageEntry| {
+        Command::All(
+            plans.iter().enumerate().map(|(at, p)| Command::Storage(entry(at, p))).collect(),
+        )
+    };
+    client.append(entries(&|_, plan| StorageEntry::Begin(Box::new(plan.snapshot.clone())))).await?;
+    let nodes = plans
+        .iter()
+        .enumerate()
+        .flat_map(|(at, plan)| plan.snapshot.copies.keys().map(move |node| (at, node.clone())));
+    let mut round = Round { client, plans, copies: nodes.collect(), reasons: BTreeMap::new() };
+    round.play(key).await;
+    let taken = round.has_heads();
+    let nodes = |at: usize| {
+        let own = round.copies.iter().filter(|(of, _)| taken && *of == at);
+        BTreeSet::from_iter(own.map(|(_, node)| node.clone()))
+    };
+    let confirm = entries(&|at, Planned { snapshot, .. }| StorageEntry::Confirm {
+        snapshot: snapshot.key(),
+        id: snapshot.id,
+        nodes: nodes(at),
+    });
+    let confirmed = matches!(client.append(confirm).await?, Outcome::Done { .. });
+    // The next attempt, or the next command on any node, has to see this.
+    client.handle.spread().await;
+    let reason = |((at, _), why): (&(usize, String), &String)| {
+        format!("{} on {why}", plans[*at].snapshot.volume)
+    };
+    let reasons = Vec::from_iter(round.reasons.iter().map(reason));
+    if !(taken && confirmed) {
+        let why = if taken { "it took too long".to_owned() } else { reasons.join("; ") };
+        let remedy = "try again; `crm pool status` and `crm volume status` show what is wrong";
+        return Err(
+            Refusal::new(Code::Busy, format!("no snapshot was taken: {why}")).remedy(remedy)
+        );
+    }
+    let lines = plans.iter().enumerate().map(|(at, plan)| {
+        format!("{} is on {}", plan.snapshot.key(), Vec::from_iter(nodes(at)).join(", "))
+    });
+    Ok(Vec::from_iter(lines.chain(reasons.iter().map(|why| format!("no copy of {why}"))))
+        .join("\n"))
+}
