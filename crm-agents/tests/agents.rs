@@ -480,6 +480,44 @@ fn an_ext4_with_a_recorded_error_is_repaired_if_possible_and_mounted() {
     sh(&format!("dumpe2fs -h {device} | grep 'with errors'"));
 }
 
+#[test]
+fn multi_mount_protection_is_turned_on_and_keeps_a_second_node_out() {
+    if !inside("multi_mount_protection_is_turned_on_and_keeps_a_second_node_out") {
+        return;
+    }
+    let mut world = World::new();
+    let device = world.loop_device();
+    // The kernel takes another loop device for another disk, as it would on another node.
+    let twin = sh(&format!("losetup -f --show {}", world.path("image").display()));
+    world.loops.push(twin.clone());
+    let [here, there] = ["here", "there"].map(|name| world.path(name).display().to_string());
+    let start = |timeout_ms, more: &[(&str, &str)]| {
+        let usual = [("device", &*device), ("directory", &here), ("fstype", "ext4")];
+        let fs = Resource::new(&world, true, "ocf:heartbeat:Filesystem", &[]);
+        let params = [&usual[..], &[("mmp", "true")], more].concat();
+        let spec = OpSpec { timeout_ms, ..spec(fs.agent, "start", &params) };
+        fs.runtime.block_on(fs.executor.run(&spec, 1))
+    };
+    for (timeout_ms, param, part) in [
+        (20_000, ("run_fsck", "auto"), "timeout=40s"),
+        (40_000, ("run_fsck", "force"), "timeout=51s"),
+        (60_000, ("fstype", "xfs"), "not for xfs"),
+        (60_000, ("options", "ro"), "read-only"),
+        (60_000, ("mmp", "perhaps"), "true or false"),
+    ] {
+        let refused = start(timeout_ms, &[param]);
+        assert!(refused.rc == rc::ERR_CONFIGURED && refused.reason.contains(part), "{refused:?}");
+    }
+    assert_eq!(start(20_000, &[("mmp", "false")]).rc, rc::OK);
+    assert!(!sh(&format!("umount {here}; dumpe2fs -h {device}")).contains("MMP"));
+    assert_eq!(start(40_000, &[]).rc, rc::OK);
+    sh(&format!("dumpe2fs -h {device} | grep -x 'MMP update interval: *1'"));
+    // The check before the mount must not replay the journal of the first node.
+    let second = start(60_000, &[("device", &twin), ("directory", &there), ("run_fsck", "force")]);
+    assert!(second.reason.contains("may be in use on another node"), "{second:?}");
+    sh(&format!("dumpe2fs -h {twin} | grep needs_recovery; umount {here}"));
+}
+
 /// Leaves files that are flushed but exist only in the journal, on a device that has no room left.
 const FULL_POOL: &str = "mount $L $D/mnt; ! cat /dev/zero >$D/pool/ballast; \
     for i in $(seq 50); do mkdir $D/mnt/$i; : >$D/mnt/$i/file; done; \

@@ -13,6 +13,8 @@ pub(super) struct Superblock {
     pub(super) has_errors: bool,
     /// The journal holds changes that are not in their place yet.
     pub(super) needs_recovery: bool,
+    /// With multi-mount protection: the seconds between two signs of life of a mount.
+    pub(super) mmp_interval_s: Option<u16>,
 }
 
 impl Superblock {
@@ -25,8 +27,11 @@ impl Superblock {
         const INCOMPAT: usize = 0x60;
         const ERROR_FS: u8 = 2;
         const RECOVER: u8 = 4;
+        // The offset of `s_mmp_update_interval`, and the flag in the second byte of the features.
+        const INTERVAL: usize = 0x166;
+        const MMP: u8 = 1;
         let tagged = device.contains('=').then(|| exec::call("findfs", &[device]).ok()).flatten();
-        let mut bytes = [0; INCOMPAT + 1];
+        let mut bytes = [0; INTERVAL + 2];
         let file = File::open(tagged.as_deref().map_or(device, str::trim));
         let read = file.and_then(|file| file.read_exact_at(&mut bytes, 1024));
         if read.is_err() || bytes[MAGIC..STATE] != [0x53, 0xef] {
@@ -35,6 +40,8 @@ impl Superblock {
         Self {
             has_errors: bytes[STATE] & ERROR_FS != 0,
             needs_recovery: bytes[INCOMPAT] & RECOVER != 0,
+            mmp_interval_s: (bytes[INCOMPAT + 1] & MMP != 0)
+                .then(|| u16::from_le_bytes([bytes[INTERVAL], bytes[INTERVAL + 1]])),
         }
     }
 }

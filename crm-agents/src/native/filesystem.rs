@@ -6,7 +6,7 @@
 
 use super::context::{Context, Failure, note};
 use super::ext4::Superblock;
-use super::{Action, Agent, fsck, fuse2fs, holders, limited, mounts, param};
+use super::{Action, Agent, fsck, fuse2fs, holders, limited, mmp, mounts, param};
 use crate::exec;
 use crm_core::status::rc;
 use nix::mount::{MntFlags, umount2};
@@ -38,6 +38,12 @@ pub(super) static AGENT: Agent = Agent {
         param("options", false, "Mount options, as for mount -o"),
         param("statusfile_prefix", false, "Prefix of the file that OCF_CHECK_LEVEL 20 writes"),
         param("run_fsck", false, "force, no, or auto: check ext2, and ext4 after an I/O error"),
+        param(
+            "mmp",
+            false,
+            "true: turn on the multi-mount protection of ext4, which then stays on. A start after \
+             a crash waits 22 s, so its timeout must be 40 s or more",
+        ),
         param("fast_stop", false, "No effect: holders get two seconds after each signal"),
         param("force_clones", false, "No effect: a clone is never refused"),
         param("force_unmount", false, "true (default), safe or false: may holders be killed"),
@@ -56,7 +62,11 @@ struct Parameters {
 
 impl Parameters {
     fn is_bind(&self) -> bool {
-        self.options.iter().flat_map(|all| all.split(',')).any(|o| matches!(o, "bind" | "rbind"))
+        self.has_option("bind") || self.has_option("rbind")
+    }
+
+    fn has_option(&self, option: &str) -> bool {
+        self.options.iter().flat_map(|all| all.split(',')).any(|own| own == option)
     }
 }
 
@@ -118,13 +128,36 @@ fn start(context: &Context, wanted: &Parameters) -> Result<i32, Failure> {
         let why = format!("device {} is not there", wanted.device);
         return Err(Failure::new(rc::ERR_INSTALLED, why));
     }
+    let protect = wants_mmp(context, wanted)?;
     if fuse2fs::applies(&wanted.device, &wanted.fstype) {
         fuse2fs::mount(context, &wanted.device, directory, wanted.options.as_deref())?;
         return Ok(rc::OK);
     }
     check_file_system(context, wanted)?;
+    if protect && Superblock::of(&wanted.device).mmp_interval_s.is_none() {
+        replay_journal(context, wanted)?;
+        mmp::turn_on(&wanted.device)?;
+    }
     mount(wanted, None).map_err(|e| Failure::new(rc::ERR_GENERIC, e.to_string()))?;
     Ok(rc::OK)
+}
+
+/// Returns the parameter `mmp`. Refuses it where it would protect nothing.
+fn wants_mmp(context: &Context, wanted: &Parameters) -> Result<bool, Failure> {
+    let Some(value) = context.get("mmp") else { return Ok(false) };
+    let why = match crm_core::cib::parse_bool(&value) {
+        Some(false) => return Ok(false),
+        None => format!("mmp is true or false, not `{value}`"),
+        _ if wanted.fstype != "ext4" => format!("mmp is for ext4, not for {}", wanted.fstype),
+        _ if wanted.is_bind() || wanted.has_option("ro") => {
+            "mmp does not protect a bind mount or a read-only one".to_owned()
+        }
+        _ if fuse2fs::applies(&wanted.device, &wanted.fstype) => {
+            "mmp needs a mount by the kernel, and only fuse2fs can mount here".to_owned()
+        }
+        Some(true) => return mmp::check_timeout(context, &wanted.device).map(|()| true),
+    };
+    Err(Failure::new(rc::ERR_CONFIGURED, why))
 }
 
 fn mount(wanted: &Parameters, last_option: Option<&str>) -> std::io::Result<()> {
@@ -134,7 +167,10 @@ fn mount(wanted: &Parameters, last_option: Option<&str>) -> std::io::Result<()> 
         args.extend(["-o", options]);
     }
     args.extend([wanted.device.as_str(), directory.as_str()]);
-    exec::call("mount", &args).map(drop)
+    exec::call("mount", &args).map(drop).map_err(|error| match mmp::hint(&wanted.device) {
+        Some(hint) => std::io::Error::other(format!("{hint}. {error}")),
+        None => error,
+    })
 }
 
 /// Checks ext2, which has no journal that the mount could replay, and ext3 or ext4 with a recorded
@@ -165,10 +201,15 @@ fn check_file_system(context: &Context, wanted: &Parameters) -> Result<(), Failu
 /// mount.
 fn replay_journal(context: &Context, wanted: &Parameters) -> Result<(), Failure> {
     let Parameters { device, directory, .. } = wanted;
-    if !Superblock::of(device).needs_recovery {
+    let Superblock { needs_recovery, mmp_interval_s, .. } = Superblock::of(device);
+    if !needs_recovery {
         return Ok(());
     }
-    mount(wanted, Some("ro")).map_err(|error| {
+    // A read-only mount ignores the multi-mount protection, and would replay a journal in use.
+    mount(wanted, mmp_interval_s.is_none().then_some("ro")).map_err(|error| {
+        if mmp_interval_s.is_some() {
+            return Failure::new(rc::ERR_GENERIC, error.to_string());
+        }
         let why = format!(
             "cannot replay the journal of {device}: check that its disk works and has room, then \
              run `crm resource cleanup {}`. Run fsck only if the disk is sound. {error}",
@@ -264,7 +305,7 @@ fn monitor(context: &Context, wanted: &Parameters) -> Result<i32, Failure> {
         std::fs::metadata(&wanted.directory)
             .map_err(|e| Failure::io(&format!("look at {}", wanted.directory.display()), &e))?;
     }
-    let asked_ro = wanted.options.as_deref().is_some_and(|o| o.split(',').any(|word| word == "ro"));
+    let asked_ro = wanted.has_option("ro");
     let bad = ["ro", "emergency_ro", "shutdown"];
     let found = mount.options.iter().find(|o| bad.contains(&o.as_str()));
     if let Some(option) = found.filter(|_| !asked_ro) {

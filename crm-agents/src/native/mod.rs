@@ -22,6 +22,7 @@ mod interfaces;
 mod iscsi;
 mod lvm;
 pub(crate) mod metadata;
+mod mmp;
 mod mounts;
 mod nfs;
 mod nfs_clients;
