@@ -3,8 +3,10 @@
 //! An action is a command line of `crm`. The person sees it with its preview, and then exactly that
 //! command runs. So all clients have the same checks and the same effects.
 
+mod storage;
+
 use crate::admission::Facts;
-use crate::job::{self, Asker};
+use crate::job::{self, Asker, Start};
 use crate::overview::missing;
 use crate::status::picture::Picture;
 use crate::status::volume_troubles;
@@ -34,6 +36,13 @@ pub enum Action {
     Verify { volume: String },
     Resolve { volume: String, discard: String },
     Create(NewService),
+    CreateVolume(NewVolume),
+    MoveReplica { volume: String, from: String, to: Option<String>, pool: Option<String> },
+    Evacuate { node: String },
+    Snapshot { volume: String, name: Option<String>, keep: Option<String> },
+    DeleteSnapshot { snapshot: String },
+    Rollback { snapshot: String },
+    Clone { snapshot: String, name: String },
     Apply { text: String, version: u64, confirm: Option<String> },
     Undo { version: u64 },
     Confirm {},
@@ -73,9 +82,26 @@ pub struct NewService {
     pub directory: Option<String>,
     /// The size of the volume, such as `200G` or `max`.
     pub size: Option<String>,
-    /// The disks of the volume, each as `NODE:DISK`.
+    /// The disks of the volume, each as `NODE:DISK`. Without any, they are made in a pool.
     #[serde(default)]
     pub disks: Vec<String>,
+    /// That pool. Default: the only one, or the one called `default`.
+    pub pool: Option<String>,
+}
+
+/// The arguments of `crm volume create` for a volume in a pool.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewVolume {
+    /// Its name.
+    pub name: String,
+    /// Its size, such as `200G`.
+    pub size: String,
+    /// The number of its replicas. Default: 2.
+    #[schemars(range(min = 1, max = 8))]
+    pub replicas: Option<u8>,
+    /// The pool. Default: the only one, or the one called `default`.
+    pub pool: Option<String>,
 }
 
 /// What an action would do.
@@ -107,10 +133,16 @@ impl NewService {
         }
         words.push(&self.ip);
         words.extend(self.disks.iter().filter(|_| stores).flat_map(|disk| ["--disk", disk]));
-        words.extend(self.name.iter().flat_map(|name| ["--name", name]));
+        words.extend(option("--pool", self.pool.as_deref().filter(|_| stores)));
+        words.extend(option("--name", self.name.as_deref()));
         words.push("--yes");
         words
     }
+}
+
+/// Returns an option with its value; nothing without a value.
+fn option<'a>(name: &'a str, value: Option<&'a str>) -> Vec<&'a str> {
+    value.map(|value| vec![name, value]).unwrap_or_default()
 }
 
 /// Returns whether a text in a value would be taken for an option.
@@ -137,6 +169,7 @@ impl Action {
             Self::Apply { version: n, .. }
             | Self::Undo { version: n }
             | Self::Cancel { job: n } => *n,
+            Self::CreateVolume(new) => new.replicas.map_or(0, u64::from),
             _ => 0,
         };
         let number = &*number.to_string();
@@ -155,6 +188,24 @@ impl Action {
                 vec!["volume", "resolve", volume, "--discard", discard, "--from-here"]
             }
             Self::Create(service) => service.words(),
+            Self::CreateVolume(NewVolume { name, size, replicas, pool }) => {
+                let count = option("--replicas", replicas.and(Some(number)));
+                let pool = option("--pool", pool.as_deref());
+                [vec!["volume", "create", name, size], count, pool].concat()
+            }
+            Self::MoveReplica { volume, from, to, pool } => {
+                let words = ["volume", "move", volume, from].into_iter().chain(to.as_deref());
+                words.chain(option("--pool", pool.as_deref())).collect()
+            }
+            Self::Evacuate { node } => vec!["node", "evacuate", node],
+            Self::Snapshot { volume, name, keep } => {
+                let name = option("--name", name.as_deref());
+                let keep = option("--keep", keep.as_deref());
+                [vec!["snapshot", "create", volume], name, keep].concat()
+            }
+            Self::DeleteSnapshot { snapshot } => vec!["snapshot", "delete", snapshot],
+            Self::Rollback { snapshot } => vec!["snapshot", "rollback", snapshot, "--yes"],
+            Self::Clone { snapshot, name } => vec!["snapshot", "clone", snapshot, name],
             Self::Apply { confirm, .. } => {
                 let trial = confirm.iter().flat_map(|time| ["--confirm", time]);
                 ["apply", "-", "--base", number].into_iter().chain(trial).collect()
@@ -192,6 +243,13 @@ impl Action {
             Self::Verify { .. }
             | Self::Resolve { .. }
             | Self::Create(_)
+            | Self::CreateVolume(_)
+            | Self::MoveReplica { .. }
+            | Self::Evacuate { .. }
+            | Self::Snapshot { .. }
+            | Self::DeleteSnapshot { .. }
+            | Self::Rollback { .. }
+            | Self::Clone { .. }
             | Self::Apply { .. }
             | Self::Undo { .. }
             | Self::Confirm {}
@@ -217,6 +275,13 @@ impl Action {
                 format!("Discard the changes of {discard} to {volume}")
             }
             Self::Create(_) => "Create the service".to_owned(),
+            Self::CreateVolume(new) => format!("Create the volume {}", new.name),
+            Self::MoveReplica { volume, from, .. } => format!("Move {volume} off {from}"),
+            Self::Evacuate { node } => format!("Evacuate {node}"),
+            Self::Snapshot { volume, .. } => format!("Take a snapshot of {volume}"),
+            Self::DeleteSnapshot { snapshot } => format!("Delete {snapshot}"),
+            Self::Rollback { snapshot } => format!("Roll back to {snapshot}"),
+            Self::Clone { snapshot, .. } => format!("Clone {snapshot}"),
             Self::Apply { .. } => "Apply the configuration".to_owned(),
             Self::Undo { version } => format!("Undo version {version}"),
             Self::Confirm {} => "Keep the change".to_owned(),
@@ -231,7 +296,12 @@ impl Action {
     /// Returns the name that a person has to type first, because the action destroys data.
     #[must_use]
     pub fn victim(&self) -> Option<&str> {
-        if let Self::Resolve { discard, .. } = self { Some(discard) } else { None }
+        match self {
+            Self::Resolve { discard: name, .. } | Self::DeleteSnapshot { snapshot: name } => {
+                Some(name)
+            }
+            _ => None,
+        }
     }
 
     /// Returns whether the steps of its preview are what its command prints with `--dry-run`.
@@ -251,6 +321,7 @@ impl Action {
         let (mut then, changes) = (status.state.clone(), self.changes(status)?);
         if changes.is_empty() {
             preview.steps.extend(self.effect(status)?);
+            storage::describe(self, status, &mut preview)?;
             return Ok(preview);
         }
         for change in changes {
@@ -300,11 +371,7 @@ impl Action {
             }
             _ => return Ok(Vec::new()),
         };
-        // None of these operations looks at agents or disks.
-        let catalog = ListedAgents(BTreeMap::new());
-        let mut inspect = |_: &_| Err("no disk is looked at".to_owned());
-        let mut facts = Facts { catalog: &catalog, inspect: &mut inspect, force: false };
-        Ok(job::start(operation, status, asker, &mut facts)?.changes)
+        Ok(begin(status, operation)?.changes)
     }
 
     /// Describes an action that moves no service.
@@ -352,6 +419,17 @@ impl Action {
             _ => return Ok(None),
         }))
     }
+}
+
+/// Returns how an operation would begin. It must look neither at agents nor at disks.
+fn begin(status: &StatusReply, operation: Operation) -> Result<Start, Refusal> {
+    let catalog = ListedAgents(BTreeMap::new());
+    let mut inspect = |_: &_| Err("no disk is looked at".to_owned());
+    // The preview is the question that `--yes` answers.
+    let force = matches!(operation, Operation::RollBack { .. });
+    let mut facts = Facts { catalog: &catalog, inspect: &mut inspect, force };
+    let asker = Asker { author: "", command: "", now_ms: status.now_ms };
+    job::start(operation, status, asker, &mut facts)
 }
 
 /// Returns a line of the planner without the blanks that align it.

@@ -1,16 +1,19 @@
-//! Explains one resource or member of a live cluster.
+//! Explains one resource, volume or member of a live cluster.
 
-use crate::named;
 use crate::safety::{Answer, Safety, Way};
 use crate::status::picture::Picture;
 use crate::status::{scene, volume_troubles};
-use crm_core::cib::{Role, volume_of};
+use crate::storage::placing::{self, Request};
+use crate::{named, overview};
+use crm_core::cib::{Cib, Constraint, Role, Score, pool_of, volume_of};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::StatusReply;
+use crm_policy::replicas::Reason;
 use crm_policy::simulate::Policy;
 use crm_policy::why::{self, Cause, Facts, Remedy};
 use schemars::JsonSchema;
 use serde::Serialize;
+use std::collections::BTreeMap;
 
 /// What depends on a member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
@@ -70,4 +73,89 @@ pub fn add_volumes(status: &StatusReply, answer: &mut why::Answer) {
             answer.remedies.push(Remedy { command: String::new(), effect: trouble.remedy });
         }
     }
+}
+
+/// Why a volume is on its nodes and not on the others.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct Whereabouts {
+    /// The name of the volume.
+    pub volume: String,
+    /// All in one or two sentences.
+    pub answer: String,
+    /// The node that would get one more replica.
+    pub next: Option<String>,
+    /// All nodes.
+    pub nodes: Vec<Candidate>,
+}
+
+/// What a node is for a volume.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct Candidate {
+    /// Its name.
+    pub node: String,
+    /// `has a replica`, `next`, `possible` or `cannot`.
+    pub standing: &'static str,
+    /// Why.
+    pub text: String,
+}
+
+/// Returns the nodes that a person has banned the resource of a volume from, with the reason.
+fn banned(cib: &Cib, volume: &str) -> BTreeMap<String, String> {
+    let top = named::manager(cib, volume).and_then(|id| cib.top_of(id));
+    let ban = |constraint: &Constraint| {
+        let Constraint::Location(at) = constraint else { return None };
+        // A move changes the bans that only say where no replica is.
+        let by_hand = !at.id.ends_with(&format!("-not-on-{}", at.node));
+        let whole = at.score == Score::NEG_INF && at.role.is_none();
+        (by_hand && whole && constraint.resources() == [top?.id()])
+            .then(|| (at.node.clone(), format!("the location {} keeps the volume off it", at.id)))
+    };
+    cib.constraints.iter().filter_map(ban).collect()
+}
+
+/// Returns why each node has a replica of a volume or not, and where the next one would go.
+///
+/// # Errors
+/// There is no such volume.
+pub fn volume(status: &StatusReply, name: &str) -> Result<Whereabouts, Refusal> {
+    let (cib, volume) = (&status.state.cib, named::volume(&status.state.cib, name)?);
+    let place = |count| {
+        let ask = Request { count, barred: banned(cib, name), ..Request::default() };
+        placing::replicas(status, volume, ask)
+    };
+    // A wish for no replica still judges each node.
+    let placed = place(1).or_else(|_| place(0));
+    let next = placed.as_ref().ok().and_then(|placed| Some(placed.replicas.first()?.node.clone()));
+    let replicas = overview::volume(status, volume).replicas;
+    let judge = |node: &String| {
+        if let Some(replica) = replicas.iter().find(|replica| replica.node == *node) {
+            let origin = pool_of(&cib.pools, node, &replica.disk).map_or_else(
+                || format!("the configuration names its disk {}", replica.disk),
+                |(pool, _)| format!("it has a disk in the pool {}", pool.name),
+            );
+            return ("has a replica", format!("{origin}; {}", replica.state));
+        }
+        let Ok(placed) = &placed else {
+            return ("cannot", "the configuration names no disk of it".to_owned());
+        };
+        match placed.left_out.get(node) {
+            None => ("next", format!("it has the most room in the pool {}", placed.pool)),
+            Some(reason @ Reason::Fuller) => ("possible", reason.to_string()),
+            Some(reason) => ("cannot", reason.to_string()),
+        }
+    };
+    let candidate = |node: &crm_core::cib::Node| {
+        let (standing, text) = judge(&node.name);
+        Candidate { node: node.name.clone(), standing, text }
+    };
+    let nodes = Vec::from_iter(cib.nodes.iter().map(candidate));
+    let outlook = match (&next, &placed) {
+        (Some(node), _) => format!("The next replica would go to {node}."),
+        _ if nodes.len() <= replicas.len() => "There is no other node.".to_owned(),
+        (None, Ok(placed)) => format!("No other node can take one in the pool {}.", placed.pool),
+        (None, Err(refusal)) => format!("The cluster cannot place another one: {}.", refusal.why),
+    };
+    let on = Vec::from_iter(replicas.iter().map(|replica| replica.node.as_str())).join(", ");
+    let answer = format!("{name} has a replica on {on}. {outlook}");
+    Ok(Whereabouts { volume: name.to_owned(), answer, next, nodes })
 }

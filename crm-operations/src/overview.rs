@@ -1,10 +1,11 @@
 //! The cluster at one look: what the web page, the API and `crm top` show first.
 
 use crate::problem::serving::{down, managed, places};
-use crate::problem::{self, Problem, Severity};
+use crate::problem::{self, Problem, Severity, Subject};
 use crate::safety::overview::needed;
 use crate::status::picture::{NodeKind, NodeState, Picture, Prim, Tree};
 use crate::status::replicas::{self, Condition};
+use crate::storage::view::{self, SiteView};
 use crm_core::cib::{Cib, Constraint};
 use crm_core::operation::Job;
 use crm_core::refusal::{Code, Refusal};
@@ -51,6 +52,8 @@ pub struct Overview {
     pub services: Vec<Service>,
     /// The volumes.
     pub volumes: Vec<Volume>,
+    /// The pools, the worst first, and then the fullest.
+    pub pools: Vec<Pool>,
     /// The jobs that have not ended.
     pub jobs: Vec<JobState>,
 }
@@ -135,6 +138,43 @@ pub struct Replica {
     pub primary: bool,
 }
 
+/// A pool.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct Pool {
+    /// Its name.
+    pub name: String,
+    /// How well it is on its worst node.
+    pub health: Health,
+    /// How full it is on its fullest node. Null if no node reports it.
+    pub used_percent: Option<u64>,
+    /// Its parts.
+    pub nodes: Vec<Site>,
+}
+
+/// The part of a pool on one node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct Site {
+    /// Its numbers.
+    #[serde(flatten)]
+    pub view: SiteView,
+    /// How much of the metadata space of a thin pool of LVM is used.
+    pub metadata_percent: Option<u8>,
+    /// How well it is.
+    pub health: Health,
+}
+
+impl Site {
+    /// Says in a few words how full it is.
+    #[must_use]
+    pub fn state(&self) -> String {
+        match (&self.view.problem, self.health) {
+            (None, _) => format!("{} % full", self.view.used_percent),
+            (Some(_), Health::Idle) => "unknown".to_owned(),
+            (Some(_), _) => "unusable".to_owned(),
+        }
+    }
+}
+
 /// An operation of several steps.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct JobState {
@@ -199,6 +239,7 @@ impl Overview {
             verdict: verdict(reply, health, &services),
             nodes: members(&picture),
             volumes: reply.state.cib.volumes.iter().map(|v| volume(reply, v)).collect(),
+            pools: pools(reply, &problems),
             jobs: reply.state.jobs.open().map(JobState::from).collect(),
             services,
             problems,
@@ -232,6 +273,14 @@ impl Overview {
             .iter()
             .find(|volume| volume.name == name)
             .ok_or_else(|| missing("volume", name))
+    }
+
+    /// Returns a pool.
+    ///
+    /// # Errors
+    /// There is none of that name.
+    pub fn pool(&self, name: &str) -> Result<&Pool, Refusal> {
+        self.pools.iter().find(|pool| pool.name == name).ok_or_else(|| missing("pool", name))
     }
 
     /// Returns the replica of a volume on a node.
@@ -400,7 +449,33 @@ fn part(prim: &Prim<'_>) -> Part {
     Part { id, agent, states: prim.active.iter().map(state).collect() }
 }
 
-fn volume(reply: &StatusReply, volume: &crm_core::cib::Volume) -> Volume {
+fn pools(reply: &StatusReply, problems: &[Problem]) -> Vec<Pool> {
+    let site = |view: SiteView| {
+        let subject = Subject::Pool(format!("{}@{}", view.pool, view.node));
+        let worst = problems.iter().filter(|p| p.subject == subject).map(|p| p.severity.into());
+        let report = reply.state.pool_report(&view.pool, &view.node);
+        let usable = view.problem.is_none();
+        let health = worst.max().unwrap_or(if usable { Health::Good } else { Health::Idle });
+        let metadata_percent = report.filter(|_| usable).and_then(|r| r.metadata_percent);
+        Site { view, metadata_percent, health }
+    };
+    let sites = Vec::from_iter(view::sites(reply).into_iter().map(site));
+    let pool = |own: &[Site]| {
+        let known = own.iter().filter(|site| site.view.problem.is_none());
+        Some(Pool {
+            name: own.first()?.view.pool.clone(),
+            health: own.iter().map(|site| site.health).max()?,
+            used_percent: known.map(|site| site.view.used_percent).max(),
+            nodes: own.to_vec(),
+        })
+    };
+    let mut all =
+        Vec::from_iter(sites.chunk_by(|a, b| a.view.pool == b.view.pool).filter_map(pool));
+    all.sort_by_key(|pool| std::cmp::Reverse((pool.health, pool.used_percent)));
+    all
+}
+
+pub(crate) fn volume(reply: &StatusReply, volume: &crm_core::cib::Volume) -> Volume {
     let replica = |replica: &crm_core::cib::Replica| {
         let (name, node) = (&volume.name, &replica.node);
         let online = reply.nodes.get(node).is_some_and(|line| line.alive);

@@ -2,9 +2,12 @@
 //! policy engine on the daemon's last status.
 
 use crate::status::scene::{of_reply, situation};
-use crm_core::cib::{Cib, Role};
+use crm_core::cib::{Cib, Replica, Role, pool_of, show_size};
 use crm_core::plan::Plan;
+use crm_core::refusal::Refusal;
 use crm_core::report::StatusReply;
+use crm_core::storage::Purpose;
+use crm_core::store::State;
 use crm_policy::forecast::{Forecast, WANTED, forecast};
 use crm_policy::plan::plan_in;
 use std::collections::BTreeSet;
@@ -28,6 +31,54 @@ pub fn future(status: &StatusReply, cib: &Cib) -> Forecast {
     document.status.removed = status.state.removed(cib, &status.state.status);
     document.cib = cib.clone();
     forecast(document)
+}
+
+/// Returns what `cib` does to the disks in pools, in one line for each.
+#[must_use]
+pub fn disks(state: &State, cib: &Cib) -> Vec<String> {
+    let (mut lines, mut staying) = (Vec::new(), BTreeSet::new());
+    for volume in &cib.volumes {
+        let (name, size) = (&volume.name, show_size(volume.size_bytes));
+        for Replica { node, disk } in &volume.replicas {
+            let Some((pool, _)) = pool_of(&cib.pools, node, disk) else { continue };
+            staying.insert((node, disk));
+            let Some(known) = state.storage.disk(node, disk) else {
+                let pool = &pool.name;
+                lines.push(format!(
+                    "Make a disk of {size} for {name} on {node}, in the pool {pool}"
+                ));
+                continue;
+            };
+            if matches!(known.purpose, Purpose::Kept(_)) {
+                lines.push(format!("Use the disk of {name} again that {node} has kept"));
+            }
+            if known.size_bytes < volume.size_bytes {
+                let old = show_size(known.size_bytes);
+                lines.push(format!("Enlarge the disk of {name} on {node} from {old} to {size}"));
+            }
+        }
+    }
+    // The log forgets the disks of a node that leaves the configuration.
+    for (node, own) in state.storage.disks.iter().filter(|(node, _)| cib.node(node).is_some()) {
+        for (path, disk) in own.iter().filter(|(_, disk)| disk.purpose == Purpose::Replica) {
+            if !staying.contains(&(node, path)) {
+                let name = &disk.volume;
+                lines.push(format!("Keep the disk of {name} on {node} for a day, then remove it"));
+            }
+        }
+    }
+    lines
+}
+
+/// Checks that the new and larger disks of `cib` fit into their pools.
+///
+/// # Errors
+/// The refusal that a commit would get.
+pub fn room(state: &State, cib: &Cib) -> Result<(), Refusal> {
+    if cib.volumes == state.cib.volumes {
+        return Ok(());
+    }
+    crate::storage::placing::room(state, cib)
 }
 
 /// Returns a text about what the cluster will do because of a new configuration; empty if it does

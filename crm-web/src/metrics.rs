@@ -5,12 +5,14 @@ use crate::feed::Snapshot;
 use crate::traffic::Known;
 use crm_core::cib::{Constraint, LocationTarget, Role};
 use crm_core::report::{Connection, DiskState, VolumeStatus};
-use crm_operations::overview::Health;
+use crm_operations::overview::{Health, Site};
 use crm_operations::status::picture::{NodeState, Picture, Tree};
+use crm_operations::storage::view;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, prometheus_text};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
+use std::collections::BTreeMap;
 use std::fmt;
 
 /// The classic text format. More programs read it than `OpenMetrics`, among them `promtool`.
@@ -117,6 +119,8 @@ fn of_status(snapshot: &Snapshot) -> String {
     configuration(&mut all, &picture);
     quorum(&mut all, &picture);
     judgements(&mut all, snapshot);
+    pools(&mut all, snapshot);
+    snapshots(&mut all, snapshot);
     all.text()
 }
 
@@ -145,7 +149,7 @@ fn nodes(all: &mut Families, picture: &Picture<'_>) {
             node.attributes.pairs.iter().filter_map(|nv| Some((&nv.name, nv.value.as_ref()?)));
         let transient =
             state.status.nodes.get(&node.name).into_iter().flat_map(|status| &status.attrs);
-        let attributes: std::collections::BTreeMap<_, _> = permanent.chain(transient).collect();
+        let attributes: BTreeMap<_, _> = permanent.chain(transient).collect();
         let public = |(name, value): &(&String, &String)| {
             !name.starts_with('#') && !crm_core::secret::is_plain(name, value)
         };
@@ -312,6 +316,52 @@ fn judgements(all: &mut Families, snapshot: &Snapshot) {
         .volumes
         .iter()
         .for_each(|v| family.line(&[("name", &v.name)], v.replicas.len() as u64));
+}
+
+fn pools(all: &mut Families, snapshot: &Snapshot) {
+    let mut each = |name, help, value: fn(&Site) -> Option<f64>| {
+        let family = all.add(name, help);
+        let sites = snapshot.overview().pools.iter().flat_map(|pool| &pool.nodes);
+        // The numbers of the others are not known, and a zero would look like a full pool.
+        let known = sites.filter(|site| site.view.problem.is_none());
+        for (view, value) in known.filter_map(|site| Some((&site.view, value(site)?))) {
+            let kind = view.source.split(':').next().unwrap_or_default();
+            family.line(&[("pool", &view.pool), ("node", &view.node), ("kind", kind)], value);
+        }
+    };
+    each("crm_pool_size_bytes", "The capacity of a pool on a node.", |site| {
+        Some(site.view.total_bytes.get())
+    });
+    each("crm_pool_free_bytes", "What is left of it.", |site| Some(site.view.free_bytes.get()));
+    each("crm_pool_promised_bytes", "What its disks take when they are full.", |site| {
+        Some(site.view.promised_bytes.get())
+    });
+    each("crm_pool_metadata_used_ratio", "The used share of the metadata of LVM thin.", |site| {
+        site.metadata_percent.map(|percent| f64::from(percent) / 100.0)
+    });
+    each("crm_pool_used_ratio", "The used share of the data or metadata, the larger.", |site| {
+        Some(site.view.used_percent.get() / 100.0)
+    });
+}
+
+fn snapshots(all: &mut Families, snapshot: &Snapshot) {
+    let volumes = snapshot.status.state.cib.volumes.iter();
+    let mut times: BTreeMap<_, _> = volumes.map(|v| (v.name.clone(), Vec::new())).collect();
+    for one in view::snapshots(&snapshot.status) {
+        times.entry(one.volume).or_default().push(one.when_ms / 1_000);
+    }
+    let mut each = |name, help, value: fn(&[u64]) -> Option<u64>| {
+        let family = all.add(name, help);
+        let known = times.iter().filter_map(|(volume, own)| Some((volume, value(own)?)));
+        known.for_each(|(volume, value)| family.line(&[("name", volume)], value));
+    };
+    each("crm_volume_snapshots", "The snapshots of a volume.", |own| Some(own.len() as u64));
+    each("crm_volume_oldest_snapshot_timestamp_seconds", "When the first was taken.", |own| {
+        own.first().copied()
+    });
+    each("crm_volume_newest_snapshot_timestamp_seconds", "When the last was taken.", |own| {
+        own.last().copied()
+    });
 }
 
 fn replicas(all: &mut Families, volumes: &[VolumeStatus]) {

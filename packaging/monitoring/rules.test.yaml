@@ -145,3 +145,28 @@ tests:
             exp_annotations:
               summary: "A write to slow takes more than 250 ms on average"
               description: "Check the disks of all replicas, and the links between them."
+
+  - name: one pool fills fast; the others are slow, mostly empty, not thin, or seen without a quorum
+    interval: 1m
+    input_series:
+      - {series: 'ha_cluster_corosync_quorate{job="crm", instance="a"}', values: 1x30}
+      - {series: 'ha_cluster_corosync_quorate{job="crm", instance="c"}', values: 0x30}
+      - {series: 'crm_pool_free_bytes{job="crm", instance="a", pool="fast", node="a", kind="lvm-thin"}', values: 3000-10x30}
+      - {series: 'crm_pool_used_ratio{job="crm", instance="a", pool="fast", node="a", kind="lvm-thin"}', values: 0.7x30}
+      - {series: 'crm_pool_free_bytes{job="crm", instance="a", pool="slow", node="a", kind="zfs"}', values: 3000-5x30}
+      - {series: 'crm_pool_used_ratio{job="crm", instance="a", pool="slow", node="a", kind="zfs"}', values: 0.7x30}
+      - {series: 'crm_pool_free_bytes{job="crm", instance="a", pool="empty", node="a", kind="directory"}', values: 3000-10x30}
+      - {series: 'crm_pool_used_ratio{job="crm", instance="a", pool="empty", node="a", kind="directory"}', values: 0.2x30}
+      - {series: 'crm_pool_free_bytes{job="crm", instance="a", pool="thick", node="a", kind="lvm"}', values: 3000-10x30}
+      - {series: 'crm_pool_used_ratio{job="crm", instance="a", pool="thick", node="a", kind="lvm"}', values: 0.7x30}
+      - {series: 'crm_pool_free_bytes{job="crm", instance="c", pool="stale", node="a", kind="zfs"}', values: 3000-10x30}
+      - {series: 'crm_pool_used_ratio{job="crm", instance="c", pool="stale", node="a", kind="zfs"}', values: 0.7x30}
+    alert_rule_test:
+      - {alertname: CrmPoolFilling, eval_time: 14m}
+      - alertname: CrmPoolFilling
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: crm, pool: fast, node: a}
+            exp_annotations:
+              summary: "The pool fast on a is full within 6 hours at this rate"
+              description: "Enlarge it, or delete snapshots. `crm pool status` shows what it holds."

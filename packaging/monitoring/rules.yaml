@@ -85,3 +85,17 @@ groups:
         annotations:
           summary: "A write to {{ $labels.name }} takes more than 250 ms on average"
           description: Check the disks of all replicas, and the links between them.
+
+      # CrmProblem tells of a pool that is 80 % full. This rule sees a fast one coming. In a plain
+      # volume group, a write never lacks space.
+      - alert: CrmPoolFilling
+        expr: >-
+          min by (job, pool, node) ((crm_pool_free_bytes{kind!="lvm"} + 6 * 3600 * deriv(crm_pool_free_bytes[1h]))
+          and crm_pool_used_ratio > 0.5
+          and on (job, instance) ha_cluster_corosync_quorate == 1) < 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The pool {{ $labels.pool }} on {{ $labels.node }} is full within 6 hours at this rate"
+          description: "Enlarge it, or delete snapshots. `crm pool status` shows what it holds."

@@ -22,9 +22,13 @@ BASE = "/api/v1"
 ROLES = ["read-only", "operator", "admin"]
 # What an operator may do. It is not taken from the document, which could be wrong with the server.
 OPERATIONS = {"standby", "online", "move", "start", "stop", "restart", "cleanup", "test", "silence"}
-# The previews that this cluster must refuse: it has no split brain and no open job.
-REFUSED = {"resolve", "cancel"}
+# The previews that this cluster must refuse: it has no split brain, no open job and no third node.
+REFUSED = {"resolve": 422, "cancel": 422, "evacuate": 409}
 MARKUP = "<img src=x onerror=alert(1)>"
+METRICS = (
+    "import http.client as h; c = h.HTTPConnection(\"127.0.0.1:7641\"); "
+    "c.request(\"GET\", \"/metrics\"); print(c.getresponse().read().decode())"
+)
 QUICK_S = 2
 FLOOD_S = 3
 
@@ -89,31 +93,92 @@ def actions_take_effect(api: Api) -> None:
     expect(old.status == 412, old)
 
 
+def storage_takes_effect(api: Api) -> None:
+    def nodes(volume: str) -> list[str]:
+        return [replica["node"] for replica in api.read(f"/volumes/{volume}")["replicas"]]
+
+    def settled(volume: str) -> None:
+        until(f"{volume} to be good", lambda: api.read(f"/volumes/{volume}")["health"] == "good")
+
+    api.lab.make_pool()
+    large = api.post("/volumes", {"name": "data", "size": "1T"})
+    expect(large.status == 409 and "has room for" in large.text, large)
+    api.act("/volumes", {"name": "data", "size": "8M", "replicas": 1})
+    settled("data")
+    [first], second = nodes("data"), api.read("/volumes/data/why")["next"]
+    said = api.lab.sh(first, "crm why data")
+    expect(f"would go to {second}" in said and re.search(f"{first} +has a replica", said), said)
+    api.act("/volumes/data/move", {"from": first})
+    expect(nodes("data") == [second], nodes("data"))
+    settled("data")
+    api.act("/volumes/data/snapshots", {"name": "one", "keep": "1h"})
+    api.act("/snapshots/data@one/rollback")
+    settled("data")
+    one, before = api.read("/volumes/data/snapshots")
+    expect(one["expires_ms"] and before["cause"] == "rollback", (one, before))
+    api.act(f"/snapshots/{before['snapshot']}/delete")
+    expect(api.read("/snapshots") == [one], api.read("/snapshots"))
+    # The disk has its metadata too. Those that were given up count until they are removed.
+    promised = {first: 0, second: 12 << 20}
+    until("the old disks to go", lambda: promised == {
+        site["node"]: site["promised_bytes"] for site in api.read("/pools/files")["nodes"]
+    })
+    metrics = api.lab.sh(api.lab.active, f"python3 -c '{METRICS}'")
+    for line in [
+        'crm_volume_snapshots{name="data"} 1',
+        f'newest_snapshot_timestamp_seconds{{name="data"}} {one["when_ms"] // 1000}',
+        f'promised_bytes{{pool="files",node="{second}",kind="directory"}} {promised[second]}',
+    ]:
+        expect(line in metrics, f"{line} is not in {metrics[-2500:]}")
+
+    # The cluster has its one NFS server already, so this only shows that the pool is asked.
+    share = {"recipe": "nfs", "directory": "/share", "size": "1T", "ip": "192.168.7.203/24"}
+    plan = api.post("/services?dry_run=true", share | {"pool": "files"})
+    expect(plan.status == 409 and "in the pool files" in plan.text, plan)
+    text = api.read("/configuration")["text"].replace("size=8MiB", "size=16MiB")
+    plan = api.post("/configuration?dry_run=true", {"text": text}, If_Match=version_of(api))
+    expect(f"Enlarge the disk of data on {second}" in plan.text, plan)
+    larger = "crm configure show | sed s/size=8MiB/size={}/ | crm plan - 2>&1; true"
+    for size, words in [("16M", "Disks in pools:\n  Enlarge the disk"), ("1T", "has room for")]:
+        said = api.lab.sh(first, larger.format(size))
+        expect(words in said, said)
+
+
+def version_of(api: Api) -> str:
+    return f'"{api.read("/status")["version"]}"'
+
+
 def every_route(api: Api) -> None:
     configuration = api.read("/configuration")
     version = str(configuration["version"])
     names = {
-        "node": api.lab.active, "resource": "HA", "volume": "r0", "channel": "hook",
+        "node": api.lab.active, "resource": "HA", "volume": "data", "channel": "hook",
+        "pool": "files", "snapshot": "data@one",
         "token": "spare", "version": version, "job": api.read("/jobs")[0]["id"],
     }
+    holder = api.read("/volumes/data")["replicas"][0]["node"]
     bodies = {
-        "services": {"recipe": "vip", "ip": "192.168.7.202/24", "name": "other"},
-        "resolve": {"discard": api.lab.spare},
-        "configuration": {"text": configuration["text"] + "primitive new Dummy\n"},
-        "silence": {"time": "1h"},
+        "/services": {"recipe": "vip", "ip": "192.168.7.202/24", "name": "other"},
+        "/volumes": {"name": "other", "size": "8M"},
+        "/volumes/{volume}/resolve": {"discard": holder},
+        "/volumes/{volume}/move": {"from": holder},
+        "/snapshots/{snapshot}/clone": {"name": "other"},
+        "/configuration": {"text": configuration["text"] + "primitive new Dummy\n"},
+        "/silence": {"time": "1h"},
     }
     routes = [(p, m, o) for p, of in api.document["paths"].items() for m, o in of.items()]
     expect(len(routes) > 30, routes)
     port = api.address.split(":")[1]
     for template, method, operation in routes:
         word, acts = template.rsplit("/", 1)[1], method == "post"
-        needed = "read-only" if not acts else "operator" if word in OPERATIONS else "admin"
+        everyday = word in OPERATIONS and not template.startswith("/volumes")
+        needed = "read-only" if not acts else "operator" if everyday else "admin"
         expect(operation["x-role"] == needed, operation)
 
         def check(status: int, headers: dict[str, str], query: str = "") -> None:
             path = BASE + template.format(**names) + query
             headers = headers | {"If-Match": f'"{version}"'}
-            body = bodies.get(word) if acts else None
+            body = bodies.get(template) if acts else None
             reply = send(api.address, method.upper(), path, headers, body)
             expect(reply.status == status, f"{method} {path}: not {status} but {reply}")
             expect("Access-Control-Allow-Origin" not in reply.headers, path)
@@ -129,8 +194,9 @@ def every_route(api: Api) -> None:
                 check(403, api.bearer(role))
             else:
                 query = "?dry_run=true" if acts else ""
-                check(422 if word in REFUSED else 200, api.bearer(role), query)
+                check(REFUSED.get(word, 200), api.bearer(role), query)
     expect(str(api.read("/status")["version"]) == version, "a refusal or a preview has acted")
+    expect(len(api.read("/snapshots")) == 1, "a refusal or a preview has changed the snapshots")
 
 
 def logins(api: Api, link: str) -> None:
@@ -150,6 +216,9 @@ def logins(api: Api, link: str) -> None:
     reader = api.bearer("read-only")
     page = send(api.address, "GET", "/", reader).text
     expect("/do?" not in page, "a reader is offered an action")
+    storage = send(api.address, "GET", "/storage", api.bearer("operator")).text
+    expect(">one<" in storage and not re.search(r"/(do|form)\?", storage), storage)
+    expect(send(api.address, "GET", "/form?action=clone", reader).status == 403, "a reader's form")
     own = re.findall('name="form" value="(.*?)"', page)[0]
     expect(post("/do", reader, form=own, **drain).status == 403, "a reader drains")
     expect(post("/logout", cookie, form=form).status == 303, "the logout")
@@ -169,6 +238,7 @@ def markup_stays_text(api: Api) -> None:
     text = before["text"] + (
         f'primitive marked Filesystem description="about {MARKUP}</textarea>" '
         f'params device="/dev/{MARKUP}" directory=/mnt fstype=ext4\n'
+        f'pool marked-pool "{api.lab.active}=directory:/run/{MARKUP}"\n'
     )
     api.act("/configuration", {"text": text}, If_Match=f'"{before["version"]}"')
     escaped = html.escape(MARKUP)
@@ -182,6 +252,9 @@ def markup_stays_text(api: Api) -> None:
         f"/services/{name}", f"/nodes/{name}", f"/volumes/{name}", f"/jobs/{name}",
         f"/incidents/{name}", f"/do?action=standby&node={name}", f"/do?action=silence&time={name}",
         f"/do?action=create&recipe=vip&ip=%22%3E{name}",
+        f"/form?action={name}", f"/form?action=clone&snapshot={name}&name=%22%3E{name}",
+        f"/form?action=move-replica&volume={name}", f"/do?action=rollback&snapshot={name}",
+        f"/do?action=create-volume&name=new&size={name}", "/storage", f"/nodes/{api.lab.active}",
     ]:
         page = api.get(path)
         expect(escaped in page.text, f"{path} does not have the text: {page.text}")
@@ -233,6 +306,8 @@ def main() -> None:
         api.wait_for_status()
         with step("actions"):
             actions_take_effect(api)
+        with step("storage"):
+            storage_takes_effect(api)
         with step("every route"):
             every_route(api)
         lab.sh(lab.active, "crm alert remove hook")

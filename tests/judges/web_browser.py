@@ -229,6 +229,37 @@ def end_a_split_brain(page: Browser, lab: Lab) -> None:
     page.see("h1", "2 of 2 copies good")
 
 
+def use_a_pool(page: Browser, lab: Lab) -> None:
+    lab.make_pool()
+    page.open("/storage")
+    page.click("[href^='/form?action=create-volume']")
+    page.type("[name=name]", "data")
+    page.look("new-volume")
+    page.type("[name=size]", "64M" + ENTER)
+    page.see(".steps", "Make a disk of 64MiB for data on delta")
+    page.click("#run")
+    page.see("h1", "finished")
+    page.open("/volumes/data")
+    page.see("h1", "2 of 2 copies good")
+    page.click("[aria-label='Take a snapshot of data']")
+    page.type("[name=name]", "first" + ENTER)
+    page.click("#run")
+    page.see("h1", "done")
+    page.open("/volumes/data")
+    page.see("tr", "it has a disk in the pool files")
+    page.look("pooled-volume")
+    page.click("[aria-label='Roll back to data@first']")
+    page.see(".command", "crm snapshot rollback data@first --yes")
+    page.look("rollback-preview")
+    page.open("/storage")
+    page.see(".sites", "% full")
+    page.look("storage")
+    page.click("[aria-label='Delete data@first']")
+    page.type("[name=victim]", "data@first" + ENTER)
+    page.see("h1", "done")
+    expect("first" not in lab.sh(lab.spare, "crm snapshot list"), "the snapshot is still there")
+
+
 def other_views(page: Browser, lab: Lab) -> None:
     for name, path, title in [
         ("service", "/services/HA", "HA"),
@@ -271,7 +302,8 @@ def main() -> None:
             log_in(page, link)
         with step("create a service"):
             create_a_service(page)
-        for scene in [drain, watch_a_power_cut, end_a_split_brain, other_views, grey_when_stale]:
+        failures = [drain, watch_a_power_cut, end_a_split_brain]
+        for scene in [*failures, use_a_pool, other_views, grey_when_stale]:
             with step(scene.__name__.replace("_", " ")):
                 scene(page, lab)
         page.click(".who button")

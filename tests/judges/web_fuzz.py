@@ -16,12 +16,15 @@ values = ["alpha", "delta"]
 [dictionaries.resources]
 values = ["HA", "vip", "ms_drbd_nfs"]
 [dictionaries.volumes]
-values = ["r0"]
+values = ["r0", "data"]
+[dictionaries.snapshots]
+values = ["data@one"]
 [parameters]
 dry_run = "true"
 "path.node" = { dictionary = "nodes", probability = 0.5 }
 "path.resource" = { dictionary = "resources", probability = 0.5 }
 "path.volume" = { dictionary = "volumes", probability = 0.5 }
+"path.snapshot" = { dictionary = "snapshots", probability = 0.5 }
 """
 CHECKS = [
     "not_a_server_error", "status_code_conformance", "content_type_conformance",
@@ -34,6 +37,8 @@ PHASES = {"coverage": [*CHECKS, "ignored_auth"], "fuzzing": CHECKS}
 def main() -> None:
     lab = Lab()
     token = lab.token("fuzz", "admin")
+    lab.make_pool()
+    lab.sh(lab.spare, "crm volume create data 8M && crm snapshot create data --name one")
     with lab.page(lab.spare) as (address, _), tempfile.TemporaryDirectory() as home:
         Path(home, "schemathesis.toml").write_text(SETTINGS)
         words = [

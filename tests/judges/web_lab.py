@@ -103,6 +103,15 @@ class Lab:
     def token(self, name: str, role: str) -> str:
         return self.sh(self.spare, f"crm api-token create {name} --role {role}").strip()
 
+    def make_pool(self) -> None:
+        """Makes the pool `files` on XFS, which has snapshots. Its mounts end with their nodes."""
+        for node in ["alpha", "delta"]:
+            self.sh(node, (
+                "cd /var/lib/crm && truncate -s 1G pool.img && mkfs.xfs -q pool.img "
+                "&& mkdir pool && mount -o loop pool.img pool"
+            ))
+        self.sh(self.spare, "crm pool create files directory:/var/lib/crm/pool")
+
     def signal_web(self, node: str, signal: str) -> None:
         """Signals `crm web`. A node has a pid namespace of its own."""
         self.sh(node, f"kill -{signal} $(pgrep -f '^{self.directory}/bin/crm web$')")

@@ -141,10 +141,18 @@ pub(crate) fn change(
         true => running::warn(shell, base, cib, &allowed).map(drop)?,
         false => running::check(shell, base, cib, &allowed)?,
     }
+    let no_pools = cib.pools.is_empty() && base.pools.is_empty();
+    let disks = match no_pools || shell.options.shadow.is_some() {
+        true => Vec::new(),
+        false => preview::disks(&shell.daemon.status()?.state, cib),
+    };
     shell.options.trial_ms = how.confirm;
     let done = commit(shell, NewConfiguration { force, ..wanted });
     shell.options.trial_ms = None;
     let (new, made) = done?;
+    if !disks.is_empty() {
+        shell.ui.say(&format!("the cluster will:\n  {}", disks.join("\n  ")));
+    }
     volume::follow(shell, base, &new)?;
     if how.wait.wait {
         idle(shell, made, how.wait)?;

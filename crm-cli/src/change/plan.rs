@@ -11,6 +11,7 @@ use crate::{clock, scene};
 use anyhow::Context;
 use crm_core::cib::Cib;
 use crm_core::diff::{Change, diff, render};
+use crm_core::store::State;
 use crm_core::temporary;
 use crm_policy::forecast::{Forecast, forecast};
 use crm_proto::local::StatusReply;
@@ -46,9 +47,10 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &PlanArgs) -> Result<(), Fail> {
     };
     let base = status.as_ref().map(|status| Cib::clone(&status.state.cib)).unwrap_or_default();
     let (cib, spans) = whole(shell, &files, &base, args.input.no_prune.then_some(&base))?;
-    if status.is_some() {
+    if let Some(status) = &status {
         verify(shell, &base, &cib, &spans)?;
         crate::volume::check_change(shell, &base, &cib)?;
+        preview::room(&status.state, &cib)?;
     } else {
         crate::files::text_file::examined(&cib, &spans)?
             .iter()
@@ -60,6 +62,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &PlanArgs) -> Result<(), Fail> {
         future = predict(shell, status.as_deref(), &cib);
         shell.options.exit = if future.unplaced.is_empty() { CHANGES } else { UNPLACED };
     }
+    let disks = preview::disks(status.as_ref().map_or(&State::default(), |s| &s.state), &cib);
     if let (Some(path), Some(status)) = (&args.out, status) {
         let plan = SavedPlan { crm_plan: 1, cluster: status.state.cluster_uuid, base, wanted: cib };
         let text = serde_json::to_string_pretty(&plan).context("write the plan")?;
@@ -70,7 +73,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &PlanArgs) -> Result<(), Fail> {
         )
         .with_context(|| format!("write {}", path.display()))?;
     }
-    print(shell, &changes, &future, args.output)
+    print(shell, &changes, disks, &future, args.output)
 }
 
 fn predict(shell: &mut Shell<'_>, status: Option<&StatusReply>, cib: &Cib) -> Forecast {
@@ -93,12 +96,14 @@ fn predict(shell: &mut Shell<'_>, status: Option<&StatusReply>, cib: &Cib) -> Fo
 fn print(
     shell: &mut Shell<'_>,
     changes: &[Change],
+    disks: Vec<String>,
     future: &Forecast,
     output: Format,
 ) -> Result<(), Fail> {
     if output == Format::Json {
         let mut value = serde_json::to_value(future).context("write JSON")?;
         value["objects"] = changes.iter().map(ToString::to_string).collect();
+        value["disks"] = disks.into();
         return shell.json(&value);
     }
     let downtime = future.downtime.iter().map(|(id, time)| match time {
@@ -113,13 +118,15 @@ fn print(
         }
         None => format!("{id}: it does not come back"),
     });
-    let sections: [(&str, Vec<String>); 4] = [
-        ("Objects", render(changes).lines().map(str::to_owned).collect()),
-        ("Actions", future.actions.clone()),
-        ("Downtime", downtime.collect()),
-        ("Cannot be placed", future.unplaced.values().cloned().collect()),
+    // The title, whether it is shown without lines, and the lines.
+    let sections: [(&str, bool, Vec<String>); 5] = [
+        ("Objects", true, render(changes).lines().map(str::to_owned).collect()),
+        ("Disks in pools", false, disks),
+        ("Actions", true, future.actions.clone()),
+        ("Downtime", true, downtime.collect()),
+        ("Cannot be placed", false, future.unplaced.values().cloned().collect()),
     ];
-    for (title, lines) in &sections[..3 + usize::from(!future.unplaced.is_empty())] {
+    for (title, _, lines) in sections.iter().filter(|(_, always, all)| *always || !all.is_empty()) {
         shell.ui.data(&if lines.is_empty() {
             format!("{title}: none")
         } else {

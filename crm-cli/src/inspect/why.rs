@@ -1,5 +1,5 @@
-//! `crm why RESOURCE [NODE]`: explains the plan's decision about a resource. The first line is the
-//! answer.
+//! `crm why RESOURCE [NODE]`: explains the plan's decision about a resource, or where the replicas
+//! of a volume are. The first line is the answer.
 
 use crate::args::{Format, WhyArgs};
 use crate::clock;
@@ -10,7 +10,7 @@ use crate::shell::Shell;
 use crate::status::picture::rc_word;
 use crate::ui::table;
 use crm_core::check::nearest;
-use crm_operations::explain::add_volumes;
+use crm_operations::explain::{self, Candidate, add_volumes};
 use crm_operations::printable;
 use crm_policy::why::{Answer, Facts, Failure, Standing, Verdict, why};
 use jiff::tz::TimeZone;
@@ -28,6 +28,9 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &WhyArgs) -> Result<(), Fail> {
         known_node(&scene, node)?;
     }
     let Some(mut answer) = why(&facts, &args.resource, args.node.as_deref()) else {
+        if scene.document.cib.volume(&args.resource).is_some() {
+            return volume(shell, args, &scene);
+        }
         known_resource(&scene.document.cib, &args.resource)?;
         return Err(Fail::refused(format!("`{}` contains no resource", args.resource)));
     };
@@ -51,6 +54,30 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &WhyArgs) -> Result<(), Fail> {
             Ok(())
         }
     }
+}
+
+/// Explains where the replicas of a volume are.
+fn volume(shell: &mut Shell<'_>, args: &WhyArgs, scene: &Scene) -> Result<(), Fail> {
+    let name = &args.resource;
+    if args.scene.cib.is_some() || args.scene.pipe || !scene.assumed.is_empty() {
+        return Err(Fail::with_remedy(
+            format!("{name} is a volume, which is only explained as the live cluster has it now"),
+            format!("crm why {name}"),
+        ));
+    }
+    let mut found = explain::volume(&*shell.daemon.status()?, name)?;
+    found.nodes.retain(|one| args.node.as_ref().is_none_or(|node| *node == one.node));
+    if args.output == Format::Json {
+        let mut value = json!(found);
+        value["layout"] = LAYOUT.into();
+        return shell.json(&value);
+    }
+    let row = |one: Candidate| {
+        vec![one.node, one.standing.to_owned(), printable::line(&one.text).into_owned()]
+    };
+    let rows = Vec::from_iter(found.nodes.into_iter().map(row));
+    shell.ui.data(&format!("{}\n{}", printable::line(&found.answer), table(&rows, "  ")));
+    Ok(())
 }
 
 /// Refuses an unknown node. A node may be known from the status only.

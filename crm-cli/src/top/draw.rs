@@ -50,9 +50,12 @@ fn keys(screen: &Screen) -> &'static str {
             "Enter why  m move  r restart  s start  x stop  c clean up  i incident  q quit"
         }
         (None, Some(Item::Node(_))) => {
-            "Enter safe?  d drain  o online  p problems  i incident  q quit"
+            "Enter safe?  d drain  o online  e evacuate  p problems  i incident  q quit"
         }
-        (None, _) => "Enter status  v verify  p problems  i incident  q quit",
+        (None, Some(Item::Volume(_))) => {
+            "Enter status  w why  t snapshot  v verify  p problems  i incident  q quit"
+        }
+        (None, _) => "Enter status  p problems  i incident  q quit",
     }
 }
 
@@ -98,6 +101,7 @@ mod tests {
     use crate::test_bed::Bed;
     use crm_core::operation::{End, Job, JobId, Progress, Step, Task};
     use crm_core::refusal::{Code, Refusal};
+    use crm_core::storage::PoolReport;
     use crm_proto::client::Daemon;
     use ratatui::Terminal;
     use ratatui::backend::TestBackend;
@@ -128,6 +132,30 @@ mod tests {
         assert_eq!(words, ["node", "standby", "alpha"]);
         screen.update(Err("crmd is gone".to_owned()));
         assert!(shown(&screen).contains("OUT OF DATE: crmd is gone"));
+    }
+
+    #[test]
+    fn a_pool_that_fills_is_the_first_row_and_names_its_fullest_node_first() {
+        let mut bed = Bed::new();
+        for pool in ["calm", "tight"] {
+            let sites = ["alpha", "delta"].map(|node| format!("{node}=directory:/{pool}"));
+            let (code, _, said) = bed.crm(&["configure", "pool", pool, &sites[0], &sites[1]]);
+            assert_eq!(code, 0, "{said}");
+        }
+        for (pool, node, free_bytes) in
+            [("calm", "alpha", 90), ("tight", "alpha", 70), ("tight", "delta", 15)]
+        {
+            let report = PoolReport { total_bytes: 100, free_bytes, ..PoolReport::default() };
+            let attrs = &mut bed.state.status.nodes.entry(node.to_owned()).or_default().attrs;
+            attrs.insert(PoolReport::attribute(pool), serde_json::to_string(&report).unwrap());
+        }
+        let mut screen = Screen::new(bed.picture(), jiff::tz::TimeZone::UTC);
+        let text = shown(&screen);
+        for row in ["delta: 85 % full, alpha: 30 % full", "alpha: 10 % full, delta: unknown"] {
+            assert!(text.contains(row), "{text}");
+        }
+        let Some(Wish::Run { words, .. }) = screen.press(KeyCode::Enter) else { panic!("{text}") };
+        assert_eq!(words, ["pool", "status", "tight"]);
     }
 
     #[test]

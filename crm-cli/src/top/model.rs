@@ -17,6 +17,7 @@ pub(super) enum Item {
     Service(String),
     Node(String),
     Volume(String),
+    Pool(String),
 }
 
 /// A row that can be selected.
@@ -93,7 +94,16 @@ fn rows(overview: &Overview) -> Vec<Row> {
         let cells = ["volume", &volume.name, &state, &copies.collect::<Vec<_>>().join(", ")];
         row(Item::Volume(volume.name.clone()), volume.health, cells)
     });
-    let mut all: Vec<Row> = services.chain(nodes).chain(volumes).collect();
+    let pools = overview.pools.iter().map(|pool| {
+        let mut sites = Vec::from_iter(&pool.nodes);
+        // The end of a long row is cut off.
+        sites.sort_by_key(|site| std::cmp::Reverse((site.health, site.view.used_percent)));
+        let state = sites.first().map(|site| site.state()).unwrap_or_default();
+        let each = sites.iter().map(|site| format!("{}: {}", site.view.node, site.state()));
+        let cells = ["pool", &pool.name, &state, &Vec::from_iter(each).join(", ")];
+        row(Item::Pool(pool.name.clone()), pool.health, cells)
+    });
+    let mut all: Vec<Row> = services.chain(nodes).chain(pools).chain(volumes).collect();
     all.sort_by_key(|row| std::cmp::Reverse(row.health.max(Health::Good)));
     all
 }
@@ -201,6 +211,8 @@ impl Screen {
             (KeyCode::Enter, Some(Item::Service(id))) => return run(&["why", &id]),
             (KeyCode::Enter, Some(Item::Node(name))) => return run(&["safe", &name]),
             (KeyCode::Enter, Some(Item::Volume(name))) => return run(&["volume", "status", &name]),
+            (KeyCode::Enter, Some(Item::Pool(name))) => return run(&["pool", "status", &name]),
+            (KeyCode::Char('w'), Some(Item::Volume(name))) => return run(&["why", &name]),
             (KeyCode::Char(key), Some(item)) => self.offer(&action(key, item)?),
             _ => {}
         }
@@ -223,12 +235,14 @@ fn action(key: char, item: Item) -> Option<Action> {
     Some(match (key, item) {
         ('d', Item::Node(node)) => Action::Standby { node },
         ('o', Item::Node(node)) => Action::Online { node },
+        ('e', Item::Node(node)) => Action::Evacuate { node },
         ('m', Item::Service(resource)) => Action::Move { resource, node: None },
         ('r', Item::Service(resource)) => Action::Restart { resource },
         ('s', Item::Service(resource)) => Action::Start { resource },
         ('x', Item::Service(resource)) => Action::Stop { resource },
         ('c', Item::Service(resource)) => Action::Cleanup { resource },
         ('v', Item::Volume(volume)) => Action::Verify { volume },
+        ('t', Item::Volume(volume)) => Action::Snapshot { volume, name: None, keep: None },
         _ => return None,
     })
 }

@@ -56,8 +56,9 @@ fn operation(path: &str, kind: Kind, schemas: &mut SchemaGenerator) -> Value {
                 (name == "apply").then(|| parameter("If-Match", "header", "string", about)),
             );
             if let Some(body) = body {
+                let required = !matches!(name, "move" | "snapshot");
                 operation["requestBody"] =
-                    json!({ "required": name != "move", "content": content(body(schemas)) });
+                    json!({ "required": required, "content": content(body(schemas)) });
             }
             let (done, preview) =
                 (schemas.subschema_for::<Done>(), schemas.subschema_for::<Preview>());

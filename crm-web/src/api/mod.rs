@@ -16,7 +16,7 @@ use axum::routing::{any, get, post};
 use axum::{Json, Router};
 use crm_core::access::Role;
 use crm_core::refusal::Code;
-use crm_operations::action::{Action, NewService};
+use crm_operations::action::{Action, NewService, NewVolume};
 use reads::Read;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Deserialize;
@@ -75,6 +75,36 @@ struct Silence {
     time: String,
 }
 
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[expect(dead_code, reason = "it only describes a body")]
+struct MoveReplica {
+    /// The node that the replica leaves.
+    from: String,
+    /// Its new node. Default: the cluster chooses.
+    to: Option<String>,
+    /// The pool there. Default: the one that the volume is in.
+    pool: Option<String>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[expect(dead_code, reason = "it only describes a body")]
+struct NewSnapshot {
+    /// Its name. Default: `snap-` and the time in UTC.
+    name: Option<String>,
+    /// Delete it after this time, such as `12h`.
+    keep: Option<String>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[expect(dead_code, reason = "it only describes a body")]
+struct NewClone {
+    /// The name of the new volume.
+    name: String,
+}
+
 const fn shape<T: JsonSchema>() -> Shape {
     SchemaGenerator::subschema_for::<T>
 }
@@ -96,6 +126,12 @@ const ROUTES: &[Route] = {
         ),
         ("/volumes", Get(Read::Volumes), "The volumes"),
         ("/volumes/{volume}", Get(Read::Volume), "One of them, with its resyncs and its last hour"),
+        ("/volumes/{volume}/why", Get(Read::Whereabouts), "Why each node has a replica or not"),
+        ("/volumes/{volume}/snapshots", Get(Read::Snapshots), "Its snapshots, the oldest first"),
+        ("/pools", Get(Read::Pools), "The pools, the worst first"),
+        ("/pools/{pool}", Get(Read::Pool), "One of them"),
+        ("/snapshots", Get(Read::Snapshots), "The snapshots by volume, the oldest first"),
+        ("/snapshots/{snapshot}", Get(Read::Snapshot), "One of them, by `VOLUME@NAME`"),
         ("/fencing", Get(Read::Fencing), "The past fencings, the newest first"),
         ("/configuration", Get(Read::Configuration), "The configuration. The ETag is its version"),
         ("/revisions", Get(Read::Revisions), "The last 20 changes of the configuration"),
@@ -120,6 +156,33 @@ const ROUTES: &[Route] = {
         ("/resources/{resource}/restart", Act("restart", Operator, None), "Restart a resource"),
         ("/resources/{resource}/cleanup", Act("cleanup", Operator, None), "Forget its failures"),
         ("/services", Act("create", Admin, Some(shape::<NewService>())), "Create a service"),
+        ("/nodes/{node}/evacuate", Act("evacuate", Admin, None), "Move all replicas off a node"),
+        (
+            "/volumes",
+            Act("create-volume", Admin, Some(shape::<NewVolume>())),
+            "Create a volume in a pool",
+        ),
+        (
+            "/volumes/{volume}/move",
+            Act("move-replica", Admin, Some(shape::<MoveReplica>())),
+            "Move a replica to another node",
+        ),
+        (
+            "/volumes/{volume}/snapshots",
+            Act("snapshot", Admin, Some(shape::<NewSnapshot>())),
+            "Take a snapshot",
+        ),
+        ("/snapshots/{snapshot}/delete", Act("delete-snapshot", Admin, None), "Delete a snapshot"),
+        (
+            "/snapshots/{snapshot}/rollback",
+            Act("rollback", Admin, None),
+            "Give its volume the data of a snapshot. The services on it restart",
+        ),
+        (
+            "/snapshots/{snapshot}/clone",
+            Act("clone", Admin, Some(shape::<NewClone>())),
+            "Make a new volume with the data of a snapshot",
+        ),
         ("/volumes/{volume}/verify", Act("verify", Admin, None), "Compare the replicas"),
         (
             "/volumes/{volume}/resolve",
@@ -187,8 +250,10 @@ pub(crate) fn action(
     mut fields: Map<String, Value>,
 ) -> Result<Action, Problem> {
     for (name, text) in texts {
-        let number =
-            text.parse::<u64>().ok().filter(|_| matches!(name.as_str(), "version" | "job"));
+        let number = text
+            .parse::<u64>()
+            .ok()
+            .filter(|_| matches!(name.as_str(), "version" | "job" | "replicas"));
         if fields.insert(name.clone(), number.map_or_else(|| text.into(), Value::from)).is_some() {
             return Err(Problem::new(Code::Invalid, format!("the body may not have `{name}`")));
         }

@@ -11,8 +11,9 @@ use axum::response::{IntoResponse, Response};
 use crm_core::incident::Incident;
 use crm_core::refusal::Code;
 use crm_core::report::Event;
-use crm_operations::explain::{self, Dependence};
-use crm_operations::overview::{JobState, Member, Overview, Service, Volume};
+use crm_operations::explain::{self, Dependence, Whereabouts};
+use crm_operations::overview::{JobState, Member, Overview, Pool, Service, Volume};
+use crm_operations::storage::view::{self, SnapshotView};
 use crm_proto::local::Cursor;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Serialize;
@@ -34,6 +35,11 @@ pub(super) enum Read {
     Why,
     Volumes,
     Volume,
+    Whereabouts,
+    Pools,
+    Pool,
+    Snapshots,
+    Snapshot,
     Fencing,
     Configuration,
     Revisions,
@@ -115,6 +121,11 @@ impl Read {
             Self::Why => schemas.subschema_for::<Map<String, Value>>(),
             Self::Volumes => schemas.subschema_for::<Vec<Volume>>(),
             Self::Volume => schemas.subschema_for::<VolumeDetails>(),
+            Self::Whereabouts => schemas.subschema_for::<Whereabouts>(),
+            Self::Pools => schemas.subschema_for::<Vec<Pool>>(),
+            Self::Pool => schemas.subschema_for::<Pool>(),
+            Self::Snapshots => schemas.subschema_for::<Vec<SnapshotView>>(),
+            Self::Snapshot => schemas.subschema_for::<SnapshotView>(),
             Self::Fencing => schemas.subschema_for::<Vec<Fencing>>(),
             Self::Configuration => schemas.subschema_for::<Configuration>(),
             Self::Revisions => schemas.subschema_for::<Vec<Revision>>(),
@@ -155,6 +166,15 @@ pub(super) async fn answer(
             let traffic = known.history.get(&volume.name).into_iter().flatten().copied().collect();
             json(VolumeDetails { resyncs: known.resyncs(&volume.name), traffic, volume })
         }
+        Read::Whereabouts => json(explain::volume(status, input("volume"))?),
+        Read::Pools => json(&overview.pools),
+        Read::Pool => json(overview.pool(input("pool"))?),
+        Read::Snapshots => json(snapshots(&snapshot, inputs.get("volume"))?),
+        Read::Snapshot => {
+            let key = input("snapshot");
+            let found = view::snapshots(status).into_iter().find(|one| one.snapshot == key);
+            json(found.ok_or_else(|| Problem::missing("snapshot", key))?)
+        }
         Read::Fencing => json(fencings(&snapshot)),
         Read::Configuration => {
             let (version, text) = (status.state.version, crm_core::text::show(&status.state.cib));
@@ -186,6 +206,16 @@ pub(super) async fn answer(
             json(JobState::from(&**job.ok_or_else(|| Problem::missing("job", input("job")))?))
         }
     })
+}
+
+/// Returns all snapshots, or those of a volume. A volume that was deleted may still have some.
+fn snapshots(snapshot: &Snapshot, volume: Option<&String>) -> Result<Vec<SnapshotView>, Problem> {
+    let mut all = view::snapshots(&snapshot.status);
+    all.retain(|one| volume.is_none_or(|name| *name == one.volume));
+    if let Some(name) = volume.filter(|_| all.is_empty()) {
+        snapshot.overview().volume(name)?;
+    }
+    Ok(all)
 }
 
 fn fencings(snapshot: &Snapshot) -> Vec<Fencing> {

@@ -1,6 +1,7 @@
 //! Shows the preview of an action, and carries it out when a person agrees.
 
 use super::configuration::{Typed, editor, recipe};
+use super::forms;
 use super::frame::{Tab, View, Visitor, refusal};
 use super::history::difference;
 use super::parts::{fields, pill, prose};
@@ -70,6 +71,9 @@ pub(super) async fn submit(visitor: Visitor, body: Body) -> View {
 
 /// Returns the form that was filled in, with what was typed, or else just the problem.
 fn refused(visitor: &Visitor, typed: &Typed, problem: Option<&Problem>) -> Response {
+    if let Some(form) = forms::filled(visitor, typed, problem) {
+        return form;
+    }
     match (typed.get("action").map(String::as_str), problem) {
         (Some("apply"), _) => editor(visitor, typed, problem),
         (Some("create"), _) if visitor.caller.role == Role::Admin => {
@@ -111,7 +115,21 @@ const fn tab(action: &Action) -> Tab {
     match action {
         Action::Apply { .. } | Action::Undo { .. } => Tab::Configuration,
         Action::Test { .. } | Action::Silence { .. } | Action::Revoke { .. } => Tab::Settings,
+        Action::CreateVolume(_)
+        | Action::MoveReplica { .. }
+        | Action::Snapshot { .. }
+        | Action::DeleteSnapshot { .. }
+        | Action::Rollback { .. }
+        | Action::Clone { .. } => Tab::Storage,
         _ => Tab::Overview,
+    }
+}
+
+/// Returns the path and the label of the link that leads away from an action.
+const fn home(action: &Action) -> (&'static str, &'static str) {
+    match tab(action) {
+        Tab::Storage => ("/storage", "To the storage"),
+        _ => ("/", "To the overview"),
     }
 }
 
@@ -124,8 +142,11 @@ async fn show(visitor: &Visitor, typed: &Typed) -> Result<Response, Problem> {
     if downtime_ms.keys().any(serves) {
         downtime_ms.retain(|id, _| serves(id));
     }
-    let has_form = matches!(action, Action::Apply { .. } | Action::Create(_));
-    let harms = action.victim().is_some() || downtime_ms.values().any(Option::is_none);
+    let has_form =
+        matches!(action, Action::Apply { .. } | Action::Create(_)) || forms::asks(&action);
+    let harms = action.victim().is_some()
+        || matches!(action, Action::Rollback { .. })
+        || downtime_ms.values().any(Option::is_none);
     let content = html! {
         p.kind { "Preview · nothing has changed yet" }
         h1 { (action.title()) }
@@ -143,7 +164,7 @@ async fn show(visitor: &Visitor, typed: &Typed) -> Result<Response, Problem> {
                 label.field.victim { span { "This cannot be undone. Type " code { (victim) } " to go on." } input name="victim" required autocomplete="off"; }
             }
             button #run .primary[!harms].danger[harms] name="step" value="run" { (action.title()) }
-            @if has_form { button name="step" value="edit" { "Back" } } @else { a.button href="/" { "Leave it" } }
+            @if has_form { button name="step" value="edit" { "Back" } } @else { a.button href=(home(&action).0) { "Leave it" } }
         }
     };
     Ok(visitor.still(StatusCode::OK, tab(&action), &action.title(), &content))
@@ -161,11 +182,12 @@ async fn run(visitor: &Visitor, typed: &Typed, victim: Option<&str>) -> Result<R
     if let Some(job) = done.job {
         return Ok(Redirect::to(&format!("/jobs/{job}")).into_response());
     }
+    let (path, label) = home(&action);
     let content = html! {
         h1 { (action.title()) " " @if done.finished { (pill(Health::Good, "done")) } @else { (pill(Health::Idle, "still running")) } }
         pre.command { (done.command) }
         @if !done.output.is_empty() { div.card.padded { (difference(done.output.lines())) } }
-        div.submit { a.button.primary href="/" { "To the overview" } }
+        div.submit { a.button.primary href=(path) { (label) } }
     };
     Ok(visitor.still(StatusCode::OK, tab(&action), &action.title(), &content))
 }

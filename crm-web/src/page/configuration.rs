@@ -1,18 +1,19 @@
 //! The forms that change the configuration: its text, and a new service.
 
+use super::forms::{self, choice};
 use super::frame::{Tab, View, Visitor, refusal};
 use super::parts::{prose, remedy};
 use crate::problem::Problem;
 use axum::http::StatusCode;
 use axum::response::Response;
 use crm_core::access::Role;
-use maud::{Markup, html};
+use maud::html;
 use std::collections::BTreeMap;
 
 /// What a person has typed into a form, by the names of the fields.
 pub(super) type Typed = BTreeMap<String, String>;
 
-fn status(problem: Option<&Problem>) -> StatusCode {
+pub(super) fn status(problem: Option<&Problem>) -> StatusCode {
     problem.map_or(StatusCode::OK, |problem| problem.status)
 }
 
@@ -71,16 +72,12 @@ pub(super) async fn new_service(visitor: Visitor) -> View {
 
 /// Returns the form for a new service.
 pub(super) fn recipe(visitor: &Visitor, typed: &Typed, problem: Option<&Problem>) -> Response {
-    let value = |name: &str| typed.get(name).map(String::as_str).unwrap_or_default();
-    let field = |name: &str, label: &str, example: &str, hint: &str| -> Markup {
-        html! { label.field.(name) {
-            span { (label) }
-            input name=(name) value=(value(name)) placeholder=(example) required[name == "ip"] autocomplete="off" spellcheck="false";
-            small { (hint) }
-        } }
+    let field = |name: &str, label: &str, example: &str, hint: &str| {
+        forms::field(typed, name, label, example, hint)
     };
+    let pools = forms::pools(visitor);
     let nodes = visitor.overview().nodes.iter().filter(|member| member.kind == "node").take(2);
-    let disks: Vec<String> = nodes.map(|member| format!("{}:/dev/sdb", member.name)).collect();
+    let disks = Vec::from_iter(nodes.map(|member| format!("{}:/dev/sdb", member.name))).join(" ");
     let recipes = [
         ("nfs", "NFS share", "Files for other machines"),
         ("postgres", "PostgreSQL", "A database server"),
@@ -106,8 +103,14 @@ pub(super) fn recipe(visitor: &Visitor, typed: &Typed, problem: Option<&Problem>
                 (field("ip", "Address", "192.168.7.200/24", "A free address in the network of the nodes. Clients use it."))
                 (field("name", "Name", "", "Optional. Without it, the service is named after its kind."))
                 (field("directory", "Directory", "/srv", "It must be empty or missing on all nodes."))
-                (field("size", "Size", "200G", "Without it, the volume fills the smallest disk."))
-                (field("disks", "Disks", &disks.join(" "), "One unused disk on each node, with blanks between them. Leave it empty to get proposals."))
+                @if pools.is_empty() {
+                    (field("size", "Size", "200G", "Without it, the volume fills the smallest disk."))
+                    (field("disks", "Disks", &disks, "One unused disk on each node, with blanks between them. Leave it empty to get proposals."))
+                } @else {
+                    (field("size", "Size", "200G", "A volume in a pool needs one."))
+                    (choice(typed, "pool", "Pool", "the usual one", &pools))
+                    (field("disks", "Disks", &disks, "Leave it empty, and the cluster makes them in the pool."))
+                }
             }
             div.submit { button.primary name="step" value="preview" { "Show the plan" } }
         }

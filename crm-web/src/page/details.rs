@@ -4,6 +4,7 @@ use super::chart::Chart;
 use super::frame::{Tab, View, Visitor};
 use super::overview::member_action;
 use super::parts::{self, bytes, heading, link, offer, pill};
+use super::storage;
 use crate::traffic::Known;
 use axum::extract::Path;
 use crm_operations::action::Action;
@@ -13,6 +14,7 @@ use crm_operations::problem::Subject;
 use crm_operations::safety::Answer;
 use crm_operations::status::picture::Picture;
 use crm_operations::status::words::failure_words;
+use crm_operations::storage::view;
 use crm_operations::time::measured;
 use crm_policy::why::{self, Standing};
 use maud::{Markup, html};
@@ -117,8 +119,15 @@ pub(super) async fn node(visitor: Visitor, Path(name): Path<String>) -> View {
     let fencings: Vec<_> =
         status.state.fencing.history.records().rev().filter(|r| r.target == name).take(5).collect();
     let kind = format!("{}{}", member.kind, if member.leader { " · leader" } else { "" });
+    let sites = overview.pools.iter().flat_map(|pool| &pool.nodes);
+    let (own, others): (Vec<_>, Vec<_>) = sites.partition(|site| site.view.node == name);
+    let stores = overview.volumes.iter().any(|v| overview.replica(&v.name, &name).is_some());
+    let actions = html! {
+        (member_action(&visitor, member))
+        @if stores && !others.is_empty() { (offer(&visitor, "Evacuate", &Action::Evacuate { node: name.clone() })) }
+    };
     let content = html! {
-        (heading(&kind, &name, &pill(member.health, member.state), &member_action(&visitor, member)))
+        (heading(&kind, &name, &pill(member.health, member.state), &actions))
         (parts::problems(&visitor, problems))
         @if let Some(Dependence { stop, loss, downtime_ms }) = explain::dependence(status, &name) {
             section { h2 { "Can the cluster do without it?" } div.columns {
@@ -131,6 +140,9 @@ pub(super) async fn node(visitor: Visitor, Path(name): Path<String>) -> View {
             @for volume in &overview.volumes { @if let Some(replica) = overview.replica(&volume.name, &name) {
                 li { span { "A copy of " (link("volumes", &volume.name)) " on " code { (replica.disk) } } (pill(replica.health, replica.state)) }
             } }
+            @for site in &own {
+                li { span { "A part of the pool " a href="/storage" { (site.view.pool) } " in " code { (site.view.source) } } (pill(site.health, &site.state())) }
+            }
             @if runs.is_empty() { li { span.muted { "No service runs here." } } }
         } } } }
         @if !links.is_empty() { section { h2 { "Links from " (status.me) } div.card { ul.rows {
@@ -178,7 +190,13 @@ pub(super) async fn volume(visitor: Visitor, Path(name): Path<String>) -> View {
     let good = volume.replicas.iter().filter(|replica| replica.health == Health::Good).count();
     let state = pill(volume.health, &format!("{good} of {} copies good", volume.replicas.len()));
     let here = overview.replica(&name, &overview.seen_by).filter(|_| volume.health == Health::Good);
-    let verify = html! { @if here.is_some() { (offer(&visitor, "Verify", &Action::Verify { volume: name.clone() })) } };
+    let actions = html! {
+        (storage::take(&visitor, &name))
+        @if here.is_some() { (offer(&visitor, "Verify", &Action::Verify { volume: name.clone() })) }
+    };
+    let whereabouts = explain::volume(&visitor.snapshot.status, &name)?;
+    let mut snapshots = view::snapshots(&visitor.snapshot.status);
+    snapshots.retain(|one| one.volume == name);
     let verified = |node: &str| {
         let peers = known
             .reports(&name)
@@ -189,7 +207,7 @@ pub(super) async fn volume(visitor: Visitor, Path(name): Path<String>) -> View {
             .max()
     };
     let content = html! {
-        (heading(&format!("Volume · {}", bytes(volume.size_bytes)), &name, &state, &verify))
+        (heading(&format!("Volume · {}", bytes(volume.size_bytes)), &name, &state, &actions))
         @if volume.health == Health::Critical { (split_brain(&visitor, &known, volume)) } @else { (parts::problems(&visitor, problems)) }
         section { h2 { "Copies" } div.card.table { table {
             thead { tr { th { "Node" } th { "State" } th { "Disk" } th { "Comparison" } } }
@@ -206,7 +224,9 @@ pub(super) async fn volume(visitor: Visitor, Path(name): Path<String>) -> View {
                 span { "Verifying: " (bytes(verify.done_bytes)) " of " (bytes(verify.total_bytes)) }
             }
         }
+        section { h2 { "Why" } (storage::reasons(&visitor, &whereabouts)) }
         section { h2 { "Traffic" } (traffic(&visitor, &known, &name)) }
+        @if !snapshots.is_empty() { section { h2 { "Snapshots" } (storage::snapshots(&visitor, &snapshots)) } }
     };
     Ok(visitor.live(Tab::Overview, &name, &content))
 }

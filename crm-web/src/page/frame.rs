@@ -44,6 +44,7 @@ pub(super) type View = Result<Response, Failure>;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Tab {
     Overview,
+    Storage,
     History,
     Configuration,
     Settings,
@@ -101,7 +102,7 @@ pub(super) fn refusal(refusal: &Refusal) -> Markup {
 impl IntoResponse for Failure {
     fn into_response(self) -> Response {
         let problem = match self {
-            Self::Stranger(path) if path == "/" || path == "/do" || path == "/logout" => {
+            Self::Stranger(path) if ["/", "/do", "/form", "/logout"].contains(&path.as_str()) => {
                 return Redirect::to("/login").into_response();
             }
             Self::Stranger(path) => {
@@ -155,6 +156,7 @@ impl Visitor {
         let overview = self.overview();
         let tabs = [
             (Tab::Overview, "/", "Overview"),
+            (Tab::Storage, "/storage", "Storage"),
             (Tab::History, "/history", "History"),
             (Tab::Configuration, "/configuration", "Configuration"),
             (Tab::Settings, "/settings", "Settings"),

@@ -5,12 +5,14 @@ mod acting;
 mod chart;
 mod configuration;
 mod details;
+mod forms;
 mod frame;
 mod history;
 mod login;
 mod overview;
 mod parts;
 mod settings;
+mod storage;
 
 use crate::app::Shared;
 use crate::problem::Problem;
@@ -30,12 +32,14 @@ pub(crate) fn routes() -> Router<Shared> {
         .route("/services/{id}", get(details::service))
         .route("/nodes/{name}", get(details::node))
         .route("/volumes/{name}", get(details::volume))
+        .route("/storage", get(storage::page))
         .route("/history", get(history::page))
         .route("/incidents/{which}", get(history::incident))
         .route("/revisions/{version}", get(history::revision))
         .route("/jobs/{id}", get(history::job))
         .route("/configuration", get(configuration::page))
         .route("/new", get(configuration::new_service))
+        .route("/form", get(forms::page))
         .route("/settings", get(settings::page))
         .route("/do", get(acting::ask).post(acting::submit))
         .route("/login", get(login::page).post(login::submit))

@@ -46,6 +46,7 @@ pub(super) async fn page(visitor: Visitor, RawQuery(query): RawQuery) -> View {
             (services(&visitor, most.0))
         }
         @if !overview.volumes.is_empty() { section { h2 { "Volumes" } (volumes(&visitor, most.1)) } }
+        @if !overview.pools.is_empty() { section { h2 { "Pools" } (super::storage::summary(&overview.pools)) } }
         @if !incidents.is_empty() {
             section { h2 { "Last incidents" } div.card { (parts::incidents(&visitor, &incidents[..incidents.len().min(3)])) } }
         }

@@ -77,13 +77,17 @@ pub(super) fn fields(action: &Action) -> Vec<(String, String)> {
     all.into_iter().filter_map(text).collect()
 }
 
-/// Returns the link to the preview of an action; nothing if the visitor's role is too low.
+/// Returns the link to the form of an action, or else to its preview; nothing if the visitor's role
+/// is too low.
 pub(super) fn offer(visitor: &Visitor, label: &str, action: &Action) -> Markup {
     let query =
         url::form_urlencoded::Serializer::new(String::new()).extend_pairs(fields(action)).finish();
+    // The title of a new volume has its name, which is not known yet.
+    let name = (!matches!(action, Action::CreateVolume(_))).then(|| action.title());
+    let path = if super::forms::asks(action) { "/form?" } else { "/do?" };
     html! {
         @if visitor.caller.role >= action.role() {
-            a.button href={ "/do?" (query) } aria-label=(action.title()) { (label) }
+            a.button href={ (path) (query) } aria-label=[name] { (label) }
         }
     }
 }
@@ -131,6 +135,7 @@ fn repair(visitor: &Visitor, problem: &Problem) -> Markup {
             html! { a.button href={ "/volumes/" (encoded(&name)) } { "Resolve" } }
         }
         (Code::JobOpen, _) => html! { a.button href="/history#jobs" { "Jobs" } },
+        (Code::PoolFilling, _) => html! { a.button href="/storage" { "Storage" } },
         (_, Subject::Resource(id)) => {
             html! { a.button href={ "/services/" (encoded(&id)) } { "Why" } }
         }

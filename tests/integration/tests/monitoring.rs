@@ -178,6 +178,7 @@ fn prometheus_scrapes_the_cluster_and_haproxy_follows_its_service() -> Result<()
     start_balancer(lab)?;
     check_health(lab, "alpha", "delta")?;
 
+    shell(lab, "alpha", "crm pool create files directory:/var/lib/crm/pool")?;
     // The failure gives the dashboard a fail count and a problem to show.
     let spare = "primitive spare Dummy params state=/run/spare op monitor interval=1s";
     cluster::configure(lab, &format!("{spare}\nlocation there spare 100: delta\ncommit\n"))?;
