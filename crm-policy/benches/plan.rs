@@ -1,13 +1,18 @@
 //! Measures how long a plan takes: for the NFS example (budget 200 µs), and for 16 nodes with 1000
-//! primitives, steady and cold, with our own decisions and with Pacemaker's.
+//! primitives, steady and cold, with our own decisions and with Pacemaker's. It also measures how
+//! long the placement of a volume takes in a large cluster (budget 10 ms).
 
 use criterion::{Criterion, criterion_group, criterion_main};
 use crm_core::cib::{
     AgentName, Cib, CloneResource, Colocation, Constraint, Group, Location, LocationTarget, Node,
-    Nv, NvSet, Op, Order, OrderAction, OrderKind, Primitive, Resource, Role, Score,
+    Nv, NvSet, Op, Order, OrderAction, OrderKind, Pool, Primitive, Resource, Role, Score, Site,
+    VolumeOptions,
 };
 use crm_core::status::{NodeStatus, ResourceHistory, Status};
+use crm_core::storage::{Made, PoolDisk, PoolReport, Purpose, Storage};
+use crm_core::store::State;
 use crm_policy::plan::{Input, NodeView, Rules, digest, plan};
+use crm_policy::replicas::{DOMAIN, Wish, place};
 use std::collections::BTreeMap;
 use std::hint::black_box;
 
@@ -230,5 +235,41 @@ fn exact(c: &mut Criterion) {
     group.finish();
 }
 
-criterion_group!(benches, nfs, large, exact);
+/// Places a volume among 32 nodes in 8 racks, whose pools have 5,000 volumes with 3 replicas each.
+fn placing(c: &mut Criterion) {
+    let site = Site::parse("lvm-thin:vg/thin").expect("a good site");
+    let (mut cib, mut storage, mut state) = (Cib::default(), Storage::default(), State::default());
+    let report = PoolReport { total_bytes: 1 << 43, free_bytes: 1 << 42, ..PoolReport::default() };
+    let report = serde_json::json!(report).to_string();
+    for n in 0..32 {
+        let (name, attributes) = (format!("n{n}"), nv(&[(DOMAIN, &format!("rack{}", n % 8))]));
+        let status = state.status.nodes.entry(name.clone()).or_default();
+        status.attrs.insert(PoolReport::attribute("p"), report.clone());
+        cib.nodes.push(Node { name, attributes, ..Node::default() });
+    }
+    for replica in 0..15_000 {
+        let (volume, size_bytes) = (format!("r{}", replica / 3), (1 + replica / 3 % 20) << 30);
+        let path = site.new_disk(&volume, [0, 0]);
+        let (site, purpose, made) = (site.clone(), Purpose::Replica, Made::For(size_bytes));
+        let disk =
+            PoolDisk { site, volume, purpose, size_bytes, made, origin: None, trouble: None };
+        storage.disks.entry(format!("n{}", replica % 32)).or_default().insert(path, disk);
+    }
+    let sites = cib.nodes.iter().map(|node| (node.name.clone(), site.clone())).collect();
+    (state.cib, state.storage) = (cib.into(), storage.into());
+    let wish = Wish {
+        pool: &Pool { name: "p".into(), sites },
+        size_bytes: 200 << 30,
+        options: &VolumeOptions::default(),
+        count: 3,
+        staying: &[],
+        barred: &BTreeMap::new(),
+    };
+    assert_eq!(place(&state, &wish).nodes.len(), 3, "there is room");
+    let mut group = c.benchmark_group("32x5000");
+    group.bench_function("place", |b| b.iter(|| place(black_box(&state), &wish)));
+    group.finish();
+}
+
+criterion_group!(benches, nfs, large, exact, placing);
 criterion_main!(benches);

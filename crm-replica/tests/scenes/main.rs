@@ -10,6 +10,7 @@ mod fua;
 mod outages;
 mod restores;
 mod size;
+mod snapshots;
 mod stage;
 mod zones;
 

@@ -79,6 +79,8 @@ pub(crate) struct Stage {
     late: Vec<(usize, Effect<Data>)>,
     /// Peers that a primary asked to leave behind.
     pub(crate) asked: Vec<(usize, u32)>,
+    /// Nodes that asked before a resync, and whether it discards their changes.
+    pub(crate) resyncs: Vec<(usize, bool)>,
     /// Peers that a node announced as in sync.
     pub(crate) announced: BTreeSet<(usize, u32)>,
     /// The control plane records which replica holds the first data.
@@ -135,6 +137,7 @@ impl Stage {
             stuck: BTreeSet::new(),
             late: Vec::new(),
             asked: Vec::new(),
+            resyncs: Vec::new(),
             announced: BTreeSet::new(),
             recorded: false,
             left_behind: false,
@@ -443,7 +446,7 @@ impl Stage {
             Effect::Reply { id: RequestId(id), result } => {
                 self.replies.insert(id, result);
             }
-            Effect::MayIResync { .. } => panic!("no scene asks before a resync"),
+            Effect::MayIResync { discards, .. } => self.resyncs.push((at, discards)),
             Effect::MayIDrop { peers } => self.asked.push((at, peers)),
             Effect::InSync { peers } => drop(self.announced.insert((at, peers))),
             Effect::Changed => {}
@@ -529,6 +532,29 @@ impl Stage {
     fn id(&mut self) -> u64 {
         self.next += 1;
         self.next
+    }
+
+    // ---- snapshots
+
+    /// Asks for a hold. Nothing is delivered yet. The number of the request is its key.
+    pub(crate) fn begin_hold(&mut self, at: usize) -> u64 {
+        let key = self.id();
+        self.event(at, Event::Hold { id: RequestId(key), key });
+        key
+    }
+
+    pub(crate) fn end_hold(&mut self, at: usize, key: u64) -> Option<Result<(), Refusal>> {
+        let id = self.id();
+        self.event(at, Event::Release { id: RequestId(id), key });
+        self.reply(id)
+    }
+
+    pub(crate) fn ask_before_resync(&mut self, at: usize) {
+        self.nodes[at].engine.as_mut().unwrap().ask_before_resync(true);
+    }
+
+    pub(crate) fn consent(&mut self, at: usize, given: bool) {
+        self.event(at, Event::Consent { given });
     }
 
     // ---- the application

@@ -76,6 +76,29 @@ impl Client {
         self.past.iter().map(|(block, past)| (*block, past.flushed)).collect()
     }
 
+    /// Returns how far each block is acknowledged.
+    pub(super) fn acked(&self) -> BTreeMap<u64, usize> {
+        self.past.iter().map(|(block, past)| (*block, past.acked.max(past.flushed))).collect()
+    }
+
+    /// Returns a block in which a disk lacks what was promised when [`Self::acked`] returned
+    /// `then`, and is still promised. `lossy`: a cache was lost, so only flushed writes count.
+    pub(super) fn lacking(
+        &self,
+        then: &BTreeMap<u64, usize>,
+        medium: &Medium,
+        lossy: bool,
+    ) -> Option<u64> {
+        let lacks = |(block, past): &(&u64, &Past)| {
+            let now = if lossy { past.flushed } else { past.acked.max(past.flushed) };
+            let least = now.min(then.get(block).copied().unwrap_or(0));
+            least > 0
+                && !medium.is_bad(**block)
+                && past.place(medium.value(**block), least).is_none()
+        };
+        self.past.iter().find(lacks).map(|(block, _)| *block)
+    }
+
     /// Withdraws the promises that were made after [`Self::flushed`] returned `then`.
     pub(super) fn go_back(&mut self, then: &BTreeMap<u64, usize>) {
         for (block, past) in &mut self.past {

@@ -111,6 +111,14 @@ pub(super) struct Node {
     pub(super) damaged: bool,
     /// A fault has destroyed the data of this replica.
     pub(super) wrecked: bool,
+    /// Since when a hold is complete, if the replica has not written since.
+    pub(super) still: Option<u64>,
+    /// The replica has asked before a resync, and must wait until this time.
+    pub(super) waits_until: Option<u64>,
+    /// Mask of the peers that it has last met with other data before that time.
+    pub(super) met_early: u32,
+    /// Its disk was whole, and the event in hand ends a handshake with one of these peers.
+    pub(super) guarded: bool,
     pub(super) control: Control,
 }
 
@@ -141,6 +149,10 @@ impl Node {
             synced: false,
             damaged: false,
             wrecked: false,
+            still: None,
+            waits_until: None,
+            met_early: 0,
+            guarded: false,
             control: Control::default(),
         }
     }

@@ -70,4 +70,16 @@ pub enum Plant {
     HintsCertain,
     /// Checksums and pins are stored without a flush of their data.
     ChecksumsBeforeData,
+    /// A copy of a snapshot counts although its hold has ended too early.
+    ReleaseUnchecked,
+    /// A copy of a snapshot counts although the head does not know it to be equal.
+    EveryPeerEqual,
+    /// A snapshot is taken of a replica that the record does not name.
+    OldReplicaCopied,
+    /// A hold lasts until it is released.
+    HoldWithoutDeadline,
+    /// A resync begins as soon as it has asked.
+    ConsentAssumed,
+    /// A resync that gets no answer waits for ever.
+    ConsentWithoutDeadline,
 }

@@ -2,12 +2,14 @@
 //! effects to its disk and its peers.
 
 mod application;
+mod consent;
 mod control_plane;
 mod faults;
 mod laws;
 mod machines;
 mod restore;
 mod sessions;
+mod snapshots;
 mod story;
 mod tampering;
 
@@ -17,6 +19,7 @@ use super::medium::{self, Job, Medium, Work};
 use super::node::Node;
 use super::plant::Plant;
 use super::units::{BLOCK, Data, bit, replica};
+use crate::dice::roll;
 use crm_core::store::{Command, State};
 use crm_replica::bitmap::{index, number};
 use crm_replica::event::Read;
@@ -61,6 +64,12 @@ pub struct Outcome {
     pub trailing: u64,
     /// Paths under a session that were stopped or broken.
     pub disturbed: u64,
+    /// Snapshots in pools that were confirmed with several copies.
+    pub confirmed: u64,
+    /// Snapshots in pools that were given up, or whose coordinator died.
+    pub spoiled: u64,
+    /// Resyncs that asked for consent.
+    pub consents: u64,
 }
 
 #[derive(Debug, Clone)]
@@ -146,6 +155,13 @@ enum Item {
     Wake {
         node: usize,
     },
+    Snapshot(snapshots::Turn),
+    /// The control plane answers a replica that has asked before a resync.
+    Consent {
+        node: usize,
+        life: u64,
+        given: bool,
+    },
     Verify,
     Restore,
     Check,
@@ -212,6 +228,8 @@ pub struct World {
     absent: Option<usize>,
     /// The node that is handling a block of a resync.
     syncing: Option<usize>,
+    /// The snapshots that pools take. `None`: the disks are in no pool.
+    pools: Option<snapshots::Pools>,
     outcome: Outcome,
     /// What happened, line by line. Nothing is written down unless this is set.
     pub story: Option<Vec<String>>,
@@ -262,6 +280,7 @@ impl World {
             calm: false,
             absent: None,
             syncing: None,
+            pools: None,
             outcome: Outcome::default(),
             story: None,
         };
@@ -369,6 +388,8 @@ impl World {
             Item::Newcomer { node, tenant } => self.newcomer(node, tenant),
             Item::Repair { medium } => self.repair(medium),
             Item::Wake { node } => self.wake(node)?,
+            Item::Snapshot(turn) => self.snapshot_turn(turn)?,
+            Item::Consent { node, life, given } => self.consent(node, life, given)?,
             Item::Verify => self.verify_everywhere()?,
             Item::Restore => self.restore_snapshot(),
             Item::Check => self.check()?,
@@ -503,7 +524,8 @@ impl World {
         if matches!(event, Event::Trust { .. }) {
             self.nodes[node].sums.void();
         }
-        let now = self.now;
+        self.note_consent(node, &event);
+        let now = self.clock(node);
         if let Some(engine) = &mut self.nodes[node].engine {
             engine.handle(now, event);
         }
@@ -523,6 +545,7 @@ impl World {
             let delay = at.saturating_sub(self.now).max(1);
             self.at(delay, Item::Tell { node, life, event: Event::Tick });
         }
+        self.check_consent(node)?;
         self.check_one_primary()
     }
 
@@ -573,28 +596,35 @@ impl World {
                 self.outcome.asked += 1;
                 self.read_returned(id, &values)?;
             }
-            Effect::Reply { id, result } => self.replied(node, id, result.is_ok())?,
-            Effect::MayIDrop { peers } => self.nodes[node].control.lost(peers),
-            Effect::InSync { peers } => {
-                self.nodes[node].control.resynced(peers);
-                if !self.nodes[node].lossy {
-                    for peer in (0..self.nodes.len()).filter(|p| peers & bit(*p) != 0) {
-                        self.nodes[peer].lossy = false;
-                    }
-                }
+            Effect::Reply { id, result } => {
+                self.errand_done(node, id, result.is_ok());
+                self.replied(node, id, result.is_ok())?;
             }
+            Effect::MayIDrop { peers } => self.nodes[node].control.lost(peers),
+            Effect::InSync { peers } => self.caught_up(node, peers),
             Effect::Verified { found, .. } => {
                 self.nodes[node].verifying -= 1;
                 self.outcome.verified += u64::from(found.is_some());
             }
-            Effect::MayIResync { .. } | Effect::Changed => {}
+            Effect::MayIResync { .. } => self.asks_consent(node),
+            Effect::Changed => {}
         }
         Ok(())
+    }
+
+    fn caught_up(&mut self, node: usize, peers: u32) {
+        self.nodes[node].control.resynced(peers);
+        if !self.nodes[node].lossy {
+            for peer in (0..self.nodes.len()).filter(|p| peers & bit(*p) != 0) {
+                self.nodes[peer].lossy = false;
+            }
+        }
     }
 
     // ---- disks
 
     fn disk_write(&mut self, node: usize, op: OpId, offset: u64, mut values: Data, fua: bool) {
+        self.nodes[node].still = None;
         let mut first = offset / BLOCK;
         if self.plant == Plant::RoundedZeroes
             && self.syncing == Some(node)
@@ -713,15 +743,6 @@ impl World {
             }
         }
     }
-}
-
-/// Returns a random number below `sides`.
-fn roll(random: &mut u64, sides: u64) -> u64 {
-    *random = random.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    let mut z = *random;
-    z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    (z ^ (z >> 31)) % sides
 }
 
 #[cfg(test)]

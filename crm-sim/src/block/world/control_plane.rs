@@ -344,7 +344,7 @@ impl World {
 
     /// Returns whether the record names the replica, and it uses the disk that the log has
     /// recorded.
-    fn is_in_sync(&self, at: usize) -> bool {
+    pub(super) fn is_in_sync(&self, at: usize) -> bool {
         self.knows_disk(at) && self.named() & bit(at) != 0 && !self.went_back(at)
     }
 
@@ -566,7 +566,8 @@ impl World {
         };
         let stuck = |n: &usize| self.nodes[*n].engine.as_ref().is_some_and(|e| e.unreadable() > 0);
         let stuck = all.iter().any(stuck);
-        let goes_on = all.iter().any(syncs) && !stuck;
+        let asks = |n: &usize| self.nodes[*n].waits_until.is_some_and(|at| at > self.now);
+        let goes_on = all.iter().any(syncs) && !stuck || all.iter().any(asks);
         if !self.cut.is_empty() || !all.iter().all(there) || goes_on {
             self.patience = 0;
             return Ok(());

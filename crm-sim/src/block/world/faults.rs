@@ -15,7 +15,7 @@ pub(super) const RESTORE_SOON: u64 = 32;
 
 impl World {
     pub(super) fn fault(&mut self) -> Result<(), String> {
-        if self.calm {
+        if self.calm || self.pools.as_ref().is_some_and(|pools| pools.undisturbed) {
             return Ok(());
         }
         let delay = 20 + self.dice(if self.variant.mild { 800 } else { 500 });

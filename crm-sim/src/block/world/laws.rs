@@ -73,6 +73,7 @@ impl World {
     pub(super) fn check(&mut self) -> Result<(), String> {
         let delay = 10 + self.dice(20);
         self.at(delay, Item::Check);
+        self.check_holds(delay)?;
         self.check_differences()
     }
 
@@ -104,7 +105,7 @@ impl World {
 
     /// Returns the mask of the replicas that this primary counts as equal, apart from writes in
     /// flight.
-    fn equals(&self, at: usize) -> u32 {
+    pub(super) fn equals(&self, at: usize) -> u32 {
         let engine = self.nodes[at].engine.as_ref();
         let linked = (0..self.nodes.len()).filter(|n| self.links.contains_key(&pair(at, *n)));
         let linked = linked.fold(0, |mask, n| mask | bit(n));

@@ -125,6 +125,7 @@ impl World {
         let mut engine = Engine::attach(config, file, node.note, seed, now)
             .map_err(|e| format!("node {at} does not attach: {e}"))?;
         engine.set_most_lag(MOST_LAG);
+        engine.ask_before_resync(self.pools.is_some());
         node.engine = Some(engine);
         self.effects(at)?;
         self.settle_question(at)?;
@@ -229,6 +230,7 @@ impl World {
         let (life, medium) = (node.life, node.medium);
         node.life += 1;
         (node.engine, node.paused, node.verifying) = (None, None, 0);
+        (node.still, node.waits_until, node.met_early, node.guarded) = (None, None, 0, false);
         if self.plant == Plant::LateWrites {
             let due = self.now + 3 * HANGS_MS;
             self.media[medium].jobs.values_mut().for_each(|job| job.due = due);

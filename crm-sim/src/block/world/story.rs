@@ -24,6 +24,8 @@ impl World {
             | Item::Commit { .. }
             | Item::Rejoin { .. }
             | Item::Newcomer { .. }
+            | Item::Snapshot(_)
+            | Item::Consent { .. }
             | Item::Repair { .. } => true,
             _ => false,
         };
@@ -45,7 +47,10 @@ impl World {
                 let state = (view.disk, view.current, view.suspended);
                 self.tell(|| format!("node {node}: primary {} {state:?} {peers:?}", view.primary));
             }
-            Effect::MayIDrop { .. } | Effect::InSync { .. } | Effect::Reply { .. } => {
+            Effect::MayIDrop { .. }
+            | Effect::MayIResync { .. }
+            | Effect::InSync { .. }
+            | Effect::Reply { .. } => {
                 self.tell(|| format!("node {node}: {effect:?}"));
             }
             _ => {}

@@ -8,7 +8,10 @@
 //! crash leaves out for a later replica cannot be simulated either, because a new replica has no
 //! data and gets everything.
 
+mod pools;
+
 use super::*;
+use crate::dice::wanted;
 
 /// How long, in milliseconds, faults are injected. Then everything is repaired.
 const FAULTS_MS: u64 = 3000;
@@ -161,12 +164,6 @@ fn old_data_in_the_place_of_a_lost_block() {
     caught(Plant::LostBlockSkipped, 2, Some(faults::BAD_BLOCKS));
 }
 
-/// Returns a number from the environment.
-#[expect(clippy::disallowed_methods, reason = "people and the nightly run choose how much is run")]
-fn wanted(name: &str, default: u64) -> u64 {
-    std::env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(default)
-}
-
 /// Makes `CRM_SIM_SEEDS` runs, starting with the seed `CRM_SIM_SEED`.
 #[test]
 #[ignore = "minutes: the nightly suite runs it"]
@@ -182,14 +179,18 @@ fn wide_sweep_of_three() {
     sweep(3, from..from + wanted("CRM_SIM_SEEDS", 50_000));
 }
 
-/// Prints the events of one run, chosen by `CRM_SIM_SEED` and `CRM_SIM_REPLICAS`.
+/// Prints the events of one run, chosen by `CRM_SIM_SEED`, `CRM_SIM_REPLICAS` and `CRM_SIM_POOLS`.
 #[test]
 #[ignore = "for people"]
 fn story_of_one_seed() {
     let n = index(wanted("CRM_SIM_REPLICAS", 2));
     let mut world = World::new(wanted("CRM_SIM_SEED", 0), n, Plant::Nothing);
+    let mut ms = FAULTS_MS;
+    if wanted("CRM_SIM_POOLS", 0) == 1 {
+        (world, ms) = (world.in_pools(), pools::FAULTS_MS);
+    }
     world.story = Some(Vec::new());
-    let done = world.run(FAULTS_MS);
+    let done = world.run(ms);
     world.story.unwrap_or_default().iter().for_each(|line| eprintln!("{line}"));
     eprintln!("{done:?}");
 }
