@@ -115,9 +115,7 @@ pub(super) struct Node {
     pub(super) still: Option<u64>,
     /// The replica has asked before a resync, and must wait until this time.
     pub(super) waits_until: Option<u64>,
-    /// Mask of the peers that it has last met with other data before that time.
-    pub(super) met_early: u32,
-    /// Its disk was whole, and the event in hand ends a handshake with one of these peers.
+    /// The event in hand came before that time, and the disk was whole.
     pub(super) guarded: bool,
     pub(super) control: Control,
 }
@@ -151,7 +149,6 @@ impl Node {
             wrecked: false,
             still: None,
             waits_until: None,
-            met_early: 0,
             guarded: false,
             control: Control::default(),
         }

@@ -4,7 +4,7 @@
 use super::{Item, World};
 use crate::block::plant::Plant;
 use crate::block::units::Data;
-use crm_replica::{CONSENT_MS, Disk, Event, Msg};
+use crm_replica::{CONSENT_MS, Disk, Event};
 
 /// How often the control plane tells a replica to wait longer, in milliseconds.
 const REMIND_MS: u64 = 3000;
@@ -42,24 +42,13 @@ impl World {
     /// Notes an event when the replica gets it. That is later if its machine stands still.
     pub(super) fn note_consent(&mut self, at: usize, event: &Event<Data>) {
         let (now, node) = (self.now, &mut self.nodes[at]);
-        node.guarded = false;
-        let (Some(until), Some(engine)) = (&mut node.waits_until, &node.engine) else { return };
-        match event {
-            Event::Consent { given } if self.plant != Plant::ConsentAssumed => {
-                *until = if *given { now } else { now + CONSENT_MS };
-            }
-            // A peer of the same generation copies only the last writes of a lost primary. No
-            // replica asks before that.
-            Event::PeerMsg { peer, msg: Msg::Hello(hello) } => {
-                let own = engine.view().current;
-                let early = now < *until && own != hello.current && own != hello.base;
-                node.met_early = node.met_early & !peer.bit() | if early { peer.bit() } else { 0 };
-            }
-            Event::PeerMsg { peer, msg: Msg::Bits { .. } } => {
-                node.guarded = peer.is_in(node.met_early) && engine.disk() > Disk::Inconsistent;
-            }
-            _ => {}
+        if let (Event::Consent { given }, Some(until)) = (event, &mut node.waits_until)
+            && self.plant != Plant::ConsentAssumed
+        {
+            *until = if *given { now } else { now + CONSENT_MS };
         }
+        node.guarded = node.waits_until.is_some_and(|until| now < until)
+            && node.disk() > Some(Disk::Inconsistent);
     }
 
     /// Checks that a replica that has asked stays whole until it may be overwritten.
@@ -68,7 +57,7 @@ impl World {
         if node.disk() != Some(Disk::Inconsistent) {
             return Ok(());
         }
-        (node.waits_until, node.met_early) = (None, 0);
+        node.waits_until = None;
         if node.guarded { Err(format!("node {at} is overwritten without consent")) } else { Ok(()) }
     }
 }

@@ -230,7 +230,7 @@ impl World {
         let (life, medium) = (node.life, node.medium);
         node.life += 1;
         (node.engine, node.paused, node.verifying) = (None, None, 0);
-        (node.still, node.waits_until, node.met_early, node.guarded) = (None, None, 0, false);
+        (node.still, node.waits_until, node.guarded) = (None, None, false);
         if self.plant == Plant::LateWrites {
             let due = self.now + 3 * HANGS_MS;
             self.media[medium].jobs.values_mut().for_each(|job| job.due = due);
