@@ -25,6 +25,8 @@ const STARTERS: usize = 16;
 /// How long the disk of a worker that has died may stay in use, and the pause between two looks.
 const LAST_REQUESTS: Duration = Duration::from_secs(30);
 const LOOK: Duration = Duration::from_millis(10);
+/// How long a volume is primary that nobody uses. If that is too short, it is asked again.
+const ROUSED: Duration = Duration::from_millis(500);
 
 /// All volumes of this node.
 pub(crate) struct Daemon {
@@ -494,6 +496,20 @@ impl Daemon {
         }
         self.bus()(Event::Changed(Box::new(volume.status())));
         Ok(())
+    }
+
+    /// Makes an unused volume primary until the control plane has heard which peers are in sync.
+    pub(crate) fn rouse(&self, name: &str) -> Result<(), Refused> {
+        let (entry, volume) = self.live(name)?;
+        let _serial = lock(&entry.serial);
+        // A primary without a device is left over from a demotion here that has failed.
+        if lock(&entry.front).is_some() {
+            return Ok(());
+        }
+        volume.promote_unseen()?;
+        #[expect(clippy::disallowed_methods, reason = "it must end also if nobody answers")]
+        std::thread::sleep(ROUSED);
+        Ok(volume.demote()?)
     }
 
     pub(crate) fn demote(&self, name: &str) -> Result<(), Refused> {

@@ -124,6 +124,12 @@ impl Volumes {
         let is_same = |name: &str| day0(before, name) == day0(now, name);
         self.records.forget_deleted(is_same);
         self.proposed_disks.retain(|name, _| is_same(name));
+        // A rollback replaces a volume in one step, while its old replica is still up.
+        let is_kept =
+            |name: &str| is_same(name) || day0(before, name).and(day0(now, name)).is_none();
+        self.replicas.retain(is_kept);
+        self.back.retain(|name, _| is_kept(name));
+        self.begun.retain(|name| is_kept(name));
         self.checkpoints.forget_deleted(before, now);
     }
 

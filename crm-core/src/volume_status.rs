@@ -265,6 +265,10 @@ pub struct VolumeStatus {
     /// copy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub write_error: Option<String>,
+    /// Day-0 generation of the volume. After a rollback, the configuration has another one than a
+    /// node that has not followed yet. 0 = not known.
+    #[serde(default)]
+    pub day0: u64,
     /// When this replica was last promoted, in milliseconds since the epoch, if that is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promoted_ms: Option<u64>,

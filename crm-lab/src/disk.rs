@@ -13,6 +13,9 @@ pub(crate) const LOOP_MAJOR: u64 = 7;
 /// Directory of the disks inside a node.
 const PLACE: &str = "/dev/vg";
 
+/// Where a node sees the file system of [`fit_pool`].
+pub const POOL: &str = "/var/lib/crm/pool";
+
 fn check_off(lab: &Lab, node: &str) -> Result<()> {
     lab.check_node(node)?;
     ensure!(!node::is_on(lab, node), "{node} is on: its disks cannot be changed");
@@ -79,6 +82,21 @@ pub fn fit_system(lab: &Lab, node: &str, bytes: u64) -> Result<()> {
     shell::sh("cp", &["-a", "--sparse=always", &format!("{aside}/."), &place])?;
     shell::sh("sync", &["-f", &place])?;
     shell::sh("rm", &["-r", &aside]).map(|_| ())
+}
+
+/// Gives a node that is off an XFS with reflinks at [`POOL`].
+///
+/// # Errors
+/// When the node is on, or a command of the system fails.
+pub fn fit_pool(lab: &Lab, node: &str, bytes: u64) -> Result<()> {
+    check_off(lab, node)?;
+    let (place, image) = (system_dir(lab, node).join("pool"), lab.node_dir(node).join("pool.img"));
+    let made = File::create(&image).and_then(|file| file.set_len(bytes));
+    made.and_then(|()| fs::create_dir(&place))
+        .with_context(|| format!("make {}", image.display()))?;
+    let [place, image] = [&place, &image].map(|path| path.display().to_string());
+    shell::sh("mkfs.xfs", &["-q", "-m", "reflink=1", &image])?;
+    shell::sh("mount", &["-o", "loop", &image, &place]).map(|_| ())
 }
 
 /// Triggers an error in the file system of [`fit_system`], which makes it read-only.

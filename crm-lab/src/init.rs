@@ -115,7 +115,7 @@ fn node_mounts(lab: &Lab, name: &str) -> Result<()> {
         ("lib-nfs", "/var/lib/nfs"),
         ("log", "/var/log"),
     ] {
-        bind(&base.join(part), Path::new(place))?;
+        bind_all(&base.join(part).to_string_lossy(), Path::new(place))?;
     }
     fresh("sysfs", "/sys", "")?;
     fresh("tmpfs", "/run", "mode=755")?;

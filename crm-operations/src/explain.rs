@@ -1,11 +1,12 @@
 //! Explains one resource, volume or member of a live cluster.
 
+use crate::job::banned;
 use crate::safety::{Answer, Safety, Way};
 use crate::status::picture::Picture;
 use crate::status::{scene, volume_troubles};
 use crate::storage::placing::{self, Request};
 use crate::{named, overview};
-use crm_core::cib::{Cib, Constraint, Role, Score, pool_of, volume_of};
+use crm_core::cib::{Role, pool_of, volume_of};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::StatusReply;
 use crm_policy::replicas::Reason;
@@ -13,7 +14,6 @@ use crm_policy::simulate::Policy;
 use crm_policy::why::{self, Cause, Facts, Remedy};
 use schemars::JsonSchema;
 use serde::Serialize;
-use std::collections::BTreeMap;
 
 /// What depends on a member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
@@ -97,20 +97,6 @@ pub struct Candidate {
     pub standing: &'static str,
     /// Why.
     pub text: String,
-}
-
-/// Returns the nodes that a person has banned the resource of a volume from, with the reason.
-fn banned(cib: &Cib, volume: &str) -> BTreeMap<String, String> {
-    let top = named::manager(cib, volume).and_then(|id| cib.top_of(id));
-    let ban = |constraint: &Constraint| {
-        let Constraint::Location(at) = constraint else { return None };
-        // A move changes the bans that only say where no replica is.
-        let by_hand = !at.id.ends_with(&format!("-not-on-{}", at.node));
-        let whole = at.score == Score::NEG_INF && at.role.is_none();
-        (by_hand && whole && constraint.resources() == [top?.id()])
-            .then(|| (at.node.clone(), format!("the location {} keeps the volume off it", at.id)))
-    };
-    cib.constraints.iter().filter_map(ban).collect()
 }
 
 /// Returns why each node has a replica of a volume or not, and where the next one would go.

@@ -140,6 +140,12 @@ pub enum Request {
         /// The `key` of the hold.
         key: u64,
     },
+    /// Control plane: makes an unused volume primary for a moment, without a device. Only a primary
+    /// begins some resyncs, and reports the peers of three replicas as in sync.
+    Rouse {
+        /// Name.
+        volume: String,
+    },
     /// Control plane: answers [`Event::MayIResync`].
     Consent {
         /// Name.

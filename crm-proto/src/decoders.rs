@@ -245,6 +245,7 @@ fn volume() -> block::VolumeStatus {
         lost_blocks: Vec::new(),
         unprotected: None,
         write_error: None,
+        day0: 0,
         promoted_ms: None,
         counters: block::Counters::default(),
         peers: vec![peer],

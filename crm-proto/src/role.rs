@@ -85,6 +85,10 @@ pub fn needed(request: &Request) -> Role {
 /// cluster.
 #[must_use]
 pub const fn takes_tokens(request: &Request) -> bool {
+    // There `force` only confirms that the services restart. The old data is kept.
+    if let Request::Operate { operation: Operation::RollBack { .. }, .. } = request {
+        return true;
+    }
     !matches!(
         request,
         Request::Token { .. }

@@ -25,10 +25,13 @@ pub enum StorageRequest {
         /// `VOLUME@NAME`.
         snapshot: String,
     },
+    /// Deletes a volume that no resource manages together with its disks in pools, in one step.
+    DeleteVolume {
+        /// Its name.
+        volume: String,
+    },
     /// Removes the disks that are only kept for an undo.
     Reclaim {
-        /// Only those of this volume.
-        volume: Option<String>,
         /// Only those in this pool.
         pool: Option<String>,
     },
@@ -65,6 +68,8 @@ pub enum Errand {
     Hold(String, u64),
     /// [`crate::block::Request::Release`].
     Release(String, u64),
+    /// [`crate::block::Request::Rouse`].
+    Rouse(String),
     /// Waits until the member knows the snapshot with this key and id, and its pool is idle.
     Prepare(String, u64),
     /// Makes its copy of that snapshot.

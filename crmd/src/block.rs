@@ -322,7 +322,8 @@ fn by_name(volumes: &LocalVolumes) -> BTreeMap<String, VolumeSpec> {
 
 fn report(status: &VolumeStatus, specs: &BTreeMap<String, VolumeSpec>) -> ReplicaReport {
     let spec = specs.get(&status.name);
-    let (day0, size_bytes) = (spec.map_or(0, |s| s.day0), spec.map(|s| s.size_bytes));
+    let day0 = if status.day0 == 0 { spec.map_or(0, |s| s.day0) } else { status.day0 };
+    let size_bytes = spec.map(|s| s.size_bytes);
     let VolumeStatus { disk, disk_bytes, problem, primary, metadata, lost_blocks, peers, .. } =
         status.clone();
     let links_down = peers.iter().flat_map(links_down).collect();
@@ -411,7 +412,7 @@ impl KnownVolumes {
             let nodes = self.connected.values().flatten().cloned().collect();
             events.send(Input::Event(Event::DataPeers(nodes)))?;
         }
-        events.send(Input::Event(Event::Volume(VolumeSeen {
+        let seen = VolumeSeen {
             name: status.name,
             up: status.up,
             score: status.score,
@@ -425,8 +426,8 @@ impl KnownVolumes {
             // A data plane of an older build reports neither.
             checkpoint: Some(status.checkpoint).filter(|n| *n > 0 || status.metadata.is_some()),
             confirmed_checkpoint: status.confirmed_checkpoint,
-        })))?;
-        Ok(())
+        };
+        Ok(events.send(Input::Volume(seen, status.day0))?)
     }
 }
 

@@ -501,6 +501,15 @@ impl Daemon {
                 }
                 self.step(event);
             }
+            Input::Volume(mut seen, day0) => {
+                // What an earlier volume of this name has says nothing about the present one.
+                if day0 != 0 && self.adopted.cib.volume(&seen.name).is_some_and(|v| v.day0 != day0)
+                {
+                    (seen.disk, seen.score, seen.checkpoint) = (None, None, None);
+                    (seen.undecided, seen.confirmed_checkpoint) = (false, 0);
+                }
+                self.step(Event::Volume(seen));
+            }
             Input::Order(incoming) => {
                 self.next_reply += 1;
                 self.replies.insert(self.next_reply, incoming.reply);

@@ -1,6 +1,6 @@
 //! The inputs of the daemon's main task, and the clients that wait for it.
 
-use crm_controller::Event;
+use crm_controller::{Event, VolumeSeen};
 use crm_core::fencing::Record;
 use crm_proto::local::{Reply, Request};
 use std::time::Instant;
@@ -11,6 +11,8 @@ use tokio::sync::oneshot;
 pub(crate) enum Input {
     /// An event for the controller.
     Event(Event),
+    /// The state of a replica, with the day-0 generation of its volume; 0 = not known.
+    Volume(VolumeSeen, u64),
     /// An order from the leader.
     Order(crm_membership::Incoming),
     /// Something that the programs of alerts are to hear of.

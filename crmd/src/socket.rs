@@ -303,7 +303,7 @@ impl Connection {
                 self.client.operate(operation, force, asker).await.unwrap_or_else(Reply::Denied)
             }
             Request::Storage(request) => {
-                self.client.storage(request).await.unwrap_or_else(Reply::Denied)
+                self.client.storage(request, by).await.unwrap_or_else(Reply::Denied)
             }
             Request::CancelJob(id) => {
                 self.client.cancel_job(id).await.unwrap_or_else(Reply::Denied)

@@ -12,6 +12,7 @@ mod daemon;
 mod failover;
 mod figures;
 mod growth;
+mod pools;
 mod probe;
 mod service;
 mod side;
@@ -50,11 +51,12 @@ pub(crate) fn run(words: &[String]) -> Result<(), String> {
         Some("cib") => cib::run(words.get(1)),
         Some("failover") => failover::run(rest),
         Some("growth") => growth::run(),
+        Some("pools") => pools::run(),
         Some("volumes") => volumes::run(),
         Some("volumes-inside") => volumes::inside(rest),
         Some("web") => web::run(words.get(1)),
         Some(other) => failover::part(other, rest).unwrap_or_else(|| {
-            let all = "scheduler|block|cib|failover|growth|volumes|web";
+            let all = "scheduler|block|cib|failover|growth|pools|volumes|web";
             Err(format!("there is no bench `{other}`: `cargo xtask bench [{all}]`"))
         }),
     }
@@ -99,6 +101,7 @@ const PLANNING: &[(&str, f64)] = &[
     ("nfs/drain", 200_000.0),
     ("16x1000/steady", 50_000_000.0),
     ("16x1000/steady_exact", 50_000_000.0),
+    ("32x5000/place", 10_000_000.0),
 ];
 
 /// Returns the latest results of criterion as JSON, and the names of those over their limits.

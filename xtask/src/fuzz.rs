@@ -164,6 +164,8 @@ pub(crate) fn nightly() -> Result<(), String> {
     step("silent connections", exec::run(cargo(&flood).env("CRM_FLOOD_SECONDS", "60")));
     let jobs = ["test", "--locked", "--workspace", "--test", "jobs", "--", "--ignored"];
     step("jobs without their leader", exec::run(&mut cargo(&jobs)));
+    let pools = ["test", "--locked", "--workspace", "--test", "pools", "--", "--ignored"];
+    step("pools under faults and load", exec::run(&mut cargo(&pools)));
     let api = ["test", "--locked", "--workspace", "--test", "web", "--", "--ignored"];
     let generated =
         crate::setup::schemathesis().and_then(|path| exec::run(cargo(&api).env("PATH", path)));

@@ -35,7 +35,7 @@ mod unit;
 mod watchdog;
 mod writes;
 
-use crate::exec::{command, read, say, target_dir};
+use crate::exec::{command, read, root, say, target_dir};
 use crate::setup;
 use image::{Images, Kernel};
 use machine::Reset;
@@ -194,7 +194,14 @@ pub(crate) fn disks(words: &[String]) -> Result<(), String> {
 
 /// `cargo xtask vm-pools`.
 pub(crate) fn pools() -> Result<(), String> {
-    crate::exec::run(&mut command(crate::exec::root().join("crm-pool/tests/guest.sh")))
+    let tests = root().join("crm-pool/tests");
+    crate::exec::run(&mut command(tests.join("guest.sh")))?;
+    let files = target_dir().join("pools-guest");
+    fs::create_dir_all(&files).map_err(|error| format!("{}: {error}", files.display()))?;
+    let program = crate::exec::under_test()?;
+    crate::exec::run(command("strip").arg("-o").arg(files.join("crm")).arg(program))?;
+    let mut guest = command(tests.join("guest.sh"));
+    crate::exec::run(guest.arg(tests.join("cluster.sh")).env("CRM_GUEST_FILES", files))
 }
 
 /// `cargo xtask vm-power [CUTS]`.

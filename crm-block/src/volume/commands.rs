@@ -91,6 +91,11 @@ impl Volume {
         Ok(())
     }
 
+    /// Makes this replica primary with all its peers, for no application.
+    pub(crate) fn promote_unseen(&self) -> Result<(), CommandError> {
+        self.command(|id| Event::Promote { id, lost: 0 })
+    }
+
     /// Stores the time for the rules of a split brain. A failover must not wait for that.
     fn note_promotion(&self) {
         let now = crm_host::wall_ms();

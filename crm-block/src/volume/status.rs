@@ -57,6 +57,7 @@ pub(crate) fn down(spec: &proto::VolumeSpec, problem: Option<String>) -> VolumeS
         verify: None,
         problem,
         write_error: None,
+        day0: spec.day0,
         promoted_ms: None,
         checkpoint: 0,
         confirmed_checkpoint: 0,
@@ -109,6 +110,7 @@ impl Volume {
         let view = core.engine.view();
         let shown = *self.shown.lock().unwrap_or_else(PoisonError::into_inner);
         VolumeStatus {
+            day0: self.spec().day0,
             promoted_ms: Some(self.promoted_ms.load(Ordering::Relaxed)).filter(|ms| *ms > 0),
             name: self.name.clone(),
             up: !core.stopped,

@@ -159,7 +159,7 @@ pub(crate) struct SimulateArgs {
     after_help = "The first line is the answer. It is about the live cluster, or with --cib about the file."
 )]
 pub(crate) struct WhyArgs {
-    /// A primitive, group or clone.
+    /// A primitive, group, clone or volume.
     pub(crate) resource: String,
     /// Only about this node.
     pub(crate) node: Option<String>,

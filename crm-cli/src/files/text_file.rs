@@ -185,7 +185,8 @@ pub(crate) fn fill_in_for(shell: &mut Shell<'_>, base: &Cib, wanted: &mut Cib) -
 pub(crate) fn fill_in(base: &Cib, wanted: &mut Cib, ports: Ports) -> Result<(), Fail> {
     // `complete` cannot report an error, so as many random numbers as it can need are read before.
     let mut numbers = Vec::new();
-    for _ in &wanted.volumes {
+    let disks = wanted.volumes.iter().flat_map(|v| &v.replicas).filter(|r| r.disk.starts_with('@'));
+    for _ in 0..wanted.volumes.len() + disks.count() {
         numbers.push(crate::files::random::nonzero()?);
     }
     complete(base, wanted, ports, &mut || numbers.pop().unwrap_or(1));

@@ -10,7 +10,6 @@ use crm_core::operation::Operation;
 use crm_operations::named;
 use crm_operations::storage::placing::{Placed, Request, replicas};
 use crm_proto::local::StatusReply;
-use crm_proto::storage::StorageRequest;
 
 /// Sets options. An empty value takes one back.
 fn put(options: &mut VolumeOptions, given: &[(String, String)]) {
@@ -126,24 +125,5 @@ pub(crate) fn evacuate(shell: &mut Shell<'_>, node: &str, timeout_ms: u64) -> Re
         "to remove it: crm node standby {node} --wait && crm cluster remove {node}\n\
          to use it again: crm node attribute {node} delete evacuated"
     ));
-    Ok(())
-}
-
-/// Removes the disks in pools that a deleted volume has left.
-pub(crate) fn reclaim(
-    shell: &mut Shell<'_>,
-    before: &StatusReply,
-    volume: &Volume,
-) -> Result<(), Fail> {
-    let storage = &before.state.storage;
-    if volume.replicas.iter().any(|r| storage.disk(&r.node, &r.disk).is_some()) {
-        talk::ask(
-            shell,
-            StorageRequest::Reclaim { volume: Some(volume.name.clone()), pool: None },
-        )?;
-    }
-    if !storage.snapshots_of(&volume.name).is_empty() {
-        shell.ui.say(&format!("its snapshots stay: crm snapshot list {}", volume.name));
-    }
     Ok(())
 }

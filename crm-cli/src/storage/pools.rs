@@ -28,7 +28,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: PoolCmd) -> Result<(), Fail> {
         PoolCmd::Reclaim { name } => {
             let status = talk::status(shell)?;
             name.iter().try_for_each(|name| named::pool(&status.state.cib, name).map(drop))?;
-            let said = ask(shell, StorageRequest::Reclaim { volume: None, pool: name })?;
+            let said = ask(shell, StorageRequest::Reclaim { pool: name })?;
             shell.ui.say(&said);
             Ok(())
         }

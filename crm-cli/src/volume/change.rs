@@ -7,6 +7,7 @@ use crate::job::{self, Begun};
 use crate::named;
 use crate::shell::Shell;
 use crate::status::replica_reports;
+use crate::storage::talk;
 use crm_core::cib::{Cib, Replica, Resource, Volume};
 use crm_core::operation::Operation;
 use crm_core::report::replicas::{refused_size, resized};
@@ -16,6 +17,7 @@ use crm_operations::job::acceptance;
 use crm_operations::named::manager;
 use crm_proto::block;
 use crm_proto::local::{Request, StatusReply};
+use crm_proto::storage::StorageRequest;
 use std::time::{Duration, Instant};
 
 /// How long the nodes may take to apply a change, in milliseconds.
@@ -23,6 +25,8 @@ const FOLLOW_MS: u64 = 15_000;
 /// How long a command waits for a job that changes a volume, in milliseconds. The job ends before
 /// the data is copied.
 pub(super) const JOB_MS: u64 = 600_000;
+/// How long a demotion waits for its report, in milliseconds.
+const REPORT_MS: u64 = 1000;
 /// How long a promotion waits for replicas to connect.
 const MEET: Duration = Duration::from_secs(10);
 /// How long a promotion waits for the start of a far replica, in milliseconds.
@@ -107,8 +111,12 @@ pub(super) fn delete(shell: &mut Shell<'_>, name: &str) -> Result<(), Fail> {
             format!("unmount it there, then run there: crm volume demote {name}"),
         ));
     }
-    let gone = remove(shell, name, &format!("delete {name}"))?;
-    crate::storage::placing::reclaim(shell, &status, volume)?;
+    let storage = &status.state.storage;
+    let pooled = volume.replicas.iter().any(|r| storage.disk(&r.node, &r.disk).is_some());
+    let gone = remove(shell, name, pooled)?;
+    if !storage.snapshots_of(name).is_empty() {
+        shell.ui.say(&format!("its snapshots stay: crm snapshot list {name}"));
+    }
     shell.ui.say(if gone {
         "deleted; the disks are free"
     } else {
@@ -118,11 +126,15 @@ pub(super) fn delete(shell: &mut Shell<'_>, name: &str) -> Result<(), Fail> {
 }
 
 /// Removes a volume from the configuration. Returns whether all nodes have released their disks.
-fn remove(shell: &mut Shell<'_>, name: &str, words: &str) -> Result<bool, Fail> {
-    shell.daemon.amend(format!("crm volume {words}"), |cib| {
-        cib.volumes.retain(|v| v.name != name);
-        Ok(())
-    })?;
+fn remove(shell: &mut Shell<'_>, name: &str, pooled: bool) -> Result<bool, Fail> {
+    if pooled {
+        talk::ask(shell, StorageRequest::DeleteVolume { volume: name.to_owned() })?;
+    } else {
+        shell.daemon.amend(format!("crm volume delete {name}"), |cib| {
+            cib.volumes.retain(|v| v.name != name);
+            Ok(())
+        })?;
+    }
     let attribute = block::ReplicaReport::attribute(name);
     let gone = replica_reports::until(shell, FOLLOW_MS, |status| {
         let holds = |n: &crm_core::status::NodeStatus| n.attrs.contains_key(&attribute);
@@ -350,12 +362,18 @@ pub(super) fn promote(shell: &mut Shell<'_>, name: &str, force: bool) -> Result<
     let lost = volume.replicas.iter().map(|r| r.node.clone());
     let lost = lost.filter(|n| *n != status.me && (force || !good.contains(n))).collect();
     let request = block::Request::Promote { volume: name.to_owned(), lost };
-    let end = Instant::now() + MEET;
+    let (soon, end) = (Instant::now() + MEET / 5, Instant::now() + MEET);
     loop {
         match shell.daemon.block(&Request::Block(request.clone()))? {
             // Replicas of a new or restarted volume connect within a second or two.
             block::Reply::Refused { code, .. }
                 if code == "peer-unknown" && Instant::now() < end =>
+            {
+                crate::clock::pause(Duration::from_millis(200));
+            }
+            // The cluster may have made a peer primary for a moment, to record a resync.
+            block::Reply::Refused { code, .. }
+                if code == "peer-primary" && !cib.pools.is_empty() && Instant::now() < soon =>
             {
                 crate::clock::pause(Duration::from_millis(200));
             }
@@ -414,6 +432,10 @@ pub(super) fn demote(shell: &mut Shell<'_>, name: &str) -> Result<(), Fail> {
         ));
     }
     shell.daemon.order(block::Request::Demote { volume: name.to_owned() })?;
+    // The next command may need a volume that is not in use, and looks at the reports.
+    replica_reports::until(shell, REPORT_MS, |status| {
+        replica_reports::of(status, name, &status.me).is_none_or(|own| !own.primary).then_some(())
+    })?;
     shell.ui.say(&format!("{name} is secondary"));
     Ok(())
 }

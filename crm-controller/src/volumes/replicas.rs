@@ -28,6 +28,10 @@ impl Replicas {
         self.reports.insert(seen.name.clone(), seen.clone());
     }
 
+    pub(super) fn retain(&mut self, is_kept: impl Fn(&str) -> bool) {
+        self.reports.retain(|name, _| is_kept(name));
+    }
+
     pub(super) fn is_primary(&self, volume: &str) -> bool {
         self.reports.get(volume).is_some_and(|seen| seen.primary)
     }

@@ -249,19 +249,4 @@ impl State {
         storage.snapshots.insert(key, snapshot);
         Ok(())
     }
-
-    /// Ends the equal start of a volume in a pool that has a replica without its first data. That
-    /// one would wait for a promotion. A new epoch lets it be copied now.
-    pub(super) fn end_equal_start(&mut self, cib: &Cib, name: &str) {
-        if cib.pools.is_empty() {
-            return;
-        }
-        if let Some(record) = self.volumes.get_mut(name).filter(|record| record.epoch == 1)
-            && self.replicas.get(name).is_some_and(|replicas| replicas.first.is_empty())
-            && let Some(volume) = cib.volume(name).filter(|volume| volume.assume_clean)
-            && volume.replicas.iter().any(|replica| !record.in_sync.contains(&replica.node))
-        {
-            record.epoch += 1;
-        }
-    }
 }

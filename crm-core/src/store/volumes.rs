@@ -166,7 +166,6 @@ impl State {
             if record.in_sync.len() != named {
                 record.epoch += 1;
             }
-            self.end_equal_start(cib, &volume.name);
         }
         self.volumes.retain(|name, _| cib.volume(name).is_some());
         self.replicas.retain(|name, _| cib.volume(name).is_some());
@@ -245,7 +244,6 @@ impl State {
         {
             record.epoch += 1;
         }
-        self.end_equal_start(&std::sync::Arc::clone(&self.cib), name);
         self.done()
     }
 }

@@ -85,7 +85,11 @@ pub(super) fn decisions(
     let decide =
         |node, decision| Command::DecideReplica { volume: new.name.clone(), node, decision };
     let Some(Retired { volume: old, complete }) = earlier(state, new) else {
-        return Ok(Vec::new());
+        // No node had accepted it. After a rollback, only its first disks have the data.
+        let known =
+            |r: &&Replica| new.assume_clean && state.storage.disk(&r.node, &r.disk).is_some();
+        let source = new.near().next().filter(known);
+        return Ok(Vec::from_iter(source.map(|r| decide(r.node.clone(), Decision::Source))));
     };
     match check(state, new, facts.inspect) {
         Ok(Restored { source, untouched }) => {
@@ -100,7 +104,7 @@ pub(super) fn decisions(
             if source.is_none() && !complete.is_empty() && !facts.force {
                 return Err(only_older_disks(&new.name, complete));
             }
-            let source = source.filter(|r| new.near().next() != Some(r));
+            let source = source.filter(|r| new.assume_clean || new.near().next() != Some(r));
             Ok(Vec::from_iter(source.map(|r| decide(r.node.clone(), Decision::Source))))
         }
     }

@@ -10,6 +10,7 @@ use crm_core::cib::{Cib, Constraint, Replica, Resource, Volume, pool_of};
 use crm_core::operation::{Doomed, End, Step, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::StatusReply;
+use crm_core::store::{Command, State};
 use crm_core::text::deleted;
 
 /// What belongs to a service.
@@ -59,6 +60,21 @@ pub fn parts<'a>(cib: &'a Cib, service: &'a str) -> Result<Parts<'a>, Refusal> {
     }
     let rest = without(cib, &resources, &volumes)?;
     Ok(Parts { resources, volumes, rest })
+}
+
+/// Returns the entry that deletes a volume without a resource, and frees its disks in pools.
+///
+/// # Errors
+/// There is no such volume, or a resource manages it.
+pub fn deletion(state: &State, asker: Asker<'_>, name: &str) -> Result<Command, Refusal> {
+    let volume = named::volume(&state.cib, name)?;
+    if let Some(id) = named::manager(&state.cib, name) {
+        let why = format!("the resource `{id}` manages `{name}`");
+        return Err(Refusal::new(Code::InUse, why).about(name).remedy("crm delete SERVICE"));
+    }
+    let commit = asker.commit(state, without(&state.cib, &[], &[volume])?);
+    let free = super::relocation::free(state, &volume.replicas);
+    Ok(Command::All([commit].into_iter().chain(free).collect()))
 }
 
 fn without(cib: &Cib, resources: &[&str], volumes: &[&Volume]) -> Result<Cib, Refusal> {

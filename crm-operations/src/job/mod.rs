@@ -31,8 +31,9 @@ pub mod upgrade;
 pub use crate::record::work::{Act, Work};
 pub use crate::record::{Advance, Asker, Next, Seen};
 pub use create::with_service;
-pub use delete::{Parts, parts};
+pub use delete::{Parts, deletion, parts};
 pub use moves::{already, ban, made_for};
+pub(crate) use relocation::banned;
 pub use replicas::acceptance;
 
 use crate::admission::Facts;

@@ -16,7 +16,7 @@ use crm_core::operation::{End, Job, Relocation, Step, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::StatusReply;
 use crm_core::storage::StorageEntry;
-use crm_core::store::{Command, Edit, JobEntry};
+use crm_core::store::{Command, Edit, JobEntry, State};
 use crm_policy::replicas::EVACUATED;
 use std::collections::BTreeMap;
 
@@ -63,6 +63,14 @@ fn follows_replicas(ban: &Location) -> bool {
     ban.id.ends_with(&format!("-not-on-{}", ban.node))
 }
 
+/// Returns the nodes that a person has banned the resource of a volume from, with the reason.
+pub(crate) fn banned(cib: &Cib, volume: &str) -> BTreeMap<String, String> {
+    let all = runner(cib, volume).into_iter().flat_map(|id| bans(cib, id));
+    all.filter(|ban| !follows_replicas(ban))
+        .map(|ban| (ban.node.clone(), format!("the location {} keeps the volume off it", ban.id)))
+        .collect()
+}
+
 /// Returns the configuration with this volume, whose resource runs on the nodes of its replicas.
 fn following(base: &Cib, volume: Volume) -> Cib {
     let nodes = Vec::from_iter(volume.replicas.iter().map(|replica| replica.node.clone()));
@@ -87,12 +95,38 @@ fn following(base: &Cib, volume: Volume) -> Cib {
             }));
         }
     }
-    if let Some(Resource::Clone(clone)) = cib.resource_mut(id)
-        && clone.meta.get("clone-max").is_some()
-    {
-        clone.meta.set("clone-max", &nodes.len().to_string());
+    if instances(&cib, id).is_some_and(|most| most < nodes.len()) {
+        set_instances(&mut cib, id, nodes.len());
     }
     cib
+}
+
+/// Returns `clone-max` of a clone, if it is set.
+fn instances(cib: &Cib, id: &str) -> Option<usize> {
+    cib.resource(id)?.meta().get("clone-max")?.parse().ok()
+}
+
+fn set_instances(cib: &mut Cib, id: &str, count: usize) {
+    if let Some(clone) = cib.resource_mut(id) {
+        clone.meta_mut().set("clone-max", &count.to_string());
+    }
+}
+
+/// Lowers `clone-max` when the instance of the removed replica has stopped. Any earlier, the planner
+/// might take the instance of a good replica for the one too many.
+fn trim(at: At<'_>, name: &str) -> Next {
+    let mut cib = Cib::clone(&at.state().cib);
+    let end = at.end(if at.job.progress.trouble.is_some() { End::Undone } else { End::Finished });
+    let Some((id, volume)) = runner(&at.state().cib, name).zip(at.state().cib.volume(name)) else {
+        return Next::Go(end);
+    };
+    let running =
+        named::primitives(&cib, id).iter().map(|id| active_on(at.state(), id).len()).max();
+    if running > Some(volume.replicas.len()) {
+        return if at.age_ms() <= AWAY_MS { Next::Wait } else { Next::Go(end) };
+    }
+    set_instances(&mut cib, id, volume.replicas.len());
+    Next::Go(end.with([at.commit(cib, "one instance less")]))
 }
 
 /// Checks that a replica can leave without a risk to the others.
@@ -151,10 +185,7 @@ pub(super) fn open(
     let index = named::replica(&volume, node)?;
     unclaimed(state, &[name])?;
     may_leave(status, &volume, node)?;
-    let foreign = runner(&state.cib, name).into_iter().flat_map(|id| bans(&state.cib, id));
-    let barred: BTreeMap<String, String> = (foreign.filter(|ban| !follows_replicas(ban)))
-        .map(|ban| (ban.node.clone(), format!("the location {} keeps the volume off it", ban.id)))
-        .collect();
+    let barred = banned(&state.cib, name);
     let nodes = Vec::from_iter(to.map(str::to_owned));
     let ask = Request { count: 1, pool, nodes, leaving: Some(node), barred };
     let to = placing::replicas(status, &volume, ask)?.replicas.remove(0);
@@ -170,19 +201,27 @@ pub(super) fn open(
 
 /// Returns the change that removes the disks of these replicas, if they are in pools.
 pub(super) fn free<'a>(
-    at: &crm_core::store::State,
+    state: &State,
     disks: impl IntoIterator<Item = &'a Replica>,
 ) -> Option<Command> {
-    let pooled = disks.into_iter().filter(|r| at.storage.disk(&r.node, &r.disk).is_some());
+    let pooled = disks.into_iter().filter(|r| state.storage.disk(&r.node, &r.disk).is_some());
     let disks = Vec::from_iter(pooled.map(|r| (r.node.clone(), r.disk.clone())));
     (!disks.is_empty()).then_some(Command::Storage(StorageEntry::Free(disks)))
 }
 
-/// Ends a job without one of its two replicas.
-fn without(at: At<'_>, volume: &Volume, gone: &Replica, job: &Relocation, end: End) -> Advance {
+/// Ends a job without one of its two replicas. `None`: both stay.
+fn without(
+    at: At<'_>,
+    volume: &Volume,
+    gone: Option<&Replica>,
+    job: &Relocation,
+    end: End,
+) -> Advance {
     let mut rest = volume.clone();
-    rest.replicas.retain(|replica| replica != gone);
+    rest.replicas.retain(|replica| Some(replica) != gone);
+    let count = rest.replicas.len();
     let mut cib = following(&at.state().cib, rest);
+    let spare = runner(&cib, &volume.name).and_then(|id| instances(&cib, id)) > Some(count);
     if at.job.progress.step == Step::Move
         && let Some(id) = runner(&at.state().cib, &volume.name)
     {
@@ -190,19 +229,36 @@ fn without(at: At<'_>, volume: &Volume, gone: &Replica, job: &Relocation, end: E
         cib.constraints.retain(|constraint| constraint.id() != ban);
     }
     let commit = (cib != *at.state().cib).then(|| at.commit(cib, "ended"));
-    at.end(end).with(commit).with(free(at.state(), [gone]))
+    let step = if spare && end != End::Failed { at.to(Step::Release) } else { at.end(end) };
+    step.with(commit).with(free(at.state(), gone))
+}
+
+/// Takes the new replica back, unless it has become one of too few good copies meanwhile.
+fn undo(at: At<'_>, volume: &Volume, job: &Relocation) -> Advance {
+    let (name, new) = (&volume.name, &job.to.node);
+    let is_good = |node: &String| good(at.seen.status, name, node);
+    match volume.near().find(|replica| !is_good(&replica.node)).filter(|_| is_good(new)) {
+        None => without(at, volume, Some(&job.to), job, End::Undone),
+        Some(Replica { node, .. }) => without(at, volume, None, job, End::Failed).saying(format!(
+            "the new replica on {new} stays, because the one on {node} is not up to date and \
+             online; to remove one: crm volume remove-replica {name} NODE"
+        )),
+    }
 }
 
 pub(super) fn next(at: At<'_>, job: &Relocation) -> Next {
     let (status, Relocation { volume: name, from, to }) = (at.seen.status, job);
+    if at.job.progress.step == Step::Release {
+        return trim(at, name);
+    }
     let Some(volume) = at.state().cib.volume(name).filter(|v| v.replicas.contains(to)) else {
         let why = format!("somebody has removed the new replica of {name}");
         return Next::Go(at.end(End::Failed).because(Refusal::new(Code::Cancelled, why)));
     };
     let stays = volume.replicas.contains(from);
     let give_up = |trouble: Refusal| {
-        let undone = stays.then(|| without(at, volume, to, job, End::Undone));
-        Next::Go(undone.unwrap_or_else(|| at.end(End::Failed)).because(trouble))
+        let last = if stays { undo(at, volume, job) } else { at.end(End::Failed) };
+        Next::Go(last.because(trouble))
     };
     let away = status.nodes.get(&to.node).is_none_or(|line| !line.alive) && at.age_ms() > AWAY_MS;
     let away = away.then(|| Refusal::new(Code::Unavailable, format!("{} is not online", to.node)));
@@ -213,8 +269,16 @@ pub(super) fn next(at: At<'_>, job: &Relocation) -> Next {
     }
     // A good replica leaves only when all that stay are good.
     let mut needed = volume.near().filter(|r| *r == to || stays && *r != from);
-    if !needed.all(|replica| good(status, name, &replica.node)) {
-        return Next::Wait;
+    if let Some(Replica { node, .. }) = needed.find(|r| !good(status, name, &r.node)) {
+        let lost = status.nodes.get(node).is_none_or(|line| !line.alive);
+        if !(lost && good(status, name, &to.node) && at.age_ms() > AWAY_MS) {
+            return Next::Wait;
+        }
+        let why = format!("{node} is not online, so {name} keeps its replica on {}", from.node);
+        let remedy = format!("when it is in sync: crm volume remove-replica {name} {}", from.node);
+        return Next::Go(
+            at.end(End::Failed).because(Refusal::new(Code::Unavailable, why).remedy(remedy)),
+        );
     }
     if !stays || !is_primary(status, name, &from.node) {
         // The demotion may be over while the services have yet to start elsewhere.
@@ -222,7 +286,7 @@ pub(super) fn next(at: At<'_>, job: &Relocation) -> Next {
             return Next::Wait;
         }
         let said = format!("the replica of {name} has moved from {} to {}", from.node, to.node);
-        return Next::Go(without(at, volume, from, job, End::Finished).saying(said));
+        return Next::Go(without(at, volume, Some(from), job, End::Finished).saying(said));
     }
     let in_use =
         Refusal::new(Code::InUse, format!("{name} is in use on {}", from.node)).about(name);
@@ -235,7 +299,8 @@ pub(super) fn next(at: At<'_>, job: &Relocation) -> Next {
                 Err(refusal) => give_up(refusal),
             }
         }
-        (Some(_), _) if at.age_ms() <= LEAVE_MS => Next::Wait,
+        (None, Step::Copy) => Next::Go(at.to(Step::Move)),
+        _ if at.age_ms() <= LEAVE_MS => Next::Wait,
         _ => give_up(in_use),
     }
 }

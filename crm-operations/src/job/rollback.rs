@@ -7,13 +7,13 @@
 use super::replicas::{acceptance, with_volume};
 use crate::named;
 use crate::record::{Asker, At, Next, Opening, active_on, hold};
-use crate::status::replicas;
+use crate::status::replicas::{self, Condition, condition};
 use crate::storage::snapshots::{Occasion, beside, dated, find, number};
 use crm_core::cib::{Replica, Volume, VolumeOptions};
 use crm_core::operation::{End, Held, Service, Step, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::StatusReply;
-use crm_core::storage::{Cause, Snapshot, StorageEntry};
+use crm_core::storage::{Cause, Made, Snapshot, StorageEntry};
 use crm_core::store::{Command, Edit, plain_name};
 
 /// How long the data from before a rollback is kept, in milliseconds.
@@ -81,6 +81,8 @@ fn successor(status: &StatusReply, old: &Volume, snapshot: &Snapshot) -> Result<
             None => record.site.new_disk(name, [new.day0, snapshot.id]),
         };
     }
+    // If the records of the volume are lost, its first replica is taken for the one with the data.
+    new.replicas.sort_by_key(|replica| !copies.contains(replica));
     Ok(new)
 }
 
@@ -135,14 +137,18 @@ fn swap(at: At<'_>, name: &str, key: &str) -> Result<(Vec<Command>, Option<Strin
     let (cause, keep_ms) = (Cause::Rollback, Some(UNDO_MS));
     let occasion = Occasion { name: &label, cause, now_ms, keep_ms, unique: old.day0 };
     let good = state.up_to_date(name);
-    let whole = old.near().filter(|replica| good.contains(&replica.node));
+    // The record of a new volume names a replica before its pool has made the disk.
+    let made = |r: &Replica| state.storage.disk(&r.node, &r.disk).map(|disk| disk.made);
+    let whole =
+        old.near().filter(|r| good.contains(&r.node) && matches!(made(r), Some(Made::For(_))));
     // Replicas that were not stopped in order may differ in their last writes.
     let alive = replicas::living(status, old).len() == old.replicas.len();
     let mut whole = Vec::from_iter(whole);
     whole.sort_by_key(|replica| !replicas::living(status, old).contains(&replica.node.as_str()));
     whole.truncate(if alive { whole.len() } else { 1 });
     let copies = whole.iter().map(|r| (r.node.clone(), r.disk.clone())).collect();
-    let before = Snapshot { copies, complete: true, ..occasion.of(old) };
+    let size_bytes = state.storage.usable_size(old);
+    let before = Snapshot { size_bytes, copies, complete: true, ..occasion.of(old) };
     let key = (!whole.is_empty()).then(|| before.key());
     changes.extend(key.is_some().then(|| Command::Storage(StorageEntry::Begin(Box::new(before)))));
     Ok((changes, key))
@@ -151,6 +157,14 @@ fn swap(at: At<'_>, name: &str, key: &str) -> Result<(Vec<Command>, Option<Strin
 pub(super) fn next(at: At<'_>, name: &str, key: &str, held: &[Held]) -> Next {
     let (status, cib) = (at.seen.status, &at.state().cib);
     let primitives = Vec::from_iter(held.iter().flat_map(|h| named::primitives(cib, &h.resource)));
+    // A replica that is stopped has an unknown condition.
+    let has_data = || {
+        let whole = |node: &String| match condition(status, name, node) {
+            Condition::Unknown => !held.is_empty(),
+            known => known == Condition::UpToDate,
+        };
+        at.state().up_to_date(name).iter().any(whole)
+    };
     Next::Go(match at.job.progress.step {
         Step::Stop => {
             let stopped = at.cancelled().map_or_else(|| at.stopped(&primitives), Err);
@@ -183,6 +197,12 @@ pub(super) fn next(at: At<'_>, name: &str, key: &str, held: &[Held]) -> Next {
         // The change of the volume was refused.
         _ if at.job.progress.trouble.is_some() => at.end(End::Undone).with(at.release(held)),
         _ if !at.seen.idle && at.age_ms() <= ATTACH_MS => return Next::Wait,
-        _ => at.end(End::Finished).saying(format!("{name} has the data of {key}")),
+        _ if has_data() => at.end(End::Finished).saying(format!("{name} has the data of {key}")),
+        _ if at.age_ms() <= ATTACH_MS => return Next::Wait,
+        _ => {
+            let why = format!("no replica of {name} has come up with the data of {key} yet");
+            let remedy = format!("crm volume status {name}");
+            at.end(End::Failed).because(Refusal::new(Code::Failed, why).about(name).remedy(remedy))
+        }
     })
 }

@@ -51,7 +51,7 @@ pub(super) fn settings(picture: &Picture<'_>, zone: &TimeZone) -> Vec<Problem> {
         let (id, progress) = (job.id, &job.progress);
         let limit_ms = match progress.step {
             // A copy may take hours, and a pause as long as its owner likes.
-            Step::Format | Step::Upgrade(_, Phase::Sync) => u64::MAX,
+            Step::Format | Step::Copy | Step::Upgrade(_, Phase::Sync) => u64::MAX,
             Step::Upgrade(_, Phase::Look | Phase::Check) if job.is_paused() => u64::MAX,
             Step::Upgrade(..) => SLOW_UPGRADE_MS,
             _ => SLOW_JOB_MS,

@@ -442,6 +442,9 @@ fn problems(page: &mut Page, picture: &Picture<'_>, zone: &TimeZone) {
                     | Code::VolumeSuspended
                     | Code::VolumeFailing
                     | Code::ReplicaNotLoaded
+                    | Code::PoolFault
+                    | Code::PoolFilling
+                    | Code::SnapshotLate
             )
     });
     if !problems.is_empty() {

@@ -117,6 +117,8 @@ pub struct Planned {
     pub snapshot: Snapshot,
     /// The node that holds the writes, and says which copies are equal to its own.
     pub head: String,
+    /// Why each other replica gets no copy, with the name of its node.
+    pub left_out: Vec<String>,
 }
 
 /// Plans a snapshot on all replicas of a volume that are up to date.
@@ -148,7 +150,7 @@ pub fn plan(status: &StatusReply, name: &str, occasion: Occasion<'_>) -> Result<
     }
     let head = primary.or_else(|| snapshot.copies.keys().next());
     let head = head.filter(|node| snapshot.copies.contains_key(*node)).cloned();
-    Ok(Planned { head: head.ok_or_else(|| cannot(name, &reasons))?, snapshot })
+    Ok(Planned { head: head.ok_or_else(|| cannot(name, &reasons))?, snapshot, left_out: reasons })
 }
 
 /// Plans a snapshot of what one replica holds, which may be old.
@@ -165,7 +167,7 @@ pub fn plan_one(
     let path = copy(state, &volume.replicas[named::replica(volume, node)?], &snapshot, at.unique);
     let path = path.map_err(|why| cannot(name, &[format!("{node}: {why}")]))?;
     snapshot.copies.insert(node.to_owned(), path);
-    Ok(Planned { snapshot, head: node.to_owned() })
+    Ok(Planned { snapshot, head: node.to_owned(), left_out: Vec::new() })
 }
 
 /// Returns a replica of a new volume beside each copy of a snapshot whose node is online.

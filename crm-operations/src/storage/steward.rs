@@ -1,9 +1,13 @@
 //! What the leader does about pools by itself: scheduled snapshots, expiry, the rebuilding of lost
 //! replicas, and the rules for a split brain.
 
+#[cfg(test)]
+mod tests;
+
+use crate::named;
 use crate::status::replicas;
 use crm_core::cib::{BesidePrimary, Victim, Volume, parse_duration_ms};
-use crm_core::report::StatusReply;
+use crm_core::report::{DiskState, StatusReply};
 use crm_core::storage::{Cause, Purpose, Snapshot, StorageEntry};
 use crm_core::store::{LEVEL_OF_POOLS, State};
 use std::collections::BTreeMap;
@@ -22,6 +26,9 @@ pub enum Duty {
     Snapshot(String),
     /// Move the replica of this volume away from this node.
     Rebuild(String, String),
+    /// Make this unused volume primary on this node for a moment. Otherwise one of its replicas
+    /// would stay in this state, and out of the in-sync record.
+    Rouse(String, String, DiskState),
     /// Apply the rules for the split brain of this volume between these nodes.
     Resolve(String, [String; 2]),
 }
@@ -42,15 +49,18 @@ pub fn due(status: &StatusReply, lost: &BTreeMap<String, u64>) -> Vec<Duty> {
         let (name, taken) = (&volume.name, state.storage.snapshots_of(&volume.name));
         let scheduled = Vec::from_iter(taken.into_iter().filter(|s| s.cause == Cause::Schedule));
         if let Some((every, keep)) = volume.options.schedule() {
-            // Whole periods, so that late snapshots do not add up.
-            if scheduled.last().is_none_or(|last| last.when_ms / every != now / every) {
+            // Whole periods, so that late snapshots do not add up. If the clock has gone back,
+            // the one of this period is not the last.
+            let present = |snapshot: &Snapshot| snapshot.when_ms / every == now / every;
+            if !scheduled.iter().any(|snapshot| present(snapshot)) {
                 all.push(Duty::Snapshot(name.clone()));
             }
             let old = &scheduled[..scheduled.len().saturating_sub(keep)];
-            all.extend(old.iter().map(|snapshot| Duty::Record(delete(snapshot))));
+            all.extend(old.iter().filter(|one| !present(one)).map(|one| Duty::Record(delete(one))));
         }
         all.extend(rebuild(state, volume, lost));
         all.extend(resolve(status, volume));
+        all.extend(rouse(status, volume));
     }
     all
 }
@@ -107,6 +117,26 @@ fn rebuild(state: &State, volume: &Volume, lost: &BTreeMap<String, u64>) -> Opti
     })?;
     let busy = state.jobs.open().any(|job| job.task.claims().contains(&volume.name.as_str()));
     (!paused && !busy).then(|| Duty::Rebuild(volume.name.clone(), gone.node.clone()))
+}
+
+fn rouse(status: &StatusReply, volume: &Volume) -> Option<Duty> {
+    let (state, name) = (&status.state, &volume.name);
+    let good = state.up_to_date(name);
+    if good.len() == volume.near().count() || named::manager(&state.cib, name).is_some() {
+        return None;
+    }
+    let alive = |node: &String| status.nodes.get(node).is_some_and(|line| line.alive);
+    let report =
+        |node: &String| replicas::of(status, name, node).filter(|r| alive(node) && !r.primary);
+    let all = volume.near().map(|r| Some((&r.node, report(&r.node)?.disk)));
+    let all = all.collect::<Option<Vec<_>>>()?;
+    // A replica that was added to an equal start waits for the first primary.
+    let unused = volume.assume_clean && state.volumes.get(name).is_some_and(|r| r.epoch == 1);
+    let waits = |disk| disk == DiskState::UpToDate || unused && disk == DiskState::Inconsistent;
+    let (_, disk) = all.iter().find(|(node, disk)| !good.contains(*node) && waits(*disk))?;
+    let (node, _) =
+        all.iter().find(|(node, disk)| good.contains(*node) && *disk == DiskState::UpToDate)?;
+    Some(Duty::Rouse(name.clone(), (*node).clone(), *disk))
 }
 
 fn resolve(status: &StatusReply, volume: &Volume) -> Option<Duty> {

@@ -84,7 +84,7 @@ fn adopted_pools_share_a_group_and_leave_the_rest_alone() {
     sh("lvchange --zero y my-group/my-pool");
     untouched(&*pool, None, "lvchange --discards passdown my-group/my-pool");
     refused(pool.make("crm-thin", MIB, None), "ignores discards");
-    sh("lvchange --discards passdown my-group/my-pool");
+    sh("lvchange -an my-group/my-pool; lvchange --discards passdown my-group/my-pool");
     for (pool, name) in [(&plain, "crm-plain"), (&pool, "crm-thin")] {
         pool.adopt().unwrap();
         pool.make(name, MIB, None).unwrap();

@@ -154,7 +154,7 @@ fn snapshot() {
     let (point, _) = points.iter().zip(holding.take()).find(|(_, held)| *held).unwrap();
     traced("lvcreate", point, false, take).unwrap_err();
     assert_eq!(suspended(), 0);
-    take().unwrap();
+    pool.snapshot("crm-a", "crm-next").unwrap();
 }
 
 #[test]

@@ -6,7 +6,7 @@
 
 use super::Engine;
 use crate::event::Effect;
-use crate::ids::ReplicaId;
+use crate::ids::{Generation, ReplicaId};
 use crate::lineage::NEVER;
 
 /// How long a resync waits for an answer, in milliseconds.
@@ -19,8 +19,9 @@ pub(super) enum Consent {
     Unneeded,
     /// It has to ask.
     Needed,
-    /// It has asked, and may begin at this time.
-    From(u64),
+    /// It has asked, and may begin at this time. That holds only for the data that it has asked
+    /// about: its generation, and whether changes are discarded.
+    From(u64, (Generation, bool)),
 }
 
 impl<D: Clone> Engine<D> {
@@ -36,26 +37,32 @@ impl<D: Clone> Engine<D> {
         if !self.head.consistent || self.head.current == NEVER {
             return false;
         }
+        let about = (self.head.current, self.change.discard);
         match self.consent {
             Consent::Unneeded => false,
-            Consent::From(at) => self.now < at,
-            Consent::Needed => {
-                self.consent = Consent::From(self.now + CONSENT_MS);
+            Consent::From(at, asked) if asked == about => self.now < at,
+            Consent::Needed | Consent::From(..) => {
+                self.consent = Consent::From(self.now + CONSENT_MS, about);
                 self.out.push(Effect::MayIResync { peer, discards: self.change.discard });
                 true
             }
         }
     }
 
+    /// Returns whether this replica has asked and waits. No other resync may overwrite it meanwhile.
+    pub(super) fn has_asked(&self) -> bool {
+        matches!(self.consent, Consent::From(at, _) if self.now < at)
+    }
+
     pub(super) fn consent(&mut self, given: bool) {
-        if let Consent::From(at) = &mut self.consent {
+        if let Consent::From(at, _) = &mut self.consent {
             *at = if given { self.now } else { self.now + CONSENT_MS };
         }
     }
 
     /// Has the next resync ask again.
     pub(super) fn use_consent(&mut self) {
-        if let Consent::From(_) = self.consent {
+        if let Consent::From(..) = self.consent {
             self.consent = Consent::Needed;
         }
     }

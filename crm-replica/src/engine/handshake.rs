@@ -238,6 +238,10 @@ impl<D: Clone> Engine<D> {
             Verdict::Differ(d, _) => Some(d),
             Verdict::Wait | Verdict::Refuse(_) => None,
         };
+        if flow == Some(Direction::Target) && self.has_asked() {
+            self.hang_up(peer);
+            return;
+        }
         let p = &mut self.peers[usize::from(peer)];
         p.stage = Stage::Ready;
         p.target = flow == Some(Direction::Target);

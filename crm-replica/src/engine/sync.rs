@@ -292,8 +292,8 @@ impl<D: Clone> Engine<D> {
     /// Handles the request of a new primary to resync blocks in which this replica may differ.
     pub(super) fn sync_start(&mut self, peer: ReplicaId) {
         let p = &self.peers[usize::from(peer)];
-        let (Some(theirs), true) = (p.theirs.clone(), p.sync == Sync::None && !self.is_primary())
-        else {
+        let free = p.sync == Sync::None && !self.is_primary() && !self.has_asked();
+        let (Some(theirs), true) = (p.theirs.clone(), free) else {
             self.hang_up(peer);
             return;
         };

@@ -3,7 +3,7 @@
 use super::world::{Object, POOLS, Plant, World};
 use crm_core::cib::{Cib, FIRST_VOLUME_PORT, Volume, VolumeOptions};
 use crm_core::operation::{Operation, Resize, Service};
-use crm_core::refusal::{Code, Refusal};
+use crm_core::refusal::Refusal;
 use crm_core::storage::{Cause, Purpose, Snapshot, StorageEntry};
 use crm_core::store::{Command, JobEntry};
 use crm_operations::job::may_cancel;
@@ -140,9 +140,6 @@ impl World {
             self.people.left_out.retain(|other| *other != old);
             return self.create(name);
         }
-        if self.state().retired.iter().all(|retired| retired.volume.day0 != old.day0) {
-            return Err(Refusal::new(Code::Unavailable, "no node has accepted it"));
-        }
         cib.volumes.push(old);
         self.commit(cib)?;
         self.people.left_out.retain(|old| old.name != name);
@@ -216,7 +213,7 @@ impl World {
             let (node, snapshot, volume) = self.people.errands.remove(at);
             return self.copy(&node, &snapshot, &volume);
         }
-        let Some(Planned { snapshot, head }) = self.people.rounds.pop() else { return };
+        let Some(Planned { snapshot, head, .. }) = self.people.rounds.pop() else { return };
         let made =
             snapshot.copies.iter().filter(|(n, path)| self.nodes[*n].objects.contains_key(*path));
         let mut nodes = BTreeSet::from_iter(made.map(|(node, _)| node.clone()));

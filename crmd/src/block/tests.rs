@@ -83,7 +83,7 @@ impl Bed {
         let mut first = false;
         loop {
             match within(self.events.recv()).await.unwrap() {
-                Input::Event(Event::Volume(seen)) => first = seen.first,
+                Input::Volume(seen, _) => first = seen.first,
                 Input::Event(Event::MayDrop { .. }) => return assert!(first),
                 _ => {}
             }

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
 /// How often an operation is checked again because others have changed the cluster meanwhile.
-const ATTEMPTS: usize = 20;
+pub(crate) const ATTEMPTS: usize = 20;
 /// The longest time between two looks at an open job. Not all that it waits for is in the log.
 const LOOK: Duration = Duration::from_millis(250);
 /// A look needs a plan. The pause after it is this many times as long, so that a job does not slow

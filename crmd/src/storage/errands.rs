@@ -36,6 +36,7 @@ pub(crate) async fn run(handle: &Handle, tools: &Tools, errand: Errand) -> Answe
         Errand::Pool(work) => on_pool(handle, tools, work).await.map(Vec::from_iter),
         Errand::Hold(volume, key) => block(Request::Hold { volume, key }).await,
         Errand::Release(volume, key) => block(Request::Release { volume, key }).await,
+        Errand::Rouse(volume) => block(Request::Rouse { volume }).await,
         Errand::Prepare(key, id) => {
             let mut states = handle.state();
             let known = |state: &Arc<State>| pending(state, &key, id).is_ok();

@@ -13,10 +13,12 @@ pub(crate) use resync::answer as answer_resync;
 pub(crate) use tools::Tools;
 
 use crate::change::Client;
+use crate::jobs::ATTEMPTS;
 use crm_core::cib::pool_of;
 use crm_core::refusal::{Code, Refusal};
 use crm_core::storage::{Cause, Purpose, StorageEntry};
-use crm_core::store::Command;
+use crm_core::store::{Command, Outcome};
+use crm_operations::job::{Asker, deletion};
 use crm_operations::storage::snapshots::find;
 use crm_proto::local::Reply;
 use crm_proto::storage::{Errand, StorageRequest};
@@ -34,8 +36,26 @@ pub(crate) fn start(client: &Client, raft_id: u64) -> Tools {
 }
 
 impl Client {
+    async fn delete_volume(&self, name: &str, author: &str) -> Result<(), Refusal> {
+        let command = format!("crm volume delete {name}");
+        for _ in 0..ATTEMPTS {
+            let state = self.handle.state().borrow().clone();
+            let asker = Asker { author, command: &command, now_ms: crm_host::wall_ms() };
+            if let Outcome::Done { .. } = self.write(deletion(&state, asker, name)?, false).await? {
+                return Ok(());
+            }
+            self.handle.spread().await;
+        }
+        let why = format!("others have changed the cluster {ATTEMPTS} times meanwhile");
+        Err(Refusal::new(Code::Outdated, why).remedy("run the command again"))
+    }
+
     /// Carries out a request of a client.
-    pub(crate) async fn storage(&self, request: StorageRequest) -> Result<Reply, Refusal> {
+    pub(crate) async fn storage(
+        &self,
+        request: StorageRequest,
+        by: &str,
+    ) -> Result<Reply, Refusal> {
         let state = self.handle.state().borrow().clone();
         let said = match request {
             StorageRequest::Snapshot { volumes, name, keep_ms, received } => {
@@ -48,14 +68,17 @@ impl Client {
                 self.append(Command::Storage(StorageEntry::Delete { snapshot, id })).await?;
                 said
             }
-            StorageRequest::Reclaim { volume, pool } => {
+            StorageRequest::DeleteVolume { volume } => {
+                self.delete_volume(&volume, by).await?;
+                format!("{volume} is deleted")
+            }
+            StorageRequest::Reclaim { pool } => {
                 let mut kept = Vec::new();
                 for (node, disks) in &state.storage.disks {
                     let in_pool =
                         |path| pool_of(&state.cib.pools, node, path).map(|(p, _)| &p.name);
                     let asked = disks.iter().filter(|(path, disk)| {
                         matches!(disk.purpose, Purpose::Kept(_))
-                            && volume.as_ref().is_none_or(|name| *name == disk.volume)
                             && (pool.is_none() || pool.as_ref() == in_pool(path))
                     });
                     kept.extend(asked.map(|(path, _)| (node.clone(), path.clone())));

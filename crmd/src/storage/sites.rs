@@ -153,8 +153,8 @@ impl Keeper {
     async fn work(&mut self, state: &State) -> bool {
         let (me, site) = (self.client.handle.name().to_owned(), self.site.clone());
         let own = Vec::from_iter(state.storage.disks_of(&me).filter(|(_, disk)| disk.site == site));
-        let wanted = own.iter().filter(|(_, disk)| disk.task().is_some());
-        let origins = BTreeSet::from_iter(wanted.filter_map(|(_, disk)| disk.origin.as_ref()));
+        // A snapshot stays while a disk may still be made from it.
+        let origins = BTreeSet::from_iter(own.iter().filter_map(|(_, disk)| disk.origin.as_ref()));
         // Nothing is made before the first report has taken the site into use.
         let adopted = state.storage.adopted.contains(&(me.clone(), site));
         let (before, mut changed) = (std::mem::take(&mut self.failures), false);

@@ -136,16 +136,18 @@ impl Round<'_> {
         let mut held = self.heads();
         let equal = self.ask(held.clone(), HOLD_LIMIT, hold).await;
         if self.has_heads() {
-            for (at, node) in &self.copies - &held {
-                if !equal[at].as_ref().is_ok_and(|peers| peers.contains(&node)) {
-                    let why = format!("{node}: its replica may differ at this moment");
-                    self.give_up((at, node), why);
-                }
-            }
             // A secondary is watched only from now on, when the writes that had begun have ended.
             let others = &self.copies - &held;
             held.extend(others.clone());
-            self.ask(others, WATCH_LIMIT, hold).await;
+            let answers = self.ask(others.clone(), WATCH_LIMIT, hold).await;
+            let names = |answer: &Answer, node| answer.as_ref().is_ok_and(|all| all.contains(node));
+            for ((at, node), answer) in others.iter().zip(&answers) {
+                // Only one of the two may know of a difference.
+                if !(names(&equal[*at], node) && names(answer, &self.plans[*at].head)) {
+                    let why = format!("{node}: its replica may differ at this moment");
+                    self.give_up((*at, node.clone()), why);
+                }
+            }
             let copy = |plan: &Planned| Errand::Snapshot(plan.snapshot.key(), plan.snapshot.id);
             self.ask(self.copies.clone(), COPY_LIMIT, copy).await;
         }
@@ -186,7 +188,10 @@ async fn attempt_all(client: &Client, plans: &[Planned], key: u64) -> Result<Str
     let reason = |((at, _), why): (&(usize, String), &String)| {
         format!("{} on {why}", plans[*at].snapshot.volume)
     };
-    let reasons = Vec::from_iter(round.reasons.iter().map(reason));
+    let mut reasons = Vec::from_iter(round.reasons.iter().map(reason));
+    for Planned { snapshot, left_out, .. } in plans {
+        reasons.extend(left_out.iter().map(|why| format!("{} on {why}", snapshot.volume)));
+    }
     if !(taken && confirmed) {
         let why = if taken { "it took too long".to_owned() } else { reasons.join("; ") };
         let remedy = "try again; `crm pool status` and `crm volume status` show what is wrong";

@@ -1,5 +1,6 @@
 //! Does what is due for pools and volumes while this node leads the cluster.
 
+use super::errands::send;
 use super::snapshots::{Wish, take};
 use crate::change::Client;
 use crm_core::operation::{Operation, Task};
@@ -15,6 +16,7 @@ use crm_operations::storage::steward::{Duty, MOVES_AT_ONCE, due, has_work};
 use crm_proto::block;
 use crm_proto::local::Reply;
 use crm_proto::peer::DiskWork;
+use crm_proto::storage::Errand;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -94,6 +96,10 @@ async fn carry_out(client: &Client, duty: &Duty) -> Result<(), Refusal> {
             let asker = Asker { author: "cluster", command: &command, now_ms };
             let operation = Operation::MoveReplica { volume, from, to: None, pool: None };
             client.operate(operation, false, asker).await.map(drop)
+        }
+        Duty::Rouse(volume, node, _) => {
+            let roused = send(client, &node, Errand::Rouse(volume), AGAIN).await;
+            roused.map(drop).map_err(|why| Refusal::new(Code::Unavailable, why))
         }
         Duty::Resolve(volume, [a, b]) => {
             let sides =

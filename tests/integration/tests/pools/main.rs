@@ -1,0 +1,6 @@
+//! Pools, snapshots and backups on real nodes, with directories on XFS.
+
+mod bed;
+mod faults;
+mod manual;
+mod scale;
