@@ -123,6 +123,7 @@ fn no_accepted_attribute_is_without_effect_in_silence() {
         product_code(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder), &mut code);
     }
     code += &text_of("crm-core/src/access.rs");
+    code += &text_of("crm-policy/src/replicas.rs");
     let lists = ["PROPERTIES", "META", "CLONE_META", "GROUP_META", "OP_ATTRIBUTES"];
     let names = lists.map(|list| between(&known, &format!("const {list}:"), "];"));
     let names = Vec::from_iter(names.iter().flat_map(|list| list.split('"').skip(1).step_by(2)));

@@ -1,8 +1,9 @@
-//! The bytes of a stream: `CRMSEND1`, a frame with the header as JSON, frames of data and of zeroes,
-//! and a last frame.
+//! The bytes of a stream: `CRMSEND1`, a frame with the header as JSON, frames of data and of
+//! zeroes, and a last frame.
 //!
-//! A frame is its kind (1 byte), an offset and a length (8 bytes each, big-endian), its content, and
-//! a SHA-256. That covers the SHA-256 before it, so a frame that is missing or out of place shows.
+//! A frame is its kind (1 byte), an offset and a length (8 bytes each, big-endian), its content,
+//! and a SHA-256. That covers the SHA-256 before it, so a frame that is missing or out of place
+//! shows.
 
 use crate::{Error, Header};
 use ring::digest::{Context, SHA256};

@@ -49,8 +49,8 @@ impl Image {
     }
 }
 
-/// Calls `each` with the parts of `new` from an offset on that differ from `base`, or with all parts
-/// without one. It ends early when `each` returns false.
+/// Calls `each` with the parts of `new` from an offset on that differ from `base`, or with all
+/// parts without one. It ends early when `each` returns false.
 ///
 /// # Errors
 /// An image cannot be read, or `each` fails.
@@ -92,7 +92,7 @@ fn compare(offset: u64, new: &[u8], old: Option<&[u8]>) -> Vec<Frame> {
         let (start, zero) = (offset + at as u64, *block == [0; BLOCK][..block.len()]);
         match frames.last_mut() {
             Some(Frame::Zero(from, len)) if zero && *from + *len == start => {
-                *len += block.len() as u64
+                *len += block.len() as u64;
             }
             Some(Frame::Data(from, bytes)) if !zero && *from + bytes.len() as u64 == start => {
                 bytes.extend_from_slice(block);

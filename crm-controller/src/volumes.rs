@@ -126,7 +126,7 @@ impl Volumes {
         self.proposed_disks.retain(|name, _| is_same(name));
         // A rollback replaces a volume in one step, while its old replica is still up.
         let is_kept =
-            |name: &str| is_same(name) || day0(before, name).and(day0(now, name)).is_none();
+            |name: &str| is_same(name) || day0(before, name).is_none() || day0(now, name).is_none();
         self.replicas.retain(is_kept);
         self.back.retain(|name, _| is_kept(name));
         self.begun.retain(|name| is_kept(name));

@@ -133,7 +133,8 @@ pub enum Request {
         /// Identifies the snapshot.
         key: u64,
     },
-    /// Control plane: ends that hold. Refused if a snapshot that was taken meanwhile does not count.
+    /// Control plane: ends that hold. Refused if a snapshot that was taken meanwhile does not
+    /// count.
     Release {
         /// Name.
         volume: String,

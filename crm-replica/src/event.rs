@@ -144,7 +144,8 @@ pub enum Event<D> {
         /// Identifies the snapshot.
         key: u64,
     },
-    /// Ends that hold. The reply is an error unless the disk was unchanged from its reply until now.
+    /// Ends that hold. The reply is an error unless the disk was unchanged from its reply until
+    /// now.
     Release {
         /// For [`Effect::Reply`].
         id: RequestId,

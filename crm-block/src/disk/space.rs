@@ -29,8 +29,9 @@ impl Disk {
         self.able.zeroes && self.able.discards || self.chunk.load(Ordering::Relaxed) > 0
     }
 
-    /// Makes a range of a device in a thin pool zero: it discards whole chunks, and clears the rest.
-    /// So the snapshots of all replicas are equal there, too. Returns false for any other disk.
+    /// Makes a range of a device in a thin pool zero: it discards whole chunks, and clears the
+    /// rest. So the snapshots of all replicas are equal there, too. Returns false for any other
+    /// disk.
     fn unmap(&self, range: &Range<u64>, progress: Progress<'_>) -> io::Result<bool> {
         let chunk = self.chunk.load(Ordering::Relaxed);
         if chunk == 0 {

@@ -87,7 +87,10 @@ pub(crate) fn files_move_into_an_area_while_the_volume_is_written() {
             a.order("Migrate");
             a.order("Migrate");
             assert_eq!(a.status().metadata, Some(MetadataPlace::Disk));
-            assert_eq!(fs::read_dir(a.path("data/block")).unwrap().count(), 1);
+            let files = fs::read_dir(a.path("data/block")).unwrap().map(|f| f.unwrap().file_name());
+            // The time of the promotion is stored in the background.
+            let left = Vec::from_iter(files.filter(|f| !f.to_string_lossy().contains("promoted")));
+            assert_eq!(left, ["v.disk"]);
         });
     });
 }

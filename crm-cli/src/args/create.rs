@@ -1,7 +1,8 @@
 //! Arguments of `crm create`.
 
 use super::options::duration_ms;
-use super::volume::{VolumeSize, replica, size_bytes, volume_size};
+use super::options::replica;
+use super::volume::{VolumeSize, size_bytes, volume_size};
 use crate::networks;
 use clap::{Args, Subcommand};
 use crm_core::cib::Replica;

@@ -36,3 +36,13 @@ pub(super) fn duration_ms(text: &str) -> Result<u64, String> {
 pub(super) fn yes_or_no(text: &str) -> Result<bool, String> {
     crm_core::cib::parse_bool(text).ok_or_else(|| format!("`{text}` is neither yes nor no"))
 }
+
+pub(super) fn replica(text: &str) -> Result<crm_core::cib::Replica, String> {
+    match text.split_once(':') {
+        Some((node, disk)) if !node.is_empty() && disk.starts_with('/') => {
+            Ok(crm_core::cib::Replica { node: node.to_owned(), disk: disk.to_owned() })
+        }
+        _ => Err(format!("`{text}` is not NODE:DISK (example: alpha:/dev/sdb1)")),
+    }
+}
+

@@ -1,7 +1,6 @@
 //! Arguments of `crm pool` and `crm snapshot`, and those of volumes in pools.
 
-use super::options::{Format, duration_ms};
-use super::volume::replica;
+use super::options::{replica, Format, duration_ms};
 use clap::{Args, Subcommand};
 use crm_core::cib::{Replica, Site, VolumeOptions};
 use std::path::PathBuf;

@@ -1,6 +1,6 @@
 //! Arguments of `crm volume`.
 
-use super::options::{Format, WaitArgs};
+use super::options::{Format, WaitArgs, replica};
 use super::storage::{Placing, VolumeMove, VolumeReceive, VolumeSend, option};
 use clap::{Args, Subcommand};
 
@@ -20,7 +20,8 @@ pub(crate) enum VolumeCmd {
     },
     /// List the names, sizes and devices of all volumes.
     List,
-    /// Delete a volume that is not in use. Its disks in pools are removed; others keep their content.
+    /// Delete a volume that is not in use. Its disks in pools are removed; others keep their
+    /// content.
     Delete {
         /// The volume.
         name: String,
@@ -276,11 +277,3 @@ fn disk_or_pool(text: &str) -> Result<crm_core::cib::Replica, String> {
     Ok(crm_core::cib::Replica { node: node.to_owned(), disk: format!("@{pool}") })
 }
 
-pub(super) fn replica(text: &str) -> Result<crm_core::cib::Replica, String> {
-    match text.split_once(':') {
-        Some((node, disk)) if !node.is_empty() && disk.starts_with('/') => {
-            Ok(crm_core::cib::Replica { node: node.to_owned(), disk: disk.to_owned() })
-        }
-        _ => Err(format!("`{text}` is not NODE:DISK (example: alpha:/dev/sdb1)")),
-    }
-}

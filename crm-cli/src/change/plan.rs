@@ -62,7 +62,8 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &PlanArgs) -> Result<(), Fail> {
         future = predict(shell, status.as_deref(), &cib);
         shell.options.exit = if future.unplaced.is_empty() { CHANGES } else { UNPLACED };
     }
-    let disks = preview::disks(status.as_ref().map_or(&State::default(), |s| &s.state), &cib);
+    let blank = State::default();
+    let disks = preview::disks(status.as_ref().map_or(&blank, |s| &s.state), &cib);
     if let (Some(path), Some(status)) = (&args.out, status) {
         let plan = SavedPlan { crm_plan: 1, cluster: status.state.cluster_uuid, base, wanted: cib };
         let text = serde_json::to_string_pretty(&plan).context("write the plan")?;

@@ -94,7 +94,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &VolumeSend) -> Result<(), Fail> 
 fn to_file(
     path: &Path,
     header: &Header,
-    send: &mut dyn FnMut(Writer<&mut dyn Write>) -> Result<(), Error>,
+    send: &mut impl FnMut(Writer<&mut dyn Write>) -> Result<(), Error>,
 ) -> Result<(), Error> {
     let part = path.with_added_extension("part");
     let file = File::options()

@@ -569,9 +569,7 @@ mod tests {
         assert!(err.contains(&format!("crm node standby {me} --wait")), "{err}");
     }
 
-    #[test]
-    fn a_volume_is_told_in_drbds_words() {
-        let bed = with_volume();
+    fn filling_delta() -> VolumeStatus {
         let peer = PeerStatus {
             lag: None,
             links: Vec::new(),
@@ -585,7 +583,7 @@ mod tests {
             verified_ms: None,
             why: None,
         };
-        let mut seen = VolumeStatus {
+        VolumeStatus {
             name: "r0".to_owned(),
             up: true,
             primary: true,
@@ -611,7 +609,13 @@ mod tests {
             promoted_ms: None,
             counters: Counters { written: 4096, read: 0, sent: 1 << 20, ..Counters::default() },
             peers: vec![peer],
-        };
+        }
+    }
+
+    #[test]
+    fn a_volume_is_told_in_drbds_words() {
+        let bed = with_volume();
+        let mut seen = filling_delta();
         let picture = bed.picture();
         let volume = &picture.state.cib.volumes[0];
         assert_eq!(

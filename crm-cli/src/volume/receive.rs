@@ -159,7 +159,7 @@ fn to_image(
             return Err(Fail::with_remedy(format!("{name} exists already"), "choose another name"));
         }
         (known, Some(base)) => {
-            let has = known.map_or("no snapshot".to_owned(), |note| match note.whole {
+            let has = known.map_or_else(|| "no snapshot".to_owned(), |note| match note.whole {
                 true => note.snapshot.name,
                 false => format!("a part of {}", note.snapshot.name),
             });

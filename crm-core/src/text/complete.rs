@@ -1,5 +1,5 @@
-//! Fills in what a new CIB leaves out, from the CIB that it replaces: node numbers, and ports, first
-//! data generations and disks of volumes.
+//! Fills in what a new CIB leaves out, from the CIB that it replaces: node numbers, and ports,
+//! first data generations and disks of volumes.
 
 use crate::cib::{Cib, NvSet, Pool, Ports, Volume};
 use std::collections::BTreeMap;

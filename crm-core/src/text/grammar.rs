@@ -163,7 +163,7 @@ pub const STATEMENTS: &[Syntax] = &[
     ),
     syntax(
         "pool",
-        "+ NAME NODE=KIND:SOURCE { NODE=KIND:SOURCE }",
+        "+ NAME NODE=SITE { NODE=SITE }",
         "Define a pool for the disks of volumes",
         edits::pool,
     ),

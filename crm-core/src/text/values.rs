@@ -21,6 +21,7 @@ pub const VALUES: &[(&str, bool, &str)] = &[
     ("RANGE", false, "3|1-5"),
     ("ROLE", true, "Started|Promoted|Unpromoted|Master|Slave"),
     ("SCORE", false, "inf|-inf|100|-5|0"),
+    ("SITE", false, "lvm:data|lvm-thin:crm/thin|zfs:tank/crm|directory:/srv/pool"),
     ("SIZE", false, "auto|1GiB"),
     ("SOURCE", true, "param|meta"),
     ("TEXT", false, "plain|\"two words\"|'a=\"b\" <&>'|/a/b"),

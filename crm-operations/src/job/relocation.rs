@@ -112,8 +112,8 @@ fn set_instances(cib: &mut Cib, id: &str, count: usize) {
     }
 }
 
-/// Lowers `clone-max` when the instance of the removed replica has stopped. Any earlier, the planner
-/// might take the instance of a good replica for the one too many.
+/// Lowers `clone-max` when the instance of the removed replica has stopped. Any earlier, the
+/// planner might take the instance of a good replica for the one too many.
 fn trim(at: At<'_>, name: &str) -> Next {
     let mut cib = Cib::clone(&at.state().cib);
     let end = at.end(if at.job.progress.trouble.is_some() { End::Undone } else { End::Finished });

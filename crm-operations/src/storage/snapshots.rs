@@ -132,7 +132,7 @@ pub fn plan(status: &StatusReply, name: &str, occasion: Occasion<'_>) -> Result<
         let node = &replica.node;
         let alive = status.nodes.get(node).is_some_and(|line| line.alive);
         let report = replicas::of(status, name, node).filter(|_| alive);
-        primary = primary.or(report.as_ref().filter(|report| report.primary).map(|_| node));
+        primary = primary.or_else(|| report.as_ref().filter(|report| report.primary).map(|_| node));
         let path = match report {
             None => Err("it does not report its replica".to_owned()),
             Some(report) if report.disk == DiskState::Diskless => {

@@ -49,7 +49,8 @@ impl<D: Clone> Engine<D> {
         }
     }
 
-    /// Returns whether this replica has asked and waits. No other resync may overwrite it meanwhile.
+    /// Returns whether this replica has asked and waits. No other resync may overwrite it
+    /// meanwhile.
     pub(super) fn has_asked(&self) -> bool {
         matches!(self.consent, Consent::From(at, _) if self.now < at)
     }

@@ -99,8 +99,8 @@ impl Bed {
         self.using(on, volume, "head -c 100 $D | head -1 | tr -d '\\0'")
     }
 
-    /// Waits until no job is open, all replicas are in sync, and the pools hold exactly the disks of
-    /// the replicas and snapshots.
+    /// Waits until no job is open, all replicas are in sync, and the pools hold exactly the disks
+    /// of the replicas and snapshots.
     pub(crate) fn is_whole(&self) -> Result<()> {
         wait::until("whole volumes, and no leak", SOON, || {
             let state = self.state()?;

@@ -125,7 +125,7 @@ fn interrupt(bed: &Bed, command: &str, victim: &str, steps: usize) -> Result<boo
     let mut watch =
         DaemonConnection::connect(&node::path(lab, "gamma", local::SOCKET)?, Some(SOON))?;
     watch.send(&Request::Watch)?;
-    let seen = |state: &State| (state.storage.clone(), state.jobs.clone());
+    let seen = |state: &State| (std::sync::Arc::clone(&state.storage), state.jobs.clone());
     let (mut last, mut made) = (seen(&bed.state()?), 0);
     // The attribute wakes the watcher when the command has ended.
     let ended = "crm node status-attr gamma set ended yes";
