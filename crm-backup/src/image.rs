@@ -1,6 +1,7 @@
 //! Reads snapshots and finds their differences, and writes frames to a file or a device.
 
 use crate::frames::{CONTENT_MAX, Frame};
+use ring::digest::{Context, SHA256};
 use rustix::fs::{Advice, FallocateFlags, SeekFrom};
 use rustix::io::Errno;
 use std::fs::File;
@@ -29,6 +30,24 @@ impl Image {
         // Writes with direct I/O may have passed by what an earlier reader has left in the cache.
         rustix::fs::fadvise(&file, 0, None, Advice::DontNeed)?;
         Ok(Self { file, size })
+    }
+
+    /// Returns a SHA-256 of its data. A hole counts as zeroes do.
+    ///
+    /// # Errors
+    /// It cannot be read.
+    pub fn fingerprint(&self) -> io::Result<Vec<u8>> {
+        let mut sum = Context::new(&SHA256);
+        differences(self, None, 0, &mut |frame| {
+            if let Frame::Data(offset, bytes) = frame {
+                for (at, block) in (offset..).step_by(BLOCK).zip(bytes.chunks(BLOCK)) {
+                    sum.update(&at.to_be_bytes());
+                    sum.update(block);
+                }
+            }
+            Ok(true)
+        })?;
+        Ok(sum.finish().as_ref().to_vec())
     }
 
     /// Returns where the next data may be. A device does not tell its holes.

@@ -105,3 +105,15 @@ fn a_stream_in_a_file_goes_on_behind_its_last_good_frame() {
     send(Writer::resume(&mut again, &read), &new, None, &mut |_| {}).unwrap();
     assert!(again == whole);
 }
+
+#[test]
+fn a_fingerprint_changes_with_the_data_and_not_with_its_holes() {
+    let dir = tempfile::tempdir().unwrap();
+    let of = |writes: Writes| {
+        snapshot(&dir.path().join("disk"), 600 * BLOCK, &[writes]).fingerprint().unwrap()
+    };
+    let first = of(vec![(250, 20, 1)]);
+    assert_eq!(first, of(vec![(0, 600, 0), (250, 20, 1)]));
+    assert_ne!(first, of(vec![(251, 20, 1)]));
+    assert_ne!(first, of(vec![(250, 20, 1), (599, 1, 1)]));
+}

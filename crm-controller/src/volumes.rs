@@ -227,7 +227,9 @@ impl Volumes {
                 && self.is_in_sync(me, name)
                 && self.has_every_write(me, name)
                 && !(away.is_empty() && without_data.is_empty())
-                && away.iter().all(|node| !cluster.alive(node) || cluster.stands_aside(node));
+                && away.iter().all(|node| {
+                    !cluster.alive(node) || cluster.stands_aside(node) || lacks_disk(me, name, node)
+                });
             set_score(cluster, name, vouched.then_some(VOUCHED_SCORE), out);
         }
     }
@@ -569,6 +571,13 @@ fn report_failure(cluster: &mut Cluster, volume: &str, reason: &str, out: &mut O
         reported |= cluster.executor.promoted_failed(&cluster.me, resource, reason.to_owned(), out);
     }
     reported
+}
+
+/// Checks whether a node says that it cannot open the disk of its replica, which so cannot connect.
+fn lacks_disk(me: &LocalNode, volume: &str, node: &str) -> bool {
+    crm_core::report::replicas::report(me.state(), volume, node).is_some_and(|own| {
+        own.disk == crm_core::report::DiskState::Diskless && own.problem.is_some()
+    })
 }
 
 /// Checks whether the log has recorded that the replica of a node holds no data.

@@ -33,7 +33,10 @@ impl Directory {
         within(USUAL, &self.0, |dir| {
             if !exists(&dir.join(MARK))? {
                 let dir = dir.display();
-                return Err(Error(format!("{dir} has no file {MARK}: mount its file system")));
+                return Err(Error(format!(
+                    "{dir} has no file {MARK}: mount its file system; if the pool was made before \
+                     the mount and has no disks, run `touch {dir}/{MARK}` after it"
+                )));
             }
             work(dir)
         })

@@ -43,7 +43,7 @@ refused 'has room for' crm volume create big 2G --pool thick
 crm volume create plain 64M --pool thick
 crm volume resize plain 128M
 refused 'has no snapshots' crm snapshot create plain
-crm volume delete plain
+crm volume delete --yes plain
 
 crm volume create r0 64M --pool thin
 soon crm volume promote r0
@@ -67,7 +67,7 @@ crm snapshot umount /run/one
 crm snapshot rollback r0@one --yes
 on_files 'test -e first'
 
-crm volume delete r0
+crm volume delete --yes r0
 crm snapshot list | awk 'NR > 1 { print $1 }' | xargs crm snapshot delete
 soon disks 0
 crm pool delete thin

@@ -222,6 +222,7 @@ impl<'a> Holder<'a> {
                 refusal = self.order(name, Request::Define(spec.clone())).await?;
             }
             if let Some(Refusal { code, why }) = refusal {
+                self.await_pool(spec, &code);
                 let mut now = ReplicaReport::new(DiskState::Diskless, spec.day0);
                 // A volume that is busy goes on with its old definition.
                 if code == "busy"
@@ -234,7 +235,8 @@ impl<'a> Holder<'a> {
                 self.events.send(Input::Event(told(&spec.name, Some(&report))?))?;
                 refused.insert(spec.name.clone());
             } else if stopped || wanted.unmanaged.contains(name) {
-                self.order(name, Request::Up { volume: spec.name.clone() }).await?;
+                let refusal = self.order(name, Request::Up { volume: spec.name.clone() }).await?;
+                refusal.iter().for_each(|no| self.await_pool(spec, &no.code));
             }
         }
         for gone in std::mem::replace(&mut self.refused, refused.clone()) {
@@ -269,6 +271,14 @@ impl<'a> Holder<'a> {
             self.events.send(Input::Event(told(&volume, None)?))?;
         }
         Ok(())
+    }
+
+    /// Tries a refused disk again if it is in a thin pool, which may be mounted or activated late.
+    fn await_pool(&mut self, spec: &VolumeSpec, code: &str) {
+        if spec.thin && code == "disk" {
+            self.again.insert(spec.name.clone());
+            self.retry_at = Instant::now() + RETRY;
+        }
     }
 
     async fn status(&self, volume: &str) -> anyhow::Result<Option<VolumeStatus>> {

@@ -1,6 +1,6 @@
 //! Arguments of `crm pool` and `crm snapshot`, and those of volumes in pools.
 
-use super::options::{replica, Format, duration_ms};
+use super::options::{Format, duration_ms, replica};
 use clap::{Args, Subcommand};
 use crm_core::cib::{Replica, Site, VolumeOptions};
 use std::path::PathBuf;
@@ -71,7 +71,7 @@ pub(crate) enum SnapshotCmd {
         #[arg(long)]
         name: Option<String>,
         /// Delete it after this time.
-        #[arg(long, value_parser = duration_ms, value_name = "TIME")]
+        #[arg(long, value_parser = keep_ms, value_name = "TIME")]
         keep: Option<u64>,
     },
     /// List snapshots, the oldest first.
@@ -193,6 +193,17 @@ pub(crate) struct VolumeReceive {
     pub(crate) placing: Placing,
 }
 
+fn days(text: &str) -> Option<u64> {
+    text.strip_suffix('d')?.parse().ok()
+}
+
+/// Reads how long a snapshot is kept. A bare number would be seconds, and is meant as days.
+fn keep_ms(text: &str) -> Result<u64, String> {
+    let with_unit = || duration_ms(text).ok().filter(|_| text.trim().parse::<u64>().is_err());
+    let ms = days(text).map_or_else(with_unit, |days| days.checked_mul(24 * 3_600_000));
+    ms.ok_or_else(|| "write a time with its unit, such as 30min, 12h or 7d".to_owned())
+}
+
 fn site(text: &str) -> Result<Site, String> {
     Site::parse(text).ok_or_else(|| format!("write {}", Site::FORMS))
 }
@@ -203,8 +214,24 @@ pub(super) fn option(text: &str) -> Result<(String, String), String> {
     let (name, value) = known.ok_or_else(|| {
         format!("write NAME=VALUE; the options are {}", VolumeOptions::NAMES.join(", "))
     })?;
+    if let Some(days) = days(value).filter(|_| ["snapshot-every", "rebuild-after"].contains(&name))
+    {
+        return Ok((name.to_owned(), format!("{}h", days.saturating_mul(24))));
+    }
     if !value.is_empty() {
         VolumeOptions::check(name, value).map_err(|takes| format!("{name} takes {takes}"))?;
     }
     Ok((name.to_owned(), value.to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{keep_ms, option};
+
+    #[test]
+    fn the_times_of_snapshots_take_days_and_need_a_unit() {
+        assert_eq!(["7d", "168h"].map(keep_ms), [Ok(604_800_000), Ok(604_800_000)]);
+        assert!(keep_ms("7").unwrap_err().contains("7d"));
+        assert_eq!(option("snapshot-every=2d").unwrap().1, "48h");
+    }
 }

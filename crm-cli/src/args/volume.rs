@@ -25,6 +25,9 @@ pub(crate) enum VolumeCmd {
     Delete {
         /// The volume.
         name: String,
+        /// Do not ask before disks in pools are removed.
+        #[arg(short, long)]
+        yes: bool,
     },
     /// Make a volume larger while it is in use. Disks outside of pools have to be large enough.
     Resize(VolumeResize),
@@ -276,4 +279,3 @@ fn disk_or_pool(text: &str) -> Result<crm_core::cib::Replica, String> {
     let Some((node, pool)) = text.split_once(":@") else { return replica(text) };
     Ok(crm_core::cib::Replica { node: node.to_owned(), disk: format!("@{pool}") })
 }
-

@@ -11,6 +11,7 @@ use crate::ui::table;
 use crm_core::check::Spans;
 use crm_core::cib::Cib;
 use crm_core::merge::{Choices, merge};
+use crm_core::operation::Task;
 use crm_core::refusal::Refusal;
 use crm_core::temporary;
 use crm_core::text::show;
@@ -41,6 +42,12 @@ pub(crate) fn undo(
         return Err(Fail::with_remedy(
             why,
             format!("crm job cancel {0}, or crm job wait {0}", job.id),
+        ));
+    }
+    if let Some(Task::RollBack { volume, .. }) = job.map(|job| &job.task) {
+        return Err(Fail::with_remedy(
+            format!("version {number} is part of a rollback of {volume}, and `undo` moves no data"),
+            format!("roll back to the `before-rollback-` one in: crm snapshot list {volume}"),
         ));
     }
     let mut cib = now.1.clone();

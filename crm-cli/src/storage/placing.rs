@@ -5,7 +5,7 @@ use crate::args::{Placing, VolumeMove};
 use crate::fail::Fail;
 use crate::job;
 use crate::shell::Shell;
-use crm_core::cib::{Replica, Volume, VolumeOptions};
+use crm_core::cib::{Replica, Volume, VolumeOptions, pool_of};
 use crm_core::operation::Operation;
 use crm_operations::named;
 use crm_operations::storage::placing::{Placed, Request, replicas};
@@ -17,6 +17,17 @@ fn put(options: &mut VolumeOptions, given: &[(String, String)]) {
     options.0.retain(|_, value| !value.is_empty());
 }
 
+/// Refuses a schedule for a volume that has no disk in a pool.
+fn unscheduled(name: &str, given: &[(String, String)]) -> Result<(), Fail> {
+    if given.iter().all(|(option, value)| option != "snapshot-every" || value.is_empty()) {
+        return Ok(());
+    }
+    Err(Fail::with_remedy(
+        format!("{name} has no disk in a pool, and so can have no snapshots"),
+        "leave out snapshot-every until it is in one; `crm volume move` takes it there",
+    ))
+}
+
 /// Gives its options to a new volume whose disks were named.
 pub(crate) fn beside_disks(volume: &mut Volume, how: &Placing) -> Result<(), Fail> {
     if how.count.is_some() || how.pool.is_some() || !how.nodes.is_empty() {
@@ -25,6 +36,7 @@ pub(crate) fn beside_disks(volume: &mut Volume, how: &Placing) -> Result<(), Fai
             "leave out the one or the other",
         ));
     }
+    unscheduled(&volume.name, &how.options)?;
     put(&mut volume.options, &how.options);
     Ok(())
 }
@@ -98,7 +110,10 @@ pub(crate) fn set(
     talk::status(shell)?;
     let words = Vec::from_iter(given.iter().map(|(name, value)| format!("{name}={value}")));
     let amended = shell.daemon.amend(format!("crm volume set {name} {}", words.join(" ")), |cib| {
-        named::volume(cib, name)?;
+        let mut replicas = named::volume(cib, name)?.replicas.iter();
+        if replicas.all(|r| pool_of(&cib.pools, &r.node, &r.disk).is_none()) {
+            unscheduled(name, given)?;
+        }
         let own = cib.volumes.iter_mut().filter(|volume| volume.name == name);
         own.for_each(|volume| put(&mut volume.options, given));
         Ok(())

@@ -79,6 +79,10 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &VolumeSend) -> Result<(), Fail> 
             "choose another name",
         ));
     }
+    if let Some(above) = path.parent().filter(|dir| *dir != Path::new("") && !dir.is_dir()) {
+        let why = format!("there is no directory {}", above.display());
+        return Err(Fail::with_remedy(why, "make or mount it"));
+    }
     to_file(path, &header, &mut send).map_err(|error| {
         Fail::with_remedy(
             format!("{}: {error}", path.display()),

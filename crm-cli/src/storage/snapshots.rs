@@ -7,11 +7,12 @@ use crate::files::source::confirmed;
 use crate::job;
 use crate::shell::Shell;
 use crate::ui::table;
-use crm_core::cib::show_size;
+use crm_core::cib::{pool_of, show_size};
 use crm_core::operation::Operation;
 use crm_operations::storage::snapshots::{dated, find};
 use crm_operations::storage::view;
 use crm_operations::{named, time};
+use crm_proto::local::StatusReply;
 use crm_proto::storage::{PoolWork, SCRATCH, StorageRequest};
 use std::fs;
 use std::path::Path;
@@ -55,6 +56,10 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: SnapshotCmd) -> Result<(), Fai
             snapshots.sort();
             snapshots.dedup();
             snapshots.iter().try_for_each(|key| find(&status.state, key).map(drop))?;
+            snapshots
+                .iter()
+                .filter(|_| !shell.force)
+                .try_for_each(|key| deletable(&status, key))?;
             let each =
                 snapshots.into_iter().map(|snapshot| StorageRequest::DeleteSnapshot { snapshot });
             each.map(|request| ask(shell, request)).collect::<Result<Vec<_>, _>>()?.join("\n")
@@ -62,6 +67,30 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: SnapshotCmd) -> Result<(), Fai
     };
     shell.ui.say(&said);
     Ok(())
+}
+
+/// Returns the name of a node, with a mark if its copy of a snapshot is in a pool that has failed.
+fn copy(status: &StatusReply, key: &str, node: &str) -> String {
+    let state = &status.state;
+    let path = state.storage.snapshots.get(key).and_then(|one| one.copies.get(node));
+    let pool = path.and_then(|path| pool_of(&state.cib.pools, node, path));
+    let report = pool.and_then(|(pool, _)| state.pool_report(&pool.name, node));
+    report
+        .and_then(|r| r.problem)
+        .map_or_else(|| node.to_owned(), |_| format!("{node}(pool-fault)"))
+}
+
+/// Refuses a snapshot that is mounted on this node.
+fn deletable(status: &StatusReply, key: &str) -> Result<(), Fail> {
+    let own = find(&status.state, key)?.copies.get(&status.me);
+    let scratch = own.and_then(|path| fs::canonicalize(format!("{path}{SCRATCH}")).ok());
+    if scratch.is_none() {
+        return Ok(());
+    }
+    Err(Fail::with_remedy(
+        format!("{key} is mounted on {}, or was not unmounted with crm", status.me),
+        format!("crm snapshot umount DIRECTORY, or: crm -F snapshot delete {key}"),
+    ))
 }
 
 fn list(shell: &mut Shell<'_>, only: Option<&str>, output: Format) -> Result<(), Fail> {
@@ -79,16 +108,10 @@ fn list(shell: &mut Shell<'_>, only: Option<&str>, output: Format) -> Result<(),
     let mut rows = vec![head.map(str::to_owned).to_vec()];
     let when = |ms| time::sortable(ms, &shell.zone);
     for one in all {
+        let nodes = Vec::from_iter(one.nodes.iter().map(|node| copy(&status, &one.snapshot, node)));
         let (expires, size) =
             (one.expires_ms.map_or_else(|| "-".to_owned(), when), show_size(one.size_bytes));
-        rows.push(vec![
-            one.snapshot,
-            when(one.when_ms),
-            size,
-            one.cause,
-            expires,
-            one.nodes.join(" "),
-        ]);
+        rows.push(vec![one.snapshot, when(one.when_ms), size, one.cause, expires, nodes.join(" ")]);
     }
     if rows.len() == 1 {
         shell.ui.say("there are no snapshots");
@@ -146,7 +169,10 @@ fn unmount(shell: &mut Shell<'_>, directory: &str) -> Result<String, Fail> {
             snapshot.copies.get(&status.me).and_then(|path| real(&format!("{path}{SCRATCH}")));
         scratch.is_some() && scratch == real(&source)
     });
-    run("umount", &["--", directory]).map_err(|error| Fail::refused(error.to_string()))?;
+    run("umount", &["--", directory]).map_err(|error| {
+        let remedy = format!("leave it, and end what uses it: fuser -vm {directory}");
+        Fail::with_remedy(format!("cannot unmount {directory}: {error}"), remedy)
+    })?;
     if let Some((key, _)) = found {
         on_pool(shell, &status.me, PoolWork::DropScratch(key.clone()))?;
     }

@@ -3,12 +3,13 @@
 use super::words::verified;
 use crate::args::WaitArgs;
 use crate::fail::{Fail, version_of};
+use crate::files::source::confirmed;
 use crate::job::{self, Begun};
 use crate::named;
 use crate::shell::Shell;
 use crate::status::replica_reports;
 use crate::storage::talk;
-use crm_core::cib::{Cib, Replica, Resource, Volume};
+use crm_core::cib::{Cib, Replica, Volume};
 use crm_core::operation::Operation;
 use crm_core::report::replicas::{refused_size, resized};
 use crm_core::store::Decision;
@@ -92,7 +93,7 @@ pub(super) fn synced(
 }
 
 /// `crm volume delete`.
-pub(super) fn delete(shell: &mut Shell<'_>, name: &str) -> Result<(), Fail> {
+pub(super) fn delete(shell: &mut Shell<'_>, name: &str, yes: bool) -> Result<(), Fail> {
     let status = shell.daemon.status()?;
     let volume = named::volume(&status.state.cib, name)?;
     if let Some(user) = manager(&status.state.cib, name) {
@@ -113,6 +114,11 @@ pub(super) fn delete(shell: &mut Shell<'_>, name: &str) -> Result<(), Fail> {
     }
     let storage = &status.state.storage;
     let pooled = volume.replicas.iter().any(|r| storage.disk(&r.node, &r.disk).is_some());
+    let question = format!("remove the disks of {name}, with all its data?");
+    if pooled && !(yes || shell.force || confirmed(&question, "--yes")?) {
+        shell.ui.say("nothing was changed");
+        return Ok(());
+    }
     let gone = remove(shell, name, pooled)?;
     if !storage.snapshots_of(name).is_empty() {
         shell.ui.say(&format!("its snapshots stay: crm snapshot list {name}"));
@@ -203,19 +209,7 @@ pub(super) fn add_replica(
     let operation = Operation::AddReplica { volume: name.to_owned(), replica: new, far };
     job::begin(shell, operation, &format!("crm volume add-replica {name} {node}"), false)?
         .finish(shell, JOB_MS)?;
-    let (_, cib) = shell.daemon.cib()?;
-    let done = raise_clone_max(&cib, named::volume(&cib, name)?)
-        .map(|command| format!("the copy begins when its resource may run on {node}: {command}"));
-    synced(shell, (name, Some(&node)), wait, &done.unwrap_or_default())
-}
-
-/// Returns the command that gives the resource of a volume an instance for each replica, if it has
-/// too few.
-fn raise_clone_max(cib: &Cib, volume: &Volume) -> Option<String> {
-    let Resource::Clone(clone) = cib.top_of(manager(cib, &volume.name)?)? else { return None };
-    let (most, needed) =
-        (clone.meta.get("clone-max")?.parse::<usize>().ok()?, volume.replicas.len());
-    (most < needed).then(|| format!("crm resource meta {} set clone-max {needed}", clone.id))
+    synced(shell, (name, Some(&node)), wait, "")
 }
 
 /// `crm volume remove-replica`.
@@ -378,7 +372,7 @@ pub(super) fn promote(shell: &mut Shell<'_>, name: &str, force: bool) -> Result<
                 crate::clock::pause(Duration::from_millis(200));
             }
             block::Reply::Refused { code, why } => {
-                return Err(Fail::refused(format!("{why} ({code})")));
+                return Err(not_promoted(name, &code, &why));
             }
             block::Reply::Ok
             | block::Reply::Status(_)
@@ -388,6 +382,18 @@ pub(super) fn promote(shell: &mut Shell<'_>, name: &str, force: bool) -> Result<
     }
     shell.ui.say(&format!("{name} is primary on {}: {}", status.me, volume.device));
     Ok(())
+}
+
+fn not_promoted(name: &str, code: &str, why: &str) -> Fail {
+    let remedy = match code {
+        "peer-unknown" => format!(
+            "bring back the replica that `crm volume status {name}` shows as not connected, or \
+             give it up: crm volume remove-replica {name} NODE"
+        ),
+        "peer-primary" => format!("run on that node: crm volume demote {name}"),
+        _ => String::new(),
+    };
+    Fail::with_remedy(format!("{why} ({code})"), remedy)
 }
 
 /// Waits until the replica here runs. Its resource was stopped without the quorum, and starts again

@@ -47,7 +47,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: VolumeCmd) -> Result<(), Fail>
         VolumeCmd::Send(args) => crate::storage::send::run(shell, &args),
         VolumeCmd::Receive(args) => receive::run(shell, &args),
         VolumeCmd::List => list(shell),
-        VolumeCmd::Delete { name } => change::delete(shell, &name),
+        VolumeCmd::Delete { name, yes } => change::delete(shell, &name, yes),
         VolumeCmd::Resize(args) => resize::run(shell, &args),
         VolumeCmd::Migrate { name } => room::migrate(shell, &name),
         VolumeCmd::Recover(args) => recover::run(shell, &args),
@@ -322,6 +322,7 @@ pub(crate) fn text(status: &StatusReply, volume: &Volume, seen: &[VolumeStatus])
     out.push_str(&table(&rows, "  "));
     out.push_str(&far::lines(status, volume, here));
     out.push_str(&remarks(status, here));
+    out.extend(receive::unfinished(volume));
     out.push_str(&metadata(status, volume));
     if let Some(why) = here.and_then(|here| here.unprotected.as_ref()) {
         let me = &status.me;

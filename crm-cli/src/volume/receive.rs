@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::io::{self, BufReader, IsTerminal, Read};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// How long a volume may take to be made or to grow, in milliseconds.
 const READY_MS: u64 = 600_000;
@@ -43,6 +43,9 @@ struct Note {
     whole: bool,
     /// The first generation of the volume; 0 for an image.
     day0: u64,
+    /// The fingerprint of the volume when the stream broke off.
+    #[serde(default)]
+    left: Option<Vec<u8>>,
 }
 
 impl Note {
@@ -53,13 +56,19 @@ impl Note {
             done: 0,
             whole: false,
             day0,
+            left: None,
         }
     }
 
     fn read(path: &Path) -> Result<Option<Self>, Fail> {
         match fs::read(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            read => serde_json::from_slice(&read.map_err(about(path))?).map_err(about(path)),
+            read => serde_json::from_slice(&read.map_err(about(path))?).map_err(|_| {
+                Fail::with_remedy(
+                    format!("{} is needed for a note, and holds something else", path.display()),
+                    "rename that file, or choose another name for the target",
+                )
+            }),
         }
     }
 
@@ -71,6 +80,44 @@ impl Note {
     fn awaits(&self, header: &Header) -> bool {
         !self.whole && (&self.snapshot, &self.base) == (&header.snapshot, &header.base)
     }
+}
+
+fn notes() -> PathBuf {
+    crm_host::paths::data_dir().join("receiving")
+}
+
+/// Returns a line for the status of a volume of which this node has received only a part.
+pub(super) fn unfinished(volume: &Volume) -> Option<String> {
+    let name = &volume.name;
+    let note = Note::read(&notes().join(format!("{name}.json"))).ok()??;
+    (note.day0 == volume.day0).then(|| {
+        format!(
+            "  PROBLEM: it has received only a part of {}\n    \
+             `crm volume receive {name}` on this node takes the rest\n",
+            note.snapshot.name
+        )
+    })
+}
+
+fn fingerprint(me: &str, volume: &Volume, header: &Header) -> Result<Vec<u8>, Fail> {
+    let disk = Path::new(&volume.replicas[named::replica(volume, me)?].disk);
+    Image::open(disk, header.size_bytes).and_then(|all| all.fingerprint()).map_err(about(disk))
+}
+
+/// Refuses the rest of a stream unless the volume is as the first part has left it. Returns whether
+/// it is. A whole full stream overwrites everything, and so needs no such volume.
+fn as_left(me: &str, volume: &Volume, header: &Header, note: &Note) -> Result<bool, Fail> {
+    let name = &volume.name;
+    let why = match &note.left {
+        Some(left) if *left == fingerprint(me, volume, header)? => return Ok(true),
+        _ if header.base.is_none() && header.from == 0 => return Ok(false),
+        Some(_) => format!("{name} was written since the stream broke off"),
+        None => format!("the last `receive` was killed, so {name} may have been written since"),
+    };
+    let first = header.base.as_ref().map_or_else(String::new, |base| {
+        format!("crm snapshot rollback {name}@{}, then ", base.name)
+    });
+    Err(Fail::with_remedy(why, format!("{first}send the whole stream again")))
 }
 
 /// Returns the command that sends the rest of a stream.
@@ -97,7 +144,11 @@ pub(super) fn run(shell: &mut Shell<'_>, args: &VolumeReceive) -> Result<(), Fai
         }
         None => Box::new(io::stdin()),
     };
-    let wrong = |error: crm_backup::Error| Fail::refused(error.to_string());
+    let wrong = |error: crm_backup::Error| {
+        let source = args.from.as_deref().unwrap_or_else(|| Path::new("standard input"));
+        let remedy = "give it a whole stream of `crm volume send`";
+        Fail::with_remedy(format!("{}: {error}", source.display()), remedy)
+    };
     let (mut stream, header) = Reader::begin(BufReader::new(input)).map_err(wrong)?;
     let what = format!("{}@{}", header.volume, header.snapshot.name);
     let said = match (&args.name, &args.image) {
@@ -159,10 +210,13 @@ fn to_image(
             return Err(Fail::with_remedy(format!("{name} exists already"), "choose another name"));
         }
         (known, Some(base)) => {
-            let has = known.map_or_else(|| "no snapshot".to_owned(), |note| match note.whole {
-                true => note.snapshot.name,
-                false => format!("a part of {}", note.snapshot.name),
-            });
+            let has = known.map_or_else(
+                || "no snapshot".to_owned(),
+                |note| match note.whole {
+                    true => note.snapshot.name,
+                    false => format!("a part of {}", note.snapshot.name),
+                },
+            );
             let why = format!("this is an increment to {}, and {name} has {has}", base.name);
             return Err(Fail::with_remedy(why, "receive the streams in their order"));
         }
@@ -184,12 +238,13 @@ fn to_volume(
     header: &Header,
 ) -> Result<String, Fail> {
     plain_name(name).and_then(|()| plain_name(&header.snapshot.name)).map_err(Fail::refused)?;
-    let (status, directory) = (talk::status(shell)?, crm_host::paths::data_dir().join("receiving"));
+    let (status, directory) = (talk::status(shell)?, notes());
     fs::create_dir_all(&directory).map_err(about(&directory))?;
     let (path, present) = (directory.join(format!("{name}.json")), status.state.cib.volume(name));
     let key = format!("{name}@{}", header.snapshot.name);
     if status.state.storage.snapshots.contains_key(&key) {
-        return Err(Fail::refused(format!("the snapshot {key} exists already")));
+        let remedy = format!("send a later one, or: crm snapshot delete {key}");
+        return Err(Fail::with_remedy(format!("the snapshot {key} exists already"), remedy));
     }
     let open = |note: &Note| note.awaits(header) && present.is_some_and(|v| v.day0 == note.day0);
     let resumed = Note::read(&path)?.filter(open);
@@ -214,16 +269,42 @@ fn to_volume(
             return Err(Fail::with_remedy(why, "receive the full stream first"));
         }
     };
-    let mut note = resumed.unwrap_or_else(|| Note::of(header, volume.day0));
-    let blank = header.base.is_none() && volume.assume_clean;
     let file = take(shell, &volume, header)?;
-    let filled = fill(shell, (stream, header), &Target { file, blank }, &mut note, &path);
-    // As the primary, this node knows that the other replicas are equal.
-    let kept = filled.and_then(|()| keep(shell, &volume, header));
+    let kept = store(shell, (stream, header), (&volume, file), resumed, &path);
     let freed = shell.daemon.order(Request::Demote { volume: name.to_owned() });
     let said = kept?;
     fs::remove_file(&path).map_err(about(&path))?;
     freed.map(|()| said)
+}
+
+/// Writes a stream to a volume that is primary here, and takes its snapshot.
+fn store(
+    shell: &mut Shell<'_>,
+    (stream, header): (&mut Stream, &Header),
+    (volume, file): (&Volume, File),
+    resumed: Option<Note>,
+    path: &Path,
+) -> Result<String, Fail> {
+    let me = shell.daemon.status()?.me;
+    let (mut note, mut blank) =
+        (Note::of(header, volume.day0), header.base.is_none() && volume.assume_clean);
+    match resumed {
+        Some(old) if as_left(&me, volume, header, &old)? => {
+            // An earlier attempt may have overwritten only a part of what somebody had written.
+            (note.done, blank) = (old.done, false);
+        }
+        Some(_) => blank = false,
+        None => {}
+    }
+    let target = Target { file, blank };
+    // As the primary, this node knows that the other replicas are equal.
+    let kept = fill(shell, (stream, header), &target, &mut note, path)
+        .and_then(|()| keep(shell, volume, header));
+    if kept.is_err() {
+        note.left = Some(fingerprint(&me, volume, header)?);
+        note.write(path).map_err(about(path))?;
+    }
+    kept
 }
 
 /// Makes the volume for a full stream.

@@ -32,6 +32,11 @@ pub(super) fn run(shell: &mut Shell<'_>, args: &VolumeResize) -> Result<(), Fail
         disks.note_limit(shell);
     }
     let status = disks.reported(shell, name)?;
+    if size < old.size_bytes {
+        let why =
+            format!("{name} has {}: a volume can grow, not shrink", show_size(old.size_bytes));
+        return Err(Fail::with_remedy(why, "create a smaller volume, and copy the files"));
+    }
     can_resize(&status, old, size)?;
     let new = Volume { size_bytes: size, ..old.clone() };
     let grow = args.grow_filesystem.then(|| grower(shell, &status, &new)).transpose()?;

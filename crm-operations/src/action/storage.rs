@@ -293,4 +293,28 @@ mod tests {
         let again = ["Use the disk of db-data again that delta has kept"];
         assert_eq!(preview::disks(&cluster.state, &old), again);
     }
+
+    #[test]
+    fn a_rollback_needs_no_dead_node_and_outdates_an_export() {
+        let mut cluster = pooled(2);
+        let at = Occasion { name: "a", cause: Cause::Person, now_ms: 0, keep_ms: None, unique: 1 };
+        let one = snapshots::plan(&cluster.status(), "db-data", at).unwrap().snapshot;
+        let (snapshot, id, nodes) = (one.key(), one.id, one.copies.keys().cloned().collect());
+        let mut stale = Cib::clone(&cluster.state.cib);
+        stale.volumes[0].replicas[0].disk.clone_from(&one.copies["alpha"]);
+        cluster.state.apply(Command::Storage(StorageEntry::Begin(Box::new(one))));
+        cluster.state.apply(Command::Storage(StorageEntry::Confirm { snapshot, id, nodes }));
+        has(&preview::room(&cluster.state, &stale).unwrap_err().remedy, &["crm export"]);
+        cluster.cut("delta");
+        cluster.begin(Operation::RollBack { snapshot: "db-data@a".to_owned() }, true).unwrap();
+    }
+
+    #[test]
+    fn a_missing_file_of_a_replica_is_a_problem() {
+        let mut cluster = pooled(2);
+        let attrs = &mut cluster.state.status.nodes.get_mut("delta").unwrap().attrs;
+        attrs.insert(crate::storage::view::missing_attribute("files"), "db-data".to_owned());
+        let pool = Overview::new(&cluster.status(), &jiff::tz::TimeZone::UTC).pools.remove(0);
+        assert_ne!(pool.health, Health::Good);
+    }
 }

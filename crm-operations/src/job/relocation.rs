@@ -72,7 +72,7 @@ pub(crate) fn banned(cib: &Cib, volume: &str) -> BTreeMap<String, String> {
 }
 
 /// Returns the configuration with this volume, whose resource runs on the nodes of its replicas.
-fn following(base: &Cib, volume: Volume) -> Cib {
+pub(super) fn following(base: &Cib, volume: Volume) -> Cib {
     let nodes = Vec::from_iter(volume.replicas.iter().map(|replica| replica.node.clone()));
     let (id, mut cib) = (runner(base, &volume.name), with_volume(base, volume));
     let Some(id) = id else { return cib };
@@ -129,6 +129,14 @@ fn trim(at: At<'_>, name: &str) -> Next {
     Next::Go(end.with([at.commit(cib, "one instance less")]))
 }
 
+/// Ends a job that has removed a replica, with an instance less if the resource has one too many.
+pub(super) fn trimmed(at: At<'_>, name: &str) -> Next {
+    let cib = &at.state().cib;
+    let most = runner(cib, name).and_then(|id| instances(cib, id));
+    let spare = cib.volume(name).is_some_and(|volume| most > Some(volume.replicas.len()));
+    if spare { trim(at, name) } else { Next::Go(at.end(End::Finished)) }
+}
+
 /// Checks that a replica can leave without a risk to the others.
 fn may_leave(status: &StatusReply, volume: &Volume, from: &str) -> Result<(), Refusal> {
     let (state, name) = (&status.state, &volume.name);
@@ -183,6 +191,11 @@ pub(super) fn open(
     let (state, Wish { volume: name, from: node, to, pool }) = (&status.state, wish);
     let mut volume = named::volume(&state.cib, name)?.clone();
     let index = named::replica(&volume, node)?;
+    if to == Some(node) {
+        let (why, pool) = (format!("{name} is on {node} already"), pool.unwrap_or("POOL"));
+        let remedy = format!("crm volume replace {name} {node} --with {node}:@{pool}");
+        return Err(Refusal::new(Code::Invalid, why).about(name).remedy(remedy));
+    }
     unclaimed(state, &[name])?;
     may_leave(status, &volume, node)?;
     let barred = banned(&state.cib, name);

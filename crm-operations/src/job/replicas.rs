@@ -1,6 +1,7 @@
 //! `crm volume replace`, `add-replica`, `remove-replica` and `resize`: change a volume, and see to
 //! it that the nodes follow.
 
+use super::relocation::{following, trimmed};
 use crate::admission::{Facts, newest};
 use crate::named;
 use crate::record::work::Work;
@@ -112,7 +113,7 @@ pub(super) fn add(
     let task = Task::Replace { volume: name, node: new.node.clone(), stale: false };
     volume.far.extend(far.then(|| new.node.clone()));
     volume.replicas.push(new);
-    let changes = vec![asker.commit(state, with_volume(&state.cib, volume))];
+    let changes = vec![asker.commit(state, following(&state.cib, volume))];
     Ok(Opening { task, step: Step::Attach, changes })
 }
 
@@ -147,7 +148,7 @@ pub(super) fn remove(
         let remedy = format!("move its services first: crm node standby {node} --wait");
         return no(Code::InUse, why, remedy);
     }
-    let mut changes = vec![asker.commit(state, with_volume(&state.cib, volume))];
+    let mut changes = vec![asker.commit(state, following(&state.cib, volume))];
     changes.extend(super::relocation::free(state, [&gone]));
     Ok(Opening { task: Task::RemoveReplica { volume: name, node }, step: Step::Release, changes })
 }
@@ -162,7 +163,9 @@ pub(super) fn removing(at: At<'_>, name: &str, node: &str) -> Next {
         Some(_) => "; the node still uses the disk",
     };
     let said = format!("{name} has no replica on {node} any more{note}");
-    Next::Go(at.end(End::Finished).saying(said))
+    let next = trimmed(at, name);
+    let Next::Go(end) = next else { return next };
+    Next::Go(end.saying(said))
 }
 
 /// The arguments of a replacement.

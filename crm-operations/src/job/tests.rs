@@ -326,3 +326,21 @@ fn a_commit_keeps_the_rules_of_volumes() {
     }
     cluster.write(ASKER.edit(vec![Edit::AddVolume(new)]), false).unwrap();
 }
+
+#[test]
+fn the_resource_of_a_volume_follows_a_replica_that_is_removed_and_added() {
+    let mut cluster = Cluster::with_service();
+    let mut cib = Cib::clone(&cluster.state.cib);
+    cib.resource_mut("db-disks").unwrap().meta_mut().set("clone-max", "2");
+    cluster.commit(cib, false).unwrap();
+    let replica = Replica { node: "delta".to_owned(), disk: "/dev/sdc".to_owned() };
+    let add = Operation::AddReplica { volume: "db-data".to_owned(), replica, far: false };
+    for (operation, count) in [(remove("delta"), 1), (add, 2)] {
+        cluster.begin(operation, false).unwrap();
+        cluster.settle();
+        let text = shown(&cluster);
+        assert!(text.contains(&format!("clone-max={count}")), "{text}");
+        assert_eq!(text.contains("db-not-on-delta"), count == 1, "{text}");
+        assert_eq!(cluster.runs("db-disk").len(), count);
+    }
+}

@@ -2,6 +2,7 @@
 
 use super::{Code, Problem, Subject};
 use crate::status::picture::Picture;
+use crate::storage::view::missing_attribute;
 use crm_core::report::StatusReply;
 use crm_core::storage::{Cause, DiskTask, WARN_PERCENT};
 
@@ -19,6 +20,8 @@ pub(super) fn pools(picture: &Picture<'_>) -> Vec<Problem> {
                 Problem::new(code, subject, format!("pool {name} on {node}: {what}"))
             };
             let used = report.used_percent();
+            let own = state.status.nodes.get(node);
+            let missing = own.and_then(|own| own.attrs.get(&missing_attribute(name)));
             let stuck = state.storage.disks_of(node).find_map(|(path, disk)| {
                 let verb = match disk.task().filter(|_| disk.site == *site)? {
                     DiskTask::Make(_) => "make",
@@ -29,6 +32,10 @@ pub(super) fn pools(picture: &Picture<'_>) -> Vec<Problem> {
             });
             if let Some(why) = report.problem.or(stuck) {
                 out.push(problem(Code::PoolFault, why).remedy("mend that; the node tries again"));
+            } else if let Some(volume) = missing {
+                let remedy = format!("crm volume replace {volume} {node} --with {node}:@{name}");
+                let what = format!("the file of {volume} is missing");
+                out.push(problem(Code::PoolFault, what).remedy(remedy));
             }
             if site.kind.is_thin() && used >= WARN_PERCENT {
                 let remedy = format!("enlarge {site}, or free space: crm pool status {name}");

@@ -125,6 +125,17 @@ pub(crate) fn room(state: &State, cib: &Cib) -> Result<(), Refusal> {
                 return Err(Refusal::new(Code::Invalid, why).remedy("send it with `crm apply`"));
             }
             let Some((pool, site)) = pool_of(&cib.pools, node, disk) else { continue };
+            if state.storage.disk(node, disk).is_some_and(|d| d.purpose == Purpose::Snapshot) {
+                let why = format!("volume `{}`: {disk} on {node} is a snapshot", volume.name);
+                let remedy = "if the file is older than a rollback, write it again: crm export";
+                return Err(Refusal::new(Code::Invalid, why).remedy(remedy));
+            }
+            // A rollback must not wait for a dead node, which makes its disk when it returns. A
+            // resize must: the volume grows only when all its disks have.
+            let replaced = state.cib.volume(&volume.name).is_some_and(|v| v.day0 != volume.day0);
+            if replaced && state.pool_report(&pool.name, node).is_none() {
+                continue;
+            }
             let known = state.storage.disk(node, disk).filter(|d| d.purpose != Purpose::Doomed);
             let has = known.map_or(0, |disk| needed(disk.size_bytes));
             // A pool that is new has no report yet. Its node says so if the disk does not fit.

@@ -74,8 +74,8 @@ pub fn find<'a>(state: &'a State, key: &str) -> Result<&'a Snapshot, Refusal> {
 /// Returns the path for a node's copy of a snapshot, or why its replica cannot take one.
 fn copy(state: &State, replica: &Replica, of: &Snapshot, unique: u64) -> Result<String, String> {
     let node = &replica.node;
-    let (pool, site) =
-        pool_of(&state.cib.pools, node, &replica.disk).ok_or("its disk is in no pool")?;
+    let (pool, site) = pool_of(&state.cib.pools, node, &replica.disk)
+        .ok_or("its disk is in no pool: `crm volume move` takes it into one")?;
     let report = state.pool_report(&pool.name, node).ok_or("it has not reported its pool")?;
     let used = report.used_percent();
     report.problem.map_or(Ok(()), Err)?;

@@ -96,3 +96,10 @@ pub fn snapshots(status: &StatusReply) -> Vec<SnapshotView> {
     all.sort_by(|a, b| (&a.volume, a.when_ms).cmp(&(&b.volume, b.when_ms)));
     all
 }
+
+/// Returns the name of the node attribute that names a volume whose file is missing from a pool.
+/// It is no part of the pool's report, because the pool has to take the new disk.
+#[must_use]
+pub fn missing_attribute(pool: &str) -> String {
+    format!("#missing-in-{pool}")
+}

@@ -213,3 +213,14 @@ async fn a_new_volume_is_the_only_one_to_be_defined() {
         assert_eq!(bed.order().await, Request::Define(spec));
     }
 }
+
+#[tokio::test]
+async fn a_disk_whose_pool_is_not_there_yet_is_tried_again() {
+    let missing = |_: &Request| Some(Reply::Refused { code: "disk".into(), why: "gone".into() });
+    let mut bed = Bed::new(DiskState::UpToDate, missing);
+    let spec = VolumeSpec { force: false, thin: true, ..forced() };
+    bed.wanted.send_replace(LocalVolumes { specs: vec![spec.clone()], ..Default::default() });
+    for _ in 0..2 {
+        assert_eq!(bed.order().await, Request::Define(spec.clone()));
+    }
+}

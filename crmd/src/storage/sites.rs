@@ -6,10 +6,11 @@ use super::tools::{Tools, ask, name_of, scratch};
 use crate::change::Client;
 use crate::input::Input;
 use crm_controller::Event;
-use crm_core::cib::Site;
+use crm_core::cib::{PoolKind, Site};
 use crm_core::storage::{DiskTask, Made, PoolDisk, PoolReport, Purpose, Stage, StorageEntry};
 use crm_core::store::{Command, Outcome, State};
 use crm_core::volume_spec::disk_bytes_for;
+use crm_operations::storage::view::missing_attribute;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -133,7 +134,28 @@ impl Keeper {
         {
             new.free_bytes = old.free_bytes;
         }
+        if self.site.kind == PoolKind::Directory && new.problem.is_none() {
+            match self.missing(state).await {
+                Ok(volume) => self.tell(missing_attribute(pool), volume),
+                Err(why) => new.problem = Some(why),
+            }
+        }
         self.publish(Some((pool.to_owned(), new)));
+    }
+
+    /// Returns a volume whose file is gone. Its replica has it open, and so notices nothing.
+    async fn missing(&self, state: &State) -> Result<Option<String>, String> {
+        let names = ask(&self.site, |pool| pool.names()).await?;
+        let mut own = state.storage.disks_of(self.client.handle.name()).filter(|(_, disk)| {
+            disk.site == self.site && disk.purpose == Purpose::Replica && disk.task().is_none()
+        });
+        Ok(own.find(|(path, _)| !names.contains(&name_of(path))).map(|(_, d)| d.volume.clone()))
+    }
+
+    fn tell(&self, name: String, value: Option<String>) {
+        if self.client.events.send(Input::Event(Event::SetAttr { name, value })).is_err() {
+            tracing::debug!("the daemon has ended before the report of a pool");
+        }
     }
 
     fn publish(&mut self, new: Option<(String, PoolReport)>) {
@@ -142,10 +164,7 @@ impl Keeper {
         let gone = gone.map(|(name, _)| (name, None));
         let new = new.map(|(name, report)| (name, Some(serde_json::json!(report).to_string())));
         for (pool, value) in gone.into_iter().chain(new) {
-            let event = Event::SetAttr { name: PoolReport::attribute(&pool), value };
-            if self.client.events.send(Input::Event(event)).is_err() {
-                tracing::debug!(pool, "the daemon has ended before the report of a pool");
-            }
+            self.tell(PoolReport::attribute(&pool), value);
         }
     }
 

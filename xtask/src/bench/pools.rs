@@ -36,7 +36,7 @@ pub(super) fn run() -> Result<(), String> {
         shell("alpha", &format!("crm volume create big 1T; crm volume promote big; {write}"))?;
         usable.push(began.elapsed().as_secs_f64() * 1e3);
         if round + 1 < ROUNDS {
-            shell("alpha", "crm volume demote big; crm volume delete big")?;
+            shell("alpha", "crm volume demote big; crm volume delete -y big")?;
         }
     }
     // The link to the device is absolute, and so has to be followed inside of the node.

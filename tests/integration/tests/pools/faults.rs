@@ -24,7 +24,7 @@ fn kept(bed: &Bed, cause: Cause, on: &str) -> Result<String> {
         &format!("crm snapshot clone {} {name}", snapshot_by(&state, cause).context("gone")?),
     )?;
     let word = bed.read(on, &name)?;
-    bed.sh(on, &format!("crm volume delete {name}"))?;
+    bed.sh(on, &format!("crm volume delete -y {name}"))?;
     Ok(word)
 }
 
@@ -40,7 +40,7 @@ fn a_resync_waits_for_its_snapshot_and_handler_and_a_lost_replica_is_rebuilt() -
     bed.soon("alpha", "crm volume promote r0")?;
     node::kill(bed.lab(), "delta")?;
     bed.write("alpha", "r0", "new")?;
-    bed.sh("alpha", "crm volume delete r1")?;
+    bed.sh("alpha", "crm volume delete -y r1")?;
     let gate = std::fs::File::create(bed.lab().node_dir("delta").join("lib-crm/gate"))?;
     gate.lock()?;
     bed.restart("delta")?;
@@ -118,6 +118,26 @@ fn a_pool_that_hangs_or_fills_holds_no_write_and_loses_none() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn a_pool_that_is_missing_after_a_power_cut_holds_no_service_up_and_may_come_late() -> Result<()> {
+    let Some(bed) = Bed::new("pools-late", 2, 1 << 30)? else { return Ok(()) };
+    bed.sh("alpha", "crm volume create r0 16M")?;
+    bed.sh("alpha", "crm configure primitive disk ocf:linbit:drbd params drbd_resource=r0")?;
+    bed.sh("alpha", "crm configure ms disks disk")?;
+    bed.soon("alpha", "crm volume status r0 | grep Primary")?;
+    bed.sh("delta", &format!("cd {POOL} && mkdir away && mv crm-* away"))?;
+    bed.soon("alpha", "crm status | grep 'the file of r0 is missing'")?;
+    bed.sh("delta", &format!("cd {POOL} && mv .crm-pool away && sync -f ."))?;
+    let nodes = bed.lab().nodes()?;
+    nodes.iter().try_for_each(|name| node::kill(bed.lab(), name))?;
+    nodes.iter().try_for_each(|name| node::start(bed.lab(), name))?;
+    bed.soon("alpha", "crm volume status r0 | grep 'alpha  *Primary'")?;
+    bed.soon("alpha", "crm status | grep 'mount its file system'")?;
+    bed.sh("delta", &format!("cd {POOL} && mv away/crm-* away/.crm-pool ."))?;
+    bed.soon("alpha", "crm resource cleanup")?;
+    bed.is_whole()
+}
+
 /// Runs a command on gamma, and cuts the power of a node when jobs and pools have made so many
 /// steps. Returns whether the command had steps left.
 fn interrupt(bed: &Bed, command: &str, victim: &str, steps: usize) -> Result<bool> {
@@ -185,7 +205,7 @@ fn each_operation_ends_whichever_node_dies_at_whichever_step() -> Result<()> {
         bed.is_whole()?;
         if has("r0")? {
             bed.write("alpha", "r0", "any")?;
-            bed.sh("alpha", "crm volume delete r0")?;
+            bed.sh("alpha", "crm volume delete -y r0")?;
         }
         Ok(())
     })?;
@@ -219,7 +239,7 @@ fn each_operation_ends_whichever_node_dies_at_whichever_step() -> Result<()> {
         }
         Ok(())
     })?;
-    at_each_step(&bed, "crm volume delete r0", || {
+    at_each_step(&bed, "crm volume delete -y r0", || {
         bed.is_whole()?;
         if has("r0")? { Ok(()) } else { bed.sh("alpha", create).map(drop) }
     })

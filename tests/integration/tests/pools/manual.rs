@@ -53,6 +53,7 @@ fn volumes_are_placed_moved_and_deleted_without_a_leak() -> Result<()> {
     bed.sh("alpha", "crm configure volume r3 size=1G replica=alpha:@main replica=delta:@main")?;
     bed.write("delta", "r3", "new")?;
     bed.sh("alpha", "crm configure delete r3")?;
+    bed.refuses("alpha", "crm volume delete r0", "--yes")?;
     follow(&bed, POOLS, "## Delete")?;
     bed.is_whole()
 }
@@ -93,7 +94,13 @@ fn snapshots_are_mounted_cloned_rolled_back_and_sent() -> Result<()> {
         bed.sh("alpha", &format!("{third} | head -c 3M | crm volume receive copy; [ $? = 1 ]"))?;
     let rest = cut.split_once("only the rest: ").and_then(|(_, rest)| rest.lines().next());
     ensure!(rest.is_some_and(|rest| !rest.ends_with(" 0")), "{cut}");
-    bed.sh("alpha", &format!("{} | crm volume receive copy", rest.unwrap_or_default()))?;
+    let rest = format!("{} | crm volume receive copy", rest.unwrap_or_default());
+    ensure!(bed.sh("alpha", "crm volume status copy")?.contains("only a part of day3"));
+    bed.using("alpha", "copy", "head -c 4k $D >/run/block")?;
+    bed.write("alpha", "copy", "meanwhile")?;
+    bed.refuses("alpha", &rest, "was written since")?;
+    bed.using("alpha", "copy", "dd if=/run/block of=$D conv=notrunc,fsync")?;
+    bed.sh("alpha", &rest)?;
     ensure!(bed.using("delta", "copy", "cksum <$D")? == bed.using("delta", "r0", "cksum <$D")?);
 
     follow(&bed, SNAPSHOTS, "## Roll back")?;

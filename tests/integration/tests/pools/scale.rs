@@ -61,7 +61,7 @@ fn a_hundred_volumes_outlive_an_evacuation_and_a_dead_node() -> Result<()> {
     bed.write("omega", "five", "five")?;
     bed.sh("alpha", "crm snapshot create five --name s")?;
     ensure!(bed.copies("five@s")? == 5 && bed.read("gamma", "five")? == "five");
-    bed.sh("alpha", "crm volume delete five")?;
+    bed.sh("alpha", "crm volume delete -y five")?;
     let names = Vec::from_iter((0..100).map(|number| format!("v{number}")));
     for name in &names {
         bed.sh("alpha", &format!("crm volume create {name} 64M --replicas 2"))?;
@@ -108,7 +108,7 @@ fn recovers(bed: &Bed, on: &str, volume: &str, rows: u64) -> Result<()> {
     );
     let found = bed.using(on, volume, &script)?;
     ensure!(found == rows.to_string(), "{volume} has {found} of {rows} rows");
-    bed.sh(on, &format!("crm volume delete {volume}")).map(drop)
+    bed.sh(on, &format!("crm volume delete -y {volume}")).map(drop)
 }
 
 #[test]
