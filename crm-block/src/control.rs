@@ -123,6 +123,12 @@ fn answer(daemon: &Daemon, request: Request) -> Reply {
         Request::Consent { volume, given } => {
             reply(daemon.volume(&volume).map(|volume| volume.consent(given)))
         }
+        Request::Attach(spec) => reply(daemon.attach(*spec)),
+        Request::Detach { volume } => reply(daemon.detach(&volume)),
+        Request::Seize { volume } => reply(daemon.seize(&volume)),
+        Request::Serve { volume, lost, epoch } => reply(daemon.serve(&volume, &lost, epoch)),
+        Request::Resign { volume } => reply(daemon.resign(&volume)),
+        Request::Usage { volume } => Reply::Usage(daemon.usage(volume.as_deref())),
         Request::Inspect { disk } => daemon
             .inspect(&disk)
             .map_or_else(|no| reply(Err(no)), |report| Reply::Disk(Box::new(report))),

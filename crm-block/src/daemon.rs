@@ -2,8 +2,9 @@
 //! socket.
 
 use crate::attach;
+use crate::attachment::Attachment;
 use crate::disk::Disk;
-use crate::front::{self, Front, FrontError, FrontSpec};
+use crate::front::{self, Front, FrontSpec};
 use crate::keeper::KeeperHandle;
 use crate::peers::Peers;
 use crate::refusal::Refused;
@@ -18,6 +19,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+mod leased;
 mod revive;
 
 /// Number of volumes that are attached at once when the daemon starts.
@@ -37,6 +39,9 @@ pub(crate) struct Daemon {
     /// Held while a volume that is not in `volumes` is defined.
     defining: Mutex<()>,
     watchers: Arc<Mutex<Vec<Sender<Event>>>>,
+    attachments: Mutex<BTreeMap<String, Arc<Attachment>>>,
+    /// Held while one of those is added, changed or removed.
+    attaching: Mutex<()>,
 }
 
 /// A volume. Commands that change it lock `serial` first. Queries do not wait for them.
@@ -63,17 +68,6 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn front_error(error: &FrontError) -> Refused {
-    let code = if matches!(error, FrontError::Busy { .. }) { "busy" } else { "io" };
-    let mut why = error.to_string();
-    let mut source = std::error::Error::source(error);
-    while let Some(cause) = source {
-        why = format!("{why}: {cause}");
-        source = cause.source();
-    }
-    Refused::new(code, why)
-}
-
 impl Daemon {
     /// Loads the definitions and attaches the volumes that were up before.
     pub(crate) fn start(keeper: KeeperHandle) -> io::Result<Arc<Self>> {
@@ -81,7 +75,7 @@ impl Daemon {
         places.prepare()?;
         if let Err(error) = front::clean_stale(places.run_dir(), &keeper) {
             tracing::warn!(
-                why = front_error(&error).why,
+                why = Refused::from(error).why,
                 "cannot remove devices of an earlier run"
             );
         }
@@ -92,10 +86,14 @@ impl Daemon {
             volumes: Mutex::default(),
             defining: Mutex::default(),
             watchers: Arc::default(),
+            attachments: Mutex::default(),
+            attaching: Mutex::default(),
         });
+        daemon.load_attachments()?;
         let all = daemon.places.definitions()?.into_iter();
         let entries = all.map(|(spec, up)| (daemon.remember(spec), up));
         daemon.bring_all_up(entries.filter_map(|(entry, up)| up.then_some(entry)).collect());
+        daemon.show_attachments();
         daemon.drop_orphans();
         let watcher = Arc::clone(&daemon);
         std::thread::Builder::new().name("revive".into()).spawn(move || watcher.revive())?;
@@ -154,9 +152,10 @@ impl Daemon {
         for deposit in self.keeper.inherited() {
             let Some(spec) = front::deposited_spec(&deposit) else { continue };
             let entry = lock(&self.volumes).get(&spec.name).cloned();
-            let used = entry.is_some_and(|e| lock(&e.front).is_some());
+            let used = entry.is_some_and(|e| lock(&e.front).is_some())
+                || self.attachment(&spec.name).is_some_and(|own| own.is_shown());
             if !used && let Err(error) = front::abandon(&deposit, &self.keeper) {
-                let why = front_error(&error).why;
+                let why = Refused::from(error).why;
                 tracing::warn!(
                     label = deposit.label,
                     why,
@@ -207,7 +206,7 @@ impl Daemon {
             volume.wait_for_metadata()?;
             self.places.remember(&spec.name, |memory| memory.renewed = 0)?;
         }
-        if volume.status().primary {
+        if volume.status().primary && self.attachment(&spec.name).is_none() {
             self.show_again(entry, &volume)?;
         }
         self.peers.join(&volume)?;
@@ -216,8 +215,7 @@ impl Daemon {
 
     fn show(&self, entry: &Entry, volume: &Arc<Volume>) -> Result<(), Refused> {
         let spec = front_spec(&volume.spec());
-        let shown = front::open(spec, Arc::clone(volume) as _, &self.keeper)
-            .map_err(|e| front_error(&e))?;
+        let shown = front::open(spec, Arc::clone(volume) as _, &self.keeper)?;
         volume.set_shown(Some(shown.kind()));
         *lock(&entry.front) = Some(shown);
         Ok(())
@@ -225,14 +223,9 @@ impl Daemon {
 
     /// Restores the device of a volume whose previous worker died while the volume was primary.
     fn show_again(&self, entry: &Entry, volume: &Arc<Volume>) -> Result<(), Refused> {
-        let wanted = front_spec(&volume.spec());
-        // The volume may have grown since the device was created, so the sizes may differ.
-        let kept = self.keeper.inherited().into_iter().find_map(|deposit| {
-            let spec = front::deposited_spec(&deposit)?;
-            let same = (&spec.name, &spec.device) == (&wanted.name, &wanted.device);
-            (same && spec.size_bytes <= wanted.size_bytes).then_some((deposit, spec))
-        });
-        let Some((deposit, spec)) = kept else {
+        let kept =
+            front::take_over(&front_spec(&volume.spec()), Arc::clone(volume) as _, &self.keeper);
+        let Some(shown) = kept? else {
             // The keeper has died too, and the device with it, so whatever is mounted on it is
             // dead. Becomes secondary: the monitor then reports a failed primary, and the cluster
             // stops what used the device and promotes the volume again. A new device would hide the
@@ -243,8 +236,6 @@ impl Daemon {
             );
             return Ok(volume.demote()?);
         };
-        let shown = front::resume(deposit, spec, Arc::clone(volume) as _, &self.keeper)
-            .map_err(|e| front_error(&e))?;
         volume.set_shown(Some(shown.kind()));
         *lock(&entry.front) = Some(shown);
         tracing::info!(volume = volume.name(), "device taken over from the last worker");
@@ -267,6 +258,7 @@ impl Daemon {
         for entry in entries {
             lock(&entry.front).iter().for_each(|front| front.let_go());
         }
+        self.all_attachments().iter().for_each(|own| own.let_go());
     }
 
     /// Returns when each volume and each event loop has shown that it is not stuck.
@@ -403,7 +395,7 @@ impl Daemon {
                     && let Some(front) = lock(&entry.front).as_ref()
                     && let Err(error) = front.grow(new.size_bytes)
                 {
-                    let why = front_error(&error).why;
+                    let why = Refused::from(error).why;
                     tracing::warn!(
                         volume = new.name,
                         why,
@@ -447,6 +439,12 @@ impl Daemon {
     }
 
     pub(crate) fn up(&self, name: &str) -> Result<(), Refused> {
+        if let Some(own) = self.attachment(name) {
+            own.set_up(true)?;
+            if own.usage().client {
+                return Ok(());
+            }
+        }
         let entry = self.entry(name)?;
         let _serial = lock(&entry.serial);
         if lock(&entry.live).is_none() {
@@ -456,7 +454,11 @@ impl Daemon {
     }
 
     pub(crate) fn down(&self, name: &str) -> Result<(), Refused> {
-        let entry = self.entry(name)?;
+        let attachment = self.attachment(name);
+        let entry = match (self.entry(name), attachment) {
+            (Err(_), Some(client)) => return Ok(client.set_up(false)?),
+            (entry, _) => entry?,
+        };
         let _serial = lock(&entry.serial);
         self.take_down(&entry)?;
         if let Err(error) = self.places.mark_up(name, false) {
@@ -479,8 +481,14 @@ impl Daemon {
     }
 
     pub(crate) fn promote(&self, name: &str, lost: &[String]) -> Result<(), Refused> {
+        if let Some(own) = self.attachment(name) {
+            return own.promote(false);
+        }
         let (entry, volume) = self.live(name)?;
         let _serial = lock(&entry.serial);
+        if self.attachment(name).is_some() {
+            return Err(Refused::new("busy", "the volume has just got leases"));
+        }
         volume.promote(lost)?;
         if lock(&entry.front).is_some() {
             return Ok(());
@@ -503,7 +511,9 @@ impl Daemon {
         let (entry, volume) = self.live(name)?;
         let _serial = lock(&entry.serial);
         // A primary without a device is left over from a demotion here that has failed.
-        if lock(&entry.front).is_some() {
+        if lock(&entry.front).is_some()
+            || self.attachment(name).is_some_and(|own| own.spec().lease.server.is_some())
+        {
             return Ok(());
         }
         volume.promote_unseen()?;
@@ -513,6 +523,9 @@ impl Daemon {
     }
 
     pub(crate) fn demote(&self, name: &str) -> Result<(), Refused> {
+        if let Some(own) = self.attachment(name) {
+            return own.demote();
+        }
         let (entry, volume) = self.live(name)?;
         let _serial = lock(&entry.serial);
         hide(&entry, &volume)
@@ -611,7 +624,8 @@ impl Daemon {
         lock(&self.watchers).push(sender);
         let entries: Vec<Arc<Entry>> = lock(&self.volumes).values().cloned().collect();
         let live = entries.iter().filter_map(|e| lock(&e.live).clone());
-        (events, live.flat_map(|v| v.questions()).collect())
+        let used = self.usage(None).into_iter().map(|usage| Event::Used(Box::new(usage)));
+        (events, live.flat_map(|v| v.questions()).chain(used).collect())
     }
 
     /// Takes down every volume whose device is free. Returns the others.
@@ -619,7 +633,15 @@ impl Daemon {
         let mut left = Vec::new();
         let entries: Vec<(String, Arc<Entry>)> =
             lock(&self.volumes).iter().map(|(n, e)| (n.clone(), Arc::clone(e))).collect();
+        for own in self.all_attachments() {
+            if let Err(Refused { code, why }) = own.close() {
+                left.push(Left { volume: own.name().to_owned(), why, in_use: code == "busy" });
+            }
+        }
         for (volume, entry) in entries {
+            if left.iter().any(|left| left.volume == volume) {
+                continue;
+            }
             let _serial = lock(&entry.serial);
             let Err(Refused { code, why }) = self.take_down(&entry) else { continue };
             // If the device could not be closed, it still exists.
@@ -643,7 +665,7 @@ fn front_spec(spec: &VolumeSpec) -> FrontSpec {
 fn hide(entry: &Entry, volume: &Volume) -> Result<(), Refused> {
     let mut front = lock(&entry.front);
     if let Some(shown) = front.as_ref() {
-        shown.close().map_err(|e| front_error(&e))?;
+        shown.close()?;
     }
     *front = None;
     drop(front);

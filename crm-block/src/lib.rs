@@ -4,6 +4,7 @@
 pub mod aligned;
 mod area;
 mod attach;
+mod attachment;
 mod carrier;
 mod control;
 mod daemon;

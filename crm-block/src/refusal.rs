@@ -1,5 +1,6 @@
 //! Why a request of the control socket was not carried out.
 
+use crate::front::FrontError;
 use crm_proto::block::Reply;
 use std::{fmt, io};
 
@@ -34,5 +35,18 @@ pub(crate) fn reply(outcome: Result<(), Refused>) -> Reply {
     match outcome {
         Ok(()) => Reply::Ok,
         Err(Refused { code, why }) => Reply::Refused { code: code.to_owned(), why },
+    }
+}
+
+impl From<FrontError> for Refused {
+    fn from(error: FrontError) -> Self {
+        let code = if matches!(error, FrontError::Busy { .. }) { "busy" } else { "io" };
+        let mut why = error.to_string();
+        let mut source = std::error::Error::source(&error);
+        while let Some(cause) = source {
+            why = format!("{why}: {cause}");
+            source = cause.source();
+        }
+        Self::new(code, why)
     }
 }

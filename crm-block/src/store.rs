@@ -256,6 +256,37 @@ impl Places {
         fs::rename(&new, &path)
     }
 
+    fn attachment(&self, volume: &str) -> PathBuf {
+        self.run.join("block").join(format!("{volume}.lease"))
+    }
+
+    /// Stores the state of a volume with leases for the next process, until the next boot.
+    pub(crate) fn keep_attachment(&self, volume: &str, note: &impl Serialize) -> io::Result<()> {
+        let path = self.attachment(volume);
+        let new = path.with_added_extension("new");
+        fs::write(&new, serde_json::to_vec(&(boot_id()?, note))?)?;
+        fs::rename(&new, &path)
+    }
+
+    /// Returns all of those. One that cannot be read is left out, as after a boot.
+    pub(crate) fn attachments<T: serde::de::DeserializeOwned>(&self) -> io::Result<Vec<T>> {
+        let (boot, mut all) = (boot_id()?, Vec::new());
+        for entry in fs::read_dir(self.run.join("block"))? {
+            let path = entry?.path();
+            if path.extension().is_some_and(|ending| ending == "lease") {
+                match serde_json::from_slice::<(String, T)>(&fs::read(&path)?) {
+                    Ok((of, note)) => all.extend((of == boot).then_some(note)),
+                    Err(error) => tracing::warn!(?path, %error, "cannot read a lease"),
+                }
+            }
+        }
+        Ok(all)
+    }
+
+    pub(crate) fn drop_attachment(&self, volume: &str) -> io::Result<()> {
+        remove(&self.attachment(volume))
+    }
+
     pub(crate) fn drop_note(&self, volume: &str) -> io::Result<()> {
         remove(&self.note(volume))
     }

@@ -69,6 +69,7 @@ impl Controller {
             Event::Peers(peers) => cluster.peers.adopt_heartbeats(peers),
             Event::DataPeers(nodes) => cluster.peers.adopt_data_peers(nodes),
             Event::Volume(seen) => self.volumes.seen(cluster, &seen, out),
+            Event::Used(usage) => self.volumes.used(*usage),
             Event::MayDrop { volume, peers } => self.volumes.ask(volume, peers),
             Event::Resynced { volume, peers } => self.volumes.resynced(volume, peers),
             Event::OpEnded { call_id, result } => self.op_ended(call_id, *result),
@@ -245,7 +246,7 @@ impl Controller {
         me.quorate()
             && !me.published()
             && me.state().feature_level() >= 2
-            && (self.volumes.left_behind(me).next().is_some()
+            && (self.volumes.left_behind(me).any(|volume| !me.has_leases(volume))
                 || !me.state().conflicts(me.name(), executor.status(), losses.gone()).is_empty())
     }
 

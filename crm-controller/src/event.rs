@@ -86,6 +86,8 @@ pub enum Event {
     DataPeers(BTreeSet<String>),
     /// A volume of this node changed.
     Volume(VolumeSeen),
+    /// The use of a volume with leases on this node changed.
+    Used(Box<crm_core::lease::Usage>),
     /// A primary here lost these peers. Its writes wait until it may continue without them.
     MayDrop {
         /// Volume.
@@ -234,6 +236,20 @@ pub enum Effect {
     /// continued without the replica here, or the users of the volume must stop while it cannot be
     /// written.
     ExcludeVolume {
+        /// Volume.
+        volume: String,
+    },
+    /// Tell the data plane to make the replica here primary for the users of a lease.
+    Serve {
+        /// Volume.
+        volume: String,
+        /// The peers that the record in force leaves behind.
+        lost: BTreeSet<String>,
+        /// The epoch of the lease.
+        epoch: u64,
+    },
+    /// Tell the data plane to make it secondary again.
+    Resign {
         /// Volume.
         volume: String,
     },

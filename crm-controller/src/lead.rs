@@ -312,7 +312,7 @@ fn promotions(me: &LocalNode, plan: &Plan) -> Vec<(ActionId, String, String)> {
             return None;
         }
         let volume = volume_of(&spec.agent, |name| spec.params.get(name).map(String::as_str))?;
-        me.state().volumes.get(volume)?;
+        me.state().volumes.get(volume).filter(|_| !me.has_leases(volume))?;
         Some((ActionId(at), volume.to_owned(), spec.node.clone()))
     };
     (0..).zip(&plan.actions).filter_map(promotion).collect()

@@ -295,6 +295,11 @@ impl LocalNode {
         self.index.managers.iter().flat_map(|(volume, ids)| ids.iter().map(move |id| (volume, id)))
     }
 
+    /// Checks whether a lease says who may use a volume.
+    pub(crate) fn has_leases(&self, volume: &str) -> bool {
+        self.volume(volume).is_some_and(|volume| volume.options.has_leases())
+    }
+
     pub(crate) fn fencing_enabled(&self) -> bool {
         self.state.cib.fencing_enabled()
     }

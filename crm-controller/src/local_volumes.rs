@@ -3,10 +3,11 @@
 use crm_core::alarm::{Hook, Medium};
 use crm_core::check::VERIFY_SCHEDULES;
 use crm_core::cib::{Volume, parse_links, parse_size, volume_of};
+use crm_core::lease::Attachment;
 use crm_core::storage::{Made, PoolDisk};
 use crm_core::store::{LEVEL_OF_CHECKPOINTS, LEVEL_OF_SESSIONS, State};
 use crm_core::volume_spec::{Encryption, Members, ReplicaSpec, VolumeSpec};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 /// The volumes that the data plane of one node must have.
@@ -24,6 +25,8 @@ pub struct LocalVolumes {
     pub keep: Option<BTreeSet<String>>,
     /// Who may connect to the data plane. `None` while the configuration is not known.
     pub members: Option<Members>,
+    /// The volumes with leases that this node may use. `None` while the configuration is not known.
+    pub attachments: Option<BTreeMap<String, Attachment>>,
 }
 
 impl LocalVolumes {
@@ -57,8 +60,32 @@ impl LocalVolumes {
             given_up: names(&given_up),
             keep: (state.version > 0).then(|| names(&|_| true)),
             members: (state.version > 0).then(|| members(state, tls_dir)),
+            attachments: (state.version > 0).then(|| attachments(state, me)),
         }
     }
+}
+
+fn attachments(state: &State, me: &str) -> BTreeMap<String, Attachment> {
+    let one = |volume: &Volume| {
+        let addresses = |node: &String| {
+            let all = hosts(state, node).into_iter().map(|host| format!("{host}:{}", volume.port));
+            (node.clone(), all.collect())
+        };
+        let attachment = Attachment {
+            volume: volume.name.clone(),
+            day0: volume.day0,
+            me: me.to_owned(),
+            size_bytes: state.storage.usable_size(volume),
+            device: volume.device.clone(),
+            small_sectors: volume.small_sectors,
+            auto_promote: volume.options.auto_promote(),
+            replicas: volume.replicas.iter().map(|replica| addresses(&replica.node)).collect(),
+            lease: state.leases.get(&volume.name).cloned().unwrap_or_default(),
+        };
+        (volume.name.clone(), attachment)
+    };
+    let attached = |volume: &&Volume| volume.is_attached(me) && !state.is_witness(me);
+    state.cib.volumes.iter().filter(attached).map(one).collect()
 }
 
 /// Returns the members that may have replicas. A member reports its certificate before its build,

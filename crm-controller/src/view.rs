@@ -63,6 +63,7 @@ impl<'a> View<'a> {
             tokens: log.tokens.clone(),
             incidents: log.incidents.clone(),
             storage: Arc::clone(&log.storage),
+            leases: log.leases.clone(),
             revisions: Vec::new(),
         };
         if !me.reports_to_log() && !me.witness() {

@@ -49,6 +49,7 @@
 //! can choose otherwise (`crm volume promote --force`).
 
 mod checkpoints;
+mod leases;
 mod records;
 mod replicas;
 
@@ -58,7 +59,7 @@ use crate::executor::{Executor, Order};
 use crate::local_node::LocalNode;
 use crate::outbox::Outbox;
 use checkpoints::{Checkpoints, Progress};
-use crm_core::cib::volume_of;
+use crm_core::cib::{Volume, volume_of};
 use crm_core::status::Token;
 use crm_core::store::{BEHIND_PREFIX, Command, State, VolumeRecord};
 use crm_policy::plan::OpSpec;
@@ -92,6 +93,7 @@ pub(crate) struct Volumes {
     replicas: Replicas,
     records: Records,
     checkpoints: Checkpoints,
+    leases: leases::Leases,
     /// Peers that the primary here has lost. Its writes wait until it may continue without them.
     asks: BTreeMap<String, BTreeSet<String>>,
     /// Peers that the primary here has reported as in sync again.
@@ -128,6 +130,8 @@ impl Volumes {
         let is_kept =
             |name: &str| is_same(name) || day0(before, name).is_none() || day0(now, name).is_none();
         self.replicas.retain(is_kept);
+        // A report on the new volume may have come first.
+        self.leases.retain(|name| now.cib.volume(name).is_some_and(|v| v.options.has_leases()));
         self.back.retain(|name, _| is_kept(name));
         self.begun.retain(|name| is_kept(name));
         self.checkpoints.forget_deleted(before, now);
@@ -155,8 +159,12 @@ impl Volumes {
 
     /// Returns when time alone ends a wait.
     pub(crate) fn deadline(&self, cluster: &Cluster) -> Option<u64> {
-        let checkpoint = self.checkpoints.deadline(cluster.me.now_ms());
-        self.records.deadline(cluster).into_iter().chain(checkpoint).min()
+        let me = &cluster.me;
+        let checkpoint = self.checkpoints.deadline(me.now_ms());
+        // From then on, users that were not heard lose their leases.
+        let leases = (!me.state().leases.is_empty()).then(|| me.listening_ms() + me.startup_ms());
+        let leases = leases.filter(|at| *at > me.now_ms());
+        self.records.deadline(cluster).into_iter().chain(checkpoint).chain(leases).min()
     }
 
     /// Processes a report of the data plane. The promotion score becomes a node attribute at once.
@@ -170,7 +178,8 @@ impl Volumes {
         if !seen.primary {
             self.demoted(&cluster.me, volume);
         }
-        if was_primary && !seen.primary {
+        self.server_seen(&cluster.me, volume, out);
+        if was_primary && !seen.primary && !cluster.me.has_leases(volume) {
             // Without a demotion, its device was lost with the data plane, and so was everything on
             // it. The configuration may have no monitor for the promoted role that would notice.
             let reason = format!("volume {volume} lost its device with its daemon");
@@ -219,19 +228,23 @@ impl Volumes {
     /// have lost their data. With a quorum, the newest record says which replicas have every
     /// acknowledged write.
     fn score_undecided(&self, cluster: &mut Cluster, out: &mut Outbox) {
-        for VolumeSeen { name, away, without_data, .. } in self.replicas.undecided() {
-            let me = &cluster.me;
-            let far = me.volume(name).map(|volume| volume.far.clone()).unwrap_or_default();
-            let (away, without_data) = (away - &far, without_data - &far);
-            let vouched = me.quorate()
-                && self.is_in_sync(me, name)
-                && self.has_every_write(me, name)
-                && !(away.is_empty() && without_data.is_empty())
-                && away.iter().all(|node| {
-                    !cluster.alive(node) || cluster.stands_aside(node) || lacks_disk(me, name, node)
-                });
-            set_score(cluster, name, vouched.then_some(VOUCHED_SCORE), out);
+        for seen in self.replicas.undecided() {
+            let score = self.is_vouched(cluster, seen).then_some(VOUCHED_SCORE);
+            set_score(cluster, &seen.name, score, out);
         }
+    }
+
+    fn is_vouched(&self, cluster: &Cluster, seen: &VolumeSeen) -> bool {
+        let (me, VolumeSeen { name, away, without_data, .. }) = (&cluster.me, seen);
+        let far = me.volume(name).map(|volume| volume.far.clone()).unwrap_or_default();
+        let (away, without_data) = (away - &far, without_data - &far);
+        me.quorate()
+            && self.is_in_sync(me, name)
+            && self.has_every_write(me, name)
+            && !(away.is_empty() && without_data.is_empty())
+            && away.iter().all(|node| {
+                !cluster.alive(node) || cluster.stands_aside(node) || lacks_disk(me, name, node)
+            })
     }
 
     fn is_in_sync(&self, me: &LocalNode, volume: &str) -> bool {
@@ -291,6 +304,7 @@ impl Volumes {
         self.score_undecided(cluster, out);
         self.drop_peers(cluster, out);
         self.record_peers(cluster, out);
+        self.settle_leases(cluster, out);
     }
 
     /// Proposes to the log on which disks the replicas here are. Tells the data plane which of them
@@ -383,7 +397,9 @@ impl Volumes {
         }
         for volume in self.excluded.clone() {
             let reason = format!("volume {volume} failed writes while there was no quorum");
+            // A server gives up its role instead.
             if !self.is_left_behind(&cluster.me, &volume)
+                && !cluster.me.has_leases(&volume)
                 && report_failure(cluster, &volume, &reason, out)
             {
                 self.excluded.remove(&volume);
@@ -459,6 +475,11 @@ impl Volumes {
                 status.attrs.remove(&attr);
             }
         }
+        for (volume, manager) in me.managed() {
+            if let Some(volume) = me.volume(volume).filter(|volume| volume.options.has_leases()) {
+                leases::score_clients(state, volume, &format!("master-{manager}"));
+            }
+        }
     }
 
     /// Returns an order if it may run now, which any but the promotion of a volume may. `Ok(None)`:
@@ -472,6 +493,11 @@ impl Volumes {
         let (me, spec) = (&cluster.me, &mut order.spec);
         let Some(volume) = promoted_volume(spec) else { return Ok(Some(order)) };
         let Some(definition) = me.volume(&volume) else { return Ok(Some(order)) };
+        if definition.options.has_leases() {
+            // This only asks for the right to write. The rules apply to the server.
+            spec.params.insert("CRM_meta_leased".to_owned(), "true".to_owned());
+            return Ok(Some(order));
+        }
         let record = self.records.get(me, &volume);
         if !self.is_in_sync(me, &volume) {
             return Err(format!(
@@ -487,15 +513,7 @@ impl Volumes {
         if progress == Progress::Behind {
             return Err(went_back(&volume));
         }
-        let others = definition.replicas.iter().map(|r| &r.node).filter(|n| **n != *me.name());
-        let lost: BTreeSet<String> = others
-            .filter(|n| {
-                !cluster.alive(n)
-                    || !record.in_sync.contains(*n)
-                    || self.replicas.is_away(&volume, n)
-            })
-            .cloned()
-            .collect();
+        let lost = self.lost_peers(cluster, definition);
         spec.params.insert(
             "CRM_meta_lost_peers".to_owned(),
             lost.iter().cloned().collect::<Vec<_>>().join(" "),
@@ -505,6 +523,17 @@ impl Volumes {
         }
         self.held.push(Held { order, volume, without: lost });
         Ok(None)
+    }
+
+    /// Returns the peers that a promotion here has to leave behind.
+    fn lost_peers(&self, cluster: &Cluster, volume: &Volume) -> BTreeSet<String> {
+        let (me, name) = (&cluster.me, &volume.name);
+        let in_sync = self.records.get(me, name).in_sync;
+        let others = volume.replicas.iter().map(|r| &r.node).filter(|n| **n != *me.name());
+        let lost = |n: &&String| {
+            !cluster.alive(n) || !in_sync.contains(*n) || self.replicas.is_away(name, n)
+        };
+        others.filter(lost).cloned().collect()
     }
 
     /// Takes the promotions that are held, for [`Self::review`].
@@ -542,10 +571,14 @@ impl Volumes {
     pub(crate) fn succeeded(&mut self, me: &LocalNode, spec: &OpSpec, out: &mut Outbox) {
         let lost = spec.params.get("CRM_meta_lost_peers").is_some_and(|peers| !peers.is_empty());
         if let Some(volume) = promoted_volume(spec).filter(|_| lost) {
-            let (peers, epoch) = (BTreeSet::new(), self.records.get(me, &volume).epoch);
-            self.promoted_in.insert(volume.clone(), epoch);
-            out.push(Effect::DropPeers { volume, peers, epoch });
+            self.tell_epoch(me, volume, out);
         }
+    }
+
+    fn tell_epoch(&mut self, me: &LocalNode, volume: String, out: &mut Outbox) {
+        let (peers, epoch) = (BTreeSet::new(), self.records.get(me, &volume).epoch);
+        self.promoted_in.insert(volume.clone(), epoch);
+        out.push(Effect::DropPeers { volume, peers, epoch });
     }
 }
 

@@ -18,6 +18,7 @@ pub mod fencing;
 mod in_sync;
 pub mod incident;
 mod known;
+pub mod lease;
 pub mod link;
 pub mod lint;
 mod loops;

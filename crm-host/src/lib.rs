@@ -4,6 +4,7 @@
 pub mod durable;
 pub mod input;
 pub mod lobby;
+pub mod openers;
 pub mod paths;
 
 use std::time::{SystemTime, UNIX_EPOCH};

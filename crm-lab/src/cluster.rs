@@ -319,8 +319,11 @@ pub fn wait_for_sync(lab: &Lab, nodes: &[String]) -> Result<()> {
             }
             // The data may be there before the cluster has it in writing: only then may the other
             // node die.
-            for (volume, record) in node::status(lab, name)?.state.volumes {
-                if let Some(behind) = nodes.iter().find(|n| !record.in_sync.contains(*n)) {
+            let state = node::status(lab, name)?.state;
+            for (volume, record) in &state.volumes {
+                let replicas = state.cib.volume(volume).into_iter().flat_map(|v| &v.replicas);
+                let mut awaited = replicas.map(|r| &r.node).filter(|n| nodes.contains(n));
+                if let Some(behind) = awaited.find(|n| !record.in_sync.contains(*n)) {
                     bail!("{name}: the record of {volume} leaves {behind} behind: {record:?}");
                 }
             }

@@ -5,6 +5,7 @@ use crm_core::operation::Order;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
+pub use crm_core::lease::{self, Attachment, Usage};
 pub use crm_core::report::{
     Connection, Counters, DiskReport, DiskState, FoundReplica, Lag, LinkStatus, MetadataPlace,
     PeerStatus, ReplicaReport, VerifyStatus, VolumeStatus,
@@ -154,6 +155,38 @@ pub enum Request {
         /// False has the resync wait for another 10 s.
         given: bool,
     },
+    /// Control plane: this node may use a volume with leases, and this is the newest lease. From
+    /// now on, [`Request::Promote`] and [`Request::Demote`] take and return the right to write.
+    Attach(Box<Attachment>),
+    /// Control plane: takes that back. Fails with `busy` while the device is in use.
+    Detach {
+        /// Name.
+        volume: String,
+    },
+    /// As [`Request::Promote`] for an attached volume, but an earlier writer loses its right.
+    Seize {
+        /// Name.
+        volume: String,
+    },
+    /// Control plane: makes the replica here primary for the users of a lease, without a device.
+    Serve {
+        /// Name.
+        volume: String,
+        /// As for [`Request::Promote`].
+        lost: Vec<String>,
+        /// The epoch of the lease. The request is refused if there is a newer one.
+        epoch: u64,
+    },
+    /// Control plane: makes it secondary again, unless the lease names it as the server.
+    Resign {
+        /// Name.
+        volume: String,
+    },
+    /// Returns the use of attached volumes ([`Reply::Usage`]).
+    Usage {
+        /// Name; `None` = all.
+        volume: Option<String>,
+    },
     /// Returns what a disk holds ([`Reply::Disk`]). Only reads, and needs no definition.
     Inspect {
         /// Absolute path of a block device or file.
@@ -206,6 +239,8 @@ pub enum Reply {
     Disk(Box<DiskReport>),
     /// Writes are held. These peers have a disk that is equal to the one here.
     Held(Vec<String>),
+    /// The use of those of the requested volumes that are attached.
+    Usage(Vec<Usage>),
 }
 
 /// An event that blockd sends to clients of [`Request::Watch`].
@@ -243,4 +278,6 @@ pub enum Event {
     },
     /// The state of a volume changed.
     Changed(Box<VolumeStatus>),
+    /// The use of an attached volume changed. A new client gets this event too.
+    Used(Box<Usage>),
 }

@@ -302,7 +302,8 @@ impl<E: ClientError> dyn Daemon<E> + '_ {
             crate::block::Reply::Status(volumes) => Ok(volumes),
             crate::block::Reply::Ok
             | crate::block::Reply::Disk(_)
-            | crate::block::Reply::Held(_) => Ok(Vec::new()),
+            | crate::block::Reply::Held(_)
+            | crate::block::Reply::Usage(_) => Ok(Vec::new()),
             crate::block::Reply::Refused { why, .. } => Err(refused(why)),
         }
     }

@@ -16,6 +16,7 @@ use tokio::net::UnixStream;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
+mod attachments;
 mod link;
 
 pub(crate) use link::Link;
@@ -58,6 +59,7 @@ async fn session(
     tokio::select! {
         biased;
         ended = tell_unheard(link, unheard) => ended,
+        ended = attachments::tell(link, volumes.clone()) => ended,
         ended = watch_volumes(stream, holder, volumes) => ended,
     }
 }
@@ -102,6 +104,7 @@ async fn watch_volumes(
                 let line = line?.context("crm-blockd closed the link")?;
                 match serde_json::from_str(&line).context("read an event of crm-blockd")? {
                     BlockEvent::Changed(status) => seen.changed(*status, holder, events)?,
+                    BlockEvent::Used(usage) => events.send(Input::Event(Event::Used(usage)))?,
                     BlockEvent::MayIDrop { volume, peers, epoch: _ } => {
                         let peers = peers.into_iter().collect();
                         events.send(Input::Event(Event::MayDrop { volume, peers }))?;
@@ -118,8 +121,12 @@ async fn watch_volumes(
             changed = volumes.changed() => {
                 changed?;
                 let wanted = volumes.borrow_and_update().clone();
-                holder.follow(&wanted, Some(&holder.open(&before, &wanted))).await?;
-                seen.specs = by_name(&wanted);
+                let leased = before.attachments != wanted.attachments;
+                before.attachments.clone_from(&wanted.attachments);
+                if !leased || before != wanted {
+                    holder.follow(&wanted, Some(&holder.open(&before, &wanted))).await?;
+                    seen.specs = by_name(&wanted);
+                }
                 before = wanted;
             }
             () = link.failed.notified() => return Ok(()),

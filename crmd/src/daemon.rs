@@ -632,6 +632,11 @@ impl Daemon {
                 );
                 self.blockd.order(wire::Request::Exclude { volume });
             }
+            Effect::Serve { volume, lost, epoch } => {
+                let lost = lost.into_iter().collect();
+                self.blockd.order(wire::Request::Serve { volume, lost, epoch });
+            }
+            Effect::Resign { volume } => self.blockd.order(wire::Request::Resign { volume }),
             Effect::Fence { call, node, task, limit_ms } => {
                 self.fencing_begins(task.target.as_deref());
                 let work = crm_proto::peer::FenceCall { task, limit_ms };

@@ -2,13 +2,14 @@
 //! resource has to stop.
 
 use super::mounts::{self, Mount};
+use crm_host::openers::{device_number, has_open, processes};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::fd::OwnedFd;
-use std::os::unix::fs::{FileTypeExt, MetadataExt};
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// A process that holds a mount, file or device.
@@ -22,16 +23,6 @@ impl Holder {
     pub(crate) fn describe(&self) -> String {
         format!("{} (pid {})", self.name, self.pid)
     }
-}
-
-fn processes() -> Vec<(i32, PathBuf)> {
-    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-    entries
-        .filter_map(|e| {
-            let pid = e.file_name().to_str()?.parse().ok()?;
-            Some((pid, e.path()))
-        })
-        .collect()
 }
 
 /// Returns the processes that hold a mount. Open files count in every mount namespace, because they
@@ -80,26 +71,9 @@ fn sits_below(process: &Path, directory: &Path) -> bool {
 
 /// Returns the processes that have a block device open.
 pub(crate) fn openers(device: &str) -> Vec<Holder> {
-    let number = |path: &Path| {
-        fs::metadata(path).ok().filter(|m| m.file_type().is_block_device()).map(|m| m.rdev())
-    };
-    let Some(wanted) = number(Path::new(device)) else { return Vec::new() };
-    // Only files in /dev are looked at: another one may be on a file system that hangs.
-    let is_it = |file: PathBuf| {
-        fs::read_link(&file).is_ok_and(|to| to.starts_with("/dev")) && number(&file) == Some(wanted)
-    };
-    let mut found = Vec::new();
-    for (pid, path) in processes() {
-        if fs::read_dir(path.join("fd"))
-            .into_iter()
-            .flatten()
-            .flatten()
-            .any(|file| is_it(file.path()))
-        {
-            found.push(Holder { pid, name: name_of(&path) });
-        }
-    }
-    found
+    let Some(wanted) = device_number(Path::new(device)) else { return Vec::new() };
+    let found = processes().filter(|(_, path)| has_open(path, wanted));
+    found.map(|(pid, path)| Holder { pid, name: name_of(&path) }).collect()
 }
 
 /// Returns descriptions of what uses `device`: processes that have it open, mounts in any

@@ -5,7 +5,7 @@ use super::context::{Context, Failure};
 use super::{Action, Agent, holders, param};
 use crm_core::status::rc;
 use crm_proto::block::{
-    Connection, DiskState, Event, PeerStatus, Reply, Request, VolumeStatus, socket_path,
+    Connection, DiskState, Event, PeerStatus, Reply, Request, Usage, VolumeStatus, socket_path,
 };
 use crm_proto::connection::{CallError, DaemonConnection};
 use std::time::{Duration, Instant};
@@ -111,20 +111,63 @@ fn status(context: &Context, volume: &str, away: Duration) -> Result<VolumeStatu
     };
     match ask(context, &Request::Status { volume: Some(volume.to_owned()) }, away)? {
         Reply::Status(all) => all.into_iter().find(|s| s.name == volume).ok_or_else(unknown),
-        Reply::Ok | Reply::Disk(_) | Reply::Held(_) | Reply::Refused { .. } => Err(Refusal::No(
-            "io".to_owned(),
-            "blockd gave an answer to another question".to_owned(),
-        )),
+        Reply::Ok | Reply::Disk(_) | Reply::Held(_) | Reply::Usage(_) | Reply::Refused { .. } => {
+            Err(Refusal::No(
+                "io".to_owned(),
+                "blockd gave an answer to another question".to_owned(),
+            ))
+        }
     }
 }
 
-/// Returns the devices of the volumes that are primary here. There are none without blockd.
+/// Returns the use of a volume with leases. A build without leases refuses the question.
+fn usage(context: &Context, volume: &str, away: Duration) -> Result<Option<Usage>, Refusal> {
+    match ask(context, &Request::Usage { volume: Some(volume.to_owned()) }, away) {
+        Ok(Reply::Usage(mut all)) => Ok(all.pop()),
+        Ok(_) | Err(Refusal::No(..)) => Ok(None),
+        Err(away @ Refusal::Away(_)) => Err(away),
+    }
+}
+
+/// Returns the devices of the volumes that can be used here. There are none without blockd.
 pub(super) fn devices() -> Vec<String> {
-    match DaemonConnection::call(&socket_path(), Some(AWAY), &Request::Status { volume: None }) {
+    let of = |request| match DaemonConnection::call(&socket_path(), Some(AWAY), &request) {
         Ok(Reply::Status(all)) => all.into_iter().filter_map(|status| status.device).collect(),
+        Ok(Reply::Usage(all)) => all.into_iter().filter_map(|usage| usage.device).collect(),
         Ok(Reply::Ok | Reply::Refused { .. } | Reply::Disk(_) | Reply::Held(_)) | Err(_) => {
             Vec::new()
         }
+    };
+    [of(Request::Status { volume: None }), of(Request::Usage { volume: None })].concat()
+}
+
+/// What runs of a volume on this node.
+struct Instance {
+    /// `None` on a client.
+    replica: Option<VolumeStatus>,
+    usage: Option<Usage>,
+}
+
+impl Instance {
+    fn of(context: &Context, volume: &str, away: Duration) -> Result<Self, Refusal> {
+        let usage = usage(context, volume, away)?;
+        let client = usage.as_ref().is_some_and(|usage| usage.client);
+        Ok(Self { replica: (!client).then(|| status(context, volume, away)).transpose()?, usage })
+    }
+
+    fn device(&self) -> Option<&str> {
+        let own = || self.replica.as_ref()?.device.as_deref();
+        self.usage.as_ref().and_then(|usage| usage.device.as_deref()).or_else(own)
+    }
+
+    fn is_up(&self) -> bool {
+        let client = || self.usage.as_ref().is_some_and(|usage| usage.up);
+        self.device().is_some() || self.replica.as_ref().map_or_else(client, |replica| replica.up)
+    }
+
+    /// The controller gives clients their score.
+    fn score(&self) -> Option<i32> {
+        self.replica.as_ref()?.score
     }
 }
 
@@ -135,16 +178,16 @@ fn run(context: &Context, action: Action) -> Result<i32, Failure> {
         Action::Stop => stop(context, volume),
         Action::Promote => {
             promote(context, &volume)?;
-            context.promotion_score(status(context, &volume, Duration::ZERO)?.score)?;
+            context.promotion_score(Instance::of(context, &volume, Duration::ZERO)?.score())?;
             Ok(rc::OK)
         }
         Action::Demote => {
-            let status = status(context, &volume, Duration::ZERO)?;
-            if !status.up {
+            let instance = Instance::of(context, &volume, Duration::ZERO)?;
+            if !instance.is_up() {
                 let why = format!("volume `{volume}` is not up");
                 return Err(Failure::new(rc::NOT_RUNNING, why));
             }
-            demote(context, &status)?;
+            demote(context, &volume, instance.device())?;
             Ok(rc::OK)
         }
         Action::Monitor | Action::Notify => monitor(context, &volume),
@@ -153,6 +196,9 @@ fn run(context: &Context, action: Action) -> Result<i32, Failure> {
 
 fn start(context: &Context, volume: &str) -> Result<i32, Failure> {
     bring_up(context, volume)?;
+    if usage(context, volume, Duration::ZERO)?.is_some_and(|usage| usage.client) {
+        return Ok(rc::OK);
+    }
     let settled = settle(context, volume)?;
     context.promotion_score(settled.score)?;
     Ok(rc::OK)
@@ -178,10 +224,14 @@ fn promote(context: &Context, volume: &str) -> Result<(), Refusal> {
     let until = Instant::now() + RECONNECT.min(context.left() / 2);
     let lost = context.meta("lost_peers").unwrap_or_default();
     let lost = lost.split_whitespace().map(str::to_owned).collect();
-    let request = Request::Promote { volume: volume.to_owned(), lost };
+    let (request, passing) = match context.meta("leased") {
+        // The news that the volume has leases may still be on its way.
+        Some(_) => (Request::Seize { volume: volume.to_owned() }, "unknown-volume"),
+        None => (Request::Promote { volume: volume.to_owned(), lost }, "peer-unknown"),
+    };
     loop {
         match ask(context, &request, AWAY) {
-            Err(Refusal::No(code, _)) if code == "peer-unknown" && Instant::now() < until => {
+            Err(Refusal::No(code, _)) if code == passing && Instant::now() < until => {
                 pause();
             }
             outcome => return outcome.map(drop),
@@ -191,12 +241,12 @@ fn promote(context: &Context, volume: &str) -> Result<(), Refusal> {
 
 /// Demotes the volume. While the device is in use, tries again for a short time, because an unmount
 /// may still be in progress. Then fails with the names of the users.
-fn demote(context: &Context, status: &VolumeStatus) -> Result<(), Failure> {
+fn demote(context: &Context, volume: &str, device: Option<&str>) -> Result<(), Failure> {
     let until = Instant::now() + BUSY.min(context.left() / 2);
     loop {
-        let request = Request::Demote { volume: status.name.clone() };
+        let request = Request::Demote { volume: volume.to_owned() };
         // crm-blockd sees only mounts and exclusive users. It has the device open itself.
-        let openers = status.device.as_deref().map(holders::openers).unwrap_or_default();
+        let openers = device.map(holders::openers).unwrap_or_default();
         let answer = match openers.iter().all(|holder| holder.name.starts_with("crm")) {
             true => ask(context, &request, Duration::ZERO),
             false => Err(Refusal::No("busy".to_owned(), "the device is open".to_owned())),
@@ -205,7 +255,7 @@ fn demote(context: &Context, status: &VolumeStatus) -> Result<(), Failure> {
             Ok(_) => return Ok(()),
             Err(Refusal::No(code, _)) if code == "busy" && Instant::now() < until => pause(),
             Err(Refusal::No(code, why)) if code == "busy" => {
-                let found = status.device.as_deref().map(holders::of_device).unwrap_or_default();
+                let found = device.map(holders::of_device).unwrap_or_default();
                 let by = if found.is_empty() {
                     "an unknown process".to_owned()
                 } else {
@@ -230,7 +280,9 @@ fn settle(context: &Context, volume: &str) -> Result<VolumeStatus, Failure> {
     let mut line = watch().map_err(|e| Failure::io("watch crm-blockd", &e))?;
     let mut last = match line.receive::<Reply>() {
         Ok(Reply::Status(all)) => all.into_iter().find(|s| s.name == volume),
-        Ok(Reply::Ok | Reply::Disk(_) | Reply::Held(_) | Reply::Refused { .. }) => None,
+        Ok(
+            Reply::Ok | Reply::Disk(_) | Reply::Held(_) | Reply::Usage(_) | Reply::Refused { .. },
+        ) => None,
         Err(error) => return Err(Failure::io("watch crm-blockd", &error)),
     };
     while !last.as_ref().is_some_and(done) && Instant::now() < until {
@@ -240,6 +292,7 @@ fn settle(context: &Context, volume: &str) -> Result<VolumeStatus, Failure> {
                 Event::Changed(_)
                 | Event::MayIDrop { .. }
                 | Event::InSync { .. }
+                | Event::Used(_)
                 | Event::MayIResync { .. },
             ) => {}
             // No more events arrive. The current status has to be enough.
@@ -261,9 +314,9 @@ fn done(status: &VolumeStatus) -> bool {
 }
 
 fn stop(context: &Context, volume: String) -> Result<i32, Failure> {
-    match status(context, &volume, Duration::ZERO) {
-        Ok(status) if status.up => {
-            demote(context, &status)?;
+    match Instance::of(context, &volume, Duration::ZERO) {
+        Ok(instance) if instance.is_up() => {
+            demote(context, &volume, instance.device())?;
             ask(context, &Request::Down { volume }, Duration::ZERO)?;
         }
         // Without the daemon or the definition, the volume cannot be up.
@@ -278,8 +331,8 @@ fn stop(context: &Context, volume: String) -> Result<i32, Failure> {
 fn monitor(context: &Context, volume: &str) -> Result<i32, Failure> {
     let recurring = context.meta("interval").is_some_and(|i| i != "0");
     let away = if recurring { AWAY } else { Duration::ZERO };
-    let status = match status(context, volume, away) {
-        Ok(status) => status,
+    let instance = match Instance::of(context, volume, away) {
+        Ok(instance) => instance,
         Err(Refusal::Away(why)) => {
             let why = format!("crm-blockd does not run: {why}");
             return Err(Failure::new(rc::NOT_RUNNING, why));
@@ -289,10 +342,20 @@ fn monitor(context: &Context, volume: &str) -> Result<i32, Failure> {
         }
         Err(refusal) => return Err(refusal.into()),
     };
-    if !status.up {
+    if !instance.is_up() {
         return Ok(rc::NOT_RUNNING);
     }
-    context.promotion_score(status.score)?;
+    context.promotion_score(instance.score())?;
+    let status = match instance {
+        Instance { usage: Some(Usage { device: Some(_), problem, .. }), .. } => {
+            let failed =
+                |why| Failure::new(rc::FAILED_PROMOTED, format!("volume `{volume}`: {why}"));
+            return problem.map_or(Ok(rc::RUNNING_PROMOTED), |why| Err(failed(why)));
+        }
+        Instance { usage: None, replica: Some(status) } => status,
+        // A replica that serves other nodes is not promoted.
+        Instance { .. } => return Ok(rc::OK),
+    };
     // A secondary whose disk has failed has no promotion score, and the status names the disk. A
     // restart would not repair it.
     if !status.primary {

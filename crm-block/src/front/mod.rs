@@ -22,10 +22,12 @@ mod node;
 mod sys;
 mod target;
 mod ublk;
+mod users;
 
 pub use error::FrontError;
 pub use memory::MemTarget;
 pub use target::{Buffer, Completion, Io, Target};
+pub(crate) use users::{drop_cache, is_open};
 
 /// The device to create.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -167,6 +169,21 @@ pub fn resume(
         Means::Socket => Ok(Box::new(nbd::socket::SocketFront::open(spec, target, keeper)?)),
         Means::Nbd { index } => Ok(Box::new(nbd::NbdFront::resume(spec, index, target, keeper)?)),
     }
+}
+
+/// Takes over the device that the keeper holds for a volume, if there is one.
+pub(crate) fn take_over(
+    wanted: &FrontSpec,
+    target: Arc<dyn Target>,
+    keeper: &KeeperHandle,
+) -> Result<Option<Box<dyn Front>>, FrontError> {
+    // The volume may have grown since the device was created, so the sizes may differ.
+    let kept = keeper.inherited().into_iter().find_map(|deposit| {
+        let spec = deposited_spec(&deposit)?;
+        let same = (&spec.name, &spec.device) == (&wanted.name, &wanted.device);
+        (same && spec.size_bytes <= wanted.size_bytes).then_some((deposit, spec))
+    });
+    kept.map(|(deposit, spec)| resume(deposit, spec, target, keeper)).transpose()
 }
 
 /// Returns the spec of the device in `deposit`, if the deposit comes from a front end.

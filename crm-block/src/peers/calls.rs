@@ -259,8 +259,12 @@ impl Calls {
         (host.count, host.retry.running) = (host.count + 1, Some(now));
         let (roster, orders, name) =
             (Arc::clone(&self.roster), Arc::clone(&self.orders), dial.host.clone());
-        let call =
-            move || orders.post(Order::Called(dial.host.clone(), greeting::call(&roster, &dial)));
+        let call = move || {
+            orders.post(Order::Called(
+                dial.host.clone(),
+                greeting::call(&roster, &dial, greeting::Purpose::Session),
+            ));
+        };
         if let Err(error) = crate::workers::run(call) {
             self.orders.post(Order::Called(name, Err(error.into())));
         }

@@ -16,6 +16,8 @@ use std::ops::DerefMut;
 use std::time::{Duration, Instant};
 
 const MAGIC: &[u8; 8] = b"CRMBLK2\n";
+/// The magic of a user of a lease, whose connection is no part of a session.
+const USER: &[u8; 8] = b"CRMUSE1\n";
 /// Time limit for each read and write.
 const LIMIT: Duration = Duration::from_secs(2);
 /// Time limit for connecting.
@@ -29,6 +31,13 @@ const RATHER_PLAIN: u8 = 4;
 const NO_VOLUME: u8 = 16;
 const NO_MEMBER: u8 = 17;
 const NO_TERMS: u8 = 18;
+
+/// What a connection is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    Session,
+    User,
+}
 
 /// A connection whose other side is known.
 pub(super) struct Greeted {
@@ -114,14 +123,19 @@ fn refusal(code: u8, from: &str, to: &str) -> AuthError {
 }
 
 /// Makes a call. Returns `None` if the other side may run an earlier build.
-pub(super) fn call(roster: &Roster, dial: &Dial) -> Result<Option<Greeted>, AuthError> {
+pub(super) fn call(
+    roster: &Roster,
+    dial: &Dial,
+    purpose: Purpose,
+) -> Result<Option<Greeted>, AuthError> {
     let Dial { me, node, .. } = dial;
     let terms = roster.terms(me, node);
     if terms.barred {
         return Err(refusal(NO_MEMBER, node, me));
     }
     let (mut socket, offer) = (connect_to_any(&dial.addresses)?, offer(&terms, dial.upgrade));
-    let mut said = [&MAGIC[..], &[dial.lane.number(), offer]].concat();
+    let magic = if purpose == Purpose::User { USER } else { MAGIC };
+    let mut said = [&magic[..], &[dial.lane.number(), offer]].concat();
     [me, node].iter().try_for_each(|name| auth::put_name(&mut said, name))?;
     socket.write_all(&said)?;
     let mut choice = [0];
@@ -148,14 +162,15 @@ pub(super) fn call(roster: &Roster, dial: &Dial) -> Result<Option<Greeted>, Auth
     Ok(Some(Greeted { socket, tls, me: me.clone(), host: dial.host.clone() }))
 }
 
-/// Reads the magic of a caller. Returns false if it is that of a connection for one volume.
-pub(super) fn speaks_sessions(socket: &mut TcpStream) -> Result<bool, AuthError> {
+/// Reads the magic of a caller. Returns `None` if it is that of a connection for one volume.
+pub(super) fn purpose(socket: &mut TcpStream) -> Result<Option<Purpose>, AuthError> {
     set_limits(socket)?;
     let mut magic = [0; MAGIC.len()];
     socket.read_exact(&mut magic)?;
     match &magic {
-        MAGIC => Ok(true),
-        auth::MAGIC => Ok(false),
+        MAGIC => Ok(Some(Purpose::Session)),
+        USER => Ok(Some(Purpose::User)),
+        auth::MAGIC => Ok(None),
         _ => Err(AuthError::Protocol),
     }
 }
@@ -165,6 +180,7 @@ pub(super) fn answer(
     roster: &Roster,
     mut socket: TcpStream,
     host: String,
+    purpose: Purpose,
 ) -> Result<(String, Lane, Greeted), AuthError> {
     let mut head = [0; 2];
     socket.read_exact(&mut head)?;
@@ -172,8 +188,8 @@ pub(super) fn answer(
     let from = auth::get_name(&mut socket, &mut Vec::new())?;
     let me = auth::get_name(&mut socket, &mut Vec::new())?;
     let terms = roster.terms(&me, &from);
-    let choice =
-        if terms.barred || roster.expects(&from, &me) { choose(&terms, offer) } else { NO_VOLUME };
+    let expected = purpose == Purpose::User || roster.expects(&from, &me);
+    let choice = if terms.barred || expected { choose(&terms, offer) } else { NO_VOLUME };
     socket.write_all(&[choice])?;
     let tls = match (choice, terms.keys) {
         (PLAIN, _) => {

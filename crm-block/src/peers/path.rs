@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 /// Bytes that may wait here, in TLS, and unsent in the kernel. The rest waits in the session, where
 /// the volumes take turns and another link can take it.
-const WAITING: usize = 256 << 10;
+pub(super) const WAITING: usize = 256 << 10;
 
 pub(super) type Frame = session::Frame<Msg<Buffer>>;
 
@@ -69,9 +69,9 @@ impl Part {
 }
 
 /// The clear text of a connection.
-struct Clear<'a, S> {
-    socket: S,
-    tls: Option<&'a mut Connection>,
+pub(super) struct Clear<'a, S> {
+    pub(super) socket: S,
+    pub(super) tls: Option<&'a mut Connection>,
 }
 
 impl<S: Read> Read for Clear<'_, S> {
@@ -86,6 +86,26 @@ impl<S: Read> Read for Clear<'_, S> {
                 return Ok(0);
             }
             tls.process_new_packets().map_err(|e| io::Error::new(ErrorKind::InvalidData, e))?;
+        }
+    }
+}
+
+/// Writes as much as a socket takes. Returns whether something is left.
+pub(super) fn write_out(
+    outlet: &mut Outlet,
+    mut socket: &TcpStream,
+    tls: Option<&mut Connection>,
+) -> io::Result<bool> {
+    let Some(tls) = tls else { return outlet.write_to(socket).map(|()| outlet.waiting() > 0) };
+    loop {
+        outlet.write_to(tls.writer())?;
+        if !tls.wants_write() {
+            return Ok(false);
+        }
+        match tls.write_tls(&mut socket) {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(true),
+            Err(error) if error.kind() != ErrorKind::Interrupted => return Err(error),
+            Ok(_) | Err(_) => {}
         }
     }
 }
@@ -180,20 +200,7 @@ impl Path {
 
     /// Writes as much as the socket takes. The loop reports when it takes the rest.
     pub(super) fn flush(&mut self) -> io::Result<()> {
-        let waits = match &mut self.tls {
-            None => self.outlet.write_to(&self.socket).map(|()| self.outlet.waiting() > 0)?,
-            Some(tls) => loop {
-                self.outlet.write_to(tls.writer())?;
-                if !tls.wants_write() {
-                    break false;
-                }
-                match tls.write_tls(&mut &self.socket) {
-                    Err(error) if error.kind() == ErrorKind::WouldBlock => break true,
-                    Err(error) if error.kind() != ErrorKind::Interrupted => return Err(error),
-                    Ok(_) | Err(_) => {}
-                }
-            },
-        };
+        let waits = write_out(&mut self.outlet, &self.socket, self.tls.as_deref_mut())?;
         let interest = if waits { Interest::Both } else { Interest::Read };
         if std::mem::replace(&mut self.interest, interest) != interest {
             self.handle.rewatch(&self.socket, self.id.0, interest)?;

@@ -109,6 +109,7 @@ impl Node {
             match self.events.recv_timeout(Duration::from_secs(10)).unwrap() {
                 proto::Event::MayIDrop { epoch, .. } => return epoch,
                 proto::Event::InSync { .. }
+                | proto::Event::Used(_)
                 | proto::Event::MayIResync { .. }
                 | proto::Event::Changed(_) => {}
             }

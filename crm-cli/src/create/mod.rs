@@ -58,7 +58,12 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: &CreateCmd) -> Result<(), Fail
         }
     }
     let unique = crate::files::random::nonzero()?;
+    let disks_named = command.storage().into_iter().flat_map(|storage| &storage.disks);
+    let replicas = Vec::from_iter(disks_named.chain(&draft.replicas).map(|r| &r.node));
+    let clients = status.state.nodes().filter(|n| draft.is_on(n) && !replicas.contains(n));
+    let clients = Vec::from_iter(clients.cloned());
     let view = ClusterView {
+        clients: &clients,
         cib: &status.state.cib,
         me: &status.me,
         unused: &unused,

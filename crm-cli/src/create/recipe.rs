@@ -29,6 +29,8 @@ pub(crate) struct ClusterView<'a> {
     pub(crate) unique: u64,
     /// The replicas that the cluster has chosen in a pool, if no disks were named.
     pub(crate) placed: &'a [Replica],
+    /// The nodes that may use the volume without a replica.
+    pub(crate) clients: &'a [String],
 }
 
 /// A service to create.
@@ -55,6 +57,8 @@ pub(crate) struct NewVolume {
     pub(crate) size: u64,
     /// Its replicas. That of this node is the first one.
     pub(crate) replicas: Vec<Replica>,
+    /// The other nodes on which the service may run.
+    pub(crate) clients: Vec<String>,
     /// Its file system. `None` if the service uses the device itself.
     pub(crate) files: Option<Files>,
 }
@@ -342,7 +346,8 @@ fn on_volume(
     ends: &[&str],
     ip: Option<IpNet>,
 ) -> String {
-    let (device, copies, data) = (volume.device(), volume.replicas.len(), &volume.name);
+    let (device, data) = (volume.device(), &volume.name);
+    let copies = volume.replicas.len() + volume.clients.len();
     let (mut parts, mut ends) = (String::new(), ends.to_vec());
     if let Some(Files { directory, .. }) = &volume.files {
         ends.insert(0, "files");
@@ -369,7 +374,9 @@ fn on_volume(
          order {name}-after-disk Mandatory: {name}-disks:promote {name}:start\n"
     );
     let has_replica = |node: &str| volume.replicas.iter().any(|r| r.node == node);
-    for node in cib.nodes.iter().map(|n| &n.name).filter(|n| !has_replica(n)) {
+    for node in
+        cib.nodes.iter().map(|n| &n.name).filter(|n| !has_replica(n) && !volume.clients.contains(n))
+    {
         text.push_str(&format!("location {name}-not-on-{node} {name}-disks -inf: {node}\n"));
     }
     text
@@ -437,7 +444,13 @@ fn new_volume(
             Replica { node: node.clone(), disk }
         };
         let replicas = view.placed.iter().map(named).collect();
-        return Ok(NewVolume { name: data, size: view.size, replicas, files });
+        return Ok(NewVolume {
+            name: data,
+            size: view.size,
+            replicas,
+            clients: view.clients.to_vec(),
+            files,
+        });
     }
     for disk in &storage.disks {
         known_node(view.cib, &disk.node)?;
@@ -454,7 +467,7 @@ fn new_volume(
         ));
     }
     replicas.sort_by_key(|r| r.node != view.me);
-    Ok(NewVolume { name: data, size: view.size, replicas, files })
+    Ok(NewVolume { name: data, size: view.size, replicas, clients: view.clients.to_vec(), files })
 }
 
 /// Returns the error for nodes without a disk, with an example of the whole command.

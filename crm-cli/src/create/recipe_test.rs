@@ -42,6 +42,7 @@ fn made(base: &Cib, line: &str) -> Result<(Recipe, Cib), Fail> {
         unused: &["/dev/sdb".to_owned()],
         unique: 7,
         placed: &[],
+        clients: &[],
     };
     let recipe = match &command {
         CreateCmd::Nfs(args) => recipe::nfs(view, args, ip)?,

@@ -107,7 +107,7 @@ pub(crate) fn set(
     name: &str,
     given: &[(String, String)],
 ) -> Result<(), Fail> {
-    talk::status(shell)?;
+    let status = talk::status(shell)?;
     let words = Vec::from_iter(given.iter().map(|(name, value)| format!("{name}={value}")));
     let amended = shell.daemon.amend(format!("crm volume set {name} {}", words.join(" ")), |cib| {
         let mut replicas = named::volume(cib, name)?.replicas.iter();
@@ -116,6 +116,10 @@ pub(crate) fn set(
         }
         let own = cib.volumes.iter_mut().filter(|volume| volume.name == name);
         own.for_each(|volume| put(&mut volume.options, given));
+        if given.iter().any(|(option, _)| option == "clients") {
+            let volume = named::volume(cib, name)?.clone();
+            *cib = crm_operations::job::with_clients(&status.state, cib, volume);
+        }
         Ok(())
     });
     amended.map(drop)

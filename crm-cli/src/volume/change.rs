@@ -322,6 +322,9 @@ pub(super) fn invalidate(shell: &mut Shell<'_>, name: &str, wait: WaitArgs) -> R
 /// `crm volume promote`: makes the volume primary on this node, with `--force` even if its data is
 /// not up to date.
 pub(super) fn promote(shell: &mut Shell<'_>, name: &str, force: bool) -> Result<(), Fail> {
+    if !force && let Some(volume) = super::clients::attached(shell, name)? {
+        return super::clients::promote(shell, &volume);
+    }
     let far = on_this_node(shell, name, "promote")?.far;
     let mut status = shell.daemon.status()?;
     if force && far.contains(&status.me) {
@@ -346,6 +349,9 @@ pub(super) fn promote(shell: &mut Shell<'_>, name: &str, force: bool) -> Result<
             format!("the replica of {name} on {} lacks acknowledged writes", status.me),
             format!("if no better one is left: crm volume promote {name} --force"),
         ));
+    }
+    if let Some(volume) = super::clients::attached(shell, name)? {
+        return super::clients::promote(shell, &volume);
     }
     if manager(&status.state.cib, name).is_some() {
         shell.ui.say("the cluster promotes it on the node that runs its resources");
@@ -377,7 +383,8 @@ pub(super) fn promote(shell: &mut Shell<'_>, name: &str, force: bool) -> Result<
             block::Reply::Ok
             | block::Reply::Status(_)
             | block::Reply::Disk(_)
-            | block::Reply::Held(_) => break,
+            | block::Reply::Held(_)
+            | block::Reply::Usage(_) => break,
         }
     }
     shell.ui.say(&format!("{name} is primary on {}: {}", status.me, volume.device));
@@ -429,13 +436,19 @@ fn went_back(shell: &mut Shell<'_>, status: &StatusReply, name: &str) -> Result<
 
 /// `crm volume demote`.
 pub(super) fn demote(shell: &mut Shell<'_>, name: &str) -> Result<(), Fail> {
-    on_this_node(shell, name, "demote")?;
+    let attached = super::clients::attached(shell, name)?;
+    if attached.is_none() {
+        on_this_node(shell, name, "demote")?;
+    }
     let (_, cib) = shell.daemon.cib()?;
     if manager(&cib, name).is_some() {
         return Err(Fail::with_remedy(
             format!("a resource manages {name}: it would be promoted again"),
             "crm node standby NODE --wait, or crm resource stop RESOURCE",
         ));
+    }
+    if let Some(volume) = attached {
+        return super::clients::demote(shell, &volume);
     }
     shell.daemon.order(block::Request::Demote { volume: name.to_owned() })?;
     // The next command may need a volume that is not in use, and looks at the reports.

@@ -22,6 +22,7 @@ use std::time::Duration;
 use words::{bytes, verified};
 
 mod change;
+mod clients;
 pub(crate) mod last_copy;
 pub(crate) use change::{check_change, follow};
 #[cfg(test)]
@@ -234,7 +235,8 @@ fn resolve(shell: &mut Shell<'_>, name: &str, discard: &str, from_here: bool) ->
         block::Reply::Ok
         | block::Reply::Status(_)
         | block::Reply::Disk(_)
-        | block::Reply::Held(_) => {
+        | block::Reply::Held(_)
+        | block::Reply::Usage(_) => {
             if status.state.feature_level() >= LEVEL_OF_CHECKPOINTS {
                 change::decide(shell, name, discard, Decision::Discard)?;
             }
@@ -280,7 +282,7 @@ fn status(shell: &mut Shell<'_>, only: Option<&str>, output: Format) -> Result<(
 
 fn json(status: &StatusReply, volume: &Volume, seen: &[VolumeStatus]) -> serde_json::Value {
     let record = status.state.volumes.get(&volume.name);
-    serde_json::json!({
+    let mut all = serde_json::json!({
         "name": volume.name,
         "size_bytes": volume.size_bytes,
         "device": volume.device,
@@ -293,7 +295,12 @@ fn json(status: &StatusReply, volume: &Volume, seen: &[VolumeStatus]) -> serde_j
         "behind": volume_troubles::behind(status, volume).collect::<Vec<_>>(),
         "seen_from": status.me,
         "status": seen.iter().find(|s| s.name == volume.name),
-    })
+    });
+    if volume.options.has_leases() {
+        let lease = status.state.leases.get(&volume.name).cloned().unwrap_or_default();
+        all["lease"] = serde_json::json!(lease);
+    }
+    all
 }
 
 /// Returns the status of one volume: a heading, a table of its replicas, and counters.
@@ -317,9 +324,20 @@ pub(crate) fn text(status: &StatusReply, volume: &Volume, seen: &[VolumeStatus])
     let head = ["NODE", "ROLE", "DISK", "CONNECTION", "OUT-OF-SYNC", "RESYNCED"];
     let mut rows = vec![head.map(str::to_owned).to_vec()];
     for replica in &volume.replicas {
-        rows.push(row(status, &replica.node, here));
+        // A node without a replica has only the reports of the others.
+        let far_off = here.is_none() && volume.replicas.iter().all(|r| r.node != status.me);
+        let alive = status.nodes.get(&replica.node).is_some_and(|line| line.alive);
+        match replica_reports::of(status, &volume.name, &replica.node).filter(|_| far_off && alive)
+        {
+            Some(report) => {
+                let cells = [&replica.node, role(report.primary), disk(report.disk), "-", "-", "-"];
+                rows.push(cells.map(str::to_owned).to_vec());
+            }
+            None => rows.push(row(status, &replica.node, here)),
+        }
     }
     out.push_str(&table(&rows, "  "));
+    out.push_str(&clients::lines(status, volume));
     out.push_str(&far::lines(status, volume, here));
     out.push_str(&remarks(status, here));
     out.extend(receive::unfinished(volume));

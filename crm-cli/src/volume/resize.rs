@@ -67,7 +67,11 @@ fn grower(shell: &mut Shell<'_>, status: &StatusReply, volume: &Volume) -> Resul
     };
     let plain = "leave out --grow-filesystem, and grow what is on the volume with its own tools";
     let primary = |n: &&str| replica_reports::of(status, name, n).is_some_and(|r| r.primary);
-    match replica_reports::living(status, volume).into_iter().find(primary) {
+    let user = match volume.options.has_leases() {
+        true => status.state.user_of(volume).map(String::as_str),
+        false => replica_reports::living(status, volume).into_iter().find(primary),
+    };
+    match user {
         Some(node) if node == status.me => {}
         Some(node) => {
             let remedy = format!("run on {node}: {}", again(volume));

@@ -32,6 +32,10 @@ impl Replicas {
         self.reports.retain(|name, _| is_kept(name));
     }
 
+    pub(super) fn report(&self, volume: &str) -> Option<&VolumeSeen> {
+        self.reports.get(volume)
+    }
+
     pub(super) fn is_primary(&self, volume: &str) -> bool {
         self.reports.get(volume).is_some_and(|seen| seen.primary)
     }
@@ -106,6 +110,8 @@ impl Replicas {
         self.is_primary(volume)
             && self.disk(volume).is_some_and(failed)
             && logged_primary(me, volume).is_none()
+            // Another replica can serve the users of a lease at once.
+            && !me.has_leases(volume)
     }
 }
 

@@ -72,6 +72,11 @@ impl Check<'_> {
                 self.wrong(volume, name, &why, &format!("it takes {takes}"));
             }
         }
+        let unknown = |node: &&str| !["all", ""].contains(node) && self.cib.node(node).is_none();
+        if let Some(node) = volume.options.clients().find(unknown) {
+            let why = format!("there is no node `{node}`");
+            self.wrong(volume, "clients", &why, "name members of the cluster, or write `all`");
+        }
         if let (Victim::Node(node), _) = volume.options.after_split_brain()
             && self.cib.node(node).is_none()
         {

@@ -113,8 +113,14 @@ impl Check<'_> {
     /// Warns about resources whose volume is missing.
     fn managers(&mut self) {
         let volumes: BTreeSet<&str> = self.cib.volumes.iter().map(|v| v.name.as_str()).collect();
+        let automatic = self.cib.volumes.iter().filter(|volume| volume.options.auto_promote());
+        let automatic = BTreeMap::from_iter(automatic.map(|v| (v.name.as_str(), v)));
         for p in self.cib.primitives().into_iter().filter(|_| !volumes.is_empty()) {
             let volume = volume_of(&p.agent.to_string(), |name| p.params.get(name));
+            if let Some(own) = volume.and_then(|name| automatic.get(name)) {
+                let why = format!("it has `auto-promote`, and the resource `{}` manages it", p.id);
+                self.wrong(own, "auto-promote", &why, "for a resource, set only `clients`");
+            }
             let Some(volume) = volume.filter(|volume| !volumes.contains(volume)) else { continue };
             let near = nearest(volume, volumes.iter().copied());
             let message = format!("there is no volume `{volume}` yet (for `{}`)", p.id);

@@ -41,6 +41,19 @@ impl Volume {
     pub fn near(&self) -> impl Iterator<Item = &Replica> {
         self.replicas.iter().filter(|replica| !self.far.contains(&replica.node))
     }
+
+    /// Checks whether a node has a replica, or is a client.
+    #[must_use]
+    pub fn is_on(&self, node: &str) -> bool {
+        self.replicas.iter().any(|replica| replica.node == node)
+            || self.options.clients().any(|client| client == node || client == "all")
+    }
+
+    /// Checks whether a node may get a lease. One with a far replica may not.
+    #[must_use]
+    pub fn is_attached(&self, node: &str) -> bool {
+        self.options.has_leases() && self.is_on(node) && !self.far.contains(node)
+    }
 }
 
 /// One replica of a [`Volume`].

@@ -1,4 +1,5 @@
-//! The options of a volume: where its replicas go, its snapshots, and what ends its split brain.
+//! The options of a volume: where its replicas go, who may use it, its snapshots, and what ends
+//! its split brain.
 
 use super::value::{parse_bool, parse_duration_ms};
 use serde::{Deserialize, Serialize};
@@ -80,7 +81,9 @@ fn keep(text: &str) -> Option<usize> {
 
 impl VolumeOptions {
     /// The names of all options.
-    pub const NAMES: [&str; 9] = [
+    pub const NAMES: [&str; 11] = [
+        "clients",
+        "auto-promote",
         "labels",
         "spread",
         "rebuild-after",
@@ -103,7 +106,8 @@ impl VolumeOptions {
             "rebuild-after" => (parse_duration_ms(value).is_some(), "a time such as 30min, or 0"),
             "snapshot-every" => (every(value).is_some(), "a time of at least 10s, such as 1h"),
             "snapshot-keep" => (keep(value).is_some(), "a number from 1 to 256"),
-            "auto-snapshot" => (parse_bool(value).is_some(), "true or false"),
+            "clients" => (!value.split(',').any(str::is_empty), "nodes such as gamma,zeta, or all"),
+            "auto-snapshot" | "auto-promote" => (parse_bool(value).is_some(), "true or false"),
             "after-sb-0pri" => (victim(value).is_some(), NO_PRIMARY),
             "after-sb-1pri" => {
                 (beside_primary(value).is_some(), "disconnect, consensus or discard-secondary")
@@ -130,6 +134,23 @@ impl VolumeOptions {
     #[must_use]
     pub fn labels(&self) -> Vec<(&str, &str)> {
         self.get("labels").and_then(labels).unwrap_or_default()
+    }
+
+    /// Returns the nodes that may use the volume without a replica. `all` stands for each member.
+    pub fn clients(&self) -> impl Iterator<Item = &str> {
+        self.get("clients").into_iter().flat_map(|list| list.split(','))
+    }
+
+    /// Returns whether the device is always there, and the first node that writes to it gets it.
+    #[must_use]
+    pub fn auto_promote(&self) -> bool {
+        self.get("auto-promote").and_then(parse_bool).unwrap_or(false)
+    }
+
+    /// Returns whether a lease says who may use the volume, and not the role of a replica.
+    #[must_use]
+    pub fn has_leases(&self) -> bool {
+        self.get("clients").is_some() || self.auto_promote()
     }
 
     /// Returns the time between two scheduled snapshots, and how many of them are kept.

@@ -315,6 +315,17 @@ pub enum Command {
     Incident(Box<crate::incident::Incident>),
     /// Changes the records of disks and snapshots in pools.
     Storage(crate::storage::StorageEntry),
+    /// Replaces the lease of a volume. Stale unless the present one has the epoch `base`.
+    Lease {
+        /// The name of the volume.
+        volume: String,
+        /// Its first data generation.
+        day0: u64,
+        /// The epoch that the new lease was made from.
+        base: u64,
+        /// The new lease.
+        lease: crate::lease::Lease,
+    },
 }
 
 impl Command {

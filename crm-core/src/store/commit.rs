@@ -30,7 +30,7 @@ impl State {
         // A change is refused only if it removes the fencing, not if storage was unfenced before.
         let unfenced = || cib.unfenced_storage().filter(|_| self.cib.unfenced_storage().is_none());
         let loses = || self.loses_data(cib).or_else(|| self.refused_storage(cib));
-        self.other_agent(cib).or_else(unfenced).or_else(loses)
+        self.other_agent(cib).or_else(unfenced).or_else(loses).or_else(|| self.refused_lease(cib))
     }
 
     pub(super) fn adopt(
@@ -43,6 +43,7 @@ impl State {
         self.retire_volumes(&cib);
         self.adopt_volumes(&cib);
         self.adopt_storage(&cib, when_ms);
+        self.adopt_leases(&cib);
         self.forget_removed();
         self.version += 1;
         let cib = Arc::new(cib);
@@ -77,6 +78,7 @@ impl State {
         }
         cib.link();
         let loses = self.loses_data(&cib).or_else(|| self.refused_storage(&cib));
+        let loses = loses.or_else(|| self.refused_lease(&cib));
         if let Some(why) = loses.or_else(|| self.remote_member(&cib)) {
             return Outcome::Refused { why };
         }

@@ -94,7 +94,7 @@ impl Command {
 fn uses_pools(command: &Command) -> bool {
     let opted = |volume: &Volume| !volume.options.is_empty();
     let adds = |edit: &Edit| matches!(edit, Edit::AddVolume(volume) if opted(volume));
-    matches!(command, Command::Storage(_))
+    matches!(command, Command::Storage(_) | Command::Lease { .. })
         || matches!(command, Command::All(all) if all.iter().any(uses_pools))
         || matches!(command, Command::Trial(TrialStep::Begin { commit, .. }) if uses_pools(commit))
         || matches!(command, Command::Edit { edits, .. } if edits.iter().any(adds))

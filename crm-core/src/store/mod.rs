@@ -6,6 +6,7 @@ mod command;
 mod commit;
 mod conflicts;
 mod jobs;
+mod leases;
 mod level;
 mod member_removal;
 mod members;
@@ -69,10 +70,7 @@ impl State {
             Command::Stopping { node, raft_id, incarnation } => {
                 self.stopping(&node, raft_id, incarnation)
             }
-            Command::Disarm { disarmed } => {
-                self.disarmed = disarmed;
-                self.done()
-            }
+            Command::Disarm { disarmed } => self.disarm(disarmed),
             Command::CommitCib { base, cib, author, message, when_ms } => {
                 self.commit(base, *cib, author, message, when_ms)
             }
@@ -102,12 +100,10 @@ impl State {
             }
             Command::SetAttrs { node, session, attrs } => self.set_attrs(&node, session, attrs),
             Command::MonitorCancelled { node, session, seq, token, resource, interval_ms } => self
-                .report(&node, session, seq, |status| {
-                    status.forget_monitor(token, &resource, interval_ms);
-                }),
-            Command::Cleanup { resource, node } => {
-                self.cleanup(resource.as_deref(), node.as_deref());
-                self.done()
+                .report(&node, session, seq, |s| s.forget_monitor(token, &resource, interval_ms)),
+            Command::Cleanup { resource, node } => self.clean(resource.as_deref(), node.as_deref()),
+            Command::Lease { volume, day0, base, lease } => {
+                self.set_lease(volume, day0, base, lease)
             }
             Command::VolumeInSync { volume, epoch, in_sync } => {
                 self.volume_in_sync(volume, VolumeRecord { epoch, in_sync })
@@ -123,6 +119,16 @@ impl State {
             Command::Fenced { record, requests } => self.fenced(*record, &requests),
             Command::NodeHealthy { node, when_ms } => self.node_healthy(&node, when_ms),
         }
+    }
+
+    fn disarm(&mut self, disarmed: Option<Disarmed>) -> Outcome {
+        self.disarmed = disarmed;
+        self.done()
+    }
+
+    fn clean(&mut self, resource: Option<&str>, node: Option<&str>) -> Outcome {
+        self.cleanup(resource, node);
+        self.done()
     }
 
     fn node_healthy(&mut self, node: &str, when_ms: u64) -> Outcome {

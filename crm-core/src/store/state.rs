@@ -86,6 +86,9 @@ pub struct State {
     /// The disks and snapshots in pools. Shared for the same reason as `cib`.
     #[serde(default, skip_serializing_if = "Storage::is_unused")]
     pub storage: Arc<Storage>,
+    /// Who uses each volume that has clients.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub leases: BTreeMap<String, crate::lease::Lease>,
     /// The last revisions, oldest first. Shared for the same reason as `cib`.
     pub revisions: Vec<Arc<Revision>>,
 }

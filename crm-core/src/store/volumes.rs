@@ -275,6 +275,7 @@ impl State {
                 let record = self.volumes.entry(name.to_owned()).or_default();
                 record.epoch += 1;
                 record.in_sync = BTreeSet::from([node]);
+                self.revoke_lease(name);
             }
         }
         self.done()

@@ -34,6 +34,7 @@ pub use create::with_service;
 pub use delete::{Parts, deletion, parts};
 pub use moves::{already, ban, made_for};
 pub(crate) use relocation::banned;
+pub use relocation::with_clients;
 pub use replicas::acceptance;
 
 use crate::admission::Facts;

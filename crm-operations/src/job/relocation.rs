@@ -71,9 +71,33 @@ pub(crate) fn banned(cib: &Cib, volume: &str) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// Returns the configuration with this volume, whose resource runs on the nodes of its replicas.
+/// Returns the nodes on which the resource of a volume runs: those of its replicas and clients.
+fn places(cib: &Cib, volume: &Volume) -> Vec<String> {
+    cib.nodes.iter().map(|node| node.name.clone()).filter(|node| volume.is_on(node)).collect()
+}
+
+/// Returns the configuration with a volume whose clients have changed, and its resource fitted.
+#[must_use]
+pub fn with_clients(state: &State, base: &Cib, volume: Volume) -> Cib {
+    let (name, count) = (volume.name.clone(), places(base, &volume).len());
+    let mut cib = following(base, volume);
+    if let Some(id) = runner(base, &name)
+        && instances(&cib, id).is_some()
+        && running(state, id) <= Some(count)
+    {
+        set_instances(&mut cib, id, count);
+    }
+    cib
+}
+
+/// Returns on how many nodes a clone runs.
+fn running(state: &State, id: &str) -> Option<usize> {
+    named::primitives(&state.cib, id).iter().map(|id| active_on(state, id).len()).max()
+}
+
+/// Returns the configuration with this volume, whose resource runs on its [`places`].
 pub(super) fn following(base: &Cib, volume: Volume) -> Cib {
-    let nodes = Vec::from_iter(volume.replicas.iter().map(|replica| replica.node.clone()));
+    let nodes = places(base, &volume);
     let (id, mut cib) = (runner(base, &volume.name), with_volume(base, volume));
     let Some(id) = id else { return cib };
     for ban in bans(base, id).filter(|ban| follows_replicas(ban) && nodes.contains(&ban.node)) {
@@ -120,12 +144,11 @@ fn trim(at: At<'_>, name: &str) -> Next {
     let Some((id, volume)) = runner(&at.state().cib, name).zip(at.state().cib.volume(name)) else {
         return Next::Go(end);
     };
-    let running =
-        named::primitives(&cib, id).iter().map(|id| active_on(at.state(), id).len()).max();
-    if running > Some(volume.replicas.len()) {
+    let count = places(&cib, volume).len();
+    if running(at.state(), id) > Some(count) {
         return if at.age_ms() <= AWAY_MS { Next::Wait } else { Next::Go(end) };
     }
-    set_instances(&mut cib, id, volume.replicas.len());
+    set_instances(&mut cib, id, count);
     Next::Go(end.with([at.commit(cib, "one instance less")]))
 }
 
@@ -133,7 +156,7 @@ fn trim(at: At<'_>, name: &str) -> Next {
 pub(super) fn trimmed(at: At<'_>, name: &str) -> Next {
     let cib = &at.state().cib;
     let most = runner(cib, name).and_then(|id| instances(cib, id));
-    let spare = cib.volume(name).is_some_and(|volume| most > Some(volume.replicas.len()));
+    let spare = cib.volume(name).is_some_and(|volume| most > Some(places(cib, volume).len()));
     if spare { trim(at, name) } else { Next::Go(at.end(End::Finished)) }
 }
 
@@ -232,7 +255,7 @@ fn without(
 ) -> Advance {
     let mut rest = volume.clone();
     rest.replicas.retain(|replica| Some(replica) != gone);
-    let count = rest.replicas.len();
+    let count = places(&at.state().cib, &rest).len();
     let mut cib = following(&at.state().cib, rest);
     let spare = runner(&cib, &volume.name).and_then(|id| instances(&cib, id)) > Some(count);
     if at.job.progress.step == Step::Move

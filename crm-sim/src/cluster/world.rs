@@ -637,6 +637,8 @@ impl World {
             // The replicas here start with equal data, and there is no old data to lose.
             Effect::BeginVolume { .. }
             | Effect::VolumeRecorded { .. }
+            | Effect::Serve { .. }
+            | Effect::Resign { .. }
             | Effect::ExcludeVolume { .. } => {}
             Effect::Fence { call, node: runner, task, limit_ms: _ } => {
                 let takes = 50 + self.draw(800);

@@ -62,7 +62,8 @@ impl Link {
             | Reply::Ok
             | Reply::Status(_)
             | Reply::Disk(_)
-            | Reply::Held(_) => Ok(true),
+            | Reply::Held(_)
+            | Reply::Usage(_) => Ok(true),
         }
     }
 
@@ -72,7 +73,13 @@ impl Link {
         tokio::spawn(async move {
             let said = format!("{request:?}");
             match link.call(request).await {
-                Ok(Reply::Ok | Reply::Status(_) | Reply::Disk(_) | Reply::Held(_)) => return,
+                Ok(
+                    Reply::Ok
+                    | Reply::Status(_)
+                    | Reply::Disk(_)
+                    | Reply::Held(_)
+                    | Reply::Usage(_),
+                ) => return,
                 Ok(Reply::Refused { code, why }) => {
                     tracing::warn!(code, why, request = said, "refused by crm-blockd");
                     // The other causes end with a change of the volume, which is reported.

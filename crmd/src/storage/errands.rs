@@ -56,7 +56,7 @@ pub(super) async fn block(request: Request) -> Answer {
     match Link::new().call(request).await.map_err(|error| format!("{error:#}"))? {
         Reply::Refused { why, .. } => Err(why),
         Reply::Held(equal) => Ok(equal),
-        Reply::Ok | Reply::Status(_) | Reply::Disk(_) => Ok(Vec::new()),
+        Reply::Ok | Reply::Status(_) | Reply::Disk(_) | Reply::Usage(_) => Ok(Vec::new()),
     }
 }
 

@@ -1,5 +1,5 @@
-//! `cargo xtask bench pools`: measures how soon a thin volume is usable, and how long a snapshot
-//! holds writes. The results are in docs/internals/bench.md.
+//! `cargo xtask bench pools`: measures how soon a thin volume is usable, how long a snapshot
+//! holds writes, and how fast a client is. The results are in docs/internals/bench.md.
 
 use super::figures::{Figures, median};
 use super::side::{Side, Whose};
@@ -15,6 +15,11 @@ const ROUNDS: usize = 15;
 /// The writer goes through this many blocks of 4 KiB, which lie 64 KiB apart.
 const BLOCKS: u64 = 4096;
 
+const LOADS: [(&str, &str); 2] = [
+    ("writes of a client, share of a primary's", "randwrite"),
+    ("reads of a client, share of a primary's", "randread"),
+];
+
 /// Runs the benchmark, stores the results, and fails when a target is missed.
 pub(super) fn run() -> Result<(), String> {
     if !is_root() {
@@ -22,13 +27,14 @@ pub(super) fn run() -> Result<(), String> {
     }
     crate::setup::run()?;
     let binary = stripped(&exec::under_test()?)?;
-    let side = Side::build("pools", Whose::Ours { binary, profile: "normal", whole: true })?;
+    let whose = Whose::Ours { binary, profile: "normal", whole: true };
+    let side = Side::with_nodes("pools", whose, 3)?;
     let shell = |node: &str, script: &str| side.on(node, &["sh", "-ec", script]);
     for node in NODES {
         let make = format!("truncate -s 200G {POOL}.img; mkfs.xfs -q {POOL}.img; mkdir {POOL}");
         shell(node, &format!("{make}; mount -o loop {POOL}.img {POOL}"))?;
     }
-    shell("alpha", &format!("crm pool create main directory:{POOL}"))?;
+    shell("alpha", &format!("crm pool create main directory:{POOL} --node alpha --node delta"))?;
     let (mut usable, mut held, mut plain) = (Vec::new(), Vec::new(), Vec::new());
     for round in 0..ROUNDS {
         let began = Instant::now();
@@ -60,8 +66,45 @@ pub(super) fn run() -> Result<(), String> {
         say(&format!("{what}: {value:.1}"));
         missed.extend((value > most).then_some(what));
     }
+    for (what, load) in LOADS {
+        let shares = client_shares(&side, load)?;
+        shares.iter().for_each(|share| figures.note("pools", what, *share));
+        let value = median(&shares).unwrap_or(0.0);
+        say(&format!("{what}: {value:.2}"));
+        missed.extend((value < 0.7).then_some(what));
+    }
     keep("pools-", &figures.json())?;
     if missed.is_empty() { Ok(()) } else { Err(format!("not met: {}", missed.join("; "))) }
+}
+
+/// Returns the requests that a client makes in a second at depth 32, as shares of those of the
+/// primary of a volume without clients.
+fn client_shares(side: &Side, load: &str) -> Result<Vec<f64>, String> {
+    let volumes = [("alpha", "near", ""), ("gamma", "remote", "--option clients=gamma")];
+    let fio = |node: &str, name: &str, how: &str| {
+        let common = "--name=j --thread --direct=1 --ioengine=libaio --minimal";
+        let line = format!("fio {common} --filename=/dev/crm/by-name/{name} {how}");
+        let text = side.on(node, &["sh", "-ec", &line])?;
+        // In fio's terse format, these fields have the requests a second that read and write.
+        let rates = [7, 48].map(|at| text.split(';').nth(at)?.parse::<f64>().ok());
+        rates.into_iter().sum::<Option<f64>>().ok_or_else(|| format!("fio gave no result: {text}"))
+    };
+    for (node, name, options) in volumes {
+        let make = format!("crm volume create {name} 256M {options}; crm volume promote {name}");
+        side.on(node, &["sh", "-ec", &make])?;
+        fio(node, name, "--rw=write --bs=1M --end_fsync=1")?;
+    }
+    let how = format!("--rw={load} --bs=4k --iodepth=32 --time_based --runtime=3");
+    let share = |_| {
+        let [near, remote] = volumes.map(|(node, name, _)| fio(node, name, &how));
+        Ok(remote? / near?)
+    };
+    let shares = (0..5).map(share).collect();
+    for (node, name, _) in volumes {
+        let remove = format!("crm volume demote {name}; crm volume delete -y {name}");
+        side.on(node, &["sh", "-ec", &remove])?;
+    }
+    shares
 }
 
 /// Writes a block durably, and returns how long that took.

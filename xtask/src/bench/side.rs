@@ -58,6 +58,11 @@ impl Side {
     /// cluster is removed when this value is dropped, also when this process is killed: a janitor
     /// process waits for the end of its standard input.
     pub(crate) fn build(name: &str, whose: Whose) -> Result<Self, String> {
+        Self::with_nodes(name, whose, NODES.len())
+    }
+
+    /// As [`Self::build`]. Only our cluster can have a third node.
+    pub(crate) fn with_nodes(name: &str, whose: Whose, nodes: usize) -> Result<Self, String> {
         let dir = PathBuf::from(format!("/var/tmp/crm-bench-{}", name.replace(' ', "-")));
         let shown = dir.display();
         let away = match &whose {
@@ -69,15 +74,16 @@ impl Side {
         janitor.args(["sh", "-c", &format!("read -r line; {away}")]).stdin(Stdio::piped());
         let janitor = janitor.spawn().map_err(|e| format!("start the janitor: {e}"))?;
         let side = Self { name: name.to_owned(), whose, dir, janitor: Some(janitor) };
-        side.up()?;
+        side.up(nodes)?;
         Ok(side)
     }
 
-    fn up(&self) -> Result<(), String> {
+    fn up(&self, nodes: usize) -> Result<(), String> {
         match &self.whose {
             Whose::Ours { binary, profile, whole } => {
                 let mut demo = command(binary);
                 demo.args(["demo", "up", "--profile", profile, "--dir"]).arg(&self.dir);
+                demo.args(["--nodes", &nodes.to_string()]);
                 exec::run(demo.args((!whole).then_some("--plain")))?;
             }
             Whose::Theirs { token } => {

@@ -71,7 +71,13 @@ fn every_page_with_commands_has_a_test() -> Result<()> {
     let tests =
         [include_str!("manual.rs"), include_str!("recipes.rs"), include_str!("remote.rs")].concat();
     // These tests run in the lab, and name their page by a path.
-    let in_the_lab = [include_str!("../by_hand.rs"), include_str!("../far.rs"), include_str!("../pools/manual.rs")].concat();
+    let in_the_lab = [
+        include_str!("../by_hand.rs"),
+        include_str!("../far.rs"),
+        include_str!("../pools/manual.rs"),
+        include_str!("../pools/clients.rs"),
+    ]
+    .concat();
     let tests = tests + &in_the_lab.replace("../", "").replace("\"docs/", "\"");
     for folder in ["", "concepts/", "tasks/", "reference/"] {
         for entry in std::fs::read_dir(format!("{DOCS}/{folder}"))? {

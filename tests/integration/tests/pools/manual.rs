@@ -9,7 +9,7 @@ const POOLS: &str = include_str!("../../../../docs/tasks/pools.md");
 const SNAPSHOTS: &str = include_str!("../../../../docs/tasks/snapshots.md");
 const BACKUPS: &str = include_str!("../../../../docs/tasks/send-and-receive.md");
 
-fn follow(bed: &Bed, page: &str, heading: &str) -> Result<String> {
+pub(crate) fn follow(bed: &Bed, page: &str, heading: &str) -> Result<String> {
     // All nodes see the directory of the lab.
     let shared = bed.lab().dir().display().to_string();
     let each = manual::commands(page, heading)?.into_iter().map(|typed| {

@@ -1,0 +1,424 @@
+//! A volume with leases on a node that may use it (ADR-0048). Its device does not depend on the
+//! role of a replica: requests go to the server that the lease names, here or on another node.
+
+use crate::front::{Buffer, Completion, Front, Io, Target};
+use crate::keeper::KeeperHandle;
+use crate::peers::Peers;
+use crate::peers::line::Bell;
+use crate::store::{Places, random};
+use crate::volume::Bus;
+use crm_proto::block::lease::{Pass, Standing, Tenure, Wish};
+use crm_proto::block::{self as proto, Event, Usage};
+use crm_replica::RequestId;
+use crm_replica::bitmap::number;
+use crm_replica::client::{Answered, Client, Content, FLUSH_BYTES, Op};
+use fnv::FnvHashMap;
+use host::{Guest, Host};
+use serde::{Deserialize, Serialize};
+use std::io;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::{Duration, Instant};
+
+mod device;
+mod host;
+mod pump;
+
+/// How long a use waits for another node to stop writing. That node may just have unmounted.
+const HANDOVER: Duration = Duration::from_secs(2);
+/// How long requests wait for a lease and a server before they fail.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// What an attachment needs of its daemon.
+#[derive(Clone)]
+pub(crate) struct Surroundings {
+    pub(crate) places: Places,
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) keeper: KeeperHandle,
+    pub(crate) bus: Bus,
+}
+
+/// What the next worker needs. It is stored before it takes effect, and ends with a reboot.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Note {
+    spec: proto::Attachment,
+    up: bool,
+    tenure: Option<Tenure>,
+    /// Why all requests of this use fail.
+    failed: Option<String>,
+}
+
+/// One use of the device: from a promotion or the first request, until it is demoted or closed.
+struct Use {
+    client: Client<Buffer>,
+    completions: FnvHashMap<RequestId, Completion>,
+    standing: Standing,
+    began: Instant,
+    /// When the last request was made or answered.
+    active: Instant,
+    /// Since when requests have waited without an answer or a connection.
+    stuck: Option<Instant>,
+    route: Option<Route>,
+    /// Why the last attempt to reach the server has failed.
+    trouble: Option<String>,
+    /// Wakes the thread that keeps the connection.
+    bell: Arc<Bell>,
+}
+
+/// A connection to the server.
+#[derive(Clone)]
+struct Route {
+    /// Answers on an earlier one do not count.
+    number: u64,
+    pass: Pass,
+    /// The server is on this node.
+    local: Option<Arc<Guest>>,
+}
+
+struct State {
+    note: Note,
+    /// There is one while the note has a tenure.
+    current: Option<Use>,
+    routes: u64,
+    /// The driver of the device, while that exists.
+    shown: Option<&'static str>,
+    /// Why there is no device although there should be one.
+    unshown: Option<String>,
+    detached: bool,
+    reported: Option<Usage>,
+}
+
+pub(crate) struct Attachment {
+    this: Weak<Self>,
+    name: String,
+    around: Surroundings,
+    state: Mutex<State>,
+    /// Wakes those who wait for a connection, or for the end of all requests.
+    changed: Condvar,
+    /// Held while the device is made, looked at or removed, which may all wait for requests.
+    front: Mutex<Option<Box<dyn Front>>>,
+    host: Arc<Host>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Use {
+    fn new() -> io::Result<Self> {
+        Ok(Self {
+            client: Client::new(FLUSH_BYTES),
+            completions: FnvHashMap::default(),
+            standing: Standing::Waits,
+            began: Instant::now(),
+            active: Instant::now(),
+            stuck: None,
+            route: None,
+            trouble: None,
+            bell: Arc::new(Bell::new()?),
+        })
+    }
+
+    fn disconnect(&mut self) {
+        if self.route.take().is_some() {
+            self.client.disconnected();
+            self.bell.ring();
+        }
+    }
+}
+
+impl State {
+    /// Returns the node that writes, if it is another one.
+    fn rival(&self) -> Option<&String> {
+        self.note.spec.lease.writer().filter(|node| **node != self.note.spec.me)
+    }
+
+    /// Returns the pass with which requests may be sent now.
+    fn pass(&self) -> Option<Pass> {
+        let granted = self.current.as_ref()?.standing == Standing::Granted;
+        let spec = &self.note.spec;
+        spec.lease.pass(&spec.me).filter(|_| granted && self.note.failed.is_none())
+    }
+
+    fn wish(&self) -> Option<Wish> {
+        let tenure = self.note.tenure.filter(|_| self.note.failed.is_none())?;
+        // A node that reads now could not write afterwards.
+        let early = self.current.as_ref()?.began.elapsed() < HANDOVER;
+        let waits = early && !tenure.wish.write && !tenure.has_begun() && self.rival().is_some();
+        (!waits).then_some(tenure.wish)
+    }
+
+    fn why_unserved(&self) -> String {
+        let granted = self.current.as_ref().filter(|own| own.standing == Standing::Granted);
+        match (granted, &self.note.spec.lease.server) {
+            (None, _) => "the cluster gives no lease: does this node have a quorum?".to_owned(),
+            (Some(_), None) => "no replica that is up to date can serve it".to_owned(),
+            (Some(own), Some(server)) => {
+                let why = own.trouble.as_deref().unwrap_or("it reaches too few replicas");
+                format!("{} does not serve it: {why}", server.node)
+            }
+        }
+    }
+
+    /// Follows the lease and the clock. Returns why the use has to fail.
+    fn review(&mut self) -> Option<String> {
+        let (rival, Note { spec, tenure, .. }) = (self.rival().cloned(), &mut self.note);
+        let (tenure, current) = tenure.as_mut().zip(self.current.as_mut())?;
+        current.standing = tenure.follow(&spec.lease, &spec.me);
+        let shut_out =
+            tenure.wish.write && !tenure.wish.forced && current.began.elapsed() > HANDOVER;
+        let late = current.stuck.is_some_and(|since| since.elapsed() > PATIENCE)
+            && current.route.is_none();
+        let why = match (current.standing, rival) {
+            (Standing::Revoked, _) => "this node has lost its lease".to_owned(),
+            (Standing::Outdated, Some(node)) => format!("{node} writes to it"),
+            (Standing::Waits, Some(node)) if shut_out => format!("{node} writes to it"),
+            (Standing::Outdated, None) => "another node has written since it was opened".to_owned(),
+            _ if late => self.why_unserved(),
+            (Standing::Waits | Standing::Granted, _) => return None,
+        };
+        Some(why)
+    }
+}
+
+impl Attachment {
+    /// Starts with the first definition.
+    pub(crate) fn new(spec: proto::Attachment, around: Surroundings) -> io::Result<Arc<Self>> {
+        Self::resume(Note { spec, up: false, tenure: None, failed: None }, around)
+    }
+
+    /// Goes on where the last worker was.
+    pub(crate) fn resume(note: Note, around: Surroundings) -> io::Result<Arc<Self>> {
+        let name = note.spec.volume.clone();
+        around.places.keep_attachment(&name, &note)?;
+        let host = Arc::new(Host::new(&note.spec, Arc::clone(&around.peers)));
+        let (current, shown, unshown, reported) = Default::default();
+        let state = State { note, current, routes: 0, shown, unshown, detached: false, reported };
+        let (state, changed, front) = (Mutex::new(state), Condvar::new(), Mutex::default());
+        let own = Arc::new_cyclic(|this| Self {
+            this: Weak::clone(this),
+            name,
+            around,
+            state,
+            changed,
+            front,
+            host,
+        });
+        let mut state = own.lock();
+        if let Some(tenure) = state.note.tenure {
+            own.begin(&mut state, tenure)?;
+        }
+        own.settle(state);
+        Ok(own)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        lock(&self.state)
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.name
+    }
+
+    pub(crate) fn spec(&self) -> proto::Attachment {
+        self.lock().note.spec.clone()
+    }
+
+    /// Takes a newer definition. An older lease than the known one is left aside.
+    pub(crate) fn update(&self, mut spec: proto::Attachment) -> io::Result<()> {
+        let mut state = self.lock();
+        if spec.lease.epoch < state.note.spec.lease.epoch {
+            spec.lease = state.note.spec.lease.clone();
+        }
+        let mut note = Note { spec, ..state.note.clone() };
+        if let Some(tenure) = &mut note.tenure {
+            tenure.follow(&note.spec.lease, &note.spec.me);
+        }
+        self.around.places.keep_attachment(&self.name, &note)?;
+        self.host.follow(&note.spec);
+        state.note = note;
+        state.current.iter().for_each(|current| current.bell.ring());
+        self.settle(state);
+        Ok(())
+    }
+
+    /// Notes whether a resource has started the volume.
+    pub(crate) fn set_up(&self, up: bool) -> io::Result<()> {
+        let mut state = self.lock();
+        state.note.up = up;
+        self.around.places.keep_attachment(&self.name, &state.note)
+    }
+
+    pub(crate) fn usage(&self) -> Usage {
+        self.usage_in(&self.lock())
+    }
+
+    fn usage_in(&self, state: &State) -> Usage {
+        let Note { spec, up, failed, .. } = &state.note;
+        Usage {
+            volume: self.name.clone(),
+            day0: spec.day0,
+            epoch: spec.lease.epoch,
+            up: *up,
+            client: !spec.replicas.contains_key(&spec.me),
+            wish: state.wish(),
+            device: state.shown.map(|_| spec.device.clone()),
+            front: state.shown.map(str::to_owned),
+            problem: failed.as_ref().or(state.unshown.as_ref()).cloned(),
+            guests: self.host.guests(),
+        }
+    }
+
+    /// Draws the consequences of a change, and reports it.
+    fn settle(&self, mut state: MutexGuard<'_, State>) {
+        if let Some(why) = state.review().filter(|_| state.note.failed.is_none()) {
+            self.fail(&mut state, why);
+        }
+        let (pass, failed, mut ended) = (state.pass(), state.note.failed.clone(), Vec::new());
+        if let Some(current) = &mut state.current {
+            if current.route.as_ref().is_some_and(|route| Some(route.pass) != pass) {
+                current.disconnect();
+            }
+            if failed.is_some() {
+                current.client = Client::new(FLUSH_BYTES);
+                ended.extend(current.completions.drain().map(|(_, done)| done));
+            } else if current.route.is_none() && !current.completions.is_empty() {
+                current.stuck.get_or_insert_with(Instant::now);
+            }
+        }
+        let usage = self.usage_in(&state);
+        if !state.detached && state.reported.as_ref() != Some(&usage) {
+            state.reported = Some(usage.clone());
+            (self.around.bus)(Event::Used(Box::new(usage)));
+        }
+        drop(state);
+        self.changed.notify_all();
+        for done in ended {
+            done(Err(io::Error::other(failed.clone().unwrap_or_default())));
+        }
+    }
+
+    fn fail(&self, state: &mut State, why: String) {
+        tracing::error!(volume = self.name, why, "all requests fail until the device is closed");
+        state.note.failed = Some(why);
+        self.store(state);
+    }
+
+    /// Stores the end of a use. Without that, the next worker finds that it has lost its lease.
+    fn store(&self, state: &State) {
+        if let Err(error) = self.around.places.keep_attachment(&self.name, &state.note) {
+            tracing::warn!(volume = self.name, %error, "cannot store the state of this run");
+        }
+    }
+
+    /// Begins a use, with its threads.
+    fn begin(&self, state: &mut State, tenure: Tenure) -> io::Result<()> {
+        let (current, id) = (Use::new()?, tenure.wish.id);
+        let own = self.this.upgrade().ok_or_else(|| io::Error::other("the volume is detached"))?;
+        if state.note.spec.auto_promote {
+            let own = Arc::clone(&own);
+            crate::workers::run(move || own.mind(id))?;
+        }
+        let bell = Arc::clone(&current.bell);
+        crate::workers::run(move || own.pump(id, &bell))?;
+        (state.current, state.note.tenure) = (Some(current), Some(tenure));
+        Ok(())
+    }
+
+    /// Ends the use. No request may be open.
+    fn end(&self, mut state: MutexGuard<'_, State>) {
+        state.current.take().iter().for_each(|current| current.bell.ring());
+        (state.note.tenure, state.note.failed) = (None, None);
+        self.store(&state);
+        self.settle(state);
+    }
+
+    /// Returns the state while the use with this id lasts.
+    fn during(&self, id: u64) -> Option<MutexGuard<'_, State>> {
+        Some(self.lock()).filter(|state| state.note.tenure.is_some_and(|t| t.wish.id == id))
+    }
+
+    /// Takes the answer to a request that was sent on a route. `None`: the server cannot serve.
+    fn answered(&self, route: u64, id: RequestId, answer: Option<io::Result<Option<Buffer>>>) {
+        let mut state = self.lock();
+        let on_route =
+            |current: &&mut Use| current.route.as_ref().is_some_and(|r| r.number == route);
+        let Some(current) = state.current.as_mut().filter(on_route) else { return };
+        let Some(result) = answer else { return current.disconnect() };
+        (current.active, current.stuck) = (Instant::now(), None);
+        let (outcome, done) =
+            (current.client.answered(id, result.is_ok()), current.completions.remove(&id));
+        if current.client.has_more() {
+            current.bell.ring();
+        }
+        if outcome == Answered::Broken {
+            self.fail(&mut state, "answered writes could not be made durable".to_owned());
+            return self.settle(state);
+        }
+        drop(state);
+        done.into_iter().zip([result]).for_each(|(done, result)| done(result));
+    }
+
+    /// Queues a request. Returns whether it has changed what this node wants.
+    fn admit(&self, state: &mut State, op: &Op<Buffer>) -> io::Result<bool> {
+        let write = matches!(op, Op::Change { .. });
+        if let Some(why) = &state.note.failed {
+            return Err(io::Error::other(why.clone()));
+        }
+        match &mut state.note.tenure {
+            Some(tenure) => Ok(write && !std::mem::replace(&mut tenure.wish.write, true)),
+            None if state.note.spec.auto_promote && !state.detached => {
+                let wish = Wish { id: random()?, write, forced: false };
+                self.begin(state, Tenure::new(wish)).map(|()| true)
+            }
+            None => Err(io::Error::other("the volume is not promoted here")),
+        }
+    }
+}
+
+impl Target for Attachment {
+    fn submit(&self, io: Io, done: Completion) {
+        let range = |offset: u64, len: u64| offset..offset.saturating_add(len);
+        let op = match io {
+            Io::Read { offset, len } => Op::Read(range(offset, len.into())),
+            Io::Write { offset, data, fua } => {
+                let at = range(offset, number(data.len()));
+                Op::Change { at, to: Content::Data(data, offset), fua }
+            }
+            Io::Flush => Op::Flush,
+            Io::Discard { offset, len, fua } => {
+                Op::Change { at: range(offset, len), to: Content::Discard, fua }
+            }
+            Io::Zero { offset, len, fua } => {
+                Op::Change { at: range(offset, len), to: Content::Zero, fua }
+            }
+        };
+        let mut state = self.lock();
+        let admitted = match &op {
+            Op::Flush if state.note.tenure.is_none_or(|tenure| !tenure.wish.write) => Ok(None),
+            Op::Read(at) | Op::Change { at, .. } if at.end > state.note.spec.size_bytes => {
+                Err(io::Error::other(crm_replica::Failure::Range))
+            }
+            _ => self.admit(&mut state, &op).map(Some),
+        };
+        let (Ok(Some(wishes)), Some(current)) = (&admitted, &mut state.current) else {
+            drop(state);
+            return done(admitted.map(|_| None));
+        };
+        current.completions.insert(current.client.submit(op), done);
+        current.active = Instant::now();
+        if *wishes {
+            self.settle(state);
+        } else {
+            self.send(state);
+        }
+    }
+
+    fn size_bytes(&self) -> u64 {
+        self.lock().note.spec.size_bytes
+    }
+
+    fn punches_holes(&self) -> bool {
+        // The server may change, and with it the answer.
+        false
+    }
+}

@@ -1,0 +1,93 @@
+//! What `crm volume` does and shows for a volume with clients or `auto-promote`.
+
+use crate::fail::Fail;
+use crate::named;
+use crate::shell::Shell;
+use crate::status::replica_reports;
+use crm_core::cib::Volume;
+use crm_core::lease::Right;
+use crm_operations::named::managers;
+use crm_proto::block;
+use crm_proto::local::{Request, StatusReply};
+
+/// How long the data plane may take to hear of a new volume, and the log of the end of a use, in
+/// milliseconds.
+const NEWS_MS: u64 = 3000;
+
+/// Returns a volume if it has leases, and this node may get one.
+pub(super) fn attached(shell: &mut Shell<'_>, name: &str) -> Result<Option<Volume>, Fail> {
+    let status = shell.daemon.status()?;
+    let volume = named::volume(&status.state.cib, name)?;
+    Ok(volume.is_attached(&status.me).then(|| volume.clone()))
+}
+
+/// `crm volume promote`.
+pub(super) fn promote(shell: &mut Shell<'_>, volume: &Volume) -> Result<(), Fail> {
+    let (status, Volume { name, device, .. }) = (shell.daemon.status()?, volume);
+    if managers(&status.state.cib).iter().any(|(of, _)| of == name) {
+        shell.ui.say("the cluster promotes it on the node that runs its resources");
+        return Ok(());
+    }
+    if volume.options.auto_promote() {
+        shell.ui.say(&format!("{name} is promoted by its use: just mount or open {device}"));
+        return Ok(());
+    }
+    let request = Request::Block(block::Request::Promote { volume: name.clone(), lost: vec![] });
+    let until = std::time::Instant::now() + std::time::Duration::from_millis(NEWS_MS);
+    while let block::Reply::Refused { code, why } = shell.daemon.block(&request)? {
+        let remedy = match code.as_str() {
+            "unknown-volume" if std::time::Instant::now() < until => {
+                crate::clock::pause(std::time::Duration::from_millis(100));
+                continue;
+            }
+            "in-use" => format!("unmount it there, then run there: crm volume demote {name}"),
+            _ => format!("see `crm volume status {name}`"),
+        };
+        return Err(Fail::with_remedy(format!("{why} ({code})"), remedy));
+    }
+    shell.ui.say(&format!("{name} is promoted on {}: {device}", status.me));
+    Ok(())
+}
+
+/// `crm volume demote`.
+pub(super) fn demote(shell: &mut Shell<'_>, volume: &Volume) -> Result<(), Fail> {
+    let Volume { name, device, .. } = volume;
+    shell.daemon.order(block::Request::Demote { volume: name.clone() })?;
+    // The next command may need a volume that is not in use, and looks at the reports.
+    let free = replica_reports::until(shell, NEWS_MS, |status| {
+        let lease = status.state.leases.get(name).cloned().unwrap_or_default();
+        let primary = |node| replica_reports::of(status, name, node).is_some_and(|r| r.primary);
+        let idle = || !replica_reports::living(status, volume).into_iter().any(primary);
+        let others = !lease.users.is_empty();
+        (!lease.users.contains_key(&status.me) && (others || idle())).then_some(())
+    })?;
+    if free.is_none() && volume.options.auto_promote() {
+        let remedy = format!("unmount or close {device}: that frees it");
+        return Err(Fail::with_remedy(format!("{name} is in use here"), remedy));
+    }
+    shell.ui.say(&format!("{name} is not in use on this node"));
+    Ok(())
+}
+
+/// Returns the lines of the status on who may use a volume, and who does.
+pub(super) fn lines(status: &StatusReply, volume: &Volume) -> String {
+    if !volume.options.has_leases() {
+        return String::new();
+    }
+    let client = |node: &&String| {
+        volume.is_attached(node) && volume.replicas.iter().all(|replica| replica.node != **node)
+    };
+    let clients = Vec::from_iter(status.state.nodes().filter(client).map(String::as_str));
+    let lease = status.state.leases.get(&volume.name).cloned().unwrap_or_default();
+    let users = Vec::from_iter(lease.users.iter().map(|(node, user)| match user.right {
+        Right::Write => format!("{node} writes"),
+        Right::Read | Right::Stale => format!("{node} reads"),
+    }));
+    let used = match lease.server {
+        _ if users.is_empty() => "not in use".to_owned(),
+        Some(server) => format!("{}, served by {}", users.join(", "), server.node),
+        None => format!("{}, and waits: no replica can serve it", users.join(", ")),
+    };
+    let automatic = if volume.options.auto_promote() { "  auto-promote" } else { "" };
+    format!("  clients: [ {} ]{automatic}  {used}\n", clients.join(" "))
+}

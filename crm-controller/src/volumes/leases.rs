@@ -1,0 +1,189 @@
+//! Volumes with leases (ADR-0048): proposes the next lease, and makes the replica here primary
+//! while the lease names it as the server. The rules of the in-sync record hold for a server as for
+//! any primary.
+
+use super::Volumes;
+use crate::cluster::Cluster;
+use crate::event::Effect;
+use crate::local_node::LocalNode;
+use crate::outbox::Outbox;
+use crm_core::cib::Volume;
+use crm_core::lease::{Fitness, Lease, Presence, Usage, Wish};
+use crm_core::status::NodeView;
+use crm_core::store::{Command, State};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Promotion score of a node that would use a volume over the network. Any replica that may be
+/// promoted is preferred.
+const CLIENT_SCORE: i32 = 10;
+
+/// What the data plane has reported, and what is under way.
+#[derive(Debug, Default)]
+pub(super) struct Leases {
+    usages: BTreeMap<String, Usage>,
+    /// The last proposal for each volume in this quorum.
+    proposed: BTreeMap<String, Lease>,
+    /// The epoch for which the role of a replica was ordered, since its last report.
+    ordered: BTreeMap<String, u64>,
+    /// Replicas that are ordered to serve without some of their peers.
+    without_peers: BTreeSet<String>,
+}
+
+impl Leases {
+    pub(super) fn retain(&mut self, is_kept: impl Fn(&str) -> bool) {
+        self.proposed.retain(|name, _| is_kept(name));
+        self.usages.retain(|name, _| is_kept(name));
+    }
+}
+
+impl Volumes {
+    /// Takes a report of the data plane on the use of a volume.
+    pub(crate) fn used(&mut self, usage: Usage) {
+        self.leases.usages.insert(usage.volume.clone(), usage);
+    }
+
+    /// Follows a report on a replica.
+    pub(super) fn server_seen(&mut self, me: &LocalNode, volume: &str, out: &mut Outbox) {
+        self.leases.ordered.remove(volume);
+        if self.replicas.is_primary(volume) && self.leases.without_peers.remove(volume) {
+            self.tell_epoch(me, volume.to_owned(), out);
+        }
+    }
+
+    pub(super) fn settle_leases(&mut self, cluster: &Cluster, out: &mut Outbox) {
+        let me = &cluster.me;
+        if !me.quorate() || me.is_catching_up() {
+            return self.leases.proposed.clear();
+        }
+        // A volume that nobody uses or wants needs nothing, and there may be thousands.
+        let busy = |usage: &&Usage| {
+            let lease = me.state().leases.get(&usage.volume);
+            usage.wish.is_some()
+                || lease.is_some_and(|lease| lease.server.is_some() || !lease.users.is_empty())
+                || self.replicas.is_primary(&usage.volume)
+        };
+        for usage in Vec::from_iter(self.leases.usages.values().filter(busy).cloned()) {
+            let leased =
+                |volume: &&Volume| volume.day0 == usage.day0 && volume.options.has_leases();
+            let Some(volume) = me.volume(&usage.volume).filter(leased) else { continue };
+            let lease = me.state().leases.get(&usage.volume).cloned().unwrap_or_default();
+            let fitness = self.fitness(cluster, volume);
+            if usage.epoch == lease.epoch {
+                self.order_role(cluster, volume, (&lease, fitness), out);
+            }
+            let presence = |node: &str| self.presence(cluster, volume, &usage, node);
+            // The data plane takes no older epoch, and the log may have gone back.
+            let behind = usage.epoch > lease.epoch;
+            // A wish from before the newest lease may have been granted and revoked since.
+            let fresh = usage.epoch == lease.epoch;
+            let wish = usage.wish.map(|wish| Wish { forced: wish.forced && fresh, ..wish });
+            let next = match behind {
+                true => Some(Lease { epoch: usage.epoch + 1, ..lease.clone() }),
+                false => lease.next(me.name(), wish, fitness, presence),
+            };
+            if let Some(next) = next
+                && self.leases.proposed.insert(usage.volume.clone(), next.clone()).as_ref()
+                    != Some(&next)
+            {
+                let Usage { volume, day0, .. } = usage;
+                out.propose(Command::Lease { volume, day0, base: lease.epoch, lease: next });
+            }
+        }
+    }
+
+    fn fitness(&self, cluster: &Cluster, volume: &Volume) -> Fitness {
+        let (me, name) = (&cluster.me, &volume.name);
+        let near = volume.near().any(|replica| replica.node == *me.name());
+        let Some(seen) = self.replicas.report(name).filter(|seen| near && seen.up) else {
+            return Fitness::Unfit;
+        };
+        if !self.is_in_sync(me, name)
+            || self.replicas.is_outnumbered(me, name)
+            || self.excluded.contains(name)
+        {
+            Fitness::Unfit
+        } else if self.has_every_write(me, name)
+            && if seen.undecided { self.is_vouched(cluster, seen) } else { seen.score.is_some() }
+        {
+            Fitness::Fit
+        } else if seen.primary {
+            Fitness::Tolerated
+        } else {
+            Fitness::Unfit
+        }
+    }
+
+    fn presence(&self, cluster: &Cluster, volume: &Volume, usage: &Usage, node: &str) -> Presence {
+        let (me, name) = (&cluster.me, &volume.name);
+        let peer = volume.replicas.iter().any(|replica| replica.node == node)
+            && self.replicas.report(name).is_some_and(|seen| seen.up)
+            && !self.replicas.is_away(name, node);
+        if peer && cluster.online(node) {
+            Presence::Connected
+        } else if peer
+            || usage.guests.iter().any(|guest| guest == node)
+            || cluster.alive(node) && !cluster.stands_aside(node)
+        {
+            Presence::Alive
+        } else if cluster.node_view(node) == NodeView::GONE
+            && me.disarmed().is_none()
+            // After a start of this daemon, the others may just not have been heard yet.
+            && (cluster.peers.session(node) != 0 || me.now_ms() >= me.listening_ms() + me.startup_ms())
+        {
+            Presence::Gone
+        } else {
+            Presence::Lost
+        }
+    }
+
+    /// Promotes or demotes the replica here, as the lease says.
+    fn order_role(
+        &mut self,
+        cluster: &Cluster,
+        volume: &Volume,
+        (lease, fitness): (&Lease, Fitness),
+        out: &mut Outbox,
+    ) {
+        let (me, name) = (&cluster.me, &volume.name);
+        let serves = lease.is_server(me.name());
+        if serves == self.replicas.is_primary(name)
+            || self.leases.ordered.get(name) == Some(&lease.epoch)
+        {
+            return;
+        }
+        if serves {
+            let lost = self.lost_peers(cluster, volume);
+            let in_sync = &self.records.get(me, name).in_sync - &lost;
+            // Peers that were in sync for an earlier primary here must not be recorded meanwhile.
+            super::subtract(&mut self.back, name, &lost);
+            if fitness != Fitness::Fit || !self.records.write(cluster, name, in_sync, out) {
+                return;
+            }
+            if !lost.is_empty() {
+                self.leases.without_peers.insert(name.clone());
+            }
+            out.push(Effect::Serve { volume: name.clone(), lost, epoch: lease.epoch });
+        } else {
+            out.push(Effect::Resign { volume: name.clone() });
+        }
+        self.leases.ordered.insert(name.clone(), lease.epoch);
+    }
+}
+
+/// Gives a low promotion score to the nodes that can use a volume over the network. `score` is the
+/// name of the attribute, which only replicas that are in sync have so far.
+pub(super) fn score_clients(state: &mut State, volume: &Volume, score: &str) {
+    let servable = state.status.nodes.values().any(|status| status.attrs.contains_key(score));
+    // While the server changes, no replica may have a score. The service waits for that.
+    let writer = state.leases.get(&volume.name).and_then(Lease::writer).cloned();
+    let lacking = state.status.nodes.iter().filter(|(node, status)| {
+        volume.is_attached(node)
+            && !status.attrs.contains_key(score)
+            && (servable || writer.as_ref() == Some(node))
+    });
+    for node in Vec::from_iter(lacking.map(|(node, _)| node.clone())) {
+        if let Some(status) = state.status.nodes.get_mut(&node) {
+            status.attrs.insert(score.to_owned(), CLIENT_SCORE.to_string());
+        }
+    }
+}

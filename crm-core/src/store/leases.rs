@@ -1,0 +1,76 @@
+//! The leases of volumes in the log (ADR-0048).
+
+use super::command::Outcome;
+use super::replica_reports::report;
+use super::state::State;
+use crate::cib::{Cib, Volume};
+use crate::lease::Lease;
+
+impl State {
+    /// Returns the node that uses a volume now: the one that writes, or else one that reads.
+    #[must_use]
+    pub fn user_of<'a>(&'a self, volume: &'a Volume) -> Option<&'a String> {
+        if volume.options.has_leases() {
+            let lease = self.leases.get(&volume.name)?;
+            return lease.writer().or_else(|| lease.users.keys().next());
+        }
+        let mut nodes = volume.replicas.iter().map(|replica| &replica.node);
+        nodes.find(|node| report(self, &volume.name, node).is_some_and(|report| report.primary))
+    }
+
+    pub(super) fn set_lease(&mut self, name: String, day0: u64, base: u64, new: Lease) -> Outcome {
+        let fits = |volume: &&Volume| volume.day0 == day0 && volume.options.has_leases();
+        let Some(volume) = self.cib.volume(&name).filter(fits) else { return Outcome::Stale };
+        let attached = new.users.keys().all(|node| volume.is_attached(node));
+        let epoch = self.leases.get(&name).map_or(0, |lease| lease.epoch);
+        if base != epoch || new.epoch <= epoch || !attached {
+            return Outcome::Stale;
+        }
+        self.leases.insert(name, new);
+        self.done()
+    }
+
+    /// Ends all uses of a volume whose data is set back: what its users have cached is wrong now.
+    pub(super) fn revoke_lease(&mut self, volume: &str) {
+        if let Some(lease) = self.leases.get_mut(volume) {
+            *lease = Lease { epoch: lease.epoch + 1, ..Lease::default() };
+        }
+    }
+
+    /// Returns why a configuration is refused because it takes a device from a node that uses it.
+    pub(super) fn refused_lease(&self, cib: &Cib) -> Option<String> {
+        let leased = |volume: &Volume| volume.options.has_leases();
+        if !self.cib.volumes.iter().chain(&cib.volumes).any(leased) {
+            return None;
+        }
+        self.cib.volumes.iter().find_map(|old| {
+            let name = &old.name;
+            let new = cib.volume(name).filter(|new| new.day0 == old.day0)?;
+            let node = self.user_of(old).filter(|node| cib.node(node).is_some())?;
+            let way = |volume: &Volume| (leased(volume), volume.options.auto_promote());
+            if way(old) != way(new) {
+                return Some(format!(
+                    "volume `{name}` is in use on {node}: stop that before you turn `clients` or `auto-promote` on or off"
+                ));
+            }
+            (leased(new) && !new.is_attached(node)).then(|| {
+                format!("volume `{name}` is in use on {node}: stop that first, or add {node} to its `clients`")
+            })
+        })
+    }
+
+    /// Updates the leases for a configuration that is about to replace the present one.
+    pub(super) fn adopt_leases(&mut self, cib: &Cib) {
+        let before = &self.cib;
+        self.leases.retain(|name, lease| {
+            let (Some(old), Some(new)) = (before.volume(name), cib.volume(name)) else {
+                return false;
+            };
+            let known = lease.clone();
+            lease.users.retain(|node, _| cib.node(node).is_some() && new.is_attached(node));
+            lease.server.take_if(|server| new.near().all(|replica| replica.node != server.node));
+            lease.epoch += u64::from(*lease != known);
+            old.day0 == new.day0 && new.options.has_leases()
+        });
+    }
+}
