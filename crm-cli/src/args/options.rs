@@ -45,4 +45,3 @@ pub(super) fn replica(text: &str) -> Result<crm_core::cib::Replica, String> {
         _ => Err(format!("`{text}` is not NODE:DISK (example: alpha:/dev/sdb1)")),
     }
 }
-

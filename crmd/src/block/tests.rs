@@ -53,6 +53,7 @@ impl Bed {
                         watchers.push(stream);
                     }
                     Request::Status { .. } => writeln!(stream, "{}", status(disk))?,
+                    Request::Usage { .. } => writeln!(stream, "{}", serde_json::json!(unknown()))?,
                     Request::Unheard { nodes } => {
                         writeln!(stream, "{}", serde_json::json!(unknown()))?;
                         tell.send(nodes)?;
