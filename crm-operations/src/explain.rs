@@ -1,6 +1,7 @@
 //! Explains one resource, volume or member of a live cluster.
 
 use crate::job::banned;
+use crate::problem::few;
 use crate::safety::{Answer, Safety, Way};
 use crate::status::picture::Picture;
 use crate::status::{scene, volume_troubles};
@@ -80,7 +81,7 @@ pub fn add_volumes(status: &StatusReply, answer: &mut why::Answer) {
 pub struct Whereabouts {
     /// The name of the volume.
     pub volume: String,
-    /// All in one or two sentences.
+    /// All in a few sentences.
     pub answer: String,
     /// The node that would get one more replica.
     pub next: Option<String>,
@@ -112,7 +113,7 @@ pub fn volume(status: &StatusReply, name: &str) -> Result<Whereabouts, Refusal> 
     // A wish for no replica still judges each node.
     let placed = place(1).or_else(|_| place(0));
     let next = placed.as_ref().ok().and_then(|placed| Some(placed.replicas.first()?.node.clone()));
-    let replicas = overview::volume(status, volume).replicas;
+    let overview::Volume { replicas, lease, .. } = overview::volume(status, volume);
     let judge = |node: &String| {
         if let Some(replica) = replicas.iter().find(|replica| replica.node == *node) {
             let origin = pool_of(&cib.pools, node, &replica.disk).map_or_else(
@@ -142,6 +143,10 @@ pub fn volume(status: &StatusReply, name: &str) -> Result<Whereabouts, Refusal> 
         (None, Err(refusal)) => format!("The cluster cannot place another one: {}.", refusal.why),
     };
     let on = Vec::from_iter(replicas.iter().map(|replica| replica.node.as_str())).join(", ");
-    let answer = format!("{name} has a replica on {on}. {outlook}");
+    let used = lease.map(|lease| match lease.clients.as_slice() {
+        [] => format!(" Now: {}.", lease.words()),
+        clients => format!(" Clients: {}. Now: {}.", few(clients), lease.words()),
+    });
+    let answer = format!("{name} has a replica on {on}. {outlook}{}", used.unwrap_or_default());
     Ok(Whereabouts { volume: name.to_owned(), answer, next, nodes })
 }

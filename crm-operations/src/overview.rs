@@ -3,6 +3,7 @@
 use crate::problem::serving::{down, managed, places};
 use crate::problem::{self, Problem, Severity, Subject};
 use crate::safety::overview::needed;
+use crate::status::leases::Lease;
 use crate::status::picture::{NodeKind, NodeState, Picture, Prim, Tree};
 use crate::status::replicas::{self, Condition};
 use crate::storage::view::{self, SiteView};
@@ -120,6 +121,8 @@ pub struct Volume {
     pub health: Health,
     /// Its replicas.
     pub replicas: Vec<Replica>,
+    /// Who uses and serves it. Null unless it has clients or `auto-promote`.
+    pub lease: Option<Lease>,
 }
 
 /// A replica of a volume.
@@ -497,5 +500,6 @@ pub(crate) fn volume(reply: &StatusReply, volume: &crm_core::cib::Volume) -> Vol
     };
     let replicas: Vec<Replica> = volume.replicas.iter().map(replica).collect();
     let health = replicas.iter().map(|replica| replica.health).max().unwrap_or(Health::Idle);
-    Volume { name: volume.name.clone(), size_bytes: volume.size_bytes, health, replicas }
+    let lease = Lease::of(reply, volume);
+    Volume { name: volume.name.clone(), size_bytes: volume.size_bytes, health, replicas, lease }
 }

@@ -5,7 +5,8 @@ use crate::feed::Snapshot;
 use crate::traffic::Known;
 use crm_core::cib::{Constraint, LocationTarget, Role};
 use crm_core::report::{Connection, DiskState, VolumeStatus};
-use crm_operations::overview::{Health, Site};
+use crm_operations::overview::{Health, Site, Volume};
+use crm_operations::status::leases::Lease;
 use crm_operations::status::picture::{NodeState, Picture, Tree};
 use crm_operations::storage::view;
 use prometheus_client::collector::Collector;
@@ -316,6 +317,22 @@ fn judgements(all: &mut Families, snapshot: &Snapshot) {
         .volumes
         .iter()
         .for_each(|v| family.line(&[("name", &v.name)], v.replicas.len() as u64));
+    leases(all, &overview.volumes);
+}
+
+fn leases(all: &mut Families, volumes: &[Volume]) {
+    let mut each = |name, help, nodes: fn(&Lease) -> &[String]| {
+        let family = all.add(name, help);
+        for volume in volumes {
+            for node in volume.lease.iter().flat_map(nodes) {
+                family.line(&[("name", &volume.name), ("node", node)], true);
+            }
+        }
+    };
+    each("crm_volume_writer", "The node that may write.", |lease| lease.writer.as_slice());
+    each("crm_volume_reader", "A node that only reads.", |lease| &lease.readers);
+    each("crm_volume_server", "The node that serves the users.", |lease| lease.server.as_slice());
+    each("crm_volume_client", "A node that may use it without a replica.", |lease| &lease.clients);
 }
 
 fn pools(all: &mut Families, snapshot: &Snapshot) {

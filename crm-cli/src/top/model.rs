@@ -89,6 +89,8 @@ fn rows(overview: &Overview) -> Vec<Row> {
     });
     let volumes = overview.volumes.iter().map(|volume| {
         let copies = volume.replicas.iter().map(|r| format!("{}: {}", r.node, r.state));
+        let used = volume.lease.as_ref().map(crm_operations::status::leases::Lease::words);
+        let copies = used.into_iter().chain(copies);
         let good = volume.replicas.iter().filter(|r| r.health == Health::Good).count();
         let state = format!("{good} of {} good", volume.replicas.len());
         let cells = ["volume", &volume.name, &state, &copies.collect::<Vec<_>>().join(", ")];

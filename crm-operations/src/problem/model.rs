@@ -46,6 +46,7 @@ pub enum Code {
     DataMissing,
     VolumeSuspended,
     VolumeFailing,
+    VolumeUnserved,
     ReplicaBehind,
     ReplicaNotLoaded,
     ReplicaFault,

@@ -1,6 +1,7 @@
 //! The problems of volumes and their replicas.
 
 use super::{Code, Problem, Severity, Subject};
+use crate::status::leases::is_unserved;
 use crate::status::picture::Picture;
 use crate::status::replicas::{self, Condition};
 use crate::status::volume_troubles::{self, Trouble};
@@ -23,6 +24,12 @@ pub fn volumes(picture: &Picture<'_>) -> Vec<Problem> {
         out.extend(split.map(|trouble| of(Code::SplitBrain, trouble).severity(Severity::Critical)));
         let missing = volume_troubles::of_data(reply, volume);
         out.extend(missing.into_iter().map(|trouble| of(Code::DataMissing, trouble)));
+        if is_unserved(reply, volume) {
+            let what = "it is in use, and no replica that is up to date is online to serve it";
+            let remedy = format!("bring one back: crm volume status {name}");
+            let unserved = problem(Code::VolumeUnserved, name, what).remedy(remedy);
+            out.push(unserved.severity(Severity::Critical));
+        }
         out.extend(volume.replicas.iter().filter_map(|r| replica(reply, name, &r.node)));
     }
     out.extend(links(reply));

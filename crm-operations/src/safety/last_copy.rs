@@ -1,8 +1,9 @@
 //! Keeps a standby from taking away the last up-to-date copy of a volume in use.
 
+use crate::status::leases::is_client;
 use crate::status::picture::{Picture, Tree};
 use crate::status::replicas;
-use crm_core::cib::volume_of;
+use crm_core::cib::{Volume, volume_of};
 use crm_core::report::StatusReply;
 use std::collections::BTreeSet;
 
@@ -102,7 +103,8 @@ pub(super) fn lacking_in(picture: &Picture<'_>, node: &str, drained: &[&str]) ->
     }
     let used = used_on(picture, node);
     let mut out = Vec::new();
-    for volume in status.state.cib.volumes.iter().filter(|volume| used.contains(&volume.name)) {
+    let needs = |volume: &&Volume| used.contains(&volume.name) && !is_client(volume, node);
+    for volume in status.state.cib.volumes.iter().filter(needs) {
         let mut good = status.state.up_to_date(&volume.name);
         // A replica that waits for its next start to take another disk will lose what it has.
         let waits =
@@ -126,6 +128,23 @@ pub(super) fn lacking_in(picture: &Picture<'_>, node: &str, drained: &[&str]) ->
         }));
     }
     out
+}
+
+/// Returns the volumes with leases that no replica can serve without these nodes. The planner does
+/// not see that, because a client keeps its promotion score.
+pub(super) fn unserved<'s>(status: &'s StatusReply, without: &[&str]) -> Vec<&'s str> {
+    let stays = |node: &&String| {
+        !without.contains(&node.as_str())
+            && status.nodes.get(*node).is_some_and(|line| line.online && !line.standby)
+    };
+    let unserved = |volume: &&Volume| {
+        let left = Vec::from_iter(volume.near().map(|replica| &replica.node).filter(stays));
+        let (all, good) = (volume.near().count(), status.state.up_to_date(&volume.name));
+        volume.near().any(|replica| without.contains(&replica.node.as_str()))
+            && (all >= 3 && left.len() <= all / 2 || !left.iter().any(|node| good.contains(*node)))
+    };
+    let leased = status.state.cib.volumes.iter().filter(|volume| volume.options.has_leases());
+    leased.filter(unserved).map(|volume| volume.name.as_str()).collect()
 }
 
 /// Returns the volumes that an active resource on `node` manages.

@@ -309,6 +309,11 @@ impl<'p> Safety<'p> {
                 });
             }
         }
+        for volume in last_copy::unserved(reply, members) {
+            self.withhold_scores(&mut status, volume);
+            let text = format!("volume {volume}: too few replicas are left to serve it");
+            reasons.push(Reason { code: Lack::Copies, text });
+        }
         Without { situation, status, reasons }
     }
 

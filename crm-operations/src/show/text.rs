@@ -441,6 +441,7 @@ fn problems(page: &mut Page, picture: &Picture<'_>, zone: &TimeZone) {
                     | Code::ResourceCrashing
                     | Code::VolumeSuspended
                     | Code::VolumeFailing
+                    | Code::VolumeUnserved
                     | Code::ReplicaNotLoaded
                     | Code::PoolFault
                     | Code::PoolFilling

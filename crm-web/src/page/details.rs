@@ -209,6 +209,10 @@ pub(super) async fn volume(visitor: Visitor, Path(name): Path<String>) -> View {
     let content = html! {
         (heading(&format!("Volume · {}", bytes(volume.size_bytes)), &name, &state, &actions))
         @if volume.health == Health::Critical { (split_brain(&visitor, &known, volume)) } @else { (parts::problems(&visitor, problems)) }
+        @if let Some(lease) = &volume.lease { section { h2 { "Use" } div.card { ul.rows {
+            li { span { (lease.words()) } @if lease.auto_promote { span.muted { "auto-promote" } } }
+            @if !lease.clients.is_empty() { li { span { "Clients:" @for node in &lease.clients { " " (link("nodes", node)) } } } }
+        } } } }
         section { h2 { "Copies" } div.card.table { table {
             thead { tr { th { "Node" } th { "State" } th { "Disk" } th { "Comparison" } } }
             tbody { @for replica in &volume.replicas { tr {

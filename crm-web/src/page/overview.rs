@@ -179,6 +179,7 @@ fn volumes(visitor: &Visitor, most: usize) -> Markup {
             div { strong { (link("volumes", &volume.name)) } " " span.muted { (bytes(volume.size_bytes)) } }
             div {
                 @for replica in &volume.replicas { (pill(replica.health, &format!("{}: {}", replica.node, replica.state))) " " }
+                @if let Some(lease) = &volume.lease { span.muted { (lease.words()) } }
                 @for resync in known.resyncs(&volume.name) { (parts::resync(&resync)) }
             }
             @if let Some(samples) = known.history.get(&volume.name) { (Chart { samples, now_ms: visitor.now_ms() }.spark()) }
