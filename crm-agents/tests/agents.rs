@@ -249,8 +249,17 @@ fn blockd(replies: Vec<Option<(bool, &'static str)>>) {
     sh("mount -t tmpfs none /run && mkdir /run/crm");
     let socket = UnixListener::bind(crm_proto::block::socket_path()).unwrap();
     std::thread::spawn(move || {
-        for (reply, mut stream) in replies.into_iter().zip(socket.incoming().flatten()) {
-            BufReader::new(&stream).read_line(&mut String::new()).unwrap();
+        // It is of a build without leases.
+        let known = socket.incoming().flatten().filter(|mut stream| {
+            let mut line = String::new();
+            BufReader::new(stream).read_line(&mut line).unwrap();
+            let unknown = line.contains("Usage");
+            if unknown {
+                writeln!(stream, r#"{{"Refused": {{"code": "invalid", "why": ""}}}}"#).unwrap();
+            }
+            !unknown
+        });
+        for (reply, mut stream) in replies.into_iter().zip(known) {
             let Some((primary, disk)) = reply else { continue };
             let status = serde_json::json!({"Status": [{
                 "name": "r0", "up": true, "primary": primary, "disk": disk, "device": "/dev/drbd0",

@@ -22,6 +22,7 @@ use std::time::{Duration, Instant};
 mod device;
 mod host;
 mod pump;
+mod serving;
 
 /// How long a use waits for another node to stop writing. That node may just have unmounted.
 const HANDOVER: Duration = Duration::from_secs(2);
@@ -248,6 +249,16 @@ impl Attachment {
         self.around.places.keep_attachment(&self.name, &state.note)
     }
 
+    /// Stops the replica here with `stop`, after the last requests of its users.
+    pub(crate) fn while_leaving<T>(&self, stop: impl FnOnce() -> T) -> T {
+        self.host.set_closed(true);
+        self.settle(self.lock());
+        let outcome = stop();
+        self.host.set_closed(false);
+        self.settle(self.lock());
+        outcome
+    }
+
     pub(crate) fn usage(&self) -> Usage {
         self.usage_in(&self.lock())
     }
@@ -260,6 +271,7 @@ impl Attachment {
             epoch: spec.lease.epoch,
             up: *up,
             client: !spec.replicas.contains_key(&spec.me),
+            leaving: self.host.is_closed(),
             wish: state.wish(),
             device: state.shown.map(|_| spec.device.clone()),
             front: state.shown.map(str::to_owned),

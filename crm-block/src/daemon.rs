@@ -472,7 +472,12 @@ impl Daemon {
 
     fn take_down(&self, entry: &Entry) -> Result<(), Refused> {
         let Some(volume) = lock(&entry.live).clone() else { return Ok(()) };
-        hide(entry, &volume)?;
+        let stop = || self.stop(entry, &volume);
+        self.attachment(volume.name()).map_or_else(stop, |own| own.while_leaving(stop))
+    }
+
+    fn stop(&self, entry: &Entry, volume: &Volume) -> Result<(), Refused> {
+        hide(entry, volume)?;
         volume.down()?;
         *lock(&entry.live) = None;
         self.peers.leave(volume.name());

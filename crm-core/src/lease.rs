@@ -256,6 +256,8 @@ pub struct Usage {
     pub up: bool,
     /// This node has no replica.
     pub client: bool,
+    /// The replica here is being stopped. It loses its peers, and must not leave them behind.
+    pub leaving: bool,
     /// What it wants.
     pub wish: Option<Wish>,
     /// The path of the device, while that exists.

@@ -258,6 +258,13 @@ fn stop(context: &Context, wanted: &Parameters) -> Result<i32, Failure> {
     Ok(rc::OK)
 }
 
+/// Checks whether a later mount covers a directory above this one.
+fn is_covered(mount: &mounts::Mount) -> bool {
+    let all = mounts::all();
+    let mut later = all.iter().skip_while(|other| other.id != mount.id);
+    later.any(|other| other.target != mount.target && mount.target.starts_with(&other.target))
+}
+
 /// Unmounts. If the mount is busy, sends SIGTERM to the processes that hold it, then SIGKILL. Fails
 /// with their names when the time is up. A holder may be invisible: the last thread of a killed
 /// process keeps its files until a slow disk has answered.
@@ -268,6 +275,9 @@ fn unmount(context: &Context, mount: &mounts::Mount, may_kill: bool) -> Result<(
             // It is not mounted any more.
             Ok(()) | Err(nix::errno::Errno::EINVAL | nix::errno::Errno::ENOENT) => return Ok(()),
             Err(nix::errno::Errno::EBUSY) => {}
+            // The way to it leads through a file system that has failed. If that only covers it,
+            // it does not keep that one busy.
+            Err(nix::errno::Errno::EIO) if is_covered(mount) => return Ok(()),
             Err(error) => {
                 return Err(Failure::io(&format!("unmount {}", mount.target.display()), &error));
             }

@@ -4,10 +4,9 @@
 //! stored here, and only when all requests of the connections that have ended are over. So no write
 //! of an earlier writer, or of an earlier connection, lands after one of a later.
 
-use super::{Attachment, lock};
 use crate::front::{Buffer, Io, Target};
 use crate::peers::Peers;
-use crate::peers::line::{Bell, Frame, Hello, Line, part};
+use crate::peers::line::part;
 use crate::volume::Volume;
 use crm_proto::block::lease::{Lease, Pass};
 use crm_proto::block::{self as proto};
@@ -16,7 +15,7 @@ use crm_replica::client::{Content, Op};
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::mpsc::RecvTimeoutError;
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// How long a caller waits for the lease that it names, and for the requests of earlier ones.
@@ -34,6 +33,8 @@ pub(super) struct Host {
 #[derive(Default)]
 struct State {
     lease: Lease,
+    /// The replica is being stopped.
+    closed: bool,
     last: u64,
     /// The number and the pass of each node's connection.
     guests: BTreeMap<String, (u64, Pass)>,
@@ -60,7 +61,7 @@ struct Running(Arc<Host>, u64);
 
 impl Drop for Running {
     fn drop(&mut self) {
-        let mut state = lock(&self.0.state);
+        let mut state = self.0.lock();
         if let Some(count) = state.running.remove(&self.1).filter(|count| *count > 1) {
             state.running.insert(self.1, count - 1);
         } else if !state.has(self.1) {
@@ -71,7 +72,7 @@ impl Drop for Running {
 
 impl Drop for Guest {
     fn drop(&mut self) {
-        lock(&self.host.state).guests.retain(|_, (number, _)| *number != self.number);
+        self.host.lock().guests.retain(|_, (number, _)| *number != self.number);
     }
 }
 
@@ -82,17 +83,33 @@ impl Host {
         Self { volume, day0, me, peers, state, changed: Condvar::new() }
     }
 
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Takes a newer lease, and ends the connections whose pass it has ended.
     pub(super) fn follow(&self, spec: &proto::Attachment) {
-        let (mut state, lease) = (lock(&self.state), &spec.lease);
+        let (mut state, lease) = (self.lock(), &spec.lease);
         state.guests.retain(|node, (_, pass)| lease.pass(node) == Some(*pass));
         state.lease = lease.clone();
         self.changed.notify_all();
     }
 
+    /// Ends all connections and waits for their requests, or admits new ones again.
+    pub(super) fn set_closed(&self, closed: bool) {
+        let mut state = self.lock();
+        state.closed = closed;
+        state.guests.retain(|_, _| !closed);
+        drop(self.changed.wait_timeout_while(state, WAIT, |own| closed && !own.running.is_empty()));
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.lock().closed
+    }
+
     /// Returns the other nodes that are connected.
     pub(super) fn guests(&self) -> Vec<String> {
-        lock(&self.state).guests.keys().filter(|node| **node != self.me).cloned().collect()
+        self.lock().guests.keys().filter(|node| **node != self.me).cloned().collect()
     }
 
     pub(super) fn admit(
@@ -107,13 +124,15 @@ impl Host {
         let volume = self.peers.volume(&self.volume).filter(serves);
         let volume = volume.ok_or_else(|| io::Error::other("its replica is not primary"))?;
         let waits = |state: &mut State| {
-            let valid = state.lease.is_server(&self.me) && state.lease.pass(node) == Some(pass);
+            let valid = !state.closed
+                && state.lease.is_server(&self.me)
+                && state.lease.pass(node) == Some(pass);
             if valid {
                 state.guests.remove(node);
             }
             !valid || state.running.keys().any(|number| !state.has(*number))
         };
-        let waited = self.changed.wait_timeout_while(lock(&self.state), WAIT, waits);
+        let waited = self.changed.wait_timeout_while(self.lock(), WAIT, waits);
         let (mut state, waited) = waited.unwrap_or_else(PoisonError::into_inner);
         if waited.timed_out() {
             return Err(io::Error::other("it has another lease, or earlier requests still run"));
@@ -136,7 +155,7 @@ impl Host {
 
 impl Guest {
     pub(super) fn is_welcome(&self) -> bool {
-        !self.volume.is_stopped() && lock(&self.host.state).has(self.number)
+        !self.volume.is_stopped() && self.host.lock().has(self.number)
     }
 
     /// Starts a request. Its answer is `None` if it has to be sent again, on a new connection.
@@ -145,7 +164,7 @@ impl Guest {
         op: Op<Buffer>,
         done: impl FnOnce(Option<io::Result<Option<Buffer>>>) + Send + 'static,
     ) {
-        let mut state = lock(&self.host.state);
+        let mut state = self.host.lock();
         if !state.has(self.number) || !self.pass.write && !matches!(op, Op::Read(_)) {
             drop(state);
             return done(None);
@@ -183,51 +202,4 @@ impl Guest {
         };
         self.volume.submit(io, Box::new(answer));
     }
-}
-
-impl Attachment {
-    /// Serves a user on another node until its connection ends.
-    pub(crate) fn serve(
-        &self,
-        node: &str,
-        hello: &Hello,
-        line: Line,
-        bell: Bell,
-    ) -> io::Result<()> {
-        crate::front::mark_io_thread();
-        let guest = self.host.admit(node, hello.day0, hello.pass)?;
-        self.settle(self.lock());
-        let outcome = talk(&guest, line, &Arc::new((bell, Mutex::default())));
-        drop(guest);
-        self.settle(self.lock());
-        outcome
-    }
-}
-
-/// The answers that wait for a line. `None` ends it.
-type Answers = (Bell, Mutex<Vec<Option<Frame>>>);
-
-fn talk(guest: &Guest, mut line: Line, answers: &Arc<Answers>) -> io::Result<()> {
-    line.send(Frame::Welcome)?;
-    while guest.is_welcome() {
-        for frame in line.turn(&answers.0)? {
-            let Frame::Request(id, op) = frame else {
-                return Err(io::ErrorKind::InvalidData.into());
-            };
-            let answers = Arc::clone(answers);
-            guest.submit(op, move |answer| {
-                let frame = |result: io::Result<_>| {
-                    result.map_or(Frame::Failed(id), |data| Frame::Done(id, data))
-                };
-                lock(&answers.1).push(answer.map(frame));
-                answers.0.ring();
-            });
-        }
-        let ready = std::mem::take(&mut *lock(&answers.1));
-        for frame in ready {
-            let Some(frame) = frame else { return Ok(()) };
-            line.send(frame)?;
-        }
-    }
-    Ok(())
 }

@@ -5,8 +5,8 @@ use crate::named;
 use crate::shell::Shell;
 use crate::status::replica_reports;
 use crm_core::cib::Volume;
-use crm_core::lease::Right;
 use crm_operations::named::managers;
+use crm_operations::status::leases::Lease;
 use crm_proto::block;
 use crm_proto::local::{Request, StatusReply};
 
@@ -71,23 +71,8 @@ pub(super) fn demote(shell: &mut Shell<'_>, volume: &Volume) -> Result<(), Fail>
 
 /// Returns the lines of the status on who may use a volume, and who does.
 pub(super) fn lines(status: &StatusReply, volume: &Volume) -> String {
-    if !volume.options.has_leases() {
-        return String::new();
-    }
-    let client = |node: &&String| {
-        volume.is_attached(node) && volume.replicas.iter().all(|replica| replica.node != **node)
-    };
-    let clients = Vec::from_iter(status.state.nodes().filter(client).map(String::as_str));
-    let lease = status.state.leases.get(&volume.name).cloned().unwrap_or_default();
-    let users = Vec::from_iter(lease.users.iter().map(|(node, user)| match user.right {
-        Right::Write => format!("{node} writes"),
-        Right::Read | Right::Stale => format!("{node} reads"),
-    }));
-    let used = match lease.server {
-        _ if users.is_empty() => "not in use".to_owned(),
-        Some(server) => format!("{}, served by {}", users.join(", "), server.node),
-        None => format!("{}, and waits: no replica can serve it", users.join(", ")),
-    };
-    let automatic = if volume.options.auto_promote() { "  auto-promote" } else { "" };
-    format!("  clients: [ {} ]{automatic}  {used}\n", clients.join(" "))
+    Lease::of(status, volume).map_or_else(String::new, |lease| {
+        let automatic = if lease.auto_promote { "  auto-promote" } else { "" };
+        format!("  clients: [ {} ]{automatic}  {}\n", lease.clients.join(" "), lease.words())
+    })
 }

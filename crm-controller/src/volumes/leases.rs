@@ -67,7 +67,8 @@ impl Volumes {
                 |volume: &&Volume| volume.day0 == usage.day0 && volume.options.has_leases();
             let Some(volume) = me.volume(&usage.volume).filter(leased) else { continue };
             let lease = me.state().leases.get(&usage.volume).cloned().unwrap_or_default();
-            let fitness = self.fitness(cluster, volume);
+            let fitness =
+                if usage.leaving { Fitness::Unfit } else { self.fitness(cluster, volume) };
             if usage.epoch == lease.epoch {
                 self.order_role(cluster, volume, (&lease, fitness), out);
             }

@@ -157,7 +157,7 @@ pub const STATEMENTS: &[Syntax] = &[
     ),
     syntax(
         "volume",
-        "+ NAME size=SIZE replica=NODE:PATH { replica=NODE:PATH } [ device=PATH ] [ port=NUMBER ] [ small-sectors=BOOL ] { far=NODE } { NAME=VALUE }",
+        "+ NAME size=SIZE replica=NODE:PATH { replica=NODE:PATH } [ device=PATH ] [ port=NUMBER ] [ small-sectors=BOOL ] { far=NODE } { OPTION }",
         "Define a replicated volume",
         edits::volume,
     ),

@@ -16,6 +16,7 @@ pub const VALUES: &[(&str, bool, &str)] = &[
     ("LOSS", true, "stop|demote|fence|freeze"),
     ("NUMBER", false, "3|20|4000"),
     ("OPERATION", false, "monitor|start|stop|promote"),
+    ("OPTION", false, "clients=all|snapshot-keep=7|spread=rack"),
     ("PATH", false, "/srv/data|/usr/local/bin/tell"),
     ("PATTERN", false, "^web|db.*"),
     ("RANGE", false, "3|1-5"),

@@ -10,6 +10,12 @@ use crm_lab::{net, node};
 const CLIENTS: &str = include_str!("../../../../docs/tasks/clients.md");
 const DEVICE: &str = "/dev/crm/by-name/shared";
 
+fn bed(name: &str) -> Result<Option<Bed>> {
+    let Some(bed) = Bed::new(name, 3, 8 << 30)? else { return Ok(None) };
+    bed.lab().nodes()?.iter().try_for_each(|node| bed.sh(node, "mkdir /run/m").map(drop))?;
+    Ok(Some(bed))
+}
+
 fn lease(state: &State, volume: &str) -> Lease {
     state.leases.get(volume).cloned().unwrap_or_default()
 }
@@ -20,7 +26,7 @@ fn server(bed: &Bed) -> Result<String> {
 
 /// Starts a process that appends numbers to a file, and notes each one after its `fsync`.
 fn count(bed: &Bed, on: &str) -> Result<()> {
-    let each = "echo $i | dd of=/mnt/n oflag=append conv=notrunc,fsync status=none || exit";
+    let each = "echo $i | dd of=/run/m/n oflag=append conv=notrunc,fsync status=none || exit";
     let all = format!("i=0; while :; do i=$((i+1)); {each}; echo $i >>/run/acks; done");
     bed.sh(on, &format!("touch /run/acks; setsid -f sh -c '{all}' >/run/count.log 2>&1 </dev/null"))
         .map(drop)
@@ -38,16 +44,23 @@ fn goes_on(bed: &Bed, on: &str) -> Result<()> {
 
 #[test]
 fn a_volume_is_mounted_anywhere_and_carries_a_service_there() -> Result<()> {
-    let Some(bed) = Bed::new("clients", 3, 8 << 30)? else { return Ok(()) };
-    let said = follow(&bed, CLIENTS, "## Mount it anywhere")?;
+    let Some(bed) = bed("clients")? else { return Ok(()) };
+    let page = CLIENTS.replace("/mnt", "/run/m");
+    let said = follow(&bed, &page, "## Mount it anywhere")?;
     ensure!(said.contains("clients: [ gamma ]  auto-promote  gamma writes, served by"), "{said}");
-    bed.sh("gamma", &format!("mount {DEVICE} /mnt && touch /mnt/second && sync"))?;
-    bed.sh("alpha", &format!("! mount {DEVICE} /mnt"))?;
+    bed.sh("gamma", &format!("mount {DEVICE} /run/m && touch /run/m/second && sync"))?;
+    bed.sh("alpha", &format!("! mount {DEVICE} /run/m"))?;
     bed.sh("delta", &format!("! dd if=/dev/zero of={DEVICE} bs=4k count=1 oflag=direct"))?;
     bed.refuses("alpha", "crm volume set shared auto-promote=false", "is in use on gamma")?;
     bed.refuses("alpha", "crm volume set shared clients=nobody", "there is no node `nobody`")?;
-    bed.sh("gamma", "umount /mnt")?;
-    bed.sh("alpha", &format!("mount {DEVICE} /mnt && ls /mnt/second && umount /mnt"))?;
+    bed.sh("gamma", "umount /run/m")?;
+    bed.sh("alpha", &format!("mount {DEVICE} /run/m && ls /run/m/second && umount /run/m"))?;
+    // Each node has the first block in its page cache before the other one writes it.
+    for (turn, name) in ["gamma", "delta", "gamma", "alpha"].into_iter().enumerate() {
+        let last = if turn == 0 { String::new() } else { (turn - 1).to_string() };
+        let read = format!("[ \"$(head -c 1 {DEVICE} | tr -d '\\0')\" = '{last}' ]");
+        bed.sh(name, &format!("{read} && printf {turn} | dd of={DEVICE} conv=notrunc,fsync"))?;
+    }
     bed.until("the end of all uses", |state| lease(state, "shared").users.is_empty())?;
     follow(&bed, CLIENTS, "## Promote it by hand")?;
 
@@ -57,15 +70,15 @@ fn a_volume_is_mounted_anywhere_and_carries_a_service_there() -> Result<()> {
         "alpha",
         "crm configure <<E\nprimitive web-disk ocf:crm:volume params volume=web-data\n\
          ms web-disks web-disk meta clone-max=2\nlocation web-not-on-gamma web-disks -inf: gamma\n\
-         primitive web Filesystem params device=/dev/crm/by-name/web-data directory=/mnt fstype=ext4\n\
+         primitive web Filesystem params device=/dev/crm/by-name/web-data directory=/run/m fstype=ext4\n\
          colocation with inf: web web-disks:Promoted\n\
          order after Mandatory: web-disks:promote web:start\ncommit\nE",
     )?;
     follow(&bed, CLIENTS, "## Run a service on a client")?;
-    bed.soon("gamma", "mountpoint /mnt && touch /mnt/there && sync")?;
+    bed.soon("gamma", "mountpoint /run/m && touch /run/m/there && sync")?;
     bed.soon("alpha", "crm status --check || crm status | grep -q 'web .*gamma'")?;
     let first = lease(&bed.state()?, "web-data").server.context("no server")?.node;
-    bed.sh("gamma", &format!("crm node standby {first} --wait && touch /mnt/later && sync"))?;
+    bed.sh("gamma", &format!("crm node standby {first} --wait && touch /run/m/later && sync /run/m/later && mountpoint /run/m"))?;
     bed.sh("gamma", &format!("crm node online {first} --wait"))?;
     node::kill(bed.lab(), "gamma")?;
     bed.soon("alpha", "crm resource clear web")?;
@@ -74,21 +87,22 @@ fn a_volume_is_mounted_anywhere_and_carries_a_service_there() -> Result<()> {
         lease.writer().is_some_and(|node| lease.is_server(node))
     })?;
     let writer = lease(&bed.state()?, "web-data").writer().cloned().context("no writer")?;
-    bed.soon(&writer, "ls /mnt/there /mnt/later").map(drop)
+    bed.soon(&writer, "ls /run/m/there /run/m/later").map(drop)
 }
 
 #[test]
 fn a_client_loses_no_write_while_its_servers_fail() -> Result<()> {
-    let Some(bed) = Bed::new("servers", 3, 8 << 30)? else { return Ok(()) };
+    let Some(bed) = bed("servers")? else { return Ok(()) };
     let options = "--option clients=all --option auto-promote=true";
     bed.sh("alpha", &format!("crm volume create shared 64M --node alpha --node delta {options}"))?;
-    bed.sh("gamma", &format!("mkfs.ext4 -q {DEVICE} && mount {DEVICE} /mnt"))?;
+    bed.sh("gamma", &format!("mkfs.ext4 -q {DEVICE} && mount {DEVICE} /run/m"))?;
     count(&bed, "gamma")?;
     goes_on(&bed, "gamma")?;
     let first = server(&bed)?;
     node::kill(bed.lab(), &first)?;
     goes_on(&bed, "gamma")?;
     bed.restart(&first)?;
+    bed.sh(&first, "mkdir -p /run/m")?;
     bed.is_whole()?;
     // The worker of each end is replaced.
     for name in [server(&bed)?.as_str(), "gamma"] {
@@ -104,18 +118,18 @@ fn a_client_loses_no_write_while_its_servers_fail() -> Result<()> {
     net::cut(bed.lab(), "gamma")?;
     bed.soon(
         "alpha",
-        &format!("mount {DEVICE} /mnt && cp /mnt/n /run/n && echo new >/mnt/n && sync"),
+        &format!("mount {DEVICE} /run/m && cp /run/m/n /run/n && echo new >/run/m/n && sync"),
     )?;
     net::mend(bed.lab(), "gamma")?;
     bed.soon("gamma", "grep . /run/count.log")?;
     let (acknowledged, found) = (bed.sh("gamma", "cat /run/acks")?, bed.sh("alpha", "cat /run/n")?);
     ensure!(found.starts_with(&acknowledged), "{acknowledged} is not in {found}");
-    bed.sh("gamma", "umount /mnt")?;
-    bed.sh("alpha", "umount /mnt")?;
+    bed.sh("gamma", "umount /run/m")?;
+    bed.sh("alpha", "umount /run/m")?;
     bed.is_whole()?;
-    let said =
-        bed.soon("gamma", &format!("e2fsck -fn {DEVICE} && mount {DEVICE} /mnt && cat /mnt/n"))?;
+    let said = bed
+        .soon("gamma", &format!("e2fsck -fn {DEVICE} && mount {DEVICE} /run/m && cat /run/m/n"))?;
     ensure!(said.ends_with("new\n"), "{said}");
-    bed.sh("gamma", "umount /mnt && crm volume demote shared && crm volume delete shared --yes")?;
+    bed.sh("gamma", "umount /run/m && crm volume demote shared && crm volume delete shared --yes")?;
     bed.is_whole()
 }
