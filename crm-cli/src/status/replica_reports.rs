@@ -4,7 +4,7 @@ use crate::fail::Fail;
 use crate::shell::Shell;
 use crm_core::cib::Volume;
 use crm_operations::status::replicas::{Condition, condition};
-pub(crate) use crm_operations::status::replicas::{living, of, up_to_date};
+pub(crate) use crm_operations::status::replicas::{living, of, up_to_date, user};
 use crm_proto::block::DiskState;
 use crm_proto::local::StatusReply;
 use std::time::{Duration, Instant};

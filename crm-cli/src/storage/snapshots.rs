@@ -48,6 +48,9 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: SnapshotCmd) -> Result<(), Fai
                 shell.ui.say("nothing was changed");
                 return Ok(());
             }
+            if let Some(volume) = status.state.cib.volume(volume) {
+                crate::volume::clients::user(shell, &status, volume)?;
+            }
             let command = format!("crm snapshot rollback {snapshot}");
             let begun = job::begin(shell, Operation::RollBack { snapshot }, &command, true)?;
             return begun.finish(shell, JOB_MS).map(drop);

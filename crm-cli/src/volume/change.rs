@@ -105,8 +105,7 @@ pub(super) fn delete(shell: &mut Shell<'_>, name: &str, yes: bool) -> Result<(),
             ),
         ));
     }
-    let primary = |n: &&str| replica_reports::of(&status, name, n).is_some_and(|r| r.primary);
-    if let Some(node) = replica_reports::living(&status, volume).into_iter().find(primary) {
+    if let Some(node) = super::clients::user(shell, &status, volume)? {
         return Err(Fail::with_remedy(
             format!("`{name}` is primary on {node}"),
             format!("unmount it there, then run there: crm volume demote {name}"),

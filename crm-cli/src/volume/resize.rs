@@ -66,12 +66,7 @@ fn grower(shell: &mut Shell<'_>, status: &StatusReply, volume: &Volume) -> Resul
         Fail::with_remedy(format!("nothing was changed: {why}"), remedy)
     };
     let plain = "leave out --grow-filesystem, and grow what is on the volume with its own tools";
-    let primary = |n: &&str| replica_reports::of(status, name, n).is_some_and(|r| r.primary);
-    let user = match volume.options.has_leases() {
-        true => status.state.user_of(volume).map(String::as_str),
-        false => replica_reports::living(status, volume).into_iter().find(primary),
-    };
-    match user {
+    match replica_reports::user(status, volume) {
         Some(node) if node == status.me => {}
         Some(node) => {
             let remedy = format!("run on {node}: {}", again(volume));

@@ -37,9 +37,7 @@ pub(super) fn deleted_in_use(state: &State, cib: &Cib, force: bool) -> Result<Do
         let name = volume.name.as_str();
         let users = managers.iter().filter(|(of, _)| *of == name).map(|(_, id)| *id);
         let running = users.map(|id| (id, active_on(state, id))).find(|(_, on)| !on.is_empty());
-        let mut nodes = volume.replicas.iter().map(|replica| &replica.node);
-        let primary = nodes.find(|node| report(state, name, node).is_some_and(|r| r.primary));
-        let (how, remedy) = match (&running, primary) {
+        let (how, remedy) = match (&running, state.user_of(volume)) {
             (Some((id, nodes)), _) => {
                 let top = state.cib.top_of(id).map_or(*id, |top| top.id());
                 (

@@ -321,8 +321,7 @@ pub(super) fn resizing(at: At<'_>, resize: &Resize) -> Next {
         let then = || if resize.grow.is_some() { at.to(Step::Grow) } else { at.end(End::Finished) };
         return followed(at, volume, false, then);
     };
-    let primary = |node: &&str| of(status, name, node).is_some_and(|report| report.primary);
-    match living(status, volume).into_iter().find(primary) {
+    match crate::status::replicas::user(status, volume) {
         Some(node) => Next::Work(Work::grow(node, volume, program)),
         None => {
             Next::Go(grown(at.job, resize, Err("it is not mounted".to_owned()), at.seen.now_ms))

@@ -90,7 +90,11 @@ fn successor(status: &StatusReply, old: &Volume, snapshot: &Snapshot) -> Result<
 fn unused(status: &StatusReply, volume: &Volume) -> Result<(), Refusal> {
     let name = &volume.name;
     let primary = |r: &&Replica| replicas::of(status, name, &r.node).is_some_and(|r| r.primary);
-    volume.replicas.iter().find(primary).map_or(Ok(()), |Replica { node, .. }| {
+    let user = match volume.options.has_leases() {
+        true => status.state.user_of(volume),
+        false => volume.replicas.iter().find(primary).map(|replica| &replica.node),
+    };
+    user.map_or(Ok(()), |node| {
         let remedy = format!("unmount it there, then run there: crm volume demote {name}");
         Err(Refusal::new(Code::InUse, format!("{name} is primary on {node}"))
             .about(name)

@@ -87,3 +87,14 @@ pub fn living<'a>(status: &'a StatusReply, volume: &'a Volume) -> Vec<&'a str> {
     let alive = |n: &&str| status.nodes.get(*n).is_some_and(|line| line.alive);
     volume.replicas.iter().map(|r| r.node.as_str()).filter(alive).collect()
 }
+
+/// Returns the node that has the device of a volume in use. With leases, that need not be the
+/// primary.
+#[must_use]
+pub fn user<'a>(status: &'a StatusReply, volume: &'a Volume) -> Option<&'a str> {
+    if volume.options.has_leases() {
+        return status.state.user_of(volume).map(String::as_str);
+    }
+    let primary = |node: &&str| of(status, &volume.name, node).is_some_and(|r| r.primary);
+    living(status, volume).into_iter().find(primary)
+}

@@ -53,7 +53,9 @@ fn a_volume_is_mounted_anywhere_and_carries_a_service_there() -> Result<()> {
     bed.sh("delta", &format!("! dd if=/dev/zero of={DEVICE} bs=4k count=1 oflag=direct"))?;
     bed.refuses("alpha", "crm volume set shared auto-promote=false", "is in use on gamma")?;
     bed.refuses("alpha", "crm volume set shared clients=nobody", "there is no node `nobody`")?;
-    bed.sh("gamma", "umount /run/m")?;
+    bed.sh("gamma", "crm snapshot create shared --name one && rm /run/m/second")?;
+    bed.refuses("alpha", "crm snapshot rollback shared@one --yes", "on gamma")?;
+    bed.sh("gamma", "umount /run/m && crm snapshot rollback shared@one --yes")?;
     bed.sh("alpha", &format!("mount {DEVICE} /run/m && ls /run/m/second && umount /run/m"))?;
     // Each node has the first block in its page cache before the other one writes it.
     for (turn, name) in ["gamma", "delta", "gamma", "alpha"].into_iter().enumerate() {
@@ -130,6 +132,6 @@ fn a_client_loses_no_write_while_its_servers_fail() -> Result<()> {
     let said = bed
         .soon("gamma", &format!("e2fsck -fn {DEVICE} && mount {DEVICE} /run/m && cat /run/m/n"))?;
     ensure!(said.ends_with("new\n"), "{said}");
-    bed.sh("gamma", "umount /run/m && crm volume demote shared && crm volume delete shared --yes")?;
+    bed.sh("gamma", "umount /run/m && crm volume delete shared --yes")?;
     bed.is_whole()
 }
