@@ -149,6 +149,8 @@ def version_of(api: Api) -> str:
 
 
 def every_route(api: Api) -> None:
+    # The newest change has to be one that can be undone, which a rollback cannot.
+    api.lab.sh(api.lab.active, "crm volume set data snapshot-keep=7")
     configuration = api.read("/configuration")
     version = str(configuration["version"])
     names = {

@@ -207,8 +207,11 @@ impl Attachment {
                 continue;
             }
             let (front, began, device) = (lock(&self.front), Instant::now(), self.spec().device);
-            let is_open =
-                || front.as_deref().is_some_and(|own| front::is_open(own, Path::new(&device)));
+            let is_open = || {
+                front.as_deref().is_some_and(|own| {
+                    front::is_open(Path::new(&device)).unwrap_or_else(|| own.device_in_use())
+                })
+            };
             if is_open() {
                 pause = QUIET.max(began.elapsed() * PAUSE_FACTOR);
                 continue;

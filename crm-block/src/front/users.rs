@@ -1,6 +1,5 @@
 //! Finds out whether anybody has a device open, and drops what the kernel has cached of it.
 
-use super::Front;
 use crm_host::openers::{device_number, has_open, processes};
 use nix::errno::Errno;
 use std::fs::{File, OpenOptions};
@@ -8,16 +7,18 @@ use std::io;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-/// Checks whether the device is mounted, held by another driver, or open in a process.
-pub(crate) fn is_open(front: &dyn Front, device: &Path) -> bool {
-    let Some(number) = device_number(device) else { return front.device_in_use() };
+/// Checks whether the device is mounted, held by another driver, or open in a process. `None`: it
+/// is no block device.
+pub(crate) fn is_open(device: &Path) -> Option<bool> {
+    let number = device_number(device)?;
     let other = |pid: i32| u32::try_from(pid) != Ok(std::process::id());
     // The exclusive open comes last, because a mount at the same moment would fail. It is for
     // reading only: udev reads a device again that was open for writing.
     let held = || OpenOptions::new().read(true).custom_flags(nix::libc::O_EXCL).open(device);
-    super::mounts::has(number)
+    let open = super::mounts::has(number)
         || processes().any(|(pid, path)| other(pid) && has_open(&path, number))
-        || held().is_err_and(|error| error.raw_os_error() == Some(Errno::EBUSY as i32))
+        || held().is_err_and(|error| error.raw_os_error() == Some(Errno::EBUSY as i32));
+    Some(open)
 }
 
 /// Writes out and drops the page cache of a device, so that the next reader sees what other nodes

@@ -49,7 +49,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: SnapshotCmd) -> Result<(), Fai
                 return Ok(());
             }
             if let Some(volume) = status.state.cib.volume(volume) {
-                crate::volume::clients::user(shell, &status, volume)?;
+                crate::status::replica_reports::last_user(shell, &status, volume)?;
             }
             let command = format!("crm snapshot rollback {snapshot}");
             let begun = job::begin(shell, Operation::RollBack { snapshot }, &command, true)?;

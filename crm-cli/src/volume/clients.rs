@@ -21,19 +21,6 @@ pub(super) fn attached(shell: &mut Shell<'_>, name: &str) -> Result<Option<Volum
     Ok(volume.is_attached(&status.me).then(|| volume.clone()))
 }
 
-/// Returns the node that uses a volume. One that has just been unmounted gets time to become free.
-pub(crate) fn user(
-    shell: &mut Shell<'_>,
-    status: &StatusReply,
-    volume: &Volume,
-) -> Result<Option<String>, Fail> {
-    let is_free =
-        |status: &StatusReply| replica_reports::user(status, volume).is_none().then_some(());
-    let freed =
-        volume.options.auto_promote() && replica_reports::until(shell, NEWS_MS, is_free)?.is_some();
-    Ok(replica_reports::user(status, volume).filter(|_| !freed).map(str::to_owned))
-}
-
 /// `crm volume promote`.
 pub(super) fn promote(shell: &mut Shell<'_>, volume: &Volume) -> Result<(), Fail> {
     let (status, Volume { name, device, .. }) = (shell.daemon.status()?, volume);

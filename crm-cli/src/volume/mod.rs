@@ -22,7 +22,7 @@ use std::time::Duration;
 use words::{bytes, verified};
 
 mod change;
-pub(crate) mod clients;
+mod clients;
 pub(crate) mod last_copy;
 pub(crate) use change::{check_change, follow};
 #[cfg(test)]
