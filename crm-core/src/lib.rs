@@ -25,6 +25,7 @@ mod loops;
 pub mod lrm;
 pub mod merge;
 mod metadata;
+mod names;
 mod nearest;
 mod op_spec;
 pub mod operation;

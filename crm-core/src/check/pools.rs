@@ -3,8 +3,8 @@
 use super::{Check, Finding};
 use crate::cib::{Pool, Site, Victim, Volume, VolumeOptions};
 use crate::diagnostic::Severity;
+use crate::names::plain_name;
 use crate::nearest::nearest;
-use crate::store::plain_name;
 use std::collections::BTreeMap;
 
 impl Check<'_> {

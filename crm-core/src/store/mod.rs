@@ -35,6 +35,7 @@ use std::collections::BTreeMap;
 
 pub use crate::cib::Revision;
 pub use crate::in_sync::VolumeRecord;
+pub use crate::names::plain_name;
 pub use checkpoints::{BEHIND_PREFIX, LEVEL_OF_CHECKPOINTS};
 pub use command::{Command, Edit, JobEntry, Outcome, TrialStep};
 pub use jobs::{JOBS_KEPT, LEVEL_OF_JOBS};
@@ -44,7 +45,7 @@ pub use records::{
     Build, Certificate, Checkpoint, Decision, Departed, Disarmed, FenceRequest, Fencing, Jobs,
     Member, MemberRole, Recovered, Replicas, Retired, SecretVersion, Trial,
 };
-pub use reporting::{INCIDENTS_KEPT, LEVEL_OF_REPORTING, plain_name};
+pub use reporting::{INCIDENTS_KEPT, LEVEL_OF_REPORTING};
 pub use secrets::LEVEL_OF_SECRETS;
 pub use state::{REVISIONS_KEPT, State};
 pub use storage::LEVEL_OF_POOLS;

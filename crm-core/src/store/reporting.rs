@@ -6,6 +6,7 @@ use super::state::State;
 use crate::access::Grant;
 use crate::alarm::{AlertEntry, CHANNELS_MAX};
 use crate::incident::Incident;
+use crate::names::plain_name;
 use std::sync::Arc;
 
 /// The feature level from which the log has these records, and upgrades as jobs.
@@ -14,19 +15,6 @@ pub const LEVEL_OF_REPORTING: u32 = 7;
 pub const INCIDENTS_KEPT: usize = 64;
 /// How many tokens a cluster can have.
 const TOKENS_MAX: usize = 256;
-
-/// Checks the name of a channel or a token.
-///
-/// # Errors
-/// Says what a name is made of.
-pub fn plain_name(name: &str) -> Result<(), String> {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
-    let begins = name.starts_with(|c: char| c.is_ascii_alphanumeric());
-    if begins && name.len() <= 63 && name.chars().all(plain) {
-        return Ok(());
-    }
-    Err(format!("{name:?} is not a name: use 1 to 63 letters, digits, `-`, `_` and `.`"))
-}
 
 impl State {
     pub(super) fn alert_entry(&mut self, entry: AlertEntry) -> Outcome {
