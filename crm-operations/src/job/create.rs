@@ -1,8 +1,9 @@
 //! `crm create` and `crm volume create`: make a volume, its file system, and the resources on it.
 //! If a step fails before the resources are configured, the volume is deleted again.
 
+use super::definition::{FOLLOW_MS, acceptance};
 use super::delete::release;
-use super::replicas::{FOLLOW_MS, PATIENCE_MS, acceptance};
+use super::replicas::PATIENCE_MS;
 use crate::admission::{Facts, admit, newest};
 use crate::named;
 use crate::record::work::Work;

@@ -1,7 +1,7 @@
 //! `crm delete`: stops a service in its order, and then deletes its resources, constraints and
 //! volumes in one change.
 
-use super::replicas::FOLLOW_MS;
+use super::definition::FOLLOW_MS;
 use crate::named;
 use crate::record::work::Work;
 use crate::record::{Asker, At, Next, Opening, active_on, hold};

@@ -16,6 +16,7 @@
 //! role together with the step `start`. When the resource runs, it ends the job.
 
 mod create;
+mod definition;
 mod delete;
 mod drain;
 mod moves;
@@ -31,11 +32,11 @@ pub mod upgrade;
 pub use crate::record::work::{Act, Work};
 pub use crate::record::{Advance, Asker, Next, Seen};
 pub use create::with_service;
+pub use definition::acceptance;
 pub use delete::{Parts, deletion, parts};
 pub use moves::{already, ban, made_for};
 pub(crate) use relocation::banned;
 pub use relocation::with_clients;
-pub use replicas::acceptance;
 
 use crate::admission::Facts;
 use crate::record;

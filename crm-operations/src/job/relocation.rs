@@ -2,8 +2,8 @@
 //! then remove the old one. A replica without good data leaves at once, because a third one that
 //! does not answer would count against the majority.
 
+use super::definition::{acceptance, with_volume};
 use super::moves;
-use super::replicas::{acceptance, with_volume};
 use crate::named;
 use crate::record::{Advance, Asker, At, Next, Opening, active_on, begin, unclaimed};
 use crate::status::replicas::{self, Condition, condition};
@@ -411,7 +411,7 @@ pub(super) fn evacuating(at: At<'_>, node: &str) -> Next {
         }
         // After a change of the leader, the nodes have yet to report.
         Err(_) if status.nodes.values().any(|line| line.alive && !line.online) => Next::Wait,
-        Err(_) if at.age_ms() <= super::replicas::FOLLOW_MS => Next::Wait,
+        Err(_) if at.age_ms() <= super::definition::FOLLOW_MS => Next::Wait,
         Err(refusal) => stop(refusal),
     }
 }

@@ -4,7 +4,7 @@
 //! A rollback overwrites nothing. One entry of the log replaces the volume by a new one of the same
 //! name, and turns its old disks into a snapshot. So it is either done or not.
 
-use super::replicas::{acceptance, with_volume};
+use super::definition::{acceptance, with_volume};
 use crate::named;
 use crate::record::{Asker, At, Next, Opening, active_on, hold};
 use crate::status::replicas::{self, Condition, condition};

@@ -3,7 +3,7 @@
 //! The replica begins a new generation first, and the log records the decision afterwards. So the
 //! log never names a source whose disk does not know of it.
 
-use super::replicas::{FOLLOW_MS, with_volume};
+use super::definition::{FOLLOW_MS, with_volume};
 use crate::admission::{Facts, newest};
 use crate::named;
 use crate::record::work::Work;

@@ -1,0 +1,60 @@
+//! Puts the definition of a volume into a configuration, and finds out whether its nodes took it.
+
+use crate::status::replicas::{living, of};
+use crm_core::cib::{Cib, Volume};
+use crm_core::refusal::{Code, Refusal};
+use crm_core::report::StatusReply;
+
+/// How long the nodes may take to apply a change, in milliseconds.
+pub(super) const FOLLOW_MS: u64 = 15_000;
+
+/// Returns whether all live nodes of a volume have taken its definition.
+///
+/// # Errors
+/// A node refuses it. The code is [`Code::DataLoss`] if that is because of what its disk holds.
+pub fn acceptance(status: &StatusReply, volume: &Volume) -> Result<bool, Refusal> {
+    let (name, mut all) = (&volume.name, true);
+    for node in living(status, volume) {
+        let mut own = volume.replicas.iter().filter(|replica| replica.node == node);
+        if let Some(why) =
+            own.find_map(|r| status.state.storage.disk(node, &r.disk)?.trouble.as_ref())
+        {
+            let refusal = Refusal::new(Code::Disk, format!("{node}: {why}"));
+            return Err(refusal.about(name).about(node).remedy("crm pool status"));
+        }
+        let Some(report) = of(status, name, node) else {
+            all = false;
+            continue;
+        };
+        all &= report.size_bytes.is_none_or(|size| size >= volume.size_bytes);
+        if !report.refused {
+            continue;
+        }
+        let again = format!("crm volume replace {name} {node}");
+        let is_source = Vec::from_iter(status.state.up_to_date(name)) == [node];
+        let (code, remedy) = if report.is_about_content() && is_source {
+            let kept = "is to hold the data on that disk, and the other replicas a copy of it";
+            (Code::DataLoss, format!("if {name} {kept}: {again} --force && crm resource cleanup"))
+        } else if report.is_about_content() {
+            (Code::DataLoss, format!("if the data on that disk may be lost: {again} --force"))
+        } else if report.code.as_deref() == Some("busy") {
+            (
+                Code::InUse,
+                format!("crm node standby {node} --wait && {again} && crm node online {node}"),
+            )
+        } else {
+            (Code::Disk, format!("when that is mended: {again}"))
+        };
+        let why = format!("{node}: {}", report.problem.unwrap_or_default());
+        return Err(Refusal::new(code, why).about(name).about(node).remedy(remedy));
+    }
+    Ok(all)
+}
+
+pub(super) fn with_volume(cib: &Cib, new: Volume) -> Cib {
+    let mut cib = cib.clone();
+    if let Some(old) = cib.volumes.iter_mut().find(|old| old.name == new.name) {
+        *old = new;
+    }
+    cib
+}
