@@ -8,6 +8,10 @@ pub const CHECKPOINT_MS: u64 = 2000;
 
 /// The usual number of bytes of answered writes that a connected far replica may lack.
 pub const MOST_LAG: u64 = 16 << 20;
+/// How long a resync waits for an answer, in milliseconds.
+pub const CONSENT_MS: u64 = 10_000;
+/// How long a hold lasts at most, in milliseconds. A write that waits for it ends within 2 s.
+pub const HOLD_MS: u64 = 1800;
 
 /// How far the activity log widens under scattered writes ([`crate::activity`]).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

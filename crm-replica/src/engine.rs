@@ -91,8 +91,6 @@ mod sweep;
 mod sync;
 mod unflushed;
 
-pub use consent::CONSENT_MS;
-pub use hold::HOLD_MS;
 pub use state::QUORUM_FAIL_MS;
 
 use crate::Config;

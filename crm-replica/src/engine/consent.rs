@@ -5,12 +5,10 @@
 //! goes on by itself: a replica must be able to catch up while the control plane is down.
 
 use super::Engine;
+use crate::config::CONSENT_MS;
 use crate::event::Effect;
 use crate::ids::{Generation, ReplicaId};
 use crate::lineage::NEVER;
-
-/// How long a resync waits for an answer, in milliseconds.
-pub const CONSENT_MS: u64 = 10_000;
 
 /// Whether the next resync may begin.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -8,12 +8,10 @@
 
 use super::Engine;
 use super::io::Kind;
+use crate::config::HOLD_MS;
 use crate::event::Refusal;
 use crate::ids::{OpId, ReplicaId, RequestId};
 use crate::lineage::Disk;
-
-/// How long a hold lasts at most, in milliseconds. A write that waits for it ends within 2 s.
-pub const HOLD_MS: u64 = 1800;
 
 /// A hold that has not ended.
 #[derive(Debug, Clone, Copy)]
