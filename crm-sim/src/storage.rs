@@ -6,6 +6,7 @@
 
 mod keeper;
 mod laws;
+mod pending;
 mod people;
 mod replication;
 #[cfg(test)]

@@ -1,21 +1,9 @@
 //! What a node does with the disks of its pools, in the steps of `crmd`: claim, act, report.
 
+use super::pending::Chore;
 use super::world::{Object, Plant, World};
 use crm_core::storage::{DiskTask, Made, PoolDisk, Purpose, Stage, Storage, StorageEntry};
 use std::collections::BTreeSet;
-
-/// A task that a node has begun.
-#[derive(Debug)]
-pub(super) struct Chore {
-    path: String,
-    /// Its record, as the node saw it then.
-    disk: PoolDisk,
-    task: DiskTask,
-    /// The disk is older than its record, and is only enlarged.
-    older: bool,
-    /// The entry that is due. `None`: the pool has to act.
-    entry: Option<Stage>,
-}
 
 impl World {
     /// Returns the records as a node sees them.

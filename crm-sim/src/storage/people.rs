@@ -10,30 +10,11 @@ use crm_operations::job::may_cancel;
 use crm_operations::storage::placing::{Request, replicas};
 use crm_operations::storage::snapshots::{Occasion, Planned, plan};
 use crm_policy::replicas::EVACUATED;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 const SIZE: u64 = 1 << 26;
 /// Volumes have one of so many names, so that a name is often used again.
 const NAMES: u64 = 4;
-
-/// What goes on outside the log.
-#[derive(Debug, Default)]
-pub(super) struct People {
-    /// The volumes that a file has left out.
-    left_out: Vec<Volume>,
-    /// The snapshots whose coordinator has yet to confirm them.
-    rounds: Vec<Planned>,
-    /// The copies that nodes were asked for, with the volume as it was then.
-    errands: Vec<(String, Snapshot, Volume)>,
-    /// The data of each snapshot, by its id.
-    pub(super) copied: BTreeMap<u64, u64>,
-}
-
-impl People {
-    pub(super) fn forget_errands(&mut self, node: &str) {
-        self.errands.retain(|(of, ..)| of != node);
-    }
-}
 
 impl World {
     pub(super) fn note(&mut self, what: &str, result: Result<(), Refusal>) {

@@ -1,6 +1,6 @@
 //! The clock, the log, the machines, and what the leader does.
 
-use super::keeper::Chore;
+use super::pending::{Chore, People};
 use crate::dice::roll;
 use crm_core::check::ListedAgents;
 use crm_core::cib::{Cib, Pool, Replica, Site};
@@ -79,7 +79,7 @@ pub struct World {
     pub(super) nodes: BTreeMap<String, Node>,
     /// The data of each volume, by its first generation.
     pub(super) written: BTreeMap<u64, u64>,
-    pub(super) people: super::people::People,
+    pub(super) people: People,
     /// No more faults and wishes.
     pub(super) calm: bool,
     /// How often each kind of thing has happened.
@@ -106,7 +106,7 @@ impl World {
             history: vec![Arc::default()],
             nodes: BTreeMap::new(),
             written: BTreeMap::new(),
-            people: super::people::People::default(),
+            people: People::default(),
             calm: false,
             counts: BTreeMap::new(),
             story: None,

@@ -1,0 +1,38 @@
+//! What nodes and people have begun, and the log does not know yet.
+
+use crm_core::cib::Volume;
+use crm_core::storage::{DiskTask, PoolDisk, Snapshot, Stage};
+use crm_operations::storage::snapshots::Planned;
+use std::collections::BTreeMap;
+
+/// A task that a node has begun.
+#[derive(Debug)]
+pub(super) struct Chore {
+    pub(super) path: String,
+    /// Its record, as the node saw it then.
+    pub(super) disk: PoolDisk,
+    pub(super) task: DiskTask,
+    /// The disk is older than its record, and is only enlarged.
+    pub(super) older: bool,
+    /// The entry that is due. `None`: the pool has to act.
+    pub(super) entry: Option<Stage>,
+}
+
+/// What goes on outside the log.
+#[derive(Debug, Default)]
+pub(super) struct People {
+    /// The volumes that a file has left out.
+    pub(super) left_out: Vec<Volume>,
+    /// The snapshots whose coordinator has yet to confirm them.
+    pub(super) rounds: Vec<Planned>,
+    /// The copies that nodes were asked for, with the volume as it was then.
+    pub(super) errands: Vec<(String, Snapshot, Volume)>,
+    /// The data of each snapshot, by its id.
+    pub(super) copied: BTreeMap<u64, u64>,
+}
+
+impl People {
+    pub(super) fn forget_errands(&mut self, node: &str) {
+        self.errands.retain(|(of, ..)| of != node);
+    }
+}
