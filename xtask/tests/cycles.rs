@@ -211,7 +211,9 @@ fn no_file_imports_one_that_imports_it() {
             (read.0.len(), read.graph().values().map(BTreeSet::len).sum::<usize>());
         assert!(files > 3, "{package}: the files were not found");
         // The files of a small package may well be independent.
-        assert!(files <= 10 || 2 * imports > files, "{package}: no imports");
+        // So are most formats in crm-proto.
+        let least = if *package == "crm-proto" { files / 2 } else { 20 };
+        assert!(files <= 10 || imports > least, "{package}: no imports");
         for (graph, what) in [(read.graph(), "files"), (read.folders(), "folders")] {
             if let Some(found) = cycle(&graph) {
                 panic!("{package}: these {what} import each other: {}", named(&found));
