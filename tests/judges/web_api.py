@@ -91,6 +91,11 @@ def actions_take_effect(api: Api) -> None:
     expect(api.post("/configuration", text).status == 428, "a change without If-Match")
     old = api.post("/configuration", text, If_Match=f'"{newest["version"]}"')
     expect(old.status == 412, old)
+    # The second change comes while the server pauses after the first.
+    for round_ in range(3):
+        names = [f"property cluster-recheck-interval={round_}{n}1s" for n in (1, 2)]
+        api.lab.sh(api.lab.active, " && ".join(f"crm configure {name}" for name in names))
+        expect(names[1].split()[1] in api.read("/configuration")["text"], "an old configuration")
 
 
 def storage_takes_effect(api: Api) -> None:

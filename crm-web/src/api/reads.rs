@@ -146,6 +146,10 @@ pub(super) async fn answer(
     read: Read,
     inputs: BTreeMap<String, String>,
 ) -> Result<Response, Problem> {
+    // A change starts from what these return, and is refused if that was old.
+    if matches!(read, Read::Configuration | Read::Revisions) {
+        app.feed.catch_up().await;
+    }
     let snapshot = app.feed.current()?;
     let (status, overview) = (&snapshot.status, snapshot.overview());
     let input = |name: &str| inputs.get(name).map(String::as_str).unwrap_or_default();

@@ -17,8 +17,11 @@ pub(super) fn status(problem: Option<&Problem>) -> StatusCode {
     problem.map_or(StatusCode::OK, |problem| problem.status)
 }
 
-pub(super) async fn page(visitor: Visitor) -> Response {
-    editor(&visitor, &Typed::new(), None)
+pub(super) async fn page(mut visitor: Visitor) -> View {
+    // What is typed into an old text would be refused.
+    visitor.app.feed.catch_up().await;
+    visitor.snapshot = visitor.app.feed.current()?;
+    Ok(editor(&visitor, &Typed::new(), None))
 }
 
 /// Returns the configuration, or the text that a person has made of it.
