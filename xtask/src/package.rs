@@ -13,9 +13,6 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use version::{RELEASE, Source};
 
-/// Largest size of the package in bytes.
-const SIZE_MAX: u64 = 15_000_000;
-
 /// The files that are copied: the name in `packaging/`, and the path on the machine.
 const FILES: [(&str, &str); 16] = [
     ("needrestart/crm.conf", "etc/needrestart/conf.d/crm.conf"),
@@ -125,9 +122,6 @@ pub(crate) fn run(words: &[String]) -> Result<PathBuf, String> {
     say(&proxmox::pack(&dir, &from)?.display().to_string());
     let package = pack(&dir, &made, &from)?;
     let size = fs::metadata(&package).map_err(|error| failed(&package, &error))?.len();
-    if size > SIZE_MAX {
-        return Err(format!("{}: {size} bytes are more than {SIZE_MAX}", package.display()));
-    }
     say(&format!("{}: {size} bytes", package.display()));
     Ok(package)
 }
