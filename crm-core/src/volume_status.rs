@@ -265,6 +265,10 @@ pub struct VolumeStatus {
     /// copy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub write_error: Option<String>,
+    /// Path of the data disk that the replica has open. A running replica keeps its disk when the
+    /// configuration names another one. `None` = it is down or has no disk.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk_path: Option<String>,
     /// Day-0 generation of the volume. After a rollback, the configuration has another one than a
     /// node that has not followed yet. 0 = not known.
     #[serde(default)]

@@ -246,6 +246,7 @@ fn volume() -> block::VolumeStatus {
         lost_blocks: Vec::new(),
         unprotected: None,
         write_error: None,
+        disk_path: None,
         day0: 0,
         promoted_ms: None,
         counters: block::Counters::default(),

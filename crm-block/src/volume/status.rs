@@ -57,6 +57,7 @@ pub(crate) fn down(spec: &proto::VolumeSpec, problem: Option<String>) -> VolumeS
         verify: None,
         problem,
         write_error: None,
+        disk_path: None,
         day0: spec.day0,
         promoted_ms: None,
         checkpoint: 0,
@@ -128,6 +129,9 @@ impl Volume {
             verify: self.verify_status(),
             problem: self.problem(core),
             write_error: self.write_error().filter(|_| view.disk != Disk::Diskless),
+            // `Daemon::redefine` gives a volume that is up no definition with another disk.
+            disk_path: (!core.stopped && view.disk != Disk::Diskless)
+                .then(|| own_disk(&self.spec()).to_owned()),
             checkpoint: core.engine.checkpoint(),
             confirmed_checkpoint: core.engine.confirmed_checkpoint(),
             metadata: Some(core.area.map_or(MetadataPlace::Files, |_| MetadataPlace::Disk)),

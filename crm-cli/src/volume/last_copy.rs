@@ -201,6 +201,7 @@ commit
             lost_blocks: Vec::new(),
             unprotected: None,
             write_error: None,
+            disk_path: None,
             day0: 0,
             promoted_ms: None,
             counters: Counters::default(),

@@ -631,6 +631,7 @@ mod tests {
             lost_blocks: Vec::new(),
             unprotected: None,
             write_error: None,
+            disk_path: None,
             day0: 0,
             promoted_ms: None,
             counters: Counters { written: 4096, read: 0, sent: 1 << 20, ..Counters::default() },
