@@ -17,10 +17,12 @@ use fnv::FnvHashMap;
 use host::{Guest, Host};
 use serde::{Deserialize, Serialize};
 use std::io;
+use std::ops::Range;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 mod device;
+mod expectation;
 mod host;
 mod pump;
 mod serving;
@@ -53,9 +55,17 @@ pub(crate) struct Note {
     /// A program has announced a guest that migrates here. It holds until that has its right.
     #[serde(default)]
     expects: bool,
+    /// When that ends at the latest, as time since the boot.
+    #[serde(default)]
+    expects_until: Duration,
 }
 
 impl Note {
+    /// Returns the path of the device.
+    pub(crate) fn device(&self) -> &str {
+        &self.spec.device
+    }
+
     /// Returns how a use that begins now stands to the others.
     const fn share(&self) -> Share {
         match self.spec.share {
@@ -79,6 +89,8 @@ struct Use {
     began: Instant,
     /// When the last request was made or answered.
     active: Instant,
+    /// The smallest range with all requests since the last look for openers.
+    touched: Option<Range<u64>>,
     /// Since when requests have waited without an answer or a connection.
     stuck: Option<Instant>,
     route: Option<Route>,
@@ -143,11 +155,20 @@ impl Use {
             standing: Standing::Waits,
             began: Instant::now(),
             active: Instant::now(),
+            touched: None,
             stuck: None,
             route: None,
             trouble: None,
             bell: Arc::new(Bell::new()?),
         })
+    }
+
+    fn touch(&mut self, op: &Op<Buffer>) {
+        // Only a read can be the one that looks for openers.
+        let at = if let Op::Read(at) = op { at.clone() } else { 0..u64::MAX };
+        let old = self.touched.get_or_insert_with(|| at.clone());
+        *old = old.start.min(at.start)..old.end.max(at.end);
+        self.active = Instant::now();
     }
 
     fn disconnect(&mut self) {
@@ -228,7 +249,8 @@ impl State {
 impl Attachment {
     /// Starts with the first definition.
     pub(crate) fn new(spec: proto::Attachment, around: Surroundings) -> io::Result<Arc<Self>> {
-        Self::resume(Note { spec, up: false, tenure: None, failed: None, expects: false }, around)
+        let (up, tenure, failed, expects, expects_until) = Default::default();
+        Self::resume(Note { spec, up, tenure, failed, expects, expects_until }, around)
     }
 
     /// Goes on where the last worker was.
@@ -296,17 +318,6 @@ impl Attachment {
         self.around.places.keep_attachment(&self.name, &state.note)
     }
 
-    /// Notes whether a guest is about to migrate here.
-    pub(crate) fn set_expects(&self, expects: bool) -> io::Result<()> {
-        let mut state = self.lock();
-        let mut note = Note { expects, ..state.note.clone() };
-        note.follow_invitation(state.note.share());
-        self.around.places.keep_attachment(&self.name, &note)?;
-        state.note = note;
-        self.settle(state);
-        Ok(())
-    }
-
     /// Stops the replica here with `stop`, after the last requests of its users.
     pub(crate) fn while_leaving<T>(&self, stop: impl FnOnce() -> T) -> T {
         self.host.set_closed(true);
@@ -322,7 +333,7 @@ impl Attachment {
     }
 
     fn usage_in(&self, state: &State) -> Usage {
-        let Note { spec, up, failed, .. } = &state.note;
+        let Note { spec, up, failed, expects, .. } = &state.note;
         Usage {
             volume: self.name.clone(),
             day0: spec.day0,
@@ -336,6 +347,7 @@ impl Attachment {
             problem: failed.as_ref().or(state.unshown.as_ref()).cloned(),
             rival: state.rival().cloned(),
             guests: self.host.guests(),
+            expects: *expects,
         }
     }
 
@@ -488,8 +500,8 @@ impl Target for Attachment {
             drop(state);
             return done(admitted.map(|_| None));
         };
+        current.touch(&op);
         current.completions.insert(current.client.submit(op), done);
-        current.active = Instant::now();
         if *wishes {
             self.settle(state);
         } else {
@@ -499,6 +511,11 @@ impl Target for Attachment {
 
     fn size_bytes(&self) -> u64 {
         self.lock().note.spec.size_bytes
+    }
+
+    fn answers_reads(&self) -> bool {
+        let state = self.lock();
+        state.note.failed.is_some() || state.current.as_ref().is_some_and(|own| own.route.is_some())
     }
 
     fn punches_holes(&self) -> bool {

@@ -2,7 +2,7 @@
 //! socket.
 
 use crate::attach;
-use crate::attachment::Attachment;
+use crate::attachment::{Attachment, Note};
 use crate::disk::Disk;
 use crate::front::{self, Front, FrontSpec};
 use crate::keeper::KeeperHandle;
@@ -73,7 +73,10 @@ impl Daemon {
     pub(crate) fn start(keeper: KeeperHandle) -> io::Result<Arc<Self>> {
         let places = Places::from_environment();
         places.prepare()?;
-        if let Err(error) = front::clean_stale(places.run_dir(), &keeper) {
+        let (defined, notes) = (places.definitions()?, places.attachments::<Note>()?);
+        let devices = defined.iter().map(|(spec, _)| spec.device.as_str());
+        let devices = Vec::from_iter(devices.chain(notes.iter().map(Note::device)).map(Into::into));
+        if let Err(error) = front::clean_stale(places.run_dir(), &devices, &keeper) {
             tracing::warn!(
                 why = Refused::from(error).why,
                 "cannot remove devices of an earlier run"
@@ -89,9 +92,8 @@ impl Daemon {
             attachments: Mutex::default(),
             attaching: Mutex::default(),
         });
-        daemon.load_attachments()?;
-        let all = daemon.places.definitions()?.into_iter();
-        let entries = all.map(|(spec, up)| (daemon.remember(spec), up));
+        daemon.load_attachments(notes)?;
+        let entries = defined.into_iter().map(|(spec, up)| (daemon.remember(spec), up));
         daemon.bring_all_up(entries.filter_map(|(entry, up)| up.then_some(entry)).collect());
         daemon.show_attachments();
         daemon.drop_orphans();

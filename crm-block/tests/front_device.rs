@@ -81,7 +81,7 @@ fn worker(keeper: KeeperHandle, _args: Vec<String>) -> ExitCode {
     alone.write_all(std::process::id().to_string().as_bytes()).unwrap();
     let target = Arc::new(MemTarget::at(&dir.join("backing"), SIZE).unwrap());
     let target: Arc<dyn Target> = Arc::new(Elsewhere::new(&target));
-    front::clean_stale(&front::run_dir(), &keeper).unwrap();
+    front::clean_stale(&front::run_dir(), &[spec(&dir).device], &keeper).unwrap();
     if let Some(deposit) = keeper.inherited().pop()
         && dir.join("abandon").exists()
     {
@@ -97,12 +97,11 @@ fn worker(keeper: KeeperHandle, _args: Vec<String>) -> ExitCode {
     fs::write(dir.join("pid.new"), std::process::id().to_string()).unwrap();
     fs::rename(dir.join("pid.new"), dir.join("pid")).unwrap();
     set.wait().unwrap();
-    let in_use = shown.device_in_use();
     match shown.close() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("close: {error}, in use: {in_use}");
-            ExitCode::from(if in_use { 2 } else { 3 })
+            eprintln!("close: {error}");
+            ExitCode::FAILURE
         }
     }
 }

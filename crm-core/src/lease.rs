@@ -9,7 +9,10 @@
 //! - A [`Pass`] that has ended never becomes valid again.
 
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The feature level from which a lease has [`Lease::expecting`]. An earlier leader would drop it.
+pub const LEVEL_OF_EXPECTING: u32 = 10;
 
 /// The users of a volume, and the replica that serves them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +30,9 @@ pub struct Lease {
     /// The node that has given up serving a shared volume, until its data plane has heard that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retiring: Option<String>,
+    /// The nodes on which a guest has been announced. It grants nothing, and is only shown.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub expecting: BTreeSet<String>,
 }
 
 /// The replica that carries out the requests of all users.
@@ -206,6 +212,15 @@ impl Lease {
         (self.retiring.as_deref() == Some(me)).then(next)
     }
 
+    /// Returns the lease that says whether node `me` expects a guest, if this one has it wrong.
+    #[must_use]
+    pub fn announced(&self, me: &str, expects: bool) -> Option<Self> {
+        let mut next = Self { epoch: self.epoch + 1, ..self.clone() };
+        let changed =
+            if expects { next.expecting.insert(me.to_owned()) } else { next.expecting.remove(me) };
+        changed.then_some(next)
+    }
+
     /// Gives a node what it wishes, as far as the other users allow.
     fn follow(&mut self, me: &str, wish: Option<Wish>) {
         let own = self.users.remove(me);
@@ -338,6 +353,7 @@ pub struct Attachment {
 
 /// What the data plane reports about an [`Attachment`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts of a report")]
 pub struct Usage {
     /// The name of the volume.
     pub volume: String,
@@ -364,6 +380,9 @@ pub struct Usage {
     pub rival: Option<String>,
     /// The users that are connected to the replica here.
     pub guests: Vec<String>,
+    /// A guest has been announced here, so a use that begins now is an heir.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub expects: bool,
 }
 
 #[cfg(test)]
@@ -415,6 +434,17 @@ mod tests {
         second.wish.write = true;
         assert_eq!(ask(&mut lease, "b", &mut second), Standing::Granted);
         assert_eq!(first.follow(&lease, "a"), Standing::Revoked);
+    }
+
+    #[test]
+    fn an_announcement_stays_until_its_node_takes_it_back_and_keeps_nobody_out() {
+        let mut lease = Lease::default().announced("b", true).unwrap();
+        assert_eq!((lease.announced("b", true), lease.announced("a", false)), (None, None));
+        assert_eq!(ask(&mut lease, "a", &mut Tenure::new(wish(1, true))), Standing::Granted);
+        assert_eq!(Vec::from_iter(&lease.expecting), ["b"]);
+        let ended = lease.announced("b", false).unwrap();
+        assert!(ended.expecting.is_empty() && ended.epoch > lease.epoch);
+        assert_eq!(ended.users, lease.users);
     }
 
     #[test]

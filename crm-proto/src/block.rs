@@ -14,6 +14,9 @@ pub use crm_core::volume_spec::{
     Encryption, Members, ReplicaSpec, VolumeSpec, disk_bytes_for, largest_volume,
 };
 
+/// How long a guest that was announced may take to open the device, in seconds.
+pub const EXPECTATION_S: u64 = 120;
+
 /// Default path of the control socket.
 pub const SOCKET: &str = "/run/crm/blockd.sock";
 
@@ -169,6 +172,7 @@ pub enum Request {
         volume: String,
     },
     /// A guest is about to migrate here, so a use of the device is an heir until it has written.
+    /// After [`EXPECTATION_S`], that holds only as long as the device stays open.
     Expect {
         /// Name.
         volume: String,

@@ -1,20 +1,21 @@
 //! The device of an attachment: when it exists, and when its use begins and ends.
 
-use super::{Attachment, PATIENCE, State, lock};
-use crate::front::{self, Front, FrontSpec, Io, Target};
+use super::{Attachment, PATIENCE, State, Use, lock};
+use crate::front::{self, Front, FrontError, FrontSpec, Io, Target};
 use crate::refusal::Refused;
 use crate::store::random;
 use crm_proto::block::lease::{Lease, Tenure, Wish};
-use std::path::{Path, PathBuf};
+use std::ops::Range;
+use std::path::PathBuf;
 use std::sync::{Arc, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How long a promotion waits for the lease and the server.
 const PROMOTION: Duration = Duration::from_secs(15);
 /// After this time without requests, a device is checked for having been closed. No event tells.
 const QUIET: Duration = Duration::from_millis(100);
-/// The pause between two checks is at least this many times as long as a check takes.
-const PAUSE_FACTOR: u32 = 20;
+/// Pause after such a check has failed.
+const UNSURE: Duration = Duration::from_secs(1);
 /// Pause before another attempt to make the device.
 const AGAIN: Duration = Duration::from_secs(5);
 
@@ -59,15 +60,19 @@ impl Attachment {
     pub(crate) fn show_again(&self) -> Result<(), Refused> {
         let mut front = lock(&self.front);
         let kept = front::take_over(&self.front_spec(), self.target()?, &self.around.keeper);
-        match kept {
-            Ok(Some(shown)) => self.shows(&mut front, Some(shown)),
-            Ok(None) => self.end(self.lock()),
-            Err(error) => {
-                self.end(self.lock());
-                return Err(error.into());
+        let outcome = match kept {
+            Ok(Some(shown)) => {
+                self.shows(&mut front, Some(shown));
+                Ok(())
             }
-        }
-        Ok(())
+            lost => {
+                self.end(self.lock());
+                lost.map(drop)
+            }
+        };
+        drop(front);
+        self.watch_expectation(&self.lock().note)?;
+        Ok(outcome?)
     }
 
     /// Makes the device follow a new definition. That happens on another thread, because the kernel
@@ -95,33 +100,25 @@ impl Attachment {
         Ok(())
     }
 
-    /// Goes on until the device is closed. An opener that makes no request has no use that ends.
+    /// Goes on until the device has been closed, and so could be replaced.
     fn keep_replacing(&self) {
         let due = |state: &mut State| state.outgrown && !state.detached;
         while due(&mut self.lock()) {
-            self.replace_device();
+            self.replace_device(lock(&self.front).as_deref());
             drop(self.wait_while(self.lock(), AGAIN, due));
         }
     }
 
     /// Makes a device anew that could not grow, unless it is open.
-    fn replace_device(&self) {
-        // Only an exclusive opener makes the removal fail, and QEMU is none.
-        if self.is_open(lock(&self.front).as_deref()) || !std::mem::take(&mut self.lock().outgrown)
-        {
-            return;
-        }
-        match self.hide(false) {
-            Ok(()) => self.keep_showing(),
-            Err(Refused { why, .. }) => {
-                tracing::warn!(volume = self.name, why, "the device keeps its old size");
-            }
-        }
-    }
-
-    fn is_open(&self, front: Option<&dyn Front>) -> bool {
-        let device = PathBuf::from(self.spec().device);
-        front.is_some_and(|own| front::is_open(&device).unwrap_or_else(|| own.device_in_use()))
+    fn replace_device(&self, front: Option<&dyn Front>) {
+        let size_bytes = self.size_bytes();
+        let renewed = front.map_or(Ok(true), |front| front.renew(size_bytes));
+        let done = renewed.map_err(Refused::from).unwrap_or_else(|Refused { why, .. }| {
+            tracing::warn!(volume = self.name, why, "the device keeps its old size");
+            true
+        });
+        let mut state = self.lock();
+        state.outgrown &= !done || state.note.spec.size_bytes > size_bytes;
     }
 
     fn keep_showing(&self) {
@@ -235,49 +232,54 @@ impl Attachment {
     pub(super) fn mind(&self, id: u64) {
         let mut pause = QUIET;
         let same = |state: &mut State| state.note.tenure.is_some_and(|own| own.wish.id == id);
-        // When the last request was made, if none is open.
-        let idle = |state: &State| {
-            let current =
-                state.current.as_ref().filter(|current| current.completions.is_empty())?;
-            Some(current.active)
-        };
+        let quiet = |own: &Use| own.completions.is_empty() && own.active.elapsed() >= QUIET;
         loop {
-            let mut state = self.wait_while(self.lock(), pause, same);
+            let mut state =
+                self.wait_while(self.lock(), std::mem::replace(&mut pause, QUIET), same);
             if !same(&mut state) {
                 return;
             }
-            let quiet = idle(&state).is_some_and(|since| since.elapsed() >= QUIET);
+            let quiet = state.current.as_ref().is_some_and(quiet);
             drop(state);
-            if !quiet {
-                continue;
-            }
-            let (front, began, device) = (lock(&self.front), Instant::now(), self.spec().device);
-            let is_open = || self.is_open(front.as_deref());
-            if is_open() {
-                pause = QUIET.max(began.elapsed() * PAUSE_FACTOR);
-                continue;
-            }
-            // This comes before the end of the use, after which the next one may open the device.
-            if self.lock().outgrown {
-                drop(front);
-                self.replace_device();
-                continue;
-            }
-            self.flush();
-            // Whatever is cached after this was read after it, and so keeps the use alive.
-            let settled = |state: &MutexGuard<'_, State>| {
-                state.current.as_ref().is_some_and(|current| current.client.is_settled())
-            };
-            let before = Some(self.lock()).filter(settled).and_then(|state| idle(&state));
-            if let Err(error) = front::drop_cache(Path::new(&device)) {
-                tracing::debug!(volume = self.name, %error, "cannot drop the cache of the device");
-            }
-            if !is_open()
-                && let Some(state) =
-                    self.during(id).filter(|s| before.is_some() && idle(s) == before)
-            {
-                return self.end(state);
+            if quiet && let Err(error) = self.end_if_closed(id) {
+                let why = Refused::from(error).why;
+                tracing::warn!(volume = self.name, why, "cannot tell whether the device is open");
+                pause = UNSURE;
             }
         }
+    }
+
+    fn end_if_closed(&self, id: u64) -> Result<(), FrontError> {
+        let front = lock(&self.front);
+        let is_open = || {
+            self.lock().current.iter_mut().for_each(|current| current.touched = None);
+            front.as_ref().map_or(Ok(false), |front| front.is_open())
+        };
+        if is_open()? {
+            return Ok(());
+        }
+        // This comes before the end of the use, after which the next one may open the device.
+        if self.lock().outgrown {
+            self.replace_device(front.as_deref());
+            return Ok(());
+        }
+        if self.lock().current.as_ref().is_some_and(|current| !current.client.is_settled()) {
+            self.flush();
+            if is_open()? {
+                return Ok(());
+            }
+        }
+        // Whoever has opened the device since, and has cached anything, keeps the use alive.
+        let only_probed = |at: &Range<u64>| at.end - at.start <= front::probed_bytes();
+        let unused = |own: &Use| {
+            own.completions.is_empty()
+                && own.client.is_settled()
+                && own.touched.as_ref().is_none_or(only_probed)
+        };
+        if let Some(state) = self.during(id).filter(|s| s.current.as_ref().is_some_and(unused)) {
+            self.end(state);
+        }
+        drop(front);
+        Ok(())
     }
 }

@@ -1,7 +1,7 @@
 //! The requests about volumes with leases (ADR-0048).
 
 use super::{Daemon, lock};
-use crate::attachment::{Attachment, Surroundings};
+use crate::attachment::{Attachment, Note, Surroundings};
 use crate::peers::line::{Bell, Frame, Line};
 use crate::refusal::Refused;
 use crm_proto::block::{self as proto, Usage};
@@ -29,8 +29,8 @@ impl Daemon {
     }
 
     /// Loads what the last worker had attached, and takes the calls of users from now on.
-    pub(super) fn load_attachments(self: &Arc<Self>) -> io::Result<()> {
-        for note in self.places.attachments()? {
+    pub(super) fn load_attachments(self: &Arc<Self>, notes: Vec<Note>) -> io::Result<()> {
+        for note in notes {
             self.add(Attachment::resume(note, self.surroundings())?)?;
         }
         let daemon = Arc::downgrade(self);

@@ -19,15 +19,15 @@ mod memory;
 mod mounts;
 mod nbd;
 mod node;
+mod openers;
 mod sys;
 mod target;
 mod ublk;
-mod users;
 
 pub use error::FrontError;
 pub use memory::MemTarget;
+pub(crate) use openers::{probed_bytes, run_as_prober};
 pub use target::{Buffer, Completion, Io, Target};
-pub(crate) use users::{drop_cache, is_open};
 
 /// The device to create.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,8 +56,12 @@ pub trait Front: Send + Sync + fmt::Debug {
     /// `ublk`, `nbd`, `fuse+loop`, `fuse` or `socket`.
     fn kind(&self) -> &'static str;
 
-    /// Returns whether the block device is opened exclusively: by a mounted file system, LVM or md.
-    fn device_in_use(&self) -> bool;
+    /// Returns whether anybody has the device open, as the kernel counts it. If not, nothing of it
+    /// is cached. This may read the last page of the device, and wait for that.
+    ///
+    /// # Errors
+    /// The step that failed. The device may be open then.
+    fn is_open(&self) -> Result<bool, FrontError>;
 
     /// Grows the device to `size_bytes` while it is in use.
     ///
@@ -65,6 +69,15 @@ pub trait Front: Send + Sync + fmt::Debug {
     /// [`FrontError::Unsupported`] if the kernel cannot do it. The device then has its new size
     /// when it is next created.
     fn grow(&self, size_bytes: u64) -> Result<(), FrontError>;
+
+    /// Replaces a device that cannot grow by one of `size_bytes`. Returns false if it is open, and
+    /// has to be tried again. Whoever opens it meanwhile gets a device that works.
+    ///
+    /// # Errors
+    /// The step that failed. The old device stays then.
+    fn renew(&self, _size_bytes: u64) -> Result<bool, FrontError> {
+        Err(FrontError::Unsupported { why: format!("a {} device is not replaced", self.kind()) })
+    }
 
     /// Prepares the device for the next worker, which may be of an earlier build. This process must
     /// end afterwards.
@@ -206,22 +219,34 @@ pub fn abandon(deposit: &Deposit, keeper: &KeeperHandle) -> Result<(), FrontErro
     keeper.withdraw(&deposit.label).map_err(FrontError::Keeper)?;
     match record.means {
         Means::FuseLoop { .. } | Means::Fuse => fuse::abandon(&run_dir(), &record.spec.name),
-        Means::Nbd { index } => nbd::abandon(index),
+        Means::Nbd { index } => nbd::abandon(index, &record.spec.name),
         Means::Socket => nbd::socket::abandon(&record.spec.name),
         Means::Ublk { number } => ublk::abandon(number),
     }
 }
 
-/// Removes what dead daemons left behind: their ublk and NBD devices, FUSE mounts without a server,
-/// and the loop devices on them. Keeps mounts and devices that still have a server, and those that
-/// `keeper` holds for [`resume`]. Call it once at start, before [`open`].
+/// Removes what dead daemons left behind: their nodes at the paths `devices`, their ublk and NBD
+/// devices, FUSE mounts without a server, and the loop devices on them. Keeps mounts and devices
+/// that still have a server, and those that `keeper` holds for [`resume`]. Call it once at start,
+/// before [`open`].
 ///
 /// # Errors
 /// The step that failed.
-pub fn clean_stale(run_dir: &Path, keeper: &KeeperHandle) -> Result<(), FrontError> {
+pub fn clean_stale(
+    run_dir: &Path,
+    devices: &[PathBuf],
+    keeper: &KeeperHandle,
+) -> Result<(), FrontError> {
     let inherited = keeper.inherited();
     let records = inherited.iter().filter_map(|deposit| serde_json::from_str(&deposit.blob).ok());
     let kept: Vec<Record> = records.collect();
+    // A node always goes before its device, whose number any other disk can get at once.
+    for device in devices.iter().filter(|path| kept.iter().all(|own| own.spec.device != **path)) {
+        match node::remove_node(device) {
+            Ok(()) | Err(FrontError::Taken { .. }) => {}
+            Err(error) => return Err(error),
+        }
+    }
     fuse::clean_stale(run_dir, &kept)?;
     nbd::clean_stale(run_dir, &kept)?;
     ublk::clean_stale(run_dir, &kept)

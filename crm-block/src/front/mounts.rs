@@ -23,14 +23,6 @@ pub(super) fn at(path: &Path) -> Result<Option<Mount>, FrontError> {
     Ok(text.lines().filter_map(|line| parse(line, path)).next_back())
 }
 
-/// Checks whether a file system on this device is mounted.
-pub(super) fn has(device: u64) -> bool {
-    let wanted = format!("{}:{}", nix::sys::stat::major(device), nix::sys::stat::minor(device));
-    fs::read("/proc/self/mountinfo").is_ok_and(|text| {
-        String::from_utf8_lossy(&text).lines().any(|line| line.split(' ').nth(2) == Some(&wanted))
-    })
-}
-
 /// Parses a line of `mountinfo`. Returns the mount if it is at `path`.
 fn parse(line: &str, path: &Path) -> Option<Mount> {
     let (left, right) = line.split_once(" - ")?;

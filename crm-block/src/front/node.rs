@@ -2,6 +2,7 @@
 //! `/dev`.
 
 use super::error::{FrontError, step};
+use super::{Target, openers, pause};
 use nix::errno::Errno;
 use nix::sys::stat::{Mode, SFlag, major, makedev, minor, mknod};
 use std::fs::{self, File, OpenOptions};
@@ -13,6 +14,9 @@ use std::path::{Path, PathBuf};
 pub(super) const LOOP_MAJOR: u64 = 7;
 /// Major number of NBD.
 pub(super) const NBD_MAJOR: u64 = 43;
+/// Number of pauses of 50 ms for which a removal waits for openers: udev opens every device that
+/// was written to.
+const CLOSE_ATTEMPTS: u32 = 100;
 
 /// The kernel's device behind a front end: its name in `/dev` and its numbers.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,10 +73,39 @@ impl KernelDevice {
         options.open(&path).map_err(step("open", &path))
     }
 
-    /// Returns whether another process holds it exclusively.
-    pub(super) fn is_in_use(&self) -> bool {
-        matches!(self.open(true), Err(FrontError::Step { source, .. })
-            if source.raw_os_error() == Some(Errno::EBUSY as i32))
+    /// Returns whether anybody has it open. See [`super::Front::is_open`].
+    pub(super) fn is_open(&self) -> Result<bool, FrontError> {
+        openers::is_open(&self.node()?)
+    }
+
+    /// As [`Self::claim`], for a driver that would remove a device under its openers. While
+    /// `target` answers no reads, only exclusive ones can be seen.
+    pub(super) fn claim_unused(
+        &self,
+        shown: &Path,
+        target: &dyn Target,
+    ) -> Result<File, FrontError> {
+        for _ in 0..CLOSE_ATTEMPTS {
+            if !target.answers_reads() || !self.is_open()? {
+                return self.claim(shown);
+            }
+            if self.is_claimed()? {
+                break;
+            }
+            pause();
+        }
+        Err(FrontError::Busy { device: shown.to_owned() })
+    }
+
+    /// Returns whether somebody holds it exclusively. It is opened for reading only, because udev
+    /// opens a device again that was open for writing.
+    fn is_claimed(&self) -> Result<bool, FrontError> {
+        let path = self.node()?;
+        match OpenOptions::new().read(true).custom_flags(nix::libc::O_EXCL).open(&path) {
+            Ok(_) => Ok(false),
+            Err(error) if error.kind() == io::ErrorKind::ResourceBusy => Ok(true),
+            Err(error) => Err(step("open", &path)(error)),
+        }
     }
 
     /// Opens the device exclusively and writes out its page cache. [`FrontError::Busy`] names the
@@ -96,20 +129,24 @@ impl KernelDevice {
         }
     }
 
-    /// Creates the node at `device`, in place of one that an earlier daemon left there.
+    /// Creates the node at `device`. An earlier one is replaced in one step, so that an opener
+    /// always finds one.
     pub(super) fn show_at(&self, device: &Path) -> Result<(), FrontError> {
         if let Some(parent) = device.parent() {
             fs::create_dir_all(parent).map_err(step("make directory", parent))?;
         }
-        remove_node(device)?;
-        match self.make(device) {
-            Ok(()) => Ok(()),
+        is_replaceable(device)?;
+        // No volume has such a name.
+        let new = device.with_added_extension("new~");
+        remove_node(&new)?;
+        match self.make(&new) {
+            Ok(()) => {}
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-                let node = self.node()?;
-                std::os::unix::fs::symlink(&node, device).map_err(step("link", device))
+                std::os::unix::fs::symlink(self.node()?, &new).map_err(step("link", device))?;
             }
-            Err(error) => Err(step("make device node", device)(error)),
+            Err(error) => return Err(step("make device node", device)(error)),
         }
+        fs::rename(&new, device).map_err(step("make device node", device))
     }
 
     fn make(&self, path: &Path) -> io::Result<()> {

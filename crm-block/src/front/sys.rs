@@ -1,4 +1,5 @@
-//! System calls of the front ends that have no safe wrapper: ioctls of loop devices.
+//! System calls of the front ends that have no safe wrapper here: ioctls of loop devices, and
+//! those that look for the openers of a device.
 #![expect(unsafe_code, reason = "device ioctls have no safe API")]
 
 use nix::libc;
@@ -113,6 +114,34 @@ pub(super) fn loop_set_status(device: impl AsFd, info: &LoopInfo) -> io::Result<
     // SAFETY: the ioctl reads one `struct loop_info64` from the pointer, which outlives the call.
     let outcome = unsafe { libc::ioctl(device.as_fd().as_raw_fd(), LOOP_SET_STATUS64, info) };
     checked(outcome).map(drop)
+}
+
+/// Returns the size of a page of memory.
+pub(super) fn page_bytes() -> u64 {
+    // SAFETY: the call has no pointer, and cannot fail for this name.
+    unsafe { libc::sysconf(libc::_SC_PAGESIZE) }.unsigned_abs()
+}
+
+/// Puts one byte of `file` into a pipe, as a reference to its page in the cache.
+pub(super) fn splice_byte(file: impl AsFd, offset: u64, pipe: impl AsFd) -> io::Result<()> {
+    let mut offset = i64::try_from(offset).map_err(io::Error::other)?;
+    let (from, to) = (file.as_fd().as_raw_fd(), pipe.as_fd().as_raw_fd());
+    // SAFETY: the call updates the offset behind the pointer, which outlives it.
+    let moved = unsafe { libc::splice(from, &raw mut offset, to, std::ptr::null_mut(), 1, 0) };
+    if moved < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
+}
+
+/// Returns whether nobody else has a regular file open: only then the kernel gives a write lease.
+/// The caller may get SIGIO.
+pub(super) fn is_only_opener(file: impl AsFd) -> io::Result<bool> {
+    let fd = file.as_fd().as_raw_fd();
+    // SAFETY: the call takes only numbers.
+    let lease = |kind: libc::c_int| checked(unsafe { libc::fcntl(fd, libc::F_SETLEASE, kind) });
+    match lease(libc::F_WRLCK) {
+        Ok(_) => lease(libc::F_UNLCK).map(|_| true),
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(false),
+        Err(error) => Err(error),
+    }
 }
 
 #[cfg(test)]

@@ -63,4 +63,8 @@ pub trait Target: Send + Sync {
     fn punches_holes(&self) -> bool {
         true
     }
+    /// Returns whether a read would be answered or refused now, and not wait for the cluster.
+    fn answers_reads(&self) -> bool {
+        true
+    }
 }

@@ -257,6 +257,10 @@ impl Target for Volume {
         self.spec().size_bytes
     }
 
+    fn answers_reads(&self) -> bool {
+        self.lock().engine.view().suspended.is_none()
+    }
+
     fn punches_holes(&self) -> bool {
         let core = self.lock();
         let peers = core.links.iter().filter(|link| link.out.is_some()).map(|link| link.features);

@@ -54,6 +54,8 @@ impl Drop for Mount {
 /// A node with one daemon and, usually, one volume.
 pub(crate) struct Node {
     pub(crate) spec: VolumeSpec,
+    /// Value of `CRM_BLOCK_FRONT`.
+    pub(crate) front: &'static str,
     keeper: Option<Child>,
     mounts: Vec<Mount>,
     dir: tempfile::TempDir,
@@ -78,7 +80,7 @@ pub(crate) fn nodes<const N: usize>(layout: Layout, size: u64) -> [Node; N] {
             "metadata_in_files": layout != Layout::Area,
         });
         let spec = serde_json::from_value(spec).unwrap();
-        let node = Node { spec, keeper: None, mounts: Vec::new(), dir };
+        let node = Node { spec, front: "socket", keeper: None, mounts: Vec::new(), dir };
         ["data", "disks"].iter().for_each(|name| fs::create_dir(node.path(name)).unwrap());
         if layout == Layout::Labelled {
             node.set_disk_length(size + MIB);
@@ -164,7 +166,7 @@ impl Node {
         let places = [("CRM_DATA_DIR", "data"), ("CRM_RUN_DIR", "run"), ("CRM_BLOCKD_SOCKET", "s")];
         let mut command = Command::new(std::env::current_exe().unwrap());
         command.envs(places.map(|(variable, name)| (variable, self.path(name))));
-        command.env(CHILD, "1").env("CRM_BLOCK_FRONT", "socket").stderr(log);
+        command.env(CHILD, "1").env("CRM_BLOCK_FRONT", self.front).stderr(log);
         self.keeper = Some(command.spawn().unwrap());
         self.wait_for_worker();
     }
@@ -202,6 +204,24 @@ impl Node {
 
     /// Ends the daemon as a power cut does, except that the page cache survives.
     pub(crate) fn cut_power(&mut self) {
+        if self.keeper.is_some() {
+            self.kill_both();
+            fs::remove_dir_all(self.path("run")).unwrap();
+        }
+    }
+
+    /// Ends the daemon in order, which removes its devices.
+    pub(crate) fn end(&mut self) {
+        let Some(mut keeper) = self.keeper.take() else { return };
+        kill(Pid::from_raw(keeper.id().cast_signed()), Signal::SIGTERM).unwrap();
+        keeper.wait().unwrap();
+        if std::thread::panicking() {
+            eprintln!("{}", fs::read_to_string(self.path("log")).unwrap());
+        }
+    }
+
+    /// Kills the keeper and the worker.
+    pub(crate) fn kill_both(&mut self) {
         let worker = self.worker();
         let Some(mut keeper) = self.keeper.take() else { return };
         keeper.kill().unwrap();
@@ -212,15 +232,10 @@ impl Node {
             let files = || fs::read_dir(format!("/proc/{worker}/fd")).map_or(0, Iterator::count);
             eventually("the worker ends", LIMIT, || threads() <= 1 && files() == 0);
         }
-        fs::remove_dir_all(self.path("run")).unwrap();
     }
 
     fn try_ask(&self, request: &Request) -> io::Result<Reply> {
-        let mut socket = UnixStream::connect(self.path("s"))?;
-        socket.set_read_timeout(Some(LIMIT))?;
-        writeln!(socket, "{}", serde_json::to_string(request)?)?;
-        let line = BufReader::new(socket).lines().next().ok_or(io::ErrorKind::UnexpectedEof)?;
-        Ok(serde_json::from_str(&line?)?)
+        ask_at(&self.path("s"), request)
     }
 
     pub(crate) fn ask(&self, request: &Request) -> Reply {
@@ -303,6 +318,15 @@ impl Drop for Node {
         self.mounts.clear();
         self.cut_power();
     }
+}
+
+/// Sends a request to the control socket of a daemon.
+pub(crate) fn ask_at(socket: &Path, request: &Request) -> io::Result<Reply> {
+    let mut socket = UnixStream::connect(socket)?;
+    socket.set_read_timeout(Some(LIMIT))?;
+    writeln!(socket, "{}", serde_json::to_string(request)?)?;
+    let line = BufReader::new(socket).lines().next().ok_or(io::ErrorKind::UnexpectedEof)?;
+    Ok(serde_json::from_str(&line?)?)
 }
 
 /// Returns why a request was refused.

@@ -12,10 +12,11 @@
 mod area;
 mod bed;
 mod client;
-#[expect(dead_code, reason = "these tests need no FUSE")]
+#[expect(dead_code, reason = "these tests do not look at the keeper")]
 #[path = "../common/mod.rs"]
 mod common;
 mod damage;
+mod devices;
 mod identity;
 mod outages;
 mod size;
@@ -49,6 +50,12 @@ fn main() -> ExitCode {
         damage::checksums_that_had_no_room_do_not_come_back,
         damage::two_verifications_at_once_both_end,
         damage::data_that_a_person_declares_good_is_not_held_against_old_checksums,
+        devices::a_use_lasts_as_long_as_any_opener,
+        devices::a_use_of_the_bare_file_lasts_as_long_as_any_opener,
+        devices::a_use_that_has_lost_its_lease_fails_until_the_last_close,
+        devices::no_node_is_left_of_a_device_that_died_with_its_keeper,
+        devices::the_path_leads_to_the_volume_after_umount_has_freed_its_loop_device,
+        devices::an_expectation_ends_unless_its_guest_has_the_device_open,
         identity::old_hints_do_not_refuse_a_disk,
         identity::a_disk_that_went_back_gets_all_data,
         identity::a_secondary_takes_another_device_at_once_but_no_other_disk,

@@ -5,11 +5,15 @@
 //!
 //! In a user namespace there are no loop devices. There the device path is a link to the file
 //! itself. The file accepts requests of any length, and the mount is busy while the file is open.
+//!
+//! Any program can unbind a loop device that is not open, and `umount -d` does. Holding it open
+//! would prevent that, but the kernel writes out and drops its cache only at the last close. So it
+//! is bound again when it lets go of the file.
 
 use super::error::{FrontError, step};
 use super::node::{self, KernelDevice};
 use super::{
-    Front, FrontSpec, KeeperHandle, Means, Record, Target, label, loopdev, mounts, run_dir,
+    Front, FrontSpec, KeeperHandle, Means, Record, Target, label, loopdev, mounts, openers, run_dir,
 };
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
@@ -32,6 +36,8 @@ const DEVICE: &str = "/dev/fuse";
 pub(super) struct FuseFront {
     spec: FrontSpec,
     mount_point: PathBuf,
+    /// Device number of the mount.
+    file_system: u64,
     keeper: KeeperHandle,
     /// Only the first one is read. An earlier build has made more.
     channels: Vec<Arc<OwnedFd>>,
@@ -62,7 +68,7 @@ impl FuseFront {
         under_loop: bool,
         target: Arc<dyn Target>,
         keeper: &KeeperHandle,
-    ) -> Result<Self, FrontError> {
+    ) -> Result<Arc<Self>, FrontError> {
         let parent = mounts_dir(&run_dir());
         clean_one(&parent, &spec.name)?;
         let mount_point = parent.join(&spec.name);
@@ -76,7 +82,8 @@ impl FuseFront {
         let channels = vec![mount_session(&mount_point, &spec, under_loop)?];
         let session = Session::new(spec.size_bytes, target, under_loop, false);
         let front = Self::serving(spec, mount_point, channels, session, keeper)?;
-        match front.attach_and_show() {
+        let shown = front.attach_and_show(&mut front.lock());
+        match shown {
             Ok(()) => Ok(front),
             Err(error) => {
                 if let Err(second) = front.close() {
@@ -94,14 +101,12 @@ impl FuseFront {
         channels: Vec<Arc<OwnedFd>>,
         target: Arc<dyn Target>,
         keeper: &KeeperHandle,
-    ) -> Result<Self, FrontError> {
+    ) -> Result<Arc<Self>, FrontError> {
         let mount_point = mounts_dir(&run_dir()).join(&spec.name);
         let mount_point = fs::canonicalize(mount_point.parent().unwrap_or(&mount_point))
             .map_err(step("resolve", &mount_point))?
             .join(&spec.name);
-        let Some(found) = mounts::at(&mount_point)? else {
-            return Err(step("find mount", &mount_point)(Errno::ENOENT));
-        };
+        file_system(&mount_point)?;
         let Some(first) = channels.first() else {
             return Err(FrontError::OtherVolume { label: label(&spec) });
         };
@@ -116,17 +121,12 @@ impl FuseFront {
             front.show_file()?;
             return Ok(front);
         };
-        if loopdev::is_bound_to(loop_number, found.device)? {
-            front.lock().loop_number = Some(loop_number);
-            KernelDevice::of_loop(loop_number).show_at(&front.spec.device)?;
-        } else {
-            tracing::warn!(
-                volume = front.spec.name,
-                loop_number,
-                "the loop device was detached by another program: attaching it again"
-            );
-            front.attach_and_show()?;
+        let mut state = front.lock();
+        state.loop_number = Some(loop_number);
+        if let Some(number) = front.keep_bound(&mut state)? {
+            KernelDevice::of_loop(number).show_at(&front.spec.device)?;
         }
+        drop(state);
         Ok(front)
     }
 
@@ -137,35 +137,80 @@ impl FuseFront {
         channels: Vec<Arc<OwnedFd>>,
         session: Session,
         keeper: &KeeperHandle,
-    ) -> Result<Self, FrontError> {
-        let under_loop = session.under_loop();
+    ) -> Result<Arc<Self>, FrontError> {
+        let (under_loop, file_system) = (session.under_loop(), file_system(&mount_point)?);
         let session = Arc::new(session);
         let first =
             channels.first().ok_or_else(|| FrontError::OtherVolume { label: label(&spec) })?;
         let served = session.serve(&spec.name, first).map_err(step("serve", &mount_point))?;
         let state = Mutex::new(State { loop_number: None, served: Some(served) });
-        Ok(Self { spec, mount_point, keeper: keeper.clone(), channels, session, under_loop, state })
+        let keeper = keeper.clone();
+        let own = Arc::new(Self {
+            spec,
+            mount_point,
+            file_system,
+            keeper,
+            channels,
+            session,
+            under_loop,
+            state,
+        });
+        if under_loop {
+            let front = Arc::downgrade(&own);
+            own.session.on_close(move || front.upgrade().into_iter().for_each(Self::look_after));
+        }
+        Ok(own)
+    }
+
+    /// Calls [`Self::keep_bound`] on another thread, because that needs answers from the mount.
+    fn look_after(self: Arc<Self>) {
+        let look = move || {
+            let bound = self.keep_bound(&mut self.lock());
+            if let Err(error) = bound {
+                tracing::error!(volume = self.spec.name, ?error, "the device is lost");
+            }
+        };
+        if let Err(error) = crate::workers::run(look) {
+            tracing::error!(%error, "cannot look after a loop device");
+        }
+    }
+
+    /// Binds the loop device again if another program has unbound it. Returns its number.
+    fn keep_bound(&self, state: &mut State) -> Result<Option<u32>, FrontError> {
+        let Some(number) = state.loop_number else { return Ok(None) };
+        if loopdev::is_bound_to(number, self.file_system, &self.file())? {
+            return Ok(Some(number));
+        }
+        let same = loopdev::attach_at(number, &self.file(), self.spec.sector_bytes());
+        if !matches!(same, Ok(true)) {
+            state.loop_number = None;
+            node::remove_node(&self.spec.device)?;
+            self.attach_and_show(state)?;
+        }
+        let volume = &self.spec.name;
+        tracing::warn!(volume, number, "another program detached the loop device: attached again");
+        Ok(state.loop_number)
     }
 
     /// Creates the loop device, the deposit and the device node; without a loop device, a link to
     /// the file.
-    fn attach_and_show(&self) -> Result<(), FrontError> {
+    fn attach_and_show(&self, state: &mut State) -> Result<(), FrontError> {
         if !self.under_loop {
             self.deposit(Means::Fuse)?;
             return self.show_file();
         }
-        let loop_number =
-            loopdev::attach(&self.mount_point.join(wire::FILE_NAME), self.spec.sector_bytes())?;
-        self.lock().loop_number = Some(loop_number);
+        let loop_number = loopdev::attach(&self.file(), self.spec.sector_bytes())?;
+        state.loop_number = Some(loop_number);
         self.deposit(Means::FuseLoop { loop_number })?;
         KernelDevice::of_loop(loop_number).show_at(&self.spec.device)
     }
 
-    fn deposit(&self, means: Means) -> Result<(), FrontError> {
-        self.deposit_sized(self.spec.size_bytes, means)
+    fn file(&self) -> PathBuf {
+        self.mount_point.join(wire::FILE_NAME)
     }
 
-    fn deposit_sized(&self, size_bytes: u64, means: Means) -> Result<(), FrontError> {
+    fn deposit(&self, means: Means) -> Result<(), FrontError> {
+        let size_bytes = self.session.size();
         let record = Record { spec: FrontSpec { size_bytes, ..self.spec.clone() }, means };
         let fds: Vec<BorrowedFd<'_>> =
             self.channels.iter().map(|channel| channel.as_fd()).collect();
@@ -178,18 +223,7 @@ impl FuseFront {
             fs::create_dir_all(parent).map_err(step("make directory", parent))?;
         }
         node::remove_node(device)?;
-        let file = self.mount_point.join(wire::FILE_NAME);
-        std::os::unix::fs::symlink(&file, device).map_err(step("link", device))
-    }
-
-    /// Returns whether the file is open, if there is no loop device. `MNT_EXPIRE` marks an unused
-    /// mount without unmounting it, and the access afterwards removes the mark.
-    fn file_is_open(&self) -> bool {
-        let busy = umount2(&self.mount_point, MntFlags::MNT_EXPIRE) == Err(Errno::EBUSY);
-        if let Err(error) = fs::metadata(&self.mount_point) {
-            tracing::debug!(%error, mount = %self.mount_point.display(), "look at");
-        }
-        busy
+        std::os::unix::fs::symlink(self.file(), device).map_err(step("link", device))
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, State> {
@@ -197,30 +231,34 @@ impl FuseFront {
     }
 }
 
-impl Front for FuseFront {
+impl Front for Arc<FuseFront> {
     fn kind(&self) -> &'static str {
         if self.under_loop { "fuse+loop" } else { "fuse" }
     }
 
-    fn device_in_use(&self) -> bool {
-        if !self.under_loop {
-            return self.file_is_open();
+    fn is_open(&self) -> Result<bool, FrontError> {
+        // The probe may be the last close, after which the device has to be bound again at once.
+        let state = self.lock();
+        let (loop_number, served) = (state.loop_number, state.served.is_some());
+        drop(state);
+        match loop_number {
+            Some(number) => KernelDevice::of_loop(number).is_open(),
+            None if self.under_loop || !served => Ok(false),
+            None => openers::is_open(&self.file()),
         }
-        let Some(loop_number) = self.lock().loop_number else { return false };
-        KernelDevice::of_loop(loop_number).is_in_use()
     }
 
     fn grow(&self, size_bytes: u64) -> Result<(), FrontError> {
         self.session.grow(size_bytes);
         // The kernel reads the new length only if it must not answer from its cache.
-        let file = self.mount_point.join(wire::FILE_NAME);
+        let file = self.file();
         let now = rustix::fs::AtFlags::STATX_FORCE_SYNC;
         rustix::fs::statx(rustix::fs::CWD, &file, now, rustix::fs::StatxFlags::SIZE)
             .map_err(step("look at", &file))?;
-        let Some(loop_number) = self.lock().loop_number else {
-            return self.deposit_sized(size_bytes, Means::Fuse);
+        let Some(loop_number) = self.keep_bound(&mut self.lock())? else {
+            return if self.under_loop { Ok(()) } else { self.deposit(Means::Fuse) };
         };
-        self.deposit_sized(size_bytes, Means::FuseLoop { loop_number })?;
+        self.deposit(Means::FuseLoop { loop_number })?;
         loopdev::grow(loop_number)
     }
 
@@ -235,7 +273,7 @@ impl Front for FuseFront {
 
     fn close(&self) -> Result<(), FrontError> {
         let mut state = self.lock();
-        if let Some(loop_number) = state.loop_number {
+        if let Some(loop_number) = self.keep_bound(&mut state)? {
             loopdev::detach(loop_number, &self.spec.device)?;
             state.loop_number = None;
         }
@@ -263,6 +301,12 @@ impl Front for FuseFront {
         drop(state);
         removed.map_err(step("remove", &self.mount_point))
     }
+}
+
+/// Returns the device number of the file system at a mount point.
+fn file_system(mount_point: &Path) -> Result<u64, FrontError> {
+    let found = mounts::at(mount_point)?.ok_or(Errno::ENOENT);
+    Ok(found.map_err(step("find mount", mount_point))?.device)
 }
 
 fn mounts_dir(run_dir: &Path) -> PathBuf {

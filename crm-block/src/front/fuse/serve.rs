@@ -10,9 +10,9 @@ use rustix::io::Errno;
 use std::cell::RefCell;
 use std::io::{self, IoSlice, IoSliceMut};
 use std::os::fd::OwnedFd;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, OnceLock};
 
 /// Largest payload that is copied out of the receive buffer, in bytes. For larger ones the receive
 /// buffer itself is passed on. A copy of this size takes about 5 microseconds; a spare buffer of 1
@@ -58,6 +58,7 @@ pub(super) struct Session {
     /// and must not wait. The loop driver sends one while the device is being created, when a
     /// volume that has lost its peers cannot yet get the permission to continue without them.
     touched: AtomicBool,
+    on_close: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
 impl Session {
@@ -69,10 +70,16 @@ impl Session {
         touched: bool,
     ) -> Self {
         let size_bytes = AtomicU64::new(size_bytes);
-        Self { size_bytes, target, under_loop, touched: AtomicBool::new(touched) }
+        let (touched, on_close) = (AtomicBool::new(touched), OnceLock::new());
+        Self { size_bytes, target, under_loop, touched, on_close }
     }
 
-    fn size(&self) -> u64 {
+    /// Has `call` run on the event loop whenever somebody has closed the file.
+    pub(super) fn on_close(&self, call: impl Fn() + Send + Sync + 'static) {
+        self.on_close.get_or_init(|| Box::new(call));
+    }
+
+    pub(super) fn size(&self) -> u64 {
         self.size_bytes.load(Ordering::Relaxed)
     }
 
@@ -154,7 +161,11 @@ impl Session {
                 answer.data(&wire::open_answer(request.node, self.under_loop));
             }
             Call::StatFs => answer.data(&wire::statfs_answer(size)),
-            Call::ReadDir | Call::Close => answer.data(&[]),
+            Call::ReadDir => answer.data(&[]),
+            Call::Close => {
+                self.on_close.get().into_iter().for_each(|call| call());
+                answer.data(&[]);
+            }
             Call::Init { .. } => answer.error(EIO),
             Call::Forget => answer.none(),
             Call::Other { opcode } => {

@@ -15,7 +15,7 @@ use std::fs;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -39,9 +39,9 @@ const RECONNECT_ATTEMPTS: u32 = 200;
 const MAX_REQUEST_KIB: &str = "1024";
 
 /// A device of the kernel's NBD client.
-#[derive(Debug)]
 pub(super) struct NbdFront {
     spec: FrontSpec,
+    target: Arc<dyn Target>,
     index: u32,
     device: KernelDevice,
     keeper: KeeperHandle,
@@ -50,10 +50,18 @@ pub(super) struct NbdFront {
     served: Mutex<Option<Receiver<()>>>,
 }
 
+impl std::fmt::Debug for NbdFront {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "NbdFront({}, nbd{})", self.spec.name, self.index)
+    }
+}
+
 /// Keeps a device connected until it is closed.
 struct Server {
     index: u32,
     identity: String,
+    /// The path of the device.
+    shown: PathBuf,
     export: Export,
     closing: Arc<AtomicBool>,
     _serving: Sender<()>,
@@ -62,18 +70,44 @@ struct Server {
 impl Server {
     fn serve(self, connection: UnixStream) -> io::Result<()> {
         serve::start(connection, self.export.clone(), move |end| {
-            if end == End::Disconnect || self.closing.load(Ordering::SeqCst) {
+            if self.closing.load(Ordering::SeqCst) {
                 return;
             }
+            let (index, shown) = (self.index, self.shown.clone());
+            if end == End::Disconnect {
+                return lose(index, &shown, &io::Error::other("another program disconnected it"));
+            }
             // A request took longer than the timeout, and the kernel has dropped the connection.
-            let index = self.index;
-            let lost = move |error: io::Error| tracing::error!(index, %error, "NBD device is lost");
             let again = move || {
+                let shown = self.shown.clone();
                 let fresh = reconnect(index, &self.identity).map_err(io::Error::other);
-                fresh.and_then(|fresh| self.serve(fresh)).unwrap_or_else(lost);
+                let closing = Arc::clone(&self.closing);
+                if let Err(error) = fresh.and_then(|fresh| self.serve(fresh))
+                    && !closing.load(Ordering::SeqCst)
+                {
+                    lose(index, &shown, &error);
+                }
             };
-            crate::workers::run(again).unwrap_or_else(lost);
+            crate::workers::run(again).unwrap_or_else(|error| lose(index, &shown, &error));
         })
+    }
+}
+
+/// Removes the node of a device that is not served any more. Another disk can get its number.
+fn lose(index: u32, shown: &Path, error: &io::Error) {
+    tracing::error!(index, %error, "NBD device is lost");
+    if let Err(error) = node::remove_node(shown) {
+        tracing::error!(index, ?error, "the node of the lost device stays");
+    }
+}
+
+/// Returns whether device `index` is still that of this daemon's volume `name`.
+fn is_own(index: u32, name: &str) -> Result<bool, FrontError> {
+    let path = PathBuf::from(format!("/sys/block/nbd{index}/backend"));
+    match fs::read_to_string(&path) {
+        Ok(backend) => Ok(backend.trim_end() == identity(&run_dir(), name)?),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        Err(error) => Err(step("read", &path)(error)),
     }
 }
 
@@ -143,11 +177,14 @@ impl NbdFront {
         let name = format!("nbd{index}");
         let (lane, in_flight, (_serving, served)) =
             (Lane::of(&spec.name), Arc::default(), channel());
-        let export = Export { lane, size_bytes: spec.size_bytes, target, in_flight };
-        let server = Server { index, identity, export, closing: Arc::clone(&closing), _serving };
+        let size_bytes = spec.size_bytes;
+        let export = Export { lane, size_bytes, target: Arc::clone(&target), in_flight };
+        let (shown, told) = (spec.device.clone(), Arc::clone(&closing));
+        let server = Server { index, identity, shown, export, closing: told, _serving };
         server.serve(connection).map_err(step("serve", Path::new(&name)))?;
         Ok(Self {
             spec,
+            target,
             index,
             device: KernelDevice { name, major: node::NBD_MAJOR, minor: 0 },
             keeper: keeper.clone(),
@@ -183,8 +220,8 @@ impl Front for NbdFront {
         "nbd"
     }
 
-    fn device_in_use(&self) -> bool {
-        self.device.is_in_use()
+    fn is_open(&self) -> Result<bool, FrontError> {
+        Ok(is_own(self.index, &self.spec.name)? && self.device.is_open()?)
     }
 
     fn grow(&self, size_bytes: u64) -> Result<(), FrontError> {
@@ -200,20 +237,23 @@ impl Front for NbdFront {
         if served.is_none() {
             return Ok(());
         }
-        let claim = self.device.claim(&self.spec.device)?;
+        let claim = || self.device.claim_unused(&self.spec.device, self.target.as_ref());
+        let claim = is_own(self.index, &self.spec.name)?.then(claim).transpose()?;
         self.closing.store(true, Ordering::SeqCst);
-        let outcome = netlink()?.disconnect(self.index);
-        outcome.map_err(step("disconnect", Path::new(&self.device.name)))?;
-        drop(claim);
         node::remove_node(&self.spec.device)?;
+        abandon(self.index, &self.spec.name)?;
+        drop(claim);
         self.keeper.withdraw(&label(&self.spec)).map_err(FrontError::Keeper)?;
         served.take().into_iter().flatten().for_each(drop);
         Ok(())
     }
 }
 
-/// Disconnects device `index`.
-pub(super) fn abandon(index: u32) -> Result<(), FrontError> {
+/// Disconnects device `index`, if it is still that of volume `name`.
+pub(super) fn abandon(index: u32, name: &str) -> Result<(), FrontError> {
+    if !is_own(index, name)? {
+        return Ok(());
+    }
     let outcome = netlink()?.disconnect(index);
     outcome.map_err(step("disconnect", Path::new(&format!("nbd{index}"))))
 }
@@ -235,7 +275,7 @@ pub(super) fn clean_stale(run_dir: &Path, kept: &[Record]) -> Result<(), FrontEr
         let Some(volume) = backend.trim_end().strip_prefix(own.as_str()) else { continue };
         if !kept.iter().any(|record| record.spec.name == volume) {
             tracing::info!(index, volume, "stale NBD device");
-            abandon(index)?;
+            abandon(index, volume)?;
         }
     }
     Ok(())

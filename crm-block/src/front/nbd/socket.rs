@@ -112,8 +112,8 @@ impl Front for SocketFront {
         "socket"
     }
 
-    fn device_in_use(&self) -> bool {
-        !self.users.lock().connections.is_empty()
+    fn is_open(&self) -> Result<bool, FrontError> {
+        Ok(!self.users.lock().connections.is_empty())
     }
 
     fn grow(&self, _size_bytes: u64) -> Result<(), FrontError> {

@@ -16,7 +16,7 @@ use std::hash::Hasher;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::Receiver;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 mod control;
 mod serve;
@@ -26,14 +26,31 @@ mod sys;
 /// every 5 s.
 const RECOVERY_ATTEMPTS: u32 = 300;
 
-/// A ublk device.
-#[derive(Debug)]
+/// Number of looks at two devices of one volume, 100 ms apart, before the next attempt.
+const RENEWAL_LOOKS: u32 = 20;
+
+/// The ublk device of a volume.
 pub(super) struct UblkFront {
+    /// Each device has its own size.
     spec: FrontSpec,
-    number: u32,
+    target: Arc<dyn Target>,
     keeper: KeeperHandle,
-    /// It is disconnected when the queue has ended. `None` = closed.
-    served: Mutex<Option<Receiver<io::Result<()>>>>,
+    /// The path leads to the last one. There are two while one is replaced, and none when closed.
+    devices: Mutex<Vec<Device>>,
+}
+
+/// A device that this process serves.
+struct Device {
+    number: u32,
+    size_bytes: u64,
+    /// It is disconnected when the queue has ended.
+    served: Receiver<io::Result<()>>,
+}
+
+impl std::fmt::Debug for UblkFront {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "UblkFront({})", self.spec.name)
+    }
 }
 
 /// Returns whether this kernel has ublk. Tries to load the module first.
@@ -43,6 +60,49 @@ pub(super) fn is_available() -> bool {
         && Control::open().is_ok_and(|mut control| control.suffices())
 }
 
+impl Device {
+    fn create(spec: &FrontSpec, target: &Arc<dyn Target>) -> Result<Self, FrontError> {
+        let mut control = Control::open()?;
+        let number = control.add(owner(&run_dir())?)?;
+        let outcome = control
+            .set_params(number, spec.size_bytes, spec.sector_bytes())
+            .and_then(|()| Self::serving(spec, number, target))
+            .and_then(|device| control.start(number).map(|()| device));
+        outcome.inspect_err(|_| remove(&mut control, number))
+    }
+
+    fn serving(
+        spec: &FrontSpec,
+        number: u32,
+        target: &Arc<dyn Target>,
+    ) -> Result<Self, FrontError> {
+        mark(number)?;
+        let path = character_device(number)?;
+        let device = until_not_busy(|| open(&path))?;
+        let served = serve::serve(&spec.name, device, target).map_err(step("serve", &path))?;
+        let gone = |_| io::Error::from(io::ErrorKind::BrokenPipe);
+        served.recv().map_err(gone).flatten().map_err(step("serve", &path))?;
+        Ok(Self { number, size_bytes: spec.size_bytes, served })
+    }
+
+    fn block_device(&self) -> Result<KernelDevice, FrontError> {
+        KernelDevice::from_sysfs(&format!("ublkb{}", self.number))
+    }
+
+    fn is_open(&self) -> Result<bool, FrontError> {
+        self.block_device()?.is_open()
+    }
+
+    /// Removes it. No node may lead to it any more, and a `claim` lasts until it has stopped.
+    fn delete(self, claim: Option<File>) -> Result<(), FrontError> {
+        let mut control = Control::open()?;
+        control.stop(self.number)?;
+        drop(claim);
+        self.served.into_iter().for_each(drop);
+        control.delete(self.number)
+    }
+}
+
 impl UblkFront {
     /// Creates a new device.
     pub(super) fn open(
@@ -50,19 +110,17 @@ impl UblkFront {
         target: &Arc<dyn Target>,
         keeper: &KeeperHandle,
     ) -> Result<Self, FrontError> {
-        let deposit = label(&spec);
-        let mut control = Control::open()?;
-        let number = control.add(owner(&run_dir())?)?;
-        let outcome = control
-            .set_params(number, spec.size_bytes, spec.sector_bytes())
-            .and_then(|()| Self::serving(spec, number, target, keeper))
-            .and_then(|front| front.start_and_show(&mut control).map(|()| front));
-        outcome.inspect_err(|_| {
-            remove(&mut control, number);
-            if let Err(error) = keeper.withdraw(&deposit) {
-                tracing::warn!(%error, number, "cannot remove a device that did not start");
+        let device = Device::create(&spec, target)?;
+        let front = Self::new(spec, target, keeper);
+        if let Err(error) = front.show(&device) {
+            let withdrawn = keeper.withdraw(&label(&front.spec)).map_err(FrontError::Keeper);
+            if let Err(second) = device.delete(None).and(withdrawn) {
+                tracing::warn!(%second, "cannot remove a device that did not start");
             }
-        })
+            return Err(error);
+        }
+        front.lock().push(device);
+        Ok(front)
     }
 
     /// Takes over a device from a dead worker.
@@ -74,36 +132,49 @@ impl UblkFront {
     ) -> Result<Self, FrontError> {
         let mut control = Control::open()?;
         until_not_busy(|| control.start_recovery(number))?;
-        let front = Self::serving(spec, number, target, keeper)?;
+        let device = Device::serving(&spec, number, target)?;
         control.end_recovery(number)?;
-        front.block_device()?.show_at(&front.spec.device)?;
+        device.block_device()?.show_at(&spec.device)?;
+        let front = Self::new(spec, target, keeper);
+        front.lock().push(device);
         Ok(front)
     }
 
-    fn serving(
-        spec: FrontSpec,
-        number: u32,
-        target: &Arc<dyn Target>,
-        keeper: &KeeperHandle,
-    ) -> Result<Self, FrontError> {
-        mark(number)?;
-        let path = character_device(number)?;
-        let device = until_not_busy(|| open(&path))?;
-        let served = serve::serve(&spec.name, device, target).map_err(step("serve", &path))?;
-        let gone = |_| io::Error::from(io::ErrorKind::BrokenPipe);
-        served.recv().map_err(gone).flatten().map_err(step("serve", &path))?;
-        Ok(Self { spec, number, keeper: keeper.clone(), served: Mutex::new(Some(served)) })
+    fn new(spec: FrontSpec, target: &Arc<dyn Target>, keeper: &KeeperHandle) -> Self {
+        Self { spec, target: Arc::clone(target), keeper: keeper.clone(), devices: Mutex::default() }
     }
 
-    fn start_and_show(&self, control: &mut Control) -> Result<(), FrontError> {
-        control.start(self.number)?;
-        let means = Means::Ublk { number: self.number };
-        Record { spec: self.spec.clone(), means }.deposit(&self.keeper, &[])?;
-        self.block_device()?.show_at(&self.spec.device)
+    fn lock(&self) -> MutexGuard<'_, Vec<Device>> {
+        self.devices.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn block_device(&self) -> Result<KernelDevice, FrontError> {
-        KernelDevice::from_sysfs(&format!("ublkb{}", self.number))
+    fn sized(&self, size_bytes: u64) -> FrontSpec {
+        FrontSpec { size_bytes, ..self.spec.clone() }
+    }
+
+    /// Makes `device` the one that the path leads to, and that the next worker takes over.
+    fn show(&self, device: &Device) -> Result<(), FrontError> {
+        let means = Means::Ublk { number: device.number };
+        Record { spec: self.sized(device.size_bytes), means }.deposit(&self.keeper, &[])?;
+        device.block_device()?.show_at(&self.spec.device)
+    }
+
+    /// Removes the one of two devices that nobody has open. If somebody has got the hidden one, the
+    /// path leads there again: two devices would have two caches, and could be mounted twice.
+    fn keep_one(&self, devices: &mut Vec<Device>) -> Result<(), FrontError> {
+        for _ in 0..RENEWAL_LOOKS {
+            let [hidden, shown] = &devices[..] else { break };
+            // An opener may have found the old node, and not have reached its device yet.
+            (0..2).for_each(|_| pause());
+            if !hidden.is_open()? {
+                return devices.remove(0).delete(None);
+            }
+            if !shown.is_open()? {
+                self.show(hidden)?;
+                devices.reverse();
+            }
+        }
+        Ok(())
     }
 }
 
@@ -112,8 +183,13 @@ impl Front for UblkFront {
         "ublk"
     }
 
-    fn device_in_use(&self) -> bool {
-        self.block_device().is_ok_and(|device| device.is_in_use())
+    fn is_open(&self) -> Result<bool, FrontError> {
+        let mut devices = self.lock();
+        self.keep_one(&mut devices)?;
+        match &devices[..] {
+            [only] => only.is_open(),
+            none_or_both => Ok(!none_or_both.is_empty()),
+        }
     }
 
     fn grow(&self, _size_bytes: u64) -> Result<(), FrontError> {
@@ -121,23 +197,38 @@ impl Front for UblkFront {
         Err(FrontError::Unsupported { why })
     }
 
+    fn renew(&self, size_bytes: u64) -> Result<bool, FrontError> {
+        let mut devices = self.lock();
+        if let [only] = &devices[..]
+            && only.size_bytes < size_bytes
+            && !only.is_open()?
+        {
+            let new = Device::create(&self.sized(size_bytes), &self.target)?;
+            if let Err(error) = self.show(&new) {
+                return new.delete(None).and_then(|()| self.show(only)).and(Err(error));
+            }
+            devices.push(new);
+        }
+        self.keep_one(&mut devices)?;
+        Ok(devices.len() < 2 && devices.iter().all(|only| only.size_bytes >= size_bytes))
+    }
+
     fn close(&self) -> Result<(), FrontError> {
-        let mut served = self.served.lock().unwrap_or_else(PoisonError::into_inner);
-        if served.is_none() {
+        let mut devices = self.lock();
+        if devices.is_empty() {
             return Ok(());
         }
-        let claim = self.block_device()?.claim(&self.spec.device)?;
-        let mut control = Control::open()?;
-        control.stop(self.number)?;
-        drop(claim);
-        node::remove_node(&self.spec.device)?;
-        served.take().into_iter().flatten().for_each(drop);
-        control.delete(self.number)?;
+        let shown = &self.spec.device;
+        let claim = |device: &Device| device.block_device()?.claim_unused(shown, &*self.target);
+        let claims = devices.iter().map(claim).collect::<Result<Vec<_>, _>>()?;
+        node::remove_node(shown)?;
+        devices.drain(..).zip(claims).try_for_each(|(device, claim)| device.delete(Some(claim)))?;
+        drop(devices);
         self.keeper.withdraw(&label(&self.spec)).map_err(FrontError::Keeper)
     }
 }
 
-/// Creates that file. It has to exist before the block device does.
+/// Creates the file by which udev knows the device as ours. It has to exist before the block device does.
 fn mark(number: u32) -> Result<(), FrontError> {
     let path = control::mark_of(number);
     let made = path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(&path, ""));

@@ -1,0 +1,60 @@
+//! A guest that another program migrates to this node (ADR-0049). While it is expected, any write
+//! here takes the volume from its writer. So an expectation ends by itself.
+
+use super::{Attachment, Note};
+use crm_replica::client::Op;
+use nix::time::{ClockId, clock_gettime};
+use std::io;
+use std::sync::PoisonError;
+use std::time::Duration;
+
+/// How long a guest may take to open the device.
+const LIMIT: Duration = Duration::from_secs(crm_proto::block::EXPECTATION_S);
+
+/// Returns the time since the boot, which is the same for all workers.
+fn uptime() -> io::Result<Duration> {
+    Ok(clock_gettime(ClockId::CLOCK_BOOTTIME)?.into())
+}
+
+impl Attachment {
+    /// Notes whether a guest is about to migrate here.
+    pub(crate) fn set_expects(&self, expects: bool) -> io::Result<()> {
+        let expects_until = if expects { uptime()? + LIMIT } else { Duration::ZERO };
+        let mut state = self.lock();
+        let mut note = Note { expects, expects_until, ..state.note.clone() };
+        note.follow_invitation(state.note.share());
+        // It cannot look before the state is unlocked.
+        self.watch_expectation(&note)?;
+        self.around.places.keep_attachment(&self.name, &note)?;
+        state.note = note;
+        self.settle(state);
+        Ok(())
+    }
+
+    /// Sees to it that the expectation in a note ends in time.
+    pub(super) fn watch_expectation(&self, note: &Note) -> io::Result<()> {
+        let Some(own) = self.this.upgrade().filter(|_| note.expects) else { return Ok(()) };
+        let until = note.expects_until;
+        let left = until.saturating_sub(uptime()?);
+        crate::workers::run(move || own.expire(until, left))
+    }
+
+    fn expire(&self, until: Duration, left: Duration) {
+        let waited = self.changed.wait_timeout_while(self.lock(), left, |state| {
+            state.note.expects && state.note.expects_until == until && !state.detached
+        });
+        let (mut state, waited) = waited.unwrap_or_else(PoisonError::into_inner);
+        if !waited.timed_out() {
+            return;
+        }
+        // A guest may have the device open for hours before its first request. A use that begins
+        // now is an heir, and lasts as long as the device is open.
+        if let Err(error) = self.admit(&mut state, &Op::Flush) {
+            tracing::debug!(volume = self.name, %error, "no use can inherit the volume");
+        }
+        tracing::info!(volume = self.name, "a guest is expected only if it has the device open");
+        state.note.expects = false;
+        self.store(&state);
+        self.settle(state);
+    }
+}
