@@ -5,6 +5,7 @@ use crate::named;
 use crate::shell::Shell;
 use crate::status::replica_reports;
 use crm_core::cib::Volume;
+use crm_core::lease::Right;
 use crm_core::store::LEVEL_OF_SHARING;
 use crm_operations::named::managers;
 use crm_operations::status::leases::Lease;
@@ -86,7 +87,11 @@ pub(super) fn expect(shell: &mut Shell<'_>, name: &str, expected: bool) -> Resul
     }
     shell.daemon.order(block::Request::Expect { volume: name.to_owned(), expected })?;
     shell.ui.say(&match expected {
-        true => format!("the next write on {me} takes {name} from the node that has it"),
+        true => format!(
+            "the next write on {me} takes {name} from the node that has it; \
+             after {} s, only if the device stays open",
+            block::EXPECTATION_S
+        ),
         false => format!("{me} expects no guest on {name}"),
     });
     Ok(())
@@ -96,6 +101,23 @@ pub(super) fn expect(shell: &mut Shell<'_>, name: &str, expected: bool) -> Resul
 pub(super) fn lines(status: &StatusReply, volume: &Volume) -> String {
     Lease::of(status, volume).map_or_else(String::new, |lease| {
         let automatic = if lease.auto_promote { "  auto-promote" } else { "" };
-        format!("  clients: [ {} ]{automatic}  {}\n", lease.clients.join(" "), lease.words())
+        let (clients, heirs) = (lease.clients.join(" "), heirs(status, &volume.name));
+        format!("  clients: [ {clients} ]{automatic}  {}\n{heirs}", lease.words())
     })
+}
+
+/// Returns a line for each node whose next write takes the volume from its writer.
+fn heirs(status: &StatusReply, volume: &str) -> String {
+    let Some(lease) = status.state.leases.get(volume) else { return String::new() };
+    let line = |node: &String| {
+        let until = if lease.grants(node, Right::Heir) {
+            "until the device is closed there".to_owned()
+        } else if lease.expecting.contains(node) {
+            format!("to end that, run there: crm volume expect {volume} --cancel")
+        } else {
+            return None;
+        };
+        Some(format!("  {node} expects a guest: its next write takes the volume ({until})\n"))
+    };
+    status.nodes.iter().filter(|(_, seen)| seen.alive).filter_map(|(node, _)| line(node)).collect()
 }

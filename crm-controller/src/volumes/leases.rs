@@ -8,7 +8,7 @@ use crate::event::Effect;
 use crate::local_node::LocalNode;
 use crate::outbox::Outbox;
 use crm_core::cib::{Role, UNSERVED_PREFIX, Volume};
-use crm_core::lease::{Fitness, Lease, Presence, Right, Share, Usage, Wish};
+use crm_core::lease::{Fitness, LEVEL_OF_EXPECTING, Lease, Presence, Right, Share, Usage, Wish};
 use crm_core::report::DiskState;
 use crm_core::report::replicas::report;
 use crm_core::status::NodeView;
@@ -84,6 +84,7 @@ impl Volumes {
         let busy = |usage: &&Usage| {
             let lease = me.state().leases.get(&usage.volume);
             usage.wish.is_some()
+                || usage.expects != lease.is_some_and(|lease| lease.expecting.contains(me.name()))
                 || lease.is_some_and(|lease| lease.server.is_some() || !lease.users.is_empty())
                 || self.replicas.is_primary(&usage.volume)
         };
@@ -106,10 +107,12 @@ impl Volumes {
             let fresh = usage.epoch == lease.epoch;
             let wish =
                 usage.wish.and_then(|w| if fresh { Some(w) } else { lease.late(me.name(), w) });
+            let shows = me.state().feature_level() >= LEVEL_OF_EXPECTING;
             let next = match behind {
                 true => Some(Lease { epoch: usage.epoch + 1, ..lease.clone() }),
                 false => (lease.retired(me.name()).filter(|_| fresh))
-                    .or_else(|| lease.next(me.name(), wish, fitness, presence)),
+                    .or_else(|| lease.next(me.name(), wish, fitness, presence))
+                    .or_else(|| lease.announced(me.name(), usage.expects).filter(|_| shows)),
             };
             if let Some(next) = next
                 && self.leases.proposed.insert(usage.volume.clone(), next.clone()).as_ref()

@@ -112,6 +112,7 @@ impl State {
             };
             let known = lease.clone();
             lease.users.retain(|node, _| cib.node(node).is_some() && new.is_attached(node));
+            lease.expecting.retain(|node| cib.node(node).is_some() && new.is_attached(node));
             lease.server.take_if(|server| new.near().all(|replica| replica.node != server.node));
             lease.epoch += u64::from(*lease != known);
             old.day0 == new.day0 && new.options.has_leases()
