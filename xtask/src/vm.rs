@@ -20,6 +20,7 @@
 //! The tests of disks and of power cuts only print theirs.
 
 mod adopt;
+mod devices;
 mod disks;
 mod image;
 mod install;
@@ -125,6 +126,17 @@ pub(crate) fn writes(front: Front) -> Result<(), String> {
         kernel: front.kernel(),
     };
     perform(&page, &writes::MACHINES, Reset::Ends, |play, images| writes::run(play, front, images))
+}
+
+/// `cargo xtask vm-devices`.
+pub(crate) fn devices() -> Result<(), String> {
+    let on = |front: Front, file| {
+        let title = format!("Open devices in a virtual machine: {}", front.name());
+        let page = Page { title, words: "vm-devices".to_owned(), file, kernel: front.kernel() };
+        perform(&page, &devices::MACHINES, Reset::Ends, |play, _| devices::run(play, front))
+    };
+    let (ublk, nbd) = (on(Front::Ublk, "vm-devices.md"), on(Front::Nbd, "vm-devices-nbd.md"));
+    ublk.and(nbd)
 }
 
 /// `cargo xtask vm-watchdog`.

@@ -135,7 +135,10 @@ pub(super) fn prepare_for(binary: &Path) -> Result<Images, String> {
     copy(binary, "crm")?;
     copy(&exec::myself()?, "xtask")?;
     run(command("strip").args([payload.join("crm"), payload.join("xtask")]))?;
-    run(command("cp").arg("-r").args(["packaging", "xtask/scripts/guest"]).arg(&payload))?;
+    run(command("cp")
+        .arg("-r")
+        .args(["packaging", "xtask/scripts/guest", super::devices::SCRIPT])
+        .arg(&payload))?;
     for name in ["nfs.crm", "nfs-address.crm"] {
         copy(&root().join("config/examples").join(name), name)?;
     }
