@@ -148,6 +148,10 @@ fn an_heir_takes_over_with_its_first_write_and_another_reader_never_does() -> Re
     bed.soon("alpha", &open)?;
     bed.sh("alpha", &write("one"))?;
     bed.soon("gamma", &open)?;
+    bed.soon("delta", "crm volume expect shared")?;
+    bed.soon("alpha", "crm volume status shared | grep 'delta expects a guest.*--cancel'")?;
+    bed.soon("delta", "crm volume expect shared --cancel")?;
+    bed.soon("alpha", "! crm volume status shared | grep 'expects a guest'")?;
     bed.soon("delta", &format!("crm volume expect shared && {open}"))?;
     ensure!(bed.sh("delta", &read)?.trim() == "one");
     bed.sh("alpha", &write("two"))?;
