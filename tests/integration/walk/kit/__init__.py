@@ -1,0 +1,1 @@
+"""Machines and a cluster on them, for the walk and for the cases."""

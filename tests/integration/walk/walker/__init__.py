@@ -1,0 +1,1 @@
+"""The random walk: its steps, what it knows, and its laws."""

@@ -1,0 +1,53 @@
+"""Fixed plays: failures that walks have found, the short play for CI, and the planted faults."""
+from typing import NamedTuple
+
+
+class Scene(NamedTuple):
+    steps: str
+    shape: str = "four"
+    # The product is known to break a law about availability here. `--scene all` leaves it out.
+    known_to_break: bool = False
+
+
+# Each asserts the right behaviour.
+SCENES = {
+    "replace-to-another-node": Scene("replace svc beta gamma"),
+    "undo-after-move": Scene("!move svc beta gamma; undo"),
+    "invalidate-both": Scene("use any nobody; &invalidate any beta; invalidate any gamma; sleep 1"),
+    "invalidate-and-remove": Scene(
+        "use any nobody; &invalidate any beta; remove any gamma; sleep 1"),
+    "resize-without-a-node": Scene("off beta; sleep 2; &resize any; sleep 22"),
+    "join-again": Scene("!snapshot tri s; rejoin delta"),
+    "rollback-without-a-node": Scene(
+        "!snapshot svc s; off beta; sleep 3; rollback svc@s; unaided", known_to_break=True),
+    "thawed-primary": Scene("shift svc alpha; stop alpha blockd; sleep 17", known_to_break=True),
+}
+
+# It waits for events and not for times, and needs no nft.
+SHORT = Scene(
+    "!save old; !snapshot any s; written any; !send any@s xa; !increment xa t; !rollback any@s;"
+    " written any; !unsnap any@before-rollback; reapply old; !day; check;"
+    " !move svc beta gamma; written any; off all; mend; written svc; !day", "three")
+
+
+class Planted(NamedTuple):
+    steps: str
+    # Each of these laws has to break, with a text that has these words.
+    catches: dict[str, str]
+    patience: int | None = None
+
+
+# The test of the test, on three nodes.
+PLANTED = {
+    "planted-harm": Planted(
+        "!create xa alpha,beta alpha; written xa; use xa nobody; use any nobody; check;"
+        " plant-hole any beta; plant-hole xa alpha beta; plant-writer svc gamma",
+        {"replicas": "any", "records": "any", "survives": "xa", "writers": "svc"}),
+    "planted-lies": Planted(
+        "plant-rumour gamma; sleep 5; check; plant-stray xb alpha; check; !snapshot any s;"
+        " plant-hole any@s beta; plant-deafness resize alpha; resize any @alpha;"
+        " plant-hunger any; sleep 28; plant-crash gamma; sleep 2",
+        {"incident": "unplug gamma", "leak": "xb.stray", "snapshot": "any@s", "effect": "resize",
+         "honest": "any", "daemons": "crmd on gamma"}),
+    "planted-wall": Planted("plant-wall beta; sleep 8", {"settles": "beta", "copies": "svc"}, 25),
+}
