@@ -57,8 +57,8 @@ def parse() -> argparse.Namespace:
 
 
 def show_list() -> None:
-    parts = {
-        "steps": {name: kind.do.__doc__ for name, kind in KINDS.items()},
+    parts: dict[str, dict[str, str]] = {
+        "steps": {name: kind.do.__doc__ or "" for name, kind in KINDS.items()},
         "laws about data": DATA_LAWS,
         "laws about the service": SERVICE_LAWS,
         "scenes": {name: scene.steps + " (known to break; not in `all`)" * scene.known_to_break
@@ -95,7 +95,7 @@ def scenes(names: list[str], setting: Setting, tally: Tally) -> None:
 def planted(setting: Setting, tally: Tally) -> None:
     caught = set()
     for name, one in PLANTED.items():
-        own = Setting(setting.exe, "three", False, one.patience or setting.patience, "wan")
+        own = Setting(setting.exe, "three", False, one.patience or setting.patience, "wan", True)
         found = walk(own, name, lambda _: script(one.steps)).broken
         caught |= {law for law, text in found if law in one.catches and one.catches[law] in text}
     for law in DATA_LAWS | SERVICE_LAWS:
@@ -115,7 +115,7 @@ def work(options: argparse.Namespace, tally: Tally) -> None:
         setting = dataclasses.replace(setting, shape=SHORT.shape, profile="wan")
         count_checks(walk(setting, "short", lambda _: script(SHORT.steps)), tally)
     elif options.play:
-        count_checks(walk(setting, "play", lambda _: options.play), tally)
+        count_checks(walk(setting, "play", lambda _: list(options.play)), tally)
     else:
         random_walk(options, setting, tally)
 

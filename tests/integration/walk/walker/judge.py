@@ -58,7 +58,8 @@ class Judge:
         return new
 
     def judge(self, unsettled: list[str], last: bool) -> list[Finding]:
-        w, data, found = self.w, self.data, []
+        w, data = self.w, self.data
+        found: list[Finding] = []
 
         def note(law: str, wrongs: Iterable[str]) -> None:
             found.extend(Finding(law, text) for text in wrongs)

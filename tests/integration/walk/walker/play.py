@@ -28,6 +28,8 @@ class Setting:
     only_data: bool
     patience: int
     profile: str = "normal"
+    # Laws are meant to break, so that is no reason to keep the logs.
+    planted: bool = False
 
     def counts(self, finding: Finding) -> bool:
         return not self.only_data or finding.law in DATA_LAWS or finding.law == "rig"
@@ -108,7 +110,7 @@ class Player:
             text = f"{sort} law {one.law}{'' if one in counted else ' (not counted)'}: {one.text}"
             w.cluster.say(text)
             print(f"    {text}", flush=True)
-        if found:
+        if found and not self.setting.planted:
             w.cluster.keep_overview(f"step{len(self.done)}")
         return found
 
@@ -116,7 +118,7 @@ class Player:
         first = self.judge.check(False)
         if wrong := [one for one in first if one.law in FATAL or one.law in DATA_LAWS]:
             raise RigError(f"the new cluster is not whole: {wrong}")
-        self.checked, steps = time.time(), []
+        steps: list[str] = []
         for line in lines:
             self.w.cluster.say(f"STEP {line}")
             self.done.append(line)

@@ -26,7 +26,7 @@ SCENES = {
 # It waits for events and not for times, and needs no nft.
 SHORT = Scene(
     "!save old; !snapshot any s; written any; !send any@s xa; !increment xa t; !rollback any@s;"
-    " written any; !unsnap any@before-rollback; reapply old; !day; check;"
+    " written any; !unsnap any@before-rollback; reapply old idle; !day; check; use any alpha;"
     " !move svc beta gamma; written any; off all; mend; written svc; !day", "three")
 
 

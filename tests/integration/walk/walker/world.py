@@ -94,7 +94,7 @@ class World:
 
     def status(self) -> Json:
         """The newest status that a node gives now, else the last one."""
-        leader = self.last and self.last["leader"]
+        leader: str | None = self.last and self.last["leader"]
         for node in sorted(self.healthy(), key=lambda node: node != leader):
             one = self.cluster.request(node)
             with self.ledger.lock:
@@ -112,7 +112,7 @@ class World:
     def command(self, line: str, subject: str = "", effect: Effect | None = None, *,
                 node: str | None = None, life: Life | None = None, text: str = "") -> int:
         """Types a command of the owner. `life` is what the subject holds if it succeeds."""
-        one, node = Command(line, subject, effect), node or self.here()
+        one, place = Command(line, subject, effect), node or self.here()
         one.needless = bool(effect and effect(self.status()))
         with self.ledger.lock:
             for other in self.commands:
@@ -124,22 +124,23 @@ class World:
             self.ledger.expect(subject, life)
         faults, jobs = len(self.faults), st.last_job(self.last)
         calm = all(fault.ended != NEVER for fault in self.faults)
-        code, one.said = self.cluster.do(node, line, 400, text)
+        code, one.said = self.cluster.do(place, line, 400, text)
         ended = now()
         jobless = st.last_job(self.status()) == jobs
         if life and code == 0:
             life.sure = ended
         elif life and code == 1 and jobless and calm and len(self.faults) == faults:
             self.ledger.withdraw(subject, life)
-        if effect and code == 0 and not within(2, lambda: self.shows(node, effect)):
+        if code == 0 and effect and not within(2, lambda: self.shows(place, one)):
             one.early = self.commands[-1:] == [one] and len(self.faults) == faults
         one.code, self.terminal.failed = code, self.terminal.failed or code != 0
         self.notes["commands that exited 0" if code == 0 else "commands that failed"] += 1
         return code
 
-    def shows(self, node: str, effect: Effect) -> bool:
+    def shows(self, node: str, one: Command) -> bool:
+        """Whether nothing on a node speaks against the effect of a command."""
         status = self.cluster.request(node)
-        return not status or effect(status)
+        return not status or not one.effect or one.effect(status)
 
     def release(self, name: str) -> list[str]:
         """Stops the programs that use a device, and returns their nodes."""
@@ -177,8 +178,8 @@ class World:
 
     def learn(self, key: str) -> None:
         """Reads a snapshot for the first time, if a copy is in reach."""
-        one = st.snapshots(self.last).get(key)
-        for node, path in one["copies"].items() if one else ():
+        one = st.snapshots(self.last).get(key, {"copies": {}})
+        for node, path in one["copies"].items():
             seen = self.ledger.seen.get(key)
             if node in self.healthy() and not (seen and seen.id == one["id"]):
                 # The law `snapshot` reports a copy that cannot be read after the healing.

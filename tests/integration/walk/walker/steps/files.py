@@ -35,9 +35,11 @@ def save(w: World, file: str) -> None:
         w.files[file] = (text, version)
 
 
-@step(4, lambda d: [d.file()])
-def reapply(w: World, file: str) -> None:
-    """Applies a file that was saved earlier."""
+@step(4, lambda d: [d.file(), d.pick("busy", "idle")])
+def reapply(w: World, file: str, devices: str = "busy") -> None:
+    """Applies a file that was saved earlier. With `idle`, the writers of devices stop first."""
+    for name in RAW if devices == "idle" else ():
+        w.release(name)
     if file in w.files:
         go_back(w, "crm apply -", w.files[file][0])
 

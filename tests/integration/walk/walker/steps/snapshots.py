@@ -62,17 +62,21 @@ def clone(w: World, word: str, name: str) -> None:
     make(w, f"crm snapshot clone {key} {name}", name, life_from(w, key))
 
 
+def day0_of(status: st.Json, name: str) -> int:
+    return int(st.volumes(status).get(name, {}).get("day0", 0))
+
+
 @step(5, lambda d: [d.snapshot(living=True)])
 def rollback(w: World, word: str) -> None:
     """Gives a volume the data of a snapshot."""
     key, name = whole_key(w, word), word.split("@")[0]
     users = w.release(name) if name in RAW else []
-    old = st.volumes(w.status()).get(name, {}).get("day0")
+    old = day0_of(w.status(), name)
     saved = f"{name}@before-rollback-{st.last_job(w.last) + 1}-"
     w.ledger.moments[saved] = Moment(w.ledger.possible(name), now())
     life = life_from(w, key)
     code = w.command(f"crm snapshot rollback {key} --yes", name,
-                     lambda s: st.volumes(s).get(name, {}).get("day0") != old, life=life)
+                     lambda s: day0_of(s, name) != old, life=life)
     w.ledger.moments[saved].lives += [one for one in w.ledger.possible(name) if one is not life]
     if users and code in (0, 1) and not life.files:
         w.writers.tell(name, users)

@@ -1,0 +1,71 @@
+#!/usr/bin/env python3
+"""Ways to lose data in pools, snapshots, files, devices and backups, each on a real cluster of
+three nodes. Each case asserts the right behaviour. See docs/internals/walk.md."""
+import argparse
+import contextlib
+import subprocess
+import sys
+import traceback
+from pathlib import Path
+
+from disk_cases import CASES
+from disk_cases.owner import Broken, Owner
+from kit.cluster import SHAPES, Cluster, machines_for
+from kit.entry import Tally, conduct
+from kit.host import RigError, now, since
+
+
+def verdict_of(name: str, cluster: Cluster, is_new: bool) -> str:
+    """A case whose preparation fails is STUCK, and counts as broken."""
+    case = CASES[name]
+    try:
+        cluster.say(f"CASE {name}")
+        if is_new and case.cluster != "none":
+            cluster.form()
+        case.play(Owner(cluster))
+    except Broken as why:
+        return f"BROKEN: {why}"
+    except (RigError, subprocess.SubprocessError) as why:
+        return f"STUCK: {why}"
+    except (LookupError, OSError, ValueError):
+        return f"STUCK: {traceback.format_exc()}"
+    return "held"
+
+
+def play(names: list[str], exe: Path, tally: Tally) -> None:
+    """Cases share a cluster until one fails."""
+    cluster = None
+    with contextlib.ExitStack() as ending:
+        for name in sorted(names, key=lambda name: CASES[name].cluster != "shared"):
+            begun, is_new = now(), cluster is None or CASES[name].cluster != "shared"
+            if is_new or cluster is None:
+                ending.close()
+                # With a longer dead time, a busy host is not taken for a fault.
+                cluster = ending.enter_context(machines_for(exe, SHAPES["three"], "wan"))
+            verdict = verdict_of(name, cluster, is_new)
+            print(f"{name}: {verdict} ({since(begun):.0f} s)", flush=True)
+            tally.count(verdict == "held")
+            if verdict != "held":
+                cluster.keep_overview(name)
+                cluster = None
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--exe", type=Path, help="the executable under test")
+    parser.add_argument("--list", action="store_true", help="show the cases")
+    parser.add_argument("names", nargs="*", metavar="NAME", help="default: all")
+    options = parser.parse_args()
+    if options.list:
+        print(*(f"{name}: {case.play.__doc__}" for name, case in CASES.items()), sep="\n")
+        return 0
+    if unknown := set(options.names) - CASES.keys():
+        parser.error(f"no such cases: {', '.join(sorted(unknown))}")
+    if not (options.exe and options.exe.is_file()):
+        parser.error("--exe has to name the executable")
+    names = list(dict.fromkeys(options.names or CASES))
+    return conduct(lambda tally: play(names, options.exe, tally))
+
+
+if __name__ == "__main__":
+    sys.exit(main())

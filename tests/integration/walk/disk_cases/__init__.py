@@ -1,0 +1,5 @@
+"""Ways to lose data that were once found. Each module enters its cases into the table."""
+from . import deletion, devices, files, identity, namesakes, restore, strangers
+from .case import CASES
+
+__all__ = ["CASES", "deletion", "devices", "files", "identity", "namesakes", "restore", "strangers"]

@@ -1,0 +1,83 @@
+"""A disk that has held data goes only if a person has named it, or a good copy is in reach."""
+from kit import exports
+from kit import status as st
+from kit.host import until
+
+from .case import case
+from .owner import Owner, need
+
+
+@case()
+def refused_create(o: Owner) -> None:
+    """A `volume create` that is refused because its disks hold data leaves these disks alone."""
+    data = o.filled("ref")
+    disks = " ".join(f"--replica {node}:{path}" for node, path in o.replicas("ref").items())
+    o.must("crm apply -", text=exports.without_volume(o.export(), "ref"))
+    o.rest()
+    o.do(f"crm volume create rescue 16M {disks}")
+    o.rest()
+    need(len(o.holders(data)) == 2, f"of the two disks with data, {o.holders(data)} are left")
+
+
+@case()
+def both_disks_changed(o: Owner) -> None:
+    """Two files move the two running replicas to another pool. The data outlives a day."""
+    data = o.filled("both")
+    o.manage("both")
+    for node in ("beta", "alpha"):
+        o.apply(exports.with_replica(o.export(), "both", node, node, "fast"))
+        o.rest()
+    o.must("crm pool reclaim && crm resource stop both-disks --wait")
+    o.rest()
+    need(o.holders(data), "the cluster has removed the only two disks with data")
+    o.must("crm resource start both-disks --wait")
+    o.need_copies("both", data)
+
+
+def last_living(o: Owner, line: str) -> None:
+    data = o.filled("r0")
+    o.lose("beta")
+    o.cluster.do("alpha", line, 20)
+    o.day()
+    need(o.holders(data, "alpha"), "beta is dead, and the only other disk with the data is gone")
+    o.regain("beta")
+    o.need_copies("r0", data)
+
+
+@case("own")
+def remove_last_living(o: Owner) -> None:
+    """`remove-replica` of the only replica in reach leaves its data."""
+    last_living(o, "crm volume remove-replica r0 alpha")
+
+
+@case("own")
+def replace_last_living(o: Owner) -> None:
+    """`replace` of the only replica in reach leaves its data, also after a day."""
+    last_living(o, "crm volume replace r0 alpha --with alpha:@fast")
+
+
+@case("own")
+def rebuild_drops_good_copy(o: Owner) -> None:
+    """beta is away with all data, a rebuild begins, and its source dies. beta keeps the data."""
+    data = o.filled("r0", "--option rebuild-after=3s")
+    o.must("crm configure property resync-rate=256KiB")
+    o.lose("beta")
+    until("the rebuild",
+          lambda: o.cluster.works("alpha", "crm volume status r0 | grep 'gamma.*Inconsistent'"))
+    o.machines.off("alpha")
+    o.home = "gamma"
+    o.regain("beta")
+    o.insist("crm node attribute beta set back yes", "beta")
+    o.day()
+    need(o.holders(data, "beta"), "beta came back with all data, and the cluster has removed it")
+
+
+@case("own")
+def remove_last_snapshots(o: Owner) -> None:
+    """`cluster remove` keeps a snapshot whose only copy is on that node, or names it."""
+    o.filled("r0", nodes=("beta",))
+    o.snapshot("r0", "monday")
+    o.must("crm node evacuate beta && crm node standby beta --wait")
+    said = o.do("crm cluster remove beta").text
+    need("r0@monday" in said or "r0@monday" in st.snapshots(o.status()),
+         f"r0@monday is gone, and the command said only: {said[:200]}")

@@ -1,0 +1,40 @@
+"""The kernel says whether a device is open, and a device path never leads to another disk."""
+from kit.cluster import device
+from kit.host import until, within
+
+from .case import case
+from .owner import ANYWHERE, Owner, need
+
+
+@case("own")
+def hidden_opener(o: Owner) -> None:
+    """A partition of an `auto-promote` volume is mounted by its offset. No other node mounts it."""
+    o.create("r0", ANYWHERE)
+    until("the devices", lambda: o.has_device("r0", "alpha") and o.has_device("r0", "gamma"))
+    mount = f"mount -o offset=1048576 {device('r0')} /mnt"
+    o.must(f"mkfs.ext4 -q -b 4096 -E offset=1048576,nodiscard,lazy_itable_init=0 {device('r0')} 14M"
+           f" && {mount} && sync /mnt")
+    # The first mount has to be idle for long enough to be taken for gone.
+    second = within(20, lambda: o.cluster.works("gamma", f"sleep 2; {mount} -w"))
+    need(not second, "two nodes have mounted one ext4 for writing")
+    o.must("echo kept >/mnt/file && umount /mnt")
+    o.insist(f"{mount} -w", "gamma")
+    need(o.do("cat /mnt/file", "gamma").text == "kept", "the file of the first mount is gone")
+
+
+@case("own")
+def stale_device(o: Owner) -> None:
+    """blockd is killed with its worker. The path of one volume never leads to another one."""
+    o.create("r0")
+    data = o.filled("r1")
+    o.insist("crm volume promote r0")
+    pids = [pid for part, pid in o.cluster.daemons("alpha").items() if part != "crmd"]
+    o.cluster.signal("alpha", "STOP", pids)
+    o.cluster.signal("alpha", "KILL", pids)
+    until("the restart",
+          lambda: o.cluster.works("alpha", "crm volume status r0 | grep 'alpha *Secondary'"))
+    o.insist("crm volume promote r1")
+    # A stale node is not opened: its number may be that of a device of the host by now.
+    need(within(10, lambda: not o.has_device("r0", "alpha")),
+         "the secondary r0 still has a device node, whose number is free for any other disk")
+    need(o.digest("alpha", device("r1")) == data, "r1 does not have its data")

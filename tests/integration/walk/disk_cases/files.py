@@ -1,0 +1,106 @@
+"""A file states wishes. It never exchanges data, and never lowers the number of good copies."""
+import time
+
+from kit import exports
+from kit import status as st
+from kit.host import now, since, until, within
+
+from .case import case
+from .owner import MEGABYTES, PAIR, Owner, need, need_data
+
+
+@case()
+def old_export(o: Owner) -> None:
+    """An export from before a rollback is applied a week later. The volume keeps its data."""
+    o.filled("old")
+    o.snapshot("old")
+    saved = o.export()
+    o.must("crm snapshot rollback old@s --yes")
+    data = o.fill("old")
+    for key in st.snapshots(o.status()):
+        if key.startswith("old@before-rollback"):
+            o.must(f"crm snapshot delete {key}")
+    o.rest()
+    o.apply(saved)
+    o.day()
+    need_data(o.read("old"), data, "the volume")
+    o.need_copies("old", data)
+
+
+@case()
+def file_again(o: Owner) -> None:
+    """A file loses a volume, and the right file is applied. The data is back, or it is refused."""
+    without = o.export()
+    right = exports.with_volume(without, "again", f"{MEGABYTES}MiB", PAIR)
+    o.must("crm apply -", text=right)
+    data = o.fill("again")
+    o.must("crm apply -", text=without)
+    o.rest()
+    if o.apply(right).code == 0:
+        need_data(o.read("again"), data, "the volume that has come back")
+    need(o.holders(data), "no disk has the data")
+
+
+@case("own")
+def export_evacuate_apply(o: Owner) -> None:
+    """An export from before an evacuation is applied. Old replicas go when new ones are good."""
+    wished: dict[str, tuple[str, ...]] = {"one": ("gamma",), "two": ("alpha", "gamma")}
+    data = {name: o.filled(name, nodes=nodes) for name, nodes in wished.items()}
+    saved = o.export()
+    o.must("crm node evacuate gamma")
+    o.day()
+    before = {name: o.replicas(name) for name in wished}
+    # The copy has to last long enough to be seen.
+    rate = "cluster:\n  resync-rate: 4MiB\n"
+    refused = o.apply(saved.replace("cluster:\n", rate, 1)).code != 0
+
+    def arrived() -> bool:
+        for name, nodes in wished.items():
+            # A replica may go between the look at the status and the look at its disk.
+            enough = any(len(o.good(name, data[name])) >= len(nodes) for _ in range(2))
+            need(enough, f"on the way, {name} has fewer than {len(nodes)} good copies")
+        return all(set(o.replicas(name)) == set(nodes) for name, nodes in wished.items())
+
+    if refused:
+        need(before == {name: o.replicas(name) for name in wished}, "a refusal has moved replicas")
+    else:
+        need(within(90, arrived), "the replicas do not come to the nodes of the file")
+    o.day()
+    for name, nodes in wished.items():
+        o.need_copies(name, data[name], len(nodes))
+
+
+@case("own")
+def resize_node_down(o: Owner) -> None:
+    """A volume grows while one of its nodes is off, or the refusal says that the node is away."""
+    data = o.filled("r0")
+    o.lose("beta")
+    code, said = o.do("crm volume resize r0 32M")
+    if code:
+        need(any(words in said for words in ("offline", "not online", "is away")),
+             f"the refusal does not say that beta is off: {said[-200:]}")
+    else:
+        o.insist("crm volume promote r0")
+        size = int(o.must("blockdev --getsize64 /dev/crm/by-name/r0"))
+        need(size == 32 << 20, f"the command exited 0, and the device has {size} bytes")
+    o.regain("beta")
+    o.need_copies("r0", data)
+
+
+@case("own")
+def many_volumes(o: Owner) -> None:
+    """One commit makes 200 volumes. The daemon answers all the time."""
+    lines = (f"volume m{n} size=16MiB replica=alpha:@main replica=beta:@main\n" for n in range(200))
+    o.must("crm configure", text="".join(lines) + "commit\n")
+    longest = 0.0
+
+    def made() -> bool:
+        nonlocal longest
+        begun = now()
+        o.machines.ask("alpha", "crm status", 60)
+        longest = max(longest, since(begun))
+        time.sleep(0.3)
+        return longest >= 2 or len(o.cluster.pool_files("alpha")) >= 200
+
+    until("the disks", made, 200)
+    need(longest < 2, f"`crm status` took {longest:.0f} s")

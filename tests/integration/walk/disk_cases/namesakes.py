@@ -1,0 +1,61 @@
+"""A snapshot belongs to one volume, and not to each that has its name."""
+import re
+
+from kit import status as st
+from kit.host import until
+
+from .case import case
+from .owner import Owner, need, need_data
+
+SCHEDULE = ("snapshot-every=10s", "snapshot-keep=1")
+
+
+@case()
+def retention_of_namesake(o: Owner) -> None:
+    """The schedule of a new volume does not delete the snapshots of a deleted one of that name."""
+    def scheduled() -> set[str]:
+        return {key for key in st.snapshots(o.status()) if key.startswith("ret@")}
+
+    data = o.filled("ret")
+    o.must(f"crm volume set ret {' '.join(SCHEDULE)}")
+    until("a snapshot", scheduled)
+    o.insist("crm volume delete --yes ret")
+    o.rest()
+    old = scheduled()
+    new: set[str] = set()
+    o.create("ret", " ".join(f"--option {option}" for option in SCHEDULE))
+
+    def has_rotated() -> bool:
+        new.update(scheduled() - old)
+        return bool(new - scheduled())
+
+    until("the new volume rotates its snapshots", has_rotated)
+    o.must("crm volume set ret snapshot-every=")
+    o.rest()
+    need(old <= scheduled() and o.holders(data), "the last snapshot of the deleted volume is gone")
+
+
+@case()
+def rollback_namesake(o: Owner) -> None:
+    """A new volume has the name of a deleted one. It is not rolled back to that one's snapshot."""
+    o.filled("name")
+    o.snapshot("name")
+    o.must("crm volume delete --yes name")
+    data = o.filled("name")
+    o.do("crm snapshot rollback name@s --yes")
+    need_data(o.read("name"), data, "after a rollback to another volume's snapshot, the volume")
+
+
+@case("own")
+def clone_one_copy(o: Owner) -> None:
+    """A snapshot has one copy. Its clone has two replicas as its volume, or the command says so."""
+    o.filled("r0")
+    o.lose("beta")
+    data = o.fill("r0")
+    o.snapshot("r0")
+    o.regain("beta")
+    until("beta has caught up", lambda: "beta" in o.good("r0", data))
+    said = o.must("crm snapshot clone r0@s trial")
+    o.rest()
+    told = len(o.replicas("trial")) == 1 and re.search("replica|only", said)
+    o.need_copies("trial", data, 1 if told else 2)

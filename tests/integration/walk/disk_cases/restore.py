@@ -1,0 +1,49 @@
+"""A restore gives exactly the data of its snapshot, or fails."""
+from kit.cluster import device
+from kit.host import until
+
+from .case import case
+from .owner import Owner, need_data, scribble_line
+
+
+@case()
+def image_changed(o: Owner) -> None:
+    """An image was mounted to get a file. The next increment is refused, or gives right data."""
+    image = "/data/changed.img"
+    o.create("img")
+    o.insist("crm volume promote img")
+    o.must(f"mkfs.ext4 -q {device('img')} && mount {device('img')} /mnt")
+    for day in ("1", "2"):
+        o.must(f"mkdir /mnt/{day} && seq 9999 >/mnt/{day}/file && sync /mnt/{day}/file /mnt/{day}")
+        o.snapshot("img", day)
+    o.must(f"umount /mnt && crm volume send img@1 | crm volume receive --image {image}")
+    o.must(f"mount {image} /mnt && ls /mnt && umount /mnt")
+    o.insist("crm volume demote img")
+    if o.do(f"crm volume send img@2 --base 1 | crm volume receive --image {image}").code == 0:
+        need_data(o.digest("alpha", image), o.backup("img@2", "alpha"), "the accepted image")
+
+
+@case()
+def receive_beside_writer(o: Owner) -> None:
+    """Another node writes to a volume while an increment arrives. No mixture is taken for it."""
+    o.filled("src")
+    o.snapshot("src", "1")
+    data = o.using("src", scribble_line("src", 8))
+    o.snapshot("src", "2")
+    o.must("crm volume send src@2 --base 1 --to /tmp/stream && crm volume send src@1 |"
+           " crm volume receive dst --pool main --node alpha --node beta"
+           " --option auto-promote=true")
+    o.rest()
+    until("the device", lambda: o.has_device("dst", "beta"))
+    # A pipe holds far less than the first part, so `half` says that `receive` is at work.
+    o.machines.spawn("alpha", """cd /tmp
+        { head -c 6M stream; touch half; until [ -e go ]; do sleep 0.1; done
+          tail -c +$((6 * 1048576 + 1)) stream; } | crm volume receive dst >said 2>&1
+        echo $? >code""")
+    until("the first part", lambda: o.cluster.works("alpha", "test -e /tmp/half"))
+    # A node gives up a device that it has not used for a moment.
+    o.do(f"sleep 3; {scribble_line('dst', 1)} seek=12", "beta")
+    o.must("sleep 2; touch /tmp/go")
+    until("the end of `receive`", lambda: o.cluster.works("alpha", "test -s /tmp/code"))
+    if o.must("cat /tmp/code /tmp/said").startswith("0"):
+        need_data(o.backup("dst@2", "alpha"), data, "the received snapshot")
