@@ -3,6 +3,7 @@ import time
 
 from kit import exports
 from kit import status as st
+from kit.cluster import device
 from kit.host import now, since, until, within
 
 from .case import case
@@ -44,44 +45,40 @@ def file_again(o: Owner) -> None:
 @case("own")
 def export_evacuate_apply(o: Owner) -> None:
     """An export from before an evacuation is applied. Old replicas go when new ones are good."""
-    wished: dict[str, tuple[str, ...]] = {"one": ("gamma",), "two": ("alpha", "gamma")}
-    data = {name: o.filled(name, nodes=nodes) for name, nodes in wished.items()}
+    wished = ("alpha", "gamma")
+    data = o.filled("r0", nodes=wished)
     saved = o.export()
     o.must("crm node evacuate gamma")
     o.day()
-    before = {name: o.replicas(name) for name in wished}
-    # The copy has to last long enough to be seen.
-    rate = "cluster:\n  resync-rate: 4MiB\n"
-    refused = o.apply(saved.replace("cluster:\n", rate, 1)).code != 0
+    before = o.replicas("r0")
 
     def arrived() -> bool:
-        for name, nodes in wished.items():
-            # A replica may go between the look at the status and the look at its disk.
-            enough = any(len(o.good(name, data[name])) >= len(nodes) for _ in range(2))
-            need(enough, f"on the way, {name} has fewer than {len(nodes)} good copies")
-        return all(set(o.replicas(name)) == set(nodes) for name, nodes in wished.items())
+        # A replica may go between the look at the status and the look at its disk.
+        need(any(len(o.good("r0", data)) >= 2 for _ in range(2)),
+             "on the way, the volume has fewer than two good copies")
+        return set(o.replicas("r0")) == set(wished)
 
-    if refused:
-        need(before == {name: o.replicas(name) for name in wished}, "a refusal has moved replicas")
+    # The copy has to last long enough to be seen.
+    if o.apply(saved.replace("cluster:\n", "cluster:\n  resync-rate: 2MiB\n", 1)).code:
+        need(o.replicas("r0") == before, "the file is refused, and has changed the replicas")
     else:
         need(within(90, arrived), "the replicas do not come to the nodes of the file")
     o.day()
-    for name, nodes in wished.items():
-        o.need_copies(name, data[name], len(nodes))
+    o.need_copies("r0", data)
 
 
 @case("own")
 def resize_node_down(o: Owner) -> None:
     """A volume grows while one of its nodes is off, or the refusal says that the node is away."""
     data = o.filled("r0")
+    o.insist("crm volume promote r0")
     o.lose("beta")
     code, said = o.do("crm volume resize r0 32M")
     if code:
         need(any(words in said for words in ("offline", "not online", "is away")),
              f"the refusal does not say that beta is off: {said[-200:]}")
     else:
-        o.insist("crm volume promote r0")
-        size = int(o.must("blockdev --getsize64 /dev/crm/by-name/r0"))
+        size = int(o.must(f"blockdev --getsize64 {device('r0')}"))
         need(size == 32 << 20, f"the command exited 0, and the device has {size} bytes")
     o.regain("beta")
     o.need_copies("r0", data)

@@ -2,10 +2,11 @@
 import re
 
 from kit import status as st
+from kit.cluster import device
 from kit.host import until
 
 from .case import case
-from .owner import Owner, need, need_data
+from .owner import Owner, need, need_data, scribble_line
 
 SCHEDULE = ("snapshot-every=10s", "snapshot-keep=1")
 
@@ -50,8 +51,10 @@ def rollback_namesake(o: Owner) -> None:
 def clone_one_copy(o: Owner) -> None:
     """A snapshot has one copy. Its clone has two replicas as its volume, or the command says so."""
     o.filled("r0")
+    o.insist("crm volume promote r0")
     o.lose("beta")
-    data = o.fill("r0")
+    o.must(scribble_line("r0"))
+    data = o.digest("alpha", device("r0"))
     o.snapshot("r0")
     o.regain("beta")
     until("beta has caught up", lambda: "beta" in o.good("r0", data))

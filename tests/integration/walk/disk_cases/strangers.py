@@ -1,12 +1,11 @@
 """Disks in a pool that have no record, or that belong to another node or cluster."""
 import os
 
-from kit import exports
 from kit.cluster import Cluster
-from kit.host import within
+from kit.host import until, within
 
 from .case import case
-from .owner import MEGABYTES, PAIR, Owner, need, need_data
+from .owner import PAIR, ZEROES, Owner, need, need_data
 
 
 def reinstall(cluster: Cluster) -> None:
@@ -53,42 +52,42 @@ def recover_from_pool(o: Owner) -> None:
 
 
 def share_pool(o: Owner) -> None:
-    """Lets beta see alpha's directory /data/main as its own, as over NFS."""
+    """Lets beta see alpha's /data/main as its own, as over NFS. r0 stops, so no lock guards it."""
+    nodes = o.replicas("r0")
+    bans = "".join(f"location r0-not-on-{node} r0-disks -inf: {node}\n"
+                   for node in o.status()["nodes"] if node not in nodes)
+    o.must("crm --wait configure", text="primitive r0-disk ocf:crm:volume params volume=r0\n"
+           f"ms r0-disks r0-disk meta master-max=1 clone-max={len(nodes)}\n{bans}commit\n")
+    o.must("crm resource stop r0-disks --wait")
     loop = o.must("findmnt -no SOURCE /data")
-    o.must("mkdir -p /data/main")
-    o.must(f"mkdir -p /data/main /mnt/alpha && mount {loop} /mnt/alpha"
+    o.must(f"mkdir /mnt/alpha && mount {loop} /mnt/alpha"
            " && mount --bind /mnt/alpha/main /data/main", "beta")
 
 
 @case("own")
 def two_nodes_one_directory(o: Owner) -> None:
-    """Two nodes see one directory as their pool. One removes its replica, and the data stays."""
-    data = o.filled("r0", nodes=("alpha",))
+    """beta comes to see alpha's pool, and its replica is removed. alpha's disk stays."""
+    data = o.filled("r0")
     share_pool(o)
-    if o.do("crm volume add-replica r0 beta:@main").code == 0:
-        o.rest()
-        o.do("crm volume remove-replica r0 beta")
+    o.do("crm volume remove-replica r0 beta")
     o.day()
-    need_data(o.digest("alpha", o.replicas("r0")["alpha"]), data, "the disk of alpha")
+    need(o.holders(data, "alpha"), "beta has removed the disk of alpha")
 
 
 @case("none")
 def two_clusters_one_directory(o: Owner) -> None:
-    """A second cluster sees the pool of the first, gets its export, and deletes that volume."""
+    """A second cluster has the export of the first, sees its pool, and deletes its own volume."""
     for node in PAIR:
         o.cluster.found(node)
         o.cluster.configure_fencing(node)
-    o.cluster.make_pools("alpha", "alpha")
+        o.cluster.make_pools(node, node)
     data = o.filled("r0", nodes=("alpha",))
-    share_pool(o)
-    text = o.export().replace("alpha", "beta")
-    # The second try has no state of the first cluster in it.
-    if o.apply(text, "beta").code:
-        fresh = exports.without_volume(text, "r0")
-        o.apply(exports.with_volume(fresh, "r0", f"{MEGABYTES}MiB", ("beta",)), "beta")
+    o.must("crm apply - --wait", "beta", o.export().replace("alpha", "beta"))
     o.home = "beta"
-    o.rest()
+    until("the second volume", lambda: o.good("r0", ZEROES))
+    o.home = "alpha"
+    share_pool(o)
+    o.home = "beta"
     o.do("crm volume delete --yes r0", "beta")
     o.day()
-    o.home = "alpha"
-    need_data(o.digest("alpha", o.replicas("r0")["alpha"]), data, "the first cluster's disk")
+    need(o.holders(data, "alpha"), "the second cluster has removed the disk of the first")

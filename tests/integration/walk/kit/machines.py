@@ -158,7 +158,8 @@ class Machines:
             for node in sorted(nodes):
                 held.enter_context(self.power[node])
             live = [node for node in nodes if node in self.boots]
-            together(lambda node: self.cable(node, False), live)
+            for node in live:
+                self.cable(node, False)
             for node in live:
                 self.drop_caches(node)
             for node in live:
