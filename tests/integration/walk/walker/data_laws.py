@@ -12,6 +12,7 @@ from kit.status import Json
 
 from .records import NEVER, Life, content_of, misfit
 from .settling import behind
+from .start import MEGABYTES
 from .world import ALL, World
 from .writer import SLOTS
 from .writers import RAW, SERVICES
@@ -79,9 +80,12 @@ class DataLaws:
         for name, volume in self.started().items():
             for node in self.w.writers.mounted(name):
                 self.w.cluster.do(node, f"sync -f /mnt/{name}")
+            # Added space has no data, and is made equal only when the volume has a primary.
+            in_use = name in SERVICES or self.w.writers.users.get(name)
+            size = volume["size_bytes"] if in_use else MEGABYTES << 20
             # A last write, or the copy of added space, may be under way.
             for _ in range(10):
-                if not (wrong := self.difference(name, volume["size_bytes"])):
+                if not (wrong := self.difference(name, size)):
                     break
                 time.sleep(1)
             else:

@@ -1,5 +1,6 @@
 """The kinds of steps, and the choice of their words."""
 import random
+import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Literal, TypeVar
@@ -9,6 +10,11 @@ from kit.cluster import POOLS
 
 from .world import World
 from .writers import RAW
+
+
+def timeless(key: str) -> str:
+    """The name of a snapshot without the time that automatic ones have, so it can be replayed."""
+    return re.sub(r"\d{8}-\d{6}$", "", key)
 
 
 class Dice:
@@ -80,7 +86,7 @@ class Dice:
                 and (not living or one["volume"] in self.volumes())]
         key = self.pick(*keys, *[key for key in keys if key.startswith(f"{self.favourite}@")] * 3)
         self.favourite = key.split("@")[0] if key else self.favourite
-        return key
+        return key and timeless(key)
 
     def file(self) -> str | None:
         return self.pick(*list(self.world.files)[-3:])

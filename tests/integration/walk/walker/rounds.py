@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from kit import status as st
 
-from .dice import Dice
+from .dice import Dice, timeless
 from .steps import KINDS
 from .world import World
 
@@ -79,5 +79,5 @@ class Rounds:
                 yield "check"
                 listed = st.snapshots(w.last)
                 oldest = sorted(listed, key=lambda key: int(listed[key]["when_ms"]))
-                yield from (f"unsnap {key}" for key in oldest[:-MOST_SNAPSHOTS])
+                yield from (f"unsnap {timeless(key)}" for key in oldest[:-MOST_SNAPSHOTS])
         yield "end"
