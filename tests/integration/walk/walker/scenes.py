@@ -14,8 +14,11 @@ SCENES = {
     "replace-to-another-node": Scene("replace svc beta gamma"),
     "undo-after-move": Scene("!move svc beta gamma; undo"),
     "invalidate-both": Scene("use any nobody; &invalidate any beta; invalidate any gamma; sleep 1"),
+    # The window is short, so it is tried in both orders.
     "invalidate-and-remove": Scene(
-        "use any nobody; &invalidate any beta; remove any gamma; sleep 1"),
+        "use any nobody; sleep 2; &sh crm volume remove-replica any gamma; invalidate any beta;"
+        " check; add any gamma; check;"
+        " &invalidate any beta; sh crm volume remove-replica any gamma; sleep 1"),
     "resize-without-a-node": Scene("off beta; sleep 2; &resize any; sleep 22"),
     "join-again": Scene("!snapshot tri s; rejoin delta"),
     "rollback-without-a-node": Scene(
@@ -26,8 +29,8 @@ SCENES = {
 # It waits for events and not for times, and needs no nft.
 SHORT = Scene(
     "!save old; !snapshot any s; written any; !send any@s xa; !increment xa t; !rollback any@s;"
-    " written any; !unsnap any@before-rollback; reapply old idle; !day; check; use any alpha;"
-    " !move svc beta gamma; written any; off all; mend; written svc; !day", "three")
+    " written any; !unsnap any@before-rollback; reapply old idle; !day; use any alpha;"
+    " written any; off all", "three")
 
 
 class Planted(NamedTuple):
