@@ -15,6 +15,10 @@ demo *WORDS:
 test:
     cargo xtask test
 
+# the package of HEAD under the long tests
+accept *WORDS:
+    cargo xtask accept {{WORDS}}
+
 # quick look while writing: one package
 check PACKAGE:
     cargo fmt -p {{PACKAGE}} --check

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Everything from one place: `./x demo` (the main job) and `./x test` (all tests), on a fresh Debian with rustup's toolchain and
+# Everything from one place: `./x demo` (the main job) and `./x test` (what CI runs), on a fresh Debian with rustup's toolchain and
 # nothing else. A linker is all that has to be there before xtask itself can be built; xtask installs the rest.
 set -eu
 cd "$(dirname "$0")"

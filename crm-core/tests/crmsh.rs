@@ -170,13 +170,13 @@ fn what_crmsh_refuses_is_refused() {
 }
 
 #[test]
-#[ignore = "cargo xtask nightly"]
+#[ignore = "cargo xtask accept --all"]
 fn ten_thousand_statements_are_the_same() {
     right(10_000);
 }
 
 #[test]
-#[ignore = "cargo xtask nightly"]
+#[ignore = "cargo xtask accept --all"]
 fn two_thousand_wrong_statements_are_refused() {
     wrong(2_000);
 }

@@ -420,7 +420,7 @@ fn three_nodes_survive_random_faults() {
 }
 
 #[test]
-#[ignore = "minutes: the nightly suite runs it"]
+#[ignore = "cargo xtask accept --all"]
 fn wide_storms() {
     (10_000..10_150).for_each(|n| storm(n, TWO));
     (20_000..20_060).for_each(|n| storm(n, THREE));
@@ -638,13 +638,13 @@ fn a_leader_that_is_cut_off_from_the_good_replicas_passes_the_lead_on() {
 }
 
 #[test]
-#[ignore = "minutes: the nightly suite runs it"]
+#[ignore = "cargo xtask accept --all"]
 fn wide_cuts() {
     survive_each_rule(Shape::all().into_iter());
 }
 
 #[test]
-#[ignore = "minutes: the nightly suite runs it"]
+#[ignore = "cargo xtask accept --all"]
 fn wide_random_cuts() {
     let mut dice = World::new(1, &[], Cib::default());
     let mut failures = Vec::new();

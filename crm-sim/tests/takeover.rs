@@ -949,7 +949,7 @@ fn three_nodes_of_which_the_last_one_may_go_on_keep_one_line() {
 }
 
 #[test]
-#[ignore = "minutes: nightly"]
+#[ignore = "cargo xtask accept --all"]
 fn wide_takeovers() {
     sweep(2, 1_000..6_000);
     let laws = sweep(3, 1_000..6_000);

@@ -18,9 +18,7 @@ const LEVELS: [&str; 5] = ["L1&L2", "L1", "L2", "L3", "G2"];
 pub(crate) fn cases() -> PathBuf {
     match std::env::var_os("CONFORMANCE") {
         Some(dir) => PathBuf::from(dir),
-        None => root()
-            .join(std::env::var_os("CRM_CASES").unwrap_or_default())
-            .join("conformance/scheduler"),
+        None => exec::cases().join("conformance/scheduler"),
     }
 }
 
@@ -38,7 +36,7 @@ pub(crate) fn run(words: &[String]) -> Result<Ran, String> {
     say("the prediction of Pacemaker's decisions:");
     let binary = match words.iter().find(|w| !w.starts_with("--")) {
         Some(path) => PathBuf::from(path),
-        None => exec::build_release()?,
+        None => exec::under_test()?,
     };
     let mut judging = command("python3");
     judging.arg("-B").arg(&judge).arg("--cases").arg(&cases);

@@ -19,6 +19,16 @@ pub(crate) fn say(line: &str) {
     drop(writeln!(std::io::stdout(), "{line}"));
 }
 
+/// Returns whether a line of a test's output says that it has not checked everything.
+pub(crate) fn tells_of_skip(line: &str) -> bool {
+    line.trim_start().starts_with("SKIPPED")
+}
+
+/// Describes an error with a file.
+pub(crate) fn failed(path: &Path, error: &std::io::Error) -> String {
+    format!("{}: {error}", path.display())
+}
+
 /// Returns a command that runs in the workspace's root.
 #[expect(clippy::disallowed_methods, reason = "xtask drives cargo and Debian's tools")]
 pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
@@ -48,6 +58,11 @@ pub(crate) fn cargo(words: &[&str]) -> Command {
 pub(crate) fn root() -> PathBuf {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
     here.parent().unwrap_or(here).to_path_buf()
+}
+
+/// Returns the directory of the inputs from outside the repository. It may not exist.
+pub(crate) fn cases() -> PathBuf {
+    root().join(std::env::var_os("CRM_CASES").unwrap_or_default())
 }
 
 fn words(command: &Command) -> String {

@@ -1,16 +1,17 @@
 //! `cargo xtask fuzz-scheduler`: compares this engine with Debian's `crm_simulate` on random
 //! clusters. Fails when there are more differences than in the record.
 
-use crate::exec::{self, Ran, cargo, command, read, root, say};
+use crate::exec::{Ran, cargo, command, read, root, say};
 use std::fs;
 
 /// The record: the lowest number of differences so far, one line for each range of seeds.
 const RECORD: &str = "tests/fuzz.txt";
 /// The version that the record and the old rules of `crm-fuzz` hold for.
 const ORACLE: &str = "Pacemaker 2.1.5";
-/// The seeds of the CI run. The nightly run uses [`NIGHTLY`].
-pub(crate) const CI: &str = "0..300";
-pub(crate) const NIGHTLY: &str = "0..10000";
+/// The seeds of the CI run.
+const CI: &str = "0..300";
+/// The seeds of `cargo xtask accept --all`.
+const MANY: &str = "--seeds 0..10000";
 
 /// Small variations of the public scheduler cases, if these are on this machine.
 const NEAR: &str = "--seeds 538..3200 --near cases";
@@ -33,9 +34,6 @@ const RARE: [&str; 14] = [
     "--seeds 0..300 --only guests,locks",
     "--seeds 0..150 --only bundles,disconnected",
 ];
-
-/// The nightly runs on machines with Debian 13. The others have the release of this machine.
-const ON_DEBIAN_13: [&str; 3] = ["machines manual::", "vm-writes", "vm-install"];
 
 /// Returns the version of Debian's `crm_simulate`, if it is installed.
 fn installed() -> Option<String> {
@@ -122,93 +120,14 @@ fn wrong(line: &str) -> Option<u64> {
     Some(count("different")? + count("refused")?)
 }
 
-/// Runs what `.config/nextest.toml` leaves out. Without nextest, `cargo xtask test` has run that.
-fn left_out() -> Result<(), String> {
-    if !exec::works("cargo", &["nextest", "--version"]) {
-        return Ok(());
-    }
-    let mut tests = cargo(&["nextest", "run", "--workspace", "--locked", "--no-fail-fast"]);
-    exec::run(tests.args(["--ignore-default-filter", "-E", "not default()"]))
-}
-
-/// The steps of the nightly run that need whole machines, or a release build.
-fn on_machines(step: &mut impl FnMut(&str, Result<(), String>)) {
-    step("the package on machines", crate::machines::run(&[]));
-    let again = ["--rounds", "30", "manual::back_up_and_restore"].map(str::to_owned);
-    step("30 restores in a row", crate::machines::run(&again));
-    step("the first hour in virtual machines", crate::vm::install());
-    step("volumes on real disks", crate::vm::disks(&[]));
-    step("pools on LVM and ZFS", crate::vm::pools());
-    step("power cuts", crate::vm::power(None));
-    step("large configurations", crate::bench::run(&["growth".to_owned()]));
-    step("large volumes", crate::bench::run(&["volumes".to_owned()]));
-    step("clients of NFS", crate::vm::nfs());
-    step("the kernel's NFS server", crate::vm::nfsd());
-    step("OCFS2 on two nodes", crate::vm::ocfs2());
-    step("the adoption of Pacemaker and DRBD", crate::vm::adopt());
-    let many = ["test", "--locked", "--workspace", "--test", "crmsh", "--", "--ignored"];
-    step("12,000 statements beside crmsh", exec::run(&mut cargo(&many)));
-    step("built-in agents beside Debian's", crate::vm::agents());
-    for words in ON_DEBIAN_13 {
-        let mut xtask = cargo(&["xtask"]);
-        xtask.args(words.split(' ')).env(crate::debian::VARIABLE, "13");
-        step(&format!("{words} on Debian 13"), exec::run(&mut xtask));
-    }
-}
-
-/// Runs the checks that take too long for `cargo xtask test`.
-pub(crate) fn nightly() -> Result<(), String> {
-    let mut broken = Vec::new();
-    let mut step = |name: &str, result: Result<(), String>| match result {
-        Ok(()) => say(&format!("== {name}: passed")),
-        Err(why) => {
-            say(&format!("FAILED {name}: {why}"));
-            broken.push(name.to_owned());
-        }
-    };
-    crate::setup::run()?;
-    let fuzz = ["--seeds", NIGHTLY].map(str::to_owned);
-    step("fuzz-scheduler", run(&fuzz).map(drop));
-    for words in RARE.into_iter().chain([NEAR]) {
-        let words: Vec<String> = words.split(' ').map(str::to_owned).collect();
-        step(&format!("fuzz-scheduler {}", words.join(" ")), run(&words).map(drop));
-    }
-    let laws = ["test", "--locked", "--package", "crm-fuzz"];
-    step("laws on many clusters", exec::run(cargo(&laws).env("CRM_FUZZ_SEEDS", "20000")));
-    let seeds = ["test", "--locked", "--package", "crm-membership", "sim::no_seed"];
-    step("consensus under faults", exec::run(cargo(&seeds).env("CRM_SIM_SEEDS", "1000")));
-    let decoders =
-        ["test", "--locked", "--lib", "--package", "crm-membership", "--package", "crm-block"];
-    let those = [
-        "--package",
-        "crm-replica",
-        "--",
-        "whatever_",
-        "nobody_meets",
-        "no_decoder",
-        "no_datagram",
-    ];
-    let many = exec::run(cargo(&[&decoders[..], &those].concat()).env("PROPTEST_CASES", "20000"));
-    step("decoders on many bytes", many);
-    for (name, package) in [("the long simulations", "crm-sim"), ("the wide model", "crm-quorum")] {
-        let long = ["test", "--locked", "--package", package, "--no-fail-fast", "--", "--ignored"];
-        step(name, exec::run(&mut cargo(&long)));
-    }
-    step("the tests that CI leaves out", left_out());
-    let flood = ["test", "--locked", "--workspace", "--test", "flood"];
-    step("silent connections", exec::run(cargo(&flood).env("CRM_FLOOD_SECONDS", "60")));
-    let jobs = ["test", "--locked", "--workspace", "--test", "jobs", "--", "--ignored"];
-    step("jobs without their leader", exec::run(&mut cargo(&jobs)));
-    let pools = ["test", "--locked", "--workspace", "--test", "pools", "--", "--ignored"];
-    step("QEMU for the guests of Proxmox", crate::vm::install_qemu());
-    step("pools, Proxmox and the pages of set-ups", exec::run(&mut cargo(&pools)));
-    let api = ["test", "--locked", "--workspace", "--test", "web", "--", "--ignored"];
-    let generated =
-        crate::setup::schemathesis().and_then(|path| exec::run(cargo(&api).env("PATH", path)));
-    step("generated requests to the API", generated);
-    on_machines(&mut step);
-    say(&format!("{} failed", broken.len()));
-    if broken.is_empty() { Ok(()) } else { Err(String::new()) }
+/// Runs the comparisons that take too long for `cargo xtask test`. It goes on after a failure.
+pub(crate) fn long() -> Result<(), String> {
+    let failures = [MANY].into_iter().chain(RARE).chain([NEAR]).filter_map(|line| {
+        say(&format!("== fuzz-scheduler {line}"));
+        run(&Vec::from_iter(line.split(' ').map(str::to_owned))).err()
+    });
+    let failures = Vec::from_iter(failures);
+    if failures.is_empty() { Ok(()) } else { Err(failures.join("\n")) }
 }
 
 #[cfg(test)]

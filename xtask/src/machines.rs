@@ -17,11 +17,7 @@ pub(crate) fn run(words: &[String]) -> Result<(), String> {
     if !is_root() {
         return Err("machines: this needs root".to_owned());
     }
-    let suite = Debian::wanted()?.suite();
-    crate::setup::machines()?;
-    let image = format!("/var/tmp/crm-machines/{suite}");
-    let script = root().join("tests/integration/machines/image.sh");
-    exec::run(command(script).args([&image, suite, &debian::mirror()?]))?;
+    let image = image()?;
     let package = match std::env::var_os("CRM_DEB") {
         Some(given) => PathBuf::from(given),
         None => crate::package::run(&[])?,
@@ -32,4 +28,14 @@ pub(crate) fn run(words: &[String]) -> Result<(), String> {
     (1..=rounds.get()).try_for_each(|round| {
         exec::run(&mut tests).map_err(|why| format!("round {round} of {rounds}: {why}"))
     })
+}
+
+/// Makes the root directory that the machines share, and returns its path.
+pub(crate) fn image() -> Result<String, String> {
+    let suite = Debian::wanted()?.suite();
+    crate::setup::machines()?;
+    let image = format!("/var/tmp/crm-machines/{suite}");
+    let script = root().join("tests/integration/machines/image.sh");
+    exec::run(command(script).args([&image, suite, &debian::mirror()?]))?;
+    Ok(image)
 }

@@ -6,7 +6,7 @@ mod licences;
 mod proxmox;
 mod version;
 
-use crate::exec::{self, cargo, command, read, root, say};
+use crate::exec::{self, cargo, command, failed, read, root, say};
 use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -126,8 +126,13 @@ pub(crate) fn run(words: &[String]) -> Result<PathBuf, String> {
     Ok(package)
 }
 
-fn failed(path: &Path, error: &io::Error) -> String {
-    format!("{}: {error}", path.display())
+fn file_name(architecture: Architecture) -> String {
+    format!("crm_{RELEASE}_{}.deb", architecture.debian)
+}
+
+/// Returns the name of the package for this machine.
+pub(crate) fn file_name_here() -> Result<String, String> {
+    Architecture::wanted(&[]).map(file_name)
 }
 
 /// Builds the executable with the same flags on every machine, and without the paths of this one.
@@ -155,7 +160,7 @@ fn pack(dir: &Path, made: &Made<'_>, from: &Source) -> Result<PathBuf, String> {
     let tree = dir.join("tree");
     clear(&tree)?;
     lay_out(&tree, made, from)?;
-    let package = dir.join(format!("crm_{RELEASE}_{}.deb", made.architecture.debian));
+    let package = dir.join(file_name(made.architecture));
     let packed = ["usr/share/man/man1/crm.1", "usr/share/doc/crm/changelog"];
     seal(&tree, &packed, &package, from).map(|()| package)
 }

@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The files, and the folders whose scripts are checked.
-const PLACES: [&str; 10] = [
+const PLACES: [&str; 11] = [
     "x",
     ".ci",
     "bench",
@@ -16,6 +16,7 @@ const PLACES: [&str; 10] = [
     "packaging/proxmox",
     "tests/integration/machines/image.sh",
     "tests/integration/proxmox",
+    "tests/integration/walk",
     "tests/judges",
     "xtask/scripts",
 ];

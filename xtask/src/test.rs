@@ -1,11 +1,14 @@
 //! `cargo xtask test`: everything that CI runs. The last line is
 //! `N passed, N failed, N skipped, N ignored`.
 
+use crate::accept;
 use crate::conformance;
 use crate::exec::{self, Ran, cargo, command, is_root, say};
 use crate::fuzz;
+use crate::nextest;
 use crate::scripts;
 use crate::setup;
+use crate::walk;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -17,7 +20,7 @@ struct Score {
     failed: u64,
     /// Tests that need something this machine lacks. They pass without checking anything.
     skipped: u64,
-    /// Tests with `#[ignore]`. Most of them belong to `cargo xtask machines` or `nightly`.
+    /// Tests with `#[ignore]`. They belong to `cargo xtask accept`.
     ignored: u64,
     broken: Vec<String>,
 }
@@ -100,7 +103,7 @@ fn skipped_in(report: &str) -> Vec<String> {
     let names = report.split("<testcase name=\"").skip(1).filter_map(|case| {
         let (name, rest) = case.split_once('"')?;
         let own = rest.split("</testcase>").next().unwrap_or(rest);
-        let said = own.split(['\n', '>']).any(|text| text.trim_start().starts_with("SKIPPED"));
+        let said = own.split(['\n', '>']).any(exec::tells_of_skip);
         (said && !own.contains("<failure")).then(|| name.to_owned())
     });
     names.collect()
@@ -183,7 +186,7 @@ pub(crate) fn run() -> Result<(), String> {
     if !is_root() {
         say("not root: the tests in namespaces skip themselves");
     }
-    if exec::works("cargo", &["nextest", "--version"]) {
+    if nextest::is_installed() {
         let all = ["nextest", "run", "--workspace", "--locked", "--no-fail-fast"];
         score.tests("tests", cargo(&all).env("CRM_BIN", &binary));
         match skipped(&exec::target_dir().join("nextest/default/junit.xml")) {
@@ -197,6 +200,10 @@ pub(crate) fn run() -> Result<(), String> {
         let all = ["test", "--workspace", "--locked", "--no-fail-fast", "--all-targets"];
         score.tests("tests", cargo(&all).args(["--", "--show-output"]).env("CRM_BIN", &binary));
     }
+    say("== orphans");
+    score.comparison("orphans", accept::find_orphans());
+    say("== walk");
+    score.comparison("walk", walk::short(&binary));
     say("== conformance");
     let ran = conformance::run(&[binary.to_string_lossy().into_owned()]);
     score.comparison("conformance", ran);

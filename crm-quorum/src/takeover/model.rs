@@ -343,7 +343,7 @@ const ONE: Left = Left { fencings: 1, boots: [0, 1], ..NONE };
 const WIDE: Bounds = Bounds { states: 30_000_000, ..BOUNDS };
 
 #[test]
-#[ignore = "minutes: nightly"]
+#[ignore = "cargo xtask accept --all"]
 fn wide_fencings_hold_every_law() {
     let both = Left { boots: [1, 1], ..ONE };
     holds("wide: two fencings", &Bounds { left: Left { fencings: 2, ..both }, ..WIDE });
@@ -353,7 +353,7 @@ fn wide_fencings_hold_every_law() {
 }
 
 #[test]
-#[ignore = "minutes: nightly"]
+#[ignore = "cargo xtask accept --all"]
 fn wide_late_messages_hold_every_law() {
     let late = Left { late: 1, ..ONE };
     holds("wide: a late message", &Bounds { left: late, ..WIDE });
@@ -362,7 +362,7 @@ fn wide_late_messages_hold_every_law() {
 }
 
 #[test]
-#[ignore = "minutes: nightly"]
+#[ignore = "cargo xtask accept --all"]
 fn wide_restarts_and_elections_hold_every_law() {
     let left = Left { writes: 1, ..ONE };
     let restarts = Left { restarts: 1, ..left };
@@ -371,7 +371,7 @@ fn wide_restarts_and_elections_hold_every_law() {
 }
 
 #[test]
-#[ignore = "minutes: nightly"]
+#[ignore = "cargo xtask accept --all"]
 fn wide_forces_and_emptied_nodes_hold_every_law() {
     let left = Left { forces: 1, late: 1, writes: 1, ..NONE };
     holds("wide: a forced generation, a late message", &Bounds { left, ..WIDE });
@@ -419,7 +419,7 @@ fn random_ways_far_beyond_the_bounds_hold_every_law() {
 }
 
 #[test]
-#[ignore = "minutes: nightly"]
+#[ignore = "cargo xtask accept --all"]
 fn wide_random_ways_hold_every_law() {
     let far = Bounds { terms: 12, left: FAR, ..BOUNDS };
     walk(&far, 10_000..20_000);

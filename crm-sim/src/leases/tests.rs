@@ -108,7 +108,7 @@ fn a_value_that_was_read_goes_back_only_with_a_power_cut_after_its_writer_has_le
 
 /// Makes `CRM_SIM_SEEDS` runs, starting with the seed `CRM_SIM_SEED`.
 #[test]
-#[ignore = "minutes: the nightly suite runs it"]
+#[ignore = "cargo xtask accept --all"]
 fn wide_sweep_of_leases() {
     let from = wanted("CRM_SIM_SEED", 1000);
     for users in [Users::Apart, Users::Guests, Users::Together] {

@@ -63,7 +63,7 @@ fn each_deliberate_mistake_breaks_its_law() {
 
 /// Makes `CRM_SIM_SEEDS` runs, starting with the seed `CRM_SIM_SEED`.
 #[test]
-#[ignore = "minutes: the nightly suite runs it"]
+#[ignore = "cargo xtask accept --all"]
 fn wide_sweep_of_pools() {
     let from = wanted("CRM_SIM_SEED", 1000);
     sweep(from..from + wanted("CRM_SIM_SEEDS", 100_000));

@@ -94,7 +94,7 @@ fn interrupt(lab: &Lab, command: &str, steps: u64) -> Result<(Job, bool)> {
 }
 
 #[test]
-#[ignore = "cargo xtask nightly"]
+#[ignore = "cargo xtask accept"]
 fn create_and_delete_end_whenever_the_leader_is_lost() -> Result<()> {
     let Some(stage) = formed("jobs-create", Wish { nodes: 3, ..TWO })? else { return Ok(()) };
     let (lab, delete) = (&stage.lab, "crm delete nfs --force --wipe");

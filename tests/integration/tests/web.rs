@@ -50,7 +50,7 @@ fn a_browser_creates_drains_watches_a_power_cut_and_ends_a_split_brain() -> Resu
 }
 
 #[test]
-#[ignore = "cargo xtask nightly"]
+#[ignore = "cargo xtask accept"]
 fn replies_to_generated_requests_fit_the_openapi_document() -> Result<()> {
     if !has("schemathesis", &["--version"]) {
         return Ok(());

@@ -171,14 +171,14 @@ fn old_data_in_the_place_of_a_lost_block() {
 
 /// Makes `CRM_SIM_SEEDS` runs, starting with the seed `CRM_SIM_SEED`.
 #[test]
-#[ignore = "minutes: the nightly suite runs it"]
+#[ignore = "cargo xtask accept --all"]
 fn wide_sweep_of_two() {
     let from = wanted("CRM_SIM_SEED", 1000);
     sweep(2, from..from + wanted("CRM_SIM_SEEDS", 50_000));
 }
 
 #[test]
-#[ignore = "minutes: the nightly suite runs it"]
+#[ignore = "cargo xtask accept --all"]
 fn wide_sweep_of_three() {
     let from = wanted("CRM_SIM_SEED", 1000);
     sweep(3, from..from + wanted("CRM_SIM_SEEDS", 50_000));

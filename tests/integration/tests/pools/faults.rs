@@ -196,7 +196,7 @@ fn at_each_step(bed: &Bed, command: &str, check: impl Fn() -> Result<()>) -> Res
 }
 
 #[test]
-#[ignore = "cargo xtask nightly"]
+#[ignore = "cargo xtask accept"]
 fn each_operation_ends_whichever_node_dies_at_whichever_step() -> Result<()> {
     let Some(bed) = Bed::new("pools-steps", 3, 1 << 30)? else { return Ok(()) };
     let create = "crm volume create r0 16M --node alpha --node delta";

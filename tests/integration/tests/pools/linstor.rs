@@ -27,7 +27,7 @@ fn write_without_the_control_plane(bed: &Bed) -> Result<()> {
 }
 
 #[test]
-#[ignore = "cargo xtask nightly"]
+#[ignore = "cargo xtask accept"]
 fn volumes_are_placed_mounted_anywhere_and_back_after_a_cold_start() -> Result<()> {
     let Some(bed) = Bed::bare("linstor", 3, 50 << 30)? else { return Ok(()) };
     let (lab, page) = (bed.lab(), page());

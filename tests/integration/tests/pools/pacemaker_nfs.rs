@@ -66,7 +66,7 @@ fn fail_over(lab: &Lab) -> Result<()> {
 }
 
 #[test]
-#[ignore = "cargo xtask nightly"]
+#[ignore = "cargo xtask accept"]
 fn a_share_with_an_address_loses_no_write() -> Result<()> {
     let Some(stage) = server("setup-nfs")? else { return Ok(()) };
     follow(&stage.lab, "## With a service address")?;
@@ -75,7 +75,7 @@ fn a_share_with_an_address_loses_no_write() -> Result<()> {
 }
 
 #[test]
-#[ignore = "cargo xtask nightly"]
+#[ignore = "cargo xtask accept"]
 fn a_share_behind_haproxy_loses_no_write() -> Result<()> {
     let Some(stage) = server("setup-haproxy")? else { return Ok(()) };
     let lab = &stage.lab;

@@ -190,7 +190,7 @@ fn clone(pve: &Proxmox) -> Result<()> {
 }
 
 #[test]
-#[ignore = "cargo xtask nightly"]
+#[ignore = "cargo xtask accept"]
 fn disks_are_made_grown_rolled_back_cloned_and_destroyed() -> Result<()> {
     let Some(pve) = Proxmox::new("proxmox-disks")? else { return Ok(()) };
     create(&pve)?;
@@ -219,7 +219,7 @@ fn start_twice(pve: &Proxmox) -> Result<()> {
 }
 
 #[test]
-#[ignore = "cargo xtask nightly"]
+#[ignore = "cargo xtask accept"]
 fn a_guest_migrates_live_and_survives_a_second_start_and_its_node() -> Result<()> {
     let Some(pve) = Proxmox::new("proxmox-guest")? else { return Ok(()) };
     let bed = &pve.bed;

@@ -49,7 +49,7 @@ fn a_share_needs_no_disks_and_follows_its_replica() -> Result<()> {
 }
 
 #[test]
-#[ignore = "cargo xtask nightly"]
+#[ignore = "cargo xtask accept"]
 fn the_volumes_of_two_shares_stay_on_the_same_nodes() -> Result<()> {
     let Some(bed) = Bed::new("pools-shares", 4, 1 << 30)? else { return Ok(()) };
     bed.sh("alpha", &format!("{SHARE} --node alpha --node gamma"))?;
@@ -64,7 +64,7 @@ fn the_volumes_of_two_shares_stay_on_the_same_nodes() -> Result<()> {
 }
 
 #[test]
-#[ignore = "cargo xtask nightly"]
+#[ignore = "cargo xtask accept"]
 fn a_hundred_volumes_outlive_an_evacuation_and_a_dead_node() -> Result<()> {
     let Some(bed) = Bed::new("pools-five", 5, 8 << 30)? else { return Ok(()) };
     for (name, domain) in DOMAINS {
@@ -127,7 +127,7 @@ fn recovers(bed: &Bed, on: &str, volume: &str, rows: u64) -> Result<()> {
 }
 
 #[test]
-#[ignore = "cargo xtask nightly"]
+#[ignore = "cargo xtask accept"]
 fn postgresql_recovers_from_each_snapshot_and_from_increments() -> Result<()> {
     let Some(bed) = Bed::new("pools-postgres", 3, 8 << 30)? else { return Ok(()) };
     for name in bed.lab().nodes()? {

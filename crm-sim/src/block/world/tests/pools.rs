@@ -90,7 +90,7 @@ fn a_resync_that_waits_for_ever() {
 
 /// Makes `CRM_SIM_SEEDS` runs for each number of replicas, starting with the seed `CRM_SIM_SEED`.
 #[test]
-#[ignore = "minutes: the nightly suite runs it"]
+#[ignore = "cargo xtask accept --all"]
 fn wide_sweep_of_snapshots() {
     let from = wanted("CRM_SIM_SEED", 1000);
     sweep(from..from + wanted("CRM_SIM_SEEDS", 50_000));
