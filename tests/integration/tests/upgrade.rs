@@ -1,12 +1,13 @@
 //! A rolling upgrade from the last release, with pools, snapshots and a client that writes.
 //!
-//! It uses only commands that both versions have, and knows nothing of what they store.
+//! It uses only commands and requests that both versions have, and not what they store.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use crm_core::store::LEVEL;
 use crm_integration::{Stage, TWO, Wish, say};
 use crm_lab::client::{self, Question};
 use crm_lab::{Lab, Plan, cluster, disk, node, script, wait};
+use crm_proto::block::{DiskState, Reply, Request};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -15,6 +16,8 @@ use std::time::Duration;
 /// The last release, in `$CRM_CASES`.
 const RELEASE: &str = "released/0c5a9e5/crm-x86_64.xz";
 const NODES: [&str; 3] = ["alpha", "delta", "gamma"];
+const REBOOTED: &str = "delta";
+const DAEMONS: [&str; 2] = ["daemon", "blockd"];
 const LIMIT: Duration = Duration::from_secs(90);
 
 /// Unpacks the last release. Prints `SKIPPED` and returns `None` when it is missing.
@@ -39,8 +42,11 @@ struct Cluster<'a> {
 }
 
 impl Cluster<'_> {
+    /// Runs commands on a node, with the version of `crm` that is installed there.
     fn sh(&self, on: &str, line: &str) -> Result<String> {
-        let said = node::exec(self.lab, on, &["bash", "-ec", &format!("set -o pipefail; {line}")]);
+        let own = self.lab.executable_of(on);
+        let script = format!(r#"crm() {{ {} "$@"; }}; set -o pipefail; {line}"#, own.display());
+        let said = node::exec(self.lab, on, &["bash", "-ec", &script]);
         Ok(said.with_context(|| format!("{on}# {line}"))?.trim().to_owned())
     }
 
@@ -83,8 +89,14 @@ impl Cluster<'_> {
     /// Waits until every replica is up to date, and the client writes.
     fn settle(&self) -> Result<()> {
         cluster::wait_for_members(self.lab, &self.lab.nodes()?)?;
+        // A primary with an old disk reads from its peers, which would hide that disk.
         for on in NODES {
-            self.soon(on, "crm safe")?;
+            wait::until(&format!("the disks of {on}"), LIMIT, || {
+                let reply = node::call_block(self.lab, on, &Request::Status { volume: None })?;
+                let Reply::Status(all) = reply else { bail!("{reply:?}") };
+                ensure!(all.iter().all(|volume| volume.disk == DiskState::UpToDate), "{all:?}");
+                Ok(Some(()))
+            })?;
         }
         script::calm(self.lab).map(drop)
     }
@@ -125,19 +137,30 @@ impl Cluster<'_> {
         self.copy("alpha", "crm snapshot clone plain@old cloned", "plain@old", "cloned")
     }
 
-    /// Drains a node, and boots it with the new version. Its replica of `plain` misses writes.
+    /// Drains a node and installs the new version. The daemons are restarted, but [`REBOOTED`] is
+    /// off for a while, so that its replica of `plain` misses writes.
     fn upgrade(&mut self, name: &str, other: &str, to: &Path) -> Result<()> {
         self.sh(name, &format!("crm node standby {name} --wait"))?;
-        node::kill(self.lab, name)?;
-        self.write(other, "plain")?;
         node::install(self.lab, name, Some(to))?;
-        node::start(self.lab, name)?;
-        cluster::wait_for_members(self.lab, &self.lab.nodes()?)?;
-        for daemon in ["daemon", "blockd"] {
-            let pids = node::daemon_pids(self.lab, name, daemon)?;
-            let pid = pids.last().with_context(|| format!("{name} runs no {daemon}"))?;
-            self.sh(name, &format!("cmp /proc/{pid}/exe {}", to.display()))?;
+        if name == REBOOTED {
+            // Without fencing, a volume is promoted only while all its replicas answer.
+            self.soon(other, "crm volume promote plain")?;
+            node::kill(self.lab, name)?;
+            self.write(other, "plain")?;
+            node::start(self.lab, name)?;
+        } else {
+            DAEMONS.iter().try_for_each(|daemon| node::signal(self.lab, name, daemon, "TERM"))?;
         }
+        for daemon in DAEMONS {
+            wait::until(&format!("the new {daemon} on {name}"), LIMIT, || {
+                let pids = node::daemon_pids(self.lab, name, daemon)?;
+                let pid = pids.last().context("it does not run")?;
+                // The inode tells them apart even if both versions have the same bytes.
+                let new = self.lab.executable_of(name);
+                self.sh(name, &format!("[ /proc/{pid}/exe -ef {} ]", new.display())).map(Some)
+            })?;
+        }
+        cluster::wait_for_members(self.lab, &self.lab.nodes()?)?;
         self.sh(name, &format!("crm node online {name} --wait"))?;
         self.settle()
     }
