@@ -1,5 +1,6 @@
 //! The bytes of a stream: `CRMSEND1`, a frame with the header as JSON, frames of data and of
-//! zeroes, and a last frame.
+//! zeroes, and a last frame. That has the fingerprint of the whole snapshot; in streams of earlier
+//! releases it is empty.
 //!
 //! A frame is its kind (1 byte), an offset and a length (8 bytes each, big-endian), its content,
 //! and a SHA-256. That covers the SHA-256 before it, so a frame that is missing or out of place
@@ -83,8 +84,8 @@ impl<W: Write> Writer<W> {
         self.put(kind, (offset, len), content)
     }
 
-    pub(crate) fn finish(mut self) -> io::Result<()> {
-        self.put(END, (0, 0), &[])?;
+    pub(crate) fn finish(mut self, fingerprint: &[u8]) -> io::Result<()> {
+        self.put(END, (0, fingerprint.len() as u64), fingerprint)?;
         self.out.flush()
     }
 }
@@ -98,6 +99,8 @@ pub struct Reader<R> {
     offset: u64,
     length: u64,
     size: u64,
+    /// The content of the last frame.
+    fingerprint: Vec<u8>,
 }
 
 impl<R: Read> Reader<R> {
@@ -106,7 +109,8 @@ impl<R: Read> Reader<R> {
     /// # Errors
     /// It is none, or is damaged.
     pub fn begin(input: R) -> Result<(Self, Header), Error> {
-        let mut reader = Self { input, sum: Sum::default(), offset: 0, length: 8, size: 0 };
+        let (sum, fingerprint) = (Sum::default(), Vec::new());
+        let mut reader = Self { input, sum, offset: 0, length: 8, size: 0, fingerprint };
         let mut magic = [0; 8];
         reader.fill(&mut magic)?;
         if magic != *MAGIC {
@@ -126,6 +130,16 @@ impl<R: Read> Reader<R> {
     /// Returns how many bytes of the stream are good.
     pub const fn length(&self) -> u64 {
         self.length
+    }
+
+    /// Returns the [`crate::Image::fingerprint`] of the snapshot, if the stream has ended with one.
+    pub fn fingerprint(&self) -> Option<&[u8]> {
+        Some(self.fingerprint.as_slice()).filter(|bytes| !bytes.is_empty())
+    }
+
+    /// Returns the input. Another stream may follow in it.
+    pub fn into_input(self) -> R {
+        self.input
     }
 
     fn fill(&mut self, bytes: &mut [u8]) -> Result<(), Error> {
@@ -161,7 +175,7 @@ impl<R: Read> Reader<R> {
     pub fn read(&mut self) -> Result<Option<Frame>, Error> {
         let (kind, offset, len, content) = self.take()?;
         if kind == END {
-            self.offset = self.size;
+            (self.offset, self.fingerprint) = (self.size, content);
             return Ok(None);
         }
         let end = offset.checked_add(len).filter(|end| offset >= self.offset && *end <= self.size);

@@ -37,17 +37,7 @@ impl Image {
     /// # Errors
     /// It cannot be read.
     pub fn fingerprint(&self) -> io::Result<Vec<u8>> {
-        let mut sum = Context::new(&SHA256);
-        differences(self, None, 0, &mut |frame| {
-            if let Frame::Data(offset, bytes) = frame {
-                for (at, block) in (offset..).step_by(BLOCK).zip(bytes.chunks(BLOCK)) {
-                    sum.update(&at.to_be_bytes());
-                    sum.update(block);
-                }
-            }
-            Ok(true)
-        })?;
-        Ok(sum.finish().as_ref().to_vec())
+        scan(self, None, 0, &mut |_| Ok(true))
     }
 
     /// Returns where the next data may be. A device does not tell its holes.
@@ -76,7 +66,38 @@ impl Image {
 pub fn differences(
     new: &Image,
     base: Option<&Image>,
+    offset: u64,
+    each: &mut dyn FnMut(Frame) -> io::Result<bool>,
+) -> io::Result<()> {
+    read(new, base, offset, &mut |_, _| {}, each)
+}
+
+/// As [`differences`]. Returns the fingerprint of what `new` has from the offset on.
+pub(crate) fn scan(
+    new: &Image,
+    base: Option<&Image>,
+    offset: u64,
+    each: &mut dyn FnMut(Frame) -> io::Result<bool>,
+) -> io::Result<Vec<u8>> {
+    let mut sum = Context::new(&SHA256);
+    let mut add = |offset: u64, bytes: &[u8]| {
+        for (at, block) in (offset..).step_by(BLOCK).zip(bytes.chunks(BLOCK)) {
+            if *block != [0; BLOCK][..block.len()] {
+                sum.update(&at.to_be_bytes());
+                sum.update(block);
+            }
+        }
+    };
+    read(new, base, offset, &mut add, each)?;
+    Ok(sum.finish().as_ref().to_vec())
+}
+
+/// `seen` gets all that is read of `new`. The rest of it is zero.
+fn read(
+    new: &Image,
+    base: Option<&Image>,
     mut offset: u64,
+    seen: &mut dyn FnMut(u64, &[u8]),
     each: &mut dyn FnMut(Frame) -> io::Result<bool>,
 ) -> io::Result<()> {
     while offset < new.size {
@@ -90,7 +111,9 @@ pub fn differences(
         } else {
             let len = CONTENT_MAX.min(limit - offset);
             let old = base.map(|base| base.read(offset, len)).transpose()?;
-            (offset + len, compare(offset, &new.read(offset, len)?, old.as_deref()))
+            let bytes = new.read(offset, len)?;
+            seen(offset, &bytes);
+            (offset + len, compare(offset, &bytes, old.as_deref()))
         };
         for frame in frames {
             if !each(frame)? {

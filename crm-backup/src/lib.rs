@@ -71,12 +71,14 @@ pub fn send(
     base: Option<&Image>,
     progress: &mut dyn FnMut(u64),
 ) -> Result<(), Error> {
-    differences(snapshot, base, stream.offset(), &mut |frame| {
+    let from = stream.offset();
+    let rest = image::scan(snapshot, base, from, &mut |frame| {
         stream.write(&frame)?;
         progress(stream.offset());
         Ok(true)
     })?;
-    Ok(stream.finish()?)
+    let whole = if from == 0 { rest } else { snapshot.fingerprint()? };
+    Ok(stream.finish(&whole)?)
 }
 
 /// Writes the frames of a stream to a target. `stored` gets offsets up to which the target is

@@ -62,6 +62,8 @@ pub struct VolumeSeen {
     pub without_data: BTreeSet<String>,
     /// Identity of the data disk.
     pub disk: Option<String>,
+    /// The path under which that disk was opened.
+    pub path: Option<String>,
     /// The replica holds no data.
     pub empty: bool,
     /// The first report on a new connection. Earlier orders may be lost, and the questions that

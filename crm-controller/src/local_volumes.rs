@@ -181,7 +181,8 @@ fn spec(state: &State, volume: &Volume, me: &str) -> VolumeSpec {
         thin,
         asks_before_resync: handled || thin && volume.options.auto_snapshot(),
         recorded: state.feature_level() >= 2,
-        create: !known.disks.contains_key(me),
+        // Only a pool makes a pool's disk.
+        create: !known.disks.contains_key(me) && own_disk(state, volume, me).is_none(),
         verify_every_s: schedule.and_then(|(_, seconds)| *seconds),
         resync_rate: state.cib.properties.get("resync-rate").and_then(parse_size),
         force: known.taken.contains(me),

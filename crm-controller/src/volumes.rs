@@ -64,7 +64,7 @@ use crm_core::status::Token;
 use crm_core::store::{BEHIND_PREFIX, Command, State, VolumeRecord};
 use crm_policy::plan::OpSpec;
 use records::Records;
-use replicas::{Disk, Replicas, recorded_disk};
+use replicas::{Disk, Replicas, day0, recorded_disk};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -125,7 +125,8 @@ impl Volumes {
         let day0 = |state: &State, name: &str| state.cib.volume(name).map(|volume| volume.day0);
         let is_same = |name: &str| day0(before, name) == day0(now, name);
         self.records.forget_deleted(is_same);
-        self.proposed_disks.retain(|name, _| is_same(name));
+        // After a change of its disks, the log has to hear again what they hold.
+        self.proposed_disks.retain(|name, _| before.cib.volume(name) == now.cib.volume(name));
         // A rollback replaces a volume in one step, while its old replica is still up.
         let is_kept =
             |name: &str| is_same(name) || day0(before, name).is_none() || day0(now, name).is_none();
@@ -354,8 +355,9 @@ impl Volumes {
             return;
         }
         if self.proposed_disks.insert(volume.clone(), disk.clone()).as_ref() != Some(&disk) {
-            let node = me.name().clone();
-            out.propose(Command::VolumeDisk { volume, node, disk: disk.id, empty: disk.empty });
+            let Disk { id, path, empty } = disk;
+            let (node, day0) = (me.name().clone(), day0(me, &volume));
+            out.propose(Command::VolumeDisk { volume, node, disk: id, empty, day0, path });
         }
     }
 

@@ -205,7 +205,7 @@ fn a_minority_that_has_met_the_majority_again_does_not_leave_it_behind() {
     assert_eq!(alpha.happens(seen(&[], true)), nothing);
     assert_eq!(alpha.happens(led(true)), nothing);
     let (volume, in_sync) = ("r0".to_owned(), set(&["delta", "gamma"]));
-    state.apply(Command::VolumeInSync { volume, epoch: 2, in_sync });
+    state.apply(Command::VolumeInSync { volume, epoch: 2, in_sync, day0: 0 });
     assert_eq!(alpha.happens(Event::State(Arc::new(state))), nothing);
 }
 
@@ -242,7 +242,7 @@ fn news_of_one_peer_does_not_answer_the_question_about_another() {
     let peers = set(&["gamma"]);
     alpha.happens(Event::Resynced { volume: "r0".to_owned(), peers });
     let (volume, in_sync) = ("r0".to_owned(), set(&["alpha", "gamma"]));
-    state.apply(Command::VolumeInSync { volume, epoch: 2, in_sync });
+    state.apply(Command::VolumeInSync { volume, epoch: 2, in_sync, day0: 0 });
     let (dropped, _) = alpha.happens(Event::State(Arc::new(state)));
     assert_eq!(dropped, vec![set(&["delta"])]);
 }
@@ -296,7 +296,7 @@ fn two_of_three_that_boot_without_the_third_have_a_promotable_replica() {
 fn a_replica_that_the_record_left_behind_is_not_vouched_for() {
     let mut state = managed(&["alpha", "delta", "gamma"]);
     let (volume, in_sync) = ("r0".to_owned(), set(&["delta", "gamma"]));
-    state.apply(Command::VolumeInSync { volume, epoch: 2, in_sync });
+    state.apply(Command::VolumeInSync { volume, epoch: 2, in_sync, day0: 0 });
     let mut alpha = Alpha::new(&state);
     alpha.happens(booted(&["gamma"]));
     assert_eq!(score(&alpha), None);
@@ -326,7 +326,7 @@ fn the_former_primary_is_heard_first_when_both_went_on_alone() {
     let (mut state, mut alpha) = taken_over();
     assert_eq!(alpha.happens(led(true)).1, vec![], "delta may have gone on, with the clients");
     let (volume, in_sync) = ("r0".to_owned(), set(&["delta"]));
-    state.apply(Command::VolumeInSync { volume, epoch: 2, in_sync });
+    state.apply(Command::VolumeInSync { volume, epoch: 2, in_sync, day0: 0 });
     assert_eq!(alpha.happens(Event::State(Arc::new(state))).1, vec![]);
     assert_eq!(alpha.happens(Event::Tick).1, vec![], "delta's record holds");
 }
@@ -383,7 +383,7 @@ fn a_promotion_that_waited_too_long_changes_nothing() {
     held(&mut alpha);
     // Delta was faster and has left this node behind.
     let (volume, in_sync) = ("r0".to_owned(), set(&["delta"]));
-    state.apply(Command::VolumeInSync { volume, epoch: 2, in_sync });
+    state.apply(Command::VolumeInSync { volume, epoch: 2, in_sync, day0: 0 });
     assert_eq!(alpha.happens(Event::State(Arc::new(state))).1, vec![]);
     assert_eq!(alpha.happens(Event::Tick).1, vec![]);
     assert_eq!(alpha.begun, vec![]);
@@ -427,7 +427,7 @@ fn a_peer_that_is_back_does_not_hold_up_a_promotion() {
     alpha.happens(seen(&[], false));
     alpha.happens(Event::Resynced { volume: "r0".to_owned(), peers: set(&["delta"]) });
     let (volume, in_sync) = ("r0".to_owned(), set(&["alpha"]));
-    state.apply(Command::VolumeInSync { volume, epoch: 2, in_sync });
+    state.apply(Command::VolumeInSync { volume, epoch: 2, in_sync, day0: 0 });
     alpha.happens(Event::State(Arc::new(state)));
     assert_eq!(alpha.begun.len(), 1);
 }
@@ -442,7 +442,7 @@ fn a_peer_in_sync_is_recorded_again_until_it_is_lost() {
     alpha.happens(Event::Resynced { volume: "r0".to_owned(), peers: set(&["delta"]) });
     let mut without_delta = |alpha: &mut Alpha, epoch| {
         let in_sync = set(&["alpha"]);
-        state.apply(Command::VolumeInSync { volume: "r0".to_owned(), epoch, in_sync });
+        state.apply(Command::VolumeInSync { volume: "r0".to_owned(), epoch, in_sync, day0: 0 });
         alpha.happens(Event::State(Arc::new(state.clone()))).1
     };
     assert_eq!(without_delta(&mut alpha, 2), vec![(3, set(&["alpha", "delta"]))]);
@@ -469,7 +469,7 @@ fn a_primary_without_its_disk_does_not_leave_the_good_peer_behind() {
     let mut state = state_with_disks();
     let mut disk = |disk: &str, empty| {
         let (volume, node, disk) = ("r0".to_owned(), "alpha".to_owned(), disk.to_owned());
-        state.apply(Command::VolumeDisk { volume, node, disk, empty });
+        state.apply(Command::VolumeDisk { volume, node, disk, empty, day0: 0, path: None });
         state.clone()
     };
     let mut alpha = Alpha::new(&disk("a1", false));
@@ -503,7 +503,7 @@ fn a_peer_that_has_lost_its_data_is_recorded_only_when_it_has_told_that_it_is_fi
     let mut state = state_with_disks();
     let mut disk = |disk: &str, empty| {
         let (volume, node, disk) = ("r0".to_owned(), "delta".to_owned(), disk.to_owned());
-        state.apply(Command::VolumeDisk { volume, node, disk, empty });
+        state.apply(Command::VolumeDisk { volume, node, disk, empty, day0: 0, path: None });
         state.clone()
     };
     let mut alpha = Alpha::new(&disk("d1", false));
@@ -522,9 +522,16 @@ fn a_peer_that_has_lost_its_data_is_recorded_only_when_it_has_told_that_it_is_fi
 fn a_peer_that_has_everything_is_recorded_before_the_failed_disk_of_the_primary() {
     let mut state = state_with_disks();
     let (volume, node, disk) = ("r0".to_owned(), "alpha".to_owned(), "a1".to_owned());
-    state.apply(Command::VolumeDisk { volume: volume.clone(), node, disk, empty: false });
+    state.apply(Command::VolumeDisk {
+        volume: volume.clone(),
+        node,
+        disk,
+        empty: false,
+        day0: 0,
+        path: None,
+    });
     let in_sync = set(&["alpha"]);
-    state.apply(Command::VolumeInSync { volume: volume.clone(), epoch: 2, in_sync });
+    state.apply(Command::VolumeInSync { volume: volume.clone(), epoch: 2, in_sync, day0: 0 });
     let mut alpha = Alpha::new(&state);
     let failed = |disk: &str, empty| {
         let Event::Volume(seen) = on_disk(disk, empty) else { panic!() };
@@ -536,7 +543,7 @@ fn a_peer_that_has_everything_is_recorded_before_the_failed_disk_of_the_primary(
     let both = set(&["alpha", "delta"]);
     let resynced = Event::Resynced { volume: volume.clone(), peers: set(&["delta"]) };
     assert_eq!(alpha.happens(resynced).1, [(3, both.clone())]);
-    state.apply(Command::VolumeInSync { volume, epoch: 3, in_sync: both });
+    state.apply(Command::VolumeInSync { volume, epoch: 3, in_sync: both, day0: 0 });
     alpha.happens(Event::State(Arc::new(state)));
     assert_eq!(alpha.disks, ["a2"]);
 }
@@ -549,8 +556,15 @@ fn after_a_boot_the_only_recorded_replica_is_told_that_it_is_up_to_date() {
     {
         let mut state = state_with_disks();
         let (volume, node, disk) = ("r0".to_owned(), "alpha".to_owned(), "d1".to_owned());
-        state.apply(Command::VolumeDisk { volume: volume.clone(), node, disk, empty: false });
-        state.apply(Command::VolumeInSync { volume, epoch: 2, in_sync });
+        state.apply(Command::VolumeDisk {
+            volume: volume.clone(),
+            node,
+            disk,
+            empty: false,
+            day0: 0,
+            path: None,
+        });
+        state.apply(Command::VolumeInSync { volume, epoch: 2, in_sync, day0: 0 });
         let mut alpha = Alpha::new(&state);
         let Event::Volume(seen) = booted(&[]) else { panic!() };
         alpha.happens(Event::Volume(VolumeSeen { disk: Some("d1".to_owned()), ..seen }));
@@ -594,6 +608,7 @@ fn an_exclusion_is_ordered_again_until_the_demotion() {
         volume: "r0".to_owned(),
         epoch: 2,
         in_sync: set(&["delta"]),
+        day0: 0,
     });
     alpha.happens(Event::State(Arc::new(state)));
     alpha.happens(seen(&["delta"], true));
@@ -628,6 +643,7 @@ fn a_new_data_plane_gets_answers_only_to_its_own_questions() {
         volume: "r0".to_owned(),
         epoch: 2,
         in_sync: set(&["alpha"]),
+        day0: 0,
     });
     assert_eq!(alpha.happens(Event::State(Arc::new(state))), (vec![], vec![]));
     assert_eq!(alpha.happens(lost(&["delta"])).0, [set(&["delta"])]);
@@ -640,7 +656,7 @@ fn a_new_data_plane_gets_answers_only_to_its_own_questions() {
 fn a_node_that_stops_fails_writes_that_wait_for_the_record_of_its_failed_disk() {
     let mut state = state_with_disks();
     let (volume, node, disk) = ("r0".to_owned(), "alpha".to_owned(), "a1".to_owned());
-    state.apply(Command::VolumeDisk { volume, node, disk, empty: false });
+    state.apply(Command::VolumeDisk { volume, node, disk, empty: false, day0: 0, path: None });
     let mut alpha = Alpha::new(&state);
     let on_disk = |disk: &str, empty| {
         let Event::Volume(seen) = on_disk(disk, empty) else { panic!() };
@@ -693,7 +709,7 @@ fn state_at(checkpoint: u64) -> State {
     let mut state = managed(&["alpha", "delta"]);
     state.level = 5;
     let (volume, node, disk) = ("r0".to_owned(), "alpha".to_owned(), "a1".to_owned());
-    state.apply(Command::VolumeDisk { volume, node, disk, empty: false });
+    state.apply(Command::VolumeDisk { volume, node, disk, empty: false, day0: 0, path: None });
     state.replicas.entry("r0".to_owned()).or_default().checkpoint = checkpoint;
     state
 }
@@ -752,7 +768,7 @@ fn a_restored_replica_that_boots_alone_is_not_used_until_it_is_resynced() {
     assert!(alpha.is_behind());
     assert!(!alpha.controller.view().status.nodes["alpha"].attrs.contains_key("master-drbd"));
     let (volume, in_sync) = ("r0".to_owned(), set(&["alpha"]));
-    state.apply(Command::VolumeInSync { volume, epoch: 2, in_sync });
+    state.apply(Command::VolumeInSync { volume, epoch: 2, in_sync, day0: 0 });
     alpha.happens(at(8, booted(&["delta"])));
     alpha.happens(Event::State(Arc::new(state.clone())));
     assert_eq!(alpha.holds, 0);
@@ -765,7 +781,7 @@ fn a_restored_replica_that_boots_alone_is_not_used_until_it_is_resynced() {
 fn a_node_decides_nothing_from_a_log_that_may_be_old() {
     let mut state = state_at(8);
     let (volume, in_sync) = ("r0".to_owned(), set(&["alpha"]));
-    state.apply(Command::VolumeInSync { volume, epoch: 2, in_sync });
+    state.apply(Command::VolumeInSync { volume, epoch: 2, in_sync, day0: 0 });
     let mut alpha = Alpha::new(&state);
     alpha.happens(led(false));
     alpha.happens(led(true));

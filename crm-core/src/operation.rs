@@ -80,6 +80,13 @@ pub enum Operation {
         /// The node of the replica.
         node: String,
     },
+    /// Gives up the data of one replica, so that it is copied from another one again.
+    Invalidate {
+        /// Name of the volume.
+        volume: String,
+        /// The node of the replica.
+        node: String,
+    },
     /// Upgrades members, one after the other.
     Upgrade(Upgrade),
     /// Moves a replica into a pool on another node.
@@ -103,6 +110,8 @@ pub enum Operation {
         /// `VOLUME@NAME`.
         snapshot: String,
     },
+    /// Prepares a volume for a stream, and gives it that data when all has arrived.
+    Receive(Box<Arrival>),
     /// Makes a new volume with the data of a snapshot.
     Clone {
         /// `VOLUME@NAME`.
@@ -112,12 +121,31 @@ pub enum Operation {
     },
 }
 
+/// A stream that arrives.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Arrival {
+    /// The volume that is to have its data: a new one, or one that exists.
+    pub volume: Volume,
+    /// The node on which a client writes the stream.
+    pub node: String,
+    /// The name of its snapshot, without the volume.
+    pub label: String,
+    /// The id of that snapshot.
+    pub id: u64,
+    /// The id of the snapshot that it is an increment to.
+    pub base: Option<u64>,
+    /// The size of its data.
+    pub size_bytes: u64,
+    /// Its data has sectors of 512 bytes.
+    pub small_sectors: bool,
+}
+
 /// A replica that moves.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Relocation {
     /// Name of the volume.
     pub volume: String,
-    /// The old replica. One that has no good data leaves at once, the others last.
+    /// The old replica. It leaves last, unless its disk has failed.
     pub from: Replica,
     /// The new one.
     pub to: Replica,
@@ -311,6 +339,15 @@ pub enum Task {
         /// The node.
         node: String,
     },
+    /// Makes the moves that a new configuration asks for. It begins a job for each.
+    Arrange(Vec<Relocation>),
+    /// [`Operation::Receive`].
+    Receive {
+        /// The stream.
+        arrival: Box<Arrival>,
+        /// The volume that the client writes to. Nothing else may use it.
+        draft: Box<Volume>,
+    },
     /// [`Operation::RollBack`].
     RollBack {
         /// Name of the volume.
@@ -342,11 +379,14 @@ impl Task {
     pub fn claims(&self) -> Vec<&str> {
         match self {
             Self::Restart { held, .. } => held.iter().map(|h| h.resource.as_str()).collect(),
-            Self::Move { .. } | Self::Drain { .. } | Self::Evacuate { .. } => Vec::new(),
+            Self::Move { .. } | Self::Drain { .. } | Self::Evacuate { .. } | Self::Arrange(_) => {
+                Vec::new()
+            }
             Self::RollBack { volume, held, .. } => {
                 held.iter().map(|h| h.resource.as_str()).chain([volume.as_str()]).collect()
             }
             Self::Upgrade { .. } => vec!["the members"],
+            Self::Receive { draft, .. } => vec![&draft.name],
             Self::Create { service, .. } => {
                 let volume = service.volume.iter().map(|volume| volume.name.as_str());
                 volume.chain([service.name.as_str()]).collect()
@@ -396,6 +436,8 @@ pub enum Step {
     Upgrade(usize, Phase),
     /// New replicas get the data.
     Copy,
+    /// A client writes a stream.
+    Fill,
 }
 
 /// The number of a job. Numbers count up, and are not used again.
@@ -493,6 +535,7 @@ impl Job {
             (None, Step::Grow) => "growing the file system",
             (None, Step::Remove) => "removing the volume",
             (None, Step::Copy) => "copying the data",
+            (None, Step::Fill) => "waiting for the rest of the stream",
             (None, Step::Release) => "releasing the disks",
             (None, Step::Wipe(_)) => "wiping the disks",
             (None, Step::Upgrade(_, phase)) => match phase {

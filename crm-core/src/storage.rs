@@ -5,13 +5,28 @@ use crate::cib::{Site, Volume};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How long a disk stays after it has left the configuration, in milliseconds. A file that was
-/// applied by mistake can be taken back meanwhile.
+/// How long a disk stays at least after it has left the configuration, in milliseconds.
 pub const KEPT_MS: u64 = 24 * 3_600_000;
 /// From this share of a thin pool on, its owner is warned.
 pub const WARN_PERCENT: u64 = 80;
 /// From this share on, a thin pool takes no new disks and snapshots.
 pub const FULL_PERCENT: u64 = 90;
+
+/// Tells a volume from all others that have had its name. It outlives a rollback, and a deletion
+/// that is taken back. The default stands for a volume that is not known.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct VolumeId(pub u64);
+
+impl VolumeId {
+    /// Returns whether it names no volume.
+    #[must_use]
+    pub const fn is_unknown(&self) -> bool {
+        self.0 == 0
+    }
+}
+
+/// A disk in a pool: its node and its path. No two disks ever have the same.
+pub type DiskId = (String, String);
 
 /// The disks and snapshots in all pools.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,6 +37,10 @@ pub struct Storage {
     pub snapshots: BTreeMap<String, Snapshot>,
     /// The sites that their nodes have taken into use. One that is missing later is not made again.
     pub adopted: BTreeSet<(String, Site)>,
+    /// The disks that nodes had when they left the cluster. If a node returns with one, it is
+    /// known whose data that is.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub former: BTreeMap<String, BTreeMap<String, PoolDisk>>,
 }
 
 /// A disk in a pool.
@@ -43,6 +62,19 @@ pub struct PoolDisk {
     /// Why its node cannot do the [`Self::task`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trouble: Option<String>,
+    /// The id of the volume whose data it has.
+    #[serde(default, skip_serializing_if = "VolumeId::is_unknown")]
+    pub volume_id: VolumeId,
+    /// The first generation of the volume for which its pool has made it. `None`: it was found, or
+    /// is older than this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub made_for: Option<u64>,
+    /// A person has deleted its volume by name, so it goes when its time is over.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub abandoned: bool,
+    /// Its pool no longer has it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub missing: bool,
 }
 
 /// What a disk is for.
@@ -53,7 +85,8 @@ pub enum Purpose {
     Replica,
     /// A copy of a snapshot.
     Snapshot,
-    /// It has left the configuration, and stays until this time: milliseconds since the epoch.
+    /// Nothing uses it: it has left the configuration, or was found in its pool. It stays at least
+    /// until this time, in milliseconds since the epoch.
     Kept(u64),
     /// Its node removes it, when it returns at the latest.
     Doomed,
@@ -84,6 +117,42 @@ pub enum DiskTask {
 }
 
 impl PoolDisk {
+    /// Returns the record of a disk that its node has not made yet.
+    #[must_use]
+    pub fn new(site: Site, volume: &str, purpose: Purpose, size_bytes: u64) -> Self {
+        Self {
+            site,
+            volume: volume.to_owned(),
+            purpose,
+            size_bytes,
+            made: Made::No,
+            origin: None,
+            trouble: None,
+            volume_id: VolumeId::default(),
+            made_for: None,
+            abandoned: false,
+            missing: false,
+        }
+    }
+
+    /// Returns whether nothing uses it, and it is not being removed.
+    #[must_use]
+    pub const fn is_kept(&self) -> bool {
+        matches!(self.purpose, Purpose::Kept(_))
+    }
+
+    /// Returns whether it was found in its pool, and the cluster does not know what it holds.
+    #[must_use]
+    pub const fn is_stray(&self) -> bool {
+        self.is_kept() && self.size_bytes == 0
+    }
+
+    /// Returns whether its pool has it, as far as the log knows.
+    #[must_use]
+    pub const fn exists(&self) -> bool {
+        matches!(self.made, Made::For(_)) && !self.missing
+    }
+
     /// Returns what its node has to do.
     #[must_use]
     pub const fn task(&self) -> Option<DiskTask> {
@@ -137,6 +206,9 @@ pub struct Snapshot {
     pub copies: BTreeMap<String, String>,
     /// False until the copies are confirmed. Nothing may use it before.
     pub complete: bool,
+    /// The id of the volume. The log sets it.
+    #[serde(default, skip_serializing_if = "VolumeId::is_unknown")]
+    pub volume_id: VolumeId,
 }
 
 impl Snapshot {
@@ -182,7 +254,10 @@ impl Storage {
     /// Returns whether no pool was ever used.
     #[must_use]
     pub fn is_unused(&self) -> bool {
-        self.disks.is_empty() && self.snapshots.is_empty() && self.adopted.is_empty()
+        self.disks.is_empty()
+            && self.snapshots.is_empty()
+            && self.adopted.is_empty()
+            && self.former.is_empty()
     }
 
     /// Returns the record of a disk.
@@ -196,6 +271,44 @@ impl Storage {
         self.disks.get(node).into_iter().flatten()
     }
 
+    /// Returns all disks with their nodes and paths.
+    pub fn all_disks(&self) -> impl Iterator<Item = (&String, &String, &PoolDisk)> {
+        self.disks.iter().flat_map(|(node, own)| own.iter().map(move |(path, d)| (node, path, d)))
+    }
+
+    /// Returns the nodes and paths of the copies of a snapshot that their pools still have.
+    pub fn copies<'a>(
+        &'a self,
+        snapshot: &'a Snapshot,
+    ) -> impl Iterator<Item = (&'a String, &'a String)> {
+        let there = |node: &str, path: &str| self.disk(node, path).is_none_or(|d| !d.missing);
+        snapshot.copies.iter().filter(move |(node, path)| there(node, path))
+    }
+
+    /// Compares the records of a site with the paths that its pool has. Returns `None` if they
+    /// agree. These records must be older than that list, or a new disk would count as missing.
+    #[must_use]
+    pub fn compare(&self, node: &str, site: &Site, paths: &BTreeSet<String>) -> Option<Survey> {
+        let pending = |path: &String| {
+            let mut open = self.snapshots.values().filter(|one| !one.complete);
+            open.any(|one| one.copies.get(node) == Some(path))
+        };
+        let due = |path: &String, disk: &PoolDisk| {
+            disk.site == *site && disk.exists() && disk.purpose != Purpose::Doomed && !pending(path)
+        };
+        let missing = self.disks_of(node).filter(|(p, disk)| !paths.contains(*p) && due(p, disk));
+        let news = |path: &&String| {
+            site.holds(path) && self.disk(node, path).is_none_or(|disk| disk.missing)
+        };
+        let survey = Survey {
+            node: node.to_owned(),
+            site: site.clone(),
+            found: paths.iter().filter(news).cloned().collect(),
+            missing: missing.map(|(path, _)| path.clone()).collect(),
+        };
+        (!survey.found.is_empty() || !survey.missing.is_empty()).then_some(survey)
+    }
+
     /// Returns the size that the data plane may give a volume. It grows when all its disks have.
     #[must_use]
     pub fn usable_size(&self, volume: &Volume) -> u64 {
@@ -206,7 +319,7 @@ impl Storage {
         })
     }
 
-    /// Returns the complete snapshots of a volume, the oldest first.
+    /// Returns the complete snapshots of all volumes that have had this name, the oldest first.
     #[must_use]
     pub fn snapshots_of(&self, volume: &str) -> Vec<&Snapshot> {
         let prefix = format!("{volume}@");
@@ -259,8 +372,46 @@ pub enum StorageEntry {
         /// Its id.
         id: u64,
     },
-    /// Removes these disks now, if they are only kept: nodes and paths.
-    Free(Vec<(String, String)>),
+    /// Makes a snapshot one of another volume.
+    Pass {
+        /// Its key.
+        snapshot: String,
+        /// The name of that volume.
+        to: String,
+    },
+    /// A person has named these disks for deletion. Those that are only kept are removed now.
+    Free(Vec<DiskId>),
+    /// A person has deleted the volume of these disks. They are removed when their time is over.
+    Abandon(Vec<DiskId>),
+    /// Removes those of these disks that are only kept, and that nobody needs.
+    Reclaim {
+        /// The disks.
+        disks: Vec<DiskId>,
+        /// The nodes that are online now.
+        online: BTreeSet<String>,
+    },
+    /// Removes those of these disks that were made for a new volume that nobody has used.
+    TakeBack {
+        /// The disks.
+        disks: Vec<DiskId>,
+        /// The first generation of that volume.
+        day0: u64,
+    },
+    /// A node has compared a site with the records.
+    Survey(Survey),
+}
+
+/// How a site differs from its records.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Survey {
+    /// The node.
+    pub node: String,
+    /// Its site.
+    pub site: Site,
+    /// The paths of the disks that have no record, or count as missing.
+    pub found: Vec<String>,
+    /// The paths of the disks that the pool should have, and has not.
+    pub missing: Vec<String>,
 }
 
 /// How far a node is with a task.

@@ -160,6 +160,9 @@ pub struct ReplicaReport {
     /// Of a far replica: the up-to-date peers that it is connected to.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sources: Vec<String>,
+    /// The path of the disk that the replica has open.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub path: Option<String>,
 }
 
 impl ReplicaReport {
@@ -180,6 +183,7 @@ impl ReplicaReport {
             lost_blocks: Vec::new(),
             links_down: Vec::new(),
             sources: Vec::new(),
+            path: None,
         }
     }
 

@@ -1,8 +1,10 @@
 //! Predicts what the cluster would do if a configuration were committed. It runs the daemon's
 //! policy engine on the daemon's last status.
 
+use crate::admission::wishes::defer_moves;
 use crate::status::scene::{of_reply, situation};
 use crm_core::cib::{Cib, Replica, Role, pool_of, show_size};
+use crm_core::operation::Relocation;
 use crm_core::plan::Plan;
 use crm_core::refusal::Refusal;
 use crm_core::report::StatusReply;
@@ -36,7 +38,14 @@ pub fn future(status: &StatusReply, cib: &Cib) -> Forecast {
 /// Returns what `cib` does to the disks in pools, in one line for each.
 #[must_use]
 pub fn disks(state: &State, cib: &Cib) -> Vec<String> {
-    let (mut lines, mut staying) = (Vec::new(), BTreeSet::new());
+    let mut cib = cib.clone();
+    let moved = |one: Relocation| {
+        let Relocation { volume, from, to } = one;
+        let (from, to) = (from.node, to.node);
+        format!("Copy {volume} to {to}, and then remove its replica from {from}")
+    };
+    let mut lines = Vec::from_iter(defer_moves(state, &mut cib).into_iter().map(moved));
+    let mut staying = BTreeSet::new();
     for volume in &cib.volumes {
         let (name, size) = (&volume.name, show_size(volume.size_bytes));
         for Replica { node, disk } in &volume.replicas {
@@ -63,7 +72,12 @@ pub fn disks(state: &State, cib: &Cib) -> Vec<String> {
         for (path, disk) in own.iter().filter(|(_, disk)| disk.purpose == Purpose::Replica) {
             if !staying.contains(&(node, path)) {
                 let name = &disk.volume;
-                lines.push(format!("Keep the disk of {name} on {node} for a day, then remove it"));
+                lines.push(match cib.volume(name) {
+                    Some(_) => {
+                        format!("Keep the disk of {name} on {node} for a day, then remove it")
+                    }
+                    None => format!("Keep the disk of {name} on {node} until you discard it"),
+                });
             }
         }
     }

@@ -206,7 +206,14 @@ impl Cluster {
                 let attrs =
                     vec![(ReplicaReport::attribute(&name), serde_json::to_string(&report).ok())];
                 self.state.apply(Command::SetAttrs { node: node.clone(), session: None, attrs });
-                self.state.apply(Command::VolumeDisk { volume: name, node, disk, empty: false });
+                self.state.apply(Command::VolumeDisk {
+                    volume: name,
+                    node,
+                    disk,
+                    empty: false,
+                    day0: 0,
+                    path: None,
+                });
             }
         }
     }

@@ -249,10 +249,9 @@ fn placing(c: &mut Criterion) {
     }
     for replica in 0..15_000 {
         let (volume, size_bytes) = (format!("r{}", replica / 3), (1 + replica / 3 % 20) << 30);
-        let path = site.new_disk(&volume, [0, 0]);
+        let path = site.new_disk("n", &volume, [0, 0]);
         let (site, purpose, made) = (site.clone(), Purpose::Replica, Made::For(size_bytes));
-        let disk =
-            PoolDisk { site, volume, purpose, size_bytes, made, origin: None, trouble: None };
+        let disk = PoolDisk { made, ..PoolDisk::new(site, &volume, purpose, size_bytes) };
         storage.disks.entry(format!("n{}", replica % 32)).or_default().insert(path, disk);
     }
     let sites = cib.nodes.iter().map(|node| (node.name.clone(), site.clone())).collect();

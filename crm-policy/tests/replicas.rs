@@ -55,8 +55,7 @@ impl Scene {
         let (site, volume, size_bytes) = (self.pool.sites[node].clone(), String::new(), gib * GIB);
         let disks =
             Arc::make_mut(&mut self.state.storage).disks.entry(node.to_owned()).or_default();
-        let disk =
-            PoolDisk { site, volume, purpose, size_bytes, made, origin: None, trouble: None };
+        let disk = PoolDisk { made, ..PoolDisk::new(site, &volume, purpose, size_bytes) };
         disks.insert(disks.len().to_string(), disk);
     }
 

@@ -2,9 +2,9 @@
 
 use crate::devices::Device;
 use crate::limit::{USUAL, within};
-use crate::{Error, Pool, Space, cannot, name};
+use crate::{Error, Owner, Pool, Space, cannot, name};
 use crm_host::durable;
-use rustix::fs::{Access, Mode, OFlags, ioctl_ficlone};
+use rustix::fs::{Access, Mode, OFlags, XattrFlags, fgetxattr, fsetxattr, ioctl_ficlone};
 use rustix::io::Errno;
 use std::fs::{self, File, TryLockError};
 use std::io::ErrorKind;
@@ -13,6 +13,8 @@ use std::path::{Path, PathBuf};
 
 /// An empty file. Without it, a file system that is not mounted would look like an empty pool.
 const MARK: &str = ".crm-pool";
+/// The extended attribute of that file with `CLUSTER NODE`.
+const OWNER: &str = "user.crm.owner";
 /// The magic numbers of tmpfs and ramfs.
 const IN_MEMORY: [u32; 2] = [0x0102_1994, 0x8584_58f6];
 
@@ -72,6 +74,11 @@ impl Pool for Directory {
         })
     }
 
+    fn claim(&self, owner: &Owner, take_over: bool) -> Result<(), Error> {
+        let owner = owner.clone();
+        self.marked(move |dir| claim(dir, &owner, take_over))
+    }
+
     fn space(&self) -> Result<Space, Error> {
         self.marked(|dir| {
             let found = rustix::fs::statvfs(dir).map_err(cannot("measure", dir))?;
@@ -85,19 +92,7 @@ impl Pool for Directory {
     }
 
     fn names(&self) -> Result<Vec<String>, Error> {
-        self.marked(|dir| {
-            let mut names = Vec::new();
-            for entry in fs::read_dir(dir).map_err(cannot("list", dir))? {
-                let entry = entry.map_err(cannot("list", dir))?;
-                let name = entry.file_name().to_string_lossy().into_owned();
-                if name::is_ours(&name) && entry.file_type().map_err(cannot("list", dir))?.is_file()
-                {
-                    names.push(name);
-                }
-            }
-            names.sort();
-            Ok(names)
-        })
+        self.marked(names)
     }
 
     fn make(&self, name: &str, bytes: u64, origin: Option<&str>) -> Result<(), Error> {
@@ -136,13 +131,8 @@ impl Pool for Directory {
         let path = self.file(name)?;
         self.marked(move |_| {
             // Whoever has the file open would go on writing to a disk that is gone.
-            if exists(&path)? {
-                match open(&path, OFlags::empty())?.try_lock() {
-                    Err(TryLockError::WouldBlock) => {
-                        return Err(Error(format!("{} is in use", path.display())));
-                    }
-                    locked => locked.map_err(cannot("lock", &path))?,
-                }
+            if exists(&path)? && is_open(&path)? {
+                return Err(Error(format!("{} is in use", path.display())));
             }
             discard(&unfinished(&path))?;
             discard(&path)?;
@@ -174,6 +164,63 @@ fn suitable(dir: &Path) -> Result<(), Error> {
         return refuse("is on a volume or a network disk: name a directory on a local disk");
     }
     rustix::fs::access(place, Access::WRITE_OK).map_err(cannot("write to", place))
+}
+
+/// Writes the owner on the mark, unless it has one. A file system without extended attributes, or
+/// without room for one, is taken as it is.
+fn claim(dir: &Path, Owner { cluster, node }: &Owner, take_over: bool) -> Result<(), Error> {
+    let (path, mine) = (dir.join(MARK), format!("{cluster} {node}"));
+    let (mark, mut bytes) = (open(&path, OFlags::empty())?, [0; 512]);
+    let flags = match fgetxattr(&mark, OWNER, &mut bytes[..]) {
+        Err(Errno::OPNOTSUPP) => return Ok(()),
+        Err(Errno::NODATA) => XattrFlags::CREATE,
+        read => {
+            let theirs = String::from_utf8_lossy(&bytes[..read.map_err(cannot("read", &path))?]);
+            let (their_cluster, their_node) = theirs.split_once(' ').unwrap_or_default();
+            if theirs == mine {
+                return Ok(());
+            }
+            if !take_over || their_node != node || has_open_disk(dir)? {
+                let of = if their_cluster == cluster { "" } else { " of another cluster" };
+                return Err(Error(format!(
+                    "{} is the pool of the node {their_node}{of}: give each node a directory of its \
+                     own; if that node is gone, run `rm {1} && touch {1}`",
+                    dir.display(),
+                    path.display()
+                )));
+            }
+            XattrFlags::REPLACE
+        }
+    };
+    match fsetxattr(&mark, OWNER, mine.as_bytes(), flags) {
+        Err(Errno::OPNOTSUPP | Errno::NOSPC | Errno::DQUOT) => Ok(()),
+        set => set.map_err(cannot("write to", &path)).and_then(|()| sync(&mark, &path)),
+    }
+}
+
+/// Returns whether a replica uses a disk in this directory.
+fn has_open_disk(dir: &Path) -> Result<bool, Error> {
+    names(dir)?.iter().try_fold(false, |found, name| Ok(found || is_open(&dir.join(name))?))
+}
+
+fn is_open(path: &Path) -> Result<bool, Error> {
+    match open(path, OFlags::empty())?.try_lock() {
+        Err(TryLockError::WouldBlock) => Ok(true),
+        locked => locked.map(|()| false).map_err(cannot("lock", path)),
+    }
+}
+
+fn names(dir: &Path) -> Result<Vec<String>, Error> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(dir).map_err(cannot("list", dir))? {
+        let entry = entry.map_err(cannot("list", dir))?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if name::is_ours(&name) && entry.file_type().map_err(cannot("list", dir))?.is_file() {
+            names.push(name);
+        }
+    }
+    names.sort();
+    Ok(names)
 }
 
 /// Clones the empty mark onto itself. That needs no space, so it also works in a full pool.

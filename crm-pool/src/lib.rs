@@ -57,6 +57,15 @@ impl Error {
     }
 }
 
+/// The node that uses a pool.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Owner {
+    /// The uuid of its cluster.
+    pub cluster: String,
+    /// Its name.
+    pub node: String,
+}
+
 /// How full a pool is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Space {
@@ -91,6 +100,16 @@ pub trait Pool: std::fmt::Debug + Send + Sync {
     /// # Errors
     /// As [`Self::check`].
     fn adopt(&self) -> Result<(), Error>;
+
+    /// Notes who uses the pool, or checks that nobody else does. Only a directory is easily seen by
+    /// two nodes, and only it can tell. With `take_over`, this node gets what it had in an earlier
+    /// cluster.
+    ///
+    /// # Errors
+    /// It is missing, or belongs to another node or cluster.
+    fn claim(&self, _owner: &Owner, _take_over: bool) -> Result<(), Error> {
+        Ok(())
+    }
 
     /// Returns how full it is.
     ///

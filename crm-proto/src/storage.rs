@@ -1,6 +1,7 @@
 //! Requests about pools and snapshots: those of clients, and those between members.
 
-use crm_core::cib::Site;
+use crm_core::cib::{Replica, Site};
+use crm_core::operation::JobId;
 use serde::{Deserialize, Serialize};
 
 /// The path of a scratch copy is that of its snapshot with this ending.
@@ -20,6 +21,11 @@ pub enum StorageRequest {
         /// The id of the snapshot in another cluster that the volume has just received.
         received: Option<u64>,
     },
+    /// Says that all of a stream is in the draft of this job, and was checked.
+    Received {
+        /// The job.
+        job: JobId,
+    },
     /// Deletes a snapshot.
     DeleteSnapshot {
         /// `VOLUME@NAME`.
@@ -30,10 +36,20 @@ pub enum StorageRequest {
         /// Its name.
         volume: String,
     },
-    /// Removes the disks that are only kept for an undo.
+    /// Removes the kept disks that nobody needs now, and not when their time is over.
     Reclaim {
         /// Only those in this pool.
         pool: Option<String>,
+    },
+    /// Removes kept disks that a person has named, whatever they hold.
+    Discard {
+        /// The disks.
+        disks: Vec<Replica>,
+    },
+    /// Makes a snapshot of a kept disk.
+    Recover {
+        /// The disk.
+        disk: Replica,
     },
     /// Has a node do something in a pool.
     OnPool {
@@ -74,4 +90,10 @@ pub enum Errand {
     Prepare(String, u64),
     /// Makes its copy of that snapshot.
     Snapshot(String, u64),
+    /// Writes what the file system on this device has in memory, if one is mounted.
+    Flush(String),
+    /// Compares a site with the log now.
+    Survey(Site),
+    /// Reads the clock. The answer is the milliseconds since the epoch.
+    Clock,
 }

@@ -11,7 +11,7 @@ pub(crate) fn roll(random: &mut u64, sides: u64) -> u64 {
 
 /// Returns a number from the environment.
 #[cfg(test)]
-#[expect(clippy::disallowed_methods, reason = "people and the nightly run choose how much is run")]
+#[expect(clippy::disallowed_methods, reason = "people and `./x accept` choose how much is run")]
 pub(crate) fn wanted(name: &str, default: u64) -> u64 {
     std::env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(default)
 }

@@ -364,6 +364,7 @@ fn report(status: &VolumeStatus, specs: &BTreeMap<String, VolumeSpec>) -> Replic
         lost_blocks,
         links_down,
         sources,
+        path: status.disk_path.clone(),
     }
 }
 
@@ -439,6 +440,7 @@ impl KnownVolumes {
             away,
             without_data,
             disk: status.disk_id,
+            path: status.disk_path,
             empty: status.empty,
             first,
             // A data plane of an older build reports neither.

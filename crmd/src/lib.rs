@@ -25,6 +25,7 @@ mod operations;
 mod pace;
 mod propose;
 mod proposed;
+mod replica_orders;
 mod reporting;
 mod seats;
 mod secrets;

@@ -54,7 +54,7 @@ impl Client {
         // Record which replicas of the other side's volumes are in sync before the configuration
         // contains the volumes. Otherwise a replica on this side could be taken for a good one.
         for (volume, VolumeRecord { epoch, in_sync }) in volumes {
-            match self.change(Command::VolumeInSync { volume, epoch, in_sync }).await {
+            match self.change(Command::VolumeInSync { volume, epoch, in_sync, day0: 0 }).await {
                 Reply::Outcome(Outcome::Done { .. } | Outcome::Stale) => {}
                 other => return other,
             }

@@ -1,7 +1,6 @@
 //! Serves the local socket: JSON lines of `crm_proto::local`. The requests of a connection are
 //! answered in order. [`Caller`] checks their permissions.
 
-use crate::block;
 use crate::caller::{self, Caller};
 use crate::change::{AGAIN, Client, refused};
 use crate::input::Input;
@@ -342,7 +341,7 @@ impl Connection {
                 self.client.disarm(for_ms, reason, by.to_owned()).await
             }
             Request::DecideReplica { volume, node, decision } => {
-                self.client.change(Command::DecideReplica { volume, node, decision }).await
+                self.client.decide(volume, node, decision).await
             }
             Request::SetNodeAttr { node, name, value } => {
                 let attrs = vec![(name, value)];
@@ -351,10 +350,12 @@ impl Connection {
             Request::MissingAgents { agents } => self.client.missing_agents(agents).await,
             Request::Accounts { names } => self.client.accounts(names).await,
             Request::Volumes => {
-                block_reply(&self.client, crm_proto::block::Request::Status { volume: None }).await
+                self.client
+                    .order_block(crm_proto::block::Request::Status { volume: None }, by)
+                    .await
             }
             Request::OnDisk { node, work } => self.client.on_disk(&node, work).await,
-            Request::Block(request) => block_reply(&self.client, request).await,
+            Request::Block(request) => self.client.order_block(request, by).await,
             Request::ProbeAddress { address } => address_owner(&address).await,
             // This need not wait for the daemon's task, which is busy during a large transition.
             Request::Cib | Request::Text => {
@@ -386,18 +387,6 @@ async fn address_owner(address: &str) -> Reply {
     match crm_agents::native::probe::owner(ip).await {
         Ok(owner) => Reply::AddressOwner(owner),
         Err(why) => refused(&format!("cannot ask who has {ip}: {why}"), "see the log of crmd"),
-    }
-}
-
-async fn block_reply(client: &Client, request: crm_proto::block::Request) -> Reply {
-    if client.handle.state().borrow().is_witness(client.handle.name()) {
-        return refused("this member is a witness: it has no volumes", "run it on a node");
-    }
-    match block::Link::new().call(request).await {
-        Ok(reply) => Reply::Block(reply),
-        Err(error) => {
-            refused(&format!("{error:#}"), "start crm-blockd (`systemctl start crm-blockd`)")
-        }
     }
 }
 

@@ -28,10 +28,25 @@ pub(crate) enum PoolCmd {
         #[arg(short, long, value_enum, default_value_t)]
         output: Format,
     },
-    /// Remove the disks that have left the configuration now, and not after a day.
+    /// Remove the kept disks that nobody needs now, and not after a day.
     Reclaim {
         /// Only those in this pool.
         name: Option<String>,
+    },
+    /// Make a snapshot of a kept disk, to get its data back.
+    Recover {
+        /// The disk, as `crm pool status` shows it.
+        #[arg(value_name = "NODE:PATH", value_parser = replica)]
+        disk: Replica,
+    },
+    /// Remove kept disks, also if they have the last copy of their data.
+    Discard {
+        /// The name of a deleted volume, or a disk as NODE:PATH.
+        #[arg(required = true, value_name = "VOLUME|NODE:PATH")]
+        what: Vec<String>,
+        /// Do not ask.
+        #[arg(short, long)]
+        yes: bool,
     },
     /// Delete a pool that holds no replica and no snapshot. Its source stays as it is.
     Delete {

@@ -155,6 +155,9 @@ pub(crate) fn change(
     }
     volume::follow(shell, base, &new)?;
     if how.wait.wait {
+        if let Some(job) = volume::moving(shell, made)? {
+            crate::job::Begun::Recorded(job).finish(shell, how.wait.timeout)?;
+        }
         idle(shell, made, how.wait)?;
         shell.ui.say("the cluster has carried out the change");
     }

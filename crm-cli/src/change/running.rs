@@ -73,11 +73,8 @@ pub(crate) fn warn(
     for loss in &all {
         shell.ui.say(&format!("{}: it will be stopped and deleted", loss.words));
     }
-    // With another first generation, it is another volume.
     let idle = |name: &&String| {
-        wanted.volume(name).is_none_or(|new| {
-            new.day0 != 0 && base.volume(name).is_some_and(|old| old.day0 != new.day0)
-        }) && all.iter().all(|loss| loss.object != **name)
+        wanted.volume(name).is_none() && all.iter().all(|loss| loss.object != **name)
     };
     let volumes: Vec<&String> =
         base.volumes.iter().map(|volume| &volume.name).filter(idle).collect();

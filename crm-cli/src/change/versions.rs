@@ -15,7 +15,7 @@ use crm_core::merge::{Choices, merge};
 use crm_core::operation::Task;
 use crm_core::refusal::{Code, Refusal};
 use crm_core::temporary;
-use crm_core::text::show;
+use crm_core::text::{revive, show};
 use crm_operations::admission::restore::{self, Restored};
 use crm_operations::named::manager;
 use crm_proto::local::Request;
@@ -138,12 +138,22 @@ fn go_back(
     Earlier { mut cib, undone, message }: Earlier,
     how: ChangeArgs,
 ) -> Result<(), Fail> {
-    let volumes = [base.volumes.clone(), restorable(shell, base, &cib, how.force)?].concat();
     let state = shell.daemon.status()?.state;
+    revive(&state, &mut cib);
+    let volumes = [base.volumes.clone(), restorable(shell, base, &cib, how.force)?].concat();
     if base.volumes.iter().any(|volume| cib.volume(&volume.name) != Some(volume)) {
         shell.ui.say("volumes stay as they are: `crm volume` changes them");
     }
+    // Their resources have followed them, and stay so.
+    for (name, id) in base.runners() {
+        if let Some((volume, count)) = base.volume(name).zip(base.instances(id))
+            && cib.volume(name).is_some_and(|then| base.places(then) != base.places(volume))
+        {
+            cib.set_instances(volume, id, count);
+        }
+    }
     cib.volumes = volumes;
+    cib.follow_replicas();
     let then = |node: &crm_core::cib::Node| crm_core::cib::Node {
         id: node.id,
         ..cib.node(&node.name).unwrap_or(node).clone()

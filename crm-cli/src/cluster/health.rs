@@ -50,7 +50,12 @@ commit
         let (code, _, said) = bed.crm(&["configure", "-f", &file.path()]);
         assert_eq!(code, 0, "{said}");
         let in_sync = ["alpha", "delta"].map(str::to_owned).into();
-        bed.state.apply(Command::VolumeInSync { volume: "r0".to_owned(), epoch: 2, in_sync });
+        bed.state.apply(Command::VolumeInSync {
+            volume: "r0".to_owned(),
+            epoch: 2,
+            in_sync,
+            day0: 0,
+        });
         bed.runs("alpha", "power", Role::Started);
         bed.runs("alpha", "disk", Role::Promoted);
         bed.runs("delta", "disk", Role::Started);
@@ -76,7 +81,12 @@ commit
         bed.runs("alpha", "disk", Role::Started);
         bed.runs("alpha", "web", Role::Stopped);
         let in_sync = ["alpha".to_owned()].into();
-        bed.state.apply(Command::VolumeInSync { volume: "r0".to_owned(), epoch: 3, in_sync });
+        bed.state.apply(Command::VolumeInSync {
+            volume: "r0".to_owned(),
+            epoch: 3,
+            in_sync,
+            day0: 0,
+        });
         let want = "\
 resource disk: promoted nowhere; do this: crm why disk
 resource web: not running; do this: crm why web

@@ -412,7 +412,12 @@ commit
         let (code, _, said) = bed.crm(&["configure", "-f", &file.path()]);
         assert_eq!(code, 0, "{said}");
         let in_sync = ["alpha", "delta"].map(str::to_owned).into();
-        bed.state.apply(Command::VolumeInSync { volume: "r0".to_owned(), epoch: 2, in_sync });
+        bed.state.apply(Command::VolumeInSync {
+            volume: "r0".to_owned(),
+            epoch: 2,
+            in_sync,
+            day0: 0,
+        });
         bed.runs("alpha", "disk", Role::Promoted);
         bed.runs("delta", "disk", Role::Started);
         bed.runs("alpha", "web", Role::Started);
@@ -466,7 +471,12 @@ commit
     fn the_last_copy_is_spared_unless_the_machine_shuts_down() {
         let mut bed = bed();
         let in_sync = ["alpha".to_owned()].into();
-        bed.state.apply(Command::VolumeInSync { volume: "r0".to_owned(), epoch: 3, in_sync });
+        bed.state.apply(Command::VolumeInSync {
+            volume: "r0".to_owned(),
+            epoch: 3,
+            in_sync,
+            day0: 0,
+        });
         let (code, said) = cluster(&mut bed, "stop");
         assert!(code == 1 && said.contains("alpha was not stopped"), "{said}");
         assert!(said.contains("r0: delta is not up to date"), "{said}");

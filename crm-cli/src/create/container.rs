@@ -70,7 +70,7 @@ pub(super) fn container(
            op start timeout=60s op stop timeout=120s op monitor interval=10s timeout=30s\n",
         parameters(args, ip, view.unique)?
     );
-    let statements = on_volume(view.cib, &name, &volume, &primitive, &["guest"], None)
+    let statements = on_volume(&name, &volume, &primitive, &["guest"], None)
         + &locations(view, args, &name, &volume)?;
     let usage = format!("on the node that runs it: {enter} {name}\nits files are in {root}");
     Ok(Recipe { name, command, volume: Some(volume), statements, usage })

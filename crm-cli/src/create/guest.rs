@@ -139,7 +139,7 @@ impl Machine<'_> {
                autoset_utilization_host_memory=false autoset_utilization_hv_memory=false \
                op start timeout=120s op stop timeout=120s op monitor interval=10s timeout=60s\n"
         );
-        let statements = on_volume(view.cib, name, volume, &primitives, &["guest"], None);
+        let statements = on_volume(name, volume, &primitives, &["guest"], None);
         Ok((statements, format!("its hardware is in {config}")))
     }
 }

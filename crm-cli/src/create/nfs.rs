@@ -61,7 +61,7 @@ pub(super) fn share(view: ClusterView<'_>, args: &NfsArgs, ip: IpNet) -> Result<
         }
         free_directory(view.cib, directory)?;
         same_settings(server, &settings)?;
-        on_volume(view.cib, &name, &volume, &export, &["export"], Some(ip))
+        on_volume(&name, &volume, &export, &["export"], Some(ip))
             + &beside(view.cib, server, &name, &volume)?
     } else {
         // Debian's agent does not have these parameters.
@@ -72,7 +72,7 @@ pub(super) fn share(view: ClusterView<'_>, args: &NfsArgs, ip: IpNet) -> Result<
                params nfs_shared_infodir=\"{directory}/.nfs\" nfs_ip=\"{address}\" {more}\
                op start timeout=60s op stop timeout=60s op monitor interval=10s\n{export}"
         );
-        on_volume(view.cib, &name, &volume, &primitives, &["server", "export"], Some(ip))
+        on_volume(&name, &volume, &primitives, &["server", "export"], Some(ip))
     };
     let (options, host) = (mount_options(view.cib, &args.nfs, &settings), bracketed(address));
     let usage = format!("on a client: mount -t nfs -o {options} {host}:{directory} /mnt");

@@ -144,7 +144,7 @@ pub(crate) fn postgres(
            op start timeout=300s op stop timeout=120s op monitor interval=10s timeout=30s\n"
     );
     Ok(Recipe {
-        statements: on_volume(view.cib, &name, &volume, &primitives, &["server"], Some(ip)),
+        statements: on_volume(&name, &volume, &primitives, &["server"], Some(ip)),
         usage: format!(
             "create a user, on the node that runs it: runuser -u postgres -- createuser -h /var/run/postgresql --createdb --pwprompt app\n\
              on a client: createdb -h {0} -U app app && psql -h {0} -U app",
@@ -220,7 +220,7 @@ pub(crate) fn iscsi(view: ClusterView<'_>, args: &ServerArgs, ip: IpNet) -> Resu
     );
     let portal = bracketed(ip.addr());
     Ok(Recipe {
-        statements: on_volume(view.cib, &name, &volume, &primitives, &["target", "unit"], Some(ip)),
+        statements: on_volume(&name, &volume, &primitives, &["target", "unit"], Some(ip)),
         usage: format!(
             "on a client: iscsiadm -m discovery -t sendtargets -p {portal} && iscsiadm -m node -T {target} -p {portal} --login"
         ),
@@ -246,7 +246,6 @@ pub(super) fn strings(words: &[&str]) -> Vec<String> {
 /// system, the `primitives` with these ends of their ids, and the service address. They run on the
 /// node where the volume is promoted, and start in this order.
 pub(super) fn on_volume(
-    cib: &Cib,
     name: &str,
     volume: &NewVolume,
     primitives: &str,
@@ -270,7 +269,7 @@ pub(super) fn on_volume(
         parts += &address(name, ip, "");
     }
     let members: String = ends.iter().map(|end| format!("{name}-{end} ")).collect();
-    let mut text = format!(
+    format!(
         "primitive {name}-disk ocf:linbit:drbd params drbd_resource={data} \
            op monitor interval=15s role=Master op monitor interval=16s role=Slave\n\
          ms {name}-disks {name}-disk \
@@ -279,14 +278,7 @@ pub(super) fn on_volume(
          group {name} {members}meta {SERVICE_META}\n\
          colocation {name}-with-disk inf: {name} {name}-disks:Master\n\
          order {name}-after-disk Mandatory: {name}-disks:promote {name}:start\n"
-    );
-    let has_replica = |node: &str| volume.replicas.iter().any(|r| r.node == node);
-    for node in
-        cib.nodes.iter().map(|n| &n.name).filter(|n| !has_replica(n) && !volume.clients.contains(n))
-    {
-        text.push_str(&format!("location {name}-not-on-{node} {name}-disks -inf: {node}\n"));
-    }
-    text
+    )
 }
 
 /// Returns the statement for a service address. In a group, its id ends in `-ip`.
@@ -346,8 +338,8 @@ pub(super) fn new_volume(
     if !view.placed.is_empty() {
         let named = |Replica { node, disk }: &Replica| {
             let site = pool_of(&view.cib.pools, node, disk).map(|(_, site)| site);
-            let disk =
-                site.map_or_else(|| disk.clone(), |site| site.new_disk(&data, [view.unique, 0]));
+            let disk = site
+                .map_or_else(|| disk.clone(), |site| site.new_disk(node, &data, [view.unique, 0]));
             Replica { node: node.clone(), disk }
         };
         let replicas = view.placed.iter().map(named).collect();

@@ -145,11 +145,13 @@ primitive postgres-server pgsql \\
 }
 
 #[test]
-fn a_node_without_a_disk_does_not_run_the_service() {
+fn a_node_without_a_disk_needs_no_location() {
     let base = cluster("node 3: gamma\n");
     let (_, cib) = made(&base, &format!("{NFS} {DISKS}")).unwrap();
-    let rule = show_object(&cib, "nfs-not-on-gamma");
-    assert_eq!(rule.as_deref(), Some("location nfs-not-on-gamma nfs-disks -inf: gamma"));
+    assert_eq!(
+        (show_object(&cib, "nfs-not-on-gamma"), cib.instances("nfs-disks")),
+        (None, Some(2))
+    );
     assert_eq!(lint(&cib), Vec::<Finding>::new());
 }
 
@@ -203,7 +205,7 @@ fn shared_file_systems_have_o2cb_and_the_nfs_server_in_common_until_the_last_is_
     assert_eq!(["o2cb", "nfsserver", "exportfs"].map(count), [1, 1, 2]);
     let ids: Vec<&str> = two.primitives().iter().filter_map(|p| p.params.get("fsid")).collect();
     assert_eq!(ids, ["1", "2"]);
-    assert!(show_object(&two, "shared2-not-on-delta").is_some());
+    assert_eq!(two.instances("shared2-disks"), Some(1));
     let mkfs = recipe.volume.unwrap().files.unwrap().fill.concat().join(" ");
     assert!(mkfs.ends_with("--node-slots 3 -T mail /dev/crm/by-name/shared2-data"), "{mkfs}");
     let deleted = |cib, name| crm_operations::job::parts(cib, name).unwrap().rest;

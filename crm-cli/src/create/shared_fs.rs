@@ -136,10 +136,6 @@ fn statements(
          colocation {name}-with-o2cb inf: {name} {stack}\n\
          order {name}-after-o2cb Mandatory: {stack} {name}\n{last}"
     );
-    for node in cib.nodes.iter().map(|node| node.name.as_str()).filter(|node| !nodes.contains(node))
-    {
-        text += &format!("location {name}-not-on-{node} {name}-disks -inf: {node}\n");
-    }
     Ok(text)
 }
 

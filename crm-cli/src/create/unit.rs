@@ -7,7 +7,7 @@ use super::recipe::{
 use crate::args::{SmbArgs, UnitArgs};
 use crate::fail::Fail;
 use crate::mount_points::free_directory;
-use crm_core::cib::{Cib, Primitive};
+use crm_core::cib::Primitive;
 use crm_core::operation::Files;
 use ipnet::IpNet;
 
@@ -39,7 +39,7 @@ pub(super) fn service(
     // systemd itself gives a unit 90 s, and then kills it.
     let server = format!("systemd:{unit} op start timeout=100s op stop timeout=100s");
     Ok(Recipe {
-        statements: behind_address(view.cib, &name, &volume, ip, &server),
+        statements: behind_address(&name, &volume, ip, &server),
         usage: format!("its clients connect to {}", ip.addr()),
         name,
         command,
@@ -98,7 +98,7 @@ sync always = yes
         "ocf:crm:smb params name={name} config=\"{config}\" op start timeout=60s op stop timeout=60s"
     );
     Ok(Recipe {
-        statements: behind_address(view.cib, &name, &volume, ip, &server),
+        statements: behind_address(&name, &volume, ip, &server),
         usage: format!(
             "create a user, on each node: useradd USER\n\
              give it a password, on the node that runs the share: smbpasswd -c {config} -a USER\n\
@@ -112,8 +112,8 @@ sync always = yes
 }
 
 /// Returns the statements for a server that starts after its address, so that it can bind to it.
-fn behind_address(cib: &Cib, name: &str, volume: &NewVolume, ip: IpNet, server: &str) -> String {
+fn behind_address(name: &str, volume: &NewVolume, ip: IpNet, server: &str) -> String {
     let address = address(name, ip, "");
     let primitives = format!("{address}primitive {name}-server {server} op monitor interval=10s\n");
-    on_volume(cib, name, volume, &primitives, &["ip", "server"], None)
+    on_volume(name, volume, &primitives, &["ip", "server"], None)
 }

@@ -175,6 +175,7 @@ pub(crate) fn examined(whole: &Cib, spans: &Spans) -> Result<Vec<Diagnostic>, Fa
 
 /// Same as [`fill_in`], with the ports that the cluster of `base` gives to new volumes.
 pub(crate) fn fill_in_for(shell: &mut Shell<'_>, base: &Cib, wanted: &mut Cib) -> Result<(), Fail> {
+    crate::storage::placing::fulfil(shell, base, wanted)?;
     let open = wanted.volumes.iter().any(|v| v.port == 0 && base.volume(&v.name).is_none());
     // A base without nodes is that of no cluster.
     let ports = if open && !base.nodes.is_empty() { shell.ports() } else { Ports::OneEach };
@@ -185,8 +186,7 @@ pub(crate) fn fill_in_for(shell: &mut Shell<'_>, base: &Cib, wanted: &mut Cib) -
 pub(crate) fn fill_in(base: &Cib, wanted: &mut Cib, ports: Ports) -> Result<(), Fail> {
     // `complete` cannot report an error, so as many random numbers as it can need are read before.
     let mut numbers = Vec::new();
-    let disks = wanted.volumes.iter().flat_map(|v| &v.replicas).filter(|r| r.disk.starts_with('@'));
-    for _ in 0..wanted.volumes.len() + disks.count() {
+    for _ in 0..wanted.volumes.iter().map(|volume| 1 + volume.replicas.len()).sum() {
         numbers.push(crate::files::random::nonzero()?);
     }
     complete(base, wanted, ports, &mut || numbers.pop().unwrap_or(1));

@@ -23,7 +23,7 @@ primitive web Dummy
 fn healthy() -> Bed {
     let mut bed = bed(TEXT);
     let in_sync = ["alpha", "delta"].map(str::to_owned).into();
-    bed.state.apply(Command::VolumeInSync { volume: "r0".to_owned(), epoch: 2, in_sync });
+    bed.state.apply(Command::VolumeInSync { volume: "r0".to_owned(), epoch: 2, in_sync, day0: 0 });
     bed.runs("alpha", "power", Role::Started);
     bed.runs("alpha", "disk", Role::Started);
     bed.runs("delta", "disk", Role::Promoted);

@@ -19,7 +19,7 @@ fn bed(attribute: impl FnOnce(u64) -> (String, String)) -> Bed {
     let file = Scratch::new("troubles.crm", TEXT);
     assert_eq!(bed.crm(&["configure", "-f", &file.path()]).0, 0);
     let in_sync = ["alpha", "delta"].map(str::to_owned).into();
-    bed.state.apply(Command::VolumeInSync { volume: "r0".to_owned(), epoch: 2, in_sync });
+    bed.state.apply(Command::VolumeInSync { volume: "r0".to_owned(), epoch: 2, in_sync, day0: 0 });
     bed.state.replicas.entry("r0".to_owned()).or_default().checkpoint = 9;
     bed.runs("alpha", "disk", Role::Started);
     let (name, value) = attribute(bed.state.cib.volumes[0].day0);

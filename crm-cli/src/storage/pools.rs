@@ -3,6 +3,7 @@
 use super::talk::{self, ask, on_pool};
 use crate::args::{Format, PoolCmd, PoolCreate};
 use crate::fail::Fail;
+use crate::files::source::confirmed;
 use crate::named::known_node;
 use crate::shell::Shell;
 use crate::status::replica_reports::until;
@@ -10,6 +11,7 @@ use crate::ui::table;
 use crm_core::cib::{Cib, Pool, PoolKind};
 use crm_core::storage::{DiskTask, PoolDisk, Purpose};
 use crm_operations::admission::valid;
+use crm_operations::storage::kept;
 use crm_operations::storage::view::{SiteView, sites};
 use crm_operations::{named, time};
 use crm_policy::replicas::rounded;
@@ -32,8 +34,36 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: PoolCmd) -> Result<(), Fail> {
             shell.ui.say(&said);
             Ok(())
         }
+        PoolCmd::Recover { disk } => {
+            talk::status(shell)?;
+            let said = ask(shell, StorageRequest::Recover { disk })?;
+            shell.ui.say(&said);
+            Ok(())
+        }
+        PoolCmd::Discard { what, yes } => discard(shell, &what, yes),
         PoolCmd::Delete { name, nodes } => delete(shell, &name, &nodes),
     }
+}
+
+fn discard(shell: &mut Shell<'_>, what: &[String], yes: bool) -> Result<(), Fail> {
+    let (status, mut all) = (talk::status(shell)?, std::collections::BTreeSet::new());
+    for word in what {
+        all.extend(match word.split_once(':') {
+            Some((node, path)) => kept::find(&status.state, node, path)
+                .map(|_| vec![(node.to_owned(), path.to_owned())])?,
+            None => kept::of_deleted(&status.state, word)?,
+        });
+    }
+    let list: String = all.iter().map(|(node, path)| format!("  {node}:{path}\n")).collect();
+    shell.ui.data(&list);
+    if !(yes || shell.force || confirmed("remove these disks, with all their data?", "--yes")?) {
+        shell.ui.say("nothing was changed");
+        return Ok(());
+    }
+    let disks = all.into_iter().map(|(node, disk)| crm_core::cib::Replica { node, disk }).collect();
+    let said = ask(shell, StorageRequest::Discard { disks })?;
+    shell.ui.say(&said);
+    Ok(())
 }
 
 /// Adds the nodes to the pool, which may be new.
@@ -155,10 +185,16 @@ fn purpose(
         (_, Some(DiskTask::Make(_))) => "replica, being made".to_owned(),
         (_, Some(DiskTask::Grow(_))) => "replica, being enlarged".to_owned(),
         (Purpose::Replica, _) => "replica".to_owned(),
+        (Purpose::Kept(_), _) if disk.is_stray() => "kept: found here, content unknown".to_owned(),
+        (Purpose::Kept(_), _) if !status.state.is_spare(node, path, &kept::online(status)) => {
+            "kept: it may be the last copy".to_owned()
+        }
+        (Purpose::Kept(until), _) if until <= status.now_ms => "kept, about to go".to_owned(),
         (Purpose::Snapshot, _) => format!("snapshot {}", of.map_or("", |one| &one.name)),
         (Purpose::Kept(until), _) => format!("kept until {}", time::sortable(until, &shell.zone)),
         (Purpose::Doomed, _) => "being removed".to_owned(),
     };
+    let what = if disk.missing { format!("{what}, MISSING") } else { what };
     disk.trouble.as_ref().map_or_else(|| what.clone(), |why| format!("{what}: {why}"))
 }
 

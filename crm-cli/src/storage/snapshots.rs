@@ -40,9 +40,15 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: SnapshotCmd) -> Result<(), Fai
         SnapshotCmd::Clone { snapshot, name } => {
             let command = format!("crm snapshot clone {snapshot} {name}");
             let said = format!("volume {name} has the data of {snapshot}");
-            let operation = Operation::Clone { snapshot, volume: name };
+            let operation = Operation::Clone { snapshot, volume: name.clone() };
             job::begin(shell, operation, &command, false)?.finish(shell, JOB_MS)?;
-            said
+            match named::volume(&shell.daemon.cib()?.1, &name)?.replicas.as_slice() {
+                [one] => format!(
+                    "{said}; it has only one replica, on {}: `crm volume add-replica` adds another",
+                    one.node
+                ),
+                all => format!("{said}, and {} replicas", all.len()),
+            }
         }
         SnapshotCmd::Rollback { snapshot, yes } => {
             let found = find(&status.state, &snapshot)?;
@@ -118,7 +124,8 @@ fn list(shell: &mut Shell<'_>, only: Option<&str>, output: Format) -> Result<(),
         let nodes = Vec::from_iter(one.nodes.iter().map(|node| copy(&status, &one.snapshot, node)));
         let (expires, size) =
             (one.expires_ms.map_or_else(|| "-".to_owned(), when), show_size(one.size_bytes));
-        rows.push(vec![one.snapshot, when(one.when_ms), size, one.cause, expires, nodes.join(" ")]);
+        let cause = one.cause + if one.volume_deleted { " (deleted volume)" } else { "" };
+        rows.push(vec![one.snapshot, when(one.when_ms), size, cause, expires, nodes.join(" ")]);
     }
     if rows.len() == 1 {
         shell.ui.say("there are no snapshots");

@@ -189,7 +189,7 @@ fn a_volume_needs_another_good_copy() {
     }
     says(&mut bed, "safe alpha", 1, "this stops disks\n  volume r0: delta is not up to date");
     let in_sync = ["alpha", "delta"].map(str::to_owned).into();
-    bed.state.apply(Command::VolumeInSync { volume: "r0".to_owned(), epoch: 2, in_sync });
+    bed.state.apply(Command::VolumeInSync { volume: "r0".to_owned(), epoch: 2, in_sync, day0: 0 });
     says(&mut bed, "safe", 0, "alpha fails: safe");
 }
 

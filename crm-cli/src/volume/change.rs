@@ -10,13 +10,13 @@ use crate::shell::Shell;
 use crate::status::replica_reports;
 use crate::storage::talk;
 use crm_core::cib::{Cib, Replica, Volume};
-use crm_core::operation::Operation;
+use crm_core::operation::{Job, JobId, Operation, Task};
 use crm_core::report::NodeLine;
 use crm_core::report::replicas::{refused_size, resized};
 use crm_core::storage::Purpose;
 use crm_core::store::Decision;
 use crm_operations::admission::refused_far;
-use crm_operations::job::acceptance;
+use crm_operations::job::{acceptance, may_invalidate, may_promote};
 use crm_operations::named::manager;
 use crm_proto::block;
 use crm_proto::local::{Request, StatusReply};
@@ -37,13 +37,6 @@ const START_MS: u64 = 60_000;
 
 fn names(volume: &Volume) -> String {
     volume.replicas.iter().map(|r| r.node.as_str()).collect::<Vec<_>>().join(", ")
-}
-
-/// Returns the nodes whose replica is up to date. The record alone does not tell: it keeps a node
-/// that cannot attach its disk for as long as nothing is written.
-fn up_to_date(status: &StatusReply, name: &str) -> Vec<String> {
-    let recorded = status.state.up_to_date(name).into_iter();
-    recorded.filter(|node| replica_reports::up_to_date(status, name, node)).collect()
 }
 
 /// Waits until all live nodes have accepted the volume. Returns an error that names a node that
@@ -196,13 +189,30 @@ pub(crate) fn follow(shell: &mut Shell<'_>, base: &Cib, cib: &Cib) -> Result<(),
         }
     }
     let changed = |v: &&Volume| base.volume(&v.name).is_none_or(|old| old.replicas != v.replicas);
-    for volume in cib.volumes.iter().filter(changed) {
+    for wished in cib.volumes.iter().filter(changed) {
         let status = shell.daemon.status()?;
+        let moves = |job: &&Job| matches!(&job.task, Task::Arrange(all) if all.iter().any(|one| one.volume == wished.name));
+        if let Some(Job { id, .. }) = status.state.jobs.open().find(moves) {
+            let name = &wished.name;
+            shell.ui.say(&format!("job {id} moves the replicas of {name}: crm job wait {id}"));
+            continue;
+        }
+        let Some(volume) = status.state.cib.volume(&wished.name) else { continue };
         // A node may still report its refusal of the old definition, which does not count.
         let stale = acceptance(&status, volume).is_err();
         followed(shell, volume, if stale { FOLLOW_MS / 3 } else { 0 })?;
     }
     Ok(())
+}
+
+/// Returns the job that moves replicas because of the commit that has made this version.
+pub(crate) fn moving(shell: &mut Shell<'_>, version: u64) -> Result<Option<JobId>, Fail> {
+    if shell.options.shadow.is_some() {
+        return Ok(None);
+    }
+    let jobs = shell.daemon.status()?.state.jobs;
+    let own = |job: &&Job| matches!(job.task, Task::Arrange(_)) && job.versions.contains(&version);
+    Ok(jobs.all.iter().map(AsRef::as_ref).find(own).map(|job| job.id))
 }
 
 /// `crm volume add-replica`.
@@ -314,14 +324,8 @@ pub(super) fn verify(shell: &mut Shell<'_>, name: &str, wait: WaitArgs) -> Resul
 pub(super) fn invalidate(shell: &mut Shell<'_>, name: &str, wait: WaitArgs) -> Result<(), Fail> {
     on_this_node(shell, name, "invalidate")?;
     let status = shell.daemon.status()?;
-    let good = up_to_date(&status, name);
-    let other = |n: &String| *n != status.me && status.nodes.get(n).is_some_and(|l| l.alive);
-    if !good.iter().any(other) {
-        return Err(Fail::with_remedy(
-            format!("no other replica of {name} that is up to date can be reached"),
-            format!("crm volume status {name}"),
-        ));
-    }
+    // The daemon checks this, too, unless it is older than this program.
+    may_invalidate(&status, name, &status.me)?;
     shell.daemon.order(block::Request::Invalidate { volume: name.to_owned() })?;
     let done = format!("all data of {name} is copied to {} again", status.me);
     synced(shell, (name, Some(&status.me)), wait, &done)
@@ -338,25 +342,18 @@ pub(super) fn promote(shell: &mut Shell<'_>, name: &str, force: bool) -> Result<
     if force && far.contains(&status.me) {
         *status = started(shell, name)?;
     }
-    let good = status.state.up_to_date(name);
     if force {
         let operation = Operation::Trust { volume: name.to_owned(), node: status.me.clone() };
         job::begin(shell, operation, &format!("crm volume promote {name} --force"), force)?
             .finish(shell, JOB_MS)?;
-    } else if far.contains(&status.me) {
-        let most = status.state.cib.properties.get("max-lag").unwrap_or("16MiB");
-        return Err(Fail::with_remedy(
-            format!(
-                "the replica of {name} on {} is far. It lacks up to {most} of the last writes, and all since it was last connected (`crm history events` shows when)",
-                status.me
-            ),
-            format!("if no near one is left: crm volume promote {name} --force"),
-        ));
-    } else if !good.contains(&status.me) || went_back(shell, &status, name)? {
-        return Err(Fail::with_remedy(
-            format!("the replica of {name} on {} lacks acknowledged writes", status.me),
-            format!("if no better one is left: crm volume promote {name} --force"),
-        ));
+    } else {
+        may_promote(&status, name, &status.me)?;
+        if went_back(shell, &status, name)? {
+            return Err(Fail::with_remedy(
+                format!("the replica of {name} on {} lacks acknowledged writes", status.me),
+                format!("if no better one is left: crm volume promote {name} --force"),
+            ));
+        }
     }
     if let Some(volume) = super::clients::attached(shell, name)? {
         return super::clients::promote(shell, &volume);
@@ -367,9 +364,22 @@ pub(super) fn promote(shell: &mut Shell<'_>, name: &str, force: bool) -> Result<
     }
     let (_, cib) = shell.daemon.cib()?;
     let volume = named::volume(&cib, name)?;
+    promote_here(shell, volume, force)?;
+    shell.ui.say(&format!("{name} is primary on {}: {}", status.me, volume.device));
+    Ok(())
+}
+
+/// Makes a volume that no resource manages primary here. With `alone`, it waits for no peer.
+pub(super) fn promote_here(
+    shell: &mut Shell<'_>,
+    volume: &Volume,
+    alone: bool,
+) -> Result<(), Fail> {
+    let (status, name) = (shell.daemon.status()?, &volume.name);
+    let (cib, good) = (&status.state.cib, status.state.up_to_date(name));
     let lost = volume.replicas.iter().map(|r| r.node.clone());
-    let lost = lost.filter(|n| *n != status.me && (force || !good.contains(n))).collect();
-    let request = block::Request::Promote { volume: name.to_owned(), lost };
+    let lost = lost.filter(|n| *n != status.me && (alone || !good.contains(n))).collect();
+    let request = block::Request::Promote { volume: name.clone(), lost };
     let (soon, end) = (Instant::now() + MEET / 5, Instant::now() + MEET);
     loop {
         match shell.daemon.block(&Request::Block(request.clone()))? {
@@ -392,11 +402,9 @@ pub(super) fn promote(shell: &mut Shell<'_>, name: &str, force: bool) -> Result<
             | block::Reply::Status(_)
             | block::Reply::Disk(_)
             | block::Reply::Held(_)
-            | block::Reply::Usage(_) => break,
+            | block::Reply::Usage(_) => return Ok(()),
         }
     }
-    shell.ui.say(&format!("{name} is primary on {}: {}", status.me, volume.device));
-    Ok(())
 }
 
 fn not_promoted(name: &str, code: &str, why: &str) -> Fail {

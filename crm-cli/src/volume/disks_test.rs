@@ -370,8 +370,11 @@ fn undo_fails_while_a_node_keeps_the_deleted_volume_from_coming_back() {
     let mut bed = bed_with_volume("none");
     let volume = bed.state.cib.volumes[0].clone();
     assert_eq!(crm(&mut bed, "configure delete r0").0, 0);
-    bed.state.retired =
-        vec![crm_core::store::Retired { volume, complete: ["delta".into()].into() }];
+    bed.state.retired = vec![crm_core::store::Retired {
+        volume,
+        complete: ["delta".into()].into(),
+        id: crm_core::storage::VolumeId(1),
+    }];
     bed.state.status.nodes.entry("delta".to_owned()).or_default().session = 0;
     let (version, (code, said)) = (bed.state.version, crm(&mut bed, "undo"));
     assert!(code == 1 && said.contains("try again when"), "{said}");

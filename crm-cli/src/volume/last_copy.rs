@@ -236,7 +236,12 @@ commit
     fn a_replica_that_waits_for_another_disk_cannot_take_over() {
         let mut bed = bed();
         let in_sync = ["alpha", "delta"].map(str::to_owned).into();
-        bed.state.apply(Command::VolumeInSync { volume: "r0".to_owned(), epoch: 2, in_sync });
+        bed.state.apply(Command::VolumeInSync {
+            volume: "r0".to_owned(),
+            epoch: 2,
+            in_sync,
+            day0: 0,
+        });
         let good = ReplicaReport::new(DiskState::UpToDate, bed.state.cib.volumes[0].day0);
         for (node, primary) in [("alpha", true), ("delta", false)] {
             let report = ReplicaReport { primary, refused: !primary, ..good.clone() };
@@ -251,7 +256,12 @@ commit
     fn with_wait_the_drain_begins_when_the_other_copy_is_up_to_date() {
         let mut bed = bed();
         let all = ["alpha", "delta"].map(str::to_owned).into();
-        bed.later = vec![Command::VolumeInSync { volume: "r0".to_owned(), epoch: 2, in_sync: all }];
+        bed.later = vec![Command::VolumeInSync {
+            volume: "r0".to_owned(),
+            epoch: 2,
+            in_sync: all,
+            day0: 0,
+        }];
         let (code, _, said) = bed.crm(&["node", "standby", "alpha", "--wait"]);
         assert!(said.contains("waiting until no volume in use needs alpha"), "{said}");
         assert!(standby(&bed, "alpha"), "{code} {said}");
@@ -291,7 +301,12 @@ commit
     fn a_replica_that_is_away_cannot_take_over() {
         let mut bed = bed();
         let all = ["alpha", "delta"].map(str::to_owned).into();
-        bed.state.apply(Command::VolumeInSync { volume: "r0".to_owned(), epoch: 2, in_sync: all });
+        bed.state.apply(Command::VolumeInSync {
+            volume: "r0".to_owned(),
+            epoch: 2,
+            in_sync: all,
+            day0: 0,
+        });
         bed.away = Some("delta".to_owned());
         let (code, _, said) = bed.crm(&["node", "standby", "alpha"]);
         assert!(code == 1 && said.contains("r0: delta is offline"), "{said}");
@@ -306,7 +321,12 @@ commit
         let file = Scratch::new("three.crm", &text);
         assert_eq!(bed.crm(&["configure", "-f", &file.path()]).0, 0);
         let all = ["alpha", "delta", "gamma"].map(str::to_owned).into();
-        bed.state.apply(Command::VolumeInSync { volume: "r0".to_owned(), epoch: 2, in_sync: all });
+        bed.state.apply(Command::VolumeInSync {
+            volume: "r0".to_owned(),
+            epoch: 2,
+            in_sync: all,
+            day0: 0,
+        });
         bed.runs("alpha", "disk", Role::Promoted);
         bed.runs("delta", "disk", Role::Started);
         // alpha has an up-to-date copy, but alone it is no majority.

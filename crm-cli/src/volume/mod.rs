@@ -24,7 +24,7 @@ use words::{bytes, verified};
 mod change;
 mod clients;
 pub(crate) mod last_copy;
-pub(crate) use change::{check_change, follow};
+pub(crate) use change::{check_change, follow, moving};
 #[cfg(test)]
 mod disks_test;
 mod far;
@@ -347,7 +347,9 @@ pub(crate) fn text(status: &StatusReply, volume: &Volume, seen: &[VolumeStatus])
     out.push_str(&clients::lines(status, volume));
     out.push_str(&far::lines(status, volume, here));
     out.push_str(&remarks(status, here));
-    out.extend(receive::unfinished(volume));
+    if let Err(part) = crm_operations::job::receive::whole(&status.state, &volume.name) {
+        out.push_str(&format!("  PROBLEM: {}\n    {}\n", part.why, part.remedy));
+    }
     out.push_str(&metadata(status, volume));
     if let Some(why) = here.and_then(|here| here.unprotected.as_ref()) {
         let me = &status.me;

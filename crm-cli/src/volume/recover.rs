@@ -11,6 +11,7 @@ use crm_core::cib::{Cib, Ports, Replica, Volume, show_size};
 use crm_core::recovery::{Doubt, newest};
 use crm_core::store::{Edit, Recovered};
 use crm_operations::admission::newest::lineage;
+use crm_operations::storage::kept;
 use crm_proto::block::FoundReplica;
 use crm_proto::local::StatusReply;
 use std::collections::{BTreeMap, BTreeSet};
@@ -71,7 +72,8 @@ pub(super) fn run(shell: &mut Shell<'_>, args: &VolumeRecover) -> Result<(), Fai
     Ok(())
 }
 
-/// Returns the replicas on the given disks, or on the block devices of this node.
+/// Returns the replicas on the given disks, or on the block devices of this node and on the disks
+/// that were found in pools.
 fn search(
     shell: &mut Shell<'_>,
     status: &StatusReply,
@@ -92,13 +94,17 @@ fn search(
         let names = (shell.hooks.run_program)("lsblk", &list).map_err(|e| {
             Fail::with_remedy(e.to_string(), "name the disks: crm volume recover DISK")
         })?;
-        places.extend(names.lines().map(|disk| (status.me.clone(), disk.trim().to_owned())));
+        // The devices of pools have other names there, and may be snapshots.
+        let own = names.lines().map(str::trim).filter(|disk| !is_pooled(status, disk));
+        places.extend(own.map(|disk| (status.me.clone(), disk.to_owned())));
+        places.extend(kept::select(&status.state, |_, _, disk| disk.is_stray()));
     }
     let (mut seen, mut reasons) = (Vec::new(), String::new());
     let mut advice = "name a disk: crm volume recover NODE:DISK. A volume that had its metadata under /var comes back with `crm apply`: see \"Back up and restore\" in the manual";
     for (node, disk) in places {
         let named = disks.iter().any(|d| d.node.as_ref() == Some(&node) && d.disk == disk);
         match look(shell, Replica { node, disk }) {
+            Ok(sighting) if !named && is_copy(status, &sighting) => {}
             Ok(sighting) => seen.push(sighting),
             // A node need not have a disk that was named for all, and a drive may have no medium.
             Err(Fail::Refused { why, remedy }) if !named => {
@@ -114,6 +120,19 @@ fn search(
         return Err(Fail::with_remedy(format!("no volume was found:{reasons}"), advice));
     }
     Ok(seen)
+}
+
+/// Returns whether a block device of this node is a disk in a pool.
+fn is_pooled(status: &StatusReply, device: &str) -> bool {
+    let device = std::fs::canonicalize(device).ok();
+    let mut disks = status.state.storage.disks_of(&status.me);
+    device.is_some() && disks.any(|(path, _)| std::fs::canonicalize(path).ok() == device)
+}
+
+/// Returns whether a disk in a pool is a snapshot. Its metadata names the disk that it is a copy of.
+fn is_copy(status: &StatusReply, Sighting { place, found }: &Sighting) -> bool {
+    status.state.storage.disk(&place.node, &place.disk).is_some()
+        && found.replicas.iter().any(|own| own.node == place.node && own.disk != place.disk)
 }
 
 /// Refuses a name of a node that none of the volumes has a replica on.

@@ -8,7 +8,7 @@
 //! 3. **A local record has a higher epoch than any that this daemon has proposed.** A proposal from
 //!    before the loss of the quorum may still be in the log, and must not replace it.
 
-use super::replicas::{Replicas, logged_primary};
+use super::replicas::{Replicas, day0, logged_primary};
 use crate::cluster::Cluster;
 use crate::event::Effect;
 use crate::local_node::LocalNode;
@@ -121,7 +121,12 @@ impl Records {
         if me.quorate() {
             let epoch = record.epoch + 1;
             self.proposed.insert(volume.to_owned(), epoch);
-            out.propose(Command::VolumeInSync { volume: volume.to_owned(), epoch, in_sync });
+            out.propose(Command::VolumeInSync {
+                volume: volume.to_owned(),
+                epoch,
+                in_sync,
+                day0: day0(me, volume),
+            });
             return false;
         }
         let leaves = |node: &&String| !in_sync.contains(*node);
@@ -167,7 +172,8 @@ impl Records {
             } else if self.proposed.get(&volume) != Some(&local.epoch) {
                 self.proposed.insert(volume.clone(), local.epoch);
                 let VolumeRecord { epoch, in_sync } = local;
-                out.propose(Command::VolumeInSync { volume, epoch, in_sync });
+                let day0 = day0(me, &volume);
+                out.propose(Command::VolumeInSync { volume, epoch, in_sync, day0 });
             }
         }
         if self.local.len() < kept {

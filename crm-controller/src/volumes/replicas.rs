@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Disk {
     pub(super) id: String,
+    pub(super) path: Option<String>,
     /// The replica holds no data.
     pub(super) empty: bool,
 }
@@ -59,7 +60,7 @@ impl Replicas {
     /// Returns the disk of a replica that is up.
     pub(super) fn disk(&self, volume: &str) -> Option<Disk> {
         let seen = self.reports.get(volume).filter(|seen| seen.up)?;
-        Some(Disk { id: seen.disk.clone()?, empty: seen.empty })
+        Some(Disk { id: seen.disk.clone()?, path: seen.path.clone(), empty: seen.empty })
     }
 
     /// Returns the disks of all replicas that are up, by volume.
@@ -129,4 +130,9 @@ pub(super) fn logged_primary(me: &LocalNode, volume: &str) -> Option<String> {
     };
     let mut nodes = me.state().status.nodes.iter();
     nodes.find(|(n, s)| **n != *me.name() && promoted(s)).map(|(n, _)| n.clone())
+}
+
+/// Returns the first generation of a volume, by which the log tells it from an earlier one.
+pub(super) fn day0(me: &LocalNode, volume: &str) -> u64 {
+    me.volume(volume).map_or(0, |volume| volume.day0)
 }

@@ -51,7 +51,11 @@ impl Check<'_> {
     }
 
     fn pooled(&mut self, volume: &Volume) {
-        for replica in &volume.replicas {
+        if let Some((count, pool)) = volume.unplaced() {
+            let why = format!("there is no pool `{pool}` on {count} nodes");
+            self.wrong(volume, "replica-count", &why, "see `crm pool list`");
+        }
+        for replica in volume.replicas.iter().filter(|replica| !replica.node.is_empty()) {
             let node = &replica.node;
             if let Some(name) = replica.disk.strip_prefix('@')
                 && self.cib.site(name, node).is_none()

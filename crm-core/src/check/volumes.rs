@@ -1,13 +1,11 @@
 //! The rules for volumes. Every client and the daemon check them here.
 
 use super::{Check, Finding};
-use crate::cib::{Volume, volume_of};
+use crate::cib::{REPLICAS_MAX, Volume, volume_of};
 use crate::diagnostic::Severity;
 use crate::nearest::nearest;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The most replicas that a volume can have.
-const REPLICAS_MAX: usize = 8;
 /// The size of a volume is a multiple of this.
 const BLOCK: u64 = 4096;
 

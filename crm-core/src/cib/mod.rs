@@ -9,6 +9,7 @@ mod configuration;
 mod constraint;
 mod definition;
 mod fencing;
+mod following;
 mod index;
 mod link;
 mod node;
@@ -61,6 +62,7 @@ pub(crate) use sets::element_of;
 pub use size::{parse_size, show_size};
 pub use value::{parse_bool, parse_duration_ms};
 pub use volume::{
-    FIRST_VOLUME_PORT, Ports, Replica, UNSERVED_PREFIX, Volume, parse_links, volume_of,
+    FIRST_VOLUME_PORT, Ports, REPLICAS_MAX, Replica, UNSERVED_PREFIX, Volume, parse_links,
+    volume_of,
 };
 pub use volume_options::{BesidePrimary, Victim, VolumeOptions};

@@ -119,17 +119,24 @@ impl Site {
         }
     }
 
-    /// Returns the path of a new disk. `unique` must differ from that of each earlier disk with
-    /// this label, so that a late request about an old disk never hits a new one.
+    /// Returns the path of a new disk, which is also its id. `unique` must differ from that of each
+    /// earlier disk with this label, so that a late request about an old disk never hits a new one.
+    /// Two nodes that see the same source get different paths.
     #[must_use]
-    pub fn new_disk(&self, label: &str, unique: [u64; 2]) -> String {
+    pub fn new_disk(&self, node: &str, label: &str, unique: [u64; 2]) -> String {
         // LVM keeps some words with `_` for itself.
         let safe = |c: char| if is_plain(c) && c != '_' { c } else { '.' };
         let short: String = label.chars().take(LABEL_MAX).map(safe).collect();
-        let facts =
-            [("label".to_owned(), label.to_owned()), (String::new(), format!("{unique:?}"))];
+        let place = format!("{node} {unique:?}");
+        let facts = [("label".to_owned(), label.to_owned()), (String::new(), place)];
         let tag = digest(&facts.into()) >> (64 - 4 * TAG_DIGITS);
         format!("{}/crm-{short}-{tag:0TAG_DIGITS$x}", self.directory())
+    }
+
+    /// Returns the label in the path of a disk: the name of its volume, or `VOLUME.SNAPSHOT`.
+    #[must_use]
+    pub fn label(path: &str) -> Option<&str> {
+        Some(path.rsplit_once("/crm-")?.1.rsplit_once('-')?.0)
     }
 
     /// Returns whether a path is that of a disk in this site.
@@ -170,9 +177,10 @@ mod tests {
     fn a_site_holds_only_the_disks_that_it_has_named() {
         let site = Site::parse("lvm-thin:vg/thin").unwrap();
         for label in ["r0", "a_tmeta", "größe", &"x".repeat(300)] {
-            let path = site.new_disk(label, [1, 2]);
+            let path = site.new_disk("a", label, [1, 2]);
             assert!(site.holds(&path) && path.len() < 100 && !path.contains('_'), "{path}");
-            assert_ne!(path, site.new_disk(label, [1, 3]));
+            assert_ne!(path, site.new_disk("a", label, [1, 3]));
+            assert_ne!(path, site.new_disk("b", label, [1, 2]));
         }
         for other in ["/dev/vg/crm-r0", "/dev/vg/root", "/dev/vg2/crm-r0-0123456789ab"] {
             assert!(!site.holds(other), "{other}");

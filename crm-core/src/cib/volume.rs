@@ -8,6 +8,9 @@ use std::collections::BTreeSet;
 /// The lowest port that a volume gets by default.
 pub const FIRST_VOLUME_PORT: u16 = 7789;
 
+/// How many replicas a volume may have.
+pub const REPLICAS_MAX: usize = 8;
+
 /// A replicated volume as configured by `crm volume create` (ADR-0004).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Volume {
@@ -43,6 +46,23 @@ impl Volume {
         self.replicas.iter().filter(|replica| !self.far.contains(&replica.node))
     }
 
+    /// Returns the number of replicas and their pool, if a file has left nodes to the cluster.
+    #[must_use]
+    pub fn unplaced(&self) -> Option<(usize, &str)> {
+        let open = self.replicas.iter().find(|replica| replica.node.is_empty())?;
+        Some((self.replicas.len(), open.disk.strip_prefix('@')?))
+    }
+
+    /// Gives the replicas without a node those that `old` has, as far as they are not named.
+    pub fn keep_nodes(&mut self, old: &Self) {
+        let free = Vec::from_iter(
+            old.near().filter(|had| self.replicas.iter().all(|r| r.node != had.node)),
+        );
+        for (open, had) in self.replicas.iter_mut().filter(|r| r.node.is_empty()).zip(free) {
+            open.node.clone_from(&had.node);
+        }
+    }
+
     /// Checks whether a node has a replica, or is a client.
     #[must_use]
     pub fn is_on(&self, node: &str) -> bool {
@@ -60,10 +80,34 @@ impl Volume {
 /// One replica of a [`Volume`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replica {
-    /// Name of the node.
+    /// Name of the node. In a file it is empty if the cluster is to choose.
     pub node: String,
     /// Backing block device or file on that node. A file may have `@POOL` for a disk in that pool.
     pub disk: String,
+}
+
+impl Replica {
+    /// Adds replicas in a pool, whose nodes the cluster chooses, until there are `count`.
+    ///
+    /// # Errors
+    /// Says what is wrong with the two, and what would be right.
+    pub fn fill_up(
+        all: &mut Vec<Self>,
+        count: Option<usize>,
+        pool: Option<&str>,
+    ) -> Result<(), (&'static str, &'static str)> {
+        match (count, pool) {
+            (None, None) => Ok(()),
+            (Some(count), Some(pool)) if (all.len().max(1)..=REPLICAS_MAX).contains(&count) => {
+                all.resize(count, Self { node: String::new(), disk: format!("@{pool}") });
+                Ok(())
+            }
+            (Some(_), Some(_)) => {
+                Err(("`replica-count` is out of range", "1 to 8, with the replicas that are named"))
+            }
+            _ => Err(("`replica-count` and `pool` belong together", "both, or neither")),
+        }
+    }
 }
 
 /// Whether volumes may have the same port. That depends on the cluster's feature level.

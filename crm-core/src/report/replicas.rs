@@ -15,8 +15,8 @@ pub struct SizeRefusal {
     pub remedy: String,
 }
 
-/// Returns the volumes of `base` that get another size in `cib`, with that size. A volume with
-/// another first generation (`day0`) is a new one.
+/// Returns the volumes of `base` that get another size in `cib`, with that size. One with
+/// another first generation (`day0`) is being rolled back.
 pub fn resized<'a>(base: &'a Cib, cib: &Cib) -> impl Iterator<Item = (&'a Volume, u64)> {
     base.volumes.iter().filter_map(|old| {
         let new = cib.volume(&old.name)?;
@@ -27,7 +27,7 @@ pub fn resized<'a>(base: &'a Cib, cib: &Cib) -> impl Iterator<Item = (&'a Volume
 /// Returns why a volume cannot get this size: it would shrink, or a disk may be too small.
 #[must_use]
 pub fn refused_size(state: &State, volume: &Volume, size: u64) -> Option<SizeRefusal> {
-    if size < volume.size_bytes {
+    if size < state.least_size(volume) {
         let (name, now) = (&volume.name, show_size(volume.size_bytes));
         return Some(SizeRefusal {
             why: format!("{name} has {now}: a volume can grow, not shrink"),
@@ -36,8 +36,8 @@ pub fn refused_size(state: &State, volume: &Volume, size: u64) -> Option<SizeRef
     }
     volume.replicas.iter().find_map(|replica| {
         let (node, disk) = (&replica.node, &replica.disk);
-        if state.storage.disk(node, disk).is_some() {
-            return None; // its pool enlarges it
+        if state.storage.disk(node, disk).is_some() || size < volume.size_bytes {
+            return None; // its pool enlarges it, or it is large enough
         }
         let report = report(state, &volume.name, node);
         match report.map_or(0, |r| r.disk_bytes) {

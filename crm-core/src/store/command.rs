@@ -232,6 +232,9 @@ pub enum Command {
         epoch: u64,
         /// The nodes whose replicas are in sync.
         in_sync: BTreeSet<String>,
+        /// The first generation of the volume that this is about; 0 = whichever has the name.
+        #[serde(default)]
+        day0: u64,
     },
     /// Records on which disk a node's replica of a volume is.
     VolumeDisk {
@@ -243,6 +246,12 @@ pub enum Command {
         disk: String,
         /// True if the replica holds no data.
         empty: bool,
+        /// The first generation of the volume that this is about; 0 = whichever has the name.
+        #[serde(default)]
+        day0: u64,
+        /// The path of the disk that the replica has open, if its data plane tells.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        path: Option<String>,
     },
     /// Raises the recorded checkpoints of volumes.
     VolumeCheckpoints {

@@ -38,7 +38,9 @@ use crate::operation::Task;
 /// 8: see [`super::LEVEL_OF_POOLS`].
 ///
 /// 9: see [`super::LEVEL_OF_SHARING`].
-pub const LEVEL: u32 = 9;
+///
+/// 10: see [`super::LEVEL_OF_IDS`].
+pub const LEVEL: u32 = 10;
 
 /// The feature level from which one entry of the log may hold several reports.
 pub const LEVEL_OF_REPORTS: u32 = 6;
@@ -60,7 +62,9 @@ impl Command {
     #[must_use]
     pub fn level(&self) -> u32 {
         let recovers = |edit: &Edit| matches!(edit, Edit::RecoverVolume(_));
-        if super::leases::shares(self) {
+        if super::identity::needs_ids(self) {
+            super::LEVEL_OF_IDS
+        } else if super::leases::shares(self) {
             super::LEVEL_OF_SHARING
         } else if uses_pools(self) {
             super::LEVEL_OF_POOLS
@@ -273,7 +277,11 @@ impl State {
         let members = &self.members;
         self.builds.retain(|name, _| members.contains_key(name));
         let lowest = self.members.keys().map(|name| self.level_of(name)).min();
+        let had_ids = self.has_ids();
         self.level = self.level.max(lowest.unwrap_or(FIRST));
+        if self.has_ids() && !had_ids {
+            self.give_ids();
+        }
     }
 }
 
@@ -347,7 +355,7 @@ mod tests {
         joins(&mut state, "delta", 2);
         told(&mut state, "alpha", 1, 2);
         let (volume, node, disk) = ("r0".to_owned(), "alpha".to_owned(), "1".to_owned());
-        let new = Command::VolumeDisk { volume, node, disk, empty: true };
+        let new = Command::VolumeDisk { volume, node, disk, empty: true, day0: 0, path: None };
         let why = state.may_propose(&new).unwrap_err();
         assert!(why.contains("upgrade crm on delta first"), "{why}");
         assert_eq!(state.apply(new.clone()), Outcome::Stale);

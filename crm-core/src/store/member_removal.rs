@@ -22,7 +22,7 @@ impl NotRemoved {
 impl State {
     /// Returns the raft id of a member that may be removed now. `voters` are raft's voters, and
     /// `alive` are the members that can be reached. With `force`, it does not matter what a dead
-    /// node last ran, or whether the node is the only one with the CA's key.
+    /// node last ran, or whether only the node has some data, or the CA's key.
     ///
     /// # Errors
     /// When the node runs something, too few votes would be left, or no node could admit new ones.
@@ -44,6 +44,13 @@ impl State {
             return Err(NotRemoved::new(
                 format!("{node} is alive and runs {}", running.join(", ")),
                 format!("crm node standby {node} --wait"),
+            ));
+        }
+        let only = self.only_on(node);
+        if !force && !only.is_empty() {
+            return Err(NotRemoved::new(
+                format!("only {node} has {}", only.join(", ")),
+                "save that with `crm volume send`, or delete it; --force removes the node all the same, and leaves its disks as they are",
             ));
         }
         let left: BTreeSet<&String> = voters.iter().filter(|voter| *voter != node).collect();

@@ -5,6 +5,8 @@ mod checkpoints;
 mod command;
 mod commit;
 mod conflicts;
+mod disk_removal;
+mod identity;
 mod jobs;
 mod leases;
 mod level;
@@ -21,6 +23,7 @@ mod secrets;
 mod state;
 mod stop_order;
 mod storage;
+mod survey;
 mod trial;
 mod unfenced;
 mod volumes;
@@ -38,6 +41,7 @@ pub use crate::in_sync::VolumeRecord;
 pub use crate::names::plain_name;
 pub use checkpoints::{BEHIND_PREFIX, LEVEL_OF_CHECKPOINTS};
 pub use command::{Command, Edit, JobEntry, Outcome, TrialStep};
+pub use identity::LEVEL_OF_IDS;
 pub use jobs::{JOBS_KEPT, LEVEL_OF_JOBS};
 pub use leases::LEVEL_OF_SHARING;
 pub use level::{LEVEL, LEVEL_OF_REPORTS};
@@ -107,11 +111,11 @@ impl State {
             Command::Lease { volume, day0, base, lease } => {
                 self.set_lease(volume, day0, base, lease)
             }
-            Command::VolumeInSync { volume, epoch, in_sync } => {
-                self.volume_in_sync(volume, VolumeRecord { epoch, in_sync })
+            Command::VolumeInSync { volume, epoch, in_sync, day0 } => {
+                self.volume_in_sync((volume, day0), VolumeRecord { epoch, in_sync })
             }
-            Command::VolumeDisk { volume, node, disk, empty } => {
-                self.volume_disk(&volume, &node, &disk, empty)
+            Command::VolumeDisk { volume, node, disk, empty, day0, path } => {
+                self.volume_disk((&volume, day0), &node, (&disk, path.as_deref()), empty)
             }
             Command::VolumeCheckpoints { checkpoints } => self.raise_checkpoints(&checkpoints),
             Command::DecideReplica { volume, node, decision } => {

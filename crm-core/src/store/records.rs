@@ -3,6 +3,7 @@
 use crate::cib::{Cib, Volume};
 use crate::fencing::{Action, History};
 use crate::operation::{Job, JobId};
+use crate::storage::VolumeId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -140,6 +141,9 @@ pub struct Build {
 /// What the log records about the replicas of a volume, besides which of them are in sync.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Replicas {
+    /// The id of the volume.
+    #[serde(default, skip_serializing_if = "VolumeId::is_unknown")]
+    pub id: VolumeId,
     /// The node of each replica, by the replica's number in the data plane. A node keeps its number
     /// as long as it has a replica. An empty name marks a free number.
     pub numbers: Vec<String>,
@@ -176,6 +180,8 @@ pub enum Decision {
     Discard,
     /// This replica holds the first data of a new volume, whatever the order of the replicas.
     Source,
+    /// This replica's data is given up, and is copied from another one again.
+    GiveUp,
 }
 
 /// A volume that was found on the disks after the log was lost.
@@ -208,6 +214,9 @@ pub struct Retired {
     pub volume: Volume,
     /// The nodes whose disk has every write.
     pub complete: BTreeSet<String>,
+    /// Its id.
+    #[serde(default, skip_serializing_if = "VolumeId::is_unknown")]
+    pub id: VolumeId,
 }
 
 /// A version of a secret.

@@ -5,9 +5,10 @@ use super::LEVEL_OF_JOBS;
 use super::command::Outcome;
 use super::records::Retired;
 use super::state::{REVISIONS_KEPT, State};
-use crate::cib::{Cib, Volume};
+use crate::cib::{Cib, Replica, Volume};
 use crate::in_sync::VolumeRecord;
 use crate::report::replicas::report;
+use crate::storage::PoolDisk;
 use std::collections::BTreeSet;
 
 impl State {
@@ -20,7 +21,12 @@ impl State {
         let old = std::sync::Arc::clone(&self.cib);
         for volume in old.volumes.iter().filter(|volume| !kept.contains(volume.name.as_str())) {
             // A volume that no node has accepted has not touched its disks.
-            if self.replicas.get(&volume.name).is_none_or(|known| known.disks.is_empty()) {
+            // But a pool may have made them from a snapshot.
+            let made =
+                |r: &Replica| self.storage.disk(&r.node, &r.disk).is_some_and(PoolDisk::exists);
+            if self.replicas.get(&volume.name).is_none_or(|known| known.disks.is_empty())
+                && !(self.has_ids() && volume.replicas.iter().any(made))
+            {
                 continue;
             }
             let mut complete = self.up_to_date(&volume.name);
@@ -33,9 +39,27 @@ impl State {
             let shares =
                 |other: &Volume| other.replicas.iter().any(|r| volume.replicas.contains(r));
             self.retired.retain(|other| !shares(&other.volume));
-            self.retired.push(Retired { volume: volume.clone(), complete });
+            let id = self.volume_id(&volume.name);
+            self.retired.push(Retired { volume: volume.clone(), complete, id });
         }
-        self.retired.drain(..self.retired.len().saturating_sub(REVISIONS_KEPT));
+        // One whose disks are still in a pool is not forgotten.
+        let (ids, storage) = (self.has_ids(), &self.storage);
+        let pooled = |r: &Replica| ids && storage.disk(&r.node, &r.disk).is_some();
+        let old = ..self.retired.len().saturating_sub(REVISIONS_KEPT);
+        self.retired.extract_if(old, |old| !old.volume.replicas.iter().any(pooled)).for_each(drop);
+    }
+
+    /// Returns the last volume with this name, if it is deleted and a pool keeps its newest data.
+    /// Its definition has only the replicas whose disk is kept.
+    #[must_use]
+    pub fn kept_volume(&self, name: &str) -> Option<Retired> {
+        let mut old = self.retired.iter().rfind(|old| old.volume.name == name)?.clone();
+        old.volume.replicas.retain(|replica| {
+            let disk = self.storage.disk(&replica.node, &replica.disk);
+            disk.is_some_and(|disk| disk.is_kept() && disk.exists())
+        });
+        old.complete.retain(|node| old.volume.replicas.iter().any(|replica| replica.node == *node));
+        (self.cib.volume(name).is_none() && !old.complete.is_empty()).then_some(old)
     }
 
     /// Chooses the replica that holds the first data of a volume that no node has accepted yet.

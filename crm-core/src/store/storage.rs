@@ -4,16 +4,18 @@
 //! - A disk has a record from before its node makes it until after its node has removed it. So no
 //!   crash leaks space, and a dead node catches up when it returns.
 //! - A disk that is doomed never becomes anything else.
-//! - The disk of a replica in the configuration is never doomed.
+//! - The disk of a replica in the configuration is never doomed. `disk_removal.rs` dooms others.
+//! - Replicas start as equal only if their disks have one origin.
 
 use super::command::Outcome;
+use super::disk_removal::Ground;
 use super::state::State;
-use crate::cib::{Cib, pool_of};
+use crate::cib::{Cib, Site, pool_of};
 use crate::storage::{
     Cause, DiskTask, KEPT_MS, Made, PoolDisk, PoolReport, Purpose, Snapshot, Stage, Storage,
     StorageEntry,
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The feature level from which there are pools, snapshots and options of volumes.
@@ -24,14 +26,14 @@ fn refused(why: String) -> Result<(), Outcome> {
 }
 
 impl Storage {
-    fn disk_mut(&mut self, node: &str, path: &str) -> Option<&mut PoolDisk> {
+    pub(super) fn disk_mut(&mut self, node: &str, path: &str) -> Option<&mut PoolDisk> {
         self.disks.get_mut(node)?.get_mut(path)
     }
 
-    fn doom(&mut self, node: &str, path: &str) {
-        if let Some(disk) = self.disk_mut(node, path) {
-            (disk.purpose, disk.trouble) = (Purpose::Doomed, None);
-        }
+    /// Drops the record of a disk that its pool does not have.
+    pub(super) fn forget(&mut self, node: &str, path: &str) {
+        self.disks.get_mut(node).map(|own| own.remove(path));
+        self.disks.retain(|_, disks| !disks.is_empty());
     }
 
     fn work(&mut self, node: &str, path: &str, task: DiskTask, stage: Stage) -> Option<()> {
@@ -43,27 +45,87 @@ impl Storage {
             (Stage::Done, DiskTask::Make(size) | DiskTask::Grow(size)) => {
                 (disk.made, disk.origin, disk.trouble) = (Made::For(size), None, None);
             }
-            (Stage::Done, DiskTask::Remove) => {
-                self.disks.get_mut(node)?.remove(path);
-                self.disks.retain(|_, disks| !disks.is_empty());
-            }
+            (Stage::Done, DiskTask::Remove) => self.forget(node, path),
         }
         Some(())
-    }
-
-    /// Removes the copies of a snapshot that are not on these nodes, and one without copies.
-    fn keep_copies(&mut self, key: &str, nodes: &BTreeSet<String>) {
-        let Some(mut snapshot) = self.snapshots.remove(key) else { return };
-        for (node, path) in snapshot.copies.extract_if(.., |node, _| !nodes.contains(node)) {
-            self.doom(&node, &path);
-        }
-        if !snapshot.copies.is_empty() {
-            self.snapshots.insert(key.to_owned(), Snapshot { complete: true, ..snapshot });
-        }
     }
 }
 
 impl State {
+    /// Removes the copies of a snapshot that are not on these nodes, and one without copies.
+    fn keep_copies(&mut self, key: &str, nodes: &BTreeSet<String>) {
+        let snapshots = &mut Arc::make_mut(&mut self.storage).snapshots;
+        let Some(mut snapshot) = snapshots.remove(key) else { return };
+        let gone = Vec::from_iter(snapshot.copies.extract_if(.., |node, _| !nodes.contains(node)));
+        if !snapshot.copies.is_empty() {
+            snapshots.insert(key.to_owned(), Snapshot { complete: true, ..snapshot });
+        }
+        self.doom(gone, Ground::SnapshotGone);
+    }
+
+    /// Records how far a node is with the task of a disk.
+    fn work(&mut self, node: &str, path: &str, task: DiskTask, stage: Stage) -> Option<()> {
+        let disk = self.storage.disk(node, path).filter(|disk| disk.task() == Some(task))?;
+        let makes = self.has_ids() && matches!(task, DiskTask::Make(_));
+        if makes && stage == Stage::Claimed {
+            self.claim_new(node, path);
+        } else if makes
+            && (&stage, disk.made) == (&Stage::Done, Made::No)
+            && let Err(why) = self.take_found(node, path)
+        {
+            // The node learns that its task is not done, and tries again later.
+            Arc::make_mut(&mut self.storage).work(node, path, task, Stage::Failed(why));
+            return None;
+        }
+        Arc::make_mut(&mut self.storage).work(node, path, task, stage)
+    }
+
+    /// Returns the disks in pools that the other replicas of a disk's volume have.
+    fn siblings(&self, node: &str, disk: &PoolDisk) -> Vec<(&String, &PoolDisk)> {
+        let replicas = self.cib.volume(&disk.volume).into_iter().flat_map(|v| &v.replicas);
+        let others = replicas.filter(|replica| replica.node != node);
+        others.filter_map(|r| Some((&r.node, self.storage.disk(&r.node, &r.disk)?))).collect()
+    }
+
+    /// Notes that a pool makes a disk. A blank one does not have the first data of a volume whose
+    /// other disk was there before, unless a person has given that one up.
+    fn claim_new(&mut self, node: &str, path: &str) {
+        let Some(disk) = self.storage.disk(node, path) else { return };
+        let name = disk.volume.clone();
+        let day0 = self.cib.volume(&name).map(|volume| volume.day0);
+        let known = self.replicas.get(&name).cloned().unwrap_or_default();
+        let older = |(on, other): &(&String, &PoolDisk)| {
+            let given_up = known.taken.contains(*on) && !known.first.contains(*on);
+            other.exists() && other.made_for != day0 && !given_up
+        };
+        if disk.origin.is_none() && self.siblings(node, disk).iter().any(older) {
+            self.lacks_data(&name, node);
+        }
+        if let Some(disk) = Arc::make_mut(&mut self.storage).disk_mut(node, path) {
+            disk.made_for = day0;
+        }
+    }
+
+    /// Decides about a disk that is older than its record. If its volume has started on a new disk,
+    /// that one's data would overwrite it.
+    fn take_found(&mut self, node: &str, path: &str) -> Result<(), String> {
+        let Some(disk) = self.storage.disk(node, path) else { return Ok(()) };
+        let (name, good) = (disk.volume.clone(), self.up_to_date(&disk.volume));
+        let new = |(on, other): &(&String, &PoolDisk)| {
+            good.contains(*on) && other.made_for.is_some() && other.made_for != disk.made_for
+        };
+        if !self.siblings(node, disk).iter().any(new) {
+            return Ok(());
+        }
+        if self.replicas.get(&name).is_some_and(|known| known.taken.contains(node)) {
+            self.lacks_data(&name, node);
+            return Ok(());
+        }
+        Err(format!(
+            "it exists, and may hold data that {name} lacks; to save that, remove this replica and run `crm pool recover {node}:{path}`; to overwrite it: crm volume replace {name} {node} --force"
+        ))
+    }
+
     /// Returns a node's report about its site of a pool.
     #[must_use]
     pub fn pool_report(&self, pool: &str, node: &str) -> Option<PoolReport> {
@@ -113,6 +175,9 @@ impl State {
         if cib.pools.is_empty() && self.storage.is_unused() {
             return;
         }
+        let ids = self.has_ids();
+        let nodes = self.storage.disks.keys().filter(|node| ids && cib.node(node).is_none());
+        Vec::from_iter(nodes.cloned()).iter().for_each(|node| self.remember_disks(node));
         let storage = Arc::make_mut(&mut self.storage);
         storage.disks.retain(|node, _| cib.node(node).is_some());
         storage.snapshots.retain(|_, snapshot| {
@@ -120,29 +185,35 @@ impl State {
             !snapshot.copies.is_empty()
         });
         let listed =
-            |node: &String, site| cib.pools.iter().any(|p| p.sites.get(node) == Some(site));
+            |node: &String, site: &Site| cib.pools.iter().any(|p| p.sites.get(node) == Some(site));
         let adopted = storage.adopted.iter().filter(|(node, site)| listed(node, site));
         storage.adopted = adopted.cloned().collect();
-        let all = storage.disks.values_mut().flat_map(|disks| disks.values_mut());
+        for (node, disks) in &mut storage.disks {
+            disks.retain(|_, disk| !disk.is_stray() || listed(node, &disk.site));
+        }
+        storage.disks.retain(|_, disks| !disks.is_empty());
+        let all = storage.disks.values_mut().flat_map(BTreeMap::values_mut);
         for disk in all.filter(|disk| disk.purpose == Purpose::Replica) {
             disk.purpose = Purpose::Kept(when_ms.saturating_add(KEPT_MS));
         }
         for volume in &cib.volumes {
+            let id = self.replicas.get(&volume.name).map(|known| known.id).unwrap_or_default();
+            let old = self.cib.volume(&volume.name);
             for replica in &volume.replicas {
                 let Some((_, site)) = pool_of(&cib.pools, &replica.node, &replica.disk) else {
                     continue;
                 };
                 let disks = storage.disks.entry(replica.node.clone()).or_default();
-                let disk = disks.entry(replica.disk.clone()).or_insert_with(|| PoolDisk {
-                    site: site.clone(),
-                    volume: String::new(),
-                    purpose: Purpose::Replica,
-                    size_bytes: 0,
-                    made: Made::No,
-                    origin: None,
-                    trouble: None,
-                });
+                let new = || PoolDisk::new(site.clone(), "", Purpose::Replica, 0);
+                let disk = disks.entry(replica.disk.clone()).or_insert_with(new);
+                // A smaller disk that joins a volume must not make it shrink until it has grown.
+                let joins = old.map_or(disk.size_bytes == 0, |v| !v.replicas.contains(replica));
+                if ids && joins && matches!(disk.made, Made::For(size) if size < volume.size_bytes)
+                {
+                    disk.made = Made::No;
+                }
                 (disk.purpose, disk.size_bytes) = (Purpose::Replica, volume.size_bytes);
+                (disk.volume_id, disk.abandoned) = (id, false);
                 disk.volume.clone_from(&volume.name);
             }
         }
@@ -153,31 +224,31 @@ impl State {
     }
 
     fn change_storage(&mut self, entry: StorageEntry) -> Result<(), Outcome> {
-        let storage = Arc::make_mut(&mut self.storage);
+        let storage = &self.storage;
         let found = |key: &str, id: u64| storage.snapshots.get(key).filter(|one| one.id == id);
         match entry {
-            StorageEntry::Adopted(node, site) => drop(storage.adopted.insert((node, site))),
+            StorageEntry::Adopted(node, site) => {
+                Arc::make_mut(&mut self.storage).adopted.insert((node, site));
+            }
             StorageEntry::Work { node, path, task, stage } => {
-                storage.work(&node, &path, task, stage).ok_or(Outcome::Stale)?;
+                self.work(&node, &path, task, stage).ok_or(Outcome::Stale)?;
             }
             StorageEntry::Origin { volume, snapshot } => self.set_origin(&volume, &snapshot)?,
             StorageEntry::Begin(snapshot) => self.begin_snapshot(*snapshot)?,
             StorageEntry::Confirm { snapshot, id, nodes } => {
                 found(&snapshot, id).filter(|one| !one.complete).ok_or(Outcome::Stale)?;
-                storage.keep_copies(&snapshot, &nodes);
+                self.keep_copies(&snapshot, &nodes);
             }
             StorageEntry::Delete { snapshot, id } => {
                 found(&snapshot, id).ok_or(Outcome::Stale)?;
-                storage.keep_copies(&snapshot, &BTreeSet::new());
+                self.keep_copies(&snapshot, &BTreeSet::new());
             }
-            StorageEntry::Free(disks) => {
-                for (node, path) in disks {
-                    let kept = |disk: &PoolDisk| matches!(disk.purpose, Purpose::Kept(_));
-                    if storage.disk(&node, &path).is_some_and(kept) {
-                        storage.doom(&node, &path);
-                    }
-                }
-            }
+            StorageEntry::Pass { snapshot, to } => self.pass_snapshot(&snapshot, &to)?,
+            StorageEntry::Free(disks) => self.doom(disks, Ground::Named),
+            StorageEntry::Abandon(disks) => self.abandon(&disks),
+            StorageEntry::Reclaim { disks, online } => self.doom(disks, Ground::Spare(&online)),
+            StorageEntry::TakeBack { disks, day0 } => self.doom(disks, Ground::Unused(day0)),
+            StorageEntry::Survey(survey) => self.survey(survey),
         }
         Ok(())
     }
@@ -190,7 +261,9 @@ impl State {
         };
         let (storage, mut first) = (Arc::make_mut(&mut self.storage), BTreeSet::new());
         for replica in volume.near() {
-            let origin = snapshot.copies.get(&replica.node);
+            let there =
+                |path: &&String| storage.disk(&replica.node, path).is_none_or(|d| !d.missing);
+            let origin = snapshot.copies.get(&replica.node).filter(there);
             let disk = storage.disk_mut(&replica.node, &replica.disk);
             if let Some((disk, origin)) = disk.zip(origin)
                 && disk.made == Made::No
@@ -211,33 +284,47 @@ impl State {
         Ok(())
     }
 
+    fn pass_snapshot(&mut self, key: &str, to: &str) -> Result<(), Outcome> {
+        let old =
+            self.storage.snapshots.get(key).filter(|one| one.complete).ok_or(Outcome::Stale)?;
+        let new = Snapshot { volume: to.to_owned(), volume_id: self.volume_id(to), ..old.clone() };
+        if self.storage.snapshots.contains_key(&new.key()) {
+            return refused(format!("the snapshot {} exists already", new.key()));
+        }
+        let storage = Arc::make_mut(&mut self.storage);
+        for (node, path) in &new.copies {
+            storage.disk_mut(node, path).into_iter().for_each(|d| to.clone_into(&mut d.volume));
+        }
+        storage.snapshots.remove(key);
+        storage.snapshots.insert(new.key(), new);
+        Ok(())
+    }
+
     fn begin_snapshot(&mut self, mut snapshot: Snapshot) -> Result<(), Outcome> {
         let (key, name) = (snapshot.key(), &snapshot.volume);
         if self.storage.snapshots.contains_key(&key) {
             return refused(format!("the snapshot {key} exists already"));
         }
-        if matches!(snapshot.cause, Cause::Person | Cause::Schedule) {
+        // A complete one is made of disks that are only kept: those that a rollback has just given
+        // up, or one that a person recovers.
+        let kept = snapshot.copies.iter().find_map(|(node, path)| self.storage.disk(node, path));
+        let recovered = kept.filter(|_| snapshot.complete && self.has_ids());
+        snapshot.volume_id = recovered.map_or_else(|| self.volume_id(name), |disk| disk.volume_id);
+        if matches!(snapshot.cause, Cause::Person | Cause::Schedule) && recovered.is_none() {
             // These replicas have every write that was acknowledged before this entry.
             let good = self.up_to_date(name);
             snapshot.copies.retain(|node, _| good.contains(node));
         }
-        // A rollback turns the disks that it has just given up into a snapshot.
         let fits = |node: &str, path: &str| match self.storage.disk(node, path) {
-            Some(disk) => snapshot.complete && matches!(disk.purpose, Purpose::Kept(_)),
+            Some(disk) => snapshot.complete && disk.is_kept(),
             None => !snapshot.complete,
         };
         let site = |node: &str, path: &str| Some(pool_of(&self.cib.pools, node, path)?.1.clone());
         let disks = snapshot.copies.iter().map(|(node, path)| {
-            let disk = PoolDisk {
-                site: site(node, path).filter(|_| fits(node, path))?,
-                volume: name.clone(),
-                purpose: Purpose::Snapshot,
-                size_bytes: snapshot.size_bytes,
-                made: Made::For(snapshot.size_bytes),
-                origin: None,
-                trouble: None,
-            };
-            Some((node.clone(), path.clone(), disk))
+            let (site, size) =
+                (site(node, path).filter(|_| fits(node, path))?, snapshot.size_bytes);
+            let disk = PoolDisk::new(site, name, Purpose::Snapshot, size);
+            Some((node.clone(), path.clone(), PoolDisk { made: Made::For(size), ..disk }))
         });
         let Some(disks) = disks.collect::<Option<Vec<_>>>().filter(|all| !all.is_empty()) else {
             return refused(format!("no replica of {name} that is up to date can take a snapshot"));

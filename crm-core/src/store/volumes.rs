@@ -5,7 +5,7 @@ use super::LEVEL_OF_CHECKPOINTS;
 use super::command::Outcome;
 use super::records::{Decision, Recovered, Replicas};
 use super::state::State;
-use crate::cib::{Cib, Ports, Volume};
+use crate::cib::{Cib, Ports, Replica, Volume, pool_of};
 use crate::in_sync::VolumeRecord;
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ pub const LEVEL_OF_SESSIONS: u32 = 6;
 pub(super) const LEVEL_OF_REPLICAS: u32 = 2;
 
 impl Replicas {
-    fn new(volume: &Volume) -> Self {
+    pub(super) fn new(volume: &Volume) -> Self {
         let numbers = volume.replicas.iter().map(|r| r.node.clone()).collect();
         Self { numbers, ..Self::default() }
     }
@@ -93,6 +93,33 @@ impl State {
         })
     }
 
+    /// Returns whether a replica gets a disk that cannot have its data. Only a pool makes a pool's
+    /// disk, and it makes it blank. Of a disk outside the pools, the node reports what it holds.
+    fn is_other_disk(&self, cib: &Cib, old: &Volume, new: &Replica) -> bool {
+        let Some(had) = old.replicas.iter().find(|had| had.node == new.node) else { return false };
+        let unreported = self.replicas.get(&old.name).is_none_or(|r| r.first.contains(&had.node));
+        self.has_ids()
+            && had.disk != new.disk
+            && (pool_of(&cib.pools, &new.node, &new.disk).is_some()
+                || unreported && self.storage.disk(&had.node, &had.disk).is_some())
+    }
+
+    /// Notes that the disk of a replica does not have the data of its volume.
+    pub(super) fn lacks_data(&mut self, name: &str, node: &str) {
+        if let Some(replicas) = self.replicas.get_mut(name) {
+            // What was decided about the first data was about another disk.
+            if replicas.first.remove(node) {
+                replicas.taken.remove(node);
+            }
+            replicas.empty.insert(node.to_owned());
+        }
+        if let Some(record) = self.volumes.get_mut(name)
+            && record.in_sync.remove(node)
+        {
+            record.epoch += 1;
+        }
+    }
+
     /// Returns why a configuration is refused because a volume would lose data.
     pub(super) fn loses_data(&self, cib: &Cib) -> Option<String> {
         if !self.keeps_replicas() {
@@ -100,11 +127,13 @@ impl State {
         }
         cib.volumes.iter().find_map(|new| {
             let (name, old) = (&new.name, self.cib.volume(&new.name)?);
-            let stays = |node: &String| new.near().any(|r| r.node == *node);
+            let stays = |node: &String| {
+                new.near().any(|r| r.node == *node && !self.is_other_disk(cib, old, r))
+            };
             let (recorded, good) = (&self.volumes.get(name)?.in_sync, self.up_to_date(name));
             let in_sync = if good.is_empty() { recorded } else { &good };
             if new.day0 != old.day0 {
-                return None; // deleted and made again in one change: its data is given up
+                return None; // a rollback: the old disks become a snapshot
             }
             if !in_sync.is_empty() && !in_sync.iter().any(stays) {
                 let nodes = in_sync.iter().cloned().collect::<Vec<_>>().join(", ");
@@ -117,10 +146,17 @@ impl State {
             if new.small_sectors != old.small_sectors {
                 return Some(format!("volume `{name}`: its data depends on the size of its sectors: keep small-sectors={}", old.small_sectors));
             }
-            (new.size_bytes < old.size_bytes).then(|| {
+            (new.size_bytes < self.least_size(old)).then(|| {
                 format!("volume `{name}`: it cannot shrink from {} to {} bytes", old.size_bytes, new.size_bytes)
             })
         })
+    }
+
+    /// Returns the smallest size that a volume may get. Until all its disks have grown, it can go
+    /// back to the size that its device still has.
+    #[must_use]
+    pub fn least_size(&self, volume: &Volume) -> u64 {
+        if self.has_ids() { self.storage.usable_size(volume) } else { volume.size_bytes }
     }
 
     /// Updates the records of volumes for a configuration that is about to replace the present one.
@@ -130,6 +166,7 @@ impl State {
         for volume in &cib.volumes {
             let old = self.cib.volume(&volume.name).cloned();
             let anew = keeps && old.as_ref().is_some_and(|old| old.day0 != volume.day0);
+            let id = if old.is_some() { self.volume_id(&volume.name) } else { self.id_for(volume) };
             if anew {
                 self.volumes.remove(&volume.name);
                 self.replicas.remove(&volume.name);
@@ -148,6 +185,7 @@ impl State {
             if new {
                 *replicas = Replicas { first: first(volume), ..Replicas::new(volume) };
             }
+            replicas.id = id;
             // Until the first data is in use, another order of the replicas chooses other data.
             let unused = replicas.first == first(of)
                 && replicas.first == record.in_sync
@@ -166,6 +204,11 @@ impl State {
             if record.in_sync.len() != named {
                 record.epoch += 1;
             }
+            for replica in &volume.replicas {
+                if old.as_ref().is_some_and(|old| !anew && self.is_other_disk(cib, old, replica)) {
+                    self.lacks_data(&volume.name, &replica.node);
+                }
+            }
         }
         self.volumes.retain(|name, _| cib.volume(name).is_some());
         self.replicas.retain(|name, _| cib.volume(name).is_some());
@@ -180,7 +223,14 @@ impl State {
         self.replicas.insert(volume.name, Replicas { numbers, ..Replicas::default() });
     }
 
-    pub(super) fn volume_in_sync(&mut self, volume: String, mut with: VolumeRecord) -> Outcome {
+    pub(super) fn volume_in_sync(
+        &mut self,
+        (volume, day0): (String, u64),
+        mut with: VolumeRecord,
+    ) -> Outcome {
+        if self.is_other_life(&volume, day0) {
+            return Outcome::Stale;
+        }
         let replicas = self.replicas.get(&volume);
         let leaves = |node: &String| {
             replicas.is_some_and(|r| r.given_up.contains(node) || r.empty.contains(node))
@@ -206,14 +256,24 @@ impl State {
     /// longer in sync, whatever the record says.
     pub(super) fn volume_disk(
         &mut self,
-        name: &str,
+        (name, day0): (&str, u64),
         node: &str,
-        disk: &str,
+        (disk, path): (&str, Option<&str>),
         empty: bool,
     ) -> Outcome {
         let Some(volume) = self.cib.volume(name).filter(|_| self.keeps_replicas()) else {
             return Outcome::Stale;
         };
+        // A replica that runs keeps its old disk. What it says of that is not true of a new one.
+        let replaced = |r: &Replica| {
+            r.node == node
+                && path.is_some_and(|path| path != r.disk)
+                && self.storage.disk(node, &r.disk).is_some()
+        };
+        if self.is_other_life(name, day0) || self.has_ids() && volume.replicas.iter().any(replaced)
+        {
+            return Outcome::Stale;
+        }
         let new = || Replicas::new(volume);
         let replicas = self.replicas.entry(name.to_owned()).or_insert_with(new);
         if !replicas.numbers.iter().any(|n| n == node) {
@@ -266,6 +326,7 @@ impl State {
             }
             Decision::Source => return self.choose_source(name, node),
             Decision::Discard => replicas.checkpoint = 0,
+            Decision::GiveUp => return self.give_up(name, node),
             Decision::Trust => {
                 let others = replicas.numbers.iter().filter(|n| !n.is_empty() && **n != node);
                 replicas.given_up = others.cloned().collect();
@@ -278,6 +339,18 @@ impl State {
                 self.revoke_lease(name);
             }
         }
+        self.done()
+    }
+
+    /// Gives up the data of a replica. The record changes in the same entry, so of two replicas
+    /// that are given up at once, the second one is refused.
+    fn give_up(&mut self, name: &str, node: String) -> Outcome {
+        if self.up_to_date(name).iter().all(|other| *other == node) {
+            let why = format!("no other replica of `{name}` is up to date");
+            return Outcome::Refused { why };
+        }
+        self.lacks_data(name, &node);
+        self.replicas.get_mut(name).map(|replicas| replicas.given_up.insert(node));
         self.done()
     }
 }
@@ -327,7 +400,8 @@ mod tests {
 
     fn disk(state: &mut State, node: &str, disk: &str, empty: bool) {
         let (volume, node, disk) = ("r0".to_owned(), node.to_owned(), disk.to_owned());
-        let done = state.apply(Command::VolumeDisk { volume, node, disk, empty });
+        let done =
+            state.apply(Command::VolumeDisk { volume, node, disk, empty, day0: 0, path: None });
         assert!(matches!(done, Outcome::Done { .. }));
     }
 
@@ -338,7 +412,7 @@ mod tests {
     fn record(state: &mut State, nodes: &[&str]) {
         let in_sync = nodes.iter().map(|n| (*n).to_owned()).collect();
         let epoch = state.volumes["r0"].epoch + 1;
-        state.apply(Command::VolumeInSync { volume: "r0".into(), epoch, in_sync });
+        state.apply(Command::VolumeInSync { volume: "r0".into(), epoch, in_sync, day0: 0 });
     }
 
     fn reaches(number: u64, day0: u64, epoch: u64) -> Command {

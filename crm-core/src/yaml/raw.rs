@@ -84,7 +84,12 @@ pub(super) struct Volume {
     #[serde(default)]
     pub(super) small_sectors: bool,
     /// The disk on each node, or `"@POOL"`. The data of the first is copied to the others.
+    #[serde(default)]
     pub(super) replicas: Ordered<String>,
+    /// How many replicas it has. The cluster chooses the nodes of those that are not named.
+    pub(super) replica_count: Option<usize>,
+    /// The pool of these replicas.
+    pub(super) pool: Option<Word>,
     /// The nodes whose replica is far: writes do not wait for it, and only a person promotes it.
     #[serde(default)]
     pub(super) far: Vec<Word>,

@@ -146,7 +146,12 @@ fn volume(v: &Volume) -> Tree {
         out.text("assume-clean", "true");
     }
     let replica = |r: &crate::cib::Replica| (r.node.clone(), Tree::text(&r.disk));
-    out.put("replicas", Tree::Map(v.replicas.iter().map(replica).collect()));
+    let named = v.replicas.iter().filter(|replica| !replica.node.is_empty());
+    out.put("replicas", Tree::Map(named.map(replica).collect()));
+    if let Some((count, pool)) = v.unplaced() {
+        out.text("replica-count", count.to_string());
+        out.text("pool", pool);
+    }
     if !v.far.is_empty() {
         out.list("far", &v.far);
     }

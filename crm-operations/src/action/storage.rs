@@ -214,7 +214,7 @@ mod tests {
         let Operation::Create(mut service) = create() else { panic!("another operation") };
         let volume = service.volume.as_mut().unwrap();
         volume.replicas.truncate(replicas);
-        volume.replicas.iter_mut().for_each(|r| r.disk = site.new_disk("db-data", [7, 7]));
+        volume.replicas.iter_mut().for_each(|r| r.disk = site.new_disk(&r.node, "db-data", [7, 7]));
         if replicas == 1 {
             service.statements += "location db-disks-not-on-delta db-disks -inf: delta\n";
         }
@@ -246,7 +246,7 @@ mod tests {
         for in_sync in [others, all] {
             let (volume, epoch) =
                 ("db-data".to_owned(), cluster.state.volumes["db-data"].epoch + 1);
-            cluster.state.apply(Command::VolumeInSync { volume, epoch, in_sync });
+            cluster.state.apply(Command::VolumeInSync { volume, epoch, in_sync, day0: 0 });
             assert!(!plan.holds(&cluster.state));
         }
     }
@@ -328,8 +328,8 @@ mod tests {
     #[test]
     fn a_missing_file_of_a_replica_is_a_problem() {
         let mut cluster = pooled(2);
-        let attrs = &mut cluster.state.status.nodes.get_mut("delta").unwrap().attrs;
-        attrs.insert(crate::storage::view::missing_attribute("files"), "db-data".to_owned());
+        let disks = &mut std::sync::Arc::make_mut(&mut cluster.state.storage).disks;
+        disks.get_mut("delta").unwrap().values_mut().for_each(|disk| disk.missing = true);
         let pool = Overview::new(&cluster.status(), &jiff::tz::TimeZone::UTC).pools.remove(0);
         assert_ne!(pool.health, Health::Good);
     }

@@ -8,6 +8,7 @@ pub mod losses;
 pub mod newest;
 pub mod restore;
 mod volumes;
+pub mod wishes;
 
 pub use volumes::refused_far;
 
@@ -53,12 +54,35 @@ impl AgentCatalog for AnyAgent {
 
 /// Returns the entry for the log that carries out a command.
 ///
-/// That is the command itself, with two exceptions. A volume whose resource still has to stop is
-/// deleted by a job, afterwards. A deleted volume that comes back goes on with its newest data.
+/// That is the command itself, with three exceptions. A volume whose resource still has to stop is
+/// deleted by a job, afterwards. A deleted volume that comes back goes on with its newest data. A
+/// replica that is to be on another node is moved by a job.
 ///
 /// # Errors
 /// The first guard that refuses it.
-pub fn admit(state: &State, command: Command, facts: &mut Facts<'_>) -> Result<Command, Refusal> {
+pub fn admit(
+    state: &State,
+    mut command: Command,
+    facts: &mut Facts<'_>,
+) -> Result<Command, Refusal> {
+    // Jobs change volumes in entries of several commands, and have their own guards.
+    let mut moves = Vec::new();
+    if let Command::CommitCib { base, cib, .. } = &mut command
+        && *base == state.version
+        && state.feature_level() >= LEVEL_OF_JOBS
+    {
+        if cib.volumes != state.cib.volumes {
+            valid(state, cib, facts.catalog).map_err(|why| Refusal::new(Code::Invalid, why))?;
+            moves = wishes::defer_moves(state, cib);
+        }
+        wishes::check(state, cib, facts)?;
+        cib.follow_replicas();
+    }
+    let command = checked(state, command, facts)?;
+    volumes::arranged(state, command, moves)
+}
+
+fn checked(state: &State, command: Command, facts: &mut Facts<'_>) -> Result<Command, Refusal> {
     let wrong = state.refused_removal(&command).or_else(|| state.refused_quorum(&command));
     if let Some(why) = wrong {
         return Err(Refusal::new(Code::Invalid, why));

@@ -9,6 +9,7 @@ use crm_core::recovery::{Lineage, newest};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::replicas::report;
 use crm_core::report::{DiskState, FoundReplica, StatusReply};
+use crm_core::storage::PoolDisk;
 use crm_core::store::{LEVEL_OF_CHECKPOINTS, State};
 use crm_core::volume_spec::{ReplicaSpec, disk_bytes_for};
 use std::collections::BTreeMap;
@@ -105,9 +106,23 @@ pub(crate) fn new_disk(
     Err(Refusal::new(Code::Disk, why).about(volume).remedy(remedy))
 }
 
+/// Refuses a new volume on a disk that was found in a pool, and does not say what it holds.
+fn unknown_content(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<(), Refusal> {
+    let stray = |r: &&Replica| state.storage.disk(&r.node, &r.disk).is_some_and(PoolDisk::is_stray);
+    let mut strays = new.replicas.iter().filter(stray);
+    let unknown = strays.find(|on| !inspect(on).is_ok_and(|disk| disk.replica.is_some()));
+    unknown.map_or(Ok(()), |Replica { node, disk }| {
+        Err(no(
+            format!("nothing was changed: {disk} on {node} exists, and is no replica of {}", new.name),
+            format!("save its data with `crm pool recover {node}:{disk}`, or write `@POOL` for a new disk"),
+        ))
+    })
+}
+
 /// Refuses a new volume on the disks of one that the cluster does not know, unless it goes on with
 /// the newest data of that volume. That is so for a fitting export after a reinstallation.
 pub(super) fn adopt(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<(), Refusal> {
+    unknown_content(state, new, inspect)?;
     let mut held = found(&new.replicas, inspect);
     // blockd guards the volumes that it knows, also one that was deleted just now.
     held.retain(|(on, found)| {
@@ -137,6 +152,17 @@ pub(super) fn adopt(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result
         ),
         format!("bring that volume back first: crm volume recover {node}:{disk}"),
     ))
+}
+
+/// Returns whether `now` has all data of `had`: it is another path of that disk, or a complete copy.
+/// Of a disk that has no metadata on it, nothing is known, and blockd decides.
+pub(super) fn is_same_data(day0: u64, had: &Replica, now: &Replica, inspect: Inspect<'_>) -> bool {
+    let mut read =
+        |on: &Replica| lineages(day0, std::slice::from_ref(on), inspect).ok()?.remove(&on.node);
+    // In this order, a disk that is being written does not look older under its new path.
+    read(had).is_none_or(|had| {
+        had.generation == 0 || read(now).is_some_and(|has| has.consistent && has.includes(&had))
+    })
 }
 
 /// Refuses a change that takes the disks of all up-to-date replicas out of use. Another path of the

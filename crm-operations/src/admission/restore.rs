@@ -51,7 +51,7 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
         Refusal::new(code, format!("the deleted volume {name} cannot be restored: {why}"))
             .about(name)
     };
-    let Some(Retired { volume: old, complete }) = earlier(state, new) else {
+    let Some(Retired { volume: old, complete, .. }) = earlier(state, new) else {
         return Err(no(Code::DataLoss, "it is not known which disk has its data".to_owned()));
     };
     let mut untouched = Vec::new();
@@ -98,7 +98,7 @@ pub(super) fn decisions(
 ) -> Result<Vec<Command>, Refusal> {
     let decide =
         |node, decision| Command::DecideReplica { volume: new.name.clone(), node, decision };
-    let Some(Retired { volume: old, complete }) = earlier(state, new) else {
+    let Some(Retired { volume: old, complete, .. }) = earlier(state, new) else {
         // No node had accepted it. After a rollback, only its first disks have the data.
         let known =
             |r: &&Replica| new.assume_clean && state.storage.disk(&r.node, &r.disk).is_some();

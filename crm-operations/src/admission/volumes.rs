@@ -1,9 +1,9 @@
 //! Guards the volumes that a new configuration deletes, and the replicas that it makes far.
 
 use crate::named::{guests, managers};
-use crate::record::{Asker, active_on, begin};
+use crate::record::{Asker, active_on, begin, unclaimed};
 use crm_core::cib::{Cib, Ports, Volume};
-use crm_core::operation::{Doomed, Step, Task};
+use crm_core::operation::{Doomed, Relocation, Step, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::replicas::report;
 use crm_core::store::{Command, JobEntry, LEVEL_OF_JOBS, State};
@@ -65,6 +65,27 @@ pub(super) fn deleted_in_use(state: &State, cib: &Cib, force: bool) -> Result<Do
         }
     }
     Ok(out)
+}
+
+/// Adds the job that makes these moves to the entry of a commit.
+pub(super) fn arranged(
+    state: &State,
+    entry: Command,
+    moves: Vec<Relocation>,
+) -> Result<Command, Refusal> {
+    if moves.is_empty() {
+        return Ok(entry);
+    }
+    unclaimed(state, &Vec::from_iter(moves.iter().map(|one| one.volume.as_str())))?;
+    let mut all = if let Command::All(all) = entry { all } else { vec![entry] };
+    let Some(Command::CommitCib { author, message, when_ms, .. }) = all.first() else {
+        return Err(Refusal::new(Code::Invalid, "only a commit can ask for moves"));
+    };
+    let asker = Asker { author, command: message, now_ms: *when_ms };
+    let mut job = begin(state, asker, Task::Arrange(moves), Step::Copy)?;
+    job.id.0 += all.iter().filter(|command| matches!(command, Command::Job(_))).count() as u64;
+    all.push(Command::Job(JobEntry::Begin(Box::new(job))));
+    Ok(Command::All(all))
 }
 
 /// Returns a commit that keeps the volumes in use, and the job that deletes them when their

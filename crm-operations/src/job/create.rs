@@ -3,18 +3,21 @@
 
 use super::definition::{FOLLOW_MS, acceptance};
 use super::delete::release;
+use super::following::for_old_members;
 use super::replicas::PATIENCE_MS;
 use crate::admission::{Facts, admit, newest};
 use crate::named;
 use crate::record::work::Work;
 use crate::record::{Advance, Asker, At, Next, Opening};
 use crate::status::replicas;
+use crate::storage::kept;
 use crm_core::check::Diagnostic;
-use crm_core::cib::{Cib, Volume};
+use crm_core::cib::{Cib, Replica, Volume};
 use crm_core::operation::{End, Service, Step, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::{DiskState, StatusReply};
-use crm_core::store::{Command, Decision, Edit};
+use crm_core::storage::StorageEntry;
+use crm_core::store::{Command, Decision, Edit, State};
 use crm_core::text::{Session, read};
 
 /// How long the nodes may take to accept the disks of a service, in milliseconds.
@@ -33,6 +36,18 @@ pub fn with_service(base: &Cib, service: &Service) -> Result<Cib, Refusal> {
     let mut cib = session.cib().clone();
     cib.volumes.extend(service.volume.clone().filter(|new| base.volume(&new.name).is_none()));
     Ok(cib)
+}
+
+/// Refuses a disk that its pool has already. It holds the data of another volume.
+fn refuse_kept(state: &State, new: &Volume) -> Result<(), Refusal> {
+    let kept = new.replicas.iter().find_map(|replica| {
+        Some((replica, state.storage.disk(&replica.node, &replica.disk).filter(|d| d.is_kept())?))
+    });
+    kept.map_or(Ok(()), |(Replica { node, disk }, record)| {
+        let why = format!("{disk} on {node} holds the data of the volume `{}`", record.volume);
+        let remedy = format!("to get that data back: crm pool recover {node}:{disk}");
+        Err(Refusal::new(Code::DataLoss, why).about(&new.name).remedy(remedy))
+    })
 }
 
 pub(super) fn open(
@@ -54,6 +69,7 @@ pub(super) fn open(
             .remedy(format!("crm volume status {name}")));
     }
     if !force {
+        refuse_kept(&status.state, &volume)?;
         newest::refuse_replicas(&state.cib, &volume.replicas, facts.inspect)?;
     }
     if !service.statements.is_empty() {
@@ -103,7 +119,10 @@ pub(super) fn next(at: At<'_>, service: &Service, force: bool) -> Next {
             Next::Work(Work::format(&first.node, volume, files))
         }
         (Step::Format | Step::Configure, ..) => Next::Go(match with_service(cib, service) {
-            Ok(whole) => at.to(Step::Start).with([at.asker().commit(at.state(), whole)]),
+            Ok(whole) => {
+                let whole = for_old_members(at.state(), whole, volume);
+                at.to(Step::Start).with([at.asker().commit(at.state(), whole)])
+            }
             Err(trouble) => at.to(Step::Remove).because(trouble),
         }),
         (Step::Remove, ..) if there && named::owner(cib, &volume.name).is_some() => Next::Go(
@@ -113,11 +132,14 @@ pub(super) fn next(at: At<'_>, service: &Service, force: bool) -> Next {
         (Step::Remove, ..) => {
             let mut without = Cib::clone(cib);
             without.volumes.retain(|other| other.name != volume.name);
+            let (disks, day0) = (kept::pooled(at.state(), &volume.replicas), volume.day0);
+            let unused = there && !disks.is_empty() && at.state().has_ids();
             let step = at
                 .to(Step::Release)
                 .saying(format!("undone: the volume {} was deleted", volume.name));
             let step = step.with(there.then(|| at.commit(without, "taken back")));
-            Next::Go(step.with(super::relocation::free(at.state(), &volume.replicas)))
+            let back = StorageEntry::TakeBack { disks, day0 };
+            Next::Go(step.with(unused.then_some(Command::Storage(back))))
         }
         // Without their new file system, the disks can be given to the same command again.
         _ => {
@@ -134,11 +156,16 @@ fn attached(at: At<'_>, service: &Service, volume: &Volume, force: bool) -> Opti
         // The node may have seen the volume before the decision to use its disk.
         Err(_) if force && at.age_ms() < PATIENCE_MS => return None,
         Err(refusal) => {
+            let first = volume.near().next().map_or("", |replica| &replica.node);
             let remedy = match refusal.code {
-                Code::DataLoss => {
-                    "choose another disk, or add --force if what it holds may be lost"
+                Code::DataLoss if volume.assume_clean => {
+                    "choose another disk; with --force, the volume keeps what the disks hold"
+                        .to_owned()
                 }
-                _ => "mend that, or choose another disk",
+                Code::DataLoss => format!(
+                    "choose another disk; with --force, the volume keeps what the disk on {first} holds, and overwrites the other disks with it"
+                ),
+                _ => "mend that, or choose another disk".to_owned(),
             };
             let why = format!("{name} is not created: {}", refusal.why);
             return Some(at.to(Step::Remove).because(Refusal { why, ..refusal }.remedy(remedy)));

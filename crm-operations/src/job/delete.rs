@@ -6,10 +6,12 @@ use crate::named;
 use crate::record::work::Work;
 use crate::record::{Asker, At, Next, Opening, active_on, hold};
 use crate::status::replicas;
+use crate::storage::kept;
 use crm_core::cib::{Cib, Constraint, Replica, Resource, Volume, pool_of};
 use crm_core::operation::{Doomed, End, Step, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::StatusReply;
+use crm_core::storage::StorageEntry;
 use crm_core::store::{Command, State};
 use crm_core::text::deleted;
 
@@ -40,11 +42,7 @@ pub fn parts<'a>(cib: &'a Cib, service: &'a str) -> Result<Parts<'a>, Refusal> {
     if top(service) != service {
         return part_of(top(service), "a part of");
     }
-    let linked = |id: &str| -> Vec<&'a str> {
-        let pairs = cib.constraints.iter().filter(|c| ties_user(cib, c, id));
-        let named = pairs.map(|c| c.resources().into_iter().map(top).collect::<Vec<_>>());
-        named.filter(|ids| ids.contains(&id)).flatten().filter(|other| *other != id).collect()
-    };
+    let linked = |id: &str| users(cib, id);
     let (mut resources, mut volumes) = (vec![service], Vec::new());
     for (volume, manager) in named::managers(cib) {
         let (disk, users) = (top(manager), linked(top(manager)));
@@ -75,6 +73,14 @@ pub fn parts<'a>(cib: &'a Cib, service: &'a str) -> Result<Parts<'a>, Refusal> {
     let rest = without(cib, &resources, &volumes)?;
     keep_nfs_server(cib, &rest, service)?;
     Ok(Parts { resources, volumes, rest })
+}
+
+/// Returns the outermost resources that a constraint ties to this one.
+pub(super) fn users<'a>(cib: &'a Cib, id: &str) -> Vec<&'a str> {
+    let top = |id: &'a str| cib.top_of(id).map_or(id, Resource::id);
+    let pairs = cib.constraints.iter().filter(|c| ties_user(cib, c, id));
+    let named = pairs.map(|c| c.resources().into_iter().map(top).collect::<Vec<_>>());
+    named.filter(|ids| ids.contains(&id)).flatten().filter(|other| *other != id).collect()
 }
 
 /// Returns whether a constraint may name a user of the volume's resource `disk`. Another volume
@@ -118,7 +124,8 @@ pub fn deletion(state: &State, asker: Asker<'_>, name: &str) -> Result<Command, 
         return Err(Refusal::new(Code::InUse, why).about(name).remedy("crm delete SERVICE"));
     }
     let commit = asker.commit(state, without(&state.cib, &[], &[volume])?);
-    let free = super::relocation::free(state, &volume.replicas);
+    let disks = kept::of_volume(state, volume);
+    let free = (!disks.is_empty()).then_some(Command::Storage(StorageEntry::Free(disks)));
     Ok(Command::All([commit].into_iter().chain(free).collect()))
 }
 
@@ -198,10 +205,20 @@ pub(super) fn next(at: At<'_>, doomed: &Doomed) -> Next {
             let names: Vec<String> =
                 resources.iter().map(|id| (*id).to_owned()).chain(volumes).collect();
             let step = at.to(Step::Release).saying(format!("deleted: {}", names.join(", ")));
-            // Otherwise the disks stay for a while, so that the service can come back.
-            let disks = doomed.volumes.iter().filter(|_| !doomed.wipe.is_empty());
-            let free = super::relocation::free(at.state(), disks.flat_map(|v| &v.replicas));
-            Next::Go(step.with([at.commit(rest, "deleted")]).with(free))
+            let present = doomed.volumes.iter().filter_map(|old| {
+                cib.volume(&old.name).filter(|_| rest.volume(&old.name).is_none())
+            });
+            let disks = Vec::from_iter(present.flat_map(|v| kept::of_volume(at.state(), v)));
+            // Without `--wipe` the disks stay for a day, so that the service can come back. Those of
+            // a volume that a file has left out stay until a person names them.
+            let entry = if disks.is_empty() || resources.is_empty() {
+                None
+            } else if doomed.wipe.is_empty() {
+                at.state().has_ids().then_some(StorageEntry::Abandon(disks))
+            } else {
+                Some(StorageEntry::Free(disks))
+            };
+            Next::Go(step.with([at.commit(rest, "deleted")]).with(entry.map(Command::Storage)))
         }
     }
 }

@@ -15,11 +15,15 @@
 //! killed, and then the leader. The new leader sees that nothing runs any more, and writes the old
 //! role together with the step `start`. When the resource runs, it ends the job.
 
+mod batch;
+mod copies;
 mod create;
 mod definition;
 mod delete;
 mod drain;
+mod following;
 mod moves;
+pub mod receive;
 mod relocation;
 mod replicas;
 mod restart;
@@ -31,12 +35,13 @@ pub mod upgrade;
 
 pub use crate::record::work::{Act, Work};
 pub use crate::record::{Advance, Asker, Next, Seen};
+pub use copies::{may_decide, may_invalidate, may_promote};
 pub use create::with_service;
 pub use definition::acceptance;
 pub use delete::{Parts, deletion, parts};
+pub(crate) use following::banned;
+pub use following::with_clients;
 pub use moves::{already, ban, made_for};
-pub(crate) use relocation::banned;
-pub use relocation::with_clients;
 
 use crate::admission::Facts;
 use crate::record;
@@ -98,6 +103,7 @@ pub fn start(
             replicas::add(status, asker, volume, (replica, far), facts)?
         }
         Operation::RemoveReplica { volume, node } => replicas::remove(status, asker, volume, node)?,
+        Operation::Invalidate { volume, node } => replicas::invalidate(status, volume, node)?,
         Operation::Trust { volume, node } => trust::open(status, asker, volume, node, facts)?,
         Operation::MoveReplica { volume, from, to, pool } => {
             let (to, pool) = (to.as_deref(), pool.as_deref());
@@ -107,9 +113,10 @@ pub fn start(
                 relocation::Wish { volume: &volume, from: &from, to, pool },
             )?
         }
-        Operation::Evacuate { node } => relocation::evacuate(status, asker, node)?,
+        Operation::Evacuate { node } => batch::evacuate(status, asker, node)?,
         Operation::RollBack { snapshot } => rollback::open(status, asker, snapshot, facts.force)?,
         Operation::Clone { snapshot, volume } => rollback::clone(status, asker, &snapshot, volume)?,
+        Operation::Receive(arrival) => receive::open(status, asker, arrival)?,
         Operation::Upgrade(wish) => upgrade::open(status, wish, facts.force)?,
     };
     Ok(Start { job: record::begin(&status.state, asker, task, step)?, changes })
@@ -131,7 +138,9 @@ pub fn next(job: &Job, seen: Seen<'_>) -> Next {
         Task::Trust { volume, node } => trust::next(at, volume, node),
         Task::Upgrade { .. } => upgrade::next(at),
         Task::MoveReplica(relocation) => relocation::next(at, relocation),
-        Task::Evacuate { node } => relocation::evacuating(at, node),
+        Task::Evacuate { node } => batch::evacuating(at, node),
+        Task::Receive { arrival, draft } => receive::next(at, arrival, draft),
+        Task::Arrange(moves) => batch::arranging(at, moves),
         Task::RollBack { volume, snapshot, held } => rollback::next(at, volume, snapshot, held),
     };
     let Next::Work(Work { node, .. }) = &next else { return next };
@@ -180,7 +189,10 @@ pub fn worked(job: &Job, result: Result<(), String>, now_ms: u64) -> Advance {
 #[must_use]
 pub fn refused(job: &Job, refusal: Refusal, now_ms: u64) -> Advance {
     match (&job.task, job.progress.step) {
-        (Task::Create { .. }, Step::Configure) => Advance::to(job, Step::Remove, now_ms),
+        (Task::Create { .. }, Step::Configure)
+        | (Task::Receive { .. }, Step::Attach | Step::Configure) => {
+            Advance::to(job, Step::Remove, now_ms)
+        }
         (Task::Delete(_) | Task::RollBack { .. }, Step::Stop) => {
             Advance::to(job, Step::Start, now_ms)
         }
@@ -211,7 +223,9 @@ pub fn may_cancel(job: &Job) -> Result<(), Refusal> {
     match (&job.task, job.progress.step) {
         _ if !job.is_open() => no("has ended", format!("crm job show {id}")),
         (Task::Restart { .. } | Task::Delete(_) | Task::RollBack { .. }, Step::Stop)
-        | (Task::MoveReplica(_) | Task::Evacuate { .. }, _)
+        | (Task::MoveReplica(_) | Task::Evacuate { .. } | Task::Arrange(_), _)
+        | (Task::Resize(_), Step::Attach)
+        | (Task::Receive { .. }, Step::Attach | Step::Fill)
         | (Task::Move { .. } | Task::Drain { .. } | Task::Upgrade { .. }, _)
         | (Task::Create { .. }, Step::Attach | Step::Format | Step::Configure) => Ok(()),
         (Task::Create { service, .. }, Step::Start) => {

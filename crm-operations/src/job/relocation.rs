@@ -1,24 +1,21 @@
-//! `crm volume move` and `crm node evacuate`: add a replica, wait until it has all data, and only
-//! then remove the old one. A replica without good data leaves at once, because a third one that
-//! does not answer would count against the majority.
+//! `crm volume move`, and the rebuild of a lost replica: adds a replica, waits until it has all
+//! data, and only then removes the old one.
+//!
+//! An old replica that does not answer would count against the majority. So it is far meanwhile: it
+//! keeps its data, and can still be the last copy. Only one whose disk has failed leaves at once.
 
 use super::definition::{acceptance, with_volume};
+use super::following::{banned, companions, followed, has_spare_instance, runner, trim};
 use super::moves;
 use crate::named;
-use crate::record::{Advance, Asker, At, Next, Opening, active_on, begin, unclaimed};
+use crate::record::{Advance, Asker, At, Next, Opening, active_on, unclaimed};
 use crate::status::replicas::{self, Condition, condition};
+use crate::storage::kept;
 use crate::storage::placing::{self, Request};
-use crate::storage::steward::MOVES_AT_ONCE;
-use crm_core::cib::{
-    Cib, Constraint, Legacy, Location, LocationTarget, Replica, Resource, Score, Volume,
-};
-use crm_core::operation::{End, Job, Relocation, Step, Task};
+use crm_core::cib::{REPLICAS_MAX, Replica, Volume};
+use crm_core::operation::{End, Relocation, Step, Task};
 use crm_core::refusal::{Code, Refusal};
-use crm_core::report::StatusReply;
-use crm_core::storage::StorageEntry;
-use crm_core::store::{Command, Edit, JobEntry, State};
-use crm_policy::replicas::EVACUATED;
-use std::collections::BTreeMap;
+use crm_core::report::{DiskState, StatusReply};
 
 /// How long the new node may be away before a move is undone, in milliseconds.
 const AWAY_MS: u64 = 60_000;
@@ -50,150 +47,30 @@ fn is_user(status: &StatusReply, volume: &Volume, node: &str) -> bool {
         && status.state.needs_device(&volume.name, node)
 }
 
-/// Returns the outermost resource that runs a volume.
-fn runner<'a>(cib: &'a Cib, volume: &str) -> Option<&'a str> {
-    cib.top_of(named::manager(cib, volume)?).map(Resource::id)
+/// Returns whether a replica has nothing that could be saved.
+fn has_failed(status: &StatusReply, volume: &str, Replica { node, disk }: &Replica) -> bool {
+    let (state, alive) = (&status.state, status.nodes.get(node).is_some_and(|line| line.alive));
+    state.storage.disk(node, disk).is_some_and(|disk| !disk.exists())
+        || state.replicas.get(volume).is_some_and(|known| known.empty.contains(node))
+        || alive && replicas::of(status, volume, node).is_some_and(|r| r.problem.is_some())
 }
 
-/// Returns the volumes that are primary only where this one is, as those of two NFS shares are.
-fn companions<'a>(cib: &'a Cib, volume: &'a str) -> impl Iterator<Item = &'a Volume> {
-    let own = runner(cib, volume);
-    let tied = cib.constraints.iter().filter_map(move |constraint| match constraint {
-        Constraint::Colocation(c) if c.score == Score::INF && own == Some(&c.rsc) => Some(&c.with),
-        Constraint::Colocation(c) if c.score == Score::INF && own == Some(&c.with) => Some(&c.rsc),
-        _ => None,
-    });
-    let disks = tied.filter(|id| matches!(cib.resource(id), Some(Resource::Clone(_))));
-    disks.filter_map(|id| cib.volumes.iter().find(|other| runner(cib, &other.name) == Some(id)))
-}
-
-/// Returns the locations that keep a resource off a node in any role.
-fn bans<'a>(cib: &'a Cib, id: &'a str) -> impl Iterator<Item = &'a Location> {
-    cib.constraints.iter().filter_map(move |constraint| match constraint {
-        Constraint::Location(one) if one.score == Score::NEG_INF && one.role.is_none() => {
-            (constraint.resources() == [id]).then_some(one)
-        }
-        _ => None,
-    })
-}
-
-/// Returns whether a ban only says that its node has no replica, as those of `crm create` do.
-fn follows_replicas(ban: &Location) -> bool {
-    ban.id.ends_with(&format!("-not-on-{}", ban.node))
-}
-
-/// Returns the nodes that a person has banned the resource of a volume from, with the reason.
-pub(crate) fn banned(cib: &Cib, volume: &str) -> BTreeMap<String, String> {
-    let all = runner(cib, volume).into_iter().flat_map(|id| bans(cib, id));
-    all.filter(|ban| !follows_replicas(ban))
-        .map(|ban| (ban.node.clone(), format!("the location {} keeps the volume off it", ban.id)))
-        .collect()
-}
-
-/// Returns the nodes on which the resource of a volume runs: those of its replicas and clients.
-fn places(cib: &Cib, volume: &Volume) -> Vec<String> {
-    cib.nodes.iter().map(|node| node.name.clone()).filter(|node| volume.is_on(node)).collect()
-}
-
-/// Returns the configuration with a volume whose clients have changed, and its resource fitted.
-#[must_use]
-pub fn with_clients(state: &State, base: &Cib, volume: Volume) -> Cib {
-    let (name, count) = (volume.name.clone(), places(base, &volume).len());
-    let mut cib = following(base, volume);
-    if let Some(id) = runner(base, &name)
-        && instances(&cib, id).is_some()
-        && running(state, id) <= Some(count)
-    {
-        set_instances(&mut cib, id, count);
-    }
-    cib
-}
-
-/// Returns on how many nodes a clone runs.
-fn running(state: &State, id: &str) -> Option<usize> {
-    named::primitives(&state.cib, id).iter().map(|id| active_on(state, id).len()).max()
-}
-
-/// Returns the configuration with this volume, whose resource runs on its [`places`].
-pub(super) fn following(base: &Cib, volume: Volume) -> Cib {
-    let nodes = places(base, &volume);
-    let (id, mut cib) = (runner(base, &volume.name), with_volume(base, volume));
-    let Some(id) = id else { return cib };
-    for ban in bans(base, id).filter(|ban| follows_replicas(ban) && nodes.contains(&ban.node)) {
-        cib.constraints.retain(|constraint| constraint.id() != ban.id);
-    }
-    let (stem, ids) = (id.strip_suffix("-disks").unwrap_or(id), base.ids());
-    for node in base.nodes.iter().map(|node| &node.name).filter(|node| !nodes.contains(node)) {
-        let name = format!("{stem}-not-on-{node}");
-        if bans(base, id).all(|ban| ban.node != *node) && !ids.contains(&name) {
-            cib.constraints.push(Constraint::Location(Location {
-                id: name,
-                target: LocationTarget::Resource(id.to_owned()),
-                score: Score::NEG_INF,
-                node: node.clone(),
-                role: None,
-                discovery: None,
-                rules: Vec::new(),
-                legacy: Legacy::default(),
-            }));
-        }
-    }
-    if instances(&cib, id).is_some_and(|most| most < nodes.len()) {
-        set_instances(&mut cib, id, nodes.len());
-    }
-    cib
-}
-
-/// Returns `clone-max` of a clone, if it is set.
-fn instances(cib: &Cib, id: &str) -> Option<usize> {
-    cib.resource(id)?.meta().get("clone-max")?.parse().ok()
-}
-
-/// Sets `clone-max` of the resource of a volume. With several writers, the numbers that were equal
-/// to it stay so: that of its promoted instances, and those of the clones that use them.
-fn set_instances(cib: &mut Cib, id: &str, count: usize) {
-    let mut numbers = vec![(id.to_owned(), "clone-max")];
-    let shared =
-        |volume: &Volume| volume.options.several_writers() && runner(cib, &volume.name) == Some(id);
-    if cib.volumes.iter().any(shared) {
-        numbers.extend(["master-max", "promoted-max"].map(|key| (id.to_owned(), key)));
-        numbers.extend(cib.constraints.iter().filter_map(|constraint| match constraint {
-            Constraint::Colocation(one) if one.with == id => Some((one.rsc.clone(), "clone-max")),
-            _ => None,
-        }));
-    }
-    let Some(old) = instances(cib, id) else { return };
-    for (id, key) in numbers {
-        if let Some(meta) = cib.resource_mut(&id).map(Resource::meta_mut)
-            && meta.get(key).and_then(|number| number.parse().ok()) == Some(old)
-        {
-            meta.set(key, &count.to_string());
-        }
-    }
-}
-
-/// Lowers `clone-max` when the instance of the removed replica has stopped. Any earlier, the
-/// planner might take the instance of a good replica for the one too many.
-fn trim(at: At<'_>, name: &str) -> Next {
-    let mut cib = Cib::clone(&at.state().cib);
-    let end = at.end(if at.job.progress.trouble.is_some() { End::Undone } else { End::Finished });
-    let Some((id, volume)) = runner(&at.state().cib, name).zip(at.state().cib.volume(name)) else {
-        return Next::Go(end);
-    };
-    let count = places(&cib, volume).len();
-    if running(at.state(), id) > Some(count) {
-        return if at.age_ms() <= AWAY_MS { Next::Wait } else { Next::Go(end) };
-    }
-    set_instances(&mut cib, id, count);
-    Next::Go(end.with([at.commit(cib, "one instance less")]))
-}
-
-/// Ends a job that has removed a replica, with an instance less if the resource has one too many.
-pub(super) fn trimmed(at: At<'_>, name: &str) -> Next {
-    let cib = &at.state().cib;
-    let most = runner(cib, name).and_then(|id| instances(cib, id));
-    let spare = cib.volume(name).is_some_and(|volume| most > Some(places(cib, volume).len()));
-    if spare { trim(at, name) } else { Next::Go(at.end(End::Finished)) }
+/// Returns whether the old replica has to be far, because it does not answer. If it is the only
+/// other copy with every write, it stays in the record while the new one is being filled.
+fn holds_up(status: &StatusReply, volume: &Volume, job: &Relocation) -> bool {
+    let (state, name, node) = (&status.state, &volume.name, &job.from.node);
+    let alive = |node: &String| status.nodes.get(node).is_some_and(|line| line.alive);
+    let disk = |node| replicas::of(status, name, node).map(|report| report.disk);
+    let runs = alive(node) && disk(node).is_some_and(|disk| disk != DiskState::Diskless);
+    let good = state.up_to_date(name);
+    // Replicas that have started as equal copy nothing before the record changes.
+    let first_epoch = state.volumes.get(name).is_some_and(|record| record.epoch == 1);
+    let unused = volume.assume_clean && first_epoch && state.checkpoint(name) == 0;
+    let fills = alive(&job.to.node) && disk(&job.to.node) != Some(DiskState::UpToDate) && !unused;
+    let second = good.contains(node) && good.len() <= 2 && fills;
+    !(runs || second || volume.far.contains(node) || state.needs_device(name, node))
+        && good.iter().any(|other| other != node && alive(other))
+        && state.has_ids()
 }
 
 /// Checks that a replica can leave without a risk to the others.
@@ -252,7 +129,7 @@ pub(super) fn open(
     wish: Wish<'_>,
 ) -> Result<Opening, Refusal> {
     let (state, Wish { volume: name, from: node, to, pool }) = (&status.state, wish);
-    let mut volume = named::volume(&state.cib, name)?.clone();
+    let volume = named::volume(&state.cib, name)?.clone();
     let index = named::replica(&volume, node)?;
     if to == Some(node) {
         let (why, pool) = (format!("{name} is on {node} already"), pool.unwrap_or("POOL"));
@@ -273,23 +150,36 @@ pub(super) fn open(
     let ask = Request { count: 1, pool, nodes, leaving: Some(node), barred };
     let to = placing::replicas(status, &volume, ask)?.replicas.remove(0);
     let from = volume.replicas[index].clone();
-    volume.replicas.push(to.clone());
-    if !good(status, name, node) {
-        volume.replicas.remove(index);
-    }
-    let changes = vec![asker.commit(state, following(&state.cib, volume))];
-    let task = Task::MoveReplica(Relocation { volume: name.to_owned(), from, to });
-    Ok(Opening { task, step: Step::Copy, changes })
+    open_to(status, asker, Relocation { volume: name.to_owned(), from, to })
 }
 
-/// Returns the change that removes the disks of these replicas, if they are in pools.
-pub(super) fn free<'a>(
-    state: &State,
-    disks: impl IntoIterator<Item = &'a Replica>,
-) -> Option<Command> {
-    let pooled = disks.into_iter().filter(|r| state.storage.disk(&r.node, &r.disk).is_some());
-    let disks = Vec::from_iter(pooled.map(|r| (r.node.clone(), r.disk.clone())));
-    (!disks.is_empty()).then_some(Command::Storage(StorageEntry::Free(disks)))
+/// Begins a move to a given disk.
+pub(super) fn open_to(
+    status: &StatusReply,
+    asker: Asker<'_>,
+    job: Relocation,
+) -> Result<Opening, Refusal> {
+    let (state, Relocation { volume: name, from, to }) = (&status.state, &job);
+    let mut volume = named::volume(&state.cib, name)?.clone();
+    unclaimed(state, &[name])?;
+    may_leave(status, &volume, &from.node)?;
+    let away = status.nodes.get(&to.node).is_none_or(|line| !line.online);
+    let away = away.then(|| "it is not online".to_owned());
+    if let Some(why) = away.or_else(|| banned(&state.cib, name).remove(&to.node)) {
+        let why = format!("{} cannot take a replica of {name}: {why}", to.node);
+        return Err(Refusal::new(Code::NoPlace, why).about(name).remedy("crm status"));
+    }
+    volume.replicas.push(to.clone());
+    let no_room = volume.replicas.len() > REPLICAS_MAX || !state.has_ids();
+    if !good(status, name, &from.node) && (has_failed(status, name, from) || no_room) {
+        volume.replicas.retain(|replica| replica != from);
+    } else if holds_up(status, &volume, &job) {
+        volume.far.insert(from.node.clone());
+    }
+    let cib = followed(state, &volume);
+    placing::room(state, &cib)?;
+    let changes = vec![asker.commit(state, cib)];
+    Ok(Opening { task: Task::MoveReplica(job), step: Step::Copy, changes })
 }
 
 /// Ends a job without one of its two replicas. `None`: both stay.
@@ -302,9 +192,9 @@ fn without(
 ) -> Advance {
     let mut rest = volume.clone();
     rest.replicas.retain(|replica| Some(replica) != gone);
-    let count = places(&at.state().cib, &rest).len();
-    let mut cib = following(&at.state().cib, rest);
-    let spare = runner(&cib, &volume.name).and_then(|id| instances(&cib, id)) > Some(count);
+    rest.far.remove(&job.from.node);
+    let mut cib = followed(at.state(), &rest);
+    let spare = has_spare_instance(&cib, &volume.name);
     if at.job.progress.step == Step::Move
         && let Some(id) = runner(&at.state().cib, &volume.name)
     {
@@ -313,14 +203,17 @@ fn without(
     }
     let commit = (cib != *at.state().cib).then(|| at.commit(cib, "ended"));
     let step = if spare && end != End::Failed { at.to(Step::Release) } else { at.end(end) };
-    step.with(commit).with(free(at.state(), gone))
+    step.with(commit).with(gone.and_then(|gone| kept::release(at.seen.status, gone)))
 }
 
 /// Takes the new replica back, unless it has become one of too few good copies meanwhile.
 fn undo(at: At<'_>, volume: &Volume, job: &Relocation) -> Advance {
     let (name, new) = (&volume.name, &job.to.node);
     let is_good = |node: &String| good(at.seen.status, name, node);
-    match volume.near().find(|replica| !is_good(&replica.node)).filter(|_| is_good(new)) {
+    let mut counted = volume.near().chain([&job.from]);
+    let recorded = at.state().up_to_date(name);
+    let needed = is_good(new) || recorded.iter().eq([new]);
+    match counted.find(|r| r.node != *new && !is_good(&r.node)).filter(|_| needed) {
         None => without(at, volume, Some(&job.to), job, End::Undone),
         Some(Replica { node, .. }) => without(at, volume, None, job, End::Failed).saying(format!(
             "the new replica on {new} stays, because the one on {node} is not up to date and \
@@ -350,8 +243,15 @@ pub(super) fn next(at: At<'_>, job: &Relocation) -> Next {
     if let Some(trouble) = at.cancelled().or(refused).or(away) {
         return give_up(trouble);
     }
+    if stays && holds_up(status, volume, job) {
+        let mut waiting = volume.clone();
+        waiting.far.insert(from.node.clone());
+        let change = at.commit(with_volume(&at.state().cib, waiting), "the old replica is far");
+        return Next::Go(at.to(at.job.progress.step).with([change]));
+    }
     // A good replica leaves only when all that stay are good.
-    let mut needed = volume.near().filter(|r| *r == to || stays && *r != from);
+    let counts = stays && good(status, name, &from.node);
+    let mut needed = volume.near().filter(|r| *r == to || counts && *r != from);
     if let Some(Replica { node, .. }) = needed.find(|r| !good(status, name, &r.node)) {
         let lost = status.nodes.get(node).is_none_or(|line| !line.alive);
         if !(lost && good(status, name, &to.node) && at.age_ms() > AWAY_MS) {
@@ -393,128 +293,5 @@ pub(super) fn next(at: At<'_>, job: &Relocation) -> Next {
         (None, Step::Copy) => Next::Go(at.to(Step::Move)),
         _ if at.age_ms() <= LEAVE_MS => Next::Wait,
         _ => give_up(in_use),
-    }
-}
-
-pub(super) fn evacuate(
-    status: &StatusReply,
-    asker: Asker<'_>,
-    node: String,
-) -> Result<Opening, Refusal> {
-    let state = &status.state;
-    named::node(&state.cib, &node)?;
-    if let Some(job) =
-        state.jobs.open().find(|j| matches!(&j.task, Task::Evacuate { node: n } if *n == node))
-    {
-        let why = format!("job {} evacuates {node} already", job.id);
-        return Err(Refusal::new(Code::Busy, why).remedy(format!("crm job wait {}", job.id)));
-    }
-    // What would be refused later is refused now. Each move takes room from the next one.
-    let mut future = status.clone();
-    for volume in state.cib.volumes.iter().filter(|v| named::replica(v, &node).is_ok()) {
-        let wish = Wish { volume: &volume.name, from: &node, to: None, pool: None };
-        for change in open(&future, asker, wish)?.changes {
-            future.state.apply(change);
-        }
-    }
-    let closed = Edit::NodeAttr {
-        node: node.clone(),
-        name: EVACUATED.to_owned(),
-        value: Some("true".to_owned()),
-    };
-    let changes = vec![asker.edit(vec![closed])];
-    Ok(Opening { task: Task::Evacuate { node }, step: Step::Copy, changes })
-}
-
-pub(super) fn evacuating(at: At<'_>, node: &str) -> Next {
-    let (status, state) = (at.seen.status, at.state());
-    let again = format!("when that is mended: crm node evacuate {node}");
-    let own = |job: &&Job| {
-        job.id > at.job.id && matches!(&job.task, Task::MoveReplica(one) if one.from.node == node)
-    };
-    let moves = Vec::from_iter(state.jobs.all.iter().map(AsRef::as_ref).filter(own));
-    let running = moves.iter().filter(|job| job.is_open()).count();
-    let failed = moves.iter().find_map(|job| job.progress.trouble.clone());
-    let stop = |trouble: Refusal| match running {
-        0 => Next::Go(at.end(End::Failed).because(trouble.remedy(&again))),
-        _ => Next::Wait,
-    };
-    if let Some(trouble) = at.cancelled().or(failed) {
-        return stop(trouble);
-    }
-    let left = Vec::from_iter(state.cib.volumes.iter().filter(|v| named::replica(v, node).is_ok()));
-    if left.is_empty() && running == 0 {
-        let only = state.storage.snapshots.values().filter(|s| s.copies.keys().eq([node]));
-        let only = Vec::from_iter(only.map(crm_core::storage::Snapshot::key));
-        let done =
-            at.end(End::Finished).saying(format!("{node} has no replicas, and gets no new ones"));
-        let lost = format!("these snapshots are only there: {}", crate::problem::few(&only));
-        return Next::Go(if only.is_empty() { done } else { done.saying(lost) });
-    }
-    let next = left.into_iter().find(|volume| unclaimed(state, &[&volume.name]).is_ok());
-    let Some(volume) = next.filter(|_| running < MOVES_AT_ONCE) else { return Next::Wait };
-    let command = format!("crm volume move {} {node}", volume.name);
-    let asker = Asker { command: &command, ..at.asker() };
-    let wish = Wish { volume: &volume.name, from: node, to: None, pool: None };
-    let begun = open(status, asker, wish).and_then(|Opening { task, step, changes }| {
-        Ok((begin(state, asker, task, step)?, changes))
-    });
-    match begun {
-        Ok((job, changes)) => {
-            let entry = Command::Job(JobEntry::Begin(Box::new(job)));
-            Next::Go(at.to(Step::Copy).with(changes).with([entry]))
-        }
-        // After a change of the leader, the nodes have yet to report.
-        Err(_) if status.nodes.values().any(|line| line.alive && !line.online) => Next::Wait,
-        Err(_) if at.age_ms() <= super::definition::FOLLOW_MS => Next::Wait,
-        Err(refusal) => stop(refusal),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::following;
-    use crm_core::cib::{Cib, Replica};
-    use crm_core::text::{Session, read, show};
-
-    /// Returns a configuration with one replica of a volume, after it has got a second.
-    fn with_second_replica(option: &str) -> String {
-        let text = format!(
-            "node 1: a\nnode 2: b\nvolume r0 size=1G replica=a:/dev/x {option}
-            primitive disk ocf:crm:volume params volume=r0\nprimitive files Dummy
-            ms disks disk meta master-max=1 clone-max=1\nclone mounts files meta clone-max=1
-            colocation with inf: mounts disks:Master\n"
-        );
-        let mut session = Session::new(Cib::default(), 0);
-        read("t", &text, &mut session).unwrap();
-        let mut volume = session.cib().volumes[0].clone();
-        volume.replicas.push(Replica { node: "b".to_owned(), disk: "/dev/x".to_owned() });
-        show(&following(session.cib(), volume))
-    }
-
-    #[test]
-    fn volumes_that_are_primary_together_are_companions() {
-        let disks = ["a", "b", "c"].map(|name| {
-            format!(
-                "volume {name} size=1G replica=n:/dev/{name}
-                primitive p{name} ocf:crm:volume params volume={name}\nms m{name} p{name}\n"
-            )
-        });
-        let text =
-            format!("node 1: n\n{}colocation with inf: mb:Master ma:Master\n", disks.concat());
-        let mut session = Session::new(Cib::default(), 0);
-        read("t", &text, &mut session).unwrap();
-        let of =
-            |name| super::companions(session.cib(), name).map(|v| &*v.name).collect::<String>();
-        assert_eq!(["a", "b", "c"].map(of), ["b", "a", ""]);
-    }
-
-    #[test]
-    fn a_new_replica_is_promoted_and_used_only_with_several_writers() {
-        let shared = with_second_replica("allow-two-primaries=true");
-        assert!(shared.contains("master-max=2") && !shared.contains("-max=1"), "{shared}");
-        let alone = with_second_replica("");
-        assert!(alone.contains("master-max=1 clone-max=2"), "{alone}");
-        assert!(alone.contains("meta clone-max=1"), "{alone}");
     }
 }

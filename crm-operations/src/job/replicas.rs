@@ -1,25 +1,30 @@
-//! `crm volume replace`, `add-replica`, `remove-replica` and `resize`: change a volume, and see to
-//! it that the nodes follow.
+//! `crm volume replace`, `add-replica`, `remove-replica`, `invalidate` and `resize`: change a
+//! volume, and see to it that the nodes follow.
 
+use super::copies::{keeps_a_copy, may_invalidate};
 use super::definition::{FOLLOW_MS, acceptance, with_volume};
-use super::relocation::{following, trimmed};
+use super::following::{followed, trim};
 use crate::admission::{Facts, newest};
 use crate::named;
 use crate::record::work::Work;
 use crate::record::{Advance, Asker, At, Next, Opening, active_on};
-use crate::status::replicas::{of, up_to_date};
-use crm_core::cib::{Replica, Volume, show_size};
+use crate::status::replicas::of;
+use crate::storage::kept;
+use crm_core::cib::{Replica, Volume, pool_of, show_size};
 use crm_core::operation::{End, Job, Resize, Step, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::replicas::refused_size;
 use crm_core::report::{DiskState, StatusReply};
+use crm_core::storage::Made;
 use crm_core::store::{Command, Decision};
 
 /// How long a node may go on to report a refusal that no longer holds, in milliseconds.
 pub(super) const PATIENCE_MS: u64 = 5000;
+/// How long the pools and replicas may take to grow, in milliseconds.
+const GROW_MS: u64 = 300_000;
 
 /// Waits until the nodes have taken a volume, then makes the step `then`.
-fn followed(at: At<'_>, volume: &Volume, stale: bool, then: impl FnOnce() -> Advance) -> Next {
+fn accepted(at: At<'_>, volume: &Volume, stale: bool, then: impl FnOnce() -> Advance) -> Next {
     Next::Go(match acceptance(at.seen.status, volume) {
         Err(_) if stale && at.age_ms() < PATIENCE_MS => return Next::Wait,
         Err(refusal) => at.end(End::Failed).because(refusal),
@@ -66,7 +71,7 @@ pub(super) fn add(
     let task = Task::Replace { volume: name, node: new.node.clone(), stale: facts.force };
     volume.far.extend(far.then(|| new.node.clone()));
     volume.replicas.push(new);
-    let mut changes = vec![asker.commit(state, following(&state.cib, volume))];
+    let mut changes = vec![asker.commit(state, followed(state, &volume))];
     changes.extend(take);
     Ok(Opening { task, step: Step::Attach, changes })
 }
@@ -88,12 +93,7 @@ pub(super) fn remove(
         let why = format!("{node} has the only replica of {name}");
         return no(Code::DataLoss, why, format!("crm volume delete {name}"));
     }
-    let good = |node: &str| up_to_date(status, &name, node);
-    if good(&node) && !volume.replicas.iter().any(|other| good(&other.node)) {
-        let why = format!("{node} has the only up-to-date replica of {name}");
-        let remedy = format!("repair another replica first: crm volume status {name}");
-        return no(Code::DataLoss, why, remedy);
-    }
+    keeps_a_copy(status, &name, &node)?;
     if status.nodes.get(&node).is_some_and(|line| line.alive)
         && of(status, &name, &node).is_some_and(|report| report.primary)
         && named::manager(&state.cib, &name).is_some()
@@ -102,8 +102,8 @@ pub(super) fn remove(
         let remedy = format!("move its services first: crm node standby {node} --wait");
         return no(Code::InUse, why, remedy);
     }
-    let mut changes = vec![asker.commit(state, following(&state.cib, volume))];
-    changes.extend(super::relocation::free(state, [&gone]));
+    let mut changes = vec![asker.commit(state, followed(state, &volume))];
+    changes.extend(kept::release(status, &gone));
     Ok(Opening { task: Task::RemoveReplica { volume: name, node }, step: Step::Release, changes })
 }
 
@@ -117,9 +117,21 @@ pub(super) fn removing(at: At<'_>, name: &str, node: &str) -> Next {
         Some(_) => "; the node still uses the disk",
     };
     let said = format!("{name} has no replica on {node} any more{note}");
-    let next = trimmed(at, name);
+    let next = trim(at, name);
     let Next::Go(end) = next else { return next };
     Next::Go(end.saying(said))
+}
+
+pub(super) fn invalidate(
+    status: &StatusReply,
+    volume: String,
+    node: String,
+) -> Result<Opening, Refusal> {
+    may_invalidate(status, &volume, &node)?;
+    let decision = Decision::GiveUp;
+    let changes =
+        vec![Command::DecideReplica { volume: volume.clone(), node: node.clone(), decision }];
+    Ok(Opening { task: Task::Replace { volume, node, stale: false }, step: Step::Attach, changes })
 }
 
 /// The arguments of a replacement.
@@ -173,6 +185,11 @@ pub(super) fn replace(
             if old.node == new.node && old.disk != new.disk {
                 may_swap(status, &name, &new)?;
             }
+            // A disk outside the pools may be a copy of the old one. The admission looks at it.
+            let blank = pool_of(&state.cib.pools, &new.node, &new.disk).is_some();
+            if old.node != new.node || blank && old.disk != new.disk {
+                keeps_a_copy(status, &name, &old.node)?;
+            }
             if volume.far.remove(&old.node) {
                 volume.far.insert(new.node.clone());
             }
@@ -185,7 +202,7 @@ pub(super) fn replace(
     // A new disk may be in the place of a failed one, and has to be opened.
     let alive = status.nodes.get(&node).is_some_and(|line| line.alive);
     let failed = !take && alive && report.is_some_and(|report| report.disk == DiskState::Diskless);
-    let mut changes = vec![asker.commit(state, with_volume(&state.cib, volume))];
+    let mut changes = vec![asker.commit(state, followed(state, &volume))];
     changes.extend(take.then(|| Command::DecideReplica {
         volume: name.clone(),
         node: node.clone(),
@@ -235,7 +252,7 @@ pub(super) fn replacing(at: At<'_>, name: &str, node: &str, stale: bool) -> Next
                 resource: Some(id.to_owned()),
                 node: Some(node.to_owned()),
             };
-            followed(at, &volume, stale, || {
+            accepted(at, &volume, stale, || {
                 failed.map_or_else(done, |id| at.to(Step::Start).with([again(id)]))
             })
         }
@@ -249,6 +266,48 @@ pub(super) fn replacing(at: At<'_>, name: &str, node: &str, stale: bool) -> Next
     }
 }
 
+/// Returns a node that has yet to enlarge its disk in a pool, and is away.
+fn absent<'a>(status: &StatusReply, volume: &'a Volume, size: u64) -> Option<&'a str> {
+    let small = |r: &&Replica| {
+        let disk = status.state.storage.disk(&r.node, &r.disk);
+        disk.is_some_and(|disk| matches!(disk.made, Made::For(holds) if holds < size))
+    };
+    let mut nodes = volume.replicas.iter().filter(small).map(|replica| replica.node.as_str());
+    nodes.find(|node| status.nodes.get(*node).is_none_or(|line| !line.alive))
+}
+
+fn not_grown(name: &str, node: &str) -> Refusal {
+    let why = format!("{name} cannot grow: {node} is not online, and has to enlarge its disk");
+    let remedy = format!("start {node}; if it is lost for good: crm volume move {name} {node}");
+    Refusal::new(Code::Unavailable, why).about(name).about(node).remedy(remedy)
+}
+
+/// Waits until all disks and replicas have the new size. If they do not get it, the volume goes
+/// back to the size that its device still has.
+fn growing(at: At<'_>, volume: &Volume, then: impl FnOnce() -> Advance) -> Next {
+    let (status, state, name) = (at.seen.status, at.state(), &volume.name);
+    let has = state.storage.usable_size(volume);
+    let late = || {
+        let why = format!("not all nodes have given {name} its new size in time");
+        Refusal::new(Code::Unavailable, why).about(name).remedy(format!("crm volume status {name}"))
+    };
+    let away = absent(status, volume, volume.size_bytes).map(|node| not_grown(name, node));
+    let trouble = match (acceptance(status, volume), away) {
+        (Ok(true), _) if has == volume.size_bytes => return Next::Go(then()),
+        (Err(trouble), _) | (_, Some(trouble)) => trouble,
+        _ => match at.cancelled().or_else(|| (at.age_ms() > GROW_MS).then(late)) {
+            Some(trouble) => trouble,
+            None => return Next::Wait,
+        },
+    };
+    if has == volume.size_bytes || !state.has_ids() {
+        return Next::Go(at.end(End::Failed).because(trouble));
+    }
+    let back = with_volume(&state.cib, Volume { size_bytes: has, ..volume.clone() });
+    let said = format!("{name} keeps its size of {}", show_size(has));
+    Next::Go(at.end(End::Undone).because(trouble).saying(said).with([at.commit(back, "undone")]))
+}
+
 pub(super) fn resize(
     status: &StatusReply,
     asker: Asker<'_>,
@@ -258,6 +317,9 @@ pub(super) fn resize(
     let old = named::volume(&state.cib, &resize.volume)?;
     if let Some(no) = refused_size(state, old, resize.size_bytes) {
         return Err(Refusal::new(Code::Disk, no.why).about(&old.name).remedy(no.remedy));
+    }
+    if let Some(node) = absent(status, old, resize.size_bytes) {
+        return Err(not_grown(&old.name, node));
     }
     let new = Volume { size_bytes: resize.size_bytes, ..old.clone() };
     let changes =
@@ -273,7 +335,7 @@ pub(super) fn resizing(at: At<'_>, resize: &Resize) -> Next {
     };
     let Some(program) = resize.grow.as_ref().filter(|_| at.job.progress.step == Step::Grow) else {
         let then = || if resize.grow.is_some() { at.to(Step::Grow) } else { at.end(End::Finished) };
-        return followed(at, volume, false, then);
+        return growing(at, volume, then);
     };
     match crate::status::replicas::user(status, volume) {
         Some(node) => Next::Work(Work::grow(node, volume, program)),

@@ -8,12 +8,13 @@ use super::definition::{acceptance, with_volume};
 use crate::named;
 use crate::record::{Asker, At, Next, Opening, active_on, hold};
 use crate::status::replicas::{self, Condition, condition};
+use crate::storage::placing::room;
 use crate::storage::snapshots::{Occasion, beside, dated, find, number};
-use crm_core::cib::{Replica, Volume, VolumeOptions};
+use crm_core::cib::{Cib, Replica, Volume, VolumeOptions};
 use crm_core::operation::{End, Held, Service, Step, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::StatusReply;
-use crm_core::storage::{Cause, Made, Snapshot, StorageEntry};
+use crm_core::storage::{Cause, PoolDisk, Snapshot, StorageEntry};
 use crm_core::store::{Command, Edit, plain_name};
 
 /// How long the data from before a rollback is kept, in milliseconds.
@@ -21,11 +22,26 @@ const UNDO_MS: u64 = 7 * 24 * 3_600_000;
 /// How long the nodes may take to make and accept the new disks, in milliseconds.
 const ATTACH_MS: u64 = 120_000;
 
-fn origin(volume: &str, snapshot: &str) -> Command {
+pub(super) fn origin(volume: &str, snapshot: &str) -> Command {
     Command::Storage(StorageEntry::Origin {
         volume: volume.to_owned(),
         snapshot: snapshot.to_owned(),
     })
+}
+
+/// Returns a blank replica of a clone on each node that has one of the volume of the snapshot, but
+/// no copy of it.
+fn lacking(status: &StatusReply, snapshot: &Snapshot, new: &Volume) -> Vec<Replica> {
+    let state = &status.state;
+    let of = state.cib.volume(&snapshot.volume).filter(|_| state.is_of_present(snapshot));
+    let blank = |Replica { node, disk }: &Replica| {
+        let online = status.nodes.get(node).is_some_and(|line| line.online);
+        let record = state.storage.disk(node, disk).filter(|_| online && !new.is_on(node))?;
+        let disk = record.site.new_disk(node, &new.name, [new.day0, snapshot.id]);
+        Some(Replica { node: node.clone(), disk })
+    };
+    let count = of.map_or(0, |volume| volume.near().count()).saturating_sub(new.replicas.len());
+    of.into_iter().flat_map(Volume::near).filter_map(blank).take(count).collect()
 }
 
 pub(super) fn clone(
@@ -49,6 +65,13 @@ pub(super) fn clone(
         options: VolumeOptions::default(),
     };
     volume.replicas = beside(status, snapshot, &volume)?;
+    let (mut whole, mut cib) = (volume.clone(), Cib::clone(&state.cib));
+    whole.replicas.extend(lacking(status, snapshot, &volume));
+    cib.volumes.push(whole.clone());
+    // Without room for the others, the client says how many replicas it has.
+    if room(state, &cib).is_ok() {
+        volume = whole;
+    }
     let changes = vec![asker.edit(vec![Edit::AddVolume(volume.clone())]), origin(&name, key)];
     let service = Service { name, statements: String::new(), volume: Some(volume), files: None };
     let task = Task::Create { service: Box::new(service), force: false };
@@ -58,6 +81,15 @@ pub(super) fn clone(
 /// Returns the volume that takes the place of `old`. A replica without a copy gets a blank disk.
 fn successor(status: &StatusReply, old: &Volume, snapshot: &Snapshot) -> Result<Volume, Refusal> {
     let (state, name) = (&status.state, &old.name);
+    let elsewhere = |why: String| {
+        let remedy = format!("make a new volume of it: crm snapshot clone {} NAME", snapshot.key());
+        Refusal::new(Code::NoPlace, why).about(name).remedy(remedy)
+    };
+    if !state.is_of_present(snapshot) {
+        let why =
+            format!("{} is of another volume of that name, which was deleted", snapshot.key());
+        return Err(Refusal { code: Code::DataLoss, ..elsewhere(why) });
+    }
     let mut new = Volume {
         size_bytes: snapshot.size_bytes,
         small_sectors: snapshot.small_sectors,
@@ -66,10 +98,6 @@ fn successor(status: &StatusReply, old: &Volume, snapshot: &Snapshot) -> Result<
         ..old.clone()
     };
     let copies = beside(status, snapshot, &new)?;
-    let elsewhere = |why: String| {
-        let remedy = format!("make a new volume of it: crm snapshot clone {} NAME", snapshot.key());
-        Refusal::new(Code::NoPlace, why).about(name).remedy(remedy)
-    };
     if !old.near().any(|replica| copies.iter().any(|copy| copy.node == replica.node)) {
         return Err(elsewhere(format!("no replica of {name} is online beside a copy of it")));
     }
@@ -78,7 +106,7 @@ fn successor(status: &StatusReply, old: &Volume, snapshot: &Snapshot) -> Result<
         let record = record.ok_or_else(|| elsewhere(format!("{disk} on {node} is in no pool")))?;
         *disk = match copies.iter().find(|copy| copy.node == *node) {
             Some(copy) => copy.disk.clone(),
-            None => record.site.new_disk(name, [new.day0, snapshot.id]),
+            None => record.site.new_disk(node, name, [new.day0, snapshot.id]),
         };
     }
     // If the records of the volume are lost, its first replica is taken for the one with the data.
@@ -112,7 +140,7 @@ pub(super) fn open(
     let (name, cib) = (&snapshot.volume, &state.cib);
     let old = named::volume(cib, name)?;
     let new = successor(status, old, snapshot)?;
-    crate::storage::placing::room(state, &with_volume(cib, new))?;
+    room(state, &with_volume(cib, new))?;
     let (held, changes) = match named::owner(cib, name) {
         Some(id) if !force && !active_on(state, id).is_empty() => {
             let why = format!("a rollback stops the services on {name} for a moment");
@@ -142,9 +170,8 @@ fn swap(at: At<'_>, name: &str, key: &str) -> Result<(Vec<Command>, Option<Strin
     let occasion = Occasion { name: &label, cause, now_ms, keep_ms, unique: old.day0 };
     let good = state.up_to_date(name);
     // The record of a new volume names a replica before its pool has made the disk.
-    let made = |r: &Replica| state.storage.disk(&r.node, &r.disk).map(|disk| disk.made);
-    let whole =
-        old.near().filter(|r| good.contains(&r.node) && matches!(made(r), Some(Made::For(_))));
+    let made = |r: &Replica| state.storage.disk(&r.node, &r.disk).is_some_and(PoolDisk::exists);
+    let whole = old.near().filter(|r| good.contains(&r.node) && made(r));
     // Replicas that were not stopped in order may differ in their last writes.
     let alive = replicas::living(status, old).len() == old.replicas.len();
     let mut whole = Vec::from_iter(whole);

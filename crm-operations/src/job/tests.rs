@@ -71,7 +71,12 @@ fn only_delta_is_good() -> Cluster {
     cluster.begin(Operation::Drain { nodes: vec!["alpha".to_owned()] }, false).unwrap();
     cluster.settle();
     let in_sync = BTreeSet::from(["delta".to_owned()]);
-    cluster.state.apply(Command::VolumeInSync { volume: "db-data".to_owned(), epoch: 5, in_sync });
+    cluster.state.apply(Command::VolumeInSync {
+        volume: "db-data".to_owned(),
+        epoch: 5,
+        in_sync,
+        day0: 0,
+    });
     cluster
 }
 
@@ -94,7 +99,7 @@ fn a_forced_promotion_is_dropped_if_a_better_replica_returns_or_it_is_late() {
     late.now_ms += 60_000;
     let mut half = cluster.clone();
     half.tick(&Ok(()));
-    let back = Command::VolumeInSync { volume: "db-data".to_owned(), epoch: 6, in_sync };
+    let back = Command::VolumeInSync { volume: "db-data".to_owned(), epoch: 6, in_sync, day0: 0 };
     cluster.state.apply(back.clone());
     half.state.apply(back);
     half.settle();
@@ -250,7 +255,12 @@ fn after_the_wrong_file() -> (Cluster, Cib) {
     assert!(cluster.state.cib.volumes.is_empty());
     // The report of a stalled node comes late.
     let in_sync = BTreeSet::from(["alpha".to_owned()]);
-    cluster.state.apply(Command::VolumeInSync { volume: "db-data".to_owned(), epoch: 6, in_sync });
+    cluster.state.apply(Command::VolumeInSync {
+        volume: "db-data".to_owned(),
+        epoch: 6,
+        in_sync,
+        day0: 0,
+    });
     (cluster, before)
 }
 
@@ -335,12 +345,15 @@ fn the_resource_of_a_volume_follows_a_replica_that_is_removed_and_added() {
     cluster.commit(cib, false).unwrap();
     let replica = Replica { node: "delta".to_owned(), disk: "/dev/sdc".to_owned() };
     let add = Operation::AddReplica { volume: "db-data".to_owned(), replica, far: false };
-    for (operation, count) in [(remove("delta"), 1), (add, 2)] {
+    // The planner of a member with level 9 needs a location.
+    let steps = |level| [(remove("delta"), 1, level), (add.clone(), 2, level)];
+    for (operation, count, level) in [steps(10), steps(9)].concat() {
+        cluster.state.level = level;
         cluster.begin(operation, false).unwrap();
         cluster.settle();
         let text = shown(&cluster);
         assert!(text.contains(&format!("clone-max={count}")), "{text}");
-        assert_eq!(text.contains("db-not-on-delta"), count == 1, "{text}");
-        assert_eq!(cluster.runs("db-disk").len(), count);
+        assert_eq!(text.contains("db-not-on-delta"), (count, level) == (1, 9), "{text}");
+        assert_eq!(cluster.runs("db-disk"), &NODES[..count]);
     }
 }

@@ -18,7 +18,7 @@ fn better(status: &StatusReply, volume: &str, node: &str) -> Vec<String> {
     status.state.up_to_date(volume).into_iter().filter(|other| other != node).collect()
 }
 
-fn none_better(status: &StatusReply, volume: &str, node: &str) -> Result<(), Refusal> {
+pub(super) fn none_better(status: &StatusReply, volume: &str, node: &str) -> Result<(), Refusal> {
     let alive = |other: &String| status.nodes.get(other).is_some_and(|line| line.alive);
     better(status, volume, node).into_iter().find(alive).map_or(Ok(()), |other| {
         let why = format!("{other} has every write of {volume} and can be reached");

@@ -2,9 +2,10 @@
 
 use super::{Code, Problem, Subject};
 use crate::status::picture::Picture;
-use crate::storage::view::missing_attribute;
+use crm_core::cib::PoolKind;
 use crm_core::report::StatusReply;
-use crm_core::storage::{Cause, DiskTask, WARN_PERCENT};
+use crm_core::storage::{Cause, DiskTask, Purpose, WARN_PERCENT};
+use std::collections::BTreeMap;
 
 /// From this share of a thin pool on, writes are about to fail.
 const CRITICAL_PERCENT: u64 = 95;
@@ -20,8 +21,7 @@ pub(super) fn pools(picture: &Picture<'_>) -> Vec<Problem> {
                 Problem::new(code, subject, format!("pool {name} on {node}: {what}"))
             };
             let used = report.used_percent();
-            let own = state.status.nodes.get(node);
-            let missing = own.and_then(|own| own.attrs.get(&missing_attribute(name)));
+            let missing = state.storage.disks_of(node).find(|(_, d)| d.missing && d.site == *site);
             let stuck = state.storage.disks_of(node).find_map(|(path, disk)| {
                 let verb = match disk.task().filter(|_| disk.site == *site)? {
                     DiskTask::Make(_) => "make",
@@ -32,9 +32,27 @@ pub(super) fn pools(picture: &Picture<'_>) -> Vec<Problem> {
             });
             if let Some(why) = report.problem.or(stuck) {
                 out.push(problem(Code::PoolFault, why).remedy("mend that; the node tries again"));
-            } else if let Some(volume) = missing {
-                let remedy = format!("crm volume replace {volume} {node} --with {node}:@{name}");
-                let what = format!("the file of {volume} is missing");
+            } else if let Some((path, disk)) = missing {
+                let volume = &disk.volume;
+                let kind = if site.kind == PoolKind::Directory { "file" } else { "disk" };
+                let mut all = state.storage.snapshots.values();
+                let (what, remedy) = match all.find(|one| one.copies.get(node) == Some(path)) {
+                    Some(one) => (
+                        format!("the last copy of {} is missing", one.key()),
+                        format!("bring {path} back, or: crm snapshot delete {}", one.key()),
+                    ),
+                    None => (
+                        format!("the {kind} of {volume} is missing"),
+                        match state.up_to_date(volume).iter().any(|other| other != node) {
+                            true => {
+                                format!("crm volume replace {volume} {node} --with {node}:@{name}")
+                            }
+                            false => format!(
+                                "it has the only good copy: while it runs, add a replica; or else bring {path} back, or use a snapshot or a backup"
+                            ),
+                        },
+                    ),
+                };
                 out.push(problem(Code::PoolFault, what).remedy(remedy));
             }
             if site.kind.is_thin() && used >= WARN_PERCENT {
@@ -44,8 +62,28 @@ pub(super) fn pools(picture: &Picture<'_>) -> Vec<Problem> {
             }
         }
     }
+    out.extend(kept(picture.reply));
     out.extend(late(picture.reply));
     out
+}
+
+/// Returns the disks that would stay for ever: their time is over, and no volume has their data.
+fn kept(reply: &StatusReply) -> impl Iterator<Item = Problem> {
+    let (state, mut nodes) = (&reply.state, BTreeMap::<_, Vec<String>>::new());
+    for (node, _, disk) in state.storage.all_disks() {
+        let over = matches!(disk.purpose, Purpose::Kept(until) if until <= reply.now_ms);
+        let id = disk.volume_id;
+        let alone = id.is_unknown() || state.volume_id(&disk.volume) != id;
+        if over && alone && disk.exists() && !disk.abandoned {
+            nodes.entry(node).or_default().push(disk.volume.clone());
+        }
+    }
+    nodes.into_iter().map(|(node, volumes)| {
+        let text = format!("{node} keeps disks that no volume uses: {}", super::few(&volumes));
+        Problem::new(Code::DiskUnused, Subject::Node(node.clone()), text).remedy(
+            "`crm pool status` lists them; save one with `crm pool recover NODE:PATH`, or remove it with `crm pool discard NODE:PATH`",
+        )
+    })
 }
 
 /// Returns the volumes whose schedule has missed two snapshots.
@@ -53,7 +91,7 @@ fn late(reply: &StatusReply) -> impl Iterator<Item = Problem> {
     let state = &reply.state;
     state.cib.volumes.iter().filter_map(|volume| {
         let (name, (every, _)) = (&volume.name, volume.options.schedule()?);
-        let taken = state.storage.snapshots_of(name).into_iter();
+        let taken = state.own_snapshots(name).into_iter();
         let last = taken.filter(|one| one.cause == Cause::Schedule).map(|one| one.when_ms).max();
         let same = |r: &&std::sync::Arc<crm_core::cib::Revision>| {
             r.cib

@@ -1,10 +1,12 @@
 //! The problems of volumes and their replicas.
 
 use super::{Code, Problem, Severity, Subject};
+use crate::job::receive::whole;
 use crate::status::leases::is_unserved;
 use crate::status::picture::Picture;
 use crate::status::replicas::{self, Condition};
 use crate::status::volume_troubles::{self, Trouble};
+use crm_core::refusal::Refusal;
 use crm_core::report::StatusReply;
 use std::collections::BTreeSet;
 
@@ -24,6 +26,10 @@ pub fn volumes(picture: &Picture<'_>) -> Vec<Problem> {
         out.extend(split.map(|trouble| of(Code::SplitBrain, trouble).severity(Severity::Critical)));
         let missing = volume_troubles::of_data(reply, volume);
         out.extend(missing.into_iter().map(|trouble| of(Code::DataMissing, trouble)));
+        if let Err(Refusal { why, remedy, .. }) = whole(&reply.state, name) {
+            let subject = Subject::Volume(name.clone());
+            out.push(Problem::new(Code::VolumeIncomplete, subject, why).remedy(remedy));
+        }
         if is_unserved(reply, volume) {
             let what = "it is in use, and no replica that is up to date is online to serve it";
             let remedy = format!("bring one back: crm volume status {name}");

@@ -444,6 +444,8 @@ fn problems(page: &mut Page, picture: &Picture<'_>, zone: &TimeZone) {
                     | Code::VolumeUnserved
                     | Code::ReplicaNotLoaded
                     | Code::PoolFault
+                    | Code::DiskUnused
+                    | Code::VolumeIncomplete
                     | Code::PoolFilling
                     | Code::SnapshotLate
             )

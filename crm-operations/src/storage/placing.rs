@@ -89,7 +89,7 @@ pub fn replicas(
     let sites = Vec::from_iter(nodes.iter().filter_map(|node| pool.sites.get_key_value(node)));
     let replicas = sites.iter().map(|(node, site)| Replica {
         node: (*node).clone(),
-        disk: site.new_disk(&volume.name, [volume.day0, state.version]),
+        disk: site.new_disk(node, &volume.name, [volume.day0, state.version]),
     });
     let thin = sites.iter().all(|(_, site)| site.kind.is_thin());
     Ok(Placed { pool: pool.name.clone(), replicas: replicas.collect(), thin, left_out })
@@ -127,7 +127,7 @@ pub(crate) fn room(state: &State, cib: &Cib) -> Result<(), Refusal> {
             let Some((pool, site)) = pool_of(&cib.pools, node, disk) else { continue };
             if state.storage.disk(node, disk).is_some_and(|d| d.purpose == Purpose::Snapshot) {
                 let why = format!("volume `{}`: {disk} on {node} is a snapshot", volume.name);
-                let remedy = "if the file is older than a rollback, write it again: crm export";
+                let remedy = "write `@POOL` in its place, or use `crm snapshot clone`";
                 return Err(Refusal::new(Code::Invalid, why).remedy(remedy));
             }
             // A rollback must not wait for a dead node, which makes its disk when it returns. A

@@ -6,7 +6,7 @@ use crm_core::cib::{Replica, Volume, pool_of};
 use crm_core::digest::digest;
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::{DiskState, StatusReply};
-use crm_core::storage::{Cause, FULL_PERCENT, Snapshot};
+use crm_core::storage::{Cause, FULL_PERCENT, Snapshot, VolumeId};
 use crm_core::store::{State, plain_name};
 
 /// How many snapshots a volume may have.
@@ -41,6 +41,7 @@ impl Occasion<'_> {
             expires_ms: self.keep_ms.map(|ms| self.now_ms.saturating_add(ms)),
             copies: [].into(),
             complete: false,
+            volume_id: VolumeId::default(),
         }
     }
 }
@@ -85,7 +86,7 @@ fn copy(state: &State, replica: &Replica, of: &Snapshot, unique: u64) -> Result<
     if used >= FULL_PERCENT {
         return Err(format!("its pool is {used} % full"));
     }
-    Ok(site.new_disk(&of.key(), [of.id, unique]))
+    Ok(site.new_disk(node, &of.key(), [of.id, unique]))
 }
 
 fn begin(state: &State, name: &str, occasion: Occasion<'_>) -> Result<Snapshot, Refusal> {
@@ -201,9 +202,16 @@ pub(crate) fn beside(
     let online = |node: &String| status.nodes.get(node).is_some_and(|line| line.online);
     let replica = |(node, path): (&String, &String)| {
         let site = &state.storage.disk(node, path).filter(|_| online(node))?.site;
-        Some(Replica { node: node.clone(), disk: site.new_disk(&new.name, [new.day0, of.id]) })
+        Some(Replica {
+            node: node.clone(),
+            disk: site.new_disk(node, &new.name, [new.day0, of.id]),
+        })
     };
-    let all = Vec::from_iter(of.copies.iter().filter_map(replica));
+    let all = Vec::from_iter(state.storage.copies(of).filter_map(replica));
+    if state.storage.copies(of).next().is_none() {
+        let why = format!("the pools have lost all copies of {key}");
+        return Err(Refusal::new(Code::Disk, why).remedy("see `crm pool status`"));
+    }
     if all.is_empty() {
         let nodes = Vec::from_iter(of.copies.keys().map(String::as_str)).join(" or ");
         let why = format!("no node with a copy of {key} is online");

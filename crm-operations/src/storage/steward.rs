@@ -4,11 +4,12 @@
 #[cfg(test)]
 mod tests;
 
+use super::kept;
 use crate::named;
 use crate::status::replicas;
 use crm_core::cib::{BesidePrimary, Victim, Volume, parse_duration_ms};
 use crm_core::report::{DiskState, StatusReply};
-use crm_core::storage::{Cause, Purpose, Snapshot, StorageEntry};
+use crm_core::storage::{Cause, PoolDisk, Purpose, Snapshot, StorageEntry};
 use crm_core::store::{LEVEL_OF_POOLS, State};
 use std::collections::BTreeMap;
 
@@ -40,13 +41,14 @@ pub fn has_work(state: &State) -> bool {
         && (!state.storage.is_unused() || state.cib.volumes.iter().any(|v| !v.options.is_empty()))
 }
 
-/// Returns what is due. `lost` has the time for which each lost node has been away.
+/// Returns what is due. `lost` has the time for which each lost node has been away. Things expire
+/// by `sure_ms`, a time that has certainly come, also if the leader's clock has jumped.
 #[must_use]
-pub fn due(status: &StatusReply, lost: &BTreeMap<String, u64>) -> Vec<Duty> {
+pub fn due(status: &StatusReply, lost: &BTreeMap<String, u64>, sure_ms: u64) -> Vec<Duty> {
     let (state, now) = (&status.state, status.now_ms);
-    let mut all = Vec::from_iter(expired(state, now).map(Duty::Record));
+    let mut all = Vec::from_iter(expired(status, sure_ms).map(Duty::Record));
     for volume in &state.cib.volumes {
-        let (name, taken) = (&volume.name, state.storage.snapshots_of(&volume.name));
+        let (name, taken) = (&volume.name, state.own_snapshots(&volume.name));
         let scheduled = Vec::from_iter(taken.into_iter().filter(|s| s.cause == Cause::Schedule));
         if let Some((every, keep)) = volume.options.schedule() {
             // Whole periods, so that late snapshots do not add up. If the clock has gone back,
@@ -69,7 +71,8 @@ fn delete(snapshot: &Snapshot) -> StorageEntry {
     StorageEntry::Delete { snapshot: snapshot.key(), id: snapshot.id }
 }
 
-fn expired(state: &State, now: u64) -> impl Iterator<Item = StorageEntry> {
+fn expired(status: &StatusReply, sure_ms: u64) -> impl Iterator<Item = StorageEntry> {
+    let (state, now) = (&status.state, status.now_ms);
     let snapshots = state.storage.snapshots.values().filter_map(move |one| {
         if !one.complete {
             // Unlike a deletion, this does nothing if the snapshot is confirmed first.
@@ -86,18 +89,15 @@ fn expired(state: &State, now: u64) -> impl Iterator<Item = StorageEntry> {
         let newest = || {
             let mut all = state.storage.snapshots_of(&one.volume).into_iter().rev();
             all.find(|other| {
-                other.cause == Cause::Resync && other.copies.keys().eq(one.copies.keys())
+                (other.cause, other.volume_id) == (Cause::Resync, one.volume_id)
+                    && other.copies.keys().eq(one.copies.keys())
             })
         };
         let replaced = one.cause == Cause::Resync && newest() != Some(one);
-        (replaced || one.expires_ms.is_some_and(|at| at <= now) && !needed).then(|| delete(one))
+        (replaced || one.expires_ms.is_some_and(|at| at <= sure_ms) && !needed).then(|| delete(one))
     });
-    let disks = state.storage.disks.iter().flat_map(|(node, disks)| {
-        let old = disks.iter().filter(|(_, d)| matches!(d.purpose, Purpose::Kept(at) if at <= now));
-        old.map(|(path, _)| (node.clone(), path.clone()))
-    });
-    let disks = Vec::from_iter(disks);
-    snapshots.chain((!disks.is_empty()).then_some(StorageEntry::Free(disks)))
+    let old = |disk: &PoolDisk| matches!(disk.purpose, Purpose::Kept(at) if at <= sure_ms);
+    snapshots.chain(kept::reclaim(status, kept::select(state, |_, _, disk| old(disk))))
 }
 
 fn rebuild(state: &State, volume: &Volume, lost: &BTreeMap<String, u64>) -> Option<Duty> {
@@ -122,7 +122,7 @@ fn rebuild(state: &State, volume: &Volume, lost: &BTreeMap<String, u64>) -> Opti
 fn rouse(status: &StatusReply, volume: &Volume) -> Option<Duty> {
     let (state, name) = (&status.state, &volume.name);
     let good = state.up_to_date(name);
-    if good.len() == volume.near().count() || named::manager(&state.cib, name).is_some() {
+    if good.len() == volume.replicas.len() || named::manager(&state.cib, name).is_some() {
         return None;
     }
     let alive = |node: &String| status.nodes.get(node).is_some_and(|line| line.alive);
@@ -133,10 +133,13 @@ fn rouse(status: &StatusReply, volume: &Volume) -> Option<Duty> {
     // A replica that was added to an equal start waits for the first primary.
     let unused = volume.assume_clean && state.volumes.get(name).is_some_and(|r| r.epoch == 1);
     let waits = |disk| disk == DiskState::UpToDate || unused && disk == DiskState::Inconsistent;
-    let (_, disk) = all.iter().find(|(node, disk)| !good.contains(*node) && waits(*disk))?;
+    let near = all.iter().find(|(node, disk)| !good.contains(*node) && waits(*disk));
+    let blank = |node| report(node).is_some_and(|r| unused && r.disk == DiskState::Inconsistent);
+    let far = || volume.far.iter().any(blank).then_some(DiskState::Inconsistent);
+    let disk = near.map(|(_, disk)| *disk).or_else(far)?;
     let (node, _) =
         all.iter().find(|(node, disk)| good.contains(*node) && *disk == DiskState::UpToDate)?;
-    Some(Duty::Rouse(name.clone(), (*node).clone(), *disk))
+    Some(Duty::Rouse(name.clone(), (*node).clone(), disk))
 }
 
 fn resolve(status: &StatusReply, volume: &Volume) -> Option<Duty> {

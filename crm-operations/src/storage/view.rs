@@ -77,6 +77,8 @@ pub struct SnapshotView {
     pub expires_ms: Option<u64>,
     /// The nodes with a copy.
     pub nodes: Vec<String>,
+    /// Its volume was deleted. One that has the name now is another volume.
+    pub volume_deleted: bool,
 }
 
 /// Returns the snapshots by volume, the oldest first.
@@ -89,17 +91,11 @@ pub fn snapshots(status: &StatusReply) -> Vec<SnapshotView> {
         when_ms: one.when_ms,
         cause: serde_json::json!(one.cause).as_str().unwrap_or_default().to_owned(),
         expires_ms: one.expires_ms,
-        nodes: one.copies.keys().cloned().collect(),
+        nodes: status.state.storage.copies(one).map(|(node, _)| node.clone()).collect(),
+        volume_deleted: !status.state.is_of_present(one),
     };
     let complete = status.state.storage.snapshots.values().filter(|one| one.complete);
     let mut all = Vec::from_iter(complete.map(view));
     all.sort_by(|a, b| (&a.volume, a.when_ms).cmp(&(&b.volume, b.when_ms)));
     all
-}
-
-/// Returns the name of the node attribute that names a volume whose file is missing from a pool.
-/// It is no part of the pool's report, because the pool has to take the new disk.
-#[must_use]
-pub fn missing_attribute(pool: &str) -> String {
-    format!("#missing-in-{pool}")
 }

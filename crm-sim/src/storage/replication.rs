@@ -21,7 +21,7 @@ impl World {
     fn set_in_sync(&mut self, volume: &Volume, in_sync: BTreeSet<String>) {
         if in_sync != self.in_sync(volume) {
             let (epoch, volume) = (self.epoch(volume) + 1, volume.name.clone());
-            self.apply(Command::VolumeInSync { volume, epoch, in_sync });
+            self.apply(Command::VolumeInSync { volume, epoch, in_sync, day0: 0 });
         }
     }
 
@@ -60,7 +60,7 @@ impl World {
     pub(super) fn rouse(&mut self, volume: String) {
         let Some(record) = self.state().volumes.get(&volume).cloned() else { return };
         let (epoch, in_sync) = (record.epoch + 1, record.in_sync);
-        self.apply(Command::VolumeInSync { volume, epoch, in_sync });
+        self.apply(Command::VolumeInSync { volume, epoch, in_sync, day0: 0 });
     }
 
     /// Makes the data plane of a node follow the log.
@@ -100,7 +100,7 @@ impl World {
 
     fn report_disk(&mut self, volume: &Volume, replica: &Replica, empty: bool) {
         let (volume, Replica { node, disk }) = (volume.name.clone(), replica.clone());
-        self.apply(Command::VolumeDisk { volume, node, disk, empty });
+        self.apply(Command::VolumeDisk { volume, node, disk, empty, day0: 0, path: None });
     }
 
     /// Opens a disk, and fills it if it can. Returns its state.

@@ -245,7 +245,7 @@ impl World {
     fn steward(&mut self) -> Result<(), String> {
         let now = self.status.now_ms;
         let away = |(name, node): (&String, &Node)| Some((name.clone(), now - node.dead?));
-        for duty in due(&self.status, &self.nodes.iter().filter_map(away).collect()) {
+        for duty in due(&self.status, &self.nodes.iter().filter_map(away).collect(), now) {
             match duty {
                 Duty::Record(_) if self.plant == Plant::NoExpiry => {}
                 Duty::Record(entry) => drop(self.record(entry)),

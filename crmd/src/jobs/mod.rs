@@ -4,6 +4,8 @@
 pub(crate) mod chores;
 mod worker;
 
+pub(crate) use worker::program;
+
 use crate::change::Client;
 use crm_core::operation::{Job, JobId, Operation, Step};
 use crm_core::refusal::{Code, Refusal};
@@ -52,6 +54,9 @@ impl Client {
             return Err(
                 Refusal::new(Code::FeatureLevel, why).remedy("upgrade crm on all members first")
             );
+        }
+        if let Operation::RollBack { snapshot } | Operation::Clone { snapshot, .. } = &operation {
+            crate::storage::survey_copies(self, snapshot).await;
         }
         for _ in 0..ATTEMPTS {
             let (status, operation) = (self.status().await?, operation.clone());

@@ -121,7 +121,8 @@ async fn block(request: Request) -> Result<Reply, String> {
     }
 }
 
-async fn program(words: &Program) -> Result<(), String> {
+/// Runs a program to its end. The error is its last message.
+pub(crate) async fn program(words: &Program) -> Result<(), String> {
     let [program, args @ ..] = words.as_slice() else { return Ok(()) };
     let env =
         [("PATH", PATH), ("LC_ALL", "C")].map(|(name, value)| (name.to_owned(), value.to_owned()));

@@ -49,7 +49,28 @@ pub(crate) async fn run(handle: &Handle, tools: &Tools, errand: Errand) -> Answe
             Ok(Vec::new())
         }
         Errand::Snapshot(key, id) => snapshot(handle, tools, &key, id).await.map(|()| Vec::new()),
+        Errand::Survey(site) => super::survey::run(handle, tools, &site).await.map(|()| Vec::new()),
+        Errand::Flush(device) => flush(device).await.map(|()| Vec::new()),
+        Errand::Clock => Ok(vec![crm_host::wall_ms().to_string()]),
     }
+}
+
+/// A child does it, so that a file system that hangs blocks no thread of the daemon.
+async fn flush(device: String) -> Result<(), String> {
+    let script = r#"at=$(LC_ALL=C.UTF-8 findmnt --first-only --noheadings --output TARGET --source "$0") || exit 0
+        exec sync --file-system -- "$at""#;
+    crate::jobs::program(&vec!["sh".to_owned(), "-c".to_owned(), script.to_owned(), device]).await
+}
+
+/// Fails if the replica here runs on another disk than this one, which would then be copied in its
+/// place. A replica keeps its disk until it is stopped.
+async fn runs_on(volume: &str, disk: &str) -> Result<(), String> {
+    let asked = Link::new().call(Request::Status { volume: Some(volume.to_owned()) }).await;
+    let Reply::Status(all) = asked.map_err(|error| format!("{error:#}"))? else {
+        return Err("it has no such replica".to_owned());
+    };
+    let other = all.into_iter().filter_map(|status| status.disk_path).find(|open| open != disk);
+    other.map_or(Ok(()), |open| Err(format!("its replica still runs on {open}")))
 }
 
 pub(super) async fn block(request: Request) -> Answer {
@@ -79,6 +100,7 @@ async fn snapshot(handle: &Handle, tools: &Tools, key: &str, id: u64) -> Result<
     if now.storage.disk(me, path).is_none_or(|disk| disk.purpose != Purpose::Snapshot) {
         return Err(format!("the snapshot {key} was given up"));
     }
+    runs_on(&snapshot.volume, &own.disk).await?;
     let (disk, name) = (name_of(&own.disk), name_of(path));
     turn.call(move |pool| pool.snapshot(&disk, &name)).await
 }

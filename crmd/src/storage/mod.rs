@@ -1,24 +1,29 @@
 //! Pools and snapshots (ADR-0045, ADR-0046). Each node works on its own pools, any node takes a
 //! snapshot, and the leader does what is due. `crm_operations::storage` decides.
 
+mod clocks;
 mod errands;
 mod resync;
 mod sites;
 mod snapshots;
 mod steward;
+mod survey;
 mod tools;
 
 pub(crate) use errands::run as errand;
 pub(crate) use resync::answer as answer_resync;
+pub(crate) use survey::copies_of as survey_copies;
 pub(crate) use tools::Tools;
 
 use crate::change::Client;
 use crate::jobs::ATTEMPTS;
-use crm_core::cib::pool_of;
+use crm_core::cib::Replica;
 use crm_core::refusal::{Code, Refusal};
-use crm_core::storage::{Cause, Purpose, StorageEntry};
-use crm_core::store::{Command, Outcome};
-use crm_operations::job::{Asker, deletion};
+use crm_core::storage::{Cause, PoolDisk, StorageEntry};
+use crm_core::store::{Command, LEVEL_OF_IDS, Outcome};
+use crm_operations::job::receive::{self, whole};
+use crm_operations::job::{Asker, deletion, find as find_job};
+use crm_operations::storage::kept;
 use crm_operations::storage::snapshots::find;
 use crm_proto::local::Reply;
 use crm_proto::storage::{Errand, StorageRequest};
@@ -50,6 +55,43 @@ impl Client {
         Err(Refusal::new(Code::Outdated, why).remedy("run the command again"))
     }
 
+    async fn reclaim(&self, pool: Option<&str>) -> Result<String, Refusal> {
+        let status = self.status().await?;
+        let (state, online) = (&status.state, kept::online(&status));
+        let asked = |node: &str, _: &str, disk: &PoolDisk| {
+            disk.is_kept() && pool.is_none_or(|pool| state.cib.site(pool, node) == Some(&disk.site))
+        };
+        let (spare, needed): (Vec<_>, Vec<_>) = kept::select(state, asked)
+            .into_iter()
+            .partition(|(node, path)| state.is_spare(node, path, &online));
+        let mut said = format!("disks that are removed now: {}", spare.len());
+        if !needed.is_empty() {
+            said += &format!(
+                "\ndisks that stay, because they may have the last copy of their data: {}; see `crm pool status`",
+                needed.len()
+            );
+        }
+        if let Some(entry) = kept::reclaim(&status, spare) {
+            self.append(Command::Storage(entry)).await?;
+        }
+        Ok(said)
+    }
+
+    async fn recover(&self, disk: Replica) -> Result<String, Refusal> {
+        let status = self.status().await?;
+        if !status.state.has_ids() {
+            let why = format!("this needs feature level {LEVEL_OF_IDS}");
+            return Err(Refusal::new(Code::FeatureLevel, why).remedy("upgrade all members first"));
+        }
+        let made = self.judge(false, move |facts| kept::recover(&status, &disk, facts.inspect));
+        let snapshot = made.await?;
+        let key = snapshot.key();
+        self.append(Command::Storage(StorageEntry::Begin(Box::new(snapshot)))).await?;
+        Ok(format!(
+            "the disk is now the snapshot {key}; to use its data: crm snapshot clone {key} NAME"
+        ))
+    }
+
     /// Carries out a request of a client.
     pub(crate) async fn storage(
         &self,
@@ -59,8 +101,18 @@ impl Client {
         let state = self.handle.state().borrow().clone();
         let said = match request {
             StorageRequest::Snapshot { volumes, name, keep_ms, received } => {
+                // Only the client that writes a stream knows when all of it is there.
+                volumes.iter().filter(|_| received.is_none()).try_for_each(|v| whole(&state, v))?;
                 let wish = snapshots::Wish { name: &name, cause: Cause::Person, keep_ms, received };
                 snapshots::take(self, &volumes, wish).await?
+            }
+            StorageRequest::Received { job: id } => {
+                let job = find_job(&state, id)?;
+                let step = receive::received(job, crm_host::wall_ms())?.command(job);
+                if !matches!(self.append(step).await?, Outcome::Done { .. }) {
+                    return Err(Refusal::new(Code::Cancelled, format!("job {id} was cancelled")));
+                }
+                String::new()
             }
             StorageRequest::DeleteSnapshot { snapshot } => {
                 let id = find(&state, &snapshot)?.id;
@@ -72,21 +124,15 @@ impl Client {
                 self.delete_volume(&volume, by).await?;
                 format!("{volume} is deleted")
             }
-            StorageRequest::Reclaim { pool } => {
-                let mut kept = Vec::new();
-                for (node, disks) in &state.storage.disks {
-                    let in_pool =
-                        |path| pool_of(&state.cib.pools, node, path).map(|(p, _)| &p.name);
-                    let asked = disks.iter().filter(|(path, disk)| {
-                        matches!(disk.purpose, Purpose::Kept(_))
-                            && (pool.is_none() || pool.as_ref() == in_pool(path))
-                    });
-                    kept.extend(asked.map(|(path, _)| (node.clone(), path.clone())));
-                }
-                let said = format!("disks that are removed now: {}", kept.len());
-                self.append(Command::Storage(StorageEntry::Free(kept))).await?;
+            StorageRequest::Reclaim { pool } => self.reclaim(pool.as_deref()).await?,
+            StorageRequest::Discard { disks } => {
+                disks.iter().try_for_each(|on| kept::find(&state, &on.node, &on.disk).map(drop))?;
+                let said = format!("disks that are removed now: {}", disks.len());
+                let disks = disks.into_iter().map(|Replica { node, disk }| (node, disk)).collect();
+                self.append(Command::Storage(StorageEntry::Free(disks))).await?;
                 said
             }
+            StorageRequest::Recover { disk } => self.recover(disk).await?,
             StorageRequest::OnPool { node, work } => {
                 let done = errands::send(self, &node, Errand::Pool(work), WORK_LIMIT).await;
                 return done

@@ -6,11 +6,11 @@ use super::tools::{Tools, ask, name_of, scratch};
 use crate::change::Client;
 use crate::input::Input;
 use crm_controller::Event;
-use crm_core::cib::{PoolKind, Site};
+use crm_core::cib::Site;
 use crm_core::storage::{DiskTask, Made, PoolDisk, PoolReport, Purpose, Stage, StorageEntry};
 use crm_core::store::{Command, Outcome, State};
 use crm_core::volume_spec::disk_bytes_for;
-use crm_operations::storage::view::missing_attribute;
+use crm_pool::Owner;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -114,13 +114,18 @@ impl Keeper {
     async fn report(&mut self, state: &State, pool: Option<&str>, exactly: bool) {
         let Some(pool) = pool else { return self.publish(None) };
         let key = (self.client.handle.name().to_owned(), self.site.clone());
+        let owner = self.owner(state);
         let space = async {
             if !state.storage.adopted.contains(&key) {
-                self.tools.turn(&self.site).await.call(|pool| pool.adopt()).await?;
+                let (turn, owner) = (self.tools.turn(&self.site).await, owner.clone());
+                turn.call(move |pool| pool.adopt().and_then(|()| pool.claim(&owner, true))).await?;
+                drop(turn);
                 let entry = Command::Storage(StorageEntry::Adopted(key.0, key.1));
                 self.client.append(entry).await.map_err(|refusal| refusal.why)?;
             }
-            ask(&self.site, |pool| pool.space()).await
+            let space = ask(&self.site, move |p| p.claim(&owner, false).and_then(|()| p.space()));
+            let space = space.await?;
+            super::survey::run(&self.client.handle, &self.tools, &self.site).await.map(|()| space)
         };
         let mut new = match space.await {
             Ok(crm_pool::Space { total_bytes, free_bytes, metadata_percent, snapshots }) => {
@@ -134,22 +139,11 @@ impl Keeper {
         {
             new.free_bytes = old.free_bytes;
         }
-        if self.site.kind == PoolKind::Directory && new.problem.is_none() {
-            match self.missing(state).await {
-                Ok(volume) => self.tell(missing_attribute(pool), volume),
-                Err(why) => new.problem = Some(why),
-            }
-        }
         self.publish(Some((pool.to_owned(), new)));
     }
 
-    /// Returns a volume whose file is gone. Its replica has it open, and so notices nothing.
-    async fn missing(&self, state: &State) -> Result<Option<String>, String> {
-        let names = ask(&self.site, |pool| pool.names()).await?;
-        let mut own = state.storage.disks_of(self.client.handle.name()).filter(|(_, disk)| {
-            disk.site == self.site && disk.purpose == Purpose::Replica && disk.task().is_none()
-        });
-        Ok(own.find(|(path, _)| !names.contains(&name_of(path))).map(|(_, d)| d.volume.clone()))
+    fn owner(&self, state: &State) -> Owner {
+        Owner { cluster: state.cluster_uuid.clone(), node: self.client.handle.name().to_owned() }
     }
 
     fn tell(&self, name: String, value: Option<String>) {
@@ -179,7 +173,9 @@ impl Keeper {
         let (before, mut changed) = (std::mem::take(&mut self.failures), false);
         self.active.retain(|path| state.storage.disk(&me, path).is_some());
         for (path, disk) in own {
-            let asleep = disk.purpose == Purpose::Replica && !self.active.contains(path);
+            // A person may want to look at a disk that is kept.
+            let used = disk.purpose == Purpose::Replica || disk.is_kept() && disk.exists();
+            let asleep = used && !self.active.contains(path);
             let task = disk.task().filter(|task| adopted || *task == DiskTask::Remove);
             if origins.contains(path) || task.is_none() && !(asleep && disk.task().is_none()) {
                 continue;
@@ -187,7 +183,7 @@ impl Keeper {
             let (count, at) = before.get(path).copied().unwrap_or_else(|| (0, Instant::now()));
             if at > Instant::now() {
                 self.failures.insert(path.clone(), (count, at));
-            } else if let Err(why) = self.carry_out(path, disk, task).await {
+            } else if let Err(why) = self.carry_out(path, disk, task, self.owner(state)).await {
                 let pause = RETRY.saturating_mul(1 << count.min(10)).min(RETRY_MAX);
                 self.failures.insert(path.clone(), (count + 1, Instant::now() + pause));
                 self.failed(path, disk, why, count).await;
@@ -228,11 +224,17 @@ impl Keeper {
         path: &str,
         disk: &PoolDisk,
         task: Option<DiskTask>,
+        owner: Owner,
     ) -> Result<(), Failure> {
         let (turn, name) = (self.tools.turn(&self.site).await, name_of(path));
         let Some(task) = task else {
             return Ok(turn.call(move |pool| pool.activate(&name)).await?);
         };
+        // This node has never touched that disk. If there is one, it is older than its record.
+        if (task, disk.made) == (DiskTask::Remove, Made::No) {
+            return self.record(path, task, Stage::Done).await;
+        }
+        turn.call(move |pool| pool.claim(&owner, false)).await?;
         // After a reinstallation, the disk is older than its record, and holds the data.
         let older = matches!((task, disk.made), (DiskTask::Make(_), Made::No))
             && turn.call(|pool| pool.names()).await?.contains(&name);

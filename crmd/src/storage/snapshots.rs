@@ -9,6 +9,7 @@ use crate::change::Client;
 use crm_core::refusal::{Code, Refusal};
 use crm_core::storage::{Cause, StorageEntry};
 use crm_core::store::{Command, Outcome};
+use crm_operations::status::replicas::user;
 use crm_operations::storage::snapshots::{Occasion, Planned, plan, plan_one};
 use crm_proto::storage::Errand;
 use futures::future::join_all;
@@ -19,6 +20,8 @@ use std::time::Duration;
 const VOLUMES_MAX: usize = 32;
 /// How often a snapshot is tried.
 const ATTEMPTS: usize = 3;
+/// How long a file system may take to write what it has in memory.
+const FLUSH_LIMIT: Duration = Duration::from_secs(20);
 /// How long a node may take to get ready.
 const READY_LIMIT: Duration = Duration::from_secs(10);
 /// How long a node may take to hold or release, and to make its copies. Together they are less than
@@ -38,9 +41,13 @@ pub(super) struct Wish<'a> {
 }
 
 impl<'a> Wish<'a> {
-    fn occasion(self) -> Occasion<'a> {
-        let Self { name, cause, keep_ms, .. } = self;
+    async fn occasion(self, client: &Client) -> Occasion<'a> {
+        let Self { name, cause, mut keep_ms, .. } = self;
         let (now_ms, unique) = (crm_host::wall_ms(), uuid::Uuid::new_v4().as_u64_pair().1);
+        // It is kept that long by the clock of each member.
+        if let Some(ms) = &mut keep_ms {
+            *ms = ms.saturating_add(super::clocks::range(client).await.1.saturating_sub(now_ms));
+        }
         Occasion { name, cause, now_ms, keep_ms, unique }
     }
 }
@@ -55,9 +62,10 @@ pub(super) async fn take(
     if !(1..=VOLUMES_MAX).contains(&volumes.len()) {
         return Err(Refusal::new(Code::Invalid, format!("name 1 to {VOLUMES_MAX} volumes")));
     }
-    let mut attempt = 1;
+    let (unflushed, mut attempt) = (flush(client, &volumes).await?, 1);
     loop {
-        let (status, occasion) = (client.status().await?, wish.occasion());
+        let occasion = wish.occasion(client).await;
+        let status = client.status().await?;
         let plans = volumes.iter().map(|volume| plan(&status, volume, occasion));
         let mut plans = plans.collect::<Result<Vec<_>, _>>()?;
         for Planned { snapshot, .. } in &mut plans {
@@ -65,9 +73,30 @@ pub(super) async fn take(
         }
         match attempt_all(client, &plans, occasion.unique).await {
             Err(refusal) if refusal.code == Code::Busy && attempt < ATTEMPTS => attempt += 1,
-            done => return done,
+            done => return done.map(|said| said + &unflushed),
         }
     }
+}
+
+/// Has the users of these volumes flush their file systems, so that a snapshot has the files that
+/// were written before it. Returns a line for each that has not: the snapshot is still sound.
+async fn flush(client: &Client, volumes: &BTreeSet<&String>) -> Result<String, Refusal> {
+    let (status, mut asked) = (client.status().await?, Vec::new());
+    let state = &status.state;
+    for volume in volumes.iter().filter_map(|name| state.cib.volume(name)) {
+        let writers = state.leases.get(&volume.name).into_iter().flat_map(|lease| lease.writers());
+        let nodes = BTreeSet::from_iter(writers.map(String::as_str).chain(user(&status, volume)));
+        for node in nodes.into_iter().filter(|_| state.has_ids()) {
+            asked.push(async move {
+                let done = send(client, node, Errand::Flush(volume.device.clone()), FLUSH_LIMIT);
+                let name = &volume.name;
+                done.await
+                    .err()
+                    .map(|why| format!("\nwarning: {name} was not flushed first: {why}"))
+            });
+        }
+    }
+    Ok(join_all(asked).await.into_iter().flatten().collect())
 }
 
 /// Takes a snapshot of what the replica on this node holds.
@@ -76,7 +105,8 @@ pub(super) async fn take_own(
     volume: &str,
     wish: Wish<'_>,
 ) -> Result<String, Refusal> {
-    let (state, occasion) = (client.handle.state().borrow().clone(), wish.occasion());
+    let occasion = wish.occasion(client).await;
+    let state = client.handle.state().borrow().clone();
     let plan = plan_one(&state, volume, client.handle.name(), occasion)?;
     attempt_all(client, &[plan], occasion.unique).await
 }

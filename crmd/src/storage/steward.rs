@@ -1,5 +1,6 @@
 //! Does what is due for pools and volumes while this node leads the cluster.
 
+use super::clocks::{self, Steady};
 use super::errands::send;
 use super::snapshots::{Wish, take};
 use crate::change::Client;
@@ -34,6 +35,7 @@ struct Memory {
     lost: BTreeMap<String, Instant>,
     /// The duties that were tried last, when, and why they have failed.
     tried: Vec<(Duty, Instant, Option<String>)>,
+    clock: Steady,
 }
 
 pub(super) async fn run(client: Client) {
@@ -59,7 +61,12 @@ async fn look(client: &Client, status: &StatusReply, memory: &mut Memory) {
     let ms = |since: &Instant| u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX);
     let lost = memory.lost.iter().map(|(node, since)| (node.clone(), ms(since))).collect();
     let mut before = std::mem::take(&mut memory.tried);
-    for duty in due(status, &lost) {
+    let sure_ms = memory.clock.read(status.now_ms, Instant::now());
+    let mut duties = due(status, &lost, sure_ms);
+    if duties.iter().any(|duty| matches!(duty, Duty::Record(_))) {
+        duties = due(status, &lost, sure_ms.min(clocks::range(client).await.0));
+    }
+    for duty in duties {
         let last =
             before.iter().position(|(tried, ..)| *tried == duty).map(|at| before.swap_remove(at));
         if let Some(last) = last.clone().filter(|(_, at, _)| at.elapsed() < AGAIN) {

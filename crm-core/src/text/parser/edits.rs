@@ -10,8 +10,18 @@ use crate::text::lexer::Token;
 use crate::text::statement::{ModgroupStatement, StatementKind, VolumeStatement};
 use std::collections::{BTreeMap, BTreeSet};
 
-const VOLUME_WORDS: [&str; 8] =
-    ["size", "device", "port", "day0", "assume-clean", "small-sectors", "replica", "far"];
+const VOLUME_WORDS: [&str; 10] = [
+    "size",
+    "device",
+    "port",
+    "day0",
+    "assume-clean",
+    "small-sectors",
+    "replica",
+    "replica-count",
+    "pool",
+    "far",
+];
 
 /// `volume NAME size=.. [OPTION=VALUE ..] replica=NODE:DISK ...`.
 pub(crate) fn volume(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
@@ -31,11 +41,16 @@ pub(crate) fn volume(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
         replicas: Vec::new(),
         options: VolumeOptions::default(),
     };
+    let (mut count, mut pool) = (None, None);
     while let Some(token) = cursor.next() {
         let Some((name, value)) = token.text.split_once('=') else {
             return Err(unexpected(token, "NAME=VALUE"));
         };
-        volume_word(&mut out, name, value, token)?;
+        match name {
+            "replica-count" => count = Some(value.parse().unwrap_or(0)),
+            "pool" => pool = Some(value.to_owned()),
+            _ => volume_word(&mut out, name, value, token)?,
+        }
         let part = match name {
             "replica" => format!("replica/{}", value.split(':').next().unwrap_or_default()),
             _ => name.to_owned(),
@@ -46,6 +61,9 @@ pub(crate) fn volume(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
         return Err(Diagnostic::error("CRM0025", &cursor.end_place(), "the volume has no size")
             .expecting("size=256MiB"));
     }
+    Replica::fill_up(&mut out.replicas, count, pool.as_deref()).map_err(|(why, expected)| {
+        Diagnostic::error("CRM0025", &cursor.end_place(), why).expecting(expected)
+    })?;
     if out.replicas.is_empty() {
         return Err(Diagnostic::error("CRM0025", &cursor.end_place(), "the volume has no replica")
             .expecting("replica=NODE:/path/of/the/disk, once for each node"));

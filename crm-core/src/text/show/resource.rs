@@ -41,7 +41,10 @@ pub(super) fn volume(v: &Volume) -> String {
     if v.assume_clean {
         out.push_str(" assume-clean=true");
     }
-    for replica in &v.replicas {
+    if let Some((count, pool)) = v.unplaced() {
+        let _ = write!(out, " replica-count={count} pool={}", value(pool));
+    }
+    for replica in v.replicas.iter().filter(|replica| !replica.node.is_empty()) {
         let _ =
             write!(out, "{JOIN}replica={}", value(&format!("{}:{}", replica.node, replica.disk)));
     }

@@ -211,7 +211,8 @@ impl Reader<'_> {
     }
 
     fn volume(&mut self, name: &Word, raw: &raw::Volume) -> Volume {
-        self.begins(&format!("volume:{}", name.value), self.word(name));
+        let place = self.word(name);
+        self.begins(&format!("volume:{}", name.value), place.clone());
         let name = name.value.clone();
         let auto = (raw.size.value == "auto").then_some(0);
         let size_bytes = parse_size(&raw.size.value).or(auto).unwrap_or_else(|| {
@@ -232,11 +233,19 @@ impl Reader<'_> {
             node: node.value.clone(),
             disk: disk.clone(),
         };
+        let mut replicas = raw.replicas.0.iter().map(replica).collect();
+        let pool = raw.pool.as_ref().map(|pool| pool.value.as_str());
+        if let Err((why, expected)) = Replica::fill_up(&mut replicas, raw.replica_count, pool) {
+            self.bad("CRM0025", &place, why.to_owned(), expected);
+        } else if replicas.is_empty() {
+            let message = format!("the volume `{name}` has no replica");
+            self.bad("CRM0025", &place, message, "`replicas`, or `replica-count` and `pool`");
+        }
         Volume {
             device: raw.device.clone().unwrap_or_else(|| format!("/dev/crm/by-name/{name}")),
             name,
             size_bytes,
-            replicas: raw.replicas.0.iter().map(replica).collect(),
+            replicas,
             port: raw.port.unwrap_or(0),
             day0,
             assume_clean: raw.assume_clean,

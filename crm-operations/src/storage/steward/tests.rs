@@ -3,8 +3,9 @@
 use super::{ABANDONED_MS, Duty, due};
 use crate::storage::snapshots::Occasion;
 use crate::test_cluster::{Cluster, NODES};
-use crm_core::cib::{Cib, Pool, Site};
+use crm_core::cib::{Cib, Pool, Replica, Site};
 use crm_core::report::StatusReply;
+use crm_core::storage::Stage;
 use crm_core::storage::{Cause, KEPT_MS, Purpose, StorageEntry};
 use crm_core::store::{Command, Outcome};
 use proptest::prelude::*;
@@ -21,16 +22,29 @@ impl Scene {
     fn new(options: &[(&str, &str)]) -> Self {
         static STATUS: LazyLock<StatusReply> = LazyLock::new(|| Cluster::with_service().status());
         let (mut scene, site) = (Self(STATUS.clone()), Site::parse("directory:/pool").unwrap());
+        // The volume is made anew, in a pool.
+        let mut volume = scene.0.state.cib.volumes[0].clone();
+        scene.change(|cib| cib.volumes.clear());
         scene.change(|cib| {
             let sites = NODES.map(|node| (node.to_owned(), site.clone())).into();
             cib.pools.push(Pool { name: "p".to_owned(), sites });
-            let volume = &mut cib.volumes[0];
-            volume.replicas.iter_mut().for_each(|r| r.disk = site.new_disk(VOLUME, [0, 0]));
+            volume
+                .replicas
+                .iter_mut()
+                .for_each(|r| r.disk = site.new_disk(&r.node, VOLUME, [0, 0]));
             volume
                 .options
                 .0
                 .extend(options.iter().map(|(n, v)| ((*n).to_owned(), (*v).to_owned())));
+            cib.volumes.push(volume);
         });
+        for Replica { node, disk: path } in scene.0.state.cib.volumes[0].replicas.clone() {
+            let task = scene.0.state.storage.disk(&node, &path).unwrap().task().unwrap();
+            for stage in [Stage::Claimed, Stage::Done] {
+                let (node, path) = (node.clone(), path.clone());
+                scene.apply(Command::Storage(StorageEntry::Work { node, path, task, stage }));
+            }
+        }
         scene
     }
 
@@ -49,7 +63,7 @@ impl Scene {
     fn begin(&mut self, at: Occasion<'_>, nodes: &[&str]) -> Command {
         let (cib, nodes) = (&self.0.state.cib, nodes.iter().map(|node| (*node).to_owned()));
         let mut snapshot = at.of(&cib.volumes[0]);
-        let path = cib.pools[0].sites[NODES[0]].new_disk(at.name, [1, at.now_ms]);
+        let path = cib.pools[0].sites[NODES[0]].new_disk("", at.name, [1, at.now_ms]);
         snapshot.copies = nodes.clone().map(|node| (node, path.clone())).collect();
         let (key, id) = (snapshot.key(), snapshot.id);
         self.apply(Command::Storage(StorageEntry::Begin(Box::new(snapshot))));
@@ -64,7 +78,7 @@ impl Scene {
     /// Does what is due at this time. Returns whether it took a snapshot.
     fn look(&mut self, now_ms: u64) -> bool {
         self.0.now_ms = now_ms;
-        let duties = due(&self.0, &[].into());
+        let duties = due(&self.0, &[].into(), now_ms);
         for duty in duties.clone() {
             match duty {
                 Duty::Record(entry) => self.apply(Command::Storage(entry)),
@@ -152,7 +166,9 @@ fn an_interrupted_snapshot_is_given_up_unless_it_is_confirmed_first() {
     assert_eq!(scene.0.state.apply(confirm.clone()), Outcome::Stale);
 
     overtaken.0.now_ms = ABANDONED_MS + 1;
-    let [Duty::Record(entry)] = &due(&overtaken.0, &[].into())[..] else { panic!("not due") };
+    let [Duty::Record(entry)] = &due(&overtaken.0, &[].into(), overtaken.0.now_ms)[..] else {
+        panic!("not due")
+    };
     overtaken.apply(confirm);
     assert_eq!(overtaken.0.state.apply(Command::Storage(entry.clone())), Outcome::Stale);
     assert_eq!(overtaken.names(), ["late"]);
@@ -175,9 +191,13 @@ fn the_newest_snapshot_before_a_resync_stays_until_the_replica_has_caught_up() {
 }
 
 #[test]
-fn a_disk_that_a_file_has_left_out_stays_for_a_day() {
+fn a_disk_that_a_file_has_left_out_stays_until_a_person_names_it() {
     let mut scene = Scene::new(&[]);
+    let disks = crate::storage::kept::of_volume(&scene.0.state, &scene.0.state.cib.volumes[0]);
     scene.change(|cib| cib.volumes.clear());
+    scene.look(100 * KEPT_MS);
+    assert_eq!(scene.purposes(), [Purpose::Kept(KEPT_MS)]);
+    scene.apply(Command::Storage(StorageEntry::Abandon(disks)));
     scene.look(KEPT_MS - 1);
     assert_eq!(scene.purposes(), [Purpose::Kept(KEPT_MS)]);
     scene.look(KEPT_MS);
@@ -189,7 +209,7 @@ fn a_lost_replica_is_rebuilt_after_its_time_unless_a_person_expects_it_back() {
     let rebuilds = |options: &[(&str, &str)], change: fn(&mut Cib), away_ms: u64| {
         let mut scene = Scene::new(options);
         change(Arc::make_mut(&mut scene.0.state.cib));
-        let duties = due(&scene.0, &[("delta".to_owned(), away_ms)].into());
+        let duties = due(&scene.0, &[("delta".to_owned(), away_ms)].into(), 0);
         duties == [Duty::Rebuild(VOLUME.to_owned(), "delta".to_owned())]
     };
     let (own, never) = ([("rebuild-after", "1min")], [("rebuild-after", "0")]);

@@ -57,6 +57,10 @@ pub(crate) fn apply<'a>(model: &mut Model<'a>) {
         model.rscs[r].scores[n] = model.rscs[r].scores[n].plus(score);
         model.because(r, Some(n), "disk", text).scored(score);
     }
+    for (r, n, text) in super::disks::bans(model) {
+        prefer(model, r, n, Score::NEG_INF, None, &mut discoveries);
+        model.because(r, Some(n), "disk", text).scored(Score::NEG_INF);
+    }
     not_applied(model);
     for constraint in &cib.constraints {
         if let Constraint::Location(l) = constraint {

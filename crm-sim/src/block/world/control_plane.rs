@@ -194,7 +194,7 @@ impl World {
         let names = numbers.iter().enumerate().filter(|(i, _)| in_sync & bit(*i) != 0);
         let in_sync = names.map(|(_, name)| name.clone()).collect();
         let volume = VOLUME.to_owned();
-        self.propose(at, Command::VolumeInSync { volume, epoch: epoch + 1, in_sync });
+        self.propose(at, Command::VolumeInSync { volume, epoch: epoch + 1, in_sync, day0: 0 });
         false
     }
 
@@ -317,7 +317,17 @@ impl World {
                 self.outcome.remote += u64::from(failed);
                 let volume = VOLUME.to_owned();
                 if !(failed && matches!(self.plant, Plant::PeerThrownOut | Plant::AckedTooEarly)) {
-                    self.propose(at, Command::VolumeDisk { volume, node: name, disk, empty });
+                    self.propose(
+                        at,
+                        Command::VolumeDisk {
+                            volume,
+                            node: name,
+                            disk,
+                            empty,
+                            day0: 0,
+                            path: None,
+                        },
+                    );
                 }
             }
             if self.plant == Plant::AckedTooEarly && failed {

@@ -1,5 +1,5 @@
 //! Tests of the package on machines with systemd. They take long and need an image of 2 GB, so
-//! `cargo xtask machines` and the nightly run start them.
+//! `cargo xtask machines` and `./x accept` start them.
 
 mod callers;
 mod examples;

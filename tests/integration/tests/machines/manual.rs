@@ -198,7 +198,7 @@ fn install_and_remove() -> Result<()> {
 fn add_and_remove_a_node() -> Result<()> {
     let machines = share("add-node", &["omega"])?;
     let mut page = Reader::open(&machines, "tasks/add-node.md", &[])?;
-    page.up_to("nfs-not-on-omega")?;
+    page.up_to("crm node standby omega")?;
     whole(&machines, "omega")?;
     page.finish()?;
     whole(&machines, "delta")

@@ -7,6 +7,7 @@ use crm_lab::disk::POOL;
 
 const POOLS: &str = include_str!("../../../../docs/tasks/pools.md");
 const SNAPSHOTS: &str = include_str!("../../../../docs/tasks/snapshots.md");
+const RESTORE: &str = include_str!("../../../../docs/tasks/restore.md");
 const BACKUPS: &str = include_str!("../../../../docs/tasks/send-and-receive.md");
 
 pub(crate) fn follow(bed: &Bed, page: &str, heading: &str) -> Result<String> {
@@ -43,7 +44,7 @@ fn volumes_are_placed_moved_and_deleted_without_a_leak() -> Result<()> {
 
     // A file that lacks the volume by mistake, and one that names only pools.
     bed.sh("alpha", "crm configure delete r0")?;
-    ensure!(bed.soon("delta", "crm pool status | grep r0")?.contains("kept until"));
+    ensure!(bed.soon("delta", "crm pool status | grep r0")?.contains("may be the last copy"));
     bed.sh("alpha", "crm undo")?;
     bed.is_whole()?;
     bed.sh("alpha", "crm configure delete r0 && crm undo")?;
@@ -55,6 +56,14 @@ fn volumes_are_placed_moved_and_deleted_without_a_leak() -> Result<()> {
     bed.sh("alpha", "crm configure volume r3 size=1G replica=alpha:@main replica=delta:@main")?;
     bed.write("delta", "r3", "new")?;
     bed.sh("alpha", "crm configure delete r3")?;
+    ensure!(bed.sh("alpha", "crm pool reclaim")?.contains("last copy of their data: 2"));
+    let kept = "$(crm pool status | awk '$1 == \"alpha\" && $2 == \"r3\" { print $1 \":\" $4 }')";
+    let rescue = "crm snapshot clone $(crm snapshot list r3 | grep -o '^r3@[^ ]*') rescued";
+    bed.sh("alpha", &format!("crm pool recover {kept} && {rescue}"))?;
+    ensure!(bed.read("alpha", "rescued")? == "new");
+    bed.refuses("alpha", "crm pool discard r3", "--yes")?;
+    let rest = "crm snapshot delete $(crm snapshot list r3 | grep -o '^r3@[^ ]*')";
+    bed.sh("alpha", &format!("crm volume delete -y rescued && {rest} && crm pool discard -y r3"))?;
     let gone = "crm volume delete -y r4 && ! crm pool status | grep r4";
     bed.sh("alpha", &format!("crm volume create r4 8M && {gone}"))?;
     bed.refuses("alpha", "crm volume delete r0", "--yes")?;
@@ -94,16 +103,16 @@ fn snapshots_are_mounted_cloned_rolled_back_and_sent() -> Result<()> {
     let third = "crm volume send r0@day3 --base day2";
     bed.refuses("alpha", &format!("{third} | crm volume receive restored"), "has changed since")?;
     bed.refuses("alpha", &format!("{third} | crm volume receive trial"), "has not received")?;
+    let day2 = bed.using("alpha", "copy", "cksum <$D")?;
     let cut =
         bed.sh("alpha", &format!("{third} | head -c 3M | crm volume receive copy; [ $? = 1 ]"))?;
     let rest = cut.split_once("only the rest: ").and_then(|(_, rest)| rest.lines().next());
     ensure!(rest.is_some_and(|rest| !rest.ends_with(" 0")), "{cut}");
     let rest = format!("{} | crm volume receive copy", rest.unwrap_or_default());
-    ensure!(bed.sh("alpha", "crm volume status copy")?.contains("only a part of day3"));
-    bed.using("alpha", "copy", "head -c 4k $D >/run/block")?;
-    bed.write("alpha", "copy", "meanwhile")?;
-    bed.refuses("alpha", &rest, "was written since")?;
-    bed.using("alpha", "copy", "dd if=/run/block of=$D conv=notrunc,fsync")?;
+    ensure!(bed.sh("alpha", "crm status --check; true")?.contains("only a part of day3"));
+    ensure!(bed.using("alpha", "copy", "cksum <$D")? == day2, "a mixture is visible");
+    bed.refuses("delta", "crm volume promote copy.receiving", "only a part of day3")?;
+    bed.refuses("alpha", "crm snapshot create copy.receiving", "only a part of day3")?;
     bed.sh("alpha", &rest)?;
     ensure!(bed.using("delta", "copy", "cksum <$D")? == bed.using("delta", "r0", "cksum <$D")?);
 
@@ -133,4 +142,31 @@ fn a_deleted_service_comes_back_and_its_volume_outlives_it() -> Result<()> {
     let only_volumes = "crm configure show | grep -E '^(primitive|group|ms) ' | cut -d' ' -f2";
     bed.sh("alpha", &format!("crm --force --wait configure delete $({only_volumes})"))?;
     bed.using("alpha", "nfs-data", "debugfs -R 'ls /' $D | grep kept").map(drop)
+}
+
+#[test]
+fn a_service_is_restored_when_all_machines_are_gone() -> Result<()> {
+    let Some(bed) = Bed::new("restore-old", 2, 2 << 30)? else { return Ok(()) };
+    bed.sh("alpha", "crm create nfs /srv 64M --ip 192.168.7.200/24 --yes")?;
+    // Nobody flushes these files but the snapshots.
+    bed.sh("alpha", "crm resource move nfs alpha && mountpoint /srv && echo one >/srv/first")?;
+    follow(&bed, RESTORE, "## What you need")?;
+    bed.sh("alpha", "echo two >/srv/second")?;
+    follow(&bed, RESTORE, "## Keep it fresh")?;
+    let running = "crm volume send nfs-data@day1 --base full | crm volume receive nfs-data";
+    bed.refuses("alpha", running, "has changed since")?;
+    let names = ["cluster.yaml", "nfs-full.crm", "nfs-day1.crm"];
+    let saved = names.map(|name| std::fs::read(bed.lab().dir().join(name)));
+    drop(bed);
+
+    let Some(bed) = Bed::bare("restore-new", 2, 2 << 30)? else { return Ok(()) };
+    for (name, bytes) in names.into_iter().zip(saved) {
+        std::fs::write(bed.lab().dir().join(name), bytes?)?;
+    }
+    follow(&bed, RESTORE, "## Restore")?;
+    for node in ["delta", "alpha"] {
+        bed.soon(node, &format!("crm resource move nfs {node} && mountpoint /srv"))?;
+        ensure!(bed.sh(node, "cat /srv/first /srv/second")?.trim() == "one\ntwo");
+    }
+    bed.is_whole()
 }

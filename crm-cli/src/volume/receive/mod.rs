@@ -1,0 +1,61 @@
+//! `crm volume receive`: writes streams to a volume or to an image, or only checks them.
+
+mod image;
+mod note;
+mod volume;
+
+use crate::args::VolumeReceive;
+use crate::fail::Fail;
+use crate::shell::Shell;
+use crate::storage::talk::about;
+use crm_backup::Reader;
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, IsTerminal, Read};
+use std::path::Path;
+
+pub(super) fn run(shell: &mut Shell<'_>, args: &VolumeReceive) -> Result<(), Fail> {
+    let input: Box<dyn Read> = match &args.from {
+        Some(path) => Box::new(File::open(path).map_err(about(path))?),
+        None if io::stdin().is_terminal() => {
+            return Err(Fail::with_remedy(
+                "there is no stream to read",
+                "add --from FILE, or a pipe",
+            ));
+        }
+        None => Box::new(io::stdin()),
+    };
+    let wrong = |error: crm_backup::Error| {
+        let source = args.from.as_deref().unwrap_or_else(|| Path::new("standard input"));
+        let remedy = "give it a whole stream of `crm volume send`";
+        Fail::with_remedy(format!("{}: {error}", source.display()), remedy)
+    };
+    let mut input = BufReader::new(input);
+    // `cat` may have put an increment behind its base.
+    loop {
+        let (mut stream, header) = Reader::begin(input).map_err(wrong)?;
+        let what = format!("{}@{}", header.volume, header.snapshot.name);
+        let said = match (&args.name, &args.image) {
+            (Some(name), _) => volume::receive(shell, name, &args.placing, &mut stream, &header)?,
+            (None, Some(path)) => {
+                image::receive(shell, path, &mut stream, &header)?;
+                format!("{} has the data of {what}", path.display())
+            }
+            (None, None) => {
+                while stream.read().map_err(wrong)?.is_some() {}
+                let base =
+                    header.base.map_or_else(String::new, |base| format!(" since {}", base.name));
+                let from = if header.from > 0 {
+                    format!(" from offset {}", header.from)
+                } else {
+                    String::new()
+                };
+                format!("the stream is whole: {what}{base}{from}")
+            }
+        };
+        shell.ui.say(&said);
+        input = stream.into_input();
+        if input.fill_buf().map_err(|error| wrong(error.into()))?.is_empty() {
+            return Ok(());
+        }
+    }
+}

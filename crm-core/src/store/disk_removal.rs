@@ -1,0 +1,107 @@
+//! The one place that dooms a disk (ADR-0050).
+//!
+//! A disk that has held data goes only if a person has named that data, or if its volume is up to
+//! date on another disk that is online now. Any other disk stays, and the status shows it.
+
+use super::replica_reports::report;
+use super::state::State;
+use crate::cib::{Replica, Volume};
+use crate::storage::{DiskId, Made, Purpose};
+use crate::volume_status::DiskState;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Why a disk may go.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Ground<'a> {
+    /// A person has named it, or its volume.
+    Named,
+    /// It is a copy of a snapshot that is deleted, or was never confirmed.
+    SnapshotGone,
+    /// It was made for the new volume with this first generation, which nobody has used.
+    Unused(u64),
+    /// Nobody needs it, if these nodes are online.
+    Spare(&'a BTreeSet<String>),
+}
+
+impl State {
+    /// Returns whether a replica has every write, by the record and by what its node says of that
+    /// very disk.
+    #[must_use]
+    pub fn has_good_copy(&self, volume: &Volume, Replica { node, disk }: &Replica) -> bool {
+        let name = &volume.name;
+        let said = report(self, name, node).is_some_and(|report| {
+            report.disk == DiskState::UpToDate
+                && report.problem.is_none()
+                && report.lost_blocks.is_empty()
+                && report.split_brain.is_empty()
+                && report.path.is_none_or(|open| open == *disk)
+        });
+        let there = self.storage.disk(node, disk).is_none_or(|disk| disk.exists());
+        said && there && self.up_to_date(name).contains(node)
+    }
+
+    /// Returns whether nobody needs the data of a disk, if these nodes are online.
+    #[must_use]
+    pub fn is_spare(&self, node: &str, path: &str, online: &BTreeSet<String>) -> bool {
+        let Some(disk) = self.storage.disk(node, path) else { return false };
+        let known = !disk.volume_id.is_unknown() || disk.purpose == Purpose::Replica;
+        let volume = self.cib.volume(&disk.volume);
+        let volume = volume.filter(|_| known && self.volume_id(&disk.volume) == disk.volume_id);
+        let elsewhere = volume.is_some_and(|volume| {
+            volume.near().any(|other| {
+                (&*other.node, &*other.disk) != (node, path)
+                    && online.contains(&other.node)
+                    && self.has_good_copy(volume, other)
+            })
+        });
+        let never_made = !matches!(disk.made, Made::For(_)) && disk.origin.is_none();
+        disk.abandoned || never_made || elsewhere
+    }
+
+    /// Dooms those of these disks for which the ground holds.
+    pub(super) fn doom(&mut self, disks: impl IntoIterator<Item = DiskId>, ground: Ground<'_>) {
+        for (node, path) in disks {
+            let Some(disk) = self.storage.disk(&node, &path) else { continue };
+            let goes = match ground {
+                Ground::Named => disk.is_kept(),
+                Ground::SnapshotGone => disk.purpose == Purpose::Snapshot,
+                Ground::Unused(day0) => {
+                    disk.is_kept() && (disk.made == Made::No || disk.made_for == Some(day0))
+                }
+                Ground::Spare(online) => disk.is_kept() && self.is_spare(&node, &path, online),
+            };
+            if goes && let Some(disk) = Arc::make_mut(&mut self.storage).disk_mut(&node, &path) {
+                (disk.purpose, disk.trouble) = (Purpose::Doomed, None);
+            }
+        }
+    }
+
+    /// Notes that a person has deleted the volume of these disks.
+    pub(super) fn abandon(&mut self, disks: &[DiskId]) {
+        for (node, path) in disks {
+            if let Some(disk) = Arc::make_mut(&mut self.storage).disk_mut(node, path) {
+                disk.abandoned = disk.is_kept();
+            }
+        }
+    }
+
+    /// Names what only this node has: snapshots, and the last data of deleted volumes.
+    #[must_use]
+    pub fn only_on(&self, node: &str) -> Vec<String> {
+        let snapshots = self.storage.snapshots.values().filter(|one| one.complete);
+        let alone = snapshots.filter(|one| self.storage.copies(one).map(|(on, _)| on).eq([node]));
+        let mut all = Vec::from_iter(alone.map(|one| format!("the snapshot {}", one.key())));
+        for (_, disk) in self.storage.disks_of(node) {
+            let id = disk.volume_id;
+            let last = self.storage.all_disks().all(|(on, _, other)| {
+                on == node || other.volume_id != id || !other.is_kept() || id.is_unknown()
+            });
+            let deleted = self.volume_id(&disk.volume) != id || id.is_unknown();
+            if disk.is_kept() && disk.exists() && !disk.abandoned && deleted && last {
+                all.push(format!("a disk of {}", disk.volume));
+            }
+        }
+        all
+    }
+}

@@ -1,0 +1,77 @@
+//! What the log does when a pool is not what its records say (ADR-0050). Nothing here removes a
+//! disk: what a node sees may be a file system that is mounted by mistake.
+
+use super::state::State;
+use crate::cib::Site;
+use crate::storage::{Made, PoolDisk, Purpose, Survey};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+impl State {
+    pub(super) fn survey(&mut self, Survey { node, site, found, missing }: Survey) {
+        if self.cib.node(&node).is_none() {
+            return;
+        }
+        missing.iter().for_each(|path| self.lose(&node, path));
+        let storage = Arc::make_mut(&mut self.storage);
+        for path in found {
+            let former = storage.former.get_mut(&node).and_then(|own| own.remove(&path));
+            let stray = || {
+                let label = Site::label(&path).unwrap_or_default();
+                PoolDisk { made: Made::For(0), ..PoolDisk::new(site.clone(), label, KEPT, 0) }
+            };
+            let record = former.unwrap_or_else(stray);
+            storage.disks.entry(node.clone()).or_default().entry(path).or_insert(record).missing =
+                false;
+        }
+        storage.former.retain(|_, disks| !disks.is_empty());
+    }
+
+    /// Notes that a pool no longer has a disk.
+    fn lose(&mut self, node: &str, path: &str) {
+        let storage = Arc::make_mut(&mut self.storage);
+        let Some(disk) = storage.disk_mut(node, path).filter(|disk| disk.exists()) else { return };
+        disk.missing = true;
+        let mut forget = disk.is_kept();
+        for snapshot in storage.snapshots.values_mut().filter(|one| one.copies.len() > 1) {
+            if snapshot.copies.get(node).is_some_and(|copy| copy == path) {
+                forget |= snapshot.copies.remove(node).is_some();
+            }
+        }
+        if forget {
+            storage.forget(node, path);
+        }
+        // What was to be a copy of it is made blank, and filled from another replica.
+        let mut blank = Vec::new();
+        for disk in storage.disks.get_mut(node).into_iter().flat_map(BTreeMap::values_mut) {
+            if disk.origin.take_if(|origin| origin == path).is_some() {
+                blank.extend((disk.purpose == Purpose::Replica).then(|| disk.volume.clone()));
+                disk.trouble = None;
+            }
+        }
+        blank.iter().for_each(|volume| self.lacks_data(volume, node));
+    }
+
+    /// Remembers the disks of a node that leaves the cluster.
+    pub(super) fn remember_disks(&mut self, node: &str) {
+        let storage = &self.storage;
+        let record = |(path, disk): (&String, &PoolDisk)| {
+            let mut snapshots = storage.snapshots.values();
+            let of = snapshots.find(|one| one.copies.get(node) == Some(path));
+            // The last copy of a snapshot is not spare because its volume is well.
+            let shared = of.filter(|one| storage.copies(one).any(|(other, _)| other != node));
+            let volume_id =
+                of.map_or(disk.volume_id, |_| shared.map(|s| s.volume_id).unwrap_or_default());
+            let abandoned = disk.abandoned || disk.purpose == Purpose::Doomed;
+            (path.clone(), PoolDisk { purpose: KEPT, volume_id, abandoned, ..disk.clone() })
+        };
+        let own = Vec::from_iter(storage.disks_of(node).filter(|(_, d)| d.exists()).map(record));
+        if !own.is_empty() {
+            let storage = Arc::make_mut(&mut self.storage);
+            storage.former.entry(node.to_owned()).or_default().extend(own);
+        }
+    }
+}
+
+/// The purpose of a disk that was found. It goes as soon as it is known that nobody needs it.
+const KEPT: Purpose = Purpose::Kept(0);

@@ -1,0 +1,173 @@
+//! A new configuration states wishes (ADR-0050). It never exchanges the data of a volume, and on
+//! the way to what it wishes, no volume has fewer good copies than before and afterwards.
+
+use super::newest::is_same_data;
+use super::{Facts, Inspect};
+use crate::job::receive::whole;
+use crate::named;
+use crate::record::unclaimed;
+use crm_core::cib::{Cib, Replica, Volume, pool_of, show_size};
+use crm_core::operation::{Relocation, Task};
+use crm_core::refusal::{Code, Refusal};
+use crm_core::report::replicas::report;
+use crm_core::store::State;
+
+fn no(code: Code, volume: &str, why: &str, remedy: String) -> Refusal {
+    Refusal::new(code, format!("nothing was changed: {why}")).about(volume).remedy(remedy)
+}
+
+/// Returns whether a replica has every write, and its disk has not failed.
+fn is_good(state: &State, volume: &str, Replica { node, disk }: &Replica) -> bool {
+    state.up_to_date(volume).contains(node)
+        && report(state, volume, node).is_none_or(|report| report.problem.is_none())
+        && state.storage.disk(node, disk).is_none_or(|disk| !disk.missing)
+}
+
+fn is_on(volume: &Volume, node: &str) -> bool {
+    volume.replicas.iter().any(|replica| replica.node == node)
+}
+
+/// Takes the replicas out of `cib` that would replace good ones on other nodes, and leaves these
+/// in. Returns the moves that lead from there to what was wished.
+pub fn defer_moves(state: &State, cib: &mut Cib) -> Vec<Relocation> {
+    let mut moves = Vec::new();
+    for new in cib.volumes.iter_mut().filter(|_| state.has_ids()) {
+        let Some(old) = state.cib.volume(&new.name).filter(|old| *old != new) else { continue };
+        let leaves = |had: &&Replica| !is_on(new, &had.node) && is_good(state, &old.name, had);
+        let mut leaving = Vec::from_iter(old.near().filter(leaves));
+        // If more leave than arrive, the others go at once. A primary cannot.
+        leaving.sort_by_key(|had| !report(state, &old.name, &had.node).is_some_and(|r| r.primary));
+        let arrives = |r: &&mut Replica| !is_on(old, &r.node) && !new.far.contains(&r.node);
+        for (from, place) in leaving.into_iter().zip(new.replicas.iter_mut().filter(arrives)) {
+            let to = std::mem::replace(place, from.clone());
+            moves.push(Relocation { volume: old.name.clone(), from: from.clone(), to });
+        }
+        let place = |r: &Replica| old.replicas.iter().position(|had| had.node == r.node);
+        if moves.last().is_some_and(|last| last.volume == old.name) {
+            new.replicas.sort_by_key(|replica| place(replica).unwrap_or(usize::MAX));
+        }
+    }
+    moves
+}
+
+/// Checks what a configuration does to the volumes, after [`defer_moves`].
+pub(super) fn check(state: &State, cib: &Cib, facts: &mut Facts<'_>) -> Result<(), Refusal> {
+    for job in state.jobs.open() {
+        if let Task::Receive { draft: made, .. } = &job.task
+            && let Some(new) = cib.volume(&made.name)
+            && (state.cib.volume(&made.name) != Some(new)
+                || named::owner(cib, &made.name).is_some())
+        {
+            whole(state, &made.name)?;
+        }
+    }
+    if cib.volumes == state.cib.volumes {
+        return Ok(());
+    }
+    for new in &cib.volumes {
+        match state.cib.volume(&new.name) {
+            None => returns_with_data(state, new, facts.force)?,
+            Some(old) if old.day0 != new.day0 => {
+                let why = format!("this would put another volume in the place of {}", old.name);
+                let remedy = "leave `day0` out; to start without its data, delete the volume first";
+                return Err(no(Code::DataLoss, &old.name, &why, remedy.to_owned()));
+            }
+            Some(old) if (&old.replicas, &old.far) == (&new.replicas, &new.far) => {}
+            Some(old) => {
+                unclaimed(state, &[&old.name])?;
+                keeps_copies(state, cib, (old, new), facts)?;
+                keeps_primary(state, cib, old, new)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a blank volume in the place of one that only a file has left out, and one that would
+/// have only a part of its data.
+fn returns_with_data(state: &State, new: &Volume, force: bool) -> Result<(), Refusal> {
+    let Some(old) = state.kept_volume(&new.name) else { return Ok(()) };
+    let Volume { name, size_bytes, small_sectors, replicas, .. } = &old.volume;
+    if replicas.iter().any(|had| new.replicas.contains(had))
+        && (new.size_bytes < *size_bytes || new.small_sectors != *small_sectors)
+    {
+        let why = format!("the kept data of {name} does not fit into this definition");
+        let size = show_size(*size_bytes);
+        let remedy = format!("give it at least {size}, and small-sectors={small_sectors}");
+        return Err(no(Code::DataLoss, name, &why, remedy));
+    }
+    let mut whole = old.volume.replicas.iter().filter(|had| old.complete.contains(&had.node));
+    let wanted =
+        |had: &Replica| state.storage.disk(&had.node, &had.disk).is_some_and(|d| !d.abandoned);
+    if force || !whole.clone().any(wanted) || whole.any(|had| new.replicas.contains(had)) {
+        return Ok(());
+    }
+    let nodes = Vec::from_iter(old.complete).join(" or ");
+    let why = format!("{name} would be blank, while its data is kept on {nodes}");
+    let remedy = format!(
+        "give it a replica in the same pool there, and move that later; if its data may go: crm pool discard {name}"
+    );
+    Err(no(Code::DataLoss, name, &why, remedy))
+}
+
+/// Refuses if fewer good copies would be left than the volume has, and is to have.
+fn keeps_copies(
+    state: &State,
+    cib: &Cib,
+    (old, new): (&Volume, &Volume),
+    facts: &mut Facts<'_>,
+) -> Result<(), Refusal> {
+    let name = &old.name;
+    let mut stays = |had: &&Replica| match new.near().find(|r| r.node == had.node) {
+        Some(now) if now == *had => true,
+        Some(now) => {
+            let pooled = |r: &Replica| pool_of(&cib.pools, &r.node, &r.disk).is_some();
+            !pooled(now) && (facts.force || is_same_data(old.day0, had, now, facts.inspect))
+        }
+        None => false,
+    };
+    let (staying, going): (Vec<&Replica>, Vec<&Replica>) =
+        old.near().filter(|had| is_good(state, name, had)).partition(&mut stays);
+    let Some(Replica { node, .. }) = going.first() else { return Ok(()) };
+    let look = format!("crm volume status {name}");
+    if let Some(Replica { node, disk }) =
+        new.near().find(|now| going.iter().any(|had| had.node == now.node))
+    {
+        let pool = pool_of(&cib.pools, node, disk).map(|(pool, _)| format!("@{}", pool.name));
+        let why = format!("another disk on {node} would leave {name} with a good copy less");
+        let with = pool.as_ref().unwrap_or(disk);
+        let remedy =
+            format!("if that is meant: crm volume replace {name} {node} --with {node}:{with}");
+        return Err(no(Code::DataLoss, name, &why, remedy));
+    }
+    if staying.is_empty() {
+        let why = format!("only the replica on {node} is up to date, and this change gives it up");
+        let remedy = format!("add the new one first, and wait until it is in sync: {look}");
+        return Err(no(Code::DataLoss, name, &why, remedy));
+    }
+    if staying.len() < new.near().count().min(staying.len() + going.len()) {
+        let why = format!("the replica of {name} on {node} is needed until the others are in sync");
+        let remedy =
+            format!("add a new one first, and wait: {look}; or: crm volume move {name} {node}");
+        return Err(no(Code::DataLoss, name, &why, remedy));
+    }
+    let answers = |all: &[&Replica], inspect: Inspect<'_>| all.iter().any(|r| inspect(r).is_ok());
+    if !answers(&staying, facts.inspect) && answers(&going, facts.inspect) {
+        let why = format!("{node} has the only good replica of {name} that can be reached");
+        return Err(no(Code::DataLoss, name, &why, look));
+    }
+    Ok(())
+}
+
+/// Refuses to take the replica from a node whose services use it.
+fn keeps_primary(state: &State, cib: &Cib, old: &Volume, new: &Volume) -> Result<(), Refusal> {
+    let name = &old.name;
+    let primary = |had: &&Replica| report(state, name, &had.node).is_some_and(|r| r.primary);
+    let gone = old.replicas.iter().filter(primary).find(|had| !is_on(new, &had.node));
+    let Some(Replica { node, .. }) = gone.filter(|_| named::manager(cib, name).is_some()) else {
+        return Ok(());
+    };
+    let why = format!("{name} is in use on {node}, and its requests would fail");
+    let remedy = format!("move its services first: crm node standby {node} --wait");
+    Err(no(Code::InUse, name, &why, remedy))
+}

@@ -1,0 +1,117 @@
+//! Guards for each request that gives up the data of a replica, or prefers it to the others.
+
+use super::receive::{receiving, whole};
+use super::trust::none_better;
+use crate::admission::{Facts, newest};
+use crate::named;
+use crate::status::replicas::{Condition, condition, of, up_to_date};
+use crm_core::operation::{Arrival, Job, Step};
+use crm_core::refusal::{Code, Refusal};
+use crm_core::report::StatusReply;
+use crm_core::store::Decision;
+
+fn is_alive(status: &StatusReply, node: &str) -> bool {
+    status.nodes.get(node).is_some_and(|line| line.alive)
+}
+
+/// Returns the other near replicas of a volume that have every write.
+fn others<'a>(status: &'a StatusReply, name: &str, node: &str) -> Vec<&'a str> {
+    let all = status.state.cib.volume(name).into_iter().flat_map(|volume| volume.near());
+    let there =
+        |node: &str, path: &str| status.state.storage.disk(node, path).is_none_or(|d| d.exists());
+    let good = all.filter(|r| up_to_date(status, name, &r.node) && there(&r.node, &r.disk));
+    good.map(|replica| replica.node.as_str()).filter(|other| *other != node).collect()
+}
+
+/// Refuses to give up a good replica if it is the only one, or the only one in reach.
+pub(super) fn keeps_a_copy(status: &StatusReply, name: &str, node: &str) -> Result<(), Refusal> {
+    if !up_to_date(status, name, node) {
+        return Ok(());
+    }
+    let others = others(status, name, node);
+    let (why, remedy) = if others.is_empty() {
+        (
+            format!("{node} has the only up-to-date replica of {name}"),
+            format!("repair another replica first: crm volume status {name}"),
+        )
+    } else if is_alive(status, node) && !others.iter().any(|other| is_alive(status, other)) {
+        (
+            format!("{node} has the only up-to-date replica of {name} that is online"),
+            format!("start {} first", others.join(" or ")),
+        )
+    } else {
+        return Ok(());
+    };
+    Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy))
+}
+
+/// Checks that the data of a replica may be given up, to be copied again.
+///
+/// # Errors
+/// It is primary or away, or no other replica that is up to date can be reached.
+pub fn may_invalidate(status: &StatusReply, name: &str, node: &str) -> Result<(), Refusal> {
+    named::replica(named::volume(&status.state.cib, name)?, node)?;
+    let source = |other: &&str| {
+        is_alive(status, other) && condition(status, name, other) != Condition::NotLoaded
+    };
+    let (code, why) = if !is_alive(status, node) {
+        (Code::Unavailable, format!("{node} is not online"))
+    } else if !others(status, name, node).iter().any(source) {
+        (Code::DataLoss, format!("no other replica of {name} that is up to date can be reached"))
+    } else if of(status, name, node).is_some_and(|report| report.primary) {
+        (Code::InUse, format!("{name} is primary on {node}"))
+    } else {
+        return Ok(());
+    };
+    Err(Refusal::new(code, why).about(name).remedy(format!("crm volume status {name}")))
+}
+
+/// Checks that a replica may become primary by hand.
+///
+/// # Errors
+/// It is far, lacks writes, or has only a part of a stream.
+pub fn may_promote(status: &StatusReply, name: &str, node: &str) -> Result<(), Refusal> {
+    let state = &status.state;
+    let fills = |(job, arrival, _): (&Job, &Arrival, _)| {
+        job.progress.step == Step::Fill && arrival.node == node
+    };
+    if !receiving(state, name).is_some_and(fills) {
+        whole(state, name)?;
+    }
+    // With leases, the data plane asks the log itself. It also names a volume that it does not have.
+    let own = state.cib.volume(name).filter(|volume| named::replica(volume, node).is_ok());
+    let Some(volume) = own.filter(|volume| !volume.is_attached(node)) else { return Ok(()) };
+    let (why, better) = if volume.far.contains(node) {
+        let most = state.cib.properties.get("max-lag").unwrap_or("16MiB");
+        let why = format!(
+            "the replica of {name} on {node} is far. It lacks up to {most} of the last writes, and all since it was last connected (`crm history events` shows when)"
+        );
+        (why, "near")
+    } else if !state.up_to_date(name).contains(node) {
+        (format!("the replica of {name} on {node} lacks acknowledged writes"), "better")
+    } else {
+        return Ok(());
+    };
+    let remedy = format!("if no {better} one is left: crm volume promote {name} --force");
+    Err(Refusal::new(Code::DataLoss, why).about(name).remedy(remedy))
+}
+
+/// Checks a decision that a client sends by itself, and not as a step of a job.
+///
+/// # Errors
+/// It would give up the best data of the volume.
+pub fn may_decide(
+    status: &StatusReply,
+    (name, node): (&str, &str),
+    decision: Decision,
+    facts: &mut Facts<'_>,
+) -> Result<(), Refusal> {
+    match decision {
+        Decision::Trust => none_better(status, name, node)
+            .and_then(|()| newest::may_trust(status, name, node, facts.inspect)),
+        Decision::Take => newest::may_take(status, name, node, facts.inspect).map(drop),
+        Decision::GiveUp => may_invalidate(status, name, node),
+        // The data plane has checked the first, and the log checks the second.
+        Decision::Discard | Decision::Source => Ok(()),
+    }
+}

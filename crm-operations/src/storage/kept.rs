@@ -1,0 +1,129 @@
+//! The disks that nothing uses: asks the log to remove them, and makes snapshots of them. The log
+//! decides which may go (ADR-0050).
+
+use super::snapshots::{dated, number};
+use crate::admission::Inspect;
+use crm_core::cib::{Replica, Volume, pool_of};
+use crm_core::refusal::{Code, Refusal};
+use crm_core::report::StatusReply;
+use crm_core::storage::{Cause, DiskId, Made, PoolDisk, Snapshot, StorageEntry};
+use crm_core::store::{Command, State, plain_name};
+use crm_core::volume_spec::largest_volume;
+use std::collections::BTreeSet;
+
+/// Returns the nodes that are online now.
+#[must_use]
+pub fn online(status: &StatusReply) -> BTreeSet<String> {
+    let all = status.nodes.iter().filter(|(_, line)| line.alive && line.online);
+    all.map(|(node, _)| node.clone()).collect()
+}
+
+/// Returns the ids of the disks of these replicas that are in pools.
+pub(crate) fn pooled<'a>(state: &State, all: impl IntoIterator<Item = &'a Replica>) -> Vec<DiskId> {
+    let all = all.into_iter().filter(|r| state.storage.disk(&r.node, &r.disk).is_some());
+    all.map(|replica| (replica.node.clone(), replica.disk.clone())).collect()
+}
+
+/// Returns the disks of a volume in pools: those of its replicas, and those that it had before.
+pub(crate) fn of_volume(state: &State, volume: &Volume) -> Vec<DiskId> {
+    let id = state.volume_id(&volume.name);
+    let own = |disk: &PoolDisk| disk.is_kept() && disk.volume_id == id && !id.is_unknown();
+    [pooled(state, &volume.replicas), select(state, |_, _, disk| own(disk))].concat()
+}
+
+/// Returns the ids of the disks that pass a test.
+pub fn select(state: &State, test: impl Fn(&str, &str, &PoolDisk) -> bool) -> Vec<DiskId> {
+    let all = state.storage.all_disks().filter(|(node, path, disk)| test(node, path, disk));
+    all.map(|(node, path, _)| (node.clone(), path.clone())).collect()
+}
+
+/// Returns the entry that removes those of these disks that nobody needs, if there are any. A disk
+/// may still be that of a replica which leaves in the same change.
+#[must_use]
+pub fn reclaim(status: &StatusReply, mut disks: Vec<DiskId>) -> Option<StorageEntry> {
+    let (state, online) = (&status.state, online(status));
+    disks.retain(|(node, path)| state.is_spare(node, path, &online));
+    if disks.is_empty() {
+        return None;
+    }
+    // An older member cannot check that again.
+    Some(match state.has_ids() {
+        true => StorageEntry::Reclaim { disks, online },
+        false => StorageEntry::Free(disks),
+    })
+}
+
+/// Returns the change that removes the disk of a replica that leaves, if nobody needs it.
+pub(crate) fn release(status: &StatusReply, gone: &Replica) -> Option<Command> {
+    reclaim(status, pooled(&status.state, [gone])).map(Command::Storage)
+}
+
+/// Returns the record of a disk that nothing uses.
+///
+/// # Errors
+/// There is none, or the disk is in use.
+pub fn find<'a>(state: &'a State, node: &str, path: &str) -> Result<&'a PoolDisk, Refusal> {
+    let (code, why) = match state.storage.disk(node, path) {
+        Some(disk) if disk.is_kept() => return Ok(disk),
+        Some(disk) => (Code::InUse, format!("{path} on {node} belongs to {}", disk.volume)),
+        None => (Code::NotFound, format!("no pool on {node} has a disk {path}")),
+    };
+    Err(Refusal::new(code, why)
+        .about(node)
+        .remedy("`crm pool status` shows the disks that are kept"))
+}
+
+/// Returns the kept disks of the deleted volumes with this name.
+///
+/// # Errors
+/// There are none.
+pub fn of_deleted(state: &State, name: &str) -> Result<Vec<DiskId>, Refusal> {
+    let present = Some(state.volume_id(name)).filter(|id| !id.is_unknown());
+    let all = select(state, |_, _, disk| {
+        disk.is_kept() && disk.volume == name && Some(disk.volume_id) != present
+    });
+    let why = format!("no pool keeps a disk of a deleted volume `{name}`");
+    let none = Refusal::new(Code::NotFound, why).about(name).remedy("see `crm pool status`");
+    if all.is_empty() { Err(none) } else { Ok(all) }
+}
+
+/// Makes a snapshot of a disk that nothing uses. `clone`, `rollback` and `send` then give its data.
+///
+/// # Errors
+/// It is no such disk, or its node cannot read it.
+pub fn recover(
+    status: &StatusReply,
+    place: &Replica,
+    inspect: Inspect<'_>,
+) -> Result<Snapshot, Refusal> {
+    let (state, Replica { node, disk: path }) = (&status.state, place);
+    let disk = find(state, node, path)?;
+    let no = |why: String| Refusal::new(Code::Disk, why).about(node).remedy("crm pool status");
+    let Made::For(made) = disk.made else { return Err(no(format!("{path} was never made"))) };
+    if pool_of(&state.cib.pools, node, path).is_none() {
+        return Err(no(format!("{} on {node} is in no pool: create it again first", disk.site)));
+    }
+    let report = inspect(place).map_err(no)?;
+    let known = state.cib.volumes.iter().chain(state.retired.iter().map(|old| &old.volume));
+    let known = known.filter(|volume| volume.name == disk.volume).map(|v| v.small_sectors).next();
+    let (volume, size_bytes, small_sectors) = match report.replica {
+        Some(found) => (found.volume, found.size_bytes, found.small_sectors),
+        None if made > 0 => (disk.volume.clone(), made, known.unwrap_or_default()),
+        None => (disk.volume.clone(), largest_volume(report.bytes), known.unwrap_or_default()),
+    };
+    plain_name(&volume).map_err(no)?;
+    let id = number(&format!("{node} {path}"), status.now_ms);
+    Ok(Snapshot {
+        volume,
+        name: dated(&format!("recovered-{:04x}", id >> 48), status.now_ms),
+        id,
+        size_bytes,
+        small_sectors,
+        when_ms: status.now_ms,
+        cause: Cause::Person,
+        expires_ms: None,
+        copies: [(node.clone(), path.clone())].into(),
+        complete: true,
+        volume_id: disk.volume_id,
+    })
+}
