@@ -91,7 +91,11 @@ pub(super) const USUAL: &[Step] = &[
     step("disks", "commands that could destroy data", Work::Walk("cases.py")),
     step("walk-scenes", "what walks have found", Work::Walk("walk.py --scene all")),
     step("walk-planted", "each law notices its planted fault", Work::Walk("walk.py --planted")),
-    step("walk", "300 random commands and faults", Work::Walk("walk.py --seed 1 --steps 300")),
+    step(
+        "walk",
+        "300 random commands and faults",
+        Work::Walk("walk.py --seed 1 --steps 300 --laws data"),
+    ),
     step(
         "upgrade",
         "rolling upgrades from the last release and from the first",
@@ -137,18 +141,30 @@ pub(super) const USUAL: &[Step] = &[
 
 /// The further steps of `--all`.
 pub(super) const MORE: &[Step] = &[
-    step("walk-four", "four nodes", Work::Walk("walk.py --shape four --seed 2 --steps 600")),
-    step("walk-three", "three nodes", Work::Walk("walk.py --shape three --seed 3 --steps 600")),
-    step("walk-two", "two nodes", Work::Walk("walk.py --shape two --seed 4 --steps 600")),
+    step(
+        "walk-four",
+        "four nodes",
+        Work::Walk("walk.py --shape four --seed 2 --steps 600 --laws data"),
+    ),
+    step(
+        "walk-three",
+        "three nodes",
+        Work::Walk("walk.py --shape three --seed 3 --steps 600 --laws data"),
+    ),
+    step(
+        "walk-two",
+        "two nodes",
+        Work::Walk("walk.py --shape two --seed 4 --steps 600 --laws data"),
+    ),
     step(
         "walk-two-fenced",
         "two nodes with fencing",
-        Work::Walk("walk.py --shape two-fenced --seed 5 --steps 600"),
+        Work::Walk("walk.py --shape two-fenced --seed 5 --steps 600 --laws data"),
     ),
     step(
         "walk-witness",
         "two nodes and a witness",
-        Work::Walk("walk.py --shape witness --seed 6 --steps 600"),
+        Work::Walk("walk.py --shape witness --seed 6 --steps 600 --laws data"),
     ),
     step(
         "sweep-storage",
