@@ -5,6 +5,8 @@
 //!   crash leaks space, and a dead node catches up when it returns.
 //! - A disk that is doomed never becomes anything else.
 //! - The disk of a replica in the configuration is never doomed. `disk_removal.rs` dooms others.
+//! - A disk with other data gets the id of its volume only when its node has accepted it. Until
+//!   then it is never spare.
 //! - Replicas start as equal only if their disks have one origin.
 
 use super::command::Outcome;
@@ -13,7 +15,7 @@ use super::state::State;
 use crate::cib::{Cib, Site, pool_of};
 use crate::storage::{
     Cause, DiskTask, KEPT_MS, Made, PoolDisk, PoolReport, Purpose, Snapshot, Stage, Storage,
-    StorageEntry,
+    StorageEntry, VolumeId,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -67,15 +69,15 @@ impl State {
     fn work(&mut self, node: &str, path: &str, task: DiskTask, stage: Stage) -> Option<()> {
         let disk = self.storage.disk(node, path).filter(|disk| disk.task() == Some(task))?;
         let makes = self.has_ids() && matches!(task, DiskTask::Make(_));
+        let found = makes && (&stage, disk.made) == (&Stage::Done, Made::No);
         if makes && stage == Stage::Claimed {
             self.claim_new(node, path);
-        } else if makes
-            && (&stage, disk.made) == (&Stage::Done, Made::No)
-            && let Err(why) = self.take_found(node, path)
-        {
+        } else if found && let Err(why) = self.take_found(node, path) {
             // The node learns that its task is not done, and tries again later.
             Arc::make_mut(&mut self.storage).work(node, path, task, Stage::Failed(why));
             return None;
+        } else if found && let Some(disk) = Arc::make_mut(&mut self.storage).disk_mut(node, path) {
+            disk.volume_id = VolumeId::default();
         }
         Arc::make_mut(&mut self.storage).work(node, path, task, stage)
     }
@@ -124,6 +126,18 @@ impl State {
         Err(format!(
             "it exists, and may hold data that {name} lacks; to save that, remove this replica and run `crm pool recover {node}:{path}`; to overwrite it: crm volume replace {name} {node} --force"
         ))
+    }
+
+    /// Notes that a node has accepted the disk of its replica: what it held before is gone.
+    pub(super) fn accept_disk(&mut self, name: &str, node: &str) {
+        let (id, volume) = (self.volume_id(name), self.cib.volume(name));
+        let mut replicas = volume.into_iter().flat_map(|volume| &volume.replicas);
+        let Some(replica) = replicas.find(|replica| replica.node == node) else { return };
+        if self.storage.disk(node, &replica.disk).is_some_and(|disk| disk.volume_id != id)
+            && let Some(disk) = Arc::make_mut(&mut self.storage).disk_mut(node, &replica.disk)
+        {
+            disk.volume_id = id;
+        }
     }
 
     /// Returns a node's report about its site of a pool.
@@ -213,7 +227,9 @@ impl State {
                     disk.made = Made::No;
                 }
                 (disk.purpose, disk.size_bytes) = (Purpose::Replica, volume.size_bytes);
-                (disk.volume_id, disk.abandoned) = (id, false);
+                let foreign = disk.exists() && disk.volume_id != id;
+                disk.volume_id = if foreign { VolumeId::default() } else { id };
+                disk.abandoned = false;
                 disk.volume.clone_from(&volume.name);
             }
         }

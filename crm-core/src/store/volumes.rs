@@ -304,6 +304,7 @@ impl State {
         {
             record.epoch += 1;
         }
+        self.accept_disk(name, node);
         self.done()
     }
 }

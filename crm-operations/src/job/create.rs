@@ -12,12 +12,12 @@ use crate::record::{Advance, Asker, At, Next, Opening};
 use crate::status::replicas;
 use crate::storage::kept;
 use crm_core::check::Diagnostic;
-use crm_core::cib::{Cib, Replica, Volume};
+use crm_core::cib::{Cib, Volume};
 use crm_core::operation::{End, Service, Step, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::{DiskState, StatusReply};
 use crm_core::storage::StorageEntry;
-use crm_core::store::{Command, Decision, Edit, State};
+use crm_core::store::{Command, Decision, Edit};
 use crm_core::text::{Session, read};
 
 /// How long the nodes may take to accept the disks of a service, in milliseconds.
@@ -36,18 +36,6 @@ pub fn with_service(base: &Cib, service: &Service) -> Result<Cib, Refusal> {
     let mut cib = session.cib().clone();
     cib.volumes.extend(service.volume.clone().filter(|new| base.volume(&new.name).is_none()));
     Ok(cib)
-}
-
-/// Refuses a disk that its pool has already. It holds the data of another volume.
-fn refuse_kept(state: &State, new: &Volume) -> Result<(), Refusal> {
-    let kept = new.replicas.iter().find_map(|replica| {
-        Some((replica, state.storage.disk(&replica.node, &replica.disk).filter(|d| d.is_kept())?))
-    });
-    kept.map_or(Ok(()), |(Replica { node, disk }, record)| {
-        let why = format!("{disk} on {node} holds the data of the volume `{}`", record.volume);
-        let remedy = format!("to get that data back: crm pool recover {node}:{disk}");
-        Err(Refusal::new(Code::DataLoss, why).about(&new.name).remedy(remedy))
-    })
 }
 
 pub(super) fn open(
@@ -69,7 +57,7 @@ pub(super) fn open(
             .remedy(format!("crm volume status {name}")));
     }
     if !force {
-        refuse_kept(&status.state, &volume)?;
+        volume.replicas.iter().try_for_each(|new| kept::refuse_other(state, name, new))?;
         newest::refuse_replicas(&state.cib, &volume.replicas, facts.inspect)?;
     }
     if !service.statements.is_empty() {

@@ -50,6 +50,9 @@ fn fits(
         let why = format!("{} has a replica on {} already", volume.name, new.node);
         return Err(Refusal::new(Code::Invalid, why).about(&new.node));
     }
+    if !facts.force {
+        kept::refuse_other(&status.state, &volume.name, new)?;
+    }
     newest::new_disk(status, &volume.name, new, facts.inspect)
 }
 

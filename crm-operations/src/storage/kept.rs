@@ -58,6 +58,18 @@ pub(crate) fn release(status: &StatusReply, gone: &Replica) -> Option<Command> {
     reclaim(status, pooled(&status.state, [gone])).map(Command::Storage)
 }
 
+/// Refuses a kept disk for a new replica, unless it has been a disk of that very volume.
+pub(crate) fn refuse_other(state: &State, name: &str, new: &Replica) -> Result<(), Refusal> {
+    let Replica { node, disk } = new;
+    let own = state.cib.volume(name).map(|_| state.volume_id(name));
+    let other = state.storage.disk(node, disk).filter(|d| d.is_kept() && Some(d.volume_id) != own);
+    other.map_or(Ok(()), |record| {
+        let why = format!("{disk} on {node} holds the data of the volume `{}`", record.volume);
+        let remedy = format!("to get that data back: crm pool recover {node}:{disk}");
+        Err(Refusal::new(Code::DataLoss, why).about(name).remedy(remedy))
+    })
+}
+
 /// Returns the record of a disk that nothing uses.
 ///
 /// # Errors
