@@ -102,7 +102,7 @@ pub(super) fn decisions(
         // No node had accepted it. After a rollback, only its first disks have the data.
         let known =
             |r: &&Replica| new.assume_clean && state.storage.disk(&r.node, &r.disk).is_some();
-        let source = new.near().next().filter(known);
+        let source = new.near().find(known);
         return Ok(Vec::from_iter(source.map(|r| decide(r.node.clone(), Decision::Source))));
     };
     match check(state, new, facts.inspect) {

@@ -83,19 +83,33 @@ pub(super) fn check(state: &State, cib: &Cib, facts: &mut Facts<'_>) -> Result<(
     Ok(())
 }
 
-/// Refuses a blank volume in the place of one that only a file has left out, and one that would
-/// have only a part of its data.
-fn returns_with_data(state: &State, new: &Volume, force: bool) -> Result<(), Refusal> {
-    let Some(old) = state.kept_volume(&new.name) else { return Ok(()) };
-    let Volume { name, size_bytes, small_sectors, replicas, .. } = &old.volume;
-    if replicas.iter().any(|had| new.replicas.contains(had))
-        && (new.size_bytes < *size_bytes || new.small_sectors != *small_sectors)
-    {
-        let why = format!("the kept data of {name} does not fit into this definition");
+/// Refuses a deleted volume that comes back on a kept disk, and would have only a part of its data.
+fn returns_whole(state: &State, new: &Volume) -> Result<(), Refusal> {
+    let kept = |r: &Replica| {
+        new.replicas.contains(r)
+            && state.storage.disk(&r.node, &r.disk).is_some_and(|d| d.is_kept() && d.exists())
+    };
+    let mut earlier = state.retired.iter().map(|old| &old.volume);
+    let old = earlier.rfind(|old| old.name == new.name && old.replicas.iter().any(kept));
+    let unfit =
+        |old: &&Volume| new.size_bytes < old.size_bytes || new.small_sectors != old.small_sectors;
+    old.filter(unfit).map_or(Ok(()), |Volume { name, size_bytes, small_sectors, .. }| {
         let size = show_size(*size_bytes);
-        let remedy = format!("give it at least {size}, and small-sectors={small_sectors}");
-        return Err(no(Code::DataLoss, name, &why, remedy));
-    }
+        let why = format!("the kept data of {name} cannot shrink, or get other sectors");
+        Err(no(
+            Code::DataLoss,
+            name,
+            &why,
+            format!("write {size} as its size, and small-sectors={small_sectors}"),
+        ))
+    })
+}
+
+/// Refuses a blank volume in the place of one that only a file has left out.
+fn returns_with_data(state: &State, new: &Volume, force: bool) -> Result<(), Refusal> {
+    returns_whole(state, new)?;
+    let Some(old) = state.kept_volume(&new.name) else { return Ok(()) };
+    let name = &new.name;
     let mut whole = old.volume.replicas.iter().filter(|had| old.complete.contains(&had.node));
     let wanted =
         |had: &Replica| state.storage.disk(&had.node, &had.disk).is_some_and(|d| !d.abandoned);
