@@ -293,8 +293,12 @@ impl Storage {
             let mut open = self.snapshots.values().filter(|one| !one.complete);
             open.any(|one| one.copies.get(node) == Some(path))
         };
+        // A deleted snapshot is still needed while a disk is to be made from it.
+        let origin =
+            |path: &str| self.disks_of(node).any(|(_, d)| d.origin.as_deref() == Some(path));
         let due = |path: &String, disk: &PoolDisk| {
-            disk.site == *site && disk.exists() && disk.purpose != Purpose::Doomed && !pending(path)
+            let needed = disk.purpose != Purpose::Doomed || origin(path);
+            disk.site == *site && disk.exists() && needed && !pending(path)
         };
         let missing = self.disks_of(node).filter(|(p, disk)| !paths.contains(*p) && due(p, disk));
         let news = |path: &&String| {
