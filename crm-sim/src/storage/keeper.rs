@@ -1,7 +1,10 @@
 //! What a node does with the disks of its pools, in the steps of `crmd`: claim, act, report.
 
 use super::pending::Chore;
-use super::world::{Object, Plant, World};
+use super::people::SIZE;
+use super::promises::{Promise, id};
+use super::world::{Object, POOLS, Plant, World};
+use crm_core::cib::Replica;
 use crm_core::storage::{DiskTask, Made, PoolDisk, Purpose, Stage, Storage, StorageEntry};
 use std::collections::BTreeSet;
 
@@ -31,6 +34,9 @@ impl World {
             return Ok(());
         };
         let (node, path, claims) = (name.to_owned(), chore.path.clone(), stage == Stage::Claimed);
+        if let Some(object) = self.node(name).objects.get_mut(&chore.path) {
+            object.stray |= chore.older || (chore.task, &stage) == (DiskTask::Remove, &Stage::Done);
+        }
         let taken = self.record(StorageEntry::Work { node, path, task: chore.task, stage });
         if claims && !taken {
             self.count("stale claim");
@@ -55,7 +61,12 @@ impl World {
         let chores = free.map(|&(path, disk, task)| {
             let older = matches!((task, disk.made), (DiskTask::Make(_), Made::No))
                 && self.nodes[name].objects.contains_key(path);
-            let entry = (!older && disk.task().is_some()).then_some(Stage::Claimed);
+            let entry = match (task, disk.made) {
+                _ if older || disk.task().is_none() => None,
+                // This node has never touched that disk. One that is there is older.
+                (DiskTask::Remove, Made::No) => Some(Stage::Done),
+                _ => Some(Stage::Claimed),
+            };
             Chore { path: path.clone(), disk: disk.clone(), task, older, entry }
         });
         let chores = chores.collect();
@@ -76,7 +87,7 @@ impl World {
                 let data = match &disk.origin {
                     Some(origin) => self.nodes[name].objects.get(origin).map(|origin| origin.data),
                     None if disk.site.kind.is_thin() => Some(0),
-                    None => Some(self.dice(u64::MAX)),
+                    None => Some(self.garbage()),
                 };
                 let Some(data) = data else { return failed("its origin is missing") };
                 let object = Object { size, data, ..Object::default() };
@@ -96,6 +107,45 @@ impl World {
                 self.node(name).objects.remove(path);
             }
         }
-        Ok(Stage::Done)
+        self.check_promises().map(|()| Stage::Done)
+    }
+
+    /// Has a node compare its pools with the records, unless it is making or removing a disk.
+    pub(super) fn survey(&mut self, name: &str) {
+        let node = &self.nodes[name];
+        if node.dead.is_some() || node.chore.is_some() {
+            return;
+        }
+        let (cib, paths) = (&self.state().cib, node.objects.keys().cloned().collect());
+        let sites = cib.pools.iter().filter_map(|pool| pool.sites.get(name));
+        let differences = sites.filter_map(|site| self.view(name).compare(name, site, &paths));
+        for survey in Vec::from_iter(differences) {
+            self.count("survey");
+            self.record(StorageEntry::Survey(survey));
+        }
+    }
+
+    /// Sometimes a pool loses the copy of a snapshot, or has a disk of an earlier installation.
+    pub(super) fn mishap(&mut self, name: &str) {
+        let complete = self.state().storage.snapshots.values().filter(|one| one.complete);
+        let copy = self.pick(complete.filter_map(|one| one.copies.get(name).cloned()).collect());
+        match (self.dice(8), copy) {
+            (0, _) => drop(self.plant_stray(name)),
+            (1..4, Some(path)) => self.destroy((name.to_owned(), path)),
+            _ => {}
+        }
+    }
+
+    /// Puts a disk with data into a pool, behind the back of the cluster.
+    pub(super) fn plant_stray(&mut self, name: &str) -> Option<Replica> {
+        let data = self.new_data();
+        let disk = self.state().cib.site(POOLS[0].0, name)?.new_disk(name, "old", [data, 0]);
+        let object = Object { size: SIZE, data, stray: true, ..Object::default() };
+        self.node(name).objects.insert(disk.clone(), object);
+        let replica = Replica { node: name.to_owned(), disk };
+        let (name, disks) = ("old".to_owned(), [id(&replica)].into());
+        let promise = Promise { name, data: Some(data), wrote: true, disks, ..Promise::default() };
+        self.promises.past.push(promise);
+        Some(replica)
     }
 }

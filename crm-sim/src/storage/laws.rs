@@ -1,17 +1,110 @@
 //! Checks: what must always hold, and what must hold when all is quiet.
 
-use super::world::World;
-use crm_core::cib::Volume;
+use super::promises::Promise;
+use super::world::{World, is_written};
+use crm_core::cib::{Cib, Replica, Volume};
 use crm_core::storage::Purpose;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// What a volume holds, and how safely.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Holding {
+    /// `None`: a file has left it out.
+    day0: Option<u64>,
+    data: Option<u64>,
+    /// How many replicas in the record have that data.
+    good: usize,
+    /// One of those is on a node that lives.
+    in_reach: bool,
+}
+
 impl World {
-    /// Checks that each object has a record, and each complete snapshot its equal copies.
+    /// Checks that some disk still has the last flushed data of each volume, unless a person has
+    /// named that data. A disk that is doomed does not count.
+    pub(super) fn check_promises(&self) -> Result<(), String> {
+        let owed = |one: &&Promise| {
+            one.data.is_some_and(is_written)
+                && !one.void
+                && one.until_ms.is_none_or(|until| self.status.now_ms < until)
+        };
+        let all = self.promises.present.values().chain(&self.promises.past);
+        let broken = all.filter(owed).find(|one| !self.is_held(one));
+        broken.map_or(Ok(()), |one| Err(format!("no disk has the last data of {one:?}")))
+    }
+
+    /// Returns what each volume holds, also one that a file has left out.
+    pub(super) fn census(&self) -> BTreeMap<String, Holding> {
+        let present = self.state().cib.volumes.iter().map(|volume| {
+            let (named, data) = (self.state().up_to_date(&volume.name), self.data(volume));
+            let holds = |r: &&Replica| {
+                data.is_some_and(is_written) && self.content(&r.node, &r.disk) == data
+            };
+            let good =
+                Vec::from_iter(volume.near().filter(|r| named.contains(&r.node) && holds(r)));
+            let answers =
+                |r: &&Replica| self.nodes[&r.node].dead.is_none() && self.object(r).is_some();
+            let (day0, in_reach) = (Some(volume.day0), good.iter().any(answers));
+            (volume.name.clone(), Holding { day0, data, good: good.len(), in_reach })
+        });
+        let awaited = self.promises.past.iter().filter(|one| one.awaited).map(|one| {
+            (one.name.clone(), Holding { day0: None, data: one.data, good: 1, in_reach: false })
+        });
+        awaited.chain(present).collect()
+    }
+
+    /// Checks that a file has not changed what a volume holds, and has not lowered its good copies
+    /// below what the file wishes.
+    pub(super) fn check_file(
+        &self,
+        before: &BTreeMap<String, Holding>,
+        wished: &Cib,
+    ) -> Result<(), String> {
+        let now = self.census();
+        wished.volumes.iter().try_for_each(|volume| {
+            let name = &volume.name;
+            let Some((had, has)) = before.get(name).zip(now.get(name)) else { return Ok(()) };
+            if had.data != has.data || had.day0.is_some_and(|day0| Some(day0) != has.day0) {
+                return Err(format!("a file changes what {name} holds: {had:?}, {has:?}"));
+            }
+            let now = self.state().cib.volume(name);
+            if now.is_some_and(|now| now.size_bytes < self.promises.present[&now.day0].size) {
+                return Err(format!("a file changes what {name} holds: it cuts off its end"));
+            }
+            if has.good < had.good.min(volume.near().count()) || had.in_reach && !has.in_reach {
+                return Err(format!("a file lowers the good copies of {name}: {had:?}, {has:?}"));
+            }
+            Ok(())
+        })
+    }
+
+    /// Checks that a volume has the data of a snapshot, if it was just rolled back to it.
+    pub(super) fn check_start(
+        &self,
+        before: &BTreeMap<u64, usize>,
+        name: &str,
+        key: &str,
+    ) -> Result<(), String> {
+        let new = self.state().cib.volume(name).filter(|new| !before.contains_key(&new.day0));
+        let Some(new) =
+            new.filter(|new| self.promises.present.get(&new.day0).is_some_and(|p| !p.void))
+        else {
+            return Ok(());
+        };
+        let mut copies =
+            self.state().storage.snapshots.get(key).into_iter().flat_map(|s| &s.copies);
+        match copies.find_map(|(node, path)| self.content(node, path)) {
+            Some(data) if self.data(new) == Some(data) => Ok(()),
+            _ => Err(format!("{name} does not start with the data of {key}")),
+        }
+    }
+
+    /// Checks that each object has a record, each complete snapshot its equal copies, and each
+    /// promise a disk.
     pub(super) fn check(&self) -> Result<(), String> {
         let storage = &self.state().storage;
         for (name, node) in &self.nodes {
-            if let Some(path) = node.objects.keys().find(|path| storage.disk(name, path).is_none())
-            {
+            let mut made = node.objects.iter().filter(|(_, object)| !object.stray);
+            if let Some((path, _)) = made.find(|(path, _)| storage.disk(name, path).is_none()) {
                 return Err(format!("{path} on {name} has no record"));
             }
         }
@@ -19,6 +112,9 @@ impl World {
             let mut data = self.people.copied.get(&snapshot.id).copied();
             for (name, path) in &snapshot.copies {
                 let Some(copy) = self.nodes[name].objects.get(path) else {
+                    if self.people.lost.contains(&(name.clone(), path.clone())) {
+                        continue;
+                    }
                     return Err(format!("the copy of {key} on {name} is missing"));
                 };
                 if copy.size < snapshot.size_bytes {
@@ -29,7 +125,7 @@ impl World {
                 }
             }
         }
-        Ok(())
+        self.check_promises()
     }
 
     /// Checks that nobody needs the data of a disk that is about to be destroyed.
@@ -51,8 +147,8 @@ impl World {
 
     /// Checks that the replicas that serve a volume have its last write, or its first data.
     pub(super) fn check_data(&self, volume: &Volume) -> Result<(), String> {
-        let written = self.written.get(&volume.day0);
-        let wrong = self.serving(volume).into_iter().find(|(_, data)| written != Some(data));
+        let written = self.data(volume);
+        let wrong = self.serving(volume).into_iter().find(|(_, data)| written != Some(*data));
         wrong.map_or(Ok(()), |(replica, _)| Err(format!("{replica:?} serves other data")))
     }
 
@@ -66,7 +162,7 @@ impl World {
     pub(super) fn check_copies(&self, before: &BTreeMap<u64, usize>) -> Result<(), String> {
         self.state().cib.volumes.iter().try_for_each(|volume| {
             let (had, has) = (before.get(&volume.day0).copied(), self.serving(volume).len());
-            match had.filter(|had| has < volume.replicas.len().min(*had)) {
+            match had.filter(|had| has < volume.near().count().min(*had)) {
                 Some(had) => Err(format!("{} goes from {had} to {has} good copies", volume.name)),
                 None => Ok(()),
             }
@@ -84,7 +180,11 @@ impl World {
         for volume in &state.cib.volumes {
             self.check_data(volume)?;
             let short = state.storage.usable_size(volume) < volume.size_bytes;
-            if short || self.serving(volume).len() < volume.replicas.len() {
+            let stale = |r: &Replica| self.object(r).map(|object| object.data) != self.data(volume);
+            if short
+                || volume.replicas.iter().any(stale)
+                || self.serving(volume).len() < volume.near().count()
+            {
                 return Err(format!("{} is not whole at the end", volume.name));
             }
         }

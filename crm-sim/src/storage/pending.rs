@@ -1,9 +1,11 @@
 //! What nodes and people have begun, and the log does not know yet.
 
-use crm_core::cib::Volume;
-use crm_core::storage::{DiskTask, PoolDisk, Snapshot, Stage};
+use crm_core::cib::{Cib, Volume};
+use crm_core::storage::{DiskId, DiskTask, PoolDisk, Snapshot, Stage};
+use crm_core::store::Command;
 use crm_operations::storage::snapshots::Planned;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// A task that a node has begun.
 #[derive(Debug)]
@@ -18,11 +20,24 @@ pub(super) struct Chore {
     pub(super) entry: Option<Stage>,
 }
 
+/// A report on its way to the log.
+#[derive(Debug)]
+pub(super) struct Letter {
+    pub(super) from: String,
+    /// The first generation of the volume that it is about.
+    pub(super) day0: u64,
+    pub(super) command: Command,
+}
+
 /// What goes on outside the log.
 #[derive(Debug, Default)]
 pub(super) struct People {
-    /// The volumes that a file has left out.
-    pub(super) left_out: Vec<Volume>,
+    /// Each configuration that the cluster has had, as people keep it in git.
+    pub(super) files: Vec<Arc<Cib>>,
+    /// The reports that nodes have proposed, the oldest first.
+    pub(super) mail: Vec<Letter>,
+    /// The copies of snapshots that a fault has destroyed.
+    pub(super) lost: BTreeSet<DiskId>,
     /// The snapshots whose coordinator has yet to confirm them.
     pub(super) rounds: Vec<Planned>,
     /// The copies that nodes were asked for, with the volume as it was then.

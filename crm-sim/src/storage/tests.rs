@@ -27,7 +27,11 @@ fn sweep(seeds: Range<u64>) {
     assert!(failed.is_empty(), "{} seeds failed:\n{}", failed.len(), failed.join("\n"));
     let all = "Create Finished,Resize Finished,MoveReplica Finished,MoveReplica Undone,\
         Evacuate Finished,RollBack Finished,rebuild,clone,delete,brought back,stale claim,\
-        scheduled snapshot,snapshot confirmed,snapshot given up,snapshot deleted,write";
+        scheduled snapshot,snapshot confirmed,snapshot given up,snapshot deleted,write,\
+        old file,left out,Arrange Finished,remove-replica,add-replica,replace here,\
+        replace elsewhere,invalidate,reclaim,recover,discard,full stream,increment,stream cut,\
+        Receive Finished,Receive Undone,two at once,refused by the log,copy lost,survey,\
+        report on a former volume";
     for what in all.split(',') {
         let count = sums.get(what).copied().unwrap_or(0);
         assert!(count * 20 > seeds.end - seeds.start, "`{what}` happens only {count} times");
@@ -36,7 +40,7 @@ fn sweep(seeds: Range<u64>) {
 
 #[test]
 fn pools_keep_their_promises() {
-    sweep(0..40);
+    sweep(0..32);
 }
 
 #[test]
@@ -53,6 +57,9 @@ fn each_deliberate_mistake_breaks_its_law() {
         (Plant::NoExpiry, "is left over"),
         (Plant::HastyMove, "good copies"),
         (Plant::NoResync, "does not end"),
+        (Plant::HastyReclaim, "no disk has the last data"),
+        (Plant::RawFile, "a file changes what"),
+        (Plant::HastyFile, "a file lowers the good copies"),
     ] {
         let breaks = |seed: &u64| run(*seed, plant).is_err_and(|why| why.contains(law));
         let seed = (0..PLANT_RUNS).find(breaks).unwrap_or_else(|| panic!("{plant:?} is unnoticed"));

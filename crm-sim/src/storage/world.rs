@@ -1,17 +1,19 @@
 //! The clock, the log, the machines, and what the leader does.
 
 use super::pending::{Chore, People};
+use super::promises::Promises;
 use crate::dice::roll;
 use crm_core::check::ListedAgents;
 use crm_core::cib::{Cib, Pool, Replica, Site};
-use crm_core::operation::{Job, Operation, Task};
+use crm_core::operation::{Job, Operation, Step, Task};
 use crm_core::plan::Plan;
 use crm_core::refusal::{Code, Refusal};
-use crm_core::report::{DiskReport, Mode, NodeLine, StatusReply};
+use crm_core::report::{DiskReport, DiskState, Mode, NodeLine, StatusReply};
 use crm_core::status::NodeStatus;
 use crm_core::storage::{Cause, PoolReport, Storage, StorageEntry};
 use crm_core::store::{Build, Command, Member, Outcome, State};
 use crm_operations::admission::{Facts, admit};
+use crm_operations::job::receive::whole;
 use crm_operations::job::{self, Asker, Next, Seen};
 use crm_operations::storage::steward::{Duty, due};
 use std::collections::BTreeMap;
@@ -19,7 +21,7 @@ use std::sync::Arc;
 
 /// The pools that each node has. Only the first one takes snapshots.
 pub(super) const POOLS: [(&str, &str); 2] = [("thin", "lvm-thin:a/thin"), ("thick", "lvm:b")];
-const DAY_MS: u64 = 24 * 3_600_000;
+pub(super) const DAY_MS: u64 = 24 * 3_600_000;
 /// How many rounds the cluster may take to settle after the last fault.
 const ROUNDS: u32 = 200;
 
@@ -40,6 +42,19 @@ pub enum Plant {
     HastyMove,
     /// No replica is ever resynced.
     NoResync,
+    /// `pool reclaim` removes all disks that are kept.
+    HastyReclaim,
+    /// The state in an export replaces that of the cluster.
+    RawFile,
+    /// A file changes replicas at once, and not through jobs.
+    HastyFile,
+    /// Reports do not say which volume and which disk they are about.
+    NamelessReports,
+}
+
+/// Returns whether somebody has written this data. A new disk has zeroes, or other even numbers.
+pub(super) const fn is_written(data: u64) -> bool {
+    data % 2 == 1
 }
 
 /// A disk or a snapshot in a pool.
@@ -53,6 +68,10 @@ pub(super) struct Object {
     pub(super) filled: bool,
     /// It is unchanged since the volume with this first generation let go of it.
     pub(super) untouched: Option<u64>,
+    /// The identity that the data plane has given it.
+    pub(super) identity: u64,
+    /// It is older than any record of it.
+    pub(super) stray: bool,
 }
 
 /// A machine.
@@ -77,8 +96,7 @@ pub struct World {
     /// Each state that the records of the pools have had.
     pub(super) history: Vec<Arc<Storage>>,
     pub(super) nodes: BTreeMap<String, Node>,
-    /// The data of each volume, by its first generation.
-    pub(super) written: BTreeMap<u64, u64>,
+    pub(super) promises: Promises,
     pub(super) people: People,
     /// No more faults and wishes.
     pub(super) calm: bool,
@@ -105,7 +123,7 @@ impl World {
             status: serde_json::from_value(status).map_err(|error| error.to_string())?,
             history: vec![Arc::default()],
             nodes: BTreeMap::new(),
-            written: BTreeMap::new(),
+            promises: Promises::default(),
             people: People::default(),
             calm: false,
             counts: BTreeMap::new(),
@@ -125,13 +143,23 @@ impl World {
             let sites = world.nodes.keys().map(|node| (node.clone(), site.clone())).collect();
             cib.pools.push(Pool { name: name.to_owned(), sites });
         }
-        world.commit(cib).map_err(|refusal| refusal.why)?;
+        world.submit(world.asker().commit(world.state(), cib)).map_err(|refusal| refusal.why)?;
         world.names().iter().try_for_each(|node| world.boot(node))?;
         Ok(world)
     }
 
     pub(super) fn dice(&mut self, sides: u64) -> u64 {
         roll(&mut self.random, sides)
+    }
+
+    /// Returns data that no disk has had.
+    pub(super) fn new_data(&mut self) -> u64 {
+        self.dice(u64::MAX) | 1
+    }
+
+    /// Returns what is on a disk that nobody has filled.
+    pub(super) fn garbage(&mut self) -> u64 {
+        self.dice(u64::MAX) & !1
     }
 
     pub(super) fn pick<T>(&mut self, all: Vec<T>) -> Option<T> {
@@ -170,7 +198,15 @@ impl World {
 
     pub(super) fn apply(&mut self, command: Command) -> Outcome {
         let told = self.story.is_some().then(|| format!("{command:?}"));
+        let before = Arc::clone(&self.state().cib);
         let outcome = self.status.state.apply(command);
+        let now = Arc::clone(&self.state().cib);
+        if !Arc::ptr_eq(&before, &now) {
+            self.account(&before, &now);
+            if now.volumes.iter().all(|volume| whole(self.state(), &volume.name).is_ok()) {
+                self.people.files.push(now);
+            }
+        }
         self.tell(|| format!("{outcome:?}: {}", told.unwrap_or_default()));
         let storage = &self.status.state.storage;
         if self.history.last().is_none_or(|last| !Arc::ptr_eq(last, storage)) {
@@ -183,35 +219,30 @@ impl World {
         matches!(self.apply(Command::Storage(entry)), Outcome::Done { .. })
     }
 
-    fn judge<T>(&self, guard: impl FnOnce(&mut Facts<'_>) -> T) -> T {
+    pub(super) fn judge<T>(&self, force: bool, guard: impl FnOnce(&mut Facts<'_>) -> T) -> T {
         let mut inspect = |on: &Replica| {
             let object = self.object(on).filter(|_| self.nodes[&on.node].dead.is_none());
             let Object { size, untouched, .. } = *object.ok_or("there is no such disk")?;
             Ok(DiskReport { bytes: size, largest_volume_bytes: size, replica: None, untouched })
         };
         let catalog = ListedAgents([].into());
-        guard(&mut Facts { catalog: &catalog, inspect: &mut inspect, force: false })
+        guard(&mut Facts { catalog: &catalog, inspect: &mut inspect, force })
     }
 
-    fn submit(&mut self, command: Command) -> Result<(), Refusal> {
-        let command = self.judge(|facts| admit(self.state(), command, facts))?;
+    pub(super) fn admit(&self, command: Command) -> Result<Command, Refusal> {
+        self.judge(false, |facts| admit(self.state(), command, facts))
+    }
+
+    pub(super) fn submit(&mut self, command: Command) -> Result<(), Refusal> {
+        let command = self.admit(command)?;
         match self.apply(command) {
             Outcome::Done { .. } => Ok(()),
             other => Err(Refusal::new(Code::Invalid, format!("{other:?}"))),
         }
     }
 
-    const fn asker(&self) -> Asker<'static> {
+    pub(super) const fn asker(&self) -> Asker<'static> {
         Asker { author: "root", command: "crm", now_ms: self.status.now_ms }
-    }
-
-    pub(super) fn commit(&mut self, cib: Cib) -> Result<(), Refusal> {
-        self.submit(self.asker().commit(self.state(), cib))
-    }
-
-    pub(super) fn operate(&mut self, operation: Operation) -> Result<(), Refusal> {
-        let begun = self.judge(|facts| job::start(operation, &self.status, self.asker(), facts))?;
-        self.submit(begun.command())
     }
 
     // ---- the leader
@@ -219,8 +250,10 @@ impl World {
     fn drive(&mut self, job: &Job) -> Result<(), String> {
         let (now_ms, before) = (self.status.now_ms, self.good_copies());
         let step = match job::next(job, Seen { status: &self.status, idle: true, now_ms }) {
-            Next::Wait => return Ok(()),
+            Next::Wait => return self.feed(job),
             Next::Go(step) => step,
+            // Each look of the data plane opens the disk again.
+            Next::Work(_) if job.progress.step == Step::Reopen => job::worked(job, Ok(()), now_ms),
             Next::Work(work) => return Err(format!("a volume alone needs no {work:?}")),
         };
         if let Some(end) = step.progress.end {
@@ -233,16 +266,15 @@ impl World {
             self.submit(step.command(job)).map_err(|refusal| refusal.why)?;
         }
         match &job.task {
-            Task::MoveReplica(_) | Task::Evacuate { .. } => self.check_copies(&before),
-            Task::RollBack { volume, snapshot, .. } => {
-                self.starts_from(volume, snapshot);
-                Ok(())
+            Task::MoveReplica(_) | Task::Evacuate { .. } | Task::Arrange(_) => {
+                self.check_copies(&before)
             }
+            Task::RollBack { volume, snapshot, .. } => self.check_start(&before, volume, snapshot),
             _ => Ok(()),
         }
     }
 
-    fn steward(&mut self) -> Result<(), String> {
+    pub(super) fn steward(&mut self) -> Result<(), String> {
         let now = self.status.now_ms;
         let away = |(name, node): (&String, &Node)| Some((name.clone(), now - node.dead?));
         for duty in due(&self.status, &self.nodes.iter().filter_map(away).collect(), now) {
@@ -251,14 +283,15 @@ impl World {
                 Duty::Record(entry) => drop(self.record(entry)),
                 Duty::Snapshot(_) if self.calm => {}
                 Duty::Snapshot(volume) => {
-                    let taken = self.begin_snapshot(&volume, Cause::Schedule);
-                    self.note("scheduled snapshot", taken);
+                    self.snapshot("scheduled snapshot", &volume, Cause::Schedule);
                 }
                 Duty::Rebuild(volume, from) => {
                     let rebuild = Operation::MoveReplica { volume, from, to: None, pool: None };
-                    self.relocate("rebuild", rebuild)?;
+                    self.perform("rebuild", self.operate(rebuild))?;
                 }
-                Duty::Rouse(volume, ..) => self.rouse(volume),
+                Duty::Rouse(volume, _, DiskState::Inconsistent) => self.rouse(&volume),
+                // The report that puts the replica into the record is under way.
+                Duty::Rouse(..) => {}
                 Duty::Resolve(..) => return Err("there is no split brain".to_owned()),
             }
         }
@@ -273,7 +306,7 @@ impl World {
         self.status.nodes.insert(name.to_owned(), line);
     }
 
-    fn boot(&mut self, name: &str) -> Result<(), String> {
+    pub(super) fn boot(&mut self, name: &str) -> Result<(), String> {
         self.tell(|| format!("{name} boots"));
         self.node(name).dead = None;
         self.set_line(name, true);
@@ -297,7 +330,7 @@ impl World {
         self.people.forget_errands(name);
     }
 
-    fn die(&mut self, name: &str) {
+    pub(super) fn die(&mut self, name: &str) {
         self.crash(name);
         self.tell(|| format!("{name} dies"));
         self.node(name).dead = Some(self.status.now_ms);
@@ -319,19 +352,22 @@ impl World {
         let name = self.pick(self.names()).unwrap_or_default();
         let alive = self.nodes[&name].dead.is_none();
         match self.dice(100) {
-            0..8 => self.wish()?,
-            8..12 => self.write()?,
+            0..9 => self.wish()?,
+            9..12 => self.write()?,
             12..15 => self.steward()?,
-            15..25 => {
+            15..27 => {
                 let job = self.pick(self.state().jobs.open().cloned().collect());
                 job.map_or(Ok(()), |job| self.drive(&job))?;
             }
-            25..37 => self.snapshot_step(),
+            27..37 => self.snapshot_step(),
             37..41 if !alive => self.boot(&name)?,
+            97 => self.deliver(|letter| letter.from == name),
             _ if !alive => {}
             41 => self.die(&name),
             42..45 => self.crash(&name),
             45..60 => self.follow(&name)?,
+            98 => self.survey(&name),
+            99 => self.mishap(&name),
             _ => self.keep(&name)?,
         }
         self.check()
@@ -352,20 +388,37 @@ impl World {
 
     fn settle(&mut self, done: fn(&Self) -> Result<(), String>) -> Result<(), String> {
         for _ in 0..ROUNDS {
-            self.status.now_ms += 2000;
-            self.steward()?;
-            self.snapshot_step();
-            for name in self.names() {
-                (0..4).try_for_each(|_| self.keep(&name))?;
-                self.follow(&name)?;
-            }
-            let open = Vec::from_iter(self.state().jobs.open().cloned());
-            open.iter().try_for_each(|job| self.drive(job))?;
-            self.check()?;
+            self.mend()?;
+            self.round()?;
             if done(self).is_ok() {
                 break;
             }
         }
         done(self)
+    }
+
+    /// Lets the leader, each node that lives, and each job make some steps.
+    pub(super) fn round(&mut self) -> Result<(), String> {
+        self.status.now_ms += 2000;
+        self.steward()?;
+        (0..4).for_each(|_| self.snapshot_step());
+        for name in self.names() {
+            if self.nodes[&name].dead.is_none() {
+                self.survey(&name);
+                self.keep(&name)?;
+                while self.nodes[&name].chore.is_some() {
+                    self.keep(&name)?;
+                }
+                self.follow(&name)?;
+            }
+        }
+        self.drive_all()
+    }
+
+    /// Lets each job make one step.
+    pub(super) fn drive_all(&mut self) -> Result<(), String> {
+        let open = Vec::from_iter(self.state().jobs.open().cloned());
+        open.iter().try_for_each(|job| self.drive(job))?;
+        self.check()
     }
 }

@@ -1,0 +1,260 @@
+//! Short stories of commands that could destroy data. The laws are checked at each of their steps.
+
+use super::deeds::Deed;
+use super::files::Style;
+use super::people::{SIZE, delete_snapshot, plain};
+use super::world::{DAY_MS, POOLS, Plant, World};
+use crm_core::cib::{Cib, Volume};
+use crm_core::operation::{Operation, Resize};
+use crm_core::refusal::Code;
+use crm_core::storage::{Cause, Snapshot};
+
+const THIN: &str = POOLS[0].0;
+
+/// Returns four nodes without faults, and the volume `r0` with data on n1 and n2.
+fn cluster(plant: Plant) -> World {
+    let mut world = World::new(1, plant).unwrap();
+    world.calm = true;
+    world.make(&[]);
+    world
+}
+
+impl World {
+    fn rest(&mut self) {
+        (0..12).for_each(|_| self.round().unwrap());
+    }
+
+    fn begins(&mut self, deed: Deed) {
+        assert!(self.perform("command", Ok(deed.unwrap())).unwrap());
+    }
+
+    fn does(&mut self, deed: Deed) {
+        self.begins(deed);
+        self.rest();
+    }
+
+    fn applies(&mut self, file: Cib) {
+        let deed = self.apply_file(file);
+        self.does(deed);
+    }
+
+    fn make(&mut self, options: &[(&str, &str)]) {
+        let disks = ["n1", "n2"].map(|node| self.new_disk("r0", node, THIN));
+        let mut volume = plain("r0", self.new_data(), disks.into());
+        volume.options.0 =
+            options.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
+        self.does(self.create(Volume { assume_clean: true, ..volume }));
+        self.writes();
+    }
+
+    fn r0(&self) -> Volume {
+        self.state().cib.volume("r0").unwrap().clone()
+    }
+
+    fn export(&self) -> Cib {
+        Cib::clone(&self.state().cib)
+    }
+
+    fn writes(&mut self) -> u64 {
+        let data = self.new_data();
+        assert!(self.write_to(&self.r0(), data).unwrap());
+        data
+    }
+
+    fn snaps(&mut self, cause: Cause) -> Snapshot {
+        self.begin_snapshot("r0", cause, None).unwrap();
+        (0..4).for_each(|_| self.snapshot_step());
+        (*self.state().own_snapshots("r0").last().unwrap()).clone()
+    }
+
+    /// Rolls back in the log. No node has heard of it yet.
+    fn swaps(&mut self, snapshot: &Snapshot) {
+        let (day0, deed) = (self.r0().day0, self.roll_back(snapshot));
+        self.begins(deed);
+        self.drive_all().unwrap();
+        assert_ne!(self.r0().day0, day0);
+    }
+
+    fn days_pass(&mut self) {
+        self.status.now_ms += 8 * DAY_MS;
+        self.rest();
+    }
+
+    /// Checks that exactly these nodes serve `r0`, with this data.
+    #[track_caller]
+    fn serves(&self, nodes: &[&str], data: u64) {
+        let volume = self.r0();
+        let mut all = Vec::from_iter(self.serving(&volume).iter().map(|(r, d)| (&*r.node, *d)));
+        all.sort_unstable();
+        assert_eq!(all, Vec::from_iter(nodes.iter().map(|node| (*node, data))));
+    }
+}
+
+#[test]
+fn a_refused_create_leaves_the_disks() {
+    let mut world = cluster(Plant::Nothing);
+    let disks = Vec::from(["n1", "n2"].map(|node| world.plant_stray(node).unwrap()));
+    world.does(world.create(plain("r1", 7, disks.clone())));
+    assert_eq!(world.counts.get("Create Undone"), Some(&1));
+    world.days_pass();
+    assert!(disks.iter().all(|disk| world.object(disk).is_some()));
+    assert_eq!(world.create(plain("r1", 8, disks)).unwrap_err().code, Code::DataLoss);
+}
+
+#[test]
+fn an_export_from_before_a_rollback_changes_no_data() {
+    let mut world = cluster(Plant::Nothing);
+    let (file, snapshot) = (world.export(), world.snaps(Cause::Person));
+    world.swaps(&snapshot);
+    world.days_pass();
+    let data = world.writes();
+    world.applies(file);
+    world.serves(&["n1", "n2"], data);
+}
+
+#[test]
+fn the_right_file_brings_a_volume_back() {
+    let mut world = cluster(Plant::Nothing);
+    let (file, data) = (world.export(), world.writes());
+    world.applies(world.edited("r0", None));
+    world.days_pass();
+    world.applies(world.styled(file, Style::Pool));
+    world.serves(&["n1", "n2"], data);
+}
+
+#[test]
+fn a_rebuild_whose_source_dies_keeps_the_absent_copy() {
+    let mut world = cluster(Plant::Nothing);
+    let (data, absent) = (world.writes(), world.r0().replicas.remove(1));
+    world.die("n2");
+    world.status.now_ms += 60_000;
+    world.steward().unwrap();
+    assert_eq!(world.counts.get("rebuild"), Some(&1));
+    world.die("n1");
+    world.rest();
+    world.boot("n2").unwrap();
+    world.days_pass();
+    assert_eq!(world.content("n2", &absent.disk), Some(data));
+    assert!(world.serving(&world.r0()).iter().any(|(replica, _)| **replica == absent));
+}
+
+#[test]
+fn of_two_replicas_that_are_given_up_at_once_one_stays() {
+    let mut world = cluster(Plant::Nothing);
+    let data = world.writes();
+    let [first, second] = ["n1", "n2"].map(|node| world.give_up("r0", node).unwrap());
+    world.begins(Ok(first));
+    assert!(!world.perform("invalidate", Ok(second)).unwrap());
+    world.rest();
+    world.serves(&["n1", "n2"], data);
+}
+
+#[test]
+fn a_namesake_neither_rotates_nor_takes_the_snapshots_of_a_deleted_volume() {
+    let mut world = cluster(Plant::Nothing);
+    let old = world.snaps(Cause::Schedule);
+    world.does(world.delete(&world.r0()));
+    world.make(&[("snapshot-every", "30s"), ("snapshot-keep", "1")]);
+    for _ in 0..2 {
+        world.snaps(Cause::Schedule);
+        world.rest();
+    }
+    assert_eq!(world.state().own_snapshots("r0").len(), 1);
+    assert_eq!(world.state().storage.snapshots.get(&old.key()), Some(&old));
+    assert_eq!(world.roll_back(&old).unwrap_err().code, Code::DataLoss);
+}
+
+/// Returns whether a replica without data gets into the record by reports from before a rollback.
+fn late_reports_count(plant: Plant) -> bool {
+    let mut world = cluster(plant);
+    let (snapshot, replica) = (world.snaps(Cause::Person), world.new_disk("r0", "n3", THIN));
+    world.does(world.operate(Operation::AddReplica {
+        volume: "r0".to_owned(),
+        replica,
+        far: false,
+    }));
+    world.begins(world.give_up("r0", "n3"));
+    while world.people.mail.is_empty() {
+        world.follow("n3").unwrap();
+    }
+    world.swaps(&snapshot);
+    world.deliver(|_| true);
+    world.state().up_to_date("r0").contains("n3")
+}
+
+#[test]
+fn a_report_from_before_a_rollback_is_ignored() {
+    assert!(!late_reports_count(Plant::Nothing));
+    assert!(late_reports_count(Plant::NamelessReports));
+}
+
+#[test]
+fn a_disk_that_is_replaced_after_a_rollback_gets_the_data() {
+    let mut world = cluster(Plant::Nothing);
+    let (data, snapshot) = (world.writes(), world.snaps(Cause::Person));
+    world.writes();
+    world.swaps(&snapshot);
+    // n1 was to start with the data, and never makes that disk. It is not fenced.
+    let reports = world.state().status.clone();
+    world.die("n1");
+    world.status.state.status = reports;
+    while world.state().jobs.open().next().is_some() {
+        world.round().unwrap();
+    }
+    let with = Some(world.new_disk("r0", "n1", THIN));
+    let (volume, node) = ("r0".to_owned(), "n1".to_owned());
+    world.begins(world.operate(Operation::Replace { volume, node, with }));
+    world.boot("n1").unwrap();
+    world.rest();
+    world.serves(&["n1", "n2"], data);
+}
+
+#[test]
+fn a_file_with_a_count_stays_valid_after_a_move() {
+    let mut world = cluster(Plant::Nothing);
+    let (file, data) = (world.export(), world.writes());
+    let (volume, from, to) = ("r0".to_owned(), "n1".to_owned(), Some("n4".to_owned()));
+    world.does(world.operate(Operation::MoveReplica { volume, from, to, pool: None }));
+    let moved = world.r0();
+    world.applies(world.styled(file.clone(), Style::Count(2)));
+    assert_eq!(world.r0(), moved);
+    world.applies(world.styled(file, Style::Count(3)));
+    world.serves(&["n1", "n2", "n4"], data);
+}
+
+#[test]
+fn a_disk_with_other_data_outlasts_a_replica_that_was_refused_on_it() {
+    let mut world = cluster(Plant::Nothing);
+    let (volume, replica) = ("r0".to_owned(), world.plant_stray("n3").unwrap());
+    let add =
+        Operation::AddReplica { volume: volume.clone(), replica: replica.clone(), far: false };
+    world.does(world.operate(add.clone()));
+    world.does(world.operate(Operation::RemoveReplica { volume, node: "n3".to_owned() }));
+    world.days_pass();
+    assert!(world.object(&replica).is_some());
+    assert_eq!(world.operate(add).unwrap_err().code, Code::DataLoss);
+}
+
+#[test]
+fn a_volume_does_not_come_back_smaller() {
+    let mut world = cluster(Plant::Nothing);
+    let (file, volume) = (world.export(), "r0".to_owned());
+    world.does(world.operate(Operation::Resize(Resize {
+        volume,
+        size_bytes: 2 * SIZE,
+        grow: None,
+    })));
+    world.applies(world.edited("r0", None));
+    assert_eq!(world.apply_file(file).unwrap_err().code, Code::DataLoss);
+}
+
+#[test]
+fn a_rollback_does_not_wait_for_a_lost_copy_of_a_deleted_snapshot() {
+    let mut world = cluster(Plant::Nothing);
+    let (data, snapshot) = (world.writes(), world.snaps(Cause::Person));
+    world.writes();
+    world.swaps(&snapshot);
+    world.destroy(("n1".to_owned(), snapshot.copies["n1"].clone()));
+    world.does(delete_snapshot(&snapshot));
+    world.serves(&["n1", "n2"], data);
+}
