@@ -234,10 +234,13 @@ impl State {
         let replicas = self.replicas.get(&volume);
         let leaves = |node: &String| {
             replicas.is_some_and(|r| r.given_up.contains(node) || r.empty.contains(node))
-                || self.cib.volume(&volume).is_some_and(|volume| volume.far.contains(node))
+                || self.cib.volume(&volume).is_some_and(|volume| {
+                    let gone = volume.replicas.iter().all(|replica| replica.node != *node);
+                    volume.far.contains(node) || gone && self.has_ids()
+                })
         };
         let useless = !with.in_sync.is_empty() && with.in_sync.iter().all(leaves);
-        // These replicas have no data, will start without it, or will fall behind.
+        // These replicas are gone, have no data, will start without it, or will fall behind.
         with.in_sync.retain(|node| !leaves(node));
         let record = self.volumes.entry(volume).or_default();
         if with.epoch <= record.epoch {
@@ -542,6 +545,15 @@ mod tests {
         let (author, message) = (String::new(), String::new());
         let again = Command::CommitCib { base, cib, author, message, when_ms: 0 };
         assert!(state.may_propose(&again).unwrap_err().contains("a far replica needs"));
+    }
+
+    #[test]
+    fn a_late_report_does_not_put_a_removed_replica_into_the_record() {
+        let mut state = state();
+        commit(&mut state, volume(&["alpha", "beta"]));
+        commit(&mut state, volume(&["alpha"]));
+        record(&mut state, &["alpha", "beta"]);
+        assert_eq!(in_sync(&state), ["alpha"]);
     }
 
     #[test]

@@ -117,6 +117,10 @@ pub(super) fn next(at: At<'_>, service: &Service, force: bool) -> Next {
             at.end(End::Failed)
                 .saying(format!("the volume {} stays: a resource uses it", volume.name)),
         ),
+        (Step::Remove, ..) if there && service.statements.is_empty() && is_used(at, volume) => {
+            let said = format!("the volume {} stays: it has been used", volume.name);
+            Next::Go(at.end(End::Failed).saying(said))
+        }
         (Step::Remove, ..) => {
             let mut without = Cib::clone(cib);
             without.volumes.retain(|other| other.name != volume.name);
@@ -135,6 +139,12 @@ pub(super) fn next(at: At<'_>, service: &Service, force: bool) -> Next {
             release(at, std::slice::from_ref(volume), written, End::Undone)
         }
     }
+}
+
+/// Returns whether somebody may have written to a volume that is still being made.
+fn is_used(at: At<'_>, volume: &Volume) -> bool {
+    let (state, name) = (at.state(), &volume.name);
+    state.checkpoint(name) > 0 || state.leases.contains_key(name) || state.user_of(volume).is_some()
 }
 
 /// Waits until the nodes have accepted their disks.
