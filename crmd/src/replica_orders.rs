@@ -3,11 +3,12 @@
 use crate::block::Link;
 use crate::change::{Client, refused};
 use crm_core::operation::Operation;
-use crm_core::refusal::Refusal;
+use crm_core::refusal::{Code, Refusal};
 use crm_core::store::{Command, Decision};
-use crm_operations::job::{Asker, may_decide, may_invalidate, may_promote};
-use crm_proto::block::{self, Request};
+use crm_operations::job::{Asker, may_decide, may_discard, may_invalidate, may_promote};
+use crm_proto::block::{self, Connection, Request, VolumeSpec, VolumeStatus};
 use crm_proto::local::Reply;
+use crm_proto::peer::DiskWork;
 
 impl Client {
     /// Passes a request to the data plane of this node, if the cluster agrees.
@@ -41,9 +42,7 @@ impl Client {
             lost.retain(|peer| !good.contains(peer));
             return Ok(Some(Request::Promote { volume, lost }));
         }
-        if let Request::Trust { volume } = &request {
-            self.may_decide(volume.clone(), node.clone(), Decision::Trust).await?;
-        }
+        self.guard_order(&request, &node).await?;
         let Request::Invalidate { volume } = &request else { return Ok(Some(request)) };
         let status = self.status().await?;
         if !status.state.has_ids() {
@@ -53,6 +52,51 @@ impl Client {
         let asker = Asker { author: by, command: &command, now_ms: crm_host::wall_ms() };
         let operation = Operation::Invalidate { volume: volume.clone(), node };
         self.operate(operation, false, asker).await.map(|_| None)
+    }
+
+    /// Checks the orders that otherwise come from the log. With them a client could go around it.
+    async fn guard_order(&self, request: &Request, node: &str) -> Result<(), Refusal> {
+        let state = self.handle.state().borrow().clone();
+        if let Request::Trust { volume } = request {
+            self.may_decide(volume.clone(), node.to_owned(), Decision::Trust).await
+        } else if let Request::DiscardMyData { volume } = request {
+            self.may_discard(volume, node).await
+        } else if let Request::Drop { volume, peers, .. } = request
+            && let Some(peer) = peers.iter().find(|peer| state.up_to_date(volume).contains(*peer))
+        {
+            let why = format!("the log counts on the replica of {volume} on {peer}");
+            Err(Refusal::new(Code::DataLoss, why).remedy("let the cluster leave it behind"))
+        } else if let Request::Begin { volume } = request {
+            may_promote(&*self.status().await?, volume, node)
+        } else if let Request::Undefine { volume: name }
+        | Request::Define(VolumeSpec { name, force: true, .. }) = request
+            && state.up_to_date(name).contains(node)
+        {
+            may_invalidate(&*self.status().await?, name, node)
+        } else {
+            Ok(())
+        }
+    }
+
+    async fn may_discard(&self, name: &str, node: &str) -> Result<(), Refusal> {
+        let apart = |volume: &VolumeStatus| {
+            volume.name == name
+                && volume.peers.iter().any(|p| p.connection == Connection::StandAlone)
+        };
+        let seen = self.on_disk(node, DiskWork::Status).await;
+        let apart =
+            matches!(seen, Reply::Block(block::Reply::Status(all)) if all.iter().any(apart));
+        may_discard(&self.status().await?.state, name, node, apart)
+    }
+
+    /// Passes a request to the data plane of any node, if the cluster agrees.
+    pub(crate) async fn order_disk(&self, node: &str, work: DiskWork) -> Reply {
+        if let DiskWork::Discard { volume } = &work
+            && let Err(Refusal { why, remedy, .. }) = self.may_discard(volume, node).await
+        {
+            return refused(&why, &remedy);
+        }
+        self.on_disk(node, work).await
     }
 
     async fn may_decide(

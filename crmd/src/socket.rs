@@ -354,7 +354,7 @@ impl Connection {
                     .order_block(crm_proto::block::Request::Status { volume: None }, by)
                     .await
             }
-            Request::OnDisk { node, work } => self.client.on_disk(&node, work).await,
+            Request::OnDisk { node, work } => self.client.order_disk(&node, work).await,
             Request::Block(request) => self.client.order_block(request, by).await,
             Request::ProbeAddress { address } => address_owner(&address).await,
             // This need not wait for the daemon's task, which is busy during a large transition.

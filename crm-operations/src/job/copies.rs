@@ -8,7 +8,7 @@ use crate::status::replicas::{Condition, condition, of, up_to_date};
 use crm_core::operation::{Arrival, Job, Step};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::StatusReply;
-use crm_core::store::Decision;
+use crm_core::store::{Decision, State};
 
 fn is_alive(status: &StatusReply, node: &str) -> bool {
     status.nodes.get(node).is_some_and(|line| line.alive)
@@ -66,6 +66,19 @@ pub fn may_invalidate(status: &StatusReply, name: &str, node: &str) -> Result<()
     Err(Refusal::new(code, why).about(name).remedy(format!("crm volume status {name}")))
 }
 
+/// Checks that the changes of a replica may be discarded when it meets its peers. `apart` says that
+/// it refuses a peer, as in a split brain: then only a person can choose.
+///
+/// # Errors
+/// Nobody is to choose, and it has the only data that is up to date.
+pub fn may_discard(state: &State, name: &str, node: &str, apart: bool) -> Result<(), Refusal> {
+    if apart || !state.up_to_date(name).iter().eq([node]) {
+        return Ok(());
+    }
+    let why = format!("{name} has no split brain on {node}, which has its only up-to-date replica");
+    Err(Refusal::new(Code::DataLoss, why).about(name).remedy(format!("crm volume status {name}")))
+}
+
 /// Checks that a replica may become primary by hand.
 ///
 /// # Errors
@@ -111,7 +124,24 @@ pub fn may_decide(
             .and_then(|()| newest::may_trust(status, name, node, facts.inspect)),
         Decision::Take => newest::may_take(status, name, node, facts.inspect).map(drop),
         Decision::GiveUp => may_invalidate(status, name, node),
-        // The data plane has checked the first, and the log checks the second.
+        // The first only tells of an order that `may_discard` has passed. The log checks the second.
         Decision::Discard | Decision::Source => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::may_discard;
+    use crate::test_cluster::Cluster;
+
+    #[test]
+    fn the_only_good_replica_is_discarded_only_in_a_split_brain() {
+        let mut cluster = Cluster::with_service();
+        let allowed = |cluster: &Cluster, apart| {
+            may_discard(&cluster.state, "db-data", "alpha", apart).is_ok()
+        };
+        assert!(allowed(&cluster, false));
+        cluster.cut("delta");
+        assert!(!allowed(&cluster, false) && allowed(&cluster, true));
     }
 }

@@ -6,7 +6,7 @@ use crate::admission::Inspect;
 use crm_core::cib::{Replica, Volume, pool_of};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::StatusReply;
-use crm_core::storage::{Cause, DiskId, Made, PoolDisk, Snapshot, StorageEntry};
+use crm_core::storage::{Cause, DiskId, Made, PoolDisk, Snapshot, StorageEntry, VolumeId};
 use crm_core::store::{Command, State, plain_name};
 use crm_core::volume_spec::largest_volume;
 use std::collections::BTreeSet;
@@ -90,10 +90,12 @@ pub fn find<'a>(state: &'a State, node: &str, path: &str) -> Result<&'a PoolDisk
 /// # Errors
 /// There are none.
 pub fn of_deleted(state: &State, name: &str) -> Result<Vec<DiskId>, Refusal> {
-    let present = Some(state.volume_id(name)).filter(|id| !id.is_unknown());
-    let all = select(state, |_, _, disk| {
-        disk.is_kept() && disk.volume == name && Some(disk.volume_id) != present
-    });
+    // A disk without an id may have the data of the volume that has this name now.
+    let other = |id: VolumeId| {
+        state.cib.volume(name).is_none() || !id.is_unknown() && id != state.volume_id(name)
+    };
+    let all =
+        select(state, |_, _, disk| disk.is_kept() && disk.volume == name && other(disk.volume_id));
     let why = format!("no pool keeps a disk of a deleted volume `{name}`");
     let none = Refusal::new(Code::NotFound, why).about(name).remedy("see `crm pool status`");
     if all.is_empty() { Err(none) } else { Ok(all) }
