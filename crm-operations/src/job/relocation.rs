@@ -55,21 +55,14 @@ fn has_failed(status: &StatusReply, volume: &str, Replica { node, disk }: &Repli
         || alive && replicas::of(status, volume, node).is_some_and(|r| r.problem.is_some())
 }
 
-/// Returns whether the old replica has to be far, because it does not answer. If it is the only
-/// other copy with every write, it stays in the record while the new one is being filled.
-fn holds_up(status: &StatusReply, volume: &Volume, job: &Relocation) -> bool {
-    let (state, name, node) = (&status.state, &volume.name, &job.from.node);
+/// Returns whether the old replica has to be far, because it does not answer. Otherwise it would
+/// count against the majority, and without a primary the others would copy nothing.
+fn holds_up(status: &StatusReply, volume: &Volume, node: &String) -> bool {
+    let (state, name) = (&status.state, &volume.name);
     let alive = |node: &String| status.nodes.get(node).is_some_and(|line| line.alive);
-    let disk = |node| replicas::of(status, name, node).map(|report| report.disk);
-    let runs = alive(node) && disk(node).is_some_and(|disk| disk != DiskState::Diskless);
-    let good = state.up_to_date(name);
-    // Replicas that have started as equal copy nothing before the record changes.
-    let first_epoch = state.volumes.get(name).is_some_and(|record| record.epoch == 1);
-    let unused = volume.assume_clean && first_epoch && state.checkpoint(name) == 0;
-    let fills = alive(&job.to.node) && disk(&job.to.node) != Some(DiskState::UpToDate) && !unused;
-    let second = good.contains(node) && good.len() <= 2 && fills;
-    !(runs || second || volume.far.contains(node) || state.needs_device(name, node))
-        && good.iter().any(|other| other != node && alive(other))
+    let runs = replicas::of(status, name, node).is_some_and(|r| r.disk != DiskState::Diskless);
+    !(alive(node) && runs || volume.far.contains(node) || state.needs_device(name, node))
+        && state.up_to_date(name).iter().any(|other| other != node && alive(other))
         && state.has_ids()
 }
 
@@ -173,7 +166,7 @@ pub(super) fn open_to(
     let no_room = volume.replicas.len() > REPLICAS_MAX || !state.has_ids();
     if !good(status, name, &from.node) && (has_failed(status, name, from) || no_room) {
         volume.replicas.retain(|replica| replica != from);
-    } else if holds_up(status, &volume, &job) {
+    } else if holds_up(status, &volume, &from.node) {
         volume.far.insert(from.node.clone());
     }
     let cib = followed(state, &volume);
@@ -243,7 +236,7 @@ pub(super) fn next(at: At<'_>, job: &Relocation) -> Next {
     if let Some(trouble) = at.cancelled().or(refused).or(away) {
         return give_up(trouble);
     }
-    if stays && holds_up(status, volume, job) {
+    if stays && holds_up(status, volume, &from.node) {
         let mut waiting = volume.clone();
         waiting.far.insert(from.node.clone());
         let change = at.commit(with_volume(&at.state().cib, waiting), "the old replica is far");

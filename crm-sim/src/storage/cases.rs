@@ -135,7 +135,7 @@ fn a_rebuild_whose_source_dies_keeps_the_absent_copy() {
     world.boot("n2").unwrap();
     world.days_pass();
     assert_eq!(world.content("n2", &absent.disk), Some(data));
-    assert!(world.serving(&world.r0()).iter().any(|(replica, _)| **replica == absent));
+    assert!(world.r0().replicas.contains(&absent), "a person can still promote it");
 }
 
 #[test]
