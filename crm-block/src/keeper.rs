@@ -30,7 +30,7 @@ pub use handle::KeeperHandle;
 pub use terms::{Deposit, KeeperError};
 
 /// Runs `worker_main` in a worker process under a keeper process. The program calls this function
-/// at its start, in both processes, and in those that the worker starts to look at devices.
+/// at its start, in both processes.
 ///
 /// The first process becomes the keeper. It takes over the worker that is running in this run
 /// directory, or starts the program again, with the same arguments, as the worker. The worker calls
@@ -43,9 +43,6 @@ pub use terms::{Deposit, KeeperError};
 /// worker when the old one died by a signal or exited with deposits left. So a worker that exits on
 /// SIGHUP without closing its devices is replaced by the program that is on disk now.
 pub fn run(worker_main: fn(KeeperHandle, Vec<String>) -> ExitCode, args: Vec<String>) -> ExitCode {
-    if let Some(code) = crate::front::run_as_prober() {
-        return code;
-    }
     protect_from_oom_killer();
     match KeeperHandle::from_environment() {
         Ok(Some(handle)) => return worker_main(handle, args),

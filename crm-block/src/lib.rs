@@ -56,7 +56,7 @@ const LOOK_MS: u16 = 1000;
 #[must_use]
 pub fn main(args: Vec<String>) -> ExitCode {
     log::to_stderr();
-    keeper::run(worker, args)
+    front::run_as_prober().unwrap_or_else(|| keeper::run(worker, args))
 }
 
 /// Runs the worker process until a signal arrives and no device is in use.

@@ -11,6 +11,7 @@ mod files;
 mod keeper;
 mod laws;
 mod mending;
+mod owed;
 mod pending;
 mod people;
 mod promises;

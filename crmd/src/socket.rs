@@ -299,6 +299,7 @@ impl Connection {
             }
             Request::Operate { operation, force, message } => {
                 let asker = Asker { author: by, command: &message, now_ms: crm_host::wall_ms() };
+                crate::storage::survey_for(&self.client, &operation).await;
                 self.client.operate(operation, force, asker).await.unwrap_or_else(Reply::Denied)
             }
             Request::Storage(request) => {

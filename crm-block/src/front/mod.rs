@@ -26,7 +26,8 @@ mod ublk;
 
 pub use error::FrontError;
 pub use memory::MemTarget;
-pub(crate) use openers::{probed_bytes, run_as_prober};
+pub(crate) use openers::probed_bytes;
+pub use openers::run_as_prober;
 pub use target::{Buffer, Completion, Io, Target};
 
 /// The device to create.

@@ -105,7 +105,8 @@ impl Drop for Prober {
 }
 
 /// Answers questions until the worker ends, if this process was started as a prober.
-pub(crate) fn run_as_prober() -> Option<ExitCode> {
+#[must_use]
+pub fn run_as_prober() -> Option<ExitCode> {
     std::env::var_os(MARK)?;
     let answer = |line: io::Result<String>| {
         let said = match look(Path::new(&line?)) {

@@ -139,8 +139,8 @@ pub(crate) enum VolumeCmd {
     /// Announce a guest that another program migrates to this node.
     ///
     /// The guest may then read the volume beside its source, and takes the right to write with its
-    /// first write. That ends after 120 s, unless the device is open. The cluster does this by itself
-    /// for its own guests.
+    /// first write. That ends after 120 s, unless the device is open. The cluster does this by
+    /// itself for its own guests.
     Expect {
         /// The volume. It needs `auto-promote`.
         name: String,

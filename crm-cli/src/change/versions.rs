@@ -15,7 +15,7 @@ use crm_core::merge::{Choices, merge};
 use crm_core::operation::Task;
 use crm_core::refusal::{Code, Refusal};
 use crm_core::temporary;
-use crm_core::text::{revive, show};
+use crm_core::text::show;
 use crm_operations::admission::restore::{self, Restored};
 use crm_operations::named::manager;
 use crm_proto::local::Request;
@@ -139,7 +139,7 @@ fn go_back(
     how: ChangeArgs,
 ) -> Result<(), Fail> {
     let state = shell.daemon.status()?.state;
-    revive(&state, &mut cib);
+    state.revive(&mut cib);
     let volumes = [base.volumes.clone(), restorable(shell, base, &cib, how.force)?].concat();
     if base.volumes.iter().any(|volume| cib.volume(&volume.name) != Some(volume)) {
         shell.ui.say("volumes stay as they are: `crm volume` changes them");

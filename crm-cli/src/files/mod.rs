@@ -6,4 +6,5 @@ pub(crate) mod foreign;
 pub(crate) mod random;
 pub(crate) mod source;
 pub(crate) mod text_file;
+mod wishes;
 pub(crate) mod xml_file;

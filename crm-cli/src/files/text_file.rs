@@ -175,7 +175,7 @@ pub(crate) fn examined(whole: &Cib, spans: &Spans) -> Result<Vec<Diagnostic>, Fa
 
 /// Same as [`fill_in`], with the ports that the cluster of `base` gives to new volumes.
 pub(crate) fn fill_in_for(shell: &mut Shell<'_>, base: &Cib, wanted: &mut Cib) -> Result<(), Fail> {
-    crate::storage::placing::fulfil(shell, base, wanted)?;
+    super::wishes::fulfil(shell, base, wanted)?;
     let open = wanted.volumes.iter().any(|v| v.port == 0 && base.volume(&v.name).is_none());
     // A base without nodes is that of no cluster.
     let ports = if open && !base.nodes.is_empty() { shell.ports() } else { Ports::OneEach };

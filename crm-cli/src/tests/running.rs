@@ -149,17 +149,15 @@ fn a_file_is_the_whole_configuration_but_an_empty_one_is_a_mistake() {
         assert!(code == 0 && words.contains("db runs on alpha: it will be stopped"), "{words}");
         let before = bed.state.clone();
         let in_use = "the volume r0 is in use";
-        let wrong = [
-            (&torn, in_use),
-            (&other, in_use),
-            (&forgotten, in_use),
-            (&empty, "web runs on alpha"),
-        ];
+        let wrong = [(&torn, in_use), (&forgotten, in_use), (&empty, "web runs on alpha")];
         for (file, says) in wrong {
             let (code, _, words) = bed.crm(&[command, &[&file.path()]].concat());
             assert!(code == 1 && words.contains(says), "{command:?}: {words}");
             assert!(bed.state == before);
         }
+        // Another `day0` does not make it another volume.
+        let (code, _, words) = bed.crm(&[command, &[&other.path()]].concat());
+        assert!(code == 0 && bed.state.cib.volumes == before.cib.volumes, "{words}");
         let (code, _, words) = bed.crm(&[&["--force"], command, &[&empty.path()]].concat());
         assert!(code == 0 && bed.state.cib.resources.is_empty(), "{words}");
     }

@@ -347,7 +347,7 @@ pub(crate) fn text(status: &StatusReply, volume: &Volume, seen: &[VolumeStatus])
     out.push_str(&clients::lines(status, volume));
     out.push_str(&far::lines(status, volume, here));
     out.push_str(&remarks(status, here));
-    if let Err(part) = crm_operations::job::receive::whole(&status.state, &volume.name) {
+    if let Err(part) = crm_operations::drafts::whole(&status.state, &volume.name) {
         out.push_str(&format!("  PROBLEM: {}\n    {}\n", part.why, part.remedy));
     }
     out.push_str(&metadata(status, volume));

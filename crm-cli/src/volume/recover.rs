@@ -129,7 +129,8 @@ fn is_pooled(status: &StatusReply, device: &str) -> bool {
     device.is_some() && disks.any(|(path, _)| std::fs::canonicalize(path).ok() == device)
 }
 
-/// Returns whether a disk in a pool is a snapshot. Its metadata names the disk that it is a copy of.
+/// Returns whether a disk in a pool is a snapshot. Its metadata names the disk that it is a copy
+/// of.
 fn is_copy(status: &StatusReply, Sighting { place, found }: &Sighting) -> bool {
     status.state.storage.disk(&place.node, &place.disk).is_some()
         && found.replicas.iter().any(|own| own.node == place.node && own.disk != place.disk)

@@ -9,6 +9,7 @@ use crate::cib::{Cib, Replica, Volume};
 use crate::in_sync::VolumeRecord;
 use crate::report::replicas::report;
 use crate::storage::PoolDisk;
+use crate::text::continue_with;
 use std::collections::BTreeSet;
 
 impl State {
@@ -60,6 +61,24 @@ impl State {
         });
         old.complete.retain(|node| old.volume.replicas.iter().any(|replica| replica.node == *node));
         (self.cib.volume(name).is_none() && !old.complete.is_empty()).then_some(old)
+    }
+
+    /// Lets each volume that `wanted` adds go on with the data of the deleted one of its name, if a
+    /// pool keeps that on one of its nodes. Returns the names of these volumes.
+    pub fn revive(&self, wanted: &mut Cib) -> Vec<String> {
+        let mut names = Vec::new();
+        for volume in &mut wanted.volumes {
+            let Some(old) = self.kept_volume(&volume.name) else { continue };
+            let mut back = volume.clone();
+            continue_with(&mut back, &old.volume, &wanted.pools);
+            let kept =
+                |r: &Replica| old.complete.contains(&r.node) && old.volume.replicas.contains(r);
+            if back.near().any(kept) && back != *volume {
+                names.push(volume.name.clone());
+                *volume = back;
+            }
+        }
+        names
     }
 
     /// Chooses the replica that holds the first data of a volume that no node has accepted yet.

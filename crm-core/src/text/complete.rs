@@ -5,7 +5,6 @@
 //! pools are state: an export has them, but they never replace those of the volume that exists.
 
 use crate::cib::{Cib, NvSet, Pool, Ports, Replica, Site, Volume, pool_of};
-use crate::store::State;
 use std::collections::BTreeMap;
 
 /// Fills in what `wanted` leaves out: node numbers, nodes that it does not mention (a node is
@@ -52,23 +51,6 @@ pub fn complete(base: &Cib, wanted: &mut Cib, ports: Ports, fresh: &mut dyn FnMu
     }
 }
 
-/// Lets each volume that `wanted` adds go on with the data of the deleted one of its name, if a pool
-/// keeps that on one of its nodes. Returns the names of these volumes.
-pub fn revive(state: &State, wanted: &mut Cib) -> Vec<String> {
-    let mut names = Vec::new();
-    for volume in &mut wanted.volumes {
-        let Some(old) = state.kept_volume(&volume.name) else { continue };
-        let mut back = volume.clone();
-        continue_with(&mut back, &old.volume, &wanted.pools);
-        let kept = |r: &Replica| old.complete.contains(&r.node) && old.volume.replicas.contains(r);
-        if back.near().any(kept) && back != *volume {
-            names.push(volume.name.clone());
-            *volume = back;
-        }
-    }
-    names
-}
-
 /// Returns the pool that a replica wishes for, by its name or by a path in it.
 fn wished<'a>(pools: &'a [Pool], replica: &Replica) -> Option<(&'a Pool, &'a Site)> {
     let Some(name) = replica.disk.strip_prefix('@') else {
@@ -79,7 +61,7 @@ fn wished<'a>(pools: &'a [Pool], replica: &Replica) -> Option<(&'a Pool, &'a Sit
 }
 
 /// Gives `new` the state of `old`. A replica in a pool keeps its disk, or else gets `@POOL`.
-fn continue_with(new: &mut Volume, old: &Volume, pools: &[Pool]) {
+pub(crate) fn continue_with(new: &mut Volume, old: &Volume, pools: &[Pool]) {
     new.day0 = old.day0;
     new.keep_nodes(old);
     if new.size_bytes == 0 {

@@ -19,7 +19,8 @@ pub(crate) mod tests;
 mod values;
 
 pub use as_xml::{from_xml, to_xml};
-pub use complete::{complete, revive};
+pub use complete::complete;
+pub(crate) use complete::continue_with;
 pub use edit::deleted;
 pub use session::{Event, Session, read};
 pub use show::{Object, listed, objects, show, show_object};

@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rollback_needs_no_dead_node_and_outdates_an_export() {
+    fn a_rollback_needs_no_dead_node_and_a_snapshot_is_no_disk_of_a_replica() {
         let mut cluster = pooled(2);
         let at = Occasion { name: "a", cause: Cause::Person, now_ms: 0, keep_ms: None, unique: 1 };
         let one = snapshots::plan(&cluster.status(), "db-data", at).unwrap().snapshot;
@@ -320,7 +320,7 @@ mod tests {
         stale.volumes[0].replicas[0].disk.clone_from(&one.copies["alpha"]);
         cluster.state.apply(Command::Storage(StorageEntry::Begin(Box::new(one))));
         cluster.state.apply(Command::Storage(StorageEntry::Confirm { snapshot, id, nodes }));
-        has(&preview::room(&cluster.state, &stale).unwrap_err().remedy, &["crm export"]);
+        has(&preview::room(&cluster.state, &stale).unwrap_err().remedy, &["`@POOL`"]);
         cluster.cut("delta");
         cluster.begin(Operation::RollBack { snapshot: "db-data@a".to_owned() }, true).unwrap();
     }

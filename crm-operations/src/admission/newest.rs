@@ -154,8 +154,8 @@ pub(super) fn adopt(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result
     ))
 }
 
-/// Returns whether `now` has all data of `had`: it is another path of that disk, or a complete copy.
-/// Of a disk that has no metadata on it, nothing is known, and blockd decides.
+/// Returns whether `now` has all data of `had`: it is another path of that disk, or a complete
+/// copy. Of a disk that has no metadata on it, nothing is known, and blockd decides.
 pub(super) fn is_same_data(day0: u64, had: &Replica, now: &Replica, inspect: Inspect<'_>) -> bool {
     let mut read =
         |on: &Replica| lineages(day0, std::slice::from_ref(on), inspect).ok()?.remove(&on.node);

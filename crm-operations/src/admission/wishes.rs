@@ -1,9 +1,9 @@
 //! A new configuration states wishes (ADR-0050). It never exchanges the data of a volume, and on
 //! the way to what it wishes, no volume has fewer good copies than before and afterwards.
 
-use super::newest::is_same_data;
+use super::newest::{is_same_data, keep};
 use super::{Facts, Inspect};
-use crate::job::receive::whole;
+use crate::drafts::whole;
 use crate::named;
 use crate::record::unclaimed;
 use crm_core::cib::{Cib, Replica, Volume, pool_of, show_size};
@@ -75,6 +75,7 @@ pub(super) fn check(state: &State, cib: &Cib, facts: &mut Facts<'_>) -> Result<(
             Some(old) if (&old.replicas, &old.far) == (&new.replicas, &new.far) => {}
             Some(old) => {
                 unclaimed(state, &[&old.name])?;
+                keep(state, old, new, facts.inspect)?;
                 keeps_copies(state, cib, (old, new), facts)?;
                 keeps_primary(state, cib, old, new)?;
             }

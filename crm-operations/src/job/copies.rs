@@ -1,8 +1,8 @@
 //! Guards for each request that gives up the data of a replica, or prefers it to the others.
 
-use super::receive::{receiving, whole};
 use super::trust::none_better;
 use crate::admission::{Facts, newest};
+use crate::drafts::{receiving, whole};
 use crate::named;
 use crate::status::replicas::{Condition, condition, of, up_to_date};
 use crm_core::operation::{Arrival, Job, Step};
@@ -91,7 +91,8 @@ pub fn may_promote(status: &StatusReply, name: &str, node: &str) -> Result<(), R
     if !receiving(state, name).is_some_and(fills) {
         whole(state, name)?;
     }
-    // With leases, the data plane asks the log itself. It also names a volume that it does not have.
+    // With leases, the data plane asks the log itself. It also names a volume that it does not
+    // have.
     let own = state.cib.volume(name).filter(|volume| named::replica(volume, node).is_ok());
     let Some(volume) = own.filter(|volume| !volume.is_attached(node)) else { return Ok(()) };
     let (why, better) = if volume.far.contains(node) {
@@ -124,7 +125,8 @@ pub fn may_decide(
             .and_then(|()| newest::may_trust(status, name, node, facts.inspect)),
         Decision::Take => newest::may_take(status, name, node, facts.inspect).map(drop),
         Decision::GiveUp => may_invalidate(status, name, node),
-        // The first only tells of an order that `may_discard` has passed. The log checks the second.
+        // The first only tells of an order that `may_discard` has passed. The log checks the
+        // second.
         Decision::Discard | Decision::Source => Ok(()),
     }
 }

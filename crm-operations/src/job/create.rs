@@ -156,6 +156,9 @@ fn attached(at: At<'_>, service: &Service, volume: &Volume, force: bool) -> Opti
         Err(refusal) => {
             let first = volume.near().next().map_or("", |replica| &replica.node);
             let remedy = match refusal.code {
+                Code::DataLoss if service.files.is_some() => {
+                    "choose another disk, or add --force if what it holds may be lost".to_owned()
+                }
                 Code::DataLoss if volume.assume_clean => {
                     "choose another disk; with --force, the volume keeps what the disks hold"
                         .to_owned()

@@ -209,8 +209,8 @@ pub(super) fn next(at: At<'_>, doomed: &Doomed) -> Next {
                 cib.volume(&old.name).filter(|_| rest.volume(&old.name).is_none())
             });
             let disks = Vec::from_iter(present.flat_map(|v| kept::of_volume(at.state(), v)));
-            // Without `--wipe` the disks stay for a day, so that the service can come back. Those of
-            // a volume that a file has left out stay until a person names them.
+            // Without `--wipe` the disks stay for a day, so that the service can come back. Those
+            // of a volume that a file has left out stay until a person names them.
             let entry = if disks.is_empty() || resources.is_empty() {
                 None
             } else if doomed.wipe.is_empty() {

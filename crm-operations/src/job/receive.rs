@@ -7,6 +7,7 @@
 
 use super::definition::{acceptance, with_volume};
 use super::{delete, rollback};
+use crate::drafts::receiving;
 use crate::named;
 use crate::record::{Advance, Asker, At, Next, Opening, begin, unclaimed};
 use crate::status::replicas::{Condition, condition};
@@ -25,34 +26,6 @@ const ENDING: &str = ".receiving";
 const ATTACH_MS: u64 = 600_000;
 /// How long a stream may take, in milliseconds. Then it counts as given up.
 const FILL_MS: u64 = 30 * KEPT_MS;
-
-/// Returns the open job that receives a stream for a volume, or into a draft of this name.
-#[must_use]
-pub fn receiving<'a>(state: &'a State, name: &str) -> Option<(&'a Job, &'a Arrival, &'a Volume)> {
-    state.jobs.open().find_map(|job| match &job.task {
-        Task::Receive { arrival, draft } if arrival.volume.name == name || draft.name == name => {
-            Some((job, &**arrival, &**draft))
-        }
-        _ => None,
-    })
-}
-
-/// Refuses a volume that has only a part of a stream.
-///
-/// # Errors
-/// It is a draft.
-pub fn whole(state: &State, name: &str) -> Result<(), Refusal> {
-    let Some((job, arrival, _)) = receiving(state, name).filter(|(.., draft)| draft.name == name)
-    else {
-        return Ok(());
-    };
-    let why = format!("{name} has received only a part of {}", arrival.label);
-    let remedy = format!(
-        "send the rest to `crm volume receive {}` on {}, or: crm job cancel {}",
-        arrival.volume.name, arrival.node, job.id
-    );
-    Err(Refusal::new(Code::Busy, why).about(name).remedy(remedy))
-}
 
 /// Returns the draft for a volume that exists. It has a disk beside each replica that is online.
 fn beside(

@@ -298,7 +298,12 @@ fn growing(at: At<'_>, volume: &Volume, then: impl FnOnce() -> Advance) -> Next 
     let trouble = match (acceptance(status, volume), away) {
         (Ok(true), _) if has == volume.size_bytes => return Next::Go(then()),
         (Err(trouble), _) | (_, Some(trouble)) => trouble,
-        _ => match at.cancelled().or_else(|| (at.age_ms() > GROW_MS).then(late)) {
+        // Once all disks have grown, there is no way back.
+        _ => match at
+            .cancelled()
+            .filter(|_| has < volume.size_bytes)
+            .or_else(|| (at.age_ms() > GROW_MS).then(late))
+        {
             Some(trouble) => trouble,
             None => return Next::Wait,
         },

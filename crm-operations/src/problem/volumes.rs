@@ -1,7 +1,7 @@
 //! The problems of volumes and their replicas.
 
 use super::{Code, Problem, Severity, Subject};
-use crate::job::receive::whole;
+use crate::drafts::whole;
 use crate::status::leases::is_unserved;
 use crate::status::picture::Picture;
 use crate::status::replicas::{self, Condition};

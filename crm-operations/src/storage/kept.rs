@@ -2,10 +2,9 @@
 //! decides which may go (ADR-0050).
 
 use super::snapshots::{dated, number};
-use crate::admission::Inspect;
 use crm_core::cib::{Replica, Volume, pool_of};
 use crm_core::refusal::{Code, Refusal};
-use crm_core::report::StatusReply;
+use crm_core::report::{DiskReport, StatusReply};
 use crm_core::storage::{Cause, DiskId, Made, PoolDisk, Snapshot, StorageEntry, VolumeId};
 use crm_core::store::{Command, State, plain_name};
 use crm_core::volume_spec::largest_volume;
@@ -108,7 +107,7 @@ pub fn of_deleted(state: &State, name: &str) -> Result<Vec<DiskId>, Refusal> {
 pub fn recover(
     status: &StatusReply,
     place: &Replica,
-    inspect: Inspect<'_>,
+    inspect: impl FnOnce(&Replica) -> Result<DiskReport, String>,
 ) -> Result<Snapshot, Refusal> {
     let (state, Replica { node, disk: path }) = (&status.state, place);
     let disk = find(state, node, path)?;

@@ -4,7 +4,7 @@ use super::deeds::{Deed, Meaning};
 use super::world::{POOLS, Plant, World};
 use crate::dice::roll;
 use crm_core::cib::{Cib, Replica, Volume, pool_of};
-use crm_core::text::{complete, revive};
+use crm_core::text::complete;
 
 /// How a file gives the replicas of its volumes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,7 +49,7 @@ impl World {
         let (mut random, state) = (self.dice(u64::MAX), self.state());
         let raw = self.plant == Plant::RawFile && file.volumes.iter().all(|v| v.day0 != 0);
         if !raw {
-            revive(state, &mut file);
+            state.revive(&mut file);
             complete(&state.cib, &mut file, state.ports(), &mut || roll(&mut random, u64::MAX));
         }
         let commit = self.asker().commit(state, file.clone());

@@ -1,8 +1,9 @@
 //! What a node does with the disks of its pools, in the steps of `crmd`: claim, act, report.
 
+use super::owed::Promise;
 use super::pending::Chore;
 use super::people::SIZE;
-use super::promises::{Promise, id};
+use super::promises::id;
 use super::world::{Object, POOLS, Plant, World};
 use crm_core::cib::Replica;
 use crm_core::storage::{DiskTask, Made, PoolDisk, Purpose, Stage, Storage, StorageEntry};

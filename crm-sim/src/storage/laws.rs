@@ -1,6 +1,6 @@
 //! Checks: what must always hold, and what must hold when all is quiet.
 
-use super::promises::Promise;
+use super::owed::Promise;
 use super::world::{World, is_written};
 use crm_core::cib::{Cib, Replica, Volume};
 use crm_core::storage::Purpose;

@@ -8,7 +8,7 @@ use crm_core::operation::{Operation, Resize, Service};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::storage::{Cause, DiskId, Snapshot, StorageEntry};
 use crm_core::store::{Command, Decision, JobEntry};
-use crm_operations::job::receive::whole;
+use crm_operations::drafts::whole;
 use crm_operations::job::{deletion, may_cancel, may_decide};
 use crm_operations::storage::kept;
 use crm_operations::storage::placing::{Request, replicas};
@@ -204,7 +204,8 @@ impl World {
     }
 
     fn recover(&self, disk: &Replica) -> Deed {
-        let made = self.judge(false, |facts| kept::recover(&self.status, disk, facts.inspect))?;
+        let made =
+            self.judge(false, |facts| kept::recover(&self.status, disk, &mut *facts.inspect))?;
         entry(StorageEntry::Begin(Box::new(made)), Meaning::Recovers(id(disk)))
     }
 

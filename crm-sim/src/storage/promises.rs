@@ -1,45 +1,16 @@
 //! Which data the cluster owes to people, and which disks have it. This is the model's own account.
 //! It never asks the log whether a disk may go.
 
+use super::owed::Promise;
 use super::world::{DAY_MS, World, is_written};
 use crm_core::cib::{Cib, Replica, Volume};
 use crm_core::operation::Task;
 use crm_core::storage::{DiskId, Made, Purpose};
-use std::collections::{BTreeMap, BTreeSet};
 
 /// How long the manual says that the data from before a rollback is kept.
 const UNDO_MS: u64 = 7 * DAY_MS;
 /// Stands for the data of a snapshot whose copies are lost. No disk has it.
 const LOST: u64 = 1;
-
-/// The data of a volume, from its creation or a rollback to the next rollback.
-#[derive(Debug, Clone, Default)]
-pub(super) struct Promise {
-    pub(super) name: String,
-    /// Its last write, or its first data. `None`: no replica has started.
-    pub(super) data: Option<u64>,
-    /// Somebody has written to it.
-    pub(super) wrote: bool,
-    /// Its size at the last write.
-    pub(super) size: u64,
-    /// A fault has destroyed the snapshot that it was to start from.
-    pub(super) void: bool,
-    /// The disks that its replicas have had, except those that a person has named.
-    pub(super) disks: BTreeSet<DiskId>,
-    /// It was rolled back, and is owed as a snapshot until then.
-    pub(super) until_ms: Option<u64>,
-    /// Only a file has left it out. So a file that has its name again must bring it back.
-    pub(super) awaited: bool,
-}
-
-/// All that is owed.
-#[derive(Debug, Default)]
-pub(super) struct Promises {
-    /// The volumes of the configuration, by their first generation.
-    pub(super) present: BTreeMap<u64, Promise>,
-    /// Those that have left it.
-    pub(super) past: Vec<Promise>,
-}
 
 pub(super) fn id(replica: &Replica) -> DiskId {
     (replica.node.clone(), replica.disk.clone())

@@ -1,7 +1,7 @@
 //! The clock, the log, the machines, and what the leader does.
 
+use super::owed::Promises;
 use super::pending::{Chore, People};
-use super::promises::Promises;
 use crate::dice::roll;
 use crm_core::check::ListedAgents;
 use crm_core::cib::{Cib, Pool, Replica, Site};
@@ -13,7 +13,7 @@ use crm_core::status::NodeStatus;
 use crm_core::storage::{Cause, PoolReport, Storage, StorageEntry};
 use crm_core::store::{Build, Command, Member, Outcome, State};
 use crm_operations::admission::{Facts, admit};
-use crm_operations::job::receive::whole;
+use crm_operations::drafts::whole;
 use crm_operations::job::{self, Asker, Next, Seen};
 use crm_operations::storage::steward::{Duty, due};
 use std::collections::BTreeMap;

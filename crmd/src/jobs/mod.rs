@@ -55,9 +55,6 @@ impl Client {
                 Refusal::new(Code::FeatureLevel, why).remedy("upgrade crm on all members first")
             );
         }
-        if let Operation::RollBack { snapshot } | Operation::Clone { snapshot, .. } = &operation {
-            crate::storage::survey_copies(self, snapshot).await;
-        }
         for _ in 0..ATTEMPTS {
             let (status, operation) = (self.status().await?, operation.clone());
             let (author, command) = (asker.author.to_owned(), asker.command.to_owned());

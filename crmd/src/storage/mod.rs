@@ -12,7 +12,7 @@ mod tools;
 
 pub(crate) use errands::run as errand;
 pub(crate) use resync::answer as answer_resync;
-pub(crate) use survey::copies_of as survey_copies;
+pub(crate) use snapshots::survey_for;
 pub(crate) use tools::Tools;
 
 use crate::change::Client;
@@ -21,7 +21,8 @@ use crm_core::cib::Replica;
 use crm_core::refusal::{Code, Refusal};
 use crm_core::storage::{Cause, PoolDisk, StorageEntry};
 use crm_core::store::{Command, LEVEL_OF_IDS, Outcome};
-use crm_operations::job::receive::{self, whole};
+use crm_operations::drafts::whole;
+use crm_operations::job::receive;
 use crm_operations::job::{Asker, deletion, find as find_job};
 use crm_operations::storage::kept;
 use crm_operations::storage::snapshots::find;
@@ -83,7 +84,8 @@ impl Client {
             let why = format!("this needs feature level {LEVEL_OF_IDS}");
             return Err(Refusal::new(Code::FeatureLevel, why).remedy("upgrade all members first"));
         }
-        let made = self.judge(false, move |facts| kept::recover(&status, &disk, facts.inspect));
+        let made =
+            self.judge(false, move |facts| kept::recover(&status, &disk, &mut *facts.inspect));
         let snapshot = made.await?;
         let key = snapshot.key();
         self.append(Command::Storage(StorageEntry::Begin(Box::new(snapshot)))).await?;

@@ -6,6 +6,7 @@
 
 use super::errands::{Answer, send};
 use crate::change::Client;
+use crm_core::operation::Operation;
 use crm_core::refusal::{Code, Refusal};
 use crm_core::storage::{Cause, StorageEntry};
 use crm_core::store::{Command, Outcome};
@@ -109,6 +110,26 @@ pub(super) async fn take_own(
     let state = client.handle.state().borrow().clone();
     let plan = plan_one(&state, volume, client.handle.name(), occasion)?;
     attempt_all(client, &[plan], occasion.unique).await
+}
+
+/// If an operation starts from a snapshot, has each node look whether its copy is still there.
+pub(crate) async fn survey_for(client: &Client, operation: &Operation) {
+    let (Operation::RollBack { snapshot: key } | Operation::Clone { snapshot: key, .. }) =
+        operation
+    else {
+        return;
+    };
+    let (state, alive) = (client.handle.state().borrow().clone(), client.alive());
+    let copies = state.storage.snapshots.get(key).into_iter().flat_map(|one| &one.copies);
+    let ask = |(node, path): (&String, &String)| {
+        let disk =
+            state.storage.disk(node, path).filter(|_| state.has_ids() && alive.contains(node))?;
+        let (node, errand) = (node.clone(), Errand::Survey(disk.site.clone()));
+        Some(async move { send(client, &node, errand, READY_LIMIT).await })
+    };
+    for why in join_all(copies.filter_map(ask)).await.into_iter().filter_map(Result::err) {
+        tracing::warn!(snapshot = key.as_str(), why, "cannot check a copy");
+    }
 }
 
 /// Each copy that still counts: the index of its plan, and its node.

@@ -228,7 +228,8 @@ impl Front for UblkFront {
     }
 }
 
-/// Creates the file by which udev knows the device as ours. It has to exist before the block device does.
+/// Creates the file by which udev knows the device as ours. It has to exist before the block device
+/// does.
 fn mark(number: u32) -> Result<(), FrontError> {
     let path = control::mark_of(number);
     let made = path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(&path, ""));

@@ -1,4 +1,5 @@
-//! Writes a stream to the draft that a job has made for it. The job then gives the volume that data.
+//! Writes a stream to the draft that a job has made for it. The job then gives the volume that
+//! data.
 
 use super::note::{Note, Stream, check, fill, gapless};
 use crate::args::Placing;
@@ -15,7 +16,7 @@ use crm_backup::{Frame, Header, Image, Target, differences};
 use crm_core::cib::{Volume, pool_of};
 use crm_core::operation::{Arrival, Job, JobId, Operation, Step};
 use crm_core::store::plain_name;
-use crm_operations::job::receive::{receiving, whole};
+use crm_operations::drafts::{receiving, whole};
 use crm_operations::named;
 use crm_operations::status::replicas::up_to_date;
 use crm_proto::block;

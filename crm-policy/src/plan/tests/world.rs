@@ -418,11 +418,13 @@ pub(super) fn seed(full: bool) -> Cib {
         ("notify", "true"),
     ];
     cib.resources = vec![ha, clone("ms_drbd_nfs", Resource::Primitive(drbd), true, &meta)];
+    // Any node of a test may run it.
+    let replica = |node: &str| crm_core::cib::Replica { node: node.to_owned(), disk: "/d".into() };
     cib.volumes = vec![crm_core::cib::Volume {
         name: "r0".to_owned(),
         size_bytes: 1 << 20,
         device: "/dev/drbd0".to_owned(),
-        replicas: Vec::new(),
+        replicas: ["alpha", "beta", "gamma", "delta"].map(replica).to_vec(),
         port: 7789,
         day0: 1,
         assume_clean: false,

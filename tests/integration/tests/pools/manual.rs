@@ -57,7 +57,7 @@ fn volumes_are_placed_moved_and_deleted_without_a_leak() -> Result<()> {
     bed.write("delta", "r3", "new")?;
     bed.sh("alpha", "crm configure delete r3")?;
     ensure!(bed.sh("alpha", "crm pool reclaim")?.contains("last copy of their data: 2"));
-    let kept = "$(crm pool status | awk '$1 == \"alpha\" && $2 == \"r3\" { print $1 \":\" $4 }')";
+    let kept = "alpha:$(crm pool status | grep ^alpha | grep -o '/[^ ]*/crm-r3-[^ ]*')";
     let rescue = "crm snapshot clone $(crm snapshot list r3 | grep -o '^r3@[^ ]*') rescued";
     bed.sh("alpha", &format!("crm pool recover {kept} && {rescue}"))?;
     ensure!(bed.read("alpha", "rescued")? == "new");
