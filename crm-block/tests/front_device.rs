@@ -108,7 +108,7 @@ fn worker(keeper: KeeperHandle, _args: Vec<String>) -> ExitCode {
 
 fn main() -> ExitCode {
     if std::env::var_os(DIR).is_some() {
-        let prober = crm_block::front::run_as_prober();
+        let prober = front::run_as_prober();
         return prober.unwrap_or_else(|| keeper::run(worker, Vec::new()));
     }
     common::harness(TESTS)

@@ -65,7 +65,8 @@ impl World {
         let whole = self.dice(4) == 0;
         let files = self.people.files.iter().rev();
         let mut files = files.clone().skip(usize::try_from(old).unwrap_or(0)).chain(files);
-        let found = files.find(|file| file.volume(name).is_some()).unwrap_or(&self.state().cib);
+        let found =
+            files.find(|file| file.volume(name).is_some()).unwrap_or_else(|| &self.state().cib);
         let mut file = self.styled(Cib::clone(found), style.unwrap_or(Style::Export));
         if !whole {
             file = self.edited(name, file.volume(name).cloned());

@@ -90,15 +90,15 @@ impl World {
                 ("resize", self.operate(Operation::Resize(resize)))
             }
             (18..21, Some(volume), _) => self.receive(volume),
-            (_, Some(volume), _) => self.change_replica(volume, node),
+            (_, Some(volume), _) => self.change_replica(volume, &node),
         }
     }
 
-    fn change_replica(&mut self, old: Volume, other: String) -> Wish {
+    fn change_replica(&mut self, old: Volume, other: &str) -> Wish {
         let node = self.pick(old.replicas).map(|replica| replica.node).unwrap_or_default();
         let (volume, pool) = (old.name, POOLS[usize::from(self.dice(8) == 0)].0);
         let (choice, rare) = (self.dice(12), self.dice(6) == 0);
-        let on = if choice < 2 { &node } else { &other };
+        let on = if choice < 2 { &node } else { other };
         let used = self.used_disk(on).filter(|_| rare);
         let new = used.unwrap_or_else(|| self.new_disk(&volume, on, pool));
         let (what, operation) = match choice {

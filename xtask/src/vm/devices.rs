@@ -6,8 +6,6 @@ use super::play::Play;
 
 /// The machine.
 pub(super) const MACHINES: [(&str, &str); 1] = [("alpha", "192.168.7.123")];
-/// The file with the scenes, for the payload disk.
-pub(super) const SCRIPT: &str = "xtask/src/vm/devices.sh";
 
 const SCENES: [(&str, &str); 5] = [
     ("create", "two volumes"),

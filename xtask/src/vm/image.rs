@@ -137,7 +137,7 @@ pub(super) fn prepare_for(binary: &Path) -> Result<Images, String> {
     run(command("strip").args([payload.join("crm"), payload.join("xtask")]))?;
     run(command("cp")
         .arg("-r")
-        .args(["packaging", "xtask/scripts/guest", super::devices::SCRIPT])
+        .args(["packaging", "xtask/scripts/guest", "xtask/src/vm/devices.sh"])
         .arg(&payload))?;
     for name in ["nfs.crm", "nfs-address.crm"] {
         copy(&root().join("config/examples").join(name), name)?;
