@@ -224,7 +224,6 @@ pub fn may_cancel(job: &Job) -> Result<(), Refusal> {
         _ if !job.is_open() => no("has ended", format!("crm job show {id}")),
         (Task::Restart { .. } | Task::Delete(_) | Task::RollBack { .. }, Step::Stop)
         | (Task::MoveReplica(_) | Task::Evacuate { .. } | Task::Arrange(_), _)
-        | (Task::Resize(_), Step::Attach)
         | (Task::Receive { .. }, Step::Attach | Step::Fill)
         | (Task::Move { .. } | Task::Drain { .. } | Task::Upgrade { .. }, _)
         | (Task::Create { .. }, Step::Attach | Step::Format | Step::Configure) => Ok(()),

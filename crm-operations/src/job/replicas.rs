@@ -298,15 +298,8 @@ fn growing(at: At<'_>, volume: &Volume, then: impl FnOnce() -> Advance) -> Next 
     let trouble = match (acceptance(status, volume), away) {
         (Ok(true), _) if has == volume.size_bytes => return Next::Go(then()),
         (Err(trouble), _) | (_, Some(trouble)) => trouble,
-        // Once all disks have grown, there is no way back.
-        _ => match at
-            .cancelled()
-            .filter(|_| has < volume.size_bytes)
-            .or_else(|| (at.age_ms() > GROW_MS).then(late))
-        {
-            Some(trouble) => trouble,
-            None => return Next::Wait,
-        },
+        _ if at.age_ms() > GROW_MS => late(),
+        _ => return Next::Wait,
     };
     if has == volume.size_bytes || !state.has_ids() {
         return Next::Go(at.end(End::Failed).because(trouble));
