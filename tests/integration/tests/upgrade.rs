@@ -98,6 +98,11 @@ impl Cluster<'_> {
                 Ok(Some(()))
             })?;
         }
+        // A replica gets the copy of a snapshot only when the log counts it again.
+        let all = format!("in sync: [ {} ]", NODES.join(" "));
+        for on in NODES {
+            self.soon(on, &format!("crm volume status plain | grep -F '{all}'"))?;
+        }
         script::calm(self.lab).map(drop)
     }
 
