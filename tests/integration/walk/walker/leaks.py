@@ -32,13 +32,23 @@ class Leaks:
         # When each leftover was first seen.
         self.suspects: dict[str, int] = {}
 
+    def is_configured(self, status: Json, disk: Json) -> bool:
+        """Whether the volume of this disk exists. A later volume of its name is another one."""
+        name = disk["volume"]
+        if name not in st.volumes(status):
+            return False
+        records = (st.disks(status, node).get(path)
+                   for node, path in st.replicas(status, name).items())
+        ids = {record.get("volume_id") for record in records if record}
+        return not ids or disk.get("volume_id") in ids
+
     def disks(self, status: Json, node: str, reclaimed: bool) -> Iterator[str]:
         w, records = self.w, st.disks(status, node)
         used = {st.replicas(status, name).get(node) for name in st.volumes(status)}
         used |= {one["copies"].get(node) for one in st.snapshots(status).values()}
         for path, disk in records.items():
             # The last disks of a volume that has left the configuration may stay.
-            may_stay = not reclaimed or disk["volume"] not in st.volumes(status)
+            may_stay = not reclaimed or not self.is_configured(status, disk)
             if path not in used and not (st.purpose(disk) == "kept" and may_stay):
                 yield f"{node} keeps {path} ({st.purpose(disk)})"
         if unknown := [path for path in w.cluster.pool_files(node) if path not in records]:
