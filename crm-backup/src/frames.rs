@@ -109,7 +109,8 @@ impl<R: Read> Reader<R> {
     /// # Errors
     /// It is none, or is damaged.
     pub fn begin(input: R) -> Result<(Self, Header), Error> {
-        let (sum, fingerprint) = (Sum::default(), Vec::new());
+        let sum = Sum::default();
+        let fingerprint = Vec::new();
         let mut reader = Self { input, sum, offset: 0, length: 8, size: 0, fingerprint };
         let mut magic = [0; 8];
         reader.fill(&mut magic)?;

@@ -73,7 +73,8 @@ impl Daemon {
     pub(crate) fn start(keeper: KeeperHandle) -> io::Result<Arc<Self>> {
         let places = Places::from_environment();
         places.prepare()?;
-        let (defined, notes) = (places.definitions()?, places.attachments::<Note>()?);
+        let defined = places.definitions()?;
+        let notes = places.attachments::<Note>()?;
         let devices = defined.iter().map(|(spec, _)| spec.device.as_str());
         let devices = Vec::from_iter(devices.chain(notes.iter().map(Note::device)).map(Into::into));
         if let Err(error) = front::clean_stale(places.run_dir(), &devices, &keeper) {

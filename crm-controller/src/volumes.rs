@@ -356,7 +356,8 @@ impl Volumes {
         }
         if self.proposed_disks.insert(volume.clone(), disk.clone()).as_ref() != Some(&disk) {
             let Disk { id, path, empty } = disk;
-            let (node, day0) = (me.name().clone(), day0(me, &volume));
+            let node = me.name().clone();
+            let day0 = day0(me, &volume);
             out.propose(Command::VolumeDisk { volume, node, disk: id, empty, day0, path });
         }
     }

@@ -463,13 +463,28 @@ fn state_with_disks() -> State {
     state
 }
 
+fn disk_report(node: &str, disk: &str, empty: bool) -> Command {
+    let volume = "r0".to_owned();
+    Command::VolumeDisk {
+        volume,
+        node: node.to_owned(),
+        disk: disk.to_owned(),
+        empty,
+        day0: 0,
+        path: None,
+    }
+}
+
+fn record(epoch: u64, in_sync: BTreeSet<String>) -> Command {
+    Command::VolumeInSync { volume: "r0".to_owned(), epoch, in_sync, day0: 0 }
+}
+
 /// The disk of the primary has failed, so only the peer has good data.
 #[test]
 fn a_primary_without_its_disk_does_not_leave_the_good_peer_behind() {
     let mut state = state_with_disks();
     let mut disk = |disk: &str, empty| {
-        let (volume, node, disk) = ("r0".to_owned(), "alpha".to_owned(), disk.to_owned());
-        state.apply(Command::VolumeDisk { volume, node, disk, empty, day0: 0, path: None });
+        state.apply(disk_report("alpha", disk, empty));
         state.clone()
     };
     let mut alpha = Alpha::new(&disk("a1", false));
@@ -502,8 +517,7 @@ fn what_a_node_said_of_its_disk_is_said_again_after_a_loss_of_quorum() {
 fn a_peer_that_has_lost_its_data_is_recorded_only_when_it_has_told_that_it_is_filled() {
     let mut state = state_with_disks();
     let mut disk = |disk: &str, empty| {
-        let (volume, node, disk) = ("r0".to_owned(), "delta".to_owned(), disk.to_owned());
-        state.apply(Command::VolumeDisk { volume, node, disk, empty, day0: 0, path: None });
+        state.apply(disk_report("delta", disk, empty));
         state.clone()
     };
     let mut alpha = Alpha::new(&disk("d1", false));
@@ -521,17 +535,8 @@ fn a_peer_that_has_lost_its_data_is_recorded_only_when_it_has_told_that_it_is_fi
 #[test]
 fn a_peer_that_has_everything_is_recorded_before_the_failed_disk_of_the_primary() {
     let mut state = state_with_disks();
-    let (volume, node, disk) = ("r0".to_owned(), "alpha".to_owned(), "a1".to_owned());
-    state.apply(Command::VolumeDisk {
-        volume: volume.clone(),
-        node,
-        disk,
-        empty: false,
-        day0: 0,
-        path: None,
-    });
-    let in_sync = set(&["alpha"]);
-    state.apply(Command::VolumeInSync { volume: volume.clone(), epoch: 2, in_sync, day0: 0 });
+    state.apply(disk_report("alpha", "a1", false));
+    state.apply(record(2, set(&["alpha"])));
     let mut alpha = Alpha::new(&state);
     let failed = |disk: &str, empty| {
         let Event::Volume(seen) = on_disk(disk, empty) else { panic!() };
@@ -541,9 +546,9 @@ fn a_peer_that_has_everything_is_recorded_before_the_failed_disk_of_the_primary(
     alpha.happens(failed("a2", true));
     assert_eq!(alpha.disks, [""; 0]);
     let both = set(&["alpha", "delta"]);
-    let resynced = Event::Resynced { volume: volume.clone(), peers: set(&["delta"]) };
+    let resynced = Event::Resynced { volume: "r0".to_owned(), peers: set(&["delta"]) };
     assert_eq!(alpha.happens(resynced).1, [(3, both.clone())]);
-    state.apply(Command::VolumeInSync { volume, epoch: 3, in_sync: both, day0: 0 });
+    state.apply(record(3, both));
     alpha.happens(Event::State(Arc::new(state)));
     assert_eq!(alpha.disks, ["a2"]);
 }
@@ -555,16 +560,8 @@ fn after_a_boot_the_only_recorded_replica_is_told_that_it_is_up_to_date() {
         [(set(&["alpha"]), 1), (set(&["alpha", "delta"]), 0), (set(&["delta"]), 0)]
     {
         let mut state = state_with_disks();
-        let (volume, node, disk) = ("r0".to_owned(), "alpha".to_owned(), "d1".to_owned());
-        state.apply(Command::VolumeDisk {
-            volume: volume.clone(),
-            node,
-            disk,
-            empty: false,
-            day0: 0,
-            path: None,
-        });
-        state.apply(Command::VolumeInSync { volume, epoch: 2, in_sync, day0: 0 });
+        state.apply(disk_report("alpha", "d1", false));
+        state.apply(record(2, in_sync));
         let mut alpha = Alpha::new(&state);
         let Event::Volume(seen) = booted(&[]) else { panic!() };
         alpha.happens(Event::Volume(VolumeSeen { disk: Some("d1".to_owned()), ..seen }));
@@ -655,8 +652,7 @@ fn a_new_data_plane_gets_answers_only_to_its_own_questions() {
 #[test]
 fn a_node_that_stops_fails_writes_that_wait_for_the_record_of_its_failed_disk() {
     let mut state = state_with_disks();
-    let (volume, node, disk) = ("r0".to_owned(), "alpha".to_owned(), "a1".to_owned());
-    state.apply(Command::VolumeDisk { volume, node, disk, empty: false, day0: 0, path: None });
+    state.apply(disk_report("alpha", "a1", false));
     let mut alpha = Alpha::new(&state);
     let on_disk = |disk: &str, empty| {
         let Event::Volume(seen) = on_disk(disk, empty) else { panic!() };
@@ -708,8 +704,7 @@ fn a_primary_that_failed_writes_without_a_quorum_is_reported_when_it_is_back() {
 fn state_at(checkpoint: u64) -> State {
     let mut state = managed(&["alpha", "delta"]);
     state.level = 5;
-    let (volume, node, disk) = ("r0".to_owned(), "alpha".to_owned(), "a1".to_owned());
-    state.apply(Command::VolumeDisk { volume, node, disk, empty: false, day0: 0, path: None });
+    state.apply(disk_report("alpha", "a1", false));
     state.replicas.entry("r0".to_owned()).or_default().checkpoint = checkpoint;
     state
 }

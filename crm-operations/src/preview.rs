@@ -41,7 +41,8 @@ pub fn disks(state: &State, cib: &Cib) -> Vec<String> {
     let mut cib = cib.clone();
     let moved = |one: Relocation| {
         let Relocation { volume, from, to } = one;
-        let (from, to) = (from.node, to.node);
+        let from = from.node;
+        let to = to.node;
         format!("Copy {volume} to {to}, and then remove its replica from {from}")
     };
     let mut lines = Vec::from_iter(defer_moves(state, &mut cib).into_iter().map(moved));

@@ -169,7 +169,8 @@ fn suitable(dir: &Path) -> Result<(), Error> {
 /// Writes the owner on the mark, unless it has one. A file system without extended attributes, or
 /// without room for one, is taken as it is.
 fn claim(dir: &Path, Owner { cluster, node }: &Owner, take_over: bool) -> Result<(), Error> {
-    let (path, mine) = (dir.join(MARK), format!("{cluster} {node}"));
+    let path = dir.join(MARK);
+    let mine = format!("{cluster} {node}");
     let (mark, mut bytes) = (open(&path, OFlags::empty())?, [0; 512]);
     let flags = match fgetxattr(&mark, OWNER, &mut bytes[..]) {
         Err(Errno::OPNOTSUPP) => return Ok(()),

@@ -32,7 +32,9 @@ struct Wish {
 
 impl Wish {
     fn parse(words: &[String]) -> Result<Self, String> {
-        let (mut all, mut only_list, mut named) = (false, false, Vec::new());
+        let mut all = false;
+        let mut only_list = false;
+        let mut named = Vec::new();
         for word in words {
             match word.as_str() {
                 "--all" => all = true,
@@ -104,7 +106,8 @@ fn drive(
     };
     let mut held = true;
     for step in &wish.shown {
-        let (is_package, is_named) = (step.work == Work::Package, wish.named.contains(&step.name));
+        let is_package = step.work == Work::Package;
+        let is_named = wish.named.contains(&step.name);
         if !is_package && !is_named && !wish.named.is_empty() {
             continue;
         }

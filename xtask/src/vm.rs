@@ -135,7 +135,8 @@ pub(crate) fn devices() -> Result<(), String> {
         let page = Page { title, words: "vm-devices".to_owned(), file, kernel: front.kernel() };
         perform(&page, &devices::MACHINES, Reset::Ends, |play, _| devices::run(play, front))
     };
-    let (ublk, nbd) = (on(Front::Ublk, "vm-devices.md"), on(Front::Nbd, "vm-devices-nbd.md"));
+    let ublk = on(Front::Ublk, "vm-devices.md");
+    let nbd = on(Front::Nbd, "vm-devices-nbd.md");
     ublk.and(nbd)
 }
 

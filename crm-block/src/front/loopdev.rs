@@ -23,7 +23,8 @@ const DETACH_ATTEMPTS: u32 = 20;
 
 /// Binds a free loop device to `file`. Returns its number.
 pub(super) fn attach(file: &Path, sector_bytes: u32) -> Result<u32, FrontError> {
-    let (backing, control_path) = (open_backing(file)?, Path::new(CONTROL));
+    let backing = open_backing(file)?;
+    let control_path = Path::new(CONTROL);
     let control = File::open(control_path).map_err(step("open", control_path))?;
     for _ in 0..ATTEMPTS {
         let number =

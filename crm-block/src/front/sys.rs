@@ -125,7 +125,8 @@ pub(super) fn page_bytes() -> u64 {
 /// Puts one byte of `file` into a pipe, as a reference to its page in the cache.
 pub(super) fn splice_byte(file: impl AsFd, offset: u64, pipe: impl AsFd) -> io::Result<()> {
     let mut offset = i64::try_from(offset).map_err(io::Error::other)?;
-    let (from, to) = (file.as_fd().as_raw_fd(), pipe.as_fd().as_raw_fd());
+    let from = file.as_fd().as_raw_fd();
+    let to = pipe.as_fd().as_raw_fd();
     // SAFETY: the call updates the offset behind the pointer, which outlives it.
     let moved = unsafe { libc::splice(from, &raw mut offset, to, std::ptr::null_mut(), 1, 0) };
     if moved < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }

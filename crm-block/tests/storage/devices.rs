@@ -52,7 +52,8 @@ impl Host {
             "replicas": { "alpha": [] }, "lease": Lease::default(),
         });
         let told = Arc::new(Mutex::new(serde_json::from_value(attachment).unwrap()));
-        let (socket, weak) = (host.node.path("s"), Arc::downgrade(&told));
+        let socket = host.node.path("s");
+        let weak = Arc::downgrade(&told);
         std::thread::spawn(move || {
             while let Some(told) = weak.upgrade() {
                 // There is no answer while a worker is replaced.
@@ -115,7 +116,8 @@ impl Host {
 
     /// Lets the time of the expectation end, which the next worker then finds.
     fn let_expectation_expire(&self) {
-        let (path, worker) = (self.node.path("run/block/v.lease"), self.node.worker().unwrap());
+        let path = self.node.path("run/block/v.lease");
+        let worker = self.node.worker().unwrap();
         kill(worker, Signal::SIGSTOP).unwrap();
         let mut note: serde_json::Value =
             serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
@@ -142,7 +144,8 @@ fn grant(socket: &Path, told: &mut Attachment) -> std::io::Result<()> {
     told.lease = next.unwrap_or_else(|| told.lease.clone());
     if all.first().is_none_or(|usage| usage.epoch < told.lease.epoch) {
         bed::ask_at(socket, &Request::Attach(Box::new(told.clone())))?;
-        let (volume, epoch) = (told.volume.clone(), told.lease.epoch);
+        let volume = told.volume.clone();
+        let epoch = told.lease.epoch;
         bed::ask_at(socket, &Request::Serve { volume, lost: Vec::new(), epoch })?;
     }
     Ok(())
@@ -188,8 +191,10 @@ impl Drop for Holder {
 
 /// Keeps a device open in a message that nobody has received yet.
 fn in_flight(device: &Path) -> Box<dyn Any> {
-    let (file, pair) = (File::open(device).unwrap(), UnixStream::pair().unwrap());
-    let (fds, byte) = ([file.as_raw_fd()], [IoSlice::new(b"x")]);
+    let file = File::open(device).unwrap();
+    let pair = UnixStream::pair().unwrap();
+    let fds = [file.as_raw_fd()];
+    let byte = [IoSlice::new(b"x")];
     let rights = [ControlMessage::ScmRights(&fds)];
     sendmsg::<()>(pair.0.as_raw_fd(), &byte, &rights, MsgFlags::empty(), None).unwrap();
     Box::new(pair)

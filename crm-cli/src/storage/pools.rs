@@ -46,7 +46,8 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: PoolCmd) -> Result<(), Fail> {
 }
 
 fn discard(shell: &mut Shell<'_>, what: &[String], yes: bool) -> Result<(), Fail> {
-    let (status, mut all) = (talk::status(shell)?, std::collections::BTreeSet::new());
+    let status = talk::status(shell)?;
+    let mut all = std::collections::BTreeSet::new();
     for word in what {
         all.extend(match word.split_once(':') {
             Some((node, path)) => kept::find(&status.state, node, path)

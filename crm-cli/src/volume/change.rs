@@ -375,8 +375,10 @@ pub(super) fn promote_here(
     volume: &Volume,
     alone: bool,
 ) -> Result<(), Fail> {
-    let (status, name) = (shell.daemon.status()?, &volume.name);
-    let (cib, good) = (&status.state.cib, status.state.up_to_date(name));
+    let status = shell.daemon.status()?;
+    let name = &volume.name;
+    let cib = &status.state.cib;
+    let good = status.state.up_to_date(name);
     let lost = volume.replicas.iter().map(|r| r.node.clone());
     let lost = lost.filter(|n| *n != status.me && (alone || !good.contains(n))).collect();
     let request = block::Request::Promote { volume: name.clone(), lost };

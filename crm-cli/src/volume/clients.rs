@@ -101,7 +101,8 @@ pub(super) fn expect(shell: &mut Shell<'_>, name: &str, expected: bool) -> Resul
 pub(super) fn lines(status: &StatusReply, volume: &Volume) -> String {
     Lease::of(status, volume).map_or_else(String::new, |lease| {
         let automatic = if lease.auto_promote { "  auto-promote" } else { "" };
-        let (clients, heirs) = (lease.clients.join(" "), heirs(status, &volume.name));
+        let clients = lease.clients.join(" ");
+        let heirs = heirs(status, &volume.name);
         format!("  clients: [ {clients} ]{automatic}  {}\n{heirs}", lease.words())
     })
 }

@@ -56,7 +56,8 @@ impl State {
     /// Returns the complete snapshots of the volume that has this name now, the oldest first.
     #[must_use]
     pub fn own_snapshots(&self, name: &str) -> Vec<&Snapshot> {
-        let (id, mut all) = (self.volume_id(name), self.storage.snapshots_of(name));
+        let id = self.volume_id(name);
+        let mut all = self.storage.snapshots_of(name);
         all.retain(|snapshot| snapshot.volume_id == id);
         all
     }
@@ -102,7 +103,8 @@ impl State {
     /// Gives ids to all that the log has from before [`LEVEL_OF_IDS`]. What may belong to an
     /// earlier volume of the same name gets none, and so is never removed with the present one.
     pub(super) fn give_ids(&mut self) {
-        let (cib, mut known) = (Arc::clone(&self.cib), BTreeMap::new());
+        let cib = Arc::clone(&self.cib);
+        let mut known = BTreeMap::new();
         for volume in &cib.volumes {
             let id = self.new_id(volume);
             known.insert(volume.name.clone(), (id, self.named_since(&volume.name)));

@@ -44,7 +44,8 @@ impl State {
             self.retired.push(Retired { volume: volume.clone(), complete, id });
         }
         // One whose disks are still in a pool is not forgotten.
-        let (ids, storage) = (self.has_ids(), &self.storage);
+        let ids = self.has_ids();
+        let storage = &self.storage;
         let pooled = |r: &Replica| ids && storage.disk(&r.node, &r.disk).is_some();
         let old = ..self.retired.len().saturating_sub(REVISIONS_KEPT);
         self.retired.extract_if(old, |old| !old.volume.replicas.iter().any(pooled)).for_each(drop);

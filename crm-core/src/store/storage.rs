@@ -112,7 +112,8 @@ impl State {
     /// that one's data would overwrite it.
     fn take_found(&mut self, node: &str, path: &str) -> Result<(), String> {
         let Some(disk) = self.storage.disk(node, path) else { return Ok(()) };
-        let (name, good) = (disk.volume.clone(), self.up_to_date(&disk.volume));
+        let name = disk.volume.clone();
+        let good = self.up_to_date(&disk.volume);
         let new = |(on, other): &(&String, &PoolDisk)| {
             good.contains(*on) && other.made_for.is_some() && other.made_for != disk.made_for
         };
@@ -130,7 +131,8 @@ impl State {
 
     /// Notes that a node has accepted the disk of its replica: what it held before is gone.
     pub(super) fn accept_disk(&mut self, name: &str, node: &str) {
-        let (id, volume) = (self.volume_id(name), self.cib.volume(name));
+        let id = self.volume_id(name);
+        let volume = self.cib.volume(name);
         let mut replicas = volume.into_iter().flat_map(|volume| &volume.replicas);
         let Some(replica) = replicas.find(|replica| replica.node == node) else { return };
         if self.storage.disk(node, &replica.disk).is_some_and(|disk| disk.volume_id != id)
@@ -337,8 +339,8 @@ impl State {
         };
         let site = |node: &str, path: &str| Some(pool_of(&self.cib.pools, node, path)?.1.clone());
         let disks = snapshot.copies.iter().map(|(node, path)| {
-            let (site, size) =
-                (site(node, path).filter(|_| fits(node, path))?, snapshot.size_bytes);
+            let site = site(node, path).filter(|_| fits(node, path))?;
+            let size = snapshot.size_bytes;
             let disk = PoolDisk::new(site, name, Purpose::Snapshot, size);
             Some((node.clone(), path.clone(), PoolDisk { made: Made::For(size), ..disk }))
         });

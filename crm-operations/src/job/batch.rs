@@ -67,7 +67,8 @@ fn is_early(at: At<'_>) -> bool {
 }
 
 pub(super) fn evacuating(at: At<'_>, node: &str) -> Next {
-    let (status, state) = (at.seen.status, at.state());
+    let status = at.seen.status;
+    let state = at.state();
     let again = format!("when that is mended: crm node evacuate {node}");
     let moves = begun(at, |one| one.from.node == node);
     let running = moves.iter().filter(|job| job.is_open()).count();
@@ -101,7 +102,8 @@ pub(super) fn evacuating(at: At<'_>, node: &str) -> Next {
 
 /// Makes the moves that a configuration has asked for. One that cannot be made holds up no other.
 pub(super) fn arranging(at: At<'_>, wished: &[Relocation]) -> Next {
-    let (status, state) = (at.seen.status, at.state());
+    let status = at.seen.status;
+    let state = at.state();
     let moves = begun(at, |one| wished.contains(one));
     let running = moves.iter().filter(|job| job.is_open()).count();
     let mut trouble = at.cancelled();

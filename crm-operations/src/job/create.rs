@@ -124,7 +124,8 @@ pub(super) fn next(at: At<'_>, service: &Service, force: bool) -> Next {
         (Step::Remove, ..) => {
             let mut without = Cib::clone(cib);
             without.volumes.retain(|other| other.name != volume.name);
-            let (disks, day0) = (kept::pooled(at.state(), &volume.replicas), volume.day0);
+            let disks = kept::pooled(at.state(), &volume.replicas);
+            let day0 = volume.day0;
             let unused = there && !disks.is_empty() && at.state().has_ids();
             let step = at
                 .to(Step::Release)
@@ -143,7 +144,8 @@ pub(super) fn next(at: At<'_>, service: &Service, force: bool) -> Next {
 
 /// Returns whether somebody may have written to a volume that is still being made.
 fn is_used(at: At<'_>, volume: &Volume) -> bool {
-    let (state, name) = (at.state(), &volume.name);
+    let state = at.state();
+    let name = &volume.name;
     state.checkpoint(name) > 0 || state.leases.contains_key(name) || state.user_of(volume).is_some()
 }
 

@@ -64,7 +64,8 @@ fn running(state: &State, id: &str) -> Option<usize> {
 
 /// Returns the configuration with this volume, whose resource may run on its replicas and clients.
 fn following(base: &Cib, volume: &Volume) -> Cib {
-    let (count, mut cib) = (base.places(volume), with_volume(base, volume.clone()));
+    let count = base.places(volume);
+    let mut cib = with_volume(base, volume.clone());
     let Some(id) = runner(base, &volume.name) else { return cib };
     for ban in bans(base, id).filter(|ban| ban.follows_replicas() && volume.is_on(&ban.node)) {
         cib.constraints.retain(|constraint| constraint.id() != ban.id);
@@ -84,7 +85,8 @@ pub(super) fn followed(state: &State, volume: &Volume) -> Cib {
 /// Its planner does not know where the replicas are.
 pub(super) fn for_old_members(state: &State, mut cib: Cib, volume: &Volume) -> Cib {
     let Some(id) = runner(&cib, &volume.name).filter(|_| !state.has_ids()) else { return cib };
-    let (stem, ids) = (id.strip_suffix("-disks").unwrap_or(id), cib.ids());
+    let stem = id.strip_suffix("-disks").unwrap_or(id);
+    let ids = cib.ids();
     let open = |node: &&String| !volume.is_on(node) && bans(&cib, id).all(|ban| ban.node != **node);
     let ban = |node: &String| Location {
         id: format!("{stem}-not-on-{node}"),
@@ -112,7 +114,8 @@ pub(super) fn trim(at: At<'_>, name: &str) -> Next {
     let end = at.end(if at.job.progress.trouble.is_some() { End::Undone } else { End::Finished });
     let both = runner(now, name).zip(now.volume(name)).filter(|_| has_spare_instance(now, name));
     let Some((id, volume)) = both else { return Next::Go(end) };
-    let (count, mut cib) = (now.places(volume), Cib::clone(now));
+    let count = now.places(volume);
+    let mut cib = Cib::clone(now);
     if running(at.state(), id) > Some(count) {
         return if at.age_ms() <= STOP_MS { Next::Wait } else { Next::Go(end) };
     }

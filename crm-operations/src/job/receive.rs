@@ -34,7 +34,8 @@ fn beside(
     base: Option<&Snapshot>,
 ) -> Result<Volume, Refusal> {
     let (state, Arrival { volume, node, .. }) = (&status.state, arrival);
-    let (name, online) = (format!("{}{ENDING}", volume.name), kept::online(status));
+    let name = format!("{}{ENDING}", volume.name);
+    let online = kept::online(status);
     let day0 = number(&format!("{name} {}", state.version), arrival.id);
     let disk = |replica: &Replica| {
         let on = &replica.node;
@@ -75,7 +76,8 @@ pub(super) fn open(
     asker: Asker<'_>,
     arrival: Box<Arrival>,
 ) -> Result<Opening, Refusal> {
-    let (state, name) = (&status.state, &arrival.volume.name);
+    let state = &status.state;
+    let name = &arrival.volume.name;
     let no = |code, why: String, remedy: String| Refusal::new(code, why).about(name).remedy(remedy);
     if !state.has_ids() {
         let why = format!("`receive` needs feature level {LEVEL_OF_IDS}");
@@ -125,7 +127,8 @@ pub fn received(job: &Job, now_ms: u64) -> Result<Advance, Refusal> {
 }
 
 pub(super) fn next(at: At<'_>, arrival: &Arrival, made: &Volume) -> Next {
-    let (step, state) = (at.job.progress.step, at.state());
+    let step = at.job.progress.step;
+    let state = at.state();
     let present = state.cib.volume(&made.name).filter(|draft| draft.day0 == made.day0);
     let give_up = |trouble: Refusal| Next::Go(at.to(Step::Remove).because(trouble));
     let late = |what: &str| Refusal::new(Code::Unavailable, format!("{what} in time"));
@@ -171,7 +174,8 @@ fn is_ready(status: &StatusReply, draft: &Volume, node: &str) -> bool {
 
 /// Returns the step that deletes the draft, with its snapshots but that of `passed`.
 fn removal(at: At<'_>, draft: &Volume, passed: Option<&Snapshot>) -> Advance {
-    let (state, mut rest) = (at.state(), Cib::clone(&at.state().cib));
+    let state = at.state();
+    let mut rest = Cib::clone(&at.state().cib);
     rest.volumes.retain(|other| other.name != draft.name);
     let own = state.own_snapshots(&draft.name).into_iter().filter(|one| Some(*one) != passed);
     let entries = own.map(|one| StorageEntry::Delete { snapshot: one.key(), id: one.id });
@@ -184,7 +188,8 @@ fn removal(at: At<'_>, draft: &Volume, passed: Option<&Snapshot>) -> Advance {
 fn finish(at: At<'_>, arrival: &Arrival, draft: &Volume) -> Result<Advance, Refusal> {
     let (state, Arrival { volume, label, .. }) = (at.state(), arrival);
     if draft.name == volume.name {
-        let (device, options) = (volume.device.clone(), volume.options.clone());
+        let device = volume.device.clone();
+        let options = volume.options.clone();
         let whole = with_volume(&state.cib, Volume { device, options, ..draft.clone() });
         return Ok(at.end(End::Finished).with([at.commit(whole, "received")]));
     }
@@ -204,7 +209,8 @@ fn finish(at: At<'_>, arrival: &Arrival, draft: &Volume) -> Result<Advance, Refu
 
 /// Begins the rollback to the snapshot that has arrived, and ends with it.
 fn swapped(at: At<'_>, arrival: &Arrival) -> Next {
-    let (state, name) = (at.state(), &arrival.volume.name);
+    let state = at.state();
+    let name = &arrival.volume.name;
     let key = format!("{name}@{}", arrival.label);
     let own = |job: &&Job| {
         job.id > at.job.id

@@ -49,7 +49,8 @@ fn is_user(status: &StatusReply, volume: &Volume, node: &str) -> bool {
 
 /// Returns whether a replica has nothing that could be saved.
 fn has_failed(status: &StatusReply, volume: &str, Replica { node, disk }: &Replica) -> bool {
-    let (state, alive) = (&status.state, status.nodes.get(node).is_some_and(|line| line.alive));
+    let state = &status.state;
+    let alive = status.nodes.get(node).is_some_and(|line| line.alive);
     state.storage.disk(node, disk).is_some_and(|disk| !disk.exists())
         || state.replicas.get(volume).is_some_and(|known| known.empty.contains(node))
         || alive && replicas::of(status, volume, node).is_some_and(|r| r.problem.is_some())
@@ -58,7 +59,8 @@ fn has_failed(status: &StatusReply, volume: &str, Replica { node, disk }: &Repli
 /// Returns whether the old replica has to be far, because it does not answer. Otherwise it would
 /// count against the majority, and without a primary the others would copy nothing.
 fn holds_up(status: &StatusReply, volume: &Volume, node: &String) -> bool {
-    let (state, name) = (&status.state, &volume.name);
+    let state = &status.state;
+    let name = &volume.name;
     let alive = |node: &String| status.nodes.get(node).is_some_and(|line| line.alive);
     let runs = replicas::of(status, name, node).is_some_and(|r| r.disk != DiskState::Diskless);
     !(alive(node) && runs || volume.far.contains(node) || state.needs_device(name, node))

@@ -288,7 +288,9 @@ fn not_grown(name: &str, node: &str) -> Refusal {
 /// Waits until all disks and replicas have the new size. If they do not get it, the volume goes
 /// back to the size that its device still has.
 fn growing(at: At<'_>, volume: &Volume, then: impl FnOnce() -> Advance) -> Next {
-    let (status, state, name) = (at.seen.status, at.state(), &volume.name);
+    let status = at.seen.status;
+    let state = at.state();
+    let name = &volume.name;
     let has = state.storage.usable_size(volume);
     let late = || {
         let why = format!("not all nodes have given {name} its new size in time");

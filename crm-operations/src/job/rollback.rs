@@ -65,7 +65,8 @@ pub(super) fn clone(
         options: VolumeOptions::default(),
     };
     volume.replicas = beside(status, snapshot, &volume)?;
-    let (mut whole, mut cib) = (volume.clone(), Cib::clone(&state.cib));
+    let mut whole = volume.clone();
+    let mut cib = Cib::clone(&state.cib);
     whole.replicas.extend(lacking(status, snapshot, &volume));
     cib.volumes.push(whole.clone());
     // Without room for the others, the client says how many replicas it has.

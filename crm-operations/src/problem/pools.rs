@@ -69,7 +69,8 @@ pub(super) fn pools(picture: &Picture<'_>) -> Vec<Problem> {
 
 /// Returns the disks that would stay for ever: their time is over, and no volume has their data.
 fn kept(reply: &StatusReply) -> impl Iterator<Item = Problem> {
-    let (state, mut nodes) = (&reply.state, BTreeMap::<_, Vec<String>>::new());
+    let state = &reply.state;
+    let mut nodes = BTreeMap::<_, Vec<String>>::new();
     for (node, _, disk) in state.storage.all_disks() {
         let over = matches!(disk.purpose, Purpose::Kept(until) if until <= reply.now_ms);
         let id = disk.volume_id;

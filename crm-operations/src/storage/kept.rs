@@ -40,7 +40,8 @@ pub fn select(state: &State, test: impl Fn(&str, &str, &PoolDisk) -> bool) -> Ve
 /// may still be that of a replica which leaves in the same change.
 #[must_use]
 pub fn reclaim(status: &StatusReply, mut disks: Vec<DiskId>) -> Option<StorageEntry> {
-    let (state, online) = (&status.state, online(status));
+    let state = &status.state;
+    let online = online(status);
     disks.retain(|(node, path)| state.is_spare(node, path, &online));
     if disks.is_empty() {
         return None;

@@ -48,7 +48,8 @@ pub fn due(status: &StatusReply, lost: &BTreeMap<String, u64>, sure_ms: u64) -> 
     let (state, now) = (&status.state, status.now_ms);
     let mut all = Vec::from_iter(expired(status, sure_ms).map(Duty::Record));
     for volume in &state.cib.volumes {
-        let (name, taken) = (&volume.name, state.own_snapshots(&volume.name));
+        let name = &volume.name;
+        let taken = state.own_snapshots(&volume.name);
         let scheduled = Vec::from_iter(taken.into_iter().filter(|s| s.cause == Cause::Schedule));
         if let Some((every, keep)) = volume.options.schedule() {
             // Whole periods, so that late snapshots do not add up. If the clock has gone back,
@@ -72,7 +73,8 @@ fn delete(snapshot: &Snapshot) -> StorageEntry {
 }
 
 fn expired(status: &StatusReply, sure_ms: u64) -> impl Iterator<Item = StorageEntry> {
-    let (state, now) = (&status.state, status.now_ms);
+    let state = &status.state;
+    let now = status.now_ms;
     let snapshots = state.storage.snapshots.values().filter_map(move |one| {
         if !one.complete {
             // Unlike a deletion, this does nothing if the snapshot is confirmed first.

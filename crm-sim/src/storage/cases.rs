@@ -69,7 +69,8 @@ impl World {
 
     /// Rolls back in the log. No node has heard of it yet.
     fn swaps(&mut self, snapshot: &Snapshot) {
-        let (day0, deed) = (self.r0().day0, self.roll_back(snapshot));
+        let day0 = self.r0().day0;
+        let deed = self.roll_back(snapshot);
         self.begins(deed);
         self.drive_all().unwrap();
         assert_ne!(self.r0().day0, day0);
@@ -104,7 +105,8 @@ fn a_refused_create_leaves_the_disks() {
 #[test]
 fn an_export_from_before_a_rollback_changes_no_data() {
     let mut world = cluster(Plant::Nothing);
-    let (file, snapshot) = (world.export(), world.snaps(Cause::Person));
+    let file = world.export();
+    let snapshot = world.snaps(Cause::Person);
     world.swaps(&snapshot);
     world.days_pass();
     let data = world.writes();
@@ -115,7 +117,8 @@ fn an_export_from_before_a_rollback_changes_no_data() {
 #[test]
 fn the_right_file_brings_a_volume_back() {
     let mut world = cluster(Plant::Nothing);
-    let (file, data) = (world.export(), world.writes());
+    let file = world.export();
+    let data = world.writes();
     world.applies(world.edited("r0", None));
     world.days_pass();
     world.applies(world.styled(file, Style::Pool));
@@ -125,7 +128,8 @@ fn the_right_file_brings_a_volume_back() {
 #[test]
 fn a_rebuild_whose_source_dies_keeps_the_absent_copy() {
     let mut world = cluster(Plant::Nothing);
-    let (data, absent) = (world.writes(), world.r0().replicas.remove(1));
+    let data = world.writes();
+    let absent = world.r0().replicas.remove(1);
     world.die("n2");
     world.status.now_ms += 60_000;
     world.steward().unwrap();
@@ -167,7 +171,8 @@ fn a_namesake_neither_rotates_nor_takes_the_snapshots_of_a_deleted_volume() {
 /// Returns whether a replica without data gets into the record by reports from before a rollback.
 fn late_reports_count(plant: Plant) -> bool {
     let mut world = cluster(plant);
-    let (snapshot, replica) = (world.snaps(Cause::Person), world.new_disk("r0", "n3", THIN));
+    let snapshot = world.snaps(Cause::Person);
+    let replica = world.new_disk("r0", "n3", THIN);
     world.does(world.operate(Operation::AddReplica {
         volume: "r0".to_owned(),
         replica,
@@ -191,7 +196,8 @@ fn a_report_from_before_a_rollback_is_ignored() {
 #[test]
 fn a_disk_that_is_replaced_after_a_rollback_gets_the_data() {
     let mut world = cluster(Plant::Nothing);
-    let (data, snapshot) = (world.writes(), world.snaps(Cause::Person));
+    let data = world.writes();
+    let snapshot = world.snaps(Cause::Person);
     world.writes();
     world.swaps(&snapshot);
     // n1 was to start with the data, and never makes that disk. It is not fenced.
@@ -202,7 +208,8 @@ fn a_disk_that_is_replaced_after_a_rollback_gets_the_data() {
         world.round().unwrap();
     }
     let with = Some(world.new_disk("r0", "n1", THIN));
-    let (volume, node) = ("r0".to_owned(), "n1".to_owned());
+    let volume = "r0".to_owned();
+    let node = "n1".to_owned();
     world.begins(world.operate(Operation::Replace { volume, node, with }));
     world.boot("n1").unwrap();
     world.rest();
@@ -212,8 +219,11 @@ fn a_disk_that_is_replaced_after_a_rollback_gets_the_data() {
 #[test]
 fn a_file_with_a_count_stays_valid_after_a_move() {
     let mut world = cluster(Plant::Nothing);
-    let (file, data) = (world.export(), world.writes());
-    let (volume, from, to) = ("r0".to_owned(), "n1".to_owned(), Some("n4".to_owned()));
+    let file = world.export();
+    let data = world.writes();
+    let volume = "r0".to_owned();
+    let from = "n1".to_owned();
+    let to = Some("n4".to_owned());
     world.does(world.operate(Operation::MoveReplica { volume, from, to, pool: None }));
     let moved = world.r0();
     world.applies(world.styled(file.clone(), Style::Count(2)));
@@ -225,7 +235,8 @@ fn a_file_with_a_count_stays_valid_after_a_move() {
 #[test]
 fn a_disk_with_other_data_outlasts_a_replica_that_was_refused_on_it() {
     let mut world = cluster(Plant::Nothing);
-    let (volume, replica) = ("r0".to_owned(), world.plant_stray("n3").unwrap());
+    let volume = "r0".to_owned();
+    let replica = world.plant_stray("n3").unwrap();
     let add =
         Operation::AddReplica { volume: volume.clone(), replica: replica.clone(), far: false };
     world.does(world.operate(add.clone()));
@@ -238,7 +249,8 @@ fn a_disk_with_other_data_outlasts_a_replica_that_was_refused_on_it() {
 #[test]
 fn a_volume_does_not_come_back_smaller() {
     let mut world = cluster(Plant::Nothing);
-    let (file, volume) = (world.export(), "r0".to_owned());
+    let file = world.export();
+    let volume = "r0".to_owned();
     world.does(world.operate(Operation::Resize(Resize {
         volume,
         size_bytes: 2 * SIZE,
@@ -251,7 +263,8 @@ fn a_volume_does_not_come_back_smaller() {
 #[test]
 fn a_rollback_does_not_wait_for_a_lost_copy_of_a_deleted_snapshot() {
     let mut world = cluster(Plant::Nothing);
-    let (data, snapshot) = (world.writes(), world.snaps(Cause::Person));
+    let data = world.writes();
+    let snapshot = world.snaps(Cause::Person);
     world.writes();
     world.swaps(&snapshot);
     world.destroy(("n1".to_owned(), snapshot.copies["n1"].clone()));

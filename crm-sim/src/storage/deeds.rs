@@ -59,7 +59,8 @@ impl World {
                 return Ok(false);
             }
         };
-        let (serving, census) = (self.good_copies(), self.census());
+        let serving = self.good_copies();
+        let census = self.census();
         if !matches!(self.apply(command), Outcome::Done { .. }) {
             self.count("refused by the log");
             return Ok(false);

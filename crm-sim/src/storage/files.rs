@@ -46,7 +46,8 @@ impl World {
     }
 
     pub(super) fn apply_file(&mut self, mut file: Cib) -> Deed {
-        let (mut random, state) = (self.dice(u64::MAX), self.state());
+        let mut random = self.dice(u64::MAX);
+        let state = self.state();
         let raw = self.plant == Plant::RawFile && file.volumes.iter().all(|v| v.day0 != 0);
         if !raw {
             state.revive(&mut file);
@@ -59,7 +60,8 @@ impl World {
 
     /// Applies a file of an earlier moment: all of it, or what it says about one volume.
     pub(super) fn old_file(&mut self, name: &str) -> (&'static str, Deed) {
-        let (old, count) = (self.dice(self.people.files.len().max(1) as u64), self.dice(3));
+        let old = self.dice(self.people.files.len().max(1) as u64);
+        let count = self.dice(3);
         let count = usize::try_from(count + 1).unwrap_or(1);
         let style = self.pick(vec![Style::Export, Style::Export, Style::Pool, Style::Count(count)]);
         let whole = self.dice(4) == 0;

@@ -117,7 +117,8 @@ impl World {
         if node.dead.is_some() || node.chore.is_some() {
             return;
         }
-        let (cib, paths) = (&self.state().cib, node.objects.keys().cloned().collect());
+        let cib = &self.state().cib;
+        let paths = node.objects.keys().cloned().collect();
         let sites = cib.pools.iter().filter_map(|pool| pool.sites.get(name));
         let differences = sites.filter_map(|site| self.view(name).compare(name, site, &paths));
         for survey in Vec::from_iter(differences) {
@@ -144,7 +145,8 @@ impl World {
         let object = Object { size: SIZE, data, stray: true, ..Object::default() };
         self.node(name).objects.insert(disk.clone(), object);
         let replica = Replica { node: name.to_owned(), disk };
-        let (name, disks) = ("old".to_owned(), [id(&replica)].into());
+        let name = "old".to_owned();
+        let disks = [id(&replica)].into();
         let promise = Promise { name, data: Some(data), wrote: true, disks, ..Promise::default() };
         self.promises.past.push(promise);
         Some(replica)

@@ -35,7 +35,8 @@ impl World {
     /// Returns what each volume holds, also one that a file has left out.
     pub(super) fn census(&self) -> BTreeMap<String, Holding> {
         let present = self.state().cib.volumes.iter().map(|volume| {
-            let (named, data) = (self.state().up_to_date(&volume.name), self.data(volume));
+            let named = self.state().up_to_date(&volume.name);
+            let data = self.data(volume);
             let holds = |r: &&Replica| {
                 data.is_some_and(is_written) && self.content(&r.node, &r.disk) == data
             };
@@ -43,7 +44,8 @@ impl World {
                 Vec::from_iter(volume.near().filter(|r| named.contains(&r.node) && holds(r)));
             let answers =
                 |r: &&Replica| self.nodes[&r.node].dead.is_none() && self.object(r).is_some();
-            let (day0, in_reach) = (Some(volume.day0), good.iter().any(answers));
+            let day0 = Some(volume.day0);
+            let in_reach = good.iter().any(answers);
             (volume.name.clone(), Holding { day0, data, good: good.len(), in_reach })
         });
         let awaited = self.promises.past.iter().filter(|one| one.awaited).map(|one| {

@@ -15,7 +15,8 @@ use std::sync::Arc;
 impl World {
     /// Mends the volumes, and names the disks and snapshots that are of no use any more.
     pub(super) fn mend(&mut self) -> Result<(), String> {
-        let (cib, storage) = (Arc::clone(&self.state().cib), Arc::clone(&self.state().storage));
+        let cib = Arc::clone(&self.state().cib);
+        let storage = Arc::clone(&self.state().storage);
         cib.volumes.iter().try_for_each(|volume| self.mend_volume(volume))?;
         for lost in storage.snapshots.values().filter(|one| storage.copies(one).next().is_none()) {
             self.perform("lost snapshot deleted", delete_snapshot(lost))?;

@@ -75,7 +75,8 @@ impl World {
             (10..14, ..) | (14..20, None, _) => self.old_file(name),
             (20..24, None, Some(one)) => {
                 self.names().iter().for_each(|node| self.survey(node));
-                let (snapshot, volume) = (one.key(), name.to_owned());
+                let snapshot = one.key();
+                let volume = name.to_owned();
                 ("clone", self.operate(Operation::Clone { snapshot, volume }))
             }
             (24, None, _) => ("create on used disks", self.create_on_used(name, &node)),
@@ -96,8 +97,10 @@ impl World {
 
     fn change_replica(&mut self, old: Volume, other: &str) -> Wish {
         let node = self.pick(old.replicas).map(|replica| replica.node).unwrap_or_default();
-        let (volume, pool) = (old.name, POOLS[usize::from(self.dice(8) == 0)].0);
-        let (choice, rare) = (self.dice(12), self.dice(6) == 0);
+        let volume = old.name;
+        let pool = POOLS[usize::from(self.dice(8) == 0)].0;
+        let choice = self.dice(12);
+        let rare = self.dice(6) == 0;
         let on = if choice < 2 { &node } else { other };
         let used = self.used_disk(on).filter(|_| rare);
         let new = used.unwrap_or_else(|| self.new_disk(&volume, on, pool));
@@ -123,13 +126,15 @@ impl World {
     pub(super) fn give_up(&self, name: &str, node: &str) -> Deed {
         let decision = Decision::GiveUp;
         self.judge(false, |facts| may_decide(&self.status, (name, node), decision, facts))?;
-        let (volume, node) = (name.to_owned(), node.to_owned());
+        let volume = name.to_owned();
+        let node = node.to_owned();
         Ok((Command::DecideReplica { volume, node, decision }, Meaning::Plain))
     }
 
     /// Returns what `NODE:@POOL` stands for.
     pub(super) fn new_disk(&mut self, volume: &str, node: &str, pool: &str) -> Replica {
-        let (unique, site) = ([self.dice(u64::MAX), 0], self.state().cib.site(pool, node));
+        let unique = [self.dice(u64::MAX), 0];
+        let site = self.state().cib.site(pool, node);
         let disk = site.map(|site| site.new_disk(node, volume, unique)).unwrap_or_default();
         Replica { node: node.to_owned(), disk }
     }
@@ -156,7 +161,8 @@ impl World {
     }
 
     pub(super) fn create(&self, volume: Volume) -> Deed {
-        let (name, volume) = (volume.name.clone(), Some(volume));
+        let name = volume.name.clone();
+        let volume = Some(volume);
         let service = Service { name, statements: String::new(), volume, files: None };
         self.operate(Operation::Create(Box::new(service)))
     }

@@ -28,7 +28,8 @@ impl World {
 
     /// Returns what a disk holds, or what it will hold when it is made from its snapshot.
     pub(super) fn content(&self, node: &str, path: &str) -> Option<u64> {
-        let (record, objects) = (self.state().storage.disk(node, path), &self.nodes[node].objects);
+        let record = self.state().storage.disk(node, path);
+        let objects = &self.nodes[node].objects;
         if record.is_some_and(|disk| disk.purpose == Purpose::Doomed && disk.made != Made::No) {
             return None;
         }
@@ -78,7 +79,8 @@ impl World {
 
     /// Returns what a volume has to hold that enters the configuration.
     fn first_promise(&mut self, volume: &Volume) -> Promise {
-        let (name, good) = (volume.name.clone(), self.state().up_to_date(&volume.name));
+        let name = volume.name.clone();
+        let good = self.state().up_to_date(&volume.name);
         let first = Vec::from_iter(volume.replicas.iter().filter(|r| good.contains(&r.node)));
         self.stop_waiting(|promise| promise.name == name);
         let resumes = |promise: &Promise| {

@@ -22,7 +22,8 @@ impl World {
     /// Returns the report that these replicas are in sync.
     fn sync_report(&self, volume: &Volume, in_sync: BTreeSet<String>) -> Command {
         let day0 = if self.plant == Plant::NamelessReports { 0 } else { volume.day0 };
-        let (epoch, volume) = (self.epoch(volume) + 1, volume.name.clone());
+        let epoch = self.epoch(volume) + 1;
+        let volume = volume.name.clone();
         Command::VolumeInSync { volume, epoch, in_sync, day0 }
     }
 
@@ -31,7 +32,8 @@ impl World {
         let named = self.plant != Plant::NamelessReports;
         let (day0, path) = named.then(|| (volume.day0, replica.disk.clone())).unzip();
         let disk = self.object(replica).map_or(0, |object| object.identity).to_string();
-        let (volume, node) = (volume.name.clone(), replica.node.clone());
+        let volume = volume.name.clone();
+        let node = replica.node.clone();
         Command::VolumeDisk { volume, node, disk, empty, day0: day0.unwrap_or(0), path }
     }
 
@@ -63,7 +65,8 @@ impl World {
 
     pub(super) fn write(&mut self) -> Result<(), String> {
         let ready = self.state().cib.volumes.iter().filter(|volume| !self.is_draft(volume));
-        let (volume, data) = (self.pick(ready.cloned().collect()), self.new_data());
+        let volume = self.pick(ready.cloned().collect());
+        let data = self.new_data();
         volume.map_or(Ok(()), |volume| self.write_to(&volume, data).map(drop))
     }
 
@@ -83,7 +86,8 @@ impl World {
             self.apply(self.sync_report(volume, nodes));
         }
         serving.into_iter().for_each(|(replica, _)| self.disk(replica).data = data);
-        let (size, promise) = (self.state().storage.usable_size(volume), self.promise(volume));
+        let size = self.state().storage.usable_size(volume);
+        let promise = self.promise(volume);
         (promise.data, promise.wrote, promise.size) = (Some(data), true, size);
         Ok(true)
     }
@@ -140,7 +144,8 @@ impl World {
 
     /// Opens a disk. Returns false if it holds other data, and nobody has said that it may be used.
     fn open(&mut self, volume: &Volume, replica: &Replica) -> bool {
-        let (node, known) = (&replica.node, self.state().replicas.get(&volume.name));
+        let node = &replica.node;
+        let known = self.state().replicas.get(&volume.name);
         let (taken, given_up) =
             known.map(|k| (k.taken.contains(node), k.given_up.contains(node))).unwrap_or_default();
         let recorded = known.and_then(|known| known.disks.get(node)).cloned();
@@ -149,7 +154,8 @@ impl World {
             return false;
         }
         if !is_open || given_up {
-            let (identity, object) = (self.garbage(), self.disk(replica));
+            let identity = self.garbage();
+            let object = self.disk(replica);
             (object.open, object.filled, object.untouched) = (Some(volume.day0), false, None);
             object.identity = identity;
             object.data = if given_up { identity } else { object.data };
@@ -180,7 +186,8 @@ impl World {
         }
         // Only a replica with the first data is in the record before it is filled.
         let object = self.disk(replica);
-        let (data, filled) = (object.data, std::mem::replace(&mut object.filled, true));
+        let data = object.data;
+        let filled = std::mem::replace(&mut object.filled, true);
         self.promise(volume).data.get_or_insert(data);
         if !filled {
             self.apply(self.disk_report(volume, replica, false));
@@ -194,8 +201,11 @@ impl World {
         // Replicas that start equal copy nothing to each other.
         let waits = volume.assume_clean && self.epoch(volume) <= 1 || self.plant == Plant::NoResync;
         let source = self.serving(volume).first().map(|(_, data)| *data).filter(|_| !waits);
-        let (node, ends, mixture) = (&replica.node, self.dice(2) == 0, self.garbage());
-        let (far, object) = (volume.far.contains(node), self.disk(replica));
+        let node = &replica.node;
+        let ends = self.dice(2) == 0;
+        let mixture = self.garbage();
+        let far = volume.far.contains(node);
+        let object = self.disk(replica);
         let had = object.filled && Some(object.data) == source;
         if let Some(data) = source.filter(|_| !had) {
             (object.data, object.filled) = (if ends { data } else { mixture }, ends);

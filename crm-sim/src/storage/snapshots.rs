@@ -22,7 +22,8 @@ impl World {
         cause: Cause,
         stream: Option<&Arrival>,
     ) -> Result<(), Refusal> {
-        let (now_ms, unique) = (self.status.now_ms, self.dice(u64::MAX));
+        let now_ms = self.status.now_ms;
+        let unique = self.dice(u64::MAX);
         let keep_ms = (!self.calm && stream.is_none() && self.dice(3) == 0).then_some(50_000);
         let label = stream.map_or_else(|| format!("s{}", unique % 1000), |s| s.label.clone());
         let mut planned =

@@ -12,7 +12,8 @@ use crm_operations::job::receive::received;
 impl World {
     /// Begins to receive a stream. A volume that exists must be blank, or equal to a snapshot.
     pub(super) fn receive(&mut self, volume: Volume) -> (&'static str, Deed) {
-        let (id, data) = (self.new_data(), self.data(&volume).filter(|data| is_written(*data)));
+        let id = self.new_data();
+        let data = self.data(&volume).filter(|data| is_written(*data));
         let equal = |one: &&Snapshot| one.copies.iter().any(|(n, p)| self.content(n, p) == data);
         let own = self.state().own_snapshots(&volume.name);
         let base = own.into_iter().filter(|_| data.is_some()).find(equal).map(|one| one.id);
@@ -20,7 +21,8 @@ impl World {
             return ("stream", Err(Refusal::new(Code::DataLoss, "the volume has other data")));
         }
         let node = volume.near().next().map(|replica| replica.node.clone()).unwrap_or_default();
-        let (label, size_bytes) = (format!("sent{id}"), volume.size_bytes);
+        let label = format!("sent{id}");
+        let size_bytes = volume.size_bytes;
         let arrival = Arrival { volume, node, label, id, base, size_bytes, small_sectors: false };
         let what = if base.is_some() { "increment" } else { "full stream" };
         (what, self.operate(Operation::Receive(Box::new(arrival))))

@@ -13,7 +13,8 @@ const JUMP_MS: u64 = 60_000;
 
 /// Returns the earliest and the latest time among the members that answer.
 pub(super) async fn range(client: &Client) -> (u64, u64) {
-    let (alive, able) = (client.alive(), client.handle.state().borrow().has_ids());
+    let alive = client.alive();
+    let able = client.handle.state().borrow().has_ids();
     let others = alive.iter().filter(|node| able && *node != client.handle.name());
     let answers = join_all(others.map(|node| send(client, node, Errand::Clock, LIMIT))).await;
     let times = answers.into_iter().filter_map(|answer| answer.ok()?.concat().parse::<u64>().ok());
@@ -48,7 +49,9 @@ mod tests {
 
     #[test]
     fn a_jump_forwards_is_believed_only_after_a_day() {
-        let (mut steady, start, year) = (Steady::default(), Instant::now(), 365 * KEPT_MS);
+        let mut steady = Steady::default();
+        let start = Instant::now();
+        let year = 365 * KEPT_MS;
         let after = |ms| start + Duration::from_millis(ms);
         assert_eq!(steady.read(5000, start), 5000);
         assert_eq!(steady.read(year, after(1000)), 6000);

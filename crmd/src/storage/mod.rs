@@ -58,7 +58,8 @@ impl Client {
 
     async fn reclaim(&self, pool: Option<&str>) -> Result<String, Refusal> {
         let status = self.status().await?;
-        let (state, online) = (&status.state, kept::online(&status));
+        let state = &status.state;
+        let online = kept::online(&status);
         let asked = |node: &str, _: &str, disk: &PoolDisk| {
             disk.is_kept() && pool.is_none_or(|pool| state.cib.site(pool, node) == Some(&disk.site))
         };

@@ -117,7 +117,8 @@ impl Keeper {
         let owner = self.owner(state);
         let space = async {
             if !state.storage.adopted.contains(&key) {
-                let (turn, owner) = (self.tools.turn(&self.site).await, owner.clone());
+                let turn = self.tools.turn(&self.site).await;
+                let owner = owner.clone();
                 turn.call(move |pool| pool.adopt().and_then(|()| pool.claim(&owner, true))).await?;
                 drop(turn);
                 let entry = Command::Storage(StorageEntry::Adopted(key.0, key.1));

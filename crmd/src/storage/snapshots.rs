@@ -63,7 +63,8 @@ pub(super) async fn take(
     if !(1..=VOLUMES_MAX).contains(&volumes.len()) {
         return Err(Refusal::new(Code::Invalid, format!("name 1 to {VOLUMES_MAX} volumes")));
     }
-    let (unflushed, mut attempt) = (flush(client, &volumes).await?, 1);
+    let unflushed = flush(client, &volumes).await?;
+    let mut attempt = 1;
     loop {
         let occasion = wish.occasion(client).await;
         let status = client.status().await?;
@@ -82,7 +83,8 @@ pub(super) async fn take(
 /// Has the users of these volumes flush their file systems, so that a snapshot has the files that
 /// were written before it. Returns a line for each that has not: the snapshot is still sound.
 async fn flush(client: &Client, volumes: &BTreeSet<&String>) -> Result<String, Refusal> {
-    let (status, mut asked) = (client.status().await?, Vec::new());
+    let status = client.status().await?;
+    let mut asked = Vec::new();
     let state = &status.state;
     for volume in volumes.iter().filter_map(|name| state.cib.volume(name)) {
         let writers = state.leases.get(&volume.name).into_iter().flat_map(|lease| lease.writers());
@@ -119,12 +121,14 @@ pub(crate) async fn survey_for(client: &Client, operation: &Operation) {
     else {
         return;
     };
-    let (state, alive) = (client.handle.state().borrow().clone(), client.alive());
+    let state = client.handle.state().borrow().clone();
+    let alive = client.alive();
     let copies = state.storage.snapshots.get(key).into_iter().flat_map(|one| &one.copies);
     let ask = |(node, path): (&String, &String)| {
         let disk =
             state.storage.disk(node, path).filter(|_| state.has_ids() && alive.contains(node))?;
-        let (node, errand) = (node.clone(), Errand::Survey(disk.site.clone()));
+        let node = node.clone();
+        let errand = Errand::Survey(disk.site.clone());
         Some(async move { send(client, &node, errand, READY_LIMIT).await })
     };
     for why in join_all(copies.filter_map(ask)).await.into_iter().filter_map(Result::err) {

@@ -12,7 +12,8 @@ async fn compare(handle: &Handle, site: &Site) -> Result<Option<Survey>, String>
     if !state.has_ids() {
         return Ok(None);
     }
-    let (names, directory) = (ask(site, |pool| pool.names()).await?, site.directory());
+    let names = ask(site, |pool| pool.names()).await?;
+    let directory = site.directory();
     let paths = names.iter().map(|name| format!("{directory}/{name}")).collect();
     Ok(state.storage.compare(handle.name(), site, &paths))
 }

@@ -176,7 +176,8 @@ impl Cluster<'_> {
 fn pools_snapshots_and_a_writing_client_lose_nothing() -> Result<()> {
     let Some(stage) = Stage::empty("upgrade-pools")? else { return Ok(()) };
     let Some(old) = last_release()? else { return Ok(()) };
-    let (lab, plan) = (&stage.lab, stage.plan(Wish { nodes: NODES.len(), ..TWO })?);
+    let lab = &stage.lab;
+    let plan = stage.plan(Wish { nodes: NODES.len(), ..TWO })?;
     let new = plan.executable.clone();
     crm_lab::bare(lab, &Plan { executable: old, ..plan })?;
     for name in NODES {

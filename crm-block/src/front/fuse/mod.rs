@@ -138,7 +138,8 @@ impl FuseFront {
         session: Session,
         keeper: &KeeperHandle,
     ) -> Result<Arc<Self>, FrontError> {
-        let (under_loop, file_system) = (session.under_loop(), file_system(&mount_point)?);
+        let under_loop = session.under_loop();
+        let file_system = file_system(&mount_point)?;
         let session = Arc::new(session);
         let first =
             channels.first().ok_or_else(|| FrontError::OtherVolume { label: label(&spec) })?;
@@ -239,7 +240,8 @@ impl Front for Arc<FuseFront> {
     fn is_open(&self) -> Result<bool, FrontError> {
         // The probe may be the last close, after which the device has to be bound again at once.
         let state = self.lock();
-        let (loop_number, served) = (state.loop_number, state.served.is_some());
+        let loop_number = state.loop_number;
+        let served = state.served.is_some();
         drop(state);
         match loop_number {
             Some(number) => KernelDevice::of_loop(number).is_open(),

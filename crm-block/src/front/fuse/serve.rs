@@ -70,7 +70,8 @@ impl Session {
         touched: bool,
     ) -> Self {
         let size_bytes = AtomicU64::new(size_bytes);
-        let (touched, on_close) = (AtomicBool::new(touched), OnceLock::new());
+        let touched = AtomicBool::new(touched);
+        let on_close = OnceLock::new();
         Self { size_bytes, target, under_loop, touched, on_close }
     }
 

@@ -73,7 +73,8 @@ impl Server {
             if self.closing.load(Ordering::SeqCst) {
                 return;
             }
-            let (index, shown) = (self.index, self.shown.clone());
+            let index = self.index;
+            let shown = self.shown.clone();
             if end == End::Disconnect {
                 return lose(index, &shown, &io::Error::other("another program disconnected it"));
             }
@@ -179,7 +180,8 @@ impl NbdFront {
             (Lane::of(&spec.name), Arc::default(), channel());
         let size_bytes = spec.size_bytes;
         let export = Export { lane, size_bytes, target: Arc::clone(&target), in_flight };
-        let (shown, told) = (spec.device.clone(), Arc::clone(&closing));
+        let shown = spec.device.clone();
+        let told = Arc::clone(&closing);
         let server = Server { index, identity, shown, export, closing: told, _serving };
         server.serve(connection).map_err(step("serve", Path::new(&name)))?;
         Ok(Self {

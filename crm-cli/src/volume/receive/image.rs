@@ -26,7 +26,8 @@ pub(super) fn receive(
     stream: &mut Stream,
     header: &Header,
 ) -> Result<(), Fail> {
-    let (beside, name) = (path.with_added_extension("crm"), path.display());
+    let beside = path.with_added_extension("crm");
+    let name = path.display();
     let known = Note::read(&beside)?.filter(|_| path.is_file());
     let mut note = match (known, &header.base) {
         (Some(note), _) if note.awaits(header) => note,

@@ -126,7 +126,8 @@ fn begin(shell: &mut Shell<'_>, name: &str, how: &Placing, header: &Header) -> R
             present.clone()
         }
         (None, None) => {
-            let (cib, size) = (&status.state.cib, header.size_bytes);
+            let cib = &status.state.cib;
+            let size = header.size_bytes;
             let mut new = plain_volume(cib, shell.ports(), name, size, Vec::new())?;
             new.small_sectors = header.small_sectors;
             place(shell, &mut new, how, true).map(|()| new)?
@@ -174,7 +175,8 @@ fn loses_nothing(
     volume: &Volume,
     header: &Header,
 ) -> Result<(), Fail> {
-    let (name, me) = (&volume.name, &status.me);
+    let name = &volume.name;
+    let me = &status.me;
     let found = header.base.as_ref().map(|base| {
         status.state.own_snapshots(name).into_iter().find(|one| one.id == base.id).ok_or_else(
             || {
@@ -197,7 +199,8 @@ fn loses_nothing(
     }
     let old = found.map(|found| open(shell, me, local(status, &found.key())?)).transpose()?;
     let size = status.state.storage.usable_size(volume);
-    let (now, mut same) = (Image::open(disk, size).map_err(about(disk))?, true);
+    let now = Image::open(disk, size).map_err(about(disk))?;
+    let mut same = true;
     let known = found.map_or(0, |found| found.size_bytes);
     let compared = differences(&now, old.as_ref(), 0, &mut |frame| {
         same &= matches!(frame, Frame::Zero(offset, _) if offset >= known);
@@ -236,8 +239,9 @@ fn keep(
     }
     // A replica that is away gets no copy, and does not hold this up for long.
     until(shell, SYNC_MS, |status| in_sync(status, draft, None).then_some(()))?;
-    let (volumes, label, received) =
-        (vec![draft.name.clone()], header.snapshot.name.clone(), Some(header.snapshot.id));
+    let volumes = vec![draft.name.clone()];
+    let label = header.snapshot.name.clone();
+    let received = Some(header.snapshot.id);
     let taken =
         ask(shell, StorageRequest::Snapshot { volumes, name: label, keep_ms: None, received })?;
     if draft.name != name {

@@ -41,7 +41,8 @@ pub(crate) fn volume(cursor: &mut Cursor<'_>) -> Parsed<StatementKind> {
         replicas: Vec::new(),
         options: VolumeOptions::default(),
     };
-    let (mut count, mut pool) = (None, None);
+    let mut count = None;
+    let mut pool = None;
     while let Some(token) = cursor.next() {
         let Some((name, value)) = token.text.split_once('=') else {
             return Err(unexpected(token, "NAME=VALUE"));

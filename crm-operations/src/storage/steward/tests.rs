@@ -41,7 +41,8 @@ impl Scene {
         for Replica { node, disk: path } in scene.0.state.cib.volumes[0].replicas.clone() {
             let task = scene.0.state.storage.disk(&node, &path).unwrap().task().unwrap();
             for stage in [Stage::Claimed, Stage::Done] {
-                let (node, path) = (node.clone(), path.clone());
+                let node = node.clone();
+                let path = path.clone();
                 scene.apply(Command::Storage(StorageEntry::Work { node, path, task, stage }));
             }
         }
