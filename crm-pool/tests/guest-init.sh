@@ -11,8 +11,10 @@ modprobe -a dm-mod dm-thin-pool loop
 /lib/systemd/systemd-udevd --daemon
 udevadm trigger --subsystem-match=block --action=add
 udevadm settle
+mkdir /out
 status=0
 bash /opt/command || status=$?
+tar -C /out -c . | dd of=/dev/vdg bs=1M conv=fsync status=none
 echo "$status" >/dev/ttyS1
 echo o >/proc/sysrq-trigger
 # The kernel panics if its first process ends before the power is off.

@@ -4,6 +4,9 @@
 #
 # The machine has no network. /dev/vdc to /dev/vdf are blank disks of 1 GiB.
 # CRM_GUEST_FILES names a directory whose files appear in /opt, beside the program.
+# CRM_GUEST_OUT names a directory that gets the files which the program leaves in /out.
+# CRM_GUEST_NODES=1 makes room and time for a whole cluster. The clock then counts the instructions,
+# so the time limits of the daemons hold, however slow the emulation is.
 # CRM_GUEST_ZFS=1 gives it ZFS, whose module is compiled once, and runs the tests of that.
 # CRM_DEBIAN=12 or 13 selects the release. It needs root, and builds its image once.
 set -euo pipefail
@@ -84,15 +87,19 @@ mkfs.ext4 -q -d "$work/opt" "$work/opt.img" 2G >/dev/null
 
 drives=(-drive "file=$dir/$image.img,if=virtio,format=raw,snapshot=on,cache=unsafe"
     -drive "file=$work/opt.img,if=virtio,format=raw,readonly=on")
-for name in c d e f; do
+# The last disk carries /out.
+for name in c d e f g; do
     truncate -s 1G "$work/$name.img"
     drives+=(-drive "file=$work/$name.img,if=virtio,format=raw,cache=unsafe,discard=unmap")
 done
+seconds=3600 size=(-m 1024)
+[ -z "${CRM_GUEST_NODES:-}" ] || seconds=18000 size=(-m 3072 -icount shift=0)
 # Emulated, because KVM inside a virtual machine may be unable to run a kernel.
-timeout --foreground 3600 setpriv --pdeathsig KILL qemu-system-x86_64 -accel tcg -m 1024 \
+timeout --foreground $seconds setpriv --pdeathsig KILL qemu-system-x86_64 -accel tcg "${size[@]}" \
     -cpu Nehalem -display none -monitor none -nic none -no-reboot \
     -serial stdio -serial "file:$work/status" \
     -kernel "$dir/vmlinuz-$kernel" -initrd "$dir/initrd-$kernel.gz" \
     -append "console=ttyS0 panic=-1 quiet mitigations=off" "${drives[@]}" </dev/null
+[ -z "${CRM_GUEST_OUT:-}" ] || tar -xf "$work/g.img" -C "$CRM_GUEST_OUT"
 status=$(tr -dc 0-9 <"$work/status")
 exit "${status:?the machine ended before the program}"

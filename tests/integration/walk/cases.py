@@ -10,9 +10,11 @@ from pathlib import Path
 
 from disk_cases import CASES
 from disk_cases.owner import Broken, Owner
+from kit import guest
 from kit.cluster import SHAPES, Cluster, machines_for
 from kit.entry import Tally, conduct
 from kit.host import RigError, now, since
+from kit.pools import KINDS
 
 
 def verdict_of(name: str, cluster: Cluster, is_new: bool) -> str:
@@ -32,7 +34,7 @@ def verdict_of(name: str, cluster: Cluster, is_new: bool) -> str:
     return "held"
 
 
-def play(names: list[str], exe: Path, tally: Tally) -> None:
+def play(names: list[str], exe: Path, pools: str, tally: Tally) -> None:
     """Cases share a cluster until one fails."""
     cluster = None
     with contextlib.ExitStack() as ending:
@@ -41,7 +43,7 @@ def play(names: list[str], exe: Path, tally: Tally) -> None:
             if is_new or cluster is None:
                 ending.close()
                 # With a longer dead time, a busy host is not taken for a fault.
-                cluster = ending.enter_context(machines_for(exe, SHAPES["three"], "wan"))
+                cluster = ending.enter_context(machines_for(exe, SHAPES["three"], "wan", pools))
             verdict = verdict_of(name, cluster, is_new)
             print(f"{name}: {verdict} ({since(begun):.0f} s)", flush=True)
             tally.count(verdict == "held")
@@ -53,18 +55,23 @@ def play(names: list[str], exe: Path, tally: Tally) -> None:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--exe", type=Path, help="the executable under test")
+    parser.add_argument("--pools", choices=KINDS, default="directory",
+                        help="the kind of pools. lvm-thin starts a virtual machine")
     parser.add_argument("--list", action="store_true", help="show the cases")
     parser.add_argument("names", nargs="*", metavar="NAME", help="default: all")
     options = parser.parse_args()
+    cases = {name: case for name, case in CASES.items() if case.only in (None, options.pools)}
     if options.list:
-        print(*(f"{name}: {case.play.__doc__}" for name, case in CASES.items()), sep="\n")
+        print(*(f"{name}: {case.play.__doc__}" for name, case in cases.items()), sep="\n")
         return 0
-    if unknown := set(options.names) - CASES.keys():
-        parser.error(f"no such cases: {', '.join(sorted(unknown))}")
+    if unknown := set(options.names) - cases.keys():
+        parser.error(f"no such cases for {options.pools}: {', '.join(sorted(unknown))}")
     if not (options.exe and options.exe.is_file()):
         parser.error("--exe has to name the executable")
-    names = list(dict.fromkeys(options.names or CASES))
-    return conduct(lambda tally: play(names, options.exe, tally))
+    names = list(dict.fromkeys(options.names or cases))
+    if options.pools == "lvm-thin" and not guest.is_inside():
+        return guest.play(options.exe, ["--pools", options.pools, *names])
+    return conduct(lambda tally: play(names, options.exe, options.pools, tally))
 
 
 if __name__ == "__main__":

@@ -15,13 +15,15 @@ Play = Callable[[Owner], None]
 class Case:
     play: Play
     cluster: Needs
+    # The kind of pools, if it makes sense on only one.
+    only: str | None
 
 
 CASES: dict[str, Case] = {}
 
 
-def case(cluster: Needs = "shared") -> Callable[[Play], Play]:
+def case(cluster: Needs = "shared", only: str | None = None) -> Callable[[Play], Play]:
     def note(play: Play) -> Play:
-        CASES[play.__name__.replace("_", "-")] = Case(play, cluster)
+        CASES[play.__name__.replace("_", "-")] = Case(play, cluster, only)
         return play
     return note

@@ -84,7 +84,7 @@ def resize_node_down(o: Owner) -> None:
     o.need_copies("r0", data)
 
 
-@case("own")
+@case("own", only="directory")
 def many_volumes(o: Owner) -> None:
     """One commit makes 200 volumes. The daemon answers all the time."""
     lines = (f"volume m{n} size=16MiB replica=alpha:@main replica=beta:@main\n" for n in range(200))

@@ -1,7 +1,7 @@
 """A copy counts only if it is on the disk that held the data."""
 from kit import exports
 from kit import status as st
-from kit.cluster import POOLS, device
+from kit.cluster import device
 from kit.host import until, within
 
 from .case import case
@@ -56,7 +56,7 @@ def lost_snapshot_copy(o: Owner) -> None:
     """beta's copy of a snapshot is removed behind its back. After a rollback, beta is filled."""
     data = o.filled("r0")
     o.snapshot("r0")
-    o.must(f"rm {o.copies('r0@s')['beta']}", "beta")
+    o.machines.pools.remove("beta", o.copies("r0@s")["beta"])
     if o.cluster.do("alpha", "crm snapshot rollback r0@s --yes", 45).code:
         o.do("crm volume replace r0 beta --with beta:@main")
     o.need_copies("r0", data)
@@ -71,8 +71,7 @@ def lost_copy_rollback(o: Owner) -> None:
     o.lose("beta")
     o.machines.new_disk("beta", "data")
     o.machines.on("beta")
-    for pool in POOLS:
-        o.must(f"mkdir /data/{pool} && touch /data/{pool}/.crm-pool", "beta")
+    o.machines.pools.renew("beta")
     o.cluster.start_daemons("beta")
     until("beta is online", lambda: st.online(o.status(), "beta"))
     o.insist("crm volume replace r0 beta --with beta:@main")
@@ -83,7 +82,7 @@ def lost_copy_rollback(o: Owner) -> None:
     o.need_copies("r0", monday)
 
 
-@case("own")
+@case("own", only="directory")
 def missing_pool_file(o: Owner) -> None:
     """A pool is not mounted when a replica first starts. Nothing makes a file in its place."""
     data = o.filled("r0")

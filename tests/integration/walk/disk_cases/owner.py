@@ -154,7 +154,8 @@ class Owner:
     # What is on the disks
 
     def digest(self, node: str, path: str) -> str:
-        return self.machines.ask(node, digest_line(path), 60).text.partition(" ")[0]
+        line = self.machines.pools.reading(path, digest_line(path))
+        return self.machines.ask(node, line, 60).text.partition(" ")[0]
 
     def holders(self, data: str, *nodes: str) -> list[str]:
         """The files in pools that have this data, whatever the cluster thinks of them."""

@@ -64,7 +64,7 @@ def share_pool(o: Owner) -> None:
            " && mount --bind /mnt/alpha/main /data/main", "beta")
 
 
-@case("own")
+@case("own", only="directory")
 def two_nodes_one_directory(o: Owner) -> None:
     """beta comes to see alpha's pool, and its replica is removed. alpha's disk stays."""
     data = o.filled("r0")
@@ -74,7 +74,7 @@ def two_nodes_one_directory(o: Owner) -> None:
     need(o.holders(data, "alpha"), "beta has removed the disk of alpha")
 
 
-@case("none")
+@case("none", only="directory")
 def two_clusters_one_directory(o: Owner) -> None:
     """A second cluster has the export of the first, sees its pool, and deletes its own volume."""
     for node in PAIR:

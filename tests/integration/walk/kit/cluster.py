@@ -9,18 +9,20 @@ import threading
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
+from itertools import groupby
 from pathlib import Path
 
 from . import status as st
-from .host import RigError, names_in, now, text_of, together, until
+from .host import RigError, now, text_of, together, until
 from .machines import HERE, Machines, Reply
+from .pools import POOLS as POOLS
 from .status import Json
 from .strip import Strip
 
-POOLS = ("main", "fast")
 LEVEL_OF_POOLS = 8
 OVERVIEW = ("crm status; crm volume status; crm job list; crm pool status; crm snapshot list; "
-            "crm configure show; crm log; crm incident list; ls -l /data/* /dev/crm/by-name")
+            "crm configure show; crm log; crm incident list; ls -l /data/* /dev/crm/by-name; "
+            "[ ! -e /dev/mapper ] || lvs")
 
 
 @dataclass(frozen=True)
@@ -149,9 +151,10 @@ class Cluster:
 
     def make_pools(self, via: str, *nodes: str) -> None:
         until("there can be pools", lambda: self.status(via)["state"]["level"] >= LEVEL_OF_POOLS)
-        where = " ".join(f"--node {node}" for node in nodes)
         for pool in POOLS:
-            self.must(via, f"crm pool create {pool} directory:/data/{pool} {where}")
+            for source, group in groupby(nodes, lambda n: self.machines.pools.source(n, pool)):
+                where = " ".join(f"--node {node}" for node in group)
+                self.must(via, f"crm pool create {pool} {source} {where}")
 
     def start_daemons(self, node: str) -> None:
         """Keeps them running, as systemd would."""
@@ -187,9 +190,7 @@ class Cluster:
 
     def pool_files(self, node: str) -> list[str]:
         """The disks that are in a node's pools, whatever the cluster knows of them."""
-        root = self.machines.root(node)
-        return [f"/data/{pool}/{name}" for pool in POOLS
-                for name in names_in(f"{root}/data/{pool}") if not name.startswith(".")]
+        return self.machines.pools.files(node)
 
     def log_of(self, node: str, daemon: str) -> str:
         return text_of(self.machines.dir / node / f"upper/var/log/crm-{daemon}.log")
@@ -210,10 +211,11 @@ class Cluster:
 
 
 @contextlib.contextmanager
-def machines_for(exe: Path, shape: Shape, profile: str = "normal") -> Iterator[Cluster]:
+def machines_for(exe: Path, shape: Shape, profile: str = "normal",
+                 pools: str = "directory") -> Iterator[Cluster]:
     """Boots machines that are not yet a cluster. Only the logs of a failure outlive them."""
     logs = Path(tempfile.mkdtemp(prefix="crm-walk-logs-"))
-    machines = Machines(shape.members)
+    machines = Machines(shape.members, pools)
     cluster = Cluster(machines, shape, logs, profile)
     with contextlib.ExitStack() as ending:
         ending.callback(lambda: print(f"logs: {logs}") if cluster.suspect else shutil.rmtree(logs))

@@ -23,6 +23,7 @@ from typing import NamedTuple
 from .entry import ENDINGS
 from .host import RigError, names_in, run, text_of, together
 from .loops import Loops
+from .pools import KINDS
 
 HERE = Path(__file__).resolve().parent
 PATH = "/usr/local/sbin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -61,8 +62,9 @@ class Boot:
 
 
 class Machines:
-    def __init__(self, names: Sequence[str]) -> None:
+    def __init__(self, names: Sequence[str], pools: str = "directory") -> None:
         self.names = list(names)
+        self.pools = KINDS[pools](self)
         self.dir = Path(tempfile.mkdtemp(prefix="crm-walk-")).resolve()
         self.lab = self.dir / "lab"
         self.boots: dict[str, Boot] = {}
@@ -110,6 +112,8 @@ class Machines:
         with image.open("wb") as file:
             file.truncate(DISKS[disk].megabytes << 20)
         run(*DISKS[disk].mkfs, image)
+        if disk == "data":
+            self.pools.new_disk(node)
 
     def down(self) -> None:
         """Removes all that `up` has made, also if that has failed half-way."""
@@ -151,6 +155,7 @@ class Machines:
             for name, disk in DISKS.items():
                 self.must(node, f"mount -o {disk.options} /disks/{name} {disk.place}")
                 boot.mounts[disk.place] = os.stat(self.root(node) + disk.place).st_dev
+            self.pools.boot(node)
 
     def off(self, *nodes: str) -> None:
         """Cuts the power of these machines at one moment. What they have not flushed is lost."""
@@ -191,9 +196,11 @@ class Machines:
                 with contextlib.suppress(FileNotFoundError):
                     if f" 0:{number} " in text_of(f"/proc/{boot.starter.pid}/mountinfo"):
                         (self.dir / "fuse" / number / "abort").write_text("1")
+            self.pools.thaw(node)
             boot.starter.communicate(timeout=60)
             self.loops[node].note()
             self.loops[node].release()
+            self.pools.release(node)
 
     def cable(self, node: str, plugged: bool) -> None:
         with self.power[node]:
