@@ -17,7 +17,7 @@ pub(super) struct Change {
     pub(super) granted: Option<ReplicaId>,
     pub(super) demoting: Option<Demoting>,
     pub(super) closing: Option<Closing>,
-    /// The operator has discarded the changes of this replica.
+    /// The operator has discarded the changes of this replica. That never includes later writes.
     pub(super) discard: bool,
     pub(super) to_drop: u32,
     pub(super) rotate: bool,
@@ -83,6 +83,14 @@ impl<D: Clone> Engine<D> {
 
     /// Continues the commands whose conditions are met.
     pub(super) fn advance_commands(&mut self) {
+        // There was nothing to discard, or the data is in use again.
+        if self.change.discard
+            && (self.is_primary()
+                || self.sees_primary().is_some_and(|p| self.same_data(p))
+                || self.others().all(|p| self.same_data(p)))
+        {
+            self.change.discard = false;
+        }
         self.promotion_check();
         if self.rotation_due()
             && self.serves()

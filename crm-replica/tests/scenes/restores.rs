@@ -166,6 +166,20 @@ fn a_restored_replica_that_went_on_alone_overwrites_nothing_until_a_person_decid
     assert_eq!(stage.value(0, 4 * EXTENT_BLOCKS), 0);
 }
 
+#[test]
+fn a_discard_without_a_split_brain_does_not_cover_later_writes() {
+    let mut stage = Stage::new(2);
+    stage.cut(0, 1);
+    stage.discard(1);
+    stage.promote(1, &[0]).unwrap();
+    stage.write(1, 9, 1);
+    let written = stage.value(1, 9);
+    stage.demote(1);
+    stage.mend();
+    stage.assert_in_sync();
+    assert_eq!(stage.value(0, 9), written);
+}
+
 /// Only the metadata went back. The disk has the only copy of the newest writes.
 #[test]
 fn a_replica_that_was_left_behind_does_not_overwrite_one_that_has_forgotten_that() {
