@@ -72,6 +72,9 @@ pub struct PoolDisk {
     /// A person has deleted its volume by name, so it goes when its time is over.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub abandoned: bool,
+    /// Its volume has gone on with older data, so it may have writes that no replica has.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ahead: bool,
     /// Its pool no longer has it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub missing: bool,
@@ -131,6 +134,7 @@ impl PoolDisk {
             volume_id: VolumeId::default(),
             made_for: None,
             abandoned: false,
+            ahead: false,
             missing: false,
         }
     }

@@ -2,11 +2,14 @@
 //!
 //! A disk that has held data goes only if a person has named that data, or if its volume is up to
 //! date on another disk that is online now. Any other disk stays, and the status shows it.
+//!
+//! A node that is away cannot remove a disk now, and its disk may be the last copy when it returns.
+//! So that disk is judged again then.
 
 use super::replica_reports::report;
 use super::state::State;
 use crate::cib::{Replica, Volume};
-use crate::storage::{DiskId, Made, Purpose};
+use crate::storage::{DiskId, Made, PoolDisk, Purpose};
 use crate::volume_status::DiskState;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,6 +25,14 @@ pub(super) enum Ground<'a> {
     Unused(u64),
     /// Nobody needs it, if these nodes are online.
     Spare(&'a BTreeSet<String>),
+}
+
+/// The purpose of a disk that goes as soon as it is known that nobody needs it.
+pub(super) const DUE: Purpose = Purpose::Kept(0);
+
+/// Returns whether a disk has never had data, or a person has deleted its volume.
+fn is_worthless(disk: &PoolDisk) -> bool {
+    disk.abandoned || !matches!(disk.made, Made::For(_)) && disk.origin.is_none()
 }
 
 impl State {
@@ -55,8 +66,14 @@ impl State {
                     && self.has_good_copy(volume, other)
             })
         });
-        let never_made = !matches!(disk.made, Made::For(_)) && disk.origin.is_none();
-        disk.abandoned || never_made || elsewhere
+        is_worthless(disk) || elsewhere && !disk.ahead
+    }
+
+    /// Returns whether the time of a disk is over, and it is judged when its node is online again.
+    #[must_use]
+    pub fn awaits_its_node(&self, node: &str, path: &str, online: &BTreeSet<String>) -> bool {
+        let due = |disk: &PoolDisk| disk.purpose == DUE && !is_worthless(disk);
+        !online.contains(node) && self.storage.disk(node, path).is_some_and(due)
     }
 
     /// Dooms those of these disks for which the ground holds.
@@ -71,8 +88,25 @@ impl State {
                 }
                 Ground::Spare(online) => disk.is_kept() && self.is_spare(&node, &path, online),
             };
+            let away = matches!(ground, Ground::Spare(online) if !online.contains(&node));
             if goes && let Some(disk) = Arc::make_mut(&mut self.storage).disk_mut(&node, &path) {
-                (disk.purpose, disk.trouble) = (Purpose::Doomed, None);
+                disk.purpose = if away && !is_worthless(disk) { DUE } else { Purpose::Doomed };
+                disk.trouble = None;
+            }
+        }
+    }
+
+    /// Notes that a volume goes on with older data, while its newest data may be out of reach. The
+    /// disks that it had before may be the last ones with that data, and so may those it `leaves`.
+    pub(super) fn fall_back(&mut self, name: &str, leaves: &[Replica]) {
+        let id = self.volume_id(name);
+        if id.is_unknown() {
+            return;
+        }
+        for (node, disks) in &mut Arc::make_mut(&mut self.storage).disks {
+            for (path, disk) in disks.iter_mut().filter(|(_, disk)| disk.volume_id == id) {
+                let left = leaves.iter().any(|r| (&r.node, &r.disk) == (node, path));
+                disk.ahead |= disk.exists() && (disk.is_kept() || left);
             }
         }
     }
@@ -98,7 +132,8 @@ impl State {
                 on == node || other.volume_id != id || !other.is_kept() || id.is_unknown()
             });
             let deleted = self.volume_id(&disk.volume) != id || id.is_unknown();
-            if disk.is_kept() && disk.exists() && !disk.abandoned && deleted && last {
+            if disk.is_kept() && disk.exists() && !disk.abandoned && (deleted && last || disk.ahead)
+            {
                 all.push(format!("a disk of {}", disk.volume));
             }
         }

@@ -232,9 +232,15 @@ impl State {
                 let foreign = disk.exists() && disk.volume_id != id;
                 disk.volume_id = if foreign { VolumeId::default() } else { id };
                 disk.abandoned = false;
+                disk.ahead = false;
                 disk.volume.clone_from(&volume.name);
             }
         }
+        // If such a disk turns up again, its node finds it.
+        for disks in storage.disks.values_mut() {
+            disks.retain(|_, disk| !(disk.is_kept() && disk.missing));
+        }
+        storage.disks.retain(|_, disks| !disks.is_empty());
     }
 
     pub(super) fn storage_entry(&mut self, entry: StorageEntry) -> Outcome {
@@ -277,7 +283,11 @@ impl State {
         let (Some(volume), Some(snapshot)) = (self.cib.volume(name), snapshot) else {
             return refused(format!("the snapshot {key} was deleted meanwhile"));
         };
-        let (storage, mut first) = (Arc::make_mut(&mut self.storage), BTreeSet::new());
+        // Nobody has compared the disks that a rollback has left. They may differ in space that was
+        // added, or in the last writes before a crash.
+        let most = if snapshot.cause == Cause::Rollback && self.has_ids() { 1 } else { usize::MAX };
+        let storage = Arc::make_mut(&mut self.storage);
+        let mut first = BTreeSet::new();
         for replica in volume.near() {
             let there =
                 |path: &&String| storage.disk(&replica.node, path).is_none_or(|d| !d.missing);
@@ -286,6 +296,7 @@ impl State {
             if let Some((disk, origin)) = disk.zip(origin)
                 && disk.made == Made::No
                 && disk.site.holds(origin)
+                && first.len() < most
             {
                 disk.origin = Some(origin.clone());
                 first.insert(replica.node.clone());

@@ -1,9 +1,10 @@
 //! What the log does when a pool is not what its records say (ADR-0050). Nothing here removes a
 //! disk: what a node sees may be a file system that is mounted by mistake.
 
+use super::disk_removal::DUE;
 use super::state::State;
 use crate::cib::Site;
-use crate::storage::{Made, PoolDisk, Purpose, Survey};
+use crate::storage::{Made, PoolDisk, Purpose, Survey, VolumeId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -18,7 +19,7 @@ impl State {
             let former = storage.former.get_mut(&node).and_then(|own| own.remove(&path));
             let stray = || {
                 let label = Site::label(&path).unwrap_or_default();
-                PoolDisk { made: Made::For(0), ..PoolDisk::new(site.clone(), label, KEPT, 0) }
+                PoolDisk { made: Made::For(0), ..PoolDisk::new(site.clone(), label, DUE, 0) }
             };
             let record = former.unwrap_or_else(stray);
             storage.disks.entry(node.clone()).or_default().entry(path).or_insert(record).missing =
@@ -56,14 +57,12 @@ impl State {
     pub(super) fn remember_disks(&mut self, node: &str) {
         let storage = &self.storage;
         let record = |(path, disk): (&String, &PoolDisk)| {
-            let mut snapshots = storage.snapshots.values();
-            let of = snapshots.find(|one| one.copies.get(node) == Some(path));
-            // The last copy of a snapshot is not spare because its volume is well.
-            let shared = of.filter(|one| storage.copies(one).any(|(other, _)| other != node));
-            let volume_id =
-                of.map_or(disk.volume_id, |_| shared.map(|s| s.volume_id).unwrap_or_default());
+            // A copy of a snapshot is not spare because its volume is well. It may be the last one
+            // when the node returns.
+            let copy = disk.purpose == Purpose::Snapshot;
+            let volume_id = if copy { VolumeId::default() } else { disk.volume_id };
             let abandoned = disk.abandoned || disk.purpose == Purpose::Doomed;
-            (path.clone(), PoolDisk { purpose: KEPT, volume_id, abandoned, ..disk.clone() })
+            (path.clone(), PoolDisk { purpose: DUE, volume_id, abandoned, ..disk.clone() })
         };
         let own = Vec::from_iter(storage.disks_of(node).filter(|(_, d)| d.exists()).map(record));
         if !own.is_empty() {
@@ -72,6 +71,3 @@ impl State {
         }
     }
 }
-
-/// The purpose of a disk that was found. It goes as soon as it is known that nobody needs it.
-const KEPT: Purpose = Purpose::Kept(0);

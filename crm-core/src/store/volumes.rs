@@ -4,9 +4,12 @@
 use super::LEVEL_OF_CHECKPOINTS;
 use super::command::Outcome;
 use super::records::{Decision, Recovered, Replicas};
+use super::replica_reports::report;
 use super::state::State;
 use crate::cib::{Cib, Ports, Replica, Volume, pool_of};
 use crate::in_sync::VolumeRecord;
+use crate::storage::PoolDisk;
+use crate::volume_status::DiskState;
 use std::collections::BTreeSet;
 
 /// The feature level from which the data planes of all members talk in sessions. Volumes may then
@@ -168,6 +171,7 @@ impl State {
             let anew = keeps && old.as_ref().is_some_and(|old| old.day0 != volume.day0);
             let id = if old.is_some() { self.volume_id(&volume.name) } else { self.id_for(volume) };
             if anew {
+                old.iter().for_each(|old| self.leave_data(old));
                 self.volumes.remove(&volume.name);
                 self.replicas.remove(&volume.name);
             }
@@ -212,6 +216,23 @@ impl State {
         }
         self.volumes.retain(|name, _| cib.volume(name).is_some());
         self.replicas.retain(|name, _| cib.volume(name).is_some());
+    }
+
+    /// Notes that a rollback leaves the present data of a volume. The replicas that are up to date
+    /// become a snapshot, which is of little use if their nodes never return.
+    fn leave_data(&mut self, old: &Volume) {
+        let good = self.up_to_date(&old.name);
+        let in_reach = |Replica { node, disk }: &Replica| {
+            good.contains(node)
+                && self.status.nodes.get(node).is_some_and(|status| status.session != 0)
+                && self.storage.disk(node, disk).is_none_or(PoolDisk::exists)
+        };
+        if !old.near().any(in_reach) {
+            let empty = self.replicas.get(&old.name).map(|known| &known.empty);
+            let mut leaves = old.replicas.clone();
+            leaves.retain(|replica| empty.is_none_or(|empty| !empty.contains(&replica.node)));
+            self.fall_back(&old.name, &leaves);
+        }
     }
 
     /// Makes the records of a volume that is about to be added with its data. No replica is
@@ -326,7 +347,15 @@ impl State {
         }
         match what {
             Decision::Take => {
-                replicas.taken.insert(node);
+                let started = replicas.disks.contains_key(&node);
+                // A stopped replica is wiped now, but reports that only when it starts.
+                let stopped =
+                    report(self, name, &node).is_none_or(|r| r.disk == DiskState::Diskless);
+                let good = self.up_to_date(name);
+                if self.has_ids() && started && stopped && good.contains(&node) && good.len() > 1 {
+                    self.lacks_data(name, &node);
+                }
+                self.replicas.get_mut(name).map(|replicas| replicas.taken.insert(node));
             }
             Decision::Source => return self.choose_source(name, node),
             Decision::Discard => replicas.checkpoint = 0,
@@ -341,6 +370,7 @@ impl State {
                 record.epoch += 1;
                 record.in_sync = BTreeSet::from([node]);
                 self.revoke_lease(name);
+                self.fall_back(name, &[]);
             }
         }
         self.done()

@@ -74,7 +74,7 @@ fn kept(reply: &StatusReply) -> impl Iterator<Item = Problem> {
     for (node, _, disk) in state.storage.all_disks() {
         let over = matches!(disk.purpose, Purpose::Kept(until) if until <= reply.now_ms);
         let id = disk.volume_id;
-        let alone = id.is_unknown() || state.volume_id(&disk.volume) != id;
+        let alone = disk.ahead || id.is_unknown() || state.volume_id(&disk.volume) != id;
         if over && alone && disk.exists() && !disk.abandoned {
             nodes.entry(node).or_default().push(disk.volume.clone());
         }

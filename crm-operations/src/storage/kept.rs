@@ -23,11 +23,15 @@ pub(crate) fn pooled<'a>(state: &State, all: impl IntoIterator<Item = &'a Replic
     all.map(|replica| (replica.node.clone(), replica.disk.clone())).collect()
 }
 
-/// Returns the disks of a volume in pools: those of its replicas, and those that it had before.
+/// Returns the disks of a volume in pools: those of its replicas, and those that it had before. A
+/// disk that its node has never accepted holds something else.
 pub(crate) fn of_volume(state: &State, volume: &Volume) -> Vec<DiskId> {
     let id = state.volume_id(&volume.name);
-    let own = |disk: &PoolDisk| disk.is_kept() && disk.volume_id == id && !id.is_unknown();
-    [pooled(state, &volume.replicas), select(state, |_, _, disk| own(disk))].concat()
+    let accepted =
+        |r: &&Replica| state.storage.disk(&r.node, &r.disk).is_some_and(|d| d.volume_id == id);
+    let former = |disk: &PoolDisk| disk.is_kept() && disk.volume_id == id && !id.is_unknown();
+    let present = pooled(state, volume.replicas.iter().filter(accepted));
+    [present, select(state, |_, _, disk| former(disk))].concat()
 }
 
 /// Returns the ids of the disks that pass a test.
@@ -42,7 +46,9 @@ pub fn select(state: &State, test: impl Fn(&str, &str, &PoolDisk) -> bool) -> Ve
 pub fn reclaim(status: &StatusReply, mut disks: Vec<DiskId>) -> Option<StorageEntry> {
     let state = &status.state;
     let online = online(status);
-    disks.retain(|(node, path)| state.is_spare(node, path, &online));
+    disks.retain(|(node, path)| {
+        state.is_spare(node, path, &online) && !state.awaits_its_node(node, path, &online)
+    });
     if disks.is_empty() {
         return None;
     }

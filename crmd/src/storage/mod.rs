@@ -66,7 +66,11 @@ impl Client {
         let (spare, needed): (Vec<_>, Vec<_>) = kept::select(state, asked)
             .into_iter()
             .partition(|(node, path)| state.is_spare(node, path, &online));
-        let mut said = format!("disks that are removed now: {}", spare.len());
+        let now = spare.iter().filter(|(node, _)| online.contains(node)).count();
+        let mut said = format!("disks that are removed now: {now}");
+        if now < spare.len() {
+            said += &format!("\ndisks that wait for their node: {}", spare.len() - now);
+        }
         if !needed.is_empty() {
             said += &format!(
                 "\ndisks that stay, because they may have the last copy of their data: {}; see `crm pool status`",
