@@ -26,6 +26,9 @@ pub struct LocalVolumes {
     /// Volumes with a replica on this node; all others are removed. `None` while the configuration
     /// is not known.
     pub keep: Option<BTreeSet<String>>,
+    /// The first generation of each volume whose pool has not made its disk. An earlier volume of
+    /// that name is removed at once: after a rollback, its disk is a snapshot.
+    pub unmade: BTreeMap<String, u64>,
     /// Who may connect to the data plane. `None` while the configuration is not known.
     pub members: Option<Members>,
     /// The volumes with leases that this node may use. `None` while the configuration is not known.
@@ -68,6 +71,7 @@ impl LocalVolumes {
             orphans: orphans.cloned().collect(),
             given_up: names(&given_up),
             keep: (state.version > 0).then(|| names(&|_| true)),
+            unmade: mine.iter().filter(|v| !made(v)).map(|v| (v.name.clone(), v.day0)).collect(),
             members: (state.version > 0).then(|| members(state, tls_dir)),
             attachments: (state.version > 0).then(|| attachments(state, me)),
         }

@@ -11,6 +11,7 @@ use crm_core::report::{
     DiskReport, DiskState, LinkLine, Mode, NodeLine, ReplicaReport, StatusReply,
 };
 use crm_core::status::{ExecStatus, NodeStatus, OpResult};
+use crm_core::storage::{DiskTask, Stage, StorageEntry};
 use crm_core::store::{Build, Command, Member, Outcome, State};
 use crm_core::text::{Session, read};
 use std::collections::BTreeMap;
@@ -184,8 +185,22 @@ impl Cluster {
         true
     }
 
+    /// Lets the pools make the disks that they lack.
+    fn make_disks(&mut self) {
+        let storage = self.state.storage.clone();
+        for (node, path, disk) in storage.all_disks() {
+            let Some(task @ DiskTask::Make(_)) = disk.task() else { continue };
+            for stage in [Stage::Claimed, Stage::Done] {
+                let work =
+                    StorageEntry::Work { node: node.clone(), path: path.clone(), task, stage };
+                self.state.apply(Command::Storage(work));
+            }
+        }
+    }
+
     /// Lets the nodes report the volumes of the configuration.
     pub(crate) fn follow(&mut self) {
+        self.make_disks();
         for node in self.state.status.nodes.values_mut() {
             node.attrs.retain(|name, _| !name.starts_with(&ReplicaReport::attribute("")));
         }

@@ -219,14 +219,16 @@ impl<'a> Holder<'a> {
                 continue;
             }
             // Only a stopped replica takes another disk in place of one that has failed.
-            let stopped =
+            let mut stopped =
                 spec.force && self.stop_if(name, VolumeStatus::is_idle_without_disk).await?;
             let mut refusal = self.order(name, Request::Define(spec.clone())).await?;
-            // No resource will ever stop this replica, so that it can take another disk.
+            // No resource will ever stop this replica, so that it can take another disk. Or its
+            // resource has started it on the old one, before the pool had made the new one.
             if refusal.as_ref().is_some_and(|no| no.code == "busy")
-                && wanted.unmanaged.contains(name)
+                && (wanted.unmanaged.contains(name) || spec.thin)
                 && self.stop_if(name, is_spare).await?
             {
+                stopped = true;
                 refusal = self.order(name, Request::Define(spec.clone())).await?;
             }
             if let Some(Refusal { code, why }) = refusal {
@@ -259,15 +261,33 @@ impl<'a> Holder<'a> {
                 self.given_up.insert(volume.clone());
             }
         }
+        self.take_stock(wanted, &specs).await
+    }
+
+    /// Reports the volumes that stay, and removes the others.
+    async fn take_stock(
+        &mut self,
+        wanted: &LocalVolumes,
+        specs: &BTreeMap<String, VolumeSpec>,
+    ) -> anyhow::Result<()> {
         let Some(keep) = &wanted.keep else { return Ok(()) };
         let Reply::Status(all) = self.link.call(Request::Status { volume: None }).await? else {
             return Ok(());
         };
-        let (kept, gone): (Vec<_>, Vec<_>) = all.into_iter().partition(|v| keep.contains(&v.name));
-        for status in kept.iter().filter(|v| !refused.contains(&v.name)) {
-            self.events.send(Input::Event(told(&status.name, Some(&report(status, &specs)))?))?;
+        let stays = |v: &VolumeStatus| {
+            let earlier =
+                wanted.unmade.get(&v.name).is_some_and(|day0| ![0, *day0].contains(&v.day0));
+            keep.contains(&v.name) && !earlier
+        };
+        let (kept, gone): (Vec<_>, Vec<_>) = all.into_iter().partition(stays);
+        for status in kept.iter().filter(|v| !self.refused.contains(&v.name)) {
+            self.events.send(Input::Event(told(&status.name, Some(&report(status, specs)))?))?;
         }
-        for volume in gone.into_iter().map(|v| v.name) {
+        for VolumeStatus { name: volume, suspended, .. } in gone {
+            // Its peers have gone, and no record is left that could let these writes go on.
+            if suspended.is_some() {
+                self.order(&volume, Request::Exclude { volume: volume.clone() }).await?;
+            }
             let down = Request::Down { volume: volume.clone() };
             let undefine = Request::Undefine { volume: volume.clone() };
             if self.order(&volume, down).await?.is_none()

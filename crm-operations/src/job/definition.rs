@@ -4,6 +4,7 @@ use crate::status::replicas::{living, of};
 use crm_core::cib::{Cib, Volume};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::StatusReply;
+use crm_core::storage::Made;
 
 /// How long the nodes may take to apply a change, in milliseconds.
 pub(super) const FOLLOW_MS: u64 = 15_000;
@@ -15,14 +16,15 @@ pub(super) const FOLLOW_MS: u64 = 15_000;
 pub fn acceptance(status: &StatusReply, volume: &Volume) -> Result<bool, Refusal> {
     let (name, mut all) = (&volume.name, true);
     for node in living(status, volume) {
-        let mut own = volume.replicas.iter().filter(|replica| replica.node == node);
-        if let Some(why) =
-            own.find_map(|r| status.state.storage.disk(node, &r.disk)?.trouble.as_ref())
-        {
+        let own = volume.replicas.iter().find(|replica| replica.node == node);
+        let disk = own.and_then(|replica| status.state.storage.disk(node, &replica.disk));
+        if let Some(why) = disk.and_then(|disk| disk.trouble.as_ref()) {
             let refusal = Refusal::new(Code::Disk, format!("{node}: {why}"));
             return Err(refusal.about(name).about(node).remedy("crm pool status"));
         }
-        let Some(report) = of(status, name, node) else {
+        // Until the pool has made the disk, a report is about the one before.
+        let made = disk.is_none_or(|disk| matches!(disk.made, Made::For(_)));
+        let Some(report) = of(status, name, node).filter(|_| made) else {
             all = false;
             continue;
         };

@@ -11,7 +11,7 @@ use crate::status::replicas::{self, Condition, condition};
 use crate::storage::placing::room;
 use crate::storage::snapshots::{Occasion, beside, dated, find, number};
 use crm_core::cib::{Cib, Replica, Volume, VolumeOptions};
-use crm_core::operation::{End, Held, Service, Step, Task};
+use crm_core::operation::{End, Held, JobId, Service, Step, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::StatusReply;
 use crm_core::storage::{Cause, PoolDisk, Snapshot, StorageEntry};
@@ -158,6 +158,11 @@ pub(super) fn open(
     Ok(Opening { task, step: Step::Stop, changes })
 }
 
+/// Returns how the name of the snapshot begins that has the data from before this rollback.
+pub(super) fn before(job: JobId) -> String {
+    format!("before-rollback-{job}")
+}
+
 /// Returns the changes that replace the volume, and the key of the snapshot of its present data.
 fn swap(at: At<'_>, name: &str, key: &str) -> Result<(Vec<Command>, Option<String>), Refusal> {
     let (status, state, now_ms) = (at.seen.status, at.state(), at.seen.now_ms);
@@ -166,7 +171,7 @@ fn swap(at: At<'_>, name: &str, key: &str) -> Result<(Vec<Command>, Option<Strin
     let new = successor(status, old, find(state, key)?)?;
     let mut changes =
         vec![at.commit(with_volume(&state.cib, new), "rolled back"), origin(name, key)];
-    let label = dated(&format!("before-rollback-{}", at.job.id), now_ms);
+    let label = dated(&before(at.job.id), now_ms);
     let (cause, keep_ms) = (Cause::Rollback, Some(UNDO_MS));
     let occasion = Occasion { name: &label, cause, now_ms, keep_ms, unique: old.day0 };
     let good = state.up_to_date(name);
@@ -184,6 +189,17 @@ fn swap(at: At<'_>, name: &str, key: &str) -> Result<(Vec<Command>, Option<Strin
     let key = (!whole.is_empty()).then(|| before.key());
     changes.extend(key.is_some().then(|| Command::Storage(StorageEntry::Begin(Box::new(before)))));
     Ok((changes, key))
+}
+
+/// Returns whether the volume can start without the replicas whose pools cannot make their disks.
+fn can_go_on(status: &StatusReply, name: &str) -> bool {
+    let state = &status.state;
+    let Some(mut rest) = state.cib.volume(name).cloned() else { return false };
+    rest.replicas
+        .retain(|r| state.storage.disk(&r.node, &r.disk).is_none_or(|d| d.trouble.is_none()));
+    let good = state.up_to_date(name);
+    replicas::living(status, &rest).iter().any(|node| good.contains(*node))
+        && acceptance(status, &rest) == Ok(true)
 }
 
 pub(super) fn next(at: At<'_>, name: &str, key: &str, held: &[Held]) -> Next {
@@ -220,6 +236,9 @@ pub(super) fn next(at: At<'_>, name: &str, key: &str, held: &[Held]) -> Next {
             let accepted = named::volume(cib, name).and_then(|volume| acceptance(status, volume));
             match accepted {
                 Ok(true) => at.to(Step::Start),
+                Err(trouble) if can_go_on(status, name) => {
+                    at.to(Step::Start).saying(format!("a replica is missing: {}", trouble.why))
+                }
                 _ if at.age_ms() <= ATTACH_MS => return Next::Wait,
                 Ok(false) => at.to(Step::Start).saying("some nodes have not answered yet"),
                 Err(trouble) => at.end(End::Failed).because(trouble),
