@@ -305,12 +305,23 @@ impl<'a> Site<'a> {
         Ok(())
     }
 
+    /// Returns the size for new metadata. Replicas that start as equal are so only up to the size
+    /// that the volume had at first. The rest is added space, which a primary has to fill.
+    fn first_size(&self, had_area: bool) -> u64 {
+        match (had_area && self.spec.assume_clean).then(|| self.find()) {
+            Some(Ok(Some(found))) => found.stored.head.progress.filled.min(self.config.size),
+            // Without metadata, nothing tells of an earlier size.
+            Some(Ok(None) | Err(_)) | None => self.config.size,
+        }
+    }
+
     /// Resets this replica to one without data. After a crash between these steps, the disk is
     /// taken for another one, never for this one.
     fn renew(&mut self, choice: Choice) -> Result<(), Refused> {
         let (places, spec, id) = (self.places, self.spec, store::random()?);
         let old = self.area()?;
         let had_area = old.as_ref().is_some_and(|old| old.definition.is_of(spec));
+        let size = self.first_size(had_area);
         let wanted = had_area || choice == Choice::Free && !spec.metadata_in_files;
         let place = area::place(self.disk.length()?, spec.size_bytes).filter(|_| wanted);
         let area = place.map(|place| DiskArea::new(&self.disk, place, spec)).transpose()?;
@@ -324,7 +335,7 @@ impl<'a> Site<'a> {
             if Label::read(&self.disk, spec.size_bytes)?.is_some() {
                 self.disk.write(spec.size_bytes, &[0; 4096])?;
             }
-            let config = Config { room: Some(area.place().room), ..self.config.clone() };
+            let config = Config { room: Some(area.place().room), size, ..self.config.clone() };
             area.meta().store(&meta::format(&config, id), &|| {})?;
             area.take_over(None)?;
             self.memory.area_end = Some(area.place().end);

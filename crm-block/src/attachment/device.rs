@@ -250,6 +250,10 @@ impl Attachment {
     }
 
     fn end_if_closed(&self, id: u64) -> Result<(), FrontError> {
+        // The check may read. A read that waits too long for a server would fail the use.
+        if !self.answers_reads() {
+            return Ok(());
+        }
         let front = lock(&self.front);
         let is_open = || {
             self.lock().current.iter_mut().for_each(|current| current.touched = None);
