@@ -6,11 +6,13 @@
 
 use super::errands::{Answer, send};
 use crate::change::Client;
+use crm_core::cib::Volume;
 use crm_core::operation::Operation;
 use crm_core::refusal::{Code, Refusal};
 use crm_core::storage::{Cause, StorageEntry};
 use crm_core::store::{Command, Outcome};
-use crm_operations::status::replicas::user;
+use crm_operations::named;
+use crm_operations::status::replicas::{living, up_to_date, user};
 use crm_operations::storage::snapshots::{Occasion, Planned, plan, plan_one};
 use crm_proto::storage::Errand;
 use futures::future::join_all;
@@ -64,6 +66,7 @@ pub(super) async fn take(
         return Err(Refusal::new(Code::Invalid, format!("name 1 to {VOLUMES_MAX} volumes")));
     }
     let unflushed = flush(client, &volumes).await?;
+    level(client, &volumes).await?;
     let mut attempt = 1;
     loop {
         let occasion = wish.occasion(client).await;
@@ -100,6 +103,38 @@ async fn flush(client: &Client, volumes: &BTreeSet<&String>) -> Result<String, R
         }
     }
     Ok(join_all(asked).await.into_iter().flatten().collect())
+}
+
+/// Makes the replicas of idle volumes equal, so that each gets a copy. After a resize or a crash,
+/// only a primary does that. If it fails, the snapshot says which copies it lacks.
+async fn level(client: &Client, volumes: &BTreeSet<&String>) -> Result<(), Refusal> {
+    let status = client.status().await?;
+    let cib = &status.state.cib;
+    let idle = |volume: &&Volume| {
+        user(&status, volume).is_none() && named::manager(cib, &volume.name).is_none()
+    };
+    let mut asked = Vec::new();
+    for volume in volumes.iter().filter_map(|name| cib.volume(name)).filter(idle) {
+        let name = &volume.name;
+        let good = living(&status, volume).into_iter().filter(|n| up_to_date(&status, name, n));
+        let good = Vec::from_iter(good);
+        asked.push(async move {
+            let Some((head, others)) = good.split_first().filter(|_| good.len() > 1) else {
+                return Ok(());
+            };
+            let key = uuid::Uuid::new_v4().as_u64_pair().1;
+            let equal = send(client, head, Errand::Hold(name.clone(), key), HOLD_LIMIT).await?;
+            send(client, head, Errand::Release(name.clone(), key), HOLD_LIMIT).await?;
+            if others.iter().any(|other| !equal.iter().any(|node| node == other)) {
+                send(client, head, Errand::Rouse(name.clone()), READY_LIMIT).await?;
+            }
+            Ok::<_, String>(())
+        });
+    }
+    for why in join_all(asked).await.into_iter().filter_map(Result::err) {
+        tracing::info!(why, "cannot make the replicas equal before a snapshot");
+    }
+    Ok(())
 }
 
 /// Takes a snapshot of what the replica on this node holds.
