@@ -14,7 +14,7 @@ use crate::status::replicas::{Condition, condition};
 use crate::storage::kept;
 use crate::storage::snapshots::number;
 use crm_core::cib::{Cib, Replica, Volume, VolumeOptions};
-use crm_core::operation::{Arrival, End, Job, Step, Task};
+use crm_core::operation::{Arrival, End, Job, JobId, Step, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::StatusReply;
 use crm_core::storage::{KEPT_MS, Snapshot, StorageEntry};
@@ -207,21 +207,32 @@ fn finish(at: At<'_>, arrival: &Arrival, draft: &Volume) -> Result<Advance, Refu
     Ok(Advance { progress: at.to(Step::Stop).progress, ..step })
 }
 
+/// Returns the rollback with which a job gives its volume the snapshot that has arrived.
+fn rollback_of<'a>(state: &'a State, id: JobId, key: &str) -> Option<&'a Job> {
+    state.jobs.all.iter().map(AsRef::as_ref).find(|job| {
+        job.id > id && matches!(&job.task, Task::RollBack { snapshot, .. } if snapshot == key)
+    })
+}
+
+/// Returns the snapshot of the data that a job has replaced by that of `key`.
+#[must_use]
+pub fn replaced<'a>(state: &'a State, id: JobId, key: &str) -> Option<&'a Snapshot> {
+    let word = format!("{}-", rollback::before(rollback_of(state, id, key)?.id));
+    let own = state.own_snapshots(key.split_once('@')?.0);
+    own.into_iter().rfind(|one| one.name.starts_with(&word))
+}
+
 /// Begins the rollback to the snapshot that has arrived, and ends with it.
 fn swapped(at: At<'_>, arrival: &Arrival) -> Next {
     let state = at.state();
     let name = &arrival.volume.name;
     let key = format!("{name}@{}", arrival.label);
-    let own = |job: &&Job| {
-        job.id > at.job.id
-            && matches!(&job.task, Task::RollBack { snapshot, .. } if *snapshot == key)
-    };
     let failed = |trouble: Refusal| {
         let why = format!("{key} has arrived, but {name} does not have its data: {}", trouble.why);
         let remedy = format!("when that is mended: crm snapshot rollback {key}");
         Next::Go(at.end(End::Failed).because(Refusal { why, remedy, ..trouble }))
     };
-    if let Some(job) = state.jobs.all.iter().map(AsRef::as_ref).find(own) {
+    if let Some(job) = rollback_of(state, at.job.id, &key) {
         return match (job.progress.end, job.progress.trouble.clone()) {
             (None, _) => Next::Wait,
             (Some(_), Some(trouble)) => failed(trouble),

@@ -15,8 +15,10 @@ use crate::volume::plain_volume;
 use crm_backup::{Frame, Header, Image, Target, differences};
 use crm_core::cib::{Volume, pool_of};
 use crm_core::operation::{Arrival, Job, JobId, Operation, Step};
+use crm_core::storage::Snapshot;
 use crm_core::store::plain_name;
 use crm_operations::drafts::{receiving, whole};
+use crm_operations::job::receive::replaced;
 use crm_operations::named;
 use crm_operations::status::replicas::up_to_date;
 use crm_proto::block;
@@ -69,6 +71,9 @@ pub(super) fn receive(
         Ok(said) => {
             ask(shell, StorageRequest::Received { job: id })?;
             Begun::Recorded(id).finish(shell, READY_MS)?;
+            if draft.name != name {
+                lost_nothing(shell, id, name, header)?;
+            }
             let volume = named::volume(&shell.daemon.cib()?.1, name)?.clone();
             until(shell, SYNC_MS, |status| in_sync(status, &volume, None).then_some(()))?;
             Ok(said)
@@ -119,8 +124,10 @@ fn begin(shell: &mut Shell<'_>, name: &str, how: &Placing, header: &Header) -> R
     let status = talk::status(shell)?;
     let volume = match (status.state.cib.volume(name), &header.base) {
         (Some(present), _) => {
-            // The job says why a draft takes no other stream.
-            if receiving(&status.state, name).is_none() {
+            // The job says why a draft takes no other stream, and why none is taken twice.
+            let key = format!("{name}@{}", header.snapshot.name);
+            let known = status.state.storage.snapshots.contains_key(&key);
+            if receiving(&status.state, name).is_none() && !known {
                 loses_nothing(shell, &status, present, header)?;
             }
             present.clone()
@@ -197,16 +204,8 @@ fn loses_nothing(
             format!("start only the resource of the volume; see `crm volume status {name}`");
         return Err(Fail::with_remedy(why, remedy));
     }
-    let old = found.map(|found| open(shell, me, local(status, &found.key())?)).transpose()?;
     let size = status.state.storage.usable_size(volume);
-    let now = Image::open(disk, size).map_err(about(disk))?;
-    let mut same = true;
-    let known = found.map_or(0, |found| found.size_bytes);
-    let compared = differences(&now, old.as_ref(), 0, &mut |frame| {
-        same &= matches!(frame, Frame::Zero(offset, _) if offset >= known);
-        Ok(same)
-    });
-    compared.map_err(about(disk))?;
+    let same = has_only(shell, status, &Image::open(disk, size).map_err(about(disk))?, found)?;
     match found.filter(|_| !same) {
         _ if same => Ok(()),
         Some(base) => Err(Fail::with_remedy(
@@ -218,6 +217,47 @@ fn loses_nothing(
             "choose another name, or send an increment with --base",
         )),
     }
+}
+
+/// Returns whether an image has the data of `base`, and otherwise only zeroes.
+fn has_only(
+    shell: &mut Shell<'_>,
+    status: &StatusReply,
+    image: &Image,
+    base: Option<&Snapshot>,
+) -> Result<bool, Fail> {
+    let old = base.map(|base| open(shell, &status.me, local(status, &base.key())?)).transpose()?;
+    let known = base.map_or(0, |base| base.size_bytes);
+    let mut same = true;
+    let compared = differences(image, old.as_ref(), 0, &mut |frame| {
+        same &= matches!(frame, Frame::Zero(offset, _) if offset >= known);
+        Ok(same)
+    });
+    compared.map_err(|error| Fail::refused(format!("cannot read the present data: {error}")))?;
+    Ok(same)
+}
+
+/// Checks the data that the job has replaced, and gives it back if somebody has written to it. The
+/// volume could be used during the earlier checks, but this data no longer changes.
+fn lost_nothing(shell: &mut Shell<'_>, id: JobId, name: &str, header: &Header) -> Result<(), Fail> {
+    let status = talk::status(shell)?;
+    let key = format!("{name}@{}", header.snapshot.name);
+    let Some(before) = replaced(&status.state, id, &key) else { return Ok(()) };
+    let own = status.state.own_snapshots(name);
+    let base = header.base.as_ref().and_then(|base| own.into_iter().find(|one| one.id == base.id));
+    let image = open(shell, &status.me, local(&status, &before.key())?)?;
+    if has_only(shell, &status, &image, base)? {
+        return Ok(());
+    }
+    let snapshot = before.key();
+    let command = format!("crm snapshot rollback {snapshot}");
+    shell.ui.say(&format!("{name} was written while the stream arrived: {command}"));
+    job::begin(shell, Operation::RollBack { snapshot }, &command, false)?
+        .finish(shell, READY_MS)?;
+    Err(Fail::with_remedy(
+        format!("{name} was written while the stream arrived, and keeps that data"),
+        format!("to take the stream instead: crm snapshot rollback {key}"),
+    ))
 }
 
 /// Checks the data of the draft, and takes the snapshot that the next increment needs.
