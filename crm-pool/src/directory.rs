@@ -37,7 +37,7 @@ impl Directory {
                 let dir = dir.display();
                 return Err(Error(format!(
                     "{dir} has no file {MARK}: mount its file system; if the pool was made before \
-                     the mount and has no disks, run `touch {dir}/{MARK}` after it"
+                     the mount and has no disks, run `mkdir -p {dir} && touch {dir}/{MARK}` after it"
                 )));
             }
             work(dir)

@@ -19,8 +19,12 @@ pub(crate) fn remove(shell: &mut Shell<'_>, node: String, force: bool) -> Result
         return Ok(());
     }
     let needed = crm_operations::safety::overview::after_removal(&status, &node);
-    let words = shell.daemon.done(&Request::RemoveNode { node, force })?;
+    let only = state.only_on(&node).join(", ");
+    let words = shell.daemon.done(&Request::RemoveNode { node: node.clone(), force })?;
     shell.ui.say(&words);
+    if !only.is_empty() {
+        shell.ui.say(&format!("warning: only {node} had {only}; that is still on its disks"));
+    }
     shell.ui.say(&needed.map(|words| format!("warning: from now on, {words}")).unwrap_or_default());
     Ok(())
 }

@@ -340,7 +340,8 @@ fn force_does_not_discard_a_good_replica_later() {
     assert_eq!(crm(&mut bed, "volume replace r0 alpha --force").0, 0);
     let day0 = bed.state.cib.volumes[0].day0;
     fit(&mut bed, ("alpha", "/dev/a"), 100, Some(FoundReplica { day0, ..found("alpha", &[1], 9) }));
-    bed.state.replicas.entry("r0".to_owned()).or_default().first.clear();
+    let known = bed.state.replicas.entry("r0".to_owned()).or_default();
+    known.disks.insert("alpha".to_owned(), "a1".to_owned());
     bed.report("r0", "alpha", DiskState::Diskless, None);
     let (code, said) = crm(&mut bed, "volume replace r0 alpha --force");
     assert!(code == 1 && said.contains("only up-to-date replica"), "{said}");

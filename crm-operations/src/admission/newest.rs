@@ -4,12 +4,13 @@
 use super::Inspect;
 use crate::named;
 use crate::status::replicas;
+use crate::storage::kept;
 use crm_core::cib::{Cib, Replica, Volume, pool_of, show_size};
 use crm_core::recovery::{Lineage, newest};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::replicas::report;
 use crm_core::report::{DiskState, FoundReplica, StatusReply};
-use crm_core::storage::PoolDisk;
+use crm_core::storage::{DiskId, PoolDisk};
 use crm_core::store::{LEVEL_OF_CHECKPOINTS, State};
 use crm_core::volume_spec::{ReplicaSpec, disk_bytes_for};
 use std::collections::BTreeMap;
@@ -247,11 +248,29 @@ pub(crate) fn may_trust(
     known.disks.keys().filter(unseen).find(away).map_or(Ok(()), |node| {
         Err(no(
             format!("{me} has never had the data of {name}, and {node} is away with it"),
-            format!(
-                "start {node}; if it is lost for good: crm volume remove-replica {name} {node}"
-            ),
+            format!("start {node}; if it is lost for good: {}", way_out(status, volume, node)),
         ))
     })
+}
+
+/// Says how a volume gets data again when a node is lost, and the other replicas never had any.
+fn way_out(status: &StatusReply, volume: &Volume, lost: &str) -> String {
+    let state = &status.state;
+    let name = &volume.name;
+    let online = kept::online(status);
+    let has_data = |(node, path): &DiskId| {
+        online.contains(node)
+            && state.storage.disk(node, path).is_some_and(|disk| disk.is_kept() && disk.exists())
+    };
+    match kept::of_volume(state, volume).into_iter().find(has_data) {
+        Some((node, path)) => format!(
+            "`crm pool recover {node}:{path}` makes a snapshot of a former disk, for `crm snapshot rollback`"
+        ),
+        None if state.up_to_date(name).iter().eq([lost]) => {
+            format!("roll back to a snapshot (crm snapshot list {name}), or restore a backup")
+        }
+        None => format!("crm volume remove-replica {name} {lost}"),
+    }
 }
 
 /// Returns whether the present disk of a replica has to be taken by force. That is not so while it
@@ -269,7 +288,7 @@ pub(crate) fn may_take(
         return Ok(false);
     }
     let good = status.state.up_to_date(name);
-    let started = status.state.replicas.get(name).is_some_and(|r| !r.first.contains(node));
+    let started = status.state.replicas.get(name).is_some_and(|r| r.disks.contains_key(node));
     if started && good.len() == 1 && good.contains(node) {
         let all = lineages(volume.day0, &volume.replicas, inspect)?;
         if all.get(node).is_some_and(|own| own.consistent && own.up_to_date) {

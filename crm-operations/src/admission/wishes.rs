@@ -10,6 +10,7 @@ use crm_core::cib::{Cib, Replica, Volume, pool_of, show_size};
 use crm_core::operation::{Relocation, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::replicas::report;
+use crm_core::storage::PoolDisk;
 use crm_core::store::State;
 
 fn no(code: Code, volume: &str, why: &str, remedy: String) -> Refusal {
@@ -65,6 +66,7 @@ pub(super) fn check(state: &State, cib: &Cib, facts: &mut Facts<'_>) -> Result<(
         return Ok(());
     }
     for new in &cib.volumes {
+        own_disks(state, new)?;
         match state.cib.volume(&new.name) {
             None => returns_with_data(state, new, facts.force)?,
             Some(old) if old.day0 != new.day0 => {
@@ -79,6 +81,23 @@ pub(super) fn check(state: &State, cib: &Cib, facts: &mut Facts<'_>) -> Result<(
                 keeps_copies(state, cib, (old, new), facts)?;
                 keeps_primary(state, cib, old, new)?;
             }
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a disk in a pool that has the data of another volume, as after a change of its name.
+fn own_disks(state: &State, new: &Volume) -> Result<(), Refusal> {
+    for Replica { node, disk } in &new.replicas {
+        let other =
+            |record: &&PoolDisk| record.exists() && !record.is_stray() && record.volume != new.name;
+        if let Some(PoolDisk { volume, .. }) = state.storage.disk(node, disk).filter(other) {
+            let why = format!("{disk} on {node} holds the data of the volume {volume}");
+            let remedy = format!(
+                "write `@POOL` for a new disk; a volume keeps its name, but it can be copied: crm snapshot create {volume} --name copy && crm snapshot clone {volume}@copy {}",
+                new.name
+            );
+            return Err(no(Code::DataLoss, &new.name, &why, remedy));
         }
     }
     Ok(())

@@ -14,18 +14,28 @@ fn is_alive(status: &StatusReply, node: &str) -> bool {
     status.nodes.get(node).is_some_and(|line| line.alive)
 }
 
-/// Returns the other near replicas of a volume that have every write.
+/// Returns whether a replica has every write. It may be stopped.
+fn has_all(status: &StatusReply, name: &str, node: &str) -> bool {
+    up_to_date(status, name, node)
+        || status.state.up_to_date(name).contains(node)
+            && condition(status, name, node) == Condition::Unknown
+}
+
+/// Returns the other near replicas of a volume that have every write. One that is stopped does not
+/// stand in for one that runs.
 fn others<'a>(status: &'a StatusReply, name: &str, node: &str) -> Vec<&'a str> {
     let all = status.state.cib.volume(name).into_iter().flat_map(|volume| volume.near());
     let there =
         |node: &str, path: &str| status.state.storage.disk(node, path).is_none_or(|d| d.exists());
-    let good = all.filter(|r| up_to_date(status, name, &r.node) && there(&r.node, &r.disk));
+    let runs = up_to_date(status, name, node);
+    let counts = if runs { up_to_date } else { has_all };
+    let good = all.filter(|r| counts(status, name, &r.node) && there(&r.node, &r.disk));
     good.map(|replica| replica.node.as_str()).filter(|other| *other != node).collect()
 }
 
 /// Refuses to give up a good replica if it is the only one, or the only one in reach.
 pub(super) fn keeps_a_copy(status: &StatusReply, name: &str, node: &str) -> Result<(), Refusal> {
-    if !up_to_date(status, name, node) {
+    if !has_all(status, name, node) {
         return Ok(());
     }
     let others = others(status, name, node);
@@ -52,7 +62,9 @@ pub(super) fn keeps_a_copy(status: &StatusReply, name: &str, node: &str) -> Resu
 pub fn may_invalidate(status: &StatusReply, name: &str, node: &str) -> Result<(), Refusal> {
     named::replica(named::volume(&status.state.cib, name)?, node)?;
     let source = |other: &&str| {
-        is_alive(status, other) && condition(status, name, other) != Condition::NotLoaded
+        is_alive(status, other)
+            && up_to_date(status, name, other)
+            && condition(status, name, other) != Condition::NotLoaded
     };
     let (code, why) = if !is_alive(status, node) {
         (Code::Unavailable, format!("{node} is not online"))

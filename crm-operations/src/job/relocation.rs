@@ -8,7 +8,7 @@ use super::definition::{acceptance, with_volume};
 use super::following::{banned, companions, followed, has_spare_instance, runner, trim};
 use super::moves;
 use crate::named;
-use crate::record::{Advance, Asker, At, Next, Opening, active_on, unclaimed};
+use crate::record::{Advance, Asker, At, Next, Opening, active_on, is_stopped, role, unclaimed};
 use crate::status::replicas::{self, Condition, condition};
 use crate::storage::kept;
 use crate::storage::placing::{self, Request};
@@ -62,9 +62,15 @@ fn holds_up(status: &StatusReply, volume: &Volume, node: &String) -> bool {
     let state = &status.state;
     let name = &volume.name;
     let alive = |node: &String| status.nodes.get(node).is_some_and(|line| line.alive);
-    let runs = replicas::of(status, name, node).is_some_and(|r| r.disk != DiskState::Diskless);
-    !(alive(node) && runs || volume.far.contains(node) || state.needs_device(name, node))
-        && state.up_to_date(name).iter().any(|other| other != node && alive(other))
+    let runs = |node: &String| {
+        alive(node)
+            && replicas::of(status, name, node).is_some_and(|r| r.disk != DiskState::Diskless)
+    };
+    // All replicas of a resource that is to stop go down, one after the other.
+    let carrier = named::manager(&state.cib, name).map(|id| named::carrier(&state.cib, id));
+    let rests = carrier.is_some_and(|id| is_stopped(role(&state.cib, id)));
+    !(runs(node) || rests || volume.far.contains(node) || state.needs_device(name, node))
+        && state.up_to_date(name).iter().any(|other| other != node && runs(other))
         && state.has_ids()
 }
 

@@ -79,6 +79,20 @@ pub(super) fn add(
     Ok(Opening { task, step: Step::Attach, changes })
 }
 
+/// Checks that a node can do without its replica, and the volume without that node.
+fn may_leave(status: &StatusReply, name: &str, node: &str) -> Result<(), Refusal> {
+    keeps_a_copy(status, name, node)?;
+    if status.nodes.get(node).is_some_and(|line| line.alive)
+        && of(status, name, node).is_some_and(|report| report.primary)
+        && named::manager(&status.state.cib, name).is_some()
+    {
+        let why = format!("{name} is in use on {node}, and its requests would fail");
+        let remedy = format!("move its services first: crm node standby {node} --wait");
+        return Err(Refusal::new(Code::InUse, why).about(name).about(node).remedy(remedy));
+    }
+    Ok(())
+}
+
 pub(super) fn remove(
     status: &StatusReply,
     asker: Asker<'_>,
@@ -89,22 +103,14 @@ pub(super) fn remove(
     let mut volume = named::volume(&state.cib, &name)?.clone();
     let gone = volume.replicas.remove(named::replica(&volume, &node)?);
     volume.far.remove(&node);
-    let no = |code, why: String, remedy: String| {
-        Err(Refusal::new(code, why).about(&name).about(&node).remedy(remedy))
-    };
     if volume.replicas.is_empty() {
         let why = format!("{node} has the only replica of {name}");
-        return no(Code::DataLoss, why, format!("crm volume delete {name}"));
+        let remedy = format!(
+            "crm volume move {name} {node}; only if its data may go: crm volume delete {name}"
+        );
+        return Err(Refusal::new(Code::DataLoss, why).about(&name).about(&node).remedy(remedy));
     }
-    keeps_a_copy(status, &name, &node)?;
-    if status.nodes.get(&node).is_some_and(|line| line.alive)
-        && of(status, &name, &node).is_some_and(|report| report.primary)
-        && named::manager(&state.cib, &name).is_some()
-    {
-        let why = format!("{name} is in use on {node}, and its requests would fail");
-        let remedy = format!("move its services first: crm node standby {node} --wait");
-        return no(Code::InUse, why, remedy);
-    }
+    may_leave(status, &name, &node)?;
     let mut changes = vec![asker.commit(state, followed(state, &volume))];
     changes.extend(kept::release(status, &gone));
     Ok(Opening { task: Task::RemoveReplica { volume: name, node }, step: Step::Release, changes })
@@ -190,7 +196,9 @@ pub(super) fn replace(
             }
             // A disk outside the pools may be a copy of the old one. The admission looks at it.
             let blank = pool_of(&state.cib.pools, &new.node, &new.disk).is_some();
-            if old.node != new.node || blank && old.disk != new.disk {
+            if old.node != new.node {
+                may_leave(status, &name, &old.node)?;
+            } else if blank && old.disk != new.disk {
                 keeps_a_copy(status, &name, &old.node)?;
             }
             if volume.far.remove(&old.node) {

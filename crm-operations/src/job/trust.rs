@@ -10,17 +10,30 @@ use crate::record::work::Work;
 use crate::record::{Asker, At, Next, Opening};
 use crm_core::operation::{End, Step, Task};
 use crm_core::refusal::{Code, Refusal};
-use crm_core::report::StatusReply;
-use crm_core::store::{Command, Decision};
+use crm_core::report::replicas::report;
+use crm_core::report::{DiskState, StatusReply};
+use crm_core::store::{Command, Decision, State};
 
 /// Returns the other nodes that have every write, by the record.
 fn better(status: &StatusReply, volume: &str, node: &str) -> Vec<String> {
     status.state.up_to_date(volume).into_iter().filter(|other| other != node).collect()
 }
 
+/// Returns whether a replica is down because it cannot open its disk, or its pool has lost that.
+fn is_missing(state: &State, volume: &str, node: &str) -> bool {
+    let mut replicas = state.cib.volume(volume).into_iter().flat_map(|volume| &volume.replicas);
+    let disk = replicas.find(|r| r.node == node).and_then(|r| state.storage.disk(node, &r.disk));
+    let missing = disk.is_some_and(|disk| disk.missing);
+    report(state, volume, node).map_or(missing, |report| {
+        report.disk == DiskState::Diskless && (missing || report.problem.is_some())
+    })
+}
+
 pub(super) fn none_better(status: &StatusReply, volume: &str, node: &str) -> Result<(), Refusal> {
     let alive = |other: &String| status.nodes.get(other).is_some_and(|line| line.alive);
-    better(status, volume, node).into_iter().find(alive).map_or(Ok(()), |other| {
+    let mut better = better(status, volume, node);
+    better.retain(|other| !is_missing(&status.state, volume, other));
+    better.into_iter().find(alive).map_or(Ok(()), |other| {
         let why = format!("{other} has every write of {volume} and can be reached");
         let remedy =
             format!("promote it there: crm volume promote {volume}, or let the cluster do it");

@@ -174,7 +174,7 @@ pub(crate) fn active_on<'a>(state: &'a State, id: &str) -> Vec<&'a str> {
     nodes.map(|(name, _)| name.as_str()).collect()
 }
 
-fn role<'a>(cib: &'a Cib, id: &str) -> Option<&'a str> {
+pub(crate) fn role<'a>(cib: &'a Cib, id: &str) -> Option<&'a str> {
     let meta = cib.resource(id).map(|resource| resource.meta());
     meta.or_else(|| cib.primitive(id).map(|primitive| &primitive.meta))?.get(ROLE)
 }
