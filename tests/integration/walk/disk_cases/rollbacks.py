@@ -1,0 +1,119 @@
+"""A rollback, also the one that ends `receive`, takes only the data that was meant, and leaves
+replicas that are equal."""
+from kit import status as st
+from kit.cluster import device
+from kit.host import until, within
+
+from .case import case
+from .owner import PAIR, Owner, digest_line, need, need_data, scribble_line
+
+
+def need_restorable(o: Owner, name: str) -> None:
+    """A full stream from alpha and an increment from beta fit each other."""
+    o.snapshot(name, "1")
+    o.must(scribble_line(name, 1))
+    o.snapshot(name, "2")
+    o.must(f"crm volume send {name}@1 --to /lab/{name}1")
+    o.must(f"crm volume send {name}@2 --base 1 --to /lab/{name}2", "beta")
+    code, said = o.do(f"cat /lab/{name}[12] | crm volume receive --image /data/{name}.img")
+    need(code == 0, f"the backup cannot be restored: {said[-200:]}")
+
+
+@case("own")
+def rollback_in_full_pools(o: Owner) -> None:
+    """The pools fill up just before a rollback. What the service writes afterwards stays."""
+    o.filled("r0")
+    o.snapshot("r0")
+    o.fill("r0")
+    o.manage("r0")
+    fill = ("fallocate -l $(($(df -B1 --output=avail /data | tail -1) - 1000000)) /data/junk;"
+            " cat /dev/zero >/data/junk2")
+    for node in PAIR:
+        o.do(fill, node)
+    # It is refused only once a node has reported its pool as full.
+    o.cluster.do("alpha", "crm snapshot rollback r0@s --yes", 5)
+    within(150, lambda: not st.open_jobs(o.status()))
+    within(10, lambda: o.has_device("r0", "alpha"))
+    for node in PAIR:
+        o.must("rm /data/junk /data/junk2", node)
+    wrote = o.do(f"{scribble_line('r0', 1)} && {digest_line(device('r0'))}")
+    until("the new disks", lambda: all(
+        path in o.cluster.pool_files(node) for node, path in o.replicas("r0").items()))
+    o.rest()
+    o.do("crm resource cleanup; crm resource restart r0-disks")
+    until("the promotion", lambda: o.has_device("r0", "alpha"))
+    if wrote.code == 0:
+        need_data(o.digest("alpha", device("r0")), wrote.text.split()[0],
+                  "the volume that was written after the rollback")
+
+
+@case()
+def resize_after_rollback(o: Owner) -> None:
+    """A stopped volume is rolled back, and then grows. Streams of two nodes fit each other."""
+    o.filled("rsr")
+    o.snapshot("rsr")
+    o.manage("rsr")
+    o.must("crm resource stop rsr-disks --wait && crm snapshot rollback rsr@s --yes")
+    o.must("crm volume resize rsr 32M && crm resource start rsr-disks --wait")
+    until("the promotion", lambda: o.has_device("rsr", "alpha"))
+    # The added space has time to become equal.
+    o.must("sleep 5")
+    need_restorable(o, "rsr")
+
+
+@case()
+def backup_after_idle_resize(o: Owner) -> None:
+    """An idle volume grows, and a rollback is taken back. Streams of two nodes fit each other."""
+    o.filled("bir")
+    o.snapshot("bir", "small")
+    o.must("crm volume resize bir 32M --wait && crm snapshot rollback bir@small --yes")
+    before = next(key for key in st.snapshots(o.status()) if key.startswith("bir@before-rollback"))
+    o.must(f"crm snapshot rollback {before} --yes")
+    # The added space has time to become equal.
+    o.using("bir", "sleep 5")
+    o.insist("crm volume promote bir")
+    need_restorable(o, "bir")
+    o.insist("crm volume demote bir")
+
+
+@case()
+def snapshot_after_idle_resize(o: Owner) -> None:
+    """An idle volume grows, and stays idle. Soon each replica gets a copy of a snapshot again."""
+    o.filled("sir")
+    o.must("crm volume resize sir 32M --wait")
+
+    def on_both() -> bool:
+        o.do("crm snapshot delete sir@s")
+        o.snapshot("sir")
+        return set(o.copies("sir@s")) == set(PAIR)
+
+    need(within(20, on_both), "two replicas count as up to date, and snapshots get one copy")
+
+
+@case()
+def write_at_end_of_receive(o: Owner) -> None:
+    """A volume is written after the last check of `receive`. It keeps what was flushed."""
+    o.filled("wer")
+    o.snapshot("wer", "1")
+    o.using("wer", scribble_line("wer", 8))
+    o.snapshot("wer", "2")
+    o.must("crm volume send wer@2 --base 1 --to /lab/wer2 && crm volume send wer@1 |"
+           " crm volume receive wet --pool main --node alpha --node beta"
+           " --option auto-promote=true")
+    until("the device", lambda: o.has_device("wet", "beta"))
+    # The command gives up the device of the draft after its last check.
+    o.machines.spawn("alpha", f"""cd /tmp
+        crm volume receive wet --from /lab/wer2 >wet-said 2>&1 &
+        until [ -e {device('wet.receiving')} ]; do :; done
+        while [ -e {device('wet.receiving')} ]; do :; done
+        kill -STOP $!; touch wet-paused; until [ -e wet-go ]; do sleep 0.1; done
+        kill -CONT $!; wait $!; echo $? >wet-code""")
+    until("the pause", lambda: o.cluster.works("alpha", "test -e /tmp/wet-paused"))
+    wrote = o.do(f"{scribble_line('wet', 1)} seek=12 && {digest_line(device('wet'))}", "beta")
+    o.must("sleep 2; touch /tmp/wet-go")
+    until("the end of `receive`", lambda: o.cluster.works("alpha", "test -s /tmp/wet-code"))
+    code = o.must("cat /tmp/wet-code /tmp/wet-said").split()[0]
+    o.rest()
+    if wrote.code == 0:
+        need_data(o.digest("beta", device("wet")), wrote.text.split()[0],
+                  f"after exit {code} of `receive`, the volume that was written")
