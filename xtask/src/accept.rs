@@ -74,6 +74,8 @@ pub(crate) fn run(words: &[String]) -> Result<(), String> {
     if !is_in_checkout {
         say("accept: changes that are not committed are not tested; the tests come from the clone");
     }
+    // Steps that run at the same time must not both install packages.
+    crate::setup::run()?;
     let held = drive(&wish, &results, subject.is_built(), |step, log| subject.work(step, log))?;
     say(&format!("\nTested: {}\n{}", subject.title(), results.table(&wish.shown)?));
     if held { Ok(()) } else { Err(String::new()) }
@@ -99,32 +101,37 @@ fn drive(
     wish: &Wish,
     results: &Results,
     is_built: bool,
-    mut work: impl FnMut(&Step, &File) -> Result<End, String>,
+    work: impl Fn(&Step, &File) -> Result<End, String> + Sync,
 ) -> Result<bool, String> {
-    let holds = |step| {
+    let holds = |step: &Step| {
         Ok::<_, String>(matches!(results.verdict(step)?, Verdict::Passed | Verdict::Skipped))
     };
-    let mut held = true;
-    for step in &wish.shown {
-        let is_package = step.work == Work::Package;
-        let is_named = wish.named.contains(&step.name);
-        if !is_package && !is_named && !wish.named.is_empty() {
-            continue;
+    let in_turn = |steps: Vec<&Step>| {
+        let mut held = true;
+        for step in steps {
+            let is_open = match step.work {
+                Work::Package => !is_built || !holds(step)?,
+                _ => results.verdict(step)? == Verdict::NotRun,
+            };
+            if is_open || wish.named.contains(&step.name) {
+                results.run(step, |log| work(step, log))?;
+            }
+            held &= holds(step)?;
         }
-        let is_open = if is_package {
-            !is_built || !holds(step)?
-        } else {
-            results.verdict(step)? == Verdict::NotRun
-        };
-        if is_named || is_open {
-            results.run(step, |log| work(step, log))?;
-        }
-        held &= holds(step)?;
-        if is_package && !held {
-            break;
-        }
+        Ok::<_, String>(held)
+    };
+    let (package, mut rest): (Vec<&Step>, _) =
+        wish.shown.iter().partition(|step| step.work == Work::Package);
+    if !in_turn(package)? {
+        return Ok(false);
     }
-    Ok(held)
+    rest.retain(|step| wish.named.is_empty() || wish.named.contains(&step.name));
+    let (beside, rest) = rest.into_iter().partition(|step| step.runs_beside_others());
+    std::thread::scope(|scope| {
+        let beside = scope.spawn(|| in_turn(beside));
+        let held = in_turn(rest)?;
+        Ok(beside.join().map_err(|_| "accept: a thread has panicked")?? && held)
+    })
 }
 
 #[cfg(test)]

@@ -115,7 +115,7 @@ impl Results {
         };
         say(&format!("== {}: {} after {}", step.name, verdict.word(), clock(seconds)));
         let text = format!("{}{}\t{seconds}\t{note}\n", self.stored(step)?, verdict.word());
-        let new = self.dir.join("result.new");
+        let new = self.file(step).with_extension("new");
         let stored = fs::write(&new, text).and_then(|()| fs::rename(&new, self.file(step)));
         stored.map_err(|error| failed(&self.file(step), &error))
     }

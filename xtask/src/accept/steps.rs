@@ -25,6 +25,8 @@ pub(super) enum Work {
     /// Compares its interfaces with those of the last release.
     OldPrograms,
     Tests(Selection, Needs),
+    /// Runs tests of the simulator's library in an optimised build.
+    Sweep(Selection),
     /// Runs another command of xtask.
     Xtask(&'static str),
     /// The same, for a command that runs these tests in a virtual machine.
@@ -46,7 +48,7 @@ impl Step {
     /// Returns the Rust tests that the step runs.
     pub(super) const fn tests(&self) -> Option<Selection> {
         match self.work {
-            Work::Tests(tests, _) | Work::Guest(_, tests) => Some(tests),
+            Work::Tests(tests, _) | Work::Sweep(tests) | Work::Guest(_, tests) => Some(tests),
             Work::Package
             | Work::Walk(_)
             | Work::Opens
@@ -54,6 +56,11 @@ impl Step {
             | Work::Xtask(_)
             | Work::Fuzz => None,
         }
+    }
+
+    /// Returns whether it runs while other steps do. These mostly wait, and measure no time.
+    pub(super) const fn runs_beside_others(&self) -> bool {
+        matches!(self.work, Work::Walk(_) | Work::Opens | Work::OldPrograms)
     }
 
     const fn with(self, env: &'static [(&'static str, &'static str)]) -> Self {
@@ -76,6 +83,10 @@ const fn tests(filter: &'static str, needs: Needs) -> Work {
 
 const fn ignored(filter: &'static str, needs: Needs) -> Work {
     Work::Tests(Selection { filter, ignored: Ignored::Only }, needs)
+}
+
+const fn sweep(filter: &'static str) -> Work {
+    Work::Sweep(Selection { filter, ignored: Ignored::Only })
 }
 
 /// Tests that CI runs too, but with fewer cases or with the debug build.
@@ -169,7 +180,7 @@ pub(super) const MORE: &[Step] = &[
     step(
         "sweep-storage",
         "simulated pools and their jobs",
-        ignored("package(crm-sim) & test(/^storage::/)", Needs::Nothing),
+        sweep("package(crm-sim) & test(/^storage::/)"),
     ),
     step(
         "vm-pools",
@@ -180,6 +191,16 @@ pub(super) const MORE: &[Step] = &[
                 filter: "package(crm-pool) & (binary(=lvm) | binary(=zfs))",
                 ignored: Ignored::Only,
             },
+        ),
+    ),
+    step(
+        "disks-lvm",
+        "rollback, replace and deletion on LVM thin",
+        Work::Walk(
+            "cases.py --pools lvm-thin replace-after-rollback snapshot-of-blank \
+             far-after-rollback refused-create both-disks-changed old-export file-again \
+             rollback-namesake lost-snapshot-copy lost-copy-rollback remove-last-living \
+             replace-last-living rebuild-drops-good-copy",
         ),
     ),
     xtask("vm-devices", "open devices on ublk and NBD"),
@@ -195,7 +216,7 @@ pub(super) const MORE: &[Step] = &[
     step(
         "sweep-volumes",
         "simulated replicas and leases",
-        ignored("package(crm-sim) & test(/^(block|leases)::/)", Needs::Nothing),
+        sweep("package(crm-sim) & test(/^(block|leases)::/)"),
     ),
     step(
         "lab",

@@ -4,6 +4,8 @@ use super::steps::step;
 use super::*;
 use std::io::Write;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Mutex, mpsc};
+use std::time::Duration;
 
 const STEPS: &[Step] = &[
     step("package", "", Work::Package),
@@ -27,9 +29,9 @@ impl Bed {
     /// the steps that ran, and whether the run has held.
     fn run(&self, named: &[&'static str], script: &[(&str, &str)]) -> (String, bool) {
         let wish = Wish { shown: STEPS.iter().collect(), named: named.to_vec(), only_list: false };
-        let mut ran = Vec::new();
+        let ran = Mutex::new(Vec::new());
         let held = drive(&wish, &self.results, true, |step, mut log| {
-            ran.push(step.name);
+            ran.lock().unwrap().push(step.name);
             let line = script.iter().find(|(name, _)| *name == step.name).map_or("", |own| own.1);
             writeln!(log, "{line}").unwrap();
             assert_ne!(line, "interrupted");
@@ -39,7 +41,7 @@ impl Bed {
                 _ => Ok(End::Done),
             }
         });
-        (ran.join(" "), held.unwrap())
+        (ran.into_inner().unwrap().join(" "), held.unwrap())
     }
 
     /// Returns the rows and the last line of the table, without the times.
@@ -95,6 +97,26 @@ fn nothing_runs_without_a_package() {
     assert_eq!(bed.run(&[], &[("package", "fails")]), ("package".to_owned(), false));
     assert_eq!(bed.table()[4], "0 passed, 1 failed, 0 skipped, 3 not run");
     assert_eq!(bed.run(&[], &[]), ("package one two three".to_owned(), true));
+}
+
+#[test]
+fn a_walk_runs_beside_the_other_steps_and_its_failure_counts() {
+    const WALK: &Step = &step("walk", "", Work::Walk(""));
+    let bed = Bed::new();
+    let shown = vec![&STEPS[0], WALK, &STEPS[1]];
+    let wish = Wish { shown, named: Vec::new(), only_list: false };
+    let (tell, heard) = mpsc::channel();
+    let heard = Mutex::new(heard);
+    let held = drive(&wish, &bed.results, true, |step, _| match step.name {
+        "walk" => {
+            heard.lock().unwrap().recv_timeout(Duration::from_secs(30)).unwrap();
+            Err("exit status: 1".to_owned())
+        }
+        "one" => Ok(tell.send(()).map(|()| End::Done).unwrap()),
+        _ => Ok(End::Done),
+    });
+    assert_eq!(held, Ok(false));
+    assert_eq!(bed.results.verdict(&STEPS[1]), Ok(Verdict::Passed));
 }
 
 #[test]

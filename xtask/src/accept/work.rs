@@ -26,6 +26,7 @@ pub(crate) fn run(words: &[String]) -> Result<(), String> {
         Work::Opens => opens(executable),
         Work::OldPrograms => old_programs(executable),
         Work::Tests(selection, needs) => tests(selection, needs),
+        Work::Sweep(selection) => exec::run(&mut selection.sweep()),
         Work::Xtask(line) | Work::Guest(line, _) => {
             exec::run(command(exec::myself()?).args(line.split(' ')))
         }
