@@ -75,6 +75,9 @@ pub struct PoolDisk {
     /// Its volume has gone on with older data, so it may have writes that no replica has.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ahead: bool,
+    /// The key and the id of the snapshot that it was a copy of when its node left the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copy_of: Option<(String, u64)>,
     /// Its pool no longer has it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub missing: bool,
@@ -135,6 +138,7 @@ impl PoolDisk {
             made_for: None,
             abandoned: false,
             ahead: false,
+            copy_of: None,
             missing: false,
         }
     }

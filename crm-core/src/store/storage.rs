@@ -70,6 +70,10 @@ impl State {
         let disk = self.storage.disk(node, path).filter(|disk| disk.task() == Some(task))?;
         let makes = self.has_ids() && matches!(task, DiskTask::Make(_));
         let found = makes && (&stage, disk.made) == (&Stage::Done, Made::No);
+        if makes && stage == Stage::Done && self.is_uncompared(node, disk) {
+            // The first one that is made has the data. For later ones, this changes nothing.
+            self.choose_source(&disk.volume.clone(), node.to_owned());
+        }
         if makes && stage == Stage::Claimed {
             self.claim_new(node, path);
         } else if found && let Err(why) = self.take_found(node, path) {
@@ -80,6 +84,13 @@ impl State {
             disk.volume_id = VolumeId::default();
         }
         Arc::make_mut(&mut self.storage).work(node, path, task, stage)
+    }
+
+    /// Returns whether a new disk is a copy of one that a rollback has left. Those may differ from
+    /// each other, in space that was added, or in the last writes before a crash.
+    fn is_uncompared(&self, node: &str, disk: &PoolDisk) -> bool {
+        let mut left = self.storage.snapshots.values().filter(|one| one.cause == Cause::Rollback);
+        disk.origin.is_some() && left.any(|one| one.copies.get(node) == disk.origin.as_ref())
     }
 
     /// Returns the disks in pools that the other replicas of a disk's volume have.
@@ -266,6 +277,7 @@ impl State {
             StorageEntry::Delete { snapshot, id } => {
                 found(&snapshot, id).ok_or(Outcome::Stale)?;
                 self.keep_copies(&snapshot, &BTreeSet::new());
+                self.abandon_former_copies((snapshot, id));
             }
             StorageEntry::Pass { snapshot, to } => self.pass_snapshot(&snapshot, &to)?,
             StorageEntry::Free(disks) => self.doom(disks, Ground::Named),
@@ -283,9 +295,6 @@ impl State {
         let (Some(volume), Some(snapshot)) = (self.cib.volume(name), snapshot) else {
             return refused(format!("the snapshot {key} was deleted meanwhile"));
         };
-        // Nobody has compared the disks that a rollback has left. They may differ in space that was
-        // added, or in the last writes before a crash.
-        let most = if snapshot.cause == Cause::Rollback && self.has_ids() { 1 } else { usize::MAX };
         let storage = Arc::make_mut(&mut self.storage);
         let mut first = BTreeSet::new();
         for replica in volume.near() {
@@ -296,7 +305,6 @@ impl State {
             if let Some((disk, origin)) = disk.zip(origin)
                 && disk.made == Made::No
                 && disk.site.holds(origin)
-                && first.len() < most
             {
                 disk.origin = Some(origin.clone());
                 first.insert(replica.node.clone());

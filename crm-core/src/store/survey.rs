@@ -21,7 +21,14 @@ impl State {
                 let label = Site::label(&path).unwrap_or_default();
                 PoolDisk { made: Made::For(0), ..PoolDisk::new(site.clone(), label, DUE, 0) }
             };
-            let record = former.unwrap_or_else(stray);
+            let mut record = former.unwrap_or_else(stray);
+            if let Some((key, id)) = record.copy_of.take()
+                && let Some(snapshot) = storage.snapshots.get_mut(&key).filter(|one| one.id == id)
+                && !snapshot.copies.contains_key(&node)
+            {
+                snapshot.copies.insert(node.clone(), path.clone());
+                record.purpose = Purpose::Snapshot;
+            }
             storage.disks.entry(node.clone()).or_default().entry(path).or_insert(record).missing =
                 false;
         }
@@ -53,16 +60,28 @@ impl State {
         blank.iter().for_each(|volume| self.lacks_data(volume, node));
     }
 
+    /// Notes that a snapshot is deleted, for the copies on nodes that have left the cluster.
+    pub(super) fn abandon_former_copies(&mut self, snapshot: (String, u64)) {
+        let deleted = Some(snapshot);
+        let all =
+            Arc::make_mut(&mut self.storage).former.values_mut().flat_map(BTreeMap::values_mut);
+        for disk in all.filter(|disk| disk.copy_of == deleted) {
+            disk.abandoned = true;
+            disk.copy_of = None;
+        }
+    }
+
     /// Remembers the disks of a node that leaves the cluster.
     pub(super) fn remember_disks(&mut self, node: &str) {
         let storage = &self.storage;
         let record = |(path, disk): (&String, &PoolDisk)| {
-            // A copy of a snapshot is not spare because its volume is well. It may be the last one
-            // when the node returns.
-            let copy = disk.purpose == Purpose::Snapshot;
-            let volume_id = if copy { VolumeId::default() } else { disk.volume_id };
+            let mut snapshots = storage.snapshots.values().filter(|one| one.complete);
+            let of = snapshots.find(|one| one.copies.get(node) == Some(path));
+            let copy_of = of.map(|one| (one.key(), one.id));
+            // A copy of a snapshot is not spare because its volume is well.
+            let volume_id = if of.is_some() { VolumeId::default() } else { disk.volume_id };
             let abandoned = disk.abandoned || disk.purpose == Purpose::Doomed;
-            (path.clone(), PoolDisk { purpose: DUE, volume_id, abandoned, ..disk.clone() })
+            (path.clone(), PoolDisk { purpose: DUE, volume_id, abandoned, copy_of, ..disk.clone() })
         };
         let own = Vec::from_iter(storage.disks_of(node).filter(|(_, d)| d.exists()).map(record));
         if !own.is_empty() {
