@@ -55,6 +55,13 @@ pub(super) fn keeps_a_copy(status: &StatusReply, name: &str, node: &str) -> Resu
     Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy))
 }
 
+/// Checks that whatever the disk of a replica holds may be overwritten.
+pub(super) fn may_overwrite(status: &StatusReply, name: &str, node: &str) -> Result<(), Refusal> {
+    let known = status.state.replicas.get(name);
+    let started = known.is_some_and(|known| known.disks.contains_key(node));
+    if started { keeps_a_copy(status, name, node) } else { Ok(()) }
+}
+
 /// Checks that the data of a replica may be given up, to be copied again.
 ///
 /// # Errors
@@ -135,7 +142,8 @@ pub fn may_decide(
     match decision {
         Decision::Trust => none_better(status, name, node)
             .and_then(|()| newest::may_trust(status, name, node, facts.inspect)),
-        Decision::Take => newest::may_take(status, name, node, facts.inspect).map(drop),
+        Decision::Take => newest::may_take(status, name, node, facts.inspect)
+            .and_then(|_| may_overwrite(status, name, node)),
         Decision::GiveUp => may_invalidate(status, name, node),
         // The first only tells of an order that `may_discard` has passed. The log checks the
         // second.

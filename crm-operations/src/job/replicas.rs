@@ -1,7 +1,7 @@
 //! `crm volume replace`, `add-replica`, `remove-replica`, `invalidate` and `resize`: change a
 //! volume, and see to it that the nodes follow.
 
-use super::copies::{keeps_a_copy, may_invalidate};
+use super::copies::{keeps_a_copy, may_invalidate, may_overwrite};
 use super::definition::{FOLLOW_MS, acceptance, with_volume};
 use super::following::{followed, trim};
 use crate::admission::{Facts, newest};
@@ -184,8 +184,11 @@ pub(super) fn replace(
     let mut volume = named::volume(&state.cib, &name)?.clone();
     let index = named::replica(&volume, &node)?;
     // For a replica in use, the decision would wait until it is stopped and then discard its data.
-    let take =
-        facts.force && (with.is_some() || newest::may_take(status, &name, &node, facts.inspect)?);
+    let other = with.as_ref().is_some_and(|new| *new != volume.replicas[index]);
+    let take = facts.force && (other || newest::may_take(status, &name, &node, facts.inspect)?);
+    if take {
+        may_overwrite(status, &name, &node)?;
+    }
     let node = match with {
         None => node,
         Some(new) => {

@@ -178,11 +178,12 @@ fn swap(at: At<'_>, name: &str, key: &str) -> Result<(Vec<Command>, Option<Strin
     // The record of a new volume names a replica before its pool has made the disk.
     let made = |r: &Replica| state.storage.disk(&r.node, &r.disk).is_some_and(PoolDisk::exists);
     let whole = old.near().filter(|r| good.contains(&r.node) && made(r));
-    // Replicas that were not stopped in order may differ in their last writes.
-    let alive = replicas::living(status, old).len() == old.replicas.len();
     let mut whole = Vec::from_iter(whole);
-    whole.sort_by_key(|replica| !replicas::living(status, old).contains(&replica.node.as_str()));
-    whole.truncate(if alive { whole.len() } else { 1 });
+    // A node that is away may still write to its disk.
+    let living = replicas::living(status, old);
+    if whole.iter().any(|replica| living.contains(&replica.node.as_str())) {
+        whole.retain(|replica| living.contains(&replica.node.as_str()));
+    }
     let copies = whole.iter().map(|r| (r.node.clone(), r.disk.clone())).collect();
     let size_bytes = state.storage.usable_size(old);
     let before = Snapshot { size_bytes, copies, complete: true, ..occasion.of(old) };

@@ -7,7 +7,7 @@ mod tests;
 use super::kept;
 use crate::named;
 use crate::status::replicas;
-use crm_core::cib::{BesidePrimary, Victim, Volume, parse_duration_ms};
+use crm_core::cib::{BesidePrimary, Replica, Victim, Volume, parse_duration_ms};
 use crm_core::report::{DiskState, StatusReply};
 use crm_core::storage::{Cause, PoolDisk, Purpose, Snapshot, StorageEntry};
 use crm_core::store::{LEVEL_OF_POOLS, State};
@@ -72,6 +72,19 @@ fn delete(snapshot: &Snapshot) -> StorageEntry {
     StorageEntry::Delete { snapshot: snapshot.key(), id: snapshot.id }
 }
 
+/// Returns whether the volume of a snapshot exists, but no node that is online has its data.
+fn is_out_of_reach(status: &StatusReply, snapshot: &Snapshot) -> bool {
+    let state = &status.state;
+    let good = state.up_to_date(&snapshot.volume);
+    let has_data = |Replica { node, disk }: &Replica| {
+        good.contains(node)
+            && status.nodes.get(node).is_some_and(|line| line.online)
+            && state.storage.disk(node, disk).is_none_or(PoolDisk::exists)
+    };
+    let volume = state.cib.volume(&snapshot.volume).filter(|_| state.is_of_present(snapshot));
+    volume.is_some_and(|volume| !volume.near().any(has_data))
+}
+
 fn expired(status: &StatusReply, sure_ms: u64) -> impl Iterator<Item = StorageEntry> {
     let state = &status.state;
     let now = status.now_ms;
@@ -88,6 +101,9 @@ fn expired(status: &StatusReply, sure_ms: u64) -> impl Iterator<Item = StorageEn
                 let good = state.up_to_date(&one.volume);
                 volume.near().any(|r| one.copies.contains_key(&r.node) && !good.contains(&r.node))
             });
+        // The data from before a rollback or a resync may be all that is left.
+        let needed = needed
+            || matches!(one.cause, Cause::Rollback | Cause::Resync) && is_out_of_reach(status, one);
         let newest = || {
             let mut all = state.storage.snapshots_of(&one.volume).into_iter().rev();
             all.find(|other| {
