@@ -22,6 +22,7 @@ const AGENTS: &[&str] = &["psmisc", "resource-agents"];
 /// What the tests run in the lab, the programs that they compare with, and the checks of scripts.
 const TESTS: &[&str] = &[
     "ansible-core",
+    "btrfs-progs",
     "bzip2",
     "chromium",
     "chromium-driver",
