@@ -47,8 +47,9 @@ class Leaks:
         used = {st.replicas(status, name).get(node) for name in st.volumes(status)}
         used |= {one["copies"].get(node) for one in st.snapshots(status).values()}
         for path, disk in records.items():
-            # The last disks of a volume that has left the configuration may stay.
-            may_stay = not reclaimed or not self.is_configured(status, disk)
+            # The last disks of a volume that has left the configuration may stay, and so may those
+            # with newer data than their volume.
+            may_stay = not reclaimed or not self.is_configured(status, disk) or disk.get("ahead")
             if path not in used and not (st.purpose(disk) == "kept" and may_stay):
                 yield f"{node} keeps {path} ({st.purpose(disk)})"
         if unknown := [path for path in w.cluster.pool_files(node) if path not in records]:
