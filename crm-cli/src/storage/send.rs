@@ -5,7 +5,7 @@ use crate::args::VolumeSend;
 use crate::fail::Fail;
 use crate::shell::Shell;
 use crm_backup::{Error, Header, Image, Mark, Reader, Writer};
-use crm_core::storage::Snapshot;
+use crm_core::storage::{Cause, Snapshot};
 use crm_proto::storage::PoolWork;
 use std::fs::{self, File};
 use std::io::{BufReader, BufWriter, Seek, SeekFrom, Write};
@@ -58,6 +58,8 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &VolumeSend) -> Result<(), Fail> 
         from: args.resume,
     };
     let new = open(shell, &status.me, snapshot)?;
+    // The copies that a rollback leaves may differ, and the receiver may have another one.
+    let base = base.filter(|base| base.cause != Cause::Rollback);
     let base = base.map(|base| open(shell, &status.me, base)).transpose()?;
     let mut send = |stream: Writer<&mut dyn Write>| {
         crm_backup::send(stream, &new, base.as_ref(), &mut |done| progress(shell, done, &header))

@@ -56,10 +56,12 @@ pub(crate) async fn run(handle: &Handle, tools: &Tools, errand: Errand) -> Answe
 }
 
 /// A child does it, so that a file system that hangs blocks no thread of the daemon. The device may
-/// be mounted under another of its names, which only its number shows. Btrfs has other numbers.
+/// be mounted under another of its names, which its number shows. Btrfs has other numbers, so
+/// the name that the kernel gives it is tried too.
 async fn flush(device: String) -> Result<(), String> {
     let script = r#"place() { LC_ALL=C.UTF-8 findmnt --first-only --noheadings --output TARGET --source "$1"; }
-        at=$(place "$0" || { number=$(mountpoint --devno "$0") && place "$number"; }) || exit 0
+        [ -b "$0" ] || exit 0
+        at=$(place "$0" || place "$(lsblk -dnpo NAME "$0")" || place "$(mountpoint --devno "$0")") || exit 0
         exec sync --file-system -- "$at""#;
     crate::jobs::program(&vec!["sh".to_owned(), "-c".to_owned(), script.to_owned(), device]).await
 }
