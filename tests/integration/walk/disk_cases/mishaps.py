@@ -120,3 +120,41 @@ def power_cut_in_receive(o: Owner) -> None:
         o.cluster.boot(node)
     o.need_copies("copy", data)
     need_data(o.read("copy"), data, "the volume")
+
+
+@case("own")
+def backup_of_before_rollback(o: Owner) -> None:
+    """One node sends the data from before a rollback, the other an increment. They fit."""
+    o.filled("r0")
+    o.snapshot("r0")
+    o.fill("r0")
+    o.must("crm volume resize r0 24M && crm snapshot rollback r0@s --yes")
+    before = next(key for key in st.snapshots(o.status()) if key.startswith("r0@before-rollback"))
+    o.must(f"crm snapshot rollback {before} --yes")
+    o.need_copies("r0", o.read("r0"))
+    o.snapshot("r0", "2")
+    for node in PAIR:
+        o.do(f"crm volume send {before} --to /lab/{node}1", node)
+        o.do(f"crm volume send r0@2 --base {before.partition('@')[2]} --to /lab/{node}2", node)
+    for full, more in (PAIR, PAIR[::-1]):
+        streams = f"/lab/{full}1 /lab/{more}2"
+        # A node may refuse to send.
+        if o.do(f"ls {streams}").code == 0:
+            code, said = o.do(f"cat {streams} | crm volume receive --image /data/{full}.img")
+            need(code == 0, f"the backup cannot be restored: {said[-300:]}")
+
+
+@case("own")
+def flush_of_btrfs_by_other_name(o: Owner) -> None:
+    """btrfs is mounted under the kernel's name of the device. A snapshot has its last file."""
+    o.must("crm volume create r0 128M --pool main --node alpha --node beta --wait")
+    o.insist("crm volume promote r0")
+    other = o.must(f"lsblk -dnpo NAME {device('r0')}").strip()
+    o.must(f"mkfs.btrfs -qK {other} && mount {other} /mnt && seq 9999 >/mnt/file")
+    said = o.must("crm snapshot create r0 --name s && umount /mnt")
+    o.must("crm volume demote r0 && crm snapshot rollback r0@s --yes")
+    o.insist("crm volume promote r0")
+    o.must(f"mount {device('r0')} /mnt")
+    whole = o.do("seq 9999 | cmp - /mnt/file").code == 0
+    o.must("umount /mnt")
+    need(whole or "warning" in said, "btrfs was not flushed, and the command does not say so")
