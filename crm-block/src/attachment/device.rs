@@ -250,14 +250,19 @@ impl Attachment {
     }
 
     fn end_if_closed(&self, id: u64) -> Result<(), FrontError> {
-        // The check may read. A read that waits too long for a server would fail the use.
+        // The check may read, and would then wait for a server.
         if !self.answers_reads() {
             return Ok(());
         }
         let front = lock(&self.front);
         let is_open = || {
-            self.lock().current.iter_mut().for_each(|current| current.touched = None);
-            front.as_ref().map_or(Ok(false), |front| front.is_open())
+            if let Some(current) = &mut self.lock().current {
+                current.touched = None;
+                current.looking = true;
+            }
+            let open = front.as_ref().map_or(Ok(false), |front| front.is_open());
+            self.lock().current.iter_mut().for_each(|current| current.looking = false);
+            open
         };
         if is_open()? {
             return Ok(());
