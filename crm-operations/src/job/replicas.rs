@@ -26,7 +26,10 @@ const GROW_MS: u64 = 300_000;
 /// Waits until the nodes have taken a volume, then makes the step `then`.
 fn accepted(at: At<'_>, volume: &Volume, stale: bool, then: impl FnOnce() -> Advance) -> Next {
     Next::Go(match acceptance(at.seen.status, volume) {
-        Err(_) if stale && at.age_ms() < PATIENCE_MS => return Next::Wait,
+        // A replica that runs takes another disk as soon as it has met a good peer.
+        Err(no) if (stale || no.code == Code::InUse) && at.age_ms() < PATIENCE_MS => {
+            return Next::Wait;
+        }
         Err(refusal) => at.end(End::Failed).because(refusal),
         Ok(true) => then(),
         Ok(false) if at.age_ms() <= FOLLOW_MS => return Next::Wait,
