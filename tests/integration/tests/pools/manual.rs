@@ -153,8 +153,11 @@ fn a_service_is_restored_when_all_machines_are_gone() -> Result<()> {
     follow(&bed, RESTORE, "## What you need")?;
     bed.sh("alpha", "echo two >/srv/second")?;
     follow(&bed, RESTORE, "## Keep it fresh")?;
-    let running = "crm volume send nfs-data@day1 --base full | crm volume receive nfs-data";
-    bed.refuses("alpha", running, "has changed since")?;
+    let running = "crm volume send nfs-data@day1 --base full >/run/day1 \
+        && crm volume receive nfs-data --from /run/day1";
+    bed.refuses("alpha", running, "nfs-data@day1 exists already")?;
+    bed.sh("alpha", "crm snapshot delete nfs-data@day1")?;
+    bed.refuses("alpha", "crm volume receive nfs-data --from /run/day1", "has changed since")?;
     let names = ["cluster.yaml", "nfs-full.crm", "nfs-day1.crm"];
     let saved = names.map(|name| std::fs::read(bed.lab().dir().join(name)));
     drop(bed);
