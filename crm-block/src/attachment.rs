@@ -91,9 +91,7 @@ struct Use {
     active: Instant,
     /// The smallest range with all requests since the last look for openers.
     touched: Option<Range<u64>>,
-    /// The look for openers is under way.
-    looking: bool,
-    /// The last small read that was made during such a look.
+    /// The newest read of only the last page, which the look for openers makes.
     probe: Option<RequestId>,
     /// Since when requests have waited without an answer or a connection.
     stuck: Option<Instant>,
@@ -160,7 +158,6 @@ impl Use {
             began: Instant::now(),
             active: Instant::now(),
             touched: None,
-            looking: false,
             probe: None,
             stuck: None,
             route: None,
@@ -511,6 +508,7 @@ impl Target for Attachment {
             // A write that is kept and sent again could replace a later one of another node.
             *fua = true;
         }
+        let last_page = state.note.spec.size_bytes.saturating_sub(front::probed_bytes());
         let admitted = match &op {
             Op::Flush if state.note.tenure.is_none_or(|tenure| !tenure.wish.write) => Ok(None),
             Op::Read(at) | Op::Change { at, .. } if at.end > state.note.spec.size_bytes => {
@@ -523,9 +521,9 @@ impl Target for Attachment {
             return done(admitted.map(|_| None));
         };
         current.touch(&op);
-        let probes = matches!(&op, Op::Read(at) if at.end - at.start <= front::probed_bytes());
+        let probes = matches!(&op, Op::Read(at) if at.start >= last_page);
         let id = current.client.submit(op);
-        if probes && current.looking {
+        if probes {
             current.probe = Some(id);
         }
         current.completions.insert(id, done);

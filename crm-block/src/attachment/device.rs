@@ -256,13 +256,8 @@ impl Attachment {
         }
         let front = lock(&self.front);
         let is_open = || {
-            if let Some(current) = &mut self.lock().current {
-                current.touched = None;
-                current.looking = true;
-            }
-            let open = front.as_ref().map_or(Ok(false), |front| front.is_open());
-            self.lock().current.iter_mut().for_each(|current| current.looking = false);
-            open
+            self.lock().current.iter_mut().for_each(|current| current.touched = None);
+            front.as_ref().map_or(Ok(false), |front| front.is_open())
         };
         if is_open()? {
             return Ok(());
