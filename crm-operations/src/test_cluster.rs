@@ -187,7 +187,7 @@ impl Cluster {
 
     /// Lets the pools make the disks that they lack.
     fn make_disks(&mut self) {
-        let storage = self.state.storage.clone();
+        let storage = std::sync::Arc::clone(&self.state.storage);
         for (node, path, disk) in storage.all_disks() {
             let Some(task @ DiskTask::Make(_)) = disk.task() else { continue };
             for stage in [Stage::Claimed, Stage::Done] {

@@ -20,11 +20,11 @@ pub(crate) fn remove(shell: &mut Shell<'_>, node: String, force: bool) -> Result
     }
     let needed = crm_operations::safety::overview::after_removal(&status, &node);
     let only = state.only_on(&node).join(", ");
-    let words = shell.daemon.done(&Request::RemoveNode { node: node.clone(), force })?;
+    let left = (!only.is_empty())
+        .then(|| format!("warning: only {node} had {only}; that is still on its disks"));
+    let words = shell.daemon.done(&Request::RemoveNode { node, force })?;
     shell.ui.say(&words);
-    if !only.is_empty() {
-        shell.ui.say(&format!("warning: only {node} had {only}; that is still on its disks"));
-    }
+    shell.ui.say(&left.unwrap_or_default());
     shell.ui.say(&needed.map(|words| format!("warning: from now on, {words}")).unwrap_or_default());
     Ok(())
 }
