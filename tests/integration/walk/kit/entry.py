@@ -1,6 +1,7 @@
 """What both programs do first and last: the needs, own namespaces, signals, and the verdict."""
 import ctypes
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -46,6 +47,11 @@ def isolate() -> str | None:
     if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNS | CLONE_NEWNET):
         return f"no namespaces: {os.strerror(ctypes.get_errno())}"
     run("mount", "--make-rprivate", "/")
+    # These are copies of the mounts of other tests. They would keep those file systems alive.
+    places = re.findall(r"(?m)^\S+ (/var/tmp/crm-\S+)", text_of("/proc/self/mounts"))
+    for place in reversed(places):
+        # The other test may have removed the directory, and with it the mount.
+        subprocess.run(["umount", "--lazy", place], capture_output=True)
     return None
 
 
