@@ -1,7 +1,7 @@
 //! A volume with leases on a node that may use it (ADR-0048). Its device does not depend on the
 //! role of a replica: requests go to the server that the lease names, here or on another node.
 
-use crate::front::{self, Buffer, Completion, Front, Io, Target};
+use crate::front::{Buffer, Completion, Front, Io, Target};
 use crate::keeper::KeeperHandle;
 use crate::loops::Handle;
 use crate::peers::Peers;
@@ -91,8 +91,6 @@ struct Use {
     active: Instant,
     /// The smallest range with all requests since the last look for openers.
     touched: Option<Range<u64>>,
-    /// The newest read of only the last page, which the look for openers makes.
-    probe: Option<RequestId>,
     /// Since when requests have waited without an answer or a connection.
     stuck: Option<Instant>,
     route: Option<Route>,
@@ -158,27 +156,11 @@ impl Use {
             began: Instant::now(),
             active: Instant::now(),
             touched: None,
-            probe: None,
             stuck: None,
             route: None,
             trouble: None,
             bell: Arc::new(Bell::new()?),
         })
-    }
-
-    /// Returns whether requests have waited too long for a server.
-    fn is_late(&self, share: Share) -> bool {
-        let patience = if share == Share::Many { SHARED_PATIENCE } else { PATIENCE };
-        self.route.is_none() && self.stuck.is_some_and(|since| since.elapsed() > patience)
-    }
-
-    /// Gives up the read of a look for openers, if it is late and nothing else waits. The use then
-    /// goes on, because its owner has asked for nothing.
-    fn give_up_probe(&mut self, share: Share) -> Option<Completion> {
-        let alone = self.completions.len() == 1 && self.is_late(share);
-        let done = self.completions.remove(&self.probe.filter(|_| alone)?)?;
-        self.stuck = None;
-        Some(done)
     }
 
     fn touch(&mut self, op: &Op<Buffer>) {
@@ -249,7 +231,9 @@ impl State {
         current.standing = tenure.follow(&spec.lease, &spec.me);
         let shut_out =
             tenure.wish.write && !tenure.wish.forced && current.began.elapsed() > HANDOVER;
-        let late = current.is_late(spec.share);
+        let patience = if spec.share == Share::Many { SHARED_PATIENCE } else { PATIENCE };
+        let late = current.stuck.is_some_and(|since| since.elapsed() > patience)
+            && current.route.is_none();
         let why = match (current.standing, rival) {
             (Standing::Revoked, _) => "this node has lost its lease".to_owned(),
             (Standing::Outdated, Some(node)) => format!("{node} writes to it"),
@@ -369,8 +353,6 @@ impl Attachment {
 
     /// Draws the consequences of a change, and reports it.
     fn settle(&self, mut state: MutexGuard<'_, State>) {
-        let share = state.note.spec.share;
-        let probe = state.current.as_mut().and_then(|current| current.give_up_probe(share));
         if let Some(why) = state.review().filter(|_| state.note.failed.is_none()) {
             self.fail(&mut state, why);
         }
@@ -396,7 +378,6 @@ impl Attachment {
         for done in ended {
             done(Err(io::Error::other(failed.clone().unwrap_or_default())));
         }
-        probe.into_iter().for_each(|done| done(Err(io::ErrorKind::TimedOut.into())));
     }
 
     fn fail(&self, state: &mut State, why: String) {
@@ -508,7 +489,6 @@ impl Target for Attachment {
             // A write that is kept and sent again could replace a later one of another node.
             *fua = true;
         }
-        let last_page = state.note.spec.size_bytes.saturating_sub(front::probed_bytes());
         let admitted = match &op {
             Op::Flush if state.note.tenure.is_none_or(|tenure| !tenure.wish.write) => Ok(None),
             Op::Read(at) | Op::Change { at, .. } if at.end > state.note.spec.size_bytes => {
@@ -521,12 +501,7 @@ impl Target for Attachment {
             return done(admitted.map(|_| None));
         };
         current.touch(&op);
-        let probes = matches!(&op, Op::Read(at) if at.start >= last_page);
-        let id = current.client.submit(op);
-        if probes {
-            current.probe = Some(id);
-        }
-        current.completions.insert(id, done);
+        current.completions.insert(current.client.submit(op), done);
         if *wishes {
             self.settle(state);
         } else {
