@@ -24,7 +24,9 @@ pub(crate) fn free_orphan_loops() -> Result<()> {
     let text = shell::sh("losetup", &["--noheadings", "--raw", "-O", "NAME,BACK-FILE"])?;
     for line in text.lines() {
         let (name, file) = line.split_once(' ').unwrap_or((line, ""));
-        let Some(attached) = attachment(name).filter(|_| !Path::new(file).exists()) else {
+        // A walk frees its own devices. To read one would be a use of its volume.
+        let foreign = file.starts_with("/crm-walk-") || Path::new(file).exists();
+        let Some(attached) = attachment(name).filter(|_| !foreign) else {
             continue;
         };
         if is_dead(name) && !is_mounted_anywhere(name)? {
