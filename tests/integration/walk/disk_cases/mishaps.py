@@ -10,6 +10,17 @@ from .last_copies import BY_USE, stopped
 from .owner import PAIR, Owner, digest_line, need, need_data, scribble_line
 
 
+def copy_and_increment(o: Owner, more: str = "") -> str:
+    """Makes the volume `copy`, and the next increment for it in /lab/2. Returns the data."""
+    o.filled("r0")
+    o.snapshot("r0", "1")
+    data = o.fill("r0")
+    o.snapshot("r0", "2")
+    o.must("crm volume send r0@2 --base 1 --to /lab/2 && crm volume send r0@1 |"
+           f" crm volume receive copy --pool main --node alpha --node beta {more}")
+    return data
+
+
 @case("own")
 def force_last_living(o: Owner) -> None:
     """`replace --force` does not give up the only good replica in reach of a stopped volume."""
@@ -22,13 +33,7 @@ def force_last_living(o: Owner) -> None:
 @case("own")
 def receive_without_a_node(o: Owner) -> None:
     """An increment arrives on the second replica while a third one is away. That succeeds."""
-    o.filled("r0")
-    o.snapshot("r0", "1")
-    data = o.fill("r0")
-    o.snapshot("r0", "2")
-    o.must("crm volume send r0@2 --base 1 --to /lab/2 && crm volume send r0@1 |"
-           " crm volume receive copy --pool main --node alpha --node beta --node gamma"
-           " --option auto-promote=true")
+    data = copy_and_increment(o, f"--node gamma {BY_USE}")
     o.lose("gamma")
     code, said = o.do("crm volume receive copy --from /lab/2", "beta")
     taken = "copy@2" in st.snapshots(o.status()) and o.good("copy", data)
@@ -104,12 +109,7 @@ def power_cut_in_rollback(o: Owner) -> None:
 @case("own")
 def power_cut_in_receive(o: Owner) -> None:
     """All nodes lose power when `receive` swaps the disks. The volume has the stream's data."""
-    o.filled("r0")
-    o.snapshot("r0", "1")
-    data = o.fill("r0")
-    o.snapshot("r0", "2")
-    o.must("crm volume send r0@2 --base 1 --to /lab/2 && crm volume send r0@1 |"
-           " crm volume receive copy --pool main --node alpha --node beta")
+    data = copy_and_increment(o)
     disks = o.replicas("copy")
     o.machines.spawn("alpha", "crm volume receive copy --from /lab/2")
     begun = time.time()
