@@ -337,6 +337,7 @@ impl Attachment {
         Usage {
             volume: self.name.clone(),
             day0: spec.day0,
+            auto_promote: Some(spec.auto_promote),
             epoch: spec.lease.epoch,
             up: *up,
             client: !spec.replicas.contains_key(&spec.me),

@@ -359,6 +359,9 @@ pub struct Usage {
     pub volume: String,
     /// As in the attachment.
     pub day0: u64,
+    /// As in the attachment. `None`: the data plane is older than this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub auto_promote: Option<bool>,
     /// The epoch of the newest lease that it has stored.
     pub epoch: u64,
     /// A resource has started the volume on this node.

@@ -1,20 +1,32 @@
 //! Guards the requests with which a client changes a replica by itself. They are older than jobs.
 
 use crate::block::Link;
-use crate::change::{Client, refused};
+use crate::change::{AGAIN, Client, refused};
 use crm_core::operation::Operation;
 use crm_core::refusal::{Code, Refusal};
 use crm_core::store::{Command, Decision};
 use crm_operations::job::{Asker, may_decide, may_discard, may_invalidate, may_promote};
-use crm_proto::block::{self, Connection, Request, VolumeSpec, VolumeStatus};
+use crm_proto::block::{self, Connection, Request, Usage, VolumeSpec, VolumeStatus};
 use crm_proto::local::Reply;
 use crm_proto::peer::DiskWork;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long the data plane may take to hear of a new volume, or of a changed option.
+const NEWS: Duration = Duration::from_secs(3);
 
 impl Client {
     /// Passes a request to the data plane of this node, if the cluster agrees.
     pub(crate) async fn order_block(&self, request: Request, by: &str) -> Reply {
         if self.handle.state().borrow().is_witness(self.handle.name()) {
             return refused("this member is a witness: it has no volumes", "run it on a node");
+        }
+        if let Request::Promote { volume, .. }
+        | Request::Demote { volume }
+        | Request::Seize { volume }
+        | Request::Expect { volume, .. } = &request
+        {
+            self.await_attachment(volume).await;
         }
         match self.guard(request, by).await {
             Err(Refusal { why, remedy, .. }) => refused(&why, &remedy),
@@ -28,6 +40,28 @@ impl Client {
                 },
                 Reply::Block,
             ),
+        }
+    }
+
+    /// Waits until the data plane has a volume with leases as the log has it. An order would else
+    /// overtake the command before it, and meet the options from before that.
+    ///
+    /// If it takes too long, or the data plane does not answer, the order's own reply says why.
+    async fn await_attachment(&self, name: &str) {
+        let until = Instant::now() + NEWS;
+        while Instant::now() < until {
+            let state = self.handle.state().borrow().clone();
+            let volume = state.cib.volume(name).filter(|one| one.is_attached(self.handle.name()));
+            let Some(volume) = volume else { return };
+            let is_new = |usage: &Usage| {
+                usage.day0 == volume.day0
+                    && usage.auto_promote.is_none_or(|is| is == volume.options.auto_promote())
+            };
+            match Link::new().call(Request::Usage { volume: Some(name.to_owned()) }).await {
+                Ok(block::Reply::Usage(all)) if !all.iter().any(is_new) => {}
+                Ok(_) | Err(_) => return,
+            }
+            tokio::time::sleep(AGAIN).await;
         }
     }
 

@@ -12,8 +12,7 @@ use crm_operations::status::leases::Lease;
 use crm_proto::block;
 use crm_proto::local::{Request, StatusReply};
 
-/// How long the data plane may take to hear of a new volume, and the log of the end of a use, in
-/// milliseconds.
+/// How long the log may take to hear of the end of a use, in milliseconds.
 const NEWS_MS: u64 = 3000;
 
 /// Returns a volume if it has leases, and this node may get one.
@@ -35,13 +34,8 @@ pub(super) fn promote(shell: &mut Shell<'_>, volume: &Volume) -> Result<(), Fail
         return Ok(());
     }
     let request = Request::Block(block::Request::Promote { volume: name.clone(), lost: vec![] });
-    let until = std::time::Instant::now() + std::time::Duration::from_millis(NEWS_MS);
-    while let block::Reply::Refused { code, why } = shell.daemon.block(&request)? {
+    if let block::Reply::Refused { code, why } = shell.daemon.block(&request)? {
         let remedy = match code.as_str() {
-            "unknown-volume" if std::time::Instant::now() < until => {
-                crate::clock::pause(std::time::Duration::from_millis(100));
-                continue;
-            }
             "in-use" => format!("unmount it there, then run there: crm volume demote {name}"),
             _ => format!("see `crm volume status {name}`"),
         };

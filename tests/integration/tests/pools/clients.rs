@@ -92,6 +92,23 @@ fn a_volume_is_mounted_anywhere_and_carries_a_service_there() -> Result<()> {
     bed.soon(&writer, "ls /run/m/there /run/m/later").map(drop)
 }
 
+/// The data plane hears of an option by another way than of an order.
+#[test]
+fn an_order_does_not_overtake_the_option_that_was_set_before_it() -> Result<()> {
+    let Some(bed) = bed("orders")? else { return Ok(()) };
+    bed.sh("alpha", "crm volume create shared 32M --node alpha --node delta --option clients=all")?;
+    let steps = [
+        "set shared auto-promote=true",
+        "expect shared",
+        "expect shared --cancel",
+        "set shared auto-promote=false",
+        "promote shared",
+        "demote shared",
+    ];
+    let round = steps.map(|step| format!("crm volume {step}")).join(" && ");
+    (0..8).try_for_each(|_| bed.sh("gamma", &round).map(drop))
+}
+
 #[test]
 fn a_client_loses_no_write_while_its_servers_fail() -> Result<()> {
     let Some(bed) = bed("servers")? else { return Ok(()) };
