@@ -307,11 +307,12 @@ impl<'a> Site<'a> {
 
     /// Returns the size for new metadata. Replicas that start as equal are so only up to the size
     /// that the volume had at first. The rest is added space, which a primary has to fill.
-    fn first_size(&self, had_area: bool) -> u64 {
+    fn first_size(&self, had_area: bool) -> Result<u64, Refused> {
         match (had_area && self.spec.assume_clean).then(|| self.find()) {
-            Some(Ok(Some(found))) => found.stored.head.progress.filled.min(self.config.size),
-            // Without metadata, nothing tells of an earlier size.
-            Some(Ok(None) | Err(_)) | None => self.config.size,
+            Some(Ok(Some(found))) => Ok(found.stored.head.progress.filled.min(self.config.size)),
+            // Without valid metadata, nothing tells of an earlier size.
+            Some(Ok(None) | Err(Refused { code: "invalid", .. })) | None => Ok(self.config.size),
+            Some(Err(unread)) => Err(unread),
         }
     }
 
@@ -321,7 +322,7 @@ impl<'a> Site<'a> {
         let (places, spec, id) = (self.places, self.spec, store::random()?);
         let old = self.area()?;
         let had_area = old.as_ref().is_some_and(|old| old.definition.is_of(spec));
-        let size = self.first_size(had_area);
+        let size = self.first_size(had_area)?;
         let wanted = had_area || choice == Choice::Free && !spec.metadata_in_files;
         let place = area::place(self.disk.length()?, spec.size_bytes).filter(|_| wanted);
         let area = place.map(|place| DiskArea::new(&self.disk, place, spec)).transpose()?;
