@@ -8,7 +8,7 @@ use crate::args::VolumeReceive;
 use crate::fail::Fail;
 use crate::shell::Shell;
 use crate::storage::talk::about;
-use crm_backup::Reader;
+use crm_backup::{Header, Reader};
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, IsTerminal, Read};
 use std::path::Path;
@@ -30,6 +30,7 @@ pub(super) fn run(shell: &mut Shell<'_>, args: &VolumeReceive) -> Result<(), Fai
         Fail::with_remedy(format!("{}: {error}", source.display()), remedy)
     };
     let mut input = BufReader::new(input);
+    let mut checked = Vec::new();
     // `cat` may have put an increment behind its base.
     loop {
         let (mut stream, header) = Reader::begin(input).map_err(wrong)?;
@@ -42,20 +43,44 @@ pub(super) fn run(shell: &mut Shell<'_>, args: &VolumeReceive) -> Result<(), Fai
             }
             (None, None) => {
                 while stream.read().map_err(wrong)?.is_some() {}
-                let base =
-                    header.base.map_or_else(String::new, |base| format!(" since {}", base.name));
+                let base = header.base.as_ref();
+                let base = base.map_or_else(String::new, |base| format!(" since {}", base.name));
                 let from = if header.from > 0 {
                     format!(" from offset {}", header.from)
                 } else {
                     String::new()
                 };
+                checked.push(header);
                 format!("the stream is whole: {what}{base}{from}")
             }
         };
         shell.ui.say(&said);
         input = stream.into_input();
         if input.fill_buf().map_err(|error| wrong(error.into()))?.is_empty() {
-            return Ok(());
+            return has_no_gap(&checked);
         }
     }
+}
+
+/// Refuses streams that look like a whole backup, because one of them is full, and lack the base of
+/// an increment. Their order does not matter here.
+fn has_no_gap(streams: &[Header]) -> Result<(), Fail> {
+    for Header { volume, snapshot, base, .. } in streams {
+        let own = || streams.iter().filter(|other| other.volume == *volume);
+        if let Some(base) = base
+            && own().any(|other| other.base.is_none())
+            && own().all(|other| other.snapshot.id != base.id)
+        {
+            let (name, base) = (&snapshot.name, &base.name);
+            let lack = match own().any(|other| other.snapshot.name == *base) {
+                true => format!("another snapshot than the {base} that is here"),
+                false => format!("{base}, which is not here"),
+            };
+            return Err(Fail::with_remedy(
+                format!("{volume}@{name} cannot be restored: it is an increment to {lack}"),
+                "add the stream of its base, or send a full stream",
+            ));
+        }
+    }
+    Ok(())
 }

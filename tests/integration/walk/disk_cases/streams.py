@@ -1,4 +1,4 @@
-"""A stream that is given up leaves nothing behind."""
+"""A stream that is given up leaves nothing behind, and a gap between streams is noticed."""
 from kit import status as st
 from kit.cluster import device
 from kit.host import until, within
@@ -23,3 +23,25 @@ def cancel_running_receive(o: Owner) -> None:
     gone = within(30, lambda: o.cluster.works(
         "alpha", f"test -s /tmp/code && ! test -e {device('dst.receiving')}"))
     need(gone, f"the command or its device is left: {o.do('crm status --check').text}")
+
+
+@case()
+def check_of_a_gap(o: Owner) -> None:
+    """`--check` fails if an increment is missing, or was made from a namesake of its base."""
+    def check(*streams: str) -> int:
+        files = " ".join(f"/lab/gap-{stream}" for stream in streams)
+        return o.do(f"cat {files} | crm volume receive --check").code
+
+    def send(snapshot: str, stream: str, more: str = "") -> None:
+        o.snapshot("gap", snapshot)
+        o.must(f"crm volume send gap@{snapshot} {more} --to /lab/gap-{stream}")
+
+    o.filled("gap")
+    send("a", "a")
+    send("b", "b", "--base a")
+    send("c", "c", "--base b")
+    o.must("crm snapshot delete gap@b")
+    send("b", "other-b", "--base a")
+    need(check("a", "b", "c") == check("c", "a", "b") == check("c") == 0, "a good backup fails")
+    need(check("a", "c") != 0, "a backup that lacks an increment passes")
+    need(check("a", "other-b", "c") != 0, "a backup with a namesake of a base passes")
