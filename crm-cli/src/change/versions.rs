@@ -139,7 +139,7 @@ fn go_back(
     how: ChangeArgs,
 ) -> Result<(), Fail> {
     let state = shell.daemon.status()?.state;
-    state.revive(&mut cib);
+    state.revive(&mut cib)?;
     let volumes = [base.volumes.clone(), restorable(shell, base, &cib, how.force)?].concat();
     if base.volumes.iter().any(|volume| cib.volume(&volume.name) != Some(volume)) {
         shell.ui.say("volumes stay as they are: `crm volume` changes them");

@@ -20,7 +20,7 @@ pub(super) fn fulfil(shell: &mut Shell<'_>, base: &Cib, wanted: &mut Cib) -> Res
     }
     // A file may be checked without a cluster. The daemon checks all this again.
     let Ok(mut status) = shell.daemon.status() else { return Ok(()) };
-    for name in status.state.revive(wanted) {
+    for name in status.state.revive(wanted)? {
         shell.ui.say(&format!("the volume {name} comes back with the data that was kept"));
     }
     for volume in &mut wanted.volumes {

@@ -217,6 +217,9 @@ pub struct Retired {
     /// Its id.
     #[serde(default, skip_serializing_if = "VolumeId::is_unknown")]
     pub id: VolumeId,
+    /// The last epoch of its in-sync record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub epoch: Option<u64>,
 }
 
 /// A version of a secret.

@@ -5,10 +5,11 @@ use super::LEVEL_OF_JOBS;
 use super::command::Outcome;
 use super::records::Retired;
 use super::state::{REVISIONS_KEPT, State};
-use crate::cib::{Cib, Replica, Volume};
+use crate::cib::{Cib, Pool, Replica, Volume, pool_of};
 use crate::in_sync::VolumeRecord;
+use crate::refusal::{Code, Refusal};
 use crate::report::replicas::report;
-use crate::storage::PoolDisk;
+use crate::storage::{PoolDisk, Purpose};
 use crate::text::continue_with;
 use std::collections::BTreeSet;
 
@@ -41,7 +42,9 @@ impl State {
                 |other: &Volume| other.replicas.iter().any(|r| volume.replicas.contains(r));
             self.retired.retain(|other| !shares(&other.volume));
             let id = self.volume_id(&volume.name);
-            self.retired.push(Retired { volume: volume.clone(), complete, id });
+            let record = self.volumes.get(&volume.name).filter(|_| self.has_ids());
+            let epoch = record.map(|record| record.epoch);
+            self.retired.push(Retired { volume: volume.clone(), complete, id, epoch });
         }
         // One whose disks are still in a pool is not forgotten.
         let ids = self.has_ids();
@@ -51,25 +54,89 @@ impl State {
         self.retired.extract_if(old, |old| !old.volume.replicas.iter().any(pooled)).for_each(drop);
     }
 
-    /// Returns the last volume with this name, if it is deleted and a pool keeps its newest data.
-    /// Its definition has only the replicas whose disk is kept.
+    /// Returns the deleted volume that `wanted` stands for, if a pool keeps its newest data. Its
+    /// definition has only the replicas whose disk is kept.
+    ///
+    /// Of several with that name, it is the one that `wanted` identifies, or else the last.
     #[must_use]
-    pub fn kept_volume(&self, name: &str) -> Option<Retired> {
-        let mut old = self.retired.iter().rfind(|old| old.volume.name == name)?.clone();
+    pub fn kept_volume(&self, wanted: &Volume) -> Option<Retired> {
+        let mut all = self.deleted_namesakes(wanted);
+        let named = all.iter().rposition(|old| self.identifies(wanted, old));
+        let old = all.swap_remove(named.or_else(|| all.len().checked_sub(1))?);
+        (!old.complete.is_empty()).then_some(old)
+    }
+
+    /// Returns what is kept of each deleted volume with the name of a new one, the oldest first.
+    fn deleted_namesakes(&self, new: &Volume) -> Vec<Retired> {
+        let is_new = self.cib.volume(&new.name).is_none();
+        let all = self.retired.iter().filter(|old| is_new && old.volume.name == new.name);
+        all.map(|old| self.what_is_kept(old)).collect()
+    }
+
+    /// Returns whether `wanted` has the `day0` of a deleted volume, or a disk that this once had,
+    /// and a replica on a node that keeps its data.
+    fn identifies(&self, wanted: &Volume, old: &Retired) -> bool {
+        let was_its = |replica: &Replica| {
+            let Replica { node, disk } = replica;
+            let mut snapshots = self.storage.snapshots.values();
+            let snapshot = snapshots.find(|one| one.copies.get(node) == Some(disk));
+            let of_disk = || self.storage.disk(node, disk).map(|record| record.volume_id);
+            let id = snapshot.map(|one| one.volume_id).or_else(of_disk);
+            old.volume.replicas.contains(replica) || !old.id.is_unknown() && id == Some(old.id)
+        };
+        (old.volume.day0 == wanted.day0 || wanted.replicas.iter().any(was_its))
+            && wanted.near().any(|replica| old.complete.contains(&replica.node))
+    }
+
+    /// Refuses to guess which of several deleted volumes `wanted` stands for: the others may
+    /// expire. If a file has left the last one out, no file brings back another one in its place.
+    fn is_unambiguous(&self, wanted: &Volume, chosen: &Retired) -> Result<(), Refusal> {
+        let is_abandoned =
+            |r: &Replica| self.storage.disk(&r.node, &r.disk).is_some_and(|disk| disk.abandoned);
+        let mut all = self.deleted_namesakes(wanted);
+        all.retain(|old| !old.complete.is_empty());
+        let [_, .., last] = &all[..] else { return Ok(()) };
+        let is_clear = match last.volume.replicas.iter().any(is_abandoned) {
+            true => self.identifies(wanted, chosen),
+            false => chosen == last,
+        };
+        if is_clear {
+            return Ok(());
+        }
+        let (name, kept) = (&wanted.name, all.len());
+        let why = format!(
+            "nothing was changed: the data of {kept} deleted volumes with the name {name} is kept, and it is not clear which one is meant"
+        );
+        let remedy = "undo the deletion of the right one (`crm log`), or discard the disks of the others (`crm pool status`)";
+        Err(Refusal::new(Code::DataLoss, why).about(name).remedy(remedy))
+    }
+
+    fn what_is_kept(&self, old: &Retired) -> Retired {
+        let mut old = old.clone();
         old.volume.replicas.retain(|replica| {
             let disk = self.storage.disk(&replica.node, &replica.disk);
             disk.is_some_and(|disk| disk.is_kept() && disk.exists())
         });
         old.complete.retain(|node| old.volume.replicas.iter().any(|replica| replica.node == *node));
-        (self.cib.volume(name).is_none() && !old.complete.is_empty()).then_some(old)
+        old
     }
 
     /// Lets each volume that `wanted` adds go on with the data of the deleted one of its name, if a
     /// pool keeps that on one of its nodes. Returns the names of these volumes.
-    pub fn revive(&self, wanted: &mut Cib) -> Vec<String> {
+    ///
+    /// # Errors
+    /// It is not clear which of several deleted volumes is meant.
+    pub fn revive(&self, wanted: &mut Cib) -> Result<Vec<String>, Refusal> {
         let mut names = Vec::new();
         for volume in &mut wanted.volumes {
-            let Some(old) = self.kept_volume(&volume.name) else { continue };
+            let Some(old) = self.kept_volume(volume) else {
+                let is_export = volume.day0 != 0 && self.cib.volume(&volume.name).is_none();
+                if is_export && !wanted.pools.is_empty() {
+                    self.start_anew(volume, &wanted.pools);
+                }
+                continue;
+            };
+            self.is_unambiguous(volume, &old)?;
             let mut back = volume.clone();
             continue_with(&mut back, &old.volume, &wanted.pools);
             let kept =
@@ -79,11 +146,38 @@ impl State {
                 *volume = back;
             }
         }
-        names
+        Ok(names)
+    }
+
+    /// Takes out of an export what does not hold for a volume that starts without its data.
+    fn start_anew(&self, new: &mut Volume, pools: &[Pool]) {
+        let records = new.replicas.iter().filter_map(|r| self.storage.disk(&r.node, &r.disk));
+        let records = Vec::from_iter(records);
+        let is_former = |disk: &&PoolDisk| {
+            disk.volume == new.name && matches!(disk.purpose, Purpose::Snapshot | Purpose::Doomed)
+        };
+        let is_awaited =
+            |disk: &PoolDisk| disk.volume == new.name && disk.is_kept() && !disk.abandoned;
+        // A rollback has made its disks a snapshot, or they are being removed. But while a pool
+        // keeps a disk for a file's sake, no blank volume takes the name.
+        let renews = records.iter().any(is_former)
+            && !self.storage.all_disks().any(|(_, _, disk)| is_awaited(disk));
+        for replica in &mut new.replicas {
+            let home = pool_of(pools, &replica.node, &replica.disk);
+            // Its replicas may once have started as equal. New disks are so only if they are thin.
+            new.assume_clean &=
+                home.is_some_and(|(_, site)| site.kind.is_thin()) || !renews && !records.is_empty();
+            if renews && let Some((pool, _)) = home {
+                (replica.disk, new.day0) = (format!("@{}", pool.name), 0);
+            }
+        }
     }
 
     /// Chooses the replica that holds the first data of a volume that no node has accepted yet.
     pub(super) fn choose_source(&mut self, name: &str, node: String) -> Outcome {
+        let day0 = self.cib.volume(name).map(|volume| volume.day0);
+        let before = self.retired.iter().filter(|old| Some(old.volume.day0) == day0);
+        let last = before.filter_map(|old| old.epoch).max().unwrap_or(1);
         let new = self.replicas.get_mut(name).filter(|known| known.disks.is_empty());
         let (Some(replicas), Some(VolumeRecord { epoch: epoch @ 1, in_sync })) =
             (new, self.volumes.get_mut(name))
@@ -91,8 +185,9 @@ impl State {
             return Outcome::Stale;
         };
         replicas.first = BTreeSet::from([node]);
-        // After the first epoch, `assume-clean` has no effect.
-        (*epoch, *in_sync) = (2, replicas.first.clone());
+        // After the first epoch, `assume-clean` has no effect. A record that a node proposed
+        // before the deletion may still be on its way, and must not count as a newer one.
+        (*epoch, *in_sync) = (last + 1, replicas.first.clone());
         self.done()
     }
 }

@@ -12,7 +12,7 @@
 use super::command::Outcome;
 use super::disk_removal::Ground;
 use super::state::State;
-use crate::cib::{Cib, Site, pool_of};
+use crate::cib::{Cib, Replica, Site, pool_of};
 use crate::storage::{
     Cause, DiskTask, KEPT_MS, Made, PoolDisk, PoolReport, Purpose, Snapshot, Stage, Storage,
     StorageEntry, VolumeId,
@@ -71,8 +71,7 @@ impl State {
         let makes = self.has_ids() && matches!(task, DiskTask::Make(_));
         let found = makes && (&stage, disk.made) == (&Stage::Done, Made::No);
         if makes && stage == Stage::Done && self.is_uncompared(node, disk) {
-            // The first one that is made has the data. For later ones, this changes nothing.
-            self.choose_source(&disk.volume.clone(), node.to_owned());
+            self.start_from_one(&disk.volume.clone(), node);
         }
         if makes && stage == Stage::Claimed {
             self.claim_new(node, path);
@@ -86,11 +85,32 @@ impl State {
         Arc::make_mut(&mut self.storage).work(node, path, task, stage)
     }
 
-    /// Returns whether a new disk is a copy of one that a rollback has left. Those may differ from
-    /// each other, in space that was added, or in the last writes before a crash.
+    /// Returns whether a new disk is a copy of one that may differ from those on other nodes. The
+    /// disks that a rollback has left may, in space that was added, or in the last writes before a
+    /// crash. Of a snapshot that was deleted meanwhile, nothing is known.
     fn is_uncompared(&self, node: &str, disk: &PoolDisk) -> bool {
-        let mut left = self.storage.snapshots.values().filter(|one| one.cause == Cause::Rollback);
-        disk.origin.is_some() && left.any(|one| one.copies.get(node) == disk.origin.as_ref())
+        let mut equal = self.storage.snapshots.values().filter(|one| one.cause != Cause::Rollback);
+        disk.origin.is_some() && !equal.any(|one| one.copies.get(node) == disk.origin.as_ref())
+    }
+
+    /// Of the disks that were to have the first data of a volume, counts only the one on `node`, if
+    /// it is the first that is made. A later one changes nothing: the volume may be in use by then.
+    fn start_from_one(&mut self, name: &str, node: &str) {
+        let known = self.replicas.get_mut(name).zip(self.volumes.get_mut(name));
+        let (Some(volume), Some((replicas, record))) = (self.cib.volume(name), known) else {
+            return;
+        };
+        let mut first = volume.replicas.iter().filter(|r| record.in_sync.contains(&r.node));
+        let has_begun = first.any(|Replica { node, disk }| {
+            replicas.disks.contains_key(node)
+                || self.storage.disk(node, disk).is_none_or(PoolDisk::exists)
+        });
+        if !has_begun && record.in_sync.contains(node) {
+            replicas.first = BTreeSet::from([node.to_owned()]);
+            record.in_sync.clone_from(&replicas.first);
+            // After the first epoch, `assume-clean` has no effect.
+            record.epoch += 1;
+        }
     }
 
     /// Returns the disks in pools that the other replicas of a disk's volume have.
@@ -226,6 +246,12 @@ impl State {
         for volume in &cib.volumes {
             let id = self.replicas.get(&volume.name).map(|known| known.id).unwrap_or_default();
             let old = self.cib.volume(&volume.name);
+            if old.is_none() && !id.is_unknown() {
+                // Its deletion is taken back, also for the disks that it had before.
+                let all = storage.disks.values_mut().chain(storage.former.values_mut());
+                let own = all.flat_map(BTreeMap::values_mut).filter(|disk| disk.volume_id == id);
+                own.for_each(|disk| disk.abandoned = false);
+            }
             for replica in &volume.replicas {
                 let Some((_, site)) = pool_of(&cib.pools, &replica.node, &replica.disk) else {
                     continue;

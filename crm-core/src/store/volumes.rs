@@ -208,9 +208,21 @@ impl State {
             if record.in_sync.len() != named {
                 record.epoch += 1;
             }
+            let Some(old) = old.filter(|_| !anew) else { continue };
             for replica in &volume.replicas {
-                if old.as_ref().is_some_and(|old| !anew && self.is_other_disk(cib, old, replica)) {
+                // A record on its way may be about an earlier replica on the node of a new one.
+                let joins = self.has_ids()
+                    && old.replicas.iter().all(|had| had.node != replica.node)
+                    && pool_of(&cib.pools, &replica.node, &replica.disk).is_some();
+                if joins || self.is_other_disk(cib, &old, replica) {
                     self.lacks_data(&volume.name, &replica.node);
+                }
+                // The permission to overwrite one disk does not pass to the next one.
+                if self.has_ids()
+                    && !old.replicas.contains(replica)
+                    && let Some(replicas) = self.replicas.get_mut(&volume.name)
+                {
+                    replicas.taken.remove(&replica.node);
                 }
             }
         }
@@ -227,11 +239,16 @@ impl State {
                 && self.status.nodes.get(node).is_some_and(|status| status.session != 0)
                 && self.storage.disk(node, disk).is_none_or(PoolDisk::exists)
         };
-        if !old.near().any(in_reach) {
-            let empty = self.replicas.get(&old.name).map(|known| &known.empty);
-            let mut leaves = old.replicas.clone();
-            leaves.retain(|replica| empty.is_none_or(|empty| !empty.contains(&replica.node)));
-            self.fall_back(&old.name, &leaves);
+        match old.near().filter(|replica| in_reach(replica)).count() {
+            0 => {
+                let empty = self.replicas.get(&old.name).map(|known| &known.empty);
+                let mut leaves = old.replicas.clone();
+                leaves.retain(|replica| empty.is_none_or(|empty| !empty.contains(&replica.node)));
+                self.fall_back(&old.name, &leaves);
+            }
+            // That node may have just died. Then a kept disk is the only other copy.
+            1 => self.fall_back(&old.name, &[]),
+            _ => {}
         }
     }
 

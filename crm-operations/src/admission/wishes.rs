@@ -128,7 +128,7 @@ fn returns_whole(state: &State, new: &Volume) -> Result<(), Refusal> {
 /// Refuses a blank volume in the place of one that only a file has left out.
 fn returns_with_data(state: &State, new: &Volume, force: bool) -> Result<(), Refusal> {
     returns_whole(state, new)?;
-    let Some(old) = state.kept_volume(&new.name) else { return Ok(()) };
+    let Some(old) = state.kept_volume(new) else { return Ok(()) };
     let name = &new.name;
     let mut whole = old.volume.replicas.iter().filter(|had| old.complete.contains(&had.node));
     let wanted =
@@ -160,9 +160,14 @@ fn keeps_copies(
         }
         None => false,
     };
-    let (staying, going): (Vec<&Replica>, Vec<&Replica>) =
+    let (mut staying, going): (Vec<&Replica>, Vec<&Replica>) =
         old.near().filter(|had| is_good(state, name, had)).partition(&mut stays);
     let Some(Replica { node, .. }) = going.first() else { return Ok(()) };
+    // A disk that its pool has yet to make, and may fail to make, replaces none that has data.
+    let record = |r: &Replica| state.storage.disk(&r.node, &r.disk);
+    if going.iter().any(|r| record(r).is_none_or(|disk| disk.exists() || disk.origin.is_some())) {
+        staying.retain(|r| record(r).is_none_or(PoolDisk::exists));
+    }
     let look = format!("crm volume status {name}");
     if let Some(Replica { node, disk }) =
         new.near().find(|now| going.iter().any(|had| had.node == now.node))

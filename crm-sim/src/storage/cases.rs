@@ -8,6 +8,7 @@ use crm_core::cib::{Cib, Volume};
 use crm_core::operation::{Operation, Resize};
 use crm_core::refusal::Code;
 use crm_core::storage::{Cause, Snapshot};
+use crm_core::store::{Command, Decision, Outcome};
 
 const THIN: &str = POOLS[0].0;
 
@@ -112,6 +113,84 @@ fn an_export_from_before_a_rollback_changes_no_data() {
     let data = world.writes();
     world.applies(file);
     world.serves(&["n1", "n2"], data);
+}
+
+#[test]
+fn copies_of_the_disks_that_a_rollback_has_left_never_start_as_equal() {
+    for is_deleted in [false, true] {
+        let mut world = cluster(Plant::Nothing);
+        let snapshot = world.snaps(Cause::Person);
+        let data = world.writes();
+        world.swaps(&snapshot);
+        world.rest();
+        // Only in the first epoch do replicas count as equal without a copy.
+        let is_equal = |world: &World| world.state().volumes["r0"].epoch == 1;
+        assert!(is_equal(&world));
+        let mut all = world.state().own_snapshots("r0").into_iter();
+        let before = all.find(|one| one.cause == Cause::Rollback).unwrap().clone();
+        world.swaps(&before);
+        if is_deleted {
+            world.begins(delete_snapshot(&before));
+        }
+        world.rest();
+        assert!(!is_equal(&world));
+        world.serves(&["n1", "n2"], data);
+    }
+}
+
+#[test]
+fn an_export_does_not_let_new_thick_disks_start_as_equal() {
+    let mut world = cluster(Plant::Nothing);
+    let mut file = world.export();
+    file.volumes[0].replicas[1] = world.new_disk("r0", "n2", POOLS[1].0);
+    assert!(file.volumes[0].assume_clean);
+    world.does(world.delete(&world.r0()));
+    world.applies(file);
+    assert!(!world.r0().assume_clean);
+    assert_eq!(world.serving(&world.r0()).len(), 2);
+}
+
+#[test]
+fn a_record_from_before_a_deletion_is_ignored_when_the_volume_is_back() {
+    let mut world = cluster(Plant::Nothing);
+    let (file, day0) = (world.export(), world.r0().day0);
+    (0..3).for_each(|_| world.rouse("r0"));
+    let epoch = world.state().volumes["r0"].epoch + 1;
+    world.applies(world.edited("r0", None));
+    let deed = world.apply_file(file);
+    world.begins(deed);
+    let in_sync = ["n1", "n2"].map(str::to_owned).into();
+    let late = Command::VolumeInSync { volume: "r0".to_owned(), epoch, in_sync, day0 };
+    assert_eq!(world.apply(late), Outcome::Stale);
+}
+
+#[test]
+fn the_permission_to_overwrite_a_disk_does_not_pass_to_the_next_one() {
+    let mut world = cluster(Plant::Nothing);
+    let (volume, node) = ("r0".to_owned(), "n2".to_owned());
+    let decision = Decision::Take;
+    world.apply(Command::DecideReplica { volume: volume.clone(), node: node.clone(), decision });
+    let used = world.plant_stray("n2").unwrap();
+    let data = world.content("n2", &used.disk);
+    world.does(world.operate(Operation::Replace { volume, node, with: Some(used.clone()) }));
+    assert_eq!(world.content("n2", &used.disk), data);
+}
+
+/// The record may be about an earlier replica on that node.
+#[test]
+fn a_new_replica_is_not_in_sync_before_it_has_reported_its_disk() {
+    let mut world = cluster(Plant::Nothing);
+    let replica = world.new_disk("r0", "n3", THIN);
+    let volume = "r0".to_owned();
+    world.begins(world.operate(Operation::AddReplica {
+        volume: volume.clone(),
+        replica,
+        far: false,
+    }));
+    let (epoch, day0) = (world.state().volumes["r0"].epoch + 1, world.r0().day0);
+    let in_sync = ["n1", "n2", "n3"].map(str::to_owned).into();
+    world.apply(Command::VolumeInSync { volume, epoch, in_sync, day0 });
+    assert!(!world.state().up_to_date("r0").contains("n3"));
 }
 
 #[test]

@@ -50,7 +50,7 @@ impl World {
         let state = self.state();
         let raw = self.plant == Plant::RawFile && file.volumes.iter().all(|v| v.day0 != 0);
         if !raw {
-            state.revive(&mut file);
+            state.revive(&mut file)?;
             complete(&state.cib, &mut file, state.ports(), &mut || roll(&mut random, u64::MAX));
         }
         let commit = self.asker().commit(state, file.clone());

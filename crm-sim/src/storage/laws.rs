@@ -72,7 +72,12 @@ impl World {
             if now.is_some_and(|now| now.size_bytes < self.promises.present[&now.day0].size) {
                 return Err(format!("a file changes what {name} holds: it cuts off its end"));
             }
-            if has.good < had.good.min(volume.near().count()) || had.in_reach && !has.in_reach {
+            // A person may have given up a replica at the same time, as they may right afterwards.
+            let given_up = self.state().replicas.get(name).map(|known| &known.given_up);
+            let stays = |r: &&Replica| given_up.is_none_or(|nodes| !nodes.contains(&r.node));
+            if has.good < had.good.min(volume.near().filter(stays).count())
+                || had.in_reach && !has.in_reach
+            {
                 return Err(format!("a file lowers the good copies of {name}: {had:?}, {has:?}"));
             }
             Ok(())

@@ -24,7 +24,8 @@ impl World {
         let state = self.state();
         let ownerless = kept::select(state, |_, _, disk| {
             let id = disk.volume_id;
-            disk.is_kept() && (id.is_unknown() || id != state.volume_id(&disk.volume))
+            // One that is ahead of its volume waits for a person too.
+            disk.is_kept() && (disk.ahead || id.is_unknown() || id != state.volume_id(&disk.volume))
         });
         if !ownerless.is_empty() {
             self.perform("last discard", discard(ownerless))?;

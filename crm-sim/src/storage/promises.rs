@@ -64,7 +64,12 @@ impl World {
             let mut promise = self.promises.present.remove(&old.day0).unwrap_or_default();
             let rolled_back = now.volume(&old.name).is_some();
             promise.until_ms = rolled_back.then_some(self.status.now_ms + UNDO_MS);
-            promise.awaited = !rolled_back;
+            // The data of a disk that was found is the volume's only when a node has opened it.
+            let is_unopened = |replica: &Replica| {
+                let object = self.object(replica);
+                object.is_none_or(|o| o.stray && o.open.is_none() && o.untouched.is_none())
+            };
+            promise.awaited = !rolled_back && !old.replicas.iter().all(is_unopened);
             if promise.wrote && !self.is_draft(old) {
                 self.promises.past.push(promise);
             }
@@ -85,7 +90,8 @@ impl World {
         self.stop_waiting(|promise| promise.name == name);
         let resumes = |promise: &Promise| {
             let has = |r: &&Replica| self.content(&r.node, &r.disk) == promise.data;
-            first.iter().any(|replica| promise.disks.contains(&id(replica)) && has(replica))
+            first.iter().any(|replica| promise.disks.contains(&id(replica)))
+                && first.iter().all(has)
         };
         if let Some(at) = self.promises.past.iter().rposition(resumes) {
             return Promise {
@@ -102,7 +108,9 @@ impl World {
         let cloned = copies.peek().is_some();
         let data =
             cloned.then(|| copies.find_map(|r| self.content(&r.node, &r.disk)).unwrap_or(LOST));
-        Promise { name, data, void: data == Some(LOST), ..Promise::default() }
+        let disks = volume.replicas.iter().map(id).collect();
+        let promise = Promise { name, data, disks, ..Promise::default() };
+        Promise { void: cloned && !self.can_start(&promise), ..promise }
     }
 
     /// Notes that a file need no longer bring these volumes back.
@@ -116,6 +124,15 @@ impl World {
         past.retain_mut(|promise| {
             let named = disks.iter().filter(|disk| promise.disks.remove(*disk)).count() > 0;
             promise.awaited &= !named;
+            if named && promise.until_ms.is_none() {
+                // A snapshot that expires is owed for its own sake, and only so long.
+                let snapshots = self.state().storage.snapshots.values();
+                let copies =
+                    snapshots.filter(|one| one.expires_ms.is_some()).flat_map(|s| &s.copies);
+                for (node, path) in copies {
+                    promise.disks.remove(&(node.clone(), path.clone()));
+                }
+            }
             !named || self.is_held(promise)
         });
         self.promises.past = past;
@@ -129,8 +146,23 @@ impl World {
         let mut all = std::mem::take(&mut self.promises);
         all.past.retain(|promise| self.is_held(promise));
         for promise in all.present.values_mut().filter(|one| one.data.is_some_and(is_written)) {
-            promise.void |= !promise.wrote && !self.is_held(promise);
+            promise.void |= !promise.wrote && !self.can_start(promise);
         }
         self.promises = all;
+    }
+
+    /// Returns whether a volume can still get its first data. A copy that its node has not reported
+    /// as made may be half done, for all that anybody knows. It is made again from its origin.
+    fn can_start(&self, promise: &Promise) -> bool {
+        promise.disks.iter().any(|(node, path)| {
+            let record = self.state().storage.disk(node, path);
+            let source = match record {
+                Some(disk) if !matches!(disk.made, Made::For(_)) => disk.origin.as_ref(),
+                _ => Some(path),
+            };
+            let object = source.and_then(|path| self.nodes[node].objects.get(path));
+            record.is_some_and(|disk| disk.purpose != Purpose::Doomed)
+                && object.is_some_and(|object| promise.data == Some(object.data))
+        })
     }
 }

@@ -101,3 +101,21 @@ def many_volumes(o: Owner) -> None:
 
     until("the disks", made, 200)
     need(longest < 2, f"`crm status` took {longest:.0f} s")
+
+
+@case("own")
+def export_on_used_plain_disk(o: Owner) -> None:
+    """A replica has left the pools. In a new cluster, its export starts no unequal copies."""
+    o.must("head -c 16M /dev/urandom >/data/plain && truncate -s 32M /data/plain && sync", "beta")
+    volume = """volumes:
+  r0:
+    size: 16MiB
+    day0: 06ED03E04A7555AD
+    assume-clean: true
+    replicas:
+      alpha: /data/main/crm-r0-694195f60cea
+      beta: /data/plain
+"""
+    o.must("crm apply - --stopped", text=o.export() + volume)
+    until("both are in sync", lambda: len(st.in_sync(o.status(), "r0")) == 2)
+    o.need_copies("r0", o.read("r0"))

@@ -97,6 +97,21 @@ def rollback_beside_last_copy(o: Owner) -> None:
 
 
 @case("own")
+def rollback_just_after_death(o: Owner) -> None:
+    """The same, before the cluster has noticed that the node of the good replica is dead."""
+    o.filled("r0")
+    o.snapshot("r0")
+    data = o.fill("r0")
+    o.must(f"{SLOW_COPIES} && crm volume replace r0 alpha --with alpha:@fast")
+    o.machines.off("beta")
+    o.do("crm snapshot rollback r0@s --yes")
+    until("beta is offline", lambda: not st.online(o.status(), "beta"))
+    o.rest()
+    o.day()
+    need(o.holders(data), "the data from before the rollback is left only on beta, which is dead")
+
+
+@case("own")
 def force_beside_last_copy(o: Owner) -> None:
     """A kept disk has the only newest data in reach. `promote --force` does not make it spare."""
     o.filled("r0", BY_USE, o.cluster.nodes)
@@ -264,3 +279,41 @@ def all_pool_disks_are_lost(o: Owner) -> None:
     until("the pools are reported again", lambda: o.do(line, text=saved).code == 0)
     o.must("crm volume receive r0 --from /lab/stream && crm resource start r0-disks --wait")
     o.need_copies("r0", data)
+
+
+@case("own")
+def former_disk_is_ahead(o: Owner) -> None:
+    """A removed node joins again with the last copy of what a rollback has left. That stays."""
+    o.filled("r0")
+    o.snapshot("r0")
+    data = o.fill("r0")
+    o.need_copies("r0", data)
+    o.lose("beta")
+    o.must("crm volume remove-replica r0 beta")
+    o.do("crm node fence beta --confirm")
+    o.must("crm cluster remove beta || crm cluster remove beta --force")
+    lose_disk(o, "r0", "alpha")
+    o.insist("crm snapshot rollback r0@s --yes")
+    o.machines.install("beta", ["var"])
+    until("beta joins", lambda: o.cluster.join("beta", "alpha"))
+    o.cluster.start_daemons("beta")
+    until("beta is online", lambda: st.online(o.status(), "beta"))
+    o.must("crm pool create main directory:/data/main --node beta")
+    until("its disks are found", lambda: "kept" in o.must("crm pool status") or not o.holders(data))
+    o.rest()
+    o.day()
+    need(o.holders(data), "beta had the last copy of the newest data, and has removed it")
+
+
+@case("own")
+def undone_deletion_beside_last_copy(o: Owner) -> None:
+    """A deletion is taken back. The disk that `replace` has kept still needs another good copy."""
+    data = o.filled("r0")
+    o.must(f"{SLOW_COPIES} && crm volume replace r0 beta --with beta:@fast")
+    o.manage("r0")
+    o.must("crm delete r0-disks --force && crm undo")
+    until("the promotion", lambda: o.has_device("r0", "alpha"))
+    o.home = "gamma"
+    o.lose("alpha")
+    o.day()
+    need(o.holders(data), "alpha is dead, and beta has removed the last copy")

@@ -1,4 +1,5 @@
 """A snapshot belongs to one volume, and not to each that has its name."""
+import json
 import re
 
 from kit import status as st
@@ -6,7 +7,7 @@ from kit.cluster import device
 from kit.host import until
 
 from .case import case
-from .owner import Owner, need, need_data, scribble_line
+from .owner import ZEROES, Owner, need, need_data, scribble_line
 
 SCHEDULE = ("snapshot-every=10s", "snapshot-keep=1")
 
@@ -62,3 +63,60 @@ def clone_one_copy(o: Owner) -> None:
     o.rest()
     told = len(o.replicas("trial")) == 1 and re.search("replica|only", said)
     o.need_copies("trial", data, 1 if told else 2)
+
+
+@case("own")
+def first_of_two_deleted(o: Owner) -> None:
+    """Two deleted volumes had one name. `undo` and a file bring back the one that they name."""
+    def come_and_go() -> None:
+        o.filled("r0")
+        o.manage("r0")
+        o.must("crm delete r0-disks --force")
+
+    data = o.filled("r0")
+    o.manage("r0")
+    file = o.export()
+    o.must("crm delete r0-disks --force")
+    deletion = json.loads(o.must("crm log -o json"))[0]["version"]
+    come_and_go()
+    o.must(f"crm undo {deletion} --wait")
+    o.need_copies("r0", data)
+    o.must("crm delete r0-disks --force")
+    come_and_go()
+    o.must("crm apply - --wait", text=file)
+    o.need_copies("r0", data)
+
+
+@case("own")
+def export_names_a_snapshot(o: Owner) -> None:
+    """A rollback has made the disks in an export a snapshot. The export makes the volume again."""
+    o.filled("r0")
+    o.snapshot("r0")
+    data = o.fill("r0")
+    file = o.export()
+    o.must("crm snapshot rollback r0@s --yes && crm volume delete --yes r0")
+    code, said = o.apply(file)
+    need(code == 0, f"the export no longer applies: {said[-300:]}")
+    o.rest()
+    need_data(o.read("r0"), ZEROES, "the new volume")
+    need(o.holders(data), "the data from before the rollback is gone")
+
+
+@case("own")
+def older_export_of_two_deleted(o: Owner) -> None:
+    """An export from before a rollback brings back its own volume, and a vague file none."""
+    data = o.filled("r0")
+    o.snapshot("r0")
+    o.manage("r0")
+    file = o.export()
+    o.must("crm snapshot rollback r0@s --yes")
+    o.rest()
+    o.must("crm delete r0-disks --force")
+    o.create("r0")
+    o.manage("r0")
+    o.must("crm delete r0-disks --force")
+    vague = re.sub(r"/data/main/crm-r0-\w+", '"@main"', file)
+    code, said = o.apply(vague)
+    need(code != 0 and "not clear which" in said, f"the file has got one of two: {said[-300:]}")
+    o.must("crm apply - --wait", text=file)
+    o.need_copies("r0", data)
