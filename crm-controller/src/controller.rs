@@ -358,6 +358,12 @@ impl Controller {
         self.cluster.me.mode()
     }
 
+    /// Returns whether the log here has all that the others had when this node joined them.
+    #[must_use]
+    pub fn is_caught_up(&self) -> bool {
+        self.cluster.me.is_caught_up()
+    }
+
     /// Returns the replicated state, corrected by newer facts of this node: its own status, local
     /// volume records and lost peers.
     #[must_use]

@@ -26,13 +26,18 @@ pub struct LocalVolumes {
     /// Volumes with a replica on this node; all others are removed. `None` while the configuration
     /// is not known.
     pub keep: Option<BTreeSet<String>>,
-    /// The first generation of each volume whose pool has not made its disk. An earlier volume of
-    /// that name is removed at once: after a rollback, its disk is a snapshot.
-    pub unmade: BTreeMap<String, u64>,
+    /// The first generation of each volume, also of those that have no replica here.
+    pub day0: BTreeMap<String, u64>,
+    /// Volumes whose pool has not made their disk. An earlier volume of such a name is removed at
+    /// once: after a rollback, its disk is a snapshot.
+    pub unmade: BTreeSet<String>,
     /// Who may connect to the data plane. `None` while the configuration is not known.
     pub members: Option<Members>,
     /// The volumes with leases that this node may use. `None` while the configuration is not known.
     pub attachments: Option<BTreeMap<String, Attachment>>,
+    /// The log has caught up since the daemon's start. Until then, all this may be older than what
+    /// the data plane has.
+    pub is_current: bool,
 }
 
 impl LocalVolumes {
@@ -71,9 +76,11 @@ impl LocalVolumes {
             orphans: orphans.cloned().collect(),
             given_up: names(&given_up),
             keep: (state.version > 0).then(|| names(&|_| true)),
-            unmade: mine.iter().filter(|v| !made(v)).map(|v| (v.name.clone(), v.day0)).collect(),
+            day0: state.cib.volumes.iter().map(|v| (v.name.clone(), v.day0)).collect(),
+            unmade: mine.iter().filter(|v| !made(v)).map(|v| v.name.clone()).collect(),
             members: (state.version > 0).then(|| members(state, tls_dir)),
             attachments: (state.version > 0).then(|| attachments(state, me)),
+            is_current: false,
         }
     }
 }

@@ -274,10 +274,15 @@ impl<'a> Holder<'a> {
         let Reply::Status(all) = self.link.call(Request::Status { volume: None }).await? else {
             return Ok(());
         };
+        let is_earlier = |v: &VolumeStatus| {
+            wanted.day0.get(&v.name).is_some_and(|day0| ![0, *day0].contains(&v.day0))
+        };
+        // A primary that was cut off during a rollback must not go on beside the new volume.
+        for earlier in all.iter().filter(|v| wanted.is_current && v.primary && is_earlier(v)) {
+            self.order(&earlier.name, Request::Exclude { volume: earlier.name.clone() }).await?;
+        }
         let stays = |v: &VolumeStatus| {
-            let earlier =
-                wanted.unmade.get(&v.name).is_some_and(|day0| ![0, *day0].contains(&v.day0));
-            keep.contains(&v.name) && !earlier
+            keep.contains(&v.name) && !(wanted.unmade.contains(&v.name) && is_earlier(v))
         };
         let (kept, gone): (Vec<_>, Vec<_>) = all.into_iter().partition(stays);
         for status in kept.iter().filter(|v| !self.refused.contains(&v.name)) {

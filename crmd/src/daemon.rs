@@ -559,6 +559,9 @@ impl Daemon {
             }
         }
         let controller = &self.controller;
+        if controller.is_caught_up() {
+            self.volumes.send_if_modified(|known| !std::mem::replace(&mut known.is_current, true));
+        }
         // A fencing that was cancelled says nothing about the next one.
         self.fencing_of.retain(|node, _| controller.fencing_now().contains(node));
         self.decisions.note(controller.active_plan_id(), || controller.document());
@@ -579,6 +582,7 @@ impl Daemon {
     fn define_volumes(&self, state: &State) {
         let wanted = LocalVolumes::of(state, &self.me, self.raft_id, &self.tls_dir);
         self.volumes.send_if_modified(|known| {
+            let wanted = LocalVolumes { is_current: known.is_current, ..wanted };
             let changed = *known != wanted;
             *known = wanted;
             changed

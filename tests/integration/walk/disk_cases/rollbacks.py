@@ -117,3 +117,68 @@ def write_at_end_of_receive(o: Owner) -> None:
     if wrote.code == 0:
         need_data(o.digest("beta", device("wet")), wrote.text.split()[0],
                   f"after exit {code} of `receive`, the volume that was written")
+
+
+def cut_off_in_a_rollback(o: Owner, meanwhile: str) -> None:
+    o.filled("r0")
+    o.snapshot("r0")
+    o.insist("crm volume promote r0")
+    o.must(f"mount {device('r0')} /mnt")
+    o.lose("beta")
+    o.must("date >/mnt/early && sync /mnt/early")
+    o.home = "gamma"
+    o.machines.cable("alpha", False)
+    o.regain("beta")
+    until("alpha is offline", lambda: not st.online(o.status(), "alpha"))
+    o.rest()
+    o.insist("crm snapshot rollback r0@s --yes", "beta")
+    o.insist(meanwhile, "beta")
+    o.machines.cable("alpha", True)
+    until("alpha is online", lambda: st.online(o.status(), "alpha"))
+    o.rest()
+    wrote = o.do("seq 999 >/mnt/late && sync /mnt/late /mnt").code == 0
+    need(not wrote, "alpha still acknowledges writes, to a disk that is no replica")
+    o.must("umount /mnt")
+
+
+@case("own")
+def rollback_beside_cut_primary(o: Owner) -> None:
+    """The only good replica is primary, and cut off in a rollback. When it returns, it stops."""
+    cut_off_in_a_rollback(o, "true")
+    o.must("crm volume demote r0")
+    o.need_copies("r0", o.read("r0", "beta"))
+
+
+@case("own")
+def two_writers_after_rollback(o: Owner) -> None:
+    """The same, but its replica is removed meanwhile, and the other one is promoted."""
+    cut_off_in_a_rollback(o, "crm volume remove-replica r0 alpha; crm volume promote r0")
+    o.must(scribble_line("r0"), "beta")
+    until("alpha has no device", lambda: not o.has_device("r0", "alpha"))
+
+
+@case("own")
+def blank_disk_is_first(o: Owner) -> None:
+    """A rollback is taken back, and a blank replica is ready before the copies. All end equal."""
+    o.filled("r0")
+    o.snapshot("r0")
+    o.must("crm volume resize r0 32M --wait && crm snapshot rollback r0@s --yes")
+    before = next(key for key in st.snapshots(o.status()) if key.startswith("r0@before-rollback"))
+    o.must("crm volume add-replica r0 gamma:@main")
+    until("gamma is in sync", lambda: "gamma" in st.in_sync(o.status(), "r0"))
+    o.rest()
+    # The pools with the copies are slow. A machine cannot end while one is frozen.
+    try:
+        for node in PAIR:
+            o.must("fsfreeze -f /data", node)
+        disks = o.replicas("r0")
+        o.machines.spawn("gamma", f"crm snapshot rollback {before} --yes")
+        until("the swap", lambda: o.replicas("r0") != disks)
+        o.must("sleep 2")
+    finally:
+        for node in PAIR:
+            o.must("fsfreeze -u /data", node)
+    o.rest()
+    o.insist("crm volume promote r0")
+    until("all are in sync", lambda: len(st.in_sync(o.status(), "r0")) == 3)
+    need_restorable(o, "r0")
