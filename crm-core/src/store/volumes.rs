@@ -280,7 +280,7 @@ impl State {
         let useless = !with.in_sync.is_empty() && with.in_sync.iter().all(leaves);
         // These replicas are gone, have no data, will start without it, or will fall behind.
         with.in_sync.retain(|node| !leaves(node));
-        let record = self.volumes.entry(volume).or_default();
+        let record = self.volumes.entry(volume.clone()).or_default();
         if with.epoch <= record.epoch {
             return Outcome::Stale;
         }
@@ -290,7 +290,23 @@ impl State {
             with.in_sync.clone_from(&record.in_sync);
         }
         *record = with;
+        if !useless {
+            self.spare_good_replicas(&volume);
+        }
         self.done()
+    }
+
+    /// Ends the permission to overwrite the disks of replicas that have become good. One that runs
+    /// does not use it, and would be reset at its next stop, perhaps as the only good one.
+    fn spare_good_replicas(&mut self, name: &str) {
+        let ids = self.has_ids();
+        if ids
+            && let Some((known, record)) = self.replicas.get_mut(name).zip(self.volumes.get(name))
+        {
+            known
+                .taken
+                .retain(|node| !(record.in_sync.contains(node) && known.disks.contains_key(node)));
+        }
     }
 
     /// Records on which disk a node's replica is. After a change of the disk the replica is no
@@ -386,6 +402,7 @@ impl State {
                 let record = self.volumes.entry(name.to_owned()).or_default();
                 record.epoch += 1;
                 record.in_sync = BTreeSet::from([node]);
+                self.spare_good_replicas(name);
                 self.revoke_lease(name);
                 self.fall_back(name, &[]);
             }

@@ -317,3 +317,25 @@ def undone_deletion_beside_last_copy(o: Owner) -> None:
     o.lose("alpha")
     o.day()
     need(o.holders(data), "alpha is dead, and beta has removed the last copy")
+
+
+@case("own")
+def force_during_resync(o: Owner) -> None:
+    """`replace --force` on a replica that catches up does not reset it at a later stop."""
+    o.filled("r0")
+    o.manage("r0")
+    o.must("crm node standby beta --wait")
+    o.must(scribble_line("r0"))
+    o.must(f"{SLOW_COPIES} && crm node online beta --wait && sleep 1")
+    o.do("crm volume replace r0 beta --force")
+    o.must("crm configure property resync-rate=1GiB")
+    until("both are in sync", lambda: len(st.in_sync(o.status(), "r0")) == 2)
+    o.must("crm node standby alpha --wait")
+    until("the promotion", lambda: o.has_device("r0", "beta"))
+    o.must(scribble_line("r0"), "beta")
+    data = o.digest("beta", device("r0"))
+    o.must("crm resource stop r0-disks --wait && crm node online alpha --wait")
+    # Any change of the volumes makes the daemon send what it is to overwrite.
+    o.create("other")
+    o.must("crm resource start r0-disks")
+    o.need_copies("r0", data)
