@@ -43,9 +43,16 @@ pub struct LocalVolumes {
 impl LocalVolumes {
     /// Returns the volumes that node `me` needs according to `state`. While the log is replayed
     /// after a start, older states may describe an earlier member with the same name; they are
-    /// ignored.
+    /// ignored. `heard` has the peers whose heartbeats arrive, once the log is
+    /// [current](Self::is_current).
     #[must_use]
-    pub fn of(state: &State, me: &str, raft_id: u64, tls_dir: &Path) -> Self {
+    pub fn of(
+        state: &State,
+        me: &str,
+        raft_id: u64,
+        tls_dir: &Path,
+        heard: Option<&BTreeSet<String>>,
+    ) -> Self {
         if state.members.get(me).is_none_or(|member| member.raft_id != raft_id) {
             return Self::default();
         }
@@ -54,8 +61,14 @@ impl LocalVolumes {
         let names = |wanted: &dyn Fn(&Volume) -> bool| {
             mine.iter().filter(|v| wanted(v)).map(|v| v.name.clone()).collect::<BTreeSet<_>>()
         };
+        let may_reset = |v: &Volume| may_reset(state, &v.name, me, heard);
         let given_up = |v: &Volume| {
             state.replicas.get(&v.name).is_some_and(|replicas| replicas.given_up.contains(me))
+                && may_reset(v)
+        };
+        let definition = |v: &&Volume| {
+            let spec = spec(state, v, me);
+            VolumeSpec { force: spec.force && may_reset(v), ..spec }
         };
         let joined = |v: &&&Volume| v.replicas.iter().all(|r| state.members.contains_key(&r.node));
         let made = |v: &&&Volume| {
@@ -71,7 +84,7 @@ impl LocalVolumes {
             .filter_map(|p| volume_of(&p.agent.to_string(), |key| p.params.get(key)))
             .collect();
         Self {
-            specs: mine.iter().filter(joined).filter(made).map(|v| spec(state, v, me)).collect(),
+            specs: mine.iter().filter(joined).filter(made).map(definition).collect(),
             unmanaged: names(&|v| !managed.contains(v.name.as_str())),
             orphans: orphans.cloned().collect(),
             given_up: names(&given_up),
@@ -80,9 +93,18 @@ impl LocalVolumes {
             unmade: mine.iter().filter(|v| !made(v)).map(|v| v.name.clone()).collect(),
             members: (state.version > 0).then(|| members(state, tls_dir)),
             attachments: (state.version > 0).then(|| attachments(state, me)),
-            is_current: false,
+            is_current: heard.is_some(),
         }
     }
+}
+
+/// Returns whether a decision to reset the replica here is carried out now. It was made while other
+/// nodes had the data. While all of these are away, this may be the last copy, so the reset waits.
+fn may_reset(state: &State, volume: &str, me: &str, heard: Option<&BTreeSet<String>>) -> bool {
+    let started = state.replicas.get(volume).is_some_and(|known| known.disks.contains_key(me));
+    let mut others = state.up_to_date(volume);
+    others.remove(me);
+    !started || others.is_empty() || heard.is_some_and(|heard| !heard.is_disjoint(&others))
 }
 
 fn attachments(state: &State, me: &str) -> BTreeMap<String, Attachment> {
@@ -212,7 +234,7 @@ mod tests {
     use std::sync::Arc;
 
     fn of(state: &State, me: &str, raft_id: u64) -> LocalVolumes {
-        LocalVolumes::of(state, me, raft_id, Path::new("/tls"))
+        LocalVolumes::of(state, me, raft_id, Path::new("/tls"), Some(&BTreeSet::new()))
     }
 
     /// Two members, and a volume with a replica on each.

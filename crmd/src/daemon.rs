@@ -545,6 +545,7 @@ impl Daemon {
 
     pub(crate) fn step(&mut self, event: Event) {
         let before = self.controller.mode();
+        let is_of_peers = matches!(event, Event::Peers(_));
         self.alerts.observe(&self.me, &event);
         self.controller.set_utc_offset(self.zone.to_offset(jiff::Timestamp::now()).seconds());
         self.controller.handle(boot::since_ms(self.start), crm_host::wall_ms(), event);
@@ -559,8 +560,8 @@ impl Daemon {
             }
         }
         let controller = &self.controller;
-        if controller.is_caught_up() {
-            self.volumes.send_if_modified(|known| !std::mem::replace(&mut known.is_current, true));
+        if is_of_peers || controller.is_caught_up() && !self.volumes.borrow().is_current {
+            self.define_volumes(&self.adopted);
         }
         // A fencing that was cancelled says nothing about the next one.
         self.fencing_of.retain(|node, _| controller.fencing_now().contains(node));
@@ -580,9 +581,12 @@ impl Daemon {
     }
 
     fn define_volumes(&self, state: &State) {
-        let wanted = LocalVolumes::of(state, &self.me, self.raft_id, &self.tls_dir);
+        let is_current = self.volumes.borrow().is_current || self.controller.is_caught_up();
+        let peers = self.handle.peers().borrow().clone();
+        let heard = peers.into_iter().filter(|(_, health)| health.alive).map(|(node, _)| node);
+        let heard = is_current.then(|| heard.collect());
+        let wanted = LocalVolumes::of(state, &self.me, self.raft_id, &self.tls_dir, heard.as_ref());
         self.volumes.send_if_modified(|known| {
-            let wanted = LocalVolumes { is_current: known.is_current, ..wanted };
             let changed = *known != wanted;
             *known = wanted;
             changed

@@ -284,7 +284,7 @@ pub(crate) fn may_take(
     let volume = named::volume(&status.state.cib, name)?;
     let report = replicas::of(status, name, node).filter(|report| !report.refused);
     let alive = status.nodes.get(node).is_some_and(|line| line.alive);
-    if alive && report.is_some_and(|report| report.disk > DiskState::Inconsistent) {
+    if alive && report.is_some_and(|report| report.disk != DiskState::Diskless) {
         return Ok(false);
     }
     let good = status.state.up_to_date(name);

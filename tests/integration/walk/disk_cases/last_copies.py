@@ -3,6 +3,7 @@ import time
 
 from kit import exports
 from kit import status as st
+from kit.cluster import device
 from kit.host import until, within
 from kit.pools import POOLS
 
@@ -339,3 +340,52 @@ def force_during_resync(o: Owner) -> None:
     o.create("other")
     o.must("crm resource start r0-disks")
     o.need_copies("r0", data)
+
+
+def need_rescue_on_beta(o: Owner, name: str, data: str) -> None:
+    """Alpha dies, and beta returns. Its copy is the last one."""
+    o.home = "gamma"
+    o.machines.off("alpha")
+    o.regain("beta")
+    until("alpha is offline", lambda: not st.online(o.status(), "alpha"))
+    o.must("crm node online beta", "beta")
+    o.rest()
+    code, said = o.do(f"crm volume promote {name} --force", "beta")
+    need(code == 0, f"beta has reset the last copy: {said[-300:]}")
+    until("the promotion", lambda: o.has_device(name, "beta"))
+    need_data(o.digest("beta", device(name)), data, "after the rescue, the volume")
+
+
+@case("own")
+def force_while_in_repair(o: Owner) -> None:
+    """`replace --force` for a node that is away does not reset what has become the last copy."""
+    data = o.filled("r0")
+    o.manage("r0")
+    o.must("crm node standby beta --wait")
+    o.lose("beta")
+    o.do("crm volume replace r0 beta --force")
+    need_rescue_on_beta(o, "r0", data)
+
+
+@case("own")
+def given_up_while_away(o: Owner) -> None:
+    """Nor does `promote --force` on the other node."""
+    data = o.filled("r0")
+    o.lose("beta")
+    o.must("crm volume promote r0 --force")
+    need_rescue_on_beta(o, "r0", data)
+
+
+@case("own")
+def force_on_far_replica(o: Owner) -> None:
+    """A far replica is never in sync. `replace --force` while it runs leaves nothing pending."""
+    o.create("r0", nodes=("alpha",))
+    o.must("crm volume add-replica r0 beta:@main --far --wait")
+    o.rest()
+    o.manage("r0")
+    o.must("crm node standby beta --wait")
+    o.must(scribble_line("r0"))
+    o.must(f"{SLOW_COPIES} && crm node online beta --wait")
+    o.insist("crm volume status r0 | grep 'beta.*Inconsistent' && sleep 1")
+    o.do("crm volume replace r0 beta --force")
+    need(not o.status()["state"]["replicas"]["r0"].get("taken"), "its next stop would reset it")
