@@ -4,6 +4,8 @@ use crm_core::alarm::{Hook, Medium};
 use crm_core::check::VERIFY_SCHEDULES;
 use crm_core::cib::{Primitive, Role, Volume, parse_links, parse_size, volume_of};
 use crm_core::lease::{Attachment, Share};
+use crm_core::report::replicas::report;
+use crm_core::report::{DiskState, ReplicaReport};
 use crm_core::storage::{Made, PoolDisk};
 use crm_core::store::{LEVEL_OF_CHECKPOINTS, LEVEL_OF_SESSIONS, State};
 use crm_core::volume_spec::{Encryption, Members, ReplicaSpec, VolumeSpec};
@@ -61,14 +63,15 @@ impl LocalVolumes {
         let names = |wanted: &dyn Fn(&Volume) -> bool| {
             mine.iter().filter(|v| wanted(v)).map(|v| v.name.clone()).collect::<BTreeSet<_>>()
         };
-        let may_reset = |v: &Volume| may_reset(state, &v.name, me, heard);
+        let may_reset = |v: &Volume| may_reset(state, v, me, heard);
         let given_up = |v: &Volume| {
             state.replicas.get(&v.name).is_some_and(|replicas| replicas.given_up.contains(me))
                 && may_reset(v)
         };
         let definition = |v: &&Volume| {
             let spec = spec(state, v, me);
-            VolumeSpec { force: spec.force && may_reset(v), ..spec }
+            let force = spec.force && (may_reset(v) || is_rescued(state, &v.name, me));
+            VolumeSpec { force, ..spec }
         };
         let joined = |v: &&&Volume| v.replicas.iter().all(|r| state.members.contains_key(&r.node));
         let made = |v: &&&Volume| {
@@ -99,12 +102,29 @@ impl LocalVolumes {
 }
 
 /// Returns whether a decision to reset the replica here is carried out now. It was made while other
-/// nodes had the data. While all of these are away, this may be the last copy, so the reset waits.
-fn may_reset(state: &State, volume: &str, me: &str, heard: Option<&BTreeSet<String>>) -> bool {
-    let started = state.replicas.get(volume).is_some_and(|known| known.disks.contains_key(me));
-    let mut others = state.up_to_date(volume);
-    others.remove(me);
-    !started || others.is_empty() || heard.is_some_and(|heard| !heard.is_disjoint(&others))
+/// replicas had the data. While none of these is in reach, this may be the last copy, so the reset
+/// waits.
+fn may_reset(state: &State, volume: &Volume, me: &str, heard: Option<&BTreeSet<String>>) -> bool {
+    let name = &volume.name;
+    let started = state.replicas.get(name).is_some_and(|known| known.disks.contains_key(me));
+    let has_data = |node: &String| {
+        heard.is_some_and(|heard| heard.contains(node))
+            && own_disk(state, volume, node).is_none_or(PoolDisk::exists)
+            && report(state, name, node)
+                .is_none_or(|r| r.disk != DiskState::Inconsistent && !has_no_disk(&r))
+    };
+    !started || state.up_to_date(name).iter().filter(|node| *node != me).any(has_data)
+}
+
+/// Returns whether `--force` is what lets the replica here start: it cannot use its disk without,
+/// or the volume is to go on with that disk.
+fn is_rescued(state: &State, volume: &str, me: &str) -> bool {
+    state.volumes.get(volume).is_some_and(|record| record.in_sync.contains(me))
+        || report(state, volume, me).is_some_and(|own| has_no_disk(&own))
+}
+
+fn has_no_disk(report: &ReplicaReport) -> bool {
+    report.disk == DiskState::Diskless && report.problem.is_some()
 }
 
 fn attachments(state: &State, me: &str) -> BTreeMap<String, Attachment> {

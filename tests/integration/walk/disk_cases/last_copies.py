@@ -389,3 +389,16 @@ def force_on_far_replica(o: Owner) -> None:
     o.insist("crm volume status r0 | grep 'beta.*Inconsistent' && sleep 1")
     o.do("crm volume replace r0 beta --force")
     need(not o.status()["state"]["replicas"]["r0"].get("taken"), "its next stop would reset it")
+
+
+@case("own")
+def given_up_for_a_lost_disk(o: Owner) -> None:
+    """The node of the good replica lives, but its disk is gone. The other one is not reset."""
+    data = o.filled("r0")
+    o.lose("beta")
+    o.must("crm volume promote r0 --force && crm volume demote r0")
+    lose_disk(o, "r0", "alpha")
+    o.regain("beta")
+    o.rest()
+    o.lose("beta")
+    need_rescue_on_beta(o, "r0", data)
