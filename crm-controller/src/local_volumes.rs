@@ -63,15 +63,15 @@ impl LocalVolumes {
         let names = |wanted: &dyn Fn(&Volume) -> bool| {
             mine.iter().filter(|v| wanted(v)).map(|v| v.name.clone()).collect::<BTreeSet<_>>()
         };
-        let may_reset = |v: &Volume| may_reset(state, v, me, heard);
         let given_up = |v: &Volume| {
             state.replicas.get(&v.name).is_some_and(|replicas| replicas.given_up.contains(me))
-                && may_reset(v)
+                && may_reset(state, v, me, heard, false)
         };
         let definition = |v: &&Volume| {
             let spec = spec(state, v, me);
-            let force = spec.force && (may_reset(v) || is_rescued(state, &v.name, me));
-            VolumeSpec { force, ..spec }
+            let goes_ahead =
+                || may_reset(state, v, me, heard, true) || is_rescued(state, &v.name, me);
+            VolumeSpec { force: spec.force && goes_ahead(), ..spec }
         };
         let joined = |v: &&&Volume| v.replicas.iter().all(|r| state.members.contains_key(&r.node));
         let made = |v: &&&Volume| {
@@ -104,27 +104,36 @@ impl LocalVolumes {
 /// Returns whether a decision to reset the replica here is carried out now. It was made while other
 /// replicas had the data. While none of these is in reach, this may be the last copy, so the reset
 /// waits.
-fn may_reset(state: &State, volume: &Volume, me: &str, heard: Option<&BTreeSet<String>>) -> bool {
+///
+/// A stopped replica says nothing about its disk. It counts only for a reset `while_stopped`, which
+/// could not be made later.
+fn may_reset(
+    state: &State,
+    volume: &Volume,
+    me: &str,
+    heard: Option<&BTreeSet<String>>,
+    while_stopped: bool,
+) -> bool {
     let name = &volume.name;
     let started = state.replicas.get(name).is_some_and(|known| known.disks.contains_key(me));
+    let is_sound = |said: ReplicaReport| {
+        let is_stopped = said.disk == DiskState::Diskless && said.problem.is_none();
+        said.disk > DiskState::Inconsistent || while_stopped && is_stopped
+    };
     let has_data = |node: &String| {
         heard.is_some_and(|heard| heard.contains(node))
             && own_disk(state, volume, node).is_none_or(PoolDisk::exists)
-            && report(state, name, node)
-                .is_none_or(|r| r.disk != DiskState::Inconsistent && !has_no_disk(&r))
+            && report(state, name, node).is_some_and(is_sound)
     };
     !started || state.up_to_date(name).iter().filter(|node| *node != me).any(has_data)
 }
 
-/// Returns whether `--force` is what lets the replica here start: it cannot use its disk without,
-/// or the volume is to go on with that disk.
+/// Returns whether `--force` is what lets the replica here start: its disk was refused for what it
+/// holds, or the volume has no other one to go on with.
 fn is_rescued(state: &State, volume: &str, me: &str) -> bool {
-    state.volumes.get(volume).is_some_and(|record| record.in_sync.contains(me))
-        || report(state, volume, me).is_some_and(|own| has_no_disk(&own))
-}
-
-fn has_no_disk(report: &ReplicaReport) -> bool {
-    report.disk == DiskState::Diskless && report.problem.is_some()
+    let is_recorded = state.volumes.get(volume).is_some_and(|record| record.in_sync.contains(me));
+    is_recorded && state.up_to_date(volume).iter().all(|node| node == me)
+        || report(state, volume, me).is_some_and(|own| own.refused && own.is_about_content())
 }
 
 fn attachments(state: &State, me: &str) -> BTreeMap<String, Attachment> {

@@ -402,3 +402,46 @@ def given_up_for_a_lost_disk(o: Owner) -> None:
     o.rest()
     o.lose("beta")
     need_rescue_on_beta(o, "r0", data)
+
+
+@case("own")
+def stopped_source_returns_blank(o: Owner) -> None:
+    """The good replica is stopped, and its node returns with a new disk. The other is not reset."""
+    disk = "/data/r0.img"
+    o.must(f"crm volume create r0 16M --replica alpha:{disk} --replica beta:{disk} --wait")
+    data = o.fill("r0")
+    o.need_copies("r0", data)
+    o.lose("beta")
+    o.must("crm volume promote r0 --force")
+    o.manage("r0")
+    o.must("crm resource stop r0-disks --wait")
+    o.home = "gamma"
+    o.machines.off("alpha")
+    o.regain("beta")
+    until("alpha is offline", lambda: not st.online(o.status(), "alpha"))
+    o.machines.on("alpha")
+    o.must(f"truncate -r {disk} /data/new && mv /data/new {disk} && sync -f /data")
+    o.cluster.start_daemons("alpha")
+    until("alpha is online", lambda: st.online(o.status(), "alpha"))
+    o.rest()
+    o.must("crm resource start r0-disks && sleep 5")
+    o.do("crm volume promote r0 --force")
+    need(not within(6, lambda: o.digest("beta", disk) != data), "the last copy is overwritten")
+
+
+@case("own")
+def force_and_late_pool(o: Owner) -> None:
+    """A disk that is missing for a moment is no reason to carry out a `--force` that waits."""
+    data = o.filled("r0")
+    o.lose("beta")
+    o.do("crm volume replace r0 beta --force")
+    o.home = "gamma"
+    o.machines.off("alpha")
+    o.machines.on("beta")
+    o.must("mv /data/main /data/late", "beta")
+    o.cluster.start_daemons("beta")
+    until("alpha is offline", lambda: not st.online(o.status(), "alpha"))
+    o.rest()
+    o.must("mv -T /data/late /data/main && sleep 8", "beta")
+    need(o.do("crm volume promote r0 --force", "beta").code == 0, "beta has reset the last copy")
+    need_data(o.read("r0", "beta"), data, "after the rescue, the volume")
