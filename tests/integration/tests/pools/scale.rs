@@ -114,12 +114,14 @@ done >/dev/null 2>&1 &"#;
 
 /// Starts PostgreSQL on a volume, and checks that it has the rows up to this one.
 fn recovers(bed: &Bed, on: &str, volume: &str, rows: u64) -> Result<()> {
+    // `pg_ctl stop` returns when the pid file is gone. The server ends a moment later.
     let script = format!(
         "mkdir -p /run/m && mount $D /run/m && cd / && d=$(dirname $(find /run/m -name postgresql.auto.conf)) &&
          rm -f $d/postmaster.pid && chown postgres /run/m/lost+found && ctl=$(ls /usr/lib/postgresql/*/bin/pg_ctl | tail -1) &&
          runuser -u postgres -- $ctl -s -w -D $d -l $d/recovery.log -o '-k /run/m/lost+found -h \"\"' start &&
          runuser -u postgres -- psql -h /run/m/lost+found -Atc 'select count(distinct n) from t where n <= {rows}' &&
-         runuser -u postgres -- $ctl -s -w -D $d stop && umount /run/m"
+         runuser -u postgres -- $ctl -s -w -D $d stop &&
+         timeout 20 sh -c 'until umount /run/m 2>/dev/null; do sleep 0.1; done'"
     );
     let found = bed.using(on, volume, &script)?;
     ensure!(found == rows.to_string(), "{volume} has {found} of {rows} rows");
