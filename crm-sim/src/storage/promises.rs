@@ -65,11 +65,13 @@ impl World {
             let rolled_back = now.volume(&old.name).is_some();
             promise.until_ms = rolled_back.then_some(self.status.now_ms + UNDO_MS);
             // The data of a disk that was found is the volume's only when a node has opened it.
-            let is_unopened = |replica: &Replica| {
-                let object = self.object(replica);
-                object.is_none_or(|o| o.stray && o.open.is_none() && o.untouched.is_none())
+            let is_in_use = |replica: &Replica| {
+                self.object(replica).is_some_and(|o| {
+                    promise.data == Some(o.data)
+                        && (!o.stray || o.open.is_some() || o.untouched.is_some())
+                })
             };
-            promise.awaited = !rolled_back && !old.replicas.iter().all(is_unopened);
+            promise.awaited = !rolled_back && old.replicas.iter().any(is_in_use);
             if promise.wrote && !self.is_draft(old) {
                 self.promises.past.push(promise);
             }
