@@ -9,11 +9,12 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufRead, BufReader, Write};
-use std::net::TcpListener;
+use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::FileExt;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 pub(crate) const MIB: u64 = 1 << 20;
@@ -63,8 +64,12 @@ pub(crate) struct Node {
 
 /// Returns nodes that are not started, with a disk for each.
 pub(crate) fn nodes<const N: usize>(layout: Layout, size: u64) -> [Node; N] {
+    static BEDS: AtomicU8 = AtomicU8::new(2);
     let dirs = [(); N].map(|()| tempfile::tempdir_in("/var/tmp").unwrap());
-    let ports = [(); N].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+    // On an address that others use too, a port could be taken before the node listens on it.
+    let [.., high, low] = std::process::id().to_be_bytes();
+    let host = Ipv4Addr::new(127, high, low, BEDS.fetch_add(1, Ordering::Relaxed));
+    let ports = [(); N].map(|()| TcpListener::bind((host, 0)).unwrap());
     let replica = |i: usize| ReplicaSpec {
         links: Vec::new(),
         node: ["alpha", "beta"][i].to_owned(),
