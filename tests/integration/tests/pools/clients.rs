@@ -96,17 +96,19 @@ fn a_volume_is_mounted_anywhere_and_carries_a_service_there() -> Result<()> {
 #[test]
 fn an_order_does_not_overtake_the_option_that_was_set_before_it() -> Result<()> {
     let Some(bed) = bed("orders")? else { return Ok(()) };
-    bed.sh("alpha", "crm volume create shared 32M --node alpha --node delta --option clients=all")?;
-    let steps = [
-        "set shared auto-promote=true",
-        "expect shared",
-        "expect shared --cancel",
-        "set shared auto-promote=false",
-        "promote shared",
-        "demote shared",
-    ];
-    let round = steps.map(|step| format!("crm volume {step}")).join(" && ");
-    (0..8).try_for_each(|_| bed.sh("gamma", &round).map(drop))
+    let options = "--option clients=all --option auto-promote=true";
+    bed.sh("alpha", &format!("crm volume create shared 32M --node alpha --node delta {options}"))?;
+    bed.soon("gamma", &format!("test -b {DEVICE}"))?;
+    // Both reach a data plane that is paused, and so it gets them at the same time.
+    node::signal(bed.lab(), "gamma", "blockd", "STOP")?;
+    bed.sh("gamma", "crm volume set shared auto-promote=false")?;
+    let promote = "crm volume promote shared >/run/said 2>&1; echo $? >/run/code";
+    bed.sh("gamma", &format!("setsid -f sh -c '{promote}' >/dev/null 2>&1 </dev/null; sleep 1"))?;
+    node::signal(bed.lab(), "gamma", "blockd", "CONT")?;
+    let code = bed.soon("gamma", "grep . /run/code")?;
+    let said = bed.sh("gamma", "cat /run/said")?;
+    ensure!(code.trim() == "0" && said.contains("is promoted on gamma"), "{said}");
+    bed.sh("gamma", "crm volume demote shared").map(drop)
 }
 
 #[test]
