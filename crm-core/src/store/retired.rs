@@ -103,7 +103,8 @@ impl State {
         if is_clear {
             return Ok(());
         }
-        let (name, kept) = (&wanted.name, all.len());
+        let name = &wanted.name;
+        let kept = all.len();
         let why = format!(
             "nothing was changed: the data of {kept} deleted volumes with the name {name} is kept, and it is not clear which one is meant"
         );

@@ -167,7 +167,8 @@ fn a_record_from_before_a_deletion_is_ignored_when_the_volume_is_back() {
 #[test]
 fn the_permission_to_overwrite_a_disk_does_not_pass_to_the_next_one() {
     let mut world = cluster(Plant::Nothing);
-    let (volume, node) = ("r0".to_owned(), "n2".to_owned());
+    let volume = "r0".to_owned();
+    let node = "n2".to_owned();
     let decision = Decision::Take;
     world.apply(Command::DecideReplica { volume: volume.clone(), node: node.clone(), decision });
     let used = world.plant_stray("n2").unwrap();

@@ -71,7 +71,8 @@ fn has_no_gap(streams: &[Header]) -> Result<(), Fail> {
             && own().any(|other| other.base.is_none())
             && own().all(|other| other.snapshot.id != base.id)
         {
-            let (name, base) = (&snapshot.name, &base.name);
+            let name = &snapshot.name;
+            let base = &base.name;
             let lack = match own().any(|other| other.snapshot.name == *base) {
                 true => format!("another snapshot than the {base} that is here"),
                 false => format!("{base}, which is not here"),
