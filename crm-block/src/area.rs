@@ -186,7 +186,7 @@ impl DiskArea {
     }
 
     /// Describes the replica; `None` = its metadata is damaged.
-    fn replica(self) -> io::Result<Option<FoundReplica>> {
+    pub(crate) fn replica(self) -> io::Result<Option<FoundReplica>> {
         let Definition { volume, node, day0, small_sectors, device, replicas } =
             self.definition.clone();
         let Some(index) = replicas.iter().position(|r| r.node == node) else { return Ok(None) };
@@ -238,6 +238,8 @@ pub(crate) fn inspect(path: &str) -> Result<DiskReport, Refused> {
             largest_volume_bytes: largest_volume(bytes),
             replica,
             untouched: None,
+            lacks_data: false,
+            target: crm_host::target_of(path),
         })
     };
     look().map_err(|error: io::Error| Refused::new("disk", format!("{path}: {error}")))

@@ -7,6 +7,7 @@ use crate::disk::Disk;
 use crate::files;
 use crate::identity::{self, Expected, Label, replica_name};
 use crate::ledger::{Home, Ledger};
+use crate::misplaced;
 use crate::pins::{self, PinFile};
 use crate::refusal::Refused;
 use crate::region::Region;
@@ -130,16 +131,44 @@ pub(crate) fn open(places: &Places, spec: &VolumeSpec) -> Result<Attachment, Ref
         "this replica has lost its data"
     );
     let blank = site.disk.used_blocks(spec.size_bytes).next().is_none();
-    site.renew(if blank { Choice::Free } else { site.as_before() })?;
+    site.renew(if blank { Choice::Free } else { site.as_before() }, true)?;
     let found =
         site.find()?.ok_or_else(|| Refused::new("io", "the new metadata cannot be read"))?;
     site.attach(found)?.map_err(|why| Refused::new("io", why))
 }
 
-/// Discards the data of this replica.
+/// Discards the data of this replica. Refuses a disk that holds something else.
 pub(crate) fn invalidate(places: &Places, spec: &VolumeSpec) -> Result<(), Refused> {
     let mut site = Site::open(places, spec)?;
-    site.renew(site.as_before())
+    match site.recognise() {
+        Err(foreign @ Refused { code: "foreign-disk", .. }) => Err(foreign),
+        // The reset is what mends metadata that cannot be used.
+        Ok(_) | Err(_) => site.renew(site.as_before(), false),
+    }
+}
+
+/// Returns whether the replica cannot start because of what its disk holds.
+pub(crate) fn is_refused(places: &Places, spec: &VolumeSpec) -> Result<bool, Refused> {
+    match Site::open(places, spec)?.recognise() {
+        Err(Refused { code: "foreign-disk" | "invalid", .. }) => Ok(true),
+        other => other.map(|_| false),
+    }
+}
+
+/// Returns whether the disk at the path of a replica has its whole data. While the replica is
+/// stopped, the log does not learn of a new disk. It does know those in pools.
+///
+/// Fails if the disk holds something else, or cannot be opened.
+pub(crate) fn has_data(places: &Places, spec: &VolumeSpec) -> Result<bool, Refused> {
+    if spec.thin {
+        return Ok(true);
+    }
+    let site = Site::open(places, spec)?;
+    let is_same = site.memory.hardware.is_none() || site.memory.hardware == site.disk.hardware();
+    match site.recognise() {
+        Err(Refused { code: "invalid", .. }) => Ok(false),
+        whole => whole.map(|whole| whole && is_same),
+    }
 }
 
 /// Removes the label or the area of a deleted volume, so that other volumes can use the disk.
@@ -270,6 +299,7 @@ impl<'a> Site<'a> {
         if own_area && !anew {
             match self.find() {
                 Ok(Some(Found { home: Home::Area(area), .. })) => {
+                    misplaced::refuse(self.places, spec, &self.disk)?;
                     tracing::info!(volume = spec.name, "the replica was found on its disk");
                     return Ok(settle_in(self.places, spec, &self.disk, area.place().end)?);
                 }
@@ -298,7 +328,7 @@ impl<'a> Site<'a> {
                 ));
             }
         }
-        self.renew(Choice::Free)?;
+        self.renew(Choice::Free, false)?;
         if self.memory.area_end.is_none() {
             files::open_sums(&self.places.sums(&spec.name), spec.size_bytes)?;
         }
@@ -318,10 +348,14 @@ impl<'a> Site<'a> {
 
     /// Resets this replica to one without data. After a crash between these steps, the disk is
     /// taken for another one, never for this one.
-    fn renew(&mut self, choice: Choice) -> Result<(), Refused> {
+    fn renew(&mut self, choice: Choice, replaced: bool) -> Result<(), Refused> {
         let (places, spec, id) = (self.places, self.spec, store::random()?);
         let old = self.area()?;
         let had_area = old.as_ref().is_some_and(|old| old.definition.is_of(spec));
+        let created = self.memory.has_created(&self.disk);
+        if !(created || had_area && self.memory.hardware == self.disk.hardware()) {
+            misplaced::refuse(places, spec, &self.disk)?;
+        }
         let size = self.first_size(had_area)?;
         let wanted = had_area || choice == Choice::Free && !spec.metadata_in_files;
         let place = area::place(self.disk.length()?, spec.size_bytes).filter(|_| wanted);
@@ -330,8 +364,9 @@ impl<'a> Site<'a> {
         places.remove_metadata(&spec.name)?;
         old.map(|old| self.give_up(&old)).transpose()?;
         let hardware = self.disk.hardware();
-        let created = self.memory.has_created(&self.disk);
-        self.memory = Memory { hardware, created, ..Memory::default() };
+        let former = self.memory.unlabelled().filter(|id| Some(*id) != hardware.as_ref());
+        let former = former.cloned().collect();
+        self.memory = Memory { hardware, former, created, replaced, ..Memory::default() };
         if let Some(mut area) = area {
             if Label::read(&self.disk, spec.size_bytes)?.is_some() {
                 self.disk.write(spec.size_bytes, &[0; 4096])?;
@@ -378,15 +413,50 @@ impl<'a> Site<'a> {
         match verdict {
             Verdict::Own => Ok(None),
             Verdict::Lost(why) => Ok(Some(why)),
-            Verdict::Foreign(what) => {
-                let VolumeSpec { name, me, .. } = spec;
-                let why = format!(
-                    "{} is not the disk of this replica: {what}; \
-                     `crm volume replace {name} {me} --force` overwrites it",
-                    own_disk(spec)
-                );
-                Err(Refused::new("foreign-disk", why))
-            }
+            Verdict::Foreign(what) => self.refuse(&what),
+        }
+    }
+
+    /// Refuses a disk that holds something else, and says how to go on.
+    fn refuse<T>(&self, what: &str) -> Result<T, Refused> {
+        misplaced::refuse(self.places, self.spec, &self.disk)?;
+        let VolumeSpec { name, me, .. } = self.spec;
+        let (what, effect) = match self.disk.hardware() {
+            Some(id) if self.memory.former.contains(&id) => (
+                "the replica has had another one meanwhile",
+                "takes it again. Its data stays until another replica fills it",
+            ),
+            _ => (what, "overwrites it"),
+        };
+        let why = format!(
+            "{} is not the disk of this replica: {what}; \
+             `crm volume replace {name} {me} --force` {effect}",
+            own_disk(self.spec)
+        );
+        Err(Refused::new("foreign-disk", why))
+    }
+
+    /// Checks the disk of a replica that no copy has begun on. If it is not the one that was
+    /// prepared, it must be as free as a new one, and counts as lost.
+    fn judge_empty(&self) -> Result<Option<&'static str>, Refused> {
+        let Self { spec, memory, disk, .. } = self;
+        let is_prepared = if memory.labelled {
+            Label::read(disk, spec.size_bytes)?.is_some_and(|label| label.is_of(spec))
+        } else {
+            memory.hardware.is_none() || memory.hardware == disk.hardware()
+        };
+        if !is_prepared && let Some(found) = identity::signature(Path::new(own_disk(spec)))? {
+            return self.refuse(&format!("it holds a {found}"));
+        }
+        misplaced::refuse(self.places, spec, disk)?;
+        Ok((!is_prepared).then_some("it is not the disk that was prepared"))
+    }
+
+    /// Returns whether the replica would start with consistent data. Fails if a start would.
+    fn recognise(&self) -> Result<bool, Refused> {
+        match self.find()? {
+            Some(found) => Ok(self.attach(found)?.is_ok_and(|own| own.stored.head.consistent)),
+            None => self.without_metadata().map(|_| false),
         }
     }
 
@@ -405,6 +475,10 @@ impl<'a> Site<'a> {
     /// Attaches with the metadata that was found. `Ok(Err)` says why it does not describe the disk.
     fn attach(&self, found: Found) -> Result<Result<Attachment, &'static str>, Refused> {
         let Found { home, meta, mut stored } = found;
+        // The area may be left from before another volume got the disk.
+        if matches!(home, Home::Area(_)) && self.memory.hardware != self.disk.hardware() {
+            misplaced::refuse(self.places, self.spec, &self.disk)?;
+        }
         let hot = stored.logged.clone();
         let doubted = if stored.head.clean { BTreeSet::new() } else { hot.clone() };
         let mut config = Config { renewed: self.memory.renewed, ..self.config.clone() };
@@ -457,11 +531,14 @@ impl<'a> Site<'a> {
         let path = places.pins(volume);
         // Earlier builds write to pinned blocks without removing the pins.
         let pins = pins::read(&path, stored.head.disk).filter(|_| stored.head.checkpoints);
-        if !empty {
+        let lost = if empty {
+            self.judge_empty()?
+        } else {
             let failed = stored.head.lost.then_some("the disk failed when the volume was up last");
-            if let Some(why) = self.judge(Some(stored), &data.sums, pins.as_ref())?.or(failed) {
-                return Ok(Some(why));
-            }
+            self.judge(Some(stored), &data.sums, pins.as_ref())?.or(failed)
+        };
+        if lost.is_some() {
+            return Ok(lost);
         }
         if stored.head.disk == 0 {
             stored.head.disk = store::random()?; // the first release gave disks no identity

@@ -7,6 +7,7 @@ use crate::disk::Disk;
 use crate::front::{self, Front, FrontSpec};
 use crate::keeper::KeeperHandle;
 use crate::peers::Peers;
+use crate::permit;
 use crate::refusal::Refused;
 use crate::store::{self, Places};
 use crate::volume::status::down as down_status;
@@ -296,8 +297,16 @@ impl Daemon {
 
     pub(crate) fn define(&self, spec: &VolumeSpec) -> Result<(), Refused> {
         store::config(spec).map_err(|why| Refused::new("invalid", why))?;
-        let told = spec;
-        let spec = &VolumeSpec { create: true, force: false, ..told.clone() };
+        let force = permit::holds(&self.places, spec)?;
+        let told = &VolumeSpec { force, force_if_refused: false, ..spec.clone() };
+        let resets = spec.force;
+        let spec = &VolumeSpec {
+            create: true,
+            force: false,
+            force_if_refused: false,
+            force_number: None,
+            ..spec.clone()
+        };
         self.make_way(spec)?;
         let defining = lock(&self.defining);
         let known = lock(&self.volumes).get(&spec.name).cloned();
@@ -307,8 +316,11 @@ impl Daemon {
         self.redefine(&entry, spec, told.force)?;
         let stopped = lock(&entry.live).is_none();
         if stopped && told.force {
-            // An administrator has decided to use this disk, whatever it holds.
-            attach::prepare(&self.places, told, true)?;
+            if resets || attach::is_refused(&self.places, spec)? {
+                // An administrator has decided to use this disk, whatever it holds.
+                attach::prepare(&self.places, told, true)?;
+            }
+            permit::end(&self.places, told)?;
         }
         self.places.save(spec)?;
         *lock(&entry.spec) = spec.clone();
@@ -334,7 +346,8 @@ impl Daemon {
             self.places.save(spec)?;
         } else {
             let prepared = attach::prepare(&self.places, told, false);
-            if let Err(no) = prepared.and_then(|()| Ok(self.places.save(spec)?)) {
+            let saved = || permit::end(&self.places, told).and_then(|()| self.places.save(spec));
+            if let Err(no) = prepared.and_then(|()| Ok(saved()?)) {
                 self.places.forget(&spec.name)?;
                 return Err(no);
             }
@@ -424,21 +437,31 @@ impl Daemon {
             return Err(Refused::new("busy", "the volume is up"));
         }
         let spec = lock(&entry.spec).clone();
-        if let Err(Refused { why, .. }) = attach::release(&self.places, &spec) {
-            tracing::warn!(volume = name, why, "the disk keeps the label of the deleted volume");
-        }
-        if let Err(error) = crate::released::note(&self.places, &spec) {
-            tracing::warn!(volume = name, %error, "this disk cannot bring the deleted volume back");
-        }
+        self.release(&spec);
         self.places.forget(name)?;
+        permit::forget(&self.places, name)?;
         lock(&self.volumes).remove(name);
         Ok(())
+    }
+
+    /// Frees the disk of a deleted volume for other uses, and notes what it holds.
+    fn release(&self, spec: &VolumeSpec) {
+        let volume = &spec.name;
+        let seen = attach::has_data(&self.places, spec);
+        let has_data = seen.as_ref().ok().copied();
+        if let Err(Refused { why, .. }) = seen.and_then(|_| attach::release(&self.places, spec)) {
+            tracing::warn!(volume, why, "the disk of the deleted volume is left as it is");
+        }
+        if let Err(error) = crate::released::note(&self.places, spec, has_data) {
+            tracing::warn!(volume, %error, "this disk cannot bring the deleted volume back");
+        }
     }
 
     /// Reports what a disk holds. It only reads.
     pub(crate) fn inspect(&self, disk: &str) -> Result<DiskReport, Refused> {
         let report = crate::area::inspect(disk)?;
-        Ok(DiskReport { untouched: crate::released::untouched(&self.places, disk), ..report })
+        let (untouched, lacks_data) = crate::released::untouched(&self.places, disk).unzip();
+        Ok(DiskReport { untouched, lacks_data: lacks_data == Some(true), ..report })
     }
 
     pub(crate) fn up(&self, name: &str) -> Result<(), Refused> {

@@ -23,6 +23,8 @@ struct Note {
     day0: u64,
     size_bytes: u64,
     fingerprint: u32,
+    #[serde(default)]
+    lacks_data: bool,
 }
 
 fn fingerprint(disk: &str, size: u64) -> io::Result<u32> {
@@ -38,22 +40,38 @@ fn notes(places: &Places) -> Vec<Note> {
     serde_json::from_slice(&bytes).unwrap_or_default()
 }
 
-/// Notes the disk of a volume that is being deleted.
-pub(crate) fn note(places: &Places, spec: &VolumeSpec) -> io::Result<()> {
-    let (disk, size_bytes) = (own_disk(spec).to_owned(), spec.size_bytes);
-    let fingerprint = fingerprint(&disk, size_bytes)?;
+/// Notes the disk of a volume that is being deleted, and whether it has the whole data. Without
+/// that answer the disk may be another one, and its path is forgotten.
+pub(crate) fn note(places: &Places, spec: &VolumeSpec, has_data: Option<bool>) -> io::Result<()> {
+    let (disk, day0, size_bytes) = (own_disk(spec), spec.day0, spec.size_bytes);
+    let new = has_data.map(|has_data| {
+        let fingerprint = fingerprint(disk, size_bytes)?;
+        let disk = disk.to_owned();
+        io::Result::Ok(Note { disk, day0, size_bytes, fingerprint, lacks_data: !has_data })
+    });
+    let new = new.transpose()?;
     // Volumes may be deleted at the same time.
     static FILE: std::sync::Mutex<()> = std::sync::Mutex::new(());
     let _alone = FILE.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
     let mut all = notes(places);
+    // A volume that has come back has its data on the disk, but says so only after its first start.
+    let is_as_restored = |old: &Note| {
+        let is_same = |new: &Note| new.lacks_data && new.fingerprint == old.fingerprint;
+        old.disk == disk && !old.lacks_data && new.as_ref().is_some_and(is_same)
+    };
+    if all.iter().any(is_as_restored) {
+        return Ok(());
+    }
     all.retain(|note| note.disk != disk);
-    all.push(Note { disk, day0: spec.day0, size_bytes, fingerprint });
+    all.extend(new);
     all.drain(..all.len().saturating_sub(KEPT));
     crm_host::durable::replace(&places.released(), &serde_json::to_vec(&all)?, 0o600)
 }
 
-/// Returns the day-0 generation of the deleted volume whose data a disk holds unchanged.
-pub(crate) fn untouched(places: &Places, disk: &str) -> Option<u64> {
+/// Returns the day-0 generation of the deleted volume whose disk this is, unchanged, and whether it
+/// lacked data.
+pub(crate) fn untouched(places: &Places, disk: &str) -> Option<(u64, bool)> {
     let note = notes(places).into_iter().find(|note| note.disk == disk)?;
-    (fingerprint(disk, note.size_bytes).ok()? == note.fingerprint).then_some(note.day0)
+    (fingerprint(disk, note.size_bytes).ok()? == note.fingerprint)
+        .then_some((note.day0, note.lacks_data))
 }

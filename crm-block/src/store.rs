@@ -7,7 +7,7 @@ use crm_proto::block::{ReplicaSpec, VolumeSpec};
 use crm_replica::{Config, Generation, Resume, meta};
 use ring::rand::{SecureRandom, SystemRandom};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -32,6 +32,9 @@ pub(crate) struct Memory {
     pub(crate) labelled: bool,
     /// The hardware id of the disk.
     pub(crate) hardware: Option<String>,
+    /// Those of earlier disks that had no label. One of them may have the last copy.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) former: BTreeSet<String>,
     /// Mask of replicas that belong to another node than when the volume was last up.
     #[serde(default)]
     pub(crate) renewed: u8,
@@ -44,9 +47,18 @@ pub(crate) struct Memory {
     /// The disk is a file that this daemon has created, and it grows with the volume.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) created: bool,
+    /// The replica has found this disk, or this state of it, in place of its own.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) replaced: bool,
 }
 
 impl Memory {
+    /// Returns the ids of the replica's present and earlier disks that have no label.
+    pub(crate) fn unlabelled(&self) -> impl Iterator<Item = &String> {
+        let is_bare = !self.labelled && self.area_end.is_none();
+        self.hardware.iter().filter(move |_| is_bare).chain(&self.former)
+    }
+
     /// Returns whether `disk` is a file that this daemon has created.
     pub(crate) fn has_created(&self, disk: &Disk) -> bool {
         self.created && self.hardware == disk.hardware()
@@ -148,6 +160,12 @@ impl Places {
         let mut memory = self.memory(volume);
         change(&mut memory);
         replace(&self.memory_of_disk(volume), &serde_json::to_vec(&memory)?)
+    }
+
+    /// Returns the lasting file and the run note about the last `--force` for a volume.
+    pub(crate) fn permits(&self, volume: &str) -> [PathBuf; 2] {
+        let block = |dir: &Path, ending| dir.join("block").join(format!("{volume}.{ending}"));
+        [block(&self.data, "forced"), block(&self.run, "force")]
     }
 
     fn note(&self, volume: &str) -> PathBuf {

@@ -83,6 +83,8 @@ pub(crate) struct Volume {
     boot: String,
     /// When the volume was defined on this node, in milliseconds since the epoch.
     created_ms: u64,
+    /// It has found its disk in place of its own.
+    replaced: bool,
     /// When it was last promoted here, in the same way; 0 = not known.
     promoted_ms: AtomicU64,
     /// `None` when the volume is down.
@@ -193,6 +195,7 @@ impl Volume {
             shown: Mutex::new(None),
             stopping: AtomicBool::new(false),
             verifying: Mutex::new(None),
+            replaced: places.memory(&spec.name).replaced,
             verified: Mutex::new(places.memory(&spec.name).verified),
             name: spec.name.clone(),
             spec: RwLock::new(Arc::new(spec)),

@@ -255,6 +255,8 @@ fn specs(dir: &Path, device: &str) -> Vec<VolumeSpec> {
         verify_every_s: None,
         resync_rate: None,
         force: false,
+        force_if_refused: false,
+        force_number: None,
         metadata_in_files: false,
         skip_flushes: false,
         far: [].into(),

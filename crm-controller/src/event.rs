@@ -64,6 +64,8 @@ pub struct VolumeSeen {
     pub disk: Option<String>,
     /// The path under which that disk was opened.
     pub path: Option<String>,
+    /// The replica has found that disk in place of its own.
+    pub replaced: bool,
     /// The replica holds no data.
     pub empty: bool,
     /// The first report on a new connection. Earlier orders may be lost, and the questions that

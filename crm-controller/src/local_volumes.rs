@@ -4,7 +4,7 @@ use crm_core::alarm::{Hook, Medium};
 use crm_core::check::VERIFY_SCHEDULES;
 use crm_core::cib::{Primitive, Role, Volume, parse_links, parse_size, volume_of};
 use crm_core::lease::{Attachment, Share};
-use crm_core::report::replicas::report;
+use crm_core::report::replicas::{former_disk, report};
 use crm_core::report::{DiskState, ReplicaReport};
 use crm_core::storage::{Made, PoolDisk};
 use crm_core::store::{LEVEL_OF_CHECKPOINTS, LEVEL_OF_SESSIONS, State};
@@ -25,6 +25,8 @@ pub struct LocalVolumes {
     pub orphans: BTreeSet<String>,
     /// Volumes whose data on this node must be discarded.
     pub given_up: BTreeSet<String>,
+    /// Volumes that still run on a disk which they are to leave, and which nobody counts on.
+    pub leaving: BTreeSet<String>,
     /// Volumes with a replica on this node; all others are removed. `None` while the configuration
     /// is not known.
     pub keep: Option<BTreeSet<String>>,
@@ -69,9 +71,8 @@ impl LocalVolumes {
         };
         let definition = |v: &&Volume| {
             let spec = spec(state, v, me);
-            let goes_ahead =
-                || may_reset(state, v, me, heard, true) || is_rescued(state, &v.name, me);
-            VolumeSpec { force: spec.force && goes_ahead(), ..spec }
+            let resets = spec.force && may_reset(state, v, me, heard, true);
+            VolumeSpec { force: resets, force_if_refused: spec.force && !resets, ..spec }
         };
         let joined = |v: &&&Volume| v.replicas.iter().all(|r| state.members.contains_key(&r.node));
         let made = |v: &&&Volume| {
@@ -91,6 +92,7 @@ impl LocalVolumes {
             unmanaged: names(&|v| !managed.contains(v.name.as_str())),
             orphans: orphans.cloned().collect(),
             given_up: names(&given_up),
+            leaving: names(&|v| former_disk(state, v, me).is_some()),
             keep: (state.version > 0).then(|| names(&|_| true)),
             day0: state.cib.volumes.iter().map(|v| (v.name.clone(), v.day0)).collect(),
             unmade: mine.iter().filter(|v| !made(v)).map(|v| v.name.clone()).collect(),
@@ -103,7 +105,8 @@ impl LocalVolumes {
 
 /// Returns whether a decision to reset the replica here is carried out now. It was made while other
 /// replicas had the data. While none of these is in reach, this may be the last copy, so the reset
-/// waits.
+/// waits. `--force` then takes only a disk on which the replica cannot start. The data plane
+/// decides that, because a report may be about another disk.
 ///
 /// A stopped replica says nothing about its disk. It counts only for a reset `while_stopped`, which
 /// could not be made later.
@@ -126,14 +129,6 @@ fn may_reset(
             && report(state, name, node).is_some_and(is_sound)
     };
     !started || state.up_to_date(name).iter().filter(|node| *node != me).any(has_data)
-}
-
-/// Returns whether `--force` is what lets the replica here start: its disk was refused for what it
-/// holds, or the volume has no other one to go on with.
-fn is_rescued(state: &State, volume: &str, me: &str) -> bool {
-    let is_recorded = state.volumes.get(volume).is_some_and(|record| record.in_sync.contains(me));
-    is_recorded && state.up_to_date(volume).iter().all(|node| node == me)
-        || report(state, volume, me).is_some_and(|own| own.refused && own.is_about_content())
 }
 
 fn attachments(state: &State, me: &str) -> BTreeMap<String, Attachment> {
@@ -248,6 +243,8 @@ fn spec(state: &State, volume: &Volume, me: &str) -> VolumeSpec {
         verify_every_s: schedule.and_then(|(_, seconds)| *seconds),
         resync_rate: state.cib.properties.get("resync-rate").and_then(parse_size),
         force: known.taken.contains(me),
+        force_if_refused: false,
+        force_number: known.takes.get(me).filter(|_| known.taken.contains(me)).copied(),
         metadata_in_files: state.feature_level() < LEVEL_OF_CHECKPOINTS,
         skip_flushes: state.cib.properties.flag("skip-flushes") == Some(true),
         far: volume.far.clone(),

@@ -355,10 +355,18 @@ impl Volumes {
             return;
         }
         if self.proposed_disks.insert(volume.clone(), disk.clone()).as_ref() != Some(&disk) {
-            let Disk { id, path, empty } = disk;
+            let Disk { id, path, empty, replaced } = disk;
             let node = me.name().clone();
             let day0 = day0(me, &volume);
-            out.propose(Command::VolumeDisk { volume, node, disk: id, empty, day0, path });
+            out.propose(Command::VolumeDisk {
+                volume,
+                node,
+                disk: id,
+                empty,
+                day0,
+                path,
+                replaced,
+            });
         }
     }
 

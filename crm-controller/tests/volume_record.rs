@@ -472,6 +472,7 @@ fn disk_report(node: &str, disk: &str, empty: bool) -> Command {
         empty,
         day0: 0,
         path: None,
+        replaced: false,
     }
 }
 

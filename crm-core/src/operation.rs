@@ -238,6 +238,8 @@ pub enum Order {
     Reopen(String),
     /// Declares the replica of a volume up to date, in a new generation.
     Trust(String),
+    /// Fails unless a path leads to the disk of a deleted volume, as that has left it.
+    Recognise(String),
 }
 
 /// A new size of a volume.

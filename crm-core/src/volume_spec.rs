@@ -57,6 +57,12 @@ pub struct VolumeSpec {
     /// Use the disk even if it holds other data, which is then lost.
     #[serde(default)]
     pub force: bool,
+    /// The same, but a replica that can start on the disk keeps its data.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force_if_refused: bool,
+    /// Tells a new decision for one of these from one that is sent again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub force_number: Option<u64>,
     /// A replica that starts on a new disk keeps its metadata in files even if the disk has room,
     /// because a node may still go back to a build that knows only those.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -76,6 +82,14 @@ pub struct VolumeSpec {
     /// A resync waits for the control plane before it overwrites the data here.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub asks_before_resync: bool,
+}
+
+impl VolumeSpec {
+    /// Returns whether other data on the disk may be overwritten.
+    #[must_use]
+    pub const fn overwrites(&self) -> bool {
+        self.force || self.force_if_refused
+    }
 }
 
 impl ReplicaSpec {

@@ -211,6 +211,7 @@ pub enum MetadataPlace {
 
 /// State of a volume on this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts, not states of one thing")]
 pub struct VolumeStatus {
     /// Name.
     pub name: String,
@@ -273,6 +274,9 @@ pub struct VolumeStatus {
     /// configuration names another one. `None` = it is down or has no disk.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_path: Option<String>,
+    /// The replica has found this disk in place of its own, and has started without data on it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replaced: bool,
     /// Day-0 generation of the volume. After a rollback, the configuration has another one than a
     /// node that has not followed yet. 0 = not known.
     #[serde(default)]
@@ -326,6 +330,12 @@ pub struct DiskReport {
     /// Day-0 generation of the deleted volume whose data the disk still holds unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub untouched: Option<u64>,
+    /// But it did not have the whole data when that volume was deleted.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_data: bool,
+    /// It is equal for two names of one disk.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub target: Option<String>,
 }
 
 /// A replica, as the metadata on its disk describes it.

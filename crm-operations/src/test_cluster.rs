@@ -84,6 +84,8 @@ impl Cluster {
                 largest_volume_bytes: 1 << 29,
                 replica: None,
                 untouched,
+                lacks_data: false,
+                target: None,
             })
         };
         guard(&mut Facts { catalog: &catalog, inspect: &mut inspect, force })
@@ -228,6 +230,7 @@ impl Cluster {
                     empty: false,
                     day0: 0,
                     path: None,
+                    replaced: false,
                 });
             }
         }

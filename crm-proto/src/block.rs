@@ -226,7 +226,7 @@ pub fn requests_for(order: &Order, volumes: &[VolumeStatus]) -> Vec<Request> {
         Order::Reopen(volume) if is(&volume, VolumeStatus::is_idle_without_disk) => {
             vec![Request::Down { volume: volume.clone() }, Request::Up { volume }]
         }
-        Order::Demote(_) | Order::Reopen(_) | Order::Run(_) => Vec::new(),
+        Order::Demote(_) | Order::Reopen(_) | Order::Run(_) | Order::Recognise(_) => Vec::new(),
     }
 }
 

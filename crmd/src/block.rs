@@ -195,7 +195,7 @@ impl<'a> Holder<'a> {
         let open = |spec: &&VolumeSpec| {
             let name = &spec.name;
             known.get(name) != Some(*spec)
-                || spec.force
+                || spec.overwrites()
                 || before.unmanaged.contains(name) != wanted.unmanaged.contains(name)
                 || before.orphans != wanted.orphans && wanted.unmanaged.contains(name)
                 || self.logged.get(name).is_some_and(|refusals| !refusals.is_empty())
@@ -220,13 +220,15 @@ impl<'a> Holder<'a> {
             }
             // Only a stopped replica takes another disk in place of one that has failed.
             let mut stopped =
-                spec.force && self.stop_if(name, VolumeStatus::is_idle_without_disk).await?;
+                spec.overwrites() && self.stop_if(name, VolumeStatus::is_idle_without_disk).await?;
             let mut refusal = self.order(name, Request::Define(spec.clone())).await?;
             // No resource will ever stop this replica, so that it can take another disk. Or its
             // resource has started it on the old one, before the pool had made the new one.
             if refusal.as_ref().is_some_and(|no| no.code == "busy")
-                && (wanted.unmanaged.contains(name) || spec.thin)
-                && self.stop_if(name, is_spare).await?
+                && (wanted.leaving.contains(name)
+                    && self.stop_if(name, |s| s.up && !s.primary).await?
+                    || (wanted.unmanaged.contains(name) || spec.thin)
+                        && self.stop_if(name, is_spare).await?)
             {
                 stopped = true;
                 refusal = self.order(name, Request::Define(spec.clone())).await?;
@@ -466,6 +468,7 @@ impl KnownVolumes {
             without_data,
             disk: status.disk_id,
             path: status.disk_path,
+            replaced: status.replaced,
             empty: status.empty,
             first,
             // A data plane of an older build reports neither.

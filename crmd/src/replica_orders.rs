@@ -103,7 +103,9 @@ impl Client {
         } else if let Request::Begin { volume } = request {
             may_promote(&*self.status().await?, volume, node)
         } else if let Request::Undefine { volume: name }
-        | Request::Define(VolumeSpec { name, force: true, .. }) = request
+        | Request::Define(
+            VolumeSpec { name, force: true, .. } | VolumeSpec { name, force_if_refused: true, .. },
+        ) = request
             && state.up_to_date(name).contains(node)
         {
             may_invalidate(&*self.status().await?, name, node)

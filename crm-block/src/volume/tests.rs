@@ -56,6 +56,8 @@ fn specs(dir: &Path, names: &[&str], size: u64, clean: bool) -> Vec<VolumeSpec> 
             verify_every_s: None,
             resync_rate: None,
             force: false,
+            force_if_refused: false,
+            force_number: None,
             metadata_in_files: false,
             skip_flushes: false,
             far: [].into(),

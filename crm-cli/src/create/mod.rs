@@ -348,6 +348,8 @@ mod tests {
                 largest_volume_bytes: 1000 << 20,
                 replica: None,
                 untouched: None,
+                lacks_data: false,
+                target: None,
             };
             bed.disks.insert((node.to_owned(), "/dev/sdb".to_owned()), disk);
         }

@@ -12,7 +12,7 @@ use crate::storage::talk;
 use crm_core::cib::{Cib, Replica, Volume};
 use crm_core::operation::{Job, JobId, Operation, Task};
 use crm_core::report::NodeLine;
-use crm_core::report::replicas::{refused_size, resized};
+use crm_core::report::replicas::{refused_size, report, resized};
 use crm_core::storage::Purpose;
 use crm_core::store::Decision;
 use crm_operations::admission::refused_far;
@@ -327,7 +327,10 @@ pub(super) fn invalidate(shell: &mut Shell<'_>, name: &str, wait: WaitArgs) -> R
     // The daemon checks this, too, unless it is older than this program.
     may_invalidate(&status, name, &status.me)?;
     shell.daemon.order(block::Request::Invalidate { volume: name.to_owned() })?;
-    let done = format!("all data of {name} is copied to {} again", status.me);
+    let mut done = format!("all data of {name} is copied to {} again", status.me);
+    if let Some(problem) = report(&status.state, name, &status.me).and_then(|own| own.problem) {
+        done = format!("{done}, if its disk can be used. The last problem there: {problem}");
+    }
     synced(shell, (name, Some(&status.me)), wait, &done)
 }
 

@@ -16,8 +16,14 @@ fn crm(bed: &mut Bed, line: &str) -> (u8, String) {
 
 fn fit(bed: &mut Bed, (node, disk): (&str, &str), mib: u64, replica: Option<FoundReplica>) {
     let bytes = mib * MIB;
-    let report =
-        DiskReport { bytes, largest_volume_bytes: largest_volume(bytes), replica, untouched: None };
+    let report = DiskReport {
+        bytes,
+        largest_volume_bytes: largest_volume(bytes),
+        replica,
+        untouched: None,
+        lacks_data: false,
+        target: None,
+    };
     bed.disks.insert((node.to_owned(), disk.to_owned()), report);
 }
 

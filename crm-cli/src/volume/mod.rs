@@ -634,6 +634,7 @@ mod tests {
             unprotected: None,
             write_error: None,
             disk_path: None,
+            replaced: false,
             day0: 0,
             promoted_ms: None,
             counters: Counters { written: 4096, read: 0, sent: 1 << 20, ..Counters::default() },

@@ -16,6 +16,7 @@ pub(super) struct Disk {
     pub(super) path: Option<String>,
     /// The replica holds no data.
     pub(super) empty: bool,
+    pub(super) replaced: bool,
 }
 
 /// The last report on each volume.
@@ -60,7 +61,12 @@ impl Replicas {
     /// Returns the disk of a replica that is up.
     pub(super) fn disk(&self, volume: &str) -> Option<Disk> {
         let seen = self.reports.get(volume).filter(|seen| seen.up)?;
-        Some(Disk { id: seen.disk.clone()?, path: seen.path.clone(), empty: seen.empty })
+        Some(Disk {
+            id: seen.disk.clone()?,
+            path: seen.path.clone(),
+            empty: seen.empty,
+            replaced: seen.replaced,
+        })
     }
 
     /// Returns the disks of all replicas that are up, by volume.

@@ -1,7 +1,7 @@
 //! Reads the nodes' reports about their replicas from the replicated state, and checks new sizes of
 //! volumes against them. The command line and the daemon both use this check.
 
-pub use crate::store::replica_reports::report;
+pub use crate::store::replica_reports::{former_disk, report};
 
 use crate::cib::{Cib, Volume, show_size};
 use crate::store::State;

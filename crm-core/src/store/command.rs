@@ -252,6 +252,9 @@ pub enum Command {
         /// The path of the disk that the replica has open, if its data plane tells.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         path: Option<String>,
+        /// The disk is not the one that was prepared, so it lacks the first data of the volume.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        replaced: bool,
     },
     /// Raises the recorded checkpoints of volumes.
     VolumeCheckpoints {

@@ -355,7 +355,15 @@ mod tests {
         joins(&mut state, "delta", 2);
         told(&mut state, "alpha", 1, 2);
         let (volume, node, disk) = ("r0".to_owned(), "alpha".to_owned(), "1".to_owned());
-        let new = Command::VolumeDisk { volume, node, disk, empty: true, day0: 0, path: None };
+        let new = Command::VolumeDisk {
+            volume,
+            node,
+            disk,
+            empty: true,
+            day0: 0,
+            path: None,
+            replaced: false,
+        };
         let why = state.may_propose(&new).unwrap_err();
         assert!(why.contains("upgrade crm on delta first"), "{why}");
         assert_eq!(state.apply(new.clone()), Outcome::Stale);

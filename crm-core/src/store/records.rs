@@ -154,6 +154,9 @@ pub struct Replicas {
     /// Nodes whose disk is used although it holds other data, which is lost.
     #[serde(default)]
     pub taken: BTreeSet<String>,
+    /// The number of the last such decision for each node. A later one has a higher number.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub takes: BTreeMap<String, u64>,
     /// Nodes whose data was given up. Their replicas start without data.
     #[serde(default)]
     pub given_up: BTreeSet<String>,

@@ -34,6 +34,7 @@ impl Replicas {
                 self.disks.remove(number);
                 self.first.remove(number);
                 self.taken.remove(number);
+                self.takes.remove(number);
                 self.given_up.remove(number);
                 self.empty.remove(number);
                 number.clear();
@@ -316,8 +317,9 @@ impl State {
         (name, day0): (&str, u64),
         node: &str,
         (disk, path): (&str, Option<&str>),
-        empty: bool,
+        (empty, is_unprepared): (bool, bool),
     ) -> Outcome {
+        let is_unprepared = is_unprepared && self.has_ids();
         let Some(volume) = self.cib.volume(name).filter(|_| self.keeps_replicas()) else {
             return Outcome::Stale;
         };
@@ -338,7 +340,7 @@ impl State {
         }
         let known = replicas.disks.insert(node.to_owned(), disk.to_owned());
         let (new, other) = (known.is_none(), known.is_some_and(|known| known != disk));
-        if other || !empty {
+        if other || !empty || is_unprepared {
             replicas.first.remove(node);
         }
         replicas.taken.remove(node);
@@ -388,7 +390,7 @@ impl State {
                 if self.has_ids() && started && stopped && good.contains(&node) && good.len() > 1 {
                     self.lacks_data(name, &node);
                 }
-                self.replicas.get_mut(name).map(|replicas| replicas.taken.insert(node));
+                self.take_disk(name, node);
             }
             Decision::Source => return self.choose_source(name, node),
             Decision::Discard => replicas.checkpoint = 0,
@@ -408,6 +410,18 @@ impl State {
             }
         }
         self.done()
+    }
+
+    /// Lets a replica overwrite its disk. The version of the configuration keeps the numbers rising
+    /// when a volume or a replica is removed and comes back.
+    fn take_disk(&mut self, name: &str, node: String) {
+        let (numbered, version) = (self.has_ids(), self.version);
+        let Some(replicas) = self.replicas.get_mut(name) else { return };
+        if numbered {
+            let number = replicas.takes.entry(node.clone()).or_default();
+            *number = version.max(*number + 1);
+        }
+        replicas.taken.insert(node);
     }
 
     /// Gives up the data of a replica. The record changes in the same entry, so of two replicas
@@ -468,8 +482,15 @@ mod tests {
 
     fn disk(state: &mut State, node: &str, disk: &str, empty: bool) {
         let (volume, node, disk) = ("r0".to_owned(), node.to_owned(), disk.to_owned());
-        let done =
-            state.apply(Command::VolumeDisk { volume, node, disk, empty, day0: 0, path: None });
+        let done = state.apply(Command::VolumeDisk {
+            volume,
+            node,
+            disk,
+            empty,
+            day0: 0,
+            path: None,
+            replaced: false,
+        });
         assert!(matches!(done, Outcome::Done { .. }));
     }
 

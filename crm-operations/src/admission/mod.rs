@@ -106,7 +106,7 @@ fn checked(state: &State, command: Command, facts: &mut Facts<'_>) -> Result<Com
     for new in cib.volumes.iter().filter(|new| state.cib.volume(&new.name).is_none()) {
         let restored = restore::decisions(state, new, facts)?;
         if !facts.force {
-            newest::adopt(state, new, facts.inspect)?;
+            newest::adopt(state, new, &restored, facts.inspect)?;
         }
         more.extend(restored);
     }

@@ -11,7 +11,7 @@ use crm_core::refusal::{Code, Refusal};
 use crm_core::report::replicas::report;
 use crm_core::report::{DiskState, FoundReplica, StatusReply};
 use crm_core::storage::{DiskId, PoolDisk};
-use crm_core::store::{LEVEL_OF_CHECKPOINTS, State};
+use crm_core::store::{Command, Decision, LEVEL_OF_CHECKPOINTS, State};
 use crm_core::volume_spec::{ReplicaSpec, disk_bytes_for};
 use std::collections::BTreeMap;
 
@@ -79,7 +79,7 @@ pub fn refuse_replicas(cib: &Cib, disks: &[Replica], inspect: Inspect<'_>) -> Re
 /// Checks the disk for a new replica of a volume.
 ///
 /// # Errors
-/// The device is missing or too small.
+/// The device is missing or too small, or it is another name of the present disk in a pool.
 pub(crate) fn new_disk(
     status: &StatusReply,
     volume: &str,
@@ -94,7 +94,18 @@ pub(crate) fn new_disk(
         && status.nodes.get(&new.node).is_some_and(|node| node.online);
     // blockd creates a missing file only for the first disk of a replica.
     let known = status.state.replicas.get(volume).is_some_and(|r| r.disks.contains_key(&new.node));
-    let (why, remedy) = match inspect(new) {
+    let seen = inspect(new);
+    let target = seen.as_ref().ok().and_then(|report| report.target.as_ref());
+    if let Some(own) = named::volume(&status.state.cib, volume)?.replicas.iter().find(|own| {
+        own.node == new.node && status.state.storage.disk(&own.node, &own.disk).is_some()
+    }) && target.is_some()
+        && inspect(own).is_ok_and(|report| report.target.as_ref() == target)
+    {
+        let why =
+            format!("{} on {} is {}, which its pool would remove", new.disk, new.node, own.disk);
+        return Err(no(why, "leave it as it is: the names in a pool never change").about(volume));
+    }
+    let (why, remedy) = match seen {
         Ok(report) if report.bytes < size => (
             format!("{} on {} has {} bytes only", new.disk, new.node, report.bytes),
             format!("give a disk of at least {}", show_size(disk_bytes_for(size))),
@@ -122,9 +133,21 @@ fn unknown_content(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<
 
 /// Refuses a new volume on the disks of one that the cluster does not know, unless it goes on with
 /// the newest data of that volume. That is so for a fitting export after a reinstallation.
-pub(super) fn adopt(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<(), Refusal> {
+///
+/// The decisions that have `restored` a deleted volume say what becomes of some of its disks.
+pub(super) fn adopt(
+    state: &State,
+    new: &Volume,
+    restored: &[Command],
+    inspect: Inspect<'_>,
+) -> Result<(), Refusal> {
     unknown_content(state, new, inspect)?;
     let mut held = found(&new.replicas, inspect);
+    let resets = |command: &Command, on: &Replica| {
+        matches!(command, Command::DecideReplica { node, decision, .. }
+            if *node == on.node && *decision != Decision::Source)
+    };
+    held.retain(|(on, _)| !restored.iter().any(|command| resets(command, on)));
     // blockd guards the volumes that it knows, also one that was deleted just now.
     held.retain(|(on, found)| {
         let report = report(state, &found.volume, &on.node);

@@ -19,6 +19,9 @@ pub struct Restored {
     pub source: String,
     /// The nodes whose disk is untouched.
     pub untouched: Vec<String>,
+    /// Those whose disk was missing at the deletion. It may still have its metadata, and look
+    /// newer.
+    pub unreleased: Vec<String>,
 }
 
 /// Returns the deleted volume whose data this new one would go on with.
@@ -54,7 +57,7 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
     let Some(Retired { volume: old, complete, .. }) = earlier(state, new) else {
         return Err(no(Code::DataLoss, "it is not known which disk has its data".to_owned()));
     };
-    let mut untouched = Vec::new();
+    let (mut untouched, mut unreleased, mut complete) = (Vec::new(), Vec::new(), complete.clone());
     for replica in new.replicas.iter().filter(|replica| old.replicas.contains(replica)) {
         // A node that was away may still have its old metadata, and would look newer.
         let node = &replica.node;
@@ -71,14 +74,27 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
         if state.storage.disk(node, &replica.disk).is_some_and(|d| d.purpose == Purpose::Doomed) {
             continue;
         }
-        let Ok(disk) = inspect(replica) else { continue };
-        untouched.extend((disk.untouched == Some(old.day0)).then(|| node.clone()));
+        let Ok(disk) = inspect(replica) else {
+            // It may return later. With another day 0, its metadata does not count then.
+            let is_plain = state.storage.disk(node, &replica.disk).is_none();
+            unreleased.extend((is_plain && old.day0 == new.day0).then(|| node.clone()));
+            continue;
+        };
+        // The record may name a stopped replica that has got a blank disk.
+        if disk.lacks_data {
+            complete.remove(node);
+        }
+        if disk.untouched == Some(old.day0) {
+            untouched.push(node.clone());
+        } else if disk.replica.is_some_and(|found| (found.day0, &found.node) == (old.day0, node)) {
+            unreleased.push(node.clone());
+        }
     }
     let whole = |node: &&String| complete.contains(*node) && !new.far.contains(*node);
     let Some(source) = untouched.iter().find(whole).cloned() else {
         return Err(no(Code::DataLoss, "no disk with all of its data is unchanged".to_owned()));
     };
-    Ok(Restored { source, untouched })
+    Ok(Restored { source, untouched, unreleased })
 }
 
 fn only_older_disks(name: &str, complete: &BTreeSet<String>) -> Refusal {
@@ -106,19 +122,29 @@ pub(super) fn decisions(
         return Ok(Vec::from_iter(source.map(|r| decide(r.node.clone(), Decision::Source))));
     };
     match check(state, new, facts.inspect) {
-        Ok(Restored { source, untouched }) => {
+        Ok(Restored { source, untouched, unreleased }) => {
             let taken = untouched.into_iter().map(|node| decide(node, Decision::Take));
-            Ok(std::iter::once(decide(source, Decision::Source)).chain(taken).collect())
+            // A replica goes on with metadata that it finds, unless the volume has another day 0.
+            let reset = if old.day0 == new.day0 { Decision::GiveUp } else { Decision::Take };
+            let reset = unreleased.into_iter().map(|node| decide(node, reset));
+            Ok(std::iter::once(decide(source, Decision::Source))
+                .chain(taken)
+                .chain(reset)
+                .collect())
         }
         Err(refusal) if refusal.code == Code::Unavailable && old.day0 == new.day0 => Err(refusal),
         // No disk is taken without a person. But if one is, an older disk must not be the source.
         Err(_) => {
             let newest = |r: &&Replica| old.replicas.contains(r) && complete.contains(&r.node);
-            let source = new.near().find(newest);
+            let mut usable = Vec::from_iter(new.near());
+            usable.retain(|r| !(facts.inspect)(r).is_ok_and(|disk| disk.lacks_data));
+            let source = usable.iter().copied().find(newest);
             if source.is_none() && !complete.is_empty() && !facts.force {
                 return Err(only_older_disks(&new.name, complete));
             }
-            let source = source.filter(|r| new.assume_clean || new.near().next() != Some(r));
+            let instead = usable.first().copied().filter(|r| new.near().next() != Some(r));
+            let source =
+                source.or(instead).filter(|r| new.assume_clean || new.near().next() != Some(r));
             Ok(Vec::from_iter(source.map(|r| decide(r.node.clone(), Decision::Source))))
         }
     }

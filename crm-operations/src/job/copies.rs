@@ -5,6 +5,7 @@ use crate::admission::{Facts, newest};
 use crate::drafts::{receiving, whole};
 use crate::named;
 use crate::status::replicas::{Condition, condition, of, up_to_date};
+use crm_core::cib::{Replica, pool_of};
 use crm_core::operation::{Arrival, Job, Step};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::StatusReply;
@@ -53,6 +54,12 @@ pub(super) fn keeps_a_copy(status: &StatusReply, name: &str, node: &str) -> Resu
         return Ok(());
     };
     Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy))
+}
+
+/// Returns whether it is certain which disk a `--force` is for. Outside a pool, the path may lead
+/// to any disk after the boot of a node that is away.
+pub(super) fn is_identified(status: &StatusReply, Replica { node, disk }: &Replica) -> bool {
+    is_alive(status, node) || pool_of(&status.state.cib.pools, node, disk).is_some()
 }
 
 /// Checks that whatever the disk of a replica holds may be overwritten.

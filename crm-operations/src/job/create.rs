@@ -1,6 +1,7 @@
 //! `crm create` and `crm volume create`: make a volume, its file system, and the resources on it.
 //! If a step fails before the resources are configured, the volume is deleted again.
 
+use super::copies::is_identified;
 use super::definition::{FOLLOW_MS, acceptance};
 use super::delete::release;
 use super::following::for_old_members;
@@ -80,7 +81,8 @@ pub(super) fn open(
     let command = format!("crm volume create {name}");
     let mut changes =
         vec![Asker { command: &command, ..asker }.edit(vec![Edit::AddVolume(volume.clone())])];
-    changes.extend(volume.replicas.iter().filter(|_| force).map(|replica| take(&replica.node)));
+    let taken = volume.replicas.iter().filter(|replica| force && is_identified(status, replica));
+    changes.extend(taken.map(|replica| take(&replica.node)));
     Ok(Opening { task: Task::Create { service, force }, step: Step::Attach, changes })
 }
 

@@ -1,7 +1,7 @@
 //! `crm volume replace`, `add-replica`, `remove-replica`, `invalidate` and `resize`: change a
 //! volume, and see to it that the nodes follow.
 
-use super::copies::{keeps_a_copy, may_invalidate, may_overwrite};
+use super::copies::{is_identified, keeps_a_copy, may_invalidate, may_overwrite};
 use super::definition::{FOLLOW_MS, acceptance, with_volume};
 use super::following::{followed, trim};
 use crate::admission::{Facts, newest};
@@ -69,7 +69,7 @@ pub(super) fn add(
     let state = &status.state;
     let mut volume = named::volume(&state.cib, &name)?.clone();
     fits(status, &volume, &new, facts)?;
-    let take = facts.force.then(|| Command::DecideReplica {
+    let take = (facts.force && is_identified(status, &new)).then(|| Command::DecideReplica {
         volume: name.clone(),
         node: new.node.clone(),
         decision: Decision::Take,
@@ -192,6 +192,15 @@ pub(super) fn replace(
     if take {
         may_overwrite(status, &name, &node)?;
     }
+    let target = with.as_ref().unwrap_or(&volume.replicas[index]);
+    if take && !is_identified(status, target) {
+        let Replica { node, disk } = target;
+        let why =
+            format!("nothing was changed: {node} is away, and {disk} may be any disk at its boot");
+        let remedy =
+            format!("start {node}; a blank disk needs no --force: crm volume status {name}");
+        return Err(Refusal::new(Code::DataLoss, why).about(&name).about(node).remedy(remedy));
+    }
     let node = match with {
         None => node,
         Some(new) => {
@@ -216,8 +225,8 @@ pub(super) fn replace(
     };
     let report = of(status, &name, &node);
     let stale = take || report.as_ref().is_some_and(|report| report.refused);
-    // A new disk may be in the place of a failed one, and has to be opened.
     let alive = status.nodes.get(&node).is_some_and(|line| line.alive);
+    // A new disk may be in the place of a failed one, and has to be opened.
     let failed = !take && alive && report.is_some_and(|report| report.disk == DiskState::Diskless);
     let mut changes = vec![asker.commit(state, followed(state, &volume))];
     changes.extend(take.then(|| Command::DecideReplica {
@@ -255,6 +264,12 @@ pub(super) fn replacing(at: At<'_>, name: &str, node: &str, stale: bool) -> Next
             format!("what {node} lacks of {name} is copied to it from {sources}")
         })
     };
+    let report = of(at.seen.status, name, node).filter(|r| r.disk == DiskState::Diskless);
+    let problem = report.and_then(|report| report.problem);
+    let ending = || {
+        let trouble = |why| Refusal::new(Code::Disk, format!("{node}: {why}")).about(name);
+        problem.as_ref().map_or_else(done, |why| at.end(End::Failed).because(trouble(why)))
+    };
     match at.job.progress.step {
         Step::Reopen => Next::Work(Work::reopen(node, name)),
         Step::Attach => {
@@ -269,17 +284,20 @@ pub(super) fn replacing(at: At<'_>, name: &str, node: &str, stale: bool) -> Next
                 resource: Some(id.to_owned()),
                 node: Some(node.to_owned()),
             };
+            // Without a resource the replica starts at once, which ends its problem.
+            let starts = stale
+                && named::manager(&state.cib, name).is_none()
+                && at.seen.status.nodes.get(node).is_some_and(|line| line.alive);
+            if starts && problem.is_some() && acceptance(at.seen.status, &volume).is_ok_and(|is| is)
+            {
+                return if at.age_ms() <= FOLLOW_MS { Next::Wait } else { Next::Go(ending()) };
+            }
             accepted(at, &volume, stale, || {
                 failed.map_or_else(done, |id| at.to(Step::Start).with([again(id)]))
             })
         }
         _ if !at.seen.idle && at.age_ms() <= FOLLOW_MS => Next::Wait,
-        _ => {
-            let report = of(at.seen.status, name, node).filter(|r| r.disk == DiskState::Diskless);
-            let trouble = |why| Refusal::new(Code::Disk, format!("{node}: {why}")).about(name);
-            let problem = report.and_then(|report| report.problem);
-            Next::Go(problem.map_or_else(done, |why| at.end(End::Failed).because(trouble(why))))
-        }
+        _ => Next::Go(ending()),
     }
 }
 

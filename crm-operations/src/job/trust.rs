@@ -10,7 +10,7 @@ use crate::record::work::Work;
 use crate::record::{Asker, At, Next, Opening};
 use crm_core::operation::{End, Step, Task};
 use crm_core::refusal::{Code, Refusal};
-use crm_core::report::replicas::report;
+use crm_core::report::replicas::{former_disk, report};
 use crm_core::report::{DiskState, StatusReply};
 use crm_core::store::{Command, Decision, State};
 
@@ -51,6 +51,12 @@ pub(super) fn open(
     let state = &status.state;
     let mut definition = named::volume(&state.cib, &volume)?.clone();
     named::replica(&definition, &node)?;
+    if let Some(path) = former_disk(state, &definition, &node) {
+        let why =
+            format!("{volume} has been given another disk on {node}, but still runs on {path}");
+        let remedy = format!("try again when it has changed over: crm volume status {volume}");
+        return Err(Refusal::new(Code::DataLoss, why).about(&volume).remedy(remedy));
+    }
     if !facts.force {
         let why = format!("the writes to {volume} that {node} lacks would be lost");
         let remedy = format!("if no better replica is left: crm volume promote {volume} --force");

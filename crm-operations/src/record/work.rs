@@ -67,7 +67,8 @@ impl Work {
     }
 
     pub(crate) fn wipe(node: &str, disk: &str) -> Self {
-        Self::on(node, vec![run(&["/sbin/wipefs", "--all", "--quiet", "--", disk], SOON_MS)])
+        let check = Act { order: Order::Recognise(disk.to_owned()), patience_ms: 0 };
+        Self::on(node, vec![check, run(&["/sbin/wipefs", "--all", "--quiet", "--", disk], SOON_MS)])
     }
 
     pub(crate) fn reopen(node: &str, volume: &str) -> Self {

@@ -34,7 +34,15 @@ impl World {
         let disk = self.object(replica).map_or(0, |object| object.identity).to_string();
         let volume = volume.name.clone();
         let node = replica.node.clone();
-        Command::VolumeDisk { volume, node, disk, empty, day0: day0.unwrap_or(0), path }
+        Command::VolumeDisk {
+            volume,
+            node,
+            disk,
+            empty,
+            day0: day0.unwrap_or(0),
+            path,
+            replaced: false,
+        }
     }
 
     /// Lets the reports that pass a test reach the log.

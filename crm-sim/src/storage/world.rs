@@ -223,7 +223,14 @@ impl World {
         let mut inspect = |on: &Replica| {
             let object = self.object(on).filter(|_| self.nodes[&on.node].dead.is_none());
             let Object { size, untouched, .. } = *object.ok_or("there is no such disk")?;
-            Ok(DiskReport { bytes: size, largest_volume_bytes: size, replica: None, untouched })
+            Ok(DiskReport {
+                bytes: size,
+                largest_volume_bytes: size,
+                replica: None,
+                untouched,
+                lacks_data: false,
+                target: None,
+            })
         };
         let catalog = ListedAgents([].into());
         guard(&mut Facts { catalog: &catalog, inspect: &mut inspect, force })

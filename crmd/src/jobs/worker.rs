@@ -105,6 +105,12 @@ async fn obey(order: &Order) -> Result<(), String> {
     if let Order::Run(words) = order {
         return program(words).await;
     }
+    if let Order::Recognise(disk) = order {
+        return match block(Request::Inspect { disk: disk.clone() }).await? {
+            Reply::Disk(report) if report.untouched.is_some() => Ok(()),
+            _ => Err(format!("{disk} is not known to hold the deleted volume")),
+        };
+    }
     let Reply::Status(volumes) = block(Request::Status { volume: None }).await? else {
         return Ok(());
     };

@@ -1,6 +1,7 @@
 //! Pools and snapshots (ADR-0045, ADR-0046). Each node works on its own pools, any node takes a
 //! snapshot, and the leader does what is due. `crm_operations::storage` decides.
 
+mod aliases;
 mod clocks;
 mod errands;
 mod resync;

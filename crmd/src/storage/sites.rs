@@ -2,6 +2,7 @@
 //!
 //! Nothing here remembers anything. After a crash, the records say what is left to do.
 
+use super::aliases;
 use super::tools::{Tools, ask, name_of, scratch};
 use crate::change::Client;
 use crate::input::Input;
@@ -117,6 +118,7 @@ impl Keeper {
         let owner = self.owner(state);
         let space = async {
             if !state.storage.adopted.contains(&key) {
+                aliases::of_site(state, &key.0, &self.site).await?;
                 let turn = self.tools.turn(&self.site).await;
                 let owner = owner.clone();
                 turn.call(move |pool| pool.adopt().and_then(|()| pool.claim(&owner, true))).await?;
@@ -184,7 +186,7 @@ impl Keeper {
             let (count, at) = before.get(path).copied().unwrap_or_else(|| (0, Instant::now()));
             if at > Instant::now() {
                 self.failures.insert(path.clone(), (count, at));
-            } else if let Err(why) = self.carry_out(path, disk, task, self.owner(state)).await {
+            } else if let Err(why) = self.carry_out(state, path, disk, task).await {
                 let pause = RETRY.saturating_mul(1 << count.min(10)).min(RETRY_MAX);
                 self.failures.insert(path.clone(), (count + 1, Instant::now() + pause));
                 self.failed(path, disk, why, count).await;
@@ -222,10 +224,10 @@ impl Keeper {
     /// Does a task. Without one, it activates the disk.
     async fn carry_out(
         &self,
+        state: &State,
         path: &str,
         disk: &PoolDisk,
         task: Option<DiskTask>,
-        owner: Owner,
     ) -> Result<(), Failure> {
         let (turn, name) = (self.tools.turn(&self.site).await, name_of(path));
         let Some(task) = task else {
@@ -235,7 +237,11 @@ impl Keeper {
         if (task, disk.made) == (DiskTask::Remove, Made::No) {
             return self.record(path, task, Stage::Done).await;
         }
+        let owner = self.owner(state);
         turn.call(move |pool| pool.claim(&owner, false)).await?;
+        if task == DiskTask::Remove {
+            aliases::of_disk(state, self.client.handle.name(), path).await?;
+        }
         // After a reinstallation, the disk is older than its record, and holds the data.
         let older = matches!((task, disk.made), (DiskTask::Make(_), Made::No))
             && turn.call(|pool| pool.names()).await?.contains(&name);

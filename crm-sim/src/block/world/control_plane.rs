@@ -326,6 +326,7 @@ impl World {
                             empty,
                             day0: 0,
                             path: None,
+                            replaced: false,
                         },
                     );
                 }

@@ -1,0 +1,40 @@
+//! The log knows disks and directories by their paths. Only this node sees that two are one.
+
+use crm_core::cib::{PoolKind, Site};
+use crm_core::store::State;
+
+/// Returns the first of `others` that is another name of `path`, with what belongs to it.
+async fn find(
+    path: &str,
+    others: Vec<(String, String)>,
+) -> Result<Option<(String, String)>, String> {
+    let path = path.to_owned();
+    let look = move || others.into_iter().find(|(other, _)| crm_host::are_aliases(&path, other));
+    tokio::task::spawn_blocking(look).await.map_err(|error| error.to_string())
+}
+
+/// Fails if a directory that is to become a pool is one already.
+pub(super) async fn of_site(state: &State, me: &str, site: &Site) -> Result<(), String> {
+    let is_directory = |site: &Site| site.kind == PoolKind::Directory;
+    let used = state.storage.adopted.iter().filter(|(node, used)| node == me && is_directory(used));
+    let others = used.map(|(_, used)| (used.source.clone(), used.to_string()));
+    match find(&site.source, others.filter(|_| is_directory(site)).collect()).await? {
+        Some((_, used)) => Err(format!("{site} is the pool in {used}: name another directory")),
+        None => Ok(()),
+    }
+}
+
+/// Fails if a disk that is to be removed holds a replica under a name outside the pools.
+pub(super) async fn of_disk(state: &State, me: &str, path: &str) -> Result<(), String> {
+    let used = state.cib.volumes.iter().filter_map(|volume| {
+        let own = volume.replicas.iter().find(|replica| replica.node == me)?;
+        state.storage.disk(me, &own.disk).is_none().then(|| (own.disk.clone(), volume.name.clone()))
+    });
+    match find(path, used.collect()).await? {
+        Some((disk, volume)) => Err(format!(
+            "{path} stays: {volume} uses it as {disk}; move that replica first: \
+             crm volume replace {volume} {me} --with {me}:@POOL"
+        )),
+        None => Ok(()),
+    }
+}
