@@ -1,7 +1,8 @@
 """Ways to lose data that were once found. Each module enters its cases into the table."""
-from . import (deletion, devices, files, identity, last_copies, mishaps, mounts, namesakes,
-               restore, rollbacks, strangers, streams)
+from . import (aliases, deletion, devices, files, identity, last_copies, mishaps, mounts, namesakes,
+               restore, returns, rollbacks, strangers, streams, swaps)
 from .case import CASES
 
-__all__ = ["CASES", "deletion", "devices", "files", "identity", "last_copies", "mishaps", "mounts",
-           "namesakes", "restore", "rollbacks", "strangers", "streams"]
+__all__ = ["CASES", "aliases", "deletion", "devices", "files", "identity", "last_copies", "mishaps",
+           "mounts", "namesakes", "restore", "returns", "rollbacks", "strangers", "streams",
+           "swaps"]

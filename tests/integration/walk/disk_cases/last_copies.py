@@ -445,3 +445,23 @@ def force_and_late_pool(o: Owner) -> None:
     o.must("mv -T /data/late /data/main && sleep 8", "beta")
     need(o.do("crm volume promote r0 --force", "beta").code == 0, "beta has reset the last copy")
     need_data(o.read("r0", "beta"), data, "after the rescue, the volume")
+
+
+@case("own")
+def failed_force_on_late_pool(o: Owner) -> None:
+    """`replace --force` fails while the only good disk is not mounted. Later it is mounted."""
+    o.filled("r0", BY_USE)
+    o.home = "gamma"
+    o.lose("alpha")
+    data = o.fill("r0", "beta")
+    o.machines.off("beta")
+    o.machines.on("beta")
+    o.must("mv /data/main /data/late", "beta")
+    o.cluster.start_daemons("beta")
+    o.regain("alpha")
+    until("beta is online", lambda: st.online(o.status(), "beta"))
+    o.rest()
+    need(o.do("crm volume replace r0 beta --force", "beta").code != 0, "a missing disk was taken")
+    o.must("mv -T /data/late /data/main && sleep 5", "beta")
+    need("beta" in st.in_sync(o.status(), "r0"), "the only good replica was reset")
+    o.need_copies("r0", data)

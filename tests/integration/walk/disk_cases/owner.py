@@ -100,16 +100,16 @@ class Owner:
         self.must(f"crm volume create {name} {MEGABYTES}M --pool main {where} {more} --wait",
                   nodes[0])
 
-    def manage(self, name: str) -> None:
-        """Gives the volume a resource, which is promoted on alpha."""
+    def manage(self, name: str, node: str = "alpha") -> None:
+        """Gives the volume a resource, which is promoted on a node."""
         self.must("crm configure", text=f"""
             primitive {name}-disk ocf:crm:volume params volume={name}
             ms {name}-disks {name}-disk meta master-max=1 clone-max=2
             location {name}-not-on-gamma {name}-disks -inf: gamma
-            location {name}-home {name}-disks role=Master 100: alpha
+            location {name}-home {name}-disks role=Master 100: {node}
             commit
             """)
-        until("the promotion", lambda: self.has_device(name, "alpha"))
+        until("the promotion", lambda: self.has_device(name, node))
 
     def has_device(self, name: str, node: str) -> bool:
         return self.cluster.works(node, f"test -b {device(name)}")

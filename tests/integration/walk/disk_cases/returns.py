@@ -1,0 +1,109 @@
+"""A volume on disks outside the pools is deleted, and comes back. beta is its first replica."""
+from kit import status as st
+from kit.host import until
+
+from .case import case
+from .owner import PAIR, Owner, need_data
+from .swaps import FULL, boot_swapped
+
+UNDO = "crm delete r0-disks --force && crm undo --wait"
+
+
+def filled(o: Owner, megabytes: int = 32, more: str = "") -> str:
+    for node in PAIR:
+        o.must(f"truncate -s {megabytes}M /data/sdb /data/sdc", node)
+    o.must("crm volume create r0 16M --replica beta:/data/sdb --replica alpha:/data/sdb --wait"
+           f" {more}")
+    data = o.fill("r0", "beta")
+    o.need_copies("r0", data)
+    return data
+
+
+def stopped(o: Owner, megabytes: int = 32) -> str:
+    data = filled(o, megabytes)
+    o.manage("r0")
+    o.must("crm resource stop r0-disks --wait")
+    return data
+
+
+def need_start(o: Owner, data: str) -> None:
+    o.must("crm resource start r0-disks --wait")
+    o.need_copies("r0", data)
+
+
+@case("own")
+def undo_after_new_disk(o: Owner) -> None:
+    """A disk that was exchanged while the volume was stopped does not become the source. Nor does
+    it when the volume is deleted again before its start."""
+    data = stopped(o)
+    o.must("mv /data/sdc /data/sdb", "beta")
+    for _ in range(2):
+        o.must(UNDO)
+        o.rest()
+    need_start(o, data)
+
+
+@case("own")
+def undo_after_replace(o: Owner) -> None:
+    """Nor does one that `replace` has named."""
+    data = stopped(o)
+    o.must(f"crm volume replace r0 beta --with beta:/data/sdc && {UNDO}")
+    need_start(o, data)
+
+
+def source_dies(o: Owner, megabytes: int) -> None:
+    data = stopped(o, megabytes)
+    o.must(UNDO)
+    o.rest()
+    o.lose("beta")
+    boot_swapped(o, "mv sdc sdb")
+    o.must("crm resource start r0-disks")
+    until("both replicas have started", lambda: "DUnknown" not in o.do("crm volume status").text
+          and "Diskless" not in o.do("crm volume status").text)
+    o.rest()
+    need_data(o.digest("alpha", "/data/sdb"), data, "the last good disk")
+    until("no replica counts as good", lambda: not st.in_sync(o.status(), "r0"))
+    o.must("crm volume promote r0 --force")
+    o.need_copies("r0", data)
+
+
+@case("own")
+def source_dies_after_undo(o: Owner) -> None:
+    """The disk that is to be the source is lost before the first start. Its successor is not."""
+    source_dies(o, 32)
+
+
+@case("own")
+def full_source_dies_after_undo(o: Owner) -> None:
+    """The same with disks that have no label."""
+    source_dies(o, FULL)
+
+
+@case("own")
+def undo_with_unplugged_disk(o: Owner) -> None:
+    """An older disk is missing at the deletion, and so is the only one that keeps its metadata."""
+    filled(o, more="--option auto-promote=true")
+    o.lose("beta")
+    data = o.fill("r0")
+    boot_swapped(o, "mv sdb unplugged")
+    o.must("crm volume delete r0")
+    o.must("mv /data/unplugged /data/sdb", "beta")
+    o.must("crm undo --wait")
+    o.need_copies("r0", data)
+
+
+@case("own")
+def disk_returns_after_undo(o: Owner) -> None:
+    """The same if that disk is still missing at the undo."""
+    o.must("truncate -s 32M /data/sdb && mkdir /data/slot && ln /data/sdb /data/slot/sdb", "beta")
+    o.must("crm volume create r0 16M --replica alpha:/data/r0 --replica beta:/data/slot/sdb"
+           " --option auto-promote=true --wait")
+    o.need_copies("r0", o.fill("r0"))
+    o.lose("beta")
+    data = o.fill("r0")
+    boot_swapped(o, "rm -r slot")
+    o.must("crm volume delete r0")
+    o.do("crm undo")
+    o.insist("crm volume replace r0 beta --with beta:/data/sdb")
+    o.need_copies("r0", data)
+    need_data(o.read("r0"), data, "the volume")
