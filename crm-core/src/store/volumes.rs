@@ -212,11 +212,13 @@ impl State {
             let Some(old) = old.filter(|_| !anew) else { continue };
             for replica in &volume.replicas {
                 // A record on its way may be about an earlier replica on the node of a new one.
-                let joins = self.has_ids()
-                    && old.replicas.iter().all(|had| had.node != replica.node)
-                    && pool_of(&cib.pools, &replica.node, &replica.disk).is_some();
-                if joins || self.is_other_disk(cib, &old, replica) {
+                let joins =
+                    self.has_ids() && old.replicas.iter().all(|had| had.node != replica.node);
+                let is_pooled = pool_of(&cib.pools, &replica.node, &replica.disk).is_some();
+                if joins && is_pooled || self.is_other_disk(cib, &old, replica) {
                     self.lacks_data(&volume.name, &replica.node);
+                } else if joins {
+                    self.distrust_metadata(volume, &replica.node);
                 }
                 // The permission to overwrite one disk does not pass to the next one.
                 if self.has_ids()
@@ -229,6 +231,18 @@ impl State {
         }
         self.volumes.retain(|name, _| cib.volume(name).is_some());
         self.replicas.retain(|name, _| cib.volume(name).is_some());
+    }
+
+    /// Has a new replica start without data if its volume was once deleted. The generations began
+    /// anew when that came back, so metadata from before would look newer than all others.
+    fn distrust_metadata(&mut self, volume: &Volume, node: &str) {
+        let came_back = self.retired.iter().any(|old| old.volume.day0 == volume.day0);
+        let has_data = !self.up_to_date(&volume.name).is_empty();
+        if let Some(replicas) =
+            self.replicas.get_mut(&volume.name).filter(|_| came_back && has_data)
+        {
+            replicas.given_up.insert(node.to_owned());
+        }
     }
 
     /// Notes that a rollback leaves the present data of a volume. The replicas that are up to date

@@ -76,8 +76,7 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
         }
         let Ok(disk) = inspect(replica) else {
             // It may return later. With another day 0, its metadata does not count then.
-            let is_plain = state.storage.disk(node, &replica.disk).is_none();
-            unreleased.extend((is_plain && old.day0 == new.day0).then(|| node.clone()));
+            unreleased.extend((old.day0 == new.day0).then(|| node.clone()));
             continue;
         };
         // The record may name a stopped replica that has got a blank disk.

@@ -92,9 +92,8 @@ def undo_with_unplugged_disk(o: Owner) -> None:
     o.need_copies("r0", data)
 
 
-@case("own")
-def disk_returns_after_undo(o: Owner) -> None:
-    """The same if that disk is still missing at the undo."""
+def back_without_disk(o: Owner) -> str:
+    """beta's older disk is missing when the volume goes and comes back. It is `/data/sdb` now."""
     o.must("truncate -s 32M /data/sdb && mkdir /data/slot && ln /data/sdb /data/slot/sdb", "beta")
     o.must("crm volume create r0 16M --replica alpha:/data/r0 --replica beta:/data/slot/sdb"
            " --option auto-promote=true --wait")
@@ -104,6 +103,43 @@ def disk_returns_after_undo(o: Owner) -> None:
     boot_swapped(o, "rm -r slot")
     o.must("crm volume delete r0")
     o.do("crm undo")
-    o.insist("crm volume replace r0 beta --with beta:/data/sdb")
+    return data
+
+
+def need_service(o: Owner, data: str) -> None:
     o.need_copies("r0", data)
     need_data(o.read("r0"), data, "the volume")
+
+
+@case("own")
+def disk_returns_after_undo(o: Owner) -> None:
+    """The same if that disk is still missing at the undo."""
+    data = back_without_disk(o)
+    o.insist("crm volume replace r0 beta --with beta:/data/sdb")
+    need_service(o, data)
+
+
+@case("own")
+def disk_added_after_undo(o: Owner) -> None:
+    """The same if its replica is removed, and added again."""
+    data = back_without_disk(o)
+    o.insist("crm volume remove-replica r0 beta")
+    o.rest()
+    o.must("crm volume add-replica r0 beta:/data/sdb")
+    need_service(o, data)
+
+
+@case("own")
+def pool_returns_after_undo(o: Owner) -> None:
+    """The same for a pool that was not mounted."""
+    o.filled("r0", "--option auto-promote=true")
+    o.lose("beta")
+    data = o.fill("r0")
+    o.manage("r0")
+    boot_swapped(o, "mv main late")
+    o.must("crm delete r0-disks --force")
+    o.do("crm undo")
+    o.must("mv -T /data/late /data/main", "beta")
+    until("beta has its disk", lambda: o.do("crm volume replace r0 beta").code == 0)
+    o.must("crm resource cleanup && crm resource start r0-disks")
+    o.need_copies("r0", data)
