@@ -1,9 +1,10 @@
 """A volume on disks outside the pools is deleted, and comes back. beta is its first replica."""
 from kit import status as st
+from kit.cluster import device
 from kit.host import until
 
 from .case import case
-from .owner import PAIR, Owner, need_data
+from .owner import PAIR, Owner, need_data, scribble_line
 from .swaps import FULL, boot_swapped
 
 UNDO = "crm delete r0-disks --force && crm undo --wait"
@@ -132,10 +133,11 @@ def disk_added_after_undo(o: Owner) -> None:
 @case("own")
 def pool_returns_after_undo(o: Owner) -> None:
     """The same for a pool that was not mounted."""
-    o.filled("r0", "--option auto-promote=true")
-    o.lose("beta")
-    data = o.fill("r0")
+    o.filled("r0")
     o.manage("r0")
+    o.lose("beta")
+    o.must(f"{scribble_line('r0')} && mkfs.ext4 -qF {device('r0')} && sync {device('r0')}")
+    data = o.digest("alpha", device("r0"))
     boot_swapped(o, "mv main late")
     o.must("crm delete r0-disks --force")
     o.do("crm undo")
