@@ -157,8 +157,13 @@ class DataLaws:
         for node, path in one["copies"].items():
             wrong = "cannot be read"
             with contextlib.suppress(OSError, KeyError):
-                found = checksum(self.w.image(node, path, one["size_bytes"]))
-                same = found == self.w.ledger.seen[key].checksum
+                image, seen = self.w.image(node, path, one["size_bytes"]), self.w.ledger.seen[key]
+                found, expected = checksum(image), seen.checksum
+                # The disks that a rollback leaves may differ where nothing was written, as in
+                # added space. Each has the same records, and keeps its bytes.
+                if "@before-rollback" in key and content_of(image) == seen.content:
+                    expected = seen.own.setdefault((node, path), found)
+                same = found == expected
                 wrong = "" if same else "is not what was first read of that snapshot"
             # An automatic snapshot may have expired meanwhile.
             if wrong and node in st.snapshots(self.w.status()).get(key, {}).get("copies", {}):

@@ -31,6 +31,8 @@ class Seen:
     checksum: str
     content: Content
     files: bool
+    # The checksum of each copy that was never compared with the others, by node and path.
+    own: dict[tuple[str, str], str]
 
 
 class Ledger:

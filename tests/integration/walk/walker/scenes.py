@@ -20,6 +20,8 @@ SCENES = {
         " check; add any gamma; check;"
         " &invalidate any beta; sh crm volume remove-replica any gamma; sleep 1"),
     "resize-without-a-node": Scene("off beta; sleep 2; &resize any; sleep 22"),
+    "rollback-after-resize": Scene(
+        "!create xb alpha,gamma idle; !snapshot xb s; !resize xb; !rollback xb@s; check"),
     "join-again": Scene("!snapshot tri s; rejoin delta"),
     "rollback-without-a-node": Scene(
         "!snapshot svc s; off beta; sleep 3; rollback svc@s; unaided", known_to_break=True),

@@ -186,7 +186,8 @@ class World:
                 with contextlib.suppress(OSError):
                     image = self.image(node, path, one["size_bytes"])
                     self.ledger.seen[key] = Seen(
-                        one["id"], checksum(image), content_of(image), has_ext4(image))
+                        one["id"], checksum(image), content_of(image), has_ext4(image),
+                        {(node, path): checksum(image)})
 
     def monitor(self, over: threading.Event) -> None:
         """Asks each node for `crm status --check` in turn, as a monitoring system does."""
