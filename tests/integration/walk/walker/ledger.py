@@ -48,6 +48,8 @@ class Ledger:
         self.given_up: set[str] = set()
         self.moments: dict[str, Moment] = {}
         self.seen: dict[str, Seen] = {}
+        # It is also kept for a volume that has left the configuration.
+        self.last_day0: dict[str, int] = {}
         # The snapshot that each volume has received last.
         self.received: dict[str, str] = {}
 
@@ -58,7 +60,9 @@ class Ledger:
                 if self.present.get(name) == day0:
                     continue
                 is_new = name not in self.present
-                if coming := self.coming.pop(name, []):
+                # A deleted volume that comes back has not taken the data that a command offered.
+                is_back, self.last_day0[name] = self.last_day0.get(name) == day0, day0
+                if not is_back and (coming := self.coming.pop(name, [])):
                     self.lives[name] = coming
                 elif is_new and (name in self.given_up or name not in self.lives):
                     self.lives[name] = [Life(None, now())]

@@ -22,9 +22,14 @@ SCENES = {
     "resize-without-a-node": Scene("off beta; sleep 2; &resize any; sleep 22"),
     "rollback-after-resize": Scene(
         "!create xb alpha,gamma idle; !snapshot xb s; !resize xb; !rollback xb@s; check"),
+    "undo-after-lost-rollback": Scene(
+        "!snapshot svc s; sleep 1; stop alpha crmd; &rollback svc@s @alpha; sleep 1; off all; mend;"
+        " sleep 5; oops svc @gamma; check"),
     "join-again": Scene("!snapshot tri s; rejoin delta"),
     "rollback-without-a-node": Scene(
         "!snapshot svc s; off beta; sleep 3; rollback svc@s; unaided", known_to_break=True),
+    "full-pool-without-a-peer": Scene(
+        "standby beta; fill all pool; sleep 6", shape="two", known_to_break=True),
     "thawed-primary": Scene("shift svc alpha; stop alpha blockd; sleep 17", known_to_break=True),
 }
 

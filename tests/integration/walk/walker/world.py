@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from kit import status as st
 from kit.cluster import Cluster
-from kit.host import now, together, within
+from kit.host import RigError, now, together, within
 from kit.images import Image, checksum, has_ext4, read_image
 from kit.status import Json
 
@@ -154,9 +154,15 @@ class World:
 
     def boot(self, node: str) -> None:
         self.machines.on(node)
-        if node in self.nodes:
-            self.writers.start(node)
-        self.cluster.start_daemons(node)
+        life = self.machines.pid(node)
+        try:
+            if node in self.nodes:
+                self.writers.start(node)
+            self.cluster.start_daemons(node)
+        except RigError:
+            # A fencing that was under way may hit it now. The next healing boots it again.
+            if not within(2, lambda: self.machines.pid(node) != life):
+                raise
 
     def heal(self) -> None:
         """Ends all faults, and boots the machines that are off or were fenced."""
