@@ -55,7 +55,9 @@ pub(crate) fn refuse(places: &Places, spec: &VolumeSpec, disk: &Arc<Disk>) -> Re
         if other.name == spec.name || other.thin || !holds(&other).is_ok_and(|is| is) {
             continue;
         }
-        let (path, name, its, me) = (own_disk(spec), &other.name, own_disk(&other), &spec.me);
+        let path = own_disk(spec);
+        let its = own_disk(&other);
+        let VolumeSpec { name, me, .. } = &other;
         // Of two volumes with the same path, one is about to be removed.
         let (what, astray) = if are_aliases(path, its) {
             (format!("{path} is {its}, the disk of the volume `{name}`"), &spec.name)

@@ -429,11 +429,11 @@ impl State {
     /// Lets a replica overwrite its disk. The version of the configuration keeps the numbers rising
     /// when a volume or a replica is removed and comes back.
     fn take_disk(&mut self, name: &str, node: String) {
-        let (numbered, version) = (self.has_ids(), self.version);
+        let numbered = self.has_ids();
         let Some(replicas) = self.replicas.get_mut(name) else { return };
         if numbered {
             let number = replicas.takes.entry(node.clone()).or_default();
-            *number = version.max(*number + 1);
+            *number = self.version.max(*number + 1);
         }
         replicas.taken.insert(node);
     }

@@ -57,7 +57,9 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
     let Some(Retired { volume: old, complete, .. }) = earlier(state, new) else {
         return Err(no(Code::DataLoss, "it is not known which disk has its data".to_owned()));
     };
-    let (mut untouched, mut unreleased, mut complete) = (Vec::new(), Vec::new(), complete.clone());
+    let mut complete = complete.clone();
+    let mut untouched = Vec::new();
+    let mut unreleased = Vec::new();
     for replica in new.replicas.iter().filter(|replica| old.replicas.contains(replica)) {
         // A node that was away may still have its old metadata, and would look newer.
         let node = &replica.node;
