@@ -139,7 +139,7 @@ impl Volumes {
             && if seen.undecided { self.is_vouched(cluster, seen) } else { seen.score.is_some() }
         {
             Fitness::Fit
-        } else if seen.primary {
+        } else if seen.primary && seen.score.is_some() {
             Fitness::Tolerated
         } else {
             Fitness::Unfit

@@ -206,7 +206,9 @@ impl<D: Clone> Engine<D> {
             (true, _) if self.quorum == Quorum::Failed => None,
             (false, _) if !self.majority() => None,
             // The service runs better on a node that has the data.
-            (true, Disk::Diskless) => Some(5),
+            (true, Disk::Diskless) if self.backing.is_remote() => Some(5),
+            // All requests fail until it is demoted. Only then can its disk be attached again.
+            (true, Disk::Diskless) => None,
             (true, _) => Some(10_000),
             (false, Disk::UpToDate) => Some(if all_known { 10_000 } else { 1000 }),
             (false, Disk::Diskless | Disk::Inconsistent | Disk::Outdated | Disk::Consistent) => {

@@ -172,3 +172,25 @@ fn a_decision_that_cannot_be_stored_is_refused() {
     assert_eq!(stage.trust(0), Err(Refusal::Disk));
     assert_eq!(stage.trust(1), Ok(()));
 }
+
+/// The disk is attached again only after a demotion, and the cluster demotes by the score.
+#[test]
+fn a_primary_without_any_disk_has_no_promotion_score() {
+    let mut stage = Stage::new(2);
+    stage.promote(0, &[]).unwrap();
+    stage.disk_hangs(0);
+    stage.recorded(0);
+    assert_eq!(stage.engine(0).view().score, Some(5), "it works with the disk of its peer");
+    stage.kill(1);
+    stage.pass(5000);
+    assert_eq!(stage.engine(0).view().score, None);
+
+    let mut stage = Stage::new(2);
+    stage.promote(0, &[]).unwrap();
+    stage.kill(1);
+    stage.allow(0, &[1], 2);
+    stage.mute.insert(0);
+    let write = stage.begin_write(0, 4, 1);
+    stage.pass(5000);
+    assert_eq!((stage.answer(write), stage.engine(0).view().score), (Some(false), None));
+}

@@ -28,8 +28,7 @@ SCENES = {
     "join-again": Scene("!snapshot tri s; rejoin delta"),
     "rollback-without-a-node": Scene(
         "!snapshot svc s; off beta; sleep 3; rollback svc@s; unaided", known_to_break=True),
-    "full-pool-without-a-peer": Scene(
-        "standby beta; fill all pool; sleep 6", shape="two", known_to_break=True),
+    "full-pool-without-a-peer": Scene("standby beta; fill all pool; sleep 6", shape="two"),
     "thawed-primary": Scene("shift svc alpha; stop alpha blockd; sleep 17", known_to_break=True),
 }
 
