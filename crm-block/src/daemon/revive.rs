@@ -31,11 +31,13 @@ fn pause(count: u32, longest: Duration) -> Duration {
 }
 
 impl Attempts {
-    /// Returns whether to test a failed disk now.
-    fn begin(&mut self, now: Instant) -> bool {
+    /// Returns whether to test a failed disk now. One that `was_full` is not faulty, and whoever
+    /// makes room expects it back soon.
+    fn begin(&mut self, now: Instant, was_full: bool) -> bool {
         let recent = self.revived.filter(|(_, at)| now < *at + 2 * LONGEST_PAUSE);
         self.revived = recent;
-        let first = || now + pause(recent.map_or(0, |(count, _)| 2 * count), LONGEST_PAUSE);
+        let longest = if was_full { LONGEST_TEST_PAUSE } else { LONGEST_PAUSE };
+        let first = || now + pause(recent.map_or(0, |(count, _)| 2 * count), longest);
         let due = !self.running && *self.not_before.get_or_insert_with(first) <= now;
         self.running |= due;
         due
@@ -66,7 +68,8 @@ impl Daemon {
             for entry in entries {
                 let live = lock(&entry.live).clone();
                 let Some(volume) = live.filter(|volume| volume.may_return()) else { continue };
-                if !lock(&entry.revival).begin(Instant::now()) {
+                let was_full = volume.was_full();
+                if !lock(&entry.revival).begin(Instant::now(), was_full) {
                     continue;
                 }
                 let (daemon, own) = (Arc::clone(self), Arc::clone(&entry));
@@ -104,12 +107,12 @@ mod tests {
     use super::*;
 
     /// Returns the seconds at which a disk is tested within an hour.
-    fn tests(works: bool) -> Vec<u64> {
+    fn tests(works: bool, was_full: bool) -> Vec<u64> {
         let (mut attempts, start) = (Attempts::default(), Instant::now());
         let tested = |second: &u64| {
             let now = start + Duration::from_secs(*second);
-            let due = attempts.begin(now);
-            assert!(!attempts.begin(now), "one test at a time");
+            let due = attempts.begin(now, was_full);
+            assert!(!attempts.begin(now, was_full), "one test at a time");
             if due {
                 attempts.end(now, works);
             }
@@ -120,7 +123,12 @@ mod tests {
 
     #[test]
     fn a_disk_that_keeps_failing_is_used_ever_more_rarely() {
-        assert_eq!(tests(false)[..7], [1, 3, 7, 15, 31, 61, 91]);
-        assert_eq!(tests(true)[..7], [1, 6, 23, 88, 345, 946, 1547]);
+        assert_eq!(tests(false, false)[..7], [1, 3, 7, 15, 31, 61, 91]);
+        assert_eq!(tests(true, false)[..7], [1, 6, 23, 88, 345, 946, 1547]);
+    }
+
+    #[test]
+    fn a_disk_that_was_full_is_tested_twice_a_minute() {
+        assert_eq!(tests(true, true)[..7], [1, 6, 23, 54, 85, 116, 147]);
     }
 }

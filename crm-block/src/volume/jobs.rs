@@ -86,6 +86,8 @@ pub(super) struct Trouble {
     at: Range<u64>,
     /// The last error of a write or a flush.
     write: Option<(Instant, String)>,
+    /// The last error, also of the metadata, was for lack of room.
+    is_full: bool,
 }
 
 impl Job {
@@ -224,6 +226,7 @@ impl Volume {
     }
 
     fn failed(&self, what: &str, at: Option<Range<u64>>, error: &io::Error) {
+        self.note_cause(error);
         let mut trouble = self.trouble();
         trouble.at = at.unwrap_or_else(|| trouble.at.clone());
         let news = trouble.when.replace(Instant::now()).is_none_or(|last| last.elapsed() > QUIET);
@@ -235,6 +238,16 @@ impl Volume {
         if news {
             tracing::error!(volume = self.name, %error, "{what} of the backing disk failed");
         }
+    }
+
+    pub(super) fn note_cause(&self, error: &io::Error) {
+        self.trouble().is_full =
+            matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
+    }
+
+    /// Returns whether the last error of the disk was for lack of room.
+    pub(crate) fn was_full(&self) -> bool {
+        self.trouble().is_full
     }
 
     /// Returns the error with which a write has failed just now. The disk with the only good copy

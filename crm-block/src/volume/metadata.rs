@@ -199,6 +199,7 @@ impl Volume {
         };
         let log = |error: &io::Error| {
             tracing::error!(volume = self.name, %error, "metadata cannot be written");
+            self.note_cause(error);
         };
         stored.inspect_err(log).is_ok()
     }
