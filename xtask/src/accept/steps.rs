@@ -145,9 +145,10 @@ pub(super) const USUAL: &[Step] = &[
         tests("binary(=pools) & test(/^pacemaker_nfs::/)", Needs::Nothing),
     ),
     step("setup-linstor", "LINSTOR", tests("binary(=pools) & test(/^linstor::/)", Needs::Nothing)),
-    step("setup-shared-fs", "OCFS2, in virtual machines", Work::Xtask("vm-ocfs2")),
     step("left-out", "what the default filter leaves out of CI", again("not default()")),
     step("api", "generated requests to the API", ignored("binary(=web)", Needs::Schemathesis)),
+    // Two emulated machines need both cores, so it waits for most of what runs beside.
+    step("setup-shared-fs", "OCFS2, in virtual machines", Work::Xtask("vm-ocfs2")),
 ];
 
 /// The further steps of `--all`.
