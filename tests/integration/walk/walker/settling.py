@@ -16,6 +16,8 @@ from .writers import RAW, SERVICES
 # The remedies that lose nothing.
 HARMLESS = (r"crm resource cleanup [\w-]+$|^crm node online \w+"
             r"|^crm volume replace \w+ \w+ --with \S+$")
+# A job may wait for one of these.
+UNBLOCKING = ("crm node online", "crm resource start", "crm job cancel")
 UNREACHABLE = 2
 
 
@@ -93,7 +95,6 @@ def finish_own_work(w: World) -> None:
     if not status["quorate"]:
         return
     via = status["me"]
-    # A job may wait for a node in standby, or for a stopped volume.
     busy = any(thread.is_alive() for thread in w.threads) or st.open_jobs(status)
     for node in w.nodes:
         if node not in status["nodes"] and not busy:
@@ -103,7 +104,7 @@ def finish_own_work(w: World) -> None:
     for name in () if busy else SERVICES:
         bring_back(w, name, via)
     for line in dict.fromkeys(w.afterwards):
-        if busy and not line.startswith(("crm node online", "crm resource start")):
+        if busy and not line.startswith(UNBLOCKING):
             continue
         if w.cluster.do(via, line).code != UNREACHABLE and not busy:
             w.afterwards = [other for other in w.afterwards if other != line]

@@ -114,7 +114,9 @@ def transfer(w: World, key: str, base: str | None, name: str, stream: str) -> No
         ledger.expect(name, one)
     for job in st.open_jobs(w.last):
         if f"receive {name}" in job["command"]:
-            w.cluster.do(senders[0], f"crm job cancel {job['id']}")
+            cancel = f"crm job cancel {job['id']}"
+            if w.cluster.do(senders[0], cancel).code:
+                w.afterwards.append(cancel)
 
 
 def stream_of(d: Dice) -> str | None:
