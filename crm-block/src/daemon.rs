@@ -437,24 +437,32 @@ impl Daemon {
             return Err(Refused::new("busy", "the volume is up"));
         }
         let spec = lock(&entry.spec).clone();
-        self.release(&spec);
+        self.release(&spec)?;
         self.places.forget(name)?;
         permit::forget(&self.places, name)?;
         lock(&self.volumes).remove(name);
         Ok(())
     }
 
-    /// Frees the disk of a deleted volume for other uses, and notes what it holds.
-    fn release(&self, spec: &VolumeSpec) {
+    /// Frees the disk of a deleted volume for other uses, and notes what it holds. Only that note
+    /// can bring the volume back, so the disk keeps its metadata while there is no room for it.
+    fn release(&self, spec: &VolumeSpec) -> Result<(), Refused> {
         let volume = &spec.name;
         let seen = attach::has_data(&self.places, spec);
         let has_data = seen.as_ref().ok().copied();
+        let note = || match crate::released::note(&self.places, spec, has_data) {
+            Err(error) if error.kind() != io::ErrorKind::StorageFull => {
+                tracing::warn!(volume, %error, "this disk cannot bring the deleted volume back");
+                Ok(())
+            }
+            outcome => outcome,
+        };
+        note()?;
         if let Err(Refused { why, .. }) = seen.and_then(|_| attach::release(&self.places, spec)) {
             tracing::warn!(volume, why, "the disk of the deleted volume is left as it is");
         }
-        if let Err(error) = crate::released::note(&self.places, spec, has_data) {
-            tracing::warn!(volume, %error, "this disk cannot bring the deleted volume back");
-        }
+        // The fingerprint may cover the old metadata of a volume that has grown.
+        Ok(note()?)
     }
 
     /// Reports what a disk holds. It only reads.

@@ -297,11 +297,21 @@ impl<'a> Holder<'a> {
             }
             let down = Request::Down { volume: volume.clone() };
             let undefine = Request::Undefine { volume: volume.clone() };
-            if self.order(&volume, down).await?.is_none()
-                && self.order(&volume, undefine).await?.is_none()
-            {
-                tracing::info!(volume, "removed the volume: this node has no replica any more");
-                self.logged.remove(&volume);
+            let refusal = match self.order(&volume, down).await? {
+                None => self.order(&volume, undefine).await?,
+                refusal => refusal,
+            };
+            match refusal {
+                None => {
+                    tracing::info!(volume, "removed the volume: this node has no replica any more");
+                    self.logged.remove(&volume);
+                }
+                // The report stays, so that the deletion and its undo wait for the disk.
+                Some(no) if no.code == "no-space" => {
+                    self.retry(&volume);
+                    continue;
+                }
+                Some(_) => {}
             }
             self.events.send(Input::Event(told(&volume, None)?))?;
         }
@@ -311,9 +321,13 @@ impl<'a> Holder<'a> {
     /// Tries a refused disk again if it is in a thin pool, which may be mounted or activated late.
     fn await_pool(&mut self, spec: &VolumeSpec, code: &str) {
         if spec.thin && code == "disk" {
-            self.again.insert(spec.name.clone());
-            self.retry_at = Instant::now() + RETRY;
+            self.retry(&spec.name);
         }
+    }
+
+    fn retry(&mut self, volume: &str) {
+        self.again.insert(volume.to_owned());
+        self.retry_at = Instant::now() + RETRY;
     }
 
     async fn status(&self, volume: &str) -> anyhow::Result<Option<VolumeStatus>> {
@@ -345,8 +359,7 @@ impl<'a> Holder<'a> {
             tracing::error!(volume, code, why, request = said, "refused by crm-blockd");
         }
         if link::passes(&code) {
-            self.again.insert(volume.to_owned());
-            self.retry_at = Instant::now() + RETRY;
+            self.retry(volume);
         }
         Ok(Some(Refusal { code, why }))
     }
