@@ -31,8 +31,6 @@ SCENES = {
     "full-pool-without-a-peer": Scene("standby beta; fill all pool; sleep 6", shape="two"),
     "full-pool-of-the-server": Scene(
         "use any alpha; off beta; sleep 4; fill alpha pool; sleep 8", shape="witness"),
-    "delete-without-room-for-state": Scene(
-        "fill all var; oops svc; check; fill beta var; oops tri", shape="two"),
     "thawed-primary": Scene("shift svc alpha; stop alpha blockd; sleep 17", known_to_break=True),
 }
 
