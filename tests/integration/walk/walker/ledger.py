@@ -52,6 +52,9 @@ class Ledger:
         self.last_day0: dict[str, int] = {}
         # The snapshot that each volume has received last.
         self.received: dict[str, str] = {}
+        # Records that a journal may have dropped when a life began. Their blocks stay on the disk,
+        # and so are found in later snapshots of that life.
+        self.unsure: set[int] = set()
 
     def observe(self, status: Json) -> None:
         with self.lock:

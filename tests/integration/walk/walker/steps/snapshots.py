@@ -26,7 +26,9 @@ def life_from(w: World, key: str) -> Life:
     taken = moment.begun if moment else max(seen.content.values(), default=0)
     unsure = {write.stamp for name in SERVICES for write in w.writers.written(name)
               if seen.files and (not write.acked or write.end > taken)}
-    return Life(seen.content, now(), files=seen.files, unsure=unsure)
+    with w.ledger.lock:
+        w.ledger.unsure |= unsure & set(seen.content.values())
+        return Life(seen.content, now(), files=seen.files, unsure=unsure | w.ledger.unsure)
 
 
 @step(7, lambda d: [",".join(sorted({d.volume() or "", d.volume() or ""})) or None, d.label("s")])
