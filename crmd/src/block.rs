@@ -307,10 +307,7 @@ impl<'a> Holder<'a> {
                     self.logged.remove(&volume);
                 }
                 // The report stays, so that the deletion and its undo wait for the disk.
-                Some(no) if no.code == "no-space" => {
-                    self.retry(&volume);
-                    continue;
-                }
+                Some(no) if no.code == "no-space" => continue,
                 Some(_) => {}
             }
             self.events.send(Input::Event(told(&volume, None)?))?;

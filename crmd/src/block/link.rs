@@ -27,7 +27,7 @@ pub(crate) struct Link {
 
 /// Returns whether a request that was refused with this code can succeed without any change.
 pub(super) fn passes(code: &str) -> bool {
-    matches!(code, "busy" | "io")
+    matches!(code, "busy" | "io" | "no-space")
 }
 
 impl Link {

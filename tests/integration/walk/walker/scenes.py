@@ -31,6 +31,9 @@ SCENES = {
     "full-pool-without-a-peer": Scene("standby beta; fill all pool; sleep 6", shape="two"),
     "full-pool-of-the-server": Scene(
         "use any alpha; off beta; sleep 4; fill alpha pool; sleep 8", shape="witness"),
+    "invalidate-in-a-full-pool": Scene(
+        "shift tri beta; fill alpha pool; sleep 1; resize tri; invalidate tri alpha; sleep 1",
+        shape="two"),
     "thawed-primary": Scene("shift svc alpha; stop alpha blockd; sleep 17", known_to_break=True),
 }
 
