@@ -437,8 +437,8 @@ impl<D: Clone> Engine<D> {
         self.established(peer) && theirs.has_forgotten(mine) && !self.same_data(peer)
     }
 
-    /// Reconnects to a peer that could not resync this replica at the handshake, but may be able to
-    /// now.
+    /// Reconnects to a peer that could not resync this replica at the handshake, or did not have
+    /// to, and may be able to now.
     pub(super) fn retry_waiting(&mut self) {
         let torn = self.disk < Disk::UpToDate
             && self.disk != Disk::Diskless
@@ -466,7 +466,13 @@ impl<D: Clone> Engine<D> {
                 && theirs.disk <= Disk::Inconsistent
                 && p.disk > Some(Disk::Inconsistent);
             let helps = (passing && p.disk == Some(Disk::UpToDate)) || mended;
-            if waits && helps && p.sees_primary.is_none() {
+            // The two were equal, before a resync from a third replica began here and broke off.
+            let was_equal = !self.head.consistent
+                && p.stage == Stage::Established
+                && p.sync == Sync::None
+                && matches!(p.verdict, Some(Verdict::Equal(_)))
+                && p.disk > Some(Disk::Inconsistent);
+            if (waits && helps || was_equal) && p.sees_primary.is_none() {
                 self.hang_up(q);
             }
         }

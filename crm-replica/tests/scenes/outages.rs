@@ -54,3 +54,21 @@ fn a_generation_that_is_not_stored_is_not_passed_on() {
     assert_eq!(stage.value(2, 3), stage.value(1, 3));
     assert_eq!(stage.engine(2).view().current, stage.engine(1).view().current);
 }
+
+#[test]
+fn a_target_whose_source_dies_goes_on_with_the_replica_that_it_was_equal_to() {
+    let mut stage = Stage::new(3);
+    stage.promote(0, &[]).unwrap();
+    stage.cut_off(2);
+    stage.allow(0, &[2], 2);
+    stage.write(0, 3, 5);
+    stage.demote(0);
+    stage.join(1, 2);
+    assert_eq!(stage.engine(2).disk(), Disk::UpToDate);
+    // The former primary still has its marks, and copies these blocks again.
+    stage.begin_join(0, 2);
+    stage.until(|stage| stage.engine(2).disk() == Disk::Inconsistent);
+    stage.kill(0);
+    stage.mend();
+    assert_eq!(stage.engine(2).disk(), Disk::UpToDate);
+}
