@@ -16,6 +16,7 @@ use crm_proto::block::{DiskReport, Event, Members, VolumeSpec, VolumeStatus};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -54,6 +55,8 @@ struct Entry {
     /// Why the volume is down although it should be up.
     problem: Mutex<Option<String>>,
     revival: Mutex<revive::Attempts>,
+    /// Its removal has begun. Its name may be that of another volume by now, as after a rollback.
+    is_deleted: AtomicBool,
 }
 
 /// A volume that could not be taken down.
@@ -146,6 +149,7 @@ impl Daemon {
             front: Mutex::new(None),
             problem: Mutex::new(None),
             revival: Mutex::default(),
+            is_deleted: AtomicBool::new(false),
         });
         lock(&self.volumes).insert(spec.name, Arc::clone(&entry));
         entry
@@ -196,6 +200,10 @@ impl Daemon {
 
     fn bring_up(&self, entry: &Entry) -> Result<(), Refused> {
         let spec = lock(&entry.spec).clone();
+        if entry.is_deleted.load(Ordering::Relaxed) {
+            let why = format!("this node has yet to remove an earlier volume `{}`", spec.name);
+            return Err(Refused::new("unknown-volume", why));
+        }
         let attached = attach::open(&self.places, &spec).and_then(|attachment| {
             Volume::attach(spec.clone(), &self.places, attachment, self.bus())
         });
@@ -313,18 +321,27 @@ impl Daemon {
         let Some(entry) = known else { return self.define_new(told, spec) };
         drop(defining);
         let _serial = lock(&entry.serial);
-        self.redefine(&entry, spec, told.force)?;
-        let stopped = lock(&entry.live).is_none();
-        if stopped && told.force {
-            if resets || attach::is_refused(&self.places, spec)? {
-                // An administrator has decided to use this disk, whatever it holds.
-                attach::prepare(&self.places, told, true)?;
+        let live = lock(&entry.live).clone();
+        // A change is applied only once. A new peer is left behind without asking the in-sync
+        // record, which may name it by the second time.
+        self.places.save_after(spec, || {
+            self.redefine(&entry, spec, told.force)?;
+            if live.is_none() && told.force {
+                if resets || attach::is_refused(&self.places, spec)? {
+                    // An administrator has decided to use this disk, whatever it holds.
+                    attach::prepare(&self.places, told, true)?;
+                }
+                permit::end(&self.places, told)?;
             }
-            permit::end(&self.places, told)?;
+            *lock(&entry.spec) = spec.clone();
+            Ok::<_, Refused>(())
+        })?;
+        entry.is_deleted.store(false, Ordering::Relaxed);
+        match live {
+            Some(volume) => Ok(self.peers.join(&volume)?),
+            None if self.places.is_up(&spec.name) => self.bring_up(&entry),
+            None => Ok(()),
         }
-        self.places.save(spec)?;
-        *lock(&entry.spec) = spec.clone();
-        if stopped && self.places.is_up(&spec.name) { self.bring_up(&entry) } else { Ok(()) }
     }
 
     /// Removes an earlier volume of the same name, if the new one has another disk in a pool. That
@@ -418,7 +435,6 @@ impl Daemon {
                         "the device keeps its old size until the volume is started again"
                     );
                 }
-                self.peers.join(&volume)?;
             }
             None => {
                 if !force {
@@ -437,6 +453,7 @@ impl Daemon {
             return Err(Refused::new("busy", "the volume is up"));
         }
         let spec = lock(&entry.spec).clone();
+        entry.is_deleted.store(true, Ordering::Relaxed);
         self.release(&spec)?;
         self.places.forget(name)?;
         permit::forget(&self.places, name)?;

@@ -114,6 +114,10 @@ impl Places {
         self.data.join("volumes").join(format!("{volume}.json"))
     }
 
+    fn draft(&self, volume: &str) -> PathBuf {
+        self.data.join("volumes").join(format!("{volume}.draft"))
+    }
+
     fn up_mark(&self, volume: &str) -> PathBuf {
         self.data.join("volumes").join(format!("{volume}.up"))
     }
@@ -197,6 +201,28 @@ impl Places {
         replace(&self.definition(&spec.name), &serde_json::to_vec_pretty(spec)?)
     }
 
+    /// Stores a definition if `apply` succeeds. It is written first, so nothing is applied that
+    /// there is no room to store.
+    pub(crate) fn save_after<E: From<io::Error>>(
+        &self,
+        spec: &VolumeSpec,
+        apply: impl FnOnce() -> Result<(), E>,
+    ) -> Result<(), E> {
+        let path = self.definition(&spec.name);
+        let bytes = serde_json::to_vec_pretty(spec).map_err(io::Error::from)?;
+        if fs::read(&path).is_ok_and(|there| there == bytes) {
+            return apply();
+        }
+        let draft = self.draft(&spec.name);
+        durable::replace(&draft, &bytes, MODE)?;
+        if let Err(no) = apply() {
+            remove(&draft)?;
+            return Err(no);
+        }
+        fs::rename(&draft, &path)?;
+        Ok(durable::sync_dir(&path)?)
+    }
+
     pub(crate) fn mark_up(&self, volume: &str, up: bool) -> io::Result<()> {
         if up { replace(&self.up_mark(volume), b"") } else { remove(&self.up_mark(volume)) }
     }
@@ -232,6 +258,7 @@ impl Places {
     pub(crate) fn forget(&self, volume: &str) -> io::Result<()> {
         let files = [
             self.up_mark(volume),
+            self.draft(volume),
             self.definition(volume),
             self.memory_of_disk(volume),
             self.note(volume),

@@ -33,7 +33,7 @@ impl Volume {
     }
 
     /// Applies a changed definition. `renewed` is the mask of replicas that belong to other nodes
-    /// than before.
+    /// than before. If it is refused, the definition has not changed.
     pub(crate) fn reshape(&self, spec: VolumeSpec, renewed: u8) -> Result<(), Refused> {
         let (size, had_area) = (spec.size_bytes, self.lock().area.is_some());
         // A disk that has failed is prepared when it is attached again.
@@ -43,8 +43,15 @@ impl Volume {
         let area = self.lock().area;
         self.apply(spec, renewed, area)?;
         // A disk that has grown only a little cannot hold the old and the new area at once.
-        if had_area && area.is_none() && area::place(self.data()?.disk.length()?, size).is_some() {
-            self.migrate()?;
+        let move_back = || match area::place(self.data()?.disk.length()?, size) {
+            Some(_) => self.migrate(),
+            None => Ok(()),
+        };
+        if had_area
+            && area.is_none()
+            && let Err(Refused { why, .. }) = move_back()
+        {
+            tracing::warn!(volume = self.name, why, "the metadata stays in files");
         }
         self.describe();
         Ok(())

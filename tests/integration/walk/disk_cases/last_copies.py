@@ -8,7 +8,7 @@ from kit.host import until, within
 from kit.pools import POOLS
 
 from .case import case
-from .owner import PAIR, Owner, need, need_data, scribble_line
+from .owner import Owner, need, need_data, scribble_line
 
 # Such a volume is promoted while one of its nodes is away.
 BY_USE = "--option auto-promote=true"
@@ -464,21 +464,4 @@ def failed_force_on_late_pool(o: Owner) -> None:
     need(o.do("crm volume replace r0 beta --force", "beta").code != 0, "a missing disk was taken")
     o.must("mv -T /data/late /data/main && sleep 5", "beta")
     need("beta" in st.in_sync(o.status(), "r0"), "the only good replica was reset")
-    o.need_copies("r0", data)
-
-
-@case("own")
-def delete_without_room(o: Owner) -> None:
-    """The data planes have no room for their state while a volume is deleted. It can come back."""
-    data = o.filled("r0")
-    o.manage("r0")
-    state = "/var/lib/crm/block"
-    for node in PAIR:
-        o.must(f"cp -a {state} /tmp/state && mount -t tmpfs -o size=4M full {state}"
-               f" && cp -a /tmp/state/. {state} && ! cat /dev/zero >{state}/filler", node)
-    o.do("timeout 6 crm delete r0-disks --force")
-    for node in PAIR:
-        o.must(f"rm {state}/filler", node)
-    until("the deletion", lambda: not st.open_jobs(o.status()))
-    need(not o.do("crm undo --wait").code, "the volume cannot come back")
     o.need_copies("r0", data)

@@ -1,0 +1,72 @@
+"""A data plane has no room for its own files. crmd has, so the cluster goes on."""
+import time
+
+from kit import status as st
+from kit.cluster import device
+from kit.host import until, within
+
+from .case import case
+from .owner import PAIR, Owner, need, need_data, scribble_line
+
+NOTES = "/var/lib/crm/block"
+DEFINITIONS = "/var/lib/crm/volumes"
+
+
+def fill_up(o: Owner, node: str, place: str) -> None:
+    o.must(f"cp -a {place} /tmp/state && mount -t tmpfs -o size=4M full {place}"
+           f" && cp -a /tmp/state/. {place} && rm -r /tmp/state"
+           f" && ! cat /dev/zero >{place}/filler", node)
+
+
+@case("own")
+def delete_without_room(o: Owner) -> None:
+    """No node can note what the disk of a deleted volume holds. The volume can come back."""
+    data = o.filled("r0")
+    o.manage("r0")
+    for node in PAIR:
+        fill_up(o, node, NOTES)
+    o.do("timeout 6 crm delete r0-disks --force")
+    for node in PAIR:
+        o.must(f"rm {NOTES}/filler", node)
+    until("the deletion", lambda: not st.open_jobs(o.status()))
+    need(not o.do("crm undo --wait").code, "the volume cannot come back")
+    o.need_copies("r0", data)
+
+
+@case("own")
+def rollback_without_room(o: Owner) -> None:
+    """A rollback waits for a node, so the owner starts the service. It never gets the old disk."""
+    data = o.filled("r0")
+    o.snapshot("r0")
+    o.fill("r0")
+    o.manage("r0")
+    fill_up(o, "alpha", NOTES)
+    o.do("timeout 6 crm snapshot rollback r0@s --yes")
+    o.do("timeout 8 crm resource start r0-disks --wait")
+    if o.has_device("r0", "alpha"):
+        need_data(o.digest("alpha", device("r0")), data, "the volume after its rollback")
+    o.must(f"rm {NOTES}/filler")
+    o.insist("crm resource cleanup r0-disks")
+    o.need_copies("r0", data)
+
+
+@case("own")
+def add_without_room(o: Owner) -> None:
+    """The primary cannot store a new replica, is cut off and dies. No flushed write is lost."""
+    o.filled("r0", "", ("alpha",))
+    o.manage("r0")
+    fill_up(o, "alpha", DEFINITIONS)
+    o.do("crm volume add-replica r0 beta:@main")
+    if not within(8, lambda: "beta" in st.in_sync(o.status(), "r0")):
+        o.must(f"rm {DEFINITIONS}/filler")
+        until("the new replica", lambda: "beta" in st.in_sync(o.status(), "r0"))
+    # crmd repeats a refused definition every two seconds.
+    time.sleep(4)
+    o.insist("crm volume status r0 | grep 'beta .*UpToDate *Connected'")
+    o.machines.cable("alpha", False)
+    if o.do(f"timeout 6 {scribble_line('r0', 1)}").code:
+        return
+    data = o.digest("alpha", device("r0"))
+    o.machines.off("alpha")
+    if within(20, lambda: o.has_device("r0", "beta")):
+        need_data(o.digest("beta", device("r0")), data, "beta, which was promoted,")
