@@ -57,6 +57,20 @@ struct Entry {
     revival: Mutex<revive::Attempts>,
     /// Its removal has begun. Its name may be that of another volume by now, as after a rollback.
     is_deleted: AtomicBool,
+    /// It has refused a definition with a new peer.
+    lacks_a_peer: AtomicBool,
+}
+
+impl Entry {
+    /// Promotes the replica, unless it would write without a peer that it does not know. The
+    /// in-sync record may name that one.
+    fn promote(&self, volume: &Volume, lost: &[String]) -> Result<(), Refused> {
+        if self.lacks_a_peer.load(Ordering::Relaxed) && !volume.status().primary {
+            let why = "this node could not take the definition with the newest replica yet";
+            return Err(Refused::new("old-definition", why));
+        }
+        Ok(volume.promote(lost)?)
+    }
 }
 
 /// A volume that could not be taken down.
@@ -150,6 +164,7 @@ impl Daemon {
             problem: Mutex::new(None),
             revival: Mutex::default(),
             is_deleted: AtomicBool::new(false),
+            lacks_a_peer: AtomicBool::new(false),
         });
         lock(&self.volumes).insert(spec.name, Arc::clone(&entry));
         entry
@@ -322,6 +337,8 @@ impl Daemon {
         drop(defining);
         let _serial = lock(&entry.serial);
         let live = lock(&entry.live).clone();
+        let has_new_peers = store::renewed(&lock(&entry.spec).replicas, &spec.replicas) != 0;
+        entry.lacks_a_peer.store(has_new_peers, Ordering::Relaxed);
         // A change is applied only once. A new peer is left behind without asking the in-sync
         // record, which may name it by the second time.
         self.places.save_after(spec, || {
@@ -337,6 +354,7 @@ impl Daemon {
             Ok::<_, Refused>(())
         })?;
         entry.is_deleted.store(false, Ordering::Relaxed);
+        entry.lacks_a_peer.store(false, Ordering::Relaxed);
         match live {
             Some(volume) => Ok(self.peers.join(&volume)?),
             None if self.places.is_up(&spec.name) => self.bring_up(&entry),
@@ -545,7 +563,7 @@ impl Daemon {
         if self.attachment(name).is_some() {
             return Err(Refused::new("busy", "the volume has just got leases"));
         }
-        volume.promote(lost)?;
+        entry.promote(&volume, lost)?;
         if lock(&entry.front).is_some() {
             return Ok(());
         }

@@ -130,7 +130,7 @@ impl Daemon {
         if spec.lease.epoch != epoch || spec.day0 != volume.spec().day0 {
             return Err(Refused::new("invalid", "there is a newer lease"));
         }
-        volume.promote(lost)?;
+        entry.promote(&volume, lost)?;
         own.call_again();
         Ok(())
     }

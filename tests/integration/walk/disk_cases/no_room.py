@@ -70,3 +70,20 @@ def add_without_room(o: Owner) -> None:
     o.machines.off("alpha")
     if within(20, lambda: o.has_device("r0", "beta")):
         need_data(o.digest("beta", device("r0")), data, "beta, which was promoted,")
+
+
+@case("own")
+def promote_without_room(o: Owner) -> None:
+    """A secondary cannot store a new replica. It does not write without it."""
+    o.filled("r0", "", (*PAIR, "gamma"))
+    o.insist("crm volume remove-replica r0 gamma")
+    o.rest()
+    fill_up(o, "beta", DEFINITIONS)
+    o.insist("crm volume promote r0")
+    o.do("crm volume add-replica r0 gamma:@main")
+    until("the new replica", lambda: "gamma" in st.in_sync(o.status(), "r0"))
+    o.insist("crm volume demote r0")
+    if not o.do(f"crm volume promote r0 && timeout 6 {scribble_line('r0', 1)}", "beta").code:
+        need("gamma" not in st.in_sync(o.status(), "r0"), "gamma is in sync, and lacks a write")
+    o.must(f"rm {DEFINITIONS}/filler", "beta")
+    o.need_copies("r0", o.fill("r0", "beta"))
