@@ -86,4 +86,4 @@ def promote_without_room(o: Owner) -> None:
     if not o.do(f"crm volume promote r0 && timeout 6 {scribble_line('r0', 1)}", "beta").code:
         need("gamma" not in st.in_sync(o.status(), "r0"), "gamma is in sync, and lacks a write")
     o.must(f"rm {DEFINITIONS}/filler", "beta")
-    o.need_copies("r0", o.fill("r0", "beta"))
+    o.need_copies("r0", o.fill("r0", "beta"), 3)

@@ -46,6 +46,8 @@ class Leaks:
         w, records = self.w, st.disks(status, node)
         used = {st.replicas(status, name).get(node) for name in st.volumes(status)}
         used |= {one["copies"].get(node) for one in st.snapshots(status).values()}
+        # A deleted snapshot stands in for a disk that was never made from it, while that is kept.
+        used |= {disk.get("origin") for disk in records.values()}
         for path, disk in records.items():
             # The last disks of a volume that has left the configuration may stay, and so may those
             # with newer data than their volume.
