@@ -290,6 +290,9 @@ impl Operations {
             // Monitors would only report that the resource stops, or use the old parameters. The
             // plan starts those that are needed afterwards.
             self.monitors.remove_of(&spec.resource, |_| true);
+        } else if spec.op == "promote" {
+            // They would take the new role for a failure. After a cleanup, no plan knows them.
+            self.monitors.remove_of(&spec.resource, |call| call.spec.expected_rc == rc::OK);
         }
         self.running.insert(spec.resource.clone(), Running { call_id, call, delayed: false });
     }
@@ -389,4 +392,34 @@ fn same_work(a: &OpSpec, b: &OpSpec) -> bool {
         && a.digest == b.digest
         && a.agent == b.agent
         && a.peer() == b.peer()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn order(op: &str, interval_ms: u64, expected_rc: i32) -> Order {
+        let spec = OpSpec {
+            node: "alpha".to_owned(),
+            resource: "disk".to_owned(),
+            agent: "ocf:crm:volume".to_owned(),
+            op: op.to_owned(),
+            interval_ms,
+            timeout_ms: 1000,
+            expected_rc,
+            params: BTreeMap::new(),
+            digest: 0,
+        };
+        Order { spec, token: Token { term: 1, plan: 1, action: 1 } }
+    }
+
+    #[test]
+    fn a_promotion_ends_the_monitor_of_the_unpromoted_role() {
+        let mut operations = Operations::default();
+        operations.accept(order("monitor", 16_000, rc::OK), 0).unwrap();
+        operations.accept(order("monitor", 15_000, rc::RUNNING_PROMOTED), 0).unwrap();
+        operations.begin(1, order("promote", 0, rc::OK).into());
+        let left = operations.monitors.by_time().map(|(_, (_, interval_ms))| *interval_ms);
+        assert_eq!(Vec::from_iter(left), [15_000]);
+    }
 }
