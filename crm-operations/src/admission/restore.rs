@@ -8,7 +8,7 @@ use super::{Facts, Inspect};
 use crm_core::cib::{Replica, Volume};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::replicas::report;
-use crm_core::storage::{PoolDisk, Purpose};
+use crm_core::storage::Purpose;
 use crm_core::store::{Command, Decision, Retired, State};
 use std::collections::BTreeSet;
 
@@ -63,31 +63,23 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
     for replica in new.replicas.iter().filter(|replica| old.replicas.contains(replica)) {
         // A node that was away may still have its old metadata, and would look newer.
         let node = &replica.node;
-        let later = |why: String| {
+        if is_away(state, node) || report(state, name, node).is_some() {
+            let why = format!("{node} may not have released its disk yet");
             let otherwise = if complete.iter().all(|other| other == node) {
                 "only it has all of the data"
             } else {
                 "if it is lost, apply a file without its replica"
             };
             let remedy = format!("try again when {node} is online; {otherwise}");
-            Err(no(Code::Unavailable, why).remedy(remedy))
-        };
-        if is_away(state, node) || report(state, name, node).is_some() {
-            return later(format!("{node} may not have released its disk yet"));
+            return Err(no(Code::Unavailable, why).remedy(remedy));
         }
-        let pooled = state.storage.disk(node, &replica.disk);
-        if pooled.is_some_and(|disk| disk.purpose == Purpose::Doomed) {
+        if state.storage.disk(node, &replica.disk).is_some_and(|d| d.purpose == Purpose::Doomed) {
             continue;
         }
-        let disk = match inspect(replica) {
-            Ok(disk) => disk,
-            // Its pool has it, so the node is only silent, and does not count as away yet.
-            Err(why) if pooled.is_some_and(PoolDisk::exists) => return later(why),
+        let Ok(disk) = inspect(replica) else {
             // It may return later. With another day 0, its metadata does not count then.
-            Err(_) => {
-                unreleased.extend((old.day0 == new.day0).then(|| node.clone()));
-                continue;
-            }
+            unreleased.extend((old.day0 == new.day0).then(|| node.clone()));
+            continue;
         };
         // The record may name a stopped replica that has got a blank disk.
         if disk.lacks_data {
