@@ -64,7 +64,8 @@ class Ledger:
                     continue
                 is_new = name not in self.present
                 # A deleted volume that comes back has not taken the data that a command offered.
-                is_back, self.last_day0[name] = self.last_day0.get(name) == day0, day0
+                is_back = self.last_day0.get(name) == day0
+                self.last_day0[name] = day0
                 if not is_back and (coming := self.coming.pop(name, [])):
                     self.lives[name] = coming
                 elif is_new and (name in self.given_up or name not in self.lives):
