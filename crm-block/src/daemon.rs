@@ -480,18 +480,12 @@ impl Daemon {
     }
 
     /// Frees the disk of a deleted volume for other uses, and notes what it holds. Only that note
-    /// can bring the volume back, so the disk keeps its metadata while there is no room for it.
+    /// can bring the volume back, so the disk keeps its metadata while it cannot be stored.
     fn release(&self, spec: &VolumeSpec) -> Result<(), Refused> {
         let volume = &spec.name;
         let seen = attach::has_data(&self.places, spec);
         let has_data = seen.as_ref().ok().copied();
-        let note = || match crate::released::note(&self.places, spec, has_data) {
-            Err(error) if error.kind() != io::ErrorKind::StorageFull => {
-                tracing::warn!(volume, %error, "this disk cannot bring the deleted volume back");
-                Ok(())
-            }
-            outcome => outcome,
-        };
+        let note = || crate::released::note(&self.places, spec, has_data);
         note()?;
         if let Err(Refused { why, .. }) = seen.and_then(|_| attach::release(&self.places, spec)) {
             tracing::warn!(volume, why, "the disk of the deleted volume is left as it is");

@@ -49,7 +49,15 @@ pub(crate) fn note(places: &Places, spec: &VolumeSpec, has_data: Option<bool>) -
         let disk = disk.to_owned();
         io::Result::Ok(Note { disk, day0, size_bytes, fingerprint, lacks_data: !has_data })
     });
-    let new = new.transpose()?;
+    let new = match new.transpose() {
+        Ok(new) => new,
+        // A broken disk must not hold up the deletion.
+        Err(error) => {
+            let volume = &spec.name;
+            tracing::warn!(volume, %error, "this disk cannot bring the deleted volume back");
+            return Ok(());
+        }
+    };
     // Volumes may be deleted at the same time.
     static FILE: std::sync::Mutex<()> = std::sync::Mutex::new(());
     let _alone = FILE.lock().unwrap_or_else(std::sync::PoisonError::into_inner);

@@ -42,6 +42,18 @@ pub(crate) fn a_reinstalled_node_finds_its_replica() {
     assert_eq!(found(&b), None);
 }
 
+pub(crate) fn a_disk_keeps_its_metadata_until_its_deletion_is_noted() {
+    let [_primary, node] = running(Layout::Area);
+    node.order("Down");
+    let notes = node.path("data/block/released.json");
+    fs::create_dir(&notes).unwrap();
+    refusal(node.ask(&Request::Undefine { volume: "v".into() }));
+    assert!(found(&node).is_some());
+    fs::remove_dir(notes).unwrap();
+    node.order("Undefine");
+    assert_eq!(found(&node), None);
+}
+
 /// Runs `change` while the primary is written to, and checks that the data and its checksums are
 /// there after a reinstallation.
 fn survives(mut node: Node, change: impl FnOnce(&mut Node)) {
