@@ -7,9 +7,12 @@ use crm_core::alarm::{Destination, Medium};
 use crm_core::check::AgentCatalog;
 use crm_core::cib::{AgentName, Ports, Replica};
 use crm_core::refusal::Refusal;
+use crm_core::report::NoReport;
 use crm_host::paths;
 use crm_operations::admission::Facts;
 use crm_proto::client::Daemon;
+use crm_proto::local::Request;
+use crm_proto::peer::DiskWork;
 use jiff::tz::TimeZone;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -227,8 +230,11 @@ impl Shell<'_> {
         guard: impl FnOnce(&mut Facts<'_>) -> Result<T, Refusal>,
     ) -> Result<T, Fail> {
         let catalog = (self.hooks.agent_catalog)();
-        let mut inspect =
-            |on: &Replica| self.daemon.inspect(&on.node, &on.disk).map_err(|e| e.to_string());
+        let mut inspect = |Replica { node, disk }: &Replica| {
+            let work = DiskWork::Inspect { disk: disk.clone() };
+            let reply = self.daemon.ask(&Request::OnDisk { node: node.clone(), work });
+            reply.map_err(|error| NoReport::Silent(error.to_string()))?.disk_report(node)
+        };
         Ok(guard(&mut Facts { catalog: catalog.as_ref(), inspect: &mut inspect, force })?)
     }
 

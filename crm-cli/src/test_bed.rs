@@ -320,11 +320,8 @@ impl Bed {
 
     /// Admits a change as the daemon does, and applies it.
     fn write(&mut self, command: Command, force: bool) -> Reply {
-        let mut inspect = |on: &Replica| match self
-            .on_disk(&on.node, &DiskWork::Inspect { disk: on.disk.clone() })
-        {
-            Reply::Block(crm_proto::block::Reply::Disk(report)) => Ok(*report),
-            other => Err(format!("{other:?}")),
+        let mut inspect = |Replica { node, disk }: &Replica| {
+            self.on_disk(node, &DiskWork::Inspect { disk: disk.clone() }).disk_report(node)
         };
         let catalog = (self.agents)();
         let mut facts = Facts { catalog: catalog.as_ref(), inspect: &mut inspect, force };

@@ -338,6 +338,17 @@ pub struct DiskReport {
     pub target: Option<String>,
 }
 
+/// Why it is not known what a disk holds.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum NoReport {
+    /// Its node has not answered. The disk may be in order.
+    #[error("{0}")]
+    Silent(String),
+    /// Its node cannot read it.
+    #[error("{0}")]
+    Unreadable(String),
+}
+
 /// A replica, as the metadata on its disk describes it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FoundReplica {

@@ -15,7 +15,7 @@ use crm_core::access::Role;
 use crm_core::check::ListedAgents;
 use crm_core::operation::{JobId, Operation};
 use crm_core::refusal::{Code, Refusal};
-use crm_core::report::StatusReply;
+use crm_core::report::{NoReport, StatusReply};
 use crm_core::store::{Command, Edit};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -424,7 +424,7 @@ impl Action {
 /// Returns how an operation would begin. It must look neither at agents nor at disks.
 fn begin(status: &StatusReply, operation: Operation) -> Result<Start, Refusal> {
     let catalog = ListedAgents(BTreeMap::new());
-    let mut inspect = |_: &_| Err("no disk is looked at".to_owned());
+    let mut inspect = |_: &_| Err(NoReport::Silent("no disk is looked at".to_owned()));
     // The preview is the question that `--yes` answers.
     let force = matches!(operation, Operation::RollBack { .. });
     let mut facts = Facts { catalog: &catalog, inspect: &mut inspect, force };

@@ -9,7 +9,7 @@ use crm_core::fencing::{Answer, Coverage, History, Record, Task};
 use crm_core::incident::Incident;
 use crm_core::operation::{JobId, Operation};
 use crm_core::refusal::Refusal;
-use crm_core::report::{Change, Event};
+use crm_core::report::{Change, DiskReport, Event, NoReport};
 use crm_core::store::{Decision, Edit, FenceRequest, Outcome, Revision};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -441,4 +441,20 @@ pub enum Reply {
         /// The role.
         role: Role,
     },
+}
+
+impl Reply {
+    /// Reads the answer of a node to [`DiskWork::Inspect`].
+    ///
+    /// # Errors
+    /// The node has not answered, or cannot read the disk.
+    pub fn disk_report(self, node: &str) -> Result<DiskReport, NoReport> {
+        use crate::block::Reply::{Disk, Refused};
+        match self {
+            Self::Block(Disk(report)) => Ok(*report),
+            Self::Block(Refused { why, .. }) => Err(NoReport::Unreadable(format!("{node}: {why}"))),
+            Self::Refused { why, .. } => Err(NoReport::Silent(why)),
+            _ => Err(NoReport::Silent(format!("{node} has answered another question"))),
+        }
+    }
 }

@@ -4,7 +4,7 @@ use crate::input::{Call, Input};
 use crm_agents::catalog::Catalog;
 use crm_core::cib::Replica;
 use crm_core::refusal::{Code, Refusal};
-use crm_core::report::DiskReport;
+use crm_core::report::{DiskReport, NoReport};
 use crm_core::store::{Command, Outcome, State};
 use crm_membership::{Handle, ProposeError};
 use crm_operations::admission::{Facts, admit, valid};
@@ -18,6 +18,10 @@ use tokio::sync::{mpsc, oneshot};
 const CHANGE_LIMIT: Duration = Duration::from_secs(10);
 /// Longest pause before a change is tried again while there is no leader.
 pub(crate) const AGAIN: Duration = Duration::from_millis(50);
+
+fn silent(error: impl std::error::Error) -> NoReport {
+    NoReport::Silent(error.to_string())
+}
 
 /// Carries out the requests of a client of the local socket.
 #[derive(Clone)]
@@ -49,8 +53,8 @@ impl Client {
         let verdict = tokio::task::spawn_blocking(move || {
             let mut inspect = |replica: &Replica| {
                 let (answer, answered) = oneshot::channel();
-                questions.blocking_send((replica.clone(), answer)).map_err(|e| e.to_string())?;
-                answered.blocking_recv().map_err(|e| e.to_string())?
+                questions.blocking_send((replica.clone(), answer)).map_err(silent)?;
+                answered.blocking_recv().map_err(silent)?
             };
             guard(&mut Facts { catalog: &Catalog::installed(), inspect: &mut inspect, force })
         });
@@ -62,14 +66,8 @@ impl Client {
         verdict.await.map_err(|error| Refusal::new(Code::Unavailable, error.to_string()))?
     }
 
-    async fn inspect(&self, Replica { node, disk }: Replica) -> Result<DiskReport, String> {
-        use crm_proto::block::Reply::{Disk, Refused};
-        match self.on_disk(&node, DiskWork::Inspect { disk }).await {
-            Reply::Block(Disk(report)) => Ok(*report),
-            Reply::Block(Refused { why, .. }) => Err(format!("{node}: {why}")),
-            Reply::Refused { why, .. } => Err(why),
-            _ => Err(format!("{node} has answered another question")),
-        }
+    async fn inspect(&self, Replica { node, disk }: Replica) -> Result<DiskReport, NoReport> {
+        self.on_disk(&node, DiskWork::Inspect { disk }).await.disk_report(&node)
     }
 
     /// Admits a change and writes it to the log. Waits for a leader, up to a time limit. The

@@ -15,12 +15,12 @@ pub use volumes::refused_far;
 use crm_core::check::{AgentCatalog, AgentInfo, Diagnostic, Findings, Spans, findings};
 use crm_core::cib::{AgentName, Cib, Replica};
 use crm_core::refusal::{Code, Refusal};
-use crm_core::report::DiskReport;
 use crm_core::report::replicas::{SizeRefusal, refused_size, resized};
+use crm_core::report::{DiskReport, NoReport};
 use crm_core::store::{Command, JobEntry, LEVEL_OF_JOBS, State};
 
-/// Asks a node what one of its disks holds. The error says why it cannot tell.
-pub type Inspect<'a> = &'a mut dyn FnMut(&Replica) -> Result<DiskReport, String>;
+/// Asks a node what one of its disks holds.
+pub type Inspect<'a> = &'a mut dyn FnMut(&Replica) -> Result<DiskReport, NoReport>;
 
 /// What a guard may look at besides the state.
 pub struct Facts<'a> {

@@ -111,7 +111,7 @@ pub(crate) fn new_disk(
             format!("give a disk of at least {}", show_size(disk_bytes_for(size))),
         ),
         Err(why) if answers && (known || new.disk.starts_with("/dev/")) => {
-            (why, "check the name of the disk; nothing was changed".to_owned())
+            (why.to_string(), "check the name of the disk; nothing was changed".to_owned())
         }
         Ok(_) | Err(_) => return Ok(()),
     };

@@ -7,6 +7,7 @@
 use super::{Facts, Inspect};
 use crm_core::cib::{Replica, Volume};
 use crm_core::refusal::{Code, Refusal};
+use crm_core::report::NoReport;
 use crm_core::report::replicas::report;
 use crm_core::storage::Purpose;
 use crm_core::store::{Command, Decision, Retired, State};
@@ -47,7 +48,7 @@ fn is_away(state: &State, node: &str) -> bool {
 /// Looks whether a volume can come back with the data that it had when it was deleted.
 ///
 /// # Errors
-/// A node is away, or no disk with all of the data is untouched.
+/// A node is away or silent, or no disk with all of the data is untouched.
 pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restored, Refusal> {
     let name = &new.name;
     let no = |code, why: String| {
@@ -61,25 +62,31 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
     let mut untouched = Vec::new();
     let mut unreleased = Vec::new();
     for replica in new.replicas.iter().filter(|replica| old.replicas.contains(replica)) {
-        // A node that was away may still have its old metadata, and would look newer.
         let node = &replica.node;
-        if is_away(state, node) || report(state, name, node).is_some() {
-            let why = format!("{node} may not have released its disk yet");
+        let later = |why: String| {
             let otherwise = if complete.iter().all(|other| other == node) {
                 "only it has all of the data"
             } else {
                 "if it is lost, apply a file without its replica"
             };
             let remedy = format!("try again when {node} is online; {otherwise}");
-            return Err(no(Code::Unavailable, why).remedy(remedy));
+            Err(no(Code::Unavailable, why).remedy(remedy))
+        };
+        // A node that was away may still have its old metadata, and would look newer.
+        if is_away(state, node) || report(state, name, node).is_some() {
+            return later(format!("{node} may not have released its disk yet"));
         }
         if state.storage.disk(node, &replica.disk).is_some_and(|d| d.purpose == Purpose::Doomed) {
             continue;
         }
-        let Ok(disk) = inspect(replica) else {
+        let disk = match inspect(replica) {
+            Ok(disk) => disk,
+            Err(NoReport::Silent(why)) => return later(why),
             // It may return later. With another day 0, its metadata does not count then.
-            unreleased.extend((old.day0 == new.day0).then(|| node.clone()));
-            continue;
+            Err(NoReport::Unreadable(_)) => {
+                unreleased.extend((old.day0 == new.day0).then(|| node.clone()));
+                continue;
+            }
         };
         // The record may name a stopped replica that has got a blank disk.
         if disk.lacks_data {

@@ -4,7 +4,7 @@
 use super::snapshots::{dated, number};
 use crm_core::cib::{Replica, Volume, pool_of};
 use crm_core::refusal::{Code, Refusal};
-use crm_core::report::{DiskReport, StatusReply};
+use crm_core::report::{DiskReport, NoReport, StatusReply};
 use crm_core::storage::{Cause, DiskId, Made, PoolDisk, Snapshot, StorageEntry, VolumeId};
 use crm_core::store::{Command, State, plain_name};
 use crm_core::volume_spec::largest_volume;
@@ -114,7 +114,7 @@ pub fn of_deleted(state: &State, name: &str) -> Result<Vec<DiskId>, Refusal> {
 pub fn recover(
     status: &StatusReply,
     place: &Replica,
-    inspect: impl FnOnce(&Replica) -> Result<DiskReport, String>,
+    inspect: impl FnOnce(&Replica) -> Result<DiskReport, NoReport>,
 ) -> Result<Snapshot, Refusal> {
     let (state, Replica { node, disk: path }) = (&status.state, place);
     let disk = find(state, node, path)?;
@@ -123,7 +123,7 @@ pub fn recover(
     if pool_of(&state.cib.pools, node, path).is_none() {
         return Err(no(format!("{} on {node} is in no pool: create it again first", disk.site)));
     }
-    let report = inspect(place).map_err(no)?;
+    let report = inspect(place).map_err(|why| no(why.to_string()))?;
     let known = state.cib.volumes.iter().chain(state.retired.iter().map(|old| &old.volume));
     let known = known.filter(|volume| volume.name == disk.volume).map(|v| v.small_sectors).next();
     let (volume, size_bytes, small_sectors) = match report.replica {

@@ -8,7 +8,7 @@ use crm_core::cib::{Cib, Pool, Replica, Site};
 use crm_core::operation::{Job, Operation, Step, Task};
 use crm_core::plan::Plan;
 use crm_core::refusal::{Code, Refusal};
-use crm_core::report::{DiskReport, DiskState, Mode, NodeLine, StatusReply};
+use crm_core::report::{DiskReport, DiskState, Mode, NoReport, NodeLine, StatusReply};
 use crm_core::status::NodeStatus;
 use crm_core::storage::{Cause, PoolReport, Storage, StorageEntry};
 use crm_core::store::{Build, Command, Member, Outcome, State};
@@ -221,8 +221,11 @@ impl World {
 
     pub(super) fn judge<T>(&self, force: bool, guard: impl FnOnce(&mut Facts<'_>) -> T) -> T {
         let mut inspect = |on: &Replica| {
-            let object = self.object(on).filter(|_| self.nodes[&on.node].dead.is_none());
-            let Object { size, untouched, .. } = *object.ok_or("there is no such disk")?;
+            if self.nodes[&on.node].dead.is_some() {
+                return Err(NoReport::Silent(format!("{} does not answer", on.node)));
+            }
+            let missing = || NoReport::Unreadable("there is no such disk".to_owned());
+            let Object { size, untouched, .. } = *self.object(on).ok_or_else(missing)?;
             Ok(DiskReport {
                 bytes: size,
                 largest_volume_bytes: size,

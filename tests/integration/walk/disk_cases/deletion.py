@@ -81,3 +81,15 @@ def remove_last_snapshots(o: Owner) -> None:
     said = o.do("crm cluster remove beta").text
     need("r0@monday" in said or "r0@monday" in st.snapshots(o.status()),
          f"r0@monday is gone, and the command said only: {said[:200]}")
+
+
+@case("own")
+def undo_with_a_silent_node(o: Owner) -> None:
+    """A node does not answer `undo`, and is not yet taken for lost. Its replica comes back too."""
+    data = o.filled("r0")
+    o.manage("r0")
+    o.must("crm delete r0-disks --force")
+    silent = next(node for node in ("beta", "alpha") if node != o.status()["leader"])
+    o.cluster.signal(silent, "KILL", [o.cluster.daemons(silent)["crmd"]])
+    o.insist("crm undo", "gamma")
+    o.need_copies("r0", data)
