@@ -63,27 +63,29 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
     let mut unreleased = Vec::new();
     for replica in new.replicas.iter().filter(|replica| old.replicas.contains(replica)) {
         let node = &replica.node;
-        let later = |why: String| {
+        let later = |why: String, when: &str| {
             let otherwise = if complete.iter().all(|other| other == node) {
                 "only it has all of the data"
             } else {
                 "if it is lost, apply a file without its replica"
             };
-            let remedy = format!("try again when {node} is online; {otherwise}");
+            let remedy = format!("try again when {node} {when}; {otherwise}");
             Err(no(Code::Unavailable, why).remedy(remedy))
         };
         // A node that was away may still have its old metadata, and would look newer.
         if is_away(state, node) || report(state, name, node).is_some() {
-            return later(format!("{node} may not have released its disk yet"));
+            return later(format!("{node} may not have released its disk yet"), "is online");
         }
         if state.storage.disk(node, &replica.disk).is_some_and(|d| d.purpose == Purpose::Doomed) {
             continue;
         }
         let disk = match inspect(replica) {
             Ok(disk) => disk,
-            Err(NoReport::Silent(why)) => return later(why),
+            Err(NoReport::Silent(why)) if old.day0 == new.day0 => {
+                return later(why, "runs crmd and crm-blockd");
+            }
             // It may return later. With another day 0, its metadata does not count then.
-            Err(NoReport::Unreadable(_)) => {
+            Err(_) => {
                 unreleased.extend((old.day0 == new.day0).then(|| node.clone()));
                 continue;
             }
