@@ -297,18 +297,19 @@ impl<'a> Holder<'a> {
             }
             let down = Request::Down { volume: volume.clone() };
             let undefine = Request::Undefine { volume: volume.clone() };
-            let refusal = match self.order(&volume, down).await? {
-                None => self.order(&volume, undefine).await?,
-                refusal => refusal,
-            };
-            match refusal {
-                None => {
-                    tracing::info!(volume, "removed the volume: this node has no replica any more");
-                    self.logged.remove(&volume);
-                }
-                // The report stays, so that the deletion and its undo wait for the disk.
+            // While the report stays, the deletion and its undo wait for the disk.
+            match self.order(&volume, down).await? {
                 Some(no) if no.code == "no-space" => continue,
                 Some(_) => {}
+                None => match self.order(&volume, undefine).await? {
+                    Some(no) if matches!(no.code.as_str(), "no-space" | "io") => continue,
+                    Some(_) => {}
+                    None => {
+                        let why = "this node has no replica any more";
+                        tracing::info!(volume, "removed the volume: {why}");
+                        self.logged.remove(&volume);
+                    }
+                },
             }
             self.events.send(Input::Event(told(&volume, None)?))?;
         }

@@ -18,6 +18,12 @@ def fill_up(o: Owner, node: str, place: str) -> None:
            f" && ! cat /dev/zero >{place}/filler", node)
 
 
+def need_undo(o: Owner, data: str) -> None:
+    until("the deletion", lambda: not st.open_jobs(o.status()))
+    need(not o.do("crm undo --wait").code, "the volume cannot come back")
+    o.need_copies("r0", data)
+
+
 @case("own")
 def delete_without_room(o: Owner) -> None:
     """No node can note what the disk of a deleted volume holds. The volume can come back."""
@@ -28,9 +34,21 @@ def delete_without_room(o: Owner) -> None:
     o.do("timeout 6 crm delete r0-disks --force")
     for node in PAIR:
         o.must(f"rm {NOTES}/filler", node)
-    until("the deletion", lambda: not st.open_jobs(o.status()))
-    need(not o.do("crm undo --wait").code, "the volume cannot come back")
-    o.need_copies("r0", data)
+    need_undo(o, data)
+
+
+@case("own")
+def delete_with_broken_notes(o: Owner) -> None:
+    """The same if the notes fail for another reason than room. The deletion waits."""
+    data = o.filled("r0")
+    o.manage("r0")
+    for node in PAIR:
+        o.must(f"mkdir {NOTES}/released.json", node)
+    o.do("timeout 6 crm delete r0-disks --force")
+    need(bool(st.open_jobs(o.status())), "the deletion has ended without its notes")
+    for node in PAIR:
+        o.must(f"rmdir {NOTES}/released.json", node)
+    need_undo(o, data)
 
 
 @case("own")
