@@ -7,8 +7,8 @@
 use super::{Facts, Inspect};
 use crm_core::cib::{Replica, Volume};
 use crm_core::refusal::{Code, Refusal};
-use crm_core::report::NoReport;
 use crm_core::report::replicas::report;
+use crm_core::report::{FoundReplica, NoReport};
 use crm_core::storage::Purpose;
 use crm_core::store::{Command, Decision, Retired, State};
 use std::collections::BTreeSet;
@@ -20,8 +20,7 @@ pub struct Restored {
     pub source: String,
     /// The nodes whose disk is untouched.
     pub untouched: Vec<String>,
-    /// Those whose disk was missing at the deletion. It may still have its metadata, and look
-    /// newer.
+    /// Those whose disk may not have been released. With its old metadata, it would look newer.
     pub unreleased: Vec<String>,
 }
 
@@ -94,9 +93,11 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
         if disk.lacks_data {
             complete.remove(node);
         }
+        let is_own = |found: &FoundReplica| (found.day0, &found.node) == (old.day0, node);
         if disk.untouched == Some(old.day0) {
             untouched.push(node.clone());
-        } else if disk.replica.is_some_and(|found| (found.day0, &found.node) == (old.day0, node)) {
+        } else if disk.replica.map_or(old.day0 == new.day0, |found| is_own(&found)) {
+            // No inspection finds metadata in files, so a disk without any may be unreleased too.
             unreleased.push(node.clone());
         }
     }

@@ -267,8 +267,8 @@ fn after_the_wrong_file() -> (Cluster, Cib) {
 #[test]
 fn a_deleted_volume_comes_back_from_the_disk_that_had_its_data() {
     let names = |nodes: &BTreeSet<String>| Vec::from_iter(nodes.clone()).join(" ");
-    for (untouched, source, taken) in
-        [(&NODES[..], "delta", "alpha delta"), (&["delta"], "delta", "delta")]
+    for (untouched, taken, reset) in
+        [(&NODES[..], "alpha delta", ""), (&["delta"], "delta", "alpha")]
     {
         let (mut cluster, before) = after_the_wrong_file();
         cluster.untouched = untouched.to_vec();
@@ -276,7 +276,8 @@ fn a_deleted_volume_comes_back_from_the_disk_that_had_its_data() {
         let replicas = &cluster.state.replicas["db-data"];
         let got =
             [&replicas.first, &cluster.state.up_to_date("db-data"), &replicas.taken].map(names);
-        assert_eq!(got, [source, source, taken]);
+        assert_eq!(got, ["delta", "delta", taken]);
+        assert_eq!(names(&replicas.given_up), reset);
     }
     let (mut cluster, before) = after_the_wrong_file();
     cluster.untouched = vec!["alpha"];

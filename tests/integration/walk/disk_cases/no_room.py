@@ -7,6 +7,8 @@ from kit.host import until, within
 
 from .case import case
 from .owner import PAIR, Owner, need, need_data, scribble_line
+from .returns import filled
+from .swaps import FULL
 
 NOTES = "/var/lib/crm/block"
 DEFINITIONS = "/var/lib/crm/volumes"
@@ -49,6 +51,21 @@ def delete_with_broken_notes(o: Owner) -> None:
     for node in PAIR:
         o.must(f"rmdir {NOTES}/released.json", node)
     need_undo(o, data)
+
+
+@case("own")
+def undo_beside_old_metadata(o: Owner) -> None:
+    """beta returns after a deletion, and cannot release its metadata in files. It is the older."""
+    filled(o, FULL, "--option auto-promote=true")
+    o.lose("beta")
+    data = o.fill("r0")
+    o.must("crm volume delete r0")
+    o.machines.on("beta")
+    fill_up(o, "beta", NOTES)
+    o.cluster.start_daemons("beta")
+    o.insist("crm undo")
+    o.must(f"rm {NOTES}/filler", "beta")
+    o.need_copies("r0", data)
 
 
 @case("own")
