@@ -23,6 +23,11 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a disk may stay in use after it was closed. A child that another thread is starting has
+/// a copy of each open file until it runs its program.
+const INHERITED: Duration = Duration::from_secs(1);
 
 /// A replica that is ready to go up.
 #[derive(Debug)]
@@ -226,8 +231,8 @@ impl<'a> Site<'a> {
     fn open(places: &'a Places, spec: &'a VolumeSpec) -> Result<Self, Refused> {
         let config = store::config(spec).map_err(|why| Refused::new("invalid", why))?;
         let path = own_disk(spec);
-        let disk =
-            Disk::open(Path::new(path)).map_err(|e| Refused::new("disk", format!("{path} {e}")))?;
+        let disk = Disk::open_within(Path::new(path), INHERITED)
+            .map_err(|e| Refused::new("disk", format!("{path} {e}")))?;
         let site =
             Self { places, spec, config, disk: disk.into(), memory: places.memory(&spec.name) };
         site.need_length()?;

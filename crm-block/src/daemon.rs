@@ -19,16 +19,15 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 mod leased;
 mod revive;
 
 /// Number of volumes that are attached at once when the daemon starts.
 const STARTERS: usize = 16;
-/// How long the disk of a worker that has died may stay in use, and the pause between two looks.
+/// How long the disk of a worker that has died may stay in use.
 const LAST_REQUESTS: Duration = Duration::from_secs(30);
-const LOOK: Duration = Duration::from_millis(10);
 /// How long a volume is primary that nobody uses. If that is too short, it is asked again.
 const ROUSED: Duration = Duration::from_millis(500);
 
@@ -144,14 +143,10 @@ impl Daemon {
     /// keeps its disk open, and so no old write can land after a new one.
     fn wait_for_disk(&self, entry: &Entry) {
         let spec = lock(&entry.spec).clone();
-        let until = Instant::now() + LAST_REQUESTS;
-        let busy = |error: io::Error| error.kind() == io::ErrorKind::ResourceBusy;
-        while matches!(self.places.resume(&spec.name), Ok(Some(_)))
-            && Disk::open(Path::new(store::own_disk(&spec))).is_err_and(busy)
-            && Instant::now() < until
+        if matches!(self.places.resume(&spec.name), Ok(Some(_)))
+            && let Err(error) = Disk::open_within(Path::new(store::own_disk(&spec)), LAST_REQUESTS)
         {
-            #[expect(clippy::disallowed_methods, reason = "no event reports that a disk is free")]
-            std::thread::sleep(LOOK);
+            tracing::warn!(volume = spec.name, %error, "cannot open the disk of the last worker");
         }
     }
 

@@ -15,10 +15,13 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
 /// Number of blocks that are read to find out whether a disk is blank, besides its first and last
 /// MiB.
 const LOOKS: u64 = 256;
+/// The pause between two attempts to open a disk that is in use.
+const PAUSE: Duration = Duration::from_millis(10);
 
 /// Called whenever a part of a long request has ended, so that the disk does not count as hanging.
 pub(crate) type Progress<'a> = &'a dyn Fn();
@@ -125,6 +128,19 @@ impl Disk {
         let mut disk = Self::of(file, is_device);
         disk.able = Abilities::of(&disk)?;
         Ok(disk)
+    }
+
+    /// The same, but waits up to `limit` for a disk that is in use.
+    pub(crate) fn open_within(path: &Path, limit: Duration) -> io::Result<Self> {
+        let until = Instant::now() + limit;
+        loop {
+            match Self::open(path) {
+                Err(no) if no.kind() == io::ErrorKind::ResourceBusy && Instant::now() < until => {}
+                outcome => return outcome,
+            }
+            #[expect(clippy::disallowed_methods, reason = "no event reports that a disk is free")]
+            std::thread::sleep(PAUSE);
+        }
     }
 
     /// Opens `path` for reading, even if it is in use.

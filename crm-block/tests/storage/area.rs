@@ -54,6 +54,20 @@ pub(crate) fn a_disk_keeps_its_metadata_until_its_deletion_is_noted() {
     assert_eq!(found(&node), None);
 }
 
+pub(crate) fn a_disk_that_is_in_use_for_a_moment_is_waited_for() {
+    let [_primary, node] = running(Layout::Area);
+    node.order("Down");
+    let other = node.disk();
+    other.lock().unwrap();
+    std::thread::scope(|scope| {
+        let up = scope.spawn(|| node.order("Up"));
+        #[expect(clippy::disallowed_methods, reason = "the time of the use is what is tested")]
+        std::thread::sleep(std::time::Duration::from_millis(200));
+        drop(other);
+        up.join().unwrap();
+    });
+}
+
 /// Runs `change` while the primary is written to, and checks that the data and its checksums are
 /// there after a reinstallation.
 fn survives(mut node: Node, change: impl FnOnce(&mut Node)) {

@@ -40,6 +40,7 @@ fn main() -> ExitCode {
     common::harness(&tests![
         area::a_reinstalled_node_finds_its_replica,
         area::a_disk_keeps_its_metadata_until_its_deletion_is_noted,
+        area::a_disk_that_is_in_use_for_a_moment_is_waited_for,
         area::files_move_into_an_area_while_the_volume_is_written,
         area::the_area_moves_when_the_volume_outgrows_it,
         area::the_area_moves_on_a_disk_that_has_grown_only_a_little,
