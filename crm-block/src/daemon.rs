@@ -23,13 +23,12 @@ use std::time::Duration;
 
 mod leased;
 mod revive;
+mod rouse;
 
 /// Number of volumes that are attached at once when the daemon starts.
 const STARTERS: usize = 16;
 /// How long the disk of a worker that has died may stay in use.
 const LAST_REQUESTS: Duration = Duration::from_secs(30);
-/// How long a volume is primary that nobody uses. If that is too short, it is asked again.
-const ROUSED: Duration = Duration::from_millis(500);
 
 /// All volumes of this node.
 pub(crate) struct Daemon {
@@ -567,22 +566,6 @@ impl Daemon {
         }
         self.bus()(Event::Changed(Box::new(volume.status())));
         Ok(())
-    }
-
-    /// Makes an unused volume primary until the control plane has heard which peers are in sync.
-    pub(crate) fn rouse(&self, name: &str) -> Result<(), Refused> {
-        let (entry, volume) = self.live(name)?;
-        let _serial = lock(&entry.serial);
-        // A primary without a device is left over from a demotion here that has failed.
-        if lock(&entry.front).is_some()
-            || self.attachment(name).is_some_and(|own| own.spec().lease.server.is_some())
-        {
-            return Ok(());
-        }
-        volume.promote_unseen()?;
-        #[expect(clippy::disallowed_methods, reason = "it must end also if nobody answers")]
-        std::thread::sleep(ROUSED);
-        Ok(volume.demote()?)
     }
 
     pub(crate) fn demote(&self, name: &str) -> Result<(), Refused> {

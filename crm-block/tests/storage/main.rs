@@ -64,6 +64,7 @@ fn main() -> ExitCode {
         identity::a_blank_volume_keeps_its_data,
         identity::a_disk_with_other_data_is_refused_and_a_blank_one_is_filled,
         identity::the_label_and_the_checksums_of_the_last_release_are_read,
+        outages::a_roused_volume_becomes_secondary_even_if_it_is_busy,
         outages::a_refused_definition_leaves_nothing,
         outages::a_stalled_disk_is_given_up_and_returns_through_the_bitmap,
         outages::a_discard_is_answered_at_once_and_later_requests_wait_for_it,

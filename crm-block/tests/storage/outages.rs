@@ -1,12 +1,35 @@
 //! File systems that are full or do not answer.
 
-use crate::bed::{Layout, MIB, Node, SIZE, for_each, may_mount, nodes, refusal, serve};
+use crate::bed::{Layout, MIB, Node, SIZE, for_each, may_mount, nodes, refusal, running, serve};
 use crate::common::must;
-use crm_proto::block::{DiskState, Reply};
+use crm_proto::block::{Connection, DiskState, Reply, Request};
+use nix::sys::signal::{Signal, kill};
 use std::fs;
+use std::time::Duration;
 
 fn freeze(node: &Node, name: &str, how: &str) {
     must("fsfreeze", &[how.as_ref(), &node.path(name)]);
+}
+
+/// The volume loses a peer while it is primary for a moment, and the other peer is slow.
+pub(crate) fn a_roused_volume_becomes_secondary_even_if_it_is_busy() {
+    let [a, mut b, c] = running(Layout::Area);
+    a.order("Demote");
+    let slow = c.worker().unwrap();
+    std::thread::scope(|scope| {
+        let roused = scope.spawn(|| a.request("Rouse"));
+        a.wait("the promotion", |status| status.primary || roused.is_finished());
+        kill(slow, Signal::SIGSTOP).unwrap();
+        b.cut_power();
+        let status = a.wait("the loss", |s| s.peers[0].connection != Connection::Connected);
+        let (peers, epoch) = (vec![status.peers[0].node.clone()], status.epoch + 2);
+        a.ask(&Request::Drop { volume: "v".into(), peers, epoch });
+        #[expect(clippy::disallowed_methods, reason = "the peer is slow for this time")]
+        std::thread::sleep(Duration::from_secs(1));
+        kill(slow, Signal::SIGCONT).unwrap();
+        assert_eq!(roused.join().unwrap(), Reply::Ok);
+    });
+    assert!(!a.status().primary);
 }
 
 pub(crate) fn a_refused_definition_leaves_nothing() {
