@@ -248,7 +248,8 @@ def new_pool_disks(o: Owner, *nodes: str) -> None:
         o.machines.new_disk(node, "data")
         o.cluster.boot(node)
     for node in nodes:
-        until(f"{node} is online", lambda: st.online(o.status(), node))
+        for asked in (o.home, node):
+            until(f"{node} is online", lambda: st.online(o.cluster.status(asked), node))
         for pool in POOLS:
             o.must(f"mkdir -p /data/{pool} && touch /data/{pool}/.crm-pool", node)
 
