@@ -72,7 +72,7 @@ pub(crate) fn nodes<const N: usize>(layout: Layout, size: u64) -> [Node; N] {
     let ports = [(); N].map(|()| TcpListener::bind((host, 0)).unwrap());
     let replica = |i: usize| ReplicaSpec {
         links: Vec::new(),
-        node: ["alpha", "beta"][i].to_owned(),
+        node: ["alpha", "beta", "gamma"][i].to_owned(),
         address: ports[i].local_addr().unwrap().to_string(),
         disk: dirs[i].path().join("disks/v").display().to_string(),
     };
