@@ -36,7 +36,8 @@ impl<D: Clone> Engine<D> {
         let far = self.far_peers() | (lost & u32::from(self.config.far));
         let (absent, lost) = (self.mask_of(|p| !self.established(p) || p.is_in(far)), lost | far);
         let refusal = if self.is_primary() {
-            let settled = self.change.rotation.as_ref().is_none_or(|r| r.reply.is_none());
+            let settled = self.change.rotation.as_ref().is_none_or(|r| r.reply.is_none())
+                && self.change.demoting.is_none();
             self.reply(id, if settled { Ok(()) } else { Err(Refusal::Busy) });
             return;
         } else if self.disk == Disk::Diskless {

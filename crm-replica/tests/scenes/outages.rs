@@ -1,7 +1,7 @@
 //! Tests of disks that hang and of links that are cut: what the application sees.
 
 use crate::stage::Stage;
-use crm_replica::Disk;
+use crm_replica::{Disk, Refusal};
 
 #[test]
 fn a_secondary_whose_disk_hangs_does_not_hold_up_the_primary() {
@@ -71,4 +71,13 @@ fn a_target_whose_source_dies_goes_on_with_the_replica_that_it_was_equal_to() {
     stage.kill(0);
     stage.mend();
     assert_eq!(stage.engine(2).disk(), Disk::UpToDate);
+}
+
+#[test]
+fn a_promotion_does_not_succeed_while_a_demotion_is_under_way() {
+    let mut stage = Stage::new(2);
+    stage.promote(0, &[]).unwrap();
+    let demotion = stage.begin_demote(0);
+    assert_eq!(stage.promote(0, &[]), Err(Refusal::Busy));
+    assert_eq!(stage.reply(demotion), Some(Ok(())));
 }
