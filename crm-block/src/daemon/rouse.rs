@@ -21,7 +21,7 @@ impl Daemon {
     pub(crate) fn rouse(&self, name: &str) -> Result<(), Refused> {
         let (entry, volume) = self.live(name)?;
         let mut serial = lock(&entry.serial);
-        if !self.is_unused(&entry, &volume) {
+        if !is_hidden(&entry, &volume) || self.server(name).is_some() {
             return Ok(());
         }
         let promoted = volume.promote_unseen();
@@ -34,17 +34,21 @@ impl Daemon {
             drop(serial);
             pause();
             serial = lock(&entry.serial);
-            if !self.is_unused(&entry, &volume) {
+            if !is_hidden(&entry, &volume) || self.server(name) == Some(volume.spec().me.clone()) {
                 break;
             }
         }
         Ok(promoted?)
     }
 
-    /// Returns whether a replica is up, and has neither a device nor a lease to serve.
-    fn is_unused(&self, entry: &Entry, volume: &Arc<Volume>) -> bool {
-        lock(&entry.live).as_ref().is_some_and(|live| Arc::ptr_eq(live, volume))
-            && lock(&entry.front).is_none()
-            && self.attachment(volume.name()).is_none_or(|own| own.spec().lease.server.is_none())
+    /// Returns the node that serves the lease of a volume.
+    fn server(&self, name: &str) -> Option<String> {
+        Some(self.attachment(name)?.spec().lease.server?.node)
     }
+}
+
+/// Returns whether a replica is up, and has no device.
+fn is_hidden(entry: &Entry, volume: &Arc<Volume>) -> bool {
+    lock(&entry.live).as_ref().is_some_and(|live| Arc::ptr_eq(live, volume))
+        && lock(&entry.front).is_none()
 }

@@ -25,7 +25,7 @@ pub(crate) fn a_roused_volume_becomes_secondary_even_if_it_is_busy() {
         let (peers, epoch) = (vec![status.peers[0].node.clone()], status.epoch + 2);
         a.ask(&Request::Drop { volume: "v".into(), peers, epoch });
         #[expect(clippy::disallowed_methods, reason = "the peer is slow for this time")]
-        std::thread::sleep(Duration::from_secs(1));
+        std::thread::sleep(Duration::from_millis(600));
         kill(slow, Signal::SIGCONT).unwrap();
         assert_eq!(roused.join().unwrap(), Reply::Ok);
     });
