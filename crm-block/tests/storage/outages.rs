@@ -22,11 +22,12 @@ pub(crate) fn a_roused_volume_becomes_secondary_even_if_it_is_busy() {
         kill(slow, Signal::SIGSTOP).unwrap();
         b.cut_power();
         let status = a.wait("the loss", |s| s.peers[0].connection != Connection::Connected);
-        let (peers, epoch) = (vec![status.peers[0].node.clone()], status.epoch + 2);
-        a.ask(&Request::Drop { volume: "v".into(), peers, epoch });
+        let peers = vec![status.peers[0].node.clone()];
+        let reply = a.ask(&Request::Drop { volume: "v".into(), peers, epoch: status.epoch + 2 });
         #[expect(clippy::disallowed_methods, reason = "the peer is slow for this time")]
         std::thread::sleep(Duration::from_millis(600));
         kill(slow, Signal::SIGCONT).unwrap();
+        assert_eq!(reply, Reply::Ok);
         assert_eq!(roused.join().unwrap(), Reply::Ok);
     });
     assert!(!a.status().primary);
