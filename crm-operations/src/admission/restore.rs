@@ -60,9 +60,6 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
     let mut complete = complete.clone();
     let mut untouched = Vec::new();
     let mut unreleased = Vec::new();
-    // No inspection finds metadata in files, so a disk without any may be unreleased too. Older
-    // members do not know the reset, and the log would refuse the whole change.
-    let resets_unseen = old.day0 == new.day0 && state.has_ids();
     for replica in new.replicas.iter().filter(|replica| old.replicas.contains(replica)) {
         let node = &replica.node;
         let later = |why: String, when: &str| {
@@ -99,7 +96,8 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
         let is_own = |found: &FoundReplica| (found.day0, &found.node) == (old.day0, node);
         if disk.untouched == Some(old.day0) {
             untouched.push(node.clone());
-        } else if disk.replica.map_or(resets_unseen, |found| is_own(&found)) {
+        } else if disk.replica.map_or(old.day0 == new.day0, |found| is_own(&found)) {
+            // No inspection finds metadata in files, so a disk without any may be unreleased too.
             unreleased.push(node.clone());
         }
     }

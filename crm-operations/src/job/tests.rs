@@ -267,13 +267,10 @@ fn after_the_wrong_file() -> (Cluster, Cib) {
 #[test]
 fn a_deleted_volume_comes_back_from_the_disk_that_had_its_data() {
     let names = |nodes: &BTreeSet<String>| Vec::from_iter(nodes.clone()).join(" ");
-    for (level, untouched, taken, reset) in [
-        (10, &NODES[..], "alpha delta", ""),
-        (10, &["delta"], "delta", "alpha"),
-        (9, &["delta"], "delta", ""),
-    ] {
+    for (untouched, taken, reset) in
+        [(&NODES[..], "alpha delta", ""), (&["delta"], "delta", "alpha")]
+    {
         let (mut cluster, before) = after_the_wrong_file();
-        cluster.state.level = level;
         cluster.untouched = untouched.to_vec();
         cluster.commit(before, false).unwrap();
         let replicas = &cluster.state.replicas["db-data"];
