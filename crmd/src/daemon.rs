@@ -492,9 +492,10 @@ impl Daemon {
         match input {
             // The state may have changed again since it was sent.
             Input::Event(Event::State(_)) => self.catch_up(),
-            // The data plane reports on all volumes when one of them is defined.
+            // The data plane reports on all volumes when one of them is defined. A value that is
+            // known changes nothing, also while it is still on its way to the log.
             Input::Event(Event::SetAttr { name, value })
-                if self.controller.has_settled(&name, value.as_ref()) => {}
+                if self.controller.own_status().attrs.get(&name) == value.as_ref() => {}
             Input::Event(event) => {
                 if matches!(event, Event::Proposed | Event::Refused) {
                     self.proposed.settled();

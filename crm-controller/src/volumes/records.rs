@@ -55,11 +55,13 @@ impl Records {
 
     /// Returns the newest record of a volume, replicated or local.
     pub(super) fn get(&self, me: &LocalNode, volume: &str) -> VolumeRecord {
-        let replicated = me.state().volumes.get(volume).cloned().unwrap_or_default();
-        match self.local.get(volume) {
-            Some(local) if local.epoch > replicated.epoch => local.clone(),
-            _ => replicated,
-        }
+        self.newest(me, volume).cloned().unwrap_or_default()
+    }
+
+    fn newest<'a>(&'a self, me: &'a LocalNode, volume: &str) -> Option<&'a VolumeRecord> {
+        let replicated = me.state().volumes.get(volume);
+        let epoch = replicated.map_or(0, |record| record.epoch);
+        self.local.get(volume).filter(|local| local.epoch > epoch).or(replicated)
     }
 
     /// Puts the local records into a copy of the replicated state, where they are newer.
@@ -75,7 +77,8 @@ impl Records {
     /// Checks that the newest record contains the replica here, and that the replica is on the disk
     /// that the log has recorded.
     pub(super) fn is_in_sync(&self, me: &LocalNode, replicas: &Replicas, volume: &str) -> bool {
-        replicas.is_on_recorded_disk(me, volume) && self.get(me, volume).in_sync.contains(me.name())
+        replicas.is_on_recorded_disk(me, volume)
+            && self.newest(me, volume).is_some_and(|record| record.in_sync.contains(me.name()))
     }
 
     /// Checks whether this node may change the in-sync record: its replica is in sync, or it works

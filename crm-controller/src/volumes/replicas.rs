@@ -99,8 +99,9 @@ impl Replicas {
 
     /// Checks that the log has recorded no other disk than the one that the replica is on.
     pub(super) fn is_on_recorded_disk(&self, me: &LocalNode, volume: &str) -> bool {
-        let both = recorded_disk(me, volume).zip(self.disk(volume));
-        both.is_none_or(|(recorded, here)| *recorded == here.id)
+        let seen = self.reports.get(volume).filter(|seen| seen.up);
+        let both = recorded_disk(me, volume).zip(seen.and_then(|seen| seen.disk.as_ref()));
+        both.is_none_or(|(recorded, here)| recorded == here)
     }
 
     /// Checks whether the disk of the replica here has failed, or was replaced by a blank one, and
