@@ -143,11 +143,15 @@ pub(super) fn adopt(
 ) -> Result<(), Refusal> {
     unknown_content(state, new, inspect)?;
     let mut held = found(&new.replicas, inspect);
-    let resets = |command: &Command, on: &Replica| {
-        matches!(command, Command::DecideReplica { node, decision, .. }
-            if *node == on.node && *decision != Decision::Source)
-    };
-    held.retain(|(on, _)| !restored.iter().any(|command| resets(command, on)));
+    held.retain(|(on, found)| {
+        !restored.iter().any(|command| match command {
+            Command::DecideReplica { node, decision, .. } if *node == on.node => {
+                *decision == Decision::Take
+                    || *decision == Decision::GiveUp && found.day0 == new.day0
+            }
+            _ => false,
+        })
+    });
     // blockd guards the volumes that it knows, also one that was deleted just now.
     held.retain(|(on, found)| {
         let report = report(state, &found.volume, &on.node);
@@ -269,10 +273,31 @@ pub(crate) fn may_trust(
     let unseen = |node: &&String| !all.contains_key(*node) && !known.empty.contains(*node);
     let away = |node: &&String| !status.nodes.get(*node).is_some_and(|line| line.alive);
     known.disks.keys().filter(unseen).find(away).map_or(Ok(()), |node| {
-        Err(no(
-            format!("{me} has never had the data of {name}, and {node} is away with it"),
-            format!("start {node}; if it is lost for good: {}", way_out(status, volume, node)),
-        ))
+        let mut remedy =
+            format!("start {node}; if it is lost for good: {}", way_out(status, volume, node));
+        remedy.extend(rescue(&status.state, volume, me));
+        Err(no(format!("{me} has no complete copy of {name}, and {node} is away with it"), remedy))
+    })
+}
+
+/// Says how to read a disk that was complete when its volume was deleted. It counts as empty after
+/// the volume has come back, but the first sync writes the same data again. The log cannot tell
+/// whether the disk was exchanged since, so it is not promoted.
+fn rescue(state: &State, volume: &Volume, me: &str) -> Option<String> {
+    let Volume { name, day0, size_bytes, .. } = volume;
+    let replica = volume.replicas.iter().find(|replica| replica.node == me)?;
+    let old = state.retired.iter().rfind(|old| old.volume.day0 == *day0)?;
+    let disk = &replica.disk;
+    let how = match state.storage.disk(me, disk) {
+        Some(_) => format!(
+            "`crm volume remove-replica {name} {me}`, then `crm pool recover {me}:{disk}` and `crm snapshot clone`"
+        ),
+        None => format!("copy its first {} to a new volume", show_size(*size_bytes)),
+    };
+    (old.complete.contains(me) && old.volume.replicas.contains(replica)).then(|| {
+        format!(
+            ". {disk} on {me} had all data when {name} was deleted, and may still have it: {how}"
+        )
     })
 }
 

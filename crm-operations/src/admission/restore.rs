@@ -44,6 +44,13 @@ fn is_away(state: &State, node: &str) -> bool {
     state.status.nodes.get(node).is_none_or(|status| status.session == 0)
 }
 
+/// Returns the nodes of the replicas that a deleted volume did not have. One may have been removed
+/// earlier, while its node was away, and still have its metadata.
+fn added<'a>(old: &'a Volume, new: &'a Volume) -> impl Iterator<Item = String> + 'a {
+    let is_added = |replica: &&Replica| old.day0 == new.day0 && !old.replicas.contains(replica);
+    new.replicas.iter().filter(is_added).map(|replica| replica.node.clone())
+}
+
 /// Looks whether a volume can come back with the data that it had when it was deleted.
 ///
 /// # Errors
@@ -59,7 +66,7 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
     };
     let mut complete = complete.clone();
     let mut untouched = Vec::new();
-    let mut unreleased = Vec::new();
+    let mut unreleased = Vec::from_iter(added(old, new));
     for replica in new.replicas.iter().filter(|replica| old.replicas.contains(replica)) {
         let node = &replica.node;
         let later = |why: String, when: &str| {
@@ -144,7 +151,8 @@ pub(super) fn decisions(
                 .collect())
         }
         Err(refusal) if refusal.code == Code::Unavailable && old.day0 == new.day0 => Err(refusal),
-        // No disk is taken without a person. But if one is, an older disk must not be the source.
+        // No disk is taken without a person, and no data is given up for a disk that has changed.
+        // But if a person takes one, an older disk must not be the source.
         Err(_) => {
             let newest = |r: &&Replica| old.replicas.contains(r) && complete.contains(&r.node);
             let mut usable = Vec::from_iter(new.near());

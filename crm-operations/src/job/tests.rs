@@ -294,6 +294,18 @@ fn a_deleted_volume_comes_back_from_the_disk_that_had_its_data() {
 }
 
 #[test]
+fn a_replica_that_a_deleted_volume_did_not_have_starts_without_data() {
+    for (untouched, reset) in [(vec!["delta"], vec!["alpha"]), (vec![], vec![])] {
+        let (mut cluster, before) = after_the_wrong_file();
+        cluster.state.retired[0].volume.replicas.retain(|replica| replica.node == "delta");
+        cluster.state.status.nodes.remove("alpha");
+        cluster.untouched = untouched;
+        cluster.commit(before, false).unwrap();
+        assert_eq!(Vec::from_iter(&cluster.state.replicas["db-data"].given_up), reset);
+    }
+}
+
+#[test]
 fn a_deleted_volume_comes_back_without_its_newest_disk_only_by_force() {
     let (mut cluster, mut cib) = after_the_wrong_file();
     cluster.state.status.nodes.remove("delta");

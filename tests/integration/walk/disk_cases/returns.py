@@ -4,7 +4,7 @@ from kit.cluster import device
 from kit.host import until
 
 from .case import case
-from .owner import PAIR, Owner, need_data, scribble_line
+from .owner import PAIR, Owner, need, need_data, scribble_line
 from .swaps import FULL, boot_swapped
 
 UNDO = "crm delete r0-disks --force && crm undo --wait"
@@ -131,6 +131,41 @@ def disk_added_after_undo(o: Owner) -> None:
 
 
 @case("own")
+def old_file_beside_removed_replica(o: Owner) -> None:
+    """The same if a file names a replica that was removed while its node was away."""
+    filled(o)
+    text = o.export()
+    o.lose("beta")
+    o.must("crm volume remove-replica r0 beta")
+    data = o.fill("r0")
+    o.must("crm volume delete r0")
+    o.rest()
+    o.must("crm apply -", text=text)
+    o.regain("beta")
+    need_service(o, data)
+
+
+@case("own")
+def old_file_adds_a_used_disk(o: Owner) -> None:
+    """The disk of such a replica is not taken if it belongs to another volume."""
+    filled(o)
+    o.must("cp /data/sdb /data/sdc", "beta")
+    o.must("crm volume delete r0")
+    o.rest()
+    o.must("crm volume create r0 16M --replica alpha:/data/sdc --wait")
+    data = o.fill("r0")
+    o.must("crm volume delete r0")
+    o.rest()
+    before = o.digest("beta", "/data/sdc")
+    day0 = o.status()["state"]["retired"][-1]["volume"]["day0"]
+    reply = o.do("crm configure", text=f"volume r0 size=16MiB day0={day0:016X}"
+                 " replica=alpha:/data/sdc replica=beta:/data/sdc\ncommit\n")
+    need("holds a replica" in reply.text, f"the answer is: {reply.text}")
+    need_data(o.digest("beta", "/data/sdc"), before, "the disk of the other volume")
+    need_data(o.digest("alpha", "/data/sdc"), data, "the disk of the deleted volume")
+
+
+@case("own")
 def pool_returns_after_undo(o: Owner) -> None:
     """The same for a pool that was not mounted."""
     o.filled("r0")
@@ -145,3 +180,42 @@ def pool_returns_after_undo(o: Owner) -> None:
     until("beta has its disk", lambda: o.do("crm volume replace r0 beta").code == 0)
     o.must("crm resource cleanup && crm resource start r0-disks")
     o.need_copies("r0", data)
+
+
+def source_is_lost_in_sync(o: Owner) -> str:
+    """alpha dies for good while it copies after an undo. Returns the advice that beta gives."""
+    o.manage("r0")
+    o.must(f"crm configure property resync-rate=256KiB && {UNDO}")
+    o.home = "beta"
+    o.lose("alpha")
+    refusal = o.do("crm volume promote r0 --force", "beta")
+    need(refusal.code, "a replica without a complete copy is promoted")
+    return refusal.text
+
+
+@case("own")
+def rescue_after_undo(o: Owner) -> None:
+    """The refusal leads to the data on the other disk."""
+    o.must("truncate -s 32M /data/sdb", "beta")
+    o.must("crm volume create r0 16M --replica alpha:/data/r0 --replica beta:/data/sdb --wait")
+    data = o.fill("r0")
+    o.need_copies("r0", data)
+    advice = source_is_lost_in_sync(o)
+    need("copy its first 16MiB to a new volume" in advice, f"the advice is: {advice}")
+    o.create("r1", nodes=("beta", "gamma"))
+    o.using("r1", f"head -c 16M /data/sdb >{device('r1')} && sync {device('r1')}", "beta")
+    need_data(o.read("r1", "beta"), data, "the new volume")
+
+
+@case("own")
+def rescue_after_undo_in_pool(o: Owner) -> None:
+    """The same in a pool."""
+    data = o.filled("r0")
+    recover = f"crm pool recover beta:{o.replicas('r0')['beta']}"
+    advice = source_is_lost_in_sync(o)
+    need(recover in advice, f"the advice is: {advice}")
+    o.must("crm volume remove-replica r0 beta", "beta")
+    o.insist(recover, "beta")
+    (snapshot,) = st.snapshots(o.status())
+    o.must(f"crm snapshot clone {snapshot} r1", "beta")
+    need_data(o.read("r1", "beta"), data, "the clone")
