@@ -142,7 +142,12 @@ def old_file_beside_removed_replica(o: Owner) -> None:
     o.rest()
     o.must("crm apply -", text=text)
     o.regain("beta")
-    need_service(o, data)
+    o.rest()
+    need_data(o.read("r0"), data, "the volume")
+    # If beta has read of the removal first, it has released its disk, and does not take it unasked.
+    if "signature of ext4" in str(o.status()):
+        o.must("crm volume replace r0 beta --force")
+    o.need_copies("r0", data)
 
 
 @case("own")
