@@ -115,6 +115,43 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
     Ok(Restored { source, untouched, unreleased })
 }
 
+/// Refuses to take another disk for the source of a volume that has come back, before that source
+/// has started. Whatever the disk holds would be copied over the data on the others.
+pub(crate) fn keep_source(
+    state: &State,
+    volume: &Volume,
+    disk: &Replica,
+    inspect: Inspect<'_>,
+) -> Result<(), Refusal> {
+    let name = &volume.name;
+    let node = &disk.node;
+    // Only a source that was found untouched is taken without a person.
+    let waits = state.replicas.get(name).is_some_and(|known| {
+        known.first.contains(node)
+            && known.takes.contains_key(node)
+            && !known.disks.contains_key(node)
+    });
+    let Some(old) = earlier(state, volume).filter(|_| waits) else { return Ok(()) };
+    let others = volume.replicas.iter().filter(|r| r.node != *node);
+    let others = others.filter(|replica| old.volume.replicas.contains(replica));
+    let Some(best) = others.min_by_key(|replica| !old.complete.contains(&replica.node)) else {
+        return Ok(());
+    };
+    if inspect(disk).is_ok_and(|found| found.untouched == Some(old.volume.day0)) {
+        return Ok(());
+    }
+    let other = &best.node;
+    let why = format!(
+        "nothing was changed: {node} is to give its data of {name} to {other}, and {} does not have that data",
+        disk.disk
+    );
+    let which = if old.complete.contains(other) { "all of the data" } else { "older data" };
+    let remedy = format!(
+        "bring the former disk back; if it is lost, start {name}, run `crm volume promote {name} --force` on {other}, which has {which}, and try again"
+    );
+    Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy))
+}
+
 fn only_older_disks(name: &str, complete: &BTreeSet<String>) -> Refusal {
     let nodes = Vec::from_iter(complete.iter().map(String::as_str)).join(" or ");
     let why = format!(

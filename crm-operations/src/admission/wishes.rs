@@ -68,7 +68,10 @@ pub(super) fn check(state: &State, cib: &Cib, facts: &mut Facts<'_>) -> Result<(
     for new in &cib.volumes {
         own_disks(state, new)?;
         match state.cib.volume(&new.name) {
-            None => returns_with_data(state, new, facts.force)?,
+            None => {
+                returns_whole(state, new, facts.inspect)?;
+                returns_with_data(state, new, facts.force)?;
+            }
             Some(old) if old.day0 != new.day0 => {
                 let why = format!("this would put another volume in the place of {}", old.name);
                 let remedy = "leave `day0` out; to start without its data, delete the volume first";
@@ -103,31 +106,31 @@ fn own_disks(state: &State, new: &Volume) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Refuses a deleted volume that comes back on a kept disk, and would have only a part of its data.
-fn returns_whole(state: &State, new: &Volume) -> Result<(), Refusal> {
-    let kept = |r: &Replica| {
-        new.replicas.contains(r)
-            && state.storage.disk(&r.node, &r.disk).is_some_and(|d| d.is_kept() && d.exists())
+/// Refuses a deleted volume that comes back on a disk with its data, and would have only a part of
+/// that. It would not count as that volume then, and any of its disks might become the source.
+fn returns_whole(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<(), Refusal> {
+    let mut has_data = |old: &Volume, r: &Replica| match state.storage.disk(&r.node, &r.disk) {
+        Some(disk) => disk.is_kept() && disk.exists(),
+        None if pool_of(&state.cib.pools, &r.node, &r.disk).is_some() => false,
+        None => old.day0 == new.day0 || inspect(r).is_ok_and(|d| d.untouched == Some(old.day0)),
     };
-    let mut earlier = state.retired.iter().map(|old| &old.volume);
-    let old = earlier.rfind(|old| old.name == new.name && old.replicas.iter().any(kept));
-    let unfit =
-        |old: &&Volume| new.size_bytes < old.size_bytes || new.small_sectors != old.small_sectors;
-    old.filter(unfit).map_or(Ok(()), |Volume { name, size_bytes, small_sectors, .. }| {
+    let unfit = state.retired.iter().map(|old| &old.volume).rfind(|old| {
+        old.name == new.name
+            && (new.size_bytes < old.size_bytes || new.small_sectors != old.small_sectors)
+            && old.replicas.iter().any(|r| new.replicas.contains(r) && has_data(old, r))
+    });
+    unfit.map_or(Ok(()), |Volume { name, size_bytes, small_sectors, .. }| {
         let size = show_size(*size_bytes);
         let why = format!("the kept data of {name} cannot shrink, or get other sectors");
-        Err(no(
-            Code::DataLoss,
-            name,
-            &why,
-            format!("write {size} as its size, and small-sectors={small_sectors}"),
-        ))
+        let remedy = format!(
+            "write {size} as its size, and small-sectors={small_sectors}; `crm volume create` starts without that data"
+        );
+        Err(no(Code::DataLoss, name, &why, remedy))
     })
 }
 
 /// Refuses a blank volume in the place of one that only a file has left out.
 fn returns_with_data(state: &State, new: &Volume, force: bool) -> Result<(), Refusal> {
-    returns_whole(state, new)?;
     let Some(old) = state.kept_volume(new) else { return Ok(()) };
     let name = &new.name;
     let mut whole = old.volume.replicas.iter().filter(|had| old.complete.contains(&had.node));

@@ -1,7 +1,7 @@
 //! Guards for each request that gives up the data of a replica, or prefers it to the others.
 
 use super::trust::none_better;
-use crate::admission::{Facts, newest};
+use crate::admission::{Facts, newest, restore};
 use crate::drafts::{receiving, whole};
 use crate::named;
 use crate::status::replicas::{Condition, condition, of, up_to_date};
@@ -149,8 +149,13 @@ pub fn may_decide(
     match decision {
         Decision::Trust => none_better(status, name, node)
             .and_then(|()| newest::may_trust(status, name, node, facts.inspect)),
-        Decision::Take => newest::may_take(status, name, node, facts.inspect)
-            .and_then(|_| may_overwrite(status, name, node)),
+        Decision::Take => {
+            newest::may_take(status, name, node, facts.inspect)?;
+            may_overwrite(status, name, node)?;
+            let volume = named::volume(&status.state.cib, name)?;
+            let replica = &volume.replicas[named::replica(volume, node)?];
+            restore::keep_source(&status.state, volume, replica, facts.inspect)
+        }
         Decision::GiveUp => may_invalidate(status, name, node),
         // The first only tells of an order that `may_discard` has passed. The log checks the
         // second.

@@ -4,7 +4,7 @@
 use super::copies::{is_identified, keeps_a_copy, may_invalidate, may_overwrite};
 use super::definition::{FOLLOW_MS, acceptance, with_volume};
 use super::following::{followed, trim};
-use crate::admission::{Facts, newest};
+use crate::admission::{Facts, newest, restore};
 use crate::named;
 use crate::record::work::Work;
 use crate::record::{Advance, Asker, At, Next, Opening, active_on};
@@ -189,10 +189,11 @@ pub(super) fn replace(
     // For a replica in use, the decision would wait until it is stopped and then discard its data.
     let other = with.as_ref().is_some_and(|new| *new != volume.replicas[index]);
     let take = facts.force && (other || newest::may_take(status, &name, &node, facts.inspect)?);
+    let target = with.as_ref().unwrap_or(&volume.replicas[index]);
     if take {
         may_overwrite(status, &name, &node)?;
+        restore::keep_source(state, &volume, target, facts.inspect)?;
     }
-    let target = with.as_ref().unwrap_or(&volume.replicas[index]);
     if take && !is_identified(status, target) {
         let Replica { node, disk } = target;
         let why =

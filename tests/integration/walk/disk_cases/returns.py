@@ -1,4 +1,6 @@
 """A volume on disks outside the pools is deleted, and comes back. beta is its first replica."""
+import re
+
 from kit import status as st
 from kit.cluster import device
 from kit.host import until
@@ -78,6 +80,54 @@ def source_dies_after_undo(o: Owner) -> None:
 def full_source_dies_after_undo(o: Owner) -> None:
     """The same with disks that have no label."""
     source_dies(o, FULL)
+
+
+def spare_for_source(o: Owner, line: str, spare: str) -> None:
+    """A spare is forced in for the source before the first start. The refusal shows the way."""
+    data = stopped(o)
+    o.must(UNDO)
+    o.rest()
+    o.must(spare, "beta")
+    need("--force` on alpha, which has all" in o.do(line).text, "the spare becomes the source")
+    o.must("crm resource start r0-disks")
+    o.rest()
+    need(o.do(line).code, "the spare becomes the source after the start")
+    o.insist("crm volume promote r0 --force")
+    o.insist(line)
+    o.must("crm resource cleanup")
+    o.need_copies("r0", data)
+
+
+@case("own")
+def used_spare_after_undo(o: Owner) -> None:
+    """Nor is a successor that needs `--force`."""
+    spare_for_source(o, "crm volume replace r0 beta --force",
+                     "mkfs.ext4 -qF /data/sdc && mv /data/sdc /data/sdb")
+
+
+@case("own")
+def other_path_after_undo(o: Owner) -> None:
+    """Nor one that has another path."""
+    spare_for_source(o, "crm volume replace r0 beta --with beta:/data/sdc --force",
+                     "rm /data/sdb && mkdir /data/sdb")
+
+
+@case("own")
+def file_from_before_resize(o: Owner) -> None:
+    """A file with a smaller size does not make a new volume of the disks, from the older one."""
+    filled(o, 64, "--option auto-promote=true")
+    export = o.export()
+    o.must("crm volume resize r0 32M")
+    o.lose("beta")
+    data = o.using("r0", scribble_line("r0"))
+    o.must("crm volume delete r0")
+    o.regain("beta")
+    o.rest()
+    by_hand = re.sub(r" *day0: .*\n", "", export)
+    for text in (export, by_hand):
+        need("cannot shrink" in o.do("crm apply -", text=text).text, "the volume shrinks")
+    o.must("crm apply -", text=by_hand.replace("size: 16MiB", "size: 32MiB"))
+    o.need_copies("r0", data)
 
 
 @case("own")
