@@ -7,6 +7,7 @@
 pub mod losses;
 pub mod newest;
 pub mod restore;
+pub(crate) mod source;
 mod volumes;
 pub mod wishes;
 
@@ -99,7 +100,9 @@ fn checked(state: &State, command: Command, facts: &mut Facts<'_>) -> Result<Com
     crate::storage::placing::room(state, &cib)?;
     let in_use = volumes::deleted_in_use(state, &cib, facts.force)?;
     for old in &state.cib.volumes {
-        cib.volume(&old.name).map_or(Ok(()), |new| newest::keep(state, old, new, facts.inspect))?;
+        let Some(new) = cib.volume(&old.name) else { continue };
+        newest::keep(state, old, new, facts.inspect)?;
+        source::keep_order(state, old, new, facts.inspect)?;
     }
     let Command::CommitCib { .. } = command else { return Ok(command) };
     let mut more = Vec::new();

@@ -4,6 +4,7 @@
 //! remembers that, and each node remembers a fingerprint of its disk. Only a disk that had every
 //! write and is untouched becomes the source. Only untouched disks are overwritten without asking.
 
+use super::source::{begin_with_newest, is_whole};
 use super::{Facts, Inspect};
 use crm_core::cib::{Replica, Volume};
 use crm_core::refusal::{Code, Refusal};
@@ -25,7 +26,7 @@ pub struct Restored {
 }
 
 /// Returns the deleted volume whose data this new one would go on with.
-fn earlier<'a>(state: &'a State, new: &Volume) -> Option<&'a Retired> {
+pub(super) fn earlier<'a>(state: &'a State, new: &Volume) -> Option<&'a Retired> {
     state.retired.iter().rfind(|Retired { volume: old, .. }| {
         (&old.name, old.small_sectors) == (&new.name, new.small_sectors)
             && old.size_bytes <= new.size_bytes
@@ -115,43 +116,6 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
     Ok(Restored { source, untouched, unreleased })
 }
 
-/// Refuses to take another disk for the source of a volume that has come back, before that source
-/// has started. Whatever the disk holds would be copied over the data on the others.
-pub(crate) fn keep_source(
-    state: &State,
-    volume: &Volume,
-    disk: &Replica,
-    inspect: Inspect<'_>,
-) -> Result<(), Refusal> {
-    let name = &volume.name;
-    let node = &disk.node;
-    // Only a source that was found untouched is taken without a person.
-    let waits = state.replicas.get(name).is_some_and(|known| {
-        known.first.contains(node)
-            && known.takes.contains_key(node)
-            && !known.disks.contains_key(node)
-    });
-    let Some(old) = earlier(state, volume).filter(|_| waits) else { return Ok(()) };
-    let others = volume.replicas.iter().filter(|r| r.node != *node);
-    let others = others.filter(|replica| old.volume.replicas.contains(replica));
-    let Some(best) = others.min_by_key(|replica| !old.complete.contains(&replica.node)) else {
-        return Ok(());
-    };
-    if inspect(disk).is_ok_and(|found| found.untouched == Some(old.volume.day0)) {
-        return Ok(());
-    }
-    let other = &best.node;
-    let why = format!(
-        "nothing was changed: {node} is to give its data of {name} to {other}, and {} does not have that data",
-        disk.disk
-    );
-    let which = if old.complete.contains(other) { "all of the data" } else { "older data" };
-    let remedy = format!(
-        "bring the former disk back; if it is lost, start {name}, run `crm volume promote {name} --force` on {other}, which has {which}, and try again"
-    );
-    Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy))
-}
-
 fn only_older_disks(name: &str, complete: &BTreeSet<String>) -> Refusal {
     let nodes = Vec::from_iter(complete.iter().map(String::as_str)).join(" or ");
     let why = format!(
@@ -169,7 +133,10 @@ pub(super) fn decisions(
 ) -> Result<Vec<Command>, Refusal> {
     let decide =
         |node, decision| Command::DecideReplica { volume: new.name.clone(), node, decision };
-    let Some(Retired { volume: old, complete, .. }) = earlier(state, new) else {
+    let Some(deleted @ Retired { volume: old, complete, .. }) = earlier(state, new) else {
+        if !facts.force {
+            begin_with_newest(state, new, facts.inspect)?;
+        }
         // No node had accepted it. After a rollback, only its first disks have the data.
         let known =
             |r: &&Replica| new.assume_clean && state.storage.disk(&r.node, &r.disk).is_some();
@@ -194,7 +161,8 @@ pub(super) fn decisions(
             let newest = |r: &&Replica| old.replicas.contains(r) && complete.contains(&r.node);
             let mut usable = Vec::from_iter(new.near());
             usable.retain(|r| !(facts.inspect)(r).is_ok_and(|disk| disk.lacks_data));
-            let source = usable.iter().copied().find(newest);
+            let whole = new.near().find(|r| is_whole(deleted, r, facts.inspect));
+            let source = whole.or_else(|| usable.iter().copied().find(newest));
             if source.is_none() && !complete.is_empty() && !facts.force {
                 return Err(only_older_disks(&new.name, complete));
             }

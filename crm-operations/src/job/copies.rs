@@ -1,7 +1,7 @@
 //! Guards for each request that gives up the data of a replica, or prefers it to the others.
 
 use super::trust::none_better;
-use crate::admission::{Facts, newest, restore};
+use crate::admission::{Facts, newest, source};
 use crate::drafts::{receiving, whole};
 use crate::named;
 use crate::status::replicas::{Condition, condition, of, up_to_date};
@@ -154,7 +154,7 @@ pub fn may_decide(
             may_overwrite(status, name, node)?;
             let volume = named::volume(&status.state.cib, name)?;
             let replica = &volume.replicas[named::replica(volume, node)?];
-            restore::keep_source(&status.state, volume, replica, facts.inspect)
+            source::keep_disk(&status.state, volume, replica, facts.inspect)
         }
         Decision::GiveUp => may_invalidate(status, name, node),
         // The first only tells of an order that `may_discard` has passed. The log checks the

@@ -13,7 +13,7 @@ use crate::record::{Advance, Asker, At, Next, Opening};
 use crate::status::replicas;
 use crate::storage::kept;
 use crm_core::check::Diagnostic;
-use crm_core::cib::{Cib, Volume};
+use crm_core::cib::{Cib, Replica, Volume};
 use crm_core::operation::{End, Service, Step, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::{DiskState, StatusReply};
@@ -71,7 +71,11 @@ pub(super) fn open(
         // What would be refused in the last step is refused before the first one.
         let whole = with_service(&state.cib, &service)?;
         whole.unfenced_storage().map_or(Ok(()), |why| Err(Refusal::new(Code::Invalid, why)))?;
-        admit(state, asker.commit(state, whole), facts)?;
+        // Outside the pools, a new volume has nothing to do with a deleted one on its disks.
+        let mut anew = state.clone();
+        let is_pooled = |r: &Replica| state.storage.disk(&r.node, &r.disk).is_some();
+        anew.retired.retain(|old| old.volume.replicas.iter().any(is_pooled));
+        admit(&anew, asker.commit(state, whole), facts)?;
     }
     let take = |node: &String| Command::DecideReplica {
         volume: name.clone(),

@@ -4,7 +4,7 @@
 use super::copies::{is_identified, keeps_a_copy, may_invalidate, may_overwrite};
 use super::definition::{FOLLOW_MS, acceptance, with_volume};
 use super::following::{followed, trim};
-use crate::admission::{Facts, newest, restore};
+use crate::admission::{Facts, newest, source};
 use crate::named;
 use crate::record::work::Work;
 use crate::record::{Advance, Asker, At, Next, Opening, active_on};
@@ -192,7 +192,7 @@ pub(super) fn replace(
     let target = with.as_ref().unwrap_or(&volume.replicas[index]);
     if take {
         may_overwrite(status, &name, &node)?;
-        restore::keep_source(state, &volume, target, facts.inspect)?;
+        source::keep_disk(state, &volume, target, facts.inspect)?;
     }
     if take && !is_identified(status, target) {
         let Replica { node, disk } = target;

@@ -306,6 +306,56 @@ fn a_replica_that_a_deleted_volume_did_not_have_starts_without_data() {
 }
 
 #[test]
+fn no_order_of_replicas_takes_the_source_from_a_volume_that_has_come_back() {
+    let (mut cluster, mut cib) = after_the_wrong_file();
+    cib.volumes[0].replicas.reverse();
+    cluster.commit(cib.clone(), false).unwrap();
+    cib.volumes[0].replicas.reverse();
+    assert_eq!(cluster.commit(cib, true).unwrap_err().code, Code::DataLoss);
+    assert_eq!(Vec::from_iter(cluster.state.up_to_date("db-data")), ["delta"]);
+}
+
+#[test]
+fn an_untouched_disk_is_the_source_rather_than_one_that_may_be_blank() {
+    for (complete, day0) in [(&NODES[..], 8), (&[], 7)] {
+        let (mut cluster, mut cib) = after_the_wrong_file();
+        cluster.state.retired[0].complete = complete.iter().map(|&node| node.to_owned()).collect();
+        if !complete.is_empty() {
+            cluster.state.status.nodes.remove("alpha");
+        }
+        cluster.untouched = vec!["delta"];
+        cib.volumes[0].day0 = day0;
+        cluster.commit(cib, false).unwrap();
+        assert_eq!(Vec::from_iter(cluster.state.up_to_date("db-data")), ["delta"]);
+    }
+}
+
+#[test]
+fn a_renamed_or_forgotten_volume_does_not_begin_with_its_older_disk() {
+    let (mut renamed, before) = after_the_wrong_file();
+    let mut forgotten = renamed.clone();
+    forgotten.state.retired.clear();
+    forgotten.untouched = vec!["delta"];
+    let mut cib = Cib::clone(&renamed.state.cib);
+    cib.volumes = vec![Volume { name: "other".to_owned(), ..before.volumes[0].clone() }];
+    for cluster in [&mut renamed, &mut forgotten] {
+        let refusal = cluster.commit(cib.clone(), false).unwrap_err();
+        assert!(refusal.remedy.starts_with("list delta first"), "{refusal:?}");
+        let mut mended = cib.clone();
+        mended.volumes[0].replicas.reverse();
+        mended.volumes[0].assume_clean = false;
+        cluster.commit(mended, false).unwrap();
+    }
+}
+
+#[test]
+fn a_new_service_may_be_smaller_than_a_deleted_one_on_its_disks() {
+    let (mut cluster, _) = after_the_wrong_file();
+    cluster.state.retired[0].volume.size_bytes *= 2;
+    cluster.begin(create(), true).unwrap();
+}
+
+#[test]
 fn a_deleted_volume_comes_back_without_its_newest_disk_only_by_force() {
     let (mut cluster, mut cib) = after_the_wrong_file();
     cluster.state.status.nodes.remove("delta");
