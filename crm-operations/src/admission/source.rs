@@ -1,7 +1,8 @@
 //! Guards the source of a volume that starts on the disks of a deleted one.
 //!
-//! The first sync copies the source over all other disks. So while one of them is known to have all
-//! of the data, no other disk becomes the source.
+//! The first sync copies the source over all other disks, so it must be one with all of the data.
+//! These guards do not ensure that for every rename, nor if the only disk that the log knows as
+//! complete has changed. `docs/tasks/git.md` warns of both.
 
 use super::Inspect;
 use super::restore::earlier;
