@@ -164,16 +164,19 @@ fn alerts_the_page_and_a_drill() -> Result<()> {
         DATA*) echo 354 go; sed -u '/^\.\r$/q' >>/lab/mail; echo 250 taken ;; QUIT*) echo 221 bye ;; *) echo 250 ok ;;
         esac | sed -u 's/$/\r/'; done";
     std::fs::write(machines.shared("smtp.sh"), smtp)?;
+    // Not on alpha: the drill reboots that.
     machines
-        .run("alpha", "systemd-run systemd-socket-activate -l 2525 -a --inetd bash /lab/smtp.sh")?;
-    machines.until("alpha", "ss -ltn | grep :2525")?;
-    let instead = [("smtp://mail.example.org", "smtp://alpha:2525")];
+        .run("delta", "systemd-run systemd-socket-activate -l 2525 -a --inetd bash /lab/smtp.sh")?;
+    machines.until("delta", "ss -ltn | grep :2525")?;
+    let instead = [("smtp://mail.example.org", "smtp://delta:2525")];
     Reader::open(&machines, "tasks/alerts.md", &instead)?.finish()?;
     machines.run("alpha", "grep TEST /lab/mail")?;
     Reader::open(&machines, "tasks/web.md", &[])?.finish()?;
     machines.run("alpha", "[ $(ps -o user= $(systemctl show -P MainPID crm-web)) = crm-web ]")?;
     machines.run("delta", "curl -fsSk https://alpha:7640/login")?;
+    machines.run("delta", ": >/lab/mail")?;
     Reader::open(&machines, "tasks/incidents.md", &[])?.finish()?;
+    machines.until("delta", "grep '^Subject:' /lab/mail")?;
     whole(&machines, "delta")
 }
 
