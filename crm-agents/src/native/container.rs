@@ -169,11 +169,10 @@ fn stop(context: &Context, unit: &Transient, network: &Network) -> Result<(), Fa
     if let Some(init) = unit.main_process(context)?.and_then(Init::below) {
         init.thaw(unit.name())?;
         let left = context.left();
-        let mut limit = left.saturating_sub(RESERVE).max(left / 2);
-        if context.get("root").is_some_and(|root| takes_no_writes(&root)) {
-            limit = limit.min(WITHOUT_DISK);
-        }
-        if !init.shut_down(limit) {
+        let limit = left.saturating_sub(RESERVE).max(left / 2);
+        // A file system learns of a lost disk only when it writes, so this is asked again.
+        let has_disk = || !context.get("root").is_some_and(|root| takes_no_writes(&root));
+        if !init.shut_down(|waited| waited < limit && (waited < WITHOUT_DISK || has_disk())) {
             note("the container has not shut down in time, and is killed");
             init.kill(context.left() / 2);
         }

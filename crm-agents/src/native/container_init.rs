@@ -122,12 +122,13 @@ impl Init {
         [Holder { pid: self.0, name: "init".to_owned() }]
     }
 
-    /// Asks it to shut down. Returns whether it has ended within `limit`.
-    pub(super) fn shut_down(&self, limit: Duration) -> bool {
-        let until = Instant::now() + limit;
-        while let Some(left) = until.checked_duration_since(Instant::now()) {
+    /// Asks it to shut down. `may_wait` gets the time since then, every few seconds. Returns
+    /// whether the init has ended before that said no.
+    pub(super) fn shut_down(&self, may_wait: impl Fn(Duration) -> bool) -> bool {
+        let since = Instant::now();
+        while may_wait(since.elapsed()) {
             self.signal(shutdown_signal(&self.read("status"), libc::SIGRTMIN() + 3));
-            if holders::see_off(&self.holder(), left.min(ASK_AGAIN)) {
+            if holders::see_off(&self.holder(), ASK_AGAIN) {
                 return true;
             }
         }

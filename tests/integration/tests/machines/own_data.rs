@@ -116,6 +116,9 @@ fn shares_come_move_and_go() -> Result<()> {
 const INIT: &str =
     "pgrep -x systemd -P $(systemctl show -P MainPID crm-container-nfs1 | grep -vx 0)";
 
+/// A service that does not end keeps the container from shutting down.
+const STUCK: &str = "-p TimeoutStopSec=infinity -p KillSignal=SIGCONT sleep 1000";
+
 /// Waits until the container of the page serves its file from this node.
 fn serves(machines: &Machines, node: &str) -> Result<String> {
     let init = machines.until(node, INIT)?;
@@ -168,10 +171,8 @@ fn container_with_nfs(test: &str, options: &str) -> Result<Machines> {
 #[ignore = "cargo xtask machines"]
 fn lxc_lets_go_of_its_volume_and_does_not_move_back() -> Result<()> {
     let machines = container_with_nfs("lxc", "--root /opt/container --run-on alpha:2,delta:1")?;
-    // A service that does not end keeps the container from shutting down.
-    let stuck = "-p TimeoutStopSec=infinity -p KillSignal=SIGCONT sleep 1000";
     machines.run("delta", "crm configure set nfs1-guest.stop.timeout 20s")?;
-    machines.run("delta", &format!("lxc-attach nfs1 -- systemd-run {stuck}"))?;
+    machines.run("delta", &format!("lxc-attach nfs1 -- systemd-run {STUCK}"))?;
     machines.run("delta", "crm resource move nfs1 alpha")?;
     serves(&machines, "alpha")?;
     never_fenced(&machines)?;
@@ -189,9 +190,12 @@ fn lxc_lets_go_of_its_volume_and_does_not_move_back() -> Result<()> {
 #[ignore = "cargo xtask machines"]
 fn nspawn_lets_go_of_its_volume_and_moves_back() -> Result<()> {
     let machines = container_with_nfs("nspawn", "--root debian.tar --engine nspawn")?;
-    // It loses its disk, which is one failure. Its shutdown would not end.
+    // It loses its disk, which is one failure. Its shutdown does not end. With nothing left to
+    // write, its file system does not notice the loss at once.
     let init = machines.run("delta", INIT)?;
-    machines.run("delta", "systemctl kill -s KILL crm-blockd")?;
+    machines.run("delta", &format!("nsenter -t {init} -a systemd-run {STUCK}"))?;
+    let root = "/var/lib/crm-containers/nfs1/root";
+    machines.run("delta", &format!("sync -f {root}; systemctl kill -s KILL crm-blockd"))?;
     machines.run("delta", &format!("timeout 60 tail --pid {init} -f /dev/null"))?;
     machines.until("delta", "crm resource move nfs1 delta")?;
     serves(&machines, "delta")?;
