@@ -212,6 +212,7 @@ impl<'a> Holder<'a> {
         self.again.clear();
         self.tell_members(wanted.members.as_ref()).await?;
         let (mut refused, specs) = (BTreeSet::new(), by_name(wanted));
+        let mut has_made_room = false;
         for spec in &wanted.specs {
             let name = &spec.name;
             if only.is_some_and(|only| !only.contains(name)) {
@@ -222,6 +223,13 @@ impl<'a> Holder<'a> {
             let mut stopped =
                 spec.overwrites() && self.stop_if(name, VolumeStatus::is_idle_without_disk).await?;
             let mut refusal = self.order(name, Request::Define(spec.clone())).await?;
+            // A volume that is deleted in the same change may still have the disk or the port.
+            if refusal.is_some() && !std::mem::replace(&mut has_made_room, true) {
+                let (_, gone) = self.take_stock(wanted).await?;
+                if self.remove(gone).await? {
+                    refusal = self.order(name, Request::Define(spec.clone())).await?;
+                }
+            }
             // No resource will ever stop this replica, so that it can take another disk. Or its
             // resource has started it on the old one, before the pool had made the new one.
             if refusal.as_ref().is_some_and(|no| no.code == "busy")
@@ -263,18 +271,21 @@ impl<'a> Holder<'a> {
                 self.given_up.insert(volume.clone());
             }
         }
-        self.take_stock(wanted, &specs).await
+        let (kept, gone) = self.take_stock(wanted).await?;
+        for status in kept.iter().filter(|v| !self.refused.contains(&v.name)) {
+            self.events.send(Input::Event(told(&status.name, Some(&report(status, &specs)))?))?;
+        }
+        self.remove(gone).await.map(drop)
     }
 
-    /// Reports the volumes that stay, and removes the others.
+    /// Returns the volumes of the data plane that stay, and the others.
     async fn take_stock(
         &mut self,
         wanted: &LocalVolumes,
-        specs: &BTreeMap<String, VolumeSpec>,
-    ) -> anyhow::Result<()> {
-        let Some(keep) = &wanted.keep else { return Ok(()) };
+    ) -> anyhow::Result<(Vec<VolumeStatus>, Vec<VolumeStatus>)> {
+        let Some(keep) = &wanted.keep else { return Ok(Default::default()) };
         let Reply::Status(all) = self.link.call(Request::Status { volume: None }).await? else {
-            return Ok(());
+            return Ok(Default::default());
         };
         let is_earlier = |v: &VolumeStatus| {
             wanted.day0.get(&v.name).is_some_and(|day0| ![0, *day0].contains(&v.day0))
@@ -286,10 +297,12 @@ impl<'a> Holder<'a> {
         let stays = |v: &VolumeStatus| {
             keep.contains(&v.name) && !(wanted.unmade.contains(&v.name) && is_earlier(v))
         };
-        let (kept, gone): (Vec<_>, Vec<_>) = all.into_iter().partition(stays);
-        for status in kept.iter().filter(|v| !self.refused.contains(&v.name)) {
-            self.events.send(Input::Event(told(&status.name, Some(&report(status, specs)))?))?;
-        }
+        Ok(all.into_iter().partition(stays))
+    }
+
+    /// Removes volumes from the data plane. Returns whether one has released its disk.
+    async fn remove(&mut self, gone: Vec<VolumeStatus>) -> anyhow::Result<bool> {
+        let mut released = false;
         for VolumeStatus { name: volume, suspended, .. } in gone {
             // Its peers have gone, and no record is left that could let these writes go on.
             if suspended.is_some() {
@@ -308,12 +321,15 @@ impl<'a> Holder<'a> {
                         let why = "this node has no replica any more";
                         tracing::info!(volume, "removed the volume: {why}");
                         self.logged.remove(&volume);
+                        // A new volume may have been refused because this one had its disk.
+                        self.refused.clone().iter().for_each(|other| self.retry(other));
+                        released = true;
                     }
                 },
             }
             self.events.send(Input::Event(told(&volume, None)?))?;
         }
-        Ok(())
+        Ok(released)
     }
 
     /// Tries a refused disk again if it is in a thin pool, which may be mounted or activated late.

@@ -225,3 +225,16 @@ async fn a_disk_whose_pool_is_not_there_yet_is_tried_again() {
         assert_eq!(bed.order().await, Request::Define(spec.clone()));
     }
 }
+
+#[tokio::test]
+async fn a_refused_volume_is_tried_again_when_another_one_has_released_its_disk() {
+    let mut bed = Bed::new(DiskState::UpToDate, |order| match order {
+        Request::Define(_) => Some(Reply::Refused { code: "invalid".into(), why: "used".into() }),
+        _ => Some(Reply::Ok),
+    });
+    let spec = VolumeSpec { name: "r1".to_owned(), force: false, ..forced() };
+    let keep = Some([spec.name.clone()].into());
+    bed.wanted.send_replace(LocalVolumes { specs: vec![spec.clone()], keep, ..Default::default() });
+    while bed.order().await != (Request::Undefine { volume: "r0".to_owned() }) {}
+    assert_eq!(bed.order().await, Request::Define(spec));
+}
