@@ -8,7 +8,7 @@ use crm_core::operation::{Files, Job, Operation, Service, Step};
 use crm_core::plan::{ActionKind, Plan};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::{
-    DiskReport, DiskState, LinkLine, Mode, NodeLine, ReplicaReport, StatusReply,
+    DiskReport, DiskState, LinkLine, Mode, NoReport, NodeLine, ReplicaReport, StatusReply,
 };
 use crm_core::status::{ExecStatus, NodeStatus, OpResult};
 use crm_core::storage::{DiskTask, Stage, StorageEntry};
@@ -32,6 +32,8 @@ pub(crate) struct Cluster {
     pub(crate) now_ms: u64,
     /// The nodes whose disk is unchanged since its volume was deleted.
     pub(crate) untouched: Vec<&'static str>,
+    /// The nodes whose disk cannot be read.
+    pub(crate) unreadable: Vec<&'static str>,
     /// The node that judges has the agents.
     pub(crate) has_agents: bool,
     /// A node whose heartbeats have stopped, and when.
@@ -53,6 +55,7 @@ impl Cluster {
             state,
             now_ms: 0,
             untouched: NODES.to_vec(),
+            unreadable: Vec::new(),
             has_agents: true,
             silent: None,
             worked: Vec::new(),
@@ -78,6 +81,9 @@ impl Cluster {
         let catalog =
             ListedAgents(agents.map(|(name, param)| (name.to_owned(), info(param))).collect());
         let mut inspect = |on: &Replica| {
+            if self.unreadable.contains(&on.node.as_str()) {
+                return Err(NoReport::Unreadable("no such disk".to_owned()));
+            }
             let untouched = self.untouched.contains(&on.node.as_str()).then_some(7);
             Ok(DiskReport {
                 bytes: 1 << 30,

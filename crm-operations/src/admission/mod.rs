@@ -14,7 +14,7 @@ pub mod wishes;
 pub use volumes::refused_far;
 
 use crm_core::check::{AgentCatalog, AgentInfo, Diagnostic, Findings, Spans, findings};
-use crm_core::cib::{AgentName, Cib, Replica};
+use crm_core::cib::{AgentName, Cib, Replica, Volume};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::replicas::{SizeRefusal, refused_size, resized};
 use crm_core::report::{DiskReport, NoReport};
@@ -99,23 +99,59 @@ fn checked(state: &State, command: Command, facts: &mut Facts<'_>) -> Result<Com
     }
     crate::storage::placing::room(state, &cib)?;
     let in_use = volumes::deleted_in_use(state, &cib, facts.force)?;
+    // A `--force` that is needed for a volume in use may not be meant for the data of another.
+    let is_spent = facts.force && volumes::deleted_in_use(state, &cib, false).is_err();
+    let force = facts.force && !is_spent;
     for old in &state.cib.volumes {
         let Some(new) = cib.volume(&old.name) else { continue };
         newest::keep(state, old, new, facts.inspect)?;
-        source::keep_order(state, old, new, facts.inspect)?;
+        source::keep_order(state, old, new, force, facts.inspect)?;
     }
     let Command::CommitCib { .. } = command else { return Ok(command) };
-    let mut more = Vec::new();
-    for new in cib.volumes.iter().filter(|new| state.cib.volume(&new.name).is_none()) {
-        let restored = restore::decisions(state, new, facts)?;
-        if !facts.force {
-            newest::adopt(state, new, &restored, facts.inspect)?;
-        }
-        more.extend(restored);
+    let added =
+        Vec::from_iter(cib.volumes.iter().filter(|new| state.cib.volume(&new.name).is_none()));
+    for new in &added {
+        source::delete_first(state, &cib, new, facts.inspect)?;
     }
+    let more = first_data(state, &added, force, facts.inspect).map_err(|no| {
+        let remedy = "first delete the volume in use, in a change of its own";
+        if is_spent && no.code == Code::DataLoss { no.remedy(remedy) } else { no }
+    })?;
     let mut all = volumes::deferred(state, command, in_use)?;
     all.extend(more);
     Ok(one_entry(state, all))
+}
+
+/// Returns the decisions about the data with which new volumes start. A refusal speaks of all
+/// volumes that are refused, because one `--force` holds for them all.
+fn first_data(
+    state: &State,
+    added: &[&Volume],
+    force: bool,
+    inspect: Inspect<'_>,
+) -> Result<Vec<Command>, Refusal> {
+    let mut decisions = Vec::new();
+    let mut refusals = Vec::new();
+    for new in added {
+        let decided = restore::decisions(state, new, force, inspect).and_then(|restored| {
+            if !force {
+                newest::adopt(state, new, &restored, inspect)?;
+            }
+            Ok(restored)
+        });
+        match decided {
+            Ok(restored) => decisions.extend(restored),
+            Err(refusal) => refusals.push((&new.name, refusal)),
+        }
+    }
+    let mut refusals = refusals.into_iter();
+    let Some((_, mut all)) = refusals.next() else { return Ok(decisions) };
+    for (name, Refusal { why, remedy, objects, .. }) in refusals {
+        all.why = format!("{}. Also, {}", all.why, why.trim_start_matches("nothing was changed: "));
+        all.remedy = format!("{}. For {name}: {remedy}", all.remedy);
+        all.objects.extend(objects);
+    }
+    Err(all)
 }
 
 /// Returns one entry for these commands. Only [`Command::All`] drops the in-sync records of deleted

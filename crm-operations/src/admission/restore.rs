@@ -1,11 +1,11 @@
 //! Brings a deleted volume back with its newest data.
 //!
 //! A deletion removes the metadata, so the disks no longer say which of them is up to date. The log
-//! remembers that, and each node remembers a fingerprint of its disk. Only a disk that had every
-//! write and is untouched becomes the source. Only untouched disks are overwritten without asking.
+//! remembers that, and each node remembers a fingerprint of its disk. A disk that had every
+//! write and is untouched becomes the source. Without one, [`keep_data`] guards the other disks.
 
-use super::source::{begin_with_newest, is_whole};
-use super::{Facts, Inspect};
+use super::Inspect;
+use super::source::{earlier, is_away, is_whole, keep_data, may_hold, untouched};
 use crm_core::cib::{Replica, Volume};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::replicas::report;
@@ -25,24 +25,11 @@ pub struct Restored {
     pub unreleased: Vec<String>,
 }
 
-/// Returns the deleted volume whose data this new one would go on with.
-pub(super) fn earlier<'a>(state: &'a State, new: &Volume) -> Option<&'a Retired> {
-    state.retired.iter().rfind(|Retired { volume: old, .. }| {
-        (&old.name, old.small_sectors) == (&new.name, new.small_sectors)
-            && old.size_bytes <= new.size_bytes
-            && old.replicas.iter().any(|replica| new.replicas.contains(replica))
-    })
-}
-
 /// Returns whether a node that is online has yet to release its disk of a deleted volume.
 #[must_use]
 pub fn is_being_released(state: &State, old: &Volume) -> bool {
     let holds = |node: &String| !is_away(state, node) && report(state, &old.name, node).is_some();
     old.replicas.iter().any(|replica| holds(&replica.node))
-}
-
-fn is_away(state: &State, node: &str) -> bool {
-    state.status.nodes.get(node).is_none_or(|status| status.session == 0)
 }
 
 /// Returns the nodes of the replicas that a deleted volume did not have. One may have been removed
@@ -80,7 +67,7 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
             Err(no(Code::Unavailable, why).remedy(remedy))
         };
         // A node that was away may still have its old metadata, and would look newer.
-        if is_away(state, node) || report(state, name, node).is_some() {
+        if may_hold(state, old, node) {
             return later(format!("{node} may not have released its disk yet"), "is online");
         }
         if state.storage.disk(node, &replica.disk).is_some_and(|d| d.purpose == Purpose::Doomed) {
@@ -129,21 +116,38 @@ fn only_older_disks(name: &str, complete: &BTreeSet<String>) -> Refusal {
 pub(super) fn decisions(
     state: &State,
     new: &Volume,
-    facts: &mut Facts<'_>,
+    force: bool,
+    inspect: Inspect<'_>,
+) -> Result<Vec<Command>, Refusal> {
+    let all = choose(state, new, force, inspect)?;
+    let chosen = all.iter().find_map(|command| match command {
+        Command::DecideReplica { node, decision: Decision::Source, .. } => Some(node),
+        _ => None,
+    });
+    let sources = new.near().filter(|replica| chosen.is_none_or(|node| replica.node == *node));
+    let sources = sources.take(if new.assume_clean { usize::MAX } else { 1 });
+    for source in sources.filter(|_| !force) {
+        keep_data(state, new, source, inspect)?;
+    }
+    Ok(all)
+}
+
+fn choose(
+    state: &State,
+    new: &Volume,
+    force: bool,
+    inspect: Inspect<'_>,
 ) -> Result<Vec<Command>, Refusal> {
     let decide =
         |node, decision| Command::DecideReplica { volume: new.name.clone(), node, decision };
     let Some(deleted @ Retired { volume: old, complete, .. }) = earlier(state, new) else {
-        if !facts.force {
-            begin_with_newest(state, new, facts.inspect)?;
-        }
         // No node had accepted it. After a rollback, only its first disks have the data.
         let known =
             |r: &&Replica| new.assume_clean && state.storage.disk(&r.node, &r.disk).is_some();
         let source = new.near().find(known);
         return Ok(Vec::from_iter(source.map(|r| decide(r.node.clone(), Decision::Source))));
     };
-    match check(state, new, facts.inspect) {
+    match check(state, new, inspect) {
         Ok(Restored { source, untouched, unreleased }) => {
             let taken = untouched.into_iter().map(|node| decide(node, Decision::Take));
             // A replica goes on with metadata that it finds, unless the volume has another day 0.
@@ -160,13 +164,17 @@ pub(super) fn decisions(
         Err(_) => {
             let newest = |r: &&Replica| old.replicas.contains(r) && complete.contains(&r.node);
             let mut usable = Vec::from_iter(new.near());
-            usable.retain(|r| !(facts.inspect)(r).is_ok_and(|disk| disk.lacks_data));
-            let whole = new.near().find(|r| is_whole(deleted, r, facts.inspect));
+            usable.retain(|r| !inspect(r).is_ok_and(|disk| disk.lacks_data));
+            let whole = new.near().find(|r| is_whole(deleted, r, inspect));
             let source = whole.or_else(|| usable.iter().copied().find(newest));
-            if source.is_none() && !complete.is_empty() && !facts.force {
+            if source.is_none() && !complete.is_empty() && !force {
                 return Err(only_older_disks(&new.name, complete));
             }
-            let instead = usable.first().copied().filter(|r| new.near().next() != Some(r));
+            // Older data is better than none.
+            let is_its =
+                |r: &&Replica| old.replicas.contains(r) && untouched(r, inspect) == Some(old.day0);
+            let instead = usable.iter().copied().find(is_its).or_else(|| usable.first().copied());
+            let instead = instead.filter(|r| new.near().next() != Some(r));
             let source =
                 source.or(instead).filter(|r| new.assume_clean || new.near().next() != Some(r));
             Ok(Vec::from_iter(source.map(|r| decide(r.node.clone(), Decision::Source))))

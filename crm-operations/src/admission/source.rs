@@ -1,28 +1,154 @@
-//! Guards the source of a volume that starts on the disks of a deleted one.
+//! Guards the source of a volume that starts on the disks of another one.
 //!
-//! The first sync copies the source over all other disks, so it must be one with all of the data.
-//! These guards do not ensure that for every rename, nor if the only disk that the log knows as
-//! complete has changed. `docs/tasks/git.md` warns of both.
+//! The first sync copies the source over all other disks. The data plane protects only data with a
+//! signature, and the pools protect their disks. For the rest there is one rule: a disk that may
+//! still have the data of a deleted volume is overwritten only from a disk that has all of it.
 
 use super::Inspect;
-use super::restore::earlier;
-use crm_core::cib::{Replica, Volume, pool_of};
+use crm_core::cib::{Cib, Replica, Volume, pool_of};
 use crm_core::refusal::{Code, Refusal};
+use crm_core::report::NoReport;
+use crm_core::report::replicas::report;
 use crm_core::store::{Retired, State};
 
-/// Returns whether a disk had all data of the volume with this day 0 when it was released, as far
-/// as its node knows, and has not changed since.
-fn is_untouched(day0: u64, replica: &Replica, inspect: Inspect<'_>) -> bool {
-    inspect(replica).is_ok_and(|disk| disk.untouched == Some(day0) && !disk.lacks_data)
+/// Returns the deleted volume whose data this new one would go on with.
+pub(super) fn earlier<'a>(state: &'a State, new: &Volume) -> Option<&'a Retired> {
+    state.retired.iter().rfind(|Retired { volume: old, .. }| {
+        (&old.name, old.small_sectors) == (&new.name, new.small_sectors)
+            && old.size_bytes <= new.size_bytes
+            && old.replicas.iter().any(|replica| new.replicas.contains(replica))
+    })
+}
+
+/// Returns the deleted volume that had this disk, whatever its name.
+fn last_user<'a>(state: &'a State, replica: &Replica) -> Option<&'a Retired> {
+    state.retired.iter().rfind(|old| old.volume.replicas.contains(replica))
+}
+
+pub(super) fn is_away(state: &State, node: &str) -> bool {
+    state.status.nodes.get(node).is_none_or(|status| status.session == 0)
+}
+
+/// Returns whether a node may not have released its disk of a deleted volume.
+pub(super) fn may_hold(state: &State, old: &Volume, node: &str) -> bool {
+    let is_its = |day0| day0 == old.day0 || state.cib.volume(&old.name).is_none();
+    is_away(state, node) || report(state, &old.name, node).is_some_and(|r| is_its(r.day0))
+}
+
+/// Returns the day 0 of the volume whose data a disk had when it was released, if it is unchanged.
+pub(super) fn untouched(replica: &Replica, inspect: Inspect<'_>) -> Option<u64> {
+    inspect(replica).ok().filter(|disk| !disk.lacks_data)?.untouched
 }
 
 /// Returns whether a disk still has all data of a deleted volume.
 pub(super) fn is_whole(old: &Retired, replica: &Replica, inspect: Inspect<'_>) -> bool {
-    // The log names no disk if that of the primary had failed. Of two, only the other one is left.
-    let is_last = old.complete.is_empty() && old.volume.replicas.len() == 2;
     old.volume.replicas.contains(replica)
-        && (is_last || old.complete.contains(&replica.node))
-        && is_untouched(old.volume.day0, replica, inspect)
+        && old.complete.contains(&replica.node)
+        && untouched(replica, inspect) == Some(old.volume.day0)
+}
+
+/// Returns whether a disk may have data of a deleted volume that `source` lacks.
+fn is_at_risk(state: &State, replica: &Replica, source: &Replica, inspect: Inspect<'_>) -> bool {
+    if pool_of(&state.cib.pools, &replica.node, &replica.disk).is_some() {
+        return false;
+    }
+    let Some(old) = last_user(state, replica) else {
+        // It was removed from its volume, or the log has forgotten that.
+        return untouched(replica, inspect).is_some_and(|day0| {
+            let old = state.retired.iter().rfind(|old| old.volume.day0 == day0);
+            state.cib.volumes.iter().all(|volume| volume.day0 != day0)
+                && !old.is_some_and(|old| is_whole(old, source, inspect))
+        });
+    };
+    let has_data = may_hold(state, &old.volume, &replica.node)
+        || match inspect(replica) {
+            Ok(disk) => disk.replica.is_some() || disk.untouched.is_some() && !disk.lacks_data,
+            Err(NoReport::Silent(_)) => true,
+            // It may be plugged in again. If the source is missing too, somebody has cleared up.
+            Err(NoReport::Unreadable(_)) => {
+                !matches!(inspect(source), Err(NoReport::Unreadable(_)))
+                    && (old.complete.contains(&replica.node)
+                        || untouched(source, inspect) != Some(old.volume.day0))
+            }
+        };
+    has_data && !is_whole(old, source, inspect)
+}
+
+/// Refuses a source that would overwrite data of a deleted volume which it may not have itself.
+pub(super) fn keep_data(
+    state: &State,
+    volume: &Volume,
+    source: &Replica,
+    inspect: Inspect<'_>,
+) -> Result<(), Refusal> {
+    let Volume { name, day0, replicas, .. } = volume;
+    let first = &source.node;
+    // A replica that is left out now would be overwritten when it is added again.
+    let mut deleted = state.retired.iter().filter(|old| {
+        (old.volume.name == *name || old.volume.day0 == *day0)
+            && untouched(source, inspect) == Some(old.volume.day0)
+    });
+    let former = earlier(state, volume).or_else(|| deleted.next_back());
+    let former = former.into_iter().flat_map(|old| &old.volume.replicas);
+    let mut others = Vec::from_iter(replicas.iter().chain(former).filter(|other| *other != source));
+    others.retain(|other| is_at_risk(state, other, source, inspect));
+    let is_complete =
+        |r: &Replica| last_user(state, r).is_some_and(|old| old.complete.contains(&r.node));
+    let rank = |r: &&Replica| (untouched(r, inspect).is_none(), !is_complete(r));
+    let Some(best @ Replica { node, disk }) = others.into_iter().min_by_key(rank) else {
+        return Ok(());
+    };
+    let why = format!(
+        "nothing was changed: {disk} on {node} may have data of a deleted volume, and {name} would start with the disk on {first}, which may lack it"
+    );
+    let is_awaited = |old: &Retired| {
+        is_complete(source) && !waits(state, name, first) && may_hold(state, &old.volume, first)
+    };
+    let is_there = untouched(best, inspect).is_some();
+    let remedy = if is_there && is_complete(best) {
+        format!("list {node} first, without `assume-clean`")
+    } else if last_user(state, source).is_some_and(is_awaited) {
+        format!("try again when {first} is online and has released its disk")
+    } else if is_there {
+        format!("to keep the data on {node}, list only that replica, with --force")
+    } else {
+        format!("try again when {node} is online, has that disk, and has released it")
+    };
+    let remedy = format!("{remedy}; --force takes {first} as the source, and gives that data up");
+    Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy))
+}
+
+/// Refuses to hand the disks of a volume to a new one in the change that deletes it, as a new name
+/// does. Only after the deletion is it known which disk has all data. `--force` does not help,
+/// because people give it to delete a volume in use.
+pub(super) fn delete_first(
+    state: &State,
+    cib: &Cib,
+    new: &Volume,
+    inspect: Inspect<'_>,
+) -> Result<(), Refusal> {
+    let has_started =
+        |old: &&Volume| state.replicas.get(&old.name).is_some_and(|r| !r.disks.is_empty());
+    let gone = state.cib.volumes.iter().filter(|old| cib.volume(&old.name).is_none());
+    let gone = Vec::from_iter(gone.filter(has_started));
+    let is_plain = |r: &&Replica| pool_of(&state.cib.pools, &r.node, &r.disk).is_none();
+    for replica in new.replicas.iter().filter(|_| !gone.is_empty()).filter(is_plain) {
+        // The disk may have another path now.
+        let found = inspect(replica).ok().and_then(|disk| disk.replica).map(|found| found.day0);
+        let had = |old: &&&Volume| old.replicas.contains(replica) || found == Some(old.day0);
+        let Some(Volume { name, replicas, .. }) = gone.iter().find(had) else { continue };
+        let Replica { node, disk } = replica;
+        if replicas.len() == 1 && new.replicas.len() == 1 {
+            continue;
+        }
+        let why = format!(
+            "nothing was changed: {disk} on {node} belongs to {name}, and {} might not start with the newest data",
+            new.name
+        );
+        let remedy = format!("keep the name {name}; or first delete {name} in a change of its own");
+        return Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy));
+    }
+    Ok(())
 }
 
 /// Returns whether a node is to be the source of a volume, and has not started yet.
@@ -46,11 +172,17 @@ pub(crate) fn keep_disk(
 ) -> Result<(), Refusal> {
     let name = &volume.name;
     let Replica { node, disk } = new;
-    let is_source = waits(state, name, node) && is_taken(state, name, node);
-    let Some(old) = earlier(state, volume).filter(|_| is_source) else { return Ok(()) };
+    let present = volume.replicas.iter().find(|replica| replica.node == *node);
+    // If the source was changed after the deletion, a person has to take it as it is.
+    let is_source =
+        waits(state, name, node) && (is_taken(state, name, node) || present != Some(new));
+    let old = earlier(state, volume).or_else(|| last_user(state, present?));
+    let Some(old) = old.filter(|_| is_source) else { return Ok(()) };
     let others = volume.replicas.iter().filter(|replica| replica.node != *node);
-    let others =
-        others.filter(|r| old.volume.replicas.contains(r) && is_taken(state, name, &r.node));
+    let others = others.filter(|r| {
+        old.volume.replicas.contains(r)
+            && (is_taken(state, name, &r.node) || untouched(r, inspect) == Some(old.volume.day0))
+    });
     let best = others.min_by_key(|replica| !old.complete.contains(&replica.node));
     let Some(Replica { node: other, .. }) = best.filter(|_| !is_whole(old, new, inspect)) else {
         return Ok(());
@@ -70,6 +202,7 @@ pub(super) fn keep_order(
     state: &State,
     before: &Volume,
     after: &Volume,
+    force: bool,
     inspect: Inspect<'_>,
 ) -> Result<(), Refusal> {
     let name = &before.name;
@@ -78,48 +211,16 @@ pub(super) fn keep_order(
     if *node == next.node || before.day0 != after.day0 || !waits(state, name, node) {
         return Ok(());
     }
-    let Some(old) = earlier(state, before) else { return Ok(()) };
-    let has_data = is_taken(state, name, node) || is_whole(old, source, inspect);
-    if !has_data || is_whole(old, next, inspect) {
-        return Ok(());
+    if let Some(old) = last_user(state, source)
+        && (is_taken(state, name, node) || is_whole(old, source, inspect))
+        && !is_whole(old, next, inspect)
+    {
+        let why = format!(
+            "nothing was changed: {name} has come back with the data on {node}, and {} would overwrite it",
+            next.node
+        );
+        let remedy = format!("keep {node} as the first replica until {name} has started");
+        return Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy));
     }
-    let why = format!(
-        "nothing was changed: {name} has come back with the data on {node}, and {} would overwrite it",
-        next.node
-    );
-    let remedy = format!("keep {node} as the first replica until {name} has started");
-    Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy))
-}
-
-/// Refuses a new volume whose source is behind another of its disks. That is about disks outside
-/// the pools, whose volume had another name, or was forgotten by the log.
-pub(super) fn begin_with_newest(
-    state: &State,
-    new: &Volume,
-    inspect: Inspect<'_>,
-) -> Result<(), Refusal> {
-    let is_plain = |r: &&Replica| pool_of(&state.cib.pools, &r.node, &r.disk).is_none();
-    let has_all = |replica: &&Replica| {
-        let is_its = |volume: &&Volume| volume.replicas.contains(replica);
-        let mut deleted = state.retired.iter().filter(|old| old.volume.day0 == new.day0);
-        if let Some(renamed) = state.cib.volumes.iter().find(is_its) {
-            state.up_to_date(&renamed.name).contains(&replica.node)
-        } else if let Some(old) = deleted.rfind(|old| is_its(&&old.volume)) {
-            is_whole(old, replica, inspect)
-        } else {
-            is_untouched(new.day0, replica, inspect)
-        }
-    };
-    let good = Vec::from_iter(new.replicas.iter().filter(is_plain).filter(has_all));
-    let mut sources = new.near().take(if new.assume_clean { usize::MAX } else { 1 });
-    let Some((best, source)) = good.first().zip(sources.find(|r| !good.contains(r))) else {
-        return Ok(());
-    };
-    let Replica { node, disk } = best;
-    let why = format!(
-        "nothing was changed: {disk} on {node} has the newest data, but {} would start with the data on {}",
-        new.name, source.node
-    );
-    let remedy = format!("list {node} first, without `assume-clean`; --force gives its data up");
-    Err(Refusal::new(Code::DataLoss, why).about(&new.name).about(node).remedy(remedy))
+    if force { Ok(()) } else { keep_data(state, after, next, inspect) }
 }

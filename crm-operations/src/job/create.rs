@@ -16,7 +16,7 @@ use crm_core::check::Diagnostic;
 use crm_core::cib::{Cib, Replica, Volume};
 use crm_core::operation::{End, Service, Step, Task};
 use crm_core::refusal::{Code, Refusal};
-use crm_core::report::{DiskState, StatusReply};
+use crm_core::report::{DiskReport, DiskState, StatusReply};
 use crm_core::storage::StorageEntry;
 use crm_core::store::{Command, Decision, Edit};
 use crm_core::text::{Session, read};
@@ -75,6 +75,11 @@ pub(super) fn open(
         let mut anew = state.clone();
         let is_pooled = |r: &Replica| state.storage.disk(&r.node, &r.disk).is_some();
         anew.retired.retain(|old| old.volume.replicas.iter().any(is_pooled));
+        let mut inspect = |on: &Replica| {
+            let disk = (facts.inspect)(on)?;
+            Ok(DiskReport { untouched: disk.untouched.filter(|_| is_pooled(on)), ..disk })
+        };
+        let facts = &mut Facts { catalog: facts.catalog, inspect: &mut inspect, force };
         admit(&anew, asker.commit(state, whole), facts)?;
     }
     let take = |node: &String| Command::DecideReplica {

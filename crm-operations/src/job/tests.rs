@@ -4,10 +4,11 @@ use super::{Next, Seen, may_cancel, next};
 use crate::test_cluster::{ASKER, Cluster, NODES, create};
 use crm_core::cib::{Cib, Replica, Role, Volume};
 use crm_core::operation::{End, Operation, Resize, Step};
-use crm_core::refusal::Code;
-use crm_core::store::{Command, Edit, JobEntry};
+use crm_core::refusal::{Code, Refusal};
+use crm_core::store::{Command, Edit, JobEntry, Retired};
 use proptest::prelude::*;
 use std::collections::BTreeSet;
+use std::sync::LazyLock;
 
 fn restart() -> Operation {
     Operation::Restart { resources: vec!["web".to_owned()] }
@@ -281,7 +282,9 @@ fn a_deleted_volume_comes_back_from_the_disk_that_had_its_data() {
     }
     let (mut cluster, before) = after_the_wrong_file();
     cluster.untouched = vec!["alpha"];
-    cluster.commit(before, false).unwrap();
+    // delta's disk may be blank now.
+    assert_eq!(cluster.commit(before.clone(), false).unwrap_err().code, Code::DataLoss);
+    cluster.commit(before, true).unwrap();
     let replicas = &cluster.state.replicas["db-data"];
     assert_eq!(
         [&replicas.first, &replicas.taken].map(names),
@@ -317,34 +320,152 @@ fn no_order_of_replicas_takes_the_source_from_a_volume_that_has_come_back() {
 
 #[test]
 fn an_untouched_disk_is_the_source_rather_than_one_that_may_be_blank() {
-    for (complete, day0) in [(&NODES[..], 8), (&[], 7)] {
-        let (mut cluster, mut cib) = after_the_wrong_file();
-        cluster.state.retired[0].complete = complete.iter().map(|&node| node.to_owned()).collect();
-        if !complete.is_empty() {
-            cluster.state.status.nodes.remove("alpha");
-        }
-        cluster.untouched = vec!["delta"];
-        cib.volumes[0].day0 = day0;
-        cluster.commit(cib, false).unwrap();
-        assert_eq!(Vec::from_iter(cluster.state.up_to_date("db-data")), ["delta"]);
+    let (mut cluster, mut cib) = after_the_wrong_file();
+    cluster.state.retired[0].complete = NODES.map(str::to_owned).into();
+    cluster.state.status.nodes.remove("alpha");
+    cluster.untouched = vec!["delta"];
+    cib.volumes[0].day0 = 8;
+    cluster.commit(cib, false).unwrap();
+    assert_eq!(Vec::from_iter(cluster.state.up_to_date("db-data")), ["delta"]);
+}
+
+#[test]
+fn a_renamed_volume_does_not_begin_with_its_older_disk() {
+    let (mut cluster, before) = after_the_wrong_file();
+    let mut cib = Cib::clone(&cluster.state.cib);
+    cib.volumes = vec![Volume { name: "other".to_owned(), ..before.volumes[0].clone() }];
+    let refusal = cluster.commit(cib.clone(), false).unwrap_err();
+    assert!(refusal.remedy.starts_with("list delta first"), "{refusal:?}");
+    cib.volumes[0].replicas.reverse();
+    cib.volumes[0].assume_clean = false;
+    cluster.commit(cib.clone(), false).unwrap();
+    cib.volumes[0].replicas.reverse();
+    assert_eq!(cluster.commit(cib, true).unwrap_err().code, Code::DataLoss);
+}
+
+#[test]
+fn the_disks_of_a_volume_do_not_pass_to_another_one_in_one_change() {
+    let mut cluster = only_delta_is_good();
+    let mut cib = Cib::clone(&Cluster::new().state.cib);
+    cib.volumes = vec![Volume { name: "other".to_owned(), ..cluster.state.cib.volumes[0].clone() }];
+    for count in [2, 1] {
+        cib.volumes[0].replicas.truncate(count);
+        let refusal = cluster.commit(cib.clone(), true).unwrap_err();
+        assert!(refusal.remedy.contains("first delete db-data"), "{refusal:?}");
     }
 }
 
 #[test]
-fn a_renamed_or_forgotten_volume_does_not_begin_with_its_older_disk() {
-    let (mut renamed, before) = after_the_wrong_file();
-    let mut forgotten = renamed.clone();
-    forgotten.state.retired.clear();
-    forgotten.untouched = vec!["delta"];
-    let mut cib = Cib::clone(&renamed.state.cib);
-    cib.volumes = vec![Volume { name: "other".to_owned(), ..before.volumes[0].clone() }];
-    for cluster in [&mut renamed, &mut forgotten] {
-        let refusal = cluster.commit(cib.clone(), false).unwrap_err();
-        assert!(refusal.remedy.starts_with("list delta first"), "{refusal:?}");
-        let mut mended = cib.clone();
-        mended.volumes[0].replicas.reverse();
-        mended.volumes[0].assume_clean = false;
-        cluster.commit(mended, false).unwrap();
+fn a_file_does_not_leave_out_the_only_untouched_disk() {
+    let (mut cluster, mut cib) = after_the_wrong_file();
+    cluster.state.retired[0].complete = NODES.map(str::to_owned).into();
+    cluster.untouched = vec!["delta"];
+    cib.volumes[0].replicas.retain(|replica| replica.node == "alpha");
+    assert_eq!(cluster.commit(cib, false).unwrap_err().code, Code::DataLoss);
+}
+
+#[test]
+fn without_the_newest_disk_an_older_one_is_the_source_and_not_a_spare() {
+    let (mut cluster, mut cib) = after_the_wrong_file();
+    cluster.untouched = vec!["alpha"];
+    cib.volumes[0].replicas.reverse();
+    cib.volumes[0].replicas[0].disk = "/dev/sdc".to_owned();
+    cluster.commit(cib, true).unwrap();
+    assert_eq!(Vec::from_iter(cluster.state.up_to_date("db-data")), ["alpha"]);
+}
+
+#[test]
+fn after_a_dead_primary_the_other_disk_is_the_source() {
+    let (mut cluster, cib) = after_the_wrong_file();
+    cluster.state.retired[0].complete.clear();
+    cluster.unreadable = vec!["alpha"];
+    cluster.commit(cib, false).unwrap();
+    assert_eq!(Vec::from_iter(cluster.state.up_to_date("db-data")), ["delta"]);
+}
+
+#[test]
+fn a_disk_that_was_removed_before_the_deletion_is_neither_source_nor_lost() {
+    for (listed, untouched) in [(1, &NODES[..]), (2, &["alpha"])] {
+        let (mut cluster, mut cib) = after_the_wrong_file();
+        cluster.state.retired[0].volume.replicas.retain(|replica| replica.node == "delta");
+        cluster.untouched = untouched.to_vec();
+        cib.volumes[0].replicas.truncate(listed);
+        assert_eq!(cluster.commit(cib, false).unwrap_err().code, Code::DataLoss);
+    }
+}
+
+#[test]
+fn a_refusal_names_each_volume_whose_data_force_gives_up() {
+    let (mut cluster, mut cib) = after_the_wrong_file();
+    let mut second = cluster.state.retired[0].clone();
+    second.volume.name = "other".to_owned();
+    second.volume.device = "/dev/other".to_owned();
+    second.volume.port += 1;
+    second.volume.replicas.iter_mut().for_each(|replica| replica.disk = "/dev/sdc".to_owned());
+    cib.volumes.push(second.volume.clone());
+    cluster.state.retired.push(second);
+    cluster.untouched = vec!["alpha"];
+    let Refusal { why, .. } = cluster.commit(cib, false).unwrap_err();
+    assert!(why.contains("db-data would start") && why.contains("other would start"), "{why}");
+}
+
+#[test]
+fn no_spare_is_forced_in_for_the_source_of_a_renamed_volume() {
+    let (mut cluster, before) = after_the_wrong_file();
+    let mut volume = Volume { name: "other".to_owned(), ..before.volumes[0].clone() };
+    volume.replicas.reverse();
+    volume.assume_clean = false;
+    let cib = Cib { volumes: vec![volume], ..Cib::clone(&cluster.state.cib) };
+    cluster.commit(cib, false).unwrap();
+    let with = Some(Replica { node: "delta".to_owned(), disk: "/dev/sdc".to_owned() });
+    let swap = Operation::Replace { volume: "other".to_owned(), node: "delta".to_owned(), with };
+    let refusal = cluster.begin(swap, true).unwrap_err();
+    assert!(refusal.why.contains("is to give its data"), "{refusal:?}");
+}
+
+#[test]
+fn force_for_a_volume_in_use_gives_up_no_data_of_a_deleted_one() {
+    let mut cluster = Cluster::with_service();
+    let mut volume = Volume { name: "other".to_owned(), ..cluster.state.cib.volumes[0].clone() };
+    volume.replicas.iter_mut().for_each(|replica| replica.disk = "/dev/sdc".to_owned());
+    let complete = ["delta".to_owned()].into();
+    let id = cluster.state.volume_id("other");
+    cluster.state.retired.push(Retired { volume: volume.clone(), complete, id, epoch: None });
+    cluster.untouched = vec!["alpha"];
+    let cib = Cib { volumes: vec![volume], ..Cib::clone(&Cluster::new().state.cib) };
+    let refusal = cluster.commit(cib, true).unwrap_err();
+    assert!(refusal.remedy.starts_with("first delete the volume in use"), "{refusal:?}");
+}
+
+proptest! {
+    /// Whatever the file and the log say, only a complete disk overwrites an untouched one.
+    #[test]
+    fn no_file_overwrites_the_data_of_a_deleted_volume(
+        complete in proptest::sample::subsequence(&NODES[..], 0..=2),
+        untouched in proptest::sample::subsequence(&NODES[..], 0..=2),
+        away in proptest::sample::subsequence(&NODES[..], 0..=1),
+        [is_forgotten, is_renamed, is_smaller, by_hand, reversed, clean] in any::<[bool; 6]>(),
+    ) {
+        static DELETED: LazyLock<(Cluster, Cib)> = LazyLock::new(after_the_wrong_file);
+        let (mut cluster, before) = DELETED.clone();
+        cluster.state.retired[0].complete = complete.iter().map(|&node| node.to_owned()).collect();
+        cluster.state.retired.retain(|_| !is_forgotten);
+        cluster.state.status.nodes.retain(|node, _| !away.contains(&node.as_str()));
+        cluster.untouched.clone_from(&untouched);
+        let mut volume = Volume { assume_clean: clean, ..before.volumes[0].clone() };
+        volume.name += if is_renamed { "2" } else { "" };
+        volume.size_bytes >>= u8::from(is_smaller);
+        volume.day0 += u64::from(by_hand);
+        volume.replicas.rotate_left(usize::from(reversed));
+        let cib = Cib { volumes: vec![volume.clone()], ..Cib::clone(&cluster.state.cib) };
+        if cluster.commit(cib, false).is_ok() {
+            for source in cluster.state.up_to_date(&volume.name) {
+                let source = source.as_str();
+                let is_whole =
+                    !is_forgotten && complete.contains(&source) && untouched.contains(&source);
+                prop_assert!(is_whole || untouched.iter().all(|node| *node == source));
+            }
+        }
     }
 }
 
@@ -371,6 +492,7 @@ fn a_deleted_volume_comes_back_without_its_newest_disk_only_by_force() {
 fn a_new_volume_does_not_get_the_record_of_a_deleted_one() {
     let (mut cluster, mut cib) = after_the_wrong_file();
     cib.volumes[0].replicas = vec![Replica { node: "delta".into(), disk: "/dev/sdc".into() }];
+    cluster.untouched.clear();
     cluster.commit(cib, false).unwrap();
     assert_eq!(Vec::from_iter(cluster.state.up_to_date("db-data")), ["delta"]);
 }

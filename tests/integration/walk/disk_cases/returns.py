@@ -1,6 +1,7 @@
 """A volume on disks outside the pools is deleted, and comes back. beta is its first replica."""
 import re
 
+from kit import exports
 from kit import status as st
 from kit.cluster import device
 from kit.host import until
@@ -12,12 +13,24 @@ from .swaps import FULL, boot_swapped
 UNDO = "crm delete r0-disks --force && crm undo --wait"
 
 
-def filled(o: Owner, megabytes: int = 32, more: str = "") -> str:
+def create(o: Owner, megabytes: int, more: str) -> None:
     for node in PAIR:
         o.must(f"truncate -s {megabytes}M /data/sdb /data/sdc", node)
     o.must("crm volume create r0 16M --replica beta:/data/sdb --replica alpha:/data/sdb --wait"
            f" {more}")
+
+
+def filled(o: Owner, megabytes: int = 32, more: str = "") -> str:
+    create(o, megabytes, more)
     data = o.fill("r0", "beta")
+    o.need_copies("r0", data)
+    return data
+
+
+def raw(o: Owner, more: str = "") -> str:
+    """The data has no signature, so the data plane would overwrite it without a question."""
+    create(o, 32, more)
+    data = o.using("r0", scribble_line("r0"), "beta")
     o.need_copies("r0", data)
     return data
 
@@ -128,6 +141,64 @@ def file_from_before_resize(o: Owner) -> None:
         need("cannot shrink" in o.do("crm apply -", text=text).text, "the volume shrinks")
     o.must("crm apply -", text=by_hand.replace("size: 16MiB", "size: 32MiB"))
     o.need_copies("r0", data)
+
+
+@case("own")
+def blank_primary_after_deletion(o: Owner) -> None:
+    """The log knows only the primary's disk as complete, and that is blank now. The refusal shows
+    the way to the data on the other one."""
+    data = raw(o)
+    text = o.export()
+    o.insist("crm volume promote r0", "beta")
+    o.must("crm apply - --force", text=exports.without_volume(text, "r0"))
+    o.rest()
+    o.must("mv /data/sdc /data/sdb", "beta")
+    need("list only that replica" in o.do("crm apply -", text=text).text, "beta is the source")
+    o.must("crm apply - --force", text=re.sub(r" *beta: /data/sdb\n", "", text))
+    o.insist("crm volume add-replica r0 beta:/data/sdb")
+    o.need_copies("r0", data)
+
+
+@case("own")
+def rename_beside_blank_disk(o: Owner) -> None:
+    """No file renames a volume in one step. Its first disk was exchanged while it was stopped."""
+    data = raw(o)
+    o.manage("r0")
+    o.must("crm resource stop r0-disks --wait")
+    o.must("mv /data/sdc /data/sdb", "beta")
+    reply = o.do("crm apply - --force", text=re.sub(r"r0(?!-)", "r1", o.export()))
+    need("first delete r0" in reply.text, f"the answer is: {reply.text}")
+    need_start(o, data)
+
+
+@case("own")
+def rename_and_back(o: Owner) -> None:
+    """A volume gets another name in two steps. The old file does not bring back its older disk."""
+    data = raw(o, "--option auto-promote=true")
+    text = re.sub(r" *day0: .*\n", "", o.export())
+    o.must("crm volume delete r0")
+    o.rest()
+    o.must("crm apply -", text=text.replace("r0", "r1"))
+    o.need_copies("r1", data)
+    o.lose("beta")
+    data = o.using("r1", scribble_line("r1"))
+    need("first delete r1" in o.do("crm apply -", text=text).text, "r1 is renamed in one step")
+    o.must("crm volume delete r1")
+    o.rest()
+    need("list alpha first" in o.do("crm apply -", text=text).text, "beta is the source")
+    o.regain("beta")
+    o.rest()
+    need("list alpha first" in o.do("crm apply -", text=text).text, "beta is the source")
+    need_data(o.digest("alpha", "/data/sdb"), data, "the newest disk")
+
+
+@case("own")
+def rename_single_replica(o: Owner) -> None:
+    """With one replica, nothing is overwritten. The new volume starts when the disk is free."""
+    o.must("crm volume create r0 16M --replica alpha:/data/sdb --wait")
+    data = o.using("r0", scribble_line("r0"))
+    o.must("crm apply -", text=o.export().replace("r0", "r1"))
+    o.need_copies("r1", data, 1)
 
 
 @case("own")
