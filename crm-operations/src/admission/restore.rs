@@ -173,8 +173,8 @@ fn choose(
             // Older data is better than none.
             let is_its =
                 |r: &&Replica| old.replicas.contains(r) && untouched(r, inspect) == Some(old.day0);
-            let instead = usable.iter().copied().find(is_its).or_else(|| usable.first().copied());
-            let instead = instead.filter(|r| new.near().next() != Some(r));
+            let other = usable.first().copied().filter(|r| new.near().next() != Some(r));
+            let instead = usable.iter().copied().find(is_its).or(other);
             let source =
                 source.or(instead).filter(|r| new.assume_clean || new.near().next() != Some(r));
             Ok(Vec::from_iter(source.map(|r| decide(r.node.clone(), Decision::Source))))

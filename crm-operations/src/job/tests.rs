@@ -376,11 +376,13 @@ fn without_the_newest_disk_an_older_one_is_the_source_and_not_a_spare() {
 
 #[test]
 fn after_a_dead_primary_the_other_disk_is_the_source() {
-    let (mut cluster, cib) = after_the_wrong_file();
-    cluster.state.retired[0].complete.clear();
-    cluster.unreadable = vec!["alpha"];
-    cluster.commit(cib, false).unwrap();
-    assert_eq!(Vec::from_iter(cluster.state.up_to_date("db-data")), ["delta"]);
+    for [dead, other] in [NODES, ["delta", "alpha"]] {
+        let (mut cluster, cib) = after_the_wrong_file();
+        cluster.state.retired[0].complete.clear();
+        cluster.unreadable = vec![dead];
+        cluster.commit(cib, false).unwrap();
+        assert_eq!(Vec::from_iter(cluster.state.up_to_date("db-data")), [other]);
+    }
 }
 
 #[test]

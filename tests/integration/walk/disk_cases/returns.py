@@ -150,6 +150,7 @@ def blank_primary_after_deletion(o: Owner) -> None:
     data = raw(o)
     text = o.export()
     o.insist("crm volume promote r0", "beta")
+    o.rest()
     o.must("crm apply - --force", text=exports.without_volume(text, "r0"))
     o.rest()
     o.must("mv /data/sdc /data/sdb", "beta")
