@@ -25,6 +25,10 @@ fn last_user<'a>(state: &'a State, replica: &Replica) -> Option<&'a Retired> {
     state.retired.iter().rfind(|old| old.volume.replicas.contains(replica))
 }
 
+fn is_plain(state: &State, replica: &Replica) -> bool {
+    pool_of(&state.cib.pools, &replica.node, &replica.disk).is_none()
+}
+
 pub(super) fn is_away(state: &State, node: &str) -> bool {
     state.status.nodes.get(node).is_none_or(|status| status.session == 0)
 }
@@ -49,7 +53,7 @@ pub(super) fn is_whole(old: &Retired, replica: &Replica, inspect: Inspect<'_>) -
 
 /// Returns whether a disk may have data of a deleted volume that `source` lacks.
 fn is_at_risk(state: &State, replica: &Replica, source: &Replica, inspect: Inspect<'_>) -> bool {
-    if pool_of(&state.cib.pools, &replica.node, &replica.disk).is_some() {
+    if !is_plain(state, replica) {
         return false;
     }
     let Some(old) = last_user(state, replica) else {
@@ -81,14 +85,13 @@ pub(super) fn keep_data(
     source: &Replica,
     inspect: Inspect<'_>,
 ) -> Result<(), Refusal> {
-    let Volume { name, day0, replicas, .. } = volume;
+    let Volume { name, replicas, .. } = volume;
     let first = &source.node;
     // A replica that is left out now would be overwritten when it is added again.
-    let mut deleted = state.retired.iter().filter(|old| {
-        (old.volume.name == *name || old.volume.day0 == *day0)
-            && untouched(source, inspect) == Some(old.volume.day0)
+    let former = earlier(state, volume).or_else(|| {
+        let day0 = is_plain(state, source).then(|| untouched(source, inspect))??;
+        state.retired.iter().rfind(|old| old.volume.day0 == day0)
     });
-    let former = earlier(state, volume).or_else(|| deleted.next_back());
     let former = former.into_iter().flat_map(|old| &old.volume.replicas);
     let mut others = Vec::from_iter(replicas.iter().chain(former).filter(|other| *other != source));
     others.retain(|other| is_at_risk(state, other, source, inspect));
@@ -131,8 +134,7 @@ pub(super) fn delete_first(
         |old: &&Volume| state.replicas.get(&old.name).is_some_and(|r| !r.disks.is_empty());
     let gone = state.cib.volumes.iter().filter(|old| cib.volume(&old.name).is_none());
     let gone = Vec::from_iter(gone.filter(has_started));
-    let is_plain = |r: &&Replica| pool_of(&state.cib.pools, &r.node, &r.disk).is_none();
-    for replica in new.replicas.iter().filter(|_| !gone.is_empty()).filter(is_plain) {
+    for replica in new.replicas.iter().filter(|r| !gone.is_empty() && is_plain(state, r)) {
         // The disk may have another path now.
         let found = inspect(replica).ok().and_then(|disk| disk.replica).map(|found| found.day0);
         let had = |old: &&&Volume| old.replicas.contains(replica) || found == Some(old.day0);

@@ -336,6 +336,10 @@ fn a_renamed_volume_does_not_begin_with_its_older_disk() {
     cib.volumes = vec![Volume { name: "other".to_owned(), ..before.volumes[0].clone() }];
     let refusal = cluster.commit(cib.clone(), false).unwrap_err();
     assert!(refusal.remedy.starts_with("list delta first"), "{refusal:?}");
+    let mut older = cib.clone();
+    older.volumes[0].replicas.truncate(1);
+    older.volumes[0].day0 += 1;
+    assert_eq!(cluster.commit(older, false).unwrap_err(), refusal);
     cib.volumes[0].replicas.reverse();
     cib.volumes[0].assume_clean = false;
     cluster.commit(cib.clone(), false).unwrap();
