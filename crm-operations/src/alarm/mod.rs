@@ -64,6 +64,8 @@ pub struct Watcher {
     gone: BTreeMap<String, u64>,
     excused: BTreeSet<String>,
     quorate_since: Option<u64>,
+    /// When something was last told, or still open, in the ledger of the nodes without a quorum.
+    told_alone_ms: Option<u64>,
     has_run: bool,
     /// Something is due later.
     waits: bool,
@@ -94,9 +96,17 @@ impl Watcher {
         self.note_times(view, &conditions);
         let shared = &reply.state.alerts.ledger;
         let round = |ledger| Round { view, reply, conditions: &conditions, ledger };
+        if view.own.open.contains_key(QUORUM) {
+            self.told_alone_ms = Some(reply.now_ms);
+        }
         if !reply.may_run() {
             let round = round(view.own);
-            let telling = self.beginning(&round).or_else(|| self.ending(&round, setting));
+            let beginning = self.beginning(&round);
+            // Another node may be the one that speaks.
+            if beginning.is_some() {
+                self.told_alone_ms = Some(reply.now_ms);
+            }
+            let telling = beginning.or_else(|| self.ending(&round, setting));
             return telling.filter(|_| speaks(reply)).map(|telling| (Book::Own, telling));
         }
         if let Some(handed) = hand_over(view.own, shared) {
@@ -176,7 +186,10 @@ impl Watcher {
     fn of_incident(&self, round: &Round<'_>) -> Option<Telling> {
         let (now_ms, ledger) = (round.reply.now_ms, round.ledger);
         let incident = round.view.stored.iter().find(|i| i.number > Some(ledger.incident))?;
-        let is_told = |topic: &String| topic == QUORUM || ledger.open.contains_key(topic);
+        // A quorum may be back before its loss is due. Then nobody has heard of the failover.
+        let told_alone = self.told_alone_ms >= Some(incident.began_ms);
+        let is_told =
+            |topic: &String| topic == QUORUM && told_alone || ledger.open.contains_key(topic);
         let tells = incident.outages.iter().any(|outage| outage.how == Interruption::Down)
             && incident.ended_ms.is_some_and(|ms| now_ms.abs_diff(ms) < NEWS_MS)
             && !incident.topics.iter().any(is_told)

@@ -4,7 +4,7 @@ use super::{Book, View, Watcher};
 use crate::problem;
 use crate::status::picture::Picture;
 use crate::test_cluster::Cluster;
-use crm_core::alarm::{AlertEntry, Channel, Ledger, Medium, Silence, Tone};
+use crm_core::alarm::{Alarm, AlertEntry, Channel, Ledger, Medium, Silence, Tone};
 use crm_core::store::Command;
 use jiff::tz::TimeZone;
 use proptest::prelude::*;
@@ -92,4 +92,31 @@ fn each_failing_channel_is_told_and_ends_by_itself() {
     assert_eq!(set("pager", Some("refused")), [Tone::Warning]);
     assert_eq!(set("mail", None), [Tone::Resolved]);
     assert_eq!(set("pager", None), [Tone::Resolved]);
+}
+
+#[test]
+fn a_failover_with_a_loss_of_quorum_is_told_unless_that_loss_was() {
+    for was_told in [false, true] {
+        let (cluster, mut watcher) = watched();
+        let began_ms = cluster.now_ms - 1_000;
+        let status = cluster.status();
+        let incident = serde_json::json!({
+            "number": 1, "began_ms": began_ms, "ended_ms": cluster.now_ms, "cause": "lost",
+            "topics": [super::QUORUM], "evidence": [], "decisions": [], "steps": [], "data": [],
+            "outages": [{
+                "name": "web", "how": "down", "from_ms": began_ms, "until_ms": cluster.now_ms,
+                "before": ["delta"], "after": ["alpha"],
+            }],
+            "seen_by": "alpha", "partial": true,
+        });
+        let stored = &[std::sync::Arc::new(serde_json::from_value(incident).unwrap())];
+        let alarm =
+            Alarm { codes: [].into(), tone: Tone::Critical, text: String::new(), since_ms: 0 };
+        let mut own = Ledger::default();
+        own.open.extend(was_told.then(|| (super::QUORUM.to_owned(), alarm)));
+        let picture = &Picture::new(&status);
+        let view = View { picture, problems: &[], stored, unstored: &[], own: &own };
+        let (_, telling) = watcher.look(view).unwrap();
+        assert_eq!((telling.incident, telling.letter.is_some()), (1, !was_told));
+    }
 }
