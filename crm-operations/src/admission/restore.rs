@@ -2,7 +2,7 @@
 //!
 //! A deletion removes the metadata, so the disks no longer say which of them is up to date. The log
 //! remembers that, and each node remembers a fingerprint of its disk. A disk that had every
-//! write and is untouched becomes the source. Without one, [`keep_data`] guards the other disks.
+//! write and is untouched becomes the source. Without one, `source.rs` guards the other disks.
 
 use super::Inspect;
 use super::source::{earlier, is_away, is_whole, keep_data, may_hold, untouched};
