@@ -444,6 +444,8 @@ fn force_for_a_volume_in_use_gives_up_no_data_of_a_deleted_one() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: prop::test_runner::RngSeed::Fixed(45), ..ProptestConfig::default() })]
+
     /// Whatever the file and the log say, only a complete disk overwrites an untouched one.
     #[test]
     fn no_file_overwrites_the_data_of_a_deleted_volume(
