@@ -199,7 +199,8 @@ pub(crate) fn keep_disk(
     Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy))
 }
 
-/// Refuses to put another replica before the source. The log would make that one the source.
+/// Refuses to put another replica before the source, or another disk in its place. The log would
+/// make that one the source.
 pub(super) fn keep_order(
     state: &State,
     before: &Volume,
@@ -210,8 +211,13 @@ pub(super) fn keep_order(
     let name = &before.name;
     let Some((source, next)) = before.near().next().zip(after.near().next()) else { return Ok(()) };
     let node = &source.node;
-    if *node == next.node || before.day0 != after.day0 || !waits(state, name, node) {
+    if source == next || before.day0 != after.day0 || !waits(state, name, node) {
         return Ok(());
+    }
+    if *node == next.node {
+        let is_renamed = last_user(state, source)
+            .is_some_and(|old| untouched(next, inspect) == Some(old.volume.day0));
+        return if is_renamed { Ok(()) } else { keep_disk(state, before, next, inspect) };
     }
     if let Some(old) = last_user(state, source)
         && (is_taken(state, name, node) || is_whole(old, source, inspect))
