@@ -8,14 +8,18 @@ use crm_core::report::{DiskReport, NoReport};
 use crm_core::store::{Command, Outcome, State};
 use crm_membership::{Handle, ProposeError};
 use crm_operations::admission::{Facts, admit, valid};
+use crm_operations::named::owner;
 use crm_proto::local::{self, Reply, Request};
 use crm_proto::peer::DiskWork;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout_at;
 
 /// How long a change of the configuration may wait for a leader.
 const CHANGE_LIMIT: Duration = Duration::from_secs(10);
+/// How long a command waits for a volume that may be primary only for a moment.
+const FREE_LIMIT: Duration = Duration::from_secs(3);
 /// Longest pause before a change is tried again while there is no leader.
 pub(crate) const AGAIN: Duration = Duration::from_millis(50);
 
@@ -68,6 +72,30 @@ impl Client {
 
     async fn inspect(&self, Replica { node, disk }: Replica) -> Result<DiskReport, NoReport> {
         self.on_disk(&node, DiskWork::Inspect { disk }).await.disk_report(&node)
+    }
+
+    /// Repeats a command for a short time while it is refused because a volume without a resource
+    /// is in use. The cluster itself makes such a volume primary for a moment, and the report of a
+    /// demotion may be late.
+    pub(crate) async fn when_free<T, F: Future<Output = Result<T, Refusal>>>(
+        &self,
+        attempt: impl Fn() -> F,
+    ) -> Result<T, Refusal> {
+        let mut states = self.handle.state();
+        let until = tokio::time::Instant::now() + FREE_LIMIT;
+        loop {
+            let cib = Arc::clone(&states.borrow_and_update().cib);
+            let refusal = match attempt().await {
+                Err(refusal) if refusal.code == Code::InUse => refusal,
+                other => return other,
+            };
+            let unowned = |name: &String| cib.volume(name).is_some() && owner(&cib, name).is_none();
+            let may_end =
+                refusal.objects.first().is_some_and(unowned) && tokio::time::Instant::now() < until;
+            if !may_end || !matches!(timeout_at(until, states.changed()).await, Ok(Ok(()))) {
+                return Err(refusal);
+            }
+        }
     }
 
     /// Admits a change and writes it to the log. Waits for a leader, up to a time limit. The

@@ -300,7 +300,8 @@ impl Connection {
             Request::Operate { operation, force, message } => {
                 let asker = Asker { author: by, command: &message, now_ms: crm_host::wall_ms() };
                 crate::storage::survey_for(&self.client, &operation).await;
-                self.client.operate(operation, force, asker).await.unwrap_or_else(Reply::Denied)
+                let attempt = || self.client.operate(operation.clone(), force, asker);
+                self.client.when_free(attempt).await.unwrap_or_else(Reply::Denied)
             }
             Request::Storage(request) => {
                 self.client.storage(request, by).await.unwrap_or_else(Reply::Denied)

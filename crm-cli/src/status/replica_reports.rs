@@ -11,18 +11,18 @@ use std::time::{Duration, Instant};
 
 /// Time between two requests for the reports.
 const PAUSE: Duration = Duration::from_millis(100);
-/// How long a volume with `auto-promote` may take to become free, in milliseconds.
+/// How long a volume may take to become free, in milliseconds.
 const FREE_MS: u64 = 3000;
 
-/// Returns the node that uses a volume. One that has just been unmounted gets time to become free.
-pub(crate) fn last_user(
-    shell: &mut Shell<'_>,
-    status: &StatusReply,
-    volume: &Volume,
-) -> Result<Option<String>, Fail> {
-    let is_free = |status: &StatusReply| user(status, volume).is_none().then_some(());
-    let freed = volume.options.auto_promote() && until(shell, FREE_MS, is_free)?.is_some();
-    Ok(user(status, volume).filter(|_| !freed).map(str::to_owned))
+/// Returns the node that uses a volume. It gets time to become free: it may just have been
+/// unmounted, or the cluster may have made it primary for a moment.
+pub(crate) fn last_user(shell: &mut Shell<'_>, volume: &Volume) -> Result<Option<String>, Fail> {
+    let mut last = None;
+    until(shell, FREE_MS, |status| {
+        last = user(status, volume).map(str::to_owned);
+        last.is_none().then_some(())
+    })?;
+    Ok(last)
 }
 
 /// Polls the cluster's status until `done` returns a value. Returns `None` if the time is up.

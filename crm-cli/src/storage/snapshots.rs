@@ -58,8 +58,10 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: SnapshotCmd) -> Result<(), Fai
                 shell.ui.say("nothing was changed");
                 return Ok(());
             }
-            if let Some(volume) = status.state.cib.volume(volume) {
-                crate::status::replica_reports::last_user(shell, &status, volume)?;
+            if let Some(volume) = status.state.cib.volume(volume)
+                && volume.options.auto_promote()
+            {
+                crate::status::replica_reports::last_user(shell, volume)?;
             }
             let command = format!("crm snapshot rollback {snapshot}");
             let begun = job::begin(shell, Operation::RollBack { snapshot }, &command, true)?;

@@ -100,7 +100,7 @@ pub(super) fn delete(shell: &mut Shell<'_>, name: &str, yes: bool) -> Result<(),
             ),
         ));
     }
-    if let Some(node) = replica_reports::last_user(shell, &status, volume)? {
+    if let Some(node) = replica_reports::last_user(shell, volume)? {
         return Err(Fail::with_remedy(
             format!("`{name}` is primary on {node}"),
             format!("unmount it there, then run there: crm volume demote {name}"),

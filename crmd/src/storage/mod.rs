@@ -129,7 +129,7 @@ impl Client {
                 said
             }
             StorageRequest::DeleteVolume { volume } => {
-                self.delete_volume(&volume, by).await?;
+                self.when_free(|| self.delete_volume(&volume, by)).await?;
                 format!("{volume} is deleted")
             }
             StorageRequest::Reclaim { pool } => self.reclaim(pool.as_deref()).await?,

@@ -1,7 +1,8 @@
 //! Nodes die, hang and return while pools and snapshots are in use.
 
 use crate::bed::{Bed, SOON};
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use crm_core::report::replicas::report;
 use crm_core::storage::Cause;
 use crm_core::store::State;
 use crm_integration::say;
@@ -79,6 +80,26 @@ fn a_rule_ends_a_split_brain_and_the_loser_keeps_a_snapshot() -> Result<()> {
     bed.is_whole()?;
     ensure!(bed.read("delta", "r0")? == "elder");
     Ok(())
+}
+
+#[test]
+fn a_volume_that_the_cluster_makes_primary_for_a_moment_is_not_in_use() -> Result<()> {
+    let Some(bed) = Bed::new("pools-roused", 2, 1 << 30)? else { return Ok(()) };
+    bed.sh("alpha", "crm volume create r0 16M")?;
+    bed.write("alpha", "r0", "first")?;
+    bed.sh("alpha", "crm snapshot create r0 --name first")?;
+    for command in ["crm snapshot rollback -y r0@first", "crm volume delete -y r0"] {
+        bed.is_whole()?;
+        let rouse = crm_proto::block::Request::Rouse { volume: "r0".to_owned() };
+        let is_primary = |state: &State| report(state, "r0", "alpha").is_some_and(|r| r.primary);
+        std::thread::scope(|scope| {
+            let roused = scope.spawn(|| node::call_block(bed.lab(), "alpha", &rouse));
+            bed.until("the promotion", |state| is_primary(state) || roused.is_finished())?;
+            bed.sh("alpha", command)?;
+            roused.join().map_err(|_| anyhow!("the request has panicked"))?.map(drop)
+        })?;
+    }
+    bed.is_whole()
 }
 
 #[test]
