@@ -209,15 +209,23 @@ pub(super) fn keep_order(
     inspect: Inspect<'_>,
 ) -> Result<(), Refusal> {
     let name = &before.name;
-    let Some((source, next)) = before.near().next().zip(after.near().next()) else { return Ok(()) };
-    let node = &source.node;
-    if source == next || before.day0 != after.day0 || !waits(state, name, node) {
+    if before.day0 != after.day0 {
         return Ok(());
     }
-    if *node == next.node {
+    // The source of a volume that has come back need not be listed first.
+    for source in before.near().filter(|source| waits(state, name, &source.node)) {
+        let is_other = |next: &&Replica| next.node == source.node && next.disk != source.disk;
+        let Some(next) = after.replicas.iter().find(is_other) else { continue };
         let is_renamed = last_user(state, source)
             .is_some_and(|old| untouched(next, inspect) == Some(old.volume.day0));
-        return if is_renamed { Ok(()) } else { keep_disk(state, before, next, inspect) };
+        if !is_renamed {
+            keep_disk(state, before, next, inspect)?;
+        }
+    }
+    let Some((source, next)) = before.near().next().zip(after.near().next()) else { return Ok(()) };
+    let node = &source.node;
+    if *node == next.node || !waits(state, name, node) {
+        return Ok(());
     }
     if let Some(old) = last_user(state, source)
         && (is_taken(state, name, node) || is_whole(old, source, inspect))

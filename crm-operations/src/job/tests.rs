@@ -320,18 +320,20 @@ fn no_order_of_replicas_takes_the_source_from_a_volume_that_has_come_back() {
 
 #[test]
 fn no_file_gives_a_blank_disk_to_the_source_of_a_volume_that_has_come_back() {
-    let (mut cluster, mut cib) = after_the_wrong_file();
-    cluster.state.retired[0].complete = NODES.map(str::to_owned).into();
-    cluster.commit(cib.clone(), false).unwrap();
-    cluster.untouched = vec!["delta"];
-    cib.volumes[0].replicas[0].disk = "/dev/sdc".to_owned();
-    for force in [false, true] {
-        let refusal = cluster.commit(cib.clone(), force).unwrap_err();
-        assert!(refusal.why.contains("is to give its data"), "{refusal:?}");
+    for (source, other) in [(0, 1), (1, 0)] {
+        let (mut cluster, mut cib) = after_the_wrong_file();
+        cluster.state.retired[0].complete = [NODES[source].to_owned()].into();
+        cluster.commit(cib.clone(), false).unwrap();
+        cluster.untouched = vec![NODES[other]];
+        cib.volumes[0].replicas[source].disk = "/dev/sdc".to_owned();
+        for force in [false, true] {
+            let refusal = cluster.commit(cib.clone(), force).unwrap_err();
+            assert!(refusal.why.contains("is to give its data"), "{refusal:?}");
+        }
+        // The same disk under another path.
+        cluster.untouched = NODES.to_vec();
+        cluster.commit(cib, false).unwrap();
     }
-    // The same disk under another path.
-    cluster.untouched = NODES.to_vec();
-    cluster.commit(cib, false).unwrap();
 }
 
 #[test]
