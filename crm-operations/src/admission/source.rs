@@ -178,12 +178,18 @@ pub(crate) fn keep_disk(
     // If the source was changed after the deletion, a person has to take it as it is.
     let is_source =
         waits(state, name, node) && (is_taken(state, name, node) || present != Some(new));
-    let old = earlier(state, volume).or_else(|| last_user(state, present?));
+    let of_any_disk =
+        || present.into_iter().chain(&volume.replicas).find_map(|r| last_user(state, r));
+    let old = earlier(state, volume).or_else(of_any_disk);
     let Some(old) = old.filter(|_| is_source) else { return Ok(()) };
     let others = volume.replicas.iter().filter(|replica| replica.node != *node);
     let others = others.filter(|r| {
         old.volume.replicas.contains(r)
-            && (is_taken(state, name, &r.node) || untouched(r, inspect) == Some(old.volume.day0))
+            && (is_taken(state, name, &r.node)
+                || untouched(r, inspect) == Some(old.volume.day0)
+                // A disk that cannot be seen may come back with the data.
+                || is_away(state, &r.node)
+                || is_plain(state, r) && inspect(r).is_err())
     });
     let best = others.min_by_key(|replica| !old.complete.contains(&replica.node));
     let Some(Replica { node: other, .. }) = best.filter(|_| !is_whole(old, new, inspect)) else {

@@ -248,7 +248,7 @@ pub(super) fn replacing(at: At<'_>, name: &str, node: &str, stale: bool) -> Next
     let done = || {
         let good = state.up_to_date(name);
         at.end(End::Finished).saying(if good.len() == 1 && good.contains(node) {
-            format!("{node} keeps its data of {name}, and the other replicas get a copy of it")
+            format!("{node} keeps what is on this disk, and the other replicas of {name} copy it")
         } else if good.is_empty() {
             format!("no replica of {name} is up to date: see `crm volume status {name}`")
         } else if let Some(id) =

@@ -448,6 +448,31 @@ fn no_spare_is_forced_in_for_the_source_of_a_renamed_volume() {
 }
 
 #[test]
+fn the_source_gets_no_blank_disk_while_the_other_one_cannot_be_seen() {
+    for (is_away, is_moved) in [(true, false), (false, false), (true, true)] {
+        let (mut cluster, before) = after_the_wrong_file();
+        let mut volume = Volume { name: "other".to_owned(), ..before.volumes[0].clone() };
+        volume.replicas.reverse();
+        volume.assume_clean = false;
+        let mut cib = Cib { volumes: vec![volume], ..Cib::clone(&cluster.state.cib) };
+        cluster.commit(cib.clone(), false).unwrap();
+        if is_moved {
+            cib.volumes[0].replicas[0].disk = "/dev/sdd".to_owned();
+            cluster.commit(cib.clone(), false).unwrap();
+        }
+        cluster.untouched.clear();
+        if is_away {
+            cluster.state.status.nodes.remove("alpha");
+        } else {
+            cluster.unreadable = vec!["alpha"];
+        }
+        cib.volumes[0].replicas[0].disk = "/dev/sdc".to_owned();
+        let refusal = cluster.commit(cib, false).unwrap_err();
+        assert!(refusal.why.contains("is to give its data"), "{refusal:?}");
+    }
+}
+
+#[test]
 fn force_for_a_volume_in_use_gives_up_no_data_of_a_deleted_one() {
     let mut cluster = Cluster::with_service();
     let mut volume = Volume { name: "other".to_owned(), ..cluster.state.cib.volumes[0].clone() };
