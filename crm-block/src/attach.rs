@@ -431,7 +431,7 @@ impl<'a> Site<'a> {
                 "the replica has had another one meanwhile",
                 "takes it again. Its data stays until another replica fills it",
             ),
-            _ => (what, "overwrites it"),
+            _ => (what, "overwrites it, or copies it to the others if it is to be their source"),
         };
         let why = format!(
             "{} is not the disk of this replica: {what}; \

@@ -12,7 +12,7 @@ use crate::refusal::Refused;
 use crate::store::{self, Places};
 use crate::volume::status::down as down_status;
 use crate::volume::{Bus, Volume};
-use crm_proto::block::{DiskReport, Event, Members, VolumeSpec, VolumeStatus};
+use crm_proto::block::{DiskReport, Event, FoundReplica, Members, VolumeSpec, VolumeStatus};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -492,7 +492,11 @@ impl Daemon {
     pub(crate) fn inspect(&self, disk: &str) -> Result<DiskReport, Refused> {
         let report = crate::area::inspect(disk)?;
         let (untouched, lacks_data) = crate::released::untouched(&self.places, disk).unzip();
-        Ok(DiskReport { untouched, lacks_data: lacks_data == Some(true), ..report })
+        // A disk that was found in place of a replica's own lacks the data too, until it is filled.
+        let is_blank =
+            |found: &FoundReplica| !found.consistent && self.places.memory(&found.volume).replaced;
+        let lacks_data = lacks_data == Some(true) || report.replica.as_ref().is_some_and(is_blank);
+        Ok(DiskReport { untouched, lacks_data, ..report })
     }
 
     pub(crate) fn up(&self, name: &str) -> Result<(), Refused> {

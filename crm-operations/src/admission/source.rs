@@ -153,10 +153,14 @@ pub(super) fn delete_first(
     Ok(())
 }
 
+fn has_started(state: &State, volume: &str, node: &str) -> bool {
+    state.replicas.get(volume).is_some_and(|known| known.disks.contains_key(node))
+}
+
 /// Returns whether a node is to be the source of a volume, and has not started yet.
 fn waits(state: &State, volume: &str, node: &str) -> bool {
-    let known = state.replicas.get(volume);
-    known.is_some_and(|known| known.first.contains(node) && !known.disks.contains_key(node))
+    state.replicas.get(volume).is_some_and(|known| known.first.contains(node))
+        && !has_started(state, volume, node)
 }
 
 /// Returns whether the disk of a replica was taken. For a source, that happens without a person
@@ -175,17 +179,19 @@ pub(crate) fn keep_disk(
     let name = &volume.name;
     let Replica { node, disk } = new;
     let present = volume.replicas.iter().find(|replica| replica.node == *node);
-    // If the source was changed after the deletion, a person has to take it as it is.
-    let is_source =
-        waits(state, name, node) && (is_taken(state, name, node) || present != Some(new));
     let of_any_disk =
         || present.into_iter().chain(&volume.replicas).find_map(|r| last_user(state, r));
     let old = earlier(state, volume).or_else(of_any_disk);
-    let Some(old) = old.filter(|_| is_source) else { return Ok(()) };
+    let Some(old) = old.filter(|_| waits(state, name, node)) else { return Ok(()) };
+    // The source may have been changed after the deletion, and a person may take it as it is. But
+    // it may as well be a spare, so it must not replace a complete disk that nobody has given up.
+    let may_be_own = present == Some(new) && !is_taken(state, name, node);
     let others = volume.replicas.iter().filter(|replica| replica.node != *node);
     let others = others.filter(|r| {
         old.volume.replicas.contains(r)
+            && (!may_be_own || old.complete.contains(&r.node) && !is_taken(state, name, &r.node))
             && (is_taken(state, name, &r.node)
+                || has_started(state, name, &r.node)
                 || untouched(r, inspect) == Some(old.volume.day0)
                 // A disk that cannot be seen may come back with the data.
                 || is_away(state, &r.node)
@@ -202,6 +208,36 @@ pub(crate) fn keep_disk(
     let remedy = format!(
         "bring the former disk back; if it is lost, start {name}, run `crm volume promote {name} --force` on {other}, which has {which}, and try again"
     );
+    Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy))
+}
+
+/// Refuses to go on with a blank disk that was found in place of the source's, while another disk
+/// may still have all data of a deleted volume.
+pub(super) fn keep_complete(
+    state: &State,
+    volume: &Volume,
+    node: &str,
+    inspect: Inspect<'_>,
+) -> Result<(), Refusal> {
+    let name = &volume.name;
+    let Some(own) = volume.replicas.iter().find(|replica| replica.node == node) else {
+        return Ok(());
+    };
+    let has_no_data = state.up_to_date(name).is_empty() && state.checkpoint(name) == 0;
+    if !has_no_data || !inspect(own).is_ok_and(|disk| disk.replica.is_some() && disk.lacks_data) {
+        return Ok(());
+    }
+    let is_complete = |r: &&Replica| {
+        last_user(state, r).is_some_and(|old| old.complete.contains(&r.node))
+            && inspect(r).is_ok_and(|disk| !disk.lacks_data)
+    };
+    let Some(Replica { node: other, disk }) = volume.near().find(is_complete) else {
+        return Ok(());
+    };
+    let why = format!(
+        "nothing was changed: the disk of {name} on {node} was exchanged, and {disk} on {other} may still have all data"
+    );
+    let remedy = format!("run this command on {other}");
     Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy))
 }
 

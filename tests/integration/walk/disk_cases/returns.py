@@ -118,6 +118,46 @@ def used_spare_after_undo(o: Owner) -> None:
                      "mkfs.ext4 -qF /data/sdc && mv /data/sdc /data/sdb")
 
 
+def lose_renamed_source(o: Owner, spare: str) -> str:
+    """The volume comes back under another name. Before its start, the source gets a spare."""
+    data = raw(o)
+    o.must("crm volume delete r0")
+    o.rest()
+    o.must("crm configure", text="""
+        volume r1 size=16MiB replica=beta:/data/sdb replica=alpha:/data/sdb
+        primitive r1-disk ocf:crm:volume params volume=r1
+        ms r1-disks r1-disk meta master-max=1 clone-max=2 target-role=Stopped
+        commit
+        """)
+    o.rest()
+    o.must(spare, "beta")
+    o.must("crm resource start r1-disks")
+    o.rest()
+    return data
+
+
+@case("own")
+def used_spare_after_rename(o: Owner) -> None:
+    """Nor does it become the source of a volume that has another name now."""
+    data = lose_renamed_source(o, "mkfs.ext4 -qF /data/sdc && mv /data/sdc /data/sdb")
+    line = "crm volume replace r1 beta --force"
+    need("--force` on alpha, which has all" in o.do(line).text, "the spare becomes the source")
+    o.insist("crm volume promote r1 --force")
+    o.insist(line)
+    o.must("crm resource cleanup")
+    o.need_copies("r1", data)
+
+
+@case("own")
+def blank_spare_after_rename(o: Owner) -> None:
+    """A blank one is not promoted, even by force."""
+    data = lose_renamed_source(o, "mv /data/sdc /data/sdb")
+    line = "crm volume promote r1 --force"
+    need("run this command on alpha" in o.do(line, "beta").text, "the spare is promoted")
+    o.insist(line)
+    o.need_copies("r1", data)
+
+
 @case("own")
 def other_path_after_undo(o: Owner) -> None:
     """Nor one that has another path."""
