@@ -12,7 +12,7 @@ use crate::refusal::Refused;
 use crate::store::{self, Places};
 use crate::volume::status::down as down_status;
 use crate::volume::{Bus, Volume};
-use crm_proto::block::{DiskReport, Event, FoundReplica, Members, VolumeSpec, VolumeStatus};
+use crm_proto::block::{DiskReport, Event, Members, VolumeSpec, VolumeStatus};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -492,11 +492,20 @@ impl Daemon {
     pub(crate) fn inspect(&self, disk: &str) -> Result<DiskReport, Refused> {
         let report = crate::area::inspect(disk)?;
         let (untouched, lacks_data) = crate::released::untouched(&self.places, disk).unzip();
-        // A disk that was found in place of a replica's own lacks the data too, until it is filled.
-        let is_blank =
-            |found: &FoundReplica| !found.consistent && self.places.memory(&found.volume).replaced;
-        let lacks_data = lacks_data == Some(true) || report.replica.as_ref().is_some_and(is_blank);
+        let lacks_data = lacks_data == Some(true) || self.is_unfilled_spare(disk, &report);
         Ok(DiskReport { untouched, lacks_data, ..report })
+    }
+
+    /// Returns whether a disk was found in place of a replica's own, and has no data yet.
+    fn is_unfilled_spare(&self, disk: &str, report: &DiskReport) -> bool {
+        if let Some(found) = &report.replica {
+            return !found.consistent && self.places.memory(&found.volume).replaced;
+        }
+        // Its metadata may be in files.
+        let entries: Vec<Arc<Entry>> = lock(&self.volumes).values().cloned().collect();
+        let entry = entries.iter().find(|entry| store::own_disk(&lock(&entry.spec)) == disk);
+        let live = entry.and_then(|entry| lock(&entry.live).clone());
+        live.map(|volume| volume.status()).is_some_and(|status| status.replaced && status.empty)
     }
 
     pub(crate) fn up(&self, name: &str) -> Result<(), Refused> {

@@ -252,6 +252,7 @@ pub(crate) fn may_trust(
     inspect: Inspect<'_>,
 ) -> Result<(), Refusal> {
     let volume = named::volume(&status.state.cib, name)?;
+    super::source::keep_complete(&status.state, volume, me, inspect)?;
     let all = lineages(volume.day0, &volume.replicas, inspect)?;
     let Some(own) = all.get(me) else { return Ok(()) };
     let better = |other: &Lineage| other.consistent && other.includes(own) && !own.includes(other);
@@ -270,7 +271,6 @@ pub(crate) fn may_trust(
     let Some(known) = status.state.replicas.get(name).filter(|_| own.generation == 0) else {
         return Ok(());
     };
-    super::source::keep_complete(&status.state, volume, me, inspect)?;
     let unseen = |node: &&String| !all.contains_key(*node) && !known.empty.contains(*node);
     let away = |node: &&String| !status.nodes.get(*node).is_some_and(|line| line.alive);
     known.disks.keys().filter(unseen).find(away).map_or(Ok(()), |node| {

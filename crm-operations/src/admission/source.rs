@@ -184,12 +184,12 @@ pub(crate) fn keep_disk(
     let old = earlier(state, volume).or_else(of_any_disk);
     let Some(old) = old.filter(|_| waits(state, name, node)) else { return Ok(()) };
     // The source may have been changed after the deletion, and a person may take it as it is. But
-    // it may as well be a spare, so it must not replace a complete disk that nobody has given up.
+    // it may as well be a spare, so it must not replace a complete disk.
     let may_be_own = present == Some(new) && !is_taken(state, name, node);
     let others = volume.replicas.iter().filter(|replica| replica.node != *node);
     let others = others.filter(|r| {
         old.volume.replicas.contains(r)
-            && (!may_be_own || old.complete.contains(&r.node) && !is_taken(state, name, &r.node))
+            && (!may_be_own || old.complete.contains(&r.node))
             && (is_taken(state, name, &r.node)
                 || has_started(state, name, &r.node)
                 || untouched(r, inspect) == Some(old.volume.day0)
@@ -205,9 +205,17 @@ pub(crate) fn keep_disk(
         "nothing was changed: {node} is to give its data of {name} to {other}, and {disk} does not have that data"
     );
     let which = if old.complete.contains(other) { "all of the data" } else { "older data" };
-    let remedy = format!(
+    let mut remedy = format!(
         "bring the former disk back; if it is lost, start {name}, run `crm volume promote {name} --force` on {other}, which has {which}, and try again"
     );
+    if report(state, name, other).is_some_and(|report| report.refused) {
+        remedy = format!(
+            "{remedy}. Before that, `crm volume replace {name} {other} --force` takes the disk there as it is"
+        );
+    }
+    if may_be_own {
+        remedy = format!("{remedy}. To keep {disk} instead, remove the replica on {other} first");
+    }
     Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy))
 }
 
@@ -224,20 +232,22 @@ pub(super) fn keep_complete(
         return Ok(());
     };
     let has_no_data = state.up_to_date(name).is_empty() && state.checkpoint(name) == 0;
-    if !has_no_data || !inspect(own).is_ok_and(|disk| disk.replica.is_some() && disk.lacks_data) {
+    if !has_no_data || !inspect(own).is_ok_and(|disk| disk.lacks_data) {
         return Ok(());
     }
     let is_complete = |r: &&Replica| {
         last_user(state, r).is_some_and(|old| old.complete.contains(&r.node))
-            && inspect(r).is_ok_and(|disk| !disk.lacks_data)
+            && !inspect(r).is_ok_and(|disk| disk.lacks_data)
     };
     let Some(Replica { node: other, disk }) = volume.near().find(is_complete) else {
         return Ok(());
     };
     let why = format!(
-        "nothing was changed: the disk of {name} on {node} was exchanged, and {disk} on {other} may still have all data"
+        "nothing was changed: the disk of {name} on {node} lacks the data, and {disk} on {other} may still have all of it"
     );
-    let remedy = format!("run this command on {other}");
+    let remedy = format!(
+        "run this command on {other}; if that disk is lost: crm volume remove-replica {name} {other}"
+    );
     Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy))
 }
 

@@ -1,10 +1,12 @@
 //! Plays jobs on the real log and the real planner, with a fault at each of their steps.
 
 use super::{Next, Seen, may_cancel, next};
+use crate::admission::newest::may_trust;
 use crate::test_cluster::{ASKER, Cluster, NODES, create};
 use crm_core::cib::{Cib, Replica, Role, Volume};
 use crm_core::operation::{End, Operation, Resize, Step};
 use crm_core::refusal::{Code, Refusal};
+use crm_core::report::{DiskReport, NoReport};
 use crm_core::store::{Command, Edit, JobEntry, Retired};
 use proptest::prelude::*;
 use std::collections::BTreeSet;
@@ -470,6 +472,21 @@ fn the_source_gets_no_blank_disk_while_the_other_one_cannot_be_seen() {
         let refusal = cluster.commit(cib, false).unwrap_err();
         assert!(refusal.why.contains("is to give its data"), "{refusal:?}");
     }
+}
+
+#[test]
+fn a_spare_is_not_trusted_while_the_complete_disk_cannot_be_seen() {
+    let (mut cluster, cib) = after_the_wrong_file();
+    cluster.commit(cib, false).unwrap();
+    cluster.state.volumes.get_mut("db-data").unwrap().in_sync.clear();
+    let refusal = cluster.judge(true, |facts| {
+        let mut inspect = |on: &Replica| match on.node.as_str() {
+            "alpha" => (facts.inspect)(on).map(|disk| DiskReport { lacks_data: true, ..disk }),
+            _ => Err(NoReport::Silent("it is off".to_owned())),
+        };
+        may_trust(&cluster.status(), "db-data", "alpha", &mut inspect).unwrap_err()
+    });
+    assert!(refusal.remedy.starts_with("run this command on delta"), "{refusal:?}");
 }
 
 #[test]

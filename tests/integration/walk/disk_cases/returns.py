@@ -148,14 +148,23 @@ def used_spare_after_rename(o: Owner) -> None:
     o.need_copies("r1", data)
 
 
-@case("own")
-def blank_spare_after_rename(o: Owner) -> None:
-    """A blank one is not promoted, even by force."""
-    data = lose_renamed_source(o, "mv /data/sdc /data/sdb")
+def blank_is_not_promoted(o: Owner, data: str) -> None:
     line = "crm volume promote r1 --force"
     need("run this command on alpha" in o.do(line, "beta").text, "the spare is promoted")
     o.insist(line)
     o.need_copies("r1", data)
+
+
+@case("own")
+def blank_spare_after_rename(o: Owner) -> None:
+    """A blank one is not promoted, even by force."""
+    blank_is_not_promoted(o, lose_renamed_source(o, "mv /data/sdc /data/sdb"))
+
+
+@case("own")
+def small_spare_after_rename(o: Owner) -> None:
+    """Nor one that has no room for metadata."""
+    blank_is_not_promoted(o, lose_renamed_source(o, "rm /data/sdb && truncate -s 16M /data/sdb"))
 
 
 @case("own")
