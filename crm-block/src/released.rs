@@ -9,6 +9,7 @@ use crate::store::{Places, own_disk};
 use crm_proto::block::VolumeSpec;
 use crm_replica::bitmap::{BLOCK, PAGE, index};
 use serde::{Deserialize, Serialize};
+use std::hash::Hasher;
 use std::io;
 use std::path::Path;
 
@@ -22,16 +23,36 @@ struct Note {
     disk: String,
     day0: u64,
     size_bytes: u64,
-    fingerprint: u32,
+    #[serde(flatten)]
+    sums: Fingerprint,
     #[serde(default)]
     lacks_data: bool,
 }
 
-fn fingerprint(disk: &str, size: u64) -> io::Result<u32> {
+#[derive(Debug, Serialize, Deserialize)]
+struct Fingerprint {
+    /// Blind to changes of a block that ends in its own CRC32C, as the superblock of ext4 does.
+    #[serde(rename = "fingerprint")]
+    crc: u32,
+    /// FNV-1a of the same bytes. The notes of older builds do not have it.
+    fnv: Option<u64>,
+}
+
+impl Fingerprint {
+    fn matches(&self, now: &Self) -> bool {
+        self.crc == now.crc && self.fnv.is_none_or(|fnv| Some(fnv) == now.fnv)
+    }
+}
+
+fn fingerprint(disk: &str, size: u64) -> io::Result<Fingerprint> {
     let disk = Disk::open_to_read(Path::new(disk))?;
-    let head = crc32c::crc32c(&disk.read(0, index(size.min(HEAD_BYTES)))?);
-    let mut places = (0..SAMPLES).map(|sample| size / BLOCK * sample / SAMPLES * BLOCK);
-    places.try_fold(head, |sum, at| Ok(crc32c::crc32c_append(sum, &disk.read(at, PAGE)?)))
+    let mut bytes = disk.read(0, index(size.min(HEAD_BYTES)))?.to_vec();
+    for sample in 0..SAMPLES {
+        bytes.extend_from_slice(&disk.read(size / BLOCK * sample / SAMPLES * BLOCK, PAGE)?);
+    }
+    let mut fnv = fnv::FnvHasher::default();
+    fnv.write(&bytes);
+    Ok(Fingerprint { crc: crc32c::crc32c(&bytes), fnv: Some(fnv.finish()) })
 }
 
 /// Returns the notes, oldest first. A damaged file only means that no disk counts as untouched.
@@ -45,9 +66,9 @@ fn notes(places: &Places) -> Vec<Note> {
 pub(crate) fn note(places: &Places, spec: &VolumeSpec, has_data: Option<bool>) -> io::Result<()> {
     let (disk, day0, size_bytes) = (own_disk(spec), spec.day0, spec.size_bytes);
     let new = has_data.map(|has_data| {
-        let fingerprint = fingerprint(disk, size_bytes)?;
+        let sums = fingerprint(disk, size_bytes)?;
         let disk = disk.to_owned();
-        io::Result::Ok(Note { disk, day0, size_bytes, fingerprint, lacks_data: !has_data })
+        io::Result::Ok(Note { disk, day0, size_bytes, sums, lacks_data: !has_data })
     });
     let new = match new.transpose() {
         Ok(new) => new,
@@ -64,7 +85,7 @@ pub(crate) fn note(places: &Places, spec: &VolumeSpec, has_data: Option<bool>) -
     let mut all = notes(places);
     // A volume that has come back has its data on the disk, but says so only after its first start.
     let is_as_restored = |old: &Note| {
-        let is_same = |new: &Note| new.lacks_data && new.fingerprint == old.fingerprint;
+        let is_same = |new: &Note| new.lacks_data && old.sums.matches(&new.sums);
         old.disk == disk && !old.lacks_data && new.as_ref().is_some_and(is_same)
     };
     if all.iter().any(is_as_restored) {
@@ -80,6 +101,30 @@ pub(crate) fn note(places: &Places, spec: &VolumeSpec, has_data: Option<bool>) -
 /// lacked data.
 pub(crate) fn untouched(places: &Places, disk: &str) -> Option<(u64, bool)> {
     let note = notes(places).into_iter().find(|note| note.disk == disk)?;
-    (fingerprint(disk, note.size_bytes).ok()? == note.fingerprint)
+    note.sums
+        .matches(&fingerprint(disk, note.size_bytes).ok()?)
         .then_some((note.day0, note.lacks_data))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{HEAD_BYTES, Note, fingerprint};
+
+    #[test]
+    fn a_change_of_a_block_with_its_own_checksum_is_seen_and_old_notes_still_match() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("disk");
+        let [before, after] = [1, 2].map(|byte| {
+            let mut disk = vec![0; 1 << 20];
+            disk[1024..2044].fill(byte);
+            let sum = crc32c::crc32c(&disk[1024..2044]);
+            disk[2044..2048].copy_from_slice(&sum.to_le_bytes());
+            std::fs::write(&path, disk).unwrap();
+            fingerprint(path.to_str().unwrap(), HEAD_BYTES).unwrap()
+        });
+        assert_eq!(before.crc, after.crc);
+        assert!(before.matches(&before) && !before.matches(&after));
+        let old = format!(r#"{{"disk":"d","day0":7,"size_bytes":1,"fingerprint":{}}}"#, before.crc);
+        assert!(serde_json::from_str::<Note>(&old).unwrap().sums.matches(&before));
+    }
 }
