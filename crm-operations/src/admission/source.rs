@@ -219,8 +219,8 @@ pub(crate) fn keep_disk(
     Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy))
 }
 
-/// Refuses to go on with a blank disk that was found in place of the source's, while another disk
-/// may still have all data of a deleted volume.
+/// Refuses to go on with a spare before the volume has got its first data, while another disk may
+/// still have all data of a deleted volume.
 pub(super) fn keep_complete(
     state: &State,
     volume: &Volume,
@@ -231,23 +231,31 @@ pub(super) fn keep_complete(
     let Some(own) = volume.replicas.iter().find(|replica| replica.node == node) else {
         return Ok(());
     };
-    let has_no_data = state.up_to_date(name).is_empty() && state.checkpoint(name) == 0;
-    if !has_no_data || !inspect(own).is_ok_and(|disk| disk.lacks_data) {
+    let good = state.up_to_date(name);
+    if state.checkpoint(name) > 0 || !good.iter().all(|node| waits(state, name, node)) {
+        return Ok(());
+    }
+    let is_spare =
+        last_user(state, own).is_none() || inspect(own).is_ok_and(|disk| disk.lacks_data);
+    if !is_spare {
         return Ok(());
     }
     let is_complete = |r: &&Replica| {
         last_user(state, r).is_some_and(|old| old.complete.contains(&r.node))
             && !inspect(r).is_ok_and(|disk| disk.lacks_data)
     };
-    let Some(Replica { node: other, disk }) = volume.near().find(is_complete) else {
-        return Ok(());
-    };
+    let complete = Vec::from_iter(volume.near().filter(is_complete));
+    let best = complete.into_iter().min_by_key(|replica| inspect(replica).is_err());
+    let Some(Replica { node: other, disk }) = best else { return Ok(()) };
     let why = format!(
-        "nothing was changed: the disk of {name} on {node} lacks the data, and {disk} on {other} may still have all of it"
+        "nothing was changed: the disk of {name} on {node} may be a spare, and {disk} on {other} may still have all data"
     );
-    let remedy = format!(
-        "run this command on {other}; if that disk is lost: crm volume remove-replica {name} {other}"
-    );
+    let otherwise = if good.contains(other) {
+        format!("delete {name} and create it anew")
+    } else {
+        format!("crm volume remove-replica {name} {other}")
+    };
+    let remedy = format!("run this command on {other}; if that disk is lost: {otherwise}");
     Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy))
 }
 

@@ -490,6 +490,21 @@ fn a_spare_is_not_trusted_while_the_complete_disk_cannot_be_seen() {
 }
 
 #[test]
+fn a_new_disk_is_not_trusted_before_the_source_has_started() {
+    let (mut cluster, mut cib) = after_the_wrong_file();
+    cluster.commit(cib.clone(), false).unwrap();
+    let trust = |cluster: &Cluster| {
+        cluster.judge(true, |facts| may_trust(&cluster.status(), "db-data", "alpha", facts.inspect))
+    };
+    // Older data is better than none.
+    trust(&cluster).unwrap();
+    cib.volumes[0].replicas[0].disk = "/dev/sdc".to_owned();
+    cluster.commit(cib, false).unwrap();
+    let refusal = trust(&cluster).unwrap_err();
+    assert!(refusal.remedy.starts_with("run this command on delta"), "{refusal:?}");
+}
+
+#[test]
 fn force_for_a_volume_in_use_gives_up_no_data_of_a_deleted_one() {
     let mut cluster = Cluster::with_service();
     let mut volume = Volume { name: "other".to_owned(), ..cluster.state.cib.volumes[0].clone() };
