@@ -38,8 +38,8 @@ pub enum ProposeError {
         /// Why.
         why: String,
     },
-    /// This node's consensus has stopped for good.
-    #[error("consensus on this node has stopped: {why}")]
+    /// This node's consensus has stopped for good. The change may have happened or not.
+    #[error("consensus on this node has stopped, but the change may still happen: {why}")]
     Stopped {
         /// Why.
         why: String,
