@@ -34,7 +34,12 @@ def delete(w: World, name: str) -> None:
     """Deletes a volume with its data."""
     w.release(name)
     w.ledger.given_up.add(name)
-    w.command(f"crm volume delete --yes {name}", name, lambda s: name not in st.volumes(s))
+    former, begun = w.ledger.lives.get(name), now()
+    if w.command(f"crm volume delete --yes {name}", name, lambda s: name not in st.volumes(s)) == 0:
+        # An old file may have made it anew with its former day 0, between two looks at the status.
+        with w.ledger.lock:
+            if w.exists(name) and w.ledger.lives.get(name) is former:
+                w.ledger.lives[name] = [Life(None, begun)]
 
 
 @step(2, lambda d: [d.volume(RAW), d.nodes(2, 3), d.node()])
