@@ -275,10 +275,7 @@ pub(super) fn keep_order(
     // The source of a volume that has come back need not be listed first.
     for source in before.near().filter(|source| waits(state, name, &source.node)) {
         let is_other = |next: &&Replica| next.node == source.node && next.disk != source.disk;
-        let Some(next) = after.replicas.iter().find(is_other) else { continue };
-        let is_renamed = last_user(state, source)
-            .is_some_and(|old| untouched(next, inspect) == Some(old.volume.day0));
-        if !is_renamed {
+        if let Some(next) = after.replicas.iter().find(is_other) {
             keep_disk(state, before, next, inspect)?;
         }
     }

@@ -332,9 +332,9 @@ fn no_file_gives_a_blank_disk_to_the_source_of_a_volume_that_has_come_back() {
             let refusal = cluster.commit(cib.clone(), force).unwrap_err();
             assert!(refusal.why.contains("is to give its data"), "{refusal:?}");
         }
-        // The same disk under another path.
+        // A disk that the volume had earlier is untouched too, but has older data.
         cluster.untouched = NODES.to_vec();
-        cluster.commit(cib, false).unwrap();
+        assert_eq!(cluster.commit(cib, false).unwrap_err().code, Code::DataLoss);
     }
 }
 
@@ -458,11 +458,11 @@ fn the_source_gets_no_blank_disk_while_the_other_one_cannot_be_seen() {
         volume.assume_clean = false;
         let mut cib = Cib { volumes: vec![volume], ..Cib::clone(&cluster.state.cib) };
         cluster.commit(cib.clone(), false).unwrap();
+        cluster.untouched.clear();
         if is_moved {
             cib.volumes[0].replicas[0].disk = "/dev/sdd".to_owned();
             cluster.commit(cib.clone(), false).unwrap();
         }
-        cluster.untouched.clear();
         if is_away {
             cluster.state.status.nodes.remove("alpha");
         } else {
