@@ -51,6 +51,18 @@ pub(super) fn is_whole(old: &Retired, replica: &Replica, inspect: Inspect<'_>) -
         && untouched(replica, inspect) == Some(old.volume.day0)
 }
 
+/// Returns the deleted volume whose data a plain disk has, or may turn out to have.
+fn had_data_of<'a>(state: &'a State, disk: &Replica, inspect: Inspect<'_>) -> Option<&'a Retired> {
+    if !is_plain(state, disk) {
+        return None;
+    }
+    if let Some(day0) = untouched(disk, inspect) {
+        return state.retired.iter().rfind(|old| old.volume.day0 == day0);
+    }
+    let is_silent = matches!(inspect(disk), Err(NoReport::Silent(_)));
+    last_user(state, disk).filter(|old| is_silent || may_hold(state, &old.volume, &disk.node))
+}
+
 /// Returns whether a disk may have data of a deleted volume that `source` lacks.
 fn is_at_risk(state: &State, replica: &Replica, source: &Replica, inspect: Inspect<'_>) -> bool {
     if !is_plain(state, replica) {
@@ -88,10 +100,7 @@ pub(super) fn keep_data(
     let Volume { name, replicas, .. } = volume;
     let first = &source.node;
     // A replica that is left out now would be overwritten when it is added again.
-    let former = earlier(state, volume).or_else(|| {
-        let day0 = is_plain(state, source).then(|| untouched(source, inspect))??;
-        state.retired.iter().rfind(|old| old.volume.day0 == day0)
-    });
+    let former = earlier(state, volume).or_else(|| had_data_of(state, source, inspect));
     let former = former.into_iter().flat_map(|old| &old.volume.replicas);
     let mut others = Vec::from_iter(replicas.iter().chain(former).filter(|other| *other != source));
     others.retain(|other| is_at_risk(state, other, source, inspect));
@@ -219,8 +228,17 @@ pub(crate) fn keep_disk(
     Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy))
 }
 
-/// Refuses to go on with a spare before the volume has got its first data, while another disk may
-/// still have all data of a deleted volume.
+fn is_spare(state: &State, replica: &Replica, inspect: Inspect<'_>) -> bool {
+    last_user(state, replica).is_none() || inspect(replica).is_ok_and(|disk| disk.lacks_data)
+}
+
+fn may_be_complete(state: &State, replica: &Replica, inspect: Inspect<'_>) -> bool {
+    last_user(state, replica).is_some_and(|old| old.complete.contains(&replica.node))
+        && !is_spare(state, replica, inspect)
+}
+
+/// Refuses to go on with a spare or an older disk before the volume has got its first data, while
+/// another disk may still have all data of a deleted volume.
 pub(super) fn keep_complete(
     state: &State,
     volume: &Volume,
@@ -235,20 +253,23 @@ pub(super) fn keep_complete(
     if state.checkpoint(name) > 0 || !good.iter().all(|node| waits(state, name, node)) {
         return Ok(());
     }
-    let is_spare =
-        last_user(state, own).is_none() || inspect(own).is_ok_and(|disk| disk.lacks_data);
-    if !is_spare {
+    if may_be_complete(state, own, inspect) {
         return Ok(());
     }
-    let is_complete = |r: &&Replica| {
-        last_user(state, r).is_some_and(|old| old.complete.contains(&r.node))
-            && !inspect(r).is_ok_and(|disk| disk.lacks_data)
-    };
-    let complete = Vec::from_iter(volume.near().filter(is_complete));
+    let has_data = !is_spare(state, own, inspect);
+    let mut complete = Vec::from_iter(volume.near().filter(|r| may_be_complete(state, r, inspect)));
+    if has_data {
+        // Older data may stand in for a source whose disk has gone. A spare may not.
+        complete.retain(|r| {
+            !waits(state, name, &r.node)
+                || last_user(state, r).is_some_and(|old| is_whole(old, r, inspect))
+        });
+    }
     let best = complete.into_iter().min_by_key(|replica| inspect(replica).is_err());
     let Some(Replica { node: other, disk }) = best else { return Ok(()) };
+    let lack = if has_data { "may have older data" } else { "may be a spare" };
     let why = format!(
-        "nothing was changed: the disk of {name} on {node} may be a spare, and {disk} on {other} may still have all data"
+        "nothing was changed: the disk of {name} on {node} {lack}, and {disk} on {other} may still have all data"
     );
     let otherwise = if good.contains(other) {
         format!("delete {name} and create it anew")

@@ -359,7 +359,11 @@ fn a_renamed_volume_does_not_begin_with_its_older_disk() {
     let mut older = cib.clone();
     older.volumes[0].replicas.truncate(1);
     older.volumes[0].day0 += 1;
-    assert_eq!(cluster.commit(older, false).unwrap_err(), refusal);
+    assert_eq!(cluster.commit(older.clone(), false).unwrap_err(), refusal);
+    let mut away = cluster.clone();
+    away.state.status.nodes.remove("alpha");
+    away.untouched = vec!["delta"];
+    assert_eq!(away.commit(older, false).unwrap_err(), refusal);
     cib.volumes[0].replicas.reverse();
     cib.volumes[0].assume_clean = false;
     cluster.commit(cib.clone(), false).unwrap();
@@ -490,13 +494,16 @@ fn a_spare_is_not_trusted_while_the_complete_disk_cannot_be_seen() {
 }
 
 #[test]
-fn a_new_disk_is_not_trusted_before_the_source_has_started() {
+fn a_new_or_older_disk_is_not_trusted_before_the_source_has_started() {
     let (mut cluster, mut cib) = after_the_wrong_file();
     cluster.commit(cib.clone(), false).unwrap();
     let trust = |cluster: &Cluster| {
         cluster.judge(true, |facts| may_trust(&cluster.status(), "db-data", "alpha", facts.inspect))
     };
+    let refusal = trust(&cluster).unwrap_err();
+    assert!(refusal.remedy.starts_with("run this command on delta"), "{refusal:?}");
     // Older data is better than none.
+    cluster.untouched = vec!["alpha"];
     trust(&cluster).unwrap();
     cib.volumes[0].replicas[0].disk = "/dev/sdc".to_owned();
     cluster.commit(cib, false).unwrap();
