@@ -20,9 +20,14 @@ impl<D: Clone> Engine<D> {
         let grows = shape.size > self.config.size;
         let gone = u32::from(shape.free | shape.renewed);
         let others_far = shape.far & !self.config.far != 0 && !self.config.index.is_in(shape.far);
-        // Pairs that waited for their first data have to compare their state again.
+        // Pairs that wait for their first data have to compare their state again. The others stay
+        // connected: a primary whose disk has failed would lose its data.
         let compare = shape.assume_clean != self.config.assume_clean;
-        let waits = |p: ReplicaId| self.peers[usize::from(p)].verdict == Some(Verdict::Wait);
+        let waits = |p: ReplicaId| {
+            let peer = &self.peers[usize::from(p)];
+            peer.verdict == Some(Verdict::Wait)
+                && (self.head.current == NEVER || peer.generation == NEVER)
+        };
         // A build without checkpoints learns a new size only in the handshake.
         let old_builds = if grows { self.old_builds() } else { 0 };
         let stale = |p: ReplicaId| (grows && self.meets(p)) || (compare && waits(p));

@@ -121,6 +121,25 @@ fn a_primary_whose_disk_stalled_returns_through_the_bitmap() {
     }
 }
 
+/// The first change of the in-sync record ends `assume-clean`.
+#[test]
+fn a_primary_goes_on_without_its_disk_on_the_first_connection_of_a_volume() {
+    let mut stage = Stage::new(2);
+    stage.recorded = true;
+    for at in 0..2 {
+        stage.kill(at);
+        stage.blank(at);
+        stage.start(at);
+    }
+    stage.mend();
+    (0..2).for_each(|at| stage.begin_data(at));
+    stage.promote(0, &[]).unwrap();
+    stage.disk_hangs(0);
+    stage.leave_behind();
+    stage.recorded(0);
+    stage.write(0, 3, 1);
+}
+
 #[test]
 fn a_generation_of_a_primary_without_a_disk_that_one_peer_missed_is_no_split_brain() {
     let mut stage = Stage::new(3);
