@@ -176,6 +176,12 @@ pub(crate) fn has_data(places: &Places, spec: &VolumeSpec) -> Result<bool, Refus
     }
 }
 
+/// Returns whether the metadata of a replica shows that it has not reached a checkpoint.
+pub(crate) fn is_below(places: &Places, spec: &VolumeSpec, checkpoint: u64) -> bool {
+    let found = Site::open(places, spec).and_then(|site| site.find());
+    matches!(found, Ok(Some(found)) if found.stored.head.progress.checkpoint < checkpoint)
+}
+
 /// Removes the label or the area of a deleted volume, so that other volumes can use the disk.
 pub(crate) fn release(places: &Places, spec: &VolumeSpec) -> Result<(), Refused> {
     let site = Site::open(places, spec)?;

@@ -93,7 +93,7 @@ fn converse(
 fn answer(daemon: &Daemon, request: Request) -> Reply {
     match request {
         Request::Define(spec) => reply(daemon.define(&spec)),
-        Request::Undefine { volume } => reply(daemon.undefine(&volume)),
+        Request::Undefine { volume, checkpoint } => reply(daemon.undefine(&volume, checkpoint)),
         Request::Up { volume } => reply(daemon.up(&volume)),
         Request::Down { volume } => reply(daemon.down(&volume)),
         Request::Promote { volume, lost } => reply(daemon.promote(&volume, &lost)),

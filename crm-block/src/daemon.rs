@@ -365,7 +365,7 @@ impl Daemon {
             return Ok(());
         }
         self.down(&new.name)?;
-        self.undefine(&new.name)
+        self.undefine(&new.name, None)
     }
 
     /// Defines a volume that this node does not know. Leaves no files behind if it is refused.
@@ -458,7 +458,7 @@ impl Daemon {
         Ok(())
     }
 
-    pub(crate) fn undefine(&self, name: &str) -> Result<(), Refused> {
+    pub(crate) fn undefine(&self, name: &str, checkpoint: Option<u64>) -> Result<(), Refused> {
         let entry = self.entry(name)?;
         let _serial = lock(&entry.serial);
         if lock(&entry.live).is_some() {
@@ -466,7 +466,7 @@ impl Daemon {
         }
         let spec = lock(&entry.spec).clone();
         entry.is_deleted.store(true, Ordering::Relaxed);
-        self.release(&spec)?;
+        self.release(&spec, checkpoint)?;
         self.places.forget(name)?;
         permit::forget(&self.places, name)?;
         lock(&self.volumes).remove(name);
@@ -475,10 +475,11 @@ impl Daemon {
 
     /// Frees the disk of a deleted volume for other uses, and notes what it holds. Only that note
     /// can bring the volume back, so the disk keeps its metadata while it cannot be stored.
-    fn release(&self, spec: &VolumeSpec) -> Result<(), Refused> {
+    fn release(&self, spec: &VolumeSpec, checkpoint: Option<u64>) -> Result<(), Refused> {
         let volume = &spec.name;
         let seen = attach::has_data(&self.places, spec);
-        let has_data = seen.as_ref().ok().copied();
+        let went_back = checkpoint.is_some_and(|last| attach::is_below(&self.places, spec, last));
+        let has_data = seen.as_ref().ok().map(|whole| *whole && !went_back);
         let note = || crate::released::note(&self.places, spec, has_data);
         note()?;
         if let Err(Refused { why, .. }) = seen.and_then(|_| attach::release(&self.places, spec)) {

@@ -409,7 +409,7 @@ fn pair_survives_kills(through: &[&str]) {
     b.must(&Request::Demote { volume: "v".into() });
     for daemon in [&a, &b] {
         daemon.must(&Request::Down { volume: "v".into() });
-        daemon.must(&Request::Undefine { volume: "v".into() });
+        daemon.must(&Request::Undefine { volume: "v".into(), checkpoint: None });
     }
 }
 

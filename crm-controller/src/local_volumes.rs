@@ -32,6 +32,8 @@ pub struct LocalVolumes {
     pub keep: Option<BTreeSet<String>>,
     /// The first generation of each volume, also of those that have no replica here.
     pub day0: BTreeMap<String, u64>,
+    /// The checkpoint that the disk here should have, by the first generation of a deleted volume.
+    pub last_checkpoints: BTreeMap<u64, u64>,
     /// Volumes whose pool has not made their disk. An earlier volume of such a name is removed at
     /// once: after a rollback, its disk is a snapshot.
     pub unmade: BTreeSet<String>,
@@ -95,12 +97,23 @@ impl LocalVolumes {
             leaving: names(&|v| former_disk(state, v, me).is_some()),
             keep: (state.version > 0).then(|| names(&|_| true)),
             day0: state.cib.volumes.iter().map(|v| (v.name.clone(), v.day0)).collect(),
+            last_checkpoints: last_checkpoints(state, me),
             unmade: mine.iter().filter(|v| !made(v)).map(|v| v.name.clone()).collect(),
             members: (state.version > 0).then(|| members(state, tls_dir)),
             attachments: (state.version > 0).then(|| attachments(state, me)),
             is_current: heard.is_some(),
         }
     }
+}
+
+fn last_checkpoints(state: &State, me: &str) -> BTreeMap<u64, u64> {
+    let mut last = BTreeMap::from_iter(state.retired.iter().map(|old| (old.volume.day0, old)));
+    last.retain(|day0, old| {
+        // A volume that has come back counts from the start.
+        let is_back = state.cib.volume(&old.volume.name).is_some_and(|now| now.day0 == *day0);
+        !is_back && old.complete.contains(me)
+    });
+    last.into_iter().filter_map(|(day0, old)| Some((day0, old.checkpoint?))).collect()
 }
 
 /// Returns whether a decision to reset the replica here is carried out now. It was made while other

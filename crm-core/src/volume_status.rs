@@ -330,7 +330,8 @@ pub struct DiskReport {
     /// Day-0 generation of the deleted volume whose data the disk still holds unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub untouched: Option<u64>,
-    /// But it did not have the whole data when that volume was deleted.
+    /// It did not have the whole data when that volume was deleted. Or it was found in place of a
+    /// replica's own disk, and is not filled yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lacks_data: bool,
     /// It is equal for two names of one disk.

@@ -37,6 +37,9 @@ pub enum Request {
     Undefine {
         /// Name.
         volume: String,
+        /// A disk below this checkpoint lacks data, and cannot bring the volume back.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        checkpoint: Option<u64>,
     },
     /// Attaches the disk and connects to the peers. Idempotent.
     Up {

@@ -226,7 +226,7 @@ impl<'a> Holder<'a> {
             // A volume that is deleted in the same change may still have the disk or the port.
             if refusal.is_some() && !std::mem::replace(&mut has_made_room, true) {
                 let (_, gone) = self.take_stock(wanted).await?;
-                if self.remove(gone).await? {
+                if self.remove(gone, wanted).await? {
                     refusal = self.order(name, Request::Define(spec.clone())).await?;
                 }
             }
@@ -275,7 +275,7 @@ impl<'a> Holder<'a> {
         for status in kept.iter().filter(|v| !self.refused.contains(&v.name)) {
             self.events.send(Input::Event(told(&status.name, Some(&report(status, &specs)))?))?;
         }
-        self.remove(gone).await.map(drop)
+        self.remove(gone, wanted).await.map(drop)
     }
 
     /// Returns the volumes of the data plane that stay, and the others.
@@ -301,15 +301,20 @@ impl<'a> Holder<'a> {
     }
 
     /// Removes volumes from the data plane. Returns whether one has released its disk.
-    async fn remove(&mut self, gone: Vec<VolumeStatus>) -> anyhow::Result<bool> {
+    async fn remove(
+        &mut self,
+        gone: Vec<VolumeStatus>,
+        wanted: &LocalVolumes,
+    ) -> anyhow::Result<bool> {
         let mut released = false;
-        for VolumeStatus { name: volume, suspended, .. } in gone {
+        for VolumeStatus { name: volume, suspended, day0, .. } in gone {
             // Its peers have gone, and no record is left that could let these writes go on.
             if suspended.is_some() {
                 self.order(&volume, Request::Exclude { volume: volume.clone() }).await?;
             }
             let down = Request::Down { volume: volume.clone() };
-            let undefine = Request::Undefine { volume: volume.clone() };
+            let checkpoint = wanted.last_checkpoints.get(&day0).copied();
+            let undefine = Request::Undefine { volume: volume.clone(), checkpoint };
             // While the report stays, the deletion and its undo wait for the disk.
             match self.order(&volume, down).await? {
                 Some(no) if no.code == "no-space" => continue,

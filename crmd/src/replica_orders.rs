@@ -102,7 +102,7 @@ impl Client {
             Err(Refusal::new(Code::DataLoss, why).remedy("let the cluster leave it behind"))
         } else if let Request::Begin { volume } = request {
             may_promote(&*self.status().await?, volume, node)
-        } else if let Request::Undefine { volume: name }
+        } else if let Request::Undefine { volume: name, .. }
         | Request::Define(
             VolumeSpec { name, force: true, .. } | VolumeSpec { name, force_if_refused: true, .. },
         ) = request

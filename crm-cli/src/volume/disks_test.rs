@@ -382,6 +382,7 @@ fn undo_fails_while_a_node_keeps_the_deleted_volume_from_coming_back() {
         complete: ["delta".into()].into(),
         id: crm_core::storage::VolumeId(1),
         epoch: None,
+        checkpoint: None,
     }];
     bed.state.status.nodes.entry("delta".to_owned()).or_default().session = 0;
     let (version, (code, said)) = (bed.state.version, crm(&mut bed, "undo"));

@@ -223,6 +223,9 @@ pub struct Retired {
     /// The last epoch of its in-sync record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub epoch: Option<u64>,
+    /// Its last checkpoint. A complete disk below it went back in time while it was stopped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub checkpoint: Option<u64>,
 }
 
 /// A version of a secret.

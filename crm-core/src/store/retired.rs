@@ -35,7 +35,12 @@ impl State {
             // A primary may write on while its peers let go of their disks.
             let primary =
                 |node: &String| report(self, &volume.name, node).is_some_and(|r| r.primary);
-            if volume.replicas.iter().any(|replica| primary(&replica.node)) {
+            let has_primary = match self.has_ids() {
+                // One whose disk has failed writes only to its peers.
+                true => complete.iter().any(primary),
+                false => volume.replicas.iter().any(|replica| primary(&replica.node)),
+            };
+            if has_primary {
                 complete.retain(primary);
             }
             let shares =
@@ -44,7 +49,8 @@ impl State {
             let id = self.volume_id(&volume.name);
             let record = self.volumes.get(&volume.name).filter(|_| self.has_ids());
             let epoch = record.map(|record| record.epoch);
-            self.retired.push(Retired { volume: volume.clone(), complete, id, epoch });
+            let checkpoint = record.map(|_| self.checkpoint(&volume.name));
+            self.retired.push(Retired { volume: volume.clone(), complete, id, epoch, checkpoint });
         }
         // One whose disks are still in a pool is not forgotten.
         let ids = self.has_ids();

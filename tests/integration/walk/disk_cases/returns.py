@@ -7,7 +7,7 @@ from kit.cluster import device
 from kit.host import until
 
 from .case import case
-from .owner import PAIR, Owner, need, need_data, scribble_line
+from .owner import PAIR, Owner, digest_line, need, need_data, scribble_line
 from .swaps import FULL, boot_swapped
 
 UNDO = "crm delete r0-disks --force && crm undo --wait"
@@ -395,3 +395,51 @@ def rescue_after_undo_in_pool(o: Owner) -> None:
     (snapshot,) = st.snapshots(o.status())
     o.must(f"crm snapshot clone {snapshot} r1", "beta")
     need_data(o.read("r1", "beta"), data, "the clone")
+
+
+def went_back(o: Owner, node: str) -> None:
+    """The first replica's disk is put back to a copy while the volume is stopped."""
+    def checkpoint() -> int:
+        return int(o.status()["state"]["replicas"]["r0"].get("checkpoint", 0))
+
+    path = o.replicas("r0")[node]
+    o.manage("r0")
+    o.must(f"crm resource stop r0-disks --wait && cp {path} /data/copy", node)
+    o.must("crm resource start r0-disks --wait")
+    until("the device", lambda: o.has_device("r0", "alpha"))
+    before = checkpoint()
+    until("a checkpoint", lambda: not o.do(scribble_line("r0")).code and checkpoint() > before + 1)
+    data = o.digest("alpha", device("r0"))
+    o.must("crm resource stop r0-disks --wait")
+    o.must(f"dd if=/data/copy of={path} conv=notrunc,fsync status=none", node)
+    o.must(UNDO)
+    need_start(o, data)
+
+
+@case("own")
+def undo_after_old_disk(o: Owner) -> None:
+    """A disk that went back in time does not become the source."""
+    filled(o)
+    went_back(o, "beta")
+
+
+@case("own")
+def undo_after_old_pool_disk(o: Owner) -> None:
+    """Nor does it in a pool."""
+    o.create("r0")
+    went_back(o, "alpha")
+
+
+@case("own")
+def delete_after_failed_disk(o: Owner) -> None:
+    """The pool of the primary runs full, and its writes go to beta. Then beta is the source."""
+    o.create("r0")
+    text = o.export()
+    o.insist("crm volume promote r0")
+    o.do("cat /dev/zero >/data/filler")
+    data = o.must(f"{scribble_line('r0')} && {digest_line(device('r0'))}").split()[-2]
+    o.must("crm apply - --force", text=exports.without_volume(text, "r0"))
+    o.must("rm /data/filler")
+    o.rest()
+    o.must("crm apply -", text=text)
+    o.need_copies("r0", data)
