@@ -131,7 +131,10 @@ impl<D: Clone> Engine<D> {
         for p in self.others() {
             let peer = &self.peers[usize::from(p)];
             let served = self.is_primary() || matches!(peer.sync, Sync::Source { .. });
-            if served && peer.size < self.config.size {
+            // A primary without a disk would have no data left.
+            let is_needed =
+                self.backing.is_remote() && self.others().filter(|q| self.can_supply(*q)).eq([p]);
+            if served && peer.size < self.config.size && !is_needed {
                 self.hang_up(p);
             }
         }

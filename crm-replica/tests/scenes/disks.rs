@@ -1,6 +1,7 @@
 //! Disks and metadata that fail or hang.
 
 use crate::stage::{EXTENT_BLOCKS, Stage};
+use crm_replica::bitmap::BLOCK;
 use crm_replica::{Disk, Link, Refusal};
 
 #[test]
@@ -138,6 +139,19 @@ fn a_primary_goes_on_without_its_disk_on_the_first_connection_of_a_volume() {
     stage.leave_behind();
     stage.recorded(0);
     stage.write(0, 3, 1);
+}
+
+#[test]
+fn a_primary_without_a_disk_waits_for_its_only_peer_to_grow() {
+    let mut stage = Stage::of_size(2, EXTENT_BLOCKS * BLOCK);
+    stage.promote(0, &[]).unwrap();
+    stage.disk_hangs(0);
+    stage.recorded(0);
+    for at in 0..2 {
+        stage.grow(at, 2 * EXTENT_BLOCKS * BLOCK);
+        stage.pass(10_000);
+    }
+    stage.write(0, EXTENT_BLOCKS, 1);
 }
 
 #[test]
