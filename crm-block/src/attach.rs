@@ -176,10 +176,14 @@ pub(crate) fn has_data(places: &Places, spec: &VolumeSpec) -> Result<bool, Refus
     }
 }
 
-/// Returns whether the metadata of a replica shows that it has not reached a checkpoint.
+/// Returns whether a disk lacks writes up to a checkpoint. Of one that cannot be read, that is not
+/// known. The target of a resync stores checkpoints before it has their data.
 pub(crate) fn is_below(places: &Places, spec: &VolumeSpec, checkpoint: u64) -> bool {
+    let has_all = |Found { stored: Stored { head, .. }, .. }| {
+        head.consistent && head.progress.checkpoint >= checkpoint
+    };
     let found = Site::open(places, spec).and_then(|site| site.find());
-    matches!(found, Ok(Some(found)) if found.stored.head.progress.checkpoint < checkpoint)
+    found.is_ok_and(|found| !found.is_some_and(has_all))
 }
 
 /// Removes the label or the area of a deleted volume, so that other volumes can use the disk.

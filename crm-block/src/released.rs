@@ -27,6 +27,8 @@ struct Note {
     sums: Fingerprint,
     #[serde(default)]
     lacks_data: bool,
+    /// The checkpoint that the disk had to have.
+    checkpoint: Option<u64>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -63,12 +65,17 @@ fn notes(places: &Places) -> Vec<Note> {
 
 /// Notes the disk of a volume that is being deleted, and whether it has the whole data. Without
 /// that answer the disk may be another one, and its path is forgotten.
-pub(crate) fn note(places: &Places, spec: &VolumeSpec, has_data: Option<bool>) -> io::Result<()> {
+pub(crate) fn note(
+    places: &Places,
+    spec: &VolumeSpec,
+    has_data: Option<bool>,
+    checkpoint: Option<u64>,
+) -> io::Result<()> {
     let (disk, day0, size_bytes) = (own_disk(spec), spec.day0, spec.size_bytes);
     let new = has_data.map(|has_data| {
         let sums = fingerprint(disk, size_bytes)?;
         let disk = disk.to_owned();
-        io::Result::Ok(Note { disk, day0, size_bytes, sums, lacks_data: !has_data })
+        io::Result::Ok(Note { disk, day0, size_bytes, sums, lacks_data: !has_data, checkpoint })
     });
     let new = match new.transpose() {
         Ok(new) => new,
@@ -84,8 +91,10 @@ pub(crate) fn note(places: &Places, spec: &VolumeSpec, has_data: Option<bool>) -
     let _alone = FILE.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
     let mut all = notes(places);
     // A volume that has come back has its data on the disk, but says so only after its first start.
+    // With another checkpoint, it has been written since.
     let is_as_restored = |old: &Note| {
-        let is_same = |new: &Note| new.lacks_data && old.sums.matches(&new.sums);
+        let is_unused = checkpoint.is_none() || checkpoint == old.checkpoint;
+        let is_same = |new: &Note| is_unused && new.lacks_data && old.sums.matches(&new.sums);
         old.disk == disk && !old.lacks_data && new.as_ref().is_some_and(is_same)
     };
     if all.iter().any(is_as_restored) {

@@ -7,7 +7,7 @@ use crm_core::lease::{Attachment, Share};
 use crm_core::report::replicas::{former_disk, report};
 use crm_core::report::{DiskState, ReplicaReport};
 use crm_core::storage::{Made, PoolDisk};
-use crm_core::store::{LEVEL_OF_CHECKPOINTS, LEVEL_OF_SESSIONS, State};
+use crm_core::store::{LEVEL_OF_CHECKPOINTS, LEVEL_OF_SESSIONS, Retired, State};
 use crm_core::volume_spec::{Encryption, Members, ReplicaSpec, VolumeSpec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -113,7 +113,8 @@ fn last_checkpoints(state: &State, me: &str) -> BTreeMap<u64, u64> {
         let is_back = state.cib.volume(&old.volume.name).is_some_and(|now| now.day0 == *day0);
         !is_back && old.complete.contains(me)
     });
-    last.into_iter().filter_map(|(day0, old)| Some((day0, old.checkpoint?))).collect()
+    let number = |old: &Retired| old.checkpoint.filter(|number| *number > 0);
+    last.into_iter().filter_map(|(day0, old)| Some((day0, number(old)?))).collect()
 }
 
 /// Returns whether a decision to reset the replica here is carried out now. It was made while other

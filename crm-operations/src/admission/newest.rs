@@ -56,6 +56,54 @@ fn lineages(
     own.map(|(on, found)| Ok((on.node.clone(), lineage(&found)?))).collect()
 }
 
+/// Refuses to count on the `staying` disks if all of them went back in time, while one that is
+/// `leaving` has every write. A stopped replica is still in the in-sync record then.
+fn keep_latest(
+    state: &State,
+    volume: &Volume,
+    [staying, leaving]: [&[Replica]; 2],
+    inspect: Inspect<'_>,
+) -> Result<(), Refusal> {
+    let name = &volume.name;
+    let last = state.checkpoint(name);
+    if last == 0 {
+        return Ok(());
+    }
+    let mut has_all = |on: &Replica| {
+        let found = inspect(on).ok()?.replica.filter(|found| found.day0 == volume.day0)?;
+        Some(found.consistent && found.checkpoint >= last)
+    };
+    let went_back = staying.iter().all(|on| has_all(on) == Some(false));
+    let Some(Replica { node: old, .. }) = staying.first().filter(|_| went_back) else {
+        return Ok(());
+    };
+    let whole = leaving.iter().find(|on| has_all(on) == Some(true));
+    whole.map_or(Ok(()), |Replica { node, .. }| {
+        let why = format!(
+            "nothing was changed: the disk of {name} on {old} lacks writes that {node} has"
+        );
+        let remedy = format!("let {name} run until {old} is up to date, and try again");
+        Err(no(why, remedy).about(name))
+    })
+}
+
+/// Returns the replicas of the in-sync record.
+fn recorded(state: &State, volume: &Volume) -> Vec<Replica> {
+    let in_sync = state.volumes.get(&volume.name).map(|record| &record.in_sync);
+    let counts = |replica: &&Replica| in_sync.is_some_and(|all| all.contains(&replica.node));
+    volume.near().filter(counts).cloned().collect()
+}
+
+/// Checks that the disks of the in-sync record are equal, so that any one can stand for all.
+///
+/// # Errors
+/// One lacks writes that another one has.
+pub(crate) fn are_equal(state: &State, name: &str, inspect: Inspect<'_>) -> Result<(), Refusal> {
+    let volume = named::volume(&state.cib, name)?;
+    let all = recorded(state, volume);
+    all.chunks(1).try_for_each(|one| keep_latest(state, volume, [one, &all], inspect))
+}
+
 /// Checks that no disk holds a replica of a volume that the cluster does not know. After a
 /// reinstallation, that is the data to be kept. blockd guards those that it knows.
 ///
@@ -209,6 +257,7 @@ pub(super) fn keep(
         volume.replicas.iter().filter(|replica| good.contains(&replica.node)).cloned().collect()
     };
     let (before, after) = (of_good(old), of_good(new));
+    keep_latest(state, old, [&after, &before], inspect)?;
     // A replica that got a blank disk while it was stopped is still in the record.
     let mut has_data = |replica: &Replica| {
         let runs =
@@ -347,5 +396,8 @@ pub(crate) fn may_take(
             ));
         }
     }
+    let (own, others): (Vec<_>, Vec<_>) =
+        recorded(&status.state, volume).into_iter().partition(|replica| replica.node == node);
+    keep_latest(&status.state, volume, [&others, &own], inspect)?;
     Ok(true)
 }

@@ -174,7 +174,9 @@ fn choose(
             let is_its =
                 |r: &&Replica| old.replicas.contains(r) && untouched(r, inspect) == Some(old.day0);
             let other = usable.first().copied().filter(|r| new.near().next() != Some(r));
-            let instead = usable.iter().copied().find(is_its).or(other);
+            // Disks that all lack data are not equal.
+            let any = || new.near().min_by_key(|r| !newest(r)).filter(|_| usable.is_empty());
+            let instead = usable.iter().copied().find(is_its).or(other).or_else(any);
             let source =
                 source.or(instead).filter(|r| new.assume_clean || new.near().next() != Some(r));
             Ok(Vec::from_iter(source.map(|r| decide(r.node.clone(), Decision::Source))))

@@ -43,8 +43,9 @@ pub(crate) use following::banned;
 pub use following::with_clients;
 pub use moves::{already, ban, made_for};
 
-use crate::admission::Facts;
+use crate::admission::{Facts, newest};
 use crate::record;
+use crate::storage::snapshots;
 use crm_core::operation::{End, Job, JobId, Operation, Progress, Step, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::StatusReply;
@@ -114,7 +115,12 @@ pub fn start(
             )?
         }
         Operation::Evacuate { node } => batch::evacuate(status, asker, node)?,
-        Operation::RollBack { snapshot } => rollback::open(status, asker, snapshot, facts.force)?,
+        Operation::RollBack { snapshot } => {
+            // The present disks become the copies of a snapshot.
+            let volume = &snapshots::find(&status.state, &snapshot)?.volume;
+            newest::are_equal(&status.state, volume, facts.inspect)?;
+            rollback::open(status, asker, snapshot, facts.force)?
+        }
         Operation::Clone { snapshot, volume } => rollback::clone(status, asker, &snapshot, volume)?,
         Operation::Receive(arrival) => receive::open(status, asker, arrival)?,
         Operation::Upgrade(wish) => upgrade::open(status, wish, facts.force)?,

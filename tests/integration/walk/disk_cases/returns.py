@@ -397,14 +397,13 @@ def rescue_after_undo_in_pool(o: Owner) -> None:
     need_data(o.read("r1", "beta"), data, "the clone")
 
 
-def went_back(o: Owner, node: str) -> None:
-    """The first replica's disk is put back to a copy while the volume is stopped."""
+def went_back(o: Owner, node: str) -> str:
+    """A disk of the stopped volume is written, and put back to a copy. Returns the new data."""
     def checkpoint() -> int:
         return int(o.status()["state"]["replicas"]["r0"].get("checkpoint", 0))
 
     path = o.replicas("r0")[node]
-    o.manage("r0")
-    o.must(f"crm resource stop r0-disks --wait && cp {path} /data/copy", node)
+    o.must(f"cp {path} /data/copy", node)
     o.must("crm resource start r0-disks --wait")
     until("the device", lambda: o.has_device("r0", "alpha"))
     before = checkpoint()
@@ -412,22 +411,44 @@ def went_back(o: Owner, node: str) -> None:
     data = o.digest("alpha", device("r0"))
     o.must("crm resource stop r0-disks --wait")
     o.must(f"dd if=/data/copy of={path} conv=notrunc,fsync status=none", node)
-    o.must(UNDO)
-    need_start(o, data)
+    return data
 
 
 @case("own")
 def undo_after_old_disk(o: Owner) -> None:
-    """A disk that went back in time does not become the source."""
-    filled(o)
-    went_back(o, "beta")
+    """A disk that went back in time does not become the source, although it once was."""
+    stopped(o)
+    o.must(UNDO)
+    o.rest()
+    data = went_back(o, "beta")
+    o.must(UNDO)
+    need_start(o, data)
+
+
+def old_pool_disk(o: Owner) -> str:
+    o.filled("r0")
+    o.snapshot("r0")
+    o.manage("r0")
+    o.must("crm resource stop r0-disks --wait")
+    return went_back(o, "alpha")
 
 
 @case("own")
 def undo_after_old_pool_disk(o: Owner) -> None:
     """Nor does it in a pool."""
-    o.create("r0")
-    went_back(o, "alpha")
+    data = old_pool_disk(o)
+    o.must(UNDO)
+    need_start(o, data)
+
+
+@case("own")
+def count_on_old_disk(o: Owner) -> None:
+    """No other command counts on such a disk."""
+    data = old_pool_disk(o)
+    for line in ("volume remove-replica r0 beta", "volume replace r0 beta --force",
+                 "snapshot rollback r0@s --yes"):
+        need("on alpha lacks writes" in o.do(f"crm {line}").text, f"`{line}` counts on alpha")
+    need_start(o, data)
 
 
 @case("own")
