@@ -9,7 +9,7 @@ use crm_core::cib::{Cib, Replica, Volume, pool_of, show_size};
 use crm_core::recovery::{Lineage, newest};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::replicas::report;
-use crm_core::report::{DiskState, FoundReplica, StatusReply};
+use crm_core::report::{DiskState, FoundReplica, NoReport, StatusReply};
 use crm_core::storage::{DiskId, PoolDisk};
 use crm_core::store::{Command, Decision, LEVEL_OF_CHECKPOINTS, State};
 use crm_core::volume_spec::{ReplicaSpec, disk_bytes_for};
@@ -56,8 +56,8 @@ fn lineages(
     own.map(|(on, found)| Ok((on.node.clone(), lineage(&found)?))).collect()
 }
 
-/// Refuses to count on the `staying` disks if all of them went back in time, while one that is
-/// `leaving` has every write. A stopped replica is still in the in-sync record then.
+/// Refuses to count on the `staying` disks if each has failed or went back in time, while one that
+/// is `leaving` has every write. A stopped replica is still in the in-sync record then.
 fn keep_latest(
     state: &State,
     volume: &Volume,
@@ -69,22 +69,30 @@ fn keep_latest(
     if last == 0 {
         return Ok(());
     }
-    let mut has_all = |on: &Replica| {
-        let found = inspect(on).ok()?.replica.filter(|found| found.day0 == volume.day0)?;
-        Some(found.consistent && found.checkpoint >= last)
+    let mut has_all = |on: &Replica| match inspect(on) {
+        Ok(disk) => {
+            let found = disk.replica.filter(|found| found.day0 == volume.day0)?;
+            Some(found.consistent && found.checkpoint >= last)
+        }
+        Err(NoReport::Unreadable(_)) if !runs(state, name, &on.node) => Some(false),
+        Err(_) => None,
     };
-    let went_back = staying.iter().all(|on| has_all(on) == Some(false));
-    let Some(Replica { node: old, .. }) = staying.first().filter(|_| went_back) else {
+    let all_lack = staying.iter().all(|on| has_all(on) == Some(false));
+    let Some(Replica { node: old, .. }) = staying.first().filter(|_| all_lack) else {
         return Ok(());
     };
     let whole = leaving.iter().find(|on| has_all(on) == Some(true));
     whole.map_or(Ok(()), |Replica { node, .. }| {
         let why = format!(
-            "nothing was changed: the disk of {name} on {old} lacks writes that {node} has"
+            "nothing was changed: the disk of {name} on {old} lacks writes that {node} has, or cannot be read"
         );
         let remedy = format!("let {name} run until {old} is up to date, and try again");
         Err(no(why, remedy).about(name))
     })
+}
+
+fn runs(state: &State, name: &str, node: &str) -> bool {
+    report(state, name, node).is_none_or(|report| report.disk != DiskState::Diskless)
 }
 
 /// Returns the replicas of the in-sync record.
@@ -99,8 +107,10 @@ fn recorded(state: &State, volume: &Volume) -> Vec<Replica> {
 /// # Errors
 /// One lacks writes that another one has.
 pub(crate) fn are_equal(state: &State, name: &str, inspect: Inspect<'_>) -> Result<(), Refusal> {
-    let volume = named::volume(&state.cib, name)?;
-    let all = recorded(state, volume);
+    let Some(volume) = state.cib.volume(name) else { return Ok(()) };
+    let mut all = recorded(state, volume);
+    // Nothing is made from a disk that has failed.
+    all.retain(|on| inspect(on).is_ok());
     all.chunks(1).try_for_each(|one| keep_latest(state, volume, [one, &all], inspect))
 }
 
@@ -257,12 +267,13 @@ pub(super) fn keep(
         volume.replicas.iter().filter(|replica| good.contains(&replica.node)).cloned().collect()
     };
     let (before, after) = (of_good(old), of_good(new));
-    keep_latest(state, old, [&after, &before], inspect)?;
+    let mut staying = after.clone();
+    staying.retain(|on| before.contains(on) || inspect(on).is_ok_and(|d| d.replica.is_some()));
+    keep_latest(state, old, [&staying, &before], inspect)?;
     // A replica that got a blank disk while it was stopped is still in the record.
     let mut has_data = |replica: &Replica| {
-        let runs =
-            report(state, &old.name, &replica.node).is_none_or(|r| r.disk != DiskState::Diskless);
-        runs || !inspect(replica).is_ok_and(|disk| disk.replica.is_none())
+        runs(state, &old.name, &replica.node)
+            || !inspect(replica).is_ok_and(|disk| disk.replica.is_none())
     };
     // The log itself refuses to remove all of these nodes.
     if after.is_empty() || before.iter().any(|replica| after.contains(replica) && has_data(replica))

@@ -54,6 +54,7 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
     };
     let mut complete = complete.clone();
     let mut untouched = Vec::new();
+    let mut with_metadata = Vec::new();
     let mut unreleased = Vec::from_iter(added(old, new));
     for replica in new.replicas.iter().filter(|replica| old.replicas.contains(replica)) {
         let node = &replica.node;
@@ -91,6 +92,8 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
         let is_own = |found: &FoundReplica| (found.day0, &found.node) == (old.day0, node);
         if disk.untouched == Some(old.day0) {
             untouched.push(node.clone());
+            // The release fails on a full pool.
+            with_metadata.extend(disk.replica.filter(is_own).map(|_| node.clone()));
         } else if disk.replica.map_or(old.day0 == new.day0, |found| is_own(&found)) {
             // No inspection finds metadata in files, so a disk without any may be unreleased too.
             unreleased.push(node.clone());
@@ -100,6 +103,9 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
     let Some(source) = untouched.iter().find(whole).cloned() else {
         return Err(no(Code::DataLoss, "no disk with all of its data is unchanged".to_owned()));
     };
+    with_metadata.retain(|node| *node != source);
+    untouched.retain(|node| !with_metadata.contains(node));
+    unreleased.extend(with_metadata);
     Ok(Restored { source, untouched, unreleased })
 }
 

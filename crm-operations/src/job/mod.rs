@@ -122,7 +122,10 @@ pub fn start(
             rollback::open(status, asker, snapshot, facts.force)?
         }
         Operation::Clone { snapshot, volume } => rollback::clone(status, asker, &snapshot, volume)?,
-        Operation::Receive(arrival) => receive::open(status, asker, arrival)?,
+        Operation::Receive(arrival) => {
+            newest::are_equal(&status.state, &arrival.volume.name, facts.inspect)?;
+            receive::open(status, asker, arrival)?
+        }
         Operation::Upgrade(wish) => upgrade::open(status, wish, facts.force)?,
     };
     Ok(Start { job: record::begin(&status.state, asker, task, step)?, changes })

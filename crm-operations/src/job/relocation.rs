@@ -111,6 +111,8 @@ fn may_leave(status: &StatusReply, volume: &Volume, from: &str) -> Result<(), Re
     }
     let mut others = volume.near().map(|replica| &replica.node).filter(|node| *node != from);
     if !good(status, name, from) {
+        // It may be removed before its services have left.
+        super::replicas::may_leave(status, name, from)?;
         let why = format!("no other replica of {name} is up to date and online");
         return if others.any(|node| good(status, name, node)) {
             Ok(())

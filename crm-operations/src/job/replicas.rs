@@ -83,7 +83,7 @@ pub(super) fn add(
 }
 
 /// Checks that a node can do without its replica, and the volume without that node.
-fn may_leave(status: &StatusReply, name: &str, node: &str) -> Result<(), Refusal> {
+pub(super) fn may_leave(status: &StatusReply, name: &str, node: &str) -> Result<(), Refusal> {
     keeps_a_copy(status, name, node)?;
     if status.nodes.get(node).is_some_and(|line| line.alive)
         && of(status, name, node).is_some_and(|report| report.primary)

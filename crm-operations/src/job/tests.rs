@@ -2,6 +2,7 @@
 
 use super::{Next, Seen, may_cancel, next};
 use crate::admission::newest::may_trust;
+use crate::status::replicas;
 use crate::test_cluster::{ASKER, Cluster, NODES, create};
 use crm_core::cib::{Cib, Replica, Role, Volume};
 use crm_core::operation::{End, Operation, Resize, Step};
@@ -558,6 +559,18 @@ proptest! {
             }
         }
     }
+}
+
+#[test]
+fn a_primary_that_lacks_data_is_not_moved_from_under_its_service() {
+    let mut cluster = Cluster::with_service();
+    let status = cluster.status();
+    let is_primary = |node: &&str| replicas::of(&status, "db-data", node).unwrap().primary;
+    let from = NODES.into_iter().find(is_primary).unwrap().to_owned();
+    cluster.state.volumes.get_mut("db-data").unwrap().in_sync.remove(&from);
+    let volume = "db-data".to_owned();
+    let operation = Operation::MoveReplica { volume, from, to: None, pool: None };
+    assert_eq!(cluster.begin(operation, false).unwrap_err().code, Code::InUse);
 }
 
 #[test]

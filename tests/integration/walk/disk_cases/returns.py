@@ -11,6 +11,7 @@ from .owner import PAIR, Owner, digest_line, need, need_data, scribble_line
 from .swaps import FULL, boot_swapped
 
 UNDO = "crm delete r0-disks --force && crm undo --wait"
+GIVE_UP_BETA = ("volume remove-replica r0 beta", "volume replace r0 beta --force")
 
 
 def create(o: Owner, megabytes: int, more: str) -> None:
@@ -397,18 +398,23 @@ def rescue_after_undo_in_pool(o: Owner) -> None:
     need_data(o.read("r1", "beta"), data, "the clone")
 
 
-def went_back(o: Owner, node: str) -> str:
-    """A disk of the stopped volume is written, and put back to a copy. Returns the new data."""
+def past_a_checkpoint(o: Owner) -> str:
+    """Writes until the log has a checkpoint for that. Returns the data."""
     def checkpoint() -> int:
         return int(o.status()["state"]["replicas"]["r0"].get("checkpoint", 0))
 
-    path = o.replicas("r0")[node]
-    o.must(f"cp {path} /data/copy", node)
-    o.must("crm resource start r0-disks --wait")
     until("the device", lambda: o.has_device("r0", "alpha"))
     before = checkpoint()
     until("a checkpoint", lambda: not o.do(scribble_line("r0")).code and checkpoint() > before + 1)
-    data = o.digest("alpha", device("r0"))
+    return o.digest("alpha", device("r0"))
+
+
+def went_back(o: Owner, node: str) -> str:
+    """A disk of the stopped volume is written, and put back to a copy. Returns the new data."""
+    path = o.replicas("r0")[node]
+    o.must(f"cp {path} /data/copy", node)
+    o.must("crm resource start r0-disks --wait")
+    data = past_a_checkpoint(o)
     o.must("crm resource stop r0-disks --wait")
     o.must(f"dd if=/data/copy of={path} conv=notrunc,fsync status=none", node)
     return data
@@ -445,9 +451,37 @@ def undo_after_old_pool_disk(o: Owner) -> None:
 def count_on_old_disk(o: Owner) -> None:
     """No other command counts on such a disk."""
     data = old_pool_disk(o)
-    for line in ("volume remove-replica r0 beta", "volume replace r0 beta --force",
-                 "snapshot rollback r0@s --yes"):
+    for line in (*GIVE_UP_BETA, "snapshot rollback r0@s --yes",
+                 "volume replace r0 beta --with beta:@fast"):
         need("on alpha lacks writes" in o.do(f"crm {line}").text, f"`{line}` counts on alpha")
+    need_start(o, data)
+
+
+@case("own")
+def count_on_dead_disk(o: Owner) -> None:
+    """Nor on one that has gone while the volume was stopped."""
+    stopped(o)
+    data = went_back(o, "alpha")
+    o.must("rm /data/sdb")
+    for line in GIVE_UP_BETA:
+        need("cannot be read" in o.do(f"crm {line}").text, f"`{line}` counts on alpha")
+    o.must("mv /data/sdc /data/sdb")
+    need_start(o, data)
+
+
+@case("own")
+def undo_after_full_pool(o: Owner) -> None:
+    """beta's pool has no room to release the metadata of a disk that shares its blocks."""
+    o.filled("r0")
+    o.manage("r0")
+    data = past_a_checkpoint(o)
+    o.must("crm resource stop r0-disks --wait")
+    o.must(f"cp --reflink=always {o.replicas('r0')['beta']} /data/shares", "beta")
+    o.do("cat /dev/zero >/data/filler", "beta")
+    o.must("crm delete r0-disks --force")
+    o.rest()
+    o.must("rm /data/filler", "beta")
+    o.must("crm undo --wait")
     need_start(o, data)
 
 
