@@ -334,6 +334,8 @@ impl State {
         (empty, is_unprepared): (bool, bool),
     ) -> Outcome {
         let is_unprepared = is_unprepared && self.has_ids();
+        // A reset fails on a full pool. The first report is then about the old data.
+        let may_be_reset = empty || !self.has_ids();
         let Some(volume) = self.cib.volume(name).filter(|_| self.keeps_replicas()) else {
             return Outcome::Stale;
         };
@@ -358,7 +360,7 @@ impl State {
             replicas.first.remove(node);
         }
         replicas.taken.remove(node);
-        if other || new {
+        if other || new && may_be_reset {
             replicas.given_up.remove(node);
         }
         // Such a replica is about to start with the volume's initial data.

@@ -56,8 +56,8 @@ fn lineages(
     own.map(|(on, found)| Ok((on.node.clone(), lineage(&found)?))).collect()
 }
 
-/// Refuses to count on the `staying` disks if each has failed or went back in time, while one that
-/// is `leaving` has every write. A stopped replica is still in the in-sync record then.
+/// Refuses to count on the `staying` disks if each is blank, has failed or went back in time, while
+/// one that is `leaving` has every write. A stopped replica is still in the in-sync record.
 fn keep_latest(
     state: &State,
     volume: &Volume,
@@ -69,13 +69,13 @@ fn keep_latest(
     if last == 0 {
         return Ok(());
     }
-    let mut has_all = |on: &Replica| match inspect(on) {
-        Ok(disk) => {
-            let found = disk.replica.filter(|found| found.day0 == volume.day0)?;
+    let mut has_all = |on: &Replica| match inspect(on).map(|disk| disk.replica) {
+        Ok(Some(found)) if found.day0 == volume.day0 => {
             Some(found.consistent && found.checkpoint >= last)
         }
-        Err(NoReport::Unreadable(_)) if !runs(state, name, &on.node) => Some(false),
-        Err(_) => None,
+        Err(NoReport::Silent(_)) => None,
+        // One that runs may have its metadata in files, or its disk under another path.
+        Ok(_) | Err(NoReport::Unreadable(_)) => (!runs(state, name, &on.node)).then_some(false),
     };
     let all_lack = staying.iter().all(|on| has_all(on) == Some(false));
     let Some(Replica { node: old, .. }) = staying.first().filter(|_| all_lack) else {
@@ -407,8 +407,18 @@ pub(crate) fn may_take(
             ));
         }
     }
-    let (own, others): (Vec<_>, Vec<_>) =
-        recorded(&status.state, volume).into_iter().partition(|replica| replica.node == node);
-    keep_latest(&status.state, volume, [&others, &own], inspect)?;
+    may_do_without(&status.state, volume, node, inspect)?;
     Ok(true)
+}
+
+/// Refuses to reset the disk of a replica if the other disks lack writes that it has.
+pub(crate) fn may_do_without(
+    state: &State,
+    volume: &Volume,
+    node: &str,
+    inspect: Inspect<'_>,
+) -> Result<(), Refusal> {
+    let (own, others): (Vec<_>, Vec<_>) =
+        recorded(state, volume).into_iter().partition(|replica| replica.node == node);
+    keep_latest(state, volume, [&others, &own], inspect)
 }

@@ -190,6 +190,10 @@ pub(super) fn replace(
     let other = with.as_ref().is_some_and(|new| *new != volume.replicas[index]);
     let take = facts.force && (other || newest::may_take(status, &name, &node, facts.inspect)?);
     let target = with.as_ref().unwrap_or(&volume.replicas[index]);
+    if take && other {
+        // It may be another name of the same disk.
+        newest::may_do_without(state, &volume, &node, facts.inspect)?;
+    }
     if take {
         may_overwrite(status, &name, &node)?;
         source::keep_disk(state, &volume, target, facts.inspect)?;

@@ -459,13 +459,14 @@ def count_on_old_disk(o: Owner) -> None:
 
 @case("own")
 def count_on_dead_disk(o: Owner) -> None:
-    """Nor on one that has gone while the volume was stopped."""
+    """Nor on one that has gone while the volume was stopped, or on its blank successor."""
     stopped(o)
     data = went_back(o, "alpha")
-    o.must("rm /data/sdb")
-    for line in GIVE_UP_BETA:
-        need("cannot be read" in o.do(f"crm {line}").text, f"`{line}` counts on alpha")
-    o.must("mv /data/sdc /data/sdb")
+    o.must("ln -s sdb /data/alias", "beta")
+    for mishap in ("rm /data/sdb", "mv /data/sdc /data/sdb"):
+        o.must(mishap)
+        for line in (*GIVE_UP_BETA, "volume replace r0 beta --with beta:/data/alias --force"):
+            need("cannot be read" in o.do(f"crm {line}").text, f"`{line}` counts on alpha")
     need_start(o, data)
 
 
@@ -497,4 +498,20 @@ def delete_after_failed_disk(o: Owner) -> None:
     o.must("rm /data/filler")
     o.rest()
     o.must("crm apply -", text=text)
+    o.need_copies("r0", data)
+
+
+@case("own")
+def file_again_on_full_pool(o: Owner) -> None:
+    """The pool is still full when the volume comes back. beta's older disk is reset later."""
+    o.filled("r0")
+    o.snapshot("r0")
+    text = o.export()
+    o.do("cat /dev/zero >/data/filler", "beta")
+    data = o.using("r0", scribble_line("r0"))
+    o.must("crm apply -", text=exports.without_volume(text, "r0"))
+    o.rest()
+    o.must("crm apply -", text=text)
+    until("beta's report", lambda: "beta" in o.status()["state"]["replicas"]["r0"]["disks"])
+    o.must("rm /data/filler", "beta")
     o.need_copies("r0", data)
