@@ -259,8 +259,14 @@ pub(super) fn keep(
     new: &Volume,
     inspect: Inspect<'_>,
 ) -> Result<(), Refusal> {
-    if old.day0 != new.day0 || old.replicas.iter().all(|replica| new.replicas.contains(replica)) {
+    if old.day0 != new.day0 {
         return Ok(());
+    }
+    if old.replicas.iter().all(|replica| new.replicas.contains(replica)) {
+        if new.far.is_subset(&old.far) {
+            return Ok(());
+        }
+        return keep_latest(state, old, [&recorded(state, new), &recorded(state, old)], inspect);
     }
     let good = state.up_to_date(&old.name);
     let of_good = |volume: &Volume| -> Vec<Replica> {

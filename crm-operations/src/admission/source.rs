@@ -7,8 +7,8 @@
 use super::Inspect;
 use crm_core::cib::{Cib, Replica, Volume, pool_of};
 use crm_core::refusal::{Code, Refusal};
-use crm_core::report::NoReport;
 use crm_core::report::replicas::report;
+use crm_core::report::{DiskReport, NoReport};
 use crm_core::store::{Retired, State};
 
 /// Returns the deleted volume whose data this new one would go on with.
@@ -277,6 +277,39 @@ pub(super) fn keep_complete(
         format!("crm volume remove-replica {name} {other}")
     };
     let remedy = format!("run this command on {other}; if that disk is lost: {otherwise}");
+    Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy))
+}
+
+/// Refuses another disk with metadata for a replica of a volume that has come back. The generations
+/// began anew then, so a disk that the replica had before would look equal or newer.
+pub(crate) fn refuse_former_disk(
+    state: &State,
+    volume: &Volume,
+    new: &Replica,
+    inspect: Inspect<'_>,
+) -> Result<(), Refusal> {
+    let Volume { name, day0, .. } = volume;
+    let Replica { node, disk } = new;
+    let came_back = state.retired.iter().any(|old| old.volume.day0 == *day0);
+    let present = volume.replicas.iter().find(|own| own.node == *node && *own != new);
+    let Some(present) = present.filter(|_| came_back) else { return Ok(()) };
+    let Ok(DiskReport { replica: Some(found), target, .. }) = inspect(new) else { return Ok(()) };
+    let is_present = match inspect(present) {
+        Ok(own) => own.target.is_some() && own.target == target,
+        // It may have been renamed, and there is no other copy to fall back on.
+        Err(_) => state.up_to_date(name).iter().all(|good| good == node),
+    };
+    let is_empty = u64::from_str_radix(&found.generation, 16) == Ok(0);
+    if is_present || is_empty || found.day0 != *day0 {
+        return Ok(());
+    }
+    let why = format!(
+        "nothing was changed: {disk} on {node} may have the data of {name} from before it was deleted"
+    );
+    let remedy = format!(
+        "keep {}; to overwrite {disk}: crm volume replace {name} {node} --with {node}:{disk} --force",
+        present.disk
+    );
     Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy))
 }
 

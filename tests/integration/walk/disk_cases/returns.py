@@ -451,7 +451,7 @@ def undo_after_old_pool_disk(o: Owner) -> None:
 def count_on_old_disk(o: Owner) -> None:
     """No other command counts on such a disk."""
     data = old_pool_disk(o)
-    for line in (*GIVE_UP_BETA, "snapshot rollback r0@s --yes",
+    for line in (*GIVE_UP_BETA, "snapshot rollback r0@s --yes", "volume far r0 beta",
                  "volume replace r0 beta --with beta:@fast"):
         need("on alpha lacks writes" in o.do(f"crm {line}").text, f"`{line}` counts on alpha")
     need_start(o, data)
@@ -515,3 +515,22 @@ def file_again_on_full_pool(o: Owner) -> None:
     until("beta's report", lambda: "beta" in o.status()["state"]["replicas"]["r0"]["disks"])
     o.must("rm /data/filler", "beta")
     o.need_copies("r0", data)
+
+
+@case("own")
+def former_disk_after_undo(o: Owner) -> None:
+    """A disk that beta had before the deletion still has metadata. It comes back only empty."""
+    raw(o)
+    o.manage("r0")
+    past_a_checkpoint(o)
+    text = o.export()
+    swap = "crm volume replace r0 beta --with beta:/data/"
+    o.must(f"crm node standby beta --wait && {swap}sdc && crm node online beta")
+    data = past_a_checkpoint(o)
+    o.need_copies("r0", data)
+    o.must(UNDO)
+    o.need_copies("r0", data)
+    o.must("crm resource stop r0-disks --wait")
+    need(o.apply(text).code and o.do(f"{swap}sdb").code, "the former disk counts")
+    o.must(f"{swap}sdb --force")
+    need_start(o, data)
