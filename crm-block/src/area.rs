@@ -224,14 +224,15 @@ fn pieces(label: &Label) -> io::Result<[Piece; 2]> {
     label.pieces().ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, why))
 }
 
-/// Reports what a disk holds. It only reads.
-pub(crate) fn inspect(path: &str) -> Result<DiskReport, Refused> {
+/// Reports what a disk holds. It only reads. `last_end` is as for [`DiskArea::find`].
+pub(crate) fn inspect(path: &str, last_end: Option<u64>) -> Result<DiskReport, Refused> {
     if !Path::new(path).is_absolute() {
         return Err(Refused::new("invalid", format!("disk `{path}` is not an absolute path")));
     }
     let look = || {
         let disk = Arc::new(Disk::open_to_read(Path::new(path))?);
-        let replica = DiskArea::find(&disk, None)?.map(DiskArea::replica).transpose()?.flatten();
+        let replica =
+            DiskArea::find(&disk, last_end)?.map(DiskArea::replica).transpose()?.flatten();
         let bytes = disk.length()?;
         Ok(DiskReport {
             bytes,

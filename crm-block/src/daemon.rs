@@ -491,10 +491,18 @@ impl Daemon {
 
     /// Reports what a disk holds. It only reads.
     pub(crate) fn inspect(&self, disk: &str) -> Result<DiskReport, Refused> {
-        let report = crate::area::inspect(disk)?;
+        // The disk of a stopped replica may have been enlarged.
+        let name = self.user_of(disk).map(|entry| lock(&entry.spec).name.clone());
+        let last_end = name.and_then(|name| self.places.memory(&name).area_end);
+        let report = crate::area::inspect(disk, last_end)?;
         let (untouched, lacks_data) = crate::released::untouched(&self.places, disk).unzip();
         let lacks_data = lacks_data == Some(true) || self.is_unfilled_spare(disk, &report);
         Ok(DiskReport { untouched, lacks_data, ..report })
+    }
+
+    fn user_of(&self, disk: &str) -> Option<Arc<Entry>> {
+        let entries: Vec<Arc<Entry>> = lock(&self.volumes).values().cloned().collect();
+        entries.into_iter().find(|entry| store::own_disk(&lock(&entry.spec)) == disk)
     }
 
     /// Returns whether a disk was found in place of a replica's own, and has no data yet.
@@ -503,9 +511,7 @@ impl Daemon {
             return !found.consistent && self.places.memory(&found.volume).replaced;
         }
         // Its metadata may be in files.
-        let entries: Vec<Arc<Entry>> = lock(&self.volumes).values().cloned().collect();
-        let entry = entries.iter().find(|entry| store::own_disk(&lock(&entry.spec)) == disk);
-        let live = entry.and_then(|entry| lock(&entry.live).clone());
+        let live = self.user_of(disk).and_then(|entry| lock(&entry.live).clone());
         live.map(|volume| volume.status()).is_some_and(|status| status.replaced && status.empty)
     }
 

@@ -5,8 +5,9 @@ use crm_proto::block::{DiskState, FoundReplica, MetadataPlace, Reply, Request, d
 use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+/// Asks under another name, so that only the disk itself can tell where its area is.
 fn found(node: &Node) -> Option<FoundReplica> {
-    let disk = node.path("disks/v").display().to_string();
+    let disk = node.path("disks/../disks/v").display().to_string();
     let Reply::Disk(report) = node.ask(&Request::Inspect { disk }) else { panic!("no report") };
     report.replica
 }
