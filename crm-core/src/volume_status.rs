@@ -196,7 +196,14 @@ impl ReplicaReport {
     /// Returns the name of the node attribute for a volume.
     #[must_use]
     pub fn attribute(volume: &str) -> String {
-        format!("#volume-{volume}")
+        format!("{}{volume}", Self::PREFIX)
+    }
+
+    const PREFIX: &str = "#volume-";
+
+    /// Returns the volume that a node attribute is about.
+    pub(crate) fn volume_of(attribute: &str) -> Option<&str> {
+        attribute.strip_prefix(Self::PREFIX)
     }
 }
 

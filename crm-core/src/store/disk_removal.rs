@@ -113,6 +113,14 @@ impl State {
         }
     }
 
+    /// Keeps the former disks of a volume that has lost blocks, because they may still have them.
+    /// A replica forgets such blocks when it stops.
+    pub(super) fn keep_for_lost_blocks(&mut self, name: &str, node: &str) {
+        if report(self, name, node).is_some_and(|report| !report.lost_blocks.is_empty()) {
+            self.fall_back(name, &[]);
+        }
+    }
+
     /// Notes that a person has deleted the volume of these disks.
     pub(super) fn abandon(&mut self, disks: &[DiskId]) {
         for (node, path) in disks {

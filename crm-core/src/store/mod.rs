@@ -33,6 +33,7 @@ mod witness;
 use crate::cib::Cib;
 use crate::fencing::Record;
 use crate::status::{NodeStatus, OpResult, Pending, ResourceHistory, Token, split_key};
+use crate::volume_status::ReplicaReport;
 use commit::add_node;
 use std::collections::BTreeMap;
 
@@ -319,12 +320,15 @@ impl State {
             },
             None => self.status.nodes.entry(node.to_owned()).or_default(),
         };
+        let volumes = attrs.iter().filter_map(|(name, _)| ReplicaReport::volume_of(name));
+        let volumes = Vec::from_iter(volumes.map(str::to_owned));
         for (name, value) in attrs {
             match value {
                 Some(value) => status.attrs.insert(name, value),
                 None => status.attrs.remove(&name),
             };
         }
+        volumes.iter().for_each(|volume| self.keep_for_lost_blocks(volume, node));
         self.done()
     }
 

@@ -52,12 +52,14 @@ impl State {
             let checkpoint = record.map(|_| self.checkpoint(&volume.name));
             self.retired.push(Retired { volume: volume.clone(), complete, id, epoch, checkpoint });
         }
-        // One whose disks are still in a pool is not forgotten.
+        // One that has come back, or whose disks are still in a pool, is not forgotten.
         let ids = self.has_ids();
         let storage = &self.storage;
         let pooled = |r: &Replica| ids && storage.disk(&r.node, &r.disk).is_some();
         let old = ..self.retired.len().saturating_sub(REVISIONS_KEPT);
-        self.retired.extract_if(old, |old| !old.volume.replicas.iter().any(pooled)).for_each(drop);
+        let is_back = |old: &Volume| ids && cib.volumes.iter().any(|now| now.day0 == old.day0);
+        let stays = |old: &Volume| is_back(old) || old.replicas.iter().any(pooled);
+        self.retired.extract_if(old, |old| !stays(&old.volume)).for_each(drop);
     }
 
     /// Returns the deleted volume that `wanted` stands for, if a pool keeps its newest data. Its

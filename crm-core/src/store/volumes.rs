@@ -217,7 +217,9 @@ impl State {
                 let is_pooled = pool_of(&cib.pools, &replica.node, &replica.disk).is_some();
                 if joins && is_pooled || self.is_other_disk(cib, &old, replica) {
                     self.lacks_data(&volume.name, &replica.node);
-                } else if joins {
+                }
+                let record = self.storage.disk(&replica.node, &replica.disk);
+                if joins && (!is_pooled || record.is_some_and(PoolDisk::exists)) {
                     self.distrust_metadata(volume, &replica.node);
                 }
                 // The permission to overwrite one disk does not pass to the next one.
