@@ -136,11 +136,18 @@ impl State {
         let snapshots = self.storage.snapshots.values().filter(|one| one.complete);
         let alone = snapshots.filter(|one| self.storage.copies(one).map(|(on, _)| on).eq([node]));
         let mut all = Vec::from_iter(alone.map(|one| format!("the snapshot {}", one.key())));
-        for (_, disk) in self.storage.disks_of(node) {
+        let had_all = |node: &str, path: &str| {
+            let is_it = |own: &Replica| own.node == node && own.disk == path;
+            let mut complete = self.retired.iter().filter(|old| old.complete.contains(node));
+            complete.any(|old| old.volume.replicas.iter().any(is_it))
+        };
+        for (path, disk) in self.storage.disks_of(node) {
             let id = disk.volume_id;
-            let last = self.storage.all_disks().all(|(on, _, other)| {
-                on == node || other.volume_id != id || !other.is_kept() || id.is_unknown()
+            let mut others = self.storage.all_disks().filter(|(on, _, other)| {
+                *on != node && other.volume_id == id && other.is_kept() && other.exists()
             });
+            let last = id.is_unknown()
+                || !others.any(|(on, other, _)| had_all(on, other) || !had_all(node, path));
             let deleted = self.volume_id(&disk.volume) != id || id.is_unknown();
             if disk.is_kept() && disk.exists() && !disk.abandoned && (deleted && last || disk.ahead)
             {
