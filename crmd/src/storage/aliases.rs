@@ -24,13 +24,29 @@ pub(super) async fn of_site(state: &State, me: &str, site: &Site) -> Result<(), 
     }
 }
 
-/// Fails if a disk that is to be removed holds a replica under a name outside the pools.
-pub(super) async fn of_disk(state: &State, me: &str, path: &str) -> Result<(), String> {
+/// Returns the disks of the replicas here that are outside the pools, each with its volume.
+fn plain_disks(state: &State, me: &str) -> Vec<(String, String)> {
     let used = state.cib.volumes.iter().filter_map(|volume| {
         let own = volume.replicas.iter().find(|replica| replica.node == me)?;
         state.storage.disk(me, &own.disk).is_none().then(|| (own.disk.clone(), volume.name.clone()))
     });
-    match find(path, used.collect()).await? {
+    used.collect()
+}
+
+/// Fails if a disk that is to become a pool holds a replica. A stopped one looks blank if its data
+/// has no signature.
+pub(super) async fn of_blank(state: &State, me: &str, path: &str) -> Result<(), String> {
+    let used = plain_disks(state, me);
+    let same = used.iter().find(|(disk, _)| disk == path).cloned();
+    match same.or(find(path, used).await?) {
+        Some((_, volume)) => Err(format!("{path} holds a replica of {volume}: name a blank disk")),
+        None => Ok(()),
+    }
+}
+
+/// Fails if a disk that is to be removed holds a replica under a name outside the pools.
+pub(super) async fn of_disk(state: &State, me: &str, path: &str) -> Result<(), String> {
+    match find(path, plain_disks(state, me)).await? {
         Some((disk, volume)) => Err(format!(
             "{path} stays: {volume} uses it as {disk}; move that replica first: \
              crm volume replace {volume} {me} --with {me}:@POOL"

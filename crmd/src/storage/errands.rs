@@ -110,6 +110,10 @@ async fn snapshot(handle: &Handle, tools: &Tools, key: &str, id: u64) -> Result<
 }
 
 async fn on_pool(handle: &Handle, tools: &Tools, work: PoolWork) -> Result<Option<String>, String> {
+    if let PoolWork::Check(_, Some(blank)) | PoolWork::Found(_, blank) = &work {
+        let state = handle.state().borrow().clone();
+        super::aliases::of_blank(&state, handle.name(), blank).await?;
+    }
     let key = match &work {
         PoolWork::Check(site, blank) => {
             let blank = blank.clone();

@@ -37,3 +37,12 @@ def one_directory_two_pools(o: Owner) -> None:
     o.do(f"sleep 1; crm pool discard alpha:{path} --yes")
     need(not within(4, lambda: not o.holders(data)), "the only disk is removed")
     need("name another directory" in said, f"the second pool is accepted: {said}")
+
+
+@case("own")
+def pool_on_a_replica(o: Owner) -> None:
+    """No pool is made on the disk of a replica, under any name."""
+    o.must("crm volume create r0 16M --replica alpha:/data/sdb --wait && ln -s sdb /data/id-r0")
+    for path in ("/data/sdb", "/data/id-r0"):
+        said = o.do(f"crm pool create two lvm-thin:vg/thin --disk alpha:{path}").text
+        need("holds a replica of r0" in said, f"the answer is: {said}")
