@@ -29,6 +29,8 @@ use std::time::Duration;
 /// a copy of each open file until it runs its program.
 const INHERITED: Duration = Duration::from_secs(1);
 
+const FROM_BEFORE: &str = "it holds data from before the volume was deleted";
+
 /// A replica that is ready to go up.
 #[derive(Debug)]
 pub(crate) struct Attachment {
@@ -302,6 +304,10 @@ impl<'a> Site<'a> {
         Ok(stored.map(|stored| Found { home: Home::Area(area), meta, stored }))
     }
 
+    fn is_from_before(&self, Stored { head, .. }: &Stored) -> bool {
+        self.config.is_from_before(head.current, head.progress.checkpoint)
+    }
+
     /// Releases an area, unless its labels are data of the volume now.
     fn give_up(&self, area: &DiskArea) -> io::Result<()> {
         if area.place().trailer().start < self.spec.size_bytes { Ok(()) } else { area.release() }
@@ -313,6 +319,11 @@ impl<'a> Site<'a> {
         let own_area = area.as_ref().is_some_and(|area| area.definition.is_of(spec));
         if own_area && !anew {
             match self.find() {
+                Ok(Some(found)) if self.is_from_before(&found.stored) => {
+                    if !spec.force {
+                        return self.refuse(FROM_BEFORE);
+                    }
+                }
                 Ok(Some(Found { home: Home::Area(area), .. })) => {
                     misplaced::refuse(self.places, spec, &self.disk)?;
                     tracing::info!(volume = spec.name, "the replica was found on its disk");
@@ -490,6 +501,9 @@ impl<'a> Site<'a> {
     /// Attaches with the metadata that was found. `Ok(Err)` says why it does not describe the disk.
     fn attach(&self, found: Found) -> Result<Result<Attachment, &'static str>, Refused> {
         let Found { home, meta, mut stored } = found;
+        if self.is_from_before(&stored) {
+            return self.refuse(FROM_BEFORE);
+        }
         // The area may be left from before another volume got the disk.
         if matches!(home, Home::Area(_)) && self.memory.hardware != self.disk.hardware() {
             misplaced::refuse(self.places, self.spec, &self.disk)?;

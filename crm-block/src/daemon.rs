@@ -356,12 +356,17 @@ impl Daemon {
         }
     }
 
-    /// Removes an earlier volume of the same name, if the new one has another disk in a pool. That
-    /// is a rollback, and the old disk keeps its data.
+    /// Removes an earlier volume of the same name; its disk keeps the data. After a rollback, the
+    /// new one has another disk in a pool. After a deletion that this node has missed, it has a
+    /// higher first checkpoint.
     fn make_way(&self, new: &VolumeSpec) -> Result<(), Refused> {
         let Ok(entry) = self.entry(&new.name) else { return Ok(()) };
         let old = lock(&entry.spec).clone();
-        if !new.thin || old.day0 == new.day0 || store::own_disk(&old) == store::own_disk(new) {
+        let is_earlier = match old.day0 == new.day0 {
+            true => old.first_checkpoint < new.first_checkpoint,
+            false => new.thin && store::own_disk(&old) != store::own_disk(new),
+        };
+        if !is_earlier {
             return Ok(());
         }
         self.down(&new.name)?;

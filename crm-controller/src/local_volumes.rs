@@ -109,7 +109,6 @@ impl LocalVolumes {
 fn last_checkpoints(state: &State, me: &str) -> BTreeMap<u64, u64> {
     let mut last = BTreeMap::from_iter(state.retired.iter().map(|old| (old.volume.day0, old)));
     last.retain(|day0, old| {
-        // A volume that has come back counts from the start.
         let is_back = state.cib.volume(&old.volume.name).is_some_and(|now| now.day0 == *day0);
         !is_back && old.complete.contains(me)
     });
@@ -245,6 +244,7 @@ fn spec(state: &State, volume: &Volume, me: &str) -> VolumeSpec {
         me: me.to_owned(),
         replicas: state.numbers(volume).iter().map(replica).collect(),
         day0: volume.day0,
+        first_checkpoint: known.first_checkpoint,
         // After a replica was excluded once, a new disk in its place needs a full sync.
         assume_clean: volume.assume_clean
             && state.volumes.get(&volume.name).is_none_or(|record| record.epoch <= 1),

@@ -35,6 +35,9 @@ pub struct VolumeSpec {
     pub replicas: Vec<ReplicaSpec>,
     /// First data generation of the volume ("day 0"), chosen once when the volume was created.
     pub day0: u64,
+    /// Where its checkpoints begin. Metadata below that is from before the volume was deleted.
+    #[serde(default, skip_serializing_if = "crate::cib::unused")]
+    pub first_checkpoint: u64,
     /// The replicas' disks hold equal data at the start, so no initial sync is needed.
     pub assume_clean: bool,
     /// Sectors of the device have 512 bytes instead of 4096.

@@ -270,6 +270,7 @@ fn definition() -> block::Request {
         me: word("alpha"),
         replicas: vec![replica],
         day0: u64::MAX,
+        first_checkpoint: 0,
         assume_clean: true,
         small_sectors: false,
         thin: false,

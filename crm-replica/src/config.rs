@@ -39,6 +39,9 @@ pub struct Config {
     pub size: u64,
     /// Day-0 generation: the id of the first data of the volume. Not zero.
     pub day0: Generation,
+    /// The checkpoint of the first data. A deleted volume comes back with a higher one than it ever
+    /// had, because its generations begin anew.
+    pub first_checkpoint: u64,
     /// The disks of all replicas start with the same data, so that no first copy is needed.
     pub assume_clean: bool,
     /// The control plane decides which replica holds the first data ([`crate::Event::Begin`]). If
@@ -63,4 +66,13 @@ pub struct Config {
     /// The metadata has a fixed layout with room for a volume of this many bytes and for all
     /// replicas. `None` = its layout follows the size and the number of replicas.
     pub room: Option<u64>,
+}
+
+impl Config {
+    /// Returns whether a replica in this state is from before the volume was deleted. Its
+    /// generations then say nothing about which data is newer, and it must not take part.
+    #[must_use]
+    pub fn is_from_before(&self, current: Generation, checkpoint: u64) -> bool {
+        current != Generation::NONE && checkpoint < self.first_checkpoint
+    }
 }

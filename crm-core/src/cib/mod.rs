@@ -60,6 +60,7 @@ pub use score::Score;
 pub use sets::Options;
 pub(crate) use sets::element_of;
 pub use size::{parse_size, show_size};
+pub(crate) use value::unused;
 pub use value::{parse_bool, parse_duration_ms};
 pub use volume::{
     FIRST_VOLUME_PORT, Ports, REPLICAS_MAX, Replica, UNSERVED_PREFIX, Volume, parse_links,

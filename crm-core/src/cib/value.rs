@@ -62,6 +62,6 @@ fn parse_iso_duration_ms(text: &str) -> Option<u64> {
 }
 
 /// Keeps a field out of the log while it is unused, so that older versions see the same bytes.
-pub(super) fn unused<T: Default + PartialEq>(value: &T) -> bool {
+pub(crate) fn unused<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }

@@ -13,7 +13,27 @@ pub const LEVEL_OF_CHECKPOINTS: u32 = 5;
 /// is below the recorded checkpoint. Its value never changes, so it causes no new plans.
 pub const BEHIND_PREFIX: &str = "#behind-";
 
+/// More checkpoints than a volume makes in 60 years of writing.
+const CHECKPOINTS_PER_RETURN: u64 = 1_000_000_000;
+
 impl State {
+    /// Returns where the checkpoints of a volume begin.
+    #[must_use]
+    pub fn first_checkpoint(&self, volume: &str) -> u64 {
+        self.replicas.get(volume).map_or(0, |replicas| replicas.first_checkpoint)
+    }
+
+    /// Chooses that number for a volume that enters the configuration. A deleted one comes back
+    /// with its day 0, and its generations begin anew. So only the number tells its present disks
+    /// from earlier ones. The version rises with each return, but not if the log was lost.
+    pub(super) fn choose_first_checkpoint(&self, day0: u64) -> u64 {
+        let before = self.retired.iter().filter(|old| self.has_ids() && old.volume.day0 == day0);
+        before.map(|old| old.checkpoint.unwrap_or(0)).max().map_or(0, |last| {
+            let returns = self.version.max(last / CHECKPOINTS_PER_RETURN) + 1;
+            returns.saturating_mul(CHECKPOINTS_PER_RETURN)
+        })
+    }
+
     /// Returns the number of the recorded checkpoint of a volume; 0 = none.
     #[must_use]
     pub fn checkpoint(&self, volume: &str) -> u64 {

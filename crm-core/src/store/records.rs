@@ -168,6 +168,9 @@ pub struct Replicas {
     /// It falls only when a person gives up data.
     #[serde(default)]
     pub checkpoint: u64,
+    /// Where the checkpoints of a deleted volume that has come back begin; 0 for all others.
+    #[serde(default, skip_serializing_if = "crate::cib::unused")]
+    pub first_checkpoint: u64,
 }
 
 /// An operator's decision about a replica.

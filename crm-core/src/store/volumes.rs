@@ -177,6 +177,7 @@ impl State {
                 self.replicas.remove(&volume.name);
             }
             let new = !self.volumes.contains_key(&volume.name);
+            let first_checkpoint = self.choose_first_checkpoint(volume.day0);
             let record = self
                 .volumes
                 .entry(volume.name.clone())
@@ -188,7 +189,8 @@ impl State {
             let replicas =
                 self.replicas.entry(volume.name.clone()).or_insert_with(|| Replicas::new(of));
             if new {
-                *replicas = Replicas { first: first(volume), ..Replicas::new(volume) };
+                let first = first(volume);
+                *replicas = Replicas { first, first_checkpoint, ..Replicas::new(volume) };
             }
             replicas.id = id;
             // Until the first data is in use, another order of the replicas chooses other data.
@@ -218,10 +220,6 @@ impl State {
                 if joins && is_pooled || self.is_other_disk(cib, &old, replica) {
                     self.lacks_data(&volume.name, &replica.node);
                 }
-                let record = self.storage.disk(&replica.node, &replica.disk);
-                if joins && (!is_pooled || record.is_some_and(PoolDisk::exists)) {
-                    self.distrust_metadata(volume, &replica.node);
-                }
                 // The permission to overwrite one disk does not pass to the next one.
                 if self.has_ids()
                     && !old.replicas.contains(replica)
@@ -233,18 +231,6 @@ impl State {
         }
         self.volumes.retain(|name, _| cib.volume(name).is_some());
         self.replicas.retain(|name, _| cib.volume(name).is_some());
-    }
-
-    /// Has a new replica start without data if its volume was once deleted. The generations began
-    /// anew when that came back, so metadata from before would look newer than all others.
-    fn distrust_metadata(&mut self, volume: &Volume, node: &str) {
-        let came_back = self.retired.iter().any(|old| old.volume.day0 == volume.day0);
-        let has_data = !self.up_to_date(&volume.name).is_empty();
-        if let Some(replicas) =
-            self.replicas.get_mut(&volume.name).filter(|_| came_back && has_data)
-        {
-            replicas.given_up.insert(node.to_owned());
-        }
     }
 
     /// Notes that a rollback leaves the present data of a volume. The replicas that are up to date
@@ -580,6 +566,27 @@ mod tests {
         assert_eq!(state.checkpoint("r0"), 3);
         commit(&mut state, Volume { day0: 2, ..volume(&["alpha", "beta"]) });
         assert_eq!(state.checkpoint("r0"), 0);
+    }
+
+    #[test]
+    fn the_checkpoints_of_a_volume_that_comes_back_begin_above_all_earlier_ones() {
+        let mut state = state();
+        commit(&mut state, volume(&["alpha"]));
+        assert_eq!(state.first_checkpoint("r0"), 0);
+        // The last one is as high as that of a volume from an earlier cluster.
+        for written in [7, 0, 1 << 50] {
+            disk(&mut state, "alpha", "a1", false);
+            let last = state.first_checkpoint("r0") + written;
+            state.apply(reaches(if written == 0 { 0 } else { last }, 1, 1));
+            let other = Replica { node: "beta".into(), disk: "/other".into() };
+            let name = "other".to_owned();
+            commit(&mut state, Volume { name, day0: 2, replicas: vec![other], ..volume(&[]) });
+            assert_eq!(state.first_checkpoint("other"), 0);
+            commit(&mut state, volume(&["alpha"]));
+            assert!(state.first_checkpoint("r0") > last, "after {written} checkpoints");
+        }
+        commit(&mut state, Volume { day0: 3, ..volume(&["alpha"]) });
+        assert_eq!(state.first_checkpoint("r0"), 0, "a rollback gives it another day 0");
     }
 
     #[test]

@@ -108,11 +108,6 @@ fn checked(state: &State, command: Command, facts: &mut Facts<'_>) -> Result<Com
         source::keep_order(state, old, new, force, facts.inspect)?;
     }
     let Command::CommitCib { .. } = command else { return Ok(command) };
-    for (old, new) in cib.volumes.iter().filter_map(|v| Some((state.cib.volume(&v.name)?, v))) {
-        for replica in &new.replicas {
-            source::refuse_former_disk(state, old, replica, facts.inspect)?;
-        }
-    }
     let added =
         Vec::from_iter(cib.volumes.iter().filter(|new| state.cib.volume(&new.name).is_none()));
     for new in &added {

@@ -44,16 +44,22 @@ fn found<'a>(disks: &'a [Replica], inspect: Inspect<'_>) -> Vec<(&'a Replica, Fo
     disks.iter().filter_map(|on| Some((on, inspect(on).ok()?.replica?))).collect()
 }
 
-/// Returns how far the data of a volume has come on these disks, by node.
+/// Returns how far the data of a volume has come on these disks, by node. A disk from before its
+/// deletion has none of it.
 fn lineages(
-    day0: u64,
+    state: &State,
+    volume: &Volume,
     disks: &[Replica],
     inspect: Inspect<'_>,
 ) -> Result<BTreeMap<String, Lineage>, Refusal> {
     let own = found(disks, inspect)
         .into_iter()
-        .filter(|(on, found)| found.day0 == day0 && found.node == on.node);
-    own.map(|(on, found)| Ok((on.node.clone(), lineage(&found)?))).collect()
+        .filter(|(on, found)| found.day0 == volume.day0 && found.node == on.node);
+    let first = state.first_checkpoint(&volume.name);
+    let present = |found: &FoundReplica| {
+        if found.checkpoint < first { Ok(Lineage::default()) } else { lineage(found) }
+    };
+    own.map(|(on, found)| Ok((on.node.clone(), present(&found)?))).collect()
 }
 
 /// Refuses to count on the `staying` disks if each is blank, has failed or went back in time, while
@@ -65,7 +71,7 @@ fn keep_latest(
     inspect: Inspect<'_>,
 ) -> Result<(), Refusal> {
     let name = &volume.name;
-    let last = state.checkpoint(name);
+    let last = state.checkpoint(name).max(state.first_checkpoint(name));
     if last == 0 {
         return Ok(());
     }
@@ -201,14 +207,13 @@ pub(super) fn adopt(
 ) -> Result<(), Refusal> {
     unknown_content(state, new, inspect)?;
     let mut held = found(&new.replicas, inspect);
+    let taken = Vec::from_iter(restored.iter().filter_map(|command| match command {
+        Command::DecideReplica { node, decision: Decision::Take, .. } => Some(node),
+        _ => None,
+    }));
+    // Beside a source that is whole, blockd refuses the other disks of that volume.
     held.retain(|(on, found)| {
-        !restored.iter().any(|command| match command {
-            Command::DecideReplica { node, decision, .. } if *node == on.node => {
-                *decision == Decision::Take
-                    || *decision == Decision::GiveUp && found.day0 == new.day0
-            }
-            _ => false,
-        })
+        taken.is_empty() || !taken.contains(&&on.node) && found.day0 != new.day0
     });
     // blockd guards the volumes that it knows, also one that was deleted just now.
     held.retain(|(on, found)| {
@@ -242,9 +247,16 @@ pub(super) fn adopt(
 
 /// Returns whether `now` has all data of `had`: it is another path of that disk, or a complete
 /// copy. Of a disk that has no metadata on it, nothing is known, and blockd decides.
-pub(super) fn is_same_data(day0: u64, had: &Replica, now: &Replica, inspect: Inspect<'_>) -> bool {
-    let mut read =
-        |on: &Replica| lineages(day0, std::slice::from_ref(on), inspect).ok()?.remove(&on.node);
+pub(super) fn is_same_data(
+    state: &State,
+    volume: &Volume,
+    had: &Replica,
+    now: &Replica,
+    inspect: Inspect<'_>,
+) -> bool {
+    let mut read = |on: &Replica| {
+        lineages(state, volume, std::slice::from_ref(on), inspect).ok()?.remove(&on.node)
+    };
     // In this order, a disk that is being written does not look older under its new path.
     read(had).is_none_or(|had| {
         had.generation == 0 || read(now).is_some_and(|has| has.consistent && has.includes(&had))
@@ -287,10 +299,11 @@ pub(super) fn keep(
         return Ok(());
     }
     // In this order, a disk that is being written does not look older under its new path.
-    let had = lineages(old.day0, &before, inspect)?;
-    let has = lineages(old.day0, &after, inspect)?;
+    let mut had = lineages(state, old, &before, inspect)?;
+    had.retain(|_, had| had.generation != 0);
+    let has = lineages(state, old, &after, inspect)?;
     let whole = |(node, had): (&String, &Lineage)| {
-        had.generation == 0 || has.get(node).is_some_and(|has| has.consistent && has.includes(had))
+        has.get(node).is_some_and(|has| has.consistent && has.includes(had))
     };
     if had.is_empty() || had.iter().any(whole) {
         return Ok(());
@@ -319,7 +332,7 @@ pub(crate) fn may_trust(
 ) -> Result<(), Refusal> {
     let volume = named::volume(&status.state.cib, name)?;
     super::source::keep_complete(&status.state, volume, me, inspect)?;
-    let all = lineages(volume.day0, &volume.replicas, inspect)?;
+    let all = lineages(&status.state, volume, &volume.replicas, inspect)?;
     let Some(own) = all.get(me) else { return Ok(()) };
     let better = |other: &Lineage| other.consistent && other.includes(own) && !own.includes(other);
     let newer = all.iter().filter(|(_, other)| better(other));
@@ -405,7 +418,7 @@ pub(crate) fn may_take(
     let good = status.state.up_to_date(name);
     let started = status.state.replicas.get(name).is_some_and(|r| r.disks.contains_key(node));
     if started && good.len() == 1 && good.contains(node) {
-        let all = lineages(volume.day0, &volume.replicas, inspect)?;
+        let all = lineages(&status.state, volume, &volume.replicas, inspect)?;
         if all.get(node).is_some_and(|own| own.consistent && own.up_to_date) {
             return Err(no(
                 format!("nothing was changed: {node} has the only up-to-date replica of {name}"),

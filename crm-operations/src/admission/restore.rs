@@ -21,7 +21,7 @@ pub struct Restored {
     pub source: String,
     /// The nodes whose disk is untouched.
     pub untouched: Vec<String>,
-    /// Those whose disk may not have been released. With its old metadata, it would look newer.
+    /// The others whose disk is certainly that of the volume. It was missing at the deletion.
     pub unreleased: Vec<String>,
 }
 
@@ -30,13 +30,6 @@ pub struct Restored {
 pub fn is_being_released(state: &State, old: &Volume) -> bool {
     let holds = |node: &String| !is_away(state, node) && report(state, &old.name, node).is_some();
     old.replicas.iter().any(|replica| holds(&replica.node))
-}
-
-/// Returns the nodes of the replicas that a deleted volume did not have. One may have been removed
-/// earlier, while its node was away, and still have its metadata.
-fn added<'a>(old: &'a Volume, new: &'a Volume) -> impl Iterator<Item = String> + 'a {
-    let is_added = |replica: &&Replica| old.day0 == new.day0 && !old.replicas.contains(replica);
-    new.replicas.iter().filter(is_added).map(|replica| replica.node.clone())
 }
 
 /// Looks whether a volume can come back with the data that it had when it was deleted.
@@ -54,8 +47,7 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
     };
     let mut complete = complete.clone();
     let mut untouched = Vec::new();
-    let mut with_metadata = Vec::new();
-    let mut unreleased = Vec::from_iter(added(old, new));
+    let mut unreleased = Vec::new();
     for replica in new.replicas.iter().filter(|replica| old.replicas.contains(replica)) {
         let node = &replica.node;
         let later = |why: String, when: &str| {
@@ -67,7 +59,6 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
             let remedy = format!("try again when {node} {when}; {otherwise}");
             Err(no(Code::Unavailable, why).remedy(remedy))
         };
-        // A node that was away may still have its old metadata, and would look newer.
         if may_hold(state, old, node) {
             return later(format!("{node} may not have released its disk yet"), "is online");
         }
@@ -79,9 +70,9 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
             Err(NoReport::Silent(why)) if old.day0 == new.day0 => {
                 return later(why, "runs crmd and crm-blockd");
             }
-            // It may return later. With another day 0, its metadata does not count then.
+            // The path of a disk in a pool never leads to another one, so it is taken later.
             Err(_) => {
-                unreleased.extend((old.day0 == new.day0).then(|| node.clone()));
+                unreleased.extend(state.storage.disk(node, &replica.disk).map(|_| node.clone()));
                 continue;
             }
         };
@@ -92,10 +83,7 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
         let is_own = |found: &FoundReplica| (found.day0, &found.node) == (old.day0, node);
         if disk.untouched == Some(old.day0) {
             untouched.push(node.clone());
-            // The release fails on a full pool.
-            with_metadata.extend(disk.replica.filter(is_own).map(|_| node.clone()));
-        } else if disk.replica.map_or(old.day0 == new.day0, |found| is_own(&found)) {
-            // No inspection finds metadata in files, so a disk without any may be unreleased too.
+        } else if disk.replica.as_ref().is_some_and(is_own) {
             unreleased.push(node.clone());
         }
     }
@@ -103,9 +91,6 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
     let Some(source) = untouched.iter().find(whole).cloned() else {
         return Err(no(Code::DataLoss, "no disk with all of its data is unchanged".to_owned()));
     };
-    with_metadata.retain(|node| *node != source);
-    untouched.retain(|node| !with_metadata.contains(node));
-    unreleased.extend(with_metadata);
     Ok(Restored { source, untouched, unreleased })
 }
 
@@ -155,14 +140,9 @@ fn choose(
     };
     match check(state, new, inspect) {
         Ok(Restored { source, untouched, unreleased }) => {
-            let taken = untouched.into_iter().map(|node| decide(node, Decision::Take));
-            // A replica goes on with metadata that it finds, unless the volume has another day 0.
-            let reset = if old.day0 == new.day0 { Decision::GiveUp } else { Decision::Take };
-            let reset = unreleased.into_iter().map(|node| decide(node, reset));
-            Ok(std::iter::once(decide(source, Decision::Source))
-                .chain(taken)
-                .chain(reset)
-                .collect())
+            let taken = untouched.into_iter().chain(unreleased);
+            let taken = taken.map(|node| decide(node, Decision::Take));
+            Ok(std::iter::once(decide(source, Decision::Source)).chain(taken).collect())
         }
         Err(refusal) if refusal.code == Code::Unavailable && old.day0 == new.day0 => Err(refusal),
         // No disk is taken without a person, and no data is given up for a disk that has changed.

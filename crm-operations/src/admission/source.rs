@@ -7,9 +7,9 @@
 use super::Inspect;
 use crm_core::cib::{Cib, Replica, Volume, pool_of};
 use crm_core::refusal::{Code, Refusal};
+use crm_core::report::NoReport;
 use crm_core::report::replicas::report;
-use crm_core::report::{DiskReport, NoReport};
-use crm_core::store::{Replicas, Retired, State};
+use crm_core::store::{Retired, State};
 
 /// Returns the deleted volume whose data this new one would go on with.
 pub(super) fn earlier<'a>(state: &'a State, new: &Volume) -> Option<&'a Retired> {
@@ -278,52 +278,6 @@ pub(super) fn keep_complete(
     };
     let remedy = format!("run this command on {other}; if that disk is lost: {otherwise}");
     Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy))
-}
-
-/// Refuses another disk with metadata for a replica of a volume that has come back. The generations
-/// began anew then, so a disk that the replica had before would look equal or newer.
-pub(crate) fn refuse_former_disk(
-    state: &State,
-    volume: &Volume,
-    new: &Replica,
-    inspect: Inspect<'_>,
-) -> Result<(), Refusal> {
-    let Volume { name, day0, .. } = volume;
-    let Replica { node, disk } = new;
-    let came_back = state.retired.iter().any(|old| old.volume.day0 == *day0);
-    let present = volume.replicas.iter().find(|own| own.node == *node && *own != new);
-    let Some(present) = present.filter(|_| came_back) else { return Ok(()) };
-    let why = format!(
-        "nothing was changed: {disk} on {node} may have the data of {name} from before it was deleted"
-    );
-    let no = |code| Refusal::new(code, why).about(name).about(node);
-    let may_exist = is_plain(state, new) || state.storage.disk(node, disk).is_some();
-    let (found, target) = match inspect(new) {
-        Ok(DiskReport { replica: Some(found), target, .. }) => (found, target),
-        Err(NoReport::Silent(_)) if may_exist => {
-            return Err(no(Code::Unavailable).remedy(format!("try again when {node} is online")));
-        }
-        Ok(_) | Err(_) => return Ok(()),
-    };
-    let is_given_up = |known: &Replicas| known.given_up.contains(node);
-    let is_present = match inspect(present) {
-        Ok(own) if own.replica.as_ref().is_some_and(|own| own.day0 == *day0) => {
-            own.target.is_some() && own.target == target
-        }
-        // The reset that waits for the present disk will be made on this one.
-        Err(NoReport::Unreadable(_)) if state.replicas.get(name).is_some_and(is_given_up) => {
-            return Ok(());
-        }
-        // It may have been renamed, and there is no other copy to fall back on.
-        Ok(_) | Err(_) => state.up_to_date(name).iter().all(|good| good == node),
-    };
-    let is_empty = u64::from_str_radix(&found.generation, 16) == Ok(0);
-    if is_present || is_empty || found.day0 != *day0 {
-        return Ok(());
-    }
-    Err(no(Code::DataLoss).remedy(format!(
-        "to fill it from another replica: crm volume replace {name} {node} --with {node}:{disk} --force"
-    )))
 }
 
 /// Refuses to put another replica before the source, or another disk in its place. The log would

@@ -159,7 +159,7 @@ fn keeps_copies(
         Some(now) if now == *had => true,
         Some(now) => {
             let pooled = |r: &Replica| pool_of(&cib.pools, &r.node, &r.disk).is_some();
-            !pooled(now) && (facts.force || is_same_data(old.day0, had, now, facts.inspect))
+            !pooled(now) && (facts.force || is_same_data(state, old, had, now, facts.inspect))
         }
         None => false,
     };

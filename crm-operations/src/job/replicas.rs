@@ -197,8 +197,6 @@ pub(super) fn replace(
     if take {
         may_overwrite(status, &name, &node)?;
         source::keep_disk(state, &volume, target, facts.inspect)?;
-    } else {
-        source::refuse_former_disk(state, &volume, target, facts.inspect)?;
     }
     if take && !is_identified(status, target) {
         let Replica { node, disk } = target;

@@ -271,9 +271,7 @@ fn after_the_wrong_file() -> (Cluster, Cib) {
 #[test]
 fn a_deleted_volume_comes_back_from_the_disk_that_had_its_data() {
     let names = |nodes: &BTreeSet<String>| Vec::from_iter(nodes.clone()).join(" ");
-    for (untouched, taken, reset) in
-        [(&NODES[..], "alpha delta", ""), (&["delta"], "delta", "alpha")]
-    {
+    for (untouched, taken) in [(&NODES[..], "alpha delta"), (&["delta"], "delta")] {
         let (mut cluster, before) = after_the_wrong_file();
         cluster.untouched = untouched.to_vec();
         cluster.commit(before, false).unwrap();
@@ -281,7 +279,6 @@ fn a_deleted_volume_comes_back_from_the_disk_that_had_its_data() {
         let got =
             [&replicas.first, &cluster.state.up_to_date("db-data"), &replicas.taken].map(names);
         assert_eq!(got, ["delta", "delta", taken]);
-        assert_eq!(names(&replicas.given_up), reset);
     }
     let (mut cluster, before) = after_the_wrong_file();
     cluster.untouched = vec!["alpha"];
@@ -300,14 +297,15 @@ fn a_deleted_volume_comes_back_from_the_disk_that_had_its_data() {
 }
 
 #[test]
-fn a_replica_that_a_deleted_volume_did_not_have_starts_without_data() {
-    for (untouched, reset) in [(vec!["delta"], vec!["alpha"]), (vec![], vec![])] {
+fn the_disk_of_a_replica_that_a_deleted_volume_did_not_have_is_not_taken() {
+    for (untouched, taken) in [(vec!["delta"], vec!["delta"]), (vec![], vec![])] {
         let (mut cluster, before) = after_the_wrong_file();
         cluster.state.retired[0].volume.replicas.retain(|replica| replica.node == "delta");
         cluster.state.status.nodes.remove("alpha");
         cluster.untouched = untouched;
         cluster.commit(before, false).unwrap();
-        assert_eq!(Vec::from_iter(&cluster.state.replicas["db-data"].given_up), reset);
+        assert_eq!(Vec::from_iter(&cluster.state.replicas["db-data"].taken), taken);
+        assert!(cluster.state.first_checkpoint("db-data") > 0, "its old metadata would count");
     }
 }
 

@@ -337,7 +337,9 @@ impl<D: Clone> Engine<D> {
     /// Returns whether this replica, or one that it is connected to, has stored a checkpoint.
     fn has_seen_a_primary(&self) -> bool {
         let mut trails = self.peers.iter().filter_map(|p| p.theirs.as_ref()?.trail.as_ref());
-        self.head.progress.checkpoint != 0 || trails.any(|trail| trail.progress.checkpoint != 0)
+        let first = self.config.first_checkpoint;
+        self.head.progress.checkpoint > first
+            || trails.any(|trail| trail.progress.checkpoint > first)
     }
 
     /// Stores the end of a round, on each replica that took part.

@@ -56,6 +56,12 @@ impl<D: Clone> Engine<D> {
 
     pub(super) fn met(&mut self, peer: ReplicaId, theirs: &Hello) {
         let Some(mine) = self.peers[usize::from(peer)].mine.clone() else { return };
+        let checkpoint = theirs.trail.as_ref().map_or(0, |trail| trail.progress.checkpoint);
+        if theirs.day0 == mine.day0 && self.config.is_from_before(theirs.current, checkpoint) {
+            // Its node has missed the deletion, and releases the disk when it learns of it.
+            self.hang_up(peer);
+            return;
+        }
         if theirs.index == peer && theirs.day0 == mine.day0 && self.settle_generation(theirs) {
             // The peers were sent a state in which the generation was not settled.
             self.others().for_each(|p| self.hang_up(p));

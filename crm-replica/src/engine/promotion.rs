@@ -167,7 +167,7 @@ impl<D: Clone> Engine<D> {
             self.head.current = Generation(self.fresh_number());
             self.head.consistent = true;
             self.head.copies.fill(0);
-            let checkpoint = self.head.progress.checkpoint;
+            let checkpoint = self.head.progress.checkpoint.max(self.config.first_checkpoint);
             self.head.progress = Progress { checkpoint, ..Progress::new(self.config.size) };
             (self.head.sync_from, self.head.goal, self.head.base) = (meta::NOBODY, NEVER, NEVER);
             for p in self.others().collect::<Vec<_>>() {
@@ -185,6 +185,8 @@ impl<D: Clone> Engine<D> {
 
     fn hold_data(&mut self) {
         self.head.current = self.config.day0;
+        self.head.progress.checkpoint =
+            self.head.progress.checkpoint.max(self.config.first_checkpoint);
         self.head.consistent = true;
         self.head.sync_from = meta::NOBODY;
         self.head.goal = NEVER;

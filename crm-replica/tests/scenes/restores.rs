@@ -322,3 +322,37 @@ fn a_target_remembers_blocks_that_its_source_marked_after_the_handshake() {
     stage.mend();
     stage.assert_in_sync();
 }
+
+/// Node 2 misses the last write and the deletion. It has had more generations than the others now.
+#[test]
+fn a_replica_from_before_a_deletion_does_not_take_part() {
+    const FIRST: u64 = 1000;
+    for is_trusted in [false, true] {
+        let mut stage = Stage::new(3);
+        (stage.recorded, stage.left_behind) = (true, true);
+        stage.kill(1);
+        stage.promote(0, &[1]).unwrap();
+        stage.write(0, 3, 1);
+        stage.pass(CHECKPOINT_MS);
+        stage.kill(2);
+        stage.change(0, 3, 77);
+        stage.start(1);
+        (0..2).for_each(|at| stage.come_back(at, FIRST));
+        if is_trusted {
+            stage.trust(0).unwrap()
+        } else {
+            stage.begin_data(0)
+        }
+        stage.start(2);
+        stage.mend();
+        stage.pass(CHECKPOINT_MS);
+        assert_eq!([0, 1].map(|at| stage.value(at, 3)), [77, 77]);
+        assert_eq!([0, 1].map(|at| stage.engine(at).checkpoint()), [FIRST, FIRST]);
+        stage.promote(0, &[2]).unwrap();
+        stage.come_back(2, FIRST);
+        stage.mend();
+        stage.pass(CHECKPOINT_MS);
+        stage.assert_in_sync();
+        assert!(stage.engine(2).checkpoint() > FIRST);
+    }
+}

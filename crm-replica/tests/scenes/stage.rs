@@ -24,6 +24,7 @@ struct Node {
     size: u64,
     disk: BTreeMap<u64, u64>,
     file: Vec<u8>,
+    first_checkpoint: u64,
     tick: Option<u64>,
 }
 
@@ -160,6 +161,7 @@ impl Stage {
             replicas: u8::try_from(self.nodes.len()).unwrap(),
             size: self.nodes[at].size,
             day0: Generation(7),
+            first_checkpoint: self.nodes[at].first_checkpoint,
             assume_clean: !self.left_behind,
             recorded: self.recorded,
             free: 0,
@@ -198,6 +200,16 @@ impl Stage {
         self.nodes[at].file.fill(0);
         self.next += 1;
         write(&mut self.nodes[at].file, &meta::format(&config, self.next));
+    }
+
+    /// Starts a replica without metadata, as a deleted volume comes back.
+    pub(crate) fn come_back(&mut self, at: usize, first_checkpoint: u64) {
+        self.kill(at);
+        let data = self.nodes[at].disk.clone();
+        self.nodes[at].first_checkpoint = first_checkpoint;
+        self.blank(at);
+        self.nodes[at].disk = data;
+        self.start(at);
     }
 
     /// Reports to a node that the in-sync record names others and not this one.

@@ -65,6 +65,8 @@ def undo_beside_old_metadata(o: Owner) -> None:
     o.cluster.start_daemons("beta")
     o.insist("crm undo")
     o.must(f"rm {NOTES}/filler", "beta")
+    until("beta releases its disk", lambda: "signature of ext4" in str(o.status()))
+    o.must("crm volume replace r0 beta --force")
     o.need_copies("r0", data)
 
 

@@ -11,6 +11,7 @@ from .owner import PAIR, Owner, need, need_data, scribble_line
 from .swaps import FULL, boot_swapped
 
 UNDO = "crm delete r0-disks --force && crm undo --wait"
+FROM_BEFORE = "from before the volume was deleted"
 
 
 def create(o: Owner, megabytes: int, more: str) -> None:
@@ -278,7 +279,10 @@ def back_without_disk(o: Owner) -> str:
     return data
 
 
-def need_service(o: Owner, data: str) -> None:
+def need_service(o: Owner, line: str, data: str) -> None:
+    """A command gives beta that disk, which is then used only when told."""
+    until("the refusal", lambda: FROM_BEFORE in o.do(f"crm volume {line}").text)
+    o.must("crm volume replace r0 beta --force")
     o.need_copies("r0", data)
     need_data(o.read("r0"), data, "the volume")
 
@@ -287,8 +291,7 @@ def need_service(o: Owner, data: str) -> None:
 def disk_returns_after_undo(o: Owner) -> None:
     """The same if that disk is still missing at the undo."""
     data = back_without_disk(o)
-    o.insist("crm volume replace r0 beta --with beta:/data/sdb")
-    need_service(o, data)
+    need_service(o, "replace r0 beta --with beta:/data/sdb", data)
 
 
 @case("own")
@@ -297,8 +300,7 @@ def disk_added_after_undo(o: Owner) -> None:
     data = back_without_disk(o)
     o.insist("crm volume remove-replica r0 beta")
     o.rest()
-    o.must("crm volume add-replica r0 beta:/data/sdb")
-    need_service(o, data)
+    need_service(o, "add-replica r0 beta:/data/sdb", data)
 
 
 @case("own")
@@ -315,9 +317,8 @@ def old_file_beside_removed_replica(o: Owner) -> None:
     o.regain("beta")
     o.rest()
     need_data(o.read("r0"), data, "the volume")
-    # If beta has read of the removal first, it has released its disk, and does not take it unasked.
-    if "signature of ext4" in str(o.status()):
-        o.must("crm volume replace r0 beta --force")
+    until("beta releases its disk", lambda: "signature of ext4" in str(o.status()))
+    o.must("crm volume replace r0 beta --force")
     o.need_copies("r0", data)
 
 

@@ -4,8 +4,8 @@ from kit.cluster import device
 from kit.host import until
 
 from .case import case
-from .owner import Owner, digest_line, need, scribble_line
-from .returns import UNDO, need_start, raw, stopped
+from .owner import Owner, digest_line, need, need_data, scribble_line
+from .returns import FROM_BEFORE, UNDO, need_start, raw, stopped
 
 GIVE_UP_BETA = ("volume remove-replica r0 beta", "volume replace r0 beta --force")
 
@@ -123,8 +123,8 @@ def file_again_on_full_pool(o: Owner) -> None:
     data = o.using("r0", scribble_line("r0"))
     o.must("crm apply -", text=exports.without_volume(text, "r0"))
     o.rest()
-    o.must("crm apply -", text=text)
-    until("beta's report", lambda: "beta" in o.status()["state"]["replicas"]["r0"]["disks"])
+    said = o.do("crm apply -", text=text).text
+    need("beta: No space left" in said, f"the answer is: {said}")
     o.must("rm /data/filler", "beta")
     o.need_copies("r0", data)
 
@@ -143,12 +143,77 @@ def former_disk_after_undo(o: Owner) -> None:
     o.must(UNDO)
     o.need_copies("r0", data)
     o.must("crm resource stop r0-disks --wait")
-    need(o.apply(text).code and o.do(f"{swap}sdb").code, "the former disk counts")
+    o.do("crm apply -", text=text)
+    o.do(f"{swap}sdb")
+    need(o.replicas("r0")["beta"] == "/data/sdb", "beta does not get its former disk")
+    need_refusal(o, data)
+
+
+def need_refusal(o: Owner, data: str) -> None:
+    """beta has a disk from before the deletion. It is no copy, and is used only when told."""
+    need(o.do("crm volume remove-replica r0 alpha").code, "the old disk counts as a copy")
+    o.must("crm resource start r0-disks")
+    until("the refusal", lambda: FROM_BEFORE in o.do("crm status").text)
+    until("the device", lambda: o.has_device("r0", "alpha"))
+    need_data(o.digest("alpha", device("r0")), data, "the volume")
+    o.must("crm volume replace r0 beta --force")
+    o.need_copies("r0", data)
+
+
+@case("own")
+def only_good_replica_gets_former_disk(o: Owner) -> None:
+    """An old file names such a disk while its node is away. The right one can be named again."""
+    raw(o)
+    o.manage("r0", "beta")
+    text = o.export()
+    swap = "crm volume replace r0 beta --with beta:/data/sdc"
+    o.must("crm resource stop r0-disks --wait && crm node standby alpha --wait")
+    o.must("crm resource start r0-disks --wait && crm node online alpha --wait")
+    o.rest()
+    o.must(f"crm node standby beta --wait && {swap} && crm node online beta --wait")
+    o.rest()
+    o.must(UNDO)
+    o.rest()
+    o.must("crm node standby alpha --wait")
+    until("the device", lambda: o.has_device("r0", "beta"))
+    data = o.must(f"{scribble_line('r0')} && {digest_line(device('r0'))}", "beta").split()[-2]
+    o.must("crm resource stop r0-disks --wait")
     o.lose("beta")
-    need(o.apply(text).code, "the former disk counts while its node is away")
+    o.do("crm apply - --force", text=text)
     o.regain("beta")
-    o.must(f"{swap}sdb --force")
+    o.insist(swap)
+    o.must("crm node online alpha && crm resource cleanup")
     need_start(o, data)
+
+
+@case("own")
+def copy_from_before_undo(o: Owner) -> None:
+    """The same if the disk is put back to a copy. That has had more generations than the source."""
+    raw(o)
+    o.manage("r0")
+    o.must("crm node standby beta --wait && crm node online beta --wait")
+    o.need_copies("r0", past_a_checkpoint(o))
+    o.must("cp /data/sdb /data/copy", "beta")
+    data = past_a_checkpoint(o)
+    o.must(UNDO)
+    o.need_copies("r0", data)
+    o.must("crm resource stop r0-disks --wait")
+    o.must("dd if=/data/copy of=/data/sdb conv=notrunc,fsync status=none", "beta")
+    need_refusal(o, data)
+
+
+@case("own")
+def remove_node_with_newest_kept_disk(o: Owner) -> None:
+    """An older disk of a volume that a file has left out is no reason to let the newest one go."""
+    o.filled("r0", "--option auto-promote=true")
+    text = o.export()
+    o.lose("beta")
+    o.fill("r0")
+    o.must("crm apply -", text=exports.without_volume(text, "r0"))
+    o.regain("beta")
+    o.rest()
+    said = o.do("crm cluster remove alpha", "gamma").text
+    need("only alpha has a disk of r0" in said, f"the answer is: {said}")
 
 
 @case("own")
@@ -168,7 +233,7 @@ def rotten_source(o: Owner) -> None:
 
 @case("own")
 def kept_disk_after_undo(o: Owner) -> None:
-    """A disk that the pool has kept since before the deletion joins without its old metadata."""
+    """A disk that the pool has kept since before the deletion does not join as it is."""
     o.filled("r0")
     o.manage("r0")
     past_a_checkpoint(o)
@@ -182,6 +247,6 @@ def kept_disk_after_undo(o: Owner) -> None:
     o.need_copies("r0", data)
     o.must(UNDO)
     o.need_copies("r0", data)
-    o.must("crm resource stop r0-disks --wait && crm volume remove-replica r0 beta"
-           f" && crm volume add-replica r0 beta:{kept}")
-    need_start(o, data)
+    o.must("crm resource stop r0-disks --wait && crm volume remove-replica r0 beta")
+    need(FROM_BEFORE in o.do(f"crm volume add-replica r0 beta:{kept}").text, "it is accepted")
+    need_refusal(o, data)
