@@ -56,23 +56,7 @@ impl<D: Clone> Engine<D> {
 
     pub(super) fn met(&mut self, peer: ReplicaId, theirs: &Hello) {
         let Some(mine) = self.peers[usize::from(peer)].mine.clone() else { return };
-        let checkpoint = theirs.trail.as_ref().map_or(0, |trail| trail.progress.checkpoint);
-        if theirs.day0 == mine.day0 && self.config.is_from_before(theirs.current, checkpoint) {
-            // Its node has missed the deletion, and releases the disk when it learns of it.
-            self.hang_up(peer);
-            return;
-        }
-        if theirs.index == peer && theirs.day0 == mine.day0 && self.settle_generation(theirs) {
-            // The peers were sent a state in which the generation was not settled.
-            self.others().for_each(|p| self.hang_up(p));
-            return;
-        }
-        if self.may_have_gone_on(peer, theirs) {
-            self.hang_up(peer);
-            return;
-        }
-        let same_volume = theirs.index == peer && theirs.day0 == mine.day0;
-        if same_volume && self.finds_itself_restored(theirs) {
+        if !self.may_compare(peer, theirs) {
             self.hang_up(peer);
             return;
         }
@@ -136,6 +120,23 @@ impl<D: Clone> Engine<D> {
             }
         }
         self.send(peer, Msg::Bits { runs: Vec::new(), last: true });
+    }
+
+    /// Stores what the state of a peer shows about this replica. Returns whether the two can be
+    /// compared on this connection.
+    fn may_compare(&mut self, peer: ReplicaId, theirs: &Hello) -> bool {
+        let same_volume = theirs.index == peer && theirs.day0 == self.config.day0;
+        let checkpoint = theirs.trail.as_ref().map_or(0, |trail| trail.progress.checkpoint);
+        if same_volume && self.config.is_from_before(theirs.current, checkpoint) {
+            // Its node has missed the deletion, and releases the disk when it learns of it.
+            return false;
+        }
+        if same_volume && self.settle_generation(theirs) {
+            // The peers were sent a state in which the generation was not settled.
+            self.others().filter(|p| *p != peer).for_each(|p| self.hang_up(p));
+            return false;
+        }
+        !(self.may_have_gone_on(peer, theirs) || same_volume && self.finds_itself_restored(theirs))
     }
 
     /// Returns whether this replica must not resync a restored peer, because a third one may have

@@ -339,9 +339,9 @@ fn a_replica_from_before_a_deletion_does_not_take_part() {
         stage.start(1);
         (0..2).for_each(|at| stage.come_back(at, FIRST));
         if is_trusted {
-            stage.trust(0).unwrap()
+            stage.trust(0).unwrap();
         } else {
-            stage.begin_data(0)
+            stage.begin_data(0);
         }
         stage.start(2);
         stage.mend();
