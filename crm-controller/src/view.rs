@@ -58,6 +58,7 @@ impl<'a> View<'a> {
             trial: None,
             jobs: log.jobs.clone(),
             retired: log.retired.clone(),
+            forgotten: log.forgotten.clone(),
             secrets: log.secrets.clone(),
             alerts: log.alerts.clone(),
             tokens: log.tokens.clone(),

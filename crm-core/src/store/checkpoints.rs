@@ -28,7 +28,8 @@ impl State {
     /// from earlier ones. The version rises with each return, but not if the log was lost.
     pub(super) fn choose_first_checkpoint(&self, day0: u64) -> u64 {
         let before = self.retired.iter().filter(|old| self.has_ids() && old.volume.day0 == day0);
-        before.map(|old| old.checkpoint.unwrap_or(0)).max().map_or(0, |last| {
+        let last = before.map(|old| old.checkpoint.unwrap_or(0)).max();
+        last.or_else(|| self.forgotten.contains(&day0).then_some(0)).map_or(0, |last| {
             let returns = self.version.max(last / CHECKPOINTS_PER_RETURN) + 1;
             returns.saturating_mul(CHECKPOINTS_PER_RETURN)
         })

@@ -13,6 +13,8 @@ use crate::storage::{PoolDisk, Purpose};
 use crate::text::continue_with;
 use std::collections::BTreeSet;
 
+const FORGOTTEN_KEPT: usize = 1024;
+
 impl State {
     /// Notes the volumes that a new configuration lacks.
     pub(super) fn retire_volumes(&mut self, cib: &Cib) {
@@ -21,6 +23,7 @@ impl State {
         }
         let kept: BTreeSet<&str> = cib.volumes.iter().map(|volume| volume.name.as_str()).collect();
         let old = std::sync::Arc::clone(&self.cib);
+        let known = Vec::from_iter(self.retired.iter().map(|old| old.volume.day0));
         for volume in old.volumes.iter().filter(|volume| !kept.contains(volume.name.as_str())) {
             // A volume that no node has accepted has not touched its disks.
             // But a pool may have made them from a snapshot.
@@ -60,6 +63,11 @@ impl State {
         let is_back = |old: &Volume| ids && cib.volumes.iter().any(|now| now.day0 == old.day0);
         let stays = |old: &Volume| is_back(old) || old.replicas.iter().any(pooled);
         self.retired.extract_if(old, |old| !stays(&old.volume)).for_each(drop);
+        if ids {
+            self.forgotten.extend(known);
+            self.forgotten.retain(|day0| self.retired.iter().all(|old| old.volume.day0 != *day0));
+            self.forgotten.drain(..self.forgotten.len().saturating_sub(FORGOTTEN_KEPT));
+        }
     }
 
     /// Returns the deleted volume that `wanted` stands for, if a pool keeps its newest data. Its

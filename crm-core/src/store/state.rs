@@ -71,6 +71,9 @@ pub struct State {
     /// The volumes that were deleted last, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub retired: Vec<Retired>,
+    /// The day 0 of deleted volumes that are no longer among those. An old file may still have it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub forgotten: Vec<u64>,
     /// The newest version of each secret, by the name of its file.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub secrets: BTreeMap<String, SecretVersion>,

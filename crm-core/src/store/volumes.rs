@@ -590,6 +590,19 @@ mod tests {
     }
 
     #[test]
+    fn a_volume_counts_as_come_back_although_another_one_has_had_its_disks() {
+        let mut state = state();
+        commit(&mut state, volume(&["alpha"]));
+        disk(&mut state, "alpha", "a1", false);
+        commit(&mut state, Volume { name: "r1".into(), day0: 2, ..volume(&["alpha"]) });
+        state.replicas.get_mut("r1").unwrap().disks.insert("alpha".into(), "a2".into());
+        commit(&mut state, Volume { name: "r2".into(), day0: 3, ..volume(&["beta"]) });
+        assert_eq!(Vec::from_iter(state.retired.iter().map(|old| &old.volume.name)), ["r1"]);
+        commit(&mut state, volume(&["alpha"]));
+        assert!(state.first_checkpoint("r0") > 0);
+    }
+
+    #[test]
     fn a_replica_that_went_back_is_no_reason_to_remove_the_good_one() {
         let mut state = state();
         commit(&mut state, Volume { assume_clean: true, ..volume(&["alpha", "beta"]) });
