@@ -10,7 +10,8 @@ from kit.host import now, within
 from kit.images import BLOCK, Image, blocks_of, checksum, has_ext4
 from kit.status import Json
 
-from .records import NEVER, Life, content_of, misfit
+from .ledger import Moment
+from .records import NEVER, Content, Life, content_of, in_flight, misfit
 from .settling import behind
 from .start import MEGABYTES
 from .world import ALL, World
@@ -137,15 +138,10 @@ class DataLaws:
         for key, one in present.items():
             w.learn(key)
             yield from self.changed_copies(key, one)
-            moment = ledger.moments.get(key) or next(
-                (m for k, m in ledger.moments.items() if k[-1] == "-" and key.startswith(k)), None)
-            if moment and key in ledger.seen and one["id"] not in self.judged:
+            if self.moment(key) and key in ledger.seen and one["id"] not in self.judged:
                 self.judged.add(one["id"])
-                content, writes = ledger.seen[key].content, w.writers.written(one["volume"])
-                wrongs = [misfit(content, life, writes, moment.begun, moment.ended)
-                          for life in moment.lives]
-                if wrongs and all(wrongs):
-                    yield f"{key}: {wrongs[0]}"
+                if wrong := self.untimely(key, one, ledger.seen[key].content):
+                    yield f"{key}: {wrong}"
         for key in ledger.seen.keys() - present.keys():
             del ledger.seen[key]
             named = any(re.search(f"snapshot delete {key}$|cluster remove", one.line)
@@ -153,15 +149,37 @@ class DataLaws:
             if not named and "@before-resync" not in key:
                 yield f"{key} has vanished"
 
+    def moment(self, key: str) -> Moment | None:
+        moments = self.w.ledger.moments
+        return moments.get(key) or next(
+            (m for k, m in moments.items() if k[-1] == "-" and key.startswith(k)), None)
+
+    def untimely(self, key: str, one: Json, content: Content) -> str:
+        """Says why these are not the records of the moment of a snapshot, or nothing."""
+        moment, writes = self.moment(key), self.w.writers.written(one["volume"])
+        wrongs = [misfit(content, life, writes, moment.begun, moment.ended)
+                  for life in moment.lives] if moment else []
+        return wrongs[0] if wrongs and all(wrongs) else ""
+
+    def is_left_disk(self, key: str, one: Json, content: Content) -> bool:
+        """The disks that a rollback leaves were never compared. They may differ where nothing was
+        written, as in added space, and in writes that were never acknowledged."""
+        ledger = self.w.ledger
+        pairs = in_flight(ledger.seen[key].content, content, self.w.writers.written(one["volume"]))
+        if pairs is None or pairs and self.untimely(key, one, content):
+            return False
+        with ledger.lock:
+            ledger.unsure |= {new for _, new in pairs}
+            ledger.either |= {stamp for pair in pairs for stamp in pair}
+        return True
+
     def changed_copies(self, key: str, one: Json) -> Iterator[str]:
         for node, path in one["copies"].items():
             wrong = "cannot be read"
             with contextlib.suppress(OSError, KeyError):
                 image, seen = self.w.image(node, path, one["size_bytes"]), self.w.ledger.seen[key]
                 found, expected = checksum(image), seen.checksum
-                # The disks that a rollback leaves may differ where nothing was written, as in
-                # added space. Each has the same records, and keeps its bytes.
-                if "@before-rollback" in key and content_of(image) == seen.content:
+                if "@before-rollback" in key and self.is_left_disk(key, one, content_of(image)):
                     expected = seen.own.setdefault((node, path), found)
                 same = found == expected
                 wrong = "" if same else "is not what was first read of that snapshot"

@@ -55,6 +55,8 @@ class Ledger:
         # Records that a journal may have dropped when a life began. Their blocks stay on the disk,
         # and so are found in later snapshots of that life.
         self.unsure: set[int] = set()
+        # Records that only some of the disks had which a rollback has left.
+        self.either: set[int] = set()
 
     def observe(self, status: Json) -> None:
         with self.lock:

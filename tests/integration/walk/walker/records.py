@@ -34,6 +34,8 @@ class Life:
     files: bool = False
     # Records of `base` that the journal may drop, because they were not yet acknowledged.
     unsure: set[int] = field(default_factory=set)
+    # Records that only some copies of its snapshot have.
+    either: set[int] = field(default_factory=set)
 
 
 def content_of(image: Image) -> Content:
@@ -48,6 +50,15 @@ def content_of(image: Image) -> Content:
     return found
 
 
+def in_flight(one: Content, other: Content, writes: list[Write]) -> list[tuple[int, int]] | None:
+    """Returns the older and the newer record of each slot in which two copies differ. None: a
+    newer one was acknowledged, so both should have it."""
+    pairs = [(one.get(slot, 0), other.get(slot, 0)) for slot in one.keys() | other.keys()]
+    pairs = [(min(pair), max(pair)) for pair in pairs if pair[0] != pair[1]]
+    unanswered = {write.stamp for write in writes if not write.acked}
+    return pairs if all(old != DAMAGED and new in unanswered for old, new in pairs) else None
+
+
 def misfit(content: Content, life: Life, writes: list[Write], begun: int, ended: int) -> str:
     """Says what is wrong with content that was read between two times, or nothing."""
     if life.base is None:
@@ -56,7 +67,7 @@ def misfit(content: Content, life: Life, writes: list[Write], begun: int, ended:
     sure = min([life.sure, *(stamp for stamp in content.values() if stamp >= life.maybe)])
     flushed = (w.stamp for w in own if w.acked and w.stamp >= sure and w.end <= begun)
     needed = life.base | {slot_of(stamp): stamp for stamp in flushed}
-    known = {write.stamp for write in own} | set(life.base.values())
+    known = {write.stamp for write in own} | set(life.base.values()) | life.either
     lost = [stamp for slot, stamp in needed.items()
             if stamp not in life.unsure and content.get(slot, 0) // TICK < stamp // TICK]
     alien = [stamp for stamp in content.values() if stamp not in known]

@@ -25,6 +25,9 @@ SCENES = {
     "undo-after-lost-rollback": Scene(
         "!snapshot svc s; sleep 1; stop alpha crmd; &rollback svc@s @alpha; sleep 1; off all; mend;"
         " sleep 5; oops svc @gamma; check"),
+    "rollback-after-lost-quorum": Scene(
+        "!snapshot svc s; written svc; off beta,gamma; sleep 3; &rollback svc@s @alpha; sleep 1;"
+        " check; !rollback svc@before-rollback; check", shape="three"),
     "join-again": Scene("!snapshot tri s; rejoin delta"),
     "rollback-without-a-node": Scene(
         "!snapshot svc s; off beta; sleep 3; rollback svc@s; unaided", known_to_break=True),

@@ -28,7 +28,8 @@ def life_from(w: World, key: str) -> Life:
               if seen.files and (not write.acked or write.end > taken)}
     with w.ledger.lock:
         w.ledger.unsure |= unsure & set(seen.content.values())
-        return Life(seen.content, now(), files=seen.files, unsure=unsure | w.ledger.unsure)
+        return Life(seen.content, now(), files=seen.files, unsure=unsure | w.ledger.unsure,
+                    either=set(w.ledger.either))
 
 
 @step(7, lambda d: [",".join(sorted({d.volume() or "", d.volume() or ""})) or None, d.label("s")])
