@@ -137,6 +137,11 @@ impl State {
         if let Some(disk) = Arc::make_mut(&mut self.storage).disk_mut(node, path) {
             disk.made_for = day0;
         }
+        // An old file may name the path of a deleted volume's disk after the pool has removed it.
+        let made = Replica { node: node.to_owned(), disk: path.to_owned() };
+        for old in self.retired.iter_mut().filter(|old| old.volume.replicas.contains(&made)) {
+            old.complete.remove(node);
+        }
     }
 
     /// Decides about a disk that is older than its record. If its volume has started on a new disk,
