@@ -28,6 +28,8 @@ const GATHER_MS: u64 = 1_500;
 /// A leader waits this long after it has got a quorum. The nodes report meanwhile, and hand over
 /// what they have told without one.
 const CALM_MS: u64 = 1_500;
+/// A leader waits this long for another node to say that it has told an incident without a quorum.
+const CLAIM_MS: u64 = 5_000;
 /// An incident that ended longer ago than this is no news.
 const NEWS_MS: u64 = 300_000;
 
@@ -66,6 +68,8 @@ pub struct Watcher {
     quorate_since: Option<u64>,
     /// When something was last told, or still open, in the ledger of the nodes without a quorum.
     told_alone_ms: Option<u64>,
+    /// The number of the next incident to tell, and when it was first seen in the log.
+    next_incident: Option<(u64, u64)>,
     has_run: bool,
     /// Something is due later.
     waits: bool,
@@ -114,6 +118,9 @@ impl Watcher {
         }
         if let Some(telling) = self.ending(&round(view.own), setting) {
             return Some((Book::Own, telling));
+        }
+        if let Some(telling) = self.claim(&round(shared)) {
+            return Some((Book::Cluster, telling));
         }
         let calm = self.quorate_since.is_some_and(|ms| reply.now_ms.abs_diff(ms) >= CALM_MS);
         self.waits |= !calm;
@@ -181,15 +188,28 @@ impl Watcher {
         Some(round.telling(self.alarms(round, &due), Some(message)))
     }
 
+    /// Returns the telling that passes over the next incident, if it was told here without a
+    /// quorum. The leader may have been away then.
+    fn claim(&self, round: &Round<'_>) -> Option<Telling> {
+        let (incident, number) = round.next_incident()?;
+        // A quorum may be back before its loss is due. Then nobody has heard of the failover.
+        let is_told = lost_quorum(incident) && self.told_alone_ms >= Some(incident.began_ms);
+        is_told.then(|| Telling { incident: number, ..round.telling(BTreeMap::new(), None) })
+    }
+
     /// Returns the telling about the next incident that the log has stored. A failover is told so
     /// even if no problem remains.
-    fn of_incident(&self, round: &Round<'_>) -> Option<Telling> {
+    fn of_incident(&mut self, round: &Round<'_>) -> Option<Telling> {
         let (now_ms, ledger) = (round.reply.now_ms, round.ledger);
-        let incident = round.view.stored.iter().find(|i| i.number > Some(ledger.incident))?;
-        // A quorum may be back before its loss is due. Then nobody has heard of the failover.
-        let told_alone = self.told_alone_ms >= Some(incident.began_ms);
-        let is_told =
-            |topic: &String| topic == QUORUM && told_alone || ledger.open.contains_key(topic);
+        let (incident, number) = round.next_incident()?;
+        let known = self.next_incident.filter(|(known, _)| *known == number);
+        let (_, seen_ms) = *self.next_incident.insert(known.unwrap_or((number, now_ms)));
+        let may_be_claimed = lost_quorum(incident) && incident.seen_by != round.reply.me;
+        if may_be_claimed && now_ms.abs_diff(seen_ms) < CLAIM_MS {
+            self.waits = true;
+            return None;
+        }
+        let is_told = |topic: &String| ledger.open.contains_key(topic);
         let tells = incident.outages.iter().any(|outage| outage.how == Interruption::Down)
             && incident.ended_ms.is_some_and(|ms| now_ms.abs_diff(ms) < NEWS_MS)
             && !incident.topics.iter().any(is_told)
@@ -201,7 +221,7 @@ impl Watcher {
         let problems: Vec<&Problem> = left.iter().map(|condition| condition.problem).collect();
         let message = tells.then(|| wording::of_incident(round.reply, incident, &problems));
         let telling = round.telling(self.alarms(round, &left), message);
-        Some(Telling { incident: incident.number.unwrap_or(0), ..telling })
+        Some(Telling { incident: number, ..telling })
     }
 
     fn alarms(&self, round: &Round<'_>, due: &[&Condition<'_>]) -> BTreeMap<String, Option<Alarm>> {
@@ -236,7 +256,13 @@ impl Watcher {
     }
 }
 
-impl Round<'_> {
+impl<'a> Round<'a> {
+    /// Returns the oldest incident in the log that the ledger has not dealt with, and its number.
+    fn next_incident(&self) -> Option<(&'a Incident, u64)> {
+        let mut numbered = self.view.stored.iter().filter_map(|i| Some((i.as_ref(), i.number?)));
+        numbered.find(|(_, number)| *number > self.ledger.incident)
+    }
+
     fn telling(
         &self,
         alarms: BTreeMap<String, Option<Alarm>>,
@@ -254,6 +280,10 @@ impl Round<'_> {
         });
         Telling { turn, alarms, letter, incident: 0 }
     }
+}
+
+fn lost_quorum(incident: &Incident) -> bool {
+    incident.topics.iter().any(|topic| topic == QUORUM)
 }
 
 const fn tone(problem: &Problem) -> Tone {
