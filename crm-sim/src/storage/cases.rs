@@ -2,7 +2,8 @@
 
 use super::deeds::Deed;
 use super::files::Style;
-use super::people::{SIZE, delete_snapshot, plain};
+use super::people::{SIZE, delete_snapshot, discard, plain};
+use super::promises::id;
 use super::world::{DAY_MS, POOLS, Plant, World};
 use crm_core::cib::{Cib, Volume};
 use crm_core::operation::{Operation, Resize};
@@ -350,4 +351,23 @@ fn a_rollback_does_not_wait_for_a_lost_copy_of_a_deleted_snapshot() {
     world.destroy(("n1".to_owned(), snapshot.copies["n1"].clone()));
     world.does(delete_snapshot(&snapshot));
     world.serves(&["n1", "n2"], data);
+}
+
+#[test]
+fn a_disk_that_is_made_anew_does_not_count_as_the_data_of_a_deleted_volume() {
+    let mut world = cluster(Plant::Nothing);
+    let file = world.export();
+    let older = world.writes();
+    let mut last = world.r0();
+    last.replicas.retain(|replica| replica.node == "n2");
+    last.size_bytes *= 2;
+    world.applies(world.edited("r0", Some(last.clone())));
+    world.writes();
+    world.applies(world.edited("r0", None));
+    world.does(discard(last.replicas.iter().map(id).collect()));
+    // The file names the former disk on n1, and the one that the pool on n2 has removed.
+    world.applies(file);
+    world.mend().unwrap();
+    world.rest();
+    world.serves(&["n1", "n2"], older);
 }
