@@ -5,9 +5,12 @@ use crate::problem;
 use crate::status::picture::Picture;
 use crate::test_cluster::Cluster;
 use crm_core::alarm::{Alarm, AlertEntry, Channel, Ledger, Medium, Silence, Tone};
+use crm_core::incident::Incident;
+use crm_core::report::{Mode, StatusReply};
 use crm_core::store::Command;
 use jiff::tz::TimeZone;
 use proptest::prelude::*;
+use std::sync::Arc;
 
 /// Lets the leader decide for some ticks of 100 ms. Returns the tones of its messages.
 fn play(cluster: &mut Cluster, watcher: &mut Watcher, ticks: usize) -> Vec<Tone> {
@@ -94,29 +97,65 @@ fn each_failing_channel_is_told_and_ends_by_itself() {
     assert_eq!(set("pager", None), [Tone::Resolved]);
 }
 
+/// Returns a failover that has just ended, during which a node had no quorum.
+fn failover(cluster: &Cluster, seen_by: &str) -> Arc<Incident> {
+    let began_ms = cluster.now_ms - 1_000;
+    let incident = serde_json::json!({
+        "number": 1, "began_ms": began_ms, "ended_ms": cluster.now_ms, "cause": "lost",
+        "topics": [super::QUORUM], "evidence": [], "decisions": [], "steps": [], "data": [],
+        "outages": [{
+            "name": "web", "how": "down", "from_ms": began_ms, "until_ms": cluster.now_ms,
+            "before": ["delta"], "after": ["alpha"],
+        }],
+        "seen_by": seen_by, "partial": true,
+    });
+    Arc::new(serde_json::from_value(incident).unwrap())
+}
+
+/// Looks once with an incident in the log. If the log is to note it, returns whether it is told.
+fn tells(
+    watcher: &mut Watcher,
+    status: &StatusReply,
+    incident: &Arc<Incident>,
+    was_told: bool,
+) -> Option<bool> {
+    let alarm = Alarm { codes: [].into(), tone: Tone::Critical, text: String::new(), since_ms: 0 };
+    let mut own = Ledger::default();
+    own.open.extend(was_told.then(|| (super::QUORUM.to_owned(), alarm)));
+    let picture = &Picture::new(status);
+    let stored = std::slice::from_ref(incident);
+    let view = View { picture, problems: &[], stored, unstored: &[], own: &own };
+    let (book, telling) = watcher.look(view)?;
+    assert_eq!((book, telling.incident), (Book::Cluster, 1));
+    Some(telling.letter.is_some())
+}
+
 #[test]
 fn a_failover_with_a_loss_of_quorum_is_told_unless_that_loss_was() {
     for was_told in [false, true] {
         let (cluster, mut watcher) = watched();
-        let began_ms = cluster.now_ms - 1_000;
-        let status = cluster.status();
-        let incident = serde_json::json!({
-            "number": 1, "began_ms": began_ms, "ended_ms": cluster.now_ms, "cause": "lost",
-            "topics": [super::QUORUM], "evidence": [], "decisions": [], "steps": [], "data": [],
-            "outages": [{
-                "name": "web", "how": "down", "from_ms": began_ms, "until_ms": cluster.now_ms,
-                "before": ["delta"], "after": ["alpha"],
-            }],
-            "seen_by": "alpha", "partial": true,
-        });
-        let stored = &[std::sync::Arc::new(serde_json::from_value(incident).unwrap())];
-        let alarm =
-            Alarm { codes: [].into(), tone: Tone::Critical, text: String::new(), since_ms: 0 };
-        let mut own = Ledger::default();
-        own.open.extend(was_told.then(|| (super::QUORUM.to_owned(), alarm)));
-        let picture = &Picture::new(&status);
-        let view = View { picture, problems: &[], stored, unstored: &[], own: &own };
-        let (_, telling) = watcher.look(view).unwrap();
-        assert_eq!((telling.incident, telling.letter.is_some()), (1, !was_told));
+        let incident = failover(&cluster, "alpha");
+        assert_eq!(tells(&mut watcher, &cluster.status(), &incident, was_told), Some(!was_told));
     }
+}
+
+#[test]
+fn a_follower_notes_the_failover_that_it_has_told_without_a_quorum() {
+    for was_told in [false, true] {
+        let (cluster, mut watcher) = watched();
+        let incident = failover(&cluster, "alpha");
+        let status = StatusReply { mode: Mode::Follower, ..cluster.status() };
+        assert_eq!(tells(&mut watcher, &status, &incident, was_told), was_told.then_some(false));
+    }
+}
+
+#[test]
+fn a_leader_that_was_away_tells_a_failover_only_if_no_other_node_has() {
+    let (cluster, mut watcher) = watched();
+    let incident = failover(&cluster, "delta");
+    let mut status = cluster.status();
+    assert_eq!(tells(&mut watcher, &status, &incident, false), None);
+    assert!(watcher.is_busy());
+    status.now_ms += super::CLAIM_MS;
+    assert_eq!(tells(&mut watcher, &status, &incident, false), Some(true));
 }
