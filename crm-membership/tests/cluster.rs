@@ -12,6 +12,7 @@ use crm_membership::{
 use crm_proto::pb;
 use crm_proto::peer::{Order, PlanId, Work};
 use crm_quorum::lineage::GenerationId;
+use crm_quorum::mode::QUORUM_GRACE_MS;
 use crm_quorum::takeover::Greeting;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -75,7 +76,8 @@ async fn leader_that_vanishes_is_replaced_and_found_dead() {
         let mut peers = node.peers();
         let dead = peers.wait_for(|p| !p[&name].alive && p.values().any(|h| h.alive));
         within(Duration::from_secs(5), "death noticed", dead).await.unwrap();
-        assert!(node.leadership().borrow().quorate);
+        // An election in two rounds outlasts the old quorum. Services have a grace period for that.
+        quorate(node, true, Duration::from_millis(QUORUM_GRACE_MS)).await;
         assert_ne!(node.leadership().borrow().leader.as_deref(), Some(name.as_str()));
     }
     for node in &nodes {
