@@ -66,7 +66,7 @@ pub struct Watcher {
     gone: BTreeMap<String, u64>,
     excused: BTreeSet<String>,
     quorate_since: Option<u64>,
-    /// When something was last told, or still open, in the ledger of the nodes without a quorum.
+    /// When the ledger of this node last had an alarm about a lost quorum.
     told_alone_ms: Option<u64>,
     /// The number of the next incident to tell, and when it was first seen in the log.
     next_incident: Option<(u64, u64)>,
@@ -105,12 +105,7 @@ impl Watcher {
         }
         if !reply.may_run() {
             let round = round(view.own);
-            let beginning = self.beginning(&round);
-            // Another node may be the one that speaks.
-            if beginning.is_some() {
-                self.told_alone_ms = Some(reply.now_ms);
-            }
-            let telling = beginning.or_else(|| self.ending(&round, setting));
+            let telling = self.beginning(&round).or_else(|| self.ending(&round, setting));
             return telling.filter(|_| speaks(reply)).map(|telling| (Book::Own, telling));
         }
         if let Some(handed) = hand_over(view.own, shared) {
@@ -204,8 +199,7 @@ impl Watcher {
         let (incident, number) = round.next_incident()?;
         let known = self.next_incident.filter(|(known, _)| *known == number);
         let (_, seen_ms) = *self.next_incident.insert(known.unwrap_or((number, now_ms)));
-        let may_be_claimed = lost_quorum(incident) && incident.seen_by != round.reply.me;
-        if may_be_claimed && now_ms.abs_diff(seen_ms) < CLAIM_MS {
+        if lost_quorum(incident) && now_ms.abs_diff(seen_ms) < CLAIM_MS {
             self.waits = true;
             return None;
         }

@@ -97,8 +97,8 @@ fn each_failing_channel_is_told_and_ends_by_itself() {
     assert_eq!(set("pager", None), [Tone::Resolved]);
 }
 
-/// Returns a failover that has just ended, during which a node had no quorum.
-fn failover(cluster: &Cluster, seen_by: &str) -> Arc<Incident> {
+/// Returns a failover that has just ended, during which delta had no quorum.
+fn failover(cluster: &Cluster) -> Arc<Incident> {
     let began_ms = cluster.now_ms - 1_000;
     let incident = serde_json::json!({
         "number": 1, "began_ms": began_ms, "ended_ms": cluster.now_ms, "cause": "lost",
@@ -107,7 +107,7 @@ fn failover(cluster: &Cluster, seen_by: &str) -> Arc<Incident> {
             "name": "web", "how": "down", "from_ms": began_ms, "until_ms": cluster.now_ms,
             "before": ["delta"], "after": ["alpha"],
         }],
-        "seen_by": seen_by, "partial": true,
+        "seen_by": "delta", "partial": true,
     });
     Arc::new(serde_json::from_value(incident).unwrap())
 }
@@ -131,31 +131,23 @@ fn tells(
 }
 
 #[test]
-fn a_failover_with_a_loss_of_quorum_is_told_unless_that_loss_was() {
-    for was_told in [false, true] {
+fn any_node_notes_the_failover_that_it_has_told_without_a_quorum() {
+    for mode in [Mode::Leader, Mode::Follower] {
         let (cluster, mut watcher) = watched();
-        let incident = failover(&cluster, "alpha");
-        assert_eq!(tells(&mut watcher, &cluster.status(), &incident, was_told), Some(!was_told));
+        let status = StatusReply { mode, ..cluster.status() };
+        assert_eq!(tells(&mut watcher, &status, &failover(&cluster), true), Some(false));
     }
 }
 
 #[test]
-fn a_follower_notes_the_failover_that_it_has_told_without_a_quorum() {
-    for was_told in [false, true] {
+fn only_the_leader_tells_a_failover_that_no_node_has_noted_in_time() {
+    for (mode, told) in [(Mode::Leader, Some(true)), (Mode::Follower, None)] {
         let (cluster, mut watcher) = watched();
-        let incident = failover(&cluster, "alpha");
-        let status = StatusReply { mode: Mode::Follower, ..cluster.status() };
-        assert_eq!(tells(&mut watcher, &status, &incident, was_told), was_told.then_some(false));
+        let incident = failover(&cluster);
+        let mut status = StatusReply { mode, ..cluster.status() };
+        assert_eq!(tells(&mut watcher, &status, &incident, false), None);
+        assert_eq!(watcher.is_busy(), told.is_some());
+        status.now_ms += super::CLAIM_MS;
+        assert_eq!(tells(&mut watcher, &status, &incident, false), told);
     }
-}
-
-#[test]
-fn a_leader_that_was_away_tells_a_failover_only_if_no_other_node_has() {
-    let (cluster, mut watcher) = watched();
-    let incident = failover(&cluster, "delta");
-    let mut status = cluster.status();
-    assert_eq!(tells(&mut watcher, &status, &incident, false), None);
-    assert!(watcher.is_busy());
-    status.now_ms += super::CLAIM_MS;
-    assert_eq!(tells(&mut watcher, &status, &incident, false), Some(true));
 }
