@@ -15,6 +15,13 @@ use std::collections::BTreeSet;
 
 const FORGOTTEN_KEPT: usize = 1024;
 
+impl Retired {
+    fn keep_replicas(&mut self, stays: impl FnMut(&Replica) -> bool) {
+        self.volume.replicas.retain(stays);
+        self.complete.retain(|node| self.volume.replicas.iter().any(|own| own.node == *node));
+    }
+}
+
 impl State {
     /// Notes the volumes that a new configuration lacks.
     pub(super) fn retire_volumes(&mut self, cib: &Cib) {
@@ -46,10 +53,8 @@ impl State {
             if has_primary {
                 complete.retain(primary);
             }
-            let shares =
-                |other: &Volume| other.replicas.iter().any(|r| volume.replicas.contains(r));
-            self.retired.retain(|other| !shares(&other.volume));
             let id = self.volume_id(&volume.name);
+            self.outdate_earlier(volume);
             let record = self.volumes.get(&volume.name).filter(|_| self.has_ids());
             let epoch = record.map(|record| record.epoch);
             let checkpoint = record.map(|_| self.checkpoint(&volume.name));
@@ -68,6 +73,26 @@ impl State {
             self.forgotten.retain(|day0| self.retired.iter().all(|old| old.volume.day0 != *day0));
             self.forgotten.drain(..self.forgotten.len().saturating_sub(FORGOTTEN_KEPT));
         }
+    }
+
+    /// Drops what no longer holds of earlier deletions, now that this volume is deleted.
+    fn outdate_earlier(&mut self, volume: &Volume) {
+        let is_shared = |replica: &Replica| volume.replicas.contains(replica);
+        if !self.has_ids() {
+            self.retired.retain(|old| !old.volume.replicas.iter().any(is_shared));
+            return;
+        }
+        // The disks of its own earlier deletion lack what was written since. But if it came back
+        // without the data in its pools, it has got another id, and that data still counts.
+        let id = self.volume_id(&volume.name);
+        let is_pooled = |r: &Replica| self.storage.disk(&r.node, &r.disk).is_some();
+        self.retired.retain(|Retired { volume: old, id: former, .. }| {
+            let went_on = old.replicas.iter().any(is_shared) || !old.replicas.iter().any(is_pooled);
+            !(*former == id && !id.is_unknown() || old.day0 == volume.day0 && went_on)
+        });
+        // Another volume still has its data on the disks that this one did not take.
+        self.retired.iter_mut().for_each(|old| old.keep_replicas(|replica| !is_shared(replica)));
+        self.retired.retain(|old| !old.volume.replicas.is_empty());
     }
 
     /// Returns the deleted volume that `wanted` stands for, if a pool keeps its newest data. Its
@@ -130,11 +155,10 @@ impl State {
 
     fn what_is_kept(&self, old: &Retired) -> Retired {
         let mut old = old.clone();
-        old.volume.replicas.retain(|replica| {
+        old.keep_replicas(|replica| {
             let disk = self.storage.disk(&replica.node, &replica.disk);
             disk.is_some_and(|disk| disk.is_kept() && disk.exists())
         });
-        old.complete.retain(|node| old.volume.replicas.iter().any(|replica| replica.node == *node));
         old
     }
 
