@@ -185,8 +185,10 @@ impl<D: Clone> Engine<D> {
 
     fn hold_data(&mut self) {
         self.head.current = self.config.day0;
-        self.head.progress.checkpoint =
-            self.head.progress.checkpoint.max(self.config.first_checkpoint);
+        let progress = &mut self.head.progress;
+        progress.checkpoint = progress.checkpoint.max(self.config.first_checkpoint);
+        // So a disk from before the deletion lacks writes, even if the log loses that number.
+        progress.confirmed = progress.confirmed.max(self.config.first_checkpoint);
         self.head.consistent = true;
         self.head.sync_from = meta::NOBODY;
         self.head.goal = NEVER;
