@@ -307,7 +307,9 @@ impl<'a> Holder<'a> {
         wanted: &LocalVolumes,
     ) -> anyhow::Result<bool> {
         let mut released = false;
-        for VolumeStatus { name: volume, suspended, day0, .. } in gone {
+        for status in gone {
+            let held = report(&status, &BTreeMap::new());
+            let VolumeStatus { name: volume, suspended, day0, .. } = status;
             // Its peers have gone, and no record is left that could let these writes go on.
             if suspended.is_some() {
                 self.order(&volume, Request::Exclude { volume: volume.clone() }).await?;
@@ -318,6 +320,10 @@ impl<'a> Holder<'a> {
             // While the report stays, the deletion and its undo wait for the disk.
             match self.order(&volume, down).await? {
                 Some(no) if no.code == "no-space" => continue,
+                Some(no) if no.code == "busy" && !wanted.day0.contains_key(&volume) => {
+                    self.events.send(Input::Event(told(&volume, Some(&held))?))?;
+                    continue;
+                }
                 Some(_) => {}
                 None => match self.order(&volume, undefine).await? {
                     Some(no) if matches!(no.code.as_str(), "no-space" | "io") => continue,
@@ -481,8 +487,10 @@ impl KnownVolumes {
             tracing::error!(volume, why, "the replica on this node has lost its disk");
         }
         // Each new attempt reports the status together with the refusal, which must not flicker.
-        if !(holder.refused.contains(&status.name) && holder.again.contains(&status.name)) {
-            let known = self.specs.contains_key(&status.name);
+        // Nor must the report of a deleted volume that still holds its disk.
+        let known = self.specs.contains_key(&status.name);
+        let is_refused = holder.refused.contains(&status.name) || !known;
+        if !(is_refused && holder.again.contains(&status.name)) {
             let report = known.then(|| report(&status, &self.specs));
             events.send(Input::Event(told(&status.name, report.as_ref())?))?;
         }
