@@ -69,6 +69,10 @@ pub struct PoolDisk {
     /// is older than this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub made_for: Option<u64>,
+    /// It was there when its volume entered the configuration. A deleted volume comes back with its
+    /// first generation, so `made_for` does not show that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub inherited: bool,
     /// A person has deleted its volume by name, so it goes when its time is over.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub abandoned: bool,
@@ -136,6 +140,7 @@ impl PoolDisk {
             trouble: None,
             volume_id: VolumeId::default(),
             made_for: None,
+            inherited: false,
             abandoned: false,
             ahead: false,
             copy_of: None,

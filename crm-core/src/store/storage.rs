@@ -129,7 +129,7 @@ impl State {
         let known = self.replicas.get(&name).cloned().unwrap_or_default();
         let older = |(on, other): &(&String, &PoolDisk)| {
             let given_up = known.taken.contains(*on) && !known.first.contains(*on);
-            other.exists() && other.made_for != day0 && !given_up
+            other.exists() && (other.inherited || other.made_for != day0) && !given_up
         };
         if disk.origin.is_none() && self.siblings(node, disk).iter().any(older) {
             self.lacks_data(&name, node);
@@ -275,6 +275,7 @@ impl State {
                 disk.volume_id = if foreign { VolumeId::default() } else { id };
                 disk.abandoned = false;
                 disk.ahead = false;
+                disk.inherited |= ids && old.is_none() && disk.exists();
                 disk.volume.clone_from(&volume.name);
             }
         }

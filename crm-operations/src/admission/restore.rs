@@ -5,7 +5,7 @@
 //! write and is untouched becomes the source. Without one, `source.rs` guards the other disks.
 
 use super::Inspect;
-use super::source::{earlier, is_away, is_whole, keep_data, may_hold, untouched};
+use super::source::{earlier, is_away, is_unmade, is_whole, keep_data, may_hold, untouched};
 use crm_core::cib::{Replica, Volume};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::replicas::report;
@@ -60,7 +60,11 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
             Err(no(Code::Unavailable, why).remedy(remedy))
         };
         if may_hold(state, old, node) {
-            return later(format!("{node} may not have released its disk yet"), "is online");
+            let is_open =
+                !is_away(state, node) && report(state, name, node).is_some_and(|r| r.primary);
+            let when =
+                if is_open { "no longer has the device mounted or open" } else { "is online" };
+            return later(format!("{node} may not have released its disk yet"), when);
         }
         if state.storage.disk(node, &replica.disk).is_some_and(|d| d.purpose == Purpose::Doomed) {
             continue;
@@ -101,6 +105,14 @@ fn only_older_disks(name: &str, complete: &BTreeSet<String>) -> Refusal {
     );
     let remedy = format!("keep the replica on {nodes}; --force goes on without the newest data");
     Refusal::new(Code::DataLoss, why).about(name).remedy(remedy)
+}
+
+fn newest_is_gone(name: &str, Replica { node, disk }: &Replica) -> Refusal {
+    let why = format!(
+        "nothing was changed: the newest data of the deleted volume {name} was in {disk}, which the pool on {node} no longer has"
+    );
+    let remedy = "bring that disk back; --force goes on with another one, which may lack writes";
+    Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy)
 }
 
 /// Returns the decisions that restore a volume; none for a volume that starts anew.
@@ -151,10 +163,19 @@ fn choose(
             let newest = |r: &&Replica| old.replicas.contains(r) && complete.contains(&r.node);
             let mut usable = Vec::from_iter(new.near());
             usable.retain(|r| !inspect(r).is_ok_and(|disk| disk.lacks_data));
+            let (unmade, made): (Vec<_>, Vec<_>) =
+                usable.iter().copied().partition(|r| is_unmade(state, r, inspect));
+            // If all disks are gone, the volume starts anew.
+            if !made.is_empty() {
+                usable = made;
+            }
             let whole = new.near().find(|r| is_whole(deleted, r, inspect));
             let source = whole.or_else(|| usable.iter().copied().find(newest));
             if source.is_none() && !complete.is_empty() && !force {
-                return Err(only_older_disks(&new.name, complete));
+                return Err(match unmade.into_iter().find(newest) {
+                    Some(lost) => newest_is_gone(&new.name, lost),
+                    None => only_older_disks(&new.name, complete),
+                });
             }
             // Older data is better than none.
             let is_its =

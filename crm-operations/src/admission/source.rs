@@ -1,14 +1,16 @@
 //! Guards the source of a volume that starts on the disks of another one.
 //!
 //! The first sync copies the source over all other disks. The data plane protects only data with a
-//! signature, and the pools protect their disks. For the rest there is one rule: a disk that may
-//! still have the data of a deleted volume is overwritten only from a disk that has all of it.
+//! signature, and the log protects a pool's disk from another one in a pool. For the rest there is
+//! one rule: a disk that may still have the data of a deleted volume is overwritten only from a
+//! disk that has all of it.
 
 use super::Inspect;
 use crm_core::cib::{Cib, Replica, Volume, pool_of};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::NoReport;
 use crm_core::report::replicas::report;
+use crm_core::storage::PoolDisk;
 use crm_core::store::{Retired, State};
 
 /// Returns the deleted volume whose data this new one would go on with.
@@ -27,6 +29,13 @@ fn last_user<'a>(state: &'a State, replica: &Replica) -> Option<&'a Retired> {
 
 fn is_plain(state: &State, replica: &Replica) -> bool {
     pool_of(&state.cib.pools, &replica.node, &replica.disk).is_none()
+}
+
+/// Returns whether a pool does not have a disk, and so would make a blank one.
+pub(super) fn is_unmade(state: &State, replica: &Replica, inspect: Inspect<'_>) -> bool {
+    !is_plain(state, replica)
+        && state.storage.disk(&replica.node, &replica.disk).is_none()
+        && inspect(replica).is_err()
 }
 
 pub(super) fn is_away(state: &State, node: &str) -> bool {
@@ -65,7 +74,8 @@ fn had_data_of<'a>(state: &'a State, disk: &Replica, inspect: Inspect<'_>) -> Op
 
 /// Returns whether a disk may have data of a deleted volume that `source` lacks.
 fn is_at_risk(state: &State, replica: &Replica, source: &Replica, inspect: Inspect<'_>) -> bool {
-    if !is_plain(state, replica) {
+    let is_kept = state.storage.disk(&replica.node, &replica.disk).is_some_and(PoolDisk::exists);
+    if !(is_plain(state, replica) || is_kept && is_plain(state, source)) {
         return false;
     }
     let Some(old) = last_user(state, replica) else {
@@ -101,7 +111,10 @@ pub(super) fn keep_data(
     let first = &source.node;
     // A replica that is left out now would be overwritten when it is added again.
     let former = earlier(state, volume).or_else(|| had_data_of(state, source, inspect));
-    let former = former.into_iter().flat_map(|old| &old.volume.replicas);
+    // An old export may name none of the disks that the volume had last.
+    let last = state.retired.iter().rfind(|old| old.volume.day0 == volume.day0);
+    let former = former.into_iter().chain(last).flat_map(|old| &old.volume.replicas);
+    let former = former.filter(|replica| is_plain(state, replica));
     let mut others = Vec::from_iter(replicas.iter().chain(former).filter(|other| *other != source));
     others.retain(|other| is_at_risk(state, other, source, inspect));
     let is_complete =

@@ -1,6 +1,6 @@
 //! Short stories of commands that could destroy data. The laws are checked at each of their steps.
 
-use super::deeds::Deed;
+use super::deeds::{Deed, Meaning};
 use super::files::Style;
 use super::people::{SIZE, delete_snapshot, discard, plain};
 use super::promises::id;
@@ -353,20 +353,36 @@ fn a_rollback_does_not_wait_for_a_lost_copy_of_a_deleted_snapshot() {
     world.serves(&["n1", "n2"], data);
 }
 
-#[test]
-fn a_disk_that_is_made_anew_does_not_count_as_the_data_of_a_deleted_volume() {
+/// Deletes `r0`, whose last replica is on `node`, and discards that disk. Then a file with both
+/// disks reaches the log, as if the disk had gone just after the guards looked. Returns the data on
+/// the other node.
+fn back_without_the_newest_disk(node: &str) -> (World, u64) {
     let mut world = cluster(Plant::Nothing);
     let file = world.export();
     let older = world.writes();
     let mut last = world.r0();
-    last.replicas.retain(|replica| replica.node == "n2");
-    last.size_bytes *= 2;
+    last.replicas.retain(|replica| replica.node == node);
     world.applies(world.edited("r0", Some(last.clone())));
     world.writes();
     world.applies(world.edited("r0", None));
     world.does(discard(last.replicas.iter().map(id).collect()));
-    // The file names the former disk on n1, and the one that the pool on n2 has removed.
-    world.applies(file);
+    assert_eq!(world.apply_file(file.clone()).err().map(|no| no.code), Some(Code::DataLoss));
+    let unequal = |volume: &Volume| Volume { assume_clean: false, ..volume.clone() };
+    let file = world.edited("r0", file.volume("r0").map(unequal));
+    world.does(Ok((world.asker().commit(world.state(), file), Meaning::Plain)));
+    (world, older)
+}
+
+#[test]
+fn a_blank_disk_is_not_the_source_beside_a_disk_of_the_deleted_volume() {
+    let (world, _) = back_without_the_newest_disk("n1");
+    assert_eq!(world.state().up_to_date("r0"), [].into());
+}
+
+#[test]
+fn a_disk_that_is_made_anew_does_not_count_as_the_data_of_a_deleted_volume() {
+    let (mut world, older) = back_without_the_newest_disk("n2");
+    assert_eq!(world.state().retired[0].complete, [].into());
     world.mend().unwrap();
     world.rest();
     world.serves(&["n1", "n2"], older);
