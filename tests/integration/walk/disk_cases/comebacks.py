@@ -1,0 +1,171 @@
+"""What the log has noted at the deletion of a volume no longer holds when it comes back."""
+from kit import exports
+from kit import status as st
+from kit.cluster import device
+from kit.host import until, within
+
+from .case import case
+from .last_copies import new_pool_disks
+from .owner import PAIR, Owner, need, need_data, scribble_line
+from .strangers import reinstall
+
+WRITE = scribble_line("r0")
+
+
+def leave_out(o: Owner, more: str = "") -> str:
+    """Applies a file without the volume. Returns the export from before."""
+    text = o.export()
+    o.must(f"crm apply - {more}", text=exports.without_volume(text, "r0"))
+    o.rest()
+    return text
+
+
+def need_refusal(o: Owner, text: str, words: str) -> None:
+    said = o.apply(text)
+    need(said.code and words in said.text, f"the file is not refused with `{words}`: {said.text}")
+
+
+def on_plain_disks(o: Owner, more: str = "") -> None:
+    for node in PAIR:
+        o.must("truncate -s 32M /data/sdb", node)
+    o.must(f"crm volume create r0 16M --replica alpha:/data/sdb --replica beta:/data/sdb {more}"
+           " --wait")
+
+
+@case("own")
+def newest_kept_disk_is_lost(o: Owner) -> None:
+    """The pool with the newest disk of a deleted volume dies. No blank disk is the source."""
+    o.create("r0")
+    data = o.using("r0", WRITE)
+    o.insist("crm volume promote r0")
+    text = leave_out(o, "--force")
+    o.home = "gamma"
+    new_pool_disks(o, "alpha")
+    until("the loss is noticed", lambda: not st.disks(o.status(), "alpha"))
+    need_refusal(o, text, "no longer has")
+    o.must("crm apply - --force", text=text)
+    o.need_copies("r0", data)
+
+
+@case("own")
+def back_while_mounted(o: Owner) -> None:
+    """A file drops a mounted volume, and the right file follows before the unmount."""
+    o.filled("r0", nodes=("alpha",))
+    o.insist("crm volume promote r0")
+    o.must(f"mkdir -p /mnt/r && mount {device('r0')} /mnt/r")
+    text = leave_out(o, "--force")
+    need_refusal(o, text, "mounted or open")
+    o.must("echo new >/mnt/r/f && umount /mnt/r")
+    until("the file is taken", lambda: not o.apply(text).code)
+    o.insist("crm volume promote r0")
+    need("new" in o.do(f"mount {device('r0')} /mnt/r && cat /mnt/r/f").text, "the file is gone")
+
+
+@case("own")
+def deleted_twice(o: Owner) -> None:
+    """It comes back, gets other disks, and is left out again. The first export has old paths."""
+    old = o.filled("r0")
+    text = leave_out(o)
+    o.must("crm apply -", text=text)
+    o.need_copies("r0", old)
+    for node in PAIR:
+        o.insist(f"crm volume replace r0 {node} --with {node}:@fast --wait")
+        o.need_copies("r0", old)
+    data = o.fill("r0")
+    leave_out(o)
+    o.must("crm apply -", text=text)
+    o.need_copies("r0", data)
+
+
+@case("own")
+def deleted_again_outside_the_pools(o: Owner) -> None:
+    """The same, and its last disk is in no pool."""
+    old = o.filled("r0", nodes=("alpha",))
+    text = leave_out(o)
+    o.must("crm apply -", text=text)
+    o.need_copies("r0", old, 1)
+    for change in ("add-replica r0 beta:/data/plain", "replace r0 alpha --with alpha:@fast"):
+        o.insist(f"crm volume {change} --wait")
+        o.need_copies("r0", old)
+    o.insist("crm volume remove-replica r0 alpha")
+    data = o.using("r0", WRITE, "beta")
+    last = leave_out(o)
+    need_refusal(o, text, "/data/plain")
+    o.must("crm apply -", text=last)
+    o.need_copies("r0", data, 1)
+
+
+@case("own")
+def one_disk_has_served_another(o: Owner) -> None:
+    """beta misses the deletion, and alpha's disk serves another volume. Then the old file."""
+    on_plain_disks(o)
+    data = o.using("r0", WRITE)
+    o.need_copies("r0", data)
+    o.lose("beta")
+    text = leave_out(o)
+    o.must("crm volume create r1 16M --replica alpha:/data/sdb --wait")
+    o.using("r1", scribble_line("r1"))
+    o.must("crm volume delete r1 --yes")
+    o.rest()
+    need_refusal(o, text, "beta may not have released")
+    o.regain("beta")
+    until("the file is taken", lambda: not o.do("crm apply - --force", text=text).code)
+    o.need_copies("r0", data)
+
+
+@case("own")
+def former_disk_after_recover(o: Owner) -> None:
+    """An idle volume has come back without beta. After `recover`, beta's old disk is added."""
+    on_plain_disks(o, "--option auto-promote=true")
+    o.need_copies("r0", o.fill("r0"))
+    # This gives beta a generation after the first one.
+    o.lose("beta")
+    old = o.fill("r0")
+    o.regain("beta")
+    o.need_copies("r0", old)
+    o.lose("beta")
+    data = o.fill("r0")
+    o.must("crm volume remove-replica r0 beta")
+    o.must("crm apply -", text=leave_out(o))
+    o.need_copies("r0", data, 1)
+    o.rest()
+    o.machines.on("beta")
+    reinstall(o.cluster)
+    o.must("crm volume recover alpha:/data/sdb --yes")
+    o.rest()
+    o.do("crm volume add-replica r0 beta:/data/sdb")
+    is_told = within(20, lambda: "split brain" in o.do("crm status").text.lower())
+    need_data(o.digest("alpha", "/data/sdb"), data, "the disk on alpha")
+    need(is_told, "the status shows no split brain")
+    o.insist("crm volume resolve r0 --discard beta")
+    o.need_copies("r0", data)
+
+
+@case("own")
+def spare_beside_a_kept_disk(o: Owner) -> None:
+    """The newest disk is in no pool, and is exchanged. The other one is in a pool."""
+    o.must("truncate -s 32M /data/sdb /data/sdc")
+    o.must("crm volume create r0 16M --replica alpha:/data/sdb --wait")
+    o.must("crm volume add-replica r0 beta:@main --wait")
+    data = o.using("r0", WRITE)
+    o.need_copies("r0", data)
+    o.insist("crm volume promote r0")
+    text = leave_out(o, "--force")
+    o.must("mv /data/sdc /data/sdb")
+    need_refusal(o, text, "on beta may have data")
+    need(o.holders(data), "no disk has the data")
+
+
+@case("own")
+def old_file_with_no_last_disk(o: Owner) -> None:
+    """An old file names only a disk that was cleared up. The right file follows."""
+    o.must("crm volume create r0 16M --replica alpha:/data/plain --wait")
+    data = o.using("r0", WRITE)
+    text = o.export()
+    o.must("crm volume add-replica r0 beta:/data/plain --wait")
+    o.need_copies("r0", data)
+    o.must("crm volume remove-replica r0 alpha && rm -f /data/plain")
+    last = leave_out(o)
+    need_refusal(o, text, "on beta may have data")
+    o.must("crm apply -", text=last)
+    o.need_copies("r0", data, 1)
