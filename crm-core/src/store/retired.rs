@@ -87,11 +87,18 @@ impl State {
         let id = self.volume_id(&volume.name);
         let is_pooled = |r: &Replica| self.storage.disk(&r.node, &r.disk).is_some();
         self.retired.retain(|Retired { volume: old, id: former, .. }| {
-            let went_on = old.replicas.iter().any(is_shared) || !old.replicas.iter().any(is_pooled);
+            let went_on = old.replicas.iter().any(is_shared)
+                || old.name == volume.name && !old.replicas.iter().any(is_pooled);
             !(*former == id && !id.is_unknown() || old.day0 == volume.day0 && went_on)
         });
-        // Another volume still has its data on the disks that this one did not take.
-        self.retired.iter_mut().for_each(|old| old.keep_replicas(|replica| !is_shared(replica)));
+        // Another volume still has its data on the disks that this one did not take. But this one
+        // may have gone on with that data, if a file without `day0` has brought it back.
+        for old in &mut self.retired {
+            if old.volume.name == volume.name && old.volume.replicas.iter().any(is_shared) {
+                old.complete.clear();
+            }
+            old.keep_replicas(|replica| !is_shared(replica));
+        }
         self.retired.retain(|old| !old.volume.replicas.is_empty());
     }
 

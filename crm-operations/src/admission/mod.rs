@@ -74,6 +74,9 @@ pub fn admit(
     {
         if cib.volumes != state.cib.volumes {
             valid(state, cib, facts.catalog).map_err(|why| Refusal::new(Code::Invalid, why))?;
+            if !facts.force {
+                source::keep_namesakes(state, cib, facts.inspect)?;
+            }
             moves = wishes::defer_moves(state, cib);
         }
         wishes::check(state, cib, facts)?;

@@ -156,7 +156,8 @@ fn choose(
             let taken = taken.map(|node| decide(node, Decision::Take));
             Ok(std::iter::once(decide(source, Decision::Source)).chain(taken).collect())
         }
-        Err(refusal) if refusal.code == Code::Unavailable && old.day0 == new.day0 => Err(refusal),
+        // A file without `day0` means that volume too. Only `--force` makes it another one.
+        Err(no) if no.code == Code::Unavailable && (old.day0 == new.day0 || !force) => Err(no),
         // No disk is taken without a person, and no data is given up for a disk that has changed.
         // But if a person takes one, an older disk must not be the source.
         Err(_) => {

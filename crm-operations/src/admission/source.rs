@@ -27,7 +27,7 @@ fn last_user<'a>(state: &'a State, replica: &Replica) -> Option<&'a Retired> {
     state.retired.iter().rfind(|old| old.volume.replicas.contains(replica))
 }
 
-fn is_plain(state: &State, replica: &Replica) -> bool {
+pub(super) fn is_plain(state: &State, replica: &Replica) -> bool {
     pool_of(&state.cib.pools, &replica.node, &replica.disk).is_none()
 }
 
@@ -141,6 +141,40 @@ pub(super) fn keep_data(
     };
     let remedy = format!("{remedy}; --force takes {first} as the source, and gives that data up");
     Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy))
+}
+
+/// Refuses to fill the disk of a deleted volume from another volume of the same name. A file
+/// without `day0` makes such a one if it names other disks, and the right file follows it.
+pub(super) fn keep_namesakes(
+    state: &State,
+    cib: &Cib,
+    inspect: Inspect<'_>,
+) -> Result<(), Refusal> {
+    for new in &cib.volumes {
+        let name = &new.name;
+        let Some(present) = state.cib.volume(name) else { continue };
+        let is_unrelated = |Retired { volume: old, .. }: &Retired| {
+            old.name == *name
+                && old.day0 != present.day0
+                && old.replicas.iter().all(|replica| !present.replicas.contains(replica))
+        };
+        if !state.retired.iter().any(is_unrelated) {
+            continue;
+        }
+        let mut added = new.replicas.iter().filter(|replica| !present.replicas.contains(replica));
+        if let Some(Replica { node, disk }) =
+            added.find(|replica| had_data_of(state, replica, inspect).is_some_and(is_unrelated))
+        {
+            let why = format!(
+                "nothing was changed: {disk} on {node} may have the data of an earlier volume {name}, and the present one would overwrite it"
+            );
+            let remedy = format!(
+                "to get that data back, delete the present {name} first; --force gives it up"
+            );
+            return Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy));
+        }
+    }
+    Ok(())
 }
 
 /// Refuses to hand the disks of a volume to a new one in the change that deletes it, as a new name

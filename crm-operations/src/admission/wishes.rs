@@ -2,6 +2,7 @@
 //! the way to what it wishes, no volume has fewer good copies than before and afterwards.
 
 use super::newest::{is_same_data, keep};
+use super::source::is_plain;
 use super::{Facts, Inspect};
 use crate::drafts::whole;
 use crate::named;
@@ -131,12 +132,15 @@ fn returns_whole(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<()
 
 /// Refuses a blank volume in the place of one that only a file has left out.
 fn returns_with_data(state: &State, new: &Volume, force: bool) -> Result<(), Refusal> {
-    let Some(old) = state.kept_volume(new) else { return Ok(()) };
+    if force {
+        return Ok(());
+    }
+    let Some(old) = state.kept_volume(new) else { return hides_no_older_data(state, new) };
     let name = &new.name;
     let mut whole = old.volume.replicas.iter().filter(|had| old.complete.contains(&had.node));
     let wanted =
         |had: &Replica| state.storage.disk(&had.node, &had.disk).is_some_and(|d| !d.abandoned);
-    if force || !whole.clone().any(wanted) || whole.any(|had| new.replicas.contains(had)) {
+    if !whole.clone().any(wanted) || whole.any(|had| new.replicas.contains(had)) {
         return Ok(());
     }
     let nodes = Vec::from_iter(old.complete).join(" or ");
@@ -145,6 +149,24 @@ fn returns_with_data(state: &State, new: &Volume, force: bool) -> Result<(), Ref
         "give it a replica in the same pool there, and move that later; if its data may go: crm pool discard {name}"
     );
     Err(no(Code::DataLoss, name, &why, remedy))
+}
+
+/// Refuses such a volume also if its newest disk is gone, while a pool keeps an older one.
+fn hides_no_older_data(state: &State, new: &Volume) -> Result<(), Refusal> {
+    let name = &new.name;
+    let is_new =
+        |r: &Replica| !is_plain(state, r) && state.storage.disk(&r.node, &r.disk).is_none();
+    let older = state.storage.all_disks().find(|(_, _, disk)| {
+        let is_its = disk.volume == *name && !disk.volume_id.is_unknown();
+        is_its && disk.is_kept() && disk.exists() && !disk.abandoned
+    });
+    older.filter(|_| new.replicas.iter().all(is_new)).map_or(Ok(()), |(node, path, _)| {
+        let why = format!("{name} would be blank, while older data of it is kept on {node}");
+        let remedy = format!(
+            "`crm pool recover {node}:{path}` makes a snapshot of it, for `crm snapshot clone`; if it may go: crm pool discard {name}"
+        );
+        Err(no(Code::DataLoss, name, &why, remedy))
+    })
 }
 
 /// Refuses if fewer good copies would be left than the volume has, and is to have.

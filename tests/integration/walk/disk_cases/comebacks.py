@@ -1,4 +1,6 @@
 """What the log has noted at the deletion of a volume no longer holds when it comes back."""
+import re
+
 from kit import exports
 from kit import status as st
 from kit.cluster import device
@@ -18,6 +20,11 @@ def leave_out(o: Owner, more: str = "") -> str:
     o.must(f"crm apply - {more}", text=exports.without_volume(text, "r0"))
     o.rest()
     return text
+
+
+def by_hand(text: str) -> str:
+    """Returns an export as a person would write it."""
+    return re.sub(r" *day0: .*\n", "", text)
 
 
 def need_refusal(o: Owner, text: str, words: str) -> None:
@@ -42,6 +49,7 @@ def newest_kept_disk_is_lost(o: Owner) -> None:
     o.home = "gamma"
     new_pool_disks(o, "alpha")
     until("the loss is noticed", lambda: not st.disks(o.status(), "alpha"))
+    need_refusal(o, exports.with_volume(o.export(), "r0", "16MiB", PAIR), "older data of it")
     need_refusal(o, text, "no longer has")
     o.must("crm apply - --force", text=text)
     o.need_copies("r0", data)
@@ -73,8 +81,11 @@ def deleted_twice(o: Owner) -> None:
         o.need_copies("r0", old)
     data = o.fill("r0")
     leave_out(o)
-    o.must("crm apply -", text=text)
-    o.need_copies("r0", data)
+    need_refusal(o, text, "its data is kept")
+    o.do("crm apply - --force", text=text)
+    within(15, lambda: len(o.good("r0", old)) == 2)
+    o.day()
+    need(o.holders(data), "the newest disks were removed")
 
 
 @case("own")
@@ -137,7 +148,7 @@ def former_disk_after_recover(o: Owner) -> None:
     is_told = within(20, lambda: "split brain" in o.do("crm status").text.lower())
     need_data(o.digest("alpha", "/data/sdb"), data, "the disk on alpha")
     need(is_told, "the status shows no split brain")
-    o.insist("crm volume resolve r0 --discard beta")
+    o.insist("crm volume resolve r0 --discard beta", "beta")
     o.need_copies("r0", data)
 
 
@@ -165,7 +176,41 @@ def old_file_with_no_last_disk(o: Owner) -> None:
     o.must("crm volume add-replica r0 beta:/data/plain --wait")
     o.need_copies("r0", data)
     o.must("crm volume remove-replica r0 alpha && rm -f /data/plain")
-    last = leave_out(o)
+    last = by_hand(leave_out(o))
     need_refusal(o, text, "on beta may have data")
+    # Without day0 it is a new volume.
+    o.must("crm apply -", text=by_hand(text))
+    o.rest()
+    need_refusal(o, last, "an earlier volume r0")
+    o.must("crm volume delete r0 --yes")
     o.must("crm apply -", text=last)
     o.need_copies("r0", data, 1)
+
+
+@case("own")
+def back_by_hand_without_a_node(o: Owner) -> None:
+    """beta is off while files without day0 drop the volume and bring it back."""
+    on_plain_disks(o)
+    data = o.using("r0", WRITE)
+    o.need_copies("r0", data)
+    o.lose("beta")
+    text = by_hand(leave_out(o))
+    need_refusal(o, text, "beta may not have released")
+    o.regain("beta")
+    until("the file is taken", lambda: not o.apply(text).code)
+    o.need_copies("r0", data)
+
+
+@case("own")
+def back_by_hand_on_one_disk(o: Owner) -> None:
+    """It comes back on alpha alone, is written, and left out again. Then the first file."""
+    on_plain_disks(o)
+    o.need_copies("r0", o.using("r0", WRITE))
+    text = by_hand(leave_out(o))
+    o.must("crm apply -", text=re.sub(r" *beta: /data/sdb\n", "", text))
+    data = o.using("r0", WRITE)
+    leave_out(o)
+    said = o.apply(text).text
+    need("list beta first" not in said, f"the refusal advises the older disk: {said}")
+    o.must("crm apply - --force", text=text)
+    o.need_copies("r0", data)
