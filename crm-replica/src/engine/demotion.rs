@@ -64,7 +64,8 @@ impl<D: Clone> Engine<D> {
             // Otherwise nothing would show that a snapshot lacks the last writes.
             self.checkpoints.hurry(self.now);
         }
-        if whole && self.checkpoints.is_busy(self.now) {
+        // An excluded primary begins no round.
+        if whole && self.role != Role::Excluded && self.checkpoints.is_busy(self.now) {
             return;
         }
         demoting.begun = true;

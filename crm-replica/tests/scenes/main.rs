@@ -509,6 +509,17 @@ fn a_primary_that_the_record_excludes_fails_its_requests_until_it_is_demoted() {
     assert_eq!(stage.engine(1).view().peers[0].resynced, 2 + 1);
 }
 
+#[test]
+fn the_demotion_of_an_excluded_primary_waits_for_no_checkpoint() {
+    let mut stage = Stage::new(2);
+    stage.kill(1);
+    stage.promote(0, &[1]).unwrap();
+    stage.write(0, 3, 1);
+    stage.exclude(0);
+    stage.demote(0);
+    assert!(!stage.engine(0).is_primary());
+}
+
 // ---- disks that fail
 
 #[test]
