@@ -110,9 +110,12 @@ fn checked(state: &State, command: Command, facts: &mut Facts<'_>) -> Result<Com
         newest::keep(state, old, new, facts.inspect)?;
         source::keep_order(state, old, new, force, facts.inspect)?;
     }
-    let Command::CommitCib { .. } = command else { return Ok(command) };
     let added =
         Vec::from_iter(cib.volumes.iter().filter(|new| state.cib.volume(&new.name).is_none()));
+    for new in &added {
+        restore::is_closed(state, &new.name)?;
+    }
+    let Command::CommitCib { .. } = command else { return Ok(command) };
     for new in &added {
         source::delete_first(state, &cib, new, facts.inspect)?;
     }

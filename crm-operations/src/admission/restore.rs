@@ -32,6 +32,19 @@ pub fn is_being_released(state: &State, old: &Volume) -> bool {
     old.replicas.iter().any(|replica| holds(&replica.node))
 }
 
+/// Refuses the name of a deleted volume that is still in use. Its requests would fail.
+pub(super) fn is_closed(state: &State, name: &str) -> Result<(), Refusal> {
+    let uses = |node: &&String| {
+        !is_away(state, node) && report(state, name, node).is_some_and(|said| said.primary)
+    };
+    state.status.nodes.keys().find(uses).map_or(Ok(()), |node| {
+        let why =
+            format!("nothing was changed: the deleted volume {name} is still in use on {node}");
+        let remedy = "try again when its device is no longer mounted or open there";
+        Err(Refusal::new(Code::Unavailable, why).about(name).about(node).remedy(remedy))
+    })
+}
+
 /// Looks whether a volume can come back with the data that it had when it was deleted.
 ///
 /// # Errors
@@ -45,6 +58,7 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
     let Some(Retired { volume: old, complete, .. }) = earlier(state, new) else {
         return Err(no(Code::DataLoss, "it is not known which disk has its data".to_owned()));
     };
+    is_closed(state, name)?;
     let mut complete = complete.clone();
     let mut untouched = Vec::new();
     let mut unreleased = Vec::new();
@@ -60,11 +74,7 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
             Err(no(Code::Unavailable, why).remedy(remedy))
         };
         if may_hold(state, old, node) {
-            let is_open =
-                !is_away(state, node) && report(state, name, node).is_some_and(|r| r.primary);
-            let when =
-                if is_open { "no longer has the device mounted or open" } else { "is online" };
-            return later(format!("{node} may not have released its disk yet"), when);
+            return later(format!("{node} may not have released its disk yet"), "is online");
         }
         if state.storage.disk(node, &replica.disk).is_some_and(|d| d.purpose == Purpose::Doomed) {
             continue;

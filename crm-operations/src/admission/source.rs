@@ -90,9 +90,10 @@ fn is_at_risk(state: &State, replica: &Replica, source: &Replica, inspect: Inspe
         || match inspect(replica) {
             Ok(disk) => disk.replica.is_some() || disk.untouched.is_some() && !disk.lacks_data,
             Err(NoReport::Silent(_)) => true,
-            // It may be plugged in again. If the source is missing too, somebody has cleared up.
+            // It may be plugged in again. If the source is missing too, somebody has cleared up,
+            // unless a pool still lists this disk.
             Err(NoReport::Unreadable(_)) => {
-                !matches!(inspect(source), Err(NoReport::Unreadable(_)))
+                (is_kept || !matches!(inspect(source), Err(NoReport::Unreadable(_))))
                     && (old.complete.contains(&replica.node)
                         || untouched(source, inspect) != Some(old.volume.day0))
             }
@@ -112,7 +113,10 @@ pub(super) fn keep_data(
     // A replica that is left out now would be overwritten when it is added again.
     let former = earlier(state, volume).or_else(|| had_data_of(state, source, inspect));
     // An old export may name none of the disks that the volume had last.
-    let last = state.retired.iter().rfind(|old| old.volume.day0 == volume.day0);
+    let last = state
+        .retired
+        .iter()
+        .rfind(|old| old.volume.name == *name && old.volume.day0 == volume.day0);
     let former = former.into_iter().chain(last).flat_map(|old| &old.volume.replicas);
     let former = former.filter(|replica| is_plain(state, replica));
     let mut others = Vec::from_iter(replicas.iter().chain(former).filter(|other| *other != source));

@@ -10,6 +10,7 @@ from .case import case
 from .last_copies import new_pool_disks
 from .owner import PAIR, Owner, need, need_data, scribble_line
 from .strangers import reinstall
+from .swaps import boot_swapped
 
 WRITE = scribble_line("r0")
 
@@ -63,6 +64,8 @@ def back_while_mounted(o: Owner) -> None:
     o.must(f"mkdir -p /mnt/r && mount {device('r0')} /mnt/r")
     text = leave_out(o, "--force")
     need_refusal(o, text, "mounted or open")
+    other = o.do("crm volume create r0 16M --replica alpha:/data/plain")
+    need(other.code and not o.replicas("r0"), f"another volume has taken its name: {other.text}")
     o.must("echo new >/mnt/r/f && umount /mnt/r")
     until("the file is taken", lambda: not o.apply(text).code)
     o.insist("crm volume promote r0")
@@ -152,7 +155,7 @@ def former_disk_after_recover(o: Owner) -> None:
     o.need_copies("r0", data)
 
 
-@case("own")
+@case("own", only="directory")
 def spare_beside_a_kept_disk(o: Owner) -> None:
     """The newest disk is in no pool, and is exchanged. The other one is in a pool."""
     o.must("truncate -s 32M /data/sdb /data/sdc")
@@ -164,6 +167,12 @@ def spare_beside_a_kept_disk(o: Owner) -> None:
     text = leave_out(o, "--force")
     o.must("mv /data/sdc /data/sdb")
     need_refusal(o, text, "on beta may have data")
+    # Now neither disk can be seen.
+    o.must("rm /data/sdb")
+    o.lose("beta")
+    boot_swapped(o, "mv main late")
+    need_refusal(o, text, "on beta may have data")
+    o.must("mv -T /data/late /data/main", "beta")
     need(o.holders(data), "no disk has the data")
 
 
