@@ -344,7 +344,8 @@ fn an_untouched_disk_is_the_source_rather_than_one_that_may_be_blank() {
     cluster.state.status.nodes.remove("alpha");
     cluster.untouched = vec!["delta"];
     cib.volumes[0].day0 = 8;
-    cluster.commit(cib, false).unwrap();
+    assert_eq!(cluster.commit(cib.clone(), false).unwrap_err().code, Code::Unavailable);
+    cluster.commit(cib, true).unwrap();
     assert_eq!(Vec::from_iter(cluster.state.up_to_date("db-data")), ["delta"]);
 }
 
