@@ -45,6 +45,7 @@ pub struct Storage {
 
 /// A disk in a pool.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts, each stored in the log")]
 pub struct PoolDisk {
     /// Where it is.
     pub site: Site,
