@@ -31,6 +31,8 @@ const RECENT_MS: u64 = 120_000;
 const NOTICED_MS: u64 = 15_000;
 /// How long a follower waits for the leader's account of an incident.
 const DEFERENCE_MS: u64 = 5_000;
+/// How long a daemon that has started waits for the others, before it says that all were down.
+const ROLL_CALL_MS: u64 = 5_000;
 /// How many incidents wait for the log at most.
 const UNFILED_MAX: usize = 16;
 
@@ -52,6 +54,8 @@ pub struct Recorder {
     memory: Memory,
     /// When the last daemon on this node is last known to have run.
     stopped_ms: Option<u64>,
+    /// Since when it waits for other nodes to be online, which may have run meanwhile.
+    waits_since_ms: Option<u64>,
     /// `None` before the first status that can be trusted.
     signs: Option<Signs>,
     /// When each replica was first seen to be left out of its volume's writes.
@@ -78,7 +82,8 @@ impl Recorder {
     /// Returns whether time alone may change something.
     #[must_use]
     pub const fn is_busy(&self) -> bool {
-        self.memory.open.is_some() || !self.memory.unfiled.is_empty()
+        let waits = self.signs.is_none() && self.waits_since_ms.is_some();
+        waits || self.memory.open.is_some() || !self.memory.unfiled.is_empty()
     }
 
     /// Returns the incidents that the log does not have yet. The last one may be open.
@@ -117,7 +122,7 @@ impl Recorder {
         if reply.mode == Mode::Joining || reply.state.is_witness(&reply.me) {
             return;
         }
-        if self.signs.is_none() && !current {
+        if self.signs.is_none() && (!current || self.awaits_others(reply)) {
             return;
         }
         if self.signs.is_none() {
@@ -180,8 +185,17 @@ impl Recorder {
         }
     }
 
-    /// Returns the fault if services ran when this node stopped, and no other node has run since.
-    fn after_start(&mut self, reply: &StatusReply) -> Vec<Fault> {
+    /// Returns whether it is too early to say that all nodes were down. One that went on without a
+    /// quorum may be online a moment later than this one.
+    fn awaits_others(&mut self, reply: &StatusReply) -> bool {
+        self.blackout_ms(reply).is_some()
+            && reply.nodes.values().any(|line| !line.online)
+            && reply.now_ms.abs_diff(*self.waits_since_ms.get_or_insert(reply.now_ms))
+                < ROLL_CALL_MS
+    }
+
+    /// Returns when this node stopped, if services ran then, and no online node has run since.
+    fn blackout_ms(&self, reply: &StatusReply) -> Option<u64> {
         // A session is the time of a start.
         let restarted = |stopped_ms: &u64| {
             let alive = reply.nodes.iter().filter(|(_, line)| line.online);
@@ -189,10 +203,15 @@ impl Recorder {
             sessions.all(|status| status.session >= *stopped_ms)
         };
         let ran = self.memory.services.values().any(|known| known.down_ms.is_none());
+        self.stopped_ms.filter(|ms| ran && restarted(ms))
+    }
+
+    /// Returns the fault if all nodes were down.
+    fn after_start(&mut self, reply: &StatusReply) -> Vec<Fault> {
         if let Some(account) = &mut self.memory.open {
             account.partial = true;
         }
-        let Some(time_ms) = self.stopped_ms.filter(|ms| ran && restarted(ms)) else {
+        let Some(time_ms) = self.blackout_ms(reply) else {
             if self.memory.open.is_none() {
                 // The others know what has happened meanwhile.
                 self.memory.services.clear();

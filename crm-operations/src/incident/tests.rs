@@ -2,7 +2,7 @@
 
 mod waits;
 
-use super::{Recorder, text};
+use super::{ROLL_CALL_MS, Recorder, text};
 use crate::problem;
 use crate::status::picture::Picture;
 use crate::test_cluster::{ASKER, Cluster, NODES};
@@ -80,6 +80,24 @@ fn an_open_incident_outlasts_a_restart_of_the_daemon() {
     let [incident] = play(&mut cluster, &mut recorder, 60).try_into().unwrap();
     assert_eq!((incident.began_ms, incident.partial), (heard_ms, true));
     assert!(incident.ended_ms.is_some(), "{incident:?}");
+}
+
+#[test]
+fn all_nodes_were_down_only_if_none_turns_out_to_have_run() {
+    for has_run in [true, false] {
+        let (mut cluster, before) = watched();
+        let stopped_ms = cluster.now_ms;
+        let mut recorder = Recorder::resume(before.memory().clone(), Some(stopped_ms));
+        cluster.state.status.nodes.get_mut("alpha").unwrap().session = stopped_ms + 1;
+        cluster.silent = Some(("delta", stopped_ms));
+        look(&cluster, &mut recorder);
+        assert!(recorder.is_busy());
+        cluster.silent = cluster.silent.filter(|_| !has_run);
+        cluster.now_ms += if has_run { 100 } else { ROLL_CALL_MS };
+        look(&cluster, &mut recorder);
+        let causes = Vec::from_iter(recorder.unstored("me").into_iter().map(|one| one.cause));
+        assert_eq!(causes, Vec::from_iter((!has_run).then_some("all nodes were down")));
+    }
 }
 
 #[test]
