@@ -76,6 +76,8 @@ pub fn admit(
             valid(state, cib, facts.catalog).map_err(|why| Refusal::new(Code::Invalid, why))?;
             if !facts.force {
                 source::keep_namesakes(state, cib, facts.inspect)?;
+            } else if spends_force(state, cib) {
+                source::keep_namesakes(state, cib, facts.inspect).map_err(|no| no.remedy(APART))?;
             }
             moves = wishes::defer_moves(state, cib);
         }
@@ -84,6 +86,14 @@ pub fn admit(
     }
     let command = checked(state, command, facts)?;
     volumes::arranged(state, command, moves)
+}
+
+/// The remedy for a change that would need `--force` for two reasons.
+const APART: &str = "first delete the volume in use, in a change of its own";
+
+/// A `--force` that is needed for a volume in use may not be meant for the data of another.
+fn spends_force(state: &State, cib: &Cib) -> bool {
+    volumes::deleted_in_use(state, cib, false).is_err()
 }
 
 fn checked(state: &State, command: Command, facts: &mut Facts<'_>) -> Result<Command, Refusal> {
@@ -102,8 +112,7 @@ fn checked(state: &State, command: Command, facts: &mut Facts<'_>) -> Result<Com
     }
     crate::storage::placing::room(state, &cib)?;
     let in_use = volumes::deleted_in_use(state, &cib, facts.force)?;
-    // A `--force` that is needed for a volume in use may not be meant for the data of another.
-    let is_spent = facts.force && volumes::deleted_in_use(state, &cib, false).is_err();
+    let is_spent = facts.force && spends_force(state, &cib);
     let force = facts.force && !is_spent;
     for old in &state.cib.volumes {
         let Some(new) = cib.volume(&old.name) else { continue };
@@ -119,10 +128,8 @@ fn checked(state: &State, command: Command, facts: &mut Facts<'_>) -> Result<Com
     for new in &added {
         source::delete_first(state, &cib, new, facts.inspect)?;
     }
-    let more = first_data(state, &added, force, facts.inspect).map_err(|no| {
-        let remedy = "first delete the volume in use, in a change of its own";
-        if is_spent && no.code == Code::DataLoss { no.remedy(remedy) } else { no }
-    })?;
+    let more = first_data(state, &added, force, facts.inspect)
+        .map_err(|no| if is_spent && no.code == Code::DataLoss { no.remedy(APART) } else { no })?;
     let mut all = volumes::deferred(state, command, in_use)?;
     all.extend(more);
     Ok(one_entry(state, all))

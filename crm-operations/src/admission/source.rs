@@ -154,31 +154,35 @@ pub(super) fn keep_namesakes(
     cib: &Cib,
     inspect: Inspect<'_>,
 ) -> Result<(), Refusal> {
+    // One `--force` holds for them all, so the refusal names each.
+    let mut risks = Vec::new();
     for new in &cib.volumes {
         let name = &new.name;
         let Some(present) = state.cib.volume(name) else { continue };
-        let is_unrelated = |Retired { volume: old, .. }: &Retired| {
-            old.name == *name
-                && old.day0 != present.day0
-                && old.replicas.iter().all(|replica| !present.replicas.contains(replica))
-        };
-        if !state.retired.iter().any(is_unrelated) {
+        let is_other = |old: &Retired| old.volume.name == *name && old.volume.day0 != present.day0;
+        if !state.retired.iter().any(is_other) {
             continue;
         }
-        let mut added = new.replicas.iter().filter(|replica| !present.replicas.contains(replica));
-        if let Some(Replica { node, disk }) =
-            added.find(|replica| had_data_of(state, replica, inspect).is_some_and(is_unrelated))
-        {
-            let why = format!(
-                "nothing was changed: {disk} on {node} may have the data of an earlier volume {name}, and the present one would overwrite it"
-            );
-            let remedy = format!(
-                "to get that data back, delete the present {name} first; --force gives it up"
-            );
-            return Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy));
+        for added in new.replicas.iter().filter(|r| !present.replicas.contains(r)) {
+            // A disk that cannot be seen may come back with the data.
+            let old = match is_plain(state, added) && inspect(added).is_err() {
+                true => last_user(state, added),
+                false => had_data_of(state, added, inspect),
+            };
+            let Replica { node, disk } = added;
+            if old.is_some_and(is_other) {
+                risks.push(format!(
+                    "{disk} on {node} may have the data of an earlier volume {name}"
+                ));
+            }
         }
     }
-    Ok(())
+    if risks.is_empty() {
+        return Ok(());
+    }
+    let why = format!("nothing was changed: {}. It would be overwritten", risks.join(", and "));
+    let remedy = "to get that data back, delete the present volume first; --force gives it up";
+    Err(Refusal::new(Code::DataLoss, why).remedy(remedy))
 }
 
 /// Refuses to hand the disks of a volume to a new one in the change that deletes it, as a new name
