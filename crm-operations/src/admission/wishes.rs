@@ -4,7 +4,7 @@
 use super::newest::{is_same_data, keep};
 use super::source::is_plain;
 use super::{Facts, Inspect};
-use crate::drafts::whole;
+use crate::drafts::{ENDING, whole};
 use crate::named;
 use crate::record::unclaimed;
 use crm_core::cib::{Cib, Replica, Volume, pool_of, show_size};
@@ -68,6 +68,7 @@ pub(super) fn check(state: &State, cib: &Cib, facts: &mut Facts<'_>) -> Result<(
     }
     for new in &cib.volumes {
         own_disks(state, new)?;
+        is_no_draft(state, new)?;
         match state.cib.volume(&new.name) {
             None => {
                 returns_whole(state, new, facts.inspect)?;
@@ -83,11 +84,27 @@ pub(super) fn check(state: &State, cib: &Cib, facts: &mut Facts<'_>) -> Result<(
                 unclaimed(state, &[&old.name])?;
                 keep(state, old, new, facts.inspect)?;
                 keeps_copies(state, cib, (old, new), facts)?;
-                keeps_primary(state, cib, old, new)?;
+                for gone in old.replicas.iter().filter(|had| !is_on(new, &had.node)) {
+                    keeps_primary(state, cib, &old.name, &gone.node)?;
+                }
             }
         }
     }
     Ok(())
+}
+
+/// Refuses what an export says of a volume that was being received at that time.
+fn is_no_draft(state: &State, Volume { name, device, .. }: &Volume) -> Result<(), Refusal> {
+    let is_known = state.cib.volume(name).is_some_and(|present| present.device == *device);
+    if is_known || !device.ends_with(ENDING) {
+        return Ok(());
+    }
+    let why = format!("{name} has the device {device}, which exists only while a stream arrives");
+    let remedy = match name.ends_with(ENDING) {
+        true => "leave that volume out",
+        false => "leave that device out, and check the options of the volume",
+    };
+    Err(no(Code::Invalid, name, &why, format!("export again, or {remedy}")))
 }
 
 /// Refuses a disk in a pool that has the data of another volume, as after a change of its name.
@@ -161,7 +178,7 @@ fn hides_no_older_data(state: &State, new: &Volume) -> Result<(), Refusal> {
         is_its && disk.is_kept() && disk.exists() && !disk.abandoned
     });
     older.filter(|_| new.replicas.iter().all(is_new)).map_or(Ok(()), |(node, path, _)| {
-        let why = format!("{name} would be blank, while older data of it is kept on {node}");
+        let why = format!("{name} would be blank, while {node} keeps a disk of a deleted volume of that name");
         let remedy = format!(
             "`crm pool recover {node}:{path}` makes a snapshot of it, for `crm snapshot clone`; if it may go: crm pool discard {name}"
         );
@@ -223,15 +240,25 @@ fn keeps_copies(
     Ok(())
 }
 
-/// Refuses to take the replica from a node whose services use it.
-fn keeps_primary(state: &State, cib: &Cib, old: &Volume, new: &Volume) -> Result<(), Refusal> {
-    let name = &old.name;
-    let primary = |had: &&Replica| report(state, name, &had.node).is_some_and(|r| r.primary);
-    let gone = old.replicas.iter().filter(primary).find(|had| !is_on(new, &had.node));
-    let Some(Replica { node, .. }) = gone.filter(|_| named::manager(cib, name).is_some()) else {
+/// Refuses to take the replica from a node that uses it. A client goes on with another replica.
+pub(crate) fn keeps_primary(
+    state: &State,
+    cib: &Cib,
+    name: &str,
+    node: &str,
+) -> Result<(), Refusal> {
+    if !report(state, name, node).is_some_and(|said| said.primary) {
+        return Ok(());
+    }
+    let clients = Vec::from_iter(named::volume(cib, name)?.options.clients());
+    let is_client = clients.iter().any(|client| [node, "all"].contains(client));
+    let remedy = if named::manager(cib, name).is_some() {
+        format!("move its services first: crm node standby {node} --wait")
+    } else if clients.is_empty() || !is_client && state.needs_device(name, node) {
+        format!("unmount it on {node}, then run there: crm volume demote {name}")
+    } else {
         return Ok(());
     };
     let why = format!("{name} is in use on {node}, and its requests would fail");
-    let remedy = format!("move its services first: crm node standby {node} --wait");
-    Err(no(Code::InUse, name, &why, remedy))
+    Err(no(Code::InUse, name, &why, remedy).about(node))
 }

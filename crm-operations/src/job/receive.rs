@@ -7,7 +7,7 @@
 
 use super::definition::{acceptance, with_volume};
 use super::{delete, rollback};
-use crate::drafts::receiving;
+use crate::drafts::{ENDING, receiving};
 use crate::named;
 use crate::record::{Advance, Asker, At, Next, Opening, begin, unclaimed};
 use crate::status::replicas::{Condition, condition};
@@ -20,8 +20,6 @@ use crm_core::report::StatusReply;
 use crm_core::storage::{KEPT_MS, Snapshot, StorageEntry};
 use crm_core::store::{Command, Edit, JobEntry, LEVEL_OF_IDS, State, plain_name};
 
-/// The ending of the name of a draft, and of its device.
-const ENDING: &str = ".receiving";
 /// How long the nodes may take to make the draft, in milliseconds.
 const ATTACH_MS: u64 = 600_000;
 /// How long a stream may take, in milliseconds. Then it counts as given up.
@@ -141,7 +139,11 @@ pub(super) fn next(at: At<'_>, arrival: &Arrival, made: &Volume) -> Next {
         }
         _ => {
             let why = format!("somebody has deleted the volume {}", made.name);
-            return give_up(Refusal::new(Code::Cancelled, why));
+            // Otherwise a later file would bring a part of the stream back.
+            let disks = kept::select(state, |_, _, disk| disk.made_for == Some(made.day0));
+            let back = Command::Storage(StorageEntry::TakeBack { disks, day0: made.day0 });
+            let step = at.to(Step::Remove).because(Refusal::new(Code::Cancelled, why));
+            return Next::Go(step.with([back]));
         }
     };
     match (step, at.cancelled()) {

@@ -209,10 +209,16 @@ fn without(
     step.with(commit).with(gone.and_then(|gone| kept::release(at.seen.status, gone)))
 }
 
-/// Takes the new replica back, unless it has become one of too few good copies meanwhile.
+/// Takes the new replica back, unless it is in use, or has become one of too few good copies.
 fn undo(at: At<'_>, volume: &Volume, job: &Relocation) -> Advance {
     let (name, new) = (&volume.name, &job.to.node);
     let is_good = |node: &String| good(at.seen.status, name, node);
+    if is_primary(at.seen.status, name, new) {
+        return without(at, volume, None, job, End::Failed).saying(format!(
+            "the new replica on {new} stays, because it is in use; to remove one: \
+             crm volume remove-replica {name} NODE"
+        ));
+    }
     let mut counted = volume.near().chain([&job.from]);
     let recorded = at.state().up_to_date(name);
     let needed = is_good(new) || recorded.iter().eq([new]);

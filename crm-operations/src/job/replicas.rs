@@ -4,6 +4,7 @@
 use super::copies::{is_identified, keeps_a_copy, may_invalidate, may_overwrite};
 use super::definition::{FOLLOW_MS, acceptance, with_volume};
 use super::following::{followed, trim};
+use crate::admission::wishes::keeps_primary;
 use crate::admission::{Facts, newest, source};
 use crate::named;
 use crate::record::work::Work;
@@ -85,13 +86,8 @@ pub(super) fn add(
 /// Checks that a node can do without its replica, and the volume without that node.
 pub(super) fn may_leave(status: &StatusReply, name: &str, node: &str) -> Result<(), Refusal> {
     keeps_a_copy(status, name, node)?;
-    if status.nodes.get(node).is_some_and(|line| line.alive)
-        && of(status, name, node).is_some_and(|report| report.primary)
-        && named::manager(&status.state.cib, name).is_some()
-    {
-        let why = format!("{name} is in use on {node}, and its requests would fail");
-        let remedy = format!("move its services first: crm node standby {node} --wait");
-        return Err(Refusal::new(Code::InUse, why).about(name).about(node).remedy(remedy));
+    if status.nodes.get(node).is_some_and(|line| line.alive) {
+        keeps_primary(&status.state, &status.state.cib, name, node)?;
     }
     Ok(())
 }

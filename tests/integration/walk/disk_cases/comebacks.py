@@ -8,7 +8,7 @@ from kit.host import until, within
 
 from .case import case
 from .last_copies import new_pool_disks
-from .owner import PAIR, Owner, need, need_data, scribble_line
+from .owner import PAIR, ZEROES, Owner, need, need_data, scribble_line
 from .strangers import reinstall
 from .swaps import boot_swapped
 
@@ -50,7 +50,7 @@ def newest_kept_disk_is_lost(o: Owner) -> None:
     o.home = "gamma"
     new_pool_disks(o, "alpha")
     until("the loss is noticed", lambda: not st.disks(o.status(), "alpha"))
-    need_refusal(o, exports.with_volume(o.export(), "r0", "16MiB", PAIR), "older data of it")
+    need_refusal(o, exports.with_volume(o.export(), "r0", "16MiB", PAIR), "would be blank")
     need_refusal(o, text, "no longer has")
     o.must("crm apply - --force", text=text)
     o.need_copies("r0", data)
@@ -223,3 +223,38 @@ def back_by_hand_on_one_disk(o: Owner) -> None:
     need("list beta first" not in said, f"the refusal advises the older disk: {said}")
     o.must("crm apply - --force", text=text)
     o.need_copies("r0", data)
+
+
+@case("own")
+def namesake_on_a_spare(o: Owner) -> None:
+    """r0 is left out, and made anew on a spare under alpha's path. The export follows."""
+    on_plain_disks(o)
+    data = o.using("r0", WRITE)
+    o.need_copies("r0", data)
+    text = leave_out(o)
+    o.must("rm /data/sdb && crm volume create r0 16M --replica alpha:/data/sdb --wait")
+    for change in ("mv /data/sdb /data/late", "mv /data/late /data/sdb"):
+        o.must(change, "beta")
+        need_refusal(o, text, "an earlier volume r0")
+    o.create("other")
+    o.insist("crm volume promote other")
+    said = o.do("crm apply - --force", text=text).text
+    need("a change of its own" in said, f"the --force for another volume counts: {said}")
+    need_data(o.digest("beta", "/data/sdb"), data, "the disk on beta")
+
+
+@case("own")
+def half_a_stream_stays_away(o: Owner) -> None:
+    """A file drops the volume that has got a part of a stream. The next file has that name."""
+    o.filled("src")
+    o.snapshot("src")
+    text = o.export()
+    o.must("crm volume send src@s --to /tmp/stream")
+    o.do("head -c 6M /tmp/stream | crm volume receive r0 --pool main --node alpha --node beta")
+    need(o.replicas("r0"), "no volume waits for the rest")
+    meanwhile = o.export()
+    until("the file is taken", lambda: not o.apply(text).code)
+    o.rest()
+    o.must("crm apply -", text=exports.with_volume(text, "r0", "16MiB", PAIR))
+    o.need_copies("r0", ZEROES)
+    need_refusal(o, meanwhile, "only while a stream arrives")

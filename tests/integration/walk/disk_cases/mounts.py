@@ -37,3 +37,40 @@ def flush_under_other_name(o: Owner) -> None:
     said = o.must("crm snapshot create r0 --name s && crm snapshot mount r0@s /run/s")
     need("warning" in said or o.cluster.works("alpha", "cmp /mnt/file /run/s/file"),
          "the file system was not flushed, and the command does not say so")
+
+
+@case("own")
+def mounted_replica_stays(o: Owner) -> None:
+    """Neither a command nor an old file takes the replica from under a mount by hand."""
+    data = o.filled("r0", nodes=("beta",))
+    text = o.export()
+    o.must("crm volume add-replica r0 alpha:@main --wait")
+    o.need_copies("r0", data)
+    o.insist("crm volume promote r0")
+    o.must(f"mount {device('r0')} /mnt")
+    for said in (o.do("crm volume remove-replica r0 alpha"), o.apply(text)):
+        need(said.code and "in use on alpha" in said.text, f"it is not refused: {said.text}")
+    o.must("echo new >/mnt/f && sync /mnt/f && umount /mnt && crm volume demote r0")
+    o.must("crm volume remove-replica r0 alpha")
+
+
+@case("own")
+def move_is_cancelled_too_late(o: Owner) -> None:
+    """A move is cancelled while its service starts on the new node, with the volume mounted."""
+    o.filled("r0", nodes=("alpha",))
+    o.must("crm configure", text=f"""
+        primitive disk ocf:crm:volume params volume=r0
+        ms disks disk meta master-max=1 clone-max=1
+        primitive fs Filesystem params device={device('r0')} directory=/mnt fstype=ext4
+        primitive slow ocf:heartbeat:Delay params startdelay=8 stopdelay=0 mondelay=0
+        group service fs slow
+        colocation together inf: service disks:Master
+        order after Mandatory: disks:promote service:start
+        commit
+        """)
+    until("the mount", lambda: o.cluster.works("alpha", "test -d /mnt/lost+found"))
+    o.machines.spawn("alpha", "crm volume move r0 alpha gamma >/tmp/said 2>&1")
+    until("the mount has moved", lambda: o.cluster.works("gamma", "test -d /mnt/lost+found"))
+    o.do(f"crm job cancel {st.last_job(o.status())}")
+    until("the job ends", lambda: o.cluster.works("alpha", "grep -q cancel /tmp/said"))
+    need("gamma" in o.replicas("r0"), "the replica in use was removed")
