@@ -68,6 +68,8 @@ pub fn admit(
 ) -> Result<Command, Refusal> {
     // Jobs change volumes in entries of several commands, and have their own guards.
     let mut moves = Vec::new();
+    let mut namesakes = Ok(());
+    let mut wished = Ok(());
     if let Command::CommitCib { base, cib, .. } = &mut command
         && *base == state.version
         && state.feature_level() >= LEVEL_OF_JOBS
@@ -75,17 +77,32 @@ pub fn admit(
         if cib.volumes != state.cib.volumes {
             valid(state, cib, facts.catalog).map_err(|why| Refusal::new(Code::Invalid, why))?;
             if !facts.force {
-                source::keep_namesakes(state, cib, facts.inspect)?;
+                namesakes = source::keep_namesakes(state, cib, facts.inspect);
             } else if spends_force(state, cib) {
                 source::keep_namesakes(state, cib, facts.inspect).map_err(|no| no.remedy(APART))?;
             }
             moves = wishes::defer_moves(state, cib);
         }
-        wishes::check(state, cib, facts)?;
+        wished = wishes::check(state, cib, facts);
         cib.follow_replicas();
     }
-    let command = checked(state, command, facts)?;
-    volumes::arranged(state, command, moves)
+    match (wished.and_then(|()| checked(state, command, facts)), namesakes) {
+        (Ok(command), Ok(())) => volumes::arranged(state, command, moves),
+        (Err(first), Err(more)) => Err(joined(first, "the earlier volume", more)),
+        (Err(refusal), _) | (_, Err(refusal)) => Err(refusal),
+    }
+}
+
+/// Returns a refusal that gives both reasons, because one `--force` holds for both.
+fn joined(
+    mut all: Refusal,
+    subject: &str,
+    Refusal { why, remedy, objects, .. }: Refusal,
+) -> Refusal {
+    all.why = format!("{}. Also, {}", all.why, why.trim_start_matches("nothing was changed: "));
+    all.remedy = format!("{}. For {subject}: {remedy}", all.remedy);
+    all.objects.extend(objects);
+    all
 }
 
 /// The remedy for a change that would need `--force` for two reasons.
@@ -158,13 +175,8 @@ fn first_data(
         }
     }
     let mut refusals = refusals.into_iter();
-    let Some((_, mut all)) = refusals.next() else { return Ok(decisions) };
-    for (name, Refusal { why, remedy, objects, .. }) in refusals {
-        all.why = format!("{}. Also, {}", all.why, why.trim_start_matches("nothing was changed: "));
-        all.remedy = format!("{}. For {name}: {remedy}", all.remedy);
-        all.objects.extend(objects);
-    }
-    Err(all)
+    let Some((_, first)) = refusals.next() else { return Ok(decisions) };
+    Err(refusals.fold(first, |all, (name, more)| joined(all, name, more)))
 }
 
 /// Returns one entry for these commands. Only [`Command::All`] drops the in-sync records of deleted

@@ -181,7 +181,7 @@ pub(super) fn keep_namesakes(
         return Ok(());
     }
     let why = format!("nothing was changed: {}. It would be overwritten", risks.join(", and "));
-    let remedy = "to get that data back, delete the present volume first; --force gives it up";
+    let remedy = "if the present volume has that data, or it may go, add --force; otherwise save and delete the present volume first";
     Err(Refusal::new(Code::DataLoss, why).remedy(remedy))
 }
 

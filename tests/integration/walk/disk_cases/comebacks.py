@@ -258,3 +258,16 @@ def half_a_stream_stays_away(o: Owner) -> None:
     o.must("crm apply -", text=exports.with_volume(text, "r0", "16MiB", PAIR))
     o.need_copies("r0", ZEROES)
     need_refusal(o, meanwhile, "only while a stream arrives")
+
+
+@case("own")
+def two_guards_and_one_force(o: Owner) -> None:
+    """A file would overwrite two disks, for different reasons. The refusal names both."""
+    on_plain_disks(o)
+    o.must("crm volume create r1 16M --replica alpha:/data/one --replica beta:/data/one --wait")
+    o.need_copies("r1", o.using("r1", scribble_line("r1")))
+    text = by_hand(leave_out(o)).replace("r1", "r2")
+    o.must("crm volume delete r1 --yes && rm /data/sdb /data/one")
+    o.must("crm volume create r0 16M --replica alpha:/data/sdb --wait")
+    for disk in ("/data/sdb", "/data/one"):
+        need_refusal(o, text, f"{disk} on beta may have")
