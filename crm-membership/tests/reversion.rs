@@ -151,8 +151,11 @@ async fn a_witness_catches_up_and_votes_again() {
     let world = World::new();
     let [one, two, witness] = with_witness(&world).await;
     let witness = snapshot(&world, witness).await;
-    writes(&one, "forgotten").await;
-    spread(&one).await;
+    // The leader does not wait for the witness, which may get both entries of a round at once.
+    for round in ["acknowledged", "forgotten"] {
+        writes(&one, round).await;
+        gets(&witness, round).await;
+    }
     drop(witness);
     let witness = restored(&world, "n3").await;
     quorate(&witness, true, LIMIT).await;
