@@ -487,9 +487,9 @@ impl KnownVolumes {
             tracing::error!(volume, why, "the replica on this node has lost its disk");
         }
         // Each new attempt reports the status together with the refusal, which must not flicker.
-        // Nor must the report of a deleted volume that still holds its disk.
+        // Nor must the report of a deleted volume that cannot stop yet.
         let known = self.specs.contains_key(&status.name);
-        let is_refused = holder.refused.contains(&status.name) || !known;
+        let is_refused = holder.refused.contains(&status.name) || !known && status.up;
         if !(is_refused && holder.again.contains(&status.name)) {
             let report = known.then(|| report(&status, &self.specs));
             events.send(Input::Event(told(&status.name, report.as_ref())?))?;
