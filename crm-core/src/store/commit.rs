@@ -25,6 +25,22 @@ impl State {
         }
     }
 
+    /// Refuses a commit that changes the replicas of a volume on which a job works. That job began
+    /// after the commit was admitted, and may have given up the copy that the commit counts on.
+    pub(super) fn overtaken(&self, base: u64, cib: &Cib) -> Option<Outcome> {
+        let changes = |name: &&str| {
+            let both = self.cib.volume(name).zip(cib.volume(name));
+            both.is_some_and(|(old, new)| (&old.replicas, &old.far) != (&new.replicas, &new.far))
+        };
+        self.jobs.open().filter(|_| base == self.version && self.has_ids()).find_map(|job| {
+            let (id, name) = (job.id, job.task.claims().into_iter().find(changes)?);
+            let why = format!(
+                "job {id} has just begun to work on {name}: try again after `crm job wait {id}`"
+            );
+            Some(Outcome::Refused { why })
+        })
+    }
+
     /// Returns why a configuration is refused, or `None` if it can be applied.
     fn refusal(&self, cib: &Cib) -> Option<String> {
         // A change is refused only if it removes the fencing, not if storage was unfenced before.

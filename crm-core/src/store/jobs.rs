@@ -100,6 +100,14 @@ impl State {
 
     /// Applies all commands, or none.
     pub(super) fn all(&mut self, commands: Vec<Command>) -> Outcome {
+        let advances =
+            |command: &Command| matches!(command, Command::Job(JobEntry::Advance { .. }));
+        if let Some(Command::CommitCib { base, cib, .. }) = commands.first()
+            && !commands.iter().any(advances)
+            && let Some(refused) = self.overtaken(*base, cib)
+        {
+            return refused;
+        }
         let mut next = self.clone();
         let (entries, changes): (Vec<_>, Vec<_>) =
             commands.into_iter().partition(|command| matches!(command, Command::Job(_)));

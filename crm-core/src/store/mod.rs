@@ -78,9 +78,9 @@ impl State {
                 self.stopping(&node, raft_id, incarnation)
             }
             Command::Disarm { disarmed } => self.disarm(disarmed),
-            Command::CommitCib { base, cib, author, message, when_ms } => {
-                self.commit(base, *cib, author, message, when_ms)
-            }
+            Command::CommitCib { base, cib, author, message, when_ms } => self
+                .overtaken(base, &cib)
+                .unwrap_or_else(|| self.commit(base, *cib, author, message, when_ms)),
             Command::Edit { edits, author, message, when_ms } => {
                 self.edit(&edits, author, message, when_ms)
             }

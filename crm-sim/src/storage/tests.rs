@@ -43,6 +43,12 @@ fn pools_keep_their_promises() {
     sweep(0..32);
 }
 
+/// In this run, `invalidate` comes between the admission of a file and its entry in the log.
+#[test]
+fn a_file_does_not_count_on_a_copy_that_was_just_given_up() {
+    assert_eq!(run(96_081, Plant::Nothing).err(), None);
+}
+
 #[test]
 fn same_seed_same_run() {
     assert_eq!(run(7, Plant::Nothing), run(7, Plant::Nothing));
