@@ -4,6 +4,7 @@
 //! The log checks again what it needs for its own consistency, because two changes that were each
 //! admitted may contradict each other.
 
+mod consent;
 pub mod losses;
 pub mod newest;
 pub mod restore;
@@ -13,8 +14,9 @@ pub mod wishes;
 
 pub use volumes::refused_far;
 
+use consent::Consent;
 use crm_core::check::{AgentCatalog, AgentInfo, Diagnostic, Findings, Spans, findings};
-use crm_core::cib::{AgentName, Cib, Replica, Volume};
+use crm_core::cib::{AgentName, Cib, Replica};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::replicas::{SizeRefusal, refused_size, resized};
 use crm_core::report::{DiskReport, NoReport};
@@ -60,60 +62,42 @@ impl AgentCatalog for AnyAgent {
 /// replica that is to be on another node is moved by a job.
 ///
 /// # Errors
-/// The first guard that refuses it.
-pub fn admit(
+/// The reasons that `--force` would override, and the first one that it would not.
+pub fn admit(state: &State, command: Command, facts: &mut Facts<'_>) -> Result<Command, Refusal> {
+    let mut consent = Consent::new(state, &command, facts.force);
+    let entry = wished(state, command, facts, &mut consent);
+    consent.verdict(entry)
+}
+
+fn wished(
     state: &State,
     mut command: Command,
     facts: &mut Facts<'_>,
+    consent: &mut Consent,
 ) -> Result<Command, Refusal> {
     // Jobs change volumes in entries of several commands, and have their own guards.
     let mut moves = Vec::new();
-    let mut namesakes = Ok(());
-    let mut wished = Ok(());
     if let Command::CommitCib { base, cib, .. } = &mut command
         && *base == state.version
         && state.feature_level() >= LEVEL_OF_JOBS
     {
         if cib.volumes != state.cib.volumes {
             valid(state, cib, facts.catalog).map_err(|why| Refusal::new(Code::Invalid, why))?;
-            if !facts.force {
-                namesakes = source::keep_namesakes(state, cib, facts.inspect);
-            } else if spends_force(state, cib) {
-                source::keep_namesakes(state, cib, facts.inspect).map_err(|no| no.remedy(APART))?;
-            }
+            consent.check(|| source::keep_namesakes(state, cib, facts.inspect));
             moves = wishes::defer_moves(state, cib);
         }
-        wished = wishes::check(state, cib, facts);
+        wishes::check(state, cib, consent, facts.inspect)?;
         cib.follow_replicas();
     }
-    match (wished.and_then(|()| checked(state, command, facts)), namesakes) {
-        (Ok(command), Ok(())) => volumes::arranged(state, command, moves),
-        (Err(first), Err(more)) => Err(joined(first, "the earlier volume", more)),
-        (Err(refusal), _) | (_, Err(refusal)) => Err(refusal),
-    }
+    volumes::arranged(state, checked(state, command, facts, consent)?, moves)
 }
 
-/// Returns a refusal that gives both reasons, because one `--force` holds for both.
-fn joined(
-    mut all: Refusal,
-    subject: &str,
-    Refusal { why, remedy, objects, .. }: Refusal,
-) -> Refusal {
-    all.why = format!("{}. Also, {}", all.why, why.trim_start_matches("nothing was changed: "));
-    all.remedy = format!("{}. For {subject}: {remedy}", all.remedy);
-    all.objects.extend(objects);
-    all
-}
-
-/// The remedy for a change that would need `--force` for two reasons.
-const APART: &str = "first delete the volume in use, in a change of its own";
-
-/// A `--force` that is needed for a volume in use may not be meant for the data of another.
-fn spends_force(state: &State, cib: &Cib) -> bool {
-    volumes::deleted_in_use(state, cib, false).is_err()
-}
-
-fn checked(state: &State, command: Command, facts: &mut Facts<'_>) -> Result<Command, Refusal> {
+fn checked(
+    state: &State,
+    command: Command,
+    facts: &mut Facts<'_>,
+    consent: &mut Consent,
+) -> Result<Command, Refusal> {
     let wrong = state.refused_removal(&command).or_else(|| state.refused_quorum(&command));
     if let Some(why) = wrong {
         return Err(Refusal::new(Code::Invalid, why));
@@ -129,12 +113,10 @@ fn checked(state: &State, command: Command, facts: &mut Facts<'_>) -> Result<Com
     }
     crate::storage::placing::room(state, &cib)?;
     let in_use = volumes::deleted_in_use(state, &cib, facts.force)?;
-    let is_spent = facts.force && spends_force(state, &cib);
-    let force = facts.force && !is_spent;
     for old in &state.cib.volumes {
         let Some(new) = cib.volume(&old.name) else { continue };
         newest::keep(state, old, new, facts.inspect)?;
-        source::keep_order(state, old, new, force, facts.inspect)?;
+        consent.decide(|force| source::keep_order(state, old, new, force, facts.inspect))?;
     }
     let added =
         Vec::from_iter(cib.volumes.iter().filter(|new| state.cib.volume(&new.name).is_none()));
@@ -145,38 +127,15 @@ fn checked(state: &State, command: Command, facts: &mut Facts<'_>) -> Result<Com
     for new in &added {
         source::delete_first(state, &cib, new, facts.inspect)?;
     }
-    let more = first_data(state, &added, force, facts.inspect)
-        .map_err(|no| if is_spent && no.code == Code::DataLoss { no.remedy(APART) } else { no })?;
+    let mut more = Vec::new();
+    for new in &added {
+        let restored = restore::decisions(state, new, consent, facts.inspect)?;
+        consent.check(|| newest::adopt(state, new, &restored, facts.inspect));
+        more.extend(restored);
+    }
     let mut all = volumes::deferred(state, command, in_use)?;
     all.extend(more);
     Ok(one_entry(state, all))
-}
-
-/// Returns the decisions about the data with which new volumes start. A refusal speaks of all
-/// volumes that are refused, because one `--force` holds for them all.
-fn first_data(
-    state: &State,
-    added: &[&Volume],
-    force: bool,
-    inspect: Inspect<'_>,
-) -> Result<Vec<Command>, Refusal> {
-    let mut decisions = Vec::new();
-    let mut refusals = Vec::new();
-    for new in added {
-        let decided = restore::decisions(state, new, force, inspect).and_then(|restored| {
-            if !force {
-                newest::adopt(state, new, &restored, inspect)?;
-            }
-            Ok(restored)
-        });
-        match decided {
-            Ok(restored) => decisions.extend(restored),
-            Err(refusal) => refusals.push((&new.name, refusal)),
-        }
-    }
-    let mut refusals = refusals.into_iter();
-    let Some((_, first)) = refusals.next() else { return Ok(decisions) };
-    Err(refusals.fold(first, |all, (name, more)| joined(all, name, more)))
 }
 
 /// Returns one entry for these commands. Only [`Command::All`] drops the in-sync records of deleted

@@ -4,8 +4,8 @@
 //! remembers that, and each node remembers a fingerprint of its disk. A disk that had every
 //! write and is untouched becomes the source. Without one, `source.rs` guards the other disks.
 
-use super::Inspect;
 use super::source::{earlier, is_away, is_unmade, is_whole, keep_data, may_hold, untouched};
+use super::{Consent, Inspect};
 use crm_core::cib::{Replica, Volume};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::replicas::report;
@@ -74,7 +74,11 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
             Err(no(Code::Unavailable, why).remedy(remedy))
         };
         if may_hold(state, old, node) {
-            return later(format!("{node} may not have released its disk yet"), "is online");
+            let when = match is_away(state, node) {
+                true => "is online",
+                false => "has done so, or see the log of crmd there",
+            };
+            return later(format!("{node} may not have released its disk yet"), when);
         }
         if state.storage.disk(node, &replica.disk).is_some_and(|d| d.purpose == Purpose::Doomed) {
             continue;
@@ -129,18 +133,18 @@ fn newest_is_gone(name: &str, Replica { node, disk }: &Replica) -> Refusal {
 pub(super) fn decisions(
     state: &State,
     new: &Volume,
-    force: bool,
+    consent: &mut Consent,
     inspect: Inspect<'_>,
 ) -> Result<Vec<Command>, Refusal> {
-    let all = choose(state, new, force, inspect)?;
+    let all = consent.decide(|force| choose(state, new, force, inspect))?;
     let chosen = all.iter().find_map(|command| match command {
         Command::DecideReplica { node, decision: Decision::Source, .. } => Some(node),
         _ => None,
     });
     let sources = new.near().filter(|replica| chosen.is_none_or(|node| replica.node == *node));
     let sources = sources.take(if new.assume_clean { usize::MAX } else { 1 });
-    for source in sources.filter(|_| !force) {
-        keep_data(state, new, source, inspect)?;
+    for source in sources {
+        consent.check(|| keep_data(state, new, source, inspect));
     }
     Ok(all)
 }

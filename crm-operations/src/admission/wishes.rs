@@ -3,7 +3,7 @@
 
 use super::newest::{is_same_data, keep};
 use super::source::is_plain;
-use super::{Facts, Inspect};
+use super::{Consent, Inspect};
 use crate::drafts::{ENDING, whole};
 use crate::named;
 use crate::record::unclaimed;
@@ -53,7 +53,12 @@ pub fn defer_moves(state: &State, cib: &mut Cib) -> Vec<Relocation> {
 }
 
 /// Checks what a configuration does to the volumes, after [`defer_moves`].
-pub(super) fn check(state: &State, cib: &Cib, facts: &mut Facts<'_>) -> Result<(), Refusal> {
+pub(super) fn check(
+    state: &State,
+    cib: &Cib,
+    consent: &mut Consent,
+    inspect: Inspect<'_>,
+) -> Result<(), Refusal> {
     for job in state.jobs.open() {
         if let Task::Receive { draft: made, .. } = &job.task
             && let Some(new) = cib.volume(&made.name)
@@ -71,8 +76,8 @@ pub(super) fn check(state: &State, cib: &Cib, facts: &mut Facts<'_>) -> Result<(
         is_no_draft(state, new)?;
         match state.cib.volume(&new.name) {
             None => {
-                returns_whole(state, new, facts.inspect)?;
-                returns_with_data(state, new, facts.force)?;
+                returns_whole(state, new, inspect)?;
+                consent.check(|| returns_with_data(state, new));
             }
             Some(old) if old.day0 != new.day0 => {
                 let why = format!("this would put another volume in the place of {}", old.name);
@@ -82,8 +87,8 @@ pub(super) fn check(state: &State, cib: &Cib, facts: &mut Facts<'_>) -> Result<(
             Some(old) if (&old.replicas, &old.far) == (&new.replicas, &new.far) => {}
             Some(old) => {
                 unclaimed(state, &[&old.name])?;
-                keep(state, old, new, facts.inspect)?;
-                keeps_copies(state, cib, (old, new), facts)?;
+                keep(state, old, new, inspect)?;
+                consent.decide(|force| keeps_copies(state, cib, (old, new), force, inspect))?;
                 for gone in old.replicas.iter().filter(|had| !is_on(new, &had.node)) {
                     keeps_primary(state, cib, &old.name, &gone.node)?;
                 }
@@ -148,10 +153,7 @@ fn returns_whole(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<()
 }
 
 /// Refuses a blank volume in the place of one that only a file has left out.
-fn returns_with_data(state: &State, new: &Volume, force: bool) -> Result<(), Refusal> {
-    if force {
-        return Ok(());
-    }
+fn returns_with_data(state: &State, new: &Volume) -> Result<(), Refusal> {
     let Some(old) = state.kept_volume(new) else { return hides_no_older_data(state, new) };
     let name = &new.name;
     let mut whole = old.volume.replicas.iter().filter(|had| old.complete.contains(&had.node));
@@ -191,14 +193,15 @@ fn keeps_copies(
     state: &State,
     cib: &Cib,
     (old, new): (&Volume, &Volume),
-    facts: &mut Facts<'_>,
+    force: bool,
+    inspect: Inspect<'_>,
 ) -> Result<(), Refusal> {
     let name = &old.name;
     let mut stays = |had: &&Replica| match new.near().find(|r| r.node == had.node) {
         Some(now) if now == *had => true,
         Some(now) => {
             let pooled = |r: &Replica| pool_of(&cib.pools, &r.node, &r.disk).is_some();
-            !pooled(now) && (facts.force || is_same_data(state, old, had, now, facts.inspect))
+            !pooled(now) && (force || is_same_data(state, old, had, now, inspect))
         }
         None => false,
     };
@@ -233,7 +236,7 @@ fn keeps_copies(
         return Err(no(Code::DataLoss, name, &why, remedy));
     }
     let answers = |all: &[&Replica], inspect: Inspect<'_>| all.iter().any(|r| inspect(r).is_ok());
-    if !answers(&staying, facts.inspect) && answers(&going, facts.inspect) {
+    if !answers(&staying, inspect) && answers(&going, inspect) {
         let why = format!("{node} has the only good replica of {name} that can be reached");
         return Err(no(Code::DataLoss, name, &why, look));
     }

@@ -271,3 +271,16 @@ def two_guards_and_one_force(o: Owner) -> None:
     o.must("crm volume create r0 16M --replica alpha:/data/sdb --wait")
     for disk in ("/data/sdb", "/data/one"):
         need_refusal(o, text, f"{disk} on beta may have")
+
+
+@case("own")
+def blank_volume_and_one_force(o: Owner) -> None:
+    """A file would leave one volume blank, and overwrite the disk of another. It is told both."""
+    o.filled("r0")
+    o.must("crm volume create r1 16M --replica alpha:/data/one --replica beta:/data/one --wait")
+    o.need_copies("r1", o.using("r1", scribble_line("r1")))
+    text = by_hand(leave_out(o)).replace("r1", "r2")
+    text = re.sub(r"/data/\S*crm-r0[^\s\"]*", '"@fast"', text)
+    o.must("crm volume delete r1 --yes && rm /data/one")
+    for reason in ("r0 would be blank", "/data/one on beta may have"):
+        need_refusal(o, text, reason)
