@@ -167,6 +167,17 @@ impl Target {
         }
     }
 
+    /// Makes a part zero, durably.
+    ///
+    /// # Errors
+    /// It cannot be written.
+    pub fn clear(&self, part: std::ops::Range<u64>) -> io::Result<()> {
+        if part.is_empty() {
+            return Ok(());
+        }
+        self.zero(part.start, part.end - part.start).and_then(|()| self.flush())
+    }
+
     fn zero(&self, offset: u64, len: u64) -> io::Result<()> {
         let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
         match rustix::fs::fallocate(&self.file, flags, offset, len) {

@@ -25,6 +25,7 @@ use crm_proto::block;
 use crm_proto::local::{Request, StatusReply};
 use crm_proto::storage::StorageRequest;
 use std::fs::{self, File};
+use std::ops::Range;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
@@ -54,14 +55,21 @@ pub(super) fn receive(
     };
     let draft = ready(shell, id, name)?;
     let blank = resumed.is_none() && header.base.is_none() && draft.assume_clean;
+    let added = if resumed.is_none() {
+        added_space(&*talk::status(shell)?, name, &draft, header)
+    } else {
+        0..0
+    };
     let mut note = resumed.unwrap_or_else(|| Note::of(header, draft.day0));
     promote_here(shell, &draft, false)?;
     let device = Path::new(&draft.device);
     // A device that is mounted cannot be opened exclusively.
     let file = File::options().write(true).custom_flags(nix::libc::O_EXCL).open(device);
-    let filled = file
-        .map_err(about(device))
-        .and_then(|file| fill(shell, (stream, header), &Target { file, blank }, &mut note, &path));
+    let filled = file.map_err(about(device)).and_then(|file| {
+        let target = Target { file, blank };
+        target.clear(added).map_err(about(device))?;
+        fill(shell, (stream, header), &target, &mut note, &path)
+    });
     let kept = filled.map(|()| keep(shell, (name, &draft), stream, header));
     let freed = shell.daemon.order(block::Request::Demote { volume: draft.name.clone() });
     // After a stream that is cut or damaged, the job waits for the rest.
@@ -80,6 +88,18 @@ pub(super) fn receive(
         }
         Err(fail) => cancel(shell, id).and(Err(fail)),
     }
+}
+
+/// Returns the snapshot of a volume that is the base of an increment.
+fn base_of<'a>(status: &'a StatusReply, name: &str, header: &Header) -> Option<&'a Snapshot> {
+    let id = header.base.as_ref()?.id;
+    status.state.own_snapshots(name).into_iter().find(|one| one.id == id)
+}
+
+/// Returns the part of a draft that its base did not have. It may hold former metadata, and has to
+/// be zero: snapshots with one id can differ in size, and an increment to one must fit them all.
+fn added_space(status: &StatusReply, name: &str, draft: &Volume, header: &Header) -> Range<u64> {
+    base_of(status, name, header).map_or(0..0, |base| base.size_bytes..draft.size_bytes)
 }
 
 /// Returns the job that waits for the rest of this stream, and what it has. One that waits here for
@@ -101,8 +121,7 @@ fn resume(
         (Some((job, ..)), Some(note)) if !job.cancelled => return Ok(Some((job.id, note))),
         (Some((job, arrival, draft)), _) => {
             // A script may go on with the increment to the stream that broke off.
-            let known = status.state.own_snapshots(name);
-            if header.base.as_ref().is_some_and(|base| known.iter().all(|one| one.id != base.id)) {
+            if header.base.is_some() && base_of(&status, name, header).is_none() {
                 whole(&status.state, &draft.name)?;
             }
             shell.ui.say(&format!("the part of {} that has arrived is given up", arrival.label));
@@ -185,16 +204,11 @@ fn loses_nothing(
     let name = &volume.name;
     let me = &status.me;
     let found = header.base.as_ref().map(|base| {
-        status.state.own_snapshots(name).into_iter().find(|one| one.id == base.id).ok_or_else(
-            || {
-                let why =
-                    format!("this is an increment to {}, which {name} has not received", base.name);
-                Fail::with_remedy(
-                    why,
-                    format!("send it with a base from: crm snapshot list {name}"),
-                )
-            },
-        )
+        base_of(status, name, header).ok_or_else(|| {
+            let why =
+                format!("this is an increment to {}, which {name} has not received", base.name);
+            Fail::with_remedy(why, format!("send it with a base from: crm snapshot list {name}"))
+        })
     });
     let found = found.transpose()?;
     let disk = Path::new(&volume.replicas[named::replica(volume, me)?].disk);
@@ -243,8 +257,7 @@ fn lost_nothing(shell: &mut Shell<'_>, id: JobId, name: &str, header: &Header) -
     let status = talk::status(shell)?;
     let key = format!("{name}@{}", header.snapshot.name);
     let Some(before) = replaced(&status.state, id, &key) else { return Ok(()) };
-    let own = status.state.own_snapshots(name);
-    let base = header.base.as_ref().and_then(|base| own.into_iter().find(|one| one.id == base.id));
+    let base = base_of(&status, name, header);
     let image = open(shell, &status.me, local(&status, &before.key())?)?;
     if has_only(shell, &status, &image, base)? {
         return Ok(());

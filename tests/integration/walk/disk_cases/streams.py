@@ -45,3 +45,20 @@ def check_of_a_gap(o: Owner) -> None:
     need(check("a", "b", "c") == check("c", "a", "b") == check("c") == 0, "a good backup fails")
     need(check("a", "c") != 0, "a backup that lacks an increment passes")
     need(check("a", "other-b", "c") != 0, "a backup with a namesake of a base passes")
+
+
+@case()
+def chain_through_a_larger_volume(o: Owner) -> None:
+    """A backup is restored into a larger volume, and goes on from there. It can be restored."""
+    pair = "--pool main --node alpha --node beta"
+    o.filled("chain")
+    o.snapshot("chain", "a")
+    o.must("crm volume send chain@a --to /lab/chain-a")
+    o.must(f"crm volume create wide 48M {pair} --wait")
+    o.insist("crm volume receive wide --from /lab/chain-a")
+    data = o.fill("wide")
+    o.snapshot("wide", "b")
+    o.must("crm volume send wide@b --base a --to /lab/chain-b")
+    said = o.do(f"cat /lab/chain-a /lab/chain-b | crm volume receive again {pair}")
+    need(not said.code, f"the backup cannot be restored: {said.text}")
+    o.need_copies("again", data)
