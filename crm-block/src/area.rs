@@ -58,6 +58,14 @@ pub(crate) struct DiskArea {
     pointed: u64,
 }
 
+/// What is needed to read the checksums of an area after its labels are gone.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct SumsKey {
+    room: u64,
+    end: u64,
+    salt: u32,
+}
+
 /// Returns a new salt. It differs from that of files, and from `old`.
 fn salt(old: u32) -> io::Result<u32> {
     let random = u32::try_from(store::random()? >> 32).unwrap_or(0);
@@ -114,6 +122,17 @@ impl DiskArea {
         let Some(label) = found else { return Ok(None) };
         let definition = serde_json::from_slice(&label.definition)?;
         Ok(Some(Self { disk: Arc::clone(disk), label, definition, pointed: 0 }))
+    }
+
+    pub(crate) const fn sums_key(&self) -> SumsKey {
+        SumsKey { room: self.label.area.room, end: self.label.area.end, salt: self.label.salt }
+    }
+
+    /// Lets an area that is not stored yet use the checksums of a former one in the same place.
+    pub(crate) fn inherit_sums(&mut self, SumsKey { room, end, salt }: SumsKey) {
+        if self.place() == (Area { room, end }) {
+            self.label.salt = salt;
+        }
     }
 
     pub(crate) const fn place(&self) -> Area {

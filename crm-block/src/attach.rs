@@ -1,7 +1,7 @@
 //! Brings the data disk and the metadata of a replica together before the volume goes up, and
 //! checks that they belong together. Also creates and releases them.
 
-use crate::area::{self, DiskArea};
+use crate::area::{self, DiskArea, SumsKey};
 use crate::data::Data;
 use crate::disk::Disk;
 use crate::files;
@@ -186,6 +186,17 @@ pub(crate) fn is_below(places: &Places, spec: &VolumeSpec, checkpoint: u64) -> b
     };
     let found = Site::open(places, spec).and_then(|site| site.find());
     found.is_ok_and(|found| !found.is_some_and(has_all))
+}
+
+/// Returns the key to the checksums of a stopped replica, if they can outlast its deletion. All of
+/// them must be certain. Outside the pools a person may write to the disk, which is no damage.
+pub(crate) fn lasting_sums(places: &Places, spec: &VolumeSpec) -> Option<SumsKey> {
+    match Site::open(places, spec).and_then(|site| site.find()) {
+        Ok(Some(Found { home: Home::Area(area), stored: Stored { head, .. }, .. })) => {
+            (spec.thin && head.clean && head.consistent).then(|| area.sums_key())
+        }
+        Ok(_) | Err(_) => None,
+    }
 }
 
 /// Removes the label or the area of a deleted volume, so that other volumes can use the disk.
@@ -388,6 +399,9 @@ impl<'a> Site<'a> {
         let area = place.map(|place| DiskArea::new(&self.disk, place, spec)).transpose()?;
         places.drop_note(&spec.name)?;
         places.remove_metadata(&spec.name)?;
+        // With its checksums, a volume that comes back does not copy damage to its other disks.
+        let sums =
+            (old.is_none() && !replaced).then(|| crate::released::sums(places, spec)).flatten();
         old.map(|old| self.give_up(&old)).transpose()?;
         let hardware = self.disk.hardware();
         let former = self.memory.unlabelled().filter(|id| Some(*id) != hardware.as_ref());
@@ -399,6 +413,9 @@ impl<'a> Site<'a> {
             }
             let config = Config { room: Some(area.place().room), size, ..self.config.clone() };
             area.meta().store(&meta::format(&config, id), &|| {})?;
+            if let Some(key) = sums {
+                area.inherit_sums(key);
+            }
             area.take_over(None)?;
             self.memory.area_end = Some(area.place().end);
         } else {

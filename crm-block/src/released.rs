@@ -4,6 +4,7 @@
 //! The fingerprint covers the first MiB, where every file system, LVM and partition table leave a
 //! trace when they are made or used, and blocks from all over the rest.
 
+use crate::area::SumsKey;
 use crate::disk::Disk;
 use crate::store::{Places, own_disk};
 use crm_proto::block::VolumeSpec;
@@ -29,6 +30,8 @@ struct Note {
     lacks_data: bool,
     /// The checkpoint that the disk had to have.
     checkpoint: Option<u64>,
+    /// Leads to the checksums that are still on the disk.
+    sums_key: Option<SumsKey>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -70,12 +73,21 @@ pub(crate) fn note(
     spec: &VolumeSpec,
     has_data: Option<bool>,
     checkpoint: Option<u64>,
+    sums_key: Option<SumsKey>,
 ) -> io::Result<()> {
     let (disk, day0, size_bytes) = (own_disk(spec), spec.day0, spec.size_bytes);
     let new = has_data.map(|has_data| {
         let sums = fingerprint(disk, size_bytes)?;
         let disk = disk.to_owned();
-        io::Result::Ok(Note { disk, day0, size_bytes, sums, lacks_data: !has_data, checkpoint })
+        io::Result::Ok(Note {
+            disk,
+            day0,
+            size_bytes,
+            sums,
+            lacks_data: !has_data,
+            checkpoint,
+            sums_key,
+        })
     });
     let new = match new.transpose() {
         Ok(new) => new,
@@ -109,10 +121,18 @@ pub(crate) fn note(
 /// Returns the day-0 generation of the deleted volume whose disk this is, unchanged, and whether it
 /// lacked data.
 pub(crate) fn untouched(places: &Places, disk: &str) -> Option<(u64, bool)> {
+    matching(places, disk).map(|note| (note.day0, note.lacks_data))
+}
+
+/// Returns the key to the checksums of a volume that comes back on its unchanged disk.
+pub(crate) fn sums(places: &Places, spec: &VolumeSpec) -> Option<SumsKey> {
+    let note = matching(places, own_disk(spec))?;
+    note.sums_key.filter(|_| spec.thin && note.day0 == spec.day0 && !note.lacks_data)
+}
+
+fn matching(places: &Places, disk: &str) -> Option<Note> {
     let note = notes(places).into_iter().find(|note| note.disk == disk)?;
-    note.sums
-        .matches(&fingerprint(disk, note.size_bytes).ok()?)
-        .then_some((note.day0, note.lacks_data))
+    note.sums.matches(&fingerprint(disk, note.size_bytes).ok()?).then_some(note)
 }
 
 #[cfg(test)]
