@@ -195,6 +195,11 @@ fn purpose(
         (Purpose::Kept(until), _) => format!("kept until {}", time::sortable(until, &shell.zone)),
         (Purpose::Doomed, _) => "being removed".to_owned(),
     };
+    let place = crm_core::cib::Replica { node: node.to_owned(), disk: path.clone() };
+    let what = match kept::better_nodes(&status.state, &place).filter(|_| disk.is_kept()) {
+        Some(nodes) => format!("{what}; it may lack data that was on {nodes}"),
+        None => what,
+    };
     let what = if disk.missing { format!("{what}, MISSING") } else { what };
     disk.trouble.as_ref().map_or_else(|| what.clone(), |why| format!("{what}: {why}"))
 }
@@ -235,7 +240,7 @@ fn show(
         rows.push(vec![
             node.clone(),
             disk.volume.clone(),
-            rounded(disk.size_bytes),
+            if disk.size_bytes == 0 { "unknown".to_owned() } else { rounded(disk.size_bytes) },
             path.clone(),
             what,
         ]);

@@ -107,6 +107,15 @@ pub fn of_deleted(state: &State, name: &str) -> Result<Vec<DiskId>, Refusal> {
     if all.is_empty() { Err(none) } else { Ok(all) }
 }
 
+/// Returns the nodes that had all data of a deleted volume, if this disk of it is on another one.
+#[must_use]
+pub fn better_nodes(state: &State, disk: &Replica) -> Option<String> {
+    let old = state.retired.iter().rfind(|old| old.volume.replicas.contains(disk))?;
+    let is_back = state.cib.volume(&old.volume.name).is_some_and(|v| v.day0 == old.volume.day0);
+    let lacks = !(is_back || old.complete.is_empty() || old.complete.contains(&disk.node));
+    lacks.then(|| Vec::from_iter(old.complete.iter().map(String::as_str)).join(" and "))
+}
+
 /// Makes a snapshot of a disk that nothing uses. `clone`, `rollback` and `send` then give its data.
 ///
 /// # Errors

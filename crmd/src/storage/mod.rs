@@ -90,13 +90,17 @@ impl Client {
             let why = format!("this needs feature level {LEVEL_OF_IDS}");
             return Err(Refusal::new(Code::FeatureLevel, why).remedy("upgrade all members first"));
         }
+        let doubt = kept::better_nodes(&status.state, &disk).map_or_else(
+            || "a former disk may be old, or only half copied".to_owned(),
+            |nodes| format!("this disk may lack data: all of it was on {nodes}"),
+        );
         let made =
             self.judge(false, move |facts| kept::recover(&status, &disk, &mut *facts.inspect));
         let snapshot = made.await?;
         let key = snapshot.key();
         self.append(Command::Storage(StorageEntry::Begin(Box::new(snapshot)))).await?;
         Ok(format!(
-            "the disk is now the snapshot {key}; to use its data: crm snapshot clone {key} NAME"
+            "the disk is now the snapshot {key}; to use its data: crm snapshot clone {key} NAME\nwarning: {doubt}. Check it before you discard other disks"
         ))
     }
 

@@ -284,3 +284,29 @@ def blank_volume_and_one_force(o: Owner) -> None:
     o.must("crm volume delete r1 --yes && rm /data/one")
     for reason in ("r0 would be blank", "/data/one on beta may have"):
         need_refusal(o, text, reason)
+
+
+@case()
+def damage_before_a_deletion(o: Owner) -> None:
+    """Each disk of a deleted volume has another bad block. It comes back with the right data."""
+    data = o.filled("worn")
+    text = o.export()
+    disks = o.replicas("worn")
+    o.must("crm configure delete worn")
+    o.rest()
+    for block, (node, disk) in enumerate(disks.items(), 3000):
+        o.must(f"dd if=/dev/urandom of={disk} bs=4k seek={block} count=1 conv=notrunc,fsync", node)
+    o.must("crm apply -", text=text)
+    o.need_copies("worn", data)
+
+
+@case("own")
+def half_disk_is_recovered(o: Owner) -> None:
+    """A volume is deleted during a copy. Who recovers that disk is told of the better ones."""
+    o.filled("r0")
+    o.must("crm configure property resync-rate=1MiB && crm volume add-replica r0 gamma:@main")
+    disk = o.replicas("r0")["gamma"]
+    o.insist("crm configure delete r0")
+    o.rest()
+    for line in ("crm pool status", f"crm pool recover gamma:{disk}"):
+        need("may lack data" in o.do(line).text, f"`{line}` takes half a copy for a whole one")
