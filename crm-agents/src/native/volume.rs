@@ -229,14 +229,20 @@ fn promote(context: &Context, volume: &str) -> Result<(), Refusal> {
     let until = Instant::now() + RECONNECT.min(context.left() / 2);
     let lost = context.meta("lost_peers").unwrap_or_default();
     let lost = lost.split_whitespace().map(str::to_owned).collect();
-    let (request, passing) = match context.meta("leased") {
+    let (request, passing): (_, &[&str]) = match context.meta("leased") {
         // The news that the volume has leases may still be on its way.
-        Some(_) => (Request::Seize { volume: volume.to_owned() }, "unknown-volume"),
-        None => (Request::Promote { volume: volume.to_owned(), lost }, "peer-unknown"),
+        Some(_) => (Request::Seize { volume: volume.to_owned() }, &["unknown-volume"]),
+        // The leader makes a peer primary for a moment, so that it records the sync of this one.
+        None => (
+            Request::Promote { volume: volume.to_owned(), lost },
+            &["peer-unknown", "peer-primary"],
+        ),
     };
     loop {
         match ask(context, &request, AWAY) {
-            Err(Refusal::No(code, _)) if code == passing && Instant::now() < until => {
+            Err(Refusal::No(code, _))
+                if passing.contains(&code.as_str()) && Instant::now() < until =>
+            {
                 pause();
             }
             outcome => return outcome.map(drop),

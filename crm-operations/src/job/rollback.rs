@@ -131,6 +131,21 @@ fn unused(status: &StatusReply, volume: &Volume) -> Result<(), Refusal> {
     })
 }
 
+/// Refuses to stop a service whose volume would have its data only on nodes in standby.
+fn can_start(status: &StatusReply, snapshot: &Snapshot, new: &Volume) -> Result<(), Refusal> {
+    let (state, name) = (&status.state, &new.name);
+    let runs = named::manager(&state.cib, name).is_some_and(|id| !active_on(state, id).is_empty());
+    let mut copies = beside(status, snapshot, new)?;
+    copies.retain(|copy| new.near().any(|replica| replica.node == copy.node));
+    let is_stuck = runs && copies.iter().all(|copy| state.in_standby(&copy.node));
+    copies.first().filter(|_| is_stuck).map_or(Ok(()), |Replica { node, .. }| {
+        let why =
+            format!("{name} could not start again: {node} has the snapshot, and is in standby");
+        let remedy = format!("first: crm node online {node}");
+        Err(Refusal::new(Code::Unavailable, why).about(name).remedy(remedy))
+    })
+}
+
 pub(super) fn open(
     status: &StatusReply,
     asker: Asker<'_>,
@@ -141,6 +156,7 @@ pub(super) fn open(
     let (name, cib) = (&snapshot.volume, &state.cib);
     let old = named::volume(cib, name)?;
     let new = successor(status, old, snapshot)?;
+    can_start(status, snapshot, &new)?;
     room(state, &with_volume(cib, new))?;
     let (held, changes) = match named::owner(cib, name) {
         Some(id) if !force && !active_on(state, id).is_empty() => {

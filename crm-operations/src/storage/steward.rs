@@ -137,10 +137,26 @@ fn rebuild(state: &State, volume: &Volume, lost: &BTreeMap<String, u64>) -> Opti
     (!paused && !busy).then(|| Duty::Rebuild(volume.name.clone(), gone.node.clone()))
 }
 
+/// Returns whether the cluster is not going to promote a volume that has a blank replica. After a
+/// rollback, that may be the only one on which its service can run.
+fn is_stalled(status: &StatusReply, volume: &Volume) -> bool {
+    let (state, name) = (&status.state, volume.name.as_str());
+    let good = state.up_to_date(name);
+    volume.near().any(|replica| !good.contains(&replica.node))
+        && !status.busy
+        && status.plan.actions.is_empty()
+        && state.cib.properties.flag("maintenance-mode") != Some(true)
+        && state.jobs.open().all(|job| !job.task.claims().contains(&name))
+}
+
 fn rouse(status: &StatusReply, volume: &Volume) -> Option<Duty> {
     let (state, name) = (&status.state, &volume.name);
     let good = state.up_to_date(name);
-    if good.len() == volume.replicas.len() || named::manager(&state.cib, name).is_some() {
+    // A replica that was added to an equal start waits for the first primary.
+    let unused = volume.assume_clean && state.volumes.get(name).is_some_and(|r| r.epoch == 1);
+    if good.len() == volume.replicas.len()
+        || named::manager(&state.cib, name).is_some() && !(unused && is_stalled(status, volume))
+    {
         return None;
     }
     let alive = |node: &String| status.nodes.get(node).is_some_and(|line| line.alive);
@@ -148,8 +164,6 @@ fn rouse(status: &StatusReply, volume: &Volume) -> Option<Duty> {
         |node: &String| replicas::of(status, name, node).filter(|r| alive(node) && !r.primary);
     let all = volume.near().map(|r| Some((&r.node, report(&r.node)?.disk)));
     let all = all.collect::<Option<Vec<_>>>()?;
-    // A replica that was added to an equal start waits for the first primary.
-    let unused = volume.assume_clean && state.volumes.get(name).is_some_and(|r| r.epoch == 1);
     let waits = |disk| disk == DiskState::UpToDate || unused && disk == DiskState::Inconsistent;
     let near = all.iter().find(|(node, disk)| !good.contains(*node) && waits(*disk));
     let blank = |node| report(node).is_some_and(|r| unused && r.disk == DiskState::Inconsistent);

@@ -182,3 +182,22 @@ def blank_disk_is_first(o: Owner) -> None:
     o.insist("crm volume promote r0")
     until("all are in sync", lambda: len(st.in_sync(o.status(), "r0")) == 3)
     need_restorable(o, "r0")
+
+
+@case("own")
+def rollback_beside_the_copy(o: Owner) -> None:
+    """Only alpha has the snapshot, and the service may run only on beta. It runs again."""
+    data = o.filled("r0")
+    o.manage("r0")
+    o.must("crm node standby beta --wait")
+    o.snapshot("r0")
+    o.must("crm node online beta --wait")
+    o.need_copies("r0", data)
+    o.must("crm node standby alpha --wait")
+    said = o.do("crm snapshot rollback r0@s --yes")
+    need("in standby" in said.text, f"the service is stopped for good: {said.text}")
+    o.must("crm configure location only-beta r0-disks role=Master -inf: alpha")
+    o.must("crm node online alpha --wait && crm snapshot rollback r0@s --yes")
+    need(within(40, lambda: o.has_device("r0", "beta")), o.do("crm volume status").text)
+    need_data(o.digest("beta", device("r0")), data, "the volume")
+    need("has failed" not in o.do("crm status --check").text, "a resource has failed on the way")
