@@ -350,6 +350,8 @@ pub(super) fn promote(shell: &mut Shell<'_>, name: &str, force: bool) -> Result<
         job::begin(shell, operation, &format!("crm volume promote {name} --force"), force)?
             .finish(shell, JOB_MS)?;
     } else {
+        // crmd cannot tell a person from the command that fills a draft.
+        crm_operations::drafts::whole(&status.state, name)?;
         may_promote(&status, name, &status.me)?;
         if went_back(shell, &status, name)? {
             return Err(Fail::with_remedy(

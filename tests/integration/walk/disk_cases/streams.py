@@ -18,6 +18,7 @@ def cancel_running_receive(o: Owner) -> None:
           crm volume receive dst --pool main --node alpha --node beta >said 2>&1
         echo $? >code""")
     until("the first part", lambda: o.cluster.works("alpha", "test -e /tmp/half"))
+    need(o.do("crm volume promote dst").code, "a part of a stream can be used")
     o.do(f"crm job cancel {st.last_job(o.status())}")
     o.must("sleep 3; touch /tmp/go")
     gone = within(30, lambda: o.cluster.works(
