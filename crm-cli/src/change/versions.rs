@@ -12,7 +12,7 @@ use crate::ui::table;
 use crm_core::check::Spans;
 use crm_core::cib::{Cib, Volume};
 use crm_core::merge::{Choices, merge};
-use crm_core::operation::Task;
+use crm_core::operation::{Job, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::temporary;
 use crm_core::text::show;
@@ -20,9 +20,22 @@ use crm_operations::admission::restore::{self, Restored};
 use crm_operations::named::manager;
 use crm_proto::local::Request;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 /// How long the nodes may take to release the disks of a deleted volume, in milliseconds.
 const RELEASE_MS: u64 = 15_000;
+
+/// Returns the commit that has asked for moves, if this version is that commit or a part of them.
+/// Replicas stay where they are, so only that commit can be undone.
+fn file_behind(jobs: &[Arc<Job>], version: u64) -> Option<u64> {
+    let maker = jobs.iter().find(|job| job.versions.contains(&version))?;
+    let has_asked = |job: &&Arc<Job>| match (&job.task, &maker.task) {
+        (Task::Arrange(all), Task::MoveReplica(one)) => job.id < maker.id && all.contains(one),
+        (Task::Arrange(_), _) => job.id == maker.id,
+        _ => false,
+    };
+    jobs.iter().rfind(has_asked)?.versions.first().copied()
+}
 
 /// `crm undo`: takes one change back, and keeps the later ones.
 pub(crate) fn undo(
@@ -30,19 +43,24 @@ pub(crate) fn undo(
     version: Option<u64>,
     how: ChangeArgs,
 ) -> Result<(), Fail> {
-    let made = match version {
-        Some(version) => stored(shell, version)?,
+    let named = match version {
+        Some(version) => version,
         // Agents and joining nodes make versions, too.
-        None => newest(shell, &["crm ", "cibadmin"])?
-            .ok_or_else(|| Fail::refused("there is no change to undo"))?,
+        None => {
+            newest(shell, &["crm ", "cibadmin"])?
+                .ok_or_else(|| Fail::refused("there is no change to undo"))?
+                .version
+        }
     };
+    let jobs = shell.daemon.status()?.state.jobs;
+    let file = file_behind(&jobs.all, named);
+    let made = stored(shell, file.unwrap_or(named))?;
     let (number, now) = (made.version, shell.daemon.cib()?);
     shell.ui.say(&format!("undoing version {number} by {}: {}", made.author, made.message));
     // The versions of a job are one change.
-    let jobs = shell.daemon.status()?.state.jobs;
-    let job = jobs.all.iter().find(|job| job.versions.contains(&number));
+    let job = jobs.all.iter().find(|job| job.versions.contains(&named));
     if let Some(job) = job.filter(|job| job.is_open() && !job.task.claims().is_empty()) {
-        let why = format!("job {} has made version {number}, and has not ended", job.id);
+        let why = format!("job {} has made version {named}, and has not ended", job.id);
         return Err(Fail::with_remedy(
             why,
             format!("crm job cancel {0}, or crm job wait {0}", job.id),
@@ -55,15 +73,15 @@ pub(crate) fn undo(
         ));
     }
     let mut cib = now.1.clone();
-    for number in job.map_or_else(|| vec![number], |job| job.versions.clone()).into_iter().rev() {
+    let all =
+        job.filter(|_| file.is_none()).map_or_else(|| vec![number], |job| job.versions.clone());
+    let earlier = all.first().unwrap_or(&number).saturating_sub(1);
+    for number in all.into_iter().rev() {
         let (made, before) = (stored(shell, number)?, stored(shell, number.saturating_sub(1))?);
         cib =
             merge(Some(&made.cib), &cib, &before.cib, &Choices::default()).map_err(|trouble| {
                 let why = format!("version {number} and a later one overlap: {trouble}");
-                Fail::with_remedy(
-                    why,
-                    format!("`crm revert {}` takes back all of them", before.version),
-                )
+                Fail::with_remedy(why, format!("`crm revert {earlier}` takes back all of them"))
             })?;
     }
     let message = format!("crm undo {number}");
