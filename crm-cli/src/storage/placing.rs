@@ -109,20 +109,21 @@ pub(crate) fn set(
 ) -> Result<(), Fail> {
     let status = talk::status(shell)?;
     let words = Vec::from_iter(given.iter().map(|(name, value)| format!("{name}={value}")));
-    let amended = shell.daemon.amend(format!("crm volume set {name} {}", words.join(" ")), |cib| {
-        let mut replicas = named::volume(cib, name)?.replicas.iter();
-        if replicas.all(|r| pool_of(&cib.pools, &r.node, &r.disk).is_none()) {
-            unscheduled(name, given)?;
-        }
-        let own = cib.volumes.iter_mut().filter(|volume| volume.name == name);
-        own.for_each(|volume| put(&mut volume.options, given));
-        if given.iter().any(|(option, _)| option == "clients") {
-            let volume = named::volume(cib, name)?.clone();
-            *cib = crm_operations::job::with_clients(&status.state, cib, &volume);
-        }
-        Ok(())
-    });
-    amended.map(drop)
+    let (base, mut cib) = shell.daemon.cib()?;
+    let mut replicas = named::volume(&cib, name)?.replicas.iter();
+    if replicas.all(|r| pool_of(&cib.pools, &r.node, &r.disk).is_none()) {
+        unscheduled(name, given)?;
+    }
+    let own = cib.volumes.iter_mut().filter(|volume| volume.name == name);
+    own.for_each(|volume| put(&mut volume.options, given));
+    let sets = |wanted: &str| given.iter().any(|(option, _)| option == wanted);
+    if sets("clients") {
+        cib = crm_operations::job::with_clients(&status.state, &cib, named::volume(&cib, name)?);
+    }
+    // Who says how many snapshots stay means that the others go.
+    let force = shell.force || sets("snapshot-keep");
+    let message = format!("crm volume set {name} {}", words.join(" "));
+    crm_proto::client::version_of(shell.daemon.commit(base, cib, message, force)?).map(drop)
 }
 
 /// `crm volume move`.

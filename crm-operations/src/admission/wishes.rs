@@ -11,7 +11,7 @@ use crm_core::cib::{Cib, Replica, Volume, pool_of, show_size};
 use crm_core::operation::{Relocation, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::replicas::report;
-use crm_core::storage::PoolDisk;
+use crm_core::storage::{Cause, PoolDisk};
 use crm_core::store::State;
 
 fn no(code: Code, volume: &str, why: &str, remedy: String) -> Refusal {
@@ -74,6 +74,8 @@ pub(super) fn check(
     for new in &cib.volumes {
         own_disks(state, new)?;
         is_no_draft(state, new)?;
+        keeps_device(state, cib, new)?;
+        consent.check(|| keeps_snapshots(state, new));
         match state.cib.volume(&new.name) {
             None => {
                 returns_whole(state, new, inspect)?;
@@ -110,6 +112,44 @@ fn is_no_draft(state: &State, Volume { name, device, .. }: &Volume) -> Result<()
         false => "leave that device out, and check the options of the volume",
     };
     Err(no(Code::Invalid, name, &why, format!("export again, or {remedy}")))
+}
+
+/// Refuses another path for a device that would stay at its old one. That path might then be taken
+/// for another volume.
+fn keeps_device(state: &State, cib: &Cib, new: &Volume) -> Result<(), Refusal> {
+    let old = state.cib.volume(&new.name).filter(|old| old.device != new.device);
+    let Some(old @ Volume { name, device, .. }) = old else { return Ok(()) };
+    if let Some(node) = state.user_of(old) {
+        let why = format!("{name} is in use as {device} on {node}, so that path cannot change");
+        let remedy = "keep its `device`, or first stop its resource or demote it";
+        return Err(no(Code::InUse, name, &why, remedy.to_owned()).about(node));
+    }
+    // Such a volume may have a device while nobody uses it.
+    let heir = cib.volumes.iter().find(|other| old.options.has_leases() && other.device == *device);
+    heir.map_or(Ok(()), |heir| {
+        let why = format!("{device} still leads to {name}, so {} cannot have it", heir.name);
+        let remedy = format!("first give {name} another path, in a change of its own");
+        Err(no(Code::Invalid, name, &why, remedy))
+    })
+}
+
+/// Refuses a schedule that would delete snapshots at once. No `undo` brings them back.
+fn keeps_snapshots(state: &State, new: &Volume) -> Result<(), Refusal> {
+    let name = &new.name;
+    let Some((_, keep)) = new.options.schedule() else { return Ok(()) };
+    let (id, before) = match (state.cib.volume(name), state.kept_volume(new)) {
+        (Some(old), _) => (state.volume_id(name), old.options.schedule()),
+        (None, Some(old)) => (old.id, old.volume.options.schedule()),
+        (None, None) => return Ok(()),
+    };
+    let all = state.storage.snapshots_of(name).into_iter();
+    let count = all.filter(|one| one.volume_id == id && one.cause == Cause::Schedule).count();
+    if count <= keep || before.is_some_and(|(_, kept)| kept <= keep) {
+        return Ok(());
+    }
+    let why = format!("the new schedule of {name} would delete {} of its snapshots", count - keep);
+    let remedy = format!("write {count} or more as `snapshot-keep`; if they may go, add --force");
+    Err(no(Code::DataLoss, name, &why, remedy))
 }
 
 /// Refuses a disk in a pool that has the data of another volume, as after a change of its name.

@@ -119,3 +119,47 @@ def export_on_used_plain_disk(o: Owner) -> None:
     o.must("crm apply - --stopped", text=o.export() + volume)
     until("both are in sync", lambda: len(st.in_sync(o.status(), "r0")) == 2)
     o.need_copies("r0", o.read("r0"))
+
+
+@case()
+def file_swaps_devices(o: Owner) -> None:
+    """A file exchanges the paths of two devices in use. No path leads to the other volume."""
+    names = ("left", "right")
+    for name in names:
+        o.create(name, f"--device /dev/{name}")
+        o.insist(f"crm volume promote {name}")
+    parts = o.export().split("/dev/left")
+    text = "/dev/right".join(part.replace("/dev/right", "/dev/left") for part in parts)
+    need("cannot change" in o.apply(text).text, "devices in use get each other's path")
+    for name in names:
+        o.insist(f"crm volume demote {name}")
+    o.must("crm apply -", text=text)
+
+
+@case()
+def file_keeps_fewer_snapshots(o: Owner) -> None:
+    """An old file has a smaller `snapshot-keep`. Only a person who means it deletes snapshots."""
+    def count() -> int:
+        return sum(one["volume"] == "hourly" and one["complete"]
+                   for one in st.snapshots(o.status()).values())
+
+    o.filled("hourly", "--option snapshot-every=10s --option snapshot-keep=1")
+    text = o.export()
+    o.must("crm volume set hourly snapshot-keep=9")
+    until("two snapshots", lambda: count() > 1)
+    need("would delete" in o.apply(text).text, "a file deletes snapshots without a word")
+    o.must("crm volume set hourly snapshot-keep=1")
+    until("their deletion", lambda: count() == 1)
+    o.must("crm volume set hourly snapshot-every=")
+
+
+@case("own")
+def undo_of_a_file_that_moves(o: Owner) -> None:
+    """An old file deletes a resource and moves a replica. `undo` brings the resource back."""
+    data = o.filled("r0")
+    text = o.export()
+    o.must("crm volume move r0 beta gamma && crm configure primitive later Dummy")
+    o.must("crm apply - --force --wait", text=text)
+    o.must("crm undo")
+    need("later" in o.export(), "`undo` has not taken the file back")
+    o.need_copies("r0", data)
