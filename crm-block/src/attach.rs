@@ -193,7 +193,7 @@ pub(crate) fn is_below(places: &Places, spec: &VolumeSpec, checkpoint: u64) -> b
 pub(crate) fn lasting_sums(places: &Places, spec: &VolumeSpec) -> Option<SumsKey> {
     match Site::open(places, spec).and_then(|site| site.find()) {
         Ok(Some(Found { home: Home::Area(area), stored: Stored { head, .. }, .. })) => {
-            (spec.thin && head.clean && head.consistent).then(|| area.sums_key())
+            (spec.thin && head.clean).then(|| area.sums_key())
         }
         Ok(_) | Err(_) => None,
     }
