@@ -1,10 +1,14 @@
 //! Tells a person what a new configuration would stop or delete, and gets the consent for it.
 
 use crate::fail::Fail;
+use crate::files::text_file::fill_in_for;
 use crate::shell::Shell;
 use anyhow::Context;
 use crm_core::cib::Cib;
+use crm_core::refusal::Code;
+use crm_operations::admission::admit;
 use crm_operations::admission::losses::{Loss, losses};
+use crm_operations::job::Asker;
 use crm_operations::preview::side_effects;
 use std::collections::BTreeSet;
 
@@ -28,6 +32,28 @@ impl Consent {
             (false, false) => Self::Missing,
         }
     }
+}
+
+/// Returns a line about the data that a forced commit would give up, or nothing. A refusal that
+/// advises `--force` must have it, because crmd will not warn then.
+pub(crate) fn data_at_risk(
+    shell: &mut Shell<'_>,
+    base: &Cib,
+    wanted: &Cib,
+) -> Result<String, Fail> {
+    if wanted.volumes.iter().all(|volume| base.volumes.contains(volume)) {
+        return Ok(String::new());
+    }
+    let mut cib = wanted.clone();
+    fill_in_for(shell, base, &mut cib)?;
+    let status = shell.daemon.status()?;
+    let commit =
+        Asker { author: "", command: "", now_ms: status.now_ms }.commit(&status.state, cib);
+    let refusal = shell.judge(false, |facts| Ok(admit(&status.state, commit, facts).err()))?;
+    let risk = refusal.filter(|no| matches!(no.code, Code::DataLoss | Code::Unavailable));
+    Ok(risk.map_or_else(String::new, |no| {
+        format!("\n  data is at risk too: {}", no.why.trim_start_matches("nothing was changed: "))
+    }))
 }
 
 /// As [`warn`]. At a terminal it then asks whether to go on, if the person may not expect what
@@ -65,8 +91,9 @@ pub(crate) fn warn(
         let stops: BTreeSet<&str> = refused.iter().map(|loss| loss.stop.as_str()).collect();
         let stops: Vec<String> =
             stops.into_iter().map(|id| format!("crm resource stop {id} --wait")).collect();
+        let more = data_at_risk(shell, base, wanted)?;
         return Err(Fail::with_remedy(
-            format!("not committed: this would delete what is in use{lines}"),
+            format!("not committed: this would delete what is in use{lines}{more}"),
             format!("{}; or delete it while it runs with --force", stops.join(" && ")),
         ));
     }

@@ -207,9 +207,10 @@ fn commit_shadow(shell: &mut Shell<'_>, name: &str) -> Result<(), Fail> {
     let shadow = Shadow::read(&shell.options, name)?;
     let (version, base) = shell.daemon.cib()?;
     if version != shadow.copied && !shell.force {
+        let more = running::data_at_risk(shell, &base, &shadow.cib)?;
         return Err(Fail::with_remedy(
             format!(
-                "not committed: the shadow is a copy of version {}, but the configuration is now at version {version}",
+                "not committed: the shadow is a copy of version {}, but the configuration is now at version {version}{more}",
                 shadow.copied
             ),
             format!(

@@ -116,12 +116,12 @@ pub(crate) fn set(
     }
     let own = cib.volumes.iter_mut().filter(|volume| volume.name == name);
     own.for_each(|volume| put(&mut volume.options, given));
-    let sets = |wanted: &str| given.iter().any(|(option, _)| option == wanted);
-    if sets("clients") {
+    if given.iter().any(|(option, _)| option == "clients") {
         cib = crm_operations::job::with_clients(&status.state, &cib, named::volume(&cib, name)?);
     }
     // Who says how many snapshots stay means that the others go.
-    let force = shell.force || sets("snapshot-keep");
+    let force =
+        shell.force || given.iter().any(|(option, n)| option == "snapshot-keep" && !n.is_empty());
     let message = format!("crm volume set {name} {}", words.join(" "));
     crm_proto::client::version_of(shell.daemon.commit(base, cib, message, force)?).map(drop)
 }
