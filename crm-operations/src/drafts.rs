@@ -6,7 +6,7 @@ use crm_core::refusal::{Code, Refusal};
 use crm_core::store::State;
 
 /// The ending of the name of a draft, and of its device.
-pub(crate) const ENDING: &str = ".receiving";
+pub const ENDING: &str = ".receiving";
 
 /// Returns the open job that receives a stream for a volume, or into a draft of this name.
 #[must_use]

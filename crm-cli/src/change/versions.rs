@@ -148,6 +148,13 @@ fn restorable(
     Ok(volumes)
 }
 
+/// The earlier resources name the earlier device, whose path may lead to another volume now.
+fn with_earlier_device(now: &Volume, earlier: &Cib) -> Volume {
+    let is_draft = |volume: &Volume| volume.device.ends_with(crm_operations::drafts::ENDING);
+    let then = earlier.volume(&now.name).filter(|then| !is_draft(then) && !is_draft(now));
+    Volume { device: then.unwrap_or(now).device.clone(), ..now.clone() }
+}
+
 /// Commits an earlier configuration, with the volumes and members of today: a disk that was
 /// replaced since holds old data. Only a deleted volume comes back.
 fn go_back(
@@ -158,8 +165,9 @@ fn go_back(
 ) -> Result<(), Fail> {
     let state = shell.daemon.status()?.state;
     state.revive(&mut cib)?;
-    let volumes = [base.volumes.clone(), restorable(shell, base, &cib, how.force)?].concat();
-    if base.volumes.iter().any(|volume| cib.volume(&volume.name) != Some(volume)) {
+    let staying = Vec::from_iter(base.volumes.iter().map(|now| with_earlier_device(now, &cib)));
+    let volumes = [staying.clone(), restorable(shell, base, &cib, how.force)?].concat();
+    if staying.iter().any(|volume| cib.volume(&volume.name) != Some(volume)) {
         shell.ui.say("volumes stay as they are: `crm volume` changes them");
     }
     // Their resources have followed them, and stay so.

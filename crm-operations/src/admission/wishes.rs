@@ -2,7 +2,7 @@
 //! the way to what it wishes, no volume has fewer good copies than before and afterwards.
 
 use super::newest::{is_same_data, keep};
-use super::source::is_plain;
+use super::source::{is_away, is_plain};
 use super::{Consent, Inspect};
 use crate::drafts::{ENDING, whole};
 use crate::named;
@@ -123,6 +123,12 @@ fn keeps_device(state: &State, cib: &Cib, new: &Volume) -> Result<(), Refusal> {
         let why = format!("{name} is in use as {device} on {node}, so that path cannot change");
         let remedy = "keep its `device`, or first stop its resource or demote it";
         return Err(no(Code::InUse, name, &why, remedy.to_owned()).about(node));
+    }
+    let mut nodes = state.cib.nodes.iter().map(|node| &node.name);
+    if let Some(node) = nodes.find(|node| old.is_on(node) && is_away(state, node)) {
+        let why = format!("{node} is away, and may still use {name} as {device}");
+        let remedy = format!("keep its `device` until {node} is online");
+        return Err(no(Code::Unavailable, name, &why, remedy).about(node));
     }
     // Such a volume may have a device while nobody uses it.
     let heir = cib.volumes.iter().find(|other| old.options.has_leases() && other.device == *device);

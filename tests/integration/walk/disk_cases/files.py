@@ -134,6 +134,8 @@ def file_swaps_devices(o: Owner) -> None:
     for name in names:
         o.insist(f"crm volume demote {name}")
     o.must("crm apply -", text=text)
+    o.must("crm undo")
+    need(st.volumes(o.status())["left"]["device"] == "/dev/left", "`undo` leaves the paths swapped")
 
 
 @case()
@@ -145,9 +147,10 @@ def file_keeps_fewer_snapshots(o: Owner) -> None:
 
     o.filled("hourly", "--option snapshot-every=10s --option snapshot-keep=1")
     text = o.export()
-    o.must("crm volume set hourly snapshot-keep=9")
+    o.must("crm cib new old && crm cib use && crm volume set hourly snapshot-keep=9")
     until("two snapshots", lambda: count() > 1)
     need("would delete" in o.apply(text).text, "a file deletes snapshots without a word")
+    need("would delete" in o.do("crm cib commit old").text, "--force is advised without a warning")
     o.must("crm volume set hourly snapshot-keep=1")
     until("their deletion", lambda: count() == 1)
     o.must("crm volume set hourly snapshot-every=")
@@ -163,3 +166,17 @@ def undo_of_a_file_that_moves(o: Owner) -> None:
     o.must("crm undo")
     need("later" in o.export(), "`undo` has not taken the file back")
     o.need_copies("r0", data)
+
+
+@case("own")
+def path_that_may_be_open(o: Owner) -> None:
+    """A path is not free while a deleted volume is mounted from it, or while a node is away."""
+    o.create("r0", "--device /dev/taken")
+    o.create("r1")
+    o.insist("crm volume promote r0")
+    o.must("mkfs.ext4 -q /dev/taken && mount /dev/taken /mnt && crm -F configure delete r0")
+    text = o.export().replace(device("r1"), "/dev/taken")
+    need("still in use" in o.apply(text).text, "a volume gets the path of a mounted one")
+    o.must("umount /mnt")
+    o.lose("beta")
+    need("beta is away" in o.apply(text).text, "a path changes, and beta may still use it")
