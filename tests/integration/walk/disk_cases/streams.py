@@ -60,6 +60,6 @@ def chain_through_a_larger_volume(o: Owner) -> None:
     data = o.fill("wide")
     o.snapshot("wide", "b")
     o.must("crm volume send wide@b --base a --to /lab/chain-b")
-    said = o.do(f"cat /lab/chain-a /lab/chain-b | crm volume receive again {pair}")
+    said = o.do(f"cat /lab/chain-a /lab/chain-b | crm volume receive third {pair}")
     need(not said.code, f"the backup cannot be restored: {said.text}")
-    o.need_copies("again", data)
+    o.need_copies("third", data)
