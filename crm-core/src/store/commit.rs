@@ -33,7 +33,8 @@ impl State {
             both.is_some_and(|(old, new)| (&old.replicas, &old.far) != (&new.replicas, &new.far))
         };
         self.jobs.open().filter(|_| base == self.version && self.has_ids()).find_map(|job| {
-            let (id, name) = (job.id, job.task.claims().into_iter().find(changes)?);
+            let name = job.task.claims().into_iter().find(changes)?;
+            let id = job.id;
             let why = format!(
                 "job {id} has just begun to work on {name}: try again after `crm job wait {id}`"
             );

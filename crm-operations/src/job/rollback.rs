@@ -133,7 +133,8 @@ fn unused(status: &StatusReply, volume: &Volume) -> Result<(), Refusal> {
 
 /// Refuses to stop a service whose volume would have its data only on nodes in standby.
 fn can_start(status: &StatusReply, snapshot: &Snapshot, new: &Volume) -> Result<(), Refusal> {
-    let (state, name) = (&status.state, &new.name);
+    let state = &status.state;
+    let name = &new.name;
     let runs = named::manager(&state.cib, name).is_some_and(|id| !active_on(state, id).is_empty());
     let mut copies = beside(status, snapshot, new)?;
     copies.retain(|copy| new.near().any(|replica| replica.node == copy.node));

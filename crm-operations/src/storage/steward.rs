@@ -140,7 +140,8 @@ fn rebuild(state: &State, volume: &Volume, lost: &BTreeMap<String, u64>) -> Opti
 /// Returns whether the cluster is not going to promote a volume that has a blank replica. After a
 /// rollback, that may be the only one on which its service can run.
 fn is_stalled(status: &StatusReply, volume: &Volume) -> bool {
-    let (state, name) = (&status.state, volume.name.as_str());
+    let state = &status.state;
+    let name = volume.name.as_str();
     let good = state.up_to_date(name);
     volume.near().any(|replica| !good.contains(&replica.node))
         && !status.busy
