@@ -40,7 +40,11 @@ pub(crate) fn reply(outcome: Result<(), Refused>) -> Reply {
 
 impl From<FrontError> for Refused {
     fn from(error: FrontError) -> Self {
-        let code = if matches!(error, FrontError::Busy { .. }) { "busy" } else { "io" };
+        let code = if matches!(error, FrontError::Busy { .. } | FrontError::OfOther { .. }) {
+            "busy"
+        } else {
+            "io"
+        };
         let mut why = error.to_string();
         let mut source = std::error::Error::source(&error);
         while let Some(cause) = source {

@@ -19,6 +19,14 @@ pub enum FrontError {
         /// Path of the device.
         device: PathBuf,
     },
+    /// Another volume has not given up the path yet.
+    #[error("{device} is still the device of the volume `{volume}`: unmount or close it")]
+    OfOther {
+        /// Path of the device.
+        device: PathBuf,
+        /// The other volume.
+        volume: String,
+    },
     /// The name cannot be used as a file name.
     #[error("volume name `{name}` has other characters than letters, digits, `-`, `_`, `.`")]
     Name {

@@ -108,6 +108,11 @@ pub fn open(
 ) -> Result<Box<dyn Front>, FrontError> {
     check(&spec, target.as_ref())?;
     node::is_replaceable(&spec.device)?; // before anything is set up
+    // Each device has a deposit for as long as it has its path.
+    let mut shown = keeper.inherited().into_iter().filter_map(|deposit| deposited_spec(&deposit));
+    if let Some(other) = shown.find(|one| one.device == spec.device && one.name != spec.name) {
+        return Err(FrontError::OfOther { device: spec.device, volume: other.name });
+    }
     match pick()? {
         Kind::Ublk => Ok(Box::new(ublk::UblkFront::open(spec, &target, keeper)?)),
         Kind::Nbd => Ok(Box::new(nbd::NbdFront::open(spec, target, keeper)?)),

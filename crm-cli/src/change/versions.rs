@@ -10,7 +10,7 @@ use crate::shell::Shell;
 use crate::status::replica_reports::until;
 use crate::ui::table;
 use crm_core::check::Spans;
-use crm_core::cib::{Cib, Volume};
+use crm_core::cib::{Cib, Primitive, Volume};
 use crm_core::merge::{Choices, merge};
 use crm_core::operation::{Job, Task};
 use crm_core::refusal::{Code, Refusal};
@@ -155,6 +155,28 @@ fn with_earlier_device(now: &Volume, earlier: &Cib) -> Volume {
     Volume { device: then.unwrap_or(now).device.clone(), ..now.clone() }
 }
 
+/// Refuses if the path in a resource of `earlier` would lead to another volume than it was meant
+/// for. A resource that stays as it is goes on with the volume that it has today.
+fn same_devices(base: &Cib, earlier: &Cib, volumes: &[Volume]) -> Result<(), Fail> {
+    for Volume { name, device, .. } in volumes {
+        let uses = |one: &&Primitive| one.params.get("device") == Some(device);
+        for Primitive { id, .. } in earlier.primitives().into_iter().filter(uses) {
+            let meant = if base.primitive(id).as_ref().is_some_and(uses) { base } else { earlier };
+            if let Some(own) = meant.volumes.iter().find(|v| v.device == *device && v.name != *name)
+            {
+                return Err(Fail::with_remedy(
+                    format!(
+                        "nothing was changed: {id} would use the volume {name} instead of {}, as {device}",
+                        own.name
+                    ),
+                    "make the change with `crm configure edit`, and name the devices there",
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Commits an earlier configuration, with the volumes and members of today: a disk that was
 /// replaced since holds old data. Only a deleted volume comes back.
 fn go_back(
@@ -167,6 +189,7 @@ fn go_back(
     state.revive(&mut cib)?;
     let staying = Vec::from_iter(base.volumes.iter().map(|now| with_earlier_device(now, &cib)));
     let volumes = [staying.clone(), restorable(shell, base, &cib, how.force)?].concat();
+    same_devices(base, &cib, &volumes)?;
     if staying.iter().any(|volume| cib.volume(&volume.name) != Some(volume)) {
         shell.ui.say("volumes stay as they are: `crm volume` changes them");
     }

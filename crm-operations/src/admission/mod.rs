@@ -123,14 +123,7 @@ fn checked(
     for new in &added {
         restore::is_closed(state, &new.name)?;
     }
-    // A deleted volume keeps its path for as long as it is open.
-    let shows = |cib: &Cib, path: &str| cib.volumes.iter().any(|volume| volume.device == path);
-    for old in state.retired.iter().map(|old| &old.volume) {
-        let is_taken = shows(&cib, &old.device) && !shows(&state.cib, &old.device);
-        if is_taken && state.cib.volume(&old.name).is_none() {
-            restore::is_closed(state, &old.name)?;
-        }
-    }
+    volumes::paths_are_free(state, &cib)?;
     let Command::CommitCib { .. } = command else { return Ok(command) };
     for new in &added {
         source::delete_first(state, &cib, new, facts.inspect)?;

@@ -67,6 +67,27 @@ pub(super) fn deleted_in_use(state: &State, cib: &Cib, force: bool) -> Result<Do
     Ok(out)
 }
 
+/// Refuses to give a volume the path of a deleted one that is open. Its services would use that one.
+pub(super) fn paths_are_free(state: &State, cib: &Cib) -> Result<(), Refusal> {
+    let is_new = |new: &&Volume| state.cib.volume(&new.name).is_none_or(|v| v.device != new.device);
+    let known = || state.cib.volumes.iter().chain(state.retired.iter().map(|old| &old.volume));
+    for Volume { name, device, .. } in cib.volumes.iter().filter(is_new) {
+        for old in known().filter(|old| old.device == *device && cib.volume(&old.name).is_none()) {
+            if state.cib.volume(&old.name).is_none() {
+                super::restore::is_closed(state, &old.name)?;
+            } else if let Some(node) = state.user_of(old) {
+                let why = format!(
+                    "not committed: {name} cannot have {device}, because {} is in use on {node}",
+                    old.name
+                );
+                let remedy = "stop or unmount that one first, or choose another device";
+                return Err(Refusal::new(Code::Unavailable, why).about(name).remedy(remedy));
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Adds the job that makes these moves to the entry of a commit.
 pub(super) fn arranged(
     state: &State,

@@ -38,3 +38,33 @@ def stale_device(o: Owner) -> None:
     need(within(10, lambda: not o.has_device("r0", "alpha")),
          "the secondary r0 still has a device node, whose number is free for any other disk")
     need(o.digest("alpha", device("r1")) == data, "r1 does not have its data")
+
+
+@case("own")
+def path_taken_in_one_file(o: Owner) -> None:
+    """One file drops a mounted volume, and gives its path to another."""
+    o.create("new", f"--device /dev/drbd9 {ANYWHERE}")
+    file = o.export().replace("drbd9", "drbd3")
+    o.create("old", f"--device /dev/drbd3 {ANYWHERE}")
+    o.insist("mkfs.ext4 -qF -L old /dev/drbd3 && mount /dev/drbd3 /mnt")
+    o.rest()
+    need(o.do("crm apply --force -", text=file).code != 0, "the path of `new` leads to `old`")
+    o.must("umount /mnt")
+    until("the file", lambda: o.apply(file).code == 0)
+    o.rest()
+    o.insist("cmp -n 65536 /dev/drbd3 /dev/zero")
+
+
+@case("own")
+def revert_onto_taken_path(o: Owner) -> None:
+    """A file system does not come back without its volume, if another one has that path."""
+    o.create("old", f"--device /dev/drbd1 {ANYWHERE}")
+    o.must("crm configure primitive old-fs Filesystem params device=/dev/drbd1 directory=/mnt"
+           " fstype=ext4 meta target-role=Stopped")
+    version = o.status()["state"]["version"]
+    o.must("crm configure delete old-fs")
+    o.insist("crm volume delete old --yes")
+    o.rest()
+    o.create("new", f"--device /dev/drbd1 {ANYWHERE}")
+    said = o.do(f"crm revert {version}")
+    need(said.code != 0 and "instead of old" in said.text, "`old-fs` would mount the volume `new`")
