@@ -3,6 +3,7 @@
 use super::links::Link;
 use super::{Volume, set_limits};
 use crate::area::{self, DiskArea, place_to_move};
+use crate::data::Data;
 use crate::ledger::{Home, Next};
 use crate::pins::PinFile;
 use crate::refusal::Refused;
@@ -35,19 +36,23 @@ impl Volume {
     /// Applies a changed definition. `renewed` is the mask of replicas that belong to other nodes
     /// than before. If it is refused, the definition has not changed.
     pub(crate) fn reshape(&self, spec: VolumeSpec, renewed: u8) -> Result<(), Refused> {
-        let (size, had_area) = (spec.size_bytes, self.lock().area.is_some());
+        let size = spec.size_bytes;
+        let former = self.lock().area;
         // A disk that has failed is prepared when it is attached again.
         if self.lock().engine.disk() != Disk::Diskless {
             self.make_room(&spec)?;
         }
         let area = self.lock().area;
+        if let Some(former) = former.filter(|former| spec.thin && Some(*former) != area) {
+            self.clear(former);
+        }
         self.apply(spec, renewed, area)?;
         // A disk that has grown only a little cannot hold the old and the new area at once.
         let move_back = || match area::place(self.data()?.disk.length()?, size) {
             Some(_) => self.migrate(),
             None => Ok(()),
         };
-        if had_area
+        if former.is_some()
             && area.is_none()
             && let Err(Refused { why, .. }) = move_back()
         {
@@ -55,6 +60,15 @@ impl Volume {
         }
         self.describe();
         Ok(())
+    }
+
+    /// Zeroes an area that the metadata has left, before it becomes a part of the volume. So an
+    /// empty volume is still empty when it has grown.
+    fn clear(&self, Area { room, end }: Area) {
+        let zero = |data: Arc<Data>| data.disk.zero(room..end, &|| {});
+        if let Err(error) = self.data().and_then(zero) {
+            tracing::warn!(volume = self.name, %error, "former metadata stays in the added space");
+        }
     }
 
     fn apply(&self, spec: VolumeSpec, renewed: u8, area: Option<Area>) -> io::Result<()> {

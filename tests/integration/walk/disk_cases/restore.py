@@ -47,3 +47,15 @@ def receive_beside_writer(o: Owner) -> None:
     until("the end of `receive`", lambda: o.cluster.works("alpha", "test -s /tmp/code"))
     if o.must("cat /tmp/code /tmp/said").startswith("0"):
         need_data(o.backup("dst@2", "alpha"), data, "the received snapshot")
+
+
+@case()
+def restore_after_a_resize(o: Owner) -> None:
+    """An empty volume is still empty when it has grown."""
+    data = o.filled("small-one")
+    o.snapshot("small-one")
+    o.create("made-larger")
+    o.must("crm volume resize made-larger 64M --wait")
+    o.rest()
+    o.must("crm volume send small-one@s | crm volume receive made-larger")
+    o.need_copies("made-larger", data)
