@@ -1,6 +1,8 @@
 //! Reads snapshots and finds their differences, and writes frames to a file or a device.
 
+use crate::damage;
 use crate::frames::{CONTENT_MAX, Frame};
+use crm_replica::checksums::Stamp;
 use ring::digest::{Context, SHA256};
 use rustix::fs::{Advice, FallocateFlags, SeekFrom};
 use rustix::io::Errno;
@@ -18,6 +20,7 @@ const BLOCK: usize = 4096;
 pub struct Image {
     file: File,
     size: u64,
+    stamp: Option<Stamp>,
 }
 
 impl Image {
@@ -29,7 +32,16 @@ impl Image {
         let file = File::open(path)?;
         // Writes with direct I/O may have passed by what an earlier reader has left in the cache.
         rustix::fs::fadvise(&file, 0, None, Advice::DontNeed)?;
-        Ok(Self { file, size })
+        Ok(Self { file, size, stamp: None })
+    }
+
+    /// Has reads fail at a damaged block, if it has the checksums of the snapshot with this id.
+    ///
+    /// # Errors
+    /// It cannot be read.
+    pub fn check_as(&mut self, snapshot: u64) -> io::Result<()> {
+        self.stamp = damage::stamp(&self.file, self.size, snapshot)?;
+        Ok(())
     }
 
     /// Returns a SHA-256 of its data. A hole counts as zeroes do.
@@ -54,6 +66,9 @@ impl Image {
         self.file.read_exact_at(&mut bytes, offset)?;
         // A backup must not push the data of services out of memory.
         rustix::fs::fadvise(&self.file, offset, NonZeroU64::new(len), Advice::DontNeed)?;
+        if let Some(stamp) = &self.stamp {
+            damage::check(&self.file, stamp, offset, &bytes)?;
+        }
         Ok(bytes)
     }
 }

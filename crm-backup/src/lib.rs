@@ -4,6 +4,7 @@
 //! Each frame is checked before it is written, so a stream that is damaged or cut short leaves
 //! correct data up to some offset, and the next one can begin there.
 
+mod damage;
 mod frames;
 mod image;
 #[cfg(test)]
@@ -33,6 +34,14 @@ pub enum Error {
     /// The last frame is missing.
     #[error("the stream ends too early")]
     Short,
+}
+
+impl Error {
+    /// Returns whether the snapshot that was read differs from its checksums.
+    #[must_use]
+    pub fn is_of_snapshot(&self) -> bool {
+        matches!(self, Self::Io(error) if error.get_ref().is_some_and(|cause| cause.is::<damage::Damage>()))
+    }
 }
 
 /// Names a snapshot.

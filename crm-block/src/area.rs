@@ -11,8 +11,10 @@ use crm_proto::block::{
 };
 use crm_replica::area::{self, Area, Label};
 use crm_replica::bitmap::{BLOCK, index};
+use crm_replica::checksums::{Occasion, Stamp};
 use crm_replica::lineage::NEVER;
 use crm_replica::meta::Piece;
+use crm_replica::ranges::Ranges;
 use crm_replica::{Config, Generation};
 use serde::{Deserialize, Serialize};
 use std::io;
@@ -56,14 +58,6 @@ pub(crate) struct DiskArea {
     pub(crate) definition: Definition,
     /// The block before this offset is known to point to the area.
     pointed: u64,
-}
-
-/// What is needed to read the checksums of an area after its labels are gone.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct SumsKey {
-    room: u64,
-    end: u64,
-    salt: u32,
 }
 
 /// Returns a new salt. It differs from that of files, and from `old`.
@@ -124,15 +118,21 @@ impl DiskArea {
         Ok(Some(Self { disk: Arc::clone(disk), label, definition, pointed: 0 }))
     }
 
-    pub(crate) const fn sums_key(&self) -> SumsKey {
-        SumsKey { room: self.label.area.room, end: self.label.area.end, salt: self.label.salt }
+    /// Says that the stored checksums describe the disk as it is now, except for some extents.
+    pub(crate) fn stamp(
+        &self,
+        occasion: Occasion,
+        size: u64,
+        unsure: Ranges<u32>,
+    ) -> io::Result<()> {
+        let Label { area, salt, .. } = self.label;
+        let (at, bytes) = Stamp { occasion, size, area, salt, unsure }.piece();
+        self.disk.write(at, &bytes)
     }
 
     /// Lets an area that is not stored yet use the checksums of a former one in the same place.
-    pub(crate) fn inherit_sums(&mut self, SumsKey { room, end, salt }: SumsKey) {
-        if self.place() == (Area { room, end }) {
-            self.label.salt = salt;
-        }
+    pub(crate) const fn set_salt(&mut self, salt: u32) {
+        self.label.salt = salt;
     }
 
     pub(crate) const fn place(&self) -> Area {

@@ -1,11 +1,12 @@
 //! Brings the data disk and the metadata of a replica together before the volume goes up, and
 //! checks that they belong together. Also creates and releases them.
 
-use crate::area::{self, DiskArea, SumsKey};
+use crate::area::{self, DiskArea};
 use crate::data::Data;
 use crate::disk::Disk;
 use crate::files;
 use crate::identity::{self, Expected, Label, replica_name};
+use crate::inherit;
 use crate::ledger::{Home, Ledger};
 use crate::misplaced;
 use crate::pins::{self, PinFile};
@@ -16,6 +17,7 @@ use crate::sums::{Shelf, Sums};
 use crm_host::durable;
 use crm_proto::block::{VolumeSpec, disk_bytes_for};
 use crm_replica::Config;
+use crm_replica::checksums::Stamp;
 use crm_replica::identity::{Pins, Verdict};
 use crm_replica::lineage::NEVER;
 use crm_replica::meta::{self, Layout, MetaError, Stored};
@@ -188,20 +190,16 @@ pub(crate) fn is_below(places: &Places, spec: &VolumeSpec, checkpoint: u64) -> b
     found.is_ok_and(|found| !found.is_some_and(has_all))
 }
 
-/// Returns the key to the checksums of a stopped replica, if they can outlast its deletion. All of
-/// them must be certain. Outside the pools a person may write to the disk, which is no damage.
-pub(crate) fn lasting_sums(places: &Places, spec: &VolumeSpec) -> Option<SumsKey> {
-    match Site::open(places, spec).and_then(|site| site.find()) {
-        Ok(Some(Found { home: Home::Area(area), stored: Stored { head, .. }, .. })) => {
-            (spec.thin && head.clean).then(|| area.sums_key())
-        }
-        Ok(_) | Err(_) => None,
-    }
-}
-
 /// Removes the label or the area of a deleted volume, so that other volumes can use the disk.
 pub(crate) fn release(places: &Places, spec: &VolumeSpec) -> Result<(), Refused> {
     let site = Site::open(places, spec)?;
+    // Outside the thin pools a person may write to the disk, which is no damage.
+    if spec.thin
+        && let Ok(Some(Found { home: Home::Area(area), stored, .. })) = site.find()
+        && let Err(error) = inherit::leave(&site.disk, &area, &stored)
+    {
+        tracing::warn!(volume = spec.name, %error, "its checksums end with this volume");
+    }
     site.own_area()?.as_ref().map(DiskArea::release).transpose()?;
     Ok(Label::remove(&site.disk, spec.size_bytes, &spec.name)?)
 }
@@ -383,6 +381,13 @@ impl<'a> Site<'a> {
         }
     }
 
+    fn stamp(&self, has_area: bool) -> Option<Stamp> {
+        inherit::find(self.places, self.spec, &self.disk, has_area).unwrap_or_else(|error| {
+            tracing::warn!(volume = self.spec.name, %error, "the replica starts without checksums");
+            None
+        })
+    }
+
     /// Resets this replica to one without data. After a crash between these steps, the disk is
     /// taken for another one, never for this one.
     fn renew(&mut self, choice: Choice, replaced: bool) -> Result<(), Refused> {
@@ -399,9 +404,8 @@ impl<'a> Site<'a> {
         let area = place.map(|place| DiskArea::new(&self.disk, place, spec)).transpose()?;
         places.drop_note(&spec.name)?;
         places.remove_metadata(&spec.name)?;
-        // With its checksums, a volume that comes back does not copy damage to its other disks.
-        let sums =
-            (old.is_none() && !replaced).then(|| crate::released::sums(places, spec)).flatten();
+        let is_new = spec.thin && !had_area && !replaced;
+        let stamp = is_new.then(|| self.stamp(old.is_some())).flatten();
         old.map(|old| self.give_up(&old)).transpose()?;
         let hardware = self.disk.hardware();
         let former = self.memory.unlabelled().filter(|id| Some(*id) != hardware.as_ref());
@@ -412,10 +416,10 @@ impl<'a> Site<'a> {
                 self.disk.write(spec.size_bytes, &[0; 4096])?;
             }
             let config = Config { room: Some(area.place().room), size, ..self.config.clone() };
-            area.meta().store(&meta::format(&config, id), &|| {})?;
-            if let Some(key) = sums {
-                area.inherit_sums(key);
+            if spec.thin {
+                inherit::pass(&self.disk, stamp.as_ref(), &mut area)?;
             }
+            area.meta().store(&meta::format(&config, id), &|| {})?;
             area.take_over(None)?;
             self.memory.area_end = Some(area.place().end);
         } else {

@@ -119,6 +119,9 @@ fn answer(daemon: &Daemon, request: Request) -> Reply {
         Request::Release { volume, key } => {
             reply(daemon.volume(&volume).and_then(|volume| volume.end_hold(key)))
         }
+        Request::Stamp { volume, snapshot } => {
+            reply(daemon.volume(&volume).and_then(|volume| volume.stamp(snapshot)))
+        }
         Request::Rouse { volume } => reply(daemon.rouse(&volume)),
         Request::Consent { volume, given } => {
             reply(daemon.volume(&volume).map(|volume| volume.consent(given)))

@@ -322,6 +322,7 @@ impl Daemon {
             force: false,
             force_if_refused: false,
             force_number: None,
+            cloned_from: None,
             ..spec.clone()
         };
         self.make_way(spec)?;
@@ -485,8 +486,7 @@ impl Daemon {
         let seen = attach::has_data(&self.places, spec);
         let went_back = checkpoint.is_some_and(|last| attach::is_below(&self.places, spec, last));
         let has_data = seen.as_ref().ok().map(|whole| *whole && !went_back);
-        let key = attach::lasting_sums(&self.places, spec);
-        let note = || crate::released::note(&self.places, spec, has_data, checkpoint, key);
+        let note = || crate::released::note(&self.places, spec, has_data, checkpoint);
         note()?;
         if let Err(Refused { why, .. }) = seen.and_then(|_| attach::release(&self.places, spec)) {
             tracing::warn!(volume, why, "the disk of the deleted volume is left as it is");

@@ -9,7 +9,7 @@ use crate::region::Region;
 use crate::sums::{AT_ONCE, Shelf};
 use crm_replica::area::Area;
 use crm_replica::bitmap::PAGE;
-use crm_replica::checksums::Batch;
+use crm_replica::checksums::{Batch, Occasion};
 use crm_replica::meta::{self, Layout, Piece};
 use crm_replica::ranges::Ranges;
 use std::collections::BTreeSet;
@@ -17,6 +17,7 @@ use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 /// Number of pages that one round stores as hints.
 const HINTS: usize = 64;
@@ -28,6 +29,9 @@ const BATCH: usize = AT_ONCE as usize;
 /// A resync and a verification make them.
 const COLD: usize = 256;
 const ROUNDS: u32 = 5;
+/// For how long a snapshot goes on storing checksums, and how many pages at a time. Writes wait.
+const STAMPING: Duration = Duration::from_millis(30);
+const STAMP_PAGES: usize = 16;
 
 /// Where the metadata is.
 #[derive(Debug)]
@@ -214,6 +218,37 @@ impl Ledger {
     pub(crate) fn store_hints(&mut self, progress: Progress<'_>) -> io::Result<()> {
         let batches = self.data.sums.cache().changed_extents().div_ceil(BATCH);
         (0..batches).try_for_each(|_| self.next_hints(BATCH, progress))
+    }
+
+    /// Stamps a volume of `size` bytes for a snapshot. The snapshot may not wait for a slow disk, so
+    /// a first stamp comes at once, and a better one when more checksums are stored.
+    pub(crate) fn stamp(
+        &mut self,
+        snapshot: u64,
+        size: u64,
+        progress: Progress<'_>,
+    ) -> io::Result<()> {
+        let stamp = |ledger: &Self| {
+            let unsure = ledger.data.sums.cache().unsure();
+            match &ledger.home {
+                Home::Area(area) => area.stamp(Occasion::Snapshot(snapshot), size, unsure),
+                Home::Files(_) => Err(io::Error::other("its checksums are not on its disk")),
+            }
+        };
+        stamp(self)?;
+        let began = Instant::now();
+        let cold = self.data.sums.cache().cold_pages(&self.hot);
+        if (1..=STAMP_PAGES).contains(&cold) {
+            self.settle(Settle { all: false, flush: false }, progress)?;
+        }
+        let batches = self.data.sums.cache().changed_extents().div_ceil(STAMP_PAGES);
+        for _ in 0..batches {
+            self.next_hints(STAMP_PAGES, progress)?;
+            if began.elapsed() > STAMPING {
+                break;
+            }
+        }
+        stamp(self)
     }
 
     /// Stores the hints of the `most` extents whose turn it is.

@@ -14,6 +14,7 @@ mod files;
 pub mod front;
 mod gaps;
 mod identity;
+mod inherit;
 mod io_thread;
 pub mod keeper;
 mod ledger;

@@ -4,7 +4,6 @@
 //! The fingerprint covers the first MiB, where every file system, LVM and partition table leave a
 //! trace when they are made or used, and blocks from all over the rest.
 
-use crate::area::SumsKey;
 use crate::disk::Disk;
 use crate::store::{Places, own_disk};
 use crm_proto::block::VolumeSpec;
@@ -30,8 +29,6 @@ struct Note {
     lacks_data: bool,
     /// The checkpoint that the disk had to have.
     checkpoint: Option<u64>,
-    /// Leads to the checksums that are still on the disk.
-    sums_key: Option<SumsKey>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -49,15 +46,28 @@ impl Fingerprint {
     }
 }
 
-fn fingerprint(disk: &str, size: u64) -> io::Result<Fingerprint> {
-    let disk = Disk::open_to_read(Path::new(disk))?;
+fn samples(disk: &Disk, size: u64) -> io::Result<Vec<u8>> {
     let mut bytes = disk.read(0, index(size.min(HEAD_BYTES)))?.to_vec();
     for sample in 0..SAMPLES {
         bytes.extend_from_slice(&disk.read(size / BLOCK * sample / SAMPLES * BLOCK, PAGE)?);
     }
+    Ok(bytes)
+}
+
+fn fnv_of(bytes: &[u8]) -> u64 {
     let mut fnv = fnv::FnvHasher::default();
-    fnv.write(&bytes);
-    Ok(Fingerprint { crc: crc32c::crc32c(&bytes), fnv: Some(fnv.finish()) })
+    fnv.write(bytes);
+    fnv.finish()
+}
+
+/// Returns the fingerprint of the first `size` bytes of a disk as one number.
+pub(crate) fn hash(disk: &Disk, size: u64) -> io::Result<u64> {
+    samples(disk, size).map(|bytes| fnv_of(&bytes))
+}
+
+fn fingerprint(disk: &str, size: u64) -> io::Result<Fingerprint> {
+    let bytes = samples(&Disk::open_to_read(Path::new(disk))?, size)?;
+    Ok(Fingerprint { crc: crc32c::crc32c(&bytes), fnv: Some(fnv_of(&bytes)) })
 }
 
 /// Returns the notes, oldest first. A damaged file only means that no disk counts as untouched.
@@ -73,21 +83,12 @@ pub(crate) fn note(
     spec: &VolumeSpec,
     has_data: Option<bool>,
     checkpoint: Option<u64>,
-    sums_key: Option<SumsKey>,
 ) -> io::Result<()> {
     let (disk, day0, size_bytes) = (own_disk(spec), spec.day0, spec.size_bytes);
     let new = has_data.map(|has_data| {
         let sums = fingerprint(disk, size_bytes)?;
         let disk = disk.to_owned();
-        io::Result::Ok(Note {
-            disk,
-            day0,
-            size_bytes,
-            sums,
-            lacks_data: !has_data,
-            checkpoint,
-            sums_key,
-        })
+        io::Result::Ok(Note { disk, day0, size_bytes, sums, lacks_data: !has_data, checkpoint })
     });
     let new = match new.transpose() {
         Ok(new) => new,
@@ -124,10 +125,10 @@ pub(crate) fn untouched(places: &Places, disk: &str) -> Option<(u64, bool)> {
     matching(places, disk).map(|note| (note.day0, note.lacks_data))
 }
 
-/// Returns the key to the checksums of a volume that comes back on its unchanged disk.
-pub(crate) fn sums(places: &Places, spec: &VolumeSpec) -> Option<SumsKey> {
+/// Returns the size that a volume had when it was deleted, if it comes back on its unchanged disk.
+pub(crate) fn former_size(places: &Places, spec: &VolumeSpec) -> Option<u64> {
     let note = matching(places, own_disk(spec))?;
-    note.sums_key.filter(|_| spec.thin && note.day0 == spec.day0 && !note.lacks_data)
+    (note.day0 == spec.day0 && !note.lacks_data).then_some(note.size_bytes)
 }
 
 fn matching(places: &Places, disk: &str) -> Option<Note> {

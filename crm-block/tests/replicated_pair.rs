@@ -258,6 +258,7 @@ fn specs(dir: &Path, device: &str) -> Vec<VolumeSpec> {
         force: false,
         force_if_refused: false,
         force_number: None,
+        cloned_from: None,
         metadata_in_files: false,
         skip_flushes: false,
         far: [].into(),

@@ -259,6 +259,7 @@ fn spec(state: &State, volume: &Volume, me: &str) -> VolumeSpec {
         force: known.taken.contains(me),
         force_if_refused: false,
         force_number: known.takes.get(me).filter(|_| known.taken.contains(me)).copied(),
+        cloned_from: own_disk(state, volume, me).and_then(|disk| disk.cloned_from),
         metadata_in_files: state.feature_level() < LEVEL_OF_CHECKPOINTS,
         skip_flushes: state.cib.properties.flag("skip-flushes") == Some(true),
         far: volume.far.clone(),

@@ -2,6 +2,7 @@
 //! values. `store/storage.rs` changes them.
 
 use crate::cib::{Site, Volume};
+use crate::volume_spec::ClonedFrom;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -83,6 +84,9 @@ pub struct PoolDisk {
     /// The key and the id of the snapshot that it was a copy of when its node left the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy_of: Option<(String, u64)>,
+    /// The snapshot that it is made from. Unlike `origin`, this stays.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cloned_from: Option<ClonedFrom>,
     /// Its pool no longer has it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub missing: bool,
@@ -145,6 +149,7 @@ impl PoolDisk {
             abandoned: false,
             ahead: false,
             copy_of: None,
+            cloned_from: None,
             missing: false,
         }
     }

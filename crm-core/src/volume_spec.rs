@@ -5,6 +5,15 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
+/// What a clone has to know of its snapshot to find the checksums of its data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClonedFrom {
+    /// The id of the snapshot.
+    pub id: u64,
+    /// Its size.
+    pub size_bytes: u64,
+}
+
 /// One replica as the data plane needs it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaSpec {
@@ -66,6 +75,9 @@ pub struct VolumeSpec {
     /// Tells a new decision for one of these from one that is sent again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub force_number: Option<u64>,
+    /// The disk here was made as a copy of this snapshot.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cloned_from: Option<ClonedFrom>,
     /// A replica that starts on a new disk keeps its metadata in files even if the disk has room,
     /// because a node may still go back to a build that knows only those.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

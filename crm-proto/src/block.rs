@@ -148,6 +148,13 @@ pub enum Request {
         /// The `key` of the hold.
         key: u64,
     },
+    /// Control plane: notes on the disk which of its checksums are certain, while writes are held.
+    Stamp {
+        /// Name.
+        volume: String,
+        /// The id of the snapshot that is about to be taken.
+        snapshot: u64,
+    },
     /// Control plane: makes an unused volume primary for a moment, without a device. Only a primary
     /// begins some resyncs, and reports the peers of three replicas as in sync.
     Rouse {

@@ -282,6 +282,7 @@ fn definition() -> block::Request {
         force: false,
         force_if_refused: false,
         force_number: None,
+        cloned_from: None,
         metadata_in_files: false,
         skip_flushes: false,
         far: [].into(),

@@ -3,7 +3,7 @@
 //! | offset | length | what |
 //! |---|---|---|
 //! | 0 | `room` | the volume, and space to grow |
-//! | `room` | 4096 | not used: a replica with its metadata in files may have its label here |
+//! | `room` | 4096 | a [`checksums::Stamp`], or the label of a replica with metadata in files |
 //! | `room` + 4096 | | metadata ([`crate::meta`]), laid out for `room` bytes and 8 replicas |
 //! | before the labels | | checksums ([`crate::checksums`]) for `room` bytes |
 //! | `end` - 36864 | 2 × 16384 | two copies of the [`Label`] |
@@ -79,13 +79,13 @@ impl Area {
     }
 }
 
-fn seal(bytes: &mut [u8], magic: [u8; 8]) {
+pub(crate) fn seal(bytes: &mut [u8], magic: [u8; 8]) {
     let crc = crc32c::crc32c(&bytes[12..]);
     bytes[..8].copy_from_slice(&magic);
     bytes[8..12].copy_from_slice(&crc.to_le_bytes());
 }
 
-fn sealed(bytes: &[u8], magic: [u8; 8]) -> bool {
+pub(crate) fn sealed(bytes: &[u8], magic: [u8; 8]) -> bool {
     bytes.len() >= HEADER
         && bytes[..8] == magic
         && bytes[8..12] == crc32c::crc32c(&bytes[12..]).to_le_bytes()

@@ -3,7 +3,7 @@
 use super::Volume;
 use super::commands::CommandError;
 use crate::refusal::Refused;
-use crm_replica::{Event, HOLD_MS, Refusal};
+use crm_replica::{Disk, Event, HOLD_MS, Refusal};
 
 impl Volume {
     /// Holds writes for a snapshot. Returns the nodes whose disk is equal to this one meanwhile.
@@ -12,6 +12,15 @@ impl Volume {
             .map_err(|no| said(no, "its writes do not end, or another snapshot is being taken"))?;
         let equal = self.lock().engine.equal_peers();
         Ok(self.names(equal))
+    }
+
+    /// Lets the snapshot with this id keep the checksums. Its hold must have begun.
+    pub(crate) fn stamp(&self, snapshot: u64) -> Result<(), Refused> {
+        if self.lock().engine.disk() == Disk::Diskless {
+            return Err(Refused::new("disk", "the disk here has failed"));
+        }
+        let size = self.spec().size_bytes;
+        Ok(self.with_ledger(move |ledger, progress| ledger.stamp(snapshot, size, progress))?)
     }
 
     /// Lets writes go on. Fails if a snapshot that was taken during the hold does not count.

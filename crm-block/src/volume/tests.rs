@@ -59,6 +59,7 @@ fn specs(dir: &Path, names: &[&str], size: u64, clean: bool) -> Vec<VolumeSpec> 
             force: false,
             force_if_refused: false,
             force_number: None,
+            cloned_from: None,
             metadata_in_files: false,
             skip_flushes: false,
             far: [].into(),

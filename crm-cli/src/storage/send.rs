@@ -57,7 +57,10 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &VolumeSend) -> Result<(), Fail> 
         small_sectors: snapshot.small_sectors,
         from: args.resume,
     };
-    let new = open(shell, &status.me, snapshot)?;
+    let mut new = open(shell, &status.me, snapshot)?;
+    if !shell.force {
+        new.check_as(snapshot.id).map_err(|error| damaged(&args.snapshot, &error.into()))?;
+    }
     // The copies that a rollback leaves may differ, and the receiver may have another one.
     let base = base.filter(|base| base.cause != Cause::Rollback);
     let base = base.map(|base| open(shell, &status.me, base)).transpose()?;
@@ -72,8 +75,10 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &VolumeSend) -> Result<(), Fail> 
                     &header,
                 )?)
             });
-        return sent
-            .map_err(|error| Fail::refused(format!("{} was not sent: {error}", args.snapshot)));
+        return sent.map_err(|error| match error.is_of_snapshot() {
+            true => damaged(&args.snapshot, &error),
+            false => Fail::refused(format!("{} was not sent: {error}", args.snapshot)),
+        });
     };
     if path.exists() {
         return Err(Fail::with_remedy(
@@ -86,6 +91,9 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &VolumeSend) -> Result<(), Fail> 
         return Err(Fail::with_remedy(why, "make or mount it"));
     }
     to_file(path, &header, &mut send).map_err(|error| {
+        if error.is_of_snapshot() {
+            return damaged(&args.snapshot, &error);
+        }
         Fail::with_remedy(
             format!("{}: {error}", path.display()),
             "the same command goes on from there",
@@ -93,6 +101,13 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &VolumeSend) -> Result<(), Fail> 
     })?;
     shell.ui.say(&format!("{} is in {}", args.snapshot, path.display()));
     Ok(())
+}
+
+fn damaged(snapshot: &str, error: &Error) -> Fail {
+    Fail::with_remedy(
+        format!("{snapshot} was not sent, because its copy on this node is bad: {error}"),
+        "send it from another node that has it; `crm --force volume send` sends it as it is",
+    )
 }
 
 /// Writes to `PATH.part`, behind the good frames that an earlier run has left there. The file gets

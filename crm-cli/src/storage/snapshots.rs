@@ -42,7 +42,6 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: SnapshotCmd) -> Result<(), Fai
             let said = format!("volume {name} has the data of {snapshot}");
             let operation = Operation::Clone { snapshot, volume: name.clone() };
             job::begin(shell, operation, &command, false)?.finish(shell, JOB_MS)?;
-            shell.ui.say(&unguarded(&name));
             match named::volume(&shell.daemon.cib()?.1, &name)?.replicas.as_slice() {
                 [one] => format!(
                     "{said}; it has only one replica, on {}: `crm volume add-replica` adds another",
@@ -66,7 +65,6 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: SnapshotCmd) -> Result<(), Fai
             }
             let command = format!("crm snapshot rollback {snapshot}");
             let begun = job::begin(shell, Operation::RollBack { snapshot }, &command, true)?;
-            shell.ui.say(&unguarded(volume));
             return begun.finish(shell, JOB_MS).map(drop);
         }
         SnapshotCmd::Delete { mut snapshots } => {
@@ -195,9 +193,4 @@ fn unmount(shell: &mut Shell<'_>, directory: &str) -> Result<String, Fail> {
         on_pool(shell, &status.me, PoolWork::DropScratch(key.clone()))?;
     }
     Ok(format!("{directory} is unmounted"))
-}
-
-/// Tells of the checksums that a volume lacks if its disks are made from a snapshot.
-pub(crate) fn unguarded(volume: &str) -> String {
-    format!("damage to its disks is found only after a first `crm volume verify {volume}`")
 }

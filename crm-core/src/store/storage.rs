@@ -17,6 +17,7 @@ use crate::storage::{
     Cause, DiskTask, KEPT_MS, Made, PoolDisk, PoolReport, Purpose, Snapshot, Stage, Storage,
     StorageEntry, VolumeId,
 };
+use crate::volume_spec::ClonedFrom;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -323,6 +324,7 @@ impl State {
 
     /// Makes the replicas that are copies of a snapshot the first ones of their new volume.
     fn set_origin(&mut self, name: &str, key: &str) -> Result<(), Outcome> {
+        let has_ids = self.has_ids();
         let snapshot = self.storage.snapshots.get(key).filter(|one| one.complete).cloned();
         let (Some(volume), Some(snapshot)) = (self.cib.volume(name), snapshot) else {
             return refused(format!("the snapshot {key} was deleted meanwhile"));
@@ -339,6 +341,8 @@ impl State {
                 && disk.site.holds(origin)
             {
                 disk.origin = Some(origin.clone());
+                disk.cloned_from = has_ids
+                    .then_some(ClonedFrom { id: snapshot.id, size_bytes: snapshot.size_bytes });
                 first.insert(replica.node.clone());
             }
         }

@@ -164,6 +164,14 @@ impl Cache {
         self.dirty.len() + self.notes.len()
     }
 
+    /// Returns the extents whose stored checksums may not describe the writes that have ended.
+    #[must_use]
+    pub fn unsure(&self) -> Ranges<u32> {
+        let single = self.dirty.iter().chain(self.notes.keys()).chain(&self.doubted);
+        let void = self.forgotten.runs().chain(self.clearing.runs());
+        single.map(|extent| *extent..extent + 1).chain(void).collect()
+    }
+
     /// Returns the extents of a range that are in memory.
     #[must_use]
     pub fn held(&self, extents: Range<u32>) -> Vec<u32> {

@@ -16,6 +16,8 @@ use tokio::time::timeout;
 
 /// How long this member waits for the entry of a snapshot.
 const LOG_LIMIT: Duration = Duration::from_secs(5);
+/// How long a snapshot waits for its checksums. Writes are held meanwhile.
+const STAMP_LIMIT: Duration = Duration::from_millis(200);
 
 /// The words of an answer, or why the errand has failed.
 pub(super) type Answer = Result<Vec<String>, String>;
@@ -96,6 +98,11 @@ async fn snapshot(handle: &Handle, tools: &Tools, key: &str, id: u64) -> Result<
     let volume = state.cib.volume(&snapshot.volume).into_iter();
     let own = volume.flat_map(|volume| &volume.replicas).find(|replica| replica.node == me);
     let (own, path) = own.zip(snapshot.copies.get(me)).ok_or("it has no such replica")?;
+    let stamp = block(Request::Stamp { volume: snapshot.volume.clone(), snapshot: id });
+    if let Err(why) = timeout(STAMP_LIMIT, stamp).await.unwrap_or_else(|late| Err(late.to_string()))
+    {
+        tracing::info!(snapshot = key, why, "the copy here may lack checksums");
+    }
     let turn =
         tools.turn(&state.storage.disk(me, &own.disk).ok_or("it has no such disk")?.site).await;
     // A copy that is made after the removal of its record would stay for ever. The removal needs

@@ -81,7 +81,6 @@ pub(super) fn receive(
             Begun::Recorded(id).finish(shell, READY_MS)?;
             if draft.name != name {
                 lost_nothing(shell, id, name, header)?;
-                shell.ui.say(&crate::storage::snapshots::unguarded(name));
             }
             let volume = named::volume(&shell.daemon.cib()?.1, name)?.clone();
             until(shell, SYNC_MS, |status| in_sync(status, &volume, None).then_some(()))?;

@@ -286,23 +286,6 @@ def blank_volume_and_one_force(o: Owner) -> None:
         need_refusal(o, text, reason)
 
 
-@case()
-def damage_before_a_deletion(o: Owner) -> None:
-    """Each disk of a deleted volume has another bad block. It comes back with the right data."""
-    data = o.filled("worn")
-    disks = o.replicas("worn")
-    o.manage("worn")
-    o.must("crm resource stop worn-disks --wait")
-    for block, (node, disk) in enumerate(disks.items(), 3000):
-        o.must(f"dd if=/dev/urandom of={disk} bs=4k seek={block} count=1 conv=notrunc,fsync", node)
-    # The second time, it has not been started since it came back.
-    for _ in range(2):
-        o.must("crm delete worn-disks --force && crm undo")
-        o.rest()
-    o.must("crm resource start worn-disks --wait")
-    o.need_copies("worn", data)
-
-
 @case("own")
 def half_disk_is_recovered(o: Owner) -> None:
     """A volume is deleted during a copy. Who recovers that disk is told of the better ones."""

@@ -1,0 +1,101 @@
+"""A damaged block never replaces a good one, wherever the data of a volume has come from."""
+from kit import status as st
+from kit.cluster import device
+from kit.host import until
+
+from .case import case
+from .owner import Owner, need, need_data, scribble_line
+
+
+def damage(o: Owner, disks: dict[str, str]) -> None:
+    """Gives each disk another bad block."""
+    for block, (node, disk) in enumerate(disks.items(), 3000):
+        o.must(f"dd if=/dev/urandom of={disk} bs=4k seek={block} count=1 conv=notrunc,fsync", node)
+
+
+def need_repair(o: Owner, name: str, data: str) -> None:
+    o.need_copies(name, data)
+    damage(o, o.replicas(name))
+    need_data(o.read(name), data, f"with a bad block on each disk, {name}")
+    o.do(f"crm volume verify {name}")
+    o.need_copies(name, data)
+
+
+@case()
+def damage_before_a_deletion(o: Owner) -> None:
+    """Each disk of a deleted volume has another bad block. It comes back with the right data."""
+    data = o.filled("worn")
+    o.manage("worn")
+    o.must("crm resource stop worn-disks --wait")
+    damage(o, o.replicas("worn"))
+    # The second time, it has not been started since it came back.
+    for _ in range(2):
+        o.must("crm delete worn-disks --force && crm undo")
+        o.rest()
+    o.must("crm resource start worn-disks --wait")
+    o.need_copies("worn", data)
+
+
+@case()
+def damage_after_a_rollback(o: Owner) -> None:
+    """A clone repairs itself. So does a volume after a rollback, and after the way back."""
+    old = o.filled("aged")
+    o.rest()
+    o.snapshot("aged")
+    new = o.fill("aged")
+    o.must("crm snapshot clone aged@s aged-clone && crm snapshot rollback aged@s --yes")
+    need_repair(o, "aged-clone", old)
+    need_repair(o, "aged", old)
+    before = next(key for key in st.snapshots(o.status()) if key.startswith("aged@before-rollback"))
+    o.must(f"crm snapshot rollback {before} --yes")
+    need_repair(o, "aged", new)
+
+
+@case()
+def damage_after_a_restore(o: Owner) -> None:
+    """So does a volume that has received a full stream, and then a larger increment."""
+    data = o.filled("sent")
+    o.snapshot("sent")
+    o.create("taken-in")
+    o.insist("crm volume send sent@s | crm volume receive taken-in")
+    need_repair(o, "taken-in", data)
+    o.must("crm volume resize sent 32M --wait")
+    data = o.using("sent", scribble_line("sent", 1))
+    o.snapshot("sent", "t")
+    o.must("crm volume send sent@t --base s | crm volume receive taken-in")
+    need_repair(o, "taken-in", data)
+
+
+@case(only="directory")
+def damage_in_a_snapshot(o: Owner) -> None:
+    """A bad copy of a snapshot gives no backup, and its clone has the right data."""
+    data = o.filled("stored")
+    o.rest()
+    o.snapshot("stored")
+    damage(o, {"alpha": o.copies("stored@s")["alpha"]})
+    sent = o.do("crm volume send stored@s --to /data/stored")
+    need(sent.code != 0 and "another node" in sent.text, "a backup has a damaged block")
+    need_data(o.backup("stored@s", "beta"), data, "the backup from the other node")
+    o.must("crm --force volume send stored@s --to /data/stored")
+    o.must("crm snapshot clone stored@s stored-clone")
+    need_data(o.read("stored-clone"), data, "the clone")
+
+
+@case()
+def no_damage_by_a_writer(o: Owner) -> None:
+    """Snapshots are taken under a writer. No block of them counts as damaged."""
+    o.create("lively", nodes=("alpha",))
+    o.insist("crm volume promote lively")
+    o.must("touch /run/lively")
+    o.machines.spawn("alpha", f"while [ -e /run/lively ]; do {scribble_line('lively')}; done")
+    try:
+        until("the writer", lambda: not o.cluster.works(
+            "alpha", f"cmp -n 4096 {device('lively')} /dev/zero"))
+        for label in "abc":
+            o.snapshot("lively", label)
+    finally:
+        o.must("rm /run/lively")
+    o.insist("crm volume demote lively")
+    for label in "abc":
+        o.must(f"crm snapshot clone lively@{label} lively-{label}")
+        need_data(o.read(f"lively-{label}"), o.backup(f"lively@{label}", "alpha"), "the clone")
