@@ -9,7 +9,7 @@
 use super::replica_reports::report;
 use super::state::State;
 use crate::cib::{Replica, Volume};
-use crate::storage::{DiskId, Made, PoolDisk, Purpose};
+use crate::storage::{Cause, DiskId, Made, PoolDisk, Purpose};
 use crate::volume_status::DiskState;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -113,6 +113,20 @@ impl State {
         }
     }
 
+    /// Keeps what a replica had before its last resync, because a person goes on with that replica.
+    /// If the resync had not ended, that snapshot is its only whole data.
+    pub(super) fn keep_before_resync(&mut self, name: &str, node: &str) {
+        let id = self.volume_id(name);
+        if id.is_unknown() || self.up_to_date(name).contains(node) {
+            return;
+        }
+        for one in Arc::make_mut(&mut self.storage).snapshots.values_mut() {
+            if one.cause == Cause::Resync && one.volume_id == id && one.copies.contains_key(node) {
+                one.expires_ms = None;
+            }
+        }
+    }
+
     /// Keeps the former disks of a volume that has lost blocks, because they may still have them.
     /// A replica forgets such blocks when it stops.
     pub(super) fn keep_for_lost_blocks(&mut self, name: &str, node: &str) {
@@ -130,7 +144,7 @@ impl State {
         }
     }
 
-    /// Names what only this node has: snapshots, and the last data of deleted volumes.
+    /// Names what only this node has: snapshots, and the last data of volumes.
     #[must_use]
     pub fn only_on(&self, node: &str) -> Vec<String> {
         let snapshots = self.storage.snapshots.values().filter(|one| one.complete);
@@ -141,16 +155,19 @@ impl State {
             let mut complete = self.retired.iter().filter(|old| old.complete.contains(node));
             complete.any(|old| old.volume.replicas.iter().any(is_it))
         };
-        for (path, disk) in self.storage.disks_of(node) {
+        let has_replica = |name: &str| {
+            let volume = self.cib.volume(name);
+            volume.is_some_and(|volume| volume.near().any(|own| self.has_good_copy(volume, own)))
+        };
+        for (_, disk) in self.storage.disks_of(node) {
             let id = disk.volume_id;
             let mut others = self.storage.all_disks().filter(|(on, _, other)| {
                 *on != node && other.volume_id == id && other.is_kept() && other.exists()
             });
-            let last = id.is_unknown()
-                || !others.any(|(on, other, _)| had_all(on, other) || !had_all(node, path));
+            let last = id.is_unknown() || !others.any(|(on, other, _)| had_all(on, other));
             let deleted = self.volume_id(&disk.volume) != id || id.is_unknown();
-            if disk.is_kept() && disk.exists() && !disk.abandoned && (deleted && last || disk.ahead)
-            {
+            let needed = if deleted { last } else { !has_replica(&disk.volume) };
+            if disk.is_kept() && disk.exists() && !disk.abandoned && (needed || disk.ahead) {
                 all.push(format!("a disk of {}", disk.volume));
             }
         }

@@ -405,6 +405,7 @@ impl State {
                 replicas.first.clear();
                 replicas.checkpoint = 0;
                 replicas.empty.remove(&node);
+                self.keep_before_resync(name, &node);
                 let record = self.volumes.entry(name.to_owned()).or_default();
                 record.epoch += 1;
                 record.in_sync = BTreeSet::from([node]);

@@ -7,7 +7,7 @@ mod tests;
 use super::kept;
 use crate::named;
 use crate::status::replicas;
-use crm_core::cib::{BesidePrimary, Replica, Victim, Volume, parse_duration_ms};
+use crm_core::cib::{BesidePrimary, Replica, Resource, Victim, Volume, parse_duration_ms};
 use crm_core::report::{DiskState, StatusReply};
 use crm_core::storage::{Cause, PoolDisk, Purpose, Snapshot, StorageEntry};
 use crm_core::store::{LEVEL_OF_POOLS, State};
@@ -72,7 +72,8 @@ fn delete(snapshot: &Snapshot) -> StorageEntry {
     StorageEntry::Delete { snapshot: snapshot.key(), id: snapshot.id }
 }
 
-/// Returns whether the volume of a snapshot exists, but no node that is online has its data.
+/// Returns whether no node that is online is known to have the data of a snapshot's volume, although
+/// no person has deleted it.
 fn is_out_of_reach(status: &StatusReply, snapshot: &Snapshot) -> bool {
     let state = &status.state;
     let good = state.up_to_date(&snapshot.volume);
@@ -82,7 +83,16 @@ fn is_out_of_reach(status: &StatusReply, snapshot: &Snapshot) -> bool {
             && state.storage.disk(node, disk).is_none_or(PoolDisk::exists)
     };
     let volume = state.cib.volume(&snapshot.volume).filter(|_| state.is_of_present(snapshot));
-    volume.is_some_and(|volume| !volume.near().any(has_data))
+    let is_awaited = |disk: &PoolDisk| {
+        !disk.volume_id.is_unknown()
+            && disk.volume_id == snapshot.volume_id
+            && disk.is_kept()
+            && !disk.abandoned
+    };
+    match volume {
+        Some(volume) => !volume.near().any(has_data),
+        None => state.storage.all_disks().any(|(_, _, disk)| is_awaited(disk)),
+    }
 }
 
 fn expired(status: &StatusReply, sure_ms: u64) -> impl Iterator<Item = StorageEntry> {
@@ -112,10 +122,27 @@ fn expired(status: &StatusReply, sure_ms: u64) -> impl Iterator<Item = StorageEn
             })
         };
         let replaced = one.cause == Cause::Resync && newest() != Some(one);
-        (replaced || one.expires_ms.is_some_and(|at| at <= sure_ms) && !needed).then(|| delete(one))
+        one.expires_ms.is_some_and(|at| replaced || at <= sure_ms && !needed).then(|| delete(one))
     });
     let old = |disk: &PoolDisk| matches!(disk.purpose, Purpose::Kept(at) if at <= sure_ms);
     snapshots.chain(kept::reclaim(status, kept::select(state, |_, _, disk| old(disk))))
+}
+
+fn is_in_maintenance(state: &State, node: &str) -> bool {
+    state.cib.node(node).is_some_and(|node| node.attributes.flag("maintenance") == Some(true))
+}
+
+/// Returns whether a person has told the cluster to leave the resource of a volume alone.
+fn is_unmanaged(state: &State, volume: &Volume) -> bool {
+    let cib = &state.cib;
+    let Some(id) = named::manager(cib, &volume.name) else { return false };
+    let own = cib.primitive(id).map(|primitive| &primitive.meta);
+    let sets = [own, cib.top_of(id).map(Resource::meta), Some(&cib.rsc_defaults)];
+    let flag = |name| sets.iter().flatten().find_map(|set| set.flag(name));
+    cib.properties.flag("maintenance-mode") == Some(true)
+        || flag("maintenance") == Some(true)
+        || flag("is-managed") == Some(false)
+        || volume.near().any(|replica| is_in_maintenance(state, &replica.node))
 }
 
 fn rebuild(state: &State, volume: &Volume, lost: &BTreeMap<String, u64>) -> Option<Duty> {
@@ -123,10 +150,7 @@ fn rebuild(state: &State, volume: &Volume, lost: &BTreeMap<String, u64>) -> Opti
         volume.options.get("rebuild-after").or_else(|| state.cib.properties.get("rebuild-after"));
     let after = parse_duration_ms(after?).filter(|ms| *ms > 0)?;
     // A person has taken such a node out of service, and expects it back.
-    let resting = |node: &str| {
-        state.in_standby(node)
-            || state.cib.node(node).is_some_and(|n| n.attributes.flag("maintenance") == Some(true))
-    };
+    let resting = |node: &str| state.in_standby(node) || is_in_maintenance(state, node);
     let paused = state.cib.properties.flag("maintenance-mode") == Some(true);
     let gone = volume.near().find(|replica| {
         lost.get(&replica.node).is_some_and(|ms| *ms >= after)
@@ -146,7 +170,7 @@ fn is_stalled(status: &StatusReply, volume: &Volume) -> bool {
     volume.near().any(|replica| !good.contains(&replica.node))
         && !status.busy
         && status.plan.actions.is_empty()
-        && state.cib.properties.flag("maintenance-mode") != Some(true)
+        && !is_unmanaged(state, volume)
         && state.jobs.open().all(|job| !job.task.claims().contains(&name))
 }
 

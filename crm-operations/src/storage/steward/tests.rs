@@ -7,7 +7,7 @@ use crm_core::cib::{Cib, Pool, Replica, Site};
 use crm_core::report::StatusReply;
 use crm_core::storage::Stage;
 use crm_core::storage::{Cause, KEPT_MS, Purpose, StorageEntry};
-use crm_core::store::{Command, Outcome};
+use crm_core::store::{Command, Decision, Outcome};
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
@@ -173,6 +173,54 @@ fn an_interrupted_snapshot_is_given_up_unless_it_is_confirmed_first() {
     overtaken.apply(confirm);
     assert_eq!(overtaken.0.state.apply(Command::Storage(entry.clone())), Outcome::Stale);
     assert_eq!(overtaken.names(), ["late"]);
+}
+
+/// The source of a resync is lost half way.
+fn cut_resync() -> Scene {
+    let mut scene = Scene::new(&[]);
+    for (node, disks) in scene.0.state.storage.disks.clone() {
+        for path in disks.keys() {
+            let id = scene.0.state.volume_id(VOLUME);
+            let all = &mut Arc::make_mut(&mut scene.0.state.storage).disks;
+            all.get_mut(&node).unwrap().get_mut(path).unwrap().volume_id = id;
+        }
+    }
+    scene.in_sync(&["alpha"]);
+    scene.take(occasion("whole", Cause::Resync, 0, Some(MINUTE)), &["delta"]);
+    scene
+}
+
+#[test]
+fn the_snapshot_before_a_resync_stays_while_a_file_leaves_its_volume_out() {
+    let mut scene = cut_resync();
+    scene.change(|cib| cib.volumes.clear());
+    scene.look(2 * MINUTE);
+    assert_eq!(scene.names(), ["whole"]);
+}
+
+#[test]
+fn the_snapshot_before_a_resync_stays_when_its_replica_is_promoted_by_force() {
+    let mut scene = cut_resync();
+    scene.apply(Command::DecideReplica {
+        volume: VOLUME.to_owned(),
+        node: "delta".to_owned(),
+        decision: Decision::Trust,
+    });
+    scene.take(occasion("later", Cause::Resync, 1, Some(MINUTE)), &["delta"]);
+    scene.look(2 * MINUTE);
+    assert_eq!(scene.names(), ["whole"]);
+}
+
+#[test]
+fn a_volume_in_maintenance_is_not_promoted_to_fill_a_replica() {
+    let stalls = |change: fn(&mut Cib)| {
+        let mut scene = cut_resync();
+        scene.change(change);
+        super::is_stalled(&scene.0, &scene.0.state.cib.volumes[0])
+    };
+    assert!(stalls(|_| {}));
+    assert!(!stalls(|cib| cib.node_mut("delta").unwrap().attributes.set("maintenance", "true")));
+    assert!(!stalls(|cib| cib.rsc_defaults.set("is-managed", "false")));
 }
 
 #[test]
