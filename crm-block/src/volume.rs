@@ -21,6 +21,7 @@ use std::time::{Duration, Instant};
 mod commands;
 mod direct;
 mod drive;
+mod hints;
 mod jobs;
 pub(crate) mod links;
 mod metadata;
@@ -139,6 +140,7 @@ impl Volume {
     ) -> Result<Arc<Self>, Refused> {
         let Attachment { data, ledger, config, stored } = attachment;
         let (wanted, spec) = (spec.clone(), VolumeSpec { size_bytes: config.size, ..spec });
+        let doubted = Vec::from_iter(stored.logged.iter().copied().filter(|_| !stored.head.clean));
         let mut engine = Engine::start(config, stored, places.resume(&spec.name)?, random()?, 0);
         set_limits(&mut engine, &spec);
         let (volume, pages) = (&spec.name, engine.damaged_pages());
@@ -201,6 +203,7 @@ impl Volume {
             spec: RwLock::new(Arc::new(spec)),
         });
         volume.begin_work(wanted).inspect_err(|_| volume.stop())?;
+        volume.confirm_hints(doubted);
         Ok(volume)
     }
 

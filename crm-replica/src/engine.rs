@@ -236,6 +236,7 @@ impl<D: Clone> Engine<D> {
             }
             Event::Trim { id, offset, len, fua } => self.trim(id, (offset, len), fua),
             Event::Read { id, offset, len } => self.read(id, (offset, len)),
+            Event::Certify { offset, sums } => self.certify(offset, sums),
             Event::Verify { id, offset, len } => self.verify(id, (offset, len)),
             Event::Summed { op, blocks } => self.summed(op, blocks),
             Event::Probed { op, hole } => self.probed(op, hole),

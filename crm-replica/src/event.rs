@@ -72,6 +72,13 @@ pub enum Event<D> {
         /// Length in bytes.
         len: u64,
     },
+    /// Makes each of these checksums certain that its block here really has.
+    Certify {
+        /// Byte offset of the first block.
+        offset: u64,
+        /// One for each block; 0 = none.
+        sums: Vec<u32>,
+    },
     /// [`Effect::DiskSum`] ended.
     Summed {
         /// The `op` of the effect.

@@ -454,6 +454,19 @@ impl<D: Clone> Engine<D> {
         self.mend_step(id);
     }
 
+    /// Confirms hints, unless the replica is about to store its last checksums.
+    pub(super) fn certify(&mut self, offset: u64, sums: Vec<u32>) {
+        if !self.closing() {
+            self.certify_asked(offset, sums);
+        }
+    }
+
+    /// Returns whether checksums wait to be made certain.
+    #[must_use]
+    pub fn is_certifying(&self) -> bool {
+        self.ops.values().any(|op| op.kind == Kind::Certify)
+    }
+
     /// Handles a peer's message that these checksums are right.
     pub(super) fn certify_asked(&mut self, offset: u64, sums: Vec<u32>) {
         let len = number(sums.len()) * BLOCK;

@@ -33,7 +33,7 @@ pub(super) enum Kind {
     Verify { id: Option<RequestId> },
     /// A range that is wrong here, and is read from the peer that has found this.
     Repair { from: ReplicaId },
-    /// Checksums that a peer has found to be right.
+    /// Checksums that a peer has found to be right, or hints to confirm.
     Certify,
     /// Checksums of a range that a peer has requested.
     Sum { peer: ReplicaId, conn: Connection, wid: OpId },
