@@ -2,7 +2,7 @@
 
 use crm_replica::activity::{EXTENT, EXTENT_BLOCKS};
 use crm_replica::bitmap::{BLOCK, PAGE, index, number};
-use crm_replica::checksums::{self, Checked, Occasion, Record, STORED, Stamp};
+use crm_replica::checksums::{self, Occasion, STORED, Stamp, ZERO};
 use std::fs::File;
 use std::io::{self, Seek, SeekFrom};
 use std::ops::Range;
@@ -19,27 +19,60 @@ fn read(file: &File, range: Range<u64>) -> io::Result<Vec<u8>> {
 }
 
 /// Finds the stamp of a snapshot of `size` bytes.
-pub(crate) fn stamp(mut file: &File, size: u64, snapshot: u64) -> io::Result<Option<Stamp>> {
+pub(crate) fn stamp(
+    mut file: &File,
+    size: u64,
+    snapshot: u64,
+    left_by_rollback: bool,
+) -> io::Result<Option<Stamp>> {
     let length = file.seek(SeekFrom::End(0))?;
-    let counts = |occasion| Ok(occasion == Occasion::Snapshot(snapshot));
+    let counts = |occasion: Occasion| occasion.is_of(snapshot, left_by_rollback);
     Stamp::find(size, length, |range| read(file, range), counts)
 }
 
-/// Fails if one of the blocks that were read at `offset` is damaged.
-pub(crate) fn check(file: &File, stamp: &Stamp, offset: u64, bytes: &[u8]) -> io::Result<()> {
-    let blocks = Vec::from_iter((offset..).step_by(PAGE).zip(bytes.chunks_exact(PAGE)));
-    for some in blocks.chunk_by(|a, b| a.0 / EXTENT == b.0 / EXTENT) {
-        let extent = u32::try_from(some[0].0 / EXTENT).map_err(io::Error::other)?;
-        let start = stamp.area.sums().start + checksums::place(extent);
-        let sums = checksums::decode(&read(file, start..start + number(STORED))?, stamp.salt);
-        let Some(sums) = sums.filter(|_| !stamp.unsure.contains(extent)) else { continue };
-        for &(at, block) in some {
-            let record = match sums[index(at / BLOCK % EXTENT_BLOCKS)] {
-                0 => Record::Unknown,
-                sum => Record::Certain(sum),
-            };
-            if let Checked::Damaged { .. } = record.judge(checksums::sum(block)) {
-                return Err(io::Error::other(Damage(at)));
+/// Returns the checksums of an extent, if they are certain.
+fn certain(file: &File, stamp: &Stamp, extent: u64) -> io::Result<Option<Vec<u32>>> {
+    let start = stamp.area.sums().start + extent * number(STORED);
+    let is_unsure = stamp.unsure.contains(u32::try_from(extent).map_err(io::Error::other)?);
+    if is_unsure || extent * EXTENT >= stamp.area.room {
+        return Ok(None);
+    }
+    Ok(checksums::decode(&read(file, start..start + number(STORED))?, stamp.salt))
+}
+
+/// Fails if a hole of the file should have data.
+pub(crate) fn check_hole(file: &File, stamp: &Stamp, hole: &Range<u64>) -> io::Result<()> {
+    let first = stamp.area.sums().start;
+    let mut extent = hole.start / EXTENT;
+    while extent * EXTENT < hole.end {
+        let sums = certain(file, stamp, extent)?.unwrap_or_default();
+        let mut blocks = (extent * EXTENT..).step_by(PAGE).zip(sums);
+        if let Some((at, _)) =
+            blocks.find(|(at, sum)| hole.contains(at) && ![0, ZERO].contains(sum))
+        {
+            return Err(io::Error::other(Damage(at)));
+        }
+        // The checksums of a large hole are mostly a hole too.
+        let next = rustix::fs::SeekFrom::Data(first + (extent + 1) * number(STORED));
+        extent = match rustix::fs::seek(file, next) {
+            Err(rustix::io::Errno::NXIO) => break,
+            found => (found? - first) / number(STORED),
+        };
+    }
+    Ok(())
+}
+
+/// Fails if one of the blocks that were read at `offset` is damaged. One that is certain to be zero
+/// is made so, as the volume would do.
+pub(crate) fn check(file: &File, stamp: &Stamp, offset: u64, bytes: &mut [u8]) -> io::Result<()> {
+    let mut blocks = Vec::from_iter((offset..).step_by(PAGE).zip(bytes.chunks_exact_mut(PAGE)));
+    for some in blocks.chunk_by_mut(|a, b| a.0 / EXTENT == b.0 / EXTENT) {
+        let Some(sums) = certain(file, stamp, some[0].0 / EXTENT)? else { continue };
+        for (at, block) in some {
+            match sums[index(*at / BLOCK % EXTENT_BLOCKS)] {
+                sum if sum == 0 || sum == checksums::sum(block) => {}
+                ZERO => block.fill(0),
+                _ => return Err(io::Error::other(Damage(*at))),
             }
         }
     }

@@ -39,8 +39,8 @@ impl Image {
     ///
     /// # Errors
     /// It cannot be read.
-    pub fn check_as(&mut self, snapshot: u64) -> io::Result<()> {
-        self.stamp = damage::stamp(&self.file, self.size, snapshot)?;
+    pub fn check_as(&mut self, snapshot: u64, left_by_rollback: bool) -> io::Result<()> {
+        self.stamp = damage::stamp(&self.file, self.size, snapshot, left_by_rollback)?;
         Ok(())
     }
 
@@ -67,7 +67,7 @@ impl Image {
         // A backup must not push the data of services out of memory.
         rustix::fs::fadvise(&self.file, offset, NonZeroU64::new(len), Advice::DontNeed)?;
         if let Some(stamp) = &self.stamp {
-            damage::check(&self.file, stamp, offset, &bytes)?;
+            damage::check(&self.file, stamp, offset, &mut bytes)?;
         }
         Ok(bytes)
     }
@@ -122,6 +122,9 @@ fn read(
         let other = base.map_or(Ok(u64::MAX), |base| base.next_data(offset))?;
         let data = new.next_data(offset)?.min(other).clamp(offset, limit);
         let (end, frames) = if data > offset {
+            if let Some(stamp) = &new.stamp {
+                damage::check_hole(&new.file, stamp, &(offset..data))?;
+            }
             (data, Vec::from_iter(base.is_none().then_some(Frame::Zero(offset, data - offset))))
         } else {
             let len = CONTENT_MAX.min(limit - offset);

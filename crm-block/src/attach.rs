@@ -193,14 +193,15 @@ pub(crate) fn is_below(places: &Places, spec: &VolumeSpec, checkpoint: u64) -> b
 /// Removes the label or the area of a deleted volume, so that other volumes can use the disk.
 pub(crate) fn release(places: &Places, spec: &VolumeSpec) -> Result<(), Refused> {
     let site = Site::open(places, spec)?;
+    let found = site.find();
+    site.own_area()?.as_ref().map(DiskArea::release).transpose()?;
     // Outside the thin pools a person may write to the disk, which is no damage.
     if spec.thin
-        && let Ok(Some(Found { home: Home::Area(area), stored, .. })) = site.find()
-        && let Err(error) = inherit::leave(&site.disk, &area, &stored)
+        && let Ok(Some(Found { home: Home::Area(area), stored, .. })) = found
+        && let Err(error) = inherit::leave(&site.disk, &area, &stored, spec.size_bytes)
     {
         tracing::warn!(volume = spec.name, %error, "its checksums end with this volume");
     }
-    site.own_area()?.as_ref().map(DiskArea::release).transpose()?;
     Ok(Label::remove(&site.disk, spec.size_bytes, &spec.name)?)
 }
 
@@ -349,10 +350,11 @@ impl<'a> Site<'a> {
         let label = Label::read(&self.disk, spec.size_bytes)?;
         if !(spec.force || own_area || label.as_ref().is_some_and(|label| label.is_of(spec))) {
             let in_area = area.map(|area| (area.definition.volume, area.definition.node));
-            // A deleted volume of this name may have left its label or area. It does not count.
-            let mut owners = in_area.into_iter().chain(label.map(|l| (l.volume, l.node)));
-            let found = match owners.find(|(volume, node)| (volume, node) != (&spec.name, &spec.me))
-            {
+            // A deletion removes both. So a namesake may be all that is left of a lost cluster.
+            let found = match in_area.or_else(|| label.map(|label| (label.volume, label.node))) {
+                Some((volume, node)) if volume == spec.name && node == spec.me => {
+                    Some(format!("a replica of an earlier volume `{volume}`"))
+                }
                 Some((volume, node)) => Some(replica_name(&volume, &node)),
                 None => identity::signature(Path::new(own_disk(spec)))?.map(|s| format!("a {s}")),
             };
@@ -381,8 +383,8 @@ impl<'a> Site<'a> {
         }
     }
 
-    fn stamp(&self, has_area: bool) -> Option<Stamp> {
-        inherit::find(self.places, self.spec, &self.disk, has_area).unwrap_or_else(|error| {
+    fn stamp(&self) -> Option<Stamp> {
+        inherit::find(self.places, self.spec, &self.disk).unwrap_or_else(|error| {
             tracing::warn!(volume = self.spec.name, %error, "the replica starts without checksums");
             None
         })
@@ -405,7 +407,7 @@ impl<'a> Site<'a> {
         places.drop_note(&spec.name)?;
         places.remove_metadata(&spec.name)?;
         let is_new = spec.thin && !had_area && !replaced;
-        let stamp = is_new.then(|| self.stamp(old.is_some())).flatten();
+        let stamp = is_new.then(|| self.stamp()).flatten();
         old.map(|old| self.give_up(&old)).transpose()?;
         let hardware = self.disk.hardware();
         let former = self.memory.unlabelled().filter(|id| Some(*id) != hardware.as_ref());
@@ -417,7 +419,7 @@ impl<'a> Site<'a> {
             }
             let config = Config { room: Some(area.place().room), size, ..self.config.clone() };
             if spec.thin {
-                inherit::pass(&self.disk, stamp.as_ref(), &mut area)?;
+                inherit::pass(&self.disk, stamp.as_ref(), &mut area, spec.size_bytes)?;
             }
             area.meta().store(&meta::format(&config, id), &|| {})?;
             area.take_over(None)?;

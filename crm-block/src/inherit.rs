@@ -9,16 +9,18 @@ use crate::released;
 use crate::store::Places;
 use crate::sums::{AT_ONCE, Shelf};
 use crm_proto::block::VolumeSpec;
-use crm_replica::area::Area;
-use crm_replica::bitmap::{BLOCK, index};
+use crm_replica::bitmap::{BLOCK, PAGE, index};
 use crm_replica::checksums::{self, Occasion, Stamp, place};
 use crm_replica::meta::Stored;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Stamps the disk of a replica whose volume is being deleted.
-pub(crate) fn leave(disk: &Disk, area: &DiskArea, stored: &Stored) -> io::Result<()> {
+/// Stamps the disk of a replica whose volume is deleted, and whose area is released.
+pub(crate) fn leave(disk: &Disk, area: &DiskArea, stored: &Stored, size: u64) -> io::Result<()> {
+    if disk.length()? < size + BLOCK {
+        return Err(io::Error::other("the disk has no room behind the volume"));
+    }
     let head = &stored.head;
     let unsure = match (head.clean, head.consistent) {
         (true, _) => Vec::new(),
@@ -26,50 +28,59 @@ pub(crate) fn leave(disk: &Disk, area: &DiskArea, stored: &Stored) -> io::Result
         // A resync writes outside of the activity log.
         (false, false) => std::iter::once(0..u32::MAX).collect(),
     };
-    let occasion = Occasion::Deletion(released::hash(disk, head.size)?);
-    area.stamp(occasion, head.size, unsure.into_iter().collect())
+    let occasion = Occasion::Deletion(released::hash(disk, size)?);
+    area.stamp(occasion, size, unsure.into_iter().collect())?;
+    disk.flush()
 }
 
-/// Finds the stamp that describes the data of a new replica. A disk that `has_area` may have been
-/// used after a deletion began.
-pub(crate) fn find(
-    places: &Places,
-    spec: &VolumeSpec,
-    disk: &Disk,
-    has_area: bool,
-) -> io::Result<Option<Stamp>> {
-    let origin = spec.cloned_from;
-    let size = released::former_size(places, spec).or_else(|| Some(origin?.size_bytes));
-    let Some(size) = size else { return Ok(None) };
+/// Finds the stamp that describes the data of a new replica.
+pub(crate) fn find(places: &Places, spec: &VolumeSpec, disk: &Disk) -> io::Result<Option<Stamp>> {
+    // A fingerprint can miss that a person has written to a kept disk. Without another replica,
+    // checksums could then only make those blocks unreadable.
+    let former = released::former_size(places, spec).filter(|_| spec.replicas.len() > 1);
+    // A disk that has had a volume is no longer what it was cloned from.
+    let origin = spec.cloned_from.filter(|_| spec.first_checkpoint == 0);
     let read = |at: Range<u64>| Ok(disk.read(at.start, index(at.end - at.start))?.to_vec());
-    Stamp::find(size, disk.length()?, read, |occasion| {
-        Ok(match occasion {
-            Occasion::Snapshot(id) => origin.is_some_and(|origin| origin.id == id),
-            Occasion::Deletion(hash) => !has_area && released::hash(disk, size)? == hash,
-        })
-    })
+    let length = disk.length()?;
+    match (former, origin) {
+        (Some(size), _) => {
+            let deletion = Occasion::Deletion(released::hash(disk, size)?);
+            Stamp::find(size, length, read, |occasion| occasion == deletion)
+        }
+        (None, Some(one)) => Stamp::find(one.size_bytes, length, read, |occasion| {
+            occasion.is_of(one.id, one.left_by_rollback)
+        }),
+        (None, None) => Ok(None),
+    }
 }
 
 /// Gives an area that is not stored yet the certain checksums that a stamp leads to. No stamp is
 /// left, because the data is about to change. All is durable with the next flush.
-pub(crate) fn pass(disk: &Arc<Disk>, stamp: Option<&Stamp>, to: &mut DiskArea) -> io::Result<()> {
+pub(crate) fn pass(
+    disk: &Arc<Disk>,
+    stamp: Option<&Stamp>,
+    to: &mut DiskArea,
+    size: u64,
+) -> io::Result<()> {
     let region = |part| Region::Disk(Arc::clone(disk), part);
-    let remove = |Area { room, .. }| region(room..room + BLOCK).clear(0..BLOCK, &|| {});
+    let remove = |at| region(at..at + BLOCK).clear(0..BLOCK, &|| {});
     if let Some(stamp) = stamp {
-        remove(stamp.area)?;
+        remove(stamp.offset())?;
         // A second attempt must not take checksums that have been overwritten.
         disk.flush()?;
         if stamp.area == to.place() {
             to.set_salt(stamp.salt);
         } else if stamp.area.sums().start <= to.place().sums().start {
             let from = Shelf { region: region(stamp.area.sums()), salt: stamp.salt };
-            copy(&from, &to.shelf(), checksums::extents(stamp.size))?;
+            copy(&from, &to.shelf(), checksums::extents(stamp.size.min(stamp.area.room)))?;
         }
         for run in stamp.unsure.runs() {
             to.shelf().region.clear(place(run.start)..place(run.end), &|| {})?;
         }
     }
-    remove(to.place())
+    remove(size)?;
+    // This also takes the space for the next stamp: volumes are deleted when a pool is full.
+    disk.write(to.place().room, &[0; PAGE])
 }
 
 /// Copies checksums to a later place. The two may overlap, so the last ones go first.

@@ -12,6 +12,9 @@ pub struct ClonedFrom {
     pub id: u64,
     /// Its size.
     pub size_bytes: u64,
+    /// It consists of the disks that its volume had before a rollback.
+    #[serde(default)]
+    pub left_by_rollback: bool,
 }
 
 /// One replica as the data plane needs it.

@@ -59,7 +59,8 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &VolumeSend) -> Result<(), Fail> 
     };
     let mut new = open(shell, &status.me, snapshot)?;
     if !shell.force {
-        new.check_as(snapshot.id).map_err(|error| damaged(&args.snapshot, &error.into()))?;
+        new.check_as(snapshot.id, snapshot.cause == Cause::Rollback)
+            .map_err(|error| damaged(&args.snapshot, &error.into()))?;
     }
     // The copies that a rollback leaves may differ, and the receiver may have another one.
     let base = base.filter(|base| base.cause != Cause::Rollback);
@@ -68,14 +69,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &VolumeSend) -> Result<(), Fail> 
         crm_backup::send(stream, &new, base.as_ref(), &mut |done| progress(shell, done, &header))
     };
     let Some(path) = &args.to else {
-        let sent =
-            std::io::stdout().as_fd().try_clone_to_owned().map_err(Error::from).and_then(|out| {
-                send(Writer::begin(
-                    &mut BufWriter::new(File::from(out)) as &mut dyn Write,
-                    &header,
-                )?)
-            });
-        return sent.map_err(|error| match error.is_of_snapshot() {
+        return to_stdout(&header, &mut send).map_err(|error| match error.is_of_snapshot() {
             true => damaged(&args.snapshot, &error),
             false => Fail::refused(format!("{} was not sent: {error}", args.snapshot)),
         });
@@ -108,6 +102,15 @@ fn damaged(snapshot: &str, error: &Error) -> Fail {
         format!("{snapshot} was not sent, because its copy on this node is bad: {error}"),
         "send it from another node that has it; `crm --force volume send` sends it as it is",
     )
+}
+
+fn to_stdout(
+    header: &Header,
+    send: &mut impl FnMut(Writer<&mut dyn Write>) -> Result<(), Error>,
+) -> Result<(), Error> {
+    let file = File::from(std::io::stdout().as_fd().try_clone_to_owned()?);
+    let out: &mut dyn Write = &mut BufWriter::new(file);
+    send(Writer::begin(out, header)?)
 }
 
 /// Writes to `PATH.part`, behind the good frames that an earlier run has left there. The file gets

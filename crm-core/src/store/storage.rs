@@ -341,8 +341,11 @@ impl State {
                 && disk.site.holds(origin)
             {
                 disk.origin = Some(origin.clone());
-                disk.cloned_from = has_ids
-                    .then_some(ClonedFrom { id: snapshot.id, size_bytes: snapshot.size_bytes });
+                disk.cloned_from = has_ids.then_some(ClonedFrom {
+                    id: snapshot.id,
+                    size_bytes: snapshot.size_bytes,
+                    left_by_rollback: snapshot.cause == Cause::Rollback,
+                });
                 first.insert(replica.node.clone());
             }
         }

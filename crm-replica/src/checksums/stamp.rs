@@ -4,9 +4,9 @@
 //! A stamp stays on its disk when writes go on. So it names its occasion, and counts only for one
 //! who knows that the disk is still as it was then.
 //!
-//! It fills the first block of an area. After its magic and CRC come numbers of 8 bytes from offset
-//! 16 on: the kind of occasion, its number, the size, the room and end of the area, the salt, and
-//! then the start and end of each run of unsure extents.
+//! It fills one block. After its magic and CRC come numbers of 8 bytes from offset 16 on: the kind
+//! of occasion, its number, the size, the room and end of the area, the salt, and then the start
+//! and end of each run of unsure extents.
 
 use crate::area::{Area, seal, sealed};
 use crate::bitmap::PAGE;
@@ -31,6 +31,18 @@ pub enum Occasion {
     Snapshot(u64),
     /// Its volume was deleted, and its data had this fingerprint.
     Deletion(u64),
+}
+
+impl Occasion {
+    /// Returns whether the snapshot with this id was made then. One that a rollback has left
+    /// consists of the disks of the former volume.
+    #[must_use]
+    pub const fn is_of(self, snapshot: u64, left_by_rollback: bool) -> bool {
+        match self {
+            Self::Snapshot(id) => id == snapshot,
+            Self::Deletion(_) => left_by_rollback,
+        }
+    }
 }
 
 /// Leads to the checksums of a disk.
@@ -58,6 +70,13 @@ fn fitting(extents: &Ranges<u32>) -> Ranges<u32> {
 }
 
 impl Stamp {
+    /// Returns its place: the first block of the area, or behind a volume that has outgrown that
+    /// while it was stopped.
+    #[must_use]
+    pub fn offset(&self) -> u64 {
+        self.area.room.max(self.size)
+    }
+
     /// Returns the write that stores it. More extents may be unsure then.
     #[must_use]
     pub fn piece(&self) -> Piece {
@@ -72,7 +91,7 @@ impl Stamp {
         bytes.extend(occasion.into_iter().chain(place).chain(runs).flat_map(u64::to_le_bytes));
         bytes.resize(PAGE, 0);
         seal(&mut bytes, MAGIC);
-        (self.area.room, bytes)
+        (self.offset(), bytes)
     }
 
     fn decode(block: &[u8]) -> Option<Self> {
@@ -93,12 +112,12 @@ impl Stamp {
     /// Finds the stamp that `counts` on a disk of `length` bytes, whose volume had `size` bytes.
     ///
     /// # Errors
-    /// Those of `read` and `counts`.
+    /// Those of `read`.
     pub fn find<E>(
         size: u64,
         length: u64,
         mut read: impl FnMut(Range<u64>) -> Result<Vec<u8>, E>,
-        mut counts: impl FnMut(Occasion) -> Result<bool, E>,
+        counts: impl Fn(Occasion) -> bool,
     ) -> Result<Option<Self>, E> {
         let end = length.min(size.saturating_add(SLACK));
         for start in (size..end).step_by(STEP) {
@@ -106,9 +125,9 @@ impl Stamp {
             for (at, block) in (start..).step_by(PAGE).zip(bytes.chunks_exact(PAGE)) {
                 if let Some(stamp) = Self::decode(block)
                     && stamp.size == size
-                    && stamp.area.room == at
+                    && stamp.offset() == at
                     && stamp.area.end <= length
-                    && counts(stamp.occasion)?
+                    && counts(stamp.occasion)
                 {
                     return Ok(Some(stamp));
                 }
@@ -133,7 +152,7 @@ mod tests {
         let mut disk = vec![0; index(AREA.end)];
         disk[index(*at)..][..PAGE].copy_from_slice(block);
         let read = |at: Range<u64>| Ok::<_, ()>(disk[index(at.start)..index(at.end)].to_vec());
-        Stamp::find(size, AREA.end, read, |occasion| Ok(occasion == wanted)).unwrap()
+        Stamp::find(size, AREA.end, read, |occasion| occasion == wanted).unwrap()
     }
 
     #[test]

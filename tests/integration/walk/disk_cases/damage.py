@@ -7,9 +7,9 @@ from .case import case
 from .owner import Owner, need, need_data, scribble_line
 
 
-def damage(o: Owner, disks: dict[str, str]) -> None:
+def damage(o: Owner, disks: dict[str, str], first: int = 3000) -> None:
     """Gives each disk another bad block."""
-    for block, (node, disk) in enumerate(disks.items(), 3000):
+    for block, (node, disk) in enumerate(disks.items(), first):
         o.must(f"dd if=/dev/urandom of={disk} bs=4k seek={block} count=1 conv=notrunc,fsync", node)
 
 
@@ -26,7 +26,8 @@ def damage_before_a_deletion(o: Owner) -> None:
     """Each disk of a deleted volume has another bad block. It comes back with the right data."""
     data = o.filled("worn")
     o.manage("worn")
-    o.must("crm resource stop worn-disks --wait")
+    o.must("crm resource stop worn-disks --wait && crm volume resize worn 32M")
+    o.rest()
     damage(o, o.replicas("worn"))
     # The second time, it has not been started since it came back.
     for _ in range(2):
@@ -47,8 +48,10 @@ def damage_after_a_rollback(o: Owner) -> None:
     need_repair(o, "aged-clone", old)
     need_repair(o, "aged", old)
     before = next(key for key in st.snapshots(o.status()) if key.startswith("aged@before-rollback"))
+    # A fingerprint of the disk would see these blocks.
+    damage(o, o.copies(before), 200)
     o.must(f"crm snapshot rollback {before} --yes")
-    need_repair(o, "aged", new)
+    need_data(o.read("aged"), new, "after the way back, the volume")
 
 
 @case()
@@ -81,6 +84,40 @@ def damage_in_a_snapshot(o: Owner) -> None:
     need_data(o.read("stored-clone"), data, "the clone")
 
 
+@case(only="directory")
+def damage_in_zeroes(o: Owner) -> None:
+    """A backup has zeroes where the volume had them, and nowhere else."""
+    o.filled("zeroed")
+    data = o.using("zeroed", f"dd if=/dev/zero of={device('zeroed')} bs=4k seek=3000 count=1"
+                   " conv=notrunc,fsync status=none")
+    o.rest()
+    o.snapshot("zeroed")
+    damage(o, {"alpha": o.copies("zeroed@s")["alpha"]})
+    need_data(o.backup("zeroed@s", "alpha"), data, "the backup")
+    o.must(f"fallocate --punch-hole -o 0 -l 64K {o.copies('zeroed@s')['beta']}", "beta")
+    need("is damaged" in o.do("crm volume send zeroed@s >/dev/null", "beta").text,
+         "a hole in the copy was sent as zeroes")
+
+
+@case()
+def no_damage_by_a_rescue(o: Owner) -> None:
+    """A person has written to the only disk of a deleted volume. All its blocks stay readable."""
+    for name in ("rescued", "revived"):
+        o.filled(name, nodes=("alpha",))
+        disks = o.replicas(name)
+        o.insist(f"crm configure delete {name}")
+        o.rest()
+        damage(o, disks)
+        data = o.digest("alpha", disks["alpha"])
+        if name == "revived":
+            o.must("crm undo")
+        else:
+            o.must(f"crm pool recover alpha:{disks['alpha']}")
+            key = next(key for key in st.snapshots(o.status()) if key.startswith(f"{name}@"))
+            o.must(f"crm snapshot clone {key} {name}")
+        need_data(o.read(name), data, name)
+
+
 @case()
 def no_damage_by_a_writer(o: Owner) -> None:
     """Snapshots are taken under a writer. No block of them counts as damaged."""
@@ -99,3 +136,21 @@ def no_damage_by_a_writer(o: Owner) -> None:
     for label in "abc":
         o.must(f"crm snapshot clone lively@{label} lively-{label}")
         need_data(o.read(f"lively-{label}"), o.backup(f"lively@{label}", "alpha"), "the clone")
+
+
+@case("own")
+def damage_after_a_crash(o: Owner) -> None:
+    """A secondary is killed. It still has the checksums that it had stored."""
+    o.filled("r0")
+    o.insist("crm volume promote r0")
+    o.must(scribble_line("r0"))
+    data = o.digest("alpha", device("r0"))
+    for _ in range(2):
+        o.rest()
+    o.cluster.signal("beta", "KILL", [o.cluster.daemons("beta")["worker"]])
+    o.rest()
+    o.need_copies("r0", data)
+    o.rest()
+    o.insist("crm volume demote r0")
+    damage(o, {"beta": o.replicas("r0")["beta"]})
+    need_data(o.read("r0", "beta"), data, "with a bad block on beta, the volume")
