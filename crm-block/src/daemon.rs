@@ -401,7 +401,8 @@ impl Daemon {
             |why: &str| Err(Refused::new("invalid", format!("volume `{}`: {why}", new.name)));
         if old.day0 != new.day0 || old.me != new.me {
             return refused(
-                "this node still has another volume of this name, which was not deleted",
+                "this node still has an earlier volume of this name; \
+                 if that one is deleted, remove this replica and add it again",
             );
         }
         if new.size_bytes < old.size_bytes || new.replicas.len() < old.replicas.len() {

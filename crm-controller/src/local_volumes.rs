@@ -32,8 +32,9 @@ pub struct LocalVolumes {
     pub keep: Option<BTreeSet<String>>,
     /// The first generation of each volume, also of those that have no replica here.
     pub day0: BTreeMap<String, u64>,
-    /// The checkpoint that the disk here should have, by the first generation of a deleted volume.
-    pub last_checkpoints: BTreeMap<u64, u64>,
+    /// The checkpoint that the disk here should have, by the name and the first generation of a
+    /// deleted volume. A copied definition shares the generation.
+    pub last_checkpoints: BTreeMap<(String, u64), u64>,
     /// Volumes whose pool has not made their disk. An earlier volume of such a name is removed at
     /// once: after a rollback, its disk is a snapshot.
     pub unmade: BTreeSet<String>,
@@ -106,14 +107,15 @@ impl LocalVolumes {
     }
 }
 
-fn last_checkpoints(state: &State, me: &str) -> BTreeMap<u64, u64> {
-    let mut last = BTreeMap::from_iter(state.retired.iter().map(|old| (old.volume.day0, old)));
-    last.retain(|day0, old| {
-        let is_back = state.cib.volume(&old.volume.name).is_some_and(|now| now.day0 == *day0);
+fn last_checkpoints(state: &State, me: &str) -> BTreeMap<(String, u64), u64> {
+    let key = |old: &Retired| (old.volume.name.clone(), old.volume.day0);
+    let mut last = BTreeMap::from_iter(state.retired.iter().map(|old| (key(old), old)));
+    last.retain(|(name, day0), old| {
+        let is_back = state.cib.volume(name).is_some_and(|now| now.day0 == *day0);
         !is_back && old.complete.contains(me)
     });
     let number = |old: &Retired| old.checkpoint.filter(|number| *number > 0);
-    last.into_iter().filter_map(|(day0, old)| Some((day0, number(old)?))).collect()
+    last.into_iter().filter_map(|(key, old)| Some((key, number(old)?))).collect()
 }
 
 /// Returns whether a decision to reset the replica here is carried out now. It was made while other

@@ -315,7 +315,7 @@ impl<'a> Holder<'a> {
                 self.order(&volume, Request::Exclude { volume: volume.clone() }).await?;
             }
             let down = Request::Down { volume: volume.clone() };
-            let checkpoint = wanted.last_checkpoints.get(&day0).copied();
+            let checkpoint = wanted.last_checkpoints.get(&(volume.clone(), day0)).copied();
             let undefine = Request::Undefine { volume: volume.clone(), checkpoint };
             // While the report stays, the deletion and its undo wait for the disk.
             match self.order(&volume, down).await? {

@@ -69,6 +69,9 @@ pub(crate) enum VolumeCmd {
         /// Make it a far replica, for which writes do not wait.
         #[arg(long)]
         far: bool,
+        /// Overwrite a disk that holds other data.
+        #[arg(long)]
+        force: bool,
         #[command(flatten)]
         wait: WaitArgs,
     },

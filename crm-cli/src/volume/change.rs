@@ -221,11 +221,12 @@ pub(super) fn add_replica(
     name: &str,
     new: Replica,
     far: bool,
+    force: bool,
     wait: WaitArgs,
 ) -> Result<(), Fail> {
     let node = new.node.clone();
     let operation = Operation::AddReplica { volume: name.to_owned(), replica: new, far };
-    job::begin(shell, operation, &format!("crm volume add-replica {name} {node}"), false)?
+    job::begin(shell, operation, &format!("crm volume add-replica {name} {node}"), force)?
         .finish(shell, JOB_MS)?;
     synced(shell, (name, Some(&node)), wait, "")
 }

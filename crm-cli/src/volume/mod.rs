@@ -52,9 +52,9 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: VolumeCmd) -> Result<(), Fail>
         VolumeCmd::Resize(args) => resize::run(shell, &args),
         VolumeCmd::Migrate { name } => room::migrate(shell, &name),
         VolumeCmd::Recover(args) => recover::run(shell, &args),
-        VolumeCmd::AddReplica { name, replica, far, wait } => {
+        VolumeCmd::AddReplica { name, replica, far, force, wait } => {
             let replica = placing::named_pool(shell, &name, replica)?;
-            change::add_replica(shell, &name, replica, far, wait)
+            change::add_replica(shell, &name, replica, far, force, wait)
         }
         VolumeCmd::Far(args) => far::set(shell, &args.name, &args.node, true, args.wait),
         VolumeCmd::Near(args) => far::set(shell, &args.name, &args.node, false, args.wait),

@@ -54,11 +54,17 @@ impl State {
                 complete.retain(primary);
             }
             let id = self.volume_id(&volume.name);
-            self.outdate_earlier(volume);
+            let mut volume = volume.clone();
+            let name = &volume.name;
+            let foreign = |own: &mut Replica| self.is_of_another(name, volume.day0, own);
+            for Replica { node, .. } in volume.replicas.extract_if(.., foreign) {
+                complete.remove(&node);
+            }
+            self.outdate_earlier(&volume);
             let record = self.volumes.get(&volume.name).filter(|_| self.has_ids());
             let epoch = record.map(|record| record.epoch);
             let checkpoint = record.map(|_| self.checkpoint(&volume.name));
-            self.retired.push(Retired { volume: volume.clone(), complete, id, epoch, checkpoint });
+            self.retired.push(Retired { volume, complete, id, epoch, checkpoint });
         }
         // One that has come back, or whose disks are still in a pool, is not forgotten.
         let ids = self.has_ids();
@@ -73,6 +79,20 @@ impl State {
             self.forgotten.retain(|day0| self.retired.iter().all(|old| old.volume.day0 != *day0));
             self.forgotten.drain(..self.forgotten.len().saturating_sub(FORGOTTEN_KEPT));
         }
+    }
+
+    /// Returns whether a replica has never taken its disk, which is still that of another deleted
+    /// volume. A pool's disk has a record that says so.
+    fn is_of_another(&self, name: &str, day0: u64, own: &Replica) -> bool {
+        let has_taken = self.replicas.get(name).is_some_and(|known| {
+            known.disks.contains_key(&own.node) || known.takes.contains_key(&own.node)
+        });
+        let mut others =
+            self.retired.iter().filter(|old| old.volume.name != name || old.volume.day0 != day0);
+        self.has_ids()
+            && !has_taken
+            && self.storage.disk(&own.node, &own.disk).is_none()
+            && others.any(|old| old.volume.replicas.contains(own))
     }
 
     /// Drops what no longer holds of earlier deletions, now that this volume is deleted.

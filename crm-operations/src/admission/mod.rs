@@ -83,7 +83,7 @@ fn wished(
     {
         if cib.volumes != state.cib.volumes {
             valid(state, cib, facts.catalog).map_err(|why| Refusal::new(Code::Invalid, why))?;
-            consent.check(|| source::keep_namesakes(state, cib, facts.inspect));
+            consent.check(|| source::keep_deleted(state, &cib.volumes, facts.inspect));
             moves = wishes::defer_moves(state, cib);
         }
         wishes::check(state, cib, consent, facts.inspect)?;

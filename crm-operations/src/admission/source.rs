@@ -60,6 +60,18 @@ pub(super) fn is_whole(old: &Retired, replica: &Replica, inspect: Inspect<'_>) -
         && untouched(replica, inspect) == Some(old.volume.day0)
 }
 
+/// Returns whether a disk with all data of a deleted volume was out of reach at the deletion, and
+/// is back.
+fn has_returned(old: &Retired, replica: &Replica, inspect: Inspect<'_>) -> bool {
+    let found = inspect(replica).ok().and_then(|disk| disk.replica);
+    old.complete.contains(&replica.node)
+        && found.is_some_and(|found| {
+            (found.day0, &found.node) == (old.volume.day0, &replica.node)
+                && found.consistent
+                && Some(found.checkpoint) >= old.checkpoint
+        })
+}
+
 /// Returns the deleted volume whose data a plain disk has, or may turn out to have.
 fn had_data_of<'a>(state: &'a State, disk: &Replica, inspect: Inspect<'_>) -> Option<&'a Retired> {
     if !is_plain(state, disk) {
@@ -78,9 +90,12 @@ fn is_at_risk(state: &State, replica: &Replica, source: &Replica, inspect: Inspe
     if !(is_plain(state, replica) || is_kept && is_plain(state, source)) {
         return false;
     }
-    let Some(old) = last_user(state, replica) else {
-        // It was removed from its volume, or the log has forgotten that.
-        return untouched(replica, inspect).is_some_and(|day0| {
+    let held = untouched(replica, inspect);
+    let is_its = |old: &&Retired| held.is_none_or(|day0| day0 == old.volume.day0);
+    let Some(old) = last_user(state, replica).filter(is_its) else {
+        // It was removed from its volume, or the log has forgotten that, or knows of a later volume
+        // that never took it.
+        return held.is_some_and(|day0| {
             let old = state.retired.iter().rfind(|old| old.volume.day0 == day0);
             state.cib.volumes.iter().all(|volume| volume.day0 != day0)
                 && !old.is_some_and(|old| is_whole(old, source, inspect))
@@ -138,6 +153,10 @@ pub(super) fn keep_data(
         format!("list {node} first, without `assume-clean`")
     } else if last_user(state, source).is_some_and(is_awaited) {
         format!("try again when {first} is online and has released its disk")
+    } else if last_user(state, source).is_some_and(|old| has_returned(old, source, inspect)) {
+        format!(
+            "the disk on {first} had the newest data, but missed the deletion: see that nothing has changed it"
+        )
     } else if is_there {
         format!("to keep the data on {node}, list only that replica, with --force")
     } else {
@@ -147,42 +166,67 @@ pub(super) fn keep_data(
     Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy))
 }
 
-/// Refuses to fill the disk of a deleted volume from another volume of the same name. A file
-/// without `day0` makes such a one if it names other disks, and the right file follows it.
-pub(super) fn keep_namesakes(
+/// Refuses to fill the disk of a deleted volume from another volume. That may have the same name:
+/// a file without `day0` makes such a one if it names other disks, and the right file follows it.
+pub(crate) fn keep_deleted(
     state: &State,
-    cib: &Cib,
+    wanted: &[Volume],
     inspect: Inspect<'_>,
 ) -> Result<(), Refusal> {
     // One `--force` holds for them all, so the refusal names each.
     let mut risks = Vec::new();
-    for new in &cib.volumes {
+    for new in wanted {
         let name = &new.name;
         let Some(present) = state.cib.volume(name) else { continue };
-        let is_other = |old: &Retired| old.volume.name == *name && old.volume.day0 != present.day0;
+        let is_other = |old: &Retired| old.volume.name != *name || old.volume.day0 != present.day0;
         if !state.retired.iter().any(is_other) {
             continue;
         }
         for added in new.replicas.iter().filter(|r| !present.replicas.contains(r)) {
             // A disk that cannot be seen may come back with the data.
-            let old = match is_plain(state, added) && inspect(added).is_err() {
-                true => last_user(state, added),
-                false => had_data_of(state, added, inspect),
-            };
+            let is_unseen = is_plain(state, added) && inspect(added).is_err();
+            let namesake =
+                last_user(state, added).filter(|old| is_unseen && old.volume.name == *name);
+            let old = namesake.or_else(|| had_data_of(state, added, inspect));
             let Replica { node, disk } = added;
-            if old.is_some_and(is_other) {
-                risks.push(format!(
-                    "{disk} on {node} may have the data of an earlier volume {name}"
-                ));
-            }
+            risks.extend(old.filter(|old| is_other(old)).map(|old| {
+                format!(
+                    "{disk} on {node} may have the data of an earlier volume {}",
+                    old.volume.name
+                )
+            }));
         }
     }
     if risks.is_empty() {
         return Ok(());
     }
     let why = format!("nothing was changed: {}. It would be overwritten", risks.join(", and "));
-    let remedy = "if the present volume has that data, or it may go, add --force; otherwise save and delete the present volume first";
+    let remedy = "if the present volume has that data, or it may go, add --force; otherwise choose another disk, or bring that volume back: a present one of its name has to be saved and deleted first";
     Err(Refusal::new(Code::DataLoss, why).remedy(remedy))
+}
+
+/// Refuses a volume that a command makes, if its first sync would overwrite the data of a deleted
+/// volume from a disk that never had it. A person may well reuse all disks of one.
+pub(crate) fn keep_unrelated(
+    state: &State,
+    new: &Volume,
+    inspect: Inspect<'_>,
+) -> Result<(), Refusal> {
+    let Some(source) = new.near().next().filter(|_| !state.retired.is_empty()) else {
+        return Ok(());
+    };
+    for own @ Replica { node, disk } in new.replicas.iter().filter(|own| *own != source) {
+        let old = had_data_of(state, own, inspect).map(|old| &old.volume);
+        if let Some(Volume { name, .. }) = old.filter(|old| !old.replicas.contains(source)) {
+            let why = format!("{disk} on {node} may have the data of the deleted volume {name}");
+            let remedy = "choose another disk, or add --force if that data may go";
+            return Err(Refusal::new(Code::DataLoss, why)
+                .about(&new.name)
+                .about(node)
+                .remedy(remedy));
+        }
+    }
+    Ok(())
 }
 
 /// Refuses to hand the disks of a volume to a new one in the change that deletes it, as a new name
@@ -317,7 +361,8 @@ pub(super) fn keep_complete(
         // Older data may stand in for a source whose disk has gone. A spare may not.
         complete.retain(|r| {
             !waits(state, name, &r.node)
-                || last_user(state, r).is_some_and(|old| is_whole(old, r, inspect))
+                || last_user(state, r)
+                    .is_some_and(|old| is_whole(old, r, inspect) || has_returned(old, r, inspect))
         });
     }
     let best = complete.into_iter().min_by_key(|replica| inspect(replica).is_err());

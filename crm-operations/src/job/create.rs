@@ -6,7 +6,7 @@ use super::definition::{FOLLOW_MS, acceptance};
 use super::delete::release;
 use super::following::for_old_members;
 use super::replicas::PATIENCE_MS;
-use crate::admission::{Facts, admit, newest};
+use crate::admission::{Facts, admit, newest, source};
 use crate::named;
 use crate::record::work::Work;
 use crate::record::{Advance, Asker, At, Next, Opening};
@@ -60,6 +60,7 @@ pub(super) fn open(
     if !force {
         volume.replicas.iter().try_for_each(|new| kept::refuse_other(state, name, new))?;
         newest::refuse_replicas(&state.cib, &volume.replicas, facts.inspect)?;
+        source::keep_unrelated(state, &volume, facts.inspect)?;
     }
     if !service.statements.is_empty() {
         let away = |node: &&String| status.nodes.get(*node).is_none_or(|line| !line.online);

@@ -140,7 +140,9 @@ pub(super) fn next(at: At<'_>, arrival: &Arrival, made: &Volume) -> Next {
         _ => {
             let why = format!("somebody has deleted the volume {}", made.name);
             // Otherwise a later file would bring a part of the stream back.
-            let disks = kept::select(state, |_, _, disk| disk.made_for == Some(made.day0));
+            let disks = kept::select(state, |_, _, disk| {
+                disk.volume == made.name && disk.made_for == Some(made.day0)
+            });
             let back = Command::Storage(StorageEntry::TakeBack { disks, day0: made.day0 });
             let step = at.to(Step::Remove).because(Refusal::new(Code::Cancelled, why));
             return Next::Go(step.with([back]));

@@ -56,6 +56,8 @@ fn fits(
     }
     if !facts.force {
         kept::refuse_other(&status.state, &volume.name, new)?;
+        let wanted = Volume { replicas: vec![new.clone()], ..volume.clone() };
+        source::keep_deleted(&status.state, &[wanted], facts.inspect)?;
     }
     newest::new_disk(status, &volume.name, new, facts.inspect)
 }

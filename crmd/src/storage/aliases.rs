@@ -1,7 +1,9 @@
 //! The log knows disks and directories by their paths. Only this node sees that two are one.
 
+use crate::block::Link;
 use crm_core::cib::{PoolKind, Site};
 use crm_core::store::State;
+use crm_proto::block::{Reply, Request};
 
 /// Returns the first of `others` that is another name of `path`, with what belongs to it.
 async fn find(
@@ -40,7 +42,24 @@ pub(super) async fn of_blank(state: &State, me: &str, path: &str) -> Result<(), 
     let same = used.iter().find(|(disk, _)| disk == path).cloned();
     match same.or(find(path, used).await?) {
         Some((_, volume)) => Err(format!("{path} holds a replica of {volume}: name a blank disk")),
-        None => Ok(()),
+        None => of_lost_cluster(me, path).await,
+    }
+}
+
+/// The same for a volume that the log does not know. The pool reports a disk that cannot be read.
+async fn of_lost_cluster(me: &str, path: &str) -> Result<(), String> {
+    let seen = Link::new().call(Request::Inspect { disk: path.to_owned() }).await;
+    match seen.map_err(|error| format!("{error:#}"))? {
+        Reply::Disk(report) => report.replica.map_or(Ok(()), |found| {
+            Err(format!(
+                "{path} holds a replica of {}: `crm volume recover {me}:{path}` brings it back, \
+                 and deleting it then frees the disk",
+                found.volume
+            ))
+        }),
+        Reply::Refused { .. } | Reply::Ok | Reply::Status(_) | Reply::Held(_) | Reply::Usage(_) => {
+            Ok(())
+        }
     }
 }
 

@@ -1,0 +1,119 @@
+"""What one volume has left behind is not taken for the sake of another one."""
+import re
+
+from kit import exports
+from kit.host import until
+
+from .case import case
+from .last_copies import new_pool_disks
+from .owner import Owner, need, need_data, scribble_line
+from .strangers import reinstall
+from .swaps import boot_swapped
+
+BY_USE = "--option auto-promote=true"
+
+
+def raw(o: Owner, name: str, node: str) -> str:
+    """Makes a volume outside the pools, whose data has no signature."""
+    o.must(f"crm volume create {name} 16M --replica {node}:/data/{name} {BY_USE} --wait")
+    return o.using(name, scribble_line(name), node)
+
+
+def leave_out(o: Owner, name: str) -> str:
+    """Returns the file from before."""
+    file = o.export()
+    until("the deletion", lambda: o.apply(exports.without_volume(file, name)).code == 0)
+    o.rest()
+    return file
+
+
+@case()
+def replica_onto_deleted(o: Owner) -> None:
+    """A new replica takes the only disk of a deleted volume by `--force` only."""
+    lone = raw(o, "lone", "beta")
+    data = raw(o, "greedy", "alpha")
+    leave_out(o, "lone")
+    add = "crm volume add-replica greedy beta:/data/lone --wait"
+    o.do(add)
+    o.do("crm volume create hasty 16M --replica alpha:/data/hasty --replica beta:/data/lone --wait")
+    need_data(o.digest("beta", "/data/lone"), lone, "the disk of the deleted volume")
+    o.must(f"{add} --force")
+    o.need_copies("greedy", data)
+
+
+@case("own")
+def replica_onto_lost_namesake(o: Owner) -> None:
+    """After a reinstallation, a new volume does not overwrite the replica of one with its name."""
+    data = raw(o, "r0", "beta")
+    reinstall(o.cluster)
+    said = o.do("crm pool create two lvm-thin:vg/thin --disk beta:/data/r0").text
+    need("holds a replica of r0" in said, f"a pool is not refused for that replica: {said}")
+    raw(o, "r0", "alpha")
+    o.do("crm volume add-replica r0 beta:/data/r0 --wait")
+    need_data(o.digest("beta", "/data/r0"), data, "the replica of the lost cluster")
+
+
+@case("own")
+def refused_disk_stays_known(o: Owner) -> None:
+    """Another volume is refused on the disk of a deleted one. That one still comes back."""
+    raw(o, "r0", "beta")
+    data = o.fill("r0", "beta")
+    leave_out(o, "r0")
+    deletion = o.status()["state"]["version"]
+    o.do("crm volume create r1 16M --replica beta:/data/r0 --replica alpha:/data/r1")
+    o.rest()
+    o.do(f"crm undo {deletion}")
+    o.need_copies("r0", data, 1)
+
+
+@case("own")
+def copied_definition_of_draft(o: Owner) -> None:
+    """A stream is given up. The disks of a volume with the same `day0` stay."""
+    o.filled("r0")
+    o.snapshot("r0")
+    o.do("crm volume send r0@s | head -c 6M"
+         " | crm volume receive draft --pool main --node alpha --node beta")
+    file = o.export()
+    draft = exports.entry(file, "draft")
+    copy = re.sub(r" *(device|port):.*\n", "", re.sub(r"/\S*/crm-[\w-]+", '"@main"', draft[0]))
+    o.must("crm apply -", text=file.replace(draft[0], draft[0] + copy.replace(" draft:", " copy:")))
+    data = o.fill("copy")
+    leave_out(o, "copy")
+    leave_out(o, "draft")
+    need(o.holders(data), "the kept disks of `copy` are gone")
+
+
+@case("own")
+def newest_disk_missed_deletion(o: Owner) -> None:
+    """The only good disk was unplugged at a deletion, and is back. The older one is not forced."""
+    o.must("mkdir /data/slot", "beta")
+    o.must(f"crm volume create r0 16M --replica beta:/data/slot/r0 --replica alpha:/data/r0 {BY_USE}"
+           " --wait")
+    o.need_copies("r0", o.using("r0", scribble_line("r0")))
+    o.home = "gamma"
+    o.lose("alpha")
+    data = o.using("r0", scribble_line("r0"), "beta")
+    o.machines.off("beta")
+    o.cluster.boot("alpha")
+    boot_swapped(o, "mv slot unplugged")
+    file = leave_out(o, "r0")
+    o.must("mv /data/unplugged /data/slot", "beta")
+    o.do("crm apply --force -", text=file)
+    o.rest()
+    need(o.do("crm volume promote r0 --force").code != 0, "the older disk was promoted")
+    o.must("crm volume replace r0 beta --force")
+    o.need_copies("r0", data)
+
+
+@case("own", only="directory")
+def node_with_last_former_disk(o: Owner) -> None:
+    """A former disk is the last copy of a volume. Its node is not removed."""
+    o.filled("r0")
+    o.must("crm configure property resync-rate=256KiB"
+           " && crm volume replace r0 beta --with gamma:@main")
+    o.home = "gamma"
+    new_pool_disks(o, "alpha")
+    until("the loss is known", lambda: "last copy" in o.do("crm pool status").text)
+    o.rest()
+    said = o.do("crm cluster remove beta")
+    need(said.code != 0 and "a disk of r0" in said.text, f"the answer is: {said.text}")
