@@ -113,15 +113,17 @@ impl State {
         }
     }
 
-    /// Keeps what a replica had before its last resync, because a person goes on with that replica.
-    /// If the resync had not ended, that snapshot is its only whole data.
-    pub(super) fn keep_before_resync(&mut self, name: &str, node: &str) {
+    /// Keeps what the replicas that have not caught up had before their resync, which will not end
+    /// any more. Such a snapshot may be the newest whole data in reach.
+    pub(super) fn keep_before_resync(&mut self, name: &str) {
         let id = self.volume_id(name);
-        if id.is_unknown() || self.up_to_date(name).contains(node) {
+        if id.is_unknown() {
             return;
         }
+        let good = self.up_to_date(name);
         for one in Arc::make_mut(&mut self.storage).snapshots.values_mut() {
-            if one.cause == Cause::Resync && one.volume_id == id && one.copies.contains_key(node) {
+            let is_behind = one.copies.keys().any(|node| !good.contains(node));
+            if one.cause == Cause::Resync && one.volume_id == id && is_behind {
                 one.expires_ms = None;
             }
         }
@@ -168,7 +170,9 @@ impl State {
             let deleted = self.volume_id(&disk.volume) != id || id.is_unknown();
             let needed = if deleted { last } else { !has_replica(&disk.volume) };
             if disk.is_kept() && disk.exists() && !disk.abandoned && (needed || disk.ahead) {
-                all.push(format!("a disk of {}", disk.volume));
+                let doubt =
+                    if needed && !deleted { " (no good replica of it runs now)" } else { "" };
+                all.push(format!("a disk of {}{doubt}", disk.volume));
             }
         }
         all

@@ -236,6 +236,7 @@ impl State {
     /// Notes that a rollback leaves the present data of a volume. The replicas that are up to date
     /// become a snapshot, which is of little use if their nodes never return.
     fn leave_data(&mut self, old: &Volume) {
+        self.keep_before_resync(&old.name);
         let good = self.up_to_date(&old.name);
         let in_reach = |Replica { node, disk }: &Replica| {
             good.contains(node)
@@ -405,7 +406,7 @@ impl State {
                 replicas.first.clear();
                 replicas.checkpoint = 0;
                 replicas.empty.remove(&node);
-                self.keep_before_resync(name, &node);
+                self.keep_before_resync(name);
                 let record = self.volumes.entry(name.to_owned()).or_default();
                 record.epoch += 1;
                 record.in_sync = BTreeSet::from([node]);

@@ -212,6 +212,13 @@ fn the_snapshot_before_a_resync_stays_when_its_replica_is_promoted_by_force() {
 }
 
 #[test]
+fn the_snapshot_before_a_resync_no_longer_expires_after_a_rollback() {
+    let mut scene = cut_resync();
+    scene.change(|cib| cib.volumes[0].day0 += 1);
+    assert_eq!(scene.0.state.storage.snapshots_of(VOLUME)[0].expires_ms, None);
+}
+
+#[test]
 fn a_volume_in_maintenance_is_not_promoted_to_fill_a_replica() {
     let stalls = |change: fn(&mut Cib)| {
         let mut scene = cut_resync();
