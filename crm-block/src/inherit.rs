@@ -35,9 +35,7 @@ pub(crate) fn leave(disk: &Disk, area: &DiskArea, stored: &Stored, size: u64) ->
 
 /// Finds the stamp that describes the data of a new replica.
 pub(crate) fn find(places: &Places, spec: &VolumeSpec, disk: &Disk) -> io::Result<Option<Stamp>> {
-    // A fingerprint can miss that a person has written to a kept disk. Without another replica,
-    // checksums could then only make those blocks unreadable.
-    let former = released::former_size(places, spec).filter(|_| spec.replicas.len() > 1);
+    let former = released::former_size(places, spec);
     // A disk that has had a volume is no longer what it was cloned from.
     let origin = spec.cloned_from.filter(|_| spec.first_checkpoint == 0);
     let read = |at: Range<u64>| Ok(disk.read(at.start, index(at.end - at.start))?.to_vec());

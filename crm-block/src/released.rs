@@ -29,6 +29,9 @@ struct Note {
     lacks_data: bool,
     /// The checkpoint that the disk had to have.
     checkpoint: Option<u64>,
+    /// The volume had other replicas.
+    #[serde(default)]
+    had_peers: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -88,7 +91,15 @@ pub(crate) fn note(
     let new = has_data.map(|has_data| {
         let sums = fingerprint(disk, size_bytes)?;
         let disk = disk.to_owned();
-        io::Result::Ok(Note { disk, day0, size_bytes, sums, lacks_data: !has_data, checkpoint })
+        io::Result::Ok(Note {
+            disk,
+            day0,
+            size_bytes,
+            sums,
+            lacks_data: !has_data,
+            had_peers: spec.replicas.len() > 1,
+            checkpoint,
+        })
     });
     let new = match new.transpose() {
         Ok(new) => new,
@@ -125,10 +136,12 @@ pub(crate) fn untouched(places: &Places, disk: &str) -> Option<(u64, bool)> {
     matching(places, disk).map(|note| (note.day0, note.lacks_data))
 }
 
-/// Returns the size that a volume had when it was deleted, if it comes back on its unchanged disk.
+/// Returns the size that a volume had when it was deleted, if it comes back on its unchanged disk
+/// and is to keep its checksums. A fingerprint can miss that a person has written to the disk.
+/// Without another replica, checksums could then only make those blocks unreadable.
 pub(crate) fn former_size(places: &Places, spec: &VolumeSpec) -> Option<u64> {
     let note = matching(places, own_disk(spec))?;
-    (note.day0 == spec.day0 && !note.lacks_data).then_some(note.size_bytes)
+    (note.day0 == spec.day0 && !note.lacks_data && note.had_peers).then_some(note.size_bytes)
 }
 
 fn matching(places: &Places, disk: &str) -> Option<Note> {
