@@ -124,8 +124,11 @@ fn checked(
         restore::is_closed(state, &new.name)?;
     }
     volumes::paths_are_free(state, &cib)?;
+    let changed =
+        Vec::from_iter(cib.volumes.iter().filter(|v| state.cib.volume(&v.name) != Some(v)));
+    changed.iter().try_for_each(|new| volumes::no_pool_disk_by_alias(state, new, facts.inspect))?;
     let Command::CommitCib { .. } = command else { return Ok(command) };
-    for new in &added {
+    for new in changed {
         source::delete_first(state, &cib, new, facts.inspect)?;
     }
     let mut more = Vec::new();

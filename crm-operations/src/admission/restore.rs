@@ -115,7 +115,7 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
 fn only_older_disks(name: &str, complete: &BTreeSet<String>) -> Refusal {
     let nodes = Vec::from_iter(complete.iter().map(String::as_str)).join(" or ");
     let why = format!(
-        "nothing was changed: the newest data of the deleted volume {name} is on {nodes}, and this definition has only disks with older data"
+        "nothing was changed: the newest data of the deleted volume {name} is on {nodes}, and this definition has only disks with older data, or with half a copy: see `crm snapshot list`"
     );
     let remedy = format!("keep the replica on {nodes}; --force goes on without the newest data");
     Refusal::new(Code::DataLoss, why).about(name).remedy(remedy)

@@ -78,7 +78,9 @@ fn had_data_of<'a>(state: &'a State, disk: &Replica, inspect: Inspect<'_>) -> Op
         return None;
     }
     if let Some(day0) = untouched(disk, inspect) {
-        return state.retired.iter().rfind(|old| old.volume.day0 == day0);
+        // A copied definition shares the day 0.
+        let all = state.retired.iter().filter(|old| old.volume.day0 == day0);
+        return all.max_by_key(|old| old.volume.replicas.contains(disk));
     }
     let is_silent = matches!(inspect(disk), Err(NoReport::Silent(_)));
     last_user(state, disk).filter(|old| is_silent || may_hold(state, &old.volume, &disk.node))
@@ -185,9 +187,8 @@ pub(crate) fn keep_deleted(
         for added in new.replicas.iter().filter(|r| !present.replicas.contains(r)) {
             // A disk that cannot be seen may come back with the data.
             let is_unseen = is_plain(state, added) && inspect(added).is_err();
-            let namesake =
-                last_user(state, added).filter(|old| is_unseen && old.volume.name == *name);
-            let old = namesake.or_else(|| had_data_of(state, added, inspect));
+            let unseen = last_user(state, added).filter(|_| is_unseen);
+            let old = unseen.or_else(|| had_data_of(state, added, inspect));
             let Replica { node, disk } = added;
             risks.extend(old.filter(|old| is_other(old)).map(|old| {
                 format!(
@@ -206,7 +207,7 @@ pub(crate) fn keep_deleted(
 }
 
 /// Refuses a volume that a command makes, if its first sync would overwrite the data of a deleted
-/// volume from a disk that never had it. A person may well reuse all disks of one.
+/// volume from a disk that lacks it. A person may well reuse all disks of one.
 pub(crate) fn keep_unrelated(
     state: &State,
     new: &Volume,
@@ -216,8 +217,10 @@ pub(crate) fn keep_unrelated(
         return Ok(());
     };
     for own @ Replica { node, disk } in new.replicas.iter().filter(|own| *own != source) {
-        let old = had_data_of(state, own, inspect).map(|old| &old.volume);
-        if let Some(Volume { name, .. }) = old.filter(|old| !old.replicas.contains(source)) {
+        let Some(old) = had_data_of(state, own, inspect) else { continue };
+        let is_newer = old.complete.contains(node) && !old.complete.contains(&source.node);
+        if is_newer || had_data_of(state, source, inspect) != Some(old) {
+            let name = &old.volume.name;
             let why = format!("{disk} on {node} may have the data of the deleted volume {name}");
             let remedy = "choose another disk, or add --force if that data may go";
             return Err(Refusal::new(Code::DataLoss, why)
@@ -229,9 +232,9 @@ pub(crate) fn keep_unrelated(
     Ok(())
 }
 
-/// Refuses to hand the disks of a volume to a new one in the change that deletes it, as a new name
-/// does. Only after the deletion is it known which disk has all data. `--force` does not help,
-/// because people give it to delete a volume in use.
+/// Refuses to hand the disks of a volume to another one in the change that deletes it, as a new name
+/// or an old file does. Only after the deletion is it known which disk has all data. `--force` does
+/// not help, because people give it to delete a volume in use.
 pub(super) fn delete_first(
     state: &State,
     cib: &Cib,
@@ -242,20 +245,25 @@ pub(super) fn delete_first(
         |old: &&Volume| state.replicas.get(&old.name).is_some_and(|r| !r.disks.is_empty());
     let gone = state.cib.volumes.iter().filter(|old| cib.volume(&old.name).is_none());
     let gone = Vec::from_iter(gone.filter(has_started));
-    for replica in new.replicas.iter().filter(|r| !gone.is_empty() && is_plain(state, r)) {
+    let present = state.cib.volume(&new.name);
+    let added = new.replicas.iter().filter(|r| present.is_none_or(|v| !v.replicas.contains(r)));
+    for replica in added.filter(|r| !gone.is_empty() && is_plain(state, r)) {
         // The disk may have another path now.
         let found = inspect(replica).ok().and_then(|disk| disk.replica).map(|found| found.day0);
         let had = |old: &&&Volume| old.replicas.contains(replica) || found == Some(old.day0);
         let Some(Volume { name, replicas, .. }) = gone.iter().find(had) else { continue };
         let Replica { node, disk } = replica;
-        if replicas.len() == 1 && new.replicas.len() == 1 {
-            continue;
-        }
+        let (effect, keep) = match present {
+            Some(_) => ("would overwrite it", "volume"),
+            None if replicas.len() == 1 && new.replicas.len() == 1 => continue,
+            None => ("might not start with the newest data", "name"),
+        };
+        let other = &new.name;
         let why = format!(
-            "nothing was changed: {disk} on {node} belongs to {name}, and {} might not start with the newest data",
-            new.name
+            "nothing was changed: {disk} on {node} belongs to {name}, and {other} {effect}"
         );
-        let remedy = format!("keep the name {name}; or first delete {name} in a change of its own");
+        let remedy =
+            format!("keep the {keep} {name}; or first delete {name} in a change of its own");
         return Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy));
     }
     Ok(())

@@ -34,11 +34,50 @@ def replica_onto_deleted(o: Owner) -> None:
     data = raw(o, "greedy", "alpha")
     leave_out(o, "lone")
     add = "crm volume add-replica greedy beta:/data/lone --wait"
+    o.must("mv /data/lone /data/unplugged", "beta")
+    o.do(add)
+    o.must("mv /data/unplugged /data/lone", "beta")
+    need("beta" not in o.replicas("greedy"), "a disk that is unplugged was taken")
     o.do(add)
     o.do("crm volume create hasty 16M --replica alpha:/data/hasty --replica beta:/data/lone --wait")
     need_data(o.digest("beta", "/data/lone"), lone, "the disk of the deleted volume")
     o.must(f"{add} --force")
     o.need_copies("greedy", data)
+
+
+@case()
+def old_file_onto_reused_disk(o: Owner) -> None:
+    """Last week's file names a disk that a newer volume has now."""
+    raw(o, "elder", "alpha")
+    o.must("crm volume add-replica elder beta:/data/younger --wait")
+    file = o.export()
+    o.must("crm volume remove-replica elder beta")
+    data = raw(o, "younger", "beta")
+    o.rest()
+    need("would overwrite it" in o.apply(file).text, "the file is not refused")
+    need_data(o.read("younger", "beta"), data, "the newer volume")
+
+
+@case()
+def made_again_from_a_blank(o: Owner) -> None:
+    """The first disk of a deleted volume is gone. Its command does not blank the other one."""
+    create = "crm volume create remade 16M --replica alpha:/data/remade --replica beta:/data/remade"
+    o.must(f"{create} --wait")
+    data = o.using("remade", scribble_line("remade"))
+    leave_out(o, "remade")
+    o.do(f"rm /data/remade && {create} --wait")
+    need_data(o.digest("beta", "/data/remade"), data, "the last disk")
+
+
+@case(only="directory")
+def replica_onto_a_snapshot(o: Owner) -> None:
+    """Not even `--force` overwrites a snapshot by another name of its copy."""
+    data = o.filled("linked", nodes=("beta",))
+    o.snapshot("linked")
+    raw(o, "pushy", "alpha")
+    o.must(f"ln -s {o.copies('linked@s')['beta']} /data/link", "beta")
+    o.do("crm volume add-replica pushy beta:/data/link --force --wait")
+    need_data(o.backup("linked@s", "beta"), data, "the snapshot")
 
 
 @case("own")
