@@ -358,7 +358,11 @@ impl<'a> Site<'a> {
                 Some((volume, node)) => Some(replica_name(&volume, &node)),
                 None => identity::signature(Path::new(own_disk(spec)))?.map(|s| format!("a {s}")),
             };
-            if let Some(what) = found {
+            let deleted = || {
+                let path = crate::released::alias(self.places, spec)?;
+                Some(format!("the data that a deleted volume has left in {path}"))
+            };
+            if let Some(what) = found.or_else(deleted) {
                 return Err(Refused::new(
                     "foreign-disk",
                     format!("{} holds {what}", own_disk(spec)),

@@ -124,8 +124,10 @@ pub(crate) fn note(
     if all.iter().any(is_as_restored) {
         return Ok(());
     }
+    // The disks that it came back without may still be kept.
+    let had_peers = all.iter().any(|old| old.day0 == day0 && old.had_peers);
     all.retain(|note| note.disk != disk);
-    all.extend(new);
+    all.extend(new.map(|new| Note { had_peers: had_peers || new.had_peers, ..new }));
     all.drain(..all.len().saturating_sub(KEPT));
     crm_host::durable::replace(&places.released(), &serde_json::to_vec(&all)?, 0o600)
 }
@@ -142,6 +144,17 @@ pub(crate) fn untouched(places: &Places, disk: &str) -> Option<(u64, bool)> {
 pub(crate) fn former_size(places: &Places, spec: &VolumeSpec) -> Option<u64> {
     let note = matching(places, own_disk(spec))?;
     (note.day0 == spec.day0 && !note.lacks_data && note.had_peers).then_some(note.size_bytes)
+}
+
+/// Returns the path under which another deleted volume has left its data on the disk of `spec`, if
+/// that is another name of it. The log guards such a disk only by its path.
+pub(crate) fn alias(places: &Places, spec: &VolumeSpec) -> Option<String> {
+    let disk = own_disk(spec);
+    let others =
+        notes(places).into_iter().filter(|note| note.day0 != spec.day0 && !note.lacks_data);
+    others.map(|note| note.disk).find(|path| {
+        path != disk && crm_host::are_aliases(path, disk) && matching(places, path).is_some()
+    })
 }
 
 fn matching(places: &Places, disk: &str) -> Option<Note> {

@@ -84,7 +84,13 @@ fn wished(
         if cib.volumes != state.cib.volumes {
             valid(state, cib, facts.catalog).map_err(|why| Refusal::new(Code::Invalid, why))?;
             consent.check(|| source::keep_deleted(state, &cib.volumes, facts.inspect));
+            let wanted = Cib::clone(cib);
             moves = wishes::defer_moves(state, cib);
+            // The later checks do not see the disks that a job is going to add.
+            for new in moves.iter().filter_map(|one| wanted.volume(&one.volume)) {
+                volumes::no_pool_disk_by_alias(state, new, facts.inspect)?;
+                source::delete_first(state, &wanted, new, facts.inspect)?;
+            }
         }
         wishes::check(state, cib, consent, facts.inspect)?;
         cib.follow_replicas();

@@ -219,7 +219,8 @@ pub(crate) fn keep_unrelated(
     for own @ Replica { node, disk } in new.replicas.iter().filter(|own| *own != source) {
         let Some(old) = had_data_of(state, own, inspect) else { continue };
         let is_newer = old.complete.contains(node) && !old.complete.contains(&source.node);
-        if is_newer || had_data_of(state, source, inspect) != Some(old) {
+        let is_unseen = is_away(state, &source.node) || inspect(source).is_err();
+        if is_newer || is_unseen || had_data_of(state, source, inspect) != Some(old) {
             let name = &old.volume.name;
             let why = format!("{disk} on {node} may have the data of the deleted volume {name}");
             let remedy = "choose another disk, or add --force if that data may go";
@@ -251,10 +252,13 @@ pub(super) fn delete_first(
         // The disk may have another path now.
         let found = inspect(replica).ok().and_then(|disk| disk.replica).map(|found| found.day0);
         let had = |old: &&&Volume| old.replicas.contains(replica) || found == Some(old.day0);
-        let Some(Volume { name, replicas, .. }) = gone.iter().find(had) else { continue };
+        let Some(Volume { name, replicas, size_bytes, .. }) = gone.iter().find(had) else {
+            continue;
+        };
         let Replica { node, disk } = replica;
         let (effect, keep) = match present {
             Some(_) => ("would overwrite it", "volume"),
+            None if new.size_bytes < *size_bytes => ("is too small for its data", "volume"),
             None if replicas.len() == 1 && new.replicas.len() == 1 => continue,
             None => ("might not start with the newest data", "name"),
         };

@@ -55,6 +55,8 @@ def old_file_onto_reused_disk(o: Owner) -> None:
     data = raw(o, "younger", "beta")
     o.rest()
     need("would overwrite it" in o.apply(file).text, "the file is not refused")
+    o.must("crm volume add-replica elder gamma:/data/elder --wait")
+    need("would overwrite it" in o.apply(file).text, "the file is not refused as a move")
     need_data(o.read("younger", "beta"), data, "the newer volume")
 
 
@@ -78,6 +80,28 @@ def replica_onto_a_snapshot(o: Owner) -> None:
     o.must(f"ln -s {o.copies('linked@s')['beta']} /data/link", "beta")
     o.do("crm volume add-replica pushy beta:/data/link --force --wait")
     need_data(o.backup("linked@s", "beta"), data, "the snapshot")
+
+
+@case("own")
+def guards_without_a_node(o: Owner) -> None:
+    """A node is away, so nobody sees that one disk is gone, and that another has two names."""
+    create = "crm volume create r0 16M --replica beta:/data/r0 --replica alpha:/data/r0"
+    o.must(f"{create} {BY_USE} --wait")
+    plain = o.using("r0", scribble_line("r0"))
+    o.create("pooled", nodes=("beta",))
+    pooled = o.using("pooled", scribble_line("pooled"), "beta")
+    disk = o.replicas("pooled")["beta"]
+    raw(o, "r1", "alpha")
+    for name in ("r0", "pooled"):
+        leave_out(o, name)
+    o.must(f"rm /data/r0 && ln -s {disk} /data/link && sync -f /data", "beta")
+    o.lose("beta")
+    o.do(f"{create} {BY_USE}; crm volume add-replica r1 beta:/data/link")
+    o.regain("beta")
+    o.read("r1")
+    o.rest()
+    kept = [o.digest("alpha", "/data/r0") == plain, o.digest("beta", disk) == pooled]
+    need(all(kept), f"whether the plain disk and the pool's disk have their data: {kept}")
 
 
 @case("own")
