@@ -358,9 +358,12 @@ impl<'a> Site<'a> {
                 Some((volume, node)) => Some(replica_name(&volume, &node)),
                 None => identity::signature(Path::new(own_disk(spec)))?.map(|s| format!("a {s}")),
             };
+            let place = area::place(self.disk.length()?, spec.size_bytes);
+            let room =
+                place.filter(|_| !spec.metadata_in_files).map_or(spec.size_bytes, |p| p.room);
             let deleted = || {
-                let path = crate::released::alias(self.places, spec)?;
-                Some(format!("the data that a deleted volume has left in {path}"))
+                let path = crate::released::at_risk(self.places, spec, &self.disk, room)?;
+                Some(format!("data that a deleted volume may have left in {path}"))
             };
             if let Some(what) = found.or_else(deleted) {
                 return Err(Refused::new(

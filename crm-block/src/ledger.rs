@@ -220,8 +220,8 @@ impl Ledger {
         (0..batches).try_for_each(|_| self.next_hints(BATCH, progress))
     }
 
-    /// Stamps a volume of `size` bytes for a snapshot. The snapshot may not wait for a slow disk, so
-    /// a first stamp comes at once, and a better one when more checksums are stored.
+    /// Stamps a volume of `size` bytes for a snapshot. The snapshot may not wait for a slow disk,
+    /// so a first stamp comes at once, and a better one when more checksums are stored.
     pub(crate) fn stamp(
         &mut self,
         snapshot: u64,

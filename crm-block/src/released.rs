@@ -32,9 +32,12 @@ struct Note {
     /// The volume had other replicas.
     #[serde(default)]
     had_peers: bool,
+    /// The disk could not be seen then, so there is no fingerprint.
+    #[serde(default)]
+    was_unseen: bool,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 struct Fingerprint {
     /// Blind to changes of a block that ends in its own CRC32C, as the superblock of ext4 does.
     #[serde(rename = "fingerprint")]
@@ -80,7 +83,7 @@ fn notes(places: &Places) -> Vec<Note> {
 }
 
 /// Notes the disk of a volume that is being deleted, and whether it has the whole data. Without
-/// that answer the disk may be another one, and its path is forgotten.
+/// that answer the disk may be another one, and only its path is noted.
 pub(crate) fn note(
     places: &Places,
     spec: &VolumeSpec,
@@ -88,21 +91,17 @@ pub(crate) fn note(
     checkpoint: Option<u64>,
 ) -> io::Result<()> {
     let (disk, day0, size_bytes) = (own_disk(spec), spec.day0, spec.size_bytes);
-    let new = has_data.map(|has_data| {
-        let sums = fingerprint(disk, size_bytes)?;
-        let disk = disk.to_owned();
-        io::Result::Ok(Note {
-            disk,
+    let new = match has_data.map(|_| fingerprint(disk, size_bytes)).transpose() {
+        Ok(sums) => Note {
+            disk: disk.to_owned(),
             day0,
             size_bytes,
-            sums,
-            lacks_data: !has_data,
+            was_unseen: sums.is_none(),
+            sums: sums.unwrap_or_default(),
+            lacks_data: has_data != Some(true),
             had_peers: spec.replicas.len() > 1,
             checkpoint,
-        })
-    });
-    let new = match new.transpose() {
-        Ok(new) => new,
+        },
         // A broken disk must not hold up the deletion.
         Err(error) => {
             let volume = &spec.name;
@@ -118,8 +117,8 @@ pub(crate) fn note(
     // With another checkpoint, it has been written since.
     let is_as_restored = |old: &Note| {
         let is_unused = checkpoint.is_none() || checkpoint == old.checkpoint;
-        let is_same = |new: &Note| is_unused && new.lacks_data && old.sums.matches(&new.sums);
-        old.disk == disk && !old.lacks_data && new.as_ref().is_some_and(is_same)
+        let is_same = is_unused && has_data == Some(false) && old.sums.matches(&new.sums);
+        old.disk == disk && !old.lacks_data && is_same
     };
     if all.iter().any(is_as_restored) {
         return Ok(());
@@ -127,7 +126,7 @@ pub(crate) fn note(
     // The disks that it came back without may still be kept.
     let had_peers = all.iter().any(|old| old.day0 == day0 && old.had_peers);
     all.retain(|note| note.disk != disk);
-    all.extend(new.map(|new| Note { had_peers: had_peers || new.had_peers, ..new }));
+    all.push(Note { had_peers: had_peers || new.had_peers, ..new });
     all.drain(..all.len().saturating_sub(KEPT));
     crm_host::durable::replace(&places.released(), &serde_json::to_vec(&all)?, 0o600)
 }
@@ -146,19 +145,31 @@ pub(crate) fn former_size(places: &Places, spec: &VolumeSpec) -> Option<u64> {
     (note.day0 == spec.day0 && !note.lacks_data && note.had_peers).then_some(note.size_bytes)
 }
 
-/// Returns the path under which another deleted volume has left its data on the disk of `spec`, if
-/// that is another name of it. The log guards such a disk only by its path.
-pub(crate) fn alias(places: &Places, spec: &VolumeSpec) -> Option<String> {
-    let disk = own_disk(spec);
-    let others =
-        notes(places).into_iter().filter(|note| note.day0 != spec.day0 && !note.lacks_data);
-    others.map(|note| note.disk).find(|path| {
-        path != disk && crm_host::are_aliases(path, disk) && matching(places, path).is_some()
-    })
+/// Returns the path under which another deleted volume has left data on the disk of a new replica,
+/// if the log cannot guard that: the path is another name of the disk, the disk was not there at
+/// the deletion, or the data reaches beyond `room`, where the new metadata would go.
+pub(crate) fn at_risk(
+    places: &Places,
+    spec: &VolumeSpec,
+    disk: &Disk,
+    room: u64,
+) -> Option<String> {
+    let own = own_disk(spec);
+    let is_at_risk = |note: &Note| {
+        let is_alias = note.disk != own && crm_host::are_aliases(&note.disk, own);
+        if note.was_unseen {
+            return (is_alias || note.disk == own)
+                && disk.used_blocks(spec.size_bytes).next().is_some();
+        }
+        (is_alias || note.disk == own && note.size_bytes > room)
+            && matching(places, &note.disk).is_some_and(|note| !note.lacks_data)
+    };
+    let mut others = notes(places).into_iter().filter(|note| note.day0 != spec.day0);
+    others.find(is_at_risk).map(|note| note.disk)
 }
 
 fn matching(places: &Places, disk: &str) -> Option<Note> {
-    let note = notes(places).into_iter().find(|note| note.disk == disk)?;
+    let note = notes(places).into_iter().find(|note| note.disk == disk && !note.was_unseen)?;
     note.sums.matches(&fingerprint(disk, note.size_bytes).ok()?).then_some(note)
 }
 

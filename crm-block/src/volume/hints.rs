@@ -45,7 +45,8 @@ impl Volume {
         Ok(())
     }
 
-    /// Confirms the hints of the blocks from `first` on, and leaves half of the disk time to others.
+    /// Confirms the hints of the blocks from `first` on, and leaves half of the disk time to
+    /// others.
     fn confirm(&self, first: u64, hints: &[u32]) -> io::Result<()> {
         while self.lock().engine.disk() == Disk::Inconsistent {
             self.rest(RESYNC)?;

@@ -129,11 +129,12 @@ fn checked(
     for new in &added {
         restore::is_closed(state, &new.name)?;
     }
-    volumes::paths_are_free(state, &cib)?;
     let changed =
         Vec::from_iter(cib.volumes.iter().filter(|v| state.cib.volume(&v.name) != Some(v)));
     changed.iter().try_for_each(|new| volumes::no_pool_disk_by_alias(state, new, facts.inspect))?;
-    let Command::CommitCib { .. } = command else { return Ok(command) };
+    let Command::CommitCib { .. } = command else {
+        return volumes::paths_are_free(state, &cib).map(|()| command);
+    };
     for new in changed {
         source::delete_first(state, &cib, new, facts.inspect)?;
     }
@@ -143,6 +144,7 @@ fn checked(
         consent.check(|| newest::adopt(state, new, &restored, facts.inspect));
         more.extend(restored);
     }
+    volumes::paths_are_free(state, &cib)?;
     let mut all = volumes::deferred(state, command, in_use)?;
     all.extend(more);
     Ok(one_entry(state, all))

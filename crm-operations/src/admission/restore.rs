@@ -129,6 +129,27 @@ fn newest_is_gone(name: &str, Replica { node, disk }: &Replica) -> Refusal {
     Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy)
 }
 
+/// Refuses to guess the source of a volume whose deletion the log no longer has.
+fn is_not_forgotten(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<(), Refusal> {
+    let name = &new.name;
+    let Some(first) = new.near().next().filter(|_| state.forgotten.contains(&new.day0)) else {
+        return Ok(());
+    };
+    let mut others =
+        new.replicas.iter().filter(|r| *r != first && super::source::is_plain(state, r));
+    if others.all(|other| matches!(inspect(other), Err(NoReport::Unreadable(_)))) {
+        return Ok(());
+    }
+    let why = format!(
+        "nothing was changed: it is no longer known which disk has the newest data of the deleted volume {name}"
+    );
+    let remedy = format!(
+        "look at them, and list that one first; --force copies the one on {} to the others",
+        first.node
+    );
+    Err(Refusal::new(Code::DataLoss, why).about(name).remedy(remedy))
+}
+
 /// Returns the decisions that restore a volume; none for a volume that starts anew.
 pub(super) fn decisions(
     state: &State,
@@ -158,6 +179,9 @@ fn choose(
     let decide =
         |node, decision| Command::DecideReplica { volume: new.name.clone(), node, decision };
     let Some(deleted @ Retired { volume: old, complete, .. }) = earlier(state, new) else {
+        if !force {
+            is_not_forgotten(state, new, inspect)?;
+        }
         // No node had accepted it. After a rollback, only its first disks have the data.
         let known =
             |r: &&Replica| new.assume_clean && state.storage.disk(&r.node, &r.disk).is_some();

@@ -233,9 +233,9 @@ pub(crate) fn keep_unrelated(
     Ok(())
 }
 
-/// Refuses to hand the disks of a volume to another one in the change that deletes it, as a new name
-/// or an old file does. Only after the deletion is it known which disk has all data. `--force` does
-/// not help, because people give it to delete a volume in use.
+/// Refuses to hand the disks of a volume to another one in the change that deletes it, as a new
+/// name or an old file does. Only after the deletion is it known which disk has all data. `--force`
+/// does not help, because people give it to delete a volume in use.
 pub(super) fn delete_first(
     state: &State,
     cib: &Cib,

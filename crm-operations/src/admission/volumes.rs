@@ -73,7 +73,8 @@ pub(super) fn deleted_in_use(state: &State, cib: &Cib, force: bool) -> Result<Do
     Ok(out)
 }
 
-/// Refuses to give a volume the path of a deleted one that is open. Its services would use that one.
+/// Refuses to give a volume the path of a deleted one that is open. Its services would use that
+/// one.
 pub(super) fn paths_are_free(state: &State, cib: &Cib) -> Result<(), Refusal> {
     let is_new = |new: &&Volume| state.cib.volume(&new.name).is_none_or(|v| v.device != new.device);
     let known = || state.cib.volumes.iter().chain(state.retired.iter().map(|old| &old.volume));

@@ -512,6 +512,16 @@ fn a_new_or_older_disk_is_not_trusted_before_the_source_has_started() {
 }
 
 #[test]
+fn the_source_of_a_forgotten_volume_is_not_guessed() {
+    let (mut cluster, cib) = after_the_wrong_file();
+    cluster.state.retired.clear();
+    cluster.state.forgotten.push(cib.volumes[0].day0);
+    let refusal = cluster.commit(cib.clone(), false).unwrap_err();
+    assert!(refusal.why.contains("no longer known which disk"), "{refusal:?}");
+    cluster.commit(cib, true).unwrap();
+}
+
+#[test]
 fn force_for_a_volume_in_use_gives_up_no_data_of_a_deleted_one() {
     let mut cluster = Cluster::with_service();
     let mut volume = Volume { name: "other".to_owned(), ..cluster.state.cib.volumes[0].clone() };

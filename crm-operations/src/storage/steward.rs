@@ -72,8 +72,8 @@ fn delete(snapshot: &Snapshot) -> StorageEntry {
     StorageEntry::Delete { snapshot: snapshot.key(), id: snapshot.id }
 }
 
-/// Returns whether no node that is online is known to have the data of a snapshot's volume, although
-/// no person has deleted it.
+/// Returns whether no node that is online is known to have the data of a snapshot's volume,
+/// although no person has deleted it.
 fn is_out_of_reach(status: &StatusReply, snapshot: &Snapshot) -> bool {
     let state = &status.state;
     let good = state.up_to_date(&snapshot.volume);

@@ -5,5 +5,5 @@ from . import (aliases, comebacks, damage, deletion, devices, files, identity, l
 from .case import CASES
 
 __all__ = ["CASES", "aliases", "comebacks", "damage", "deletion", "devices", "files", "identity",
-           "last_copies", "mishaps", "mounts", "namesakes", "no_room", "restore", "returns", "reuse",
-           "rollbacks", "stale_disks", "strangers", "streams", "swaps"]
+           "last_copies", "mishaps", "mounts", "namesakes", "no_room", "restore", "returns",
+           "reuse", "rollbacks", "stale_disks", "strangers", "streams", "swaps"]

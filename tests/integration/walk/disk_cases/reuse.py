@@ -104,6 +104,34 @@ def guards_without_a_node(o: Owner) -> None:
     need(all(kept), f"whether the plain disk and the pool's disk have their data: {kept}")
 
 
+def without_room(o: Owner, name: str) -> str:
+    """Makes a volume that fills its disk on beta, which then has no label."""
+    o.must(f"truncate -s 16M /data/{name}", "beta")
+    return raw(o, name, "beta")
+
+
+@case()
+def metadata_into_deleted(o: Owner) -> None:
+    """A smaller volume does not put its metadata into the data of a deleted one."""
+    data = without_room(o, "brimful")
+    leave_out(o, "brimful")
+    o.do("crm volume create lesser 8M --replica beta:/data/brimful --wait")
+    need_data(o.digest("beta", "/data/brimful"), data, "the disk of the deleted volume")
+
+
+@case()
+def disk_unseen_at_deletion(o: Owner) -> None:
+    """A disk without a label is unplugged while its volume is deleted. It is not free after it."""
+    data = without_room(o, "absentee")
+    raw(o, "claimant", "alpha")
+    o.must("mv /data/absentee /data/drawer", "beta")
+    leave_out(o, "absentee")
+    o.must("mv /data/drawer /data/absentee", "beta")
+    o.do("crm volume add-replica claimant beta:/data/absentee --wait")
+    need_data(o.digest("beta", "/data/absentee"), data, "the disk of the deleted volume")
+    o.must("crm volume remove-replica claimant beta")
+
+
 @case("own")
 def replica_onto_lost_namesake(o: Owner) -> None:
     """After a reinstallation, a new volume does not overwrite the replica of one with its name."""
@@ -150,8 +178,8 @@ def copied_definition_of_draft(o: Owner) -> None:
 def newest_disk_missed_deletion(o: Owner) -> None:
     """The only good disk was unplugged at a deletion, and is back. The older one is not forced."""
     o.must("mkdir /data/slot", "beta")
-    o.must(f"crm volume create r0 16M --replica beta:/data/slot/r0 --replica alpha:/data/r0 {BY_USE}"
-           " --wait")
+    o.must("crm volume create r0 16M --replica beta:/data/slot/r0 --replica alpha:/data/r0"
+           f" {BY_USE} --wait")
     o.need_copies("r0", o.using("r0", scribble_line("r0")))
     o.home = "gamma"
     o.lose("alpha")
