@@ -7,7 +7,7 @@ use crate::storage::talk::about;
 use crm_backup::{Header, Image, Target};
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
 /// Returns whether an image still has the data that its note tells of. A mount alone changes it.
@@ -20,17 +20,35 @@ fn is_unchanged(path: &Path, beside: &Path, note: &Note) -> io::Result<bool> {
     }
 }
 
+/// Returns the note of a stream that broke off, if the file is still the one that it was written
+/// to.
+fn resumed(path: &Path, note: Note) -> Result<Note, Fail> {
+    let now = fs::metadata(path).map_err(about(path))?;
+    let modified = now.modified().map_err(about(path))?;
+    if note.inode.is_some_and(|inode| inode != now.ino())
+        || note.modified.is_some_and(|then| then != modified)
+    {
+        return Err(Fail::with_remedy(
+            format!("{} was replaced or changed after its stream broke off", path.display()),
+            "receive a full stream into a new image",
+        ));
+    }
+    Ok(Note { modified: None, ..note })
+}
+
+/// `read_ahead` checks the whole stream, if it can. An increment overwrites the image in place.
 pub(super) fn receive(
     shell: &mut Shell<'_>,
     path: &Path,
     stream: &mut Stream,
     header: &Header,
+    read_ahead: impl FnOnce() -> Result<(), Fail>,
 ) -> Result<(), Fail> {
     let beside = path.with_added_extension("crm");
     let name = path.display();
     let known = Note::read(&beside)?.filter(|_| path.is_file());
     let mut note = match (known, &header.base) {
-        (Some(note), _) if note.awaits(header) => note,
+        (Some(note), _) if note.awaits(header) => resumed(path, note)?,
         (None, None) if !path.exists() => Note::of(header, 0),
         (Some(note), Some(base)) if note.whole && note.snapshot.id == base.id => {
             if !is_unchanged(path, &beside, &note).map_err(about(path))? {
@@ -39,6 +57,7 @@ pub(super) fn receive(
                     "receive a full stream into a new image; to get a file, mount a copy",
                 ));
             }
+            read_ahead()?;
             Note::of(header, 0)
         }
         (_, None) => {
@@ -61,7 +80,14 @@ pub(super) fn receive(
     let target = Target { file: file.map_err(about(path))?, blank: header.base.is_none() };
     target.file.try_lock().map_err(about(path))?;
     target.file.set_len(header.size_bytes).map_err(about(path))?;
-    fill(shell, (stream, header), &target, &mut note, &beside)?;
+    note.inode = Some(target.file.metadata().map_err(about(path))?.ino());
+    if let Err(fail) = fill(shell, (stream, header), &target, &mut note, &beside) {
+        note.modified = target.file.metadata().and_then(|now| now.modified()).ok();
+        if let Err(error) = note.write(&beside) {
+            shell.ui.say(&format!("warning: {}: {error}", beside.display()));
+        }
+        return Err(fail);
+    }
     let content = Some((header.size_bytes, check(stream, header, path)?));
-    Note { whole: true, content, ..note }.write(&beside).map_err(about(&beside))
+    Note { whole: true, content, inode: None, ..note }.write(&beside).map_err(about(&beside))
 }

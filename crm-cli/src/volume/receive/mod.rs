@@ -10,7 +10,7 @@ use crate::shell::Shell;
 use crate::storage::talk::about;
 use crm_backup::{Header, Reader};
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, IsTerminal, Read};
+use std::io::{self, BufRead, BufReader, IsTerminal, Read, Seek, SeekFrom};
 use std::path::Path;
 
 pub(super) fn run(shell: &mut Shell<'_>, args: &VolumeReceive) -> Result<(), Fail> {
@@ -31,6 +31,8 @@ pub(super) fn run(shell: &mut Shell<'_>, args: &VolumeReceive) -> Result<(), Fai
     };
     let mut input = BufReader::new(input);
     let mut checked = Vec::new();
+    let file = args.from.as_deref().filter(|path| path.is_file());
+    let mut start = 0;
     // `cat` may have put an increment behind its base.
     loop {
         let (mut stream, header) = Reader::begin(input).map_err(wrong)?;
@@ -38,7 +40,9 @@ pub(super) fn run(shell: &mut Shell<'_>, args: &VolumeReceive) -> Result<(), Fai
         let said = match (&args.name, &args.image) {
             (Some(name), _) => volume::receive(shell, name, &args.placing, &mut stream, &header)?,
             (None, Some(path)) => {
-                image::receive(shell, path, &mut stream, &header)?;
+                let read_ahead =
+                    || file.map_or(Ok(()), |file| is_whole(file, start).map_err(wrong));
+                image::receive(shell, path, &mut stream, &header, read_ahead)?;
                 format!("{} has the data of {what}", path.display())
             }
             (None, None) => {
@@ -55,11 +59,21 @@ pub(super) fn run(shell: &mut Shell<'_>, args: &VolumeReceive) -> Result<(), Fai
             }
         };
         shell.ui.say(&said);
+        start += stream.length();
         input = stream.into_input();
         if input.fill_buf().map_err(|error| wrong(error.into()))?.is_empty() {
             return has_no_gap(&checked);
         }
     }
+}
+
+/// Checks the stream that begins at an offset of a file.
+fn is_whole(path: &Path, start: u64) -> Result<(), crm_backup::Error> {
+    let mut file = File::open(path)?;
+    file.seek(SeekFrom::Start(start))?;
+    let (mut stream, _) = Reader::begin(BufReader::new(file))?;
+    while stream.read()?.is_some() {}
+    Ok(())
 }
 
 /// Refuses streams that look like a whole backup, because one of them is full, and lack the base of

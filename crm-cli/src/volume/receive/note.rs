@@ -26,6 +26,12 @@ pub(super) struct Note {
     /// The size and the fingerprint of an image that is whole.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) content: Option<(u64, Vec<u8>)>,
+    /// The inode of an image that is not whole.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) inode: Option<u64>,
+    /// When that image was last written, if the command has lived to note it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) modified: Option<std::time::SystemTime>,
 }
 
 impl Note {
@@ -37,6 +43,8 @@ impl Note {
             whole: false,
             day0,
             content: None,
+            inode: None,
+            modified: None,
         }
     }
 

@@ -59,3 +59,38 @@ def restore_after_a_resize(o: Owner) -> None:
     o.rest()
     o.must("crm volume send small-one@s | crm volume receive made-larger")
     o.need_copies("made-larger", data)
+
+
+def two_streams(o: Owner, name: str) -> tuple[str, str]:
+    """Leaves a full stream and an increment in /lab, and returns the data of each."""
+    old = o.filled(name)
+    o.snapshot(name, "1")
+    new = o.fill(name)
+    o.snapshot(name, "2")
+    o.must(f"crm volume send {name}@1 >/lab/{name}1"
+           f" && crm volume send {name}@2 --base 1 >/lab/{name}2")
+    return old, new
+
+
+@case()
+def image_and_cut_file(o: Owner) -> None:
+    """A backup file ends within its increment. The image keeps its last whole data."""
+    old, new = two_streams(o, "clipped")
+    o.must("cat /lab/clipped[12] >/lab/both && head -c -4M /lab/both >/lab/most")
+    for file, data in (("most", old), ("both", new)):
+        o.do(f"crm volume receive --from /lab/{file} --image /lab/{file}.img")
+        need_data(o.digest("alpha", f"/lab/{file}.img"), data, f"the image from `{file}`")
+    o.must("rm /lab/clipped[12] /lab/both* /lab/most*")
+
+
+@case()
+def image_under_old_note(o: Owner) -> None:
+    """A stream goes on in the image where it broke off, and not in another of that name."""
+    _, new = two_streams(o, "noted")
+    into = "crm volume receive --image"
+    for image in ("good", "moved"):
+        o.do(f"head -c 6M /lab/noted1 | {into} /lab/{image}.img")
+    o.must(f"cat /lab/noted[12] | {into} /lab/good.img && mv /lab/good.img /lab/moved.img")
+    o.do(f"{into} /lab/moved.img --from /lab/noted1")
+    need_data(o.digest("alpha", "/lab/moved.img"), new, "the image that was moved")
+    o.must("rm /lab/noted[12] /lab/good.img* /lab/moved.img*")
