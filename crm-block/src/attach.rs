@@ -361,11 +361,10 @@ impl<'a> Site<'a> {
             let place = area::place(self.disk.length()?, spec.size_bytes);
             let room =
                 place.filter(|_| !spec.metadata_in_files).map_or(spec.size_bytes, |p| p.room);
-            let deleted = || {
-                let path = crate::released::at_risk(self.places, spec, &self.disk, room)?;
-                Some(format!("data that a deleted volume may have left in {path}"))
-            };
-            if let Some(what) = found.or_else(deleted) {
+            let deleted = crate::released::at_risk(self.places, spec, &self.disk, room);
+            if let Some(what) =
+                found.into_iter().chain(deleted).reduce(|a, b| format!("{a}, and {b}"))
+            {
                 return Err(Refused::new(
                     "foreign-disk",
                     format!("{} holds {what}", own_disk(spec)),

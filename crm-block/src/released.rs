@@ -145,9 +145,9 @@ pub(crate) fn former_size(places: &Places, spec: &VolumeSpec) -> Option<u64> {
     (note.day0 == spec.day0 && !note.lacks_data && note.had_peers).then_some(note.size_bytes)
 }
 
-/// Returns the path under which another deleted volume has left data on the disk of a new replica,
-/// if the log cannot guard that: the path is another name of the disk, the disk was not there at
-/// the deletion, or the data reaches beyond `room`, where the new metadata would go.
+/// Says what data a deleted volume has left on the disk of a new replica, if the log cannot guard
+/// that: the data reaches beyond `room`, where the new metadata would go, or the disk had another
+/// name, or it was not there at the deletion.
 pub(crate) fn at_risk(
     places: &Places,
     spec: &VolumeSpec,
@@ -155,17 +155,25 @@ pub(crate) fn at_risk(
     room: u64,
 ) -> Option<String> {
     let own = own_disk(spec);
-    let is_at_risk = |note: &Note| {
-        let is_alias = note.disk != own && crm_host::are_aliases(&note.disk, own);
-        if note.was_unseen {
-            return (is_alias || note.disk == own)
-                && disk.used_blocks(spec.size_bytes).next().is_some();
-        }
-        (is_alias || note.disk == own && note.size_bytes > room)
-            && matching(places, &note.disk).is_some_and(|note| !note.lacks_data)
-    };
-    let mut others = notes(places).into_iter().filter(|note| note.day0 != spec.day0);
-    others.find(is_at_risk).map(|note| note.disk)
+    let all = notes(places).into_iter().rev();
+    let mut all = all.filter(|note| note.disk == own || crm_host::are_aliases(&note.disk, own));
+    all.find_map(|Note { disk: path, day0, size_bytes, was_unseen, .. }| {
+        let has_data = || match was_unseen {
+            true => disk.hole(&(0..size_bytes)) < size_bytes,
+            false => matching(places, &path).is_some_and(|note| !note.lacks_data),
+        };
+        let what = if size_bytes > room {
+            format!(
+                "a deleted volume of {size_bytes} bytes. Give this one that size: with --force, its \
+                 metadata overwrites a part of that data"
+            )
+        } else if day0 != spec.day0 && (was_unseen || path != own) {
+            format!("data that a deleted volume may have left in {path}")
+        } else {
+            return None;
+        };
+        has_data().then_some(what)
+    })
 }
 
 fn matching(places: &Places, disk: &str) -> Option<Note> {

@@ -174,11 +174,11 @@ fn attached(at: At<'_>, service: &Service, volume: &Volume, force: bool) -> Opti
                     "choose another disk, or add --force if what it holds may be lost".to_owned()
                 }
                 Code::DataLoss if volume.assume_clean => {
-                    "choose another disk; with --force, the volume keeps what the disks hold"
+                    "choose another disk; with --force, the volume keeps what the disks hold, up to its size"
                         .to_owned()
                 }
                 Code::DataLoss => format!(
-                    "choose another disk; with --force, the volume keeps what the disk on {first} holds, and overwrites the other disks with it"
+                    "choose another disk; with --force, the volume keeps what the disk on {first} holds, and overwrites the other disks with it; what lies beyond its size may be lost"
                 ),
                 _ => "mend that, or choose another disk".to_owned(),
             };

@@ -114,7 +114,11 @@ def without_room(o: Owner, name: str) -> str:
 def metadata_into_deleted(o: Owner) -> None:
     """A smaller volume does not put its metadata into the data of a deleted one."""
     data = without_room(o, "brimful")
-    leave_out(o, "brimful")
+    file = leave_out(o, "brimful")
+    entry = exports.entry(file, "brimful")[0]
+    o.apply(file.replace(entry, entry.replace(" brimful:", " former-name:").replace("16M", "8M")))
+    o.rest()
+    o.do("crm configure delete former-name")
     o.do("crm volume create lesser 8M --replica beta:/data/brimful --wait")
     need_data(o.digest("beta", "/data/brimful"), data, "the disk of the deleted volume")
 
