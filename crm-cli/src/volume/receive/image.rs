@@ -25,9 +25,12 @@ fn is_unchanged(path: &Path, beside: &Path, note: &Note) -> io::Result<bool> {
 fn resumed(path: &Path, note: Note) -> Result<Note, Fail> {
     let now = fs::metadata(path).map_err(about(path))?;
     let modified = now.modified().map_err(about(path))?;
-    if note.inode.is_some_and(|inode| inode != now.ino())
-        || note.modified.is_some_and(|then| then != modified)
-    {
+    // A copy that keeps the time is as good as the file.
+    let is_same = match note.modified {
+        Some(then) => then == modified,
+        None => note.inode.is_none_or(|inode| inode == now.ino()),
+    };
+    if !is_same {
         return Err(Fail::with_remedy(
             format!("{} was replaced or changed after its stream broke off", path.display()),
             "receive a full stream into a new image",
