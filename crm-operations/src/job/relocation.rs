@@ -231,6 +231,22 @@ fn undo(at: At<'_>, volume: &Volume, job: &Relocation) -> Advance {
     }
 }
 
+/// Returns why a node refuses its new replica. No `replace` helps one that is then `taken_back`.
+fn refusal_of(
+    status: &StatusReply,
+    volume: &Volume,
+    to: &Replica,
+    taken_back: bool,
+) -> Option<Refusal> {
+    let no = acceptance(status, &Volume { replicas: vec![to.clone()], ..volume.clone() }).err()?;
+    if no.code != Code::DataLoss || !taken_back {
+        return Some(no);
+    }
+    let add =
+        format!("crm volume add-replica {} {}:{} --force --wait", volume.name, to.node, to.disk);
+    Some(no.remedy(format!("if what it holds may go: {add}; then remove the old replica")))
+}
+
 pub(super) fn next(at: At<'_>, job: &Relocation) -> Next {
     let (status, Relocation { volume: name, from, to }) = (at.seen.status, job);
     if at.job.progress.step == Step::Release {
@@ -247,8 +263,7 @@ pub(super) fn next(at: At<'_>, job: &Relocation) -> Next {
     };
     let away = status.nodes.get(&to.node).is_none_or(|line| !line.alive) && at.age_ms() > AWAY_MS;
     let away = away.then(|| Refusal::new(Code::Unavailable, format!("{} is not online", to.node)));
-    let refused =
-        acceptance(status, &Volume { replicas: vec![to.clone()], ..volume.clone() }).err();
+    let refused = refusal_of(status, volume, to, stays);
     if let Some(trouble) = at.cancelled().or(refused).or(away) {
         return give_up(trouble);
     }
