@@ -361,7 +361,8 @@ impl<'a> Site<'a> {
             let place = area::place(self.disk.length()?, spec.size_bytes);
             let room =
                 place.filter(|_| !spec.metadata_in_files).map_or(spec.size_bytes, |p| p.room);
-            let deleted = crate::released::at_risk(self.places, spec, &self.disk, room);
+            let deleted =
+                crate::released::at_risk(self.places, spec, &self.disk, room, found.is_some());
             if let Some(what) =
                 found.into_iter().chain(deleted).reduce(|a, b| format!("{a}, and {b}"))
             {

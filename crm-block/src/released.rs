@@ -153,6 +153,7 @@ pub(crate) fn at_risk(
     spec: &VolumeSpec,
     disk: &Disk,
     room: u64,
+    has_signature: bool,
 ) -> Option<String> {
     let own = own_disk(spec);
     let all = notes(places).into_iter().rev();
@@ -164,15 +165,15 @@ pub(crate) fn at_risk(
         };
         let what = if size_bytes > room {
             format!(
-                "a deleted volume of {size_bytes} bytes. Give this one that size: with --force, its \
-                 metadata overwrites a part of that data"
+                "perhaps a deleted volume of {size_bytes} bytes. Define this one anew with that size: \
+                 with --force, its metadata overwrites a part of that data"
             )
         } else if day0 != spec.day0 && (was_unseen || path != own) {
             format!("data that a deleted volume may have left in {path}")
         } else {
             return None;
         };
-        has_data().then_some(what)
+        (has_signature && size_bytes > room || has_data()).then_some(what)
     })
 }
 

@@ -78,7 +78,7 @@ pub(super) fn check(
         consent.check(|| keeps_snapshots(state, new));
         match state.cib.volume(&new.name) {
             None => {
-                returns_whole(state, new, inspect)?;
+                consent.decide(|force| returns_whole(state, new, force, inspect))?;
                 consent.check(|| returns_with_data(state, new));
             }
             Some(old) if old.day0 != new.day0 => {
@@ -177,14 +177,20 @@ fn own_disks(state: &State, new: &Volume) -> Result<(), Refusal> {
 
 /// Refuses a deleted volume that comes back on a disk with its data, and would have only a part of
 /// that. It would not count as that volume then, and any of its disks might become the source.
-fn returns_whole(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<(), Refusal> {
+/// The file may have another name for it. Only `force` says that it means another volume.
+fn returns_whole(
+    state: &State,
+    new: &Volume,
+    force: bool,
+    inspect: Inspect<'_>,
+) -> Result<(), Refusal> {
     let mut has_data = |old: &Volume, r: &Replica| match state.storage.disk(&r.node, &r.disk) {
         Some(disk) => disk.is_kept() && disk.exists(),
         None if pool_of(&state.cib.pools, &r.node, &r.disk).is_some() => false,
         None => old.day0 == new.day0 || inspect(r).is_ok_and(|d| d.untouched == Some(old.day0)),
     };
     let unfit = state.retired.iter().map(|old| &old.volume).rfind(|old| {
-        old.name == new.name
+        (!force || old.name == new.name)
             && (new.size_bytes < old.size_bytes || new.small_sectors != old.small_sectors)
             && old.replicas.iter().any(|r| new.replicas.contains(r) && has_data(old, r))
     });

@@ -116,7 +116,9 @@ def metadata_into_deleted(o: Owner) -> None:
     data = without_room(o, "brimful")
     file = leave_out(o, "brimful")
     entry = exports.entry(file, "brimful")[0]
-    o.apply(file.replace(entry, entry.replace(" brimful:", " former-name:").replace("16M", "8M")))
+    file = file.replace(entry, entry.replace(" brimful:", " former-name:").replace("16M", "8M"))
+    need("cannot shrink" in o.apply(file).text, "a part of the data comes back under another name")
+    o.do("crm apply --force -", text=file)
     o.rest()
     o.do("crm configure delete former-name")
     o.do("crm volume create lesser 8M --replica beta:/data/brimful --wait")
