@@ -103,9 +103,15 @@ fn is_at_risk(state: &State, replica: &Replica, source: &Replica, inspect: Inspe
                 && !old.is_some_and(|old| is_whole(old, source, inspect))
         });
     };
+    // A mount changes a disk, which still has newer data than a source that was behind.
+    let is_newer = old.complete.contains(&replica.node)
+        && old.volume.replicas.contains(source)
+        && !old.complete.contains(&source.node);
     let has_data = may_hold(state, &old.volume, &replica.node)
         || match inspect(replica) {
-            Ok(disk) => disk.replica.is_some() || disk.untouched.is_some() && !disk.lacks_data,
+            Ok(disk) => {
+                disk.replica.is_some() || (disk.untouched.is_some() || is_newer) && !disk.lacks_data
+            }
             Err(NoReport::Silent(_)) => true,
             // It may be plugged in again. If the source is missing too, somebody has cleared up,
             // unless a pool still lists this disk.
@@ -158,6 +164,12 @@ pub(super) fn keep_data(
     } else if last_user(state, source).is_some_and(|old| has_returned(old, source, inspect)) {
         format!(
             "the disk on {first} had the newest data, but missed the deletion: see that nothing has changed it"
+        )
+    } else if is_complete(best) && !is_complete(source) && inspect(best).is_ok() {
+        format!("{node} had the newest data: if its disk still has that, list it first")
+    } else if is_there && is_complete(source) {
+        format!(
+            "{first} had the newest data, but its disk has changed or is missing: look at it; to keep the data on {node}, list only that replica, with --force"
         )
     } else if is_there {
         format!("to keep the data on {node}, list only that replica, with --force")

@@ -187,7 +187,9 @@ fn returns_whole(
     let mut has_data = |old: &Volume, r: &Replica| match state.storage.disk(&r.node, &r.disk) {
         Some(disk) => disk.is_kept() && disk.exists(),
         None if pool_of(&state.cib.pools, &r.node, &r.disk).is_some() => false,
-        None => old.day0 == new.day0 || inspect(r).is_ok_and(|d| d.untouched == Some(old.day0)),
+        None if old.day0 == new.day0 => true,
+        // A disk that cannot be seen, or has changed, may have the data all the same.
+        None => !force || inspect(r).is_ok_and(|d| d.untouched == Some(old.day0)),
     };
     let unfit = state.retired.iter().map(|old| &old.volume).rfind(|old| {
         (!force || old.name == new.name)
@@ -198,7 +200,7 @@ fn returns_whole(
         let size = show_size(*size_bytes);
         let why = format!("the kept data of {name} cannot shrink, or get other sectors");
         let remedy = format!(
-            "write {size} as its size, and small-sectors={small_sectors}; `crm volume create` starts without that data"
+            "write {size} as its size, and small-sectors={small_sectors}; `crm volume create` starts without that data, and so does --force for another volume"
         );
         Err(no(Code::DataLoss, name, &why, remedy))
     })

@@ -139,6 +139,24 @@ def disk_unseen_at_deletion(o: Owner) -> None:
 
 
 @case("own")
+def new_name_and_changed_disk(o: Owner) -> None:
+    """The newest disk of a deleted volume has changed. No file prefers the older one, or shrinks
+    the data."""
+    raw(o, "r0", "beta")
+    o.must("crm volume add-replica r0 gamma:/data/r0 --wait")
+    o.need_copies("r0", o.fill("r0", "beta"))
+    o.lose("beta")
+    o.fill("r0", "gamma")
+    file = re.sub(r" *day0:.*\n", "", leave_out(o, "r0")).replace(" r0:", " r1:")
+    o.regain("beta")
+    o.rest()
+    o.must("tune2fs -C 3 /data/r0 && sync /data/r0", "gamma")
+    need("gamma had the newest data" in o.apply(file).text, "the older disk is the source")
+    smaller = re.sub(r" *beta: /data/r0\n", "", file).replace("16M", "8M")
+    need("cannot shrink" in o.apply(smaller).text, "a part of the data comes back")
+
+
+@case("own")
 def replica_onto_lost_namesake(o: Owner) -> None:
     """After a reinstallation, a new volume does not overwrite the replica of one with its name."""
     data = raw(o, "r0", "beta")
