@@ -7,6 +7,7 @@
 mod consent;
 pub mod losses;
 pub mod newest;
+mod paths;
 pub mod restore;
 pub(crate) mod source;
 mod volumes;
@@ -88,7 +89,7 @@ fn wished(
             moves = wishes::defer_moves(state, cib);
             // The later checks do not see the disks that a job is going to add.
             for new in moves.iter().filter_map(|one| wanted.volume(&one.volume)) {
-                volumes::no_pool_disk_by_alias(state, new, facts.inspect)?;
+                paths::no_pool_disk_by_alias(state, new, facts.inspect)?;
                 source::delete_first(state, &wanted, new, facts.inspect)?;
             }
         }
@@ -131,9 +132,9 @@ fn checked(
     }
     let changed =
         Vec::from_iter(cib.volumes.iter().filter(|v| state.cib.volume(&v.name) != Some(v)));
-    changed.iter().try_for_each(|new| volumes::no_pool_disk_by_alias(state, new, facts.inspect))?;
+    changed.iter().try_for_each(|new| paths::no_pool_disk_by_alias(state, new, facts.inspect))?;
     let Command::CommitCib { .. } = command else {
-        return volumes::paths_are_free(state, &cib).map(|()| command);
+        return paths::devices_are_free(state, &cib).map(|()| command);
     };
     for new in changed {
         source::delete_first(state, &cib, new, facts.inspect)?;
@@ -144,7 +145,7 @@ fn checked(
         consent.check(|| newest::adopt(state, new, &restored, facts.inspect));
         more.extend(restored);
     }
-    volumes::paths_are_free(state, &cib)?;
+    paths::devices_are_free(state, &cib)?;
     let mut all = volumes::deferred(state, command, in_use)?;
     all.extend(more);
     Ok(one_entry(state, all))

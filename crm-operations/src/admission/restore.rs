@@ -4,7 +4,9 @@
 //! remembers that, and each node remembers a fingerprint of its disk. A disk that had every
 //! write and is untouched becomes the source. Without one, `source.rs` guards the other disks.
 
-use super::source::{earlier, is_away, is_unmade, is_whole, keep_data, may_hold, untouched};
+use super::source::{
+    earlier, is_away, is_plain, is_unmade, is_whole, keep_data, may_hold, untouched,
+};
 use super::{Consent, Inspect};
 use crm_core::cib::{Replica, Volume};
 use crm_core::refusal::{Code, Refusal};
@@ -135,8 +137,7 @@ fn is_not_forgotten(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result
     let Some(first) = new.near().next().filter(|_| state.forgotten.contains(&new.day0)) else {
         return Ok(());
     };
-    let mut others =
-        new.replicas.iter().filter(|r| *r != first && super::source::is_plain(state, r));
+    let mut others = new.replicas.iter().filter(|r| *r != first && is_plain(state, r));
     if others.all(|other| matches!(inspect(other), Err(NoReport::Unreadable(_)))) {
         return Ok(());
     }
