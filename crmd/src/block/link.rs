@@ -25,9 +25,10 @@ pub(crate) struct Link {
     pub(super) failed: Arc<Notify>,
 }
 
-/// Returns whether a request that was refused with this code can succeed without any change.
+/// Returns whether a request that was refused with this code can succeed without any change. A
+/// peer may be about to resign, and no later report need tell of that.
 pub(super) fn passes(code: &str) -> bool {
-    matches!(code, "busy" | "io" | "no-space")
+    matches!(code, "busy" | "io" | "no-space" | "peer-primary")
 }
 
 impl Link {

@@ -115,7 +115,9 @@ fn forced() -> VolumeSpec {
 
 #[tokio::test]
 async fn after_a_failed_order_the_controller_decides_again() {
-    for reply in [|_: &Request| None, |_: &Request| Some(busy())] {
+    let rival =
+        |_: &Request| Some(Reply::Refused { code: "peer-primary".into(), why: String::new() });
+    for reply in [|_: &Request| None, |_: &Request| Some(busy()), rival] {
         let mut bed = Bed::new(DiskState::UpToDate, reply);
         bed.reported_anew().await;
         let exclude = Request::Exclude { volume: "r0".to_owned() };
