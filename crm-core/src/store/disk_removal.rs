@@ -66,7 +66,13 @@ impl State {
                     && self.has_good_copy(volume, other)
             })
         });
-        is_worthless(disk) || elsewhere && !disk.ahead
+        // A copy reads every block of its source, and may yet find one that only this disk has.
+        let is_filled = |own: &Replica| {
+            let said = report(self, &disk.volume, &own.node).filter(|_| online.contains(&own.node));
+            said.is_some_and(|report| report.disk == DiskState::Inconsistent)
+        };
+        let is_early = disk.is_kept() && volume.is_some_and(|volume| volume.near().any(is_filled));
+        is_worthless(disk) || elsewhere && !disk.ahead && !is_early
     }
 
     /// Returns whether the time of a disk is over, and it is judged when its node is online again.

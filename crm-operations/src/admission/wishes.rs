@@ -2,7 +2,7 @@
 //! the way to what it wishes, no volume has fewer good copies than before and afterwards.
 
 use super::newest::{is_same_data, keep};
-use super::source::{is_away, is_plain};
+use super::source::{is_away, is_plain, may_hold};
 use super::{Consent, Inspect};
 use crate::drafts::{ENDING, whole};
 use crate::named;
@@ -10,6 +10,7 @@ use crate::record::unclaimed;
 use crm_core::cib::{Cib, Replica, Volume, pool_of, show_size};
 use crm_core::operation::{Relocation, Task};
 use crm_core::refusal::{Code, Refusal};
+use crm_core::report::NoReport;
 use crm_core::report::replicas::report;
 use crm_core::storage::{Cause, PoolDisk};
 use crm_core::store::State;
@@ -189,7 +190,11 @@ fn returns_whole(
         None if pool_of(&state.cib.pools, &r.node, &r.disk).is_some() => false,
         None if old.day0 == new.day0 => true,
         // A disk that cannot be seen, or has changed, may have the data all the same.
-        None => !force || inspect(r).is_ok_and(|d| d.untouched == Some(old.day0)),
+        None if !force || may_hold(state, old, &r.node) => true,
+        None => match inspect(r) {
+            Ok(disk) => disk.untouched == Some(old.day0),
+            Err(unseen) => matches!(unseen, NoReport::Silent(_)),
+        },
     };
     let unfit = state.retired.iter().map(|old| &old.volume).rfind(|old| {
         (!force || old.name == new.name)

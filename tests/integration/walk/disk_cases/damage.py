@@ -154,3 +154,14 @@ def damage_after_a_crash(o: Owner) -> None:
     o.insist("crm volume demote r0")
     damage(o, {"beta": o.replicas("r0")["beta"]})
     need_data(o.read("r0", "beta"), data, "with a bad block on beta, the volume")
+
+
+@case("own")
+def reclaim_during_a_copy(o: Owner) -> None:
+    """A replaced disk stays until the copy has shown that its source has every block."""
+    data = o.filled("r0")
+    damage(o, {"alpha": o.replicas("r0")["alpha"]})
+    o.must("crm configure property resync-rate=256KiB"
+           " && crm volume replace r0 beta --with gamma:@main")
+    o.day()
+    need(o.holders(data), "the only disk with that block is gone")

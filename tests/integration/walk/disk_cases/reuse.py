@@ -154,6 +154,9 @@ def new_name_and_changed_disk(o: Owner) -> None:
     need("gamma had the newest data" in o.apply(file).text, "the older disk is the source")
     smaller = re.sub(r" *beta: /data/r0\n", "", file).replace("16M", "8M")
     need("cannot shrink" in o.apply(smaller).text, "a part of the data comes back")
+    o.lose("gamma")
+    said = o.do("crm apply --force -", text=smaller.replace(" r1:", " r0:")).text
+    need("cannot shrink" in said, "a part of the data comes back while its node is away")
 
 
 @case("own")
