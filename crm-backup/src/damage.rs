@@ -2,7 +2,8 @@
 
 use crm_replica::activity::{EXTENT, EXTENT_BLOCKS};
 use crm_replica::bitmap::{BLOCK, PAGE, index, number};
-use crm_replica::checksums::{self, Occasion, STORED, Stamp, ZERO};
+use crm_replica::checksums::{self, STORED, ZERO};
+use crm_replica::stamp::{Occasion, Stamp};
 use std::fs::File;
 use std::io::{self, Seek, SeekFrom};
 use std::ops::Range;

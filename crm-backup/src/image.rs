@@ -2,7 +2,7 @@
 
 use crate::damage;
 use crate::frames::{CONTENT_MAX, Frame};
-use crm_replica::checksums::Stamp;
+use crm_replica::stamp::Stamp;
 use ring::digest::{Context, SHA256};
 use rustix::fs::{Advice, FallocateFlags, SeekFrom};
 use rustix::io::Errno;

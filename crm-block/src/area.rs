@@ -11,10 +11,10 @@ use crm_proto::block::{
 };
 use crm_replica::area::{self, Area, Label};
 use crm_replica::bitmap::{BLOCK, index};
-use crm_replica::checksums::{Occasion, Stamp};
 use crm_replica::lineage::NEVER;
 use crm_replica::meta::Piece;
 use crm_replica::ranges::Ranges;
+use crm_replica::stamp::{Occasion, Stamp};
 use crm_replica::{Config, Generation};
 use serde::{Deserialize, Serialize};
 use std::io;

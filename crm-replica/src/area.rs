@@ -3,7 +3,7 @@
 //! | offset | length | what |
 //! |---|---|---|
 //! | 0 | `room` | the volume, and space to grow |
-//! | `room` | 4096 | a [`checksums::Stamp`], or the label of a replica with metadata in files |
+//! | `room` | 4096 | a stamp (ADR-0051), or the label of a replica with metadata in files |
 //! | `room` + 4096 | | metadata ([`crate::meta`]), laid out for `room` bytes and 8 replicas |
 //! | before the labels | | checksums ([`crate::checksums`]) for `room` bytes |
 //! | `end` - 36864 | 2 × 16384 | two copies of the [`Label`] |

@@ -10,11 +10,9 @@
 
 mod cache;
 mod record;
-mod stamp;
 
 pub use cache::{Batch, Cache, Ticket};
 pub use record::{BlockId, Checked, Record, ZERO, is_zero, sum};
-pub use stamp::{Occasion, Stamp};
 
 use crate::activity::EXTENT;
 use crate::bitmap::{PAGE, number};
