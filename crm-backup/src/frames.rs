@@ -8,7 +8,8 @@
 
 use crate::{Error, Header};
 use ring::digest::{Context, SHA256};
-use std::io::{self, ErrorKind, Read, Write};
+use std::fs::File;
+use std::io::{self, BufReader, ErrorKind, Read, Seek, SeekFrom, Write};
 
 const MAGIC: &[u8; 8] = b"CRMSEND1";
 /// The longest content of a frame.
@@ -29,6 +30,22 @@ pub enum Frame {
     Data(u64, Vec<u8>),
     /// From this offset on, so many zeroes.
     Zero(u64, u64),
+}
+
+impl Frame {
+    /// Returns what it has from an offset on.
+    fn since(self, start: u64) -> Option<Self> {
+        match self {
+            Self::Data(offset, _) | Self::Zero(offset, _) if offset >= start => Some(self),
+            Self::Data(offset, bytes) => {
+                let rest = bytes.get(usize::try_from(start - offset).ok()?..)?;
+                (!rest.is_empty()).then(|| Self::Data(start, rest.to_vec()))
+            }
+            Self::Zero(offset, len) => {
+                (offset + len > start).then(|| Self::Zero(start, offset + len - start))
+            }
+        }
+    }
 }
 
 fn sum(before: &Sum, head: &[u8], content: &[u8]) -> Sum {
@@ -60,8 +77,31 @@ impl<W: Write> Writer<W> {
     }
 
     /// Goes on behind the last good frame of a stream. `out` must be at [`Reader::length`].
-    pub const fn resume<R>(out: W, read: &Reader<R>) -> Self {
+    pub(crate) const fn resume<R>(out: W, read: &Reader<R>) -> Self {
         Self { out, sum: read.sum, offset: read.offset }
+    }
+
+    /// Goes on with what a file has of a stream, and drops all else that it has. `out` writes to
+    /// that file. Returns `None` if the stream is whole.
+    ///
+    /// # Errors
+    /// The file cannot be read or written.
+    pub fn reopen(mut file: &File, out: W, header: &Header) -> io::Result<Option<Self>> {
+        let mut earlier = match Reader::begin(BufReader::new(file)) {
+            Err(Error::Io(error)) => return Err(error),
+            begun => begun.ok().filter(|(_, found)| found == header).map(|(read, _)| read),
+        };
+        let is_whole = match earlier.as_mut().map(Reader::skip) {
+            Some(Err(Error::Io(error))) => return Err(error),
+            end => end.is_some_and(|end| end.is_ok()),
+        };
+        file.set_len(earlier.as_ref().map_or(0, Reader::length))?;
+        file.seek(SeekFrom::End(0))?;
+        match earlier {
+            Some(_) if is_whole => Ok(None),
+            Some(read) => Ok(Some(Self::resume(out, &read))),
+            None => Self::begin(out, header).map(Some),
+        }
     }
 
     /// Returns the offset in the snapshot up to which the stream has come.
@@ -80,11 +120,29 @@ impl<W: Write> Writer<W> {
             Frame::Data(offset, bytes) => (DATA, *offset, bytes.len() as u64, bytes.as_slice()),
             Frame::Zero(offset, len) => (ZERO, *offset, *len, &[][..]),
         };
+        self.put(kind, (offset, len), content)?;
         self.offset = offset + len;
-        self.put(kind, (offset, len), content)
+        Ok(())
     }
 
-    pub(crate) fn finish(mut self, fingerprint: &[u8]) -> io::Result<()> {
+    /// Takes what it lacks from another stream of the same data, and ends with that one. The other
+    /// one must not begin behind [`Self::offset`].
+    ///
+    /// # Errors
+    /// That stream is damaged or short, or this one cannot be written.
+    pub fn append(
+        &mut self,
+        rest: &mut Reader<impl Read>,
+        progress: &mut dyn FnMut(u64),
+    ) -> Result<(), Error> {
+        while let Some(frame) = rest.read()? {
+            frame.since(self.offset).map_or(Ok(()), |frame| self.write(&frame))?;
+            progress(self.offset);
+        }
+        Ok(self.finish(&rest.fingerprint)?)
+    }
+
+    pub(crate) fn finish(&mut self, fingerprint: &[u8]) -> io::Result<()> {
         self.put(END, (0, fingerprint.len() as u64), fingerprint)?;
         self.out.flush()
     }
@@ -167,6 +225,15 @@ impl<R: Read> Reader<R> {
         self.sum = sent;
         self.length += (HEAD + content.len() + sent.len()) as u64;
         Ok((kind, offset, len, content))
+    }
+
+    /// Checks all frames that are left.
+    ///
+    /// # Errors
+    /// The stream is damaged or short.
+    pub fn skip(&mut self) -> Result<(), Error> {
+        while self.read()?.is_some() {}
+        Ok(())
     }
 
     /// Returns the next frame, or `None` after the last one.

@@ -4,11 +4,11 @@ use super::talk::{self, about, local, on_pool};
 use crate::args::VolumeSend;
 use crate::fail::Fail;
 use crate::shell::Shell;
-use crm_backup::{Error, Header, Image, Mark, Reader, Writer};
+use crm_backup::{Error, Header, Image, Mark, Writer};
 use crm_core::storage::{Cause, Snapshot};
 use crm_proto::storage::PoolWork;
 use std::fs::{self, File};
-use std::io::{BufReader, BufWriter, Seek, SeekFrom, Write};
+use std::io::{BufWriter, Write};
 use std::os::fd::AsFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
@@ -129,20 +129,8 @@ fn to_file(
         .mode(0o600)
         .open(&part)?;
     file.try_lock().map_err(std::io::Error::from)?;
-    let earlier = Reader::begin(BufReader::new(&file)).ok().filter(|(_, found)| found == header);
-    let (mut earlier, mut whole) = (earlier.map(|(reader, _)| reader), false);
-    while let Some(Ok(frame)) = earlier.as_mut().filter(|_| !whole).map(Reader::read) {
-        whole = frame.is_none();
-    }
-    let length = earlier.as_ref().map_or(0, Reader::length);
-    file.set_len(length)?;
-    (&file).seek(SeekFrom::Start(length))?;
     let out: &mut dyn Write = &mut BufWriter::new(&file);
-    match &earlier {
-        Some(_) if whole => {}
-        Some(read) => send(Writer::resume(out, read))?,
-        None => send(Writer::begin(out, header)?)?,
-    }
+    Writer::reopen(&file, out, header)?.map_or(Ok(()), send)?;
     file.sync_all()?;
     fs::rename(&part, path)?;
     Ok(crm_host::durable::sync_dir(&std::path::absolute(path)?)?)

@@ -1,6 +1,10 @@
 //! Writes a stream to a raw image. `FILE.crm` beside it says what it has.
+//!
+//! An image has its name only while it is whole. Otherwise it is `FILE.part`, with a note of its
+//! own. So nobody takes a mixture for a backup, and no stream goes on in another file.
 
 use super::note::{Note, Stream, check, fill, gapless};
+use super::spool;
 use crate::fail::Fail;
 use crate::shell::Shell;
 use crate::storage::talk::about;
@@ -8,89 +12,177 @@ use crm_backup::{Header, Image, Target};
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Returns whether an image still has the data that its note tells of. A mount alone changes it.
-fn is_unchanged(path: &Path, beside: &Path, note: &Note) -> io::Result<bool> {
+fn is_unchanged(path: &Path, note: &Note) -> io::Result<bool> {
     match &note.content {
         Some((size, _)) if fs::metadata(path)?.len() != *size => Ok(false),
         Some((size, fingerprint)) => Ok(Image::open(path, *size)?.fingerprint()? == *fingerprint),
         // The note of an earlier release has no fingerprint. It was written last.
-        None => Ok(fs::metadata(path)?.modified()? <= fs::metadata(beside)?.modified()?),
+        None => Ok(fs::metadata(path)?.modified()? <= fs::metadata(beside(path))?.modified()?),
     }
 }
 
-/// Returns the note of a stream that broke off, if the file is still the one that it was written
-/// to.
-fn resumed(path: &Path, note: Note) -> Result<Note, Fail> {
-    let now = fs::metadata(path).map_err(about(path))?;
-    let modified = now.modified().map_err(about(path))?;
-    // A copy that keeps the time is as good as the file.
-    let is_same = match note.modified {
-        Some(then) => then == modified,
-        None => note.inode.is_none_or(|inode| inode == now.ino()),
-    };
-    if !is_same {
-        return Err(Fail::with_remedy(
-            format!("{} was replaced or changed after its stream broke off", path.display()),
-            "receive a full stream into a new image",
-        ));
-    }
-    Ok(Note { modified: None, ..note })
+fn beside(image: &Path) -> PathBuf {
+    image.with_added_extension("crm")
 }
 
-/// `read_ahead` checks the whole stream, if it can. An increment overwrites the image in place.
+fn note_of(image: &Path) -> Result<Option<Note>, Fail> {
+    Ok(Note::read(&beside(image))?.filter(|_| image.is_file()))
+}
+
+fn must_be_free(path: &Path) -> Result<(), Fail> {
+    let why = format!("{} exists already", path.display());
+    if path.exists() { Err(Fail::with_remedy(why, "choose another name")) } else { Ok(()) }
+}
+
+fn rename(from: &Path, to: &Path) -> Result<(), Fail> {
+    must_be_free(to)?;
+    fs::rename(from, to).map_err(about(from))?;
+    std::path::absolute(to).and_then(|to| crm_host::durable::sync_dir(&to)).map_err(about(to))
+}
+
+fn lock(path: &Path) -> Result<File, Fail> {
+    let file = File::options().write(true).create(true).truncate(false).mode(0o600).open(path);
+    let file = file.map_err(about(path))?;
+    file.try_lock().map_err(about(path))?;
+    if file.metadata().map_err(about(path))?.nlink() > 1 {
+        let why = format!("{} has another hard link, which would change too", path.display());
+        return Err(Fail::with_remedy(why, "put a copy in its place: cp --reflink=auto"));
+    }
+    Ok(file)
+}
+
+/// The files of an image, besides their notes.
+struct Files<'a> {
+    whole: &'a Path,
+    part: PathBuf,
+    spool: PathBuf,
+}
+
+/// What a stream is written to.
+enum Start {
+    /// A new file.
+    Blank,
+    /// The whole image of its base.
+    Base,
+    /// What has arrived of it before.
+    Rest(Note),
+}
+
+impl Files<'_> {
+    /// Returns the file that has the image, or is to get it.
+    fn present(&self) -> &Path {
+        if self.whole.exists() { self.whole } else { &self.part }
+    }
+
+    fn start(&self, header: &Header) -> Result<Start, Fail> {
+        let path = self.present();
+        let name = path.display();
+        // Neither note may take the place of another file.
+        let known = match (note_of(self.whole)?, note_of(&self.part)?) {
+            (known, _) if path == self.whole => known,
+            (_, known) => known.filter(|note| !note.whole),
+        };
+        if path == self.whole && self.part.exists() {
+            let why = format!("both {name} and {} exist", self.part.display());
+            return Err(Fail::with_remedy(why, "rename or remove the one that is not meant"));
+        }
+        match (known, &header.base) {
+            // An earlier release has left such a part under the name of the image.
+            (Some(note), _) if note.awaits(header) => Ok(Start::Rest(note)),
+            (Some(Note { base: None, .. }), None) if path == self.part => Ok(Start::Blank),
+            (Some(note), Some(base)) if note.whole && note.snapshot.id == base.id => {
+                Ok(Start::Base)
+            }
+            (Some(note), _) if !note.whole => {
+                let why = format!("{name} has a part of {}", note.snapshot.name);
+                let remedy = match self.spool.exists() {
+                    true => format!("first finish that, with --from {}", self.spool.display()),
+                    false => "first receive that stream again".to_owned(),
+                };
+                Err(Fail::with_remedy(why, remedy))
+            }
+            (_, None) => must_be_free(path).map(|()| Start::Blank),
+            (known, Some(base)) => {
+                let has = known.map_or_else(|| "no snapshot".to_owned(), |note| note.snapshot.name);
+                let name = self.whole.display();
+                let why = format!("this is an increment to {}, and {name} has {has}", base.name);
+                Err(Fail::with_remedy(why, "receive the streams in their order"))
+            }
+        }
+    }
+
+    /// Refuses an image that does not have the base of a stream, whatever its note says.
+    fn must_have_base(&self, header: &Header) -> Result<(), Fail> {
+        let path = self.whole;
+        let base = header.base.as_ref().map(|base| base.id);
+        if let Some(note) = note_of(path)?
+            && Some(note.snapshot.id) == base
+            && is_unchanged(path, &note).map_err(about(path))?
+        {
+            return Ok(());
+        }
+        Err(Fail::with_remedy(
+            format!("{} has changed since it got its last stream; was it mounted?", path.display()),
+            "receive a full stream into a new image; to get a file, mount a copy",
+        ))
+    }
+
+    /// Gives the image its name.
+    fn finish(&self, note: &Note) -> Result<(), Fail> {
+        must_be_free(self.whole)?;
+        let final_note = beside(self.whole);
+        note.write(&final_note).map_err(about(&final_note))?;
+        rename(&self.part, self.whole)?;
+        let spent = beside(&self.part);
+        fs::remove_file(&spent).map_err(about(&spent))
+    }
+}
+
+/// `read_ahead` checks the whole stream. Only a file can do that.
 pub(super) fn receive(
     shell: &mut Shell<'_>,
     path: &Path,
     stream: &mut Stream,
     header: &Header,
-    read_ahead: impl FnOnce() -> Result<(), Fail>,
+    read_ahead: Option<impl FnOnce() -> Result<(), Fail>>,
 ) -> Result<(), Fail> {
-    let beside = path.with_added_extension("crm");
-    let name = path.display();
-    let known = Note::read(&beside)?.filter(|_| path.is_file());
-    let mut note = match (known, &header.base) {
-        (Some(note), _) if note.awaits(header) => resumed(path, note)?,
-        (None, None) if !path.exists() => Note::of(header, 0),
-        (Some(note), Some(base)) if note.whole && note.snapshot.id == base.id => {
-            if !is_unchanged(path, &beside, &note).map_err(about(path))? {
-                return Err(Fail::with_remedy(
-                    format!("{name} has changed since it got {}; was it mounted?", base.name),
-                    "receive a full stream into a new image; to get a file, mount a copy",
-                ));
-            }
-            read_ahead()?;
-            Note::of(header, 0)
-        }
-        (_, None) => {
-            return Err(Fail::with_remedy(format!("{name} exists already"), "choose another name"));
-        }
-        (known, Some(base)) => {
-            let has = known.map_or_else(
-                || "no snapshot".to_owned(),
-                |note| match note.whole {
-                    true => note.snapshot.name,
-                    false => format!("a part of {}", note.snapshot.name),
-                },
-            );
-            let why = format!("this is an increment to {}, and {name} has {has}", base.name);
-            return Err(Fail::with_remedy(why, "receive the streams in their order"));
-        }
+    let files = Files {
+        whole: path,
+        part: path.with_added_extension("part"),
+        spool: path.with_added_extension("crm-increment"),
     };
-    gapless(header, note.done)?;
-    let file = File::options().write(true).create(true).truncate(false).mode(0o600).open(path);
-    let target = Target { file: file.map_err(about(path))?, blank: header.base.is_none() };
-    target.file.try_lock().map_err(about(path))?;
-    target.file.set_len(header.size_bytes).map_err(about(path))?;
-    note.inode = Some(target.file.metadata().map_err(about(path))?.ino());
-    if let Err(fail) = fill(shell, (stream, header), &target, &mut note, &beside) {
-        note.modified = target.file.metadata().and_then(|now| now.modified()).ok();
-        if let Err(error) = note.write(&beside) {
-            shell.ui.say(&format!("warning: {}: {error}", beside.display()));
-        }
-        return Err(fail);
+    let part = &files.part;
+    let part_note = beside(part);
+    let start = files.start(header)?;
+    let mut note = if let Start::Rest(note) = &start { note.clone() } else { Note::of(header, 0) };
+    if !matches!(start, Start::Base) {
+        gapless(header, note.done)?;
     }
-    let content = Some((header.size_bytes, check(stream, header, path)?));
-    Note { whole: true, content, inode: None, ..note }.write(&beside).map_err(about(&beside))
+    let present = if matches!(start, Start::Blank) { part } else { files.present() };
+    let target = Target { file: lock(present)?, blank: header.base.is_none() };
+    let mut spooled = None;
+    match start {
+        Start::Blank => target.file.set_len(0).map_err(about(part))?,
+        Start::Base => {
+            match read_ahead.filter(|_| header.from == 0) {
+                Some(read_ahead) => read_ahead()?,
+                None => spooled = Some(spool::collect(shell, &files.spool, stream, header)?),
+            }
+            files.must_have_base(header)?;
+        }
+        Start::Rest(_) => {}
+    }
+    if !part.exists() {
+        note.write(&part_note).map_err(about(&part_note))?;
+        rename(path, part)?;
+    }
+    let stream = spooled.as_mut().unwrap_or(stream);
+    target.file.set_len(header.size_bytes).map_err(about(part))?;
+    fill(shell, (stream, header), &target, &mut note, &part_note)?;
+    let content = Some((header.size_bytes, check(stream, header, part)?));
+    files.finish(&Note { whole: true, content, ..note })?;
+    spool::remove(&files.spool, header)
 }

@@ -2,6 +2,7 @@
 
 mod image;
 mod note;
+mod spool;
 mod volume;
 
 use crate::args::VolumeReceive;
@@ -40,13 +41,12 @@ pub(super) fn run(shell: &mut Shell<'_>, args: &VolumeReceive) -> Result<(), Fai
         let said = match (&args.name, &args.image) {
             (Some(name), _) => volume::receive(shell, name, &args.placing, &mut stream, &header)?,
             (None, Some(path)) => {
-                let read_ahead =
-                    || file.map_or(Ok(()), |file| is_whole(file, start).map_err(wrong));
+                let read_ahead = file.map(|file| move || is_whole(file, start).map_err(wrong));
                 image::receive(shell, path, &mut stream, &header, read_ahead)?;
                 format!("{} has the data of {what}", path.display())
             }
             (None, None) => {
-                while stream.read().map_err(wrong)?.is_some() {}
+                stream.skip().map_err(wrong)?;
                 let base = header.base.as_ref();
                 let base = base.map_or_else(String::new, |base| format!(" since {}", base.name));
                 let from = if header.from > 0 {
@@ -72,8 +72,7 @@ fn is_whole(path: &Path, start: u64) -> Result<(), crm_backup::Error> {
     let mut file = File::open(path)?;
     file.seek(SeekFrom::Start(start))?;
     let (mut stream, _) = Reader::begin(BufReader::new(file))?;
-    while stream.read()?.is_some() {}
-    Ok(())
+    stream.skip()
 }
 
 /// Refuses streams that look like a whole backup, because one of them is full, and lack the base of

@@ -26,12 +26,6 @@ pub(super) struct Note {
     /// The size and the fingerprint of an image that is whole.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) content: Option<(u64, Vec<u8>)>,
-    /// The inode of an image that is not whole.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) inode: Option<u64>,
-    /// When that image was last written, if the command has lived to note it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) modified: Option<std::time::SystemTime>,
 }
 
 impl Note {
@@ -43,8 +37,6 @@ impl Note {
             whole: false,
             day0,
             content: None,
-            inode: None,
-            modified: None,
         }
     }
 
@@ -97,10 +89,13 @@ pub(super) fn fill(
         note.done = note.done.max(done);
         note.write(path)
     });
-    received.map_err(|error| {
-        let remedy = format!("receive it again, or only the rest: {}", rest(header, note.done));
-        Fail::with_remedy(format!("not all was received: {error}"), remedy)
-    })
+    received.map_err(|error| broken_off(&error, header, note.done))
+}
+
+/// Says how to go on with a stream that has arrived up to `done`.
+pub(super) fn broken_off(error: &crm_backup::Error, header: &Header, done: u64) -> Fail {
+    let remedy = format!("receive it again, or only the rest: {}", rest(header, done));
+    Fail::with_remedy(format!("not all was received: {error}"), remedy)
 }
 
 /// Reads back what was written, and compares it with what the sender had. Returns its fingerprint.

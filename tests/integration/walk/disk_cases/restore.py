@@ -3,7 +3,7 @@ from kit.cluster import device
 from kit.host import until
 
 from .case import case
-from .owner import Owner, need_data, scribble_line
+from .owner import Owner, need, need_data, scribble_line
 
 
 @case()
@@ -81,6 +81,30 @@ def image_and_cut_file(o: Owner) -> None:
         o.do(f"crm volume receive --from /lab/{file} --image /lab/{file}.img")
         need_data(o.digest("alpha", f"/lab/{file}.img"), data, f"the image from `{file}`")
     o.must("rm /lab/clipped[12] /lab/both* /lab/most*")
+
+
+@case()
+def image_and_cut_pipe(o: Owner) -> None:
+    """The sender of an increment dies. The image keeps its data until the rest has come."""
+    old, new = two_streams(o, "piped")
+    image = "/lab/piped.img"
+    into = f"crm volume receive --image {image}"
+    o.do(f"head -c 6M /lab/piped1 | {into}")
+    hidden = not o.cluster.works("alpha", f"test -e {image}")
+    o.must(f"{into} </lab/piped1")
+    said = o.do(f"head -c 6M /lab/piped2 | {into}").text
+    need_data(o.digest("alpha", image), old, "after half an increment, the image")
+    need(hidden, "half an image has its name")
+    done = int(said.split("--resume")[1].split()[0])
+    rest = "crm volume send piped@2 --base 1 --resume"
+    need("were received" in o.do(f"{rest} {done + (1 << 20)} | {into}").text, "a gap was left")
+    need(o.do(f"ln {image} /lab/piped-link && {into} </lab/piped2").code, "a link has changed too")
+    o.must(f"rm {image} && {into} </lab/piped1")
+    o.must(f"{rest} {done - 4096} | {into}")
+    need_data(o.digest("alpha", image), new, "after the rest, the image")
+    left = o.must(f"ls {image}*").split()
+    need(left == [image, f"{image}.crm"], f"these files are left: {left}")
+    o.must("rm /lab/piped*")
 
 
 @case()
