@@ -206,15 +206,20 @@ def every_route(api: Api) -> None:
     expect(len(api.read("/snapshots")) == 1, "a refusal or a preview has changed the snapshots")
 
 
-def logins(api: Api, link: str) -> None:
+def login_by_link(api: Api, link: str) -> dict[str, str]:
+    """Returns the header with the cookie."""
+    body = urlencode({"secret": link})
+    first = send(api.address, "POST", "/login", {}, body)
+    expect("HttpOnly; SameSite=Strict" in first.headers["Set-Cookie"], first)
+    expect(send(api.address, "POST", "/login", {}, body).status == 401, "a link works twice")
+    return {"Cookie": first.headers["Set-Cookie"].split(";")[0]}
+
+
+def logins(api: Api, cookie: dict[str, str]) -> None:
     def post(path: str, headers: dict[str, str], **fields: str) -> Reply:
         return send(api.address, "POST", path, headers, urlencode(fields))
 
     expect(send(api.address, "GET", "/", {}).headers["Location"] == "/login", "a stranger")
-    first = post("/login", {}, secret=link)
-    expect("HttpOnly; SameSite=Strict" in first.headers["Set-Cookie"], first)
-    expect(post("/login", {}, secret=link).status == 401, "a link works twice")
-    cookie = {"Cookie": first.headers["Set-Cookie"].split(";")[0]}
     form = re.findall('name="form" value="(.*?)"', send(api.address, "GET", "/", cookie).text)[0]
     drain = {"action": "standby", "node": api.lab.active, "step": "run"}
     expect(post("/do", cookie, **drain).status == 403, "a form without its token")
@@ -310,6 +315,8 @@ def main() -> None:
     lab.sh(lab.active, "crm alert add webhook http://127.0.0.1:9/ --name hook")
     with lab.page(lab.active) as (address, link):
         api = Api(lab, address, tokens)
+        # A link lasts for a minute only.
+        cookie = login_by_link(api, link)
         api.wait_for_status()
         with step("actions"):
             actions_take_effect(api)
@@ -319,7 +326,7 @@ def main() -> None:
             every_route(api)
         lab.sh(lab.active, "crm alert remove hook")
         with step("logins"):
-            logins(api, link)
+            logins(api, cookie)
         with step("oversized requests"):
             oversized_requests(api)
         began_ms = time.time() * 1000
