@@ -77,7 +77,9 @@ pub(crate) fn pass(
             to.shelf().region.clear(place(run.start)..place(run.end), &|| {})?;
         }
     }
-    remove(size)?;
+    if Stamp::decode(&disk.read(size, PAGE)?).is_some() {
+        remove(size)?;
+    }
     // This also takes the space for the next stamp: volumes are deleted when a pool is full.
     disk.write(to.place().room, &[0; PAGE])
 }

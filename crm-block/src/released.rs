@@ -5,6 +5,7 @@
 //! trace when they are made or used, and blocks from all over the rest.
 
 use crate::disk::Disk;
+use crate::identity::signature;
 use crate::store::{Places, own_disk};
 use crm_proto::block::VolumeSpec;
 use crm_replica::bitmap::{BLOCK, PAGE, index};
@@ -35,6 +36,9 @@ struct Note {
     /// The disk could not be seen then, so there is no fingerprint.
     #[serde(default)]
     was_unseen: bool,
+    /// Its data had no signature, so the lack of one does not show that it was wiped.
+    #[serde(default)]
+    was_raw: bool,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -97,6 +101,7 @@ pub(crate) fn note(
             day0,
             size_bytes,
             was_unseen: sums.is_none(),
+            was_raw: sums.is_some() && matches!(signature(Path::new(disk)), Ok(None)),
             sums: sums.unwrap_or_default(),
             lacks_data: has_data != Some(true),
             had_peers: spec.replicas.len() > 1,
@@ -147,7 +152,7 @@ pub(crate) fn former_size(places: &Places, spec: &VolumeSpec) -> Option<u64> {
 
 /// Says what data a deleted volume has left on the disk of a new replica, if the log cannot guard
 /// that: the data reaches beyond `room`, where the new metadata would go, or the disk had another
-/// name, or it was not there at the deletion.
+/// name, or it was not there at the deletion, or somebody has written to it since.
 pub(crate) fn at_risk(
     places: &Places,
     spec: &VolumeSpec,
@@ -158,7 +163,10 @@ pub(crate) fn at_risk(
     let own = own_disk(spec);
     let all = notes(places).into_iter().rev();
     let mut all = all.filter(|note| note.disk == own || crm_host::are_aliases(&note.disk, own));
-    all.find_map(|Note { disk: path, day0, size_bytes, was_unseen, .. }| {
+    all.find_map(|Note { disk: path, day0, size_bytes, was_unseen, was_raw, .. }| {
+        let is_written = was_raw
+            && matching(places, &path).is_none()
+            && samples(disk, size_bytes).is_ok_and(|bytes| bytes.iter().any(|byte| *byte != 0));
         let has_data = || match was_unseen {
             true => disk.hole(&(0..size_bytes)) < size_bytes,
             false => matching(places, &path).is_some_and(|note| !note.lacks_data),
@@ -168,12 +176,14 @@ pub(crate) fn at_risk(
                 "perhaps a deleted volume of {size_bytes} bytes. Define this one anew with that size: \
                  with --force, its metadata overwrites a part of that data"
             )
+        } else if is_written {
+            "data that was written after a volume had left it, and that no other disk has".to_owned()
         } else if day0 != spec.day0 && (was_unseen || path != own) {
             format!("data that a deleted volume may have left in {path}")
         } else {
             return None;
         };
-        (has_signature && size_bytes > room || has_data()).then_some(what)
+        (has_signature && size_bytes > room || is_written || has_data()).then_some(what)
     })
 }
 

@@ -94,7 +94,9 @@ impl Stamp {
         (self.offset(), bytes)
     }
 
-    fn decode(block: &[u8]) -> Option<Self> {
+    /// Returns the stamp in a block, if it has one.
+    #[must_use]
+    pub fn decode(block: &[u8]) -> Option<Self> {
         let words = sealed(block, MAGIC).then(|| block[NUMBERS..].as_chunks().0)?;
         let numbers = Vec::from_iter(words.iter().copied().map(u64::from_le_bytes));
         let (&[kind, number, size, room, end, salt], runs) = numbers.split_first_chunk()?;

@@ -86,8 +86,14 @@ fn had_data_of<'a>(state: &'a State, disk: &Replica, inspect: Inspect<'_>) -> Op
     last_user(state, disk).filter(|old| is_silent || may_hold(state, &old.volume, &disk.node))
 }
 
-/// Returns whether a disk may have data of a deleted volume that `source` lacks.
-fn is_at_risk(state: &State, replica: &Replica, source: &Replica, inspect: Inspect<'_>) -> bool {
+/// Returns whether a disk may have data of a deleted volume that the `source` of `new` lacks.
+fn is_at_risk(
+    state: &State,
+    new: &Volume,
+    replica: &Replica,
+    source: &Replica,
+    inspect: Inspect<'_>,
+) -> bool {
     let is_kept = state.storage.disk(&replica.node, &replica.disk).is_some_and(PoolDisk::exists);
     if !(is_plain(state, replica) || is_kept && is_plain(state, source)) {
         return false;
@@ -103,10 +109,13 @@ fn is_at_risk(state: &State, replica: &Replica, source: &Replica, inspect: Inspe
                 && !old.is_some_and(|old| is_whole(old, source, inspect))
         });
     };
-    // A mount changes a disk, which still has newer data than a source that was behind.
+    // A mount changes a disk, which still has newer data than a source that was behind, or that
+    // was no replica.
     let is_newer = old.complete.contains(&replica.node)
-        && old.volume.replicas.contains(source)
-        && !old.complete.contains(&source.node);
+        && match old.volume.replicas.contains(source) {
+            true => !old.complete.contains(&source.node),
+            false => new.replicas.contains(replica) || new.day0 == old.volume.day0,
+        };
     let has_data = may_hold(state, &old.volume, &replica.node)
         || match inspect(replica) {
             Ok(disk) => {
@@ -143,7 +152,7 @@ pub(super) fn keep_data(
     let former = former.into_iter().chain(last).flat_map(|old| &old.volume.replicas);
     let former = former.filter(|replica| is_plain(state, replica));
     let mut others = Vec::from_iter(replicas.iter().chain(former).filter(|other| *other != source));
-    others.retain(|other| is_at_risk(state, other, source, inspect));
+    others.retain(|other| is_at_risk(state, volume, other, source, inspect));
     let is_complete =
         |r: &Replica| last_user(state, r).is_some_and(|old| old.complete.contains(&r.node));
     let rank = |r: &&Replica| (untouched(r, inspect).is_none(), !is_complete(r));

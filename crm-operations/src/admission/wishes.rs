@@ -197,7 +197,7 @@ fn returns_whole(
         },
     };
     let unfit = state.retired.iter().map(|old| &old.volume).rfind(|old| {
-        (!force || old.name == new.name)
+        (!force || old.name == new.name || old.day0 == new.day0)
             && (new.size_bytes < old.size_bytes || new.small_sectors != old.small_sectors)
             && old.replicas.iter().any(|r| new.replicas.contains(r) && has_data(old, r))
     });
@@ -205,7 +205,7 @@ fn returns_whole(
         let size = show_size(*size_bytes);
         let why = format!("the kept data of {name} cannot shrink, or get other sectors");
         let remedy = format!(
-            "write {size} as its size, and small-sectors={small_sectors}; `crm volume create` starts without that data, and so does --force for another volume"
+            "write {size} as its size, and small-sectors={small_sectors}; `crm volume create` starts without that data, and so does --force with another name and no `day0`"
         );
         Err(no(Code::DataLoss, name, &why, remedy))
     })

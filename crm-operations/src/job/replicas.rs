@@ -241,6 +241,15 @@ pub(super) fn replace(
     Ok(Opening { task: Task::Replace { volume: name, node, stale }, step, changes })
 }
 
+/// Returns whether a node that is online has neither taken its new disk, nor refused it.
+fn tells_of_former_disk(status: &StatusReply, volume: &Volume) -> bool {
+    volume.replicas.iter().any(|Replica { node, disk }| {
+        let said = of(status, &volume.name, node).filter(|report| !report.refused);
+        status.nodes.get(node).is_some_and(|line| line.alive)
+            && said.and_then(|report| report.path).is_some_and(|open| open != *disk)
+    })
+}
+
 pub(super) fn replacing(at: At<'_>, name: &str, node: &str, stale: bool) -> Next {
     let state = at.state();
     let mut volume = match named::volume(&state.cib, name) {
@@ -268,6 +277,7 @@ pub(super) fn replacing(at: At<'_>, name: &str, node: &str, stale: bool) -> Next
         })
     };
     let report = of(at.seen.status, name, node).filter(|r| r.disk == DiskState::Diskless);
+    let is_down = report.is_some();
     let problem = report.and_then(|report| report.problem);
     let ending = || {
         let trouble = |why| Refusal::new(Code::Disk, format!("{node}: {why}")).about(name);
@@ -278,6 +288,9 @@ pub(super) fn replacing(at: At<'_>, name: &str, node: &str, stale: bool) -> Next
         Step::Attach => {
             // Another node may refuse its disk, too. That needs a decision of its own.
             volume.replicas.retain(|replica| replica.node == node);
+            if at.age_ms() <= FOLLOW_MS && tells_of_former_disk(at.seen.status, &volume) {
+                return Next::Wait;
+            }
             // A start that has failed because of the disk is tried again.
             let failed = named::manager(&state.cib, name).filter(|id| {
                 let history = state.status.nodes.get(node).and_then(|node| node.resources.get(*id));
@@ -288,11 +301,9 @@ pub(super) fn replacing(at: At<'_>, name: &str, node: &str, stale: bool) -> Next
                 node: Some(node.to_owned()),
             };
             // Without a resource the replica starts at once, which ends its problem.
-            let starts = stale
-                && named::manager(&state.cib, name).is_none()
+            let starts = named::manager(&state.cib, name).is_none()
                 && at.seen.status.nodes.get(node).is_some_and(|line| line.alive);
-            if starts && problem.is_some() && acceptance(at.seen.status, &volume).is_ok_and(|is| is)
-            {
+            if starts && is_down && acceptance(at.seen.status, &volume).is_ok_and(|is| is) {
                 return if at.age_ms() <= FOLLOW_MS { Next::Wait } else { Next::Go(ending()) };
             }
             accepted(at, &volume, stale, || {

@@ -118,7 +118,8 @@ def metadata_into_deleted(o: Owner) -> None:
     entry = exports.entry(file, "brimful")[0]
     file = file.replace(entry, entry.replace(" brimful:", " former-name:").replace("16M", "8M"))
     need("cannot shrink" in o.apply(file).text, "a part of the data comes back under another name")
-    o.do("crm apply --force -", text=file)
+    need("cannot shrink" in o.do("crm apply --force -", text=file).text, "it does so by --force")
+    o.do("crm apply --force -", text=re.sub(r" *day0:.*\n", "", file))
     o.rest()
     o.do("crm configure delete former-name")
     o.do("crm volume create lesser 8M --replica beta:/data/brimful --wait")
@@ -139,6 +140,35 @@ def disk_unseen_at_deletion(o: Owner) -> None:
 
 
 @case("own")
+def raw_disk_written_by_hand(o: Owner) -> None:
+    """The disk of a deleted volume is used without the cluster. No file overwrites it."""
+    raw(o, "r0", "alpha")
+    o.must("crm volume add-replica r0 beta:/data/r0 --wait")
+    file = leave_out(o, "r0")
+    o.must("dd if=/dev/urandom of=/data/r0 bs=4k count=1 conv=notrunc,fsync", "beta")
+    data = o.digest("beta", "/data/r0")
+    o.apply(file)
+    o.rest()
+    need_data(o.digest("beta", "/data/r0"), data, "the disk that was written")
+    o.must("crm volume replace r0 beta --force")
+    o.need_copies("r0", o.read("r0"))
+
+
+@case()
+def replaced_by_a_refused_disk(o: Owner) -> None:
+    """`replace` fails if the node refuses the new disk."""
+    data = raw(o, "bygone", "beta")
+    raw(o, "restless", "alpha")
+    o.must("crm volume add-replica restless beta:/data/restless --wait")
+    leave_out(o, "bygone")
+    o.must("ln -s /data/bygone /data/shortcut", "beta")
+    said = o.do("crm volume replace restless beta --with beta:/data/shortcut")
+    need(said.code != 0 and "other data" in said.text, f"the answer is: {said.text}")
+    need_data(o.digest("beta", "/data/bygone"), data, "the disk of the deleted volume")
+    o.must("crm volume remove-replica restless beta")
+
+
+@case("own")
 def new_name_and_changed_disk(o: Owner) -> None:
     """The newest disk of a deleted volume has changed. No file prefers the older one, or shrinks
     the data."""
@@ -152,6 +182,8 @@ def new_name_and_changed_disk(o: Owner) -> None:
     o.rest()
     o.must("tune2fs -C 3 /data/r0 && sync /data/r0", "gamma")
     need("gamma had the newest data" in o.apply(file).text, "the older disk is the source")
+    blank = file.replace("beta: /data/r0", "alpha: /data/r0")
+    need("gamma had the newest data" in o.apply(blank).text, "a blank disk is the source")
     smaller = re.sub(r" *beta: /data/r0\n", "", file).replace("16M", "8M")
     need("cannot shrink" in o.apply(smaller).text, "a part of the data comes back")
     o.lose("gamma")
