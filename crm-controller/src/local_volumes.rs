@@ -25,6 +25,8 @@ pub struct LocalVolumes {
     pub orphans: BTreeSet<String>,
     /// Volumes whose data on this node must be discarded.
     pub given_up: BTreeSet<String>,
+    /// Volumes whose disk here may have writes that no other one has. A snapshot keeps those.
+    pub ahead: BTreeSet<String>,
     /// Volumes that still run on a disk which they are to leave, and which nobody counts on.
     pub leaving: BTreeSet<String>,
     /// Volumes with a replica on this node; all others are removed. `None` while the configuration
@@ -95,6 +97,7 @@ impl LocalVolumes {
             unmanaged: names(&|v| !managed.contains(v.name.as_str())),
             orphans: orphans.cloned().collect(),
             given_up: names(&given_up),
+            ahead: names(&|v| own_disk(state, v, me).is_some_and(|disk| disk.ahead)),
             leaving: names(&|v| former_disk(state, v, me).is_some()),
             keep: (state.version > 0).then(|| names(&|_| true)),
             day0: state.cib.volumes.iter().map(|v| (v.name.clone(), v.day0)).collect(),

@@ -13,7 +13,7 @@ use std::mem::{Discriminant, discriminant};
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
 mod attachments;
@@ -154,6 +154,8 @@ struct Holder<'a> {
     /// Volumes whose data was discarded on request of the log. They are kept until the log records
     /// it, so that it happens once.
     given_up: BTreeSet<String>,
+    /// The snapshots that are taken before that. A channel closes when its attempt is over.
+    saving: BTreeMap<String, oneshot::Sender<()>>,
     /// Volumes whose definition the data plane refused.
     refused: BTreeSet<String>,
     /// Volumes for which something was refused for the moment, and when they are tried again.
@@ -165,9 +167,18 @@ struct Holder<'a> {
 
 impl<'a> Holder<'a> {
     fn new(link: &'a Link, events: &'a mpsc::UnboundedSender<Input>) -> Self {
-        let (members, members_refused, given_up, refused, again, logged) = Default::default();
-        let retry_at = Instant::now();
-        Self { link, events, members, members_refused, given_up, refused, again, retry_at, logged }
+        Self {
+            link,
+            events,
+            members: None,
+            members_refused: false,
+            given_up: BTreeSet::new(),
+            saving: BTreeMap::new(),
+            refused: BTreeSet::new(),
+            again: BTreeSet::new(),
+            retry_at: Instant::now(),
+            logged: BTreeMap::new(),
+        }
     }
 
     /// Returns whether something is to be tried again at `retry_at`.
@@ -264,18 +275,42 @@ impl<'a> Holder<'a> {
                 self.events.send(Input::Event(told(&gone, None)?))?;
             }
         }
-        self.given_up.retain(|volume| wanted.given_up.contains(volume));
-        for volume in &wanted.given_up {
-            let request = Request::Invalidate { volume: volume.clone() };
-            if !self.given_up.contains(volume) && self.order(volume, request).await?.is_none() {
-                self.given_up.insert(volume.clone());
-            }
-        }
+        self.give_up(wanted).await?;
         let (kept, gone) = self.take_stock(wanted).await?;
         for status in kept.iter().filter(|v| !self.refused.contains(&v.name)) {
             self.events.send(Input::Event(told(&status.name, Some(&report(status, &specs)))?))?;
         }
         self.remove(gone, wanted).await.map(drop)
+    }
+
+    /// Resets the replicas whose data the log has given up.
+    async fn give_up(&mut self, wanted: &LocalVolumes) -> anyhow::Result<()> {
+        self.given_up.retain(|volume| wanted.given_up.contains(volume));
+        self.saving.retain(|volume, _| wanted.ahead.contains(volume));
+        for volume in &wanted.given_up - &self.given_up {
+            let request = Request::Invalidate { volume: volume.clone() };
+            if wanted.ahead.contains(&volume) && !self.save(&volume).await? {
+                self.retry(&volume);
+            } else if self.order(&volume, request).await?.is_none() {
+                self.given_up.insert(volume);
+            }
+        }
+        Ok(())
+    }
+
+    /// Has a snapshot taken of a replica, after its last write. Returns whether that is over.
+    async fn save(&mut self, volume: &str) -> anyhow::Result<bool> {
+        if let Some(attempt) = self.saving.get(volume) {
+            return Ok(attempt.is_closed());
+        }
+        let is_ready = !self.refused.contains(volume)
+            && self.status(volume).await?.is_some_and(|status| !status.primary);
+        if is_ready {
+            let (watcher, attempt) = oneshot::channel();
+            self.events.send(Input::Save { volume: volume.to_owned(), attempt })?;
+            self.saving.insert(volume.to_owned(), watcher);
+        }
+        Ok(false)
     }
 
     /// Returns the volumes of the data plane that stay, and the others.

@@ -530,6 +530,13 @@ impl Daemon {
                 let client = Client { handle: self.handle.clone(), events: self.events.clone() };
                 tokio::spawn(crate::storage::answer_resync(client, volume, peer, discards));
             }
+            Input::Save { volume, attempt } => {
+                let client = Client { handle: self.handle.clone(), events: self.events.clone() };
+                tokio::spawn(async move {
+                    crate::storage::keep_replica(&client, &volume, true).await;
+                    drop(attempt);
+                });
+            }
             Input::Call(call) => self.call(call),
         }
     }

@@ -19,6 +19,8 @@ pub(crate) enum Input {
     Occasion(crm_core::alert::Occasion),
     /// A replica asks whether a resync from this peer may overwrite it.
     Resync { volume: String, peer: String, discards: bool },
+    /// A replica is about to be reset, and needs a snapshot first. `attempt` is dropped after it.
+    Save { volume: String, attempt: oneshot::Receiver<()> },
     /// A call on the local socket.
     Call(Call),
 }

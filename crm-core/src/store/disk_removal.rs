@@ -67,12 +67,18 @@ impl State {
             })
         });
         // A copy reads every block of its source, and may yet find one that only this disk has.
-        let is_filled = |own: &Replica| {
-            let said = report(self, &disk.volume, &own.node).filter(|_| online.contains(&own.node));
-            said.is_some_and(|report| report.disk == DiskState::Inconsistent)
-        };
+        let is_filled = |own: &Replica| self.awaits_data(&disk.volume, &own.node);
         let is_early = disk.is_kept() && volume.is_some_and(|volume| volume.near().any(is_filled));
         is_worthless(disk) || elsewhere && !disk.ahead && !is_early
+    }
+
+    /// Returns whether a replica is being filled, or has yet to be.
+    fn awaits_data(&self, name: &str, node: &str) -> bool {
+        let known = self.replicas.get(name);
+        let is_blank =
+            known.is_some_and(|all| !all.disks.contains_key(node) || all.empty.contains(node));
+        is_blank && !self.up_to_date(name).contains(node)
+            || report(self, name, node).is_some_and(|said| said.disk == DiskState::Inconsistent)
     }
 
     /// Returns whether the time of a disk is over, and it is judged when its node is online again.
@@ -116,6 +122,29 @@ impl State {
                 let left = leaves.iter().any(|r| (&r.node, &r.disk) == (node, path));
                 disk.ahead |= disk.exists() && (disk.is_kept() || left);
             }
+        }
+    }
+
+    /// Returns the replicas of a volume that are not known to be empty.
+    pub(super) fn replicas_with_data(&self, name: &str) -> Vec<Replica> {
+        let empty = self.replicas.get(name).map(|known| &known.empty);
+        let all = self.cib.volume(name).into_iter().flat_map(|volume| &volume.replicas);
+        all.filter(|own| empty.is_none_or(|empty| !empty.contains(&own.node))).cloned().collect()
+    }
+
+    /// Notes that a person prefers the replica on one node to the others, which may be newer.
+    pub(super) fn pass_over(&mut self, name: &str, chosen: &str) {
+        self.fall_back(name, &self.replicas_with_data(name));
+        self.clear_ahead(name, chosen);
+    }
+
+    /// Notes that the replica on a node has no data that its volume lacks.
+    pub(super) fn clear_ahead(&mut self, name: &str, node: &str) {
+        let mut all = self.cib.volume(name).into_iter().flat_map(|volume| &volume.replicas);
+        if let Some(own) = all.find(|own| own.node == node)
+            && let Some(disk) = Arc::make_mut(&mut self.storage).disk_mut(node, &own.disk)
+        {
+            disk.ahead = false;
         }
     }
 

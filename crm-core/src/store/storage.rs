@@ -275,7 +275,10 @@ impl State {
                 let foreign = disk.exists() && disk.volume_id != id;
                 disk.volume_id = if foreign { VolumeId::default() } else { id };
                 disk.abandoned = false;
-                disk.ahead = false;
+                disk.ahead &= self
+                    .replicas
+                    .get(&volume.name)
+                    .is_some_and(|known| known.given_up.contains(&replica.node));
                 disk.inherited |= ids && old.is_none() && disk.exists();
                 disk.volume.clone_from(&volume.name);
             }

@@ -244,12 +244,7 @@ impl State {
                 && self.storage.disk(node, disk).is_none_or(PoolDisk::exists)
         };
         match old.near().filter(|replica| in_reach(replica)).count() {
-            0 => {
-                let empty = self.replicas.get(&old.name).map(|known| &known.empty);
-                let mut leaves = old.replicas.clone();
-                leaves.retain(|replica| empty.is_none_or(|empty| !empty.contains(&replica.node)));
-                self.fall_back(&old.name, &leaves);
-            }
+            0 => self.fall_back(&old.name, &self.replicas_with_data(&old.name)),
             // That node may have just died. Then a kept disk is the only other copy.
             1 => self.fall_back(&old.name, &[]),
             _ => {}
@@ -349,15 +344,16 @@ impl State {
             replicas.first.remove(node);
         }
         replicas.taken.remove(node);
-        if other || new && may_be_reset {
-            replicas.given_up.remove(node);
-        }
+        let is_reset = (other || new && may_be_reset) && replicas.given_up.remove(node);
         // Such a replica is about to start with the volume's initial data.
         let first = replicas.first.contains(node);
         if empty && !first {
             replicas.empty.insert(node.to_owned());
         } else {
             replicas.empty.remove(node);
+        }
+        if is_reset {
+            self.clear_ahead(name, node);
         }
         // The first report about a disk with data does not change which replicas are in sync: the
         // volume may be older than these records.
@@ -407,12 +403,12 @@ impl State {
                 replicas.checkpoint = 0;
                 replicas.empty.remove(&node);
                 self.keep_before_resync(name);
+                self.pass_over(name, &node);
                 let record = self.volumes.entry(name.to_owned()).or_default();
                 record.epoch += 1;
                 record.in_sync = BTreeSet::from([node]);
                 self.spare_good_replicas(name);
                 self.revoke_lease(name);
-                self.fall_back(name, &[]);
             }
         }
         self.done()

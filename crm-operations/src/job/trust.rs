@@ -12,6 +12,7 @@ use crm_core::operation::{End, Step, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::replicas::{former_disk, report};
 use crm_core::report::{DiskState, StatusReply};
+use crm_core::storage::Cause;
 use crm_core::store::{Command, Decision, State};
 
 /// Returns the other nodes that have every write, by the record.
@@ -71,6 +72,18 @@ pub(super) fn open(
     Ok(Opening { task: Task::Trust { volume, node }, step: Step::Trust, changes })
 }
 
+/// Warns of a replica that may be half copied, and names its last whole data.
+fn mixture(state: &State, volume: &str, node: &str) -> Option<String> {
+    let mut all = state.own_snapshots(volume).into_iter();
+    let whole = all.rfind(|one| one.cause == Cause::Resync && one.copies.contains_key(node))?;
+    (!state.up_to_date(volume).contains(node)).then(|| {
+        format!(
+            " If its last resync did not end, it has a mixture of old and new blocks: then roll back to {}.",
+            whole.key()
+        )
+    })
+}
+
 pub(super) fn next(at: At<'_>, volume: &str, node: &str) -> Next {
     let status = at.seen.status;
     // The decision holds for the cluster that the person saw, not for one after an outage.
@@ -94,7 +107,8 @@ pub(super) fn next(at: At<'_>, volume: &str, node: &str) -> Next {
         node: node.to_owned(),
         decision: Decision::Trust,
     };
+    let mixture = mixture(&status.state, volume, node).unwrap_or_default();
     Next::Go(at.end(End::Finished).with([decision]).saying(format!(
-        "{volume}: the data on {node} is now the data of the volume. Writes that only {missing} had are lost; the other replicas copy all data again."
+        "{volume}: the data on {node} is now the data of the volume. Writes that only {missing} had are lost; the other replicas copy all data again.{mixture}"
     )))
 }

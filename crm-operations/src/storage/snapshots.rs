@@ -120,6 +120,8 @@ pub struct Planned {
     pub head: String,
     /// Why each other replica gets no copy, with the name of its node.
     pub left_out: Vec<String>,
+    /// Its only replica is given up. That gets no writes, so none are held, and it may be stopped.
+    pub is_at_rest: bool,
     /// The epoch of the in-sync record. `None`: the copy may be old.
     epoch: Option<u64>,
 }
@@ -169,7 +171,7 @@ pub fn plan(status: &StatusReply, name: &str, occasion: Occasion<'_>) -> Result<
     let head = primary.or_else(|| snapshot.copies.keys().next());
     let head = head.filter(|node| snapshot.copies.contains_key(*node)).cloned();
     let head = head.ok_or_else(|| cannot(name, &reasons))?;
-    Ok(Planned { head, snapshot, left_out: reasons, epoch: epoch(state, name) })
+    Ok(Planned { head, snapshot, left_out: reasons, is_at_rest: false, epoch: epoch(state, name) })
 }
 
 /// Plans a snapshot of what one replica holds, which may be old.
@@ -186,7 +188,8 @@ pub fn plan_one(
     let path = copy(state, &volume.replicas[named::replica(volume, node)?], &snapshot, at.unique);
     let path = path.map_err(|why| cannot(name, &[format!("{node}: {why}")]))?;
     snapshot.copies.insert(node.to_owned(), path);
-    Ok(Planned { snapshot, head: node.to_owned(), left_out: Vec::new(), epoch: None })
+    let is_at_rest = state.replicas.get(name).is_some_and(|known| known.given_up.contains(node));
+    Ok(Planned { snapshot, head: node.to_owned(), left_out: Vec::new(), is_at_rest, epoch: None })
 }
 
 /// Returns a replica of a new volume beside each copy of a snapshot whose node is online.

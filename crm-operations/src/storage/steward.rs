@@ -113,7 +113,8 @@ fn expired(status: &StatusReply, sure_ms: u64) -> impl Iterator<Item = StorageEn
             });
         // The data from before a rollback or a resync may be all that is left.
         let needed = needed
-            || matches!(one.cause, Cause::Rollback | Cause::Resync) && is_out_of_reach(status, one);
+            || matches!(one.cause, Cause::Rollback | Cause::Resync | Cause::SplitBrain)
+                && is_out_of_reach(status, one);
         let newest = || {
             let mut all = state.storage.snapshots_of(&one.volume).into_iter().rev();
             all.find(|other| {

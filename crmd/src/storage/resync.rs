@@ -62,7 +62,7 @@ pub(crate) async fn answer(client: Client, volume: String, peer: String, discard
 
 /// Takes the snapshot, where the pool can. The resync does not depend on it: a replica that stays
 /// behind is the greater risk.
-async fn keep(client: &Client, name: &str, discards: bool) {
+pub(crate) async fn keep(client: &Client, name: &str, discards: bool) {
     let state = client.handle.state().borrow().clone();
     let me = client.handle.name();
     // With two other good copies, the one here is not needed.

@@ -237,6 +237,11 @@ impl Round<'_> {
         if !self.has_heads() {
             return;
         }
+        let copy = |plan: &Planned| Errand::Snapshot(plan.snapshot.key(), plan.snapshot.id);
+        if self.plans.iter().all(|plan| plan.is_at_rest) {
+            self.ask(self.copies.clone(), COPY_LIMIT, copy).await;
+            return;
+        }
         let mut held = self.heads();
         let equal = self.ask(held.clone(), HOLD_LIMIT, hold).await;
         if self.has_heads() {
@@ -252,7 +257,6 @@ impl Round<'_> {
                     self.give_up((*at, node.clone()), why);
                 }
             }
-            let copy = |plan: &Planned| Errand::Snapshot(plan.snapshot.key(), plan.snapshot.id);
             self.ask(self.copies.clone(), COPY_LIMIT, copy).await;
         }
         // The secondaries first: once the primary is released, its next write reaches them.

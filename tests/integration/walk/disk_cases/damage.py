@@ -165,3 +165,19 @@ def reclaim_during_a_copy(o: Owner) -> None:
            " && crm volume replace r0 beta --with gamma:@main")
     o.day()
     need(o.holders(data), "the only disk with that block is gone")
+
+
+@case("own")
+def successor_away_before_filled(o: Owner) -> None:
+    """A replaced disk stays until the copy to the new one has read all blocks."""
+    data = o.filled("r0")
+    o.must("crm configure property resync-rate=256KiB"
+           " && crm volume replace r0 beta --with gamma:@main")
+    o.lose("gamma")
+    o.day()
+    need(o.holders(data, "beta"), "the replaced disk is gone")
+    o.must("crm configure property resync-rate=100MiB")
+    o.regain("gamma")
+    o.need_copies("r0", data)
+    o.day()
+    need(not o.holders(data, "beta"), "the replaced disk stays")

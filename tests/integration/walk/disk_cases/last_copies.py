@@ -466,3 +466,32 @@ def failed_force_on_late_pool(o: Owner) -> None:
     o.must("mv -T /data/late /data/main && sleep 5", "beta")
     need("beta" in st.in_sync(o.status(), "r0"), "the only good replica was reset")
     o.need_copies("r0", data)
+
+
+@case("own")
+def newer_disk_after_promotion(o: Owner) -> None:
+    """A node was taken for lost, and returns after `promote --force`. Its writes can be read."""
+    names = ("running", "stopped", "moved")
+    old = {name: o.filled(name, nodes=("beta", "alpha")) for name in names}
+    o.home = "gamma"
+    for name in names:
+        o.insist(f"crm volume promote {name}", "beta")
+    o.lose("alpha")
+    new = {name: o.fill(name, "beta") for name in names}
+    o.machines.off("beta")
+    o.cluster.boot("alpha")
+    for name in names:
+        o.insist(f"crm volume promote {name} --force && crm volume demote {name}")
+    o.manage("stopped")
+    o.must("crm node standby beta && crm volume move moved beta gamma")
+    o.need_copies("moved", old["moved"])
+    o.regain("beta")
+    o.need_copies("running", old["running"])
+    o.day()
+    o.must("crm node online beta")
+    o.need_copies("stopped", old["stopped"])
+    lost = [name for name in names if not o.holders(new[name], "beta")]
+    need(not lost, f"the newest data of these volumes is gone: {lost}")
+    o.must("crm volume remove-replica running beta")
+    o.day()
+    need(not o.holders(old["running"], "beta"), "a disk that has caught up is still kept")
