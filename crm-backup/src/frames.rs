@@ -81,20 +81,33 @@ impl<W: Write> Writer<W> {
         Self { out, sum: read.sum, offset: read.offset }
     }
 
-    /// Goes on with what a file has of a stream, and drops all else that it has. `out` writes to
-    /// that file. Returns `None` if the stream is whole.
+    /// Goes on with what a file has of a stream. A part of another stream is dropped. `out` writes
+    /// to that file. Returns `None` if the stream is whole.
     ///
     /// # Errors
-    /// The file cannot be read or written.
+    /// The file cannot be read or written, or it holds something else.
     pub fn reopen(mut file: &File, out: W, header: &Header) -> io::Result<Option<Self>> {
+        let taken = |what: &str| {
+            io::Error::new(ErrorKind::AlreadyExists, format!("it holds {what}: move it away"))
+        };
         let mut earlier = match Reader::begin(BufReader::new(file)) {
             Err(Error::Io(error)) => return Err(error),
-            begun => begun.ok().filter(|(_, found)| found == header).map(|(read, _)| read),
+            Err(Error::Foreign) => return Err(taken("something else than a stream")),
+            begun => begun.ok(),
         };
-        let is_whole = match earlier.as_mut().map(Reader::skip) {
+        let is_whole = match earlier.as_mut().map(|(read, _)| read.skip()) {
             Some(Err(Error::Io(error))) => return Err(error),
             end => end.is_some_and(|end| end.is_ok()),
         };
+        if let Some((_, other)) = earlier.take_if(|(_, found)| found != header)
+            && is_whole
+        {
+            return Err(taken(&format!(
+                "a whole stream of {}@{}",
+                other.volume, other.snapshot.name
+            )));
+        }
+        let earlier = earlier.map(|(read, _)| read);
         file.set_len(earlier.as_ref().map_or(0, Reader::length))?;
         file.seek(SeekFrom::End(0))?;
         match earlier {

@@ -57,6 +57,19 @@ pub fn sync_dir(path: &Path) -> io::Result<()> {
     path.parent().map_or(Ok(()), |dir| fs::File::open(dir)?.sync_all())
 }
 
+/// Gives a file a name that is free. That is checked first, because NFS cannot refuse to replace.
+///
+/// # Errors
+/// The name is taken, or the file system fails.
+pub fn rename_new(from: &Path, to: &Path) -> io::Result<()> {
+    if to.symlink_metadata().is_ok() {
+        let why = format!("{} exists already", to.display());
+        return Err(io::Error::new(io::ErrorKind::AlreadyExists, why));
+    }
+    fs::rename(from, to)?;
+    sync_dir(&std::path::absolute(to)?)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

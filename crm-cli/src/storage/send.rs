@@ -7,7 +7,7 @@ use crate::shell::Shell;
 use crm_backup::{Error, Header, Image, Mark, Writer};
 use crm_core::storage::{Cause, Snapshot};
 use crm_proto::storage::PoolWork;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{BufWriter, Write};
 use std::os::fd::AsFd;
 use std::os::unix::fs::OpenOptionsExt;
@@ -74,7 +74,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &VolumeSend) -> Result<(), Fail> 
             false => Fail::refused(format!("{} was not sent: {error}", args.snapshot)),
         });
     };
-    if path.exists() {
+    if path.symlink_metadata().is_ok() {
         return Err(Fail::with_remedy(
             format!("{} exists already", path.display()),
             "choose another name",
@@ -89,7 +89,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &VolumeSend) -> Result<(), Fail> 
             return damaged(&args.snapshot, &error);
         }
         Fail::with_remedy(
-            format!("{}: {error}", path.display()),
+            format!("{}.part: {error}", path.display()),
             "the same command goes on from there",
         )
     })?;
@@ -132,6 +132,5 @@ fn to_file(
     let out: &mut dyn Write = &mut BufWriter::new(&file);
     Writer::reopen(&file, out, header)?.map_or(Ok(()), send)?;
     file.sync_all()?;
-    fs::rename(&part, path)?;
-    Ok(crm_host::durable::sync_dir(&std::path::absolute(path)?)?)
+    Ok(crm_host::durable::rename_new(&part, path)?)
 }

@@ -9,6 +9,7 @@ use crate::fail::Fail;
 use crate::shell::Shell;
 use crate::storage::talk::about;
 use crm_backup::{Header, Image, Target};
+use crm_host::durable::rename_new;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
@@ -34,13 +35,11 @@ fn note_of(image: &Path) -> Result<Option<Note>, Fail> {
 
 fn must_be_free(path: &Path) -> Result<(), Fail> {
     let why = format!("{} exists already", path.display());
-    if path.exists() { Err(Fail::with_remedy(why, "choose another name")) } else { Ok(()) }
-}
-
-fn rename(from: &Path, to: &Path) -> Result<(), Fail> {
-    must_be_free(to)?;
-    fs::rename(from, to).map_err(about(from))?;
-    std::path::absolute(to).and_then(|to| crm_host::durable::sync_dir(&to)).map_err(about(to))
+    if path.symlink_metadata().is_ok() {
+        Err(Fail::with_remedy(why, "choose another name"))
+    } else {
+        Ok(())
+    }
 }
 
 fn lock(path: &Path) -> Result<File, Fail> {
@@ -92,7 +91,6 @@ impl Files<'_> {
         match (known, &header.base) {
             // An earlier release has left such a part under the name of the image.
             (Some(note), _) if note.awaits(header) => Ok(Start::Rest(note)),
-            (Some(Note { base: None, .. }), None) if path == self.part => Ok(Start::Blank),
             (Some(note), Some(base)) if note.whole && note.snapshot.id == base.id => {
                 Ok(Start::Base)
             }
@@ -100,11 +98,11 @@ impl Files<'_> {
                 let why = format!("{name} has a part of {}", note.snapshot.name);
                 let remedy = match self.spool.exists() {
                     true => format!("first finish that, with --from {}", self.spool.display()),
-                    false => "first receive that stream again".to_owned(),
+                    false => "receive that stream again, or move the part away".to_owned(),
                 };
                 Err(Fail::with_remedy(why, remedy))
             }
-            (_, None) => must_be_free(path).map(|()| Start::Blank),
+            (_, None) => must_be_free(self.whole).and(must_be_free(path)).map(|()| Start::Blank),
             (known, Some(base)) => {
                 let has = known.map_or_else(|| "no snapshot".to_owned(), |note| note.snapshot.name);
                 let name = self.whole.display();
@@ -135,7 +133,7 @@ impl Files<'_> {
         must_be_free(self.whole)?;
         let final_note = beside(self.whole);
         note.write(&final_note).map_err(about(&final_note))?;
-        rename(&self.part, self.whole)?;
+        rename_new(&self.part, self.whole).map_err(about(&self.part))?;
         let spent = beside(&self.part);
         fs::remove_file(&spent).map_err(about(&spent))
     }
@@ -162,22 +160,18 @@ pub(super) fn receive(
         gapless(header, note.done)?;
     }
     let present = if matches!(start, Start::Blank) { part } else { files.present() };
-    let target = Target { file: lock(present)?, blank: header.base.is_none() };
+    let target = Target { file: lock(present)?, blank: matches!(start, Start::Blank) };
     let mut spooled = None;
-    match start {
-        Start::Blank => target.file.set_len(0).map_err(about(part))?,
-        Start::Base => {
-            match read_ahead.filter(|_| header.from == 0) {
-                Some(read_ahead) => read_ahead()?,
-                None => spooled = Some(spool::collect(shell, &files.spool, stream, header)?),
-            }
-            files.must_have_base(header)?;
+    if matches!(start, Start::Base) {
+        match read_ahead.filter(|_| header.from == 0) {
+            Some(read_ahead) => read_ahead()?,
+            None => spooled = Some(spool::collect(shell, &files.spool, stream, header)?),
         }
-        Start::Rest(_) => {}
+        files.must_have_base(header)?;
     }
     if !part.exists() {
         note.write(&part_note).map_err(about(&part_note))?;
-        rename(path, part)?;
+        rename_new(path, part).map_err(about(path))?;
     }
     let stream = spooled.as_mut().unwrap_or(stream);
     target.file.set_len(header.size_bytes).map_err(about(part))?;

@@ -16,13 +16,10 @@ fn from_start(header: &Header) -> Header {
     Header { from: 0, ..header.clone() }
 }
 
-fn begun(path: &Path) -> Option<(Reader<BufReader<File>>, Header)> {
-    Reader::begin(BufReader::new(File::open(path).ok()?)).ok()
-}
-
 /// Removes the file if it has this stream. Another one may be the last copy of its data.
 pub(super) fn remove(path: &Path, header: &Header) -> Result<(), Fail> {
-    let is_spent = begun(path).is_some_and(|(_, found)| found == from_start(header));
+    let begun = File::open(path).ok().and_then(|file| Reader::begin(file).ok());
+    let is_spent = begun.is_some_and(|(_, found)| found == from_start(header));
     if is_spent { std::fs::remove_file(path).map_err(about(path)) } else { Ok(()) }
 }
 
@@ -33,13 +30,6 @@ pub(super) fn collect(
     stream: &mut Stream,
     header: &Header,
 ) -> Result<Stream, Fail> {
-    if let Some((mut earlier, found)) = begun(path)
-        && found != from_start(header)
-        && earlier.skip().is_ok()
-    {
-        let why = format!("{} has the whole increment {}", path.display(), found.snapshot.name);
-        return Err(Fail::with_remedy(why, "receive that with --from, or move it away"));
-    }
     let open =
         File::options().read(true).write(true).create(true).truncate(false).mode(0o600).open(path);
     let mut file = open.map_err(about(path))?;

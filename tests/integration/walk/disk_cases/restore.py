@@ -91,6 +91,7 @@ def image_and_cut_pipe(o: Owner) -> None:
     into = f"crm volume receive --image {image}"
     o.do(f"head -c 6M /lab/piped1 | {into}")
     hidden = not o.cluster.works("alpha", f"test -e {image}")
+    need(o.do(f"crm volume send piped@2 --to {image}").code, "`send` has overwritten the part")
     o.must(f"{into} </lab/piped1")
     said = o.do(f"head -c 6M /lab/piped2 | {into}").text
     need_data(o.digest("alpha", image), old, "after half an increment, the image")
