@@ -10,13 +10,14 @@ use crate::store::{Places, own_disk};
 use crm_proto::block::VolumeSpec;
 use crm_replica::bitmap::{BLOCK, PAGE, index};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::hash::Hasher;
 use std::io;
 use std::path::Path;
 
 const HEAD_BYTES: u64 = 1 << 20;
 const SAMPLES: u64 = 64;
-/// How many deleted volumes are remembered. The cluster's log knows as many.
+/// So many notes are kept in any case. Older ones stay as long as their disk is there.
 const KEPT: usize = 64;
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -36,9 +37,40 @@ struct Note {
     /// The disk could not be seen then, so there is no fingerprint.
     #[serde(default)]
     was_unseen: bool,
-    /// Its data had no signature, so the lack of one does not show that it was wiped.
-    #[serde(default)]
-    was_raw: bool,
+    /// The notes of older builds do not have it.
+    head: Option<Head>,
+}
+
+/// What the first MiB of a disk held. It says how a wipe can be told from other writes.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+enum Head {
+    Zeroes,
+    Data,
+    /// The number is a hash of the samples behind it, which `wipefs` leaves as they are.
+    Signature(u64),
+}
+
+impl Head {
+    fn of(path: &str, size: u64) -> io::Result<Self> {
+        let path = Path::new(path);
+        let bytes = samples(&Disk::open_to_read(path)?, size)?;
+        let (head, body) = split(&bytes, size);
+        Ok(match signature(path)? {
+            Some(_) => Self::Signature(fnv_of(body)),
+            None if is_zero(head) => Self::Zeroes,
+            None => Self::Data,
+        })
+    }
+
+    /// Returns whether a wipe explains the samples of a disk that has changed.
+    fn is_wiped(self, bytes: &[u8], size: u64) -> bool {
+        let (head, body) = split(bytes, size);
+        match self {
+            Self::Zeroes => is_zero(bytes),
+            Self::Data => is_zero(head),
+            Self::Signature(hash) => is_zero(head) || hash == fnv_of(body),
+        }
+    }
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -51,6 +83,10 @@ struct Fingerprint {
 }
 
 impl Fingerprint {
+    fn of(bytes: &[u8]) -> Self {
+        Self { crc: crc32c::crc32c(bytes), fnv: Some(fnv_of(bytes)) }
+    }
+
     fn matches(&self, now: &Self) -> bool {
         self.crc == now.crc && self.fnv.is_none_or(|fnv| Some(fnv) == now.fnv)
     }
@@ -58,10 +94,23 @@ impl Fingerprint {
 
 fn samples(disk: &Disk, size: u64) -> io::Result<Vec<u8>> {
     let mut bytes = disk.read(0, index(size.min(HEAD_BYTES)))?.to_vec();
-    for sample in 0..SAMPLES {
-        bytes.extend_from_slice(&disk.read(size / BLOCK * sample / SAMPLES * BLOCK, PAGE)?);
+    for offset in offsets(size) {
+        bytes.extend_from_slice(&disk.read(offset, PAGE)?);
     }
     Ok(bytes)
+}
+
+fn offsets(size: u64) -> impl Iterator<Item = u64> {
+    (0..SAMPLES).map(move |sample| size / BLOCK * sample / SAMPLES * BLOCK)
+}
+
+/// Splits samples into those of the first MiB, and the others.
+fn split(bytes: &[u8], size: u64) -> (&[u8], &[u8]) {
+    bytes.split_at(bytes.len() - offsets(size).filter(|at| *at >= HEAD_BYTES).count() * PAGE)
+}
+
+fn is_zero(bytes: &[u8]) -> bool {
+    bytes.iter().all(|byte| *byte == 0)
 }
 
 fn fnv_of(bytes: &[u8]) -> u64 {
@@ -77,7 +126,7 @@ pub(crate) fn hash(disk: &Disk, size: u64) -> io::Result<u64> {
 
 fn fingerprint(disk: &str, size: u64) -> io::Result<Fingerprint> {
     let bytes = samples(&Disk::open_to_read(Path::new(disk))?, size)?;
-    Ok(Fingerprint { crc: crc32c::crc32c(&bytes), fnv: Some(fnv_of(&bytes)) })
+    Ok(Fingerprint::of(&bytes))
 }
 
 /// Returns the notes, oldest first. A damaged file only means that no disk counts as untouched.
@@ -101,7 +150,8 @@ pub(crate) fn note(
             day0,
             size_bytes,
             was_unseen: sums.is_none(),
-            was_raw: sums.is_some() && matches!(signature(Path::new(disk)), Ok(None)),
+            // In doubt, the strictest one.
+            head: sums.as_ref().map(|_| Head::of(disk, size_bytes).unwrap_or(Head::Zeroes)),
             sums: sums.unwrap_or_default(),
             lacks_data: has_data != Some(true),
             had_peers: spec.replicas.len() > 1,
@@ -132,7 +182,8 @@ pub(crate) fn note(
     let had_peers = all.iter().any(|old| old.day0 == day0 && old.had_peers);
     all.retain(|note| note.disk != disk);
     all.push(Note { had_peers: had_peers || new.had_peers, ..new });
-    all.drain(..all.len().saturating_sub(KEPT));
+    let old = ..all.len().saturating_sub(KEPT);
+    all.extract_if(old, |note| !Path::new(&note.disk).exists()).for_each(drop);
     crm_host::durable::replace(&places.released(), &serde_json::to_vec(&all)?, 0o600)
 }
 
@@ -161,29 +212,42 @@ pub(crate) fn at_risk(
     has_signature: bool,
 ) -> Option<String> {
     let own = own_disk(spec);
-    let all = notes(places).into_iter().rev();
-    let mut all = all.filter(|note| note.disk == own || crm_host::are_aliases(&note.disk, own));
-    all.find_map(|Note { disk: path, day0, size_bytes, was_unseen, was_raw, .. }| {
-        let is_written = was_raw
-            && matching(places, &path).is_none()
-            && samples(disk, size_bytes).is_ok_and(|bytes| bytes.iter().any(|byte| *byte != 0));
-        let has_data = || match was_unseen {
-            true => disk.hole(&(0..size_bytes)) < size_bytes,
-            false => matching(places, &path).is_some_and(|note| !note.lacks_data),
+    let mut by_size = BTreeMap::new();
+    notes(places).into_iter().rev().find_map(|note| {
+        let Note { disk: path, size_bytes: size, .. } = &note;
+        let is_here = path == own || crm_host::are_aliases(path, own);
+        // A pool's disk never has another name, and a clone is meant to have the same data.
+        if spec.thin && !is_here {
+            return None;
+        }
+        let read = || samples(disk, *size).ok().map(|bytes| (Fingerprint::of(&bytes), bytes));
+        let now = by_size.entry(*size).or_insert_with(read).as_ref();
+        let is_same = !note.was_unseen && now.is_some_and(|(sums, _)| note.sums.matches(sums));
+        let bytes = now.map(|(_, bytes)| bytes.as_slice());
+        let has_moved =
+            || is_same && !bytes.is_some_and(is_zero) && matching(places, path).is_none();
+        if !(is_here || has_moved()) {
+            return None;
+        }
+        let is_written = !(is_same || has_signature)
+            && note.head.zip(bytes).is_some_and(|(head, bytes)| !head.is_wiped(bytes, *size));
+        let has_data = match note.was_unseen {
+            true => disk.hole(&(0..*size)) < *size,
+            false => is_written || is_same && !note.lacks_data,
         };
-        let what = if size_bytes > room {
+        let what = if *size > room {
             format!(
-                "perhaps a deleted volume of {size_bytes} bytes. Define this one anew with that size: \
+                "perhaps a deleted volume of {size} bytes. Define this one anew with that size: \
                  with --force, its metadata overwrites a part of that data"
             )
         } else if is_written {
-            "data that was written after a volume had left it, and that no other disk has".to_owned()
-        } else if day0 != spec.day0 && (was_unseen || path != own) {
+            "other data than a volume has left there, which may have no copy".to_owned()
+        } else if note.was_unseen || note.day0 != spec.day0 && path != own {
             format!("data that a deleted volume may have left in {path}")
         } else {
             return None;
         };
-        (has_signature && size_bytes > room || is_written || has_data()).then_some(what)
+        (has_signature && *size > room || has_data).then_some(what)
     })
 }
 

@@ -109,6 +109,9 @@ pub(crate) fn warn(
         shell
             .ui
             .say(&format!("warning: this deletes the volume {name}; its disks keep their content"));
+        if base.volume(name).is_some_and(|volume| volume.replicas.len() > 1) {
+            shell.ui.say("  do not write to them: if it comes back, one is copied over the others");
+        }
     }
     let stopped = side_effects(&status, wanted);
     if !stopped.is_empty() {

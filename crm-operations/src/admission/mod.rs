@@ -143,6 +143,7 @@ fn checked(
     for new in &added {
         let restored = restore::decisions(state, new, consent, facts.inspect)?;
         consent.check(|| newest::adopt(state, new, &restored, facts.inspect));
+        consent.check(|| source::keep_identity(state, new, facts.inspect));
         more.extend(restored);
     }
     paths::devices_are_free(state, &cib)?;

@@ -23,7 +23,8 @@ pub struct Restored {
     pub source: String,
     /// The nodes whose disk is untouched.
     pub untouched: Vec<String>,
-    /// The others whose disk is certainly that of the volume. It was missing at the deletion.
+    /// The others whose disk is in a pool, and so certainly that of the volume. It was missing at
+    /// the deletion.
     pub unreleased: Vec<String>,
 }
 
@@ -103,7 +104,7 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
         let is_own = |found: &FoundReplica| (found.day0, &found.node) == (old.day0, node);
         if disk.untouched == Some(old.day0) {
             untouched.push(node.clone());
-        } else if disk.replica.as_ref().is_some_and(is_own) {
+        } else if disk.replica.as_ref().is_some_and(is_own) && !is_plain(state, replica) {
             unreleased.push(node.clone());
         }
     }

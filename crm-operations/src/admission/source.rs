@@ -189,6 +189,45 @@ pub(super) fn keep_data(
     Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy))
 }
 
+/// Returns whether only its node still knows that a plain disk has the data of a deleted volume.
+fn has_forgotten_data(state: &State, disk: &Replica, inspect: Inspect<'_>) -> bool {
+    let mut known = state.cib.volumes.iter().chain(state.retired.iter().map(|old| &old.volume));
+    is_plain(state, disk)
+        && untouched(disk, inspect).is_some_and(|day0| known.all(|volume| volume.day0 != day0))
+}
+
+/// Refuses to bring an earlier volume back with the data that another one has left on its disk. Its
+/// services would write to that. A volume that the cluster has never had is taken as a new name.
+pub(super) fn keep_identity(
+    state: &State,
+    new: &Volume,
+    inspect: Inspect<'_>,
+) -> Result<(), Refusal> {
+    let name = &new.name;
+    let is_earlier = state.forgotten.contains(&new.day0)
+        || state.retired.iter().any(|old| old.volume.name == *name)
+        || state
+            .revisions
+            .iter()
+            .any(|then| then.cib.volume(name).is_some_and(|old| old.day0 != new.day0));
+    for own @ Replica { node, disk } in new.replicas.iter().filter(|_| is_earlier) {
+        let present = state.cib.volumes.iter().find(|other| other.replicas.contains(own));
+        let owner = present.or_else(|| had_data_of(state, own, inspect).map(|old| &old.volume));
+        if let Some(Volume { name: other, .. }) =
+            owner.filter(|it| it.name != *name && it.day0 != new.day0)
+        {
+            let why = format!(
+                "nothing was changed: {disk} on {node} may have the data of {other} now, and {name} would write to it"
+            );
+            let remedy = format!(
+                "give {name} another disk; if that data may go, or is meant for {name}, add --force"
+            );
+            return Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy));
+        }
+    }
+    Ok(())
+}
+
 /// Refuses to fill the disk of a deleted volume from another volume. That may have the same name:
 /// a file without `day0` makes such a one if it names other disks, and the right file follows it.
 pub(crate) fn keep_deleted(
@@ -202,7 +241,7 @@ pub(crate) fn keep_deleted(
         let name = &new.name;
         let Some(present) = state.cib.volume(name) else { continue };
         let is_other = |old: &Retired| old.volume.name != *name || old.volume.day0 != present.day0;
-        if !state.retired.iter().any(is_other) {
+        if !state.retired.iter().any(is_other) && state.forgotten.is_empty() {
             continue;
         }
         for added in new.replicas.iter().filter(|r| !present.replicas.contains(r)) {
@@ -211,6 +250,11 @@ pub(crate) fn keep_deleted(
             let unseen = last_user(state, added).filter(|_| is_unseen);
             let old = unseen.or_else(|| had_data_of(state, added, inspect));
             let Replica { node, disk } = added;
+            if old.is_none() && has_forgotten_data(state, added, inspect) {
+                risks.push(format!(
+                    "{disk} on {node} has the data of a volume that was deleted long ago"
+                ));
+            }
             risks.extend(old.filter(|old| is_other(old)).map(|old| {
                 format!(
                     "{disk} on {node} may have the data of an earlier volume {}",

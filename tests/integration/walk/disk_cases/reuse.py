@@ -154,6 +154,45 @@ def raw_disk_written_by_hand(o: Owner) -> None:
     o.need_copies("r0", o.read("r0"))
 
 
+@case("own")
+def deleted_disk_under_other_path(o: Owner) -> None:
+    """The disk of a deleted volume is known by its content, whatever its path is now."""
+    data = raw(o, "r1", "beta")
+    leave_out(o, "r1")
+    raw(o, "r0", "alpha")
+    o.must("mv /data/r1 /data/r0", "beta")
+    o.do("crm volume add-replica r0 beta:/data/r0 --wait")
+    need_data(o.digest("beta", "/data/r0"), data, "the disk of the deleted volume")
+
+
+@case()
+def wiped_disk_is_free(o: Owner) -> None:
+    """A wipe frees the disk of a deleted volume. Other data in place of its signature does not."""
+    overwrite = "dd of=/data/scrubbed bs=1M conv=notrunc,fsync iflag=fullblock"
+    create = "crm volume create scrubbed 16M --replica alpha:/data/scrubbed --wait"
+    o.must(create)
+    for line, is_free in (("wipefs -a /data/scrubbed", True),
+                          (f"{overwrite} if=/dev/zero count=2", True),
+                          (f"{overwrite} if=/dev/urandom count=16", False)):
+        o.fill("scrubbed")
+        o.insist("crm volume delete scrubbed --yes")
+        o.must(line)
+        said = o.do(create)
+        need((said.code == 0) == is_free, f"after `{line}`, the answer is: {said.text}")
+
+
+@case("own")
+def old_volume_on_newer_data(o: Owner) -> None:
+    """An old file does not give the data of one volume to the services of another."""
+    raw(o, "r0", "beta")
+    file = leave_out(o, "r0")
+    o.must("crm volume create r1 16M --replica beta:/data/r0 --wait")
+    o.using("r1", scribble_line("r1"), "beta")
+    need("data of r1" in o.apply(file).text, "r0 takes the place of r1")
+    leave_out(o, "r1")
+    need("data of r1" in o.apply(file).text, "r0 takes the disk of the deleted r1")
+
+
 @case()
 def replaced_by_a_refused_disk(o: Owner) -> None:
     """`replace` fails if the node refuses the new disk."""
