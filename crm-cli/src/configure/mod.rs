@@ -369,7 +369,15 @@ impl Level {
             running::Consent::of(loss, force || forced.contains(id), left_out.contains(id))
         })?;
         let volumes = self.session.base().volumes.iter();
-        let force = force || volumes.map(|volume| &volume.name).any(|name| forced.contains(name));
+        let names_volume = volumes.map(|volume| &volume.name).any(|name| forced.contains(name));
+        // A `delete --force` that is not needed must not pass to the rest of the change.
+        let force = force
+            || names_volume
+                && shell.options.shadow.is_none()
+                && crm_operations::admission::deletes_in_use(
+                    &shell.daemon.status()?.state,
+                    self.session.cib(),
+                );
         let wanted = NewConfiguration {
             base: self.session.base(),
             version: self.session.version(),

@@ -1,6 +1,6 @@
 //! One `--force` holds for a whole change. So a refusal names everything that it would override.
 
-use super::volumes::deleted_in_use;
+use super::volumes::deletes_in_use;
 use crm_core::refusal::{Code, Refusal};
 use crm_core::store::{Command, State};
 
@@ -22,9 +22,7 @@ pub(super) struct Consent {
 
 impl Consent {
     pub(super) fn new(state: &State, command: &Command, force: bool) -> Self {
-        let deletes = || {
-            state.cib_after(command).is_some_and(|cib| deleted_in_use(state, &cib, false).is_err())
-        };
+        let deletes = || state.cib_after(command).is_some_and(|cib| deletes_in_use(state, &cib));
         let force = match force {
             false => Force::Absent,
             true if deletes() => Force::Spent,

@@ -13,7 +13,7 @@ pub(crate) mod source;
 mod volumes;
 pub mod wishes;
 
-pub use volumes::refused_far;
+pub use volumes::{deletes_in_use, refused_far};
 
 use consent::Consent;
 use crm_core::check::{AgentCatalog, AgentInfo, Diagnostic, Findings, Spans, findings};

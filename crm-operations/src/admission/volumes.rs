@@ -22,6 +22,12 @@ pub fn refused_far(state: &State, cib: &Cib) -> Option<String> {
     ))
 }
 
+/// Returns whether a configuration deletes a volume in use. `--force` then holds for nothing else.
+#[must_use]
+pub fn deletes_in_use(state: &State, cib: &Cib) -> bool {
+    deleted_in_use(state, cib, false).is_err()
+}
+
 /// Refuses to delete a volume in use without `force`. Returns those whose resource is deleted, too,
 /// and has not stopped yet.
 pub(super) fn deleted_in_use(state: &State, cib: &Cib, force: bool) -> Result<Doomed, Refusal> {
