@@ -254,7 +254,10 @@ fn swapped(at: At<'_>, arrival: &Arrival) -> Next {
 }
 
 /// Refuses a volume on which a service runs. The rollback would stop it, and take its data away.
-fn unused(state: &State, name: &str) -> Result<(), Refusal> {
+///
+/// # Errors
+/// One does.
+pub fn unused(state: &State, name: &str) -> Result<(), Refusal> {
     let cib = &state.cib;
     let Some(owner) = named::owner(cib, name) else { return Ok(()) };
     let top = cib.top_of(owner).map_or(owner, |top| top.id());

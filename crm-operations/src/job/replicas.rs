@@ -6,6 +6,7 @@ use super::definition::{FOLLOW_MS, acceptance, with_volume};
 use super::following::{followed, trim};
 use crate::admission::wishes::keeps_primary;
 use crate::admission::{Facts, newest, source};
+use crate::drafts::receiving;
 use crate::named;
 use crate::record::work::Work;
 use crate::record::{Advance, Asker, At, Next, Opening, active_on};
@@ -364,6 +365,11 @@ pub(super) fn resize(
 ) -> Result<Opening, Refusal> {
     let state = &status.state;
     let old = named::volume(&state.cib, &resize.volume)?;
+    if let Some((job, ..)) = receiving(state, &old.name) {
+        let why = format!("{} waits for a stream, which sets its size", old.name);
+        let remedy = format!("resize it after that, or: crm job cancel {}", job.id);
+        return Err(Refusal::new(Code::Busy, why).about(&old.name).remedy(remedy));
+    }
     if let Some(no) = refused_size(state, old, resize.size_bytes) {
         return Err(Refusal::new(Code::Disk, no.why).about(&old.name).remedy(no.remedy));
     }

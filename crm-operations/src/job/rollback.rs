@@ -5,6 +5,7 @@
 //! name, and turns its old disks into a snapshot. So it is either done or not.
 
 use super::definition::{acceptance, with_volume};
+use crate::drafts::receiving;
 use crate::named;
 use crate::record::{Asker, At, Next, Opening, active_on, hold};
 use crate::status::replicas::{self, Condition, condition};
@@ -189,7 +190,9 @@ fn swap(at: At<'_>, name: &str, key: &str) -> Result<(Vec<Command>, Option<Strin
     let mut changes =
         vec![at.commit(with_volume(&state.cib, new), "rolled back"), origin(name, key)];
     let label = dated(&before(at.job.id), now_ms);
-    let (cause, keep_ms) = (Cause::Rollback, Some(UNDO_MS));
+    let cause = Cause::Rollback;
+    // Nobody has given up what a stream replaces. Its client deletes that, if it has nothing new.
+    let keep_ms = receiving(state, name).is_none().then_some(UNDO_MS);
     let occasion = Occasion { name: &label, cause, now_ms, keep_ms, unique: old.day0 };
     let good = state.up_to_date(name);
     // The record of a new volume names a replica before its pool has made the disk.
@@ -245,7 +248,9 @@ pub(super) fn next(at: At<'_>, name: &str, key: &str, held: &[Held]) -> Next {
                 Err(trouble) => at.end(End::Undone).because(trouble).with(at.release(held)),
                 Ok(Some((changes, None))) => at.to(Step::Attach).with(changes),
                 Ok(Some((changes, Some(before)))) => {
-                    let note = format!("its data until now is the snapshot {before}, for 7 days");
+                    let time =
+                        if receiving(at.state(), name).is_none() { ", for 7 days" } else { "" };
+                    let note = format!("its data until now is the snapshot {before}{time}");
                     at.to(Step::Attach).with(changes).saying(note)
                 }
             }

@@ -18,7 +18,7 @@ use crm_core::operation::{Arrival, Job, JobId, Operation, Step};
 use crm_core::storage::Snapshot;
 use crm_core::store::plain_name;
 use crm_operations::drafts::{receiving, whole};
-use crm_operations::job::receive::replaced;
+use crm_operations::job::receive::{replaced, unused};
 use crm_operations::named;
 use crm_operations::status::replicas::up_to_date;
 use crm_proto::block;
@@ -252,21 +252,24 @@ fn has_only(
 }
 
 /// Checks the data that the job has replaced, and gives it back if somebody has written to it. The
-/// volume could be used during the earlier checks, but this data no longer changes.
+/// volume could be used during the earlier checks, but this data no longer changes. It is kept
+/// until it has been checked.
 fn lost_nothing(shell: &mut Shell<'_>, id: JobId, name: &str, header: &Header) -> Result<(), Fail> {
     let status = talk::status(shell)?;
     let key = format!("{name}@{}", header.snapshot.name);
     let Some(before) = replaced(&status.state, id, &key) else { return Ok(()) };
     let base = base_of(&status, name, header);
     let image = open(shell, &status.me, local(&status, &before.key())?)?;
-    if has_only(shell, &status, &image, base)? {
-        return Ok(());
-    }
+    let is_spare = has_only(shell, &status, &image, base)?;
+    drop(image);
     let snapshot = before.key();
+    if is_spare {
+        return ask(shell, StorageRequest::DeleteSnapshot { snapshot }).map(drop);
+    }
     let command = format!("crm snapshot rollback {snapshot}");
     shell.ui.say(&format!("{name} was written while the stream arrived: {command}"));
-    job::begin(shell, Operation::RollBack { snapshot }, &command, false)?
-        .finish(shell, READY_MS)?;
+    unused(&talk::status(shell)?.state, name)?;
+    job::begin(shell, Operation::RollBack { snapshot }, &command, true)?.finish(shell, READY_MS)?;
     Err(Fail::with_remedy(
         format!("{name} was written while the stream arrived, and keeps that data"),
         format!("to take the stream instead: crm snapshot rollback {key}"),
@@ -283,8 +286,13 @@ fn keep(
     let said = format!("{name} has the data of {}@{}", header.volume, header.snapshot.name);
     let me = shell.daemon.status()?.me;
     let own = &draft.replicas[named::replica(draft, &me)?];
-    check(stream, header, Path::new(&own.disk))?;
+    let checked = check(stream, header, Path::new(&own.disk));
     let status = shell.daemon.status()?;
+    if checked.is_err() && !up_to_date(&status, &draft.name, &me) {
+        let why = format!("the disk of {} on {me} has failed, or its pool is full", draft.name);
+        return Err(Fail::with_remedy(why, "see `crm pool status`, then receive the stream again"));
+    }
+    checked?;
     let pool = pool_of(&status.state.cib.pools, &me, &own.disk);
     let report = pool.and_then(|(pool, _)| status.state.pool_report(&pool.name, &me));
     if !report.is_some_and(|report| report.snapshots) {

@@ -261,7 +261,8 @@ def pool_disk_is_replaced(o: Owner) -> None:
     old = o.replicas("r0")["beta"]
     new_pool_disks(o, "beta")
     until("the loss is noticed", lambda: st.disks(o.status(), "beta")[old].get("missing"))
-    o.must("crm volume replace r0 beta --with beta:@main", "beta")
+    # The node looks at its pool only from time to time.
+    o.insist("crm volume replace r0 beta --with beta:@main", "beta")
     o.need_copies("r0", data)
     need(within(20, lambda: "missing" not in o.do("crm status").text), "a file is still missing")
 

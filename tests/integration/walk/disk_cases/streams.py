@@ -63,3 +63,24 @@ def chain_through_a_larger_volume(o: Owner) -> None:
     said = o.do(f"cat /lab/chain-a /lab/chain-b | crm volume receive third {pair}")
     need(not said.code, f"the backup cannot be restored: {said.text}")
     o.need_copies("third", data)
+
+
+@case()
+def hang_up_before_last_check(o: Owner) -> None:
+    """What a stream has replaced stays until its command has compared that."""
+    def replaced() -> list[st.Json]:
+        return [one for key, one in st.snapshots(o.status()).items()
+                if key.startswith("unwatched@before-rollback")]
+
+    o.filled("feeder")
+    o.snapshot("feeder")
+    o.snapshot("feeder", "t")
+    o.create("unwatched")
+    o.manage("unwatched")
+    o.insist("crm volume send feeder@s | crm volume receive unwatched")
+    compared = replaced()
+    o.do("""crm volume send feeder@t --base s | crm volume receive unwatched &
+        until crm snapshot list | grep -q unwatched@t; do :; done; kill -HUP $!""")
+    o.rest()
+    need(any(one.get("expires_ms") is None for one in replaced()), "what nobody compared expires")
+    need(not compared, "what was compared stays")
