@@ -17,6 +17,8 @@ use std::path::Path;
 
 const HEAD_BYTES: u64 = 1 << 20;
 const SAMPLES: u64 = 64;
+/// `wipefs` clears a few bytes of one block. The fingerprint may have that block twice.
+const WIPED_PAGES: usize = 2;
 /// So many notes are kept in any case. Older ones stay as long as their disk is there.
 const KEPT: usize = 64;
 
@@ -37,39 +39,29 @@ struct Note {
     /// The disk could not be seen then, so there is no fingerprint.
     #[serde(default)]
     was_unseen: bool,
-    /// The notes of older builds do not have it.
-    head: Option<Head>,
+    /// A thin disk does not have them, nor does the note of an older build.
+    pages: Option<Pages>,
 }
 
-/// What the first MiB of a disk held. It says how a wipe can be told from other writes.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-enum Head {
-    Zeroes,
-    Data,
-    /// The number is a hash of the samples behind it, which `wipefs` leaves as they are.
-    Signature(u64),
+/// Tells a wipe from other writes.
+#[derive(Debug, Serialize, Deserialize)]
+struct Pages {
+    /// A hash of each block of the fingerprint.
+    hashes: Vec<u64>,
+    had_signature: bool,
 }
 
-impl Head {
-    fn of(path: &str, size: u64) -> io::Result<Self> {
-        let path = Path::new(path);
-        let bytes = samples(&Disk::open_to_read(path)?, size)?;
-        let (head, body) = split(&bytes, size);
-        Ok(match signature(path)? {
-            Some(_) => Self::Signature(fnv_of(body)),
-            None if is_zero(head) => Self::Zeroes,
-            None => Self::Data,
-        })
+impl Pages {
+    fn of(bytes: &[u8], path: &str) -> Self {
+        let had_signature = matches!(signature(Path::new(path)), Ok(Some(_)));
+        Self { hashes: bytes.chunks(PAGE).map(fnv_of).collect(), had_signature }
     }
 
-    /// Returns whether a wipe explains the samples of a disk that has changed.
-    fn is_wiped(self, bytes: &[u8], size: u64) -> bool {
-        let (head, body) = split(bytes, size);
-        match self {
-            Self::Zeroes => is_zero(bytes),
-            Self::Data => is_zero(head),
-            Self::Signature(hash) => is_zero(head) || hash == fnv_of(body),
-        }
+    /// Returns whether a disk without a signature has got anything but zeroes since.
+    fn is_written(&self, bytes: &[u8]) -> bool {
+        let pages = bytes.chunks(PAGE).zip(&self.hashes);
+        let new = pages.filter(|(page, hash)| !is_zero(page) && fnv_of(page) != **hash);
+        new.count() > if self.had_signature { WIPED_PAGES } else { 0 }
     }
 }
 
@@ -94,19 +86,10 @@ impl Fingerprint {
 
 fn samples(disk: &Disk, size: u64) -> io::Result<Vec<u8>> {
     let mut bytes = disk.read(0, index(size.min(HEAD_BYTES)))?.to_vec();
-    for offset in offsets(size) {
-        bytes.extend_from_slice(&disk.read(offset, PAGE)?);
+    for sample in 0..SAMPLES {
+        bytes.extend_from_slice(&disk.read(size / BLOCK * sample / SAMPLES * BLOCK, PAGE)?);
     }
     Ok(bytes)
-}
-
-fn offsets(size: u64) -> impl Iterator<Item = u64> {
-    (0..SAMPLES).map(move |sample| size / BLOCK * sample / SAMPLES * BLOCK)
-}
-
-/// Splits samples into those of the first MiB, and the others.
-fn split(bytes: &[u8], size: u64) -> (&[u8], &[u8]) {
-    bytes.split_at(bytes.len() - offsets(size).filter(|at| *at >= HEAD_BYTES).count() * PAGE)
 }
 
 fn is_zero(bytes: &[u8]) -> bool {
@@ -144,15 +127,15 @@ pub(crate) fn note(
     checkpoint: Option<u64>,
 ) -> io::Result<()> {
     let (disk, day0, size_bytes) = (own_disk(spec), spec.day0, spec.size_bytes);
-    let new = match has_data.map(|_| fingerprint(disk, size_bytes)).transpose() {
-        Ok(sums) => Note {
+    let read = |_| samples(&Disk::open_to_read(Path::new(disk))?, size_bytes);
+    let new = match has_data.map(read).transpose() {
+        Ok(bytes) => Note {
             disk: disk.to_owned(),
             day0,
             size_bytes,
-            was_unseen: sums.is_none(),
-            // In doubt, the strictest one.
-            head: sums.as_ref().map(|_| Head::of(disk, size_bytes).unwrap_or(Head::Zeroes)),
-            sums: sums.unwrap_or_default(),
+            was_unseen: bytes.is_none(),
+            sums: bytes.as_deref().map(Fingerprint::of).unwrap_or_default(),
+            pages: bytes.filter(|_| !spec.thin).map(|bytes| Pages::of(&bytes, disk)),
             lacks_data: has_data != Some(true),
             had_peers: spec.replicas.len() > 1,
             checkpoint,
@@ -230,7 +213,7 @@ pub(crate) fn at_risk(
             return None;
         }
         let is_written = !(is_same || has_signature)
-            && note.head.zip(bytes).is_some_and(|(head, bytes)| !head.is_wiped(bytes, *size));
+            && note.pages.as_ref().zip(bytes).is_some_and(|(pages, bytes)| pages.is_written(bytes));
         let has_data = match note.was_unseen {
             true => disk.hole(&(0..*size)) < *size,
             false => is_written || is_same && !note.lacks_data,

@@ -606,6 +606,9 @@ fn a_new_volume_does_not_get_the_record_of_a_deleted_one() {
     let (mut cluster, mut cib) = after_the_wrong_file();
     cib.volumes[0].replicas = vec![Replica { node: "delta".into(), disk: "/dev/sdc".into() }];
     cluster.untouched.clear();
+    let as_the_deleted_one = cluster.commit(cib.clone(), false);
+    assert_eq!(as_the_deleted_one.unwrap_err().code, Code::DataLoss);
+    cib.volumes[0].day0 += 1;
     cluster.commit(cib, false).unwrap();
     assert_eq!(Vec::from_iter(cluster.state.up_to_date("db-data")), ["delta"]);
 }

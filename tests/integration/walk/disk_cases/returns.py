@@ -261,7 +261,9 @@ def undo_with_unplugged_disk(o: Owner) -> None:
     boot_swapped(o, "mv sdb unplugged")
     o.must("crm volume delete r0")
     o.must("mv /data/unplugged /data/sdb", "beta")
-    o.must("crm undo --wait")
+    # Nothing shows whether it was written to meanwhile.
+    need(FROM_BEFORE in o.do("crm undo --wait").text, "that disk is overwritten without a person")
+    o.must("crm volume replace r0 beta --force")
     o.need_copies("r0", data)
 
 

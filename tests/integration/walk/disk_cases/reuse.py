@@ -173,7 +173,8 @@ def wiped_disk_is_free(o: Owner) -> None:
     o.must(create)
     for line, is_free in (("wipefs -a /data/scrubbed", True),
                           (f"{overwrite} if=/dev/zero count=2", True),
-                          (f"{overwrite} if=/dev/urandom count=16", False)):
+                          (f"{overwrite} if=/dev/urandom count=16;"
+                           f"{overwrite} if=/dev/zero count=1", False)):
         o.fill("scrubbed")
         o.insist("crm volume delete scrubbed --yes")
         o.must(line)

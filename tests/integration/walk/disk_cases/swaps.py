@@ -88,7 +88,8 @@ def force_and_shift(o: Owner, megabytes: int) -> None:
     o.do("crm volume replace r0 beta --force")
     need_solo(o, solo)
     o.must("ln -s sdb /data/id-solo && ln -s sdc /data/id-r0", "beta")
-    o.must("crm volume replace solo beta --with beta:/data/id-solo", "beta")
+    said = o.do("crm volume replace solo beta --with beta:/data/id-solo", "beta")
+    need((said.code != 0) == (megabytes == FULL), f"the answer is: {said.text}")
     if megabytes == FULL:
         until("the status names the way back",
               lambda: "takes it again" in o.do("crm volume status solo", "beta").text)
