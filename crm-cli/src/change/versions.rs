@@ -148,6 +148,17 @@ fn restorable(
     Ok(volumes)
 }
 
+/// Refuses to use a `--force` that goes on without one volume for the data of another.
+fn risks_nothing_else(shell: &mut Shell<'_>, base: &Cib, earlier: &Cib) -> Result<(), Fail> {
+    let wanted = Cib { nodes: base.nodes.clone(), ..earlier.clone() };
+    let risk = super::running::data_at_risk(shell, base, &wanted)?;
+    if risk.is_empty() {
+        return Ok(());
+    }
+    let remedy = "first bring that volume back in a change of its own, with `crm configure`";
+    Err(Fail::with_remedy(format!("nothing was changed{risk}"), remedy))
+}
+
 /// The earlier resources name the earlier device, whose path may lead to another volume now.
 fn with_earlier_device(now: &Volume, earlier: &Cib) -> Volume {
     let is_draft = |volume: &Volume| volume.device.ends_with(crm_operations::drafts::ENDING);
@@ -201,8 +212,12 @@ fn go_back(
             cib.set_instances(volume, id, count);
         }
     }
+    let leaves_out = cib.volumes.iter().any(|old| volumes.iter().all(|v| v.name != old.name));
     cib.volumes = volumes;
     cib.follow_replicas();
+    if leaves_out && how.force {
+        risks_nothing_else(shell, base, &cib)?;
+    }
     let then = |node: &crm_core::cib::Node| crm_core::cib::Node {
         id: node.id,
         ..cib.node(&node.name).unwrap_or(node).clone()

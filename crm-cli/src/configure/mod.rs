@@ -54,6 +54,8 @@ pub(crate) struct Level {
     message: String,
     /// Allow deleting what is in use.
     force: bool,
+    /// `erase --force` was given. It lets the commit delete what is in use, and nothing more.
+    may_erase: bool,
     /// Objects that a loaded file does not contain. The file is the whole configuration, so these
     /// may be deleted while they run.
     left_out: BTreeSet<String>,
@@ -181,6 +183,7 @@ impl Level {
             fed: 0,
             message: message.to_owned(),
             force: shell.force,
+            may_erase: false,
             left_out: BTreeSet::new(),
         })
     }
@@ -309,7 +312,7 @@ impl Level {
     }
 
     fn erase(&mut self, words: &[&str]) -> Result<(), Fail> {
-        self.force |= match words {
+        self.may_erase |= match words {
             [] => false,
             ["--force" | "-f"] => true,
             ["nodes"] => {
@@ -363,15 +366,15 @@ impl Level {
             shell.ui.say("nothing to commit");
             return Ok(());
         }
-        let (forced, left_out, force) = (self.session.forced(), &self.left_out, self.force);
+        let is_named = |id: &String| self.may_erase || self.session.forced().contains(id);
         running::check(shell, self.session.base(), self.session.cib(), &|loss| {
             let id = &loss.object;
-            running::Consent::of(loss, force || forced.contains(id), left_out.contains(id))
+            running::Consent::of(loss, self.force || is_named(id), self.left_out.contains(id))
         })?;
         let volumes = self.session.base().volumes.iter();
-        let names_volume = volumes.map(|volume| &volume.name).any(|name| forced.contains(name));
+        let names_volume = volumes.map(|volume| &volume.name).any(is_named);
         // A `delete --force` that is not needed must not pass to the rest of the change.
-        let force = force
+        let force = self.force
             || names_volume
                 && shell.options.shadow.is_none()
                 && crm_operations::admission::deletes_in_use(
@@ -402,6 +405,7 @@ impl Level {
     /// Ends the permission to delete what is in use: it holds for one commit.
     fn permit_nothing(&mut self, shell: &Shell<'_>) {
         self.force = shell.force;
+        self.may_erase = false;
         self.left_out.clear();
     }
 

@@ -90,7 +90,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &VolumeSend) -> Result<(), Fail> 
         }
         Fail::with_remedy(
             format!("{}.part: {error}", path.display()),
-            "the same command goes on from there",
+            "when that is mended, the same command goes on from there",
         )
     })?;
     shell.ui.say(&format!("{} is in {}", args.snapshot, path.display()));

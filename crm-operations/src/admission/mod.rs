@@ -89,7 +89,7 @@ fn wished(
             moves = wishes::defer_moves(state, cib);
             // The later checks do not see the disks that a job is going to add.
             for new in moves.iter().filter_map(|one| wanted.volume(&one.volume)) {
-                paths::no_pool_disk_by_alias(state, new, facts.inspect)?;
+                paths::no_pool_disk_by_alias(state, &wanted, new, facts.inspect)?;
                 source::delete_first(state, &wanted, new, facts.inspect)?;
             }
         }
@@ -132,7 +132,9 @@ fn checked(
     }
     let changed =
         Vec::from_iter(cib.volumes.iter().filter(|v| state.cib.volume(&v.name) != Some(v)));
-    changed.iter().try_for_each(|new| paths::no_pool_disk_by_alias(state, new, facts.inspect))?;
+    changed
+        .iter()
+        .try_for_each(|new| paths::no_pool_disk_by_alias(state, &cib, new, facts.inspect))?;
     let Command::CommitCib { .. } = command else {
         return paths::devices_are_free(state, &cib).map(|()| command);
     };

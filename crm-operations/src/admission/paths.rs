@@ -2,8 +2,7 @@
 
 use super::Inspect;
 use super::restore::is_closed;
-use super::source::is_plain;
-use crm_core::cib::{Cib, Replica, Volume};
+use crm_core::cib::{Cib, Replica, Volume, pool_of};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::storage::PoolDisk;
 use crm_core::store::State;
@@ -37,11 +36,13 @@ pub(super) fn devices_are_free(state: &State, cib: &Cib) -> Result<(), Refusal> 
 /// replica may get another name for its own disk.
 pub(super) fn no_pool_disk_by_alias(
     state: &State,
+    cib: &Cib,
     new: &Volume,
     inspect: Inspect<'_>,
 ) -> Result<(), Refusal> {
     let had = |own: &Replica| state.cib.volume(&new.name).is_some_and(|v| v.replicas.contains(own));
-    for own in new.replicas.iter().filter(|own| is_plain(state, own) && !had(own)) {
+    let is_plain = |own: &Replica| pool_of(&cib.pools, &own.node, &own.disk).is_none();
+    for own in new.replicas.iter().filter(|own| is_plain(own) && !had(own)) {
         let Replica { node, disk } = own;
         let mut pooled = state.storage.disks_of(node).filter(|(_, one)| one.exists()).peekable();
         let Some(seen) = pooled.peek().and_then(|_| inspect(own).ok()) else { continue };

@@ -176,6 +176,8 @@ pub(super) fn keep_data(
         )
     } else if is_complete(best) && !is_complete(source) && inspect(best).is_ok() {
         format!("{node} had the newest data: if its disk still has that, list it first")
+    } else if is_there && is_complete(source) && untouched(source, inspect).is_some() {
+        format!("{first} still has all data of the volume that used its disk last")
     } else if is_there && is_complete(source) {
         format!(
             "{first} had the newest data, but its disk has changed or is missing: look at it; to keep the data on {node}, list only that replica, with --force"

@@ -72,11 +72,16 @@ pub(super) fn check(
     if cib.volumes == state.cib.volumes {
         return Ok(());
     }
+    let sets_options = only_sets_options(&state.cib, cib);
     for new in &cib.volumes {
         own_disks(state, new)?;
         is_no_draft(state, new)?;
         keeps_device(state, cib, new)?;
-        consent.check(|| keeps_snapshots(state, new));
+        // In a larger change, `--force` may be meant for something else.
+        match sets_options {
+            true => consent.check(|| keeps_snapshots(state, new)),
+            false => keeps_snapshots(state, new)?,
+        }
         match state.cib.volume(&new.name) {
             None => {
                 consent.decide(|force| returns_whole(state, new, force, inspect))?;
@@ -140,6 +145,15 @@ fn keeps_device(state: &State, cib: &Cib, new: &Volume) -> Result<(), Refusal> {
     })
 }
 
+/// Returns whether a configuration changes nothing but the options of volumes.
+fn only_sets_options(present: &Cib, new: &Cib) -> bool {
+    let mut rest = Cib { notation: present.notation.clone(), ..new.clone() };
+    for (volume, old) in rest.volumes.iter_mut().zip(&present.volumes) {
+        volume.options.clone_from(&old.options);
+    }
+    rest == *present
+}
+
 /// Refuses a schedule that would delete snapshots at once. No `undo` brings them back.
 fn keeps_snapshots(state: &State, new: &Volume) -> Result<(), Refusal> {
     let name = &new.name;
@@ -155,7 +169,9 @@ fn keeps_snapshots(state: &State, new: &Volume) -> Result<(), Refusal> {
         return Ok(());
     }
     let why = format!("the new schedule of {name} would delete {} of its snapshots", count - keep);
-    let remedy = format!("write {count} or more as `snapshot-keep`; if they may go, add --force");
+    let remedy = format!(
+        "write {count} or more as `snapshot-keep`; if they may go, then run: crm volume set {name} snapshot-keep={keep}"
+    );
     Err(no(Code::DataLoss, name, &why, remedy))
 }
 

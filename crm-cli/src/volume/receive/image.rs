@@ -102,7 +102,9 @@ impl Files<'_> {
                 };
                 Err(Fail::with_remedy(why, remedy))
             }
-            (_, None) => must_be_free(self.whole).and(must_be_free(path)).map(|()| Start::Blank),
+            (_, None) => {
+                must_be_free(self.whole).and_then(|()| must_be_free(path)).map(|()| Start::Blank)
+            }
             (known, Some(base)) => {
                 let has = known.map_or_else(|| "no snapshot".to_owned(), |note| note.snapshot.name);
                 let name = self.whole.display();
@@ -175,7 +177,9 @@ pub(super) fn receive(
     }
     let stream = spooled.as_mut().unwrap_or(stream);
     target.file.set_len(header.size_bytes).map_err(about(part))?;
-    fill(shell, (stream, header), &target, &mut note, &part_note)?;
+    fill(shell, (stream, header), &target, &mut note, &part_note).inspect_err(|_| {
+        shell.ui.say(&format!("{} is not whole; the next attempt writes to it", part.display()));
+    })?;
     let content = Some((header.size_bytes, check(stream, header, part)?));
     files.finish(&Note { whole: true, content, ..note })?;
     spool::remove(&files.spool, header)

@@ -155,6 +155,10 @@ def file_keeps_fewer_snapshots(o: Owner) -> None:
     o.must("crm configure show hourly | sed s/keep=9/keep=1/ >/lab/hourly")
     said = o.do("crm configure", text="load update /lab/hourly\ndelete --force trifle\ncommit\n")
     need("would delete" in said.text, "the --force for one volume holds for another")
+    o.must("crm configure show | sed s/keep=9/keep=1/ >/lab/all")
+    for lines in ("erase --force\nload update /lab/all\ncommit\n",
+                  "load update /lab/hourly\ndelete trifle\ncommit --force\n"):
+        need("would delete" in o.do("crm configure", text=lines).text, f"this passes: {lines}")
     o.must("crm volume set hourly snapshot-keep=1")
     until("their deletion", lambda: count() == 1)
     o.must("crm volume set hourly snapshot-every=")

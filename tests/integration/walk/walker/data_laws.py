@@ -146,7 +146,11 @@ class DataLaws:
             del ledger.seen[key]
             named = any(re.search(f"snapshot delete {key}$|cluster remove", one.line)
                         for one in w.commands)
-            if not named and "@before-resync" not in key:
+            # `receive` deletes what it has replaced, once that proves equal to the base.
+            receive = f"receive {key.partition('@')[0]}"
+            compared = ("@before-rollback" in key and not self.moment(key)
+                        and any(receive in one.line for one in w.commands))
+            if not (named or compared) and "@before-resync" not in key:
                 yield f"{key} has vanished"
 
     def moment(self, key: str) -> Moment | None:
