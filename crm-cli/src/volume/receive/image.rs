@@ -53,6 +53,11 @@ fn lock(path: &Path) -> Result<File, Fail> {
     Ok(file)
 }
 
+/// Returns the length of a part. No image has such a length, so none can be taken for a part.
+const fn part_bytes(header: &Header) -> u64 {
+    header.size_bytes.saturating_add(1)
+}
+
 /// The files of an image, besides their notes.
 struct Files<'a> {
     whole: &'a Path,
@@ -89,8 +94,14 @@ impl Files<'_> {
             return Err(Fail::with_remedy(why, "rename or remove the one that is not meant"));
         }
         match (known, &header.base) {
-            // An earlier release has left such a part under the name of the image.
-            (Some(note), _) if note.awaits(header) => Ok(Start::Rest(note)),
+            (Some(note), _) if note.awaits(header) => {
+                // An earlier release has left its part under the name of the image.
+                if path == self.whole || self.is_own_part(header)? {
+                    return Ok(Start::Rest(note));
+                }
+                let why = format!("{name} was replaced after its stream broke off");
+                Err(Fail::with_remedy(why, "move it away"))
+            }
             (Some(note), Some(base)) if note.whole && note.snapshot.id == base.id => {
                 Ok(Start::Base)
             }
@@ -114,6 +125,20 @@ impl Files<'_> {
         }
     }
 
+    /// Returns whether the part is the file that a stream was written to. It gets its length after
+    /// its name, and loses it before. In between, it is the image that the last note tells of.
+    fn is_own_part(&self, header: &Header) -> Result<bool, Fail> {
+        let part = &self.part;
+        if fs::metadata(part).map_err(about(part))?.len() == part_bytes(header) {
+            return Ok(true);
+        }
+        let is_near = |note: &Note| {
+            note.snapshot == header.snapshot || Some(&note.snapshot) == header.base.as_ref()
+        };
+        let last = Note::read(&beside(self.whole))?.filter(is_near);
+        last.map_or(Ok(false), |note| is_unchanged(part, &note).map_err(about(part)))
+    }
+
     /// Refuses an image that does not have the base of a stream, whatever its note says.
     fn must_have_base(&self, header: &Header) -> Result<(), Fail> {
         let path = self.whole;
@@ -131,10 +156,11 @@ impl Files<'_> {
     }
 
     /// Gives the image its name.
-    fn finish(&self, note: &Note) -> Result<(), Fail> {
+    fn finish(&self, file: &File, size: u64, note: &Note) -> Result<(), Fail> {
         must_be_free(self.whole)?;
         let final_note = beside(self.whole);
         note.write(&final_note).map_err(about(&final_note))?;
+        file.set_len(size).and_then(|()| file.sync_all()).map_err(about(&self.part))?;
         rename_new(&self.part, self.whole).map_err(about(&self.part))?;
         let spent = beside(&self.part);
         fs::remove_file(&spent).map_err(about(&spent))
@@ -176,11 +202,15 @@ pub(super) fn receive(
         rename_new(path, part).map_err(about(path))?;
     }
     let stream = spooled.as_mut().unwrap_or(stream);
-    target.file.set_len(header.size_bytes).map_err(about(part))?;
+    target
+        .file
+        .set_len(part_bytes(header))
+        .and_then(|()| target.file.sync_all())
+        .map_err(about(part))?;
     fill(shell, (stream, header), &target, &mut note, &part_note).inspect_err(|_| {
         shell.ui.say(&format!("{} is not whole; the next attempt writes to it", part.display()));
     })?;
     let content = Some((header.size_bytes, check(stream, header, part)?));
-    files.finish(&Note { whole: true, content, ..note })?;
+    files.finish(&target.file, header.size_bytes, &Note { whole: true, content, ..note })?;
     spool::remove(&files.spool, header)
 }

@@ -118,4 +118,7 @@ def image_under_old_note(o: Owner) -> None:
     o.must(f"cat /lab/noted[12] | {into} /lab/good.img && mv /lab/good.img /lab/moved.img")
     o.do(f"{into} /lab/moved.img --from /lab/noted1")
     need_data(o.digest("alpha", "/lab/moved.img"), new, "the image that was moved")
+    o.must("cp /lab/moved.img /lab/moved.img.part && rm /lab/moved.img")
+    o.do(f"{into} /lab/moved.img --from /lab/noted1")
+    need_data(o.digest("alpha", "/lab/moved.img.part"), new, "the image in the place of the part")
     o.must("rm /lab/noted[12] /lab/good.img* /lab/moved.img*")
