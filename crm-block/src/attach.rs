@@ -336,6 +336,7 @@ impl<'a> Site<'a> {
                 }
                 Ok(Some(Found { home: Home::Area(area), .. })) => {
                     misplaced::refuse(self.places, spec, &self.disk)?;
+                    self.refuse_replaced()?;
                     tracing::info!(volume = spec.name, "the replica was found on its disk");
                     return Ok(settle_in(self.places, spec, &self.disk, area.place().end)?);
                 }
@@ -372,11 +373,22 @@ impl<'a> Site<'a> {
                 ));
             }
         }
+        self.refuse_replaced()?;
         self.renew(Choice::Free, false)?;
         if self.memory.area_end.is_none() {
             files::open_sums(&self.places.sums(&spec.name), spec.size_bytes)?;
         }
         Ok(())
+    }
+
+    /// Refuses a disk that a replica has left for another one, unless a person has chosen it.
+    fn refuse_replaced(&self) -> Result<(), Refused> {
+        if self.spec.force || !crate::replaced::has_data(self.places, self.spec, &self.disk)? {
+            return Ok(());
+        }
+        let path = own_disk(self.spec);
+        let why = format!("{path} was replaced by another disk, and may hold other data by now");
+        Err(Refused::new("foreign-disk", why))
     }
 
     /// Returns the size for new metadata. Replicas that start as equal are so only up to the size

@@ -345,6 +345,10 @@ impl Daemon {
                 }
                 permit::end(&self.places, told)?;
             }
+            let old = lock(&entry.spec).clone();
+            if store::own_disk(&old) != store::own_disk(spec) {
+                crate::replaced::note(&self.places, Some(&old), spec)?;
+            }
             *lock(&entry.spec) = spec.clone();
             Ok::<_, Refused>(())
         })?;
@@ -381,7 +385,11 @@ impl Daemon {
             self.places.save(spec)?;
         } else {
             let prepared = attach::prepare(&self.places, told, false);
-            let saved = || permit::end(&self.places, told).and_then(|()| self.places.save(spec));
+            let saved = || {
+                crate::replaced::note(&self.places, None, spec)?;
+                permit::end(&self.places, told)?;
+                self.places.save(spec)
+            };
             if let Err(no) = prepared.and_then(|()| Ok(saved()?)) {
                 self.places.forget(&spec.name)?;
                 return Err(no);

@@ -28,6 +28,7 @@ mod protection;
 mod refusal;
 mod region;
 mod released;
+mod replaced;
 mod ring;
 mod store;
 mod stream;

@@ -110,6 +110,10 @@ impl Places {
         self.data.join("block").join("released.json")
     }
 
+    pub(crate) fn replaced(&self) -> PathBuf {
+        self.data.join("block").join("replaced-disks")
+    }
+
     fn definition(&self, volume: &str) -> PathBuf {
         self.data.join("volumes").join(format!("{volume}.json"))
     }

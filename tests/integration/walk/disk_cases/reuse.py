@@ -165,6 +165,27 @@ def deleted_disk_under_other_path(o: Owner) -> None:
     need_data(o.digest("beta", "/data/r0"), data, "the disk of the deleted volume")
 
 
+@case("own")
+def replaced_disk_in_other_use(o: Owner) -> None:
+    """A disk that was replaced still has its metadata, and other data. An old file names it."""
+    raw(o, "r0", "alpha")
+    o.must("crm volume add-replica r0 beta:/data/r0 --wait")
+    file = o.export()
+    o.must("truncate -s 32M /data/next && crm volume replace r0 beta --with beta:/data/next --wait"
+           " && dd if=/dev/urandom of=/data/r0 bs=1M count=16 conv=notrunc,fsync", "beta")
+    other = o.digest("beta", "/data/r0")
+    data = o.using("r0", scribble_line("r0"))
+    o.lose("beta")
+    need("has left /data/r0" in o.apply(file).text, "the file is taken while beta is away")
+    o.regain("beta")
+    o.must("crm volume remove-replica r0 beta")
+    o.apply(file)
+    o.rest()
+    need_data(o.digest("beta", "/data/r0"), other, "the disk that was replaced")
+    o.must("crm volume replace r0 beta --force")
+    o.need_copies("r0", data)
+
+
 @case()
 def wiped_disk_is_free(o: Owner) -> None:
     """A wipe frees the disk of a deleted volume. Other data in place of its signature does not."""
