@@ -259,6 +259,7 @@ pub(crate) fn inspect(path: &str, last_end: Option<u64>) -> Result<DiskReport, R
             replica,
             untouched: None,
             lacks_data: false,
+            was_left: false,
             target: crm_host::target_of(path),
         })
     };

@@ -381,13 +381,14 @@ impl<'a> Site<'a> {
         Ok(())
     }
 
-    /// Refuses a disk that a replica has left for another one, unless a person has chosen it.
+    /// Refuses a disk that a replica has left with its metadata, unless a person has chosen it.
     fn refuse_replaced(&self) -> Result<(), Refused> {
-        if self.spec.force || !crate::replaced::has_data(self.places, self.spec, &self.disk)? {
+        let path = own_disk(self.spec);
+        let is_blank = || self.disk.used_blocks(self.spec.size_bytes).next().is_none();
+        if self.spec.force || !crate::replaced::was_left(self.places, path)? || is_blank() {
             return Ok(());
         }
-        let path = own_disk(self.spec);
-        let why = format!("{path} was replaced by another disk, and may hold other data by now");
+        let why = format!("{path} was left by a replica, and may hold other data by now");
         Err(Refused::new("foreign-disk", why))
     }
 

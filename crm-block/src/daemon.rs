@@ -347,7 +347,7 @@ impl Daemon {
             }
             let old = lock(&entry.spec).clone();
             if store::own_disk(&old) != store::own_disk(spec) {
-                crate::replaced::note(&self.places, Some(&old), spec)?;
+                crate::replaced::note(&self.places, Some(&old), Some(spec))?;
             }
             *lock(&entry.spec) = spec.clone();
             Ok::<_, Refused>(())
@@ -386,7 +386,7 @@ impl Daemon {
         } else {
             let prepared = attach::prepare(&self.places, told, false);
             let saved = || {
-                crate::replaced::note(&self.places, None, spec)?;
+                crate::replaced::note(&self.places, None, Some(spec))?;
                 permit::end(&self.places, told)?;
                 self.places.save(spec)
             };
@@ -499,6 +499,7 @@ impl Daemon {
         note()?;
         if let Err(Refused { why, .. }) = seen.and_then(|_| attach::release(&self.places, spec)) {
             tracing::warn!(volume, why, "the disk of the deleted volume is left as it is");
+            crate::replaced::note(&self.places, Some(spec), None)?;
         }
         // The fingerprint may cover the old metadata of a volume that has grown.
         Ok(note()?)
@@ -512,7 +513,8 @@ impl Daemon {
         let report = crate::area::inspect(disk, last_end)?;
         let (untouched, lacks_data) = crate::released::untouched(&self.places, disk).unzip();
         let lacks_data = lacks_data == Some(true) || self.is_unfilled_spare(disk, &report);
-        Ok(DiskReport { untouched, lacks_data, ..report })
+        let was_left = crate::replaced::was_left(&self.places, disk)?;
+        Ok(DiskReport { untouched, lacks_data, was_left, ..report })
     }
 
     fn user_of(&self, disk: &str) -> Option<Arc<Entry>> {

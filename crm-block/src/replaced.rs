@@ -1,7 +1,7 @@
-//! Remembers the disks outside the pools that replicas have left for other ones. Such a disk keeps
-//! its metadata, which does not show whether somebody has used it since.
+//! Remembers the disks outside the pools that replicas have left for other ones, or while they were
+//! unplugged. Such a disk keeps its metadata, which does not show whether somebody has used it
+//! since.
 
-use crate::disk::Disk;
 use crate::store::{Places, own_disk};
 use crm_host::{are_aliases, durable};
 use crm_proto::block::VolumeSpec;
@@ -22,14 +22,18 @@ fn is_same(one: &str, other: &str) -> bool {
     one == other || are_aliases(one, other)
 }
 
-/// Notes that a replica has the disk in `new` now, and no longer the one in `old`.
-pub(crate) fn note(places: &Places, old: Option<&VolumeSpec>, new: &VolumeSpec) -> io::Result<()> {
+/// Notes that a replica has left the disk in `old`, and has taken the one in `new`.
+pub(crate) fn note(
+    places: &Places,
+    old: Option<&VolumeSpec>,
+    new: Option<&VolumeSpec>,
+) -> io::Result<()> {
     static FILE: Mutex<()> = Mutex::new(());
     let _alone = FILE.lock().unwrap_or_else(PoisonError::into_inner);
     let before = paths(places)?;
     let mut all = before.clone();
     all.extend(old.filter(|old| !old.thin).map(|old| own_disk(old).to_owned()));
-    all.retain(|path| !is_same(path, own_disk(new)));
+    all.retain(|path| new.is_none_or(|new| !is_same(path, own_disk(new))));
     if all == before {
         return Ok(());
     }
@@ -37,8 +41,6 @@ pub(crate) fn note(places: &Places, old: Option<&VolumeSpec>, new: &VolumeSpec) 
     durable::replace(&places.replaced(), text.as_bytes(), 0o600)
 }
 
-/// Returns whether the disk of a new replica is such a one, and not blank.
-pub(crate) fn has_data(places: &Places, spec: &VolumeSpec, disk: &Disk) -> io::Result<bool> {
-    Ok(paths(places)?.iter().any(|path| is_same(path, own_disk(spec)))
-        && disk.used_blocks(spec.size_bytes).next().is_some())
+pub(crate) fn was_left(places: &Places, disk: &str) -> io::Result<bool> {
+    Ok(paths(places)?.iter().any(|path| is_same(path, disk)))
 }

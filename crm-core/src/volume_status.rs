@@ -341,6 +341,9 @@ pub struct DiskReport {
     /// replica's own disk, and is not filled yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lacks_data: bool,
+    /// A replica has left it, and has not removed its metadata.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_left: bool,
     /// It is equal for two names of one disk.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,

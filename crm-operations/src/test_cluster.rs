@@ -91,6 +91,7 @@ impl Cluster {
                 replica: None,
                 untouched,
                 lacks_data: false,
+                was_left: false,
                 target: None,
             })
         };

@@ -349,6 +349,7 @@ mod tests {
                 replica: None,
                 untouched: None,
                 lacks_data: false,
+                was_left: false,
                 target: None,
             };
             bed.disks.insert((node.to_owned(), "/dev/sdb".to_owned()), disk);

@@ -22,6 +22,7 @@ fn fit(bed: &mut Bed, (node, disk): (&str, &str), mib: u64, replica: Option<Foun
         replica,
         untouched: None,
         lacks_data: false,
+        was_left: false,
         target: None,
     };
     bed.disks.insert((node.to_owned(), disk.to_owned()), report);

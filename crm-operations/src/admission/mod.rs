@@ -5,6 +5,7 @@
 //! admitted may contradict each other.
 
 mod consent;
+mod former;
 pub mod losses;
 pub mod newest;
 mod paths;
@@ -85,6 +86,9 @@ fn wished(
         if cib.volumes != state.cib.volumes {
             valid(state, cib, facts.catalog).map_err(|why| Refusal::new(Code::Invalid, why))?;
             consent.check(|| source::keep_deleted(state, &cib.volumes, facts.inspect));
+            for new in &cib.volumes {
+                consent.check(|| former::refuse(state, new, facts.inspect));
+            }
             let wanted = Cib::clone(cib);
             moves = wishes::defer_moves(state, cib);
             // The later checks do not see the disks that a job is going to add.

@@ -97,40 +97,10 @@ pub(super) fn check(
                 unclaimed(state, &[&old.name])?;
                 keep(state, old, new, inspect)?;
                 consent.decide(|force| keeps_copies(state, cib, (old, new), force, inspect))?;
-                consent.check(|| takes_no_former_disk(state, old, new, inspect));
                 for gone in old.replicas.iter().filter(|had| !is_on(new, &had.node)) {
                     keeps_primary(state, cib, &old.name, &gone.node)?;
                 }
             }
-        }
-    }
-    Ok(())
-}
-
-/// Refuses to put a replica back on a plain disk that it has left. That disk still has its
-/// metadata, so its node would fill it, whatever it has been used for since.
-fn takes_no_former_disk(
-    state: &State,
-    old: &Volume,
-    new: &Volume,
-    inspect: Inspect<'_>,
-) -> Result<(), Refusal> {
-    let name = &old.name;
-    let mut target = |on: &Replica| inspect(on).ok()?.target;
-    for had in &old.replicas {
-        let is_other = |now: &&Replica| now.node == had.node && *now != had && is_plain(state, now);
-        let Some(now @ Replica { node, disk }) = new.replicas.iter().find(is_other) else {
-            continue;
-        };
-        let mut earlier = state.revisions.iter().filter_map(|then| then.cib.volume(name));
-        if earlier.any(|then| then.replicas.contains(now))
-            && target(now).is_none_or(|one| Some(one) != target(had))
-        {
-            let why = format!("{name} has left {disk} on {node}, which may hold other data by now");
-            let remedy = format!(
-                "if it may be overwritten: crm volume replace {name} {node} --with {node}:{disk}"
-            );
-            return Err(no(Code::DataLoss, name, &why, remedy));
         }
     }
     Ok(())

@@ -232,6 +232,7 @@ impl World {
                 replica: None,
                 untouched,
                 lacks_data: false,
+                was_left: false,
                 target: None,
             })
         };
