@@ -334,9 +334,10 @@ impl<'a> Site<'a> {
                         return self.refuse(FROM_BEFORE);
                     }
                 }
-                Ok(Some(Found { home: Home::Area(area), .. })) => {
+                Ok(Some(Found { home: Home::Area(area), stored, .. })) => {
                     misplaced::refuse(self.places, spec, &self.disk)?;
                     self.refuse_replaced()?;
+                    self.refuse_written(&area, &stored)?;
                     tracing::info!(volume = spec.name, "the replica was found on its disk");
                     return Ok(settle_in(self.places, spec, &self.disk, area.place().end)?);
                 }
@@ -390,6 +391,31 @@ impl<'a> Site<'a> {
         }
         let why = format!("{path} was left by a replica, and may hold other data by now");
         Err(Refused::new("foreign-disk", why))
+    }
+
+    /// Refuses a plain disk that has the metadata of this replica, and was used without it.
+    fn refuse_written(&self, area: &DiskArea, stored: &Stored) -> Result<(), Refused> {
+        let spec = self.spec;
+        if spec.force || spec.thin || !crate::replaced::is_written(&self.disk, area, stored) {
+            return Ok(());
+        }
+        let VolumeSpec { name, me, .. } = spec;
+        let why = format!(
+            "{} was written to without the cluster, or is damaged. Copy what you need from it; \
+             `crm volume replace {name} {me} --force` then takes it, and those writes are lost",
+            own_disk(spec)
+        );
+        Err(Refused::new("foreign-disk", why))
+    }
+
+    /// Checks an area on another disk than the one that the replica had last.
+    fn check_other_disk(&self, area: &DiskArea, stored: &Stored) -> Result<(), Refused> {
+        // The area may be left from before another volume got the disk.
+        if self.memory.hardware != self.disk.hardware() {
+            misplaced::refuse(self.places, self.spec, &self.disk)?;
+        }
+        let is_former = self.memory.disk_id.is_some_and(|id| id != stored.head.disk);
+        if is_former { self.refuse_written(area, stored) } else { Ok(()) }
     }
 
     /// Returns the size for new metadata. Replicas that start as equal are so only up to the size
@@ -547,9 +573,8 @@ impl<'a> Site<'a> {
         if self.is_from_before(&stored) {
             return self.refuse(FROM_BEFORE);
         }
-        // The area may be left from before another volume got the disk.
-        if matches!(home, Home::Area(_)) && self.memory.hardware != self.disk.hardware() {
-            misplaced::refuse(self.places, self.spec, &self.disk)?;
+        if let Home::Area(area) = &home {
+            self.check_other_disk(area, &stored)?;
         }
         let hot = stored.logged.clone();
         let doubted = if stored.head.clean { BTreeSet::new() } else { hot.clone() };
@@ -568,7 +593,11 @@ impl<'a> Site<'a> {
             config.size = if config.size > place.room { head.size } else { config.size };
             config.renewed |= store::renewed(&area.definition.replicas, &self.spec.replicas);
             Label::remove(&self.disk, head.size, &self.spec.name)?;
-            if let Err(error) = settle_in(self.places, self.spec, &self.disk, place.end) {
+            let note_id = |memory: &mut Memory| memory.disk_id = Some(head.disk);
+            let settled = settle_in(self.places, self.spec, &self.disk, place.end);
+            if let Err(error) =
+                settled.and_then(|()| self.places.remember(&self.spec.name, note_id))
+            {
                 tracing::warn!(volume = self.spec.name, %error, "cannot note where the area is");
             }
         } else {

@@ -2,12 +2,21 @@
 //! unplugged. Such a disk keeps its metadata, which does not show whether somebody has used it
 //! since.
 
+use crate::area::DiskArea;
+use crate::disk::Disk;
 use crate::store::{Places, own_disk};
+use crate::sums::Sums;
 use crm_host::{are_aliases, durable};
 use crm_proto::block::VolumeSpec;
+use crm_replica::bitmap::{BLOCK, PAGE};
+use crm_replica::checksums::{Record, sum};
+use crm_replica::meta::Stored;
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::{Mutex, PoisonError};
+
+/// A new file, or a new file system, leaves a trace in this part of a disk.
+const HEAD_BYTES: u64 = 1 << 20;
 
 fn paths(places: &Places) -> io::Result<BTreeSet<String>> {
     match std::fs::read(places.replaced()) {
@@ -43,4 +52,18 @@ pub(crate) fn note(
 
 pub(crate) fn was_left(places: &Places, disk: &str) -> io::Result<bool> {
     Ok(paths(places)?.iter().any(|path| is_same(path, disk)))
+}
+
+/// Returns whether the start of a disk differs from checksums that are certain.
+pub(crate) fn is_written(disk: &Disk, area: &DiskArea, stored: &Stored) -> bool {
+    let head = &stored.head;
+    let doubted = if head.clean { BTreeSet::new() } else { stored.logged.clone() };
+    let sums = Sums::new(Some(area.shelf()), doubted);
+    let mut records = (0..).zip(sums.get(0..head.size.min(HEAD_BYTES) / BLOCK));
+    // A resync writes outside of the activity log. A block that cannot be read says nothing.
+    (head.clean || head.consistent)
+        && records.any(|(block, record): (u64, _)| {
+            let Record::Certain(known) = record else { return false };
+            disk.read(block * BLOCK, PAGE).is_ok_and(|bytes| sum(&bytes) != known)
+        })
 }

@@ -50,6 +50,9 @@ pub(crate) struct Memory {
     /// The replica has found this disk, or this state of it, in place of its own.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) replaced: bool,
+    /// The id that the area gave its disk. A copy has it too, and a former disk has another one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) disk_id: Option<u64>,
 }
 
 impl Memory {

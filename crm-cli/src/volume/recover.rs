@@ -52,6 +52,9 @@ pub(super) fn run(shell: &mut Shell<'_>, args: &VolumeRecover) -> Result<(), Fai
             }
         }
     }
+    if !all.is_empty() {
+        shell.ui.say("what was written to these disks without the cluster is lost: copy it first");
+    }
     if all.is_empty() || args.dry_run || !(args.yes || confirmed("recover?", "--yes")?) {
         shell.ui.say("nothing was changed");
         return Ok(());

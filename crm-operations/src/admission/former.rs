@@ -2,7 +2,7 @@
 //! still have its metadata, so its node would fill it, whatever it has been used for since.
 
 use super::Inspect;
-use super::source::{is_away, is_plain};
+use super::source::is_plain;
 use crm_core::cib::{Replica, Volume};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::store::State;
@@ -22,8 +22,7 @@ fn may_be_former(state: &State, volume: &Volume, new: &Replica, inspect: Inspect
         return false;
     }
     let mut earlier = state.revisions.iter().filter_map(|then| then.cib.volume(name));
-    is_away(state, &new.node)
-        || seen.as_ref().is_some_and(|disk| disk.was_left)
+    seen.as_ref().is_some_and(|disk| disk.was_left)
         || own.is_some_and(|found| found.checkpoint < state.checkpoint(name))
         || earlier.any(|then| then.replicas.contains(new))
 }

@@ -189,6 +189,28 @@ def replaced_disk_in_other_use(o: Owner) -> None:
     o.need_copies("r0", data)
 
 
+@case("own")
+def used_disk_with_metadata(o: Owner) -> None:
+    """A former disk was mounted by hand. It is not filled when it gets the name of its successor,
+    and not after a reinstallation."""
+    raw(o, "r0", "alpha")
+    data = o.fill("r0")
+    o.must("crm volume add-replica r0 beta:/data/r0 --wait && truncate -s 32M /data/next"
+           " && crm volume replace r0 beta --with beta:/data/next --wait"
+           " && debugfs -w -R 'mkdir mine' /data/r0 && sync /data/r0", "beta")
+    other = o.digest("beta", "/data/r0")
+    o.lose("beta")
+    boot_swapped(o, "mv r0 next")
+    o.rest()
+    need_data(o.digest("beta", "/data/next"), other, "after a boot, that disk")
+    reinstall(o.cluster)
+    said = o.do("crm volume recover alpha:/data/r0 beta:/data/next --yes").text
+    need("was written to without" in said, f"the answer is: {said}")
+    o.must("crm volume replace r0 beta --force")
+    o.insist("crm volume verify r0")
+    o.need_copies("r0", data)
+
+
 @case()
 def wiped_disk_is_free(o: Owner) -> None:
     """A wipe frees the disk of a deleted volume. Other data in place of its signature does not."""
