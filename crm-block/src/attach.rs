@@ -402,7 +402,8 @@ impl<'a> Site<'a> {
         let VolumeSpec { name, me, .. } = spec;
         let why = format!(
             "{} was written to without the cluster, or is damaged. Copy what you need from it; \
-             `crm volume replace {name} {me} --force` then takes it, and those writes are lost",
+             `crm volume replace {name} {me} --force` then takes it. The changed blocks are \
+             replaced from another replica, or else cannot be read",
             own_disk(spec)
         );
         Err(Refused::new("foreign-disk", why))

@@ -175,7 +175,7 @@ impl Volume {
             let blocks = if unreadable == 1 { "block" } else { "blocks" };
             Some(format!(
                 "{unreadable} {blocks} of {disk} cannot be read, at byte {}{more}: \
-                 restore the files that use them, or overwrite them",
+                 before any fsck or restore, see \"Blocks are lost\" in the manual",
                 shown.join(", ")
             ))
         } else {

@@ -32,7 +32,7 @@ fn lost_blocks(status: &StatusReply, volume: &Volume) -> Option<Trouble> {
     let offsets: Vec<String> = offsets.iter().map(u64::to_string).collect();
     (!offsets.is_empty()).then(|| Trouble {
         what: format!("no replica can supply the blocks at byte {}", offsets.join(", ")),
-        remedy: "a block works again when it is written: restore the files that cannot be read from a backup".to_owned(),
+        remedy: "run no fsck yet, which would overwrite them. If a disk was mounted without the cluster, it still has the data: see \"Blocks are lost\" in the manual. Otherwise restore the files that cannot be read from a backup".to_owned(),
     })
 }
 

@@ -181,3 +181,26 @@ def successor_away_before_filled(o: Owner) -> None:
     o.need_copies("r0", data)
     o.day()
     need(not o.holders(data, "beta"), "the replaced disk stays")
+
+
+@case("own", only="directory")
+def all_disks_mounted_by_hand(o: Owner) -> None:
+    """Both disks were written to without the cluster. The status leads to a way back."""
+    o.filled("r0")
+    o.manage("r0")
+    o.must("crm resource stop r0-disks --wait")
+    disks = o.replicas("r0")
+    for node, disk in disks.items():
+        o.must(f"debugfs -w -R 'mkdir {node}' {disk} && sync {disk}", node)
+    data = o.digest("alpha", disks["alpha"])
+    o.must("crm resource start r0-disks --wait")
+    until("the promotion", lambda: o.has_device("r0", "alpha"))
+    o.digest("alpha", device("r0"))
+    until("the lost blocks", lambda: "can supply" in o.do("crm status").text)
+    said = o.do("crm status").text
+    o.must(f"dd if={disks['alpha']} of={device('r0')} bs=1M count=16 iflag=direct oflag=direct"
+           " conv=nocreat,notrunc,fsync")
+    need_data(o.digest("alpha", device("r0")), data, "after the way back, the volume")
+    o.need_copies("r0", data)
+    until("the end of the problem", lambda: "can supply" not in o.do("crm status").text)
+    need("no fsck" in said, "the status does not warn of fsck")
