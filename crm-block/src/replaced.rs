@@ -54,16 +54,17 @@ pub(crate) fn was_left(places: &Places, disk: &str) -> io::Result<bool> {
     Ok(paths(places)?.iter().any(|path| is_same(path, disk)))
 }
 
-/// Returns whether the start of a disk differs from checksums that are certain.
+/// Returns whether the start of a disk differs from checksums that are certain. One bad block is
+/// taken for damage, which must not keep a volume from starting. A file system changes several.
 pub(crate) fn is_written(disk: &Disk, area: &DiskArea, stored: &Stored) -> bool {
     let head = &stored.head;
     let doubted = if head.clean { BTreeSet::new() } else { stored.logged.clone() };
     let sums = Sums::new(Some(area.shelf()), doubted);
-    let mut records = (0..).zip(sums.get(0..head.size.min(HEAD_BYTES) / BLOCK));
-    // A resync writes outside of the activity log. A block that cannot be read says nothing.
-    (head.clean || head.consistent)
-        && records.any(|(block, record): (u64, _)| {
-            let Record::Certain(known) = record else { return false };
-            disk.read(block * BLOCK, PAGE).is_ok_and(|bytes| sum(&bytes) != known)
-        })
+    let records = (0..).zip(sums.get(0..head.size.min(HEAD_BYTES) / BLOCK));
+    let differs = |&(block, record): &(u64, Record)| {
+        let Record::Certain(known) = record else { return false };
+        disk.read(block * BLOCK, PAGE).is_ok_and(|bytes| sum(&bytes) != known)
+    };
+    // A resync writes outside of the activity log.
+    (head.clean || head.consistent) && records.filter(differs).count() > 1
 }
