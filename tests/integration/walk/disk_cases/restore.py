@@ -83,7 +83,7 @@ def image_and_cut_file(o: Owner) -> None:
     o.must("rm /lab/clipped[12] /lab/both* /lab/most*")
 
 
-@case()
+@case("own")
 def image_and_cut_pipe(o: Owner) -> None:
     """The sender of an increment dies. The image keeps its data until the rest has come."""
     old, new = two_streams(o, "piped")

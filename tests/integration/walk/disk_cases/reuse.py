@@ -211,7 +211,7 @@ def used_disk_with_metadata(o: Owner) -> None:
     o.need_copies("r0", data)
 
 
-@case()
+@case("own")
 def wiped_disk_is_free(o: Owner) -> None:
     """A wipe frees the disk of a deleted volume. Other data in place of its signature does not."""
     overwrite = "dd of=/data/scrubbed bs=1M conv=notrunc,fsync iflag=fullblock"
@@ -240,7 +240,7 @@ def old_volume_on_newer_data(o: Owner) -> None:
     need("data of r1" in o.apply(file).text, "r0 takes the disk of the deleted r1")
 
 
-@case()
+@case("own")
 def replaced_by_a_refused_disk(o: Owner) -> None:
     """`replace` fails if the node refuses the new disk."""
     data = raw(o, "bygone", "beta")

@@ -48,7 +48,7 @@ def check_of_a_gap(o: Owner) -> None:
     need(check("a", "other-b", "c") != 0, "a backup with a namesake of a base passes")
 
 
-@case()
+@case("own")
 def chain_through_a_larger_volume(o: Owner) -> None:
     """A backup is restored into a larger volume, and goes on from there. It can be restored."""
     pair = "--pool main --node alpha --node beta"
@@ -65,7 +65,7 @@ def chain_through_a_larger_volume(o: Owner) -> None:
     o.need_copies("third", data)
 
 
-@case()
+@case("own")
 def hang_up_before_last_check(o: Owner) -> None:
     """What a stream has replaced stays until its command has compared that."""
     def replaced() -> list[st.Json]:
