@@ -263,6 +263,13 @@ impl Drop for Daemon {
     }
 }
 
+/// Unmounts, also in the namespaces that other tests have made meanwhile. Their copies of the mount
+/// would keep the device open, and go with the mount point.
+fn unmount(point: &Path) {
+    must("umount", &[point]);
+    fs::remove_dir(point).unwrap();
+}
+
 fn bound_loops(run: &Path) -> Vec<u32> {
     let below = |number: &u32| {
         fs::read_to_string(format!("/sys/block/loop{number}/loop/backing_file"))
@@ -289,15 +296,16 @@ fn a_file_system_lives_on_it_and_a_mounted_device_is_not_taken_away() {
     // The keeper has died with the worker, so the mount is dead. Under FUSE the unmount fails at
     // once. Under NBD and ublk it waits until the next daemon cleans up.
     let unmounting = mount.clone();
-    let unmounted = std::thread::spawn(move || run("umount", &[&unmounting]));
+    let unmounted = std::thread::spawn(move || unmount(&unmounting));
     daemon.start_keeper();
-    drop(unmounted.join().unwrap());
+    unmounted.join().unwrap();
+    fs::create_dir(&mount).unwrap();
     // As after a power loss, fsck replays the journal and corrects free counts (1 = corrected).
     let repaired = run("fsck.ext4", &[Path::new("-fy"), &device]);
     assert!(matches!(repaired.status.code(), Some(0 | 1)), "{repaired:?}");
     must("mount", &[&device, &mount]);
     assert!(fs::read(mount.join("file")).unwrap() == content, "content differs");
-    must("umount", &[&mount]);
+    unmount(&mount);
     must("fsck.ext4", &[Path::new("-fn"), &device]);
     assert!(daemon.end());
     assert!(!device.exists());
@@ -383,7 +391,7 @@ fn a_killed_keeper_costs_nothing_and_the_next_one_takes_the_worker_over() {
         write(&format!("{round} with the next worker"));
         worker = daemon.worker_after(Some(worker));
     }
-    must("umount", &[&mount]);
+    unmount(&mount);
     must("fsck.ext4", &[Path::new("-fn"), &device]);
     assert!(daemon.end());
     assert!(daemon.is_gone());

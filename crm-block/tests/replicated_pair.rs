@@ -311,6 +311,10 @@ impl Mounted {
 impl Drop for Mounted {
     fn drop(&mut self) {
         drop(common::run("umount", &[&self.0]));
+        // A namespace of another test may have a copy of the mount. It goes with the mount point.
+        if let Err(error) = fs::remove_dir(&self.0) {
+            eprintln!("{} stays: {error}", self.0.display());
+        }
     }
 }
 
