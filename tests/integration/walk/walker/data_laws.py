@@ -142,15 +142,18 @@ class DataLaws:
                 self.judged.add(one["id"])
                 if wrong := self.untimely(key, one, ledger.seen[key].content):
                     yield f"{key}: {wrong}"
+        before = dict(ledger.seen)
         for key in ledger.seen.keys() - present.keys():
-            del ledger.seen[key]
+            gone = ledger.seen.pop(key)
             named = any(re.search(f"snapshot delete {key}$|cluster remove", one.line)
                         for one in w.commands)
-            # `receive` deletes what it has replaced, once that proves equal to the base.
+            # `receive` deletes what it has replaced, if that is empty or equal to the base.
             receive = f"receive {key.partition('@')[0]}"
-            compared = ("@before-rollback" in key and not self.moment(key)
+            replaced = ("@before-rollback" in key and not self.moment(key)
                         and any(receive in one.line for one in w.commands))
-            if not (named or compared) and "@before-resync" not in key:
+            spare = not gone.content or any(
+                other != key and seen.content == gone.content for other, seen in before.items())
+            if not (named or replaced and spare) and "@before-resync" not in key:
                 yield f"{key} has vanished"
 
     def moment(self, key: str) -> Moment | None:
