@@ -6,6 +6,7 @@ use crate::fail::Fail;
 use crate::shell::Shell;
 use crm_backup::{Error, Header, Image, Mark, Writer};
 use crm_core::storage::{Cause, Snapshot};
+use crm_operations::storage::snapshots::find;
 use crm_proto::storage::PoolWork;
 use std::fs::File;
 use std::io::{BufWriter, Write};
@@ -27,11 +28,18 @@ pub(crate) fn progress(shell: &mut Shell<'_>, done: u64, header: &Header) {
 
 pub(crate) fn run(shell: &mut Shell<'_>, args: &VolumeSend) -> Result<(), Fail> {
     let status = talk::status(shell)?;
-    let snapshot = local(&status, &args.snapshot)?;
+    let snapshot = find(&status.state, &args.snapshot)?;
     let key = |name: &String| {
         if name.contains('@') { name.clone() } else { format!("{}@{name}", snapshot.volume) }
     };
-    let base = args.base.as_ref().map(|name| local(&status, &key(name))).transpose()?;
+    let base = args.base.as_ref().map(|name| find(&status.state, &key(name))).transpose()?;
+    if base.is_some_and(|base| base.copies.keys().all(|node| !snapshot.copies.contains_key(node))) {
+        let why = format!("no node has both {} and its base", args.snapshot);
+        return Err(Fail::with_remedy(why, "send a full stream, without --base"));
+    }
+    for one in [snapshot].into_iter().chain(base) {
+        local(&status, &one.key())?;
+    }
     if base.is_some_and(|base| base.size_bytes > snapshot.size_bytes || base.id == snapshot.id) {
         return Err(Fail::with_remedy(
             "the base is the same snapshot, or a larger one",

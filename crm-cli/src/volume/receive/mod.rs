@@ -76,13 +76,14 @@ fn is_whole(path: &Path, start: u64) -> Result<(), crm_backup::Error> {
 }
 
 /// Refuses streams that look like a whole backup, because one of them is full, and lack the base of
-/// an increment. Their order does not matter here.
+/// an increment. Their order does not matter here. Nor do the names of their volumes, which a
+/// restore may change.
 fn has_no_gap(streams: &[Header]) -> Result<(), Fail> {
     for Header { volume, snapshot, base, .. } in streams {
         let own = || streams.iter().filter(|other| other.volume == *volume);
         if let Some(base) = base
-            && own().any(|other| other.base.is_none())
-            && own().all(|other| other.snapshot.id != base.id)
+            && streams.iter().any(|other| other.base.is_none())
+            && streams.iter().all(|other| other.snapshot.id != base.id)
         {
             let name = &snapshot.name;
             let base = &base.name;

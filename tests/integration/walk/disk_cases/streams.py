@@ -84,3 +84,17 @@ def hang_up_before_last_check(o: Owner) -> None:
     o.rest()
     need(any(one.get("expires_ms") is None for one in replaced()), "what nobody compared expires")
     need(not compared, "what was compared stays")
+
+
+@case("own")
+def gap_before_another_name(o: Owner) -> None:
+    """The backups go on after a restore under another name. `--check` still finds a gap."""
+    o.filled("old")
+    o.snapshot("old", "a")
+    o.snapshot("old", "b")
+    o.must("crm volume send old@a --to /lab/a && crm volume send old@b --base a --to /lab/b"
+           " && cat /lab/a /lab/b | crm volume receive new --pool main --node alpha --node beta")
+    o.snapshot("new", "c")
+    o.must("crm volume send new@c --base b --to /lab/c")
+    o.must("cat /lab/a /lab/b /lab/c | crm volume receive --check")
+    need(o.do("cat /lab/a /lab/c | crm volume receive --check").code == 1, "the gap is not found")
