@@ -311,6 +311,10 @@ pub(super) fn next(at: At<'_>, job: &Relocation) -> Next {
             let wish = moves::Wish { resource, node: None, keep: true };
             match moves::open(status, at.asker(), wish, false) {
                 Ok(opening) => Next::Go(at.to(Step::Move).with(opening.changes)),
+                // This command has no `force`.
+                Err(no) if no.code == Code::WouldStop => {
+                    give_up(no.remedy("stop that first, or give its volumes the same nodes"))
+                }
                 Err(refusal) => give_up(refusal),
             }
         }
