@@ -27,6 +27,8 @@ pub struct LocalVolumes {
     pub given_up: BTreeSet<String>,
     /// Volumes whose disk here may have writes that no other one has. A snapshot keeps those.
     pub ahead: BTreeSet<String>,
+    /// Volumes whose last replica is here, and has to be verified before a former disk may go.
+    pub to_prove: BTreeSet<String>,
     /// Volumes that still run on a disk which they are to leave, and which nobody counts on.
     pub leaving: BTreeSet<String>,
     /// Volumes with a replica on this node; all others are removed. `None` while the configuration
@@ -98,6 +100,10 @@ impl LocalVolumes {
             orphans: orphans.cloned().collect(),
             given_up: names(&given_up),
             ahead: names(&|v| own_disk(state, v, me).is_some_and(|disk| disk.ahead)),
+            to_prove: (state.storage.all_disks())
+                .filter(|(.., disk)| state.awaited_proof(disk) == Some(me))
+                .map(|(.., disk)| disk.volume.clone())
+                .collect(),
             leaving: names(&|v| former_disk(state, v, me).is_some()),
             keep: (state.version > 0).then(|| names(&|_| true)),
             day0: state.cib.volumes.iter().map(|v| (v.name.clone(), v.day0)).collect(),

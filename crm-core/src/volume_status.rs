@@ -120,6 +120,9 @@ pub struct VerifyStatus {
     pub lost_blocks: u64,
     /// Why the verification ended early.
     pub problem: Option<String>,
+    /// This has been the only near replica ever since the verification began.
+    #[serde(default)]
+    pub alone: bool,
 }
 
 /// A node's report about its replica. It reaches the cluster as a node attribute in JSON.
@@ -163,6 +166,9 @@ pub struct ReplicaReport {
     /// The path of the disk that the replica has open.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
+    /// It has not read all its blocks as the only near replica. Earlier builds do not report it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unproven: bool,
 }
 
 impl ReplicaReport {
@@ -184,6 +190,7 @@ impl ReplicaReport {
             links_down: Vec::new(),
             sources: Vec::new(),
             path: None,
+            unproven: false,
         }
     }
 

@@ -103,7 +103,14 @@ async fn watch_volumes(
             line = lines.next_line() => {
                 let line = line?.context("crm-blockd closed the link")?;
                 match serde_json::from_str(&line).context("read an event of crm-blockd")? {
-                    BlockEvent::Changed(status) => seen.changed(*status, holder, events)?,
+                    BlockEvent::Changed(status) => {
+                        let is_due = needs_proof(&status, &before);
+                        let name = status.name.clone();
+                        seen.changed(*status, holder, events)?;
+                        if is_due && !holder.again.contains(&name) {
+                            holder.retry(&name);
+                        }
+                    }
                     BlockEvent::Used(usage) => events.send(Input::Event(Event::Used(usage)))?,
                     BlockEvent::MayIDrop { volume, peers, epoch: _ } => {
                         let peers = peers.into_iter().collect();
@@ -280,6 +287,9 @@ impl<'a> Holder<'a> {
         for status in kept.iter().filter(|v| !self.refused.contains(&v.name)) {
             self.events.send(Input::Event(told(&status.name, Some(&report(status, &specs)))?))?;
         }
+        for status in kept.iter().filter(|status| needs_proof(status, wanted)) {
+            self.order(&status.name, Request::Verify { volume: status.name.clone() }).await?;
+        }
         self.remove(gone, wanted).await.map(drop)
     }
 
@@ -425,6 +435,14 @@ impl<'a> Holder<'a> {
     }
 }
 
+/// Returns whether a verification of the last replica has to start. One that has failed is not
+/// repeated.
+fn needs_proof(status: &VolumeStatus, wanted: &LocalVolumes) -> bool {
+    wanted.to_prove.contains(&status.name)
+        && status.disk == DiskState::UpToDate
+        && status.verify.as_ref().is_none_or(|last| !last.running && !last.alone)
+}
+
 /// Returns whether a replica is up but not needed: it is secondary, and a peer has all data.
 fn is_spare(status: &VolumeStatus) -> bool {
     let good = |peer: &PeerStatus| {
@@ -465,6 +483,9 @@ fn report(status: &VolumeStatus, specs: &BTreeMap<String, VolumeSpec>) -> Replic
         links_down,
         sources,
         path: status.disk_path.clone(),
+        unproven: !status.verify.as_ref().is_some_and(|last| {
+            last.alone && !last.running && last.problem.is_none() && last.lost_blocks == 0
+        }),
     }
 }
 

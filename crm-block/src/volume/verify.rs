@@ -1,8 +1,9 @@
 //! Verification of a volume: compares all replicas piece by piece while the volume is in use.
 
 use super::Volume;
+use crate::store::own_disk;
 use crm_host::wall_ms;
-use crm_proto::block::VerifyStatus;
+use crm_proto::block::{VerifyStatus, VolumeSpec};
 use crm_replica::{Disk, Event, Found};
 use std::collections::BTreeMap;
 use std::sync::PoisonError;
@@ -27,6 +28,12 @@ pub(super) struct Run {
     wrong: BTreeMap<String, u64>,
     lost: u64,
     problem: Option<String>,
+    alone: bool,
+}
+
+fn is_alone(spec: &VolumeSpec) -> bool {
+    let mut nodes = spec.replicas.iter().map(|replica| &replica.node);
+    nodes.all(|node| node.is_empty() || *node == spec.me || spec.far.contains(node))
 }
 
 impl Volume {
@@ -54,12 +61,14 @@ impl Volume {
             wrong: BTreeMap::new(),
             lost: 0,
             problem: None,
+            alone: is_alone(&self.spec()),
         });
         let started = self.spawn(move |volume| volume.run_verify(total));
         started.inspect_err(|_| *verifying = None).map_err(|error| error.to_string())
     }
 
     fn run_verify(&self, total: u64) {
+        let spec = self.spec();
         let mut compared = u32::MAX;
         let mut problem = None;
         let (mut at, mut used) = (0, 0);
@@ -83,6 +92,12 @@ impl Volume {
             let core = self.lock();
             drop(self.ended.wait_timeout(core, rest).unwrap_or_else(PoisonError::into_inner));
         }
+        // A file that was deleted can be read only until it is closed.
+        if spec.thin
+            && let Err(error) = std::fs::metadata(own_disk(&spec))
+        {
+            problem = Some(format!("{}: {error}", own_disk(&spec)));
+        }
         let whole = problem.is_none();
         let mut verifying = self.verifying.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(run) = verifying.as_mut() {
@@ -101,6 +116,15 @@ impl Volume {
             if let Err(error) = self.places.remember(&self.name, |memory| memory.verified = times) {
                 tracing::warn!(volume = self.name, %error, "cannot store the time of this check");
             }
+        }
+        self.report();
+    }
+
+    /// Notes that the volume may have other replicas than when the verification began.
+    pub(super) fn note_replicas(&self) {
+        let mut verifying = self.verifying.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(run) = verifying.as_mut() {
+            run.alone &= is_alone(&self.spec());
         }
     }
 
@@ -142,6 +166,7 @@ impl Volume {
             wrong_blocks: run.wrong,
             lost_blocks: run.lost,
             problem: run.problem,
+            alone: run.alone,
         })
     }
 

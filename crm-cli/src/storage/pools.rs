@@ -187,7 +187,7 @@ fn purpose(
         (_, Some(DiskTask::Grow(_))) => "replica, being enlarged".to_owned(),
         (Purpose::Replica, _) => "replica".to_owned(),
         (Purpose::Kept(_), _) if disk.is_stray() => "kept: found here, content unknown".to_owned(),
-        (Purpose::Kept(_), _) if !status.state.is_spare(node, path, &kept::online(status)) => {
+        (Purpose::Kept(_), _) if !kept::may_go(status, node, path) => {
             "kept: it may be the last copy".to_owned()
         }
         (Purpose::Kept(until), _) if until <= status.now_ms => "kept, about to go".to_owned(),

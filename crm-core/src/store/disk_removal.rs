@@ -8,7 +8,7 @@
 
 use super::replica_reports::report;
 use super::state::State;
-use crate::cib::{Replica, Volume};
+use crate::cib::{Replica, Volume, pool_of};
 use crate::storage::{Cause, DiskId, Made, PoolDisk, Purpose};
 use crate::volume_status::DiskState;
 use std::collections::BTreeSet;
@@ -48,8 +48,34 @@ impl State {
                 && report.split_brain.is_empty()
                 && report.path.is_none_or(|open| open == *disk)
         });
-        let there = self.storage.disk(node, disk).is_none_or(|disk| disk.exists());
-        said && there && self.up_to_date(name).contains(node)
+        said && self.is_in_order(node, disk) && self.up_to_date(name).contains(node)
+    }
+
+    /// Returns whether no pool has lost a disk, or has failed. An idle replica notices neither.
+    #[must_use]
+    pub fn is_in_order(&self, node: &str, path: &str) -> bool {
+        let pool = pool_of(&self.cib.pools, node, path);
+        let report = pool.and_then(|(pool, _)| self.pool_report(&pool.name, node));
+        self.storage.disk(node, path).is_none_or(PoolDisk::exists)
+            && report.is_none_or(|report| report.problem.is_none())
+    }
+
+    /// Returns the node with the only near replica of a volume, if that has yet to read all its
+    /// blocks. Until then a former disk may have the only good copy of one.
+    #[must_use]
+    pub fn unproven_replica<'a>(&self, volume: &'a Volume) -> Option<&'a str> {
+        let only = volume.near().next().filter(|_| volume.near().count() == 1)?;
+        report(self, &volume.name, &only.node)?.unproven.then_some(&only.node)
+    }
+
+    /// Returns the node whose replica has to read all its blocks before a disk can be spare.
+    #[must_use]
+    pub fn awaited_proof(&self, disk: &PoolDisk) -> Option<&str> {
+        if !disk.is_kept() || disk.ahead || is_worthless(disk) {
+            return None;
+        }
+        let volume = self.cib.volume(&disk.volume)?;
+        self.unproven_replica(volume).filter(|_| self.volume_id(&volume.name) == disk.volume_id)
     }
 
     /// Returns whether nobody needs the data of a disk, if these nodes are online.

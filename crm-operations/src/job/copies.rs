@@ -26,11 +26,10 @@ fn has_all(status: &StatusReply, name: &str, node: &str) -> bool {
 /// stand in for one that runs.
 fn others<'a>(status: &'a StatusReply, name: &str, node: &str) -> Vec<&'a str> {
     let all = status.state.cib.volume(name).into_iter().flat_map(|volume| volume.near());
-    let there =
-        |node: &str, path: &str| status.state.storage.disk(node, path).is_none_or(|d| d.exists());
     let runs = up_to_date(status, name, node);
     let counts = if runs { up_to_date } else { has_all };
-    let good = all.filter(|r| counts(status, name, &r.node) && there(&r.node, &r.disk));
+    let good =
+        all.filter(|r| counts(status, name, &r.node) && status.state.is_in_order(&r.node, &r.disk));
     good.map(|replica| replica.node.as_str()).filter(|other| *other != node).collect()
 }
 

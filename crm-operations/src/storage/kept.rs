@@ -40,6 +40,14 @@ pub fn select(state: &State, test: impl Fn(&str, &str, &PoolDisk) -> bool) -> Ve
     all.map(|(node, path, _)| (node.clone(), path.clone())).collect()
 }
 
+/// Returns whether nobody needs a disk, and no replica has yet to prove that.
+#[must_use]
+pub fn may_go(status: &StatusReply, node: &str, path: &str) -> bool {
+    let state = &status.state;
+    state.is_spare(node, path, &online(status))
+        && state.storage.disk(node, path).is_none_or(|disk| state.awaited_proof(disk).is_none())
+}
+
 /// Returns the entry that removes those of these disks that nobody needs, if there are any. A disk
 /// may still be that of a replica which leaves in the same change.
 #[must_use]
@@ -47,7 +55,7 @@ pub fn reclaim(status: &StatusReply, mut disks: Vec<DiskId>) -> Option<StorageEn
     let state = &status.state;
     let online = online(status);
     disks.retain(|(node, path)| {
-        state.is_spare(node, path, &online) && !state.awaits_its_node(node, path, &online)
+        may_go(status, node, path) && !state.awaits_its_node(node, path, &online)
     });
     if disks.is_empty() {
         return None;

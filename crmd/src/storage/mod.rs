@@ -66,7 +66,7 @@ impl Client {
         };
         let (spare, needed): (Vec<_>, Vec<_>) = kept::select(state, asked)
             .into_iter()
-            .partition(|(node, path)| state.is_spare(node, path, &online));
+            .partition(|(node, path)| kept::may_go(&status, node, path));
         let now = spare.iter().filter(|(node, _)| online.contains(node)).count();
         let mut said = format!("disks that are removed now: {now}");
         if now < spare.len() {
