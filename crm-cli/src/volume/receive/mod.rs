@@ -93,7 +93,7 @@ fn has_no_gap(streams: &[Header]) -> Result<(), Fail> {
             };
             return Err(Fail::with_remedy(
                 format!("{volume}@{name} cannot be restored: it is an increment to {lack}"),
-                "add the stream of its base, or send a full stream",
+                "add the stream of its base, or send a full stream; one increment can be checked alone",
             ));
         }
     }

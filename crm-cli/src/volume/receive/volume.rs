@@ -247,7 +247,9 @@ fn has_only(
         same &= matches!(frame, Frame::Zero(offset, _) if offset >= known);
         Ok(same)
     });
-    compared.map_err(|error| Fail::refused(format!("cannot read the present data: {error}")))?;
+    compared.map_err(|error| {
+        Fail::refused(format!("cannot compare the data that the stream replaces: {error}"))
+    })?;
     Ok(same)
 }
 
@@ -259,10 +261,16 @@ fn lost_nothing(shell: &mut Shell<'_>, id: JobId, name: &str, header: &Header) -
     let key = format!("{name}@{}", header.snapshot.name);
     let Some(before) = replaced(&status.state, id, &key) else { return Ok(()) };
     let base = base_of(&status, name, header);
-    let image = open(shell, &status.me, local(&status, &before.key())?)?;
-    let is_spare = has_only(shell, &status, &image, base)?;
-    drop(image);
     let snapshot = before.key();
+    let mut image = open(shell, &status.me, local(&status, &snapshot)?)?;
+    // Damage to this copy must not hide what the others have.
+    image.check_as(before.id, true).map_err(about(Path::new(&snapshot)))?;
+    let is_spare = has_only(shell, &status, &image, base).inspect_err(|_| {
+        shell
+            .ui
+            .say(&format!("{name} has the data of the stream; what it had before is {snapshot}"));
+    })?;
+    drop(image);
     if is_spare {
         return ask(shell, StorageRequest::DeleteSnapshot { snapshot }).map(drop);
     }
