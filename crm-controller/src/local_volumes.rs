@@ -100,10 +100,7 @@ impl LocalVolumes {
             orphans: orphans.cloned().collect(),
             given_up: names(&given_up),
             ahead: names(&|v| own_disk(state, v, me).is_some_and(|disk| disk.ahead)),
-            to_prove: (state.storage.all_disks())
-                .filter(|(.., disk)| state.awaited_proof(disk) == Some(me))
-                .map(|(.., disk)| disk.volume.clone())
-                .collect(),
+            to_prove: state.to_prove(me),
             leaving: names(&|v| former_disk(state, v, me).is_some()),
             keep: (state.version > 0).then(|| names(&|_| true)),
             day0: state.cib.volumes.iter().map(|v| (v.name.clone(), v.day0)).collect(),

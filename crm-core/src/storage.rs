@@ -412,6 +412,9 @@ pub enum StorageEntry {
         disks: Vec<DiskId>,
         /// The nodes that are online now.
         online: BTreeSet<String>,
+        /// Other disks whose time is over. They go once their volume is shown to be whole.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        due: Vec<DiskId>,
     },
     /// Removes those of these disks that were made for a new volume that nobody has used.
     TakeBack {
@@ -423,6 +426,9 @@ pub enum StorageEntry {
     /// A node has compared a site with the records.
     Survey(Survey),
 }
+
+/// The purpose of a disk that goes as soon as it is known that nobody needs it.
+pub const DUE: Purpose = Purpose::Kept(0);
 
 /// How a site differs from its records.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -120,9 +120,37 @@ pub struct VerifyStatus {
     pub lost_blocks: u64,
     /// Why the verification ended early.
     pub problem: Option<String>,
-    /// This has been the only near replica ever since the verification began.
+    /// Blocks with data that no checksum on this node has confirmed.
+    #[serde(default)]
+    pub unconfirmed_blocks: u64,
+    /// This is the only near replica, and no replica has come or gone since the verification began.
     #[serde(default)]
     pub alone: bool,
+}
+
+/// What a replica has shown by a verification as the only near one of its volume.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Proof {
+    /// Nothing yet.
+    Missing,
+    /// Each block with data matches its checksum.
+    Given,
+    /// Some blocks are damaged, or had no checksum.
+    Failed,
+}
+
+impl VerifyStatus {
+    /// Returns what it has shown so far.
+    #[must_use]
+    pub const fn proof(&self) -> Proof {
+        if self.alone && (self.lost_blocks > 0 || self.unconfirmed_blocks > 0) {
+            Proof::Failed
+        } else if self.alone && !self.running && self.problem.is_none() {
+            Proof::Given
+        } else {
+            Proof::Missing
+        }
+    }
 }
 
 /// A node's report about its replica. It reaches the cluster as a node attribute in JSON.
@@ -166,9 +194,9 @@ pub struct ReplicaReport {
     /// The path of the disk that the replica has open.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
-    /// It has not read all its blocks as the only near replica. Earlier builds do not report it.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub unproven: bool,
+    /// Whether it is known to be whole on its own. Earlier builds do not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proof: Option<Proof>,
 }
 
 impl ReplicaReport {
@@ -190,7 +218,7 @@ impl ReplicaReport {
             links_down: Vec::new(),
             sources: Vec::new(),
             path: None,
-            unproven: false,
+            proof: None,
         }
     }
 

@@ -545,6 +545,8 @@ pub struct Found {
     pub wrong: BTreeMap<ReplicaId, u64>,
     /// Blocks that are damaged on all replicas.
     pub lost: u64,
+    /// Blocks with data that no checksum here has confirmed.
+    pub unconfirmed: u64,
 }
 
 /// The parts of a definition that may change.

@@ -4,6 +4,7 @@
 use crate::input::Input;
 use anyhow::Context;
 use crm_controller::{Event, LocalVolumes, VolumeSeen};
+use crm_core::report::{Proof, VerifyStatus};
 use crm_proto::block::{
     Connection, DiskState, Event as BlockEvent, Members, PeerStatus, ReplicaReport, Reply, Request,
     VolumeSpec, VolumeStatus,
@@ -483,9 +484,7 @@ fn report(status: &VolumeStatus, specs: &BTreeMap<String, VolumeSpec>) -> Replic
         links_down,
         sources,
         path: status.disk_path.clone(),
-        unproven: !status.verify.as_ref().is_some_and(|last| {
-            last.alone && !last.running && last.problem.is_none() && last.lost_blocks == 0
-        }),
+        proof: Some(status.verify.as_ref().map_or(Proof::Missing, VerifyStatus::proof)),
     }
 }
 

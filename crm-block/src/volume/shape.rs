@@ -86,7 +86,7 @@ impl Volume {
         set_limits(&mut core.engine, &spec);
         core.links.resize_with(spec.replicas.len(), Link::default);
         *self.spec.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(spec);
-        self.note_replicas();
+        self.note_new_shape();
         self.drive(core, Some(Event::Reshape(shape)));
         Ok(())
     }

@@ -27,6 +27,7 @@ pub(super) struct Run {
     running: bool,
     wrong: BTreeMap<String, u64>,
     lost: u64,
+    unconfirmed: u64,
     problem: Option<String>,
     alone: bool,
 }
@@ -60,6 +61,7 @@ impl Volume {
             running: true,
             wrong: BTreeMap::new(),
             lost: 0,
+            unconfirmed: 0,
             problem: None,
             alone: is_alone(&self.spec()),
         });
@@ -120,11 +122,11 @@ impl Volume {
         self.report();
     }
 
-    /// Notes that the volume may have other replicas than when the verification began.
-    pub(super) fn note_replicas(&self) {
+    /// Notes that the volume has other replicas, or another size, than when the verification began.
+    pub(super) fn note_new_shape(&self) {
         let mut verifying = self.verifying.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(run) = verifying.as_mut() {
-            run.alone &= is_alone(&self.spec());
+            run.alone = false;
         }
     }
 
@@ -148,6 +150,7 @@ impl Volume {
         let Some(run) = verifying.as_mut() else { return };
         run.done = done;
         run.lost += found.lost;
+        run.unconfirmed += found.unconfirmed;
         for (replica, blocks) in &found.wrong {
             let node = self.names(replica.bit()).join("");
             *run.wrong.entry(node).or_default() += blocks;
@@ -166,6 +169,7 @@ impl Volume {
             wrong_blocks: run.wrong,
             lost_blocks: run.lost,
             problem: run.problem,
+            unconfirmed_blocks: run.unconfirmed,
             alone: run.alone,
         })
     }

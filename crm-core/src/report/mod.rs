@@ -7,7 +7,7 @@ pub mod replicas;
 
 pub use crate::volume_status::{
     Connection, Counters, DiskReport, DiskState, FoundReplica, Lag, LinkStatus, MetadataPlace,
-    NoReport, PeerStatus, ReplicaReport, VerifyStatus, VolumeStatus,
+    NoReport, PeerStatus, Proof, ReplicaReport, VerifyStatus, VolumeStatus,
 };
 pub use change::{Change, ChangeKind, Event};
 pub use cluster::{LinkLine, Mode, NodeLine, ReversionLine, StatusReply, VotesLine};

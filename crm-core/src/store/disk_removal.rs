@@ -9,8 +9,8 @@
 use super::replica_reports::report;
 use super::state::State;
 use crate::cib::{Replica, Volume, pool_of};
-use crate::storage::{Cause, DiskId, Made, PoolDisk, Purpose};
-use crate::volume_status::DiskState;
+use crate::storage::{Cause, DUE, DiskId, Made, PoolDisk, Purpose};
+use crate::volume_status::{DiskState, Proof};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -26,9 +26,6 @@ pub(super) enum Ground<'a> {
     /// Nobody needs it, if these nodes are online.
     Spare(&'a BTreeSet<String>),
 }
-
-/// The purpose of a disk that goes as soon as it is known that nobody needs it.
-pub(super) const DUE: Purpose = Purpose::Kept(0);
 
 /// Returns whether a disk has never had data, or a person has deleted its volume.
 fn is_worthless(disk: &PoolDisk) -> bool {
@@ -60,22 +57,41 @@ impl State {
             && report.is_none_or(|report| report.problem.is_none())
     }
 
-    /// Returns the node with the only near replica of a volume, if that has yet to read all its
-    /// blocks. Until then a former disk may have the only good copy of one.
+    /// Returns the volume that has left a kept disk, unless the disk has nothing of value.
     #[must_use]
-    pub fn unproven_replica<'a>(&self, volume: &'a Volume) -> Option<&'a str> {
-        let only = volume.near().next().filter(|_| volume.near().count() == 1)?;
-        report(self, &volume.name, &only.node)?.unproven.then_some(&only.node)
+    pub fn successor_of(&self, disk: &PoolDisk) -> Option<&Volume> {
+        let is_former = disk.is_kept() && self.volume_id(&disk.volume) == disk.volume_id;
+        self.cib.volume(&disk.volume).filter(|_| is_former && !is_worthless(disk))
     }
 
-    /// Returns the node whose replica has to read all its blocks before a disk can be spare.
+    /// Returns the node with the only near replica of a kept disk's volume, if that has yet to
+    /// verify its blocks. Until then the disk may have the only good copy of one.
     #[must_use]
     pub fn awaited_proof(&self, disk: &PoolDisk) -> Option<&str> {
-        if !disk.is_kept() || disk.ahead || is_worthless(disk) {
-            return None;
+        let volume = self.successor_of(disk).filter(|_| !disk.ahead)?;
+        let only = volume.near().next().filter(|_| volume.near().count() == 1)?;
+        (report(self, &volume.name, &only.node)?.proof? != Proof::Given).then_some(&only.node)
+    }
+
+    /// Returns the volumes that a node has to verify, so that a disk can go. That begins only when
+    /// the disk could go at once, so that the result is recent.
+    #[must_use]
+    pub fn to_prove(&self, node: &str) -> BTreeSet<String> {
+        let is_online = |on: &str| self.status.nodes.get(on).is_some_and(|one| one.session != 0);
+        let due = self.storage.all_disks().filter(|(on, _, disk)| {
+            disk.purpose == DUE && is_online(on) && self.awaited_proof(disk) == Some(node)
+        });
+        due.map(|(.., disk)| disk.volume.clone()).collect()
+    }
+
+    /// Ends the time of those of these disks that are only kept.
+    pub(super) fn make_due(&mut self, disks: &[DiskId]) {
+        for (node, path) in disks {
+            let disk = Arc::make_mut(&mut self.storage).disk_mut(node, path);
+            if let Some(disk) = disk.filter(|disk| disk.is_kept()) {
+                disk.purpose = DUE;
+            }
         }
-        let volume = self.cib.volume(&disk.volume)?;
-        self.unproven_replica(volume).filter(|_| self.volume_id(&volume.name) == disk.volume_id)
     }
 
     /// Returns whether nobody needs the data of a disk, if these nodes are online.
@@ -190,10 +206,11 @@ impl State {
         }
     }
 
-    /// Keeps the former disks of a volume that has lost blocks, because they may still have them.
-    /// A replica forgets such blocks when it stops.
+    /// Keeps the former disks of a volume that has lost blocks, or cannot tell. They may still have
+    /// them. A replica forgets such blocks when it stops.
     pub(super) fn keep_for_lost_blocks(&mut self, name: &str, node: &str) {
-        if report(self, name, node).is_some_and(|report| !report.lost_blocks.is_empty()) {
+        let said = report(self, name, node);
+        if said.is_some_and(|it| !it.lost_blocks.is_empty() || it.proof == Some(Proof::Failed)) {
             self.fall_back(name, &[]);
         }
     }

@@ -318,7 +318,10 @@ impl State {
             StorageEntry::Pass { snapshot, to } => self.pass_snapshot(&snapshot, &to)?,
             StorageEntry::Free(disks) => self.doom(disks, Ground::Named),
             StorageEntry::Abandon(disks) => self.abandon(&disks),
-            StorageEntry::Reclaim { disks, online } => self.doom(disks, Ground::Spare(&online)),
+            StorageEntry::Reclaim { disks, online, due } => {
+                self.make_due(&due);
+                self.doom(disks, Ground::Spare(&online));
+            }
             StorageEntry::TakeBack { disks, day0 } => self.doom(disks, Ground::Unused(day0)),
             StorageEntry::Survey(survey) => self.survey(survey),
         }

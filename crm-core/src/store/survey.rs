@@ -1,10 +1,9 @@
 //! What the log does when a pool is not what its records say (ADR-0050). Nothing here removes a
 //! disk: what a node sees may be a file system that is mounted by mistake.
 
-use super::disk_removal::DUE;
 use super::state::State;
 use crate::cib::Site;
-use crate::storage::{Made, PoolDisk, Purpose, Survey, VolumeId};
+use crate::storage::{DUE, Made, PoolDisk, Purpose, Survey, VolumeId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

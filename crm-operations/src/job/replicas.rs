@@ -17,7 +17,7 @@ use crm_core::operation::{End, Job, Resize, Step, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::replicas::refused_size;
 use crm_core::report::{DiskState, StatusReply};
-use crm_core::storage::{DiskId, Made};
+use crm_core::storage::{DUE, DiskId, Made, PoolDisk};
 use crm_core::store::{Command, Decision};
 
 /// How long a node may go on to report a refusal that no longer holds, in milliseconds.
@@ -114,9 +114,7 @@ pub(super) fn remove(
     }
     may_leave(status, &name, &node)?;
     let mut changes = vec![asker.commit(state, followed(state, &volume))];
-    if state.unproven_replica(&volume).is_none() {
-        changes.extend(kept::release(status, &gone));
-    }
+    changes.extend(kept::release_later(status, &gone));
     Ok(Opening { task: Task::RemoveReplica { volume: name, node }, step: Step::Release, changes })
 }
 
@@ -131,20 +129,18 @@ pub(super) fn removing(at: At<'_>, name: &str, node: &str) -> Next {
     };
     let mut said = format!("{name} has no replica on {node} any more{note}");
     let state = at.state();
-    let id = state.volume_id(name);
-    let disks = kept::select(state, |on, _, disk| {
-        on == node && disk.is_kept() && disk.volume == name && disk.volume_id == id
-    });
+    let due = |on: &str, _: &str, disk: &PoolDisk| {
+        on == node && disk.purpose == DUE && disk.volume == name
+    };
+    let disks = kept::select(state, due);
     let awaited = |(node, path): &DiskId| state.awaited_proof(state.storage.disk(node, path)?);
     if let Some(last) = disks.iter().find_map(awaited) {
-        let online = kept::online(status);
-        let can_go = disks.iter().any(|(node, path)| state.is_spare(node, path, &online));
-        if can_go && at.age_ms() <= FOLLOW_MS {
+        if alive && at.age_ms() <= FOLLOW_MS {
             return Next::Wait;
         }
-        said += &format!("; its disk is kept at least until {last} has verified the last replica");
+        said = format!("{said}; its disk is kept until {last} has verified the last replica");
     } else if !disks.iter().all(|(node, path)| kept::may_go(status, node, path)) {
-        said += "; a disk there is kept, because it may have the last good copy: crm pool status";
+        said += "; its disk is kept, because it may have the last good copy: crm pool status";
     }
     let next = trim(at, name);
     let Next::Go(end) = next else { return next };

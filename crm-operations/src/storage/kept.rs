@@ -5,7 +5,7 @@ use super::snapshots::{dated, number};
 use crm_core::cib::{Replica, Volume, pool_of};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::{DiskReport, NoReport, StatusReply};
-use crm_core::storage::{Cause, DiskId, Made, PoolDisk, Snapshot, StorageEntry, VolumeId};
+use crm_core::storage::{Cause, DUE, DiskId, Made, PoolDisk, Snapshot, StorageEntry, VolumeId};
 use crm_core::store::{Command, State, plain_name};
 use crm_core::volume_spec::largest_volume;
 use std::collections::BTreeSet;
@@ -40,36 +40,64 @@ pub fn select(state: &State, test: impl Fn(&str, &str, &PoolDisk) -> bool) -> Ve
     all.map(|(node, path, _)| (node.clone(), path.clone())).collect()
 }
 
-/// Returns whether nobody needs a disk, and no replica has yet to prove that.
+/// Returns whether a kept disk may be one of only two copies of some data. The other one may have a
+/// bad block that nobody has read yet.
+fn is_second_copy(status: &StatusReply, node: &str, disk: &PoolDisk) -> bool {
+    let state = &status.state;
+    let Some(volume) = state.successor_of(disk) else { return false };
+    let online = online(status);
+    let good = volume.near().filter(|r| online.contains(&r.node) && state.has_good_copy(volume, r));
+    // The node of this disk has missed a rollback.
+    let is_left_out = |one: &&Snapshot| {
+        one.cause == Cause::Rollback && one.copies.len() == 1 && !one.copies.contains_key(node)
+    };
+    good.count() < volume.near().count().min(2)
+        || state.awaited_proof(disk).is_some()
+        || disk.made_for != Some(volume.day0)
+            && state.own_snapshots(&volume.name).iter().any(is_left_out)
+}
+
+/// Returns whether nobody needs a disk, not even as a second copy.
 #[must_use]
 pub fn may_go(status: &StatusReply, node: &str, path: &str) -> bool {
     let state = &status.state;
     state.is_spare(node, path, &online(status))
-        && state.storage.disk(node, path).is_none_or(|disk| state.awaited_proof(disk).is_none())
+        && state.storage.disk(node, path).is_some_and(|disk| !is_second_copy(status, node, disk))
 }
 
 /// Returns the entry that removes those of these disks that nobody needs, if there are any. A disk
-/// may still be that of a replica which leaves in the same change.
+/// may still be that of a replica which leaves in the same change. A second copy goes later.
 #[must_use]
 pub fn reclaim(status: &StatusReply, mut disks: Vec<DiskId>) -> Option<StorageEntry> {
     let state = &status.state;
     let online = online(status);
     disks.retain(|(node, path)| {
-        may_go(status, node, path) && !state.awaits_its_node(node, path, &online)
+        state.is_spare(node, path, &online) && !state.awaits_its_node(node, path, &online)
     });
-    if disks.is_empty() {
-        return None;
-    }
     // An older member cannot check that again.
-    Some(match state.has_ids() {
-        true => StorageEntry::Reclaim { disks, online },
-        false => StorageEntry::Free(disks),
-    })
+    if !state.has_ids() {
+        return (!disks.is_empty()).then_some(StorageEntry::Free(disks));
+    }
+    let (disks, mut due): (Vec<_>, Vec<_>) =
+        disks.into_iter().partition(|(node, path)| may_go(status, node, path));
+    due.retain(|(node, path)| state.storage.disk(node, path).is_some_and(|d| d.purpose != DUE));
+    (!disks.is_empty() || !due.is_empty()).then_some(StorageEntry::Reclaim { disks, online, due })
 }
 
-/// Returns the change that removes the disk of a replica that leaves, if nobody needs it.
+/// Returns the change that removes the disk of a replica that has moved, if nobody needs it. The
+/// copy has read each block.
 pub(crate) fn release(status: &StatusReply, gone: &Replica) -> Option<Command> {
     reclaim(status, pooled(&status.state, [gone])).map(Command::Storage)
+}
+
+/// The same for a replica without a successor. Its disk is judged when the replica has left.
+pub(crate) fn release_later(status: &StatusReply, gone: &Replica) -> Option<Command> {
+    Some(Command::Storage(match reclaim(status, pooled(&status.state, [gone]))? {
+        StorageEntry::Reclaim { disks, online, .. } => {
+            StorageEntry::Reclaim { disks: Vec::new(), online, due: disks }
+        }
+        older => older,
+    }))
 }
 
 /// Refuses a kept disk for a new replica, unless it has been a disk of that very volume.

@@ -80,7 +80,7 @@ fn is_out_of_reach(status: &StatusReply, snapshot: &Snapshot) -> bool {
     let has_data = |Replica { node, disk }: &Replica| {
         good.contains(node)
             && status.nodes.get(node).is_some_and(|line| line.online)
-            && state.storage.disk(node, disk).is_none_or(PoolDisk::exists)
+            && state.is_in_order(node, disk)
     };
     let volume = state.cib.volume(&snapshot.volume).filter(|_| state.is_of_present(snapshot));
     let is_awaited = |disk: &PoolDisk| {

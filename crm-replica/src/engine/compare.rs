@@ -13,6 +13,7 @@
 use super::io::{Body, Kind, Mended, Op};
 use super::{After, Engine};
 use crate::bitmap::{BLOCK, number};
+use crate::checksums::ZERO;
 use crate::event::{Checked, Effect, Found, Read};
 use crate::ids::{Connection, OpId, ReplicaId, RequestId};
 use crate::lineage::Disk;
@@ -322,6 +323,7 @@ impl<D: Clone> Engine<D> {
                 self.unreadable.add(block, self.retry_at());
                 continue;
             };
+            c.found.unconfirmed += u64::from(right != ZERO && own[at] != Checked::Good(right));
             if own[at].sum() == Some(right) {
                 self.unreadable.forget(block, block + 1);
             }

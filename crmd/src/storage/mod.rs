@@ -72,13 +72,21 @@ impl Client {
         if now < spare.len() {
             said += &format!("\ndisks that wait for their node: {}", spare.len() - now);
         }
+        let (later, needed): (Vec<_>, Vec<_>) =
+            needed.into_iter().partition(|(node, path)| state.is_spare(node, path, &online));
+        if !later.is_empty() {
+            said += &format!(
+                "\ndisks that go once their data is verified, or has two other copies: {}",
+                later.len()
+            );
+        }
         if !needed.is_empty() {
             said += &format!(
                 "\ndisks that stay, because they may have the last copy of their data: {}; see `crm pool status`",
                 needed.len()
             );
         }
-        if let Some(entry) = kept::reclaim(&status, spare) {
+        if let Some(entry) = kept::reclaim(&status, [spare, later].concat()) {
             self.append(Command::Storage(entry)).await?;
         }
         Ok(said)

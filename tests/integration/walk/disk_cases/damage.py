@@ -204,35 +204,3 @@ def all_disks_mounted_by_hand(o: Owner) -> None:
     o.need_copies("r0", data)
     until("the end of the problem", lambda: "can supply" not in o.do("crm status").text)
     need("no fsck" in said, "the status does not warn of fsck")
-
-
-@case("own")
-def last_replica_has_a_bad_block(o: Owner) -> None:
-    """A removed replica's disk goes only when the one that stays has read all its blocks."""
-    data = {name: o.filled(name) for name in ("sound", "worn", "filed")}
-    o.rest()
-    for name in ("worn", "filed"):
-        damage(o, {"alpha": o.replicas(name)["alpha"]})
-    o.must("crm volume remove-replica sound beta && crm volume remove-replica worn beta")
-    o.must("crm configure show filed | sed -E 's/replica=\"?beta:[^ ]*//' >/tmp/filed"
-           " && crm configure load update /tmp/filed && crm pool reclaim")
-    o.rest()
-    need(not o.holders(data.pop("sound"), "beta"), "the disk of a sound volume stays")
-    o.day()
-    for name, content in data.items():
-        need(o.holders(content, "beta"), f"the only whole disk of {name} is gone")
-
-
-@case("own", only="directory")
-def last_replica_has_died_unseen(o: Owner) -> None:
-    """The replica that stays is idle, and has just lost its file or its whole pool."""
-    o.home = "gamma"
-    data = {name: o.filled(name) for name in ("unlinked", "dead")}
-    o.must(f"rm {o.replicas('unlinked')['alpha']}")
-    o.do("crm volume remove-replica unlinked beta", "beta")
-    o.must("xfs_io -x -c shutdown /data")
-    o.do("crm volume remove-replica dead beta", "beta")
-    o.must("crm pool reclaim", "beta")
-    o.rest()
-    for name, content in data.items():
-        need(o.holders(content, "beta"), f"the only living disk of {name} is gone")

@@ -1,0 +1,107 @@
+"""The copy that stays has a fault that nobody has noticed. So the other one must not go."""
+from kit import status as st
+from kit.host import until, within
+
+from .case import case
+from .damage import damage
+from .owner import Owner, need
+
+
+def omit_beta(o: Owner, name: str) -> None:
+    o.must(f"crm configure show {name} | sed -E 's/replica=\"?beta:[^ ]*//' >/tmp/file"
+           " && crm configure load update /tmp/file")
+
+
+@case("own")
+def last_replica_has_a_bad_block(o: Owner) -> None:
+    """A removed replica's disk goes only when the one that stays has just read all its blocks."""
+    sound = {name: o.filled(name) for name in ("sound", "filed-sound")}
+    worn = {name: o.filled(name) for name in ("worn", "filed-worn")}
+    omit_beta(o, "filed-sound")
+    omit_beta(o, "filed-worn")
+    o.rest()
+    for name in worn:
+        damage(o, {"alpha": o.replicas(name)["alpha"]})
+    o.must("crm volume remove-replica sound beta && crm volume remove-replica worn beta")
+    o.day()
+    need(within(60, lambda: not any(o.holders(data, "beta") for data in sound.values())),
+         "the disk of a sound volume stays")
+    o.day()
+    for name, data in worn.items():
+        need(o.holders(data, "beta"), f"the only whole disk of {name} is gone")
+
+
+@case("own", only="directory")
+def last_replica_has_died_unseen(o: Owner) -> None:
+    """The replica that stays is idle, and has just lost its file or its whole pool."""
+    o.home = "gamma"
+    data = {name: o.filled(name) for name in ("unlinked", "dead")}
+    o.must(f"rm {o.replicas('unlinked')['alpha']}")
+    o.do("crm volume remove-replica unlinked beta", "beta")
+    o.must("xfs_io -x -c shutdown /data")
+    o.do("crm volume remove-replica dead beta", "beta")
+    o.must("crm pool reclaim", "beta")
+    o.rest()
+    for name, content in data.items():
+        need(o.holders(content, "beta"), f"the only living disk of {name} is gone")
+
+
+@case("own")
+def third_replica_is_away(o: Owner) -> None:
+    """Two replicas stay, but one is away. The removed disk goes when both are good."""
+    data = o.filled("r0", nodes=("alpha", "beta", "gamma"))
+    o.lose("gamma")
+    o.must("crm volume remove-replica r0 beta")
+    o.day()
+    need(o.holders(data, "beta"), "only one copy is left in reach")
+    o.regain("gamma")
+    need(within(60, lambda: not o.holders(data, "beta")), "the removed disk stays")
+
+
+@case("own")
+def last_replica_has_no_checksums(o: Owner) -> None:
+    """A clone of a recovered disk cannot tell a bad block on its own."""
+    data = o.filled("old")
+    disk = o.replicas("old")["alpha"]
+    o.must("crm configure delete old")
+    o.rest()
+    o.must(f"crm pool recover alpha:{disk}")
+    key, = st.snapshots(o.status())
+    o.must(f"crm snapshot clone {key} r0 && crm volume add-replica r0 gamma:@main --wait")
+    o.need_copies("r0", data)
+    damage(o, {"alpha": o.replicas("r0")["alpha"]})
+    o.must("crm volume remove-replica r0 gamma")
+    o.day()
+    need(o.holders(data, "gamma"), "the only whole disk of the clone is gone")
+
+
+@case("own")
+def one_copy_from_before_a_rollback(o: Owner) -> None:
+    """A node has missed a rollback. Its disk stays as long as the snapshot of that data."""
+    old = o.filled("r0")
+    o.snapshot("r0")
+    data = o.fill("r0")
+    o.need_copies("r0", data)
+    o.lose("beta")
+    o.must("crm snapshot rollback r0@s --yes")
+    o.regain("beta")
+    o.need_copies("r0", old)
+    o.day()
+    need(o.holders(data, "beta"), "the second copy of the former data is gone")
+    key, = (key for key in st.snapshots(o.status()) if "before-rollback" in key)
+    o.must(f"crm snapshot delete {key}")
+    o.day()
+    until("the end of that disk", lambda: not o.holders(data, "beta"))
+
+
+@case("own", only="directory")
+def damage_looks_empty(o: Owner) -> None:
+    """One disk reads as zeroes. A stream that is received there does not cost the other one."""
+    o.filled("src")
+    o.snapshot("src")
+    data = o.filled("r0")
+    o.rest()
+    o.must(f"crm volume send src@s --to /lab/s && fallocate -p -l 16M {o.replicas('r0')['alpha']}")
+    need(o.do("crm volume receive r0 --from /lab/s").code == 1, "the command reports success")
+    o.day()
+    need(o.holders(data, "beta"), "the good disk is gone")
