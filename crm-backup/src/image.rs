@@ -44,6 +44,12 @@ impl Image {
         Ok(())
     }
 
+    /// Returns whether [`Self::check_as`] has found checksums.
+    #[must_use]
+    pub const fn is_checked(&self) -> bool {
+        self.stamp.is_some()
+    }
+
     /// Returns a SHA-256 of its data. A hole counts as zeroes do.
     ///
     /// # Errors

@@ -5,6 +5,7 @@ use crate::args::VolumeSend;
 use crate::fail::Fail;
 use crate::shell::Shell;
 use crm_backup::{Error, Header, Image, Mark, Writer};
+use crm_core::report::StatusReply;
 use crm_core::storage::{Cause, Snapshot};
 use crm_operations::storage::snapshots::find;
 use crm_proto::storage::PoolWork;
@@ -26,8 +27,11 @@ pub(crate) fn progress(shell: &mut Shell<'_>, done: u64, header: &Header) {
     shell.ui.progress((mebibytes(done), mebibytes(header.size_bytes)), &header.snapshot.name);
 }
 
-pub(crate) fn run(shell: &mut Shell<'_>, args: &VolumeSend) -> Result<(), Fail> {
-    let status = talk::status(shell)?;
+/// Returns the snapshot and its base, if this node can send the one as an increment to the other.
+fn chosen<'a>(
+    status: &'a StatusReply,
+    args: &VolumeSend,
+) -> Result<(&'a Snapshot, Option<&'a Snapshot>), Fail> {
     let snapshot = find(&status.state, &args.snapshot)?;
     let key = |name: &String| {
         if name.contains('@') { name.clone() } else { format!("{}@{name}", snapshot.volume) }
@@ -38,7 +42,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &VolumeSend) -> Result<(), Fail> 
         return Err(Fail::with_remedy(why, "send a full stream, without --base"));
     }
     for one in [snapshot].into_iter().chain(base) {
-        local(&status, &one.key())?;
+        local(status, &one.key())?;
     }
     if base.is_some_and(|base| base.size_bytes > snapshot.size_bytes || base.id == snapshot.id) {
         return Err(Fail::with_remedy(
@@ -46,6 +50,12 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &VolumeSend) -> Result<(), Fail> 
             "name an earlier one",
         ));
     }
+    Ok((snapshot, base))
+}
+
+pub(crate) fn run(shell: &mut Shell<'_>, args: &VolumeSend) -> Result<(), Fail> {
+    let status = talk::status(shell)?;
+    let (snapshot, base) = chosen(&status, args)?;
     if args.resume > snapshot.size_bytes || !args.resume.is_multiple_of(4096) {
         let why = format!("{} is no offset of a block in {}", args.resume, args.snapshot);
         return Err(Fail::with_remedy(why, "give the one that `crm volume receive` has named"));
