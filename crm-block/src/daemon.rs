@@ -430,6 +430,7 @@ impl Daemon {
             skip_flushes,
             max_lag: new.max_lag,
             thin: new.thin,
+            owes_proof: new.owes_proof,
             asks_before_resync: new.asks_before_resync,
             ..old.clone()
         };

@@ -261,6 +261,7 @@ fn specs(dir: &Path, device: &str) -> Vec<VolumeSpec> {
         cloned_from: None,
         metadata_in_files: false,
         skip_flushes: false,
+        owes_proof: false,
         far: [].into(),
         max_lag: None,
     };

@@ -27,8 +27,6 @@ pub struct LocalVolumes {
     pub given_up: BTreeSet<String>,
     /// Volumes whose disk here may have writes that no other one has. A snapshot keeps those.
     pub ahead: BTreeSet<String>,
-    /// Volumes whose last replica is here, and has to be verified before a former disk may go.
-    pub to_prove: BTreeSet<String>,
     /// Volumes that still run on a disk which they are to leave, and which nobody counts on.
     pub leaving: BTreeSet<String>,
     /// Volumes with a replica on this node; all others are removed. `None` while the configuration
@@ -100,7 +98,6 @@ impl LocalVolumes {
             orphans: orphans.cloned().collect(),
             given_up: names(&given_up),
             ahead: names(&|v| own_disk(state, v, me).is_some_and(|disk| disk.ahead)),
-            to_prove: state.to_prove(me),
             leaving: names(&|v| former_disk(state, v, me).is_some()),
             keep: (state.version > 0).then(|| names(&|_| true)),
             day0: state.cib.volumes.iter().map(|v| (v.name.clone(), v.day0)).collect(),
@@ -270,6 +267,7 @@ fn spec(state: &State, volume: &Volume, me: &str) -> VolumeSpec {
         cloned_from: own_disk(state, volume, me).and_then(|disk| disk.cloned_from),
         metadata_in_files: state.feature_level() < LEVEL_OF_CHECKPOINTS,
         skip_flushes: state.cib.properties.flag("skip-flushes") == Some(true),
+        owes_proof: state.owes_proof(volume, me),
         far: volume.far.clone(),
         max_lag: state.cib.properties.get("max-lag").and_then(parse_size),
     }

@@ -88,6 +88,9 @@ pub struct VolumeSpec {
     /// The disks keep their cache over a power cut, so they are never flushed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skip_flushes: bool,
+    /// A former disk goes as soon as this replica has shown that it is whole.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub owes_proof: bool,
     /// The nodes whose replica is far.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub far: BTreeSet<String>,

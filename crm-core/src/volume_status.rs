@@ -123,9 +123,9 @@ pub struct VerifyStatus {
     /// Blocks with data that no checksum on this node has confirmed.
     #[serde(default)]
     pub unconfirmed_blocks: u64,
-    /// This is the only near replica, and no replica has come or gone since the verification began.
+    /// The replica has owed a proof ever since the verification began.
     #[serde(default)]
-    pub alone: bool,
+    pub is_proof: bool,
 }
 
 /// What a replica has shown by a verification as the only near one of its volume.
@@ -143,9 +143,9 @@ impl VerifyStatus {
     /// Returns what it has shown so far.
     #[must_use]
     pub const fn proof(&self) -> Proof {
-        if self.alone && (self.lost_blocks > 0 || self.unconfirmed_blocks > 0) {
+        if self.is_proof && (self.lost_blocks > 0 || self.unconfirmed_blocks > 0) {
             Proof::Failed
-        } else if self.alone && !self.running && self.problem.is_none() {
+        } else if self.is_proof && !self.running && self.problem.is_none() {
             Proof::Given
         } else {
             Proof::Missing

@@ -285,6 +285,7 @@ fn definition() -> block::Request {
         cloned_from: None,
         metadata_in_files: false,
         skip_flushes: false,
+        owes_proof: false,
         far: [].into(),
         max_lag: None,
     })

@@ -288,7 +288,8 @@ impl<'a> Holder<'a> {
         for status in kept.iter().filter(|v| !self.refused.contains(&v.name)) {
             self.events.send(Input::Event(told(&status.name, Some(&report(status, &specs)))?))?;
         }
-        for status in kept.iter().filter(|status| needs_proof(status, wanted)) {
+        // Under a former definition, no verification would count.
+        for status in kept.iter().filter(|v| needs_proof(v, wanted) && !refused.contains(&v.name)) {
             self.order(&status.name, Request::Verify { volume: status.name.clone() }).await?;
         }
         self.remove(gone, wanted).await.map(drop)
@@ -439,9 +440,9 @@ impl<'a> Holder<'a> {
 /// Returns whether a verification of the last replica has to start. One that has failed is not
 /// repeated.
 fn needs_proof(status: &VolumeStatus, wanted: &LocalVolumes) -> bool {
-    wanted.to_prove.contains(&status.name)
+    wanted.specs.iter().any(|spec| spec.owes_proof && spec.name == status.name)
         && status.disk == DiskState::UpToDate
-        && status.verify.as_ref().is_none_or(|last| !last.running && !last.alone)
+        && status.verify.as_ref().is_none_or(|last| !last.running && !last.is_proof)
 }
 
 /// Returns whether a replica is up but not needed: it is secondary, and a peer has all data.

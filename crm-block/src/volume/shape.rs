@@ -24,6 +24,7 @@ impl Volume {
         set_limits(&mut self.lock().engine, &spec);
         self.tune_disk(&spec);
         *self.spec.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(spec);
+        self.expire_proof();
     }
 
     fn tune_disk(&self, spec: &VolumeSpec) {
@@ -86,7 +87,7 @@ impl Volume {
         set_limits(&mut core.engine, &spec);
         core.links.resize_with(spec.replicas.len(), Link::default);
         *self.spec.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(spec);
-        self.note_new_shape();
+        self.expire_proof();
         self.drive(core, Some(Event::Reshape(shape)));
         Ok(())
     }

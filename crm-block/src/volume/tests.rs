@@ -62,6 +62,7 @@ fn specs(dir: &Path, names: &[&str], size: u64, clean: bool) -> Vec<VolumeSpec> 
             cloned_from: None,
             metadata_in_files: false,
             skip_flushes: false,
+            owes_proof: false,
             far: [].into(),
             max_lag: None,
         })

@@ -3,7 +3,7 @@
 use super::Volume;
 use crate::store::own_disk;
 use crm_host::wall_ms;
-use crm_proto::block::{VerifyStatus, VolumeSpec};
+use crm_proto::block::VerifyStatus;
 use crm_replica::{Disk, Event, Found};
 use std::collections::BTreeMap;
 use std::sync::PoisonError;
@@ -29,12 +29,7 @@ pub(super) struct Run {
     lost: u64,
     unconfirmed: u64,
     problem: Option<String>,
-    alone: bool,
-}
-
-fn is_alone(spec: &VolumeSpec) -> bool {
-    let mut nodes = spec.replicas.iter().map(|replica| &replica.node);
-    nodes.all(|node| node.is_empty() || *node == spec.me || spec.far.contains(node))
+    is_proof: bool,
 }
 
 impl Volume {
@@ -63,7 +58,7 @@ impl Volume {
             lost: 0,
             unconfirmed: 0,
             problem: None,
-            alone: is_alone(&self.spec()),
+            is_proof: self.spec().owes_proof,
         });
         let started = self.spawn(move |volume| volume.run_verify(total));
         started.inspect_err(|_| *verifying = None).map_err(|error| error.to_string())
@@ -122,11 +117,11 @@ impl Volume {
         self.report();
     }
 
-    /// Notes that the volume has other replicas, or another size, than when the verification began.
-    pub(super) fn note_new_shape(&self) {
+    /// Keeps a verification from counting for a later disk, once no proof is owed.
+    pub(super) fn expire_proof(&self) {
         let mut verifying = self.verifying.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(run) = verifying.as_mut() {
-            run.alone = false;
+            run.is_proof &= self.spec().owes_proof;
         }
     }
 
@@ -170,7 +165,7 @@ impl Volume {
             lost_blocks: run.lost,
             problem: run.problem,
             unconfirmed_blocks: run.unconfirmed,
-            alone: run.alone,
+            is_proof: run.is_proof,
         })
     }
 

@@ -187,10 +187,15 @@ fn purpose(
         (_, Some(DiskTask::Grow(_))) => "replica, being enlarged".to_owned(),
         (Purpose::Replica, _) => "replica".to_owned(),
         (Purpose::Kept(_), _) if disk.is_stray() => "kept: found here, content unknown".to_owned(),
-        (Purpose::Kept(_), _) if !kept::may_go(status, node, path) => {
+        (Purpose::Kept(_), _) if !status.state.is_spare(node, path, &kept::online(status)) => {
             "kept: it may be the last copy".to_owned()
         }
-        (Purpose::Kept(until), _) if until <= status.now_ms => "kept, about to go".to_owned(),
+        (Purpose::Kept(until), _) if until <= status.now_ms => {
+            match kept::may_go(status, node, path) {
+                true => "kept, about to go".to_owned(),
+                false => "kept until its data is verified, or has two other copies".to_owned(),
+            }
+        }
         (Purpose::Snapshot, _) => format!("snapshot {}", of.map_or("", |one| &one.name)),
         (Purpose::Kept(until), _) => format!("kept until {}", time::sortable(until, &shell.zone)),
         (Purpose::Doomed, _) => "being removed".to_owned(),

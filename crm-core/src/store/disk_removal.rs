@@ -73,15 +73,18 @@ impl State {
         (report(self, &volume.name, &only.node)?.proof? != Proof::Given).then_some(&only.node)
     }
 
-    /// Returns the volumes that a node has to verify, so that a disk can go. That begins only when
-    /// the disk could go at once, so that the result is recent.
+    /// Returns whether a node has to verify its replica, so that a disk can go. That begins only
+    /// when the disk could go at once, so that the result is recent.
     #[must_use]
-    pub fn to_prove(&self, node: &str) -> BTreeSet<String> {
+    pub fn owes_proof(&self, volume: &Volume, node: &str) -> bool {
         let is_online = |on: &str| self.status.nodes.get(on).is_some_and(|one| one.session != 0);
-        let due = self.storage.all_disks().filter(|(on, _, disk)| {
-            disk.purpose == DUE && is_online(on) && self.awaited_proof(disk) == Some(node)
-        });
-        due.map(|(.., disk)| disk.volume.clone()).collect()
+        volume.near().all(|replica| replica.node == node)
+            && self.storage.all_disks().any(|(on, _, disk)| {
+                disk.purpose == DUE
+                    && !disk.ahead
+                    && self.successor_of(disk).is_some_and(|its| its.name == volume.name)
+                    && is_online(on)
+            })
     }
 
     /// Ends the time of those of these disks that are only kept.

@@ -307,19 +307,22 @@ pub(super) fn next(at: At<'_>, job: &Relocation) -> Next {
         Refusal::new(Code::InUse, format!("{name} is in use on {}", from.node)).about(name);
     match (runner(&at.state().cib, name), at.job.progress.step) {
         (_, Step::Copy) if !at.seen.idle => Next::Wait,
-        (Some(resource), Step::Copy) => {
-            let wish = moves::Wish { resource, node: None, keep: true };
-            match moves::open(status, at.asker(), wish, false) {
-                Ok(opening) => Next::Go(at.to(Step::Move).with(opening.changes)),
-                // This command has no `force`.
-                Err(no) if no.code == Code::WouldStop => {
-                    give_up(no.remedy("stop that first, or give its volumes the same nodes"))
-                }
-                Err(refusal) => give_up(refusal),
-            }
-        }
+        (Some(resource), Step::Copy) => move_away(at, resource).map_or_else(give_up, Next::Go),
         (None, Step::Copy) => Next::Go(at.to(Step::Move)),
         _ if at.age_ms() <= LEAVE_MS => Next::Wait,
         _ => give_up(in_use),
+    }
+}
+
+/// Returns the step that moves a resource off the node of the replica that leaves.
+fn move_away(at: At<'_>, resource: &str) -> Result<Advance, Refusal> {
+    let wish = moves::Wish { resource, node: None, keep: true };
+    match moves::open(at.seen.status, at.asker(), wish, false) {
+        Ok(opening) => Ok(at.to(Step::Move).with(opening.changes)),
+        // This command has no `force`.
+        Err(no) if no.code == Code::WouldStop => {
+            Err(no.remedy("stop that first, or give its volumes the same nodes"))
+        }
+        Err(refusal) => Err(refusal),
     }
 }

@@ -42,19 +42,23 @@ pub fn select(state: &State, test: impl Fn(&str, &str, &PoolDisk) -> bool) -> Ve
 
 /// Returns whether a kept disk may be one of only two copies of some data. The other one may have a
 /// bad block that nobody has read yet.
-fn is_second_copy(status: &StatusReply, node: &str, disk: &PoolDisk) -> bool {
+fn is_second_copy(status: &StatusReply, disk: &PoolDisk) -> bool {
     let state = &status.state;
     let Some(volume) = state.successor_of(disk) else { return false };
     let online = online(status);
     let good = volume.near().filter(|r| online.contains(&r.node) && state.has_good_copy(volume, r));
-    // The node of this disk has missed a rollback.
-    let is_left_out = |one: &&Snapshot| {
-        one.cause == Cause::Rollback && one.copies.len() == 1 && !one.copies.contains_key(node)
+    // The disk of a node that has missed a rollback is no part of the snapshot with its data.
+    let is_out_of_reach = |one: &&Snapshot| {
+        one.cause == Cause::Rollback
+            && !one
+                .copies
+                .iter()
+                .any(|(on, path)| online.contains(on) && state.is_in_order(on, path))
     };
     good.count() < volume.near().count().min(2)
         || state.awaited_proof(disk).is_some()
         || disk.made_for != Some(volume.day0)
-            && state.own_snapshots(&volume.name).iter().any(is_left_out)
+            && state.own_snapshots(&volume.name).iter().any(is_out_of_reach)
 }
 
 /// Returns whether nobody needs a disk, not even as a second copy.
@@ -62,7 +66,7 @@ fn is_second_copy(status: &StatusReply, node: &str, disk: &PoolDisk) -> bool {
 pub fn may_go(status: &StatusReply, node: &str, path: &str) -> bool {
     let state = &status.state;
     state.is_spare(node, path, &online(status))
-        && state.storage.disk(node, path).is_some_and(|disk| !is_second_copy(status, node, disk))
+        && state.storage.disk(node, path).is_some_and(|disk| !is_second_copy(status, disk))
 }
 
 /// Returns the entry that removes those of these disks that nobody needs, if there are any. A disk

@@ -21,6 +21,7 @@ def last_replica_has_a_bad_block(o: Owner) -> None:
     omit_beta(o, "filed-worn")
     o.rest()
     for name in worn:
+        o.must(f"crm volume verify {name} --wait")
         damage(o, {"alpha": o.replicas(name)["alpha"]})
     o.must("crm volume remove-replica sound beta && crm volume remove-replica worn beta")
     o.day()
@@ -77,7 +78,7 @@ def last_replica_has_no_checksums(o: Owner) -> None:
 
 @case("own")
 def one_copy_from_before_a_rollback(o: Owner) -> None:
-    """A node has missed a rollback. Its disk stays as long as the snapshot of that data."""
+    """A node has missed a rollback. Its disk stays while the snapshot of that data is away."""
     old = o.filled("r0")
     o.snapshot("r0")
     data = o.fill("r0")
@@ -85,12 +86,13 @@ def one_copy_from_before_a_rollback(o: Owner) -> None:
     o.lose("beta")
     o.must("crm snapshot rollback r0@s --yes")
     o.regain("beta")
+    o.must("crm volume move r0 alpha gamma")
     o.need_copies("r0", old)
+    o.home = "gamma"
+    o.lose("alpha")
     o.day()
     need(o.holders(data, "beta"), "the second copy of the former data is gone")
-    key, = (key for key in st.snapshots(o.status()) if "before-rollback" in key)
-    o.must(f"crm snapshot delete {key}")
-    o.day()
+    o.regain("alpha")
     until("the end of that disk", lambda: not o.holders(data, "beta"))
 
 
@@ -99,9 +101,16 @@ def damage_looks_empty(o: Owner) -> None:
     """One disk reads as zeroes. A stream that is received there does not cost the other one."""
     o.filled("src")
     o.snapshot("src")
-    data = o.filled("r0")
-    o.rest()
-    o.must(f"crm volume send src@s --to /lab/s && fallocate -p -l 16M {o.replicas('r0')['alpha']}")
-    need(o.do("crm volume receive r0 --from /lab/s").code == 1, "the command reports success")
-    o.day()
-    need(o.holders(data, "beta"), "the good disk is gone")
+    o.must("crm volume send src@s --to /lab/s")
+    # The longer hole also takes the checksums.
+    for name, length in (("data", "16M"), ("all", "64M")):
+        data = o.filled(name)
+        o.rest()
+        o.must(f"fallocate -p -l {length} {o.replicas(name)['alpha']}")
+        said = o.do(f"crm volume receive {name} --from /lab/s").text
+        o.day()
+        need(o.holders(data, "beta"), f"the good disk of {name} is gone")
+        need(f"{name}@before-rollback" in said, "the command does not name what it has kept")
+    o.create("empty")
+    o.must("crm volume receive empty --from /lab/s")
+    need("empty@before" not in o.must("crm snapshot list"), "an empty snapshot stays")
