@@ -494,6 +494,7 @@ def newer_disk_after_promotion(o: Owner) -> None:
     lost = [name for name in names if not o.holders(new[name], "beta")]
     need(not lost, f"the newest data of these volumes is gone: {lost}")
     # The power cut may have cost alpha checksums. Without them beta's disk would be needed.
-    o.must("crm volume verify running --wait && crm volume remove-replica running beta")
+    o.using("running", "crm volume verify running --wait >/dev/null")
+    o.must("crm volume remove-replica running beta")
     o.day()
     need(not o.holders(old["running"], "beta"), "a disk that has caught up is still kept")

@@ -86,6 +86,7 @@ def one_copy_from_before_a_rollback(o: Owner) -> None:
     o.lose("beta")
     o.must("crm snapshot rollback r0@s --yes")
     o.regain("beta")
+    o.need_copies("r0", old)
     o.must("crm volume move r0 alpha gamma")
     o.need_copies("r0", old)
     o.home = "gamma"
