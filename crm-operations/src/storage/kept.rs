@@ -47,18 +47,7 @@ fn is_second_copy(status: &StatusReply, disk: &PoolDisk) -> bool {
     let Some(volume) = state.successor_of(disk) else { return false };
     let online = online(status);
     let good = volume.near().filter(|r| online.contains(&r.node) && state.has_good_copy(volume, r));
-    // The disk of a node that has missed a rollback is no part of the snapshot with its data.
-    let is_out_of_reach = |one: &&Snapshot| {
-        one.cause == Cause::Rollback
-            && !one
-                .copies
-                .iter()
-                .any(|(on, path)| online.contains(on) && state.is_in_order(on, path))
-    };
-    good.count() < volume.near().count().min(2)
-        || state.awaited_proof(disk).is_some()
-        || disk.made_for != Some(volume.day0)
-            && state.own_snapshots(&volume.name).iter().any(is_out_of_reach)
+    good.count() < volume.near().count().min(2) || state.awaited_proof(disk).is_some()
 }
 
 /// Returns whether nobody needs a disk, not even as a second copy.

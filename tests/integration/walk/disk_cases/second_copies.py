@@ -78,7 +78,7 @@ def last_replica_has_no_checksums(o: Owner) -> None:
 
 @case("own")
 def one_copy_from_before_a_rollback(o: Owner) -> None:
-    """A node has missed a rollback. Its disk stays while the snapshot of that data is away."""
+    """A node has missed a rollback. Its disk stays, because the snapshot has only one copy."""
     old = o.filled("r0")
     o.snapshot("r0")
     data = o.fill("r0")
@@ -87,13 +87,9 @@ def one_copy_from_before_a_rollback(o: Owner) -> None:
     o.must("crm snapshot rollback r0@s --yes")
     o.regain("beta")
     o.need_copies("r0", old)
-    o.must("crm volume move r0 alpha gamma")
-    o.need_copies("r0", old)
-    o.home = "gamma"
-    o.lose("alpha")
     o.day()
     need(o.holders(data, "beta"), "the second copy of the former data is gone")
-    o.regain("alpha")
+    o.must("crm pool discard r0 --yes")
     until("the end of that disk", lambda: not o.holders(data, "beta"))
 
 
