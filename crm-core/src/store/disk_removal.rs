@@ -8,7 +8,7 @@
 
 use super::replica_reports::report;
 use super::state::State;
-use crate::cib::{Replica, Volume, pool_of};
+use crate::cib::{Cib, Replica, Volume, pool_of};
 use crate::storage::{Cause, DUE, DiskId, Made, PoolDisk, Purpose};
 use crate::volume_status::{DiskState, Proof};
 use std::collections::BTreeSet;
@@ -84,6 +84,7 @@ impl State {
                     && !disk.ahead
                     && self.successor_of(disk).is_some_and(|its| its.name == volume.name)
                     && is_online(on)
+                    && !self.backs_a_rollback(disk)
             })
     }
 
@@ -114,7 +115,26 @@ impl State {
         // A copy reads every block of its source, and may yet find one that only this disk has.
         let is_filled = |own: &Replica| self.awaits_data(&disk.volume, &own.node);
         let is_early = disk.is_kept() && volume.is_some_and(|volume| volume.near().any(is_filled));
-        is_worthless(disk) || elsewhere && !disk.ahead && !is_early
+        is_worthless(disk) || elsewhere && !disk.ahead && !is_early && !self.backs_a_rollback(disk)
+    }
+
+    /// Returns whether a kept disk is from before a rollback whose snapshot has only one copy. The
+    /// volume has other data now, so it is no substitute for that disk.
+    fn backs_a_rollback(&self, disk: &PoolDisk) -> bool {
+        let since = self.successor_of(disk).filter(|volume| disk.made_for != Some(volume.day0));
+        let mut all = since.into_iter().flat_map(|volume| self.own_snapshots(&volume.name));
+        all.any(|one| one.cause == Cause::Rollback && self.storage.copies(one).count() < 2)
+    }
+
+    /// Keeps the former disks of the volumes whose snapshot from before a rollback is only on nodes
+    /// that this configuration lacks.
+    pub(super) fn keep_for_lost_rollbacks(&mut self, cib: &Cib) {
+        let lost = self.storage.snapshots.values().filter(|one| {
+            one.cause == Cause::Rollback && one.copies.keys().all(|node| cib.node(node).is_none())
+        });
+        for name in Vec::from_iter(lost.map(|one| one.volume.clone())) {
+            self.fall_back(&name, &[]);
+        }
     }
 
     /// Returns whether a replica is being filled, or has yet to be.

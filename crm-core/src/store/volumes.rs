@@ -11,7 +11,6 @@ use crate::in_sync::VolumeRecord;
 use crate::storage::PoolDisk;
 use crate::volume_status::DiskState;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 /// The feature level from which the data planes of all members talk in sessions. Volumes may then
 /// share a port, use several links, change their addresses and have far replicas, and encryption
@@ -244,22 +243,11 @@ impl State {
                 && self.status.nodes.get(node).is_some_and(|status| status.session != 0)
                 && self.storage.disk(node, disk).is_none_or(PoolDisk::exists)
         };
-        let reached = old.near().filter(|replica| in_reach(replica)).count();
-        match reached {
+        match old.near().filter(|replica| in_reach(replica)).count() {
             0 => self.fall_back(&old.name, &self.replicas_with_data(&old.name)),
             // That node may have just died. Then a kept disk is the only other copy.
             1 => self.fall_back(&old.name, &[]),
             _ => {}
-        }
-        // A good disk that the snapshot leaves out may be the second copy of its data. One that the
-        // snapshot takes gets a new record.
-        let whole = Vec::from_iter(old.near().filter(|replica| good.contains(&replica.node)));
-        if self.has_ids() && (reached < 2 || whole.len() == 2) {
-            for Replica { node, disk } in whole {
-                if let Some(disk) = Arc::make_mut(&mut self.storage).disk_mut(node, disk) {
-                    disk.ahead |= disk.exists();
-                }
-            }
         }
     }
 

@@ -270,7 +270,7 @@ fn lost_nothing(shell: &mut Shell<'_>, id: JobId, name: &str, header: &Header) -
             .ui
             .say(&format!("{name} has the data of the stream; what it had before is {snapshot}"));
     })?;
-    if is_spare && !image.is_checked() && before.copies.len() > 1 {
+    if is_spare && !image.is_checked() {
         shell.ui.say(&format!("{snapshot} stays until you delete it: it has no checksums here"));
         return Ok(());
     }

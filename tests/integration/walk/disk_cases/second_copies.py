@@ -4,7 +4,7 @@ from kit.host import until, within
 
 from .case import case
 from .damage import damage
-from .owner import Owner, need
+from .owner import Owner, need, scribble_line
 
 
 def omit_beta(o: Owner, name: str) -> None:
@@ -76,21 +76,44 @@ def last_replica_has_no_checksums(o: Owner) -> None:
     need(o.holders(data, "gamma"), "the only whole disk of the clone is gone")
 
 
-@case("own")
-def one_copy_from_before_a_rollback(o: Owner) -> None:
-    """A node has missed a rollback. Its disk stays, because the snapshot has only one copy."""
+def miss_a_rollback(o: Owner) -> str:
+    """Beta misses a write and a rollback. Returns the data of its former disk."""
     old = o.filled("r0")
     o.snapshot("r0")
     data = o.fill("r0")
     o.need_copies("r0", data)
+    o.insist("crm volume promote r0")
     o.lose("beta")
-    o.must("crm snapshot rollback r0@s --yes")
+    o.using("r0", scribble_line("r0", 1))
+    o.insist("crm snapshot rollback r0@s --yes")
     o.regain("beta")
     o.need_copies("r0", old)
+    return data
+
+
+@case("own")
+def one_copy_from_before_a_rollback(o: Owner) -> None:
+    """A node has missed a rollback. Its disk stays as long as the snapshot, which has one copy."""
+    data = miss_a_rollback(o)
     o.day()
     need(o.holders(data, "beta"), "the second copy of the former data is gone")
-    o.must("crm pool discard r0 --yes")
+    key, = (key for key in st.snapshots(o.status()) if "before-rollback" in key)
+    o.must(f"crm snapshot delete {key}")
+    o.day()
     until("the end of that disk", lambda: not o.holders(data, "beta"))
+
+
+@case("own")
+def no_copy_from_before_a_rollback(o: Owner) -> None:
+    """The node with that one copy dies, and is removed. The disk stays."""
+    data = miss_a_rollback(o)
+    o.must("crm volume move r0 alpha gamma")
+    o.home = "gamma"
+    o.lose("alpha")
+    o.do("crm node fence alpha --confirm", "gamma")
+    o.insist("crm cluster remove alpha --force", "gamma")
+    o.day()
+    need(o.holders(data, "beta"), "the last copy of the former data is gone")
 
 
 @case("own", only="directory")

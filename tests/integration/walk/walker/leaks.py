@@ -26,6 +26,14 @@ def is_shown(listing: Json, node: str, path: str) -> bool:
     return isinstance(listing, (dict, list)) and any(is_shown(one, node, path) for one in parts)
 
 
+def backs_a_rollback(status: Json, disk: Json) -> bool:
+    """The disk is from before a rollback, and the snapshot of that data has only one copy."""
+    name = disk["volume"]
+    return disk.get("made_for") != st.volumes(status)[name]["day0"] and any(
+        key.startswith(f"{name}@before-rollback") and len(one["copies"]) < 2
+        for key, one in st.snapshots(status).items())
+
+
 class Leaks:
     def __init__(self, world: World) -> None:
         self.w = world
@@ -52,6 +60,7 @@ class Leaks:
             # The last disks of a volume that has left the configuration may stay, and so may those
             # with newer data than their volume.
             may_stay = not reclaimed or not self.is_configured(status, disk) or disk.get("ahead")
+            may_stay = may_stay or backs_a_rollback(status, disk)
             if path not in used and not (st.purpose(disk) == "kept" and may_stay):
                 yield f"{node} keeps {path} ({st.purpose(disk)})"
         if unknown := [path for path in w.cluster.pool_files(node) if path not in records]:
