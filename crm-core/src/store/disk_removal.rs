@@ -9,7 +9,7 @@
 use super::replica_reports::report;
 use super::state::State;
 use crate::cib::{Cib, Replica, Volume, pool_of};
-use crate::storage::{Cause, DUE, DiskId, Made, PoolDisk, Purpose};
+use crate::storage::{Cause, DUE, DiskId, Made, PoolDisk, Purpose, VolumeId};
 use crate::volume_status::{DiskState, Proof};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -84,7 +84,7 @@ impl State {
                     && !disk.ahead
                     && self.successor_of(disk).is_some_and(|its| its.name == volume.name)
                     && is_online(on)
-                    && !self.backs_a_rollback(disk)
+                    && !self.backs_a_rollback(disk, is_online)
             })
     }
 
@@ -115,15 +115,23 @@ impl State {
         // A copy reads every block of its source, and may yet find one that only this disk has.
         let is_filled = |own: &Replica| self.awaits_data(&disk.volume, &own.node);
         let is_early = disk.is_kept() && volume.is_some_and(|volume| volume.near().any(is_filled));
-        is_worthless(disk) || elsewhere && !disk.ahead && !is_early && !self.backs_a_rollback(disk)
+        is_worthless(disk)
+            || elsewhere
+                && !disk.ahead
+                && !is_early
+                && !self.backs_a_rollback(disk, |on| online.contains(on))
     }
 
-    /// Returns whether a kept disk is from before a rollback whose snapshot has only one copy. The
-    /// volume has other data now, so it is no substitute for that disk.
-    fn backs_a_rollback(&self, disk: &PoolDisk) -> bool {
+    /// Returns whether a kept disk is from before a rollback whose snapshot has fewer than two
+    /// copies in reach. The volume has other data now, so it is no substitute for that disk.
+    fn backs_a_rollback(&self, disk: &PoolDisk, is_online: impl Fn(&str) -> bool) -> bool {
+        let in_reach =
+            |(on, path): &(&String, &String)| is_online(on) && self.is_in_order(on, path);
         let since = self.successor_of(disk).filter(|volume| disk.made_for != Some(volume.day0));
         let mut all = since.into_iter().flat_map(|volume| self.own_snapshots(&volume.name));
-        all.any(|one| one.cause == Cause::Rollback && self.storage.copies(one).count() < 2)
+        all.any(|one| {
+            one.cause == Cause::Rollback && one.copies.iter().filter(in_reach).count() < 2
+        })
     }
 
     /// Keeps the former disks of the volumes whose snapshot from before a rollback is only on nodes
@@ -132,8 +140,8 @@ impl State {
         let lost = self.storage.snapshots.values().filter(|one| {
             one.cause == Cause::Rollback && one.copies.keys().all(|node| cib.node(node).is_none())
         });
-        for name in Vec::from_iter(lost.map(|one| one.volume.clone())) {
-            self.fall_back(&name, &[]);
+        for id in Vec::from_iter(lost.map(|one| one.volume_id)) {
+            self.mark_ahead(id, &[]);
         }
     }
 
@@ -176,7 +184,11 @@ impl State {
     /// Notes that a volume goes on with older data, while its newest data may be out of reach. The
     /// disks that it had before may be the last ones with that data, and so may those it `leaves`.
     pub(super) fn fall_back(&mut self, name: &str, leaves: &[Replica]) {
-        let id = self.volume_id(name);
+        self.mark_ahead(self.volume_id(name), leaves);
+    }
+
+    /// The same for a volume that may be out of the configuration.
+    fn mark_ahead(&mut self, id: VolumeId, leaves: &[Replica]) {
         if id.is_unknown() {
             return;
         }

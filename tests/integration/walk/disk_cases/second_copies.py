@@ -4,7 +4,7 @@ from kit.host import until, within
 
 from .case import case
 from .damage import damage
-from .owner import Owner, need, scribble_line
+from .owner import PAIR, Owner, need, scribble_line
 
 
 def omit_beta(o: Owner, name: str) -> None:
@@ -76,18 +76,18 @@ def last_replica_has_no_checksums(o: Owner) -> None:
     need(o.holders(data, "gamma"), "the only whole disk of the clone is gone")
 
 
-def miss_a_rollback(o: Owner) -> str:
+def miss_a_rollback(o: Owner, nodes: tuple[str, ...] = PAIR) -> str:
     """Beta misses a write and a rollback. Returns the data of its former disk."""
-    old = o.filled("r0")
+    old = o.filled("r0", nodes=nodes)
     o.snapshot("r0")
     data = o.fill("r0")
-    o.need_copies("r0", data)
+    o.need_copies("r0", data, len(nodes))
     o.insist("crm volume promote r0")
     o.lose("beta")
     o.using("r0", scribble_line("r0", 1))
     o.insist("crm snapshot rollback r0@s --yes")
     o.regain("beta")
-    o.need_copies("r0", old)
+    o.need_copies("r0", old, len(nodes))
     return data
 
 
@@ -104,14 +104,28 @@ def one_copy_from_before_a_rollback(o: Owner) -> None:
 
 
 @case("own")
+def second_copy_on_a_dead_node(o: Owner) -> None:
+    """That snapshot has two copies, but only one is in reach. The disk stays."""
+    data = miss_a_rollback(o, (*PAIR, "gamma"))
+    o.lose("gamma")
+    o.day()
+    need(o.holders(data, "beta"), "the second copy of the former data is gone")
+
+
+@case("own")
 def no_copy_from_before_a_rollback(o: Owner) -> None:
-    """The node with that one copy dies, and is removed. The disk stays."""
+    """The node with that one copy dies, and is removed while a file lacks the volume."""
     data = miss_a_rollback(o)
     o.must("crm volume move r0 alpha gamma")
     o.home = "gamma"
     o.lose("alpha")
     o.do("crm node fence alpha --confirm", "gamma")
+    o.must("crm configure show r0 >/tmp/file && crm configure delete r0", "gamma")
     o.insist("crm cluster remove alpha --force", "gamma")
+    o.rest()
+    o.must("crm configure load update /tmp/file", "gamma")
+    o.read("r0", "gamma")
+    o.rest()
     o.day()
     need(o.holders(data, "beta"), "the last copy of the former data is gone")
 
