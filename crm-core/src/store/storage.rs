@@ -276,10 +276,11 @@ impl State {
                 let foreign = disk.exists() && disk.volume_id != id;
                 disk.volume_id = if foreign { VolumeId::default() } else { id };
                 disk.abandoned = false;
-                disk.ahead &= self
-                    .replicas
-                    .get(&volume.name)
-                    .is_some_and(|known| known.given_up.contains(&replica.node));
+                let given_up = self.replicas.get(&volume.name).map(|known| &known.given_up);
+                // Its node may refuse a disk that joins a volume. Then it still has its data.
+                let record = self.volumes.get(&volume.name).filter(|_| old.is_some());
+                disk.ahead &= given_up.is_some_and(|nodes| nodes.contains(&replica.node))
+                    || record.is_some_and(|record| !record.in_sync.contains(&replica.node));
                 disk.inherited |= ids && old.is_none() && disk.exists();
                 disk.volume.clone_from(&volume.name);
             }

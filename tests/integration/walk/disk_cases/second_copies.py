@@ -128,6 +128,11 @@ def no_copy_from_before_a_rollback(o: Owner) -> None:
     o.rest()
     o.day()
     need(o.holders(data, "beta"), "the last copy of the former data is gone")
+    disk, = o.holders(data, "beta")
+    o.must("crm volume remove-replica r0 beta", "gamma")
+    o.do(f"crm volume add-replica r0 {disk} --wait; crm volume remove-replica r0 beta", "gamma")
+    o.day()
+    need(o.holders(data, "beta"), "a refused attempt to use that disk has cost it")
 
 
 @case("own", only="directory")
