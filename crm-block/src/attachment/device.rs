@@ -249,7 +249,7 @@ impl Attachment {
         }
     }
 
-    fn end_if_closed(&self, id: u64) -> Result<(), FrontError> {
+    pub(super) fn end_if_closed(&self, id: u64) -> Result<(), FrontError> {
         // The check may read. A read that waits too long for a server would fail the use.
         if !self.answers_reads() {
             return Ok(());

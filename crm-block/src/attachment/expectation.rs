@@ -2,6 +2,7 @@
 //! here takes the volume from its writer. So an expectation ends by itself.
 
 use super::{Attachment, Note};
+use crate::refusal::Refused;
 use crm_replica::client::Op;
 use nix::time::{ClockId, clock_gettime};
 use std::io;
@@ -18,7 +19,7 @@ fn uptime() -> io::Result<Duration> {
 
 impl Attachment {
     /// Notes whether a guest is about to migrate here.
-    pub(crate) fn set_expects(&self, expects: bool) -> io::Result<()> {
+    pub(crate) fn set_expects(&self, expects: bool) -> Result<(), Refused> {
         let expects_until = if expects { uptime()? + LIMIT } else { Duration::ZERO };
         let mut state = self.lock();
         let mut note = Note { expects, expects_until, ..state.note.clone() };
@@ -26,8 +27,13 @@ impl Attachment {
         // It cannot look before the state is unlocked.
         self.watch_expectation(&note)?;
         self.around.places.keep_attachment(&self.name, &note)?;
+        let wish = note.tenure.map(|tenure| tenure.wish).filter(|_| note.spec.auto_promote);
         state.note = note;
         self.settle(state);
+        // A use outlasts the last close by a moment. The next opener would inherit it.
+        if let Some(reader) = wish.filter(|wish| !expects && !wish.write) {
+            self.end_if_closed(reader.id)?;
+        }
         Ok(())
     }
 

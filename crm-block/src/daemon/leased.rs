@@ -119,7 +119,7 @@ impl Daemon {
     }
 
     pub(crate) fn announce(&self, name: &str, expected: bool) -> Result<(), Refused> {
-        Ok(self.attached(name)?.set_expects(expected)?)
+        self.attached(name)?.set_expects(expected)
     }
 
     pub(crate) fn serve(&self, name: &str, lost: &[String], epoch: u64) -> Result<(), Refused> {

@@ -321,6 +321,15 @@ pub(crate) fn an_expectation_ends_unless_its_guest_has_the_device_open() {
     assert!(writes("beta"));
     host.wait_until_unused();
 
+    // A guest has read, and its migration is given up. The next opener must not inherit its use.
+    host.expect();
+    host.read().unwrap();
+    let cancel = Request::Expect { volume: "v".to_owned(), expected: false };
+    assert_eq!(host.node.ask(&cancel), Reply::Ok);
+    host.sh("! dd if=/dev/zero of=$1 bs=4k count=1 oflag=direct || exit 1");
+    assert!(writes("beta"));
+    host.wait_until_unused();
+
     host.expect();
     assert!(host.usage().expects);
     let guest = File::open(&host.device).unwrap();
