@@ -97,6 +97,10 @@ def one_copy_from_before_a_rollback(o: Owner) -> None:
     data = miss_a_rollback(o)
     o.day()
     need(o.holders(data, "beta"), "the second copy of the former data is gone")
+    disk, = o.holders(data, "beta")
+    o.must("crm volume remove-replica r0 beta")
+    said = o.do(f"crm volume add-replica r0 {disk}").text
+    need("beta" not in o.replicas("r0") and "pool recover" in said, "the disk became a replica")
     key, = (key for key in st.snapshots(o.status()) if "before-rollback" in key)
     o.must(f"crm snapshot delete {key}")
     o.day()
