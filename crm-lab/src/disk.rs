@@ -127,6 +127,10 @@ pub fn mend_system(lab: &Lab, node: &str) -> Result<()> {
     let place = system_dir(lab, node).display().to_string();
     let image = lab.node_dir(node).join("system.img").display().to_string();
     shell::sh("umount", &[&place])?;
+    // A copy of the mount in another namespace would keep the failed file system alive. It goes
+    // with the mount point.
+    let renewed = fs::remove_dir(&place).and_then(|()| fs::create_dir(&place));
+    renewed.with_context(|| format!("make {place} anew"))?;
     // Exit code 1 means that errors were corrected.
     shell::sh("sh", &["-c", &format!("e2fsck -fy {image} || [ $? = 1 ]")])?;
     mount_system(&image, &place)

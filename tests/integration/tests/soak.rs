@@ -60,11 +60,13 @@ fn who_looks_at_the_lock_is_not_in_the_way_of_whoever_takes_it() -> Result<()> {
     let file = std::env::temp_dir().join(format!("crm-lock-{}", std::process::id()));
     fs::write(&file, "")?;
     let looking = AtomicBool::new(true);
+    let was_held = AtomicBool::new(false);
     let seen = std::thread::scope(|scope| -> Result<usize> {
         let looks = scope.spawn(|| -> Result<usize> {
             let mut held = 0;
             while looking.load(Ordering::Relaxed) {
                 held += usize::from(is_locked(&file)?);
+                was_held.store(held > 0, Ordering::Relaxed);
             }
             Ok(held)
         });
@@ -73,7 +75,9 @@ fn who_looks_at_the_lock_is_not_in_the_way_of_whoever_takes_it() -> Result<()> {
                 .map(drop)
                 .map_err(|(_, error)| std::io::Error::from(error))
         };
-        let taken = (0..20_000).try_for_each(take);
+        // On a busy machine the two threads may not run at the same time at first.
+        let goes_on = |round: &u32| *round < 20_000 || !was_held.load(Ordering::Relaxed);
+        let taken = (0..5_000_000).take_while(goes_on).try_for_each(take);
         looking.store(false, Ordering::Relaxed);
         let held = looks.join().ok().context("the looks panicked")??;
         taken.context("somebody was in the way")?;
