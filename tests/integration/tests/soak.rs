@@ -10,10 +10,10 @@ use anyhow::{Context, Result, bail, ensure};
 use crm_core::store::LEVEL;
 use crm_integration::{Stage, Wish, say};
 use crm_lab::{Plan, cluster, net, node, power, wait};
-use nix::fcntl::{Flock, FlockArg};
+use nix::fcntl::{FcntlArg, fcntl};
+use nix::libc;
 use std::fs::{self, File};
-use std::io::{BufRead, BufReader};
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,26 +33,42 @@ struct Soak {
 /// Causes a fault and checks the cluster's reaction to it.
 type Act = fn(&Soak) -> Result<()>;
 
-/// Reads `/proc/locks`. The kernel lists a page of locks at once if the buffer is large enough.
-/// Between small reads, a lock is left out when one before it is released.
-fn locks() -> Result<String> {
-    let mut reader = BufReader::with_capacity(1 << 16, File::open("/proc/locks")?);
-    let mut text = String::new();
-    while reader.read_line(&mut text)? > 0 {}
-    Ok(text)
+/// A lock on a whole file. It belongs to the open file, so a child can take it for its parent.
+fn whole_file() -> Result<libc::flock> {
+    let l_type = libc::F_WRLCK.try_into()?;
+    Ok(libc::flock { l_type, l_whence: 0, l_start: 0, l_len: 0, l_pid: 0 })
 }
 
-/// Returns whether a process holds a lock on this file, according to `/proc/locks`. Trying to take
-/// the lock would disturb a service that starts at that moment: the service would report a second
-/// active node.
+/// The shell command that takes that lock on descriptor 9, or fails at once.
+const TAKE_LOCK: &str = "/usr/bin/python3 -ISc 'import fcntl, struct; \
+    fcntl.fcntl(9, fcntl.F_OFD_SETLK, struct.pack(\"h30x\", fcntl.F_WRLCK))'";
+
+fn take_lock(path: &Path) -> Result<File> {
+    let file = File::options().append(true).create(true).open(path)?;
+    fcntl(&file, FcntlArg::F_OFD_SETLK(&whole_file()?))?;
+    Ok(file)
+}
+
+/// Returns whether a process holds the lock. Trying to take it would disturb a service that starts
+/// at that moment, and `/proc/locks` leaves out locks while others change.
 fn is_locked(file: &Path) -> Result<bool> {
-    let inode = format!(":{}", fs::metadata(file)?.ino());
-    let locks = locks().context("list the locks")?;
-    Ok(locks.lines().any(|line| {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        // A process that waits for the lock has `->` in the place of the kind.
-        words.get(1) == Some(&"FLOCK") && words.get(5).is_some_and(|file| file.ends_with(&inode))
-    }))
+    let mut lock = whole_file()?;
+    fcntl(File::open(file)?, FcntlArg::F_OFD_GETLK(&mut lock)).context("ask for the lock")?;
+    Ok(i32::from(lock.l_type) != libc::F_UNLCK)
+}
+
+#[test]
+fn the_service_cannot_take_a_lock_that_is_held() -> Result<()> {
+    let file = std::env::temp_dir().join(format!("crm-lock-held-{}", std::process::id()));
+    let line = format!("{TAKE_LOCK} 9>>{}", file.display());
+    let takes = || Command::new("sh").args(["-c", &line]).output().map(|it| it.status.success());
+    let held = take_lock(&file)?;
+    let beside = takes();
+    drop(held);
+    let alone = takes();
+    fs::remove_file(&file)?;
+    ensure!((beside?, alone?) == (false, true));
+    Ok(())
 }
 
 #[test]
@@ -70,11 +86,7 @@ fn who_looks_at_the_lock_is_not_in_the_way_of_whoever_takes_it() -> Result<()> {
             }
             Ok(held)
         });
-        let take = |_| {
-            Flock::lock(File::open(&file)?, FlockArg::LockExclusiveNonblock)
-                .map(drop)
-                .map_err(|(_, error)| std::io::Error::from(error))
-        };
+        let take = |_| take_lock(&file).map(drop);
         // On a busy machine the two threads may not run at the same time at first.
         let goes_on = |round: &u32| *round < 20_000 || !was_held.load(Ordering::Relaxed);
         let taken = (0..5_000_000).take_while(goes_on).try_for_each(take);
@@ -94,11 +106,7 @@ fn who_looks_at_the_lock_is_not_in_the_way_of_whoever_takes_it() -> Result<()> {
 fn a_lock_is_seen_while_others_come_and_go() -> Result<()> {
     let dir = std::env::temp_dir().join(format!("crm-locks-{}", std::process::id()));
     fs::create_dir(&dir)?;
-    let lock = |name: &str| -> Result<File> {
-        let file = File::create(dir.join(name))?;
-        file.lock()?;
-        Ok(file)
-    };
+    let lock = |name: &str| take_lock(&dir.join(name));
     let missed = std::thread::scope(|scope| -> Result<usize> {
         let _held = lock("held")?;
         let looks = scope.spawn(|| -> Result<usize> {
@@ -148,7 +156,7 @@ impl Soak {
         let dir = self.stage.lab.dir().display();
         let script = format!(
             "#!/bin/sh\nme=$(sed -n 's/^name: //p' /etc/crm/node.yaml)\nexec 9>>{dir}/lock\n\
-            flock -n 9 || {{ echo \"$me found it held by $(cat {dir}/holder)\" >>{dir}/violations; exit 1; }}\n\
+            {TAKE_LOCK} || {{ echo \"$me found it held by $(cat {dir}/holder)\" >>{dir}/violations; exit 1; }}\n\
             echo $me >{dir}/holder\nexec sleep infinity\n"
         );
         fs::write(&program, script).context("write the service")?;
