@@ -3,6 +3,7 @@
 
 use super::{Attachment, Note};
 use crate::refusal::Refused;
+use crm_proto::block::lease::{Right, Share, Tenure, User};
 use crm_replica::client::Op;
 use nix::time::{ClockId, clock_gettime};
 use std::io;
@@ -17,6 +18,25 @@ fn uptime() -> io::Result<Duration> {
     Ok(clock_gettime(ClockId::CLOCK_BOOTTIME)?.into())
 }
 
+impl Note {
+    /// Returns whether the use here is that of an expected guest, while the node that it comes from
+    /// still has the volume. A guest that has arrived may be an heir too, until it writes.
+    fn may_take_over(&self) -> bool {
+        let (lease, me) = (&self.spec.lease, &self.spec.me);
+        let Some(Tenure { wish, .. }) = self.tenure else { return false };
+        let own = lease.users.get(me).filter(|own| own.id == wish.id);
+        let is_source = |user: &User| {
+            user.right == Right::Write
+                || user.right == Right::Heir && own.is_none_or(|own| user.since < own.since)
+        };
+        self.spec.share == Share::Alone
+            && self.failed.is_none()
+            && !wish.write
+            && (wish.share == Share::Heir || own.is_some_and(|own| own.right == Right::Heir))
+            && lease.users.iter().any(|(node, user)| node != me && is_source(user))
+    }
+}
+
 impl Attachment {
     /// Notes whether a guest is about to migrate here.
     pub(crate) fn set_expects(&self, expects: bool) -> Result<(), Refused> {
@@ -29,6 +49,9 @@ impl Attachment {
         self.around.places.keep_attachment(&self.name, &note)?;
         let wish = note.tenure.map(|tenure| tenure.wish).filter(|_| note.spec.auto_promote);
         state.note = note;
+        if !expects && state.note.may_take_over() {
+            self.fail(&mut state, "the migration to this node was cancelled".to_owned());
+        }
         self.settle(state);
         // A use outlasts the last close by a moment. The next opener would inherit it.
         if let Some(reader) = wish.filter(|wish| !expects && !wish.write) {

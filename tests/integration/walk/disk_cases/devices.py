@@ -3,7 +3,7 @@ from kit.cluster import device
 from kit.host import until, within
 
 from .case import case
-from .owner import ANYWHERE, Owner, need
+from .owner import ANYWHERE, Owner, digest_line, need, scribble_line
 
 
 @case("own")
@@ -68,3 +68,25 @@ def revert_onto_taken_path(o: Owner) -> None:
     o.create("new", f"--device /dev/drbd1 {ANYWHERE}")
     said = o.do(f"crm revert {version}")
     need(said.code != 0 and "instead of old" in said.text, "`old-fs` would mount the volume `new`")
+
+
+@case("own")
+def cancel_with_open_device(o: Owner) -> None:
+    """A migration is cancelled while its target has the device open. Only the source writes. A
+    guest that has arrived and has not written yet is not harmed."""
+    o.create("r0", ANYWHERE)
+    until("the devices", lambda: o.has_device("r0", "alpha") and o.has_device("r0", "beta"))
+    write = scribble_line("r0", 1)
+    arrive = f"crm volume expect r0 && exec 3<{device('r0')} && {digest_line(device('r0'))}"
+    cancel = "crm volume expect r0 --cancel"
+    o.machines.spawn("alpha", f"exec 3<>{device('r0')}; touch /lab/open;"
+                     " while [ -e /lab/open ]; do sleep 0.1; done")
+    o.insist(f"test -e /lab/open && {write}")
+    need(o.do(f"{arrive} && {cancel} && ! {write}", "beta").code == 0, "the target has written")
+    need(o.do(write).code == 0, "the source has lost its volume")
+    o.insist(digest_line(device("r0")), "beta")
+    o.machines.spawn("beta", f"{arrive} && rm /lab/open && sleep 1h")
+    until("the end of the source", lambda: "alpha" not in
+          o.cluster.status("beta")["state"]["leases"]["r0"]["users"])
+    o.rest()
+    need(o.do(f"{cancel} && {write}", "beta").code == 0, "a guest that has arrived cannot write")
