@@ -12,7 +12,12 @@ use std::os::unix::fs::FileExt;
 /// The cause of a read that fails because a block differs from its checksum.
 #[derive(Debug, thiserror::Error)]
 #[error("the block at offset {0} is damaged")]
-pub(crate) struct Damage(u64);
+struct Damage(u64);
+
+/// Returns whether a read has failed at a damaged block.
+pub(crate) fn is_cause_of(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|cause| cause.is::<Damage>())
+}
 
 fn read(file: &File, range: Range<u64>) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; index(range.end - range.start)];

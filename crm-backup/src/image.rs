@@ -67,6 +67,10 @@ impl Image {
         }
     }
 
+    fn check_hole(&self, hole: std::ops::Range<u64>) -> io::Result<()> {
+        self.stamp.as_ref().map_or(Ok(()), |stamp| damage::check_hole(&self.file, stamp, &hole))
+    }
+
     fn read(&self, offset: u64, len: u64) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; usize::try_from(len).map_err(io::Error::other)?];
         self.file.read_exact_at(&mut bytes, offset)?;
@@ -128,13 +132,12 @@ fn read(
         let other = base.map_or(Ok(u64::MAX), |base| base.next_data(offset))?;
         let data = new.next_data(offset)?.min(other).clamp(offset, limit);
         let (end, frames) = if data > offset {
-            if let Some(stamp) = &new.stamp {
-                damage::check_hole(&new.file, stamp, &(offset..data))?;
-            }
-            (data, Vec::from_iter(base.is_none().then_some(Frame::Zero(offset, data - offset))))
+            new.check_hole(offset..data)?;
+            let old = if_sound(base.map(|base| base.check_hole(offset..data)))?;
+            (data, Vec::from_iter(old.is_none().then_some(Frame::Zero(offset, data - offset))))
         } else {
             let len = CONTENT_MAX.min(limit - offset);
-            let old = base.map(|base| base.read(offset, len)).transpose()?;
+            let old = if_sound(base.map(|base| base.read(offset, len)))?;
             let bytes = new.read(offset, len)?;
             seen(offset, &bytes);
             (offset + len, compare(offset, &bytes, old.as_deref()))
@@ -147,6 +150,11 @@ fn read(
         offset = end;
     }
     Ok(())
+}
+
+/// Drops a damaged part of a base. The receiver has other data there, so that part is sent whole.
+fn if_sound<T>(part: Option<io::Result<T>>) -> io::Result<Option<T>> {
+    part.filter(|part| !part.as_ref().is_err_and(damage::is_cause_of)).transpose()
 }
 
 fn compare(offset: u64, new: &[u8], old: Option<&[u8]>) -> Vec<Frame> {

@@ -40,7 +40,7 @@ impl Error {
     /// Returns whether the snapshot that was read differs from its checksums.
     #[must_use]
     pub fn is_of_snapshot(&self) -> bool {
-        matches!(self, Self::Io(error) if error.get_ref().is_some_and(|cause| cause.is::<damage::Damage>()))
+        matches!(self, Self::Io(error) if damage::is_cause_of(error))
     }
 }
 

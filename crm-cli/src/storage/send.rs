@@ -21,6 +21,16 @@ pub(crate) fn open(shell: &mut Shell<'_>, me: &str, snapshot: &Snapshot) -> Resu
     Image::open(Path::new(&path), snapshot.size_bytes).map_err(about(Path::new(&path)))
 }
 
+/// Opens the base of an increment with its checksums, so that a bad block is not taken for equal.
+fn open_base(shell: &mut Shell<'_>, me: &str, base: &Snapshot) -> Result<Image, Fail> {
+    let mut image = open(shell, me, base)?;
+    image.check_as(base.id, false).map_err(|error| {
+        let why = format!("the base {} cannot be read: {error}", base.key());
+        Fail::with_remedy(why, "send a full stream, without --base")
+    })?;
+    Ok(image)
+}
+
 /// Shows how far a stream has come.
 pub(crate) fn progress(shell: &mut Shell<'_>, done: u64, header: &Header) {
     let mebibytes = |bytes: u64| usize::try_from(bytes >> 20).unwrap_or(usize::MAX);
@@ -82,7 +92,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &VolumeSend) -> Result<(), Fail> 
     }
     // The copies that a rollback leaves may differ, and the receiver may have another one.
     let base = base.filter(|base| base.cause != Cause::Rollback);
-    let base = base.map(|base| open(shell, &status.me, base)).transpose()?;
+    let base = base.map(|base| open_base(shell, &status.me, base)).transpose()?;
     let mut send = |stream: Writer<&mut dyn Write>| {
         crm_backup::send(stream, &new, base.as_ref(), &mut |done| progress(shell, done, &header))
     };

@@ -98,3 +98,18 @@ def gap_before_another_name(o: Owner) -> None:
     o.must("crm volume send new@c --base b --to /lab/c")
     o.must("cat /lab/a /lab/b /lab/c | crm volume receive --check")
     need(o.do("cat /lab/a /lab/c | crm volume receive --check").code == 1, "the gap is not found")
+
+
+@case("own", only="directory")
+def damaged_base(o: Owner) -> None:
+    """The sender's base reads as zeroes where the new snapshot has them. The image gets them."""
+    o.filled("r0")
+    o.snapshot("r0", "a")
+    o.backup("r0@a", "alpha")
+    data = o.using("r0", f"blkdiscard -fz -o 10M -l 4M {device('r0')} && sync {device('r0')}")
+    o.snapshot("r0", "b")
+    base, new = (o.copies(key)["alpha"] for key in ("r0@a", "r0@b"))
+    o.must(f"fallocate -p -o 11M -l 3M {new} && fallocate -p -o 11M -l 3M {base}"
+           f" && dd if=/dev/zero of={base} bs=4k seek=2600 count=1 conv=notrunc,fsync")
+    o.do("crm volume send r0@b --base a | crm volume receive --image /data/r0@a.img")
+    need(o.digest("alpha", "/data/r0@a.img") == data, "the increment has spoilt the image")
