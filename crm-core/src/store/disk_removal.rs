@@ -8,7 +8,7 @@
 
 use super::replica_reports::report;
 use super::state::State;
-use crate::cib::{Cib, Replica, Volume, pool_of};
+use crate::cib::{Replica, Volume, pool_of};
 use crate::storage::{Cause, DUE, DiskId, Made, PoolDisk, Purpose, VolumeId};
 use crate::volume_status::{DiskState, Proof};
 use std::collections::BTreeSet;
@@ -134,11 +134,11 @@ impl State {
         })
     }
 
-    /// Keeps the former disks of the volumes whose snapshot from before a rollback is only on nodes
-    /// that this configuration lacks.
-    pub(super) fn keep_for_lost_rollbacks(&mut self, cib: &Cib) {
+    /// Keeps the former disks of the volumes that have lost each copy of a snapshot from before a
+    /// rollback. `is_lost` gets the node and the path of a copy.
+    pub(super) fn keep_for_lost_rollbacks(&mut self, is_lost: impl Fn(&str, &str) -> bool) {
         let lost = self.storage.snapshots.values().filter(|one| {
-            one.cause == Cause::Rollback && one.copies.keys().all(|node| cib.node(node).is_none())
+            one.cause == Cause::Rollback && one.copies.iter().all(|(on, path)| is_lost(on, path))
         });
         for id in Vec::from_iter(lost.map(|one| one.volume_id)) {
             self.mark_ahead(id, &[]);

@@ -231,7 +231,7 @@ impl State {
         let ids = self.has_ids();
         let nodes = self.storage.disks.keys().filter(|node| ids && cib.node(node).is_none());
         Vec::from_iter(nodes.cloned()).iter().for_each(|node| self.remember_disks(node));
-        self.keep_for_lost_rollbacks(cib);
+        self.keep_for_lost_rollbacks(|node, _| cib.node(node).is_none());
         let storage = Arc::make_mut(&mut self.storage);
         storage.disks.retain(|node, _| cib.node(node).is_some());
         storage.snapshots.retain(|_, snapshot| {

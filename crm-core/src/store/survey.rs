@@ -57,6 +57,7 @@ impl State {
             }
         }
         blank.iter().for_each(|volume| self.lacks_data(volume, node));
+        self.keep_for_lost_rollbacks(|on, copy| (on, copy) == (node, path));
     }
 
     /// Notes that a snapshot is deleted, for the copies on nodes that have left the cluster.

@@ -152,6 +152,21 @@ fn is_not_forgotten(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result
     Err(Refusal::new(Code::DataLoss, why).about(name).remedy(remedy))
 }
 
+/// Refuses to overwrite a disk that may have writes which the volume has gone on without.
+fn keep_ahead(state: &State, new: &Volume, replica: &Replica) -> Result<(), Refusal> {
+    let (name, Replica { node, disk }) = (&new.name, replica);
+    let was_equal = earlier(state, new)
+        .is_some_and(|old| old.complete.contains(node) && old.volume.replicas.contains(replica));
+    if was_equal || !state.storage.disk(node, disk).is_some_and(|d| d.ahead && d.is_kept()) {
+        return Ok(());
+    }
+    let why = format!("nothing was changed: {disk} on {node} may have data that {name} lacks");
+    let remedy = format!(
+        "apply a file without that replica, and save the disk with `crm pool recover {node}:{disk}`; --force overwrites it"
+    );
+    Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy))
+}
+
 /// Returns the decisions that restore a volume; none for a volume that starts anew.
 pub(super) fn decisions(
     state: &State,
@@ -164,6 +179,10 @@ pub(super) fn decisions(
         Command::DecideReplica { node, decision: Decision::Source, .. } => Some(node),
         _ => None,
     });
+    let source = chosen.or_else(|| new.near().next().map(|first| &first.node));
+    for copy in new.replicas.iter().filter(|replica| Some(&replica.node) != source) {
+        consent.check(|| keep_ahead(state, new, copy));
+    }
     let sources = new.near().filter(|replica| chosen.is_none_or(|node| replica.node == *node));
     let sources = sources.take(if new.assume_clean { usize::MAX } else { 1 });
     for source in sources {

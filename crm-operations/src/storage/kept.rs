@@ -94,14 +94,14 @@ pub(crate) fn release_later(status: &StatusReply, gone: &Replica) -> Option<Comm
 }
 
 /// Refuses a kept disk for a new replica, unless it has been a disk of that very volume since its
-/// last rollback.
+/// last rollback, and has nothing that the volume lacks.
 pub(crate) fn refuse_other(state: &State, name: &str, new: &Replica) -> Result<(), Refusal> {
     let Replica { node, disk } = new;
     let own = state.cib.volume(name).map(|_| state.volume_id(name));
     let day0 = state.cib.volume(name).map(|volume| volume.day0);
     let is_other =
         |d: &PoolDisk| Some(d.volume_id) != own || d.made_for.is_some() && d.made_for != day0;
-    let other = state.storage.disk(node, disk).filter(|d| d.is_kept() && is_other(d));
+    let other = state.storage.disk(node, disk).filter(|d| d.is_kept() && (d.ahead || is_other(d)));
     other.map_or(Ok(()), |record| {
         let why = format!("{disk} on {node} holds the data of the volume `{}`", record.volume);
         let remedy = format!("to get that data back: crm pool recover {node}:{disk}");

@@ -157,3 +157,43 @@ def damage_looks_empty(o: Owner) -> None:
     o.create("empty")
     o.must("crm volume receive empty --from /lab/s")
     need("empty@before" not in o.must("crm snapshot list"), "an empty snapshot stays")
+
+
+@case("own", only="directory")
+def copy_from_before_a_rollback_vanishes(o: Owner) -> None:
+    """That one copy is lost, and its snapshot is deleted as the status advises. The disk stays."""
+    data = miss_a_rollback(o)
+    key, = (key for key in st.snapshots(o.status()) if "before-rollback" in key)
+    o.must(f"rm {o.copies(key)['alpha']}")
+    until("the advice", lambda: f"crm snapshot delete {key}" in o.do("crm status").text)
+    o.must(f"crm snapshot delete {key}")
+    o.day()
+    need(o.holders(data, "beta"), "the last copy of the former data is gone")
+
+
+@case("own")
+def newer_disk_is_named_again(o: Owner) -> None:
+    """`promote --force` has passed a disk over. A file or `add-replica` does not overwrite it."""
+    names = ("filed", "added")
+    for name in names:
+        o.filled(name, nodes=("beta", "alpha"))
+        o.insist(f"crm volume promote {name}", "beta")
+    o.home = "gamma"
+    o.lose("alpha")
+    new = {name: o.using(name, scribble_line(name), "beta") for name in names}
+    disk = o.replicas("added")["beta"]
+    o.machines.off("beta")
+    o.cluster.boot("alpha")
+    for name in names:
+        o.insist(f"crm volume promote {name} --force && crm volume demote {name}")
+    old = o.read("filed")
+    o.must("crm configure show filed >/tmp/file && crm configure delete filed")
+    o.must("crm volume remove-replica added beta")
+    o.regain("beta")
+    o.rest()
+    for line in ("configure load update /tmp/file", f"volume add-replica added beta:{disk}"):
+        need("crm pool recover" in o.do(f"crm {line}").text, f"`{line}` does not warn")
+    o.must("sed -Ei 's/replica=\"?beta:[^ ]*//' /tmp/file && crm configure load update /tmp/file")
+    need(o.read("filed") == old, "the volume has not come back")
+    o.day()
+    need(all(o.holders(data, "beta") for data in new.values()), "the newer writes are gone")
