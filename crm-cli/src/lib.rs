@@ -24,6 +24,7 @@ mod named;
 mod networks;
 mod node;
 mod prompt;
+mod question;
 mod ra;
 mod resource;
 mod scene;

@@ -20,11 +20,11 @@ use crate::args::{CommonArgs, CreateCmd, Placing, ServiceAddress};
 use crate::change::commit::check;
 use crate::change::{missing_agents, preview};
 use crate::fail::Fail;
-use crate::files::source::confirmed;
 use crate::files::text_file::refuse;
 use crate::job;
 use crate::named::known_node;
 use crate::networks;
+use crate::question::agrees;
 use crate::shell::Shell;
 use crate::storage::placing;
 use crate::volume::{Disks, plain_volume};
@@ -100,7 +100,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: &CreateCmd) -> Result<(), Fail
         shell.ui.say("nothing was changed (--dry-run)");
         return Ok(());
     }
-    if !common.yes && !confirmed("create it?", "--yes")? {
+    if !common.yes && !agrees(shell, &status.state.cib, "create it?")? {
         shell.ui.say("nothing was changed");
         return Ok(());
     }

@@ -125,7 +125,11 @@ pub(crate) fn delete(shell: &mut Shell<'_>, args: &DeleteArgs) -> Result<(), Fai
     if !force {
         match shell.ui.ask(&format!("stop and delete {service}?")).context("ask on the terminal")? {
             Some(false) => return Err(Fail::refused("nothing was changed")),
-            agreed => force = agreed.is_some(),
+            Some(true) => {
+                crate::question::must_still_hold(shell, &status.state.cib)?;
+                force = true;
+            }
+            None => {}
         }
     }
     let operation = Operation::Delete { service: service.clone(), wipe: args.wipe };

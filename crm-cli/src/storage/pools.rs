@@ -3,8 +3,8 @@
 use super::talk::{self, ask, on_pool};
 use crate::args::{Format, PoolCmd, PoolCreate};
 use crate::fail::Fail;
-use crate::files::source::confirmed;
 use crate::named::known_node;
+use crate::question::agrees;
 use crate::shell::Shell;
 use crate::status::replica_reports::until;
 use crate::ui::table;
@@ -57,7 +57,10 @@ fn discard(shell: &mut Shell<'_>, what: &[String], yes: bool) -> Result<(), Fail
     }
     let list: String = all.iter().map(|(node, path)| format!("  {node}:{path}\n")).collect();
     shell.ui.data(&list);
-    if !(yes || shell.force || confirmed("remove these disks, with all their data?", "--yes")?) {
+    if !(yes
+        || shell.force
+        || agrees(shell, &status.state.cib, "remove these disks, with all their data?")?)
+    {
         shell.ui.say("nothing was changed");
         return Ok(());
     }

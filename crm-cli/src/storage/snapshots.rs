@@ -3,9 +3,9 @@
 use super::talk::{self, about, ask, local, on_pool};
 use crate::args::{Format, SnapshotCmd};
 use crate::fail::Fail;
-use crate::files::source::confirmed;
 use crate::job;
 use crate::mount_points::free_directory;
+use crate::question::agrees;
 use crate::shell::Shell;
 use crate::ui::table;
 use crm_core::cib::{pool_of, show_size};
@@ -54,7 +54,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: SnapshotCmd) -> Result<(), Fai
             let found = find(&status.state, &snapshot)?;
             let (volume, when) = (&found.volume, time::sortable(found.when_ms, &shell.zone));
             shell.ui.say(&format!("{volume} goes back to {when}, and the services on it restart"));
-            if !(yes || shell.force || confirmed("roll it back?", "--yes")?) {
+            if !(yes || shell.force || agrees(shell, &status.state.cib, "roll it back?")?) {
                 shell.ui.say("nothing was changed");
                 return Ok(());
             }

@@ -3,9 +3,9 @@
 use super::words::verified;
 use crate::args::WaitArgs;
 use crate::fail::{Fail, version_of};
-use crate::files::source::confirmed;
 use crate::job::{self, Begun};
 use crate::named;
+use crate::question::agrees;
 use crate::shell::Shell;
 use crate::status::replica_reports;
 use crate::storage::talk;
@@ -109,7 +109,7 @@ pub(super) fn delete(shell: &mut Shell<'_>, name: &str, yes: bool) -> Result<(),
     let storage = &status.state.storage;
     let pooled = volume.replicas.iter().any(|r| storage.disk(&r.node, &r.disk).is_some());
     let question = format!("remove the disks of {name}, with all its data?");
-    if pooled && !(yes || shell.force || confirmed(&question, "--yes")?) {
+    if pooled && !(yes || shell.force || agrees(shell, &status.state.cib, &question)?) {
         shell.ui.say("nothing was changed");
         return Ok(());
     }

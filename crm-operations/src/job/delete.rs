@@ -152,7 +152,8 @@ pub(super) fn open(
     let state = &status.state;
     let Parts { resources, volumes, .. } = parts(&state.cib, service)?;
     if let Some(volume) = volumes.first().filter(|_| !force) {
-        let why = format!("this would delete the volume {} with its data", volume.name);
+        let all = volumes.iter().map(|one| format!("the volume {} with its data", one.name));
+        let why = format!("this would delete {}", Vec::from_iter(all).join(", and "));
         let remedy = format!("if that is meant: crm delete {service} --force");
         return Err(Refusal::new(Code::DataLoss, why).about(&volume.name).remedy(remedy));
     }

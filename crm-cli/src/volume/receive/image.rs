@@ -46,11 +46,23 @@ fn lock(path: &Path) -> Result<File, Fail> {
     let file = File::options().write(true).create(true).truncate(false).mode(0o600).open(path);
     let file = file.map_err(about(path))?;
     file.try_lock().map_err(about(path))?;
-    if file.metadata().map_err(about(path))?.nlink() > 1 {
+    must_be_only_name(path, &file)?;
+    Ok(file)
+}
+
+/// Refuses to write to an open file that has any other name than this one.
+fn must_be_only_name(path: &Path, file: &File) -> Result<(), Fail> {
+    let open = file.metadata().map_err(about(path))?;
+    let named = fs::metadata(path).map_err(about(path))?;
+    if (open.dev(), open.ino()) != (named.dev(), named.ino()) {
+        let why = format!("{} was replaced while the stream arrived", path.display());
+        return Err(Fail::with_remedy(why, "receive the stream again"));
+    }
+    if open.nlink() > 1 {
         let why = format!("{} has another hard link, which would change too", path.display());
         return Err(Fail::with_remedy(why, "put a copy in its place: cp --reflink=auto"));
     }
-    Ok(file)
+    Ok(())
 }
 
 /// Returns the length of a part. No image has such a length, so none can be taken for a part.
@@ -196,6 +208,7 @@ pub(super) fn receive(
             None => spooled = Some(spool::collect(shell, &files.spool, stream, header)?),
         }
         files.must_have_base(header)?;
+        must_be_only_name(path, &target.file)?;
     }
     if !part.exists() {
         note.write(&part_note).map_err(about(&part_note))?;

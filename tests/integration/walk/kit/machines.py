@@ -27,6 +27,7 @@ from .pools import KINDS
 
 HERE = Path(__file__).resolve().parent
 PATH = "/usr/local/sbin:/usr/sbin:/usr/bin:/sbin:/bin"
+ENVIRONMENT = {"PATH": PATH, "HOME": "/root"}
 FS_IOC_SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, 2
 LOOP_MAJOR = 7
 # The exit code of a command that was killed, or whose machine is off.
@@ -59,6 +60,11 @@ class Boot:
     pid: int
     # The device number of each disk, by its mount point.
     mounts: dict[str, int] = field(default_factory=dict)
+
+
+def entering(pid: int) -> list[str]:
+    """The words before a command that is to run on the machine with this first process."""
+    return ["nsenter", "-t", str(pid), *"-m -u -i -n -p -r -w".split()]
 
 
 class Machines:
@@ -234,12 +240,12 @@ class Machines:
         """Runs a line of bash, and returns its exit code and all its output."""
         if not (pid := self.pid(node)):
             return LOST, f"{node} is off".encode()
-        words = ["nsenter", "-t", str(pid), *"-m -u -i -n -p -r -w".split(),
+        words = [*entering(pid),
                  "timeout", "-s", "KILL", str(limit), "bash", "-o", "pipefail", "-c", line]
         # A file, because a process that the command leaves behind would keep a pipe open.
         with tempfile.TemporaryFile() as out:
             child = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=out, stderr=out,
-                                     start_new_session=True, env={"PATH": PATH, "HOME": "/root"})
+                                     start_new_session=True, env=ENVIRONMENT)
             # A process that waits for a frozen volume outlasts its KILL, and ends with the machine.
             with contextlib.suppress(subprocess.TimeoutExpired):
                 child.communicate(text.encode(), limit + 5)

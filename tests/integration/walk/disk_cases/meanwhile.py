@@ -1,0 +1,44 @@
+"""A command waits for an answer or for its input, and meanwhile its object becomes another one."""
+from kit.terminal import open_question
+
+from .case import case
+from .owner import Owner, need, need_data
+
+
+@case("own")
+def late_answer(o: Owner) -> None:
+    """A yes does not delete the volume that has got the name since the question."""
+    o.create("r0")
+    with open_question(o.machines, "alpha", "crm volume delete r0"):
+        o.must("crm volume delete r0 --yes")
+        data = o.filled("r0")
+    o.need_copies("r0", data)
+    o.create("r1")
+    o.manage("r1")
+    with open_question(o.machines, "alpha", "crm delete r1-disks --wipe"):
+        o.must("crm delete r1-disks --wipe --force")
+        data = o.filled("r1")
+        o.manage("r1")
+    o.need_copies("r1", data)
+    for line in ("crm volume delete r0", "crm delete r1-disks"):
+        with open_question(o.machines, "alpha", line):
+            o.rest()
+    need(not o.replicas("r0") and not o.replicas("r1"), "a yes has no effect")
+
+
+@case("own")
+def image_rotated_under_stream(o: Owner) -> None:
+    """An image is archived under another name while an increment arrives. That file stays."""
+    old = o.filled("r0")
+    o.snapshot("r0", "a")
+    new = o.fill("r0")
+    o.snapshot("r0", "b")
+    o.must("crm volume send r0@b --base a --to /lab/b")
+    for name, rotate in (("moved", "mv image old; cp old image"), ("linked", "ln image old")):
+        o.must(f"mkdir /data/{name}; crm volume send r0@a"
+               f" | crm volume receive --image /data/{name}/image")
+        o.do(f"cd /data/{name}; (head -c 6M; {rotate}; cat) </lab/b"
+             " | crm volume receive --image image")
+        need_data(o.digest("alpha", f"/data/{name}/old"), old, f"the {name} file")
+    o.must("crm volume receive --image /data/moved/image </lab/b")
+    need_data(o.digest("alpha", "/data/moved/image"), new, "the image")
