@@ -4,23 +4,27 @@
 use crate::fail::Fail;
 use crate::files::source::confirmed;
 use crate::shell::Shell;
-use crm_core::cib::Cib;
+use crm_core::store::State;
 
-/// Asks about something in the configuration `shown`. A script has to use `--yes` instead.
-pub(crate) fn agrees(shell: &mut Shell<'_>, shown: &Cib, question: &str) -> Result<bool, Fail> {
+/// Asks about something in the state `shown`. A script has to use `--yes` instead.
+pub(crate) fn agrees(shell: &mut Shell<'_>, shown: &State, question: &str) -> Result<bool, Fail> {
     if !confirmed(question, "--yes")? {
         return Ok(false);
     }
     must_still_hold(shell, shown).map(|()| true)
 }
 
-/// Refuses to go on if the configuration is no longer the one that a question was about.
-pub(crate) fn must_still_hold(shell: &mut Shell<'_>, shown: &Cib) -> Result<(), Fail> {
-    if *shell.daemon.status()?.state.cib == *shown {
+/// Refuses to go on if the configuration has changed, or a name now means another snapshot.
+pub(crate) fn must_still_hold(shell: &mut Shell<'_>, shown: &State) -> Result<(), Fail> {
+    let now = shell.daemon.status()?.state;
+    let mut snapshots = now.storage.snapshots.iter();
+    let is_same = snapshots
+        .all(|(key, one)| shown.storage.snapshots.get(key).is_none_or(|old| old.id == one.id));
+    if is_same && now.cib == shown.cib {
         return Ok(());
     }
     Err(Fail::with_remedy(
-        "nothing was done: the configuration has changed while this question was open",
+        "nothing was done: the configuration or a snapshot has changed while this question was open",
         "run the command again",
     ))
 }

@@ -100,7 +100,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: &CreateCmd) -> Result<(), Fail
         shell.ui.say("nothing was changed (--dry-run)");
         return Ok(());
     }
-    if !common.yes && !agrees(shell, &status.state.cib, "create it?")? {
+    if !common.yes && !agrees(shell, &status.state, "create it?")? {
         shell.ui.say("nothing was changed");
         return Ok(());
     }
@@ -350,6 +350,7 @@ mod tests {
                 untouched: None,
                 lacks_data: false,
                 was_left: false,
+                content: None,
                 target: None,
             };
             bed.disks.insert((node.to_owned(), "/dev/sdb".to_owned()), disk);

@@ -126,7 +126,7 @@ pub(crate) fn delete(shell: &mut Shell<'_>, args: &DeleteArgs) -> Result<(), Fai
         match shell.ui.ask(&format!("stop and delete {service}?")).context("ask on the terminal")? {
             Some(false) => return Err(Fail::refused("nothing was changed")),
             Some(true) => {
-                crate::question::must_still_hold(shell, &status.state.cib)?;
+                crate::question::must_still_hold(shell, &status.state)?;
                 force = true;
             }
             None => {}

@@ -59,7 +59,7 @@ fn discard(shell: &mut Shell<'_>, what: &[String], yes: bool) -> Result<(), Fail
     shell.ui.data(&list);
     if !(yes
         || shell.force
-        || agrees(shell, &status.state.cib, "remove these disks, with all their data?")?)
+        || agrees(shell, &status.state, "remove these disks, with all their data?")?)
     {
         shell.ui.say("nothing was changed");
         return Ok(());

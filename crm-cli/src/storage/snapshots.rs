@@ -54,7 +54,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: SnapshotCmd) -> Result<(), Fai
             let found = find(&status.state, &snapshot)?;
             let (volume, when) = (&found.volume, time::sortable(found.when_ms, &shell.zone));
             shell.ui.say(&format!("{volume} goes back to {when}, and the services on it restart"));
-            if !(yes || shell.force || agrees(shell, &status.state.cib, "roll it back?")?) {
+            if !(yes || shell.force || agrees(shell, &status.state, "roll it back?")?) {
                 shell.ui.say("nothing was changed");
                 return Ok(());
             }

@@ -109,7 +109,7 @@ pub(super) fn delete(shell: &mut Shell<'_>, name: &str, yes: bool) -> Result<(),
     let storage = &status.state.storage;
     let pooled = volume.replicas.iter().any(|r| storage.disk(&r.node, &r.disk).is_some());
     let question = format!("remove the disks of {name}, with all its data?");
-    if pooled && !(yes || shell.force || agrees(shell, &status.state.cib, &question)?) {
+    if pooled && !(yes || shell.force || agrees(shell, &status.state, &question)?) {
         shell.ui.say("nothing was changed");
         return Ok(());
     }

@@ -13,6 +13,12 @@ def late_answer(o: Owner) -> None:
         o.must("crm volume delete r0 --yes")
         data = o.filled("r0")
     o.need_copies("r0", data)
+    o.snapshot("r0")
+    with open_question(o.machines, "alpha", "crm snapshot rollback r0@s"):
+        o.must("crm snapshot delete r0@s")
+        o.snapshot("r0")
+        data = o.fill("r0")
+    need_data(o.read("r0"), data, "r0, after a yes to a former snapshot,")
     o.create("r1")
     o.manage("r1")
     with open_question(o.machines, "alpha", "crm delete r1-disks --wipe"):
