@@ -30,9 +30,22 @@ fn is_missing(state: &State, volume: &str, node: &str) -> bool {
     })
 }
 
+/// Returns whether the replica on `other` says that it lacks data, while the one on `node` is
+/// whole. The record is wrong then: `other` was discarded, or has found that it went back in time.
+fn has_yielded(state: &State, volume: &str, other: &str, node: &str) -> bool {
+    let disk = |on| report(state, volume, on).map(|said| said.disk);
+    matches!(disk(other), Some(DiskState::Inconsistent | DiskState::Outdated))
+        && matches!(disk(node), Some(DiskState::Consistent | DiskState::UpToDate))
+}
+
 pub(super) fn none_better(status: &StatusReply, volume: &str, node: &str) -> Result<(), Refusal> {
     let alive = |other: &String| status.nodes.get(other).is_some_and(|line| line.alive);
     let mut better = better(status, volume, node);
+    if let [only] = better.as_slice()
+        && has_yielded(&status.state, volume, only, node)
+    {
+        return Ok(());
+    }
     better.retain(|other| !is_missing(&status.state, volume, other));
     better.into_iter().find(alive).map_or(Ok(()), |other| {
         let why = format!("{other} has every write of {volume} and can be reached");

@@ -130,7 +130,9 @@ impl<D: Clone> Engine<D> {
         } else if self.change.busy() {
             Err(Refusal::Busy)
         } else {
-            if self.head.current == NEVER {
+            // The loser of a split brain has no generation either, and the record may still name
+            // it. Its half of a copy must not overwrite the winner.
+            if self.head.current == NEVER && self.head.goal == NEVER {
                 self.hold_data();
             } else if self.disk == Disk::Consistent && self.sees_primary().is_none() {
                 self.become_up_to_date();
