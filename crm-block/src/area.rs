@@ -260,6 +260,7 @@ pub(crate) fn inspect(path: &str, last_end: Option<u64>) -> Result<DiskReport, R
             untouched: None,
             lacks_data: false,
             was_left: false,
+            content: None,
             target: crm_host::target_of(path),
         })
     };

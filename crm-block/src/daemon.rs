@@ -515,7 +515,9 @@ impl Daemon {
         let (untouched, lacks_data) = crate::released::untouched(&self.places, disk).unzip();
         let lacks_data = lacks_data == Some(true) || self.is_unfilled_spare(disk, &report);
         let was_left = crate::replaced::was_left(&self.places, disk)?;
-        Ok(DiskReport { untouched, lacks_data, was_left, ..report })
+        let is_unknown = report.replica.is_none() && self.user_of(disk).is_none();
+        let content = is_unknown.then(|| crate::identity::content(disk.as_ref())).transpose()?;
+        Ok(DiskReport { untouched, lacks_data, was_left, content, ..report })
     }
 
     fn user_of(&self, disk: &str) -> Option<Arc<Entry>> {

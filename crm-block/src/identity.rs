@@ -7,7 +7,7 @@
 use crate::disk::Disk;
 use crate::store::Memory;
 use crate::sums::Sums;
-use crm_proto::block::VolumeSpec;
+use crm_proto::block::{DiskContent, VolumeSpec};
 use crm_replica::activity::EXTENT_BLOCKS;
 use crm_replica::bitmap::{BLOCK, PAGE, index, number};
 use crm_replica::checksums::{self, Record};
@@ -191,6 +191,16 @@ pub(crate) fn signature(path: &Path) -> io::Result<Option<String>> {
         Some(8) => Ok(Some("mixture of signatures".to_owned())),
         _ => Err(io::Error::other(String::from_utf8_lossy(&found.stderr).trim().to_owned())),
     }
+}
+
+/// Tells by samples what a disk holds.
+pub(crate) fn content(path: &Path) -> io::Result<DiskContent> {
+    let disk = Disk::open_to_read(path)?;
+    let size = disk.length()? / BLOCK * BLOCK;
+    if size == 0 || disk.used_blocks(size).next().is_none() {
+        return Ok(DiskContent::Blank);
+    }
+    Ok(if signature(path)?.is_some() { DiskContent::Known } else { DiskContent::Raw })
 }
 
 #[cfg(test)]

@@ -379,9 +379,24 @@ pub struct DiskReport {
     /// A replica has left it, and has not removed its metadata.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub was_left: bool,
+    /// What samples show of a disk without metadata.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub content: Option<DiskContent>,
     /// It is equal for two names of one disk.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,
+}
+
+/// What a disk without metadata holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum DiskContent {
+    /// All samples are zero.
+    Blank,
+    /// A file system or another known signature.
+    Known,
+    /// Any other data.
+    Raw,
 }
 
 /// Why it is not known what a disk holds.

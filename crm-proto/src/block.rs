@@ -7,8 +7,8 @@ use std::path::PathBuf;
 
 pub use crm_core::lease::{self, Attachment, Usage};
 pub use crm_core::report::{
-    Connection, Counters, DiskReport, DiskState, FoundReplica, Lag, LinkStatus, MetadataPlace,
-    PeerStatus, ReplicaReport, VerifyStatus, VolumeStatus,
+    Connection, Counters, DiskContent, DiskReport, DiskState, FoundReplica, Lag, LinkStatus,
+    MetadataPlace, PeerStatus, ReplicaReport, VerifyStatus, VolumeStatus,
 };
 pub use crm_core::volume_spec::{
     Encryption, Members, ReplicaSpec, VolumeSpec, disk_bytes_for, largest_volume,

@@ -23,6 +23,7 @@ fn fit(bed: &mut Bed, (node, disk): (&str, &str), mib: u64, replica: Option<Foun
         untouched: None,
         lacks_data: false,
         was_left: false,
+        content: None,
         target: None,
     };
     bed.disks.insert((node.to_owned(), disk.to_owned()), report);

@@ -6,8 +6,8 @@ mod cluster;
 pub mod replicas;
 
 pub use crate::volume_status::{
-    Connection, Counters, DiskReport, DiskState, FoundReplica, Lag, LinkStatus, MetadataPlace,
-    NoReport, PeerStatus, Proof, ReplicaReport, VerifyStatus, VolumeStatus,
+    Connection, Counters, DiskContent, DiskReport, DiskState, FoundReplica, Lag, LinkStatus,
+    MetadataPlace, NoReport, PeerStatus, Proof, ReplicaReport, VerifyStatus, VolumeStatus,
 };
 pub use change::{Change, ChangeKind, Event};
 pub use cluster::{LinkLine, Mode, NodeLine, ReversionLine, StatusReply, VotesLine};

@@ -11,7 +11,7 @@ use super::{Consent, Inspect};
 use crm_core::cib::{Replica, Volume};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::replicas::report;
-use crm_core::report::{FoundReplica, NoReport};
+use crm_core::report::{DiskContent, DiskReport, FoundReplica, NoReport};
 use crm_core::storage::Purpose;
 use crm_core::store::{Command, Decision, Retired, State};
 use std::collections::BTreeSet;
@@ -167,6 +167,32 @@ fn keep_ahead(state: &State, new: &Volume, replica: &Replica) -> Result<(), Refu
     Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy))
 }
 
+/// Refuses to copy a blank disk over data without a signature. After a reinstallation, nobody knows
+/// any more that this was a volume.
+fn keep_raw_data(
+    state: &State,
+    new: &Volume,
+    source: &Replica,
+    inspect: Inspect<'_>,
+) -> Result<(), Refusal> {
+    let mut copies = new.replicas.iter().filter(|r| *r != source && is_plain(state, r));
+    let is_raw = |disk: DiskReport| disk.content == Some(DiskContent::Raw) && !disk.lacks_data;
+    let Some(Replica { node, disk }) = copies.find(|r| inspect(r).is_ok_and(is_raw)) else {
+        return Ok(());
+    };
+    if inspect(source).is_ok_and(|first| first.content != Some(DiskContent::Blank)) {
+        return Ok(());
+    }
+    let why = format!(
+        "nothing was changed: {disk} on {node} holds data, and would be overwritten from {}, whose disk is blank or out of reach",
+        source.node
+    );
+    let remedy = format!(
+        "choose another disk, or go on with that data: list {node} first in a file; --force overwrites it"
+    );
+    Err(Refusal::new(Code::DataLoss, why).about(&new.name).about(node).remedy(remedy))
+}
+
 /// Returns the decisions that restore a volume; none for a volume that starts anew.
 pub(super) fn decisions(
     state: &State,
@@ -186,7 +212,10 @@ pub(super) fn decisions(
     let sources = new.near().filter(|replica| chosen.is_none_or(|node| replica.node == *node));
     let sources = sources.take(if new.assume_clean { usize::MAX } else { 1 });
     for source in sources {
-        consent.check(|| keep_data(state, new, source, inspect));
+        consent.check(|| {
+            keep_data(state, new, source, inspect)?;
+            keep_raw_data(state, new, source, inspect)
+        });
     }
     Ok(all)
 }

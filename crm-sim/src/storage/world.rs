@@ -233,6 +233,7 @@ impl World {
                 untouched,
                 lacks_data: false,
                 was_left: false,
+                content: None,
                 target: None,
             })
         };

@@ -116,7 +116,8 @@ def export_on_used_plain_disk(o: Owner) -> None:
       alpha: /data/main/crm-r0-694195f60cea
       beta: /data/plain
 """
-    o.must("crm apply - --stopped", text=o.export() + volume)
+    need("holds data" in o.apply(o.export() + volume).text, "the plain disk is overwritten")
+    o.must("crm apply - --stopped --force", text=o.export() + volume)
     until("both are in sync", lambda: len(st.in_sync(o.status(), "r0")) == 2)
     o.need_copies("r0", o.read("r0"))
 
