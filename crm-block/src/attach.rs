@@ -360,6 +360,9 @@ impl<'a> Site<'a> {
                 Some((volume, node)) => Some(replica_name(&volume, &node)),
                 None => identity::signature(Path::new(own_disk(spec)))?.map(|s| format!("a {s}")),
             };
+            let is_used =
+                spec.must_be_blank && self.disk.used_blocks(spec.size_bytes).next().is_some();
+            let found = found.or_else(|| is_used.then(|| "data without a signature".to_owned()));
             let place = area::place(self.disk.length()?, spec.size_bytes);
             let room =
                 place.filter(|_| !spec.metadata_in_files).map_or(spec.size_bytes, |p| p.room);

@@ -321,6 +321,7 @@ impl Daemon {
             create: true,
             force: false,
             force_if_refused: false,
+            must_be_blank: false,
             force_number: None,
             cloned_from: None,
             ..spec.clone()

@@ -75,6 +75,9 @@ pub struct VolumeSpec {
     /// The same, but a replica that can start on the disk keeps its data.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force_if_refused: bool,
+    /// A new disk is refused if it has any data, also without a signature.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub must_be_blank: bool,
     /// Tells a new decision for one of these from one that is sent again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub force_number: Option<u64>,

@@ -281,6 +281,7 @@ fn definition() -> block::Request {
         resync_rate: None,
         force: false,
         force_if_refused: false,
+        must_be_blank: false,
         force_number: None,
         cloned_from: None,
         metadata_in_files: false,

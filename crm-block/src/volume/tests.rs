@@ -58,6 +58,7 @@ fn specs(dir: &Path, names: &[&str], size: u64, clean: bool) -> Vec<VolumeSpec> 
             resync_rate: None,
             force: false,
             force_if_refused: false,
+            must_be_blank: false,
             force_number: None,
             cloned_from: None,
             metadata_in_files: false,

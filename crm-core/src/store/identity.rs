@@ -18,7 +18,10 @@ pub const LEVEL_OF_IDS: u32 = 10;
 /// Returns whether a command has something that needs [`LEVEL_OF_IDS`].
 pub(super) fn needs_ids(command: &Command) -> bool {
     matches!(command, Command::All(all) if all.iter().any(needs_ids))
-        || matches!(command, Command::DecideReplica { decision: Decision::GiveUp, .. })
+        || matches!(
+            command,
+            Command::DecideReplica { decision: Decision::GiveUp | Decision::Unseen, .. }
+        )
         || matches!(command, Command::Job(JobEntry::Begin(job))
             if matches!(job.task, Task::Arrange(_) | Task::Receive { .. }))
         || matches!(

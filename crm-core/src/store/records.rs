@@ -157,6 +157,9 @@ pub struct Replicas {
     /// The number of the last such decision for each node. A later one has a higher number.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub takes: BTreeMap<String, u64>,
+    /// See [`Decision::Unseen`].
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub unseen: BTreeSet<String>,
     /// Nodes whose data was given up. Their replicas start without data.
     #[serde(default)]
     pub given_up: BTreeSet<String>,
@@ -188,6 +191,8 @@ pub enum Decision {
     Source,
     /// This replica's data is given up, and is copied from another one again.
     GiveUp,
+    /// Nobody could look at this disk of a new volume. Its node takes it only if it is blank.
+    Unseen,
 }
 
 /// A volume that was found on the disks after the log was lost.

@@ -35,6 +35,7 @@ impl Replicas {
                 self.first.remove(number);
                 self.taken.remove(number);
                 self.takes.remove(number);
+                self.unseen.remove(number);
                 self.given_up.remove(number);
                 self.empty.remove(number);
                 number.clear();
@@ -344,6 +345,7 @@ impl State {
             replicas.first.remove(node);
         }
         replicas.taken.remove(node);
+        replicas.unseen.remove(node);
         let is_reset = (other || new && may_be_reset) && replicas.given_up.remove(node);
         // Such a replica is about to start with the volume's initial data.
         let first = replicas.first.contains(node);
@@ -395,6 +397,7 @@ impl State {
             }
             Decision::Source => return self.choose_source(name, node),
             Decision::Discard => replicas.checkpoint = 0,
+            Decision::Unseen => _ = replicas.unseen.insert(node),
             Decision::GiveUp => return self.give_up(name, node),
             Decision::Trust => {
                 let others = replicas.numbers.iter().filter(|n| !n.is_empty() && **n != node);

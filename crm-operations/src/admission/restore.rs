@@ -193,6 +193,24 @@ fn keep_raw_data(
     Err(Refusal::new(Code::DataLoss, why).about(&new.name).about(node).remedy(remedy))
 }
 
+/// Leaves [`keep_raw_data`] to the nodes that do not answer now, or that lack their device.
+fn unseen(state: &State, new: &Volume, inspect: Inspect<'_>) -> Vec<Command> {
+    let is_unseen = |own: &&Replica| match inspect(own) {
+        Ok(_) => false,
+        Err(NoReport::Silent(_)) => true,
+        // A missing file is made at once.
+        Err(NoReport::Unreadable(_)) => own.disk.starts_with("/dev/"),
+    };
+    let is_new = state.has_ids() && earlier(state, new).is_none();
+    let plain = new.replicas.iter().filter(|own| is_new && is_plain(state, own));
+    let decide = |own: &Replica| Command::DecideReplica {
+        volume: new.name.clone(),
+        node: own.node.clone(),
+        decision: Decision::Unseen,
+    };
+    plain.filter(is_unseen).map(decide).collect()
+}
+
 /// Returns the decisions that restore a volume; none for a volume that starts anew.
 pub(super) fn decisions(
     state: &State,
@@ -217,7 +235,7 @@ pub(super) fn decisions(
             keep_raw_data(state, new, source, inspect)
         });
     }
-    Ok(all)
+    Ok([all, unseen(state, new, inspect)].concat())
 }
 
 fn choose(

@@ -95,12 +95,18 @@ pub fn may_invalidate(status: &StatusReply, name: &str, node: &str) -> Result<()
 /// it refuses a peer, as in a split brain: then only a person can choose.
 ///
 /// # Errors
-/// Nobody is to choose, and it has the only data that is up to date.
+/// Nobody is to choose, and it has data that another replica lacks.
 pub fn may_discard(state: &State, name: &str, node: &str, apart: bool) -> Result<(), Refusal> {
-    if apart || !state.up_to_date(name).iter().eq([node]) {
+    let good = state.up_to_date(name);
+    let count = state.cib.volume(name).map_or(0, |volume| volume.replicas.len());
+    if apart || !good.contains(node) || good.len() >= count.max(2) {
         return Ok(());
     }
-    let why = format!("{name} has no split brain on {node}, which has its only up-to-date replica");
+    let which = match good.len() {
+        1 => "its only up-to-date replica",
+        _ => "data that another replica lacks",
+    };
+    let why = format!("{name} has no split brain on {node}, which has {which}");
     Err(Refusal::new(Code::DataLoss, why).about(name).remedy(format!("crm volume status {name}")))
 }
 
@@ -157,8 +163,8 @@ pub fn may_decide(
         }
         Decision::GiveUp => may_invalidate(status, name, node),
         // The first only tells of an order that `may_discard` has passed. The log checks the
-        // second.
-        Decision::Discard | Decision::Source => Ok(()),
+        // second. The third gives nothing up.
+        Decision::Discard | Decision::Source | Decision::Unseen => Ok(()),
     }
 }
 

@@ -35,13 +35,14 @@ impl<D: Clone> Engine<D> {
         if !self.head.consistent || self.head.current == NEVER {
             return false;
         }
-        let about = (self.head.current, self.change.discard);
+        let about = (self.head.current, peer.is_in(self.change.discard));
         match self.consent {
             Consent::Unneeded => false,
             Consent::From(at, asked) if asked == about => self.now < at,
             Consent::Needed | Consent::From(..) => {
                 self.consent = Consent::From(self.now + CONSENT_MS, about);
-                self.out.push(Effect::MayIResync { peer, discards: self.change.discard });
+                self.out
+                    .push(Effect::MayIResync { peer, discards: peer.is_in(self.change.discard) });
                 true
             }
         }

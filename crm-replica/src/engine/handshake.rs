@@ -28,11 +28,11 @@ impl<D: Clone> Engine<D> {
             lost_as_primary: self.peers[at].lost_as_primary,
             far: self.is_far(),
         };
-        Hello { trail: self.peers[at].features.checkpoints.then_some(trail), ..self.hello() }
+        Hello { trail: self.peers[at].features.checkpoints.then_some(trail), ..self.hello(peer) }
     }
 
     /// Returns the state that must not change during a handshake.
-    fn hello(&self) -> Hello {
+    fn hello(&self, peer: ReplicaId) -> Hello {
         let target_of =
             self.others().find(|p| matches!(self.peers[usize::from(*p)].sync, Sync::Target { .. }));
         Hello {
@@ -45,7 +45,7 @@ impl<D: Clone> Engine<D> {
             disk: self.disk,
             primary: self.is_primary(),
             crashed: self.crashed,
-            discard: self.change.discard,
+            discard: peer.is_in(self.change.discard),
             sees_primary: self.sees_primary(),
             target_of,
             goal: self.head.goal,
@@ -238,7 +238,7 @@ impl<D: Clone> Engine<D> {
         if !last {
             return;
         }
-        let now = self.hello();
+        let now = self.hello(peer);
         let p = &self.peers[usize::from(peer)];
         let (Some(verdict), Some(mine), Some(theirs)) =
             (p.verdict, p.mine.clone(), p.theirs.clone())
@@ -303,7 +303,8 @@ impl<D: Clone> Engine<D> {
             }
         }
         self.use_consent();
-        if std::mem::take(&mut self.change.discard) {
+        if peer.is_in(self.change.discard) {
+            self.change.discard = 0;
             // From here on this counts as an old replica, also after a crash during the resync.
             let parent = self.head.bitmap[usize::from(peer)];
             let tracked = parent != NEVER

@@ -17,8 +17,9 @@ pub(super) struct Change {
     pub(super) granted: Option<ReplicaId>,
     pub(super) demoting: Option<Demoting>,
     pub(super) closing: Option<Closing>,
-    /// The operator has discarded the changes of this replica. That never includes later writes.
-    pub(super) discard: bool,
+    /// The peers in whose favour the operator has discarded the changes of this replica. That never
+    /// includes later writes.
+    pub(super) discard: u32,
     pub(super) to_drop: u32,
     pub(super) rotate: bool,
     /// Peers that reconnected before the new generation was settled. Writes that waited for them
@@ -84,12 +85,12 @@ impl<D: Clone> Engine<D> {
     /// Continues the commands whose conditions are met.
     pub(super) fn advance_commands(&mut self) {
         // There was nothing to discard, or the data is in use again.
-        if self.change.discard
+        if self.change.discard != 0
             && (self.is_primary()
                 || self.sees_primary().is_some_and(|p| self.same_data(p))
                 || self.others().all(|p| self.same_data(p)))
         {
-            self.change.discard = false;
+            self.change.discard = 0;
         }
         self.promotion_check();
         if self.rotation_due()
@@ -121,7 +122,11 @@ impl<D: Clone> Engine<D> {
             self.reply(id, Err(Refusal::Busy));
             return;
         }
-        self.change.discard = true;
+        // A replica that was no party to the split brain may be older than both sides.
+        let is_refused = |p: &ReplicaId| self.peers[usize::from(*p)].why.is_some();
+        let winners =
+            self.others().filter(is_refused).fold(self.change.discard, |all, p| all | p.bit());
+        self.change.discard = if winners == 0 { u32::MAX } else { winners };
         for p in self.others().collect::<Vec<_>>() {
             self.hang_up(p);
             self.peers[usize::from(p)].why = None;

@@ -356,3 +356,20 @@ fn a_replica_from_before_a_deletion_does_not_take_part() {
         assert!(stage.engine(2).checkpoint() > FIRST);
     }
 }
+
+#[test]
+fn a_discard_counts_only_towards_the_peers_that_were_refused() {
+    let mut stage = Stage::new(3);
+    stage.cut_off(2);
+    stage.promote(0, &[2]).unwrap();
+    stage.write(0, 9, 1);
+    let written = stage.value(0, 9);
+    stage.demote(0);
+    stage.trust(0).unwrap();
+    stage.join(0, 1);
+    assert_eq!(stage.engine(1).view().peers[0].link, Link::StandAlone);
+    stage.cut(0, 1);
+    stage.discard(1);
+    stage.join(1, 2);
+    assert_eq!(stage.value(1, 9), written);
+}

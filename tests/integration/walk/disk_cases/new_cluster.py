@@ -34,8 +34,9 @@ def blank_disk_starts_alone(o: Owner) -> None:
     before = o.digest("alpha", "/data/cut")
     o.insist("crm volume resolve cut --discard alpha")
     until("the start of the copy", lambda: o.digest("alpha", "/data/cut") != before)
-    o.lose("alpha")
-    o.must("crm configure property resync-rate=100MiB", "gamma")
+    o.machines.off(*PAIR)
+    o.cluster.boot("beta")
+    o.insist("crm configure property resync-rate=100MiB", "gamma")
     o.regain("alpha")
     o.rest()
     for name in ("cut", "idle"):
@@ -60,3 +61,20 @@ def data_without_signature(o: Owner) -> None:
     turned = file.replace("alpha:", "?:").replace("beta:", "alpha:").replace("?:", "beta:")
     o.must("crm configure load update -", text=turned)
     o.need_copies("r0", data)
+
+
+@case("own", only="directory")
+def data_without_signature_away(o: Owner) -> None:
+    """The same while that node is off. It refuses its disk when it returns, but no blank one."""
+    o.must("head -c 16M /dev/urandom >/data/raw; truncate -s 32M /data/{raw,blank}; sync", "beta")
+    data = o.digest("beta", "/data/raw")
+    o.lose("beta")
+    o.must("crm configure load update -", text="".join(
+        f"volume {name} size=16M replica=alpha:/data/{name} replica=beta:/data/{name}\n"
+        for name in ("raw", "blank")))
+    o.regain("beta")
+    o.need_copies("blank", o.fill("blank"))
+    need_data(o.digest("beta", "/data/raw"), data, "the disk of beta")
+    need("holds data" in o.do("crm status").text, "the status does not say why")
+    o.must("crm volume replace raw beta --force")
+    o.need_copies("raw", o.fill("raw"))

@@ -197,3 +197,16 @@ def newer_disk_is_named_again(o: Owner) -> None:
     need(o.read("filed") == old, "the volume has not come back")
     o.day()
     need(all(o.holders(data, "beta") for data in new.values()), "the newer writes are gone")
+
+
+@case("own")
+def resolve_without_split_brain(o: Owner) -> None:
+    """`resolve` is typed on the good replicas while an old one is away. That one does not win."""
+    o.filled("r0", nodes=(*PAIR, "gamma"))
+    o.insist("crm volume promote r0")
+    o.lose("gamma")
+    data = o.fill("r0")
+    for node in PAIR:
+        o.do(f"crm volume resolve r0 --discard {node}", node)
+    o.regain("gamma")
+    o.need_copies("r0", data, 3)
