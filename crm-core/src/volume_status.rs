@@ -96,6 +96,12 @@ impl PeerStatus {
             && self.why.as_ref().is_some_and(|why| why.starts_with("split brain"))
     }
 
+    /// Checks whether a split brain comes from a disk that went back in time.
+    #[must_use]
+    pub fn is_split_by_restore(&self) -> bool {
+        self.why.as_ref().is_some_and(|why| why.starts_with("split brain: one side was restored"))
+    }
+
     /// Checks whether the peer has another definition of the volume, for example an earlier size.
     #[must_use]
     pub fn has_other_definition(&self) -> bool {

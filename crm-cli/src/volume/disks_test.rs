@@ -380,6 +380,7 @@ fn undo_fails_while_a_node_keeps_the_deleted_volume_from_coming_back() {
     let volume = bed.state.cib.volumes[0].clone();
     assert_eq!(crm(&mut bed, "configure delete r0").0, 0);
     bed.state.retired = vec![crm_core::store::Retired {
+        was_split: false,
         volume,
         complete: ["delta".into()].into(),
         id: crm_core::storage::VolumeId(1),

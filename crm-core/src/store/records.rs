@@ -234,6 +234,9 @@ pub struct Retired {
     /// Its last checkpoint. A complete disk below it went back in time while it was stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checkpoint: Option<u64>,
+    /// It had a split brain, so each disk may have writes that the others lack.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_split: bool,
 }
 
 /// A version of a secret.

@@ -65,7 +65,12 @@ impl State {
             let record = self.volumes.get(&volume.name).filter(|_| self.has_ids());
             let epoch = record.map(|record| record.epoch);
             let checkpoint = record.map(|_| self.checkpoint(&volume.name));
-            self.retired.push(Retired { volume, complete, id, epoch, checkpoint });
+            let mut reports = volume.replicas.iter().filter_map(|r| report(self, name, &r.node));
+            let was_split = self.has_ids() && reports.any(|said| !said.split_brain.is_empty());
+            if was_split {
+                self.fall_back(name, &volume.replicas);
+            }
+            self.retired.push(Retired { volume, complete, id, epoch, checkpoint, was_split });
         }
         // One that has come back, or whose disks are still in a pool, is not forgotten.
         let ids = self.has_ids();

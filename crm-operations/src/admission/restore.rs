@@ -155,8 +155,15 @@ fn is_not_forgotten(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result
 /// Refuses to overwrite a disk that may have writes which the volume has gone on without.
 fn keep_ahead(state: &State, new: &Volume, replica: &Replica) -> Result<(), Refusal> {
     let (name, Replica { node, disk }) = (&new.name, replica);
-    let was_equal = earlier(state, new)
-        .is_some_and(|old| old.complete.contains(node) && old.volume.replicas.contains(replica));
+    let old = earlier(state, new).filter(|old| old.volume.replicas.contains(replica));
+    if old.is_some_and(|old| old.was_split) {
+        let why = format!(
+            "nothing was changed: {name} had a split brain, and the changes on {node} would be lost"
+        );
+        let remedy = "apply a file with only the replica that you choose; --force gives them up";
+        return Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy));
+    }
+    let was_equal = old.is_some_and(|old| old.complete.contains(node));
     if was_equal || !state.storage.disk(node, disk).is_some_and(|d| d.ahead && d.is_kept()) {
         return Ok(());
     }
@@ -193,14 +200,8 @@ fn keep_raw_data(
     Err(Refusal::new(Code::DataLoss, why).about(&new.name).about(node).remedy(remedy))
 }
 
-/// Leaves [`keep_raw_data`] to the nodes that do not answer now, or that lack their device.
+/// Leaves [`keep_raw_data`] to the nodes that do not answer now, or that lack their disk so far.
 fn unseen(state: &State, new: &Volume, inspect: Inspect<'_>) -> Vec<Command> {
-    let is_unseen = |own: &&Replica| match inspect(own) {
-        Ok(_) => false,
-        Err(NoReport::Silent(_)) => true,
-        // A missing file is made at once.
-        Err(NoReport::Unreadable(_)) => own.disk.starts_with("/dev/"),
-    };
     let is_new = state.has_ids() && earlier(state, new).is_none();
     let plain = new.replicas.iter().filter(|own| is_new && is_plain(state, own));
     let decide = |own: &Replica| Command::DecideReplica {
@@ -208,7 +209,7 @@ fn unseen(state: &State, new: &Volume, inspect: Inspect<'_>) -> Vec<Command> {
         node: own.node.clone(),
         decision: Decision::Unseen,
     };
-    plain.filter(is_unseen).map(decide).collect()
+    plain.filter(|own| inspect(own).is_err()).map(decide).collect()
 }
 
 /// Returns the decisions that restore a volume; none for a volume that starts anew.

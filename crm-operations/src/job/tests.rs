@@ -528,7 +528,14 @@ fn force_for_a_volume_in_use_gives_up_no_data_of_a_deleted_one() {
     volume.replicas.iter_mut().for_each(|replica| replica.disk = "/dev/sdc".to_owned());
     let complete = ["delta".to_owned()].into();
     let id = cluster.state.volume_id("other");
-    let old = Retired { volume: volume.clone(), complete, id, epoch: None, checkpoint: None };
+    let old = Retired {
+        volume: volume.clone(),
+        complete,
+        id,
+        epoch: None,
+        checkpoint: None,
+        was_split: false,
+    };
     cluster.state.retired.push(old);
     cluster.untouched = vec!["alpha"];
     let cib = Cib { volumes: vec![volume], ..Cib::clone(&Cluster::new().state.cib) };

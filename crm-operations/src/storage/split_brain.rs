@@ -17,10 +17,14 @@ pub struct Side {
 }
 
 impl Side {
-    /// Reads the status of a replica. `None`: it has no split brain with that peer.
+    /// Reads the status of a replica. `None`: it has no split brain with that peer that a rule
+    /// can end. If a disk went back in time, nobody has counted what it lacks.
     #[must_use]
     pub fn of(node: &str, status: &VolumeStatus, peer: &str) -> Option<Self> {
-        let other = status.peers.iter().find(|p| p.node == peer && p.is_split_brain())?;
+        let other = status
+            .peers
+            .iter()
+            .find(|p| p.node == peer && p.is_split_brain() && !p.is_split_by_restore())?;
         let (primary, promoted_ms) = (status.primary, status.promoted_ms);
         let changed_bytes = other.out_of_sync_bytes;
         Some(Self { node: node.to_owned(), primary, changed_bytes, promoted_ms })

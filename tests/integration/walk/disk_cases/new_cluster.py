@@ -1,32 +1,57 @@
 """All nodes are installed anew. The first disk of a volume is blank, and the other has its data."""
-from kit.host import until
+from kit.host import until, within
 
 from .case import case
 from .owner import PAIR, Owner, need, need_data, scribble_line
 from .strangers import reinstall
 
 
-def create_plain(o: Owner, name: str) -> None:
+def create_plain(o: Owner, name: str, more: str = "") -> None:
     disks = " ".join(f"--replica {node}:/data/{name}" for node in PAIR)
-    o.must(f"crm volume create {name} 16M {disks} --wait")
+    o.must(f"crm volume create {name} 16M {disks} {more} --wait")
 
 
-@case("own", only="directory")
-def blank_disk_starts_alone(o: Owner) -> None:
-    """The export is applied while the data is away. The owner then chooses that data."""
+def start_without_data(o: Owner, names: tuple[str, ...], more: str = "") -> dict[str, str]:
+    """The export is applied while beta is away. Alpha writes to each volume but `idle`."""
     data = {}
-    for name in ("idle", "used", "cut"):
-        create_plain(o, name)
+    for name in names:
+        create_plain(o, name, more)
         data[name] = o.fill(name)
         o.need_copies(name, data[name])
     file = o.export()
     o.home = "gamma"
     reinstall(o.cluster)
     o.lose("beta")
-    o.must("rm /data/idle /data/used /data/cut && crm apply -", text=file)
-    for name in ("used", "cut"):
+    o.must(f"cd /data && rm {' '.join(names)} && crm apply -", text=file)
+    for name in sorted(set(names) - {"idle"}):
         o.using(name, scribble_line(name, 1))
     o.regain("beta")
+    return data
+
+
+@case("own", only="directory")
+def rule_prefers_blank_disk(o: Owner) -> None:
+    """The disk with the data has counted no changes. A rule does not discard it for that."""
+    data = start_without_data(o, ("r0",), "--option after-sb-0pri=discard-zero-changes")
+    need(not within(20, lambda: o.digest("beta", "/data/r0") != data["r0"]), "it is overwritten")
+
+
+@case("own", only="directory")
+def undo_in_split_brain(o: Owner) -> None:
+    """A deletion and its undo do not choose a side. The owner can choose either."""
+    data = start_without_data(o, ("r0",))
+    until("the split brain", lambda: "split brain" in o.do("crm status").text)
+    o.must("crm configure show r0 >/tmp/file && crm configure delete r0")
+    o.rest()
+    need("had a split brain" in o.do("crm undo").text, "undo does not warn")
+    o.must("sed -E 's/replica=\"?alpha:[^ ]*//' /tmp/file | crm --force configure load update -")
+    need_data(o.read("r0", "beta"), data["r0"], "the side that was chosen")
+
+
+@case("own", only="directory")
+def blank_disk_starts_alone(o: Owner) -> None:
+    """The owner chooses the disk with the data, and it wins, also if its copy is interrupted."""
+    data = start_without_data(o, ("idle", "used", "cut"))
     o.insist("crm volume resolve used --discard alpha")
     o.need_copies("used", data["used"])
     o.must("crm configure property resync-rate=256KiB")
@@ -68,6 +93,9 @@ def data_without_signature_away(o: Owner) -> None:
     """The same while that node is off. It refuses its disk when it returns, but no blank one."""
     o.must("head -c 16M /dev/urandom >/data/raw; truncate -s 32M /data/{raw,blank}; sync", "beta")
     data = o.digest("beta", "/data/raw")
+    o.do("crm configure load update -",
+         text="volume late size=16M replica=alpha:/data/late replica=beta:/data/mount/late\n")
+    o.must("cd /data && mkdir new && cp raw new/late && mv -T new mount && sync", "beta")
     o.lose("beta")
     o.must("crm configure load update -", text="".join(
         f"volume {name} size=16M replica=alpha:/data/{name} replica=beta:/data/{name}\n"
@@ -75,6 +103,7 @@ def data_without_signature_away(o: Owner) -> None:
     o.regain("beta")
     o.need_copies("blank", o.fill("blank"))
     need_data(o.digest("beta", "/data/raw"), data, "the disk of beta")
+    need_data(o.digest("beta", "/data/mount/late"), data, "the disk that was mounted late")
     need("holds data" in o.do("crm status").text, "the status does not say why")
     o.must("crm volume replace raw beta --force")
     o.need_copies("raw", o.fill("raw"))
