@@ -58,6 +58,7 @@ fn is_locked(file: &Path) -> Result<bool> {
 }
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "a test runs a line of the service's script")]
 fn the_service_cannot_take_a_lock_that_is_held() -> Result<()> {
     let file = std::env::temp_dir().join(format!("crm-lock-held-{}", std::process::id()));
     let line = format!("{TAKE_LOCK} 9>>{}", file.display());
