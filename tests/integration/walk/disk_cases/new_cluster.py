@@ -44,7 +44,10 @@ def undo_in_split_brain(o: Owner) -> None:
     o.must("crm configure show r0 >/tmp/file && crm configure delete r0")
     o.rest()
     need("had a split brain" in o.do("crm undo").text, "undo does not warn")
-    o.must("sed -E 's/replica=\"?alpha:[^ ]*//' /tmp/file | crm --force configure load update -")
+    load = "sed -E 's/replica=\"?alpha:[^ ]*//' /tmp/file | crm --force configure load update -"
+    take = "crm volume replace r0 beta --force"
+    need(take in o.do(load).text, "nothing says how to go on with that disk")
+    o.must(take)
     need_data(o.read("r0", "beta"), data["r0"], "the side that was chosen")
 
 
