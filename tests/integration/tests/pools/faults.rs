@@ -125,7 +125,8 @@ fn a_pool_that_hangs_or_fills_holds_no_write_and_loses_none() -> Result<()> {
     bed.is_whole()?;
 
     bed.sh("delta", &format!("cat /dev/zero >{POOL}/ballast; true"))?;
-    bed.soon("alpha", "crm status | grep 'pool main on delta: .* % full'")?;
+    // A report from the middle of that write already warns, but still allows new volumes.
+    bed.soon("alpha", "crm status | grep -E 'pool main on delta: (9[0-9]|100) % full'")?;
     bed.refuses("alpha", "crm volume create r1 1M", "% full")?;
     bed.sh(
         "alpha",
