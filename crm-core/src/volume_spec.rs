@@ -78,7 +78,7 @@ pub struct VolumeSpec {
     /// A new disk is refused if it has any data, also without a signature.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub must_be_blank: bool,
-    /// Tells a new decision for one of these from one that is sent again.
+    /// Tells a new decision to force a disk from one that is sent again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub force_number: Option<u64>,
     /// The disk here was made as a copy of this snapshot.

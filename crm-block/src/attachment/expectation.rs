@@ -22,7 +22,8 @@ impl Note {
     /// Returns whether the use here is that of an expected guest, while the node that it comes from
     /// still has the volume. A guest that has arrived may be an heir too, until it writes.
     fn may_take_over(&self) -> bool {
-        let (lease, me) = (&self.spec.lease, &self.spec.me);
+        let lease = &self.spec.lease;
+        let me = &self.spec.me;
         let Some(Tenure { wish, .. }) = self.tenure else { return false };
         let own = lease.users.get(me).filter(|own| own.id == wish.id);
         let is_source = |user: &User| {

@@ -154,7 +154,8 @@ fn is_not_forgotten(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result
 
 /// Refuses to overwrite a disk that may have writes which the volume has gone on without.
 fn keep_ahead(state: &State, new: &Volume, replica: &Replica) -> Result<(), Refusal> {
-    let (name, Replica { node, disk }) = (&new.name, replica);
+    let name = &new.name;
+    let Replica { node, disk } = replica;
     let old = earlier(state, new).filter(|old| old.volume.replicas.contains(replica));
     if old.is_some_and(|old| old.was_split) {
         let why = format!(
