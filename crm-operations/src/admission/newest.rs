@@ -97,6 +97,33 @@ fn keep_latest(
     })
 }
 
+/// Refuses to give up a whole disk while the record names only half copies. That is so while the
+/// side that has lost a split brain gets the data of the winner.
+fn keep_whole(
+    state: &State,
+    volume: &Volume,
+    is_leaving: impl Fn(&Replica) -> bool,
+    inspect: Inspect<'_>,
+) -> Result<(), Refusal> {
+    let name = &volume.name;
+    let recorded = recorded(state, volume);
+    let mut leaving = volume.replicas.clone();
+    leaving.retain(|on| is_leaving(on) && !recorded.contains(on));
+    let leaving = lineages(state, volume, &leaving, inspect)?;
+    let whole = leaving.iter().find(|(_, data)| data.consistent && data.generation != 0);
+    let Some(((node, _), Replica { node: half, .. })) = whole.zip(recorded.first()) else {
+        return Ok(());
+    };
+    let seen = lineages(state, volume, &recorded, inspect)?;
+    if seen.len() < recorded.len() || seen.values().any(|data| data.consistent) {
+        return Ok(());
+    }
+    let why =
+        format!("nothing was changed: {node} has a whole copy of {name}, and {half} only a part");
+    let remedy = format!("try again when {half} is up to date: crm volume status {name}");
+    Err(no(why, remedy).about(name).about(node))
+}
+
 fn runs(state: &State, name: &str, node: &str) -> bool {
     report(state, name, node).is_none_or(|report| report.disk != DiskState::Diskless)
 }
@@ -274,6 +301,7 @@ pub(super) fn keep(
     if old.day0 != new.day0 {
         return Ok(());
     }
+    keep_whole(state, old, |had| !new.replicas.contains(had), inspect)?;
     if old.replicas.iter().all(|replica| new.replicas.contains(replica)) {
         if new.far.is_subset(&old.far) {
             return Ok(());
@@ -437,6 +465,7 @@ pub(crate) fn may_do_without(
     node: &str,
     inspect: Inspect<'_>,
 ) -> Result<(), Refusal> {
+    keep_whole(state, volume, |replica| replica.node == node, inspect)?;
     let (own, others): (Vec<_>, Vec<_>) =
         recorded(state, volume).into_iter().partition(|replica| replica.node == node);
     keep_latest(state, volume, [&others, &own], inspect)

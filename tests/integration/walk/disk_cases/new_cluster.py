@@ -74,6 +74,26 @@ def blank_disk_starts_alone(o: Owner) -> None:
 
 
 @case("own", only="directory")
+def remove_winner(o: Owner) -> None:
+    """The side that was chosen stays until the other one has its data."""
+    data = start_without_data(o, ("r0",))
+    o.must("crm configure property resync-rate=256KiB")
+    o.rest()
+    before = o.digest("alpha", "/data/r0")
+    o.insist("crm volume resolve r0 --discard alpha")
+    until("the start of the copy", lambda: o.digest("alpha", "/data/r0") != before)
+    for line in (
+        "crm volume remove-replica r0 beta",
+        "crm volume replace r0 beta --with gamma:/data/r0",
+        "crm configure show r0 | sed -E 's/replica=\"?beta:[^ ]*//' | crm configure load update -",
+    ):
+        said = o.do(line).text
+        need("beta has a whole copy" in said and "beta" in o.replicas("r0"), f"`{line}`: {said}")
+    o.must("crm configure property resync-rate=100MiB")
+    o.need_copies("r0", data["r0"])
+
+
+@case("own", only="directory")
 def data_without_signature(o: Owner) -> None:
     """No metadata is left, and the data has no signature. A blank disk is not copied over it."""
     create_plain(o, "r0")
