@@ -19,6 +19,7 @@ use crm_import::drbd::{Metadata, Obstacle};
 use crm_proto::local::StatusReply;
 use nix::sys::stat::{major, minor};
 use std::fs::File;
+use std::io::{Seek, SeekFrom};
 use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt};
 
 pub(super) fn run(shell: &mut Shell<'_>, args: &AdoptDisk) -> Result<(), Fail> {
@@ -60,6 +61,18 @@ pub(super) fn run(shell: &mut Shell<'_>, args: &AdoptDisk) -> Result<(), Fail> {
     }
     // The replica may have put metadata of its own there.
     if let Some(left) = superblock(args)? {
+        let is_other = volume.is_some_and(|own| left.metadata.may_follow(own.day0).is_err());
+        if named
+            && accepted
+            && is_other
+            && !args.force
+            && let Some(meta) = &args.meta_disk
+        {
+            return Err(Fail::with_remedy(
+                format!("{disk} is a replica already, and {meta} may belong to another resource"),
+                "check --meta-disk and its [INDEX]; --force voids that metadata",
+            ));
+        }
         left.void().context("void DRBD's metadata; run the command again")?;
     }
     shell.ui.say(&format!("{disk} is a replica of {name}, and DRBD no longer takes it"));
@@ -116,6 +129,27 @@ fn refusal(obstacle: Obstacle, AdoptDisk { name, disk, .. }: &AdoptDisk) -> Fail
     Fail::with_remedy(format!("nothing was changed: {disk} {why}"), remedy)
 }
 
+/// Returns the size of the data on a disk that keeps it. Only that size ties external metadata to
+/// its disk, and the replica writes its own metadata beyond it.
+fn size_as_first(args: &AdoptDisk, found: &Metadata) -> Result<u64, Fail> {
+    let size = found.as_first(args.force).map_err(|obstacle| refusal(obstacle, args))?;
+    let Some(meta) = args.meta_disk.as_ref().filter(|_| !args.force) else { return Ok(size) };
+    let disk = &args.disk;
+    let length = File::open(disk).and_then(|mut file| file.seek(SeekFrom::End(0)));
+    let length = length.with_context(|| format!("read the size of {disk}"))?;
+    if length < size + 4096 {
+        return Ok(size);
+    }
+    Err(Fail::with_remedy(
+        format!(
+            "nothing was changed: {disk} has {}, but {meta} is about a device of {}",
+            show_size(length),
+            show_size(size)
+        ),
+        "check --meta-disk and its [INDEX]; if the rest of the disk is unused, add --force",
+    ))
+}
+
 fn confirm(shell: &mut Shell<'_>, args: &AdoptDisk, what: &str) -> Result<(), Fail> {
     shell.ui.say(what);
     if args.yes || source::confirmed("DRBD cannot use it afterwards. Go on?", "--yes")? {
@@ -132,7 +166,7 @@ fn create(
     found: &Metadata,
 ) -> Result<(), Fail> {
     let AdoptDisk { name, disk, .. } = args;
-    let size = found.as_first(args.force).map_err(|obstacle| refusal(obstacle, args))?;
+    let size = size_as_first(args, found)?;
     let usual = plain_volume(cib, shell.ports(), name, size, vec![replica])?;
     let volume = Volume {
         device: args.device.clone().unwrap_or_else(|| usual.device.clone()),
@@ -180,7 +214,7 @@ fn take(
 ) -> Result<(), Fail> {
     let AdoptDisk { name, disk, .. } = args;
     if status.state.up_to_date(name).contains(status.me.as_str()) {
-        let size = found.as_first(args.force).map_err(|obstacle| refusal(obstacle, args))?;
+        let size = size_as_first(args, found)?;
         let small = has_small_sectors(disk)?;
         if volume.size_bytes < size || small && !volume.small_sectors {
             let sectors = if small { " small-sectors=true" } else { "" };

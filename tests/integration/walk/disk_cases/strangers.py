@@ -1,5 +1,7 @@
 """Disks in a pool that have no record, or that belong to another node or cluster."""
+import base64
 import os
+import struct
 
 from kit.cluster import Cluster
 from kit.host import until, within
@@ -91,3 +93,20 @@ def two_clusters_one_directory(o: Owner) -> None:
     o.do("crm volume delete --yes r0", "beta")
     o.day()
     need(o.holders(data, "alpha"), "the second cluster has removed the disk of the first")
+
+
+@case(only="directory")
+def adopt_with_other_metadata(o: Owner) -> None:
+    """The external metadata that is named belongs to a smaller resource of DRBD."""
+    for name, megabytes in (("own", 32), ("other", 16)):
+        # Sectors, generation, flags (consistent, up to date), and the magic number of DRBD 8.
+        block = struct.pack(">2Q40x2I", megabytes << 11, megabytes, 0x11, 0x8374026b)
+        o.must(f"base64 -d >/data/{name}.md",
+               text=base64.b64encode(block.ljust(4096, b"\0")).decode())
+    o.must("head -c 32M /dev/urandom >/data/drbd")
+    sums = "sha256sum /data/drbd /data/other.md"
+    before = o.must(sums)
+    for name in ("other", "own", "other"):
+        said = o.do(f"crm adopt disk adopted /data/drbd --meta-disk /data/{name}.md --yes")
+        need(o.must(sums) == before, f"with the {name} metadata, something is overwritten")
+        need((said.code == 0) == (name == "own"), said.text)
