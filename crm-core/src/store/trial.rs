@@ -5,7 +5,7 @@ use super::records::Trial;
 use super::state::State;
 use crate::catalog::AgentCatalog;
 use crate::check::findings;
-use crate::cib::Cib;
+use crate::cib::{Cib, pool_of};
 use crate::diagnostic::Spans;
 use crate::merge::{Choices, Side, merge};
 use std::sync::Arc;
@@ -27,6 +27,16 @@ impl Trial {
     }
 }
 
+/// Names a volume that would no longer be in its pool.
+fn lost_pool(now: &Cib, back: &Cib) -> Option<String> {
+    let mut all = now.volumes.iter().flat_map(|v| v.replicas.iter().map(move |own| (&v.name, own)));
+    all.find_map(|(name, own)| {
+        let (pool, _) = pool_of(&now.pools, &own.node, &own.disk)?;
+        let is_lost = pool_of(&back.pools, &own.node, &own.disk).is_none();
+        is_lost.then(|| format!("the volume {name} has no pool {} on {}", pool.name, own.node))
+    })
+}
+
 impl State {
     /// Returns the step that takes the change on trial back. Later changes of other objects stay.
     ///
@@ -46,7 +56,8 @@ impl State {
                 let errors = findings(now, &back, &Spans::new(), catalog).errors;
                 let unfenced =
                     || back.unfenced_storage().filter(|_| now.unfenced_storage().is_none());
-                errors.into_iter().next().map(|error| error.message).or_else(unfenced)
+                let error = errors.into_iter().next().map(|error| error.message);
+                error.or_else(unfenced).or_else(|| lost_pool(now, &back))
             }
             Err(why) => Some(why),
         };
