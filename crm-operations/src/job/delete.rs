@@ -7,7 +7,7 @@ use crate::record::work::Work;
 use crate::record::{Asker, At, Next, Opening, active_on, hold};
 use crate::status::replicas;
 use crate::storage::kept;
-use crm_core::cib::{Cib, Constraint, Replica, Resource, Volume, pool_of};
+use crm_core::cib::{Cib, Constraint, Replica, Resource, Score, Volume, pool_of};
 use crm_core::operation::{Doomed, End, Step, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::StatusReply;
@@ -51,7 +51,8 @@ pub fn parts<'a>(cib: &'a Cib, service: &'a str) -> Result<Parts<'a>, Refusal> {
         {
             return part_of(user, "the volume of");
         }
-        if disk == service || !users.is_empty() && users.iter().all(|user| *user == service) {
+        let is_only_user = users.iter().all(|user| *user == service);
+        if disk == service || is_only_user && runs_on(cib, service, disk) {
             resources.extend((!resources.contains(&disk)).then_some(disk));
             volumes.extend(cib.volume(volume));
         }
@@ -73,6 +74,29 @@ pub fn parts<'a>(cib: &'a Cib, service: &'a str) -> Result<Parts<'a>, Refusal> {
     let rest = without(cib, &resources, &volumes)?;
     keep_nfs_server(cib, &rest, service)?;
     Ok(Parts { resources, volumes, rest })
+}
+
+/// Returns whether a service follows `disk` and has to run with it, and `disk` has nothing but
+/// volumes. Any other constraint may tie it to the data of another service.
+fn runs_on(cib: &Cib, service: &str, disk: &str) -> bool {
+    let is_in = |id: &str, whole: &str| cib.top_of(id).is_some_and(|top| top.id() == whole);
+    let managers = named::managers(cib);
+    let has_only_volumes = |whole: &str| {
+        let mut own = cib.primitives().into_iter().filter(|one| is_in(&one.id, whole));
+        own.all(|one| managers.iter().any(|(_, id)| *id == one.id))
+    };
+    let names = |c: &Constraint, whole| c.resources().into_iter().any(|id| is_in(id, whole));
+    let mut ties = cib.constraints.iter().filter(|c| names(c, service) && names(c, disk));
+    let binds = |c: &Constraint| matches!(c, Constraint::Colocation(c) if c.score == Score::INF);
+    let follows = |constraint: &Constraint| match constraint {
+        Constraint::Colocation(c) => is_in(&c.rsc, service),
+        Constraint::Order(order) => !is_in(&order.then, disk),
+        Constraint::Location(_) => false,
+    };
+    ties.clone().any(binds)
+        && ties.any(follows)
+        && has_only_volumes(disk)
+        && !has_only_volumes(service)
 }
 
 /// Returns the outermost resources that a constraint ties to this one.

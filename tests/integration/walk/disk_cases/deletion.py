@@ -93,3 +93,34 @@ def undo_with_a_silent_node(o: Owner) -> None:
     o.cluster.signal(silent, "KILL", [o.cluster.daemons(silent)["crmd"]])
     o.insist("crm undo", "gamma")
     o.need_copies("r0", data)
+
+
+@case("own")
+def delete_neighbour(o: Owner) -> None:
+    """A service takes no volume with it that it only avoids, prefers or waits for."""
+    data = o.filled("db")
+    o.manage("db")
+    o.create("other")
+    o.manage("other")
+    web = "primitive web Dummy\n"
+    for service, tie in (
+        ("web", web + "colocation tie -inf: web db-disks:Master"),
+        ("web", web + "colocation tie 10: web db-disks:Master"),
+        ("web", web + "colocation tie inf: db-disks:Master web"),
+        ("web", web + "order tie Mandatory: db-disks:promote web:start"),
+        ("other-disks", "colocation tie inf: other-disks:Master db-disks:Master"),
+    ):
+        o.must("crm configure", text=f"{tie}\ncommit\n")
+        o.must(f"crm delete {service} --force --wipe")
+        need(o.replicas("db"), f"db was deleted with: {tie}")
+    o.need_copies("db", data)
+
+
+@case("own", only="directory")
+def pool_on_trial(o: Owner) -> None:
+    """A pool that may be taken back gets no volume."""
+    o.must("crm configure", text="pool new alpha=directory:/data/new\ncommit --confirm 10m\n")
+    until("the pool", lambda: "% used" in o.do("crm pool list | grep ^new").text)
+    create = "crm volume create r0 16M --pool new --node alpha"
+    need("crm confirm" in o.do(create).text and not o.replicas("r0"), "the trial cannot end")
+    o.must(f"crm confirm && {create}")
