@@ -14,8 +14,9 @@ pub(crate) struct StorageArgs {
     /// Size of the volume: `200G`, `512MiB`, or `max` for all that fits on the smallest disk.
     #[arg(value_parser = volume_size)]
     pub(crate) size: VolumeSize,
-    /// An unused disk, partition or logical volume; repeat the option for each node. A disk that
-    /// holds data is refused without --force. Without any, the cluster takes them from a pool.
+    /// An unused disk, partition or logical volume; repeat the option for each node. A disk with
+    /// a file system or another signature is refused without --force. Without any, the cluster
+    /// takes them from a pool.
     #[arg(long = "disk", value_name = "NODE:DISK", value_parser = replica)]
     pub(crate) disks: Vec<Replica>,
     #[command(flatten)]

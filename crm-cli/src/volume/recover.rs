@@ -175,6 +175,22 @@ fn ambiguous(name: &str, why: &str, seen: &[&Sighting]) -> Fail {
     )
 }
 
+/// Says which disks belong together. The checkpoints of two such sets say nothing of their age.
+fn namesakes(seen: &[&Sighting]) -> String {
+    let mut out = "these are different volumes, or some are from before a rollback".to_owned();
+    for day0 in BTreeSet::from_iter(seen.iter().map(|s| s.found.day0)) {
+        let set = Vec::from_iter(seen.iter().filter(|s| s.found.day0 == day0));
+        let is_whole = set.iter().any(|one| {
+            let mut named = one.found.replicas.iter().filter(|r| !r.node.is_empty());
+            named.all(|r| set.iter().any(|s| s.place.node == r.node))
+        });
+        let kind = if is_whole { "all replicas of one" } else { "only some replicas of one" };
+        let places = set.iter().map(|s| format!("{}:{}", s.place.node, s.place.disk));
+        out += &format!("\n  {kind}: {}", Vec::from_iter(places).join(" "));
+    }
+    out
+}
+
 /// Returns all replicas of a volume, from those that were seen and the disks that these name.
 fn gather(
     shell: &mut Shell<'_>,
@@ -186,7 +202,7 @@ fn gather(
     for sighting in seen.iter().filter(|s| !without.contains(&s.place.node)) {
         let (name, node) = (&sighting.found.volume, &sighting.place.node);
         if seen.iter().any(|other| other.found.day0 != sighting.found.day0) {
-            return Err(ambiguous(name, "these are different volumes", seen));
+            return Err(ambiguous(name, &namesakes(seen), seen));
         }
         // A partition at the end of a disk shows the same metadata as the whole disk.
         let own = under_old_name(shell, sighting)?;
