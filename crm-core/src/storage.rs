@@ -42,6 +42,9 @@ pub struct Storage {
     /// known whose data that is.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub former: BTreeMap<String, BTreeMap<String, PoolDisk>>,
+    /// The generation of the last [`StorageEntry::Forced`].
+    #[serde(default, skip_serializing_if = "crate::cib::unused")]
+    pub forced: u64,
 }
 
 /// A disk in a pool.
@@ -277,6 +280,7 @@ impl Storage {
             && self.snapshots.is_empty()
             && self.adopted.is_empty()
             && self.former.is_empty()
+            && self.forced == 0
     }
 
     /// Returns the record of a disk.
@@ -425,6 +429,13 @@ pub enum StorageEntry {
     },
     /// A node has compared a site with the records.
     Survey(Survey),
+    /// A node was forced to go on, so the records may lack what the others did.
+    Forced {
+        /// The number of the generation that began then.
+        generation: u64,
+        /// The nodes that are online now.
+        online: BTreeSet<String>,
+    },
 }
 
 /// The purpose of a disk that goes as soon as it is known that nobody needs it.

@@ -113,6 +113,7 @@ fn parted(node: &str) -> DivergedSide {
         revisions: Vec::new(),
         status: Status::default(),
         volumes: BTreeMap::from([("r0".to_owned(), record)]),
+        data: None,
     }
 }
 

@@ -6,7 +6,7 @@ use crm_core::fencing::Task;
 use crm_core::merge::Mark;
 use crm_core::plan::OpSpec;
 use crm_core::status::Status;
-use crm_core::store::VolumeRecord;
+use crm_core::store::{DataRecords, VolumeRecord};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -142,6 +142,9 @@ pub struct DivergedSide {
     pub status: Status,
     /// Records of the volumes' in-sync replicas, by volume name.
     pub volumes: BTreeMap<String, VolumeRecord>,
+    /// All records of volumes and disks, from feature level 10 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data: Option<Box<DataRecords>>,
 }
 
 /// A generation in a [`DivergedSide`].

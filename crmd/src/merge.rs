@@ -5,9 +5,14 @@ use crate::change::{Client, invalid, refused};
 use crm_core::cib::Cib;
 use crm_core::merge::{base, volumes_of_theirs};
 use crm_core::store::{Command, Outcome, VolumeRecord};
+use crm_operations::admission::may_merge;
 use crm_proto::local::{Divergence, Reply};
 
 const LOOK_AGAIN: &str = "crm cluster merge";
+
+fn in_sync((volume, VolumeRecord { epoch, in_sync }): (String, VolumeRecord)) -> Command {
+    Command::VolumeInSync { volume, epoch, in_sync, day0: 0 }
+}
 
 impl Client {
     /// Returns both sides and their last common configuration.
@@ -45,24 +50,30 @@ impl Client {
         }
         let when_ms = crm_host::wall_ms();
         let new = *cib != ours.cib;
-        let (author, volumes) = (by.clone(), volumes_of_theirs(&ours.cib, &theirs.volumes, &cib));
-        let commit = Command::CommitCib { base, cib, author, message, when_ms };
         let state = self.handle.state().borrow().clone();
+        let sides = [&ours, &theirs].map(|side| (side.node.as_str(), side.data.as_deref()));
+        if let Err(refusal) = may_merge(&state, sides, &cib) {
+            return refused(&refusal.why, &refusal.remedy);
+        }
+        let volumes = volumes_of_theirs(&ours.cib, &theirs.volumes, &cib);
+        let commit = Command::CommitCib { base, cib, author: by.clone(), message, when_ms };
         if let Some(why) = invalid(state, commit.clone()).await.filter(|_| new) {
             return Reply::Outcome(Outcome::Refused { why });
         }
-        // Record which replicas of the other side's volumes are in sync before the configuration
-        // contains the volumes. Otherwise a replica on this side could be taken for a good one.
-        for (volume, VolumeRecord { epoch, in_sync }) in volumes {
-            match self.change(Command::VolumeInSync { volume, epoch, in_sync, day0: 0 }).await {
-                Reply::Outcome(Outcome::Done { .. } | Outcome::Stale) => {}
-                other => return other,
+        let commit = new.then_some(commit);
+        let entries = match ours.data.and(theirs.data) {
+            Some(records) => {
+                let node = theirs.node.clone();
+                vec![Command::Reunite { node, records, commit: commit.map(Box::new) }]
             }
-        }
-        if new {
+            // An older cluster takes only the in-sync records of new volumes. They come first, or a
+            // replica on this side could be taken for a good one.
+            None => volumes.into_iter().map(in_sync).chain(commit).collect(),
+        };
+        for entry in entries {
             // A volume that only this side has deleted is not restored: it lives on the other one.
-            match self.append(commit).await {
-                Ok(Outcome::Done { .. }) => {}
+            match self.append(entry).await {
+                Ok(Outcome::Done { .. } | Outcome::Stale) => {}
                 Ok(other) => return Reply::Outcome(other),
                 Err(refusal) => return refused(&refusal.why, &refusal.remedy),
             }

@@ -12,7 +12,7 @@ use crate::shell::Shell;
 use crm_core::check::{Findings, Spans};
 use crm_core::cib::{Cib, Resource, Role};
 use crm_core::diff::{Change, diff, render};
-use crm_core::merge::{Choices, Difference, Fate, Side, Trouble, compare, merge};
+use crm_core::merge::{Choices, Difference, Fate, Side, Trouble, compare, left_behind, merge};
 use crm_proto::local::{Divergence, Request};
 use crm_proto::peer::DivergedSide;
 use jiff::tz::TimeZone;
@@ -35,6 +35,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &MergeArgs) -> Result<(), Fail> {
     };
     check_sides(&lines, keep)?;
     let cib = merged.map_err(|trouble| stuck(&trouble))?;
+    check_data(&lines, &cib, &choices)?;
     let Findings { errors, warnings } = check(shell, &lines.ours.cib, &cib, &Spans::new());
     for warning in &warnings {
         shell.ui.say(&warning.render());
@@ -95,6 +96,26 @@ fn check_sides(lines: &Divergence, keep: &str) -> Result<(), Fail> {
         ));
     }
     Ok(())
+}
+
+/// Returns each volume that would go on without the data on a node, and that node.
+fn losers<'a>(sides: [&'a DivergedSide; 2], merged: &Cib) -> Vec<(&'a str, &'a str)> {
+    let of = |side: &'a DivergedSide| {
+        let all = left_behind(&side.node, &side.cib, &side.volumes, merged);
+        all.into_iter().map(|volume| (volume.name.as_str(), side.node.as_str()))
+    };
+    sides.into_iter().flat_map(of).collect()
+}
+
+/// Refuses to leave the data of a side behind, unless a person has named that volume.
+fn check_data(lines: &Divergence, merged: &Cib, choices: &Choices) -> Result<(), Fail> {
+    let mut all = losers([&lines.ours, &lines.theirs], merged).into_iter();
+    all.find(|(name, _)| !choices.take.contains_key(*name)).map_or(Ok(()), |(name, node)| {
+        Err(Fail::with_remedy(
+            format!("nothing was changed: the data of {name} on {node} would no longer be used"),
+            format!("choose a side for that volume: --take ours:{name} or --take theirs:{name}"),
+        ))
+    })
 }
 
 fn stuck(trouble: &Trouble) -> Fail {
@@ -237,6 +258,12 @@ fn volumes(ours: &DivergedSide, theirs: &DivergedSide, merged: Result<&Cib, &Tro
     }
     let kept = |name: &&str| merged.is_ok_and(|cib| cib.volume(name).is_some()) || merged.is_err();
     let mut out = String::new();
+    for (name, node) in merged.map(|cib| losers([ours, theirs], cib)).unwrap_or_default() {
+        shared.remove(name);
+        out.push_str(&format!(
+            "  STOP USING the data of volume {name} on {node}; its disk stays\n"
+        ));
+    }
     for (name, words) in shared.iter().filter(|(name, _)| kept(name)) {
         out.push_str(&format!(
             "  not change the data of volume {name} (up-to-date replicas: {})\n",
@@ -296,6 +323,7 @@ mod tests {
             revisions: Vec::new(),
             status,
             volumes: BTreeMap::from([("r0".to_owned(), record)]),
+            data: None,
         }
     }
 

@@ -21,7 +21,7 @@ use std::fmt;
 use thiserror::Error;
 
 pub use base::{Mark, base};
-pub use volumes::volumes_of_theirs;
+pub use volumes::{left_behind, volumes_of_theirs};
 
 /// One of the two configurations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -1,8 +1,26 @@
-//! The in-sync records of volumes that a merge takes from the other side.
+//! What a merge means for the data of volumes.
 
-use crate::cib::Cib;
+use crate::cib::{Cib, Volume};
 use crate::in_sync::VolumeRecord;
 use std::collections::BTreeMap;
+
+/// Returns the volumes of one side whose up-to-date disk on its node the merged configuration no
+/// longer uses. The side that has made that change did not know what was written there.
+#[must_use]
+pub fn left_behind<'a>(
+    node: &str,
+    cib: &'a Cib,
+    records: &BTreeMap<String, VolumeRecord>,
+    merged: &Cib,
+) -> Vec<&'a Volume> {
+    let is_left = |old: &&Volume| {
+        let new = merged.volume(&old.name).filter(|new| new.day0 == old.day0);
+        let own = old.replicas.iter().find(|own| own.node == node);
+        records.get(&old.name).is_some_and(|record| record.in_sync.contains(node))
+            && own.is_some_and(|own| new.is_none_or(|new| !new.replicas.contains(own)))
+    };
+    cib.volumes.iter().filter(is_left).collect()
+}
 
 /// Returns the in-sync records of the volumes that the merged configuration takes from the other
 /// side. Records of volumes that this side knows stay as they are.

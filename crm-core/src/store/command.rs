@@ -1,7 +1,8 @@
 //! The commands of the log, and their outcomes.
 
 use super::records::{
-    Build, Certificate, Checkpoint, Decision, Disarmed, FenceRequest, Member, Recovered,
+    Build, Certificate, Checkpoint, DataRecords, Decision, Disarmed, FenceRequest, Member,
+    Recovered,
 };
 use crate::cib::{Cib, Volume};
 use crate::fencing::Record;
@@ -120,6 +121,15 @@ pub enum Command {
         message: String,
         /// Wall clock of the proposer, milliseconds.
         when_ms: u64,
+    },
+    /// Merges the other side of a diverged cluster into this one.
+    Reunite {
+        /// The node that gives up its log.
+        node: String,
+        /// What that log says of volumes and disks.
+        records: Box<DataRecords>,
+        /// Commits the merged configuration, unless that is the present one.
+        commit: Option<Box<Self>>,
     },
     /// Begins or ends the trial of a change.
     Trial(TrialStep),

@@ -169,7 +169,9 @@ impl State {
                 Ground::Named => disk.is_kept(),
                 Ground::SnapshotGone => disk.purpose == Purpose::Snapshot,
                 Ground::Unused(day0) => {
-                    disk.is_kept() && (disk.made == Made::No || disk.made_for == Some(day0))
+                    disk.is_kept()
+                        && !disk.ahead
+                        && (disk.made == Made::No || disk.made_for == Some(day0))
                 }
                 Ground::Spare(online) => disk.is_kept() && self.is_spare(&node, &path, online),
             };

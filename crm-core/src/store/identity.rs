@@ -21,6 +21,7 @@ pub(super) fn needs_ids(command: &Command) -> bool {
         || matches!(
             command,
             Command::DecideReplica { decision: Decision::GiveUp | Decision::Unseen, .. }
+                | Command::Reunite { .. }
         )
         || matches!(command, Command::Job(JobEntry::Begin(job))
             if matches!(job.task, Task::Arrange(_) | Task::Receive { .. }))
@@ -31,6 +32,7 @@ pub(super) fn needs_ids(command: &Command) -> bool {
                     | StorageEntry::Reclaim { .. }
                     | StorageEntry::TakeBack { .. }
                     | StorageEntry::Survey(_)
+                    | StorageEntry::Forced { .. }
                     | StorageEntry::Pass { .. }
             )
         )

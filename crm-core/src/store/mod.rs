@@ -6,6 +6,7 @@ mod command;
 mod commit;
 mod conflicts;
 mod disk_removal;
+mod divergence;
 mod identity;
 mod jobs;
 mod leases;
@@ -48,8 +49,8 @@ pub use leases::LEVEL_OF_SHARING;
 pub use level::{LEVEL, LEVEL_OF_REPORTS};
 pub use member_removal::NotRemoved;
 pub use records::{
-    Build, Certificate, Checkpoint, Decision, Departed, Disarmed, FenceRequest, Fencing, Jobs,
-    Member, MemberRole, Recovered, Replicas, Retired, SecretVersion, Trial,
+    Build, Certificate, Checkpoint, DataRecords, Decision, Departed, Disarmed, FenceRequest,
+    Fencing, Jobs, Member, MemberRole, Recovered, Replicas, Retired, SecretVersion, Trial,
 };
 pub use reporting::{INCIDENTS_KEPT, LEVEL_OF_REPORTING};
 pub use secrets::LEVEL_OF_SECRETS;
@@ -85,6 +86,7 @@ impl State {
                 self.edit(&edits, author, message, when_ms)
             }
             Command::Trial(step) => self.trial_step(step),
+            Command::Reunite { node, records, commit } => self.reunite(&node, &records, commit),
             Command::All(commands) => self.all(commands),
             Command::Reports(reports) => self.reports(reports),
             Command::Job(entry) => self.job_entry(entry),

@@ -2,8 +2,9 @@
 
 use crate::cib::{Cib, Volume};
 use crate::fencing::{Action, History};
+use crate::in_sync::VolumeRecord;
 use crate::operation::{Job, JobId};
-use crate::storage::VolumeId;
+use crate::storage::{Storage, VolumeId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -193,6 +194,21 @@ pub enum Decision {
     GiveUp,
     /// Nobody could look at this disk of a new volume. Its node takes it only if it is blank.
     Unseen,
+}
+
+/// What one side of a diverged cluster knows of volumes and disks.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DataRecords {
+    /// The volumes in its configuration.
+    pub definitions: Vec<Volume>,
+    /// Which of their replicas are in sync.
+    pub volumes: BTreeMap<String, VolumeRecord>,
+    /// The other records of their replicas.
+    pub replicas: BTreeMap<String, Replicas>,
+    /// The disks and snapshots in pools.
+    pub storage: Arc<Storage>,
+    /// The jobs that have not ended.
+    pub jobs: Vec<Job>,
 }
 
 /// A volume that was found on the disks after the log was lost.

@@ -279,15 +279,18 @@ impl State {
                 let given_up = self.replicas.get(&volume.name).map(|known| &known.given_up);
                 // Its node may refuse a disk that joins a volume. Then it still has its data.
                 let record = self.volumes.get(&volume.name).filter(|_| old.is_some());
+                let is_away = self.status.nodes.get(&replica.node).is_none_or(|it| it.session == 0);
                 disk.ahead &= given_up.is_some_and(|nodes| nodes.contains(&replica.node))
-                    || record.is_some_and(|record| !record.in_sync.contains(&replica.node));
+                    || record.is_some_and(|it| is_away || !it.in_sync.contains(&replica.node));
                 disk.inherited |= ids && old.is_none() && disk.exists();
                 disk.volume.clone_from(&volume.name);
             }
         }
         // If such a disk turns up again, its node finds it.
         for disks in storage.disks.values_mut() {
-            disks.retain(|_, disk| !(disk.is_kept() && disk.missing));
+            disks.retain(|_, disk| {
+                !(disk.is_kept() && (disk.missing || disk.ahead && !disk.exists()))
+            });
         }
         storage.disks.retain(|_, disks| !disks.is_empty());
     }
@@ -325,6 +328,9 @@ impl State {
                 self.doom(disks, Ground::Spare(&online));
             }
             StorageEntry::TakeBack { disks, day0 } => self.doom(disks, Ground::Unused(day0)),
+            StorageEntry::Forced { generation, online } => {
+                Arc::make_mut(&mut self.storage).distrust(generation, &online);
+            }
             StorageEntry::Survey(survey) => self.survey(survey),
         }
         Ok(())

@@ -258,6 +258,7 @@ pub(crate) fn line(context: &NodeContext, raft: &Raft) -> DivergedSide {
         revisions: state.revisions.iter().map(|r| Mark::of(r)).collect(),
         status: state.status.clone(),
         volumes: state.volumes.clone(),
+        data: state.data_records().map(Box::new),
     }
 }
 

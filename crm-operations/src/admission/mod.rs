@@ -7,6 +7,7 @@
 mod consent;
 mod former;
 pub mod losses;
+mod merge;
 pub mod newest;
 mod paths;
 pub mod restore;
@@ -14,6 +15,7 @@ pub(crate) mod source;
 mod volumes;
 pub mod wishes;
 
+pub use merge::may_merge;
 pub use volumes::{deletes_in_use, refused_far};
 
 use consent::Consent;

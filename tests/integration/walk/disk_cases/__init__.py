@@ -1,10 +1,10 @@
 """Ways to lose data that were once found. Each module enters its cases into the table."""
-from . import (aliases, comebacks, damage, deletion, devices, files, identity, last_copies,
-               meanwhile, mishaps, mounts, namesakes, new_cluster, no_room, restore, returns, reuse,
-               rollbacks, second_copies, stale_disks, strangers, streams, swaps)
+from . import (aliases, comebacks, damage, deletion, devices, divergence, files, identity,
+               last_copies, meanwhile, mishaps, mounts, namesakes, new_cluster, no_room, restore,
+               returns, reuse, rollbacks, second_copies, stale_disks, strangers, streams, swaps)
 from .case import CASES
 
-__all__ = ["CASES", "aliases", "comebacks", "damage", "deletion", "devices", "files", "identity",
-           "last_copies", "meanwhile", "mishaps", "mounts", "namesakes", "new_cluster", "no_room",
-           "restore", "returns", "reuse", "rollbacks", "second_copies", "stale_disks", "strangers",
-           "streams", "swaps"]
+__all__ = ["CASES", "aliases", "comebacks", "damage", "deletion", "devices", "divergence", "files",
+           "identity", "last_copies", "meanwhile", "mishaps", "mounts", "namesakes", "new_cluster",
+           "no_room", "restore", "returns", "reuse", "rollbacks", "second_copies", "stale_disks",
+           "strangers", "streams", "swaps"]

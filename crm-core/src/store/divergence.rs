@@ -1,0 +1,186 @@
+//! The records of volumes and disks after a cluster has diverged (ADR-0016).
+//!
+//! A log that was forced to go on lacks a part of the history. So what it has decided about a disk
+//! may be out of date, and only the log of that disk's own node knows what it holds.
+
+use super::command::{Command, Outcome};
+use super::records::{DataRecords, Replicas};
+use super::state::State;
+use crate::cib::Volume;
+use crate::in_sync::VolumeRecord;
+use crate::storage::{DUE, Made, PoolDisk, Purpose, Snapshot, Storage, VolumeId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+impl Storage {
+    /// Takes back what would remove a disk without a person, after a forced takeover.
+    pub(super) fn distrust(&mut self, generation: u64, online: &BTreeSet<String>) {
+        self.forced = generation;
+        for (node, disks) in self.disks.iter_mut().chain(&mut self.former) {
+            let is_away = !online.contains(node);
+            // If such a disk is still there, its node finds it.
+            disks.retain(|_, disk| {
+                !(is_away && (disk.purpose == Purpose::Doomed || disk.is_kept() && !disk.exists()))
+            });
+            for disk in disks.values_mut() {
+                disk.abandoned = false;
+                disk.ahead |= disk.is_kept() || is_away && disk.purpose == Purpose::Replica;
+                if is_away && disk.made == Made::Begun {
+                    disk.made = Made::No;
+                }
+            }
+        }
+        self.disks.retain(|_, disks| !disks.is_empty());
+        self.former.retain(|_, disks| !disks.is_empty());
+    }
+
+    /// Takes the records of a node's disks from its own side. A replica of this side stays one.
+    fn take_disks(&mut self, node: &str, theirs: &Self) {
+        self.adopted.extend(theirs.adopted.iter().filter(|(on, _)| on == node).cloned());
+        let all = theirs.disks_of(node).filter(|(_, d)| d.exists() && d.purpose != Purpose::Doomed);
+        for (path, disk) in all {
+            let is_it = |one: &Snapshot| one.copies.get(node) == Some(path);
+            self.snapshots.retain(|_, one| {
+                if is_it(one) {
+                    one.copies.remove(node);
+                }
+                !one.copies.is_empty()
+            });
+            let in_use = self.disk(node, path).filter(|own| own.purpose == Purpose::Replica);
+            let snapshot = theirs.snapshots.values().find(|one| one.complete && is_it(one));
+            let kept = PoolDisk { purpose: DUE, ahead: true, abandoned: false, ..disk.clone() };
+            let record = match (in_use.cloned(), snapshot) {
+                (Some(own), _) if disk.purpose == Purpose::Replica => {
+                    PoolDisk { size_bytes: own.size_bytes, ..disk.clone() }
+                }
+                (Some(own), _) => own,
+                (None, Some(snapshot)) if self.add_copy(snapshot, node, path) => disk.clone(),
+                (None, Some(_)) => PoolDisk { volume_id: VolumeId::default(), ..kept },
+                (None, None) => kept,
+            };
+            self.disks.entry(node.to_owned()).or_default().insert(path.clone(), record);
+        }
+    }
+
+    /// Records a copy of a snapshot. Returns false if another snapshot has its name.
+    fn add_copy(&mut self, snapshot: &Snapshot, node: &str, path: &str) -> bool {
+        let new = || Snapshot { copies: BTreeMap::new(), ..snapshot.clone() };
+        let own = self.snapshots.entry(snapshot.key()).or_insert_with(new);
+        let fits = own.id == snapshot.id && own.complete && !own.copies.contains_key(node);
+        if fits {
+            own.copies.insert(node.to_owned(), path.to_owned());
+        }
+        fits
+    }
+}
+
+impl State {
+    /// Returns what the other side needs for a merge. An older cluster has no such records.
+    #[must_use]
+    pub fn data_records(&self) -> Option<DataRecords> {
+        self.has_ids().then(|| DataRecords {
+            definitions: self.cib.volumes.clone(),
+            volumes: self.volumes.clone(),
+            replicas: self.replicas.clone(),
+            storage: Arc::clone(&self.storage),
+            jobs: self.jobs.open().cloned().collect(),
+        })
+    }
+
+    /// Commits a merged configuration, with what the other side knows of the data on its node.
+    pub(super) fn reunite(
+        &mut self,
+        node: &str,
+        theirs: &DataRecords,
+        commit: Option<Box<Command>>,
+    ) -> Outcome {
+        let mut next = self.clone();
+        // The commit is checked against the records of both sides.
+        next.take_records(node, theirs);
+        match commit.map(|commit| next.apply(*commit)) {
+            None | Some(Outcome::Done { .. }) => {}
+            Some(other) => return other,
+        }
+        for volume in &Arc::clone(&next.cib).volumes {
+            if self.cib.volume(&volume.name).is_none_or(|old| old.day0 != volume.day0) {
+                next.take_volume(volume, node, theirs);
+            }
+        }
+        // It may have freed a disk that is a snapshot there.
+        next.take_records(node, theirs);
+        let storage = Arc::make_mut(&mut next.storage);
+        for own in self.cib.volumes.iter().flat_map(|volume| &volume.replicas) {
+            if let Some(disk) = storage.disk_mut(&own.node, &own.disk) {
+                disk.ahead |= disk.is_kept() && disk.exists();
+            }
+        }
+        *self = next;
+        self.done()
+    }
+
+    fn take_records(&mut self, node: &str, theirs: &DataRecords) {
+        Arc::make_mut(&mut self.storage).take_disks(node, &theirs.storage);
+        for volume in &Arc::clone(&self.cib).volumes {
+            self.take_progress(volume, node, theirs);
+        }
+    }
+
+    /// Notes that the other side has used a volume without the replicas of this one.
+    fn take_progress(&mut self, volume: &Volume, node: &str, theirs: &DataRecords) -> Option<()> {
+        let name = &volume.name;
+        let own = volume.replicas.iter().find(|own| own.node == node)?;
+        let is_same = |its: &&Volume| its.name == *name && its.day0 == volume.day0;
+        theirs.definitions.iter().find(is_same).filter(|its| its.replicas.contains(own))?;
+        let there = theirs.volumes.get(name).filter(|there| there.in_sync.iter().eq([node]))?;
+        let known = self.replicas.get_mut(name)?;
+        // Nobody knew of those writes when the replica was given up.
+        known.given_up.remove(node);
+        if theirs.replicas.get(name)?.disks.contains_key(node) {
+            known.taken.remove(node);
+        }
+        let record = self.volumes.get_mut(name)?;
+        record.epoch = record.epoch.max(there.epoch) + 1;
+        if record.in_sync.contains(node) {
+            record.in_sync.clone_from(&there.in_sync);
+            known.first.retain(|first| first == node);
+        } else {
+            // Both have gone on. The data plane finds out whether both have written.
+            Arc::make_mut(&mut self.storage).disk_mut(node, &own.disk)?.ahead = true;
+        }
+        Some(())
+    }
+
+    /// Takes the records of a volume that the other side has made or rolled back. No disk of this
+    /// side has its data.
+    fn take_volume(&mut self, volume: &Volume, node: &str, theirs: &DataRecords) -> Option<()> {
+        let name = &volume.name;
+        let there = theirs.volumes.get(name)?;
+        let known = theirs.replicas.get(name)?;
+        let own = |all: &BTreeSet<String>| BTreeSet::from_iter(all.get(node).cloned());
+        let record = VolumeRecord { epoch: there.epoch + 1, in_sync: own(&there.in_sync) };
+        self.volumes.insert(name.clone(), record);
+        let replicas = Replicas {
+            first: own(&known.first),
+            taken: own(&known.taken),
+            given_up: own(&known.given_up),
+            // A plain disk of this side may have got other data meanwhile.
+            unseen: volume
+                .replicas
+                .iter()
+                .map(|r| r.node.clone())
+                .filter(|on| on != node)
+                .collect(),
+            ..known.clone()
+        };
+        self.replicas.insert(name.clone(), replicas);
+        let storage = Arc::make_mut(&mut self.storage);
+        for replica in &volume.replicas {
+            let new = storage.disk_mut(&replica.node, &replica.disk).filter(|disk| !disk.exists());
+            if let Some(disk) = new {
+                disk.volume_id = known.id;
+                self.replicas.get_mut(name)?.unseen.remove(&replica.node);
+            }
+        }
+        Some(())
+    }
+}

@@ -1,0 +1,190 @@
+"""A node is forced to go on alone. Its log then lacks what the others did with their disks."""
+from kit import status as st
+from kit.cluster import device
+from kit.host import until, within
+
+from .case import case
+from .owner import PAIR, Owner, digest_line, need, need_data, scribble_line
+
+MERGE = "crm cluster merge --keep alpha --yes"
+
+
+def force(o: Owner, node: str) -> None:
+    o.insist("crm cluster force --accept-divergence", node)
+    o.insist(f"crm node attribute {node} set alone 1", node)
+
+
+def diverge(o: Owner) -> None:
+    o.must("crm cluster remove gamma")
+    o.machines.off("gamma")
+    o.insist("crm node attribute alpha set pair 1")
+    o.machines.cable("beta", False)
+    until("no quorum", lambda: not any(o.cluster.status(node)["quorate"] for node in PAIR))
+    for node in PAIR:
+        force(o, node)
+
+
+def meet(o: Owner) -> None:
+    o.machines.cable("beta", True)
+    until("the sides meet", lambda: "would" in o.do("crm cluster merge").text)
+
+
+def merge(o: Owner, more: str = "") -> None:
+    o.must(f"{MERGE} {more}")
+    until("beta is back", lambda: st.online(o.status(), "beta"))
+    o.rest()
+
+
+def serve(o: Owner, name: str) -> None:
+    o.must("crm configure", text=f"""
+        primitive {name}-disk ocf:crm:volume params volume={name}
+        ms {name}-disks {name}-disk meta master-max=1 clone-max=2
+        commit
+        """)
+
+
+def write(o: Owner, name: str, node: str) -> str:
+    until(f"{name} on {node}", lambda: o.has_device(name, node))
+    return o.must(f"{scribble_line(name)} && {digest_line(device(name))}", node).split()[-2]
+
+
+def need_kept(o: Owner, *data: str) -> None:
+    o.day()
+    need(not within(6, lambda: not all(map(o.holders, data))), "data is on no disk")
+
+
+@case("own", only="directory")
+def merge_removed_replica(o: Owner) -> None:
+    """This side has removed or given up a replica to which the other side has written."""
+    for name in ("r0", "r1"):
+        o.filled(name)
+    serve(o, "r0")
+    diverge(o)
+    data = [write(o, "r0", node) for node in PAIR]
+    o.must("crm volume remove-replica r0 beta")
+    for node in PAIR:
+        o.insist("crm volume promote r1 --force", node)
+        data.append(o.fill("r1", node))
+    meet(o)
+    need("--take ours:r0" in o.do(MERGE).text, "nobody has chosen the data of r0")
+    merge(o, "--take ours:r0")
+    need_kept(o, *data)
+    need_data(o.digest("beta", o.replicas("r1")["beta"]), data[3], "r1 on beta")
+    o.insist("crm volume resolve r1 --discard beta", "beta")
+    o.need_copies("r1", data[2])
+
+
+@case("own", only="directory")
+def merge_rollback(o: Owner) -> None:
+    """Each side has rolled a volume back, while the other side has written to it."""
+    for name in PAIR:
+        o.filled(f"by-{name}")
+        o.snapshot(f"by-{name}")
+        serve(o, f"by-{name}")
+    diverge(o)
+    before = [write(o, f"by-{name}", node) for name in PAIR for node in PAIR]
+    after = {}
+    for node in PAIR:
+        o.must(f"crm snapshot rollback by-{node}@s --yes", node)
+        after[node] = write(o, f"by-{node}", node)
+    meet(o)
+    need("--take" in o.do(MERGE).text, "nobody has chosen the data")
+    choice = "--take ours:by-alpha --take theirs:by-beta"
+    need("in use" in o.do(f"{MERGE} {choice}").text, "the data changes under its user")
+    o.must("crm resource stop by-beta-disks --wait")
+    merge(o, choice)
+    o.must("crm resource start by-beta-disks --wait")
+    for node, data in after.items():
+        o.need_copies(f"by-{node}", data)
+    need("by-beta@before-rollback" in o.must("crm snapshot list"), "its snapshot is not listed")
+    need_kept(o, *before)
+
+
+@case("own", only="directory")
+def merge_without_their_rollback(o: Owner) -> None:
+    """The disk of a replica has become a snapshot on the other side. It stays one."""
+    ours = o.filled("r0")
+    o.snapshot("r0")
+    diverge(o)
+    o.insist("crm volume promote r0 --force", "beta")
+    theirs = o.using("r0", scribble_line("r0"), "beta")
+    o.insist("crm snapshot rollback r0@s --yes", "beta")
+    meet(o)
+    remove = "crm volume remove-replica r0 beta"
+    need(remove in o.do(f"{MERGE} --take ours:r0").text, "the snapshot is a replica again")
+    o.must(remove)
+    merge(o, "--take ours:r0")
+    o.must("crm volume add-replica r0 beta:@main")
+    o.need_copies("r0", ours)
+    need_kept(o, theirs)
+
+
+@case("own", only="directory")
+def merge_newer_data(o: Owner) -> None:
+    """Only the side that gives up has written, made a volume, and made snapshots."""
+    old = o.filled("r0")
+    former = o.replicas("r0")["beta"]
+    o.must("crm volume replace r0 beta --with beta:@fast --wait")
+    o.need_copies("r0", o.fill("r0"))
+    serve(o, "r0")
+    o.must("crm resource stop r0-disks --wait")
+    diverge(o)
+    o.must(f"crm pool recover beta:{former} && crm resource start r0-disks --wait", "beta")
+    data = write(o, "r0", "beta")
+    o.must("crm snapshot create r0 --name s && crm resource stop r0-disks --wait", "beta")
+    o.create("new", nodes=("beta",))
+    new = o.fill("new", "beta")
+    meet(o)
+    merge(o)
+    need(o.do("crm volume replace r0 beta --with beta:@main").code, "the newest disk is replaced")
+    o.must("crm resource start r0-disks --wait")
+    o.need_copies("r0", data)
+    need_data(o.backup("r0@s", "beta"), data, "the snapshot")
+    need_data(o.read("new", "beta"), new, "the new volume")
+    need_kept(o, old)
+
+
+@case("own", only="directory")
+def merge_open_job(o: Owner) -> None:
+    """The other side has finished a job that is still open here."""
+    o.filled("r0")
+    o.snapshot("r0")
+    o.must("crm volume send r0@s --to /lab/s")
+    o.do("head -c 6M /lab/s | crm volume receive r1 --pool main --node beta", "beta")
+    cancel = f"crm job cancel {st.last_job(o.status())}"
+    diverge(o)
+    o.must("crm volume receive r1 --from /lab/s", "beta")
+    data = o.fill("r1", "beta")
+    meet(o)
+    need(cancel in o.do(MERGE).text, "the job outlives the merge")
+    o.must(cancel)
+    merge(o, "--take theirs:r1")
+    need_kept(o, data)
+    need_data(o.read("r1", "beta"), data, "the volume")
+
+
+@case("own", only="directory")
+def force_old_deletion(o: Owner) -> None:
+    """The node that goes on knows of a deletion, but not that it was undone."""
+    o.filled("r0")
+    o.manage("r0")
+    o.must("crm delete r0-disks --force")
+    o.rest()
+    deletion = o.status()["state"]["version"]
+    o.lose("gamma")
+    o.must(f"crm undo {deletion} && crm resource start r0-disks --wait")
+    data = write(o, "r0", "alpha")
+    o.machines.off(*PAIR)
+    o.cluster.boot("gamma")
+    o.home = "gamma"
+    o.insist("crm node fence alpha --confirm && crm node fence beta --confirm", "gamma")
+    force(o, "gamma")
+    o.insist("crm cluster remove alpha --force", "gamma")
+    o.insist("crm cluster remove beta --force", "gamma")
+    o.machines.install("alpha", ["var"])
+    until("alpha joins", lambda: o.cluster.join("alpha", "gamma"))
+    o.cluster.start_daemons("alpha")
+    until("alpha is online", lambda: st.online(o.status(), "alpha"))
+    o.must("crm pool create main directory:/data/main --node alpha", "gamma")
+    until("its disk is found", lambda: st.disks(o.status(), "alpha") or not o.holders(data))
+    need_kept(o, data)
