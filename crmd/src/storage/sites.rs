@@ -40,9 +40,11 @@ fn sites(state: &State, me: &str, raft_id: u64) -> BTreeSet<Site> {
     all.into_iter().cloned().collect()
 }
 
-/// Returns whether two states say the same about pools.
+/// Returns whether two states say the same about pools. A merge changes only the raft id.
 fn same(one: &State, other: &State) -> bool {
-    Arc::ptr_eq(&one.storage, &other.storage) && Arc::ptr_eq(&one.cib, &other.cib)
+    Arc::ptr_eq(&one.storage, &other.storage)
+        && Arc::ptr_eq(&one.cib, &other.cib)
+        && one.members == other.members
 }
 
 /// Keeps a task for each site, so that a pool that hangs holds up no other.
