@@ -132,17 +132,21 @@ fn refusal(obstacle: Obstacle, AdoptDisk { name, disk, .. }: &AdoptDisk) -> Fail
 /// Returns the size of the data on a disk that keeps it. Only that size ties external metadata to
 /// its disk, and the replica writes its own metadata beyond it.
 fn size_as_first(args: &AdoptDisk, found: &Metadata) -> Result<u64, Fail> {
-    let size = found.as_first(args.force).map_err(|obstacle| refusal(obstacle, args))?;
-    let Some(meta) = args.meta_disk.as_ref().filter(|_| !args.force) else { return Ok(size) };
+    let first = found.as_first(args.force).map_err(|obstacle| refusal(obstacle, args));
+    // One `--force` holds for both doubts, so the refusal names both.
+    let (Some(meta), false, Ok(size)) = (&args.meta_disk, args.force, found.as_first(true)) else {
+        return first;
+    };
+    let also = if first.is_err() { " that is Outdated" } else { "" };
     let disk = &args.disk;
     let length = File::open(disk).and_then(|mut file| file.seek(SeekFrom::End(0)));
     let length = length.with_context(|| format!("read the size of {disk}"))?;
     if length < size + 4096 {
-        return Ok(size);
+        return first;
     }
     Err(Fail::with_remedy(
         format!(
-            "nothing was changed: {disk} has {}, but {meta} is about a device of {}",
+            "nothing was changed: {disk} has {}, but {meta} is about a device of {}{also}",
             show_size(length),
             show_size(size)
         ),
