@@ -58,7 +58,7 @@ impl Client {
         let volumes = volumes_of_theirs(&ours.cib, &theirs.volumes, &cib);
         let commit = Command::CommitCib { base, cib, author: by.clone(), message, when_ms };
         if let Some(why) = invalid(state, commit.clone()).await.filter(|_| new) {
-            return Reply::Outcome(Outcome::Refused { why });
+            return refused(&why, LOOK_AGAIN);
         }
         let commit = new.then_some(commit);
         let entries = match ours.data.and(theirs.data) {
@@ -74,7 +74,10 @@ impl Client {
             // A volume that only this side has deleted is not restored: it lives on the other one.
             match self.append(entry).await {
                 Ok(Outcome::Done { .. } | Outcome::Stale) => {}
-                Ok(other) => return Reply::Outcome(other),
+                Ok(Outcome::Refused { why }) => return refused(&why, LOOK_AGAIN),
+                Ok(Outcome::Outdated { .. }) => {
+                    return refused("the configuration has changed meanwhile", LOOK_AGAIN);
+                }
                 Err(refusal) => return refused(&refusal.why, &refusal.remedy),
             }
         }

@@ -99,12 +99,10 @@ fn check_sides(lines: &Divergence, keep: &str) -> Result<(), Fail> {
 }
 
 /// Returns each volume that would go on without the data on a node, and that node.
-fn losers<'a>(sides: [&'a DivergedSide; 2], merged: &Cib) -> Vec<(&'a str, &'a str)> {
-    let of = |side: &'a DivergedSide| {
-        let all = left_behind(&side.node, &side.cib, &side.volumes, merged);
-        all.into_iter().map(|volume| (volume.name.as_str(), side.node.as_str()))
-    };
-    sides.into_iter().flat_map(of).collect()
+fn losers<'a>([ours, theirs]: [&'a DivergedSide; 2], merged: &Cib) -> Vec<(&'a str, &'a str)> {
+    let here = left_behind(|node| node != theirs.node, &ours.cib, &ours.volumes, merged);
+    let there = left_behind(|node| node == theirs.node, &theirs.cib, &theirs.volumes, merged);
+    here.into_iter().chain(there).map(|(volume, node)| (volume.name.as_str(), node)).collect()
 }
 
 /// Refuses to leave the data of a side behind, unless a person has named that volume.

@@ -4,22 +4,23 @@ use crate::cib::{Cib, Volume};
 use crate::in_sync::VolumeRecord;
 use std::collections::BTreeMap;
 
-/// Returns the volumes of one side whose up-to-date disk on its node the merged configuration no
-/// longer uses. The side that has made that change did not know what was written there.
+/// Returns the up-to-date replicas on the nodes of one side that the merged configuration no longer
+/// uses, each as its volume and node. The other side did not know what was written there.
 #[must_use]
 pub fn left_behind<'a>(
-    node: &str,
+    is_of_side: impl Fn(&str) -> bool,
     cib: &'a Cib,
     records: &BTreeMap<String, VolumeRecord>,
     merged: &Cib,
-) -> Vec<&'a Volume> {
-    let is_left = |old: &&Volume| {
+) -> Vec<(&'a Volume, &'a str)> {
+    let all = cib.volumes.iter().flat_map(|old| old.replicas.iter().map(move |own| (old, own)));
+    let left = all.filter(|(old, own)| {
         let new = merged.volume(&old.name).filter(|new| new.day0 == old.day0);
-        let own = old.replicas.iter().find(|own| own.node == node);
-        records.get(&old.name).is_some_and(|record| record.in_sync.contains(node))
-            && own.is_some_and(|own| new.is_none_or(|new| !new.replicas.contains(own)))
-    };
-    cib.volumes.iter().filter(is_left).collect()
+        is_of_side(&own.node)
+            && records.get(&old.name).is_some_and(|record| record.in_sync.contains(&own.node))
+            && new.is_none_or(|new| !new.replicas.contains(own))
+    });
+    left.map(|(old, own)| (old, own.node.as_str())).collect()
 }
 
 /// Returns the in-sync records of the volumes that the merged configuration takes from the other

@@ -6,11 +6,16 @@
 use super::command::{Command, Outcome};
 use super::records::{DataRecords, Replicas};
 use super::state::State;
-use crate::cib::Volume;
+use crate::cib::{Replica, Volume};
 use crate::in_sync::VolumeRecord;
 use crate::storage::{DUE, Made, PoolDisk, Purpose, Snapshot, Storage, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+/// Returns whether the volumes of a side have this replica of this very volume.
+fn has_replica(side: &[Volume], volume: &Volume, own: &Replica) -> bool {
+    side.iter().any(|v| v.name == volume.name && v.day0 == volume.day0 && v.replicas.contains(own))
+}
 
 impl Storage {
     /// Takes back what would remove a disk without a person, after a forced takeover.
@@ -83,6 +88,7 @@ impl State {
             volumes: self.volumes.clone(),
             replicas: self.replicas.clone(),
             storage: Arc::clone(&self.storage),
+            retired: self.retired.clone(),
             jobs: self.jobs.open().cloned().collect(),
         })
     }
@@ -105,7 +111,14 @@ impl State {
             if self.cib.volume(&volume.name).is_none_or(|old| old.day0 != volume.day0) {
                 next.take_volume(volume, node, theirs);
             }
+            for own in &volume.replicas {
+                let side = if own.node == node { &theirs.definitions } else { &self.cib.volumes };
+                if !has_replica(side, volume, own) {
+                    next.demand_blank(&volume.name, own);
+                }
+            }
         }
+        next.take_deletions(node, theirs);
         // It may have freed a disk that is a snapshot there.
         next.take_records(node, theirs);
         let storage = Arc::make_mut(&mut next.storage);
@@ -116,6 +129,30 @@ impl State {
         }
         *self = next;
         self.done()
+    }
+
+    /// Guards a disk that one side has chosen on a node of the other, which may have used it since.
+    fn demand_blank(&mut self, name: &str, Replica { node, disk }: &Replica) {
+        if self.storage.disk(node, disk).is_none_or(PoolDisk::exists)
+            && let Some(known) = self.replicas.get_mut(name)
+        {
+            known.taken.remove(node);
+            known.unseen.insert(node.clone());
+        }
+    }
+
+    /// Notes that nobody knows the newest disk of a volume that was deleted after the sides parted.
+    fn take_deletions(&mut self, node: &str, theirs: &DataRecords) {
+        for old in self.retired.iter_mut().filter(|old| !theirs.retired.contains(old)) {
+            old.was_split |= old.volume.replicas.iter().any(|own| own.node == node);
+        }
+        let deleted = theirs.retired.iter().map(|old| &old.volume);
+        for Volume { day0, .. } in deleted.chain(&theirs.definitions) {
+            let mut known = self.retired.iter().map(|old| &old.volume).chain(&self.cib.volumes);
+            if known.all(|volume| volume.day0 != *day0) && !self.forgotten.contains(day0) {
+                self.forgotten.push(*day0);
+            }
+        }
     }
 
     fn take_records(&mut self, node: &str, theirs: &DataRecords) {
@@ -129,8 +166,7 @@ impl State {
     fn take_progress(&mut self, volume: &Volume, node: &str, theirs: &DataRecords) -> Option<()> {
         let name = &volume.name;
         let own = volume.replicas.iter().find(|own| own.node == node)?;
-        let is_same = |its: &&Volume| its.name == *name && its.day0 == volume.day0;
-        theirs.definitions.iter().find(is_same).filter(|its| its.replicas.contains(own))?;
+        has_replica(&theirs.definitions, volume, own).then_some(())?;
         let there = theirs.volumes.get(name).filter(|there| there.in_sync.iter().eq([node]))?;
         let known = self.replicas.get_mut(name)?;
         // Nobody knew of those writes when the replica was given up.
@@ -163,13 +199,6 @@ impl State {
             first: own(&known.first),
             taken: own(&known.taken),
             given_up: own(&known.given_up),
-            // A plain disk of this side may have got other data meanwhile.
-            unseen: volume
-                .replicas
-                .iter()
-                .map(|r| r.node.clone())
-                .filter(|on| on != node)
-                .collect(),
             ..known.clone()
         };
         self.replicas.insert(name.clone(), replicas);
@@ -178,7 +207,6 @@ impl State {
             let new = storage.disk_mut(&replica.node, &replica.disk).filter(|disk| !disk.exists());
             if let Some(disk) = new {
                 disk.volume_id = known.id;
-                self.replicas.get_mut(name)?.unseen.remove(&replica.node);
             }
         }
         Some(())

@@ -207,6 +207,8 @@ pub struct DataRecords {
     pub replicas: BTreeMap<String, Replicas>,
     /// The disks and snapshots in pools.
     pub storage: Arc<Storage>,
+    /// The volumes that were deleted last.
+    pub retired: Vec<Retired>,
     /// The jobs that have not ended.
     pub jobs: Vec<Job>,
 }

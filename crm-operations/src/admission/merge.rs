@@ -29,14 +29,16 @@ pub fn may_merge(
             }
         }
     }
-    let [(me, _), (other, theirs)] = sides;
+    let [_, (other, theirs)] = sides;
     if let Some(theirs) = theirs {
         merged.volumes.iter().try_for_each(|volume| fits_there(state, volume, other, theirs))?;
     }
-    let mut left = left_behind(me, &state.cib, &state.volumes, merged).into_iter();
-    left.find(|volume| state.user_of(volume).is_some()).map_or(Ok(()), |volume| {
+    let mut left =
+        left_behind(|node| node != other, &state.cib, &state.volumes, merged).into_iter();
+    left.find(|(volume, _)| state.user_of(volume).is_some()).map_or(Ok(()), |(volume, node)| {
         let name = &volume.name;
-        let why = format!("nothing was changed: {name} is in use, and would lose its disk on {me}");
+        let why =
+            format!("nothing was changed: {name} is in use, and would lose its disk on {node}");
         let remedy = format!("stop or demote it first; or keep it: --take ours:{name}");
         Err(Refusal::new(Code::InUse, why).about(name).remedy(remedy))
     })

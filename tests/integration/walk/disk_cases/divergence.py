@@ -114,7 +114,7 @@ def merge_without_their_rollback(o: Owner) -> None:
     need(remove in o.do(f"{MERGE} --take ours:r0").text, "the snapshot is a replica again")
     o.must(remove)
     merge(o, "--take ours:r0")
-    o.must("crm volume add-replica r0 beta:@main")
+    o.insist("crm volume add-replica r0 beta:@main")
     o.need_copies("r0", ours)
     need_kept(o, theirs)
 
@@ -142,6 +142,40 @@ def merge_newer_data(o: Owner) -> None:
     need_data(o.backup("r0@s", "beta"), data, "the snapshot")
     need_data(o.read("new", "beta"), new, "the new volume")
     need_kept(o, old)
+
+
+@case("own", only="directory")
+def merge_used_disk(o: Owner) -> None:
+    """Each side adds a replica on a plain disk, on which the other side leaves raw data."""
+    for node in PAIR:
+        o.must(f"crm volume create of-{node} 16M --replica {node}:/data/first --wait")
+        o.fill(f"of-{node}", node)
+    diverge(o)
+    data = {}
+    for node, other in zip(PAIR, reversed(PAIR), strict=True):
+        o.must(f"crm volume add-replica of-{node} {other}:/data/second", node)
+        o.must(f"crm volume create raw 16M --replica {node}:/data/second --wait", node)
+        data[node] = o.using("raw", scribble_line("raw"), node)
+        o.must("crm configure delete raw", node)
+    meet(o)
+    merge(o)
+    need(not within(10, lambda: {node: o.digest(node, "/data/second") for node in PAIR} != data),
+         "raw data is overwritten")
+
+
+@case("own", only="directory")
+def merge_then_undo(o: Owner) -> None:
+    """The other side has written to a volume, and left it out. It does not come back older."""
+    o.filled("r0")
+    diverge(o)
+    o.insist("crm volume promote r0 --force", "beta")
+    data = o.fill("r0", "beta")
+    volume = o.must("crm configure show r0 && crm configure delete r0 >/dev/null 2>&1", "beta")
+    meet(o)
+    merge(o, "--take theirs:r0")
+    said = o.do("crm configure load update -", text=volume + "\n").text
+    need_kept(o, data)
+    need("split brain" in said, said)
 
 
 @case("own", only="directory")
