@@ -13,6 +13,7 @@ use crm_core::cib::show_size;
 use crm_core::cib::{Cib, Ports, Replica, Volume};
 use crm_core::operation::{Operation, Service};
 use crm_core::store::{Decision, LEVEL_OF_CHECKPOINTS};
+use crm_operations::named::{carrier, manager};
 use crm_operations::status::replicas::is_far;
 use crm_operations::status::volume_troubles;
 use crm_proto::block::{self, Connection, DiskState, MetadataPlace, VolumeStatus};
@@ -235,10 +236,10 @@ fn resolve(shell: &mut Shell<'_>, name: &str, discard: &str, from_here: bool) ->
         reply = shell.daemon.block(&request)?;
     }
     match reply {
-        block::Reply::Refused { code, why } if code == "busy" => Err(Fail::with_remedy(
-            format!("{why} ({code})"),
-            format!("move the services off {discard} first: crm node standby {discard} --wait"),
-        )),
+        block::Reply::Refused { code, why } if code == "busy" => {
+            let remedy = how_to_demote(&status.state.cib, name, discard);
+            Err(Fail::with_remedy(format!("{why} ({code})"), remedy))
+        }
         block::Reply::Ok
         | block::Reply::Status(_)
         | block::Reply::Disk(_)
@@ -253,6 +254,20 @@ fn resolve(shell: &mut Shell<'_>, name: &str, discard: &str, from_here: bool) ->
             Ok(())
         }
         block::Reply::Refused { code, why } => Err(Fail::refused(format!("{why} ({code})"))),
+    }
+}
+
+/// A drain would not do: it stops the replica, and only one that runs can discard its changes.
+fn how_to_demote(cib: &Cib, name: &str, node: &str) -> String {
+    let again = format!("crm volume resolve {name} --discard {node}");
+    match manager(cib, name) {
+        None => format!("on {node}: crm volume demote {name} && {again}"),
+        Some(id) => {
+            let id = carrier(cib, id);
+            // A promotion before the copy would cancel the discard.
+            let later = format!("when {node} is up to date again: crm resource promote {id}");
+            format!("crm resource demote {id} --wait && {again}; {later}")
+        }
     }
 }
 
@@ -594,7 +609,10 @@ mod tests {
         bed.busy = 2;
         let (code, _, err) = bed.crm(&resolve);
         assert_eq!(code, 1);
-        assert!(err.contains(&format!("crm node standby {me} --wait")), "{err}");
+        assert!(
+            err.contains(&format!("demote r0 && crm volume resolve r0 --discard {me}")),
+            "{err}"
+        );
     }
 
     fn filling_delta() -> VolumeStatus {
