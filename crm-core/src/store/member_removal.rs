@@ -50,7 +50,7 @@ impl State {
         if !force && !only.is_empty() {
             return Err(NotRemoved::new(
                 format!("only {node} has {}", only.join(", ")),
-                "save that with `crm volume send`, or delete it; --force removes the node all the same, and leaves its disks as they are",
+                "save that with `crm volume send` (a disk needs `crm pool recover` first), or delete it; --force removes the node all the same, and leaves its disks as they are",
             ));
         }
         let left: BTreeSet<&String> = voters.iter().filter(|voter| *voter != node).collect();

@@ -87,8 +87,11 @@ pub(super) fn open(
         return Err(no(Code::Busy, why, format!("crm job cancel {}", job.id)));
     }
     let key = format!("{name}@{}", arrival.label);
-    if state.storage.snapshots.contains_key(&key) {
-        let remedy = format!("send a later one, or: crm snapshot delete {key}");
+    if let Some(known) = state.storage.snapshots.get(&key) {
+        let remedy = match known.id == arrival.id {
+            true => format!("it has this data: send a later one, or: crm snapshot rollback {key}"),
+            false => "it has other data: receive this stream as a new volume".to_owned(),
+        };
         return Err(no(Code::Invalid, format!("the snapshot {key} exists already"), remedy));
     }
     unused(state, name)?;
