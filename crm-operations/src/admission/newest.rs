@@ -138,9 +138,10 @@ fn recorded(state: &State, volume: &Volume) -> Vec<Replica> {
 /// Checks that the disks of the in-sync record are equal, so that any one can stand for all.
 ///
 /// # Errors
-/// One lacks writes that another one has.
+/// One lacks writes that another one has, or they are only half copies.
 pub(crate) fn are_equal(state: &State, name: &str, inspect: Inspect<'_>) -> Result<(), Refusal> {
     let Some(volume) = state.cib.volume(name) else { return Ok(()) };
+    keep_whole(state, volume, |_| true, inspect)?;
     let mut all = recorded(state, volume);
     // Nothing is made from a disk that has failed.
     all.retain(|on| inspect(on).is_ok());
