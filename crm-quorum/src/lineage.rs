@@ -123,6 +123,19 @@ pub enum Cause {
     },
 }
 
+impl Cause {
+    /// Returns whether only a person's word says that no other log has come further.
+    #[must_use]
+    pub const fn may_lack_history(&self) -> bool {
+        match self {
+            Self::Founded | Self::Fenced { freshness: Freshness::Up, .. } => false,
+            Self::Fenced { freshness: Freshness::Operator { .. }, .. } | Self::Forced { .. } => {
+                true
+            }
+        }
+    }
+}
+
 /// One generation.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Generation {

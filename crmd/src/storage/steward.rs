@@ -19,7 +19,6 @@ use crm_proto::block;
 use crm_proto::local::Reply;
 use crm_proto::peer::DiskWork;
 use crm_proto::storage::Errand;
-use crm_quorum::lineage;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -94,7 +93,7 @@ async fn look(client: &Client, status: &StatusReply, memory: &mut Memory) {
 /// are no reason to remove a disk.
 fn forced(client: &Client, status: &StatusReply) -> Option<StorageEntry> {
     let mut all = client.handle.standing().generations.into_iter();
-    let generation = all.rfind(|one| matches!(one.cause, lineage::Cause::Forced { .. }))?.number;
+    let generation = all.rfind(|one| one.cause.may_lack_history())?.number;
     (status.state.has_ids() && status.state.storage.forced < generation)
         .then(|| StorageEntry::Forced { generation, online: kept::online(status) })
 }
