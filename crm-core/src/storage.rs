@@ -81,7 +81,8 @@ pub struct PoolDisk {
     /// A person has deleted its volume by name, so it goes when its time is over.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub abandoned: bool,
-    /// Its volume has gone on with older data or has lost blocks, so it may be the last copy.
+    /// It may have data that its volume lacks: that has gone on with older data, has lost blocks,
+    /// or has had a split brain.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ahead: bool,
     /// The key and the id of the snapshot that it was a copy of when its node left the cluster.

@@ -57,6 +57,7 @@ impl State {
         message: String,
         when_ms: u64,
     ) -> Outcome {
+        Arc::clone(&self.cib).volumes.iter().for_each(|old| self.note_own_writes(&old.name));
         self.retire_volumes(&cib);
         self.adopt_volumes(&cib);
         self.adopt_storage(&cib, when_ms);

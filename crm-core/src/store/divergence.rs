@@ -29,7 +29,7 @@ impl Storage {
             });
             for disk in disks.values_mut() {
                 disk.abandoned = false;
-                disk.ahead |= disk.is_kept() || is_away && disk.purpose == Purpose::Replica;
+                disk.ahead |= disk.is_kept();
                 if is_away && disk.made == Made::Begun {
                     disk.made = Made::No;
                 }
@@ -121,12 +121,10 @@ impl State {
         next.take_deletions(node, theirs);
         // It may have freed a disk that is a snapshot there.
         next.take_records(node, theirs);
-        let storage = Arc::make_mut(&mut next.storage);
-        for own in self.cib.volumes.iter().flat_map(|volume| &volume.replicas) {
-            if let Some(disk) = storage.disk_mut(&own.node, &own.disk) {
-                disk.ahead |= disk.is_kept() && disk.exists();
-            }
-        }
+        // The volume of any unused disk may now have the data of the other side.
+        let all =
+            Arc::make_mut(&mut next.storage).disks.values_mut().flat_map(BTreeMap::values_mut);
+        all.for_each(|disk| disk.ahead |= disk.is_kept() && disk.exists());
         *self = next;
         self.done()
     }
@@ -181,7 +179,7 @@ impl State {
             known.first.retain(|first| first == node);
         } else {
             // Both have gone on. The data plane finds out whether both have written.
-            Arc::make_mut(&mut self.storage).disk_mut(node, &own.disk)?.ahead = true;
+            self.set_own_writes(name, own, true);
         }
         Some(())
     }

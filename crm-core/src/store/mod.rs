@@ -13,6 +13,7 @@ mod leases;
 mod level;
 mod member_removal;
 mod members;
+mod own_writes;
 mod quorum;
 mod records;
 mod remotes;
@@ -330,7 +331,10 @@ impl State {
                 None => status.attrs.remove(&name),
             };
         }
-        volumes.iter().for_each(|volume| self.keep_for_lost_blocks(volume, node));
+        for volume in &volumes {
+            self.keep_for_lost_blocks(volume, node);
+            self.note_own_writes(volume);
+        }
         self.done()
     }
 

@@ -65,8 +65,7 @@ impl State {
             let record = self.volumes.get(&volume.name).filter(|_| self.has_ids());
             let epoch = record.map(|record| record.epoch);
             let checkpoint = record.map(|_| self.checkpoint(&volume.name));
-            let mut reports = volume.replicas.iter().filter_map(|r| report(self, name, &r.node));
-            let was_split = self.has_ids() && reports.any(|said| !said.split_brain.is_empty());
+            let was_split = self.has_own_writes(&volume);
             if was_split {
                 self.fall_back(name, &volume.replicas);
             }

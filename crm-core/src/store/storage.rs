@@ -276,12 +276,6 @@ impl State {
                 let foreign = disk.exists() && disk.volume_id != id;
                 disk.volume_id = if foreign { VolumeId::default() } else { id };
                 disk.abandoned = false;
-                let given_up = self.replicas.get(&volume.name).map(|known| &known.given_up);
-                // Its node may refuse a disk that joins a volume. Then it still has its data.
-                let record = self.volumes.get(&volume.name).filter(|_| old.is_some());
-                let is_away = self.status.nodes.get(&replica.node).is_none_or(|it| it.session == 0);
-                disk.ahead &= given_up.is_some_and(|nodes| nodes.contains(&replica.node))
-                    || record.is_some_and(|it| is_away || !it.in_sync.contains(&replica.node));
                 disk.inherited |= ids && old.is_none() && disk.exists();
                 disk.volume.clone_from(&volume.name);
             }
@@ -330,6 +324,7 @@ impl State {
             StorageEntry::TakeBack { disks, day0 } => self.doom(disks, Ground::Unused(day0)),
             StorageEntry::Forced { generation, online } => {
                 Arc::make_mut(&mut self.storage).distrust(generation, &online);
+                self.doubt_absent_replicas(&online);
             }
             StorageEntry::Survey(survey) => self.survey(survey),
         }

@@ -213,6 +213,7 @@ impl State {
                 record.epoch += 1;
             }
             let Some(old) = old.filter(|_| !anew) else { continue };
+            self.follow_own_writes(&old, volume);
             for replica in &volume.replicas {
                 // A record on its way may be about an earlier replica on the node of a new one.
                 let joins =

@@ -159,7 +159,7 @@ fn keep_ahead(state: &State, new: &Volume, replica: &Replica) -> Result<(), Refu
     let old = earlier(state, new).filter(|old| old.volume.replicas.contains(replica));
     if old.is_some_and(|old| old.was_split) {
         let why = format!(
-            "nothing was changed: {name} had a split brain, and the changes on {node} would be lost"
+            "nothing was changed: {name} may have had a split brain, and the changes on {node} would be lost"
         );
         let remedy = "apply a file with only the replica that you choose; --force gives them up";
         return Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy));
