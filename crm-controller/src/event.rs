@@ -3,7 +3,7 @@
 use crate::votes::Votes;
 use crm_core::fencing::{Abilities, Answer, Record, Task};
 use crm_core::status::{OpResult, Token};
-use crm_core::store::{Command, FenceRequest, State, VolumeRecord};
+use crm_core::store::{Command, FenceRequest, LocalRecord, State};
 use crm_policy::plan::{ActionKind, OpSpec};
 use crm_quorum::takeover::Service;
 use std::collections::{BTreeMap, BTreeSet};
@@ -216,7 +216,7 @@ pub enum Effect {
     /// Store these records on this node's disk, in place of the earlier ones. They must be durable
     /// before any later effect is carried out: if this node continued alone, they are newer than
     /// the log (ADR-0004).
-    KeepRecords(BTreeMap<String, VolumeRecord>),
+    KeepRecords(BTreeMap<String, LocalRecord>),
     /// Tell the data plane that it may continue without these peers.
     DropPeers {
         /// Volume.
@@ -301,7 +301,7 @@ pub struct Start {
     /// First session: larger than any earlier one of this node (e.g. wall clock milliseconds).
     pub session: u64,
     /// The records of the last [`Effect::KeepRecords`].
-    pub records: BTreeMap<String, VolumeRecord>,
+    pub records: BTreeMap<String, LocalRecord>,
     /// Random seed for delays.
     pub dice: u64,
     /// Now.

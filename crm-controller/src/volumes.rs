@@ -61,7 +61,7 @@ use crate::outbox::Outbox;
 use checkpoints::{Checkpoints, Progress};
 use crm_core::cib::{Volume, volume_of};
 use crm_core::status::Token;
-use crm_core::store::{BEHIND_PREFIX, Command, State, VolumeRecord};
+use crm_core::store::{BEHIND_PREFIX, Command, LocalRecord, State};
 use crm_policy::plan::OpSpec;
 use records::Records;
 use replicas::{Disk, Replicas, day0, recorded_disk};
@@ -113,7 +113,7 @@ pub(crate) struct Volumes {
 
 impl Volumes {
     /// Starts from the records that an earlier daemon kept.
-    pub(crate) fn with_records(local: BTreeMap<String, VolumeRecord>) -> Self {
+    pub(crate) fn with_records(local: BTreeMap<String, LocalRecord>) -> Self {
         Self { records: Records::new(local), ..Self::default() }
     }
 

@@ -4,7 +4,9 @@
 use crm_controller::{Controller, Effect, Event, Leadership, Peer, Start, VolumeSeen};
 use crm_core::cib::{AgentName, Cib, NvSet, Primitive, Replica, Resource, Role, Volume};
 use crm_core::status::{ExecStatus, NodeStatus, OpResult, ResourceHistory, Token};
-use crm_core::store::{BEHIND_PREFIX, Build, Checkpoint, Command, Member, State, VolumeRecord};
+use crm_core::store::{
+    BEHIND_PREFIX, Build, Checkpoint, Command, LocalRecord, Member, State, VolumeRecord,
+};
 use crm_policy::plan::{ActionKind, OpSpec};
 use crm_quorum::takeover::Service;
 use std::collections::{BTreeMap, BTreeSet};
@@ -115,7 +117,7 @@ impl Alpha {
         Self::with_records(state, BTreeMap::new())
     }
 
-    fn with_records(state: &State, records: BTreeMap<String, VolumeRecord>) -> Self {
+    fn with_records(state: &State, records: BTreeMap<String, LocalRecord>) -> Self {
         let (me, session) = ("alpha".to_owned(), 1);
         let start = Start { me, session, records, dice: 0, now_ms: 0 };
         let controller = Controller::new(start);
@@ -223,13 +225,23 @@ fn what_a_primary_asked_is_forgotten_when_it_is_primary_no_more() {
 #[test]
 fn one_of_two_that_went_on_alone_is_believed_by_its_next_daemon() {
     let state = state(&["alpha", "delta"]);
-    let kept = VolumeRecord { epoch: 2, in_sync: set(&["alpha"]) };
+    let record = VolumeRecord { epoch: 2, in_sync: set(&["alpha"]) };
+    let kept = LocalRecord { record, day0: state.cib.volumes[0].day0 };
     let mut alpha = Alpha::with_records(&state, BTreeMap::from([("r0".to_owned(), kept)]));
     // The local record holds until there is a quorum, and is then proposed at once.
     assert_eq!(alpha.first, vec![(2, set(&["alpha"]))]);
     alpha.happens(seen(&["delta"], true));
     let (dropped, records) = alpha.happens(lost(&["delta"]));
     assert_eq!((dropped, records), (vec![set(&["delta"])], vec![]));
+}
+
+#[test]
+fn a_local_record_from_before_a_rollback_is_dropped() {
+    let state = state(&["alpha", "delta"]);
+    let record = VolumeRecord { epoch: 2, in_sync: set(&["alpha"]) };
+    let kept = LocalRecord { record, day0: state.cib.volumes[0].day0 + 1 };
+    let alpha = Alpha::with_records(&state, BTreeMap::from([("r0".to_owned(), kept)]));
+    assert_eq!(alpha.first, vec![]);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //! messages to the service manager, and the clocks.
 
 use anyhow::Context;
-use crm_core::store::VolumeRecord;
+use crm_core::store::LocalRecord;
 use crm_proto::notify::ServiceManager;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -53,7 +53,7 @@ fn records(dir: &Path) -> PathBuf {
 /// # Errors
 /// When the file exists but cannot be read. Without the records, this node could promote a replica
 /// that must not be promoted.
-pub(crate) fn kept_records(dir: &Path) -> anyhow::Result<BTreeMap<String, VolumeRecord>> {
+pub(crate) fn kept_records(dir: &Path) -> anyhow::Result<BTreeMap<String, LocalRecord>> {
     let path = records(dir);
     match std::fs::read(&path) {
         Ok(bytes) => serde_json::from_slice(&bytes).with_context(|| path.display().to_string()),
@@ -63,10 +63,7 @@ pub(crate) fn kept_records(dir: &Path) -> anyhow::Result<BTreeMap<String, Volume
 }
 
 /// Replaces the records that [`kept_records`] reads. They are durable when this returns.
-pub(crate) fn keep_records(
-    dir: &Path,
-    kept: &BTreeMap<String, VolumeRecord>,
-) -> anyhow::Result<()> {
+pub(crate) fn keep_records(dir: &Path, kept: &BTreeMap<String, LocalRecord>) -> anyhow::Result<()> {
     crm_host::durable::replace(&records(dir), &serde_json::to_vec(kept)?, 0o644)
         .context("write the records")
 }

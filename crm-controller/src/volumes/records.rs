@@ -7,13 +7,14 @@
 //!    this node's disk.** Such a node leaves only peers behind that are gone.
 //! 3. **A local record has a higher epoch than any that this daemon has proposed.** A proposal from
 //!    before the loss of the quorum may still be in the log, and must not replace it.
+//! 4. **A local record counts only for the volume that it was made for**, not after a rollback.
 
 use super::replicas::{Replicas, day0, logged_primary};
 use crate::cluster::Cluster;
 use crate::event::Effect;
 use crate::local_node::LocalNode;
 use crate::outbox::Outbox;
-use crm_core::store::{Command, State, VolumeRecord};
+use crm_core::store::{Command, LocalRecord, State, VolumeRecord};
 use crm_quorum::mode::Mode;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +26,7 @@ const FORMER_PRIMARY_MS: u64 = 10_000;
 #[derive(Debug, Default)]
 pub(super) struct Records {
     /// Records made while there was no quorum, newer than the replicated ones.
-    local: BTreeMap<String, VolumeRecord>,
+    local: BTreeMap<String, LocalRecord>,
     /// The last epoch that was proposed in this quorum.
     proposed: BTreeMap<String, u64>,
     /// Epochs that were proposed when the quorum was lost. They may or may not be in the log.
@@ -39,7 +40,7 @@ pub(super) struct Records {
 
 impl Records {
     /// Starts from the records that an earlier daemon kept.
-    pub(super) fn new(local: BTreeMap<String, VolumeRecord>) -> Self {
+    pub(super) fn new(local: BTreeMap<String, LocalRecord>) -> Self {
         Self { local, ..Self::default() }
     }
 
@@ -61,15 +62,17 @@ impl Records {
     fn newest<'a>(&'a self, me: &'a LocalNode, volume: &str) -> Option<&'a VolumeRecord> {
         let replicated = me.state().volumes.get(volume);
         let epoch = replicated.map_or(0, |record| record.epoch);
-        self.local.get(volume).filter(|local| local.epoch > epoch).or(replicated)
+        let local = self.local.get(volume).filter(|local| local.is_about(day0(me, volume)));
+        local.map(|local| &local.record).filter(|local| local.epoch > epoch).or(replicated)
     }
 
     /// Puts the local records into a copy of the replicated state, where they are newer.
     pub(super) fn overlay(&self, state: &mut State) {
-        for (name, record) in &self.local {
+        for (name, local) in &self.local {
+            let day0 = state.cib.volume(name).map_or(0, |volume| volume.day0);
             let known = state.volumes.entry(name.clone()).or_default();
-            if record.epoch > known.epoch {
-                *known = record.clone();
+            if local.is_about(day0) && local.record.epoch > known.epoch {
+                *known = local.record.clone();
             }
         }
     }
@@ -146,7 +149,8 @@ impl Records {
             Some(node) => self.taken_from.insert(volume.to_owned(), node),
             None => self.taken_from.remove(volume),
         };
-        self.local.insert(volume.to_owned(), VolumeRecord { epoch, in_sync });
+        let record = VolumeRecord { epoch, in_sync };
+        self.local.insert(volume.to_owned(), LocalRecord { record, day0: day0(me, volume) });
         self.alone.insert(volume.to_owned());
         self.keep(out);
         true
@@ -167,15 +171,18 @@ impl Records {
         let (mut all, kept) = (true, self.local.len());
         for (volume, local) in self.local.clone() {
             let replicated = me.state().volumes.get(&volume).map_or(0, |r| r.epoch);
-            if local.epoch <= replicated {
+            let day0 = day0(me, &volume);
+            let is_stale = local.record.epoch <= replicated || !local.is_about(day0);
+            let VolumeRecord { epoch, in_sync } = local.record;
+            if is_stale {
                 self.local.remove(&volume);
                 self.taken_from.remove(&volume);
             } else if self.waits_for_primary(cluster, &volume) {
                 all = false;
-            } else if self.proposed.get(&volume) != Some(&local.epoch) {
-                self.proposed.insert(volume.clone(), local.epoch);
-                let VolumeRecord { epoch, in_sync } = local;
-                let day0 = day0(me, &volume);
+            } else if self.proposed.get(&volume) != Some(&epoch) {
+                self.proposed.insert(volume.clone(), epoch);
+                // The log here may lack a rollback that the leader has.
+                let day0 = if local.day0 == 0 { day0 } else { local.day0 };
                 out.propose(Command::VolumeInSync { volume, epoch, in_sync, day0 });
             }
         }

@@ -4,7 +4,7 @@
 use crm_controller::Controller;
 use crm_core::cib::Role;
 use crm_core::status::{ExecStatus, OpResult, rc};
-use crm_core::store::VolumeRecord;
+use crm_core::store::LocalRecord;
 use crm_policy::plan::OpSpec;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,7 +45,7 @@ pub(super) struct Machine {
     /// The replica was attached when the power failed, so the data plane attaches it again at boot.
     pub(super) attached: bool,
     /// Volume records that the daemon keeps on disk.
-    pub(super) kept: BTreeMap<String, VolumeRecord>,
+    pub(super) kept: BTreeMap<String, LocalRecord>,
     /// Peers that its data plane last reported as not connected.
     pub(super) away: BTreeSet<String>,
     /// The session that its heartbeats carry.
