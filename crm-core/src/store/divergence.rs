@@ -179,7 +179,7 @@ impl State {
             known.first.retain(|first| first == node);
         } else {
             // Both have gone on. The data plane finds out whether both have written.
-            self.set_own_writes(name, own, true);
+            self.set_own_writes(own, true);
         }
         Some(())
     }

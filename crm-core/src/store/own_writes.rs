@@ -5,7 +5,7 @@
 
 use super::replica_reports::report;
 use super::state::State;
-use crate::cib::{Replica, Volume};
+use crate::cib::{Cib, Replica, Volume, pool_of};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ impl State {
         for own @ Replica { node, disk } in &volume.replicas {
             let is_away = self.status.nodes.get(node).is_none_or(|it| it.session == 0);
             let Some(known) = self.replicas.get(name) else { return };
-            let is_noted = known.own_writes.contains(own);
+            let is_noted = self.own_writes.contains(own);
             let is_ahead = self.storage.disk(node, disk).is_some_and(|record| record.ahead);
             let has_started = known.disks.contains_key(node);
             // Without a quorum, the log may never have seen that the node was away.
@@ -38,31 +38,41 @@ impl State {
             let can_write = !volume.far.contains(node) && !known.empty.contains(node);
             let is_alone = needs_no_quorum && is_apart && can_write;
             if has_started && (split.contains(node) || is_alone) {
-                self.set_own_writes(name, own, true);
+                self.set_own_writes(own, true);
             } else if (is_noted || is_ahead)
                 && !is_away
                 && !known.given_up.contains(node)
                 && self.has_good_copy(volume, own)
             {
-                self.set_own_writes(name, own, false);
+                self.set_own_writes(own, false);
             }
         }
     }
 
-    /// Notes the replicas of the nodes that a forced takeover has left out.
+    /// Notes the replicas of the nodes that a forced takeover left out, also of deleted volumes.
     pub(super) fn doubt_absent_replicas(&mut self, online: &BTreeSet<String>) {
-        for volume in &Arc::clone(&self.cib).volumes {
-            for own in volume.replicas.iter().filter(|own| !online.contains(&own.node)) {
-                self.set_own_writes(&volume.name, own, true);
-            }
+        let is_absent = |own: &&Replica| !online.contains(&own.node);
+        let mut all = Vec::new();
+        for old in &mut self.retired {
+            old.was_split |= old.volume.replicas.iter().any(|own| is_absent(&own));
+            all.extend(old.volume.replicas.iter().filter(is_absent).cloned());
+        }
+        all.extend(self.cib.volumes.iter().flat_map(|it| &it.replicas).filter(is_absent).cloned());
+        all.iter().for_each(|own| self.set_own_writes(own, true));
+    }
+
+    /// Notes the replicas of a volume on these nodes.
+    pub(super) fn doubt_replicas(&mut self, name: &str, nodes: &BTreeSet<String>) {
+        let cib = Arc::clone(&self.cib);
+        let all = cib.volume(name).filter(|_| self.has_ids()).into_iter();
+        for own in all.flat_map(|volume| &volume.replicas).filter(|own| nodes.contains(&own.node)) {
+            self.set_own_writes(own, true);
         }
     }
 
-    pub(super) fn set_own_writes(&mut self, name: &str, own: &Replica, has: bool) {
-        if let Some(known) = self.replicas.get_mut(name) {
-            known.own_writes.retain(|other| other != own);
-            known.own_writes.extend(has.then(|| own.clone()));
-        }
+    pub(super) fn set_own_writes(&mut self, own: &Replica, has: bool) {
+        self.own_writes.retain(|other| other != own);
+        self.own_writes.extend(has.then(|| own.clone()));
         let Replica { node, disk } = own;
         if self.storage.disk(node, disk).is_some_and(|it| it.ahead != has)
             && let Some(record) = Arc::make_mut(&mut self.storage).disk_mut(node, disk)
@@ -71,19 +81,29 @@ impl State {
         }
     }
 
-    /// Follows a change of the replicas. A pool keeps such a disk that leaves. One outside the
-    /// pools is remembered, so that it is not overwritten if it joins again.
-    pub(super) fn follow_own_writes(&mut self, old: &Volume, new: &Volume) {
-        let Some(known) = self.replicas.get_mut(&new.name) else { return };
-        let is_plain = |own: &Replica| self.storage.disk(&own.node, &own.disk).is_none();
-        known.own_writes.retain(|own| new.replicas.contains(own) || is_plain(own));
-        let joins = |own: &&Replica| new.replicas.contains(own) && !old.replicas.contains(own);
-        known.unseen.extend(known.own_writes.iter().filter(joins).map(|own| own.node.clone()));
+    /// Follows a configuration that is about to replace the present one. A pool keeps such a disk
+    /// when it leaves its volume. One outside the pools may come back under any path, and in any
+    /// volume. So its node overwrites only blank disks, unless a person says otherwise.
+    pub(super) fn follow_own_writes(&mut self, cib: &Cib) {
+        let is_used = |own: &Replica| cib.volumes.iter().any(|it| it.replicas.contains(own));
+        let is_plain = |own: &Replica| pool_of(&cib.pools, &own.node, &own.disk).is_none();
+        self.own_writes.retain(|own| is_used(own) || is_plain(own));
+        for volume in &cib.volumes {
+            let old = self.cib.volume(&volume.name);
+            let joins = |new: &&Replica| old.is_none_or(|old| !old.replicas.contains(new));
+            let is_at_risk = |new: &&Replica| {
+                let mut noted = self.own_writes.iter().filter(|own| own.node == new.node);
+                is_plain(new) && noted.any(is_plain)
+            };
+            let nodes = volume.replicas.iter().filter(joins).filter(is_at_risk);
+            if let Some(known) = self.replicas.get_mut(&volume.name) {
+                known.unseen.extend(nodes.map(|new| new.node.clone()));
+            }
+        }
     }
 
     /// Returns whether a replica of a volume may have writes that another one lacks.
     pub(super) fn has_own_writes(&self, volume: &Volume) -> bool {
-        let known = self.replicas.get(&volume.name);
-        known.is_some_and(|known| volume.replicas.iter().any(|own| known.own_writes.contains(own)))
+        volume.replicas.iter().any(|own| self.own_writes.contains(own))
     }
 }

@@ -1,6 +1,6 @@
 //! The records that the replicated state is made of. The files beside this one change them.
 
-use crate::cib::{Cib, Replica, Volume};
+use crate::cib::{Cib, Volume};
 use crate::fencing::{Action, History};
 use crate::in_sync::VolumeRecord;
 use crate::operation::{Job, JobId};
@@ -161,9 +161,6 @@ pub struct Replicas {
     /// See [`Decision::Unseen`].
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub unseen: BTreeSet<String>,
-    /// Disks that may have writes which the volume lacks, also some that have left it.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub own_writes: Vec<Replica>,
     /// Nodes whose data was given up. Their replicas start without data.
     #[serde(default)]
     pub given_up: BTreeSet<String>,

@@ -7,7 +7,7 @@ use super::records::{
 };
 use crate::access::Grant;
 use crate::alarm::Alerts;
-use crate::cib::{Cib, Revision};
+use crate::cib::{Cib, Replica, Revision};
 use crate::in_sync::VolumeRecord;
 use crate::incident::Incident;
 use crate::status::Status;
@@ -74,6 +74,9 @@ pub struct State {
     /// The day 0 of deleted volumes that are no longer among those. An old file may still have it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub forgotten: Vec<u64>,
+    /// Disks that may have writes which their volume lacks. One outside the pools outlasts it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub own_writes: Vec<Replica>,
     /// The newest version of each secret, by the name of its file.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub secrets: BTreeMap<String, SecretVersion>,

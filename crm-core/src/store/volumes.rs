@@ -213,7 +213,6 @@ impl State {
                 record.epoch += 1;
             }
             let Some(old) = old.filter(|_| !anew) else { continue };
-            self.follow_own_writes(&old, volume);
             for replica in &volume.replicas {
                 // A record on its way may be about an earlier replica on the node of a new one.
                 let joins =
@@ -290,7 +289,12 @@ impl State {
             // handled.
             with.in_sync.clone_from(&record.in_sync);
         }
-        *record = with;
+        // Both sides have gone on without a quorum, and the record of the other one came first.
+        let is_rival = !with.in_sync.is_empty() && with.in_sync.is_disjoint(&record.in_sync);
+        let replaced = std::mem::replace(record, with);
+        if is_rival {
+            self.doubt_replicas(&volume, &replaced.in_sync);
+        }
         if !useless {
             self.spare_good_replicas(&volume);
         }

@@ -121,22 +121,26 @@ def side_without_pool_leaves(o: Owner) -> None:
 
 @case("own", only="directory")
 def plain_side_comes_back(o: Owner) -> None:
-    """Outside the pools: by `add-replica`, by a file, and with its stopped, deleted volume."""
-    names = ("command", "file", "deleted")
+    """Outside the pools: by another path, by a file, by `undo`, and in a volume of another name."""
+    names = ("command", "file", "deleted", "renamed")
     for name in names:
         create_plain(o, name)
         o.need_copies(name, o.fill(name))
     data = split(o, *names)
     other = {name: unrecorded(o, name) for name in names}
-    o.must("crm resource stop deleted-disks --wait")
-    o.must("crm configure delete deleted-disks deleted-disk deleted")
+    file = o.must("crm configure show file") + "\n"
+    fresh = o.must("crm configure show renamed").replace("volume renamed", "volume fresh") + "\n"
+    for name in ("renamed", "deleted"):
+        o.must(f"crm resource stop {name}-disks --wait")
+        o.must(f"crm configure delete {name}-disks {name}-disk {name}")
     o.rest()
     o.do("crm undo && crm resource start deleted-disks")
-    file = o.must("crm configure show file") + "\n"
+    o.do("crm configure load update -", text=fresh.replace("by-name/renamed", "by-name/fresh"))
     for name in ("command", "file"):
         o.must(f"crm volume remove-replica {name} {other[name]}")
     o.rest()
-    o.do(f"crm volume add-replica command {other['command']}:/data/command")
+    o.must("ln -s /data/command /data/alias", other["command"])
+    o.do(f"crm volume add-replica command {other['command']}:/data/alias")
     o.do("crm configure load update -", text=file)
     o.must("crm resource cleanup")
 
@@ -167,6 +171,36 @@ def undo_after_lone_writes(o: Owner) -> None:
     o.rest()
     o.do("crm undo")
     need_kept(o, data)
+
+
+@case("own", only="directory")
+def lone_record_returns(o: Owner) -> None:
+    """A node returns with the record that it made alone. Meanwhile the other one has written too,
+    and has stopped one volume and rolled another one back."""
+    names = ("stopped", "rolled")
+    for name in names:
+        o.filled(name)
+        o.snapshot(name)
+        o.manage(name, "beta")
+    become_pair(o)
+    o.insist("crm configure property no-quorum-policy=ignore")
+    o.rest()
+    o.machines.cable("beta", False)
+    theirs = [write(o, name, "beta") for name in names]
+    write(o, "rolled", "alpha")
+    o.machines.off("beta")
+    o.insist("crm node fence beta --confirm")
+    o.insist("crm configure property no-quorum-policy=stop")
+    o.must("crm snapshot rollback rolled@s --yes")
+    ours = {name: write(o, name, "alpha") for name in names}
+    o.must("crm resource stop stopped-disks --wait")
+    o.machines.cable("beta", True)
+    o.regain("beta")
+    o.need_copies("rolled", ours["rolled"])
+    o.do("crm volume remove-replica stopped alpha")
+    o.must("crm resource start stopped-disks --wait")
+    o.day()
+    need_kept(o, ours["stopped"], *theirs)
 
 
 @case("own", only="directory")
