@@ -4,6 +4,7 @@
 //! The log checks again what it needs for its own consistency, because two changes that were each
 //! admitted may contradict each other.
 
+mod absent;
 mod consent;
 mod former;
 pub mod losses;
@@ -121,6 +122,7 @@ fn checked(
     let step = matches!(&command, Command::All(all) if all.iter().any(advances));
     valid(state, &cib, if step { &AnyAgent } else { facts.catalog })
         .map_err(|why| Refusal::new(Code::Invalid, why))?;
+    absent::are_known(state, &cib, facts.inspect)?;
     if cib.volumes == state.cib.volumes {
         return Ok(command);
     }

@@ -101,6 +101,28 @@ def unseen_side_leaves(o: Owner) -> None:
 
 
 @case("own", only="directory")
+def removal_right_after_takeover(o: Owner) -> None:
+    """The same for the former primary, before the log knows that it is away."""
+    names = ("r0", "r1", "r2", "r3")
+    for name in names:
+        o.filled(name)
+        o.manage(name, "beta")
+    become_pair(o)
+    o.insist("crm configure property no-quorum-policy=ignore")
+    o.rest()
+    o.machines.cable("beta", False)
+    data = [write(o, name, node) for node in reversed(PAIR) for name in names]
+    o.machines.off("beta")
+    o.do("crm node fence beta --confirm && crm volume remove-replica r0 beta")
+    until("the removal", lambda: "beta" not in o.replicas("r0")
+          or o.do("crm volume remove-replica r0 beta").code == 0)
+    o.machines.cable("beta", True)
+    o.regain("beta")
+    o.day()
+    need_kept(o, *data)
+
+
+@case("own", only="directory")
 def side_without_pool_leaves(o: Owner) -> None:
     """The same, but that node is back before the log has missed it. Its pool is mounted late."""
     o.filled("r0")
@@ -198,7 +220,9 @@ def lone_record_returns(o: Owner) -> None:
     o.regain("beta")
     o.need_copies("rolled", ours["rolled"])
     o.do("crm volume remove-replica stopped alpha")
-    o.must("crm resource start stopped-disks --wait")
+    o.must("crm resource start stopped-disks")
+    o.rest()
+    o.do("crm volume promote stopped --force", "beta")
     o.day()
     need_kept(o, ours["stopped"], *theirs)
 
