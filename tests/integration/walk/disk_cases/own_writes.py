@@ -106,18 +106,22 @@ def removal_right_after_takeover(o: Owner) -> None:
     names = ("r0", "r1", "r2", "r3")
     for name in names:
         o.filled(name)
-        o.manage(name, "beta")
     become_pair(o)
     o.insist("crm configure property no-quorum-policy=ignore")
+    for name in names:
+        serve(o, name)
+        o.must(f"crm configure location {name}-home {name}-disks role=Master 100000: beta")
+    until("the promotions", lambda: all(o.has_device(name, "beta") for name in names))
     o.rest()
     o.machines.cable("beta", False)
     data = [write(o, name, node) for node in reversed(PAIR) for name in names]
     o.machines.off("beta")
-    o.do("crm node fence beta --confirm && crm volume remove-replica r0 beta")
+    o.insist("crm node fence beta --confirm && { crm volume remove-replica r0 beta || true; }")
     until("the removal", lambda: "beta" not in o.replicas("r0")
           or o.do("crm volume remove-replica r0 beta").code == 0)
     o.machines.cable("beta", True)
     o.regain("beta")
+    o.rest()
     o.day()
     need_kept(o, *data)
 
