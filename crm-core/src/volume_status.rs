@@ -197,7 +197,7 @@ pub struct ReplicaReport {
     /// Of a far replica: the up-to-date peers that it is connected to.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sources: Vec<String>,
-    /// The path of the disk that the replica has open.
+    /// The path of the disk that the replica has open, or that it has refused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
     /// Whether it is known to be whole on its own. Earlier builds do not report it.

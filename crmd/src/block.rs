@@ -262,7 +262,10 @@ impl<'a> Holder<'a> {
             }
             if let Some(Refusal { code, why }) = refusal {
                 self.await_pool(spec, &code);
-                let mut now = ReplicaReport::new(DiskState::Diskless, spec.day0);
+                let own = spec.replicas.iter().find(|replica| replica.node == spec.me);
+                let path = own.map(|own| own.disk.clone());
+                let mut now =
+                    ReplicaReport { path, ..ReplicaReport::new(DiskState::Diskless, spec.day0) };
                 // A volume that is busy goes on with its old definition.
                 if code == "busy"
                     && let Some(status) = self.status(name).await?

@@ -259,7 +259,8 @@ pub(super) fn replace(
 /// Returns whether a node that is online has neither taken its new disk, nor refused it.
 fn tells_of_former_disk(status: &StatusReply, volume: &Volume) -> bool {
     volume.replicas.iter().any(|Replica { node, disk }| {
-        let said = of(status, &volume.name, node).filter(|report| !report.refused);
+        // A replica that is busy has answered, and names the disk on which it goes on.
+        let said = of(status, &volume.name, node).filter(|it| it.code.as_deref() != Some("busy"));
         status.nodes.get(node).is_some_and(|line| line.alive)
             && said.and_then(|report| report.path).is_some_and(|open| open != *disk)
     })
