@@ -222,6 +222,20 @@ impl State {
         Ok(names)
     }
 
+    /// Returns whether a volume is from another cluster, and its pools have none of its disks. One
+    /// may still turn up when a file system is mounted, and must not pass for a new one.
+    fn is_lost_export(&self, new: &Volume) -> bool {
+        let is_absent = |Replica { node, disk }: &Replica| {
+            let pool = pool_of(&self.cib.pools, node, disk);
+            // A pool reports after its node has compared it with the records.
+            let report = pool.and_then(|(pool, _)| self.pool_report(&pool.name, node));
+            report.is_some_and(|it| it.problem.is_none()) && self.storage.disk(node, disk).is_none()
+        };
+        let is_known = self.retired.iter().any(|old| old.volume.day0 == new.day0)
+            || self.forgotten.contains(&new.day0);
+        self.has_ids() && !is_known && new.replicas.iter().all(is_absent)
+    }
+
     /// Takes out of an export what does not hold for a volume that starts without its data.
     fn start_anew(&self, new: &mut Volume, pools: &[Pool]) {
         let records = new.replicas.iter().filter_map(|r| self.storage.disk(&r.node, &r.disk));
@@ -234,7 +248,8 @@ impl State {
         // A rollback has made its disks a snapshot, or they are being removed. But while a pool
         // keeps a disk for a file's sake, no blank volume takes the name.
         let renews = records.iter().any(is_former)
-            && !self.storage.all_disks().any(|(_, _, disk)| is_awaited(disk));
+            && !self.storage.all_disks().any(|(_, _, disk)| is_awaited(disk))
+            || self.is_lost_export(new);
         for replica in &mut new.replicas {
             let home = pool_of(pools, &replica.node, &replica.disk);
             // Its replicas may once have started as equal. New disks are so only if they are thin.
