@@ -85,6 +85,9 @@ pub struct PoolDisk {
     /// or has had a split brain.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ahead: bool,
+    /// It is doomed because it was spare, and its node has not begun to remove it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_spare: bool,
     /// The key and the id of the snapshot that it was a copy of when its node left the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy_of: Option<(String, u64)>,
@@ -152,6 +155,7 @@ impl PoolDisk {
             inherited: false,
             abandoned: false,
             ahead: false,
+            was_spare: false,
             copy_of: None,
             cloned_from: None,
             missing: false,

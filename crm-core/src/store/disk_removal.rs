@@ -4,7 +4,7 @@
 //! date on another disk that is online now. Any other disk stays, and the status shows it.
 //!
 //! A node that is away cannot remove a disk now, and its disk may be the last copy when it returns.
-//! So that disk is judged again then.
+//! So that disk is judged again then. Each spare disk is judged once more when its node begins.
 
 use super::replica_reports::report;
 use super::state::State;
@@ -179,8 +179,32 @@ impl State {
             if goes && let Some(disk) = Arc::make_mut(&mut self.storage).disk_mut(&node, &path) {
                 disk.purpose = if away && !is_worthless(disk) { DUE } else { Purpose::Doomed };
                 disk.trouble = None;
+                disk.was_spare = matches!(ground, Ground::Spare(_)) && !disk.is_kept();
             }
         }
+    }
+
+    /// Judges a spare disk again when its node begins to remove it. That may be days later, if its
+    /// pool was out of order or its node had just died. Returns whether it is kept after all.
+    pub(super) fn is_needed_again(&mut self, node: &str, path: &str) -> bool {
+        if !self.storage.disk(node, path).is_some_and(|disk| disk.was_spare) {
+            return false;
+        }
+        let set = |state: &mut Self, purpose| {
+            if let Some(disk) = Arc::make_mut(&mut state.storage).disk_mut(node, path) {
+                (disk.purpose, disk.was_spare, disk.trouble) = (purpose, false, None);
+            }
+        };
+        set(self, DUE);
+        let present = self.status.nodes.iter().filter(|(_, status)| status.session != 0);
+        let online = present.map(|(name, _)| name.clone()).collect();
+        let is_needed =
+            self.storage.disk(node, path).and_then(|it| self.successor_of(it)).is_some()
+                && !self.is_spare(node, path, &online);
+        if !is_needed {
+            set(self, Purpose::Doomed);
+        }
+        is_needed
     }
 
     /// Notes that a volume goes on with older data, while its newest data may be out of reach. The
@@ -199,7 +223,7 @@ impl State {
         for (node, disks) in storage.disks.iter_mut().chain(&mut storage.former) {
             for (path, disk) in disks.iter_mut().filter(|(_, disk)| disk.volume_id == id) {
                 let left = leaves.iter().any(|r| (&r.node, &r.disk) == (node, path));
-                disk.ahead |= disk.exists() && (disk.is_kept() || left);
+                disk.ahead |= disk.exists() && (disk.is_kept() || disk.was_spare || left);
             }
         }
     }

@@ -3,7 +3,7 @@
 //! What always holds:
 //! - A disk has a record from before its node makes it until after its node has removed it. So no
 //!   crash leaks space, and a dead node catches up when it returns.
-//! - A disk that is doomed never becomes anything else.
+//! - A disk that its node has begun to remove never becomes anything else.
 //! - The disk of a replica in the configuration is never doomed. `disk_removal.rs` dooms others.
 //! - A disk with other data gets the id of its volume only when its node has accepted it. Until
 //!   then it is never spare.
@@ -68,6 +68,10 @@ impl State {
 
     /// Records how far a node is with the task of a disk.
     fn work(&mut self, node: &str, path: &str, task: DiskTask, stage: Stage) -> Option<()> {
+        if (task, &stage) == (DiskTask::Remove, &Stage::Claimed) && self.is_needed_again(node, path)
+        {
+            return None;
+        }
         let disk = self.storage.disk(node, path).filter(|disk| disk.task() == Some(task))?;
         let makes = self.has_ids() && matches!(task, DiskTask::Make(_));
         let found = makes && (&stage, disk.made) == (&Stage::Done, Made::No);

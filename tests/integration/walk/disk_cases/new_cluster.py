@@ -2,6 +2,7 @@
 from kit.host import until, within
 
 from .case import case
+from .late_removal import boot_after
 from .owner import PAIR, Owner, need, need_data, scribble_line
 from .strangers import reinstall
 
@@ -91,6 +92,25 @@ def remove_winner(o: Owner) -> None:
         need("beta has a whole copy" in said and "beta" in o.replicas("r0"), f"`{line}`: {said}")
     o.must("crm configure property resync-rate=100MiB")
     o.need_copies("r0", data["r0"])
+
+
+@case("own", only="directory")
+def pool_mounted_after_export(o: Owner) -> None:
+    """The pool with the data is mounted only after the export has made the volume anew."""
+    data = o.filled("r0")
+    file = o.export()
+    o.machines.off(*o.cluster.nodes)
+    for node in o.cluster.nodes:
+        o.machines.install(node, ["var"])
+    o.must("rm -r /data/main")
+    o.must("mv /data/main /data/real", "beta")
+    o.cluster.form()
+    o.must("crm apply - --wait", text=file)
+    o.using("r0", f"for _ in $(seq 8); do {scribble_line('r0', 1)}; sleep 1; done")
+    boot_after(o, "beta", "mv /data/main /data/hidden && mv /data/real /data/main")
+    o.must("rm /data/main/.crm-pool && touch /data/main/.crm-pool", "beta")
+    o.day()
+    need(not within(10, lambda: not o.holders(data)), "the disk that survived is overwritten")
 
 
 @case("own", only="directory")
