@@ -32,7 +32,7 @@ impl Attachment {
         Ok(own)
     }
 
-    fn wait_while<'a>(
+    pub(super) fn wait_while<'a>(
         &self,
         state: MutexGuard<'a, State>,
         limit: Duration,

@@ -1,7 +1,7 @@
 //! A guest that another program migrates to this node (ADR-0049). While it is expected, any write
 //! here takes the volume from its writer. So an expectation ends by itself.
 
-use super::{Attachment, Note};
+use super::{Attachment, Note, State};
 use crate::refusal::Refused;
 use crm_proto::block::lease::{Right, Share, Tenure, User};
 use crm_replica::client::Op;
@@ -12,6 +12,8 @@ use std::time::Duration;
 
 /// How long a guest may take to open the device.
 const LIMIT: Duration = Duration::from_secs(crm_proto::block::EXPECTATION_S);
+/// How long a use without a future may take to end after its last close.
+const CLOSING: Duration = Duration::from_secs(3);
 
 /// Returns the time since the boot, which is the same for all workers.
 fn uptime() -> io::Result<Duration> {
@@ -19,6 +21,19 @@ fn uptime() -> io::Result<Duration> {
 }
 
 impl Note {
+    /// Returns whether the use here has failed, or is about to: it has asked to write beside
+    /// another writer. Whoever opens the device before that use has ended shares its fate.
+    fn is_hopeless(&self) -> bool {
+        let (lease, me) = (&self.spec.lease, &self.spec.me);
+        let is_refused = |Tenure { wish, .. }: Tenure| {
+            wish.write
+                && wish.share == Share::Alone
+                && lease.users.get(me).is_none_or(|own| own.right == Right::Stale)
+                && lease.rival(me).is_some()
+        };
+        self.failed.is_some() || self.tenure.is_some_and(is_refused)
+    }
+
     /// Returns whether the use here is that of an expected guest, while the node that it comes from
     /// still has the volume. A guest that has arrived may be an heir too, until it writes.
     fn may_take_over(&self) -> bool {
@@ -42,7 +57,16 @@ impl Attachment {
     /// Notes whether a guest is about to migrate here.
     pub(crate) fn set_expects(&self, expects: bool) -> Result<(), Refused> {
         let expects_until = if expects { uptime()? + LIMIT } else { Duration::ZERO };
-        let mut state = self.lock();
+        let waits = |state: &mut State| expects && state.note.is_hopeless();
+        let mut state = self.wait_while(self.lock(), CLOSING, waits);
+        if waits(&mut state) {
+            let why = format!(
+                "a program that may not write still has {} open, so a guest could not write \
+                 either: end that program first",
+                state.note.device()
+            );
+            return Err(Refused::new("busy", why));
+        }
         let mut note = Note { expects, expects_until, ..state.note.clone() };
         note.follow_invitation(state.note.share());
         // It cannot look before the state is unlocked.
@@ -53,10 +77,11 @@ impl Attachment {
         if !expects && state.note.may_take_over() {
             self.fail(&mut state, "the migration to this node was cancelled".to_owned());
         }
+        let is_hopeless = state.note.is_hopeless();
         self.settle(state);
         // A use outlasts the last close by a moment. The next opener would inherit it.
-        if let Some(reader) = wish.filter(|wish| !expects && !wish.write) {
-            self.end_if_closed(reader.id)?;
+        if let Some(last) = wish.filter(|wish| !expects && (!wish.write || is_hopeless)) {
+            self.end_if_closed(last.id)?;
         }
         Ok(())
     }

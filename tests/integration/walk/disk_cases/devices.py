@@ -90,3 +90,18 @@ def cancel_with_open_device(o: Owner) -> None:
           o.cluster.status("beta")["state"]["leases"]["r0"]["users"])
     o.rest()
     need(o.do(f"{cancel} && {write}", "beta").code == 0, "a guest that has arrived cannot write")
+
+
+@case("own")
+def guest_after_refused_write(o: Owner) -> None:
+    """A guest migrates to a node whose write was just refused. It does not inherit that error."""
+    o.create("r0", ANYWHERE)
+    until("the devices", lambda: o.has_device("r0", "alpha") and o.has_device("r0", "gamma"))
+    write, hold = scribble_line("r0", 1), f"exec 3<>{device('r0')}"
+    o.machines.spawn("alpha", f"{hold}; touch /lab/open; sleep 1h")
+    o.insist(f"test -e /lab/open && {write}")
+    said = o.do(f"{hold} && ! {write} && crm volume expect r0", "gamma")
+    need(said.code != 0 and "end that program" in said.text, "a guest that must fail is let in")
+    need(o.do(write).code == 0, "the source has lost its volume")
+    said = o.do(f"! {write} && crm volume expect r0 && {hold} && {write}", "gamma")
+    need(said.code == 0, f"the guest cannot write: {said.text}")
