@@ -28,7 +28,15 @@ fn snapshot(path: &Path, size: u64, history: &[Writes]) -> Image {
 
 fn header(size_bytes: u64, from: u64) -> Header {
     let snapshot = Mark { name: "s".to_owned(), id: 1 };
-    Header { volume: "r0".to_owned(), snapshot, base: None, size_bytes, small_sectors: false, from }
+    Header {
+        volume: "r0".to_owned(),
+        snapshot,
+        base: None,
+        size_bytes,
+        small_sectors: false,
+        from,
+        copy: None,
+    }
 }
 
 fn stream(new: &Image, base: Option<&Image>, header: &Header) -> Vec<u8> {

@@ -76,6 +76,12 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &VolumeSend) -> Result<(), Fail> 
             "add --to FILE, or a pipe",
         ));
     }
+    let mut new = open(shell, &status.me, snapshot)?;
+    if !shell.force {
+        new.check_as(snapshot.id, snapshot.cause == Cause::Rollback)
+            .map_err(|error| damaged(&args.snapshot, &error.into()))?;
+    }
+    let may_differ = snapshot.cause == Cause::Rollback || !new.is_checked();
     let mark = |of: &Snapshot| Mark { name: of.name.clone(), id: of.id };
     let header = Header {
         volume: snapshot.volume.clone(),
@@ -84,12 +90,8 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &VolumeSend) -> Result<(), Fail> 
         size_bytes: snapshot.size_bytes,
         small_sectors: snapshot.small_sectors,
         from: args.resume,
+        copy: may_differ.then(|| status.me.clone()),
     };
-    let mut new = open(shell, &status.me, snapshot)?;
-    if !shell.force {
-        new.check_as(snapshot.id, snapshot.cause == Cause::Rollback)
-            .map_err(|error| damaged(&args.snapshot, &error.into()))?;
-    }
     // The copies that a rollback leaves may differ, and the receiver may have another one.
     let base = base.filter(|base| base.cause != Cause::Rollback);
     let base = base.map(|base| open_base(shell, &status.me, base)).transpose()?;

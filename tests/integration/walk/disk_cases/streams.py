@@ -113,3 +113,16 @@ def damaged_base(o: Owner) -> None:
            f" && dd if=/dev/zero of={base} bs=4k seek=2600 count=1 conv=notrunc,fsync")
     o.do("crm volume send r0@b --base a | crm volume receive --image /data/r0@a.img")
     need(o.digest("alpha", "/data/r0@a.img") == data, "the increment has spoilt the image")
+
+
+@case("own", only="directory")
+def resumed_from_another_copy(o: Owner) -> None:
+    """A forced `send` of a damaged copy breaks off. Another node finishes that file."""
+    data = o.filled("r0")
+    o.snapshot("r0")
+    o.must(f"dd if=/dev/urandom of={o.copies('r0@s')['alpha']} bs=4k seek=300 count=1"
+           " conv=notrunc,fsync")
+    o.do("ulimit -f 6000; crm --force volume send r0@s --to /lab/s.crm")
+    o.must("test -s /lab/s.crm.part && crm volume send r0@s --to /lab/s.crm", "beta")
+    o.do("crm volume receive --image /data/s.img --from /lab/s.crm")
+    need(o.digest("alpha", "/data/s.img") == data, "the backup cannot be restored")
