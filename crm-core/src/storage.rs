@@ -85,9 +85,10 @@ pub struct PoolDisk {
     /// or has had a split brain.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ahead: bool,
-    /// It is doomed because it was spare, and its node has not begun to remove it.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub was_spare: bool,
+    /// It is doomed only because its volume had so many good copies, up to two. Each attempt to
+    /// remove it needs as many again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub spare_beside: Option<usize>,
     /// The key and the id of the snapshot that it was a copy of when its node left the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy_of: Option<(String, u64)>,
@@ -155,7 +156,7 @@ impl PoolDisk {
             inherited: false,
             abandoned: false,
             ahead: false,
-            was_spare: false,
+            spare_beside: None,
             copy_of: None,
             cloned_from: None,
             missing: false,
@@ -166,6 +167,12 @@ impl PoolDisk {
     #[must_use]
     pub const fn is_kept(&self) -> bool {
         matches!(self.purpose, Purpose::Kept(_))
+    }
+
+    /// Returns whether it is kept, or may be kept again although it is doomed.
+    #[must_use]
+    pub const fn may_stay(&self) -> bool {
+        self.is_kept() || self.spare_beside.is_some()
     }
 
     /// Returns whether it was found in its pool, and the cluster does not know what it holds.
@@ -464,6 +471,9 @@ pub struct Survey {
 pub enum Stage {
     /// It is about to begin. A node with an old state learns from the outcome that it must not.
     Claimed,
+    /// The same for a disk with [`PoolDisk::spare_beside`]. The node sees these nodes online. The
+    /// log cannot tell that: after a power cut, it has old reports of nodes that are off.
+    ClaimedSpare(BTreeSet<String>),
     /// It is done.
     Done,
     /// It has failed, and tries again.

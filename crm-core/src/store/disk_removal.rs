@@ -4,7 +4,7 @@
 //! date on another disk that is online now. Any other disk stays, and the status shows it.
 //!
 //! A node that is away cannot remove a disk now, and its disk may be the last copy when it returns.
-//! So that disk is judged again then. Each spare disk is judged once more when its node begins.
+//! So that disk is judged again then. A spare disk is judged before each attempt to remove it.
 
 use super::replica_reports::report;
 use super::state::State;
@@ -21,6 +21,9 @@ pub(super) enum Ground<'a> {
     Named,
     /// It is a copy of a snapshot that is deleted, or was never confirmed.
     SnapshotGone,
+    /// It is a copy of a snapshot that the cluster has taken by itself, and that is deleted. The
+    /// volume with this id stands in for it.
+    Superseded(VolumeId),
     /// It was made for the new volume with this first generation, which nobody has used.
     Unused(u64),
     /// Nobody needs it, if these nodes are online.
@@ -33,6 +36,11 @@ fn is_worthless(disk: &PoolDisk) -> bool {
 }
 
 impl State {
+    /// Returns whether a node is online, as far as the log knows.
+    pub(super) fn is_present(&self, node: &str) -> bool {
+        self.status.nodes.get(node).is_some_and(|one| one.session != 0)
+    }
+
     /// Returns whether a replica has every write, by the record and by what its node says of that
     /// very disk.
     #[must_use]
@@ -46,6 +54,25 @@ impl State {
                 && report.path.is_none_or(|open| open == *disk)
         });
         said && self.is_in_order(node, disk) && self.up_to_date(name).contains(node)
+    }
+
+    /// Returns the near replicas of a volume that have every write, on these nodes.
+    pub fn good_copies<'a>(
+        &self,
+        volume: &'a Volume,
+        online: &BTreeSet<String>,
+    ) -> impl Iterator<Item = &'a Replica> {
+        volume.near().filter(|own| online.contains(&own.node) && self.has_good_copy(volume, own))
+    }
+
+    /// Counts the good copies of a disk's volume on other disks of these nodes.
+    fn other_copies(&self, node: &str, path: &str, online: &BTreeSet<String>) -> usize {
+        let Some(disk) = self.storage.disk(node, path) else { return 0 };
+        let known = !disk.volume_id.is_unknown() || disk.purpose == Purpose::Replica;
+        let volume = self.cib.volume(&disk.volume);
+        let volume = volume.filter(|_| known && self.volume_id(&disk.volume) == disk.volume_id);
+        let good = volume.into_iter().flat_map(|volume| self.good_copies(volume, online));
+        good.filter(|other| (&*other.node, &*other.disk) != (node, path)).count()
     }
 
     /// Returns whether no pool has lost a disk, or has failed. An idle replica notices neither.
@@ -77,7 +104,7 @@ impl State {
     /// when the disk could go at once, so that the result is recent.
     #[must_use]
     pub fn owes_proof(&self, volume: &Volume, node: &str) -> bool {
-        let is_online = |on: &str| self.status.nodes.get(on).is_some_and(|one| one.session != 0);
+        let is_online = |on: &str| self.is_present(on);
         volume.near().all(|replica| replica.node == node)
             && self.storage.all_disks().any(|(on, _, disk)| {
                 disk.purpose == DUE
@@ -102,21 +129,11 @@ impl State {
     #[must_use]
     pub fn is_spare(&self, node: &str, path: &str, online: &BTreeSet<String>) -> bool {
         let Some(disk) = self.storage.disk(node, path) else { return false };
-        let known = !disk.volume_id.is_unknown() || disk.purpose == Purpose::Replica;
-        let volume = self.cib.volume(&disk.volume);
-        let volume = volume.filter(|_| known && self.volume_id(&disk.volume) == disk.volume_id);
-        let elsewhere = volume.is_some_and(|volume| {
-            volume.near().any(|other| {
-                (&*other.node, &*other.disk) != (node, path)
-                    && online.contains(&other.node)
-                    && self.has_good_copy(volume, other)
-            })
-        });
         // A copy reads every block of its source, and may yet find one that only this disk has.
         let is_filled = |own: &Replica| self.awaits_data(&disk.volume, &own.node);
-        let is_early = disk.is_kept() && volume.is_some_and(|volume| volume.near().any(is_filled));
+        let is_early = self.successor_of(disk).is_some_and(|volume| volume.near().any(is_filled));
         is_worthless(disk)
-            || elsewhere
+            || self.other_copies(node, path, online) > 0
                 && !disk.ahead
                 && !is_early
                 && !self.backs_a_rollback(disk, |on| online.contains(on))
@@ -166,8 +183,8 @@ impl State {
         for (node, path) in disks {
             let Some(disk) = self.storage.disk(&node, &path) else { continue };
             let goes = match ground {
-                Ground::Named => disk.is_kept(),
-                Ground::SnapshotGone => disk.purpose == Purpose::Snapshot,
+                Ground::Named => disk.may_stay(),
+                Ground::SnapshotGone | Ground::Superseded(_) => disk.purpose == Purpose::Snapshot,
                 Ground::Unused(day0) => {
                     disk.is_kept()
                         && !disk.ahead
@@ -175,36 +192,45 @@ impl State {
                 }
                 Ground::Spare(online) => disk.is_kept() && self.is_spare(&node, &path, online),
             };
-            let away = matches!(ground, Ground::Spare(online) if !online.contains(&node));
+            let (waits, beside) = match ground {
+                Ground::Spare(_) if is_worthless(disk) => (false, None),
+                Ground::Spare(online) if !online.contains(&node) => (true, None),
+                Ground::Spare(online) => (false, Some(self.other_copies(&node, &path, online))),
+                Ground::Superseded(_) => (false, (!self.is_present(&node)).then_some(1)),
+                Ground::Named | Ground::SnapshotGone | Ground::Unused(_) => (false, None),
+            };
             if goes && let Some(disk) = Arc::make_mut(&mut self.storage).disk_mut(&node, &path) {
-                disk.purpose = if away && !is_worthless(disk) { DUE } else { Purpose::Doomed };
-                disk.trouble = None;
-                disk.was_spare = matches!(ground, Ground::Spare(_)) && !disk.is_kept();
+                disk.purpose = if waits { DUE } else { Purpose::Doomed };
+                (disk.trouble, disk.spare_beside) = (None, beside.map(|count| count.min(2)));
+                if let (Ground::Superseded(id), Some(_)) = (ground, beside) {
+                    disk.volume_id = id;
+                }
             }
         }
     }
 
-    /// Judges a spare disk again when its node begins to remove it. That may be days later, if its
+    /// Judges a spare disk again before an attempt to remove it. That may be days later, if its
     /// pool was out of order or its node had just died. Returns whether it is kept after all.
-    pub(super) fn is_needed_again(&mut self, node: &str, path: &str) -> bool {
-        if !self.storage.disk(node, path).is_some_and(|disk| disk.was_spare) {
-            return false;
-        }
-        let set = |state: &mut Self, purpose| {
+    pub(super) fn is_needed_again(
+        &mut self,
+        node: &str,
+        path: &str,
+        online: &BTreeSet<String>,
+    ) -> bool {
+        let Some(doomed) = self.storage.disk(node, path).cloned() else { return false };
+        let Some(wanted) = doomed.spare_beside else { return false };
+        let set = |state: &mut Self, record| {
             if let Some(disk) = Arc::make_mut(&mut state.storage).disk_mut(node, path) {
-                (disk.purpose, disk.was_spare, disk.trouble) = (purpose, false, None);
+                *disk = record;
             }
         };
-        set(self, DUE);
-        let present = self.status.nodes.iter().filter(|(_, status)| status.session != 0);
-        let online = present.map(|(name, _)| name.clone()).collect();
-        let is_needed =
-            self.storage.disk(node, path).and_then(|it| self.successor_of(it)).is_some()
-                && !self.is_spare(node, path, &online);
-        if !is_needed {
-            set(self, Purpose::Doomed);
+        set(self, PoolDisk { purpose: DUE, spare_beside: None, trouble: None, ..doomed.clone() });
+        let goes = is_worthless(&doomed)
+            || self.is_spare(node, path, online) && self.other_copies(node, path, online) >= wanted;
+        if goes {
+            set(self, doomed);
         }
-        is_needed
+        !goes
     }
 
     /// Notes that a volume goes on with older data, while its newest data may be out of reach. The
@@ -223,7 +249,7 @@ impl State {
         for (node, disks) in storage.disks.iter_mut().chain(&mut storage.former) {
             for (path, disk) in disks.iter_mut().filter(|(_, disk)| disk.volume_id == id) {
                 let left = leaves.iter().any(|r| (&r.node, &r.disk) == (node, path));
-                disk.ahead |= disk.exists() && (disk.is_kept() || disk.was_spare || left);
+                disk.ahead |= disk.exists() && (disk.may_stay() || left);
             }
         }
     }
@@ -280,7 +306,7 @@ impl State {
     pub(super) fn abandon(&mut self, disks: &[DiskId]) {
         for (node, path) in disks {
             if let Some(disk) = Arc::make_mut(&mut self.storage).disk_mut(node, path) {
-                disk.abandoned = disk.is_kept();
+                disk.abandoned = disk.may_stay();
             }
         }
     }

@@ -7,7 +7,7 @@ use super::state::State;
 use crate::cib::{Replica, Volume};
 use crate::digest::digest;
 use crate::operation::Task;
-use crate::storage::{Purpose, Snapshot, StorageEntry, VolumeId};
+use crate::storage::{Purpose, Snapshot, Stage, StorageEntry, VolumeId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -34,6 +34,7 @@ pub(super) fn needs_ids(command: &Command) -> bool {
                     | StorageEntry::Survey(_)
                     | StorageEntry::Forced { .. }
                     | StorageEntry::Pass { .. }
+                    | StorageEntry::Work { stage: Stage::ClaimedSpare(_), .. }
             )
         )
 }

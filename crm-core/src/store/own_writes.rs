@@ -28,7 +28,7 @@ impl State {
         let good = self.up_to_date(name);
         let needs_no_quorum = cib.properties.get("no-quorum-policy") == Some("ignore");
         for own @ Replica { node, disk } in &volume.replicas {
-            let is_away = self.status.nodes.get(node).is_none_or(|it| it.session == 0);
+            let is_away = !self.is_present(node);
             let Some(known) = self.replicas.get(name) else { return };
             let is_noted = self.own_writes.contains(own);
             let is_ahead = self.storage.disk(node, disk).is_some_and(|record| record.ahead);

@@ -3,7 +3,8 @@
 //! What always holds:
 //! - A disk has a record from before its node makes it until after its node has removed it. So no
 //!   crash leaks space, and a dead node catches up when it returns.
-//! - A disk that its node has begun to remove never becomes anything else.
+//! - A disk that its node is removing becomes nothing else. A spare one may be kept after all, but
+//!   only by that node's next attempt.
 //! - The disk of a replica in the configuration is never doomed. `disk_removal.rs` dooms others.
 //! - A disk with other data gets the id of its volume only when its node has accepted it. Until
 //!   then it is never spare.
@@ -43,7 +44,8 @@ impl Storage {
         let disk = self.disk_mut(node, path).filter(|disk| disk.task() == Some(task))?;
         match (stage, task) {
             (Stage::Claimed, DiskTask::Make(_)) => disk.made = Made::Begun,
-            (Stage::Claimed, DiskTask::Grow(_) | DiskTask::Remove) => {}
+            (Stage::Claimed, DiskTask::Grow(_) | DiskTask::Remove)
+            | (Stage::ClaimedSpare(_), _) => {}
             (Stage::Failed(why), _) => disk.trouble = Some(why),
             (Stage::Done, DiskTask::Make(size) | DiskTask::Grow(size)) => {
                 (disk.made, disk.origin, disk.trouble) = (Made::For(size), None, None);
@@ -57,22 +59,31 @@ impl Storage {
 impl State {
     /// Removes the copies of a snapshot that are not on these nodes, and one without copies.
     fn keep_copies(&mut self, key: &str, nodes: &BTreeSet<String>) {
+        let is_own = |one: &&Snapshot| {
+            self.has_ids() && one.complete && one.cause != Cause::Person && self.is_of_present(one)
+        };
+        let own = self.storage.snapshots.get(key).filter(is_own);
+        let ground = own.map_or(Ground::SnapshotGone, |one| Ground::Superseded(one.volume_id));
         let snapshots = &mut Arc::make_mut(&mut self.storage).snapshots;
         let Some(mut snapshot) = snapshots.remove(key) else { return };
         let gone = Vec::from_iter(snapshot.copies.extract_if(.., |node, _| !nodes.contains(node)));
         if !snapshot.copies.is_empty() {
             snapshots.insert(key.to_owned(), Snapshot { complete: true, ..snapshot });
         }
-        self.doom(gone, Ground::SnapshotGone);
+        self.doom(gone, ground);
     }
 
     /// Records how far a node is with the task of a disk.
     fn work(&mut self, node: &str, path: &str, task: DiskTask, stage: Stage) -> Option<()> {
-        if (task, &stage) == (DiskTask::Remove, &Stage::Claimed) && self.is_needed_again(node, path)
+        if let Stage::ClaimedSpare(online) = &stage
+            && self.is_needed_again(node, path, online)
         {
             return None;
         }
         let disk = self.storage.disk(node, path).filter(|disk| disk.task() == Some(task))?;
+        if stage == Stage::Claimed && disk.spare_beside.is_some() {
+            return None;
+        }
         let makes = self.has_ids() && matches!(task, DiskTask::Make(_));
         let found = makes && (&stage, disk.made) == (&Stage::Done, Made::No);
         if makes && stage == Stage::Done && self.is_uncompared(node, disk) {

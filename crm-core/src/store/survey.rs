@@ -80,8 +80,8 @@ impl State {
             let copy_of = of.map(|one| (one.key(), one.id));
             // A copy of a snapshot is not spare because its volume is well.
             let volume_id = if of.is_some() { VolumeId::default() } else { disk.volume_id };
-            let abandoned = disk.abandoned || disk.purpose == Purpose::Doomed && !disk.was_spare;
-            let kept = PoolDisk { purpose: DUE, was_spare: false, ..disk.clone() };
+            let abandoned = disk.abandoned || disk.purpose == Purpose::Doomed && !disk.may_stay();
+            let kept = PoolDisk { purpose: DUE, spare_beside: None, ..disk.clone() };
             (path.clone(), PoolDisk { volume_id, abandoned, copy_of, ..kept })
         };
         let own = Vec::from_iter(storage.disks_of(node).filter(|(_, d)| d.exists()).map(record));

@@ -5,7 +5,9 @@ use super::snapshots::{dated, number};
 use crm_core::cib::{Replica, Volume, pool_of};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::{DiskReport, NoReport, StatusReply};
-use crm_core::storage::{Cause, DUE, DiskId, Made, PoolDisk, Snapshot, StorageEntry, VolumeId};
+use crm_core::storage::{
+    Cause, DUE, DiskId, Made, PoolDisk, Purpose, Snapshot, Stage, StorageEntry, VolumeId,
+};
 use crm_core::store::{Command, State, plain_name};
 use crm_core::volume_spec::largest_volume;
 use std::collections::BTreeSet;
@@ -15,6 +17,12 @@ use std::collections::BTreeSet;
 pub fn online(status: &StatusReply) -> BTreeSet<String> {
     let all = status.nodes.iter().filter(|(_, line)| line.alive && line.online);
     all.map(|(node, _)| node.clone()).collect()
+}
+
+/// Returns what a node reports before it begins the task of a disk.
+#[must_use]
+pub fn claim(status: &StatusReply, disk: &PoolDisk) -> Stage {
+    if disk.spare_beside.is_some() { Stage::ClaimedSpare(online(status)) } else { Stage::Claimed }
 }
 
 /// Returns the ids of the disks of these replicas that are in pools.
@@ -29,7 +37,7 @@ pub(crate) fn of_volume(state: &State, volume: &Volume) -> Vec<DiskId> {
     let id = state.volume_id(&volume.name);
     let accepted =
         |r: &&Replica| state.storage.disk(&r.node, &r.disk).is_some_and(|d| d.volume_id == id);
-    let former = |disk: &PoolDisk| disk.is_kept() && disk.volume_id == id && !id.is_unknown();
+    let former = |disk: &PoolDisk| disk.may_stay() && disk.volume_id == id && !id.is_unknown();
     let present = pooled(state, volume.replicas.iter().filter(accepted));
     [present, select(state, |_, _, disk| former(disk))].concat()
 }
@@ -45,9 +53,8 @@ pub fn select(state: &State, test: impl Fn(&str, &str, &PoolDisk) -> bool) -> Ve
 fn is_second_copy(status: &StatusReply, disk: &PoolDisk) -> bool {
     let state = &status.state;
     let Some(volume) = state.successor_of(disk) else { return false };
-    let online = online(status);
-    let good = volume.near().filter(|r| online.contains(&r.node) && state.has_good_copy(volume, r));
-    good.count() < volume.near().count().min(2) || state.awaited_proof(disk).is_some()
+    state.good_copies(volume, &online(status)).count() < volume.near().count().min(2)
+        || state.awaited_proof(disk).is_some()
 }
 
 /// Returns whether nobody needs a disk, not even as a second copy.
@@ -116,6 +123,9 @@ pub(crate) fn refuse_other(state: &State, name: &str, new: &Replica) -> Result<(
 pub fn find<'a>(state: &'a State, node: &str, path: &str) -> Result<&'a PoolDisk, Refusal> {
     let (code, why) = match state.storage.disk(node, path) {
         Some(disk) if disk.is_kept() => return Ok(disk),
+        Some(disk) if disk.purpose == Purpose::Doomed => {
+            (Code::InUse, format!("{path} on {node} is being removed"))
+        }
         Some(disk) => (Code::InUse, format!("{path} on {node} belongs to {}", disk.volume)),
         None => (Code::NotFound, format!("no pool on {node} has a disk {path}")),
     };

@@ -7,6 +7,7 @@ use super::promises::id;
 use super::world::{Object, POOLS, Plant, World};
 use crm_core::cib::Replica;
 use crm_core::storage::{DiskTask, Made, PoolDisk, Purpose, Stage, Storage, StorageEntry};
+use crm_operations::storage::kept;
 use std::collections::BTreeSet;
 
 impl World {
@@ -34,7 +35,8 @@ impl World {
             self.node(name).chore = Some(Chore { entry, ..chore });
             return Ok(());
         };
-        let (node, path, claims) = (name.to_owned(), chore.path.clone(), stage == Stage::Claimed);
+        let (node, path) = (name.to_owned(), chore.path.clone());
+        let claims = matches!(stage, Stage::Claimed | Stage::ClaimedSpare(_));
         if let Some(object) = self.node(name).objects.get_mut(&chore.path) {
             object.stray |= chore.older || (chore.task, &stage) == (DiskTask::Remove, &Stage::Done);
         }
@@ -66,7 +68,7 @@ impl World {
                 _ if older || disk.task().is_none() => None,
                 // This node has never touched that disk. One that is there is older.
                 (DiskTask::Remove, Made::No) => Some(Stage::Done),
-                _ => Some(Stage::Claimed),
+                _ => Some(kept::claim(&self.status, disk)),
             };
             Chore { path: path.clone(), disk: disk.clone(), task, older, entry }
         });

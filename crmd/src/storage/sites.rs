@@ -11,6 +11,7 @@ use crm_core::cib::Site;
 use crm_core::storage::{DiskTask, Made, PoolDisk, PoolReport, Purpose, Stage, StorageEntry};
 use crm_core::store::{Command, Outcome, State};
 use crm_core::volume_spec::disk_bytes_for;
+use crm_operations::storage::kept;
 use crm_pool::Owner;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -248,7 +249,8 @@ impl Keeper {
         let older = matches!((task, disk.made), (DiskTask::Make(_), Made::No))
             && turn.call(|pool| pool.names()).await?.contains(&name);
         if !older {
-            self.record(path, task, Stage::Claimed).await?;
+            let status = self.client.status().await.map_err(|_| Failure::Log)?;
+            self.record(path, task, kept::claim(&status, disk)).await?;
         }
         let origin = disk.origin.as_deref().map(name_of);
         turn.call(move |pool| match task {
