@@ -196,7 +196,10 @@ impl State {
                 Ground::Spare(_) if is_worthless(disk) => (false, None),
                 Ground::Spare(online) if !online.contains(&node) => (true, None),
                 Ground::Spare(online) => (false, Some(self.other_copies(&node, &path, online))),
-                Ground::Superseded(_) => (false, (!self.is_present(&node)).then_some(1)),
+                Ground::Superseded(_) => {
+                    let is_prompt = self.is_present(&node) && self.is_in_order(&node, &path);
+                    (false, (!is_prompt).then_some(1))
+                }
                 Ground::Named | Ground::SnapshotGone | Ground::Unused(_) => (false, None),
             };
             if goes && let Some(disk) = Arc::make_mut(&mut self.storage).disk_mut(&node, &path) {
