@@ -69,7 +69,7 @@ pub(crate) enum VolumeCmd {
         /// Make it a far replica, for which writes do not wait.
         #[arg(long)]
         far: bool,
-        /// Overwrite a disk that holds other data.
+        /// Overwrite a disk with a signature, such as a file system. One without counts as free.
         #[arg(long)]
         force: bool,
         #[command(flatten)]
@@ -90,8 +90,8 @@ pub(crate) enum VolumeCmd {
     },
     /// Replace the disk of a replica, or its node.
     ///
-    /// A blank disk in place of the old one is recognised without this command. A disk that holds
-    /// other data needs `--force`; that data is lost.
+    /// A blank disk in place of the old one is recognised without this command. A disk with a
+    /// signature, such as a file system, needs `--force`. Whatever the new disk holds is lost.
     Replace {
         /// The volume.
         name: String,
@@ -100,7 +100,7 @@ pub(crate) enum VolumeCmd {
         /// The new replica: another node, or another disk on the same node. DISK may be `@POOL`.
         #[arg(long, value_name = "NODE:DISK", value_parser = disk_or_pool)]
         with: Option<crm_core::cib::Replica>,
-        /// Use the disk even if it holds other data, which is lost.
+        /// Overwrite a disk with a signature, such as a file system. One without counts as free.
         #[arg(long)]
         force: bool,
         #[command(flatten)]
@@ -192,7 +192,7 @@ pub(crate) struct VolumeCreate {
     /// Give the device sectors of 512 bytes instead of 4096, to hold a copy of such a disk.
     #[arg(long)]
     pub(crate) small_sectors: bool,
-    /// Use disks that hold a file system or other data, which is lost.
+    /// Overwrite disks with a signature, such as a file system. Those without count as free.
     #[arg(long)]
     pub(crate) force: bool,
     /// TCP port of the data plane; default 7789, or below feature level 6 the next free one.
