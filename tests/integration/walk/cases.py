@@ -3,6 +3,7 @@
 three nodes. Each case asserts the right behaviour. See docs/internals/walk.md."""
 import argparse
 import contextlib
+import signal
 import subprocess
 import sys
 import traceback
@@ -12,7 +13,7 @@ from disk_cases import CASES
 from disk_cases.owner import Broken, Owner
 from kit import guest
 from kit.cluster import SHAPES, Cluster, machines_for
-from kit.entry import Tally, conduct
+from kit.entry import ENDINGS, Tally, conduct
 from kit.host import RigError, now, since
 from kit.pools import KINDS
 
@@ -52,11 +53,28 @@ def play(names: list[str], exe: Path, pools: str, tally: Tally) -> None:
                 cluster = None
 
 
+def share(names: list[str], exe: Path, pools: str, clusters: int) -> int:
+    """Deals the cases out to several processes. Each has its own namespaces, and its last line."""
+    line = [sys.executable, "-Bu", __file__, "--exe", str(exe), "--pools", pools]
+    hands = filter(None, (names[first::clusters] for first in range(clusters)))
+    players = [subprocess.Popen([*line, *hand]) for hand in hands]
+
+    def pass_on(number: int, _frame: object) -> None:
+        for player in players:
+            player.send_signal(number)
+
+    for ending in ENDINGS:
+        signal.signal(ending, pass_on)
+    return int(any([player.wait() for player in players]))
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--exe", type=Path, help="the executable under test")
     parser.add_argument("--pools", choices=KINDS, default="directory",
                         help="the kind of pools. lvm-thin starts a virtual machine")
+    parser.add_argument("--clusters", type=int, choices=(1, 2, 3), default=1,
+                        help="how many cases run at once")
     parser.add_argument("--list", action="store_true", help="show the cases")
     parser.add_argument("names", nargs="*", metavar="NAME", help="default: all")
     options = parser.parse_args()
@@ -71,6 +89,8 @@ def main() -> int:
     names = list(dict.fromkeys(options.names or cases))
     if options.pools == "lvm-thin" and not guest.is_inside():
         return guest.play(options.exe, ["--pools", options.pools, *names])
+    if options.clusters > 1:
+        return share(names, options.exe, options.pools, options.clusters)
     return conduct(lambda tally: play(names, options.exe, options.pools, tally))
 
 

@@ -99,7 +99,7 @@ const DEBIAN_13: &[(&str, &str)] = &[(debian::VARIABLE, "13")];
 /// The steps of every run.
 pub(super) const USUAL: &[Step] = &[
     step("package", "`./x package` in a clean clone", Work::Package),
-    step("disks", "commands that could destroy data", Work::Walk("cases.py")),
+    step("disks", "commands that could destroy data", Work::Walk("cases.py --clusters 2")),
     step("walk-scenes", "what walks have found", Work::Walk("walk.py --scene all")),
     step("walk-planted", "each law notices its planted fault", Work::Walk("walk.py --planted")),
     step(
