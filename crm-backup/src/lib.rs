@@ -68,7 +68,7 @@ pub struct Header {
     pub small_sectors: bool,
     /// The stream begins at this offset. The receiver must have what lies before it.
     pub from: u64,
-    /// The node whose copy is sent, if the copies of the snapshot may differ. Parts of the streams
+    /// Names the copy that is sent, if the copies of the snapshot may differ. Parts of the streams
     /// of two such copies must not be joined.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy: Option<String>,

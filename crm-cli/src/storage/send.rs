@@ -82,6 +82,11 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &VolumeSend) -> Result<(), Fail> 
             .map_err(|error| damaged(&args.snapshot, &error.into()))?;
     }
     let may_differ = snapshot.cause == Cause::Rollback || !new.is_checked();
+    // A copy that needs `--force` is failing, so it may even differ from what it was an hour ago.
+    let copy = match shell.force {
+        true => Some(format!("{} at {}", status.me, status.now_ms)),
+        false => may_differ.then(|| status.me.clone()),
+    };
     let mark = |of: &Snapshot| Mark { name: of.name.clone(), id: of.id };
     let header = Header {
         volume: snapshot.volume.clone(),
@@ -90,7 +95,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &VolumeSend) -> Result<(), Fail> 
         size_bytes: snapshot.size_bytes,
         small_sectors: snapshot.small_sectors,
         from: args.resume,
-        copy: may_differ.then(|| status.me.clone()),
+        copy,
     };
     // The copies that a rollback leaves may differ, and the receiver may have another one.
     let base = base.filter(|base| base.cause != Cause::Rollback);

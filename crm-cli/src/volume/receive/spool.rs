@@ -37,7 +37,12 @@ pub(super) fn collect(
         Some(mut out) => {
             gapless(header, out.offset())?;
             let added = out.append(stream, &mut |done| progress(shell, done, header));
-            added.map_err(|error| broken_off(&error, header, out.offset()))?;
+            added.map_err(|error| match header.copy {
+                Some(_) => {
+                    Fail::with_remedy(format!("not all was received: {error}"), "receive it again")
+                }
+                None => broken_off(&error, header, out.offset()),
+            })?;
         }
         None => stream.skip().map_err(|error| broken_off(&error, header, stream.offset()))?,
     }

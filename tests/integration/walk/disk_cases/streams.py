@@ -126,3 +126,16 @@ def resumed_from_another_copy(o: Owner) -> None:
     o.must("test -s /lab/s.crm.part && crm volume send r0@s --to /lab/s.crm", "beta")
     o.do("crm volume receive --image /data/s.img --from /lab/s.crm")
     need(o.digest("alpha", "/data/s.img") == data, "the backup cannot be restored")
+
+
+@case("own", only="directory")
+def resumed_from_failing_copy(o: Owner) -> None:
+    """A copy loses a block that a forced `send` has read before it broke off."""
+    o.filled("r0")
+    o.snapshot("r0")
+    send = "crm --force volume send r0@s --to /lab/s.crm"
+    o.do(f"ulimit -f 6000; {send}")
+    o.must(f"dd if=/dev/urandom of={o.copies('r0@s')['alpha']} bs=4k seek=300 count=1"
+           f" conv=notrunc,fsync && test -s /lab/s.crm.part && {send}")
+    said = o.do("crm volume receive --image /data/s.img --from /lab/s.crm")
+    need(said.code == 0, f"the backup cannot be restored: {said.text}")
