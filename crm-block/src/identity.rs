@@ -131,7 +131,8 @@ impl Expected<'_> {
             known if *known == disk.hardware() => Hardware::Same,
             Some(_) => Hardware::Other,
         };
-        let untouched = |s: &Stored| s.head.current.0 == self.spec.day0 && s.hot.is_empty();
+        let first = self.spec.first_generation.unwrap_or(self.spec.day0);
+        let untouched = |s: &Stored| s.head.current.0 == first && s.hot.is_empty();
         let mut evidence = Evidence {
             label: self.label(disk)?,
             hardware,

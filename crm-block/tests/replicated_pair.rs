@@ -246,6 +246,7 @@ fn specs(dir: &Path, device: &str) -> Vec<VolumeSpec> {
         me: (*me).to_owned(),
         replicas: replicas.clone(),
         day0: 4711,
+        first_generation: None,
         first_checkpoint: 0,
         assume_clean: true,
         small_sectors: false,

@@ -47,6 +47,9 @@ pub struct VolumeSpec {
     pub replicas: Vec<ReplicaSpec>,
     /// First data generation of the volume ("day 0"), chosen once when the volume was created.
     pub day0: u64,
+    /// The generation with which a disk without metadata begins, if that is not `day0`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_generation: Option<u64>,
     /// Where its checkpoints begin. Metadata below that is from before the volume was deleted.
     #[serde(default, skip_serializing_if = "crate::cib::unused")]
     pub first_checkpoint: u64,

@@ -4,6 +4,9 @@ use crate::volume_spec::ReplicaSpec;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+/// How the data plane begins to say that two replicas of one volume have no past in common.
+const UNRELATED: &str = "unrelated data: the generations";
+
 /// Disk state of a replica, with DRBD's names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum DiskState {
@@ -93,19 +96,24 @@ impl PeerStatus {
     #[must_use]
     pub fn is_split_brain(&self) -> bool {
         self.connection == Connection::StandAlone
-            && self.why.as_ref().is_some_and(|why| why.starts_with("split brain"))
+            && (self.says("split brain") || self.says(UNRELATED))
     }
 
-    /// Checks whether a split brain comes from a disk that went back in time.
+    fn says(&self, start: &str) -> bool {
+        self.why.as_ref().is_some_and(|why| why.starts_with(start))
+    }
+
+    /// Checks whether a split brain comes from a disk that went back in time, or from one with
+    /// another past. Nothing has counted the changes of such a disk.
     #[must_use]
     pub fn is_split_by_restore(&self) -> bool {
-        self.why.as_ref().is_some_and(|why| why.starts_with("split brain: one side was restored"))
+        self.says("split brain: one side was restored") || self.says(UNRELATED)
     }
 
     /// Checks whether the peer has another definition of the volume, for example an earlier size.
     #[must_use]
     pub fn has_other_definition(&self) -> bool {
-        self.why.as_ref().is_some_and(|why| why.starts_with("unrelated data: size"))
+        self.says("unrelated data: size")
     }
 }
 

@@ -271,6 +271,7 @@ fn definition() -> block::Request {
         me: word("alpha"),
         replicas: vec![replica],
         day0: u64::MAX,
+        first_generation: None,
         first_checkpoint: 0,
         assume_clean: true,
         small_sectors: false,

@@ -37,8 +37,10 @@ pub struct Config {
     pub replicas: u8,
     /// Size in bytes, a multiple of 4096.
     pub size: u64,
-    /// Day-0 generation: the id of the first data of the volume. Not zero.
+    /// Tells this volume from others of its name. Not zero.
     pub day0: Generation,
+    /// The generation of its first data. Not zero.
+    pub first_generation: Generation,
     /// The checkpoint of the first data. A deleted volume comes back with a higher one than it ever
     /// had, because its generations begin anew.
     pub first_checkpoint: u64,

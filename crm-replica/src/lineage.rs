@@ -190,7 +190,10 @@ pub enum Why {
     )]
     Restored,
     /// The generations have nothing in common.
-    #[error("unrelated data: the generations have nothing in common")]
+    #[error(
+        "unrelated data: the generations have nothing in common. One side may have started on a \
+         blank disk, even if it counts as up to date, so look at both disks first"
+    )]
     Unrelated,
     /// The definitions of the volume differ.
     #[error("unrelated data: size, day-0 generation or replica order differ")]

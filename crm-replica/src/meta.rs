@@ -694,6 +694,7 @@ mod tests {
             replicas: 2,
             size: 64 << 20,
             day0: Generation(77),
+            first_generation: Generation(77),
             first_checkpoint: 0,
             assume_clean: true,
             recorded: false,

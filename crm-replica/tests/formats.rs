@@ -12,6 +12,7 @@ fn metadata_of_81924d0_opens() {
         replicas: 2,
         size: 192 << 20,
         day0: Generation(857_813_740_940_484_556),
+        first_generation: Generation(857_813_740_940_484_556),
         first_checkpoint: 0,
         assume_clean: false,
         recorded: false,

@@ -47,6 +47,7 @@ fn specs(dir: &Path, names: &[&str], size: u64, clean: bool) -> Vec<VolumeSpec> 
             me: (*me).to_owned(),
             replicas: replicas.clone(),
             day0: 77,
+            first_generation: None,
             first_checkpoint: 0,
             assume_clean: clean,
             small_sectors: false,

@@ -4,7 +4,9 @@
 use super::command::Outcome;
 use super::records::Checkpoint;
 use super::state::State;
+use fnv::FnvHasher;
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::Hasher;
 
 /// The feature level from which the log keeps checkpoints.
 pub const LEVEL_OF_CHECKPOINTS: u32 = 5;
@@ -33,6 +35,17 @@ impl State {
             let returns = self.version.max(last / CHECKPOINTS_PER_RETURN) + 1;
             returns.saturating_mul(CHECKPOINTS_PER_RETURN)
         })
+    }
+
+    /// Chooses the generation with which the disks of a new volume begin, unless they have one. An
+    /// export may start on blank disks after the log was lost. If a disk with the real data turns
+    /// up later, it then has nothing in common with them, and does not pass for one that is behind.
+    pub(super) fn choose_first_generation(&self, day0: u64, when_ms: u64) -> Option<u64> {
+        let mut hash = FnvHasher::default();
+        hash.write(self.cluster_uuid.as_bytes());
+        hash.write(&day0.to_le_bytes());
+        hash.write(&when_ms.to_le_bytes());
+        self.has_ids().then(|| hash.finish().max(1))
     }
 
     /// Returns the number of the recorded checkpoint of a volume; 0 = none.

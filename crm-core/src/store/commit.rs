@@ -59,7 +59,7 @@ impl State {
     ) -> Outcome {
         Arc::clone(&self.cib).volumes.iter().for_each(|old| self.note_own_writes(&old.name));
         self.retire_volumes(&cib);
-        self.adopt_volumes(&cib);
+        self.adopt_volumes(&cib, when_ms);
         self.follow_own_writes(&cib);
         self.adopt_storage(&cib, when_ms);
         self.adopt_leases(&cib);

@@ -172,6 +172,9 @@ pub struct Replicas {
     /// It falls only when a person gives up data.
     #[serde(default)]
     pub checkpoint: u64,
+    /// The generation of the first data, if that is not the volume's day 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_generation: Option<u64>,
     /// Where the checkpoints of a deleted volume that has come back begin; 0 for all others.
     #[serde(default, skip_serializing_if = "crate::cib::unused")]
     pub first_checkpoint: u64,

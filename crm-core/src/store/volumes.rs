@@ -165,7 +165,7 @@ impl State {
     }
 
     /// Updates the records of volumes for a configuration that is about to replace the present one.
-    pub(super) fn adopt_volumes(&mut self, cib: &Cib) {
+    pub(super) fn adopt_volumes(&mut self, cib: &Cib, when_ms: u64) {
         let keeps = self.keeps_replicas();
         let reorders = self.feature_level() >= LEVEL_OF_CHECKPOINTS;
         for volume in &cib.volumes {
@@ -179,6 +179,7 @@ impl State {
             }
             let new = !self.volumes.contains_key(&volume.name);
             let first_checkpoint = self.choose_first_checkpoint(volume.day0);
+            let first_generation = self.choose_first_generation(volume.day0, when_ms);
             let record = self
                 .volumes
                 .entry(volume.name.clone())
@@ -191,7 +192,8 @@ impl State {
                 self.replicas.entry(volume.name.clone()).or_insert_with(|| Replicas::new(of));
             if new {
                 let first = first(volume);
-                *replicas = Replicas { first, first_checkpoint, ..Replicas::new(volume) };
+                *replicas =
+                    Replicas { first, first_generation, first_checkpoint, ..Replicas::new(volume) };
             }
             replicas.id = id;
             // Until the first data is in use, another order of the replicas chooses other data.

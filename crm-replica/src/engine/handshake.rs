@@ -219,7 +219,7 @@ impl<D: Clone> Engine<D> {
     /// ([`crate::Event::Begin`]), or the next primary resyncs it.
     fn starts_equal(&self, mine: &Hello, theirs: &Hello) -> bool {
         let new = |h: &Hello| h.current == NEVER && h.goal == NEVER;
-        let started = |h: &Hello| h.current == self.config.day0 && !h.primary;
+        let started = |h: &Hello| h.current == self.config.first_generation && !h.primary;
         self.config.assume_clean
             && self.config.recorded
             && mine.sees_primary.is_none()

@@ -186,7 +186,7 @@ impl<D: Clone> Engine<D> {
     }
 
     fn hold_data(&mut self) {
-        self.head.current = self.config.day0;
+        self.head.current = self.config.first_generation;
         let progress = &mut self.head.progress;
         progress.checkpoint = progress.checkpoint.max(self.config.first_checkpoint);
         // So a disk from before the deletion lacks writes, even if the log loses that number.

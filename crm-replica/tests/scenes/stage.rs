@@ -161,6 +161,7 @@ impl Stage {
             replicas: u8::try_from(self.nodes.len()).unwrap(),
             size: self.nodes[at].size,
             day0: Generation(7),
+            first_generation: Generation(7),
             first_checkpoint: self.nodes[at].first_checkpoint,
             assume_clean: !self.left_behind,
             recorded: self.recorded,

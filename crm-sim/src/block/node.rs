@@ -169,6 +169,7 @@ impl Node {
             replicas: u8::try_from(self.spec.tenants.len()).unwrap_or(u8::MAX),
             size: self.spec.size,
             day0: Generation(7),
+            first_generation: Generation(7),
             first_checkpoint: 0,
             assume_clean: self.spec.assume_clean,
             recorded: true,

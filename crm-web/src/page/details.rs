@@ -241,7 +241,7 @@ fn split_brain(visitor: &Visitor, known: &Known, volume: &Volume) -> Markup {
         report
             .peers
             .iter()
-            .filter(|peer| peer.is_split_brain())
+            .filter(|peer| peer.is_split_brain() && !peer.is_split_by_restore())
             .map(|peer| peer.out_of_sync_bytes)
             .max()
     };

@@ -1,4 +1,5 @@
 """All nodes are installed anew. The first disk of a volume is blank, and the other has its data."""
+from kit import status as st
 from kit.host import until, within
 
 from .case import case
@@ -70,8 +71,12 @@ def blank_disk_starts_alone(o: Owner) -> None:
     o.rest()
     for name in ("cut", "idle"):
         need_data(o.digest("beta", f"/data/{name}"), data[name], name)
-        o.insist(f"crm volume promote {name} --force && crm volume demote {name}", "beta")
-        o.need_copies(name, data[name])
+    # The copy may have ended by itself meanwhile. Then `--force` is refused.
+    o.insist("(crm volume promote cut --force || crm volume promote cut) && crm volume demote cut",
+             "beta")
+    o.need_copies("cut", data["cut"])
+    o.insist("crm volume resolve idle --discard alpha")
+    o.need_copies("idle", data["idle"])
 
 
 @case("own", only="directory")
@@ -150,3 +155,61 @@ def data_without_signature_away(o: Owner) -> None:
     need("holds data" in o.do("crm status").text, "the status does not say why")
     o.must("crm volume replace raw beta --force")
     o.need_copies("raw", o.fill("raw"))
+
+
+@case("own", only="directory")
+def mounted_after_export(o: Owner) -> None:
+    """Beta's disks turn up after the export has started on alpha's blank files."""
+    o.must("mkdir /data/files", "beta")
+    data = {}
+    for name, second in (("mixed", "@main"), ("plain", "/data/files/plain")):
+        o.must(f"crm volume create {name} 16M --replica alpha:/data/{name} --wait"
+               f" && crm volume add-replica {name} beta:{second} --wait")
+        data[name] = o.fill(name)
+        o.need_copies(name, data[name])
+    file, disks = o.export(), {name: o.replicas(name)["beta"] for name in data}
+    o.machines.off(*o.cluster.nodes)
+    for node in o.cluster.nodes:
+        o.machines.install(node, ["var"])
+    o.must("rm -r /data/{main,mixed,plain}")
+    o.must("cd /data && mkdir real && mv main files real && mkdir files", "beta")
+    o.cluster.form()
+    o.must("crm apply - --wait", text=file)
+    for name in data:
+        o.using(name, f"for _ in $(seq 8); do {scribble_line(name, 1)}; sleep 1; done")
+    boot_after(o, "beta", "cd /data && mkdir hidden && mv main files hidden && mv real/* .")
+    o.must("rm /data/main/.crm-pool && touch /data/main/.crm-pool", "beta")
+    o.day()
+    lost = within(10, lambda: [name for name in data if o.digest("beta", disks[name]) != data[name]])
+    need(not lost, "a disk that survived is overwritten")
+
+
+@case("own", only="directory")
+def export_after_takeover(o: Owner) -> None:
+    """The same cluster goes on with a log from before the volume. Then beta's disk turns up."""
+    o.must("mkdir /data/files", "beta")
+    o.lose("gamma")
+    o.must("crm volume create r0 16M --replica alpha:/data/r0 --replica beta:/data/files/r0 --wait")
+    data = o.fill("r0")
+    o.need_copies("r0", data)
+    file = o.must("crm configure show r0") + "\n"
+    o.machines.off(*PAIR)
+    o.cluster.boot("gamma")
+    o.home = "gamma"
+    o.insist("crm node fence alpha --confirm; crm node fence beta --confirm;"
+             " crm cluster force --accept-divergence", "gamma")
+    for node in PAIR:
+        o.insist(f"crm cluster remove {node} --force", "gamma")
+        o.machines.install(node, ["var"])
+    o.must("rm /data/r0")
+    o.must("mv /data/files /data/real && mkdir /data/files", "beta")
+    for node in PAIR:
+        until(f"{node} joins", lambda: o.cluster.join(node, "gamma"))
+        o.cluster.start_daemons(node)
+        until(f"{node} votes", lambda: node in o.status()["voters"] and st.online(o.status(), node))
+    o.do("crm configure load update -", text=file)
+    o.using("r0", f"for _ in $(seq 8); do {scribble_line('r0', 1)}; sleep 1; done")
+    boot_after(o, "beta", "mv /data/files /data/hidden && mv /data/real /data/files")
+    need(within(20, lambda: "split brain" in o.do("crm status").text), "no split brain is shown")
+    o.insist("crm volume resolve r0 --discard alpha")
+    o.need_copies("r0", data)
