@@ -48,9 +48,19 @@ pub(super) fn none_better(status: &StatusReply, volume: &str, node: &str) -> Res
     }
     better.retain(|other| !is_missing(&status.state, volume, other));
     better.into_iter().find(alive).map_or(Ok(()), |other| {
-        let why = format!("{other} has every write of {volume} and can be reached");
-        let remedy =
-            format!("promote it there: crm volume promote {volume}, or let the cluster do it");
+        let own = report(&status.state, volume, node);
+        // The record then says only which side the cluster has gone on with.
+        let (why, remedy) = if own.is_some_and(|own| own.split_brain.contains(&other)) {
+            (
+                format!("{volume} has a split brain: {node} and {other} each have data that the other lacks"),
+                format!("to keep that of {node}, run on {other}: crm volume resolve {volume} --discard {other}"),
+            )
+        } else {
+            (
+                format!("{other} has every write of {volume} and can be reached"),
+                format!("promote it there: crm volume promote {volume}, or let the cluster do it"),
+            )
+        };
         Err(Refusal::new(Code::DataLoss, why).about(volume).about(&other).remedy(remedy))
     })
 }

@@ -88,7 +88,7 @@ pub fn split_brain(status: &StatusReply, volume: &Volume) -> Option<Trouble> {
     (!nodes.is_empty()).then(|| Trouble {
         what: format!("split brain of {}", Vec::from_iter(nodes).join(" and ")),
         remedy: format!(
-            "run on the node whose changes may be lost: crm volume resolve {} --discard NODE",
+            "either side may have the data that you need, so see `crm volume status` first; then run on the node whose changes may be lost: crm volume resolve {} --discard NODE",
             volume.name
         ),
     })

@@ -211,5 +211,7 @@ def export_after_takeover(o: Owner) -> None:
     o.using("r0", f"for _ in $(seq 8); do {scribble_line('r0', 1)}; sleep 1; done")
     boot_after(o, "beta", "mv /data/files /data/hidden && mv /data/real /data/files")
     need(within(20, lambda: "split brain" in o.do("crm status").text), "no split brain is shown")
+    said = o.do("crm volume promote r0 --force", "beta")
+    need(said.code != 0 and "--discard alpha" in said.text, f"the advice is wrong: {said.text}")
     o.insist("crm volume resolve r0 --discard alpha")
     o.need_copies("r0", data)
