@@ -131,7 +131,7 @@ impl Expected<'_> {
             known if *known == disk.hardware() => Hardware::Same,
             Some(_) => Hardware::Other,
         };
-        let first = self.spec.first_generation.unwrap_or(self.spec.day0);
+        let first = self.spec.first_generation.map_or(self.spec.day0, u64::from);
         let untouched = |s: &Stored| s.head.current.0 == first && s.hot.is_empty();
         let mut evidence = Evidence {
             label: self.label(disk)?,

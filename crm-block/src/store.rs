@@ -434,7 +434,7 @@ pub(crate) fn config(spec: &VolumeSpec) -> Result<Config, String> {
         index: crm_replica::ReplicaId(u8::try_from(me).map_err(|e| e.to_string())?),
         replicas: u8::try_from(count).map_err(|e| e.to_string())?,
         size: spec.size_bytes,
-        first_generation: Generation(spec.first_generation.unwrap_or(spec.day0)),
+        first_generation: Generation(spec.first_generation.map_or(spec.day0, u64::from)),
         first_checkpoint: spec.first_checkpoint,
         assume_clean: spec.assume_clean,
         recorded: spec.recorded,

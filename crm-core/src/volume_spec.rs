@@ -3,6 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU64;
 use std::path::PathBuf;
 
 /// What a clone has to know of its snapshot to find the checksums of its data.
@@ -49,7 +50,7 @@ pub struct VolumeSpec {
     pub day0: u64,
     /// The generation with which a disk without metadata begins, if that is not `day0`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub first_generation: Option<u64>,
+    pub first_generation: Option<NonZeroU64>,
     /// Where its checkpoints begin. Metadata below that is from before the volume was deleted.
     #[serde(default, skip_serializing_if = "crate::cib::unused")]
     pub first_checkpoint: u64,

@@ -7,6 +7,7 @@ use super::state::State;
 use fnv::FnvHasher;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher;
+use std::num::NonZeroU64;
 
 /// The feature level from which the log keeps checkpoints.
 pub const LEVEL_OF_CHECKPOINTS: u32 = 5;
@@ -40,12 +41,12 @@ impl State {
     /// Chooses the generation with which the disks of a new volume begin, unless they have one. An
     /// export may start on blank disks after the log was lost. If a disk with the real data turns
     /// up later, it then has nothing in common with them, and does not pass for one that is behind.
-    pub(super) fn choose_first_generation(&self, day0: u64, when_ms: u64) -> Option<u64> {
+    pub(super) fn choose_first_generation(&self, day0: u64, when_ms: u64) -> Option<NonZeroU64> {
         let mut hash = FnvHasher::default();
         hash.write(self.cluster_uuid.as_bytes());
         hash.write(&day0.to_le_bytes());
         hash.write(&when_ms.to_le_bytes());
-        self.has_ids().then(|| hash.finish().max(1))
+        self.has_ids().then(|| NonZeroU64::new(hash.finish()).unwrap_or(NonZeroU64::MIN))
     }
 
     /// Returns the number of the recorded checkpoint of a volume; 0 = none.

@@ -7,6 +7,7 @@ use crate::operation::{Job, JobId};
 use crate::storage::{Storage, VolumeId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU64;
 use std::sync::Arc;
 
 /// The role of a member.
@@ -174,7 +175,7 @@ pub struct Replicas {
     pub checkpoint: u64,
     /// The generation of the first data, if that is not the volume's day 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub first_generation: Option<u64>,
+    pub first_generation: Option<NonZeroU64>,
     /// Where the checkpoints of a deleted volume that has come back begin; 0 for all others.
     #[serde(default, skip_serializing_if = "crate::cib::unused")]
     pub first_checkpoint: u64,
