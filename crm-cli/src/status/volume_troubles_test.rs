@@ -62,7 +62,8 @@ fn the_check_names_a_split_brain() {
         (ReplicaReport::attribute("r0"), serde_json::to_string(&report).unwrap())
     });
     let (_, out, _) = bed.crm(&["status", "--check"]);
-    assert!(out.contains("volume r0: split brain of alpha and delta (run on"), "{out}");
+    assert!(out.contains("volume r0: split brain of alpha and delta (either side"), "{out}");
+    assert!(out.contains("crm volume resolve r0 --discard NODE)"), "{out}");
 }
 
 #[test]

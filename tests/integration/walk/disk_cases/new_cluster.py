@@ -180,7 +180,7 @@ def mounted_after_export(o: Owner) -> None:
     boot_after(o, "beta", "cd /data && mkdir hidden && mv main files hidden && mv real/* .")
     o.must("rm /data/main/.crm-pool && touch /data/main/.crm-pool", "beta")
     o.day()
-    lost = within(10, lambda: [name for name in data if o.digest("beta", disks[name]) != data[name]])
+    lost = within(10, lambda: any(o.digest("beta", disks[name]) != data[name] for name in data))
     need(not lost, "a disk that survived is overwritten")
 
 
