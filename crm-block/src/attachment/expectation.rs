@@ -24,7 +24,8 @@ impl Note {
     /// Returns whether the use here has failed, or is about to: it has asked to write beside
     /// another writer. Whoever opens the device before that use has ended shares its fate.
     fn is_hopeless(&self) -> bool {
-        let (lease, me) = (&self.spec.lease, &self.spec.me);
+        let lease = &self.spec.lease;
+        let me = &self.spec.me;
         let is_refused = |Tenure { wish, .. }: Tenure| {
             wish.write
                 && wish.share == Share::Alone

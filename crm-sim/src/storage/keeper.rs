@@ -35,7 +35,8 @@ impl World {
             self.node(name).chore = Some(Chore { entry, ..chore });
             return Ok(());
         };
-        let (node, path) = (name.to_owned(), chore.path.clone());
+        let node = name.to_owned();
+        let path = chore.path.clone();
         let claims = matches!(stage, Stage::Claimed | Stage::ClaimedSpare(_));
         if let Some(object) = self.node(name).objects.get_mut(&chore.path) {
             object.stray |= chore.older || (chore.task, &stage) == (DiskTask::Remove, &Stage::Done);
