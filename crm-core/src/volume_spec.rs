@@ -46,7 +46,7 @@ pub struct VolumeSpec {
     pub me: String,
     /// All replicas, in the same order on every node.
     pub replicas: Vec<ReplicaSpec>,
-    /// First data generation of the volume ("day 0"), chosen once when the volume was created.
+    /// Tells the volume from others of its name. It is chosen when the volume is created.
     pub day0: u64,
     /// The generation with which a disk without metadata begins, if that is not `day0`.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -24,7 +24,7 @@ pub struct Volume {
     pub replicas: Vec<Replica>,
     /// TCP port of the data plane on each node's replication address.
     pub port: u16,
-    /// First data generation, chosen once by the command that made the volume (never zero).
+    /// Tells it from others of its name. The command that makes it chooses this (never zero).
     pub day0: u64,
     /// True if the replicas start with equal data (`--assume-clean`). Otherwise all but the first
     /// get a full sync.
