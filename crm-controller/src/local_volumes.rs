@@ -37,8 +37,8 @@ pub struct LocalVolumes {
     /// The checkpoint that the disk here should have, by the name and the first generation of a
     /// deleted volume. A copied definition shares the generation.
     pub last_checkpoints: BTreeMap<(String, u64), u64>,
-    /// Volumes whose pool has not made their disk. An earlier volume of such a name is removed at
-    /// once: after a rollback, its disk is a snapshot.
+    /// Volumes that wait for a pool to make or grow a disk. An earlier volume of such a name is
+    /// removed at once: after a rollback, its disk is a snapshot.
     pub unmade: BTreeSet<String>,
     /// Who may connect to the data plane. `None` while the configuration is not known.
     pub members: Option<Members>,
@@ -80,8 +80,9 @@ impl LocalVolumes {
             VolumeSpec { force: resets, force_if_refused: spec.force && !resets, ..spec }
         };
         let joined = |v: &&&Volume| v.replicas.iter().all(|r| state.members.contains_key(&r.node));
-        let made = |v: &&&Volume| {
-            own_disk(state, v, me).is_none_or(|disk| matches!(disk.made, Made::For(_)))
+        let made = |v: &&&Volume| match own_disk(state, v, me) {
+            Some(disk) => matches!(disk.made, Made::For(_)),
+            None => !waits_for_size(state, v, me),
         };
         let primitives = if mine.is_empty() { Vec::new() } else { state.cib.primitives() };
         let configured = BTreeSet::from_iter(primitives.iter().map(|p| p.id.as_str()));
@@ -108,6 +109,14 @@ impl LocalVolumes {
             is_current: heard.is_some(),
         }
     }
+}
+
+/// Returns whether a plain disk brings the first data of a volume whose other disks still grow. The
+/// metadata goes behind the size that they allow, and the data may reach further.
+fn waits_for_size(state: &State, volume: &Volume, me: &str) -> bool {
+    let known = state.replicas.get(&volume.name);
+    known.is_some_and(|known| known.first.contains(me) && !known.disks.contains_key(me))
+        && state.storage.usable_size(volume) < volume.size_bytes
 }
 
 fn last_checkpoints(state: &State, me: &str) -> BTreeMap<(String, u64), u64> {

@@ -274,6 +274,8 @@ impl State {
                 let own = all.flat_map(BTreeMap::values_mut).filter(|disk| disk.volume_id == id);
                 own.for_each(|disk| disk.abandoned = false);
             }
+            let mut deleted = self.retired.iter().map(|old| &old.volume);
+            let last = deleted.rfind(|v| v.replicas.iter().any(|r| volume.replicas.contains(r)));
             for replica in &volume.replicas {
                 let Some((_, site)) = pool_of(&cib.pools, &replica.node, &replica.disk) else {
                     continue;
@@ -282,7 +284,9 @@ impl State {
                 let new = || PoolDisk::new(site.clone(), "", Purpose::Replica, 0);
                 let disk = disks.entry(replica.disk.clone()).or_insert_with(new);
                 // A smaller disk that joins a volume must not make it shrink until it has grown.
-                let joins = old.map_or(disk.size_bytes == 0, |v| !v.replicas.contains(replica));
+                // A deleted volume may have grown after one of its disks had left.
+                let joins = old.or(last).is_some_and(|v| !v.replicas.contains(replica))
+                    || old.is_none() && disk.size_bytes == 0;
                 if ids && joins && matches!(disk.made, Made::For(size) if size < volume.size_bytes)
                 {
                     disk.made = Made::No;
