@@ -139,6 +139,12 @@ impl Site {
         Some(path.rsplit_once("/crm-")?.1.rsplit_once('-')?.0)
     }
 
+    /// Returns whether only one name gives this label. `a.b` is also that of `a_b` and of `a@b`.
+    #[must_use]
+    pub fn is_whole_name(label: &str) -> bool {
+        !label.contains('.') && label.len() < LABEL_MAX
+    }
+
     /// Returns whether a path is that of a disk in this site.
     #[must_use]
     pub fn holds(&self, path: &str) -> bool {

@@ -2,7 +2,7 @@
 //! decides which may go (ADR-0050).
 
 use super::snapshots::{dated, number};
-use crm_core::cib::{Replica, Volume, pool_of};
+use crm_core::cib::{Replica, Site, Volume, pool_of};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::{DiskReport, NoReport, StatusReply};
 use crm_core::storage::{
@@ -137,7 +137,7 @@ pub fn find<'a>(state: &'a State, node: &str, path: &str) -> Result<&'a PoolDisk
 /// Returns the kept disks of the deleted volumes with this name.
 ///
 /// # Errors
-/// There are none.
+/// There are none, or some are known only by a label that other data may have too.
 pub fn of_deleted(state: &State, name: &str) -> Result<Vec<DiskId>, Refusal> {
     // A disk without an id may have the data of the volume that has this name now.
     let other = |id: VolumeId| {
@@ -145,6 +145,12 @@ pub fn of_deleted(state: &State, name: &str) -> Result<Vec<DiskId>, Refusal> {
     };
     let all =
         select(state, |_, _, disk| disk.is_kept() && disk.volume == name && other(disk.volume_id));
+    let is_stray = |(node, path): &DiskId| find(state, node, path).is_ok_and(PoolDisk::is_stray);
+    if !Site::is_whole_name(name) && all.iter().any(is_stray) {
+        let why = format!("the disks with the label {name} may be of several volumes or snapshots");
+        let remedy = "name each one as NODE:PATH; `crm pool status` shows them";
+        return Err(Refusal::new(Code::DataLoss, why).about(name).remedy(remedy));
+    }
     let why = format!("no pool keeps a disk of a deleted volume `{name}`");
     let none = Refusal::new(Code::NotFound, why).about(name).remedy("see `crm pool status`");
     if all.is_empty() { Err(none) } else { Ok(all) }
