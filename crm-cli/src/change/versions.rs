@@ -59,7 +59,12 @@ pub(crate) fn undo(
     shell.ui.say(&format!("undoing version {number} by {}: {}", made.author, made.message));
     // The versions of a job are one change.
     let job = jobs.all.iter().find(|job| job.versions.contains(&named));
-    if let Some(job) = job.filter(|job| job.is_open() && !job.task.claims().is_empty()) {
+    // A file that moves replicas may also delete volumes, when their resources have stopped.
+    let deletes =
+        |job: &&Arc<Job>| matches!(job.task, Task::Delete(_)) && job.versions.contains(&number);
+    let undone = if file.is_some() { jobs.all.iter().find(deletes) } else { job };
+    let is_busy = |job: &&Arc<Job>| job.is_open() && !job.task.claims().is_empty();
+    if let Some(job) = job.into_iter().chain(undone).find(is_busy) {
         let why = format!("job {} has made version {named}, and has not ended", job.id);
         return Err(Fail::with_remedy(
             why,
@@ -73,8 +78,7 @@ pub(crate) fn undo(
         ));
     }
     let mut cib = now.1.clone();
-    let all =
-        job.filter(|_| file.is_none()).map_or_else(|| vec![number], |job| job.versions.clone());
+    let all = undone.map_or_else(|| vec![number], |job| job.versions.clone());
     let earlier = all.first().unwrap_or(&number).saturating_sub(1);
     for number in all.into_iter().rev() {
         let (made, before) = (stored(shell, number)?, stored(shell, number.saturating_sub(1))?);

@@ -178,6 +178,21 @@ def undo_of_a_file_that_moves(o: Owner) -> None:
 
 
 @case("own")
+def undo_of_a_file_that_moves_and_deletes(o: Owner) -> None:
+    """The file also deletes a volume in use, in a later version. `undo` brings that back too."""
+    o.filled("r0")
+    text = o.export()
+    o.must("crm volume move r0 beta gamma")
+    data = o.filled("r1")
+    o.manage("r1")
+    o.must("crm apply - --force --wait", text=text)
+    o.rest()
+    o.must("crm undo")
+    need(o.do("crm volume status r1").code == 0, "the resource is back without its volume")
+    o.need_copies("r1", data)
+
+
+@case("own")
 def path_that_may_be_open(o: Owner) -> None:
     """A path is not free while a deleted volume is mounted from it, or while a node is away."""
     o.create("r0", "--device /dev/taken")
