@@ -287,7 +287,8 @@ fn spec(state: &State, volume: &Volume, me: &str) -> VolumeSpec {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crm_core::cib::Replica;
+    use crm_core::cib::{PoolKind, Replica, Site};
+    use crm_core::storage::Purpose;
     use crm_core::store::{Certificate, Command, Member, Replicas, VolumeRecord};
     use std::sync::Arc;
 
@@ -363,6 +364,21 @@ mod tests {
         assert_eq!((address.as_str(), volumes.unmanaged.len()), ("10.0.0.3:7789", 1));
         state.members.remove("delta");
         assert!(of(&state, "alpha", 2).specs.is_empty());
+    }
+
+    #[test]
+    fn a_plain_disk_with_the_first_data_is_never_prepared_below_the_size_of_its_volume() {
+        let mut state = state();
+        let first = BTreeSet::from(["alpha".to_owned()]);
+        state.replicas.insert("r0".to_owned(), Replicas { first, ..Replicas::default() });
+        let sizes = [2048, 4096].map(|holds| {
+            let site = Site { kind: PoolKind::Lvm, source: "vg".to_owned() };
+            let new = PoolDisk::new(site, "r0", Purpose::Replica, 4096);
+            let own = [("/dev/vg/r0".to_owned(), PoolDisk { made: Made::For(holds), ..new })];
+            Arc::make_mut(&mut state.storage).disks.insert("delta".to_owned(), own.into());
+            of(&state, "alpha", 2).specs.first().map(|spec| spec.size_bytes)
+        });
+        assert_eq!(sizes, [None, Some(4096)]);
     }
 
     #[test]

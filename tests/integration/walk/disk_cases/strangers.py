@@ -110,3 +110,18 @@ def adopt_with_other_metadata(o: Owner) -> None:
         said = o.do(f"crm adopt disk adopted /data/drbd --meta-disk /data/{name}.md --yes")
         need(o.must(sums) == before, f"with the {name} metadata, something is overwritten")
         need((said.code == 0) == (name == "own"), said.text)
+
+
+@case("own")
+def discard_by_shared_label(o: Owner) -> None:
+    """In a new cluster, the disks of the volume db.old and the snapshot db@old have one label."""
+    data = o.filled("db")
+    o.snapshot("db", "old")
+    o.fill("db")
+    o.filled("db.old")
+    reinstall(o.cluster)
+    until("all disks are found", lambda: o.do("crm pool status").text.count("/crm-db.old-") == 4)
+    said = o.do("crm pool discard db.old --yes")
+    o.rest()
+    need(len(o.holders(data)) == 2, "the snapshot is gone")
+    need(said.code and "NODE:PATH" in said.text, f"it does not say what to do: {said.text}")
