@@ -1,8 +1,10 @@
 """A command waits for an answer or for its input, and meanwhile its object becomes another one."""
+from kit import status as st
+from kit.host import until
 from kit.terminal import open_question
 
 from .case import case
-from .owner import Owner, need, need_data
+from .owner import Owner, need, need_data, scribble_line
 
 
 @case("own")
@@ -48,3 +50,30 @@ def image_rotated_under_stream(o: Owner) -> None:
         need_data(o.digest("alpha", f"/data/{name}/old"), old, f"the {name} file")
     o.must("crm volume receive --image /data/moved/image </lab/b")
     need_data(o.digest("alpha", "/data/moved/image"), new, "the image")
+
+
+@case("own")
+def clone_is_used_and_undone(o: Owner) -> None:
+    """A clone is written to while its job waits for a pool. The primary dies, and the job ends."""
+    o.filled("src")
+    o.snapshot("src")
+    o.must("crm volume add-replica src gamma:@main --wait")
+    # Its checkpoints use up the entries that alpha may make in a second.
+    o.filled("busy")
+    o.insist("crm volume promote busy")
+    o.machines.spawn("alpha", f"while {scribble_line('busy', 1)}; do sleep .2; done")
+    o.home = "beta"
+    o.must("chattr +i /data/main && fsfreeze -f /data", "gamma")
+    try:
+        o.machines.spawn("beta", "crm snapshot clone src@s r0")
+        o.insist(f"crm volume promote r0 && {scribble_line('r0', 1)}")
+        o.machines.off("alpha")
+        data = o.digest("beta", o.replicas("r0")["beta"])
+        until("alpha is offline", lambda: not st.online(o.status(), "alpha"))
+    finally:
+        o.must("fsfreeze -u /data", "gamma")
+    o.rest()
+    o.must("chattr -i /data/main", "gamma")
+    o.regain("alpha")
+    o.rest()
+    need(o.holders(data), "the written data is gone")
