@@ -829,48 +829,32 @@ fn a_secondary_whose_reports_follow_the_log_changes_nothing() {
     assert!(alpha.is_behind());
 }
 
-/// Adds the volume r1, which the log knows at this checkpoint.
-fn with_r1(mut state: State, checkpoint: u64) -> State {
+#[test]
+fn a_primary_records_all_volumes_in_one_entry_a_second_and_a_demotion_at_once() {
+    let mut state = state_at(0);
     let second = Volume { name: "r1".to_owned(), ..state.cib.volumes[0].clone() };
     Arc::make_mut(&mut state.cib).volumes.push(second);
     state.volumes.insert("r1".to_owned(), state.volumes["r0"].clone());
-    state.replicas.entry("r1".to_owned()).or_default().checkpoint = checkpoint;
-    state
-}
-
-/// Reports that r1 is primary, at this checkpoint.
-fn r1(checkpoint: u64) -> Event {
-    let Event::Volume(seen) = at(checkpoint, seen(&[], true)) else { panic!() };
-    Event::Volume(VolumeSeen { name: "r1".to_owned(), ..seen })
-}
-
-#[test]
-fn a_primary_records_all_volumes_in_one_entry_a_second_and_a_demotion_at_once() {
-    let mut alpha = Alpha::quick(&with_r1(state_at(1), 1));
-    alpha.happens(at(2, seen(&[], true)));
-    assert_eq!(alpha.checkpoints(), [[2]]);
+    let r1 = |number| {
+        let Event::Volume(seen) = at(number, seen(&[], true)) else { panic!() };
+        Event::Volume(VolumeSeen { name: "r1".to_owned(), ..seen })
+    };
+    let mut alpha = Alpha::quick(&state);
+    alpha.happens(at(1, seen(&[], true)));
+    assert_eq!(alpha.checkpoints(), [[1]]);
     alpha.happens(r1(20));
-    alpha.happens(at(3, seen(&[], true)));
-    assert_eq!(alpha.checkpoints(), [[2]]);
+    alpha.happens(at(2, seen(&[], true)));
+    assert_eq!(alpha.checkpoints(), [[1]]);
     assert_eq!(alpha.controller.deadline(), Some(alpha.now + 800));
     alpha.now += 700;
     alpha.happens(Event::Tick);
-    assert_eq!(alpha.checkpoints()[1..], [[3, 20]]);
-    alpha.happens(at(4, seen(&[], false)));
-    assert_eq!(alpha.checkpoints()[2..], [[4]]);
+    assert_eq!(alpha.checkpoints()[1..], [[2, 20]]);
+    alpha.happens(at(3, seen(&[], false)));
+    assert_eq!(alpha.checkpoints()[2..], [[3]]);
     // It may have been lost with the quorum.
     alpha.happens(led(false));
     alpha.happens(led(true));
-    assert_eq!(alpha.checkpoints()[3..], [[4, 20]]);
-}
-
-#[test]
-fn the_first_checkpoint_of_a_volume_does_not_wait() {
-    let mut alpha = Alpha::quick(&with_r1(state_at(1), 0));
-    alpha.happens(at(2, seen(&[], true)));
-    assert_eq!(alpha.checkpoints(), [[2]]);
-    alpha.happens(r1(1));
-    assert_eq!(alpha.checkpoints()[1..], [[1]]);
+    assert_eq!(alpha.checkpoints()[3..], [[3, 20]]);
 }
 
 #[test]

@@ -165,18 +165,15 @@ impl Checkpoints {
         if busy || !me.quorate() || me.state().feature_level() < LEVEL_OF_CHECKPOINTS {
             return;
         }
-        let mut checkpoints = BTreeMap::new();
-        let mut is_urgent = false;
+        let (mut checkpoints, mut demoted) = (BTreeMap::new(), false);
         for (volume, replica) in &self.replicas {
             if let Some(checkpoint) = replica.unrecorded(me, records, replicas, volume) {
                 checkpoints.insert(volume.clone(), checkpoint);
-                // After a demotion the node may be switched off at once. And until its first
-                // checkpoint, a volume passes for unused.
-                is_urgent |= !replica.primary && logged_primary(me, volume).is_none()
-                    || me.state().checkpoint(volume) == 0;
+                demoted |= !replica.primary && logged_primary(me, volume).is_none();
             }
         }
-        if checkpoints.is_empty() || (!is_urgent && me.now_ms() < self.not_before_ms) {
+        // After a demotion the node may be switched off at once, so that one does not wait.
+        if checkpoints.is_empty() || (!demoted && me.now_ms() < self.not_before_ms) {
             self.waiting = !checkpoints.is_empty();
             return;
         }

@@ -6,7 +6,7 @@ use crate::drafts::{receiving, whole};
 use crate::named;
 use crate::status::replicas::{Condition, condition, of, up_to_date};
 use crm_core::cib::{Replica, pool_of};
-use crm_core::operation::{Arrival, Job, Step};
+use crm_core::operation::{Arrival, Job, Step, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::StatusReply;
 use crm_core::store::{Decision, State};
@@ -110,10 +110,24 @@ pub fn may_discard(state: &State, name: &str, node: &str, apart: bool) -> Result
     Err(Refusal::new(Code::DataLoss, why).about(name).remedy(format!("crm volume status {name}")))
 }
 
+/// Refuses a volume that its job may still format or delete. The log learns of a write only after
+/// it is acknowledged, so the job could not tell that the volume was used.
+fn is_made(state: &State, name: &str) -> Result<(), Refusal> {
+    let makes = |job: &&Job| match &job.task {
+        Task::Create { service, .. } if job.progress.step != Step::Start => {
+            service.volume.as_ref().is_some_and(|volume| volume.name == name)
+        }
+        _ => false,
+    };
+    let Some(Job { id, .. }) = state.jobs.open().find(makes) else { return Ok(()) };
+    let why = format!("job {id} is still making {name}");
+    Err(Refusal::new(Code::Busy, why).about(name).remedy(format!("crm job wait {id}")))
+}
+
 /// Checks that a replica may become primary by hand.
 ///
 /// # Errors
-/// It is far, lacks writes, or has only a part of a stream.
+/// It is far, lacks writes, has only a part of a stream, or is still being made.
 pub fn may_promote(status: &StatusReply, name: &str, node: &str) -> Result<(), Refusal> {
     let state = &status.state;
     let fills = |(job, arrival, _): (&Job, &Arrival, _)| {
@@ -122,6 +136,7 @@ pub fn may_promote(status: &StatusReply, name: &str, node: &str) -> Result<(), R
     if !receiving(state, name).is_some_and(fills) {
         whole(state, name)?;
     }
+    is_made(state, name)?;
     // With leases, the data plane asks the log itself. It also names a volume that it does not
     // have.
     let own = state.cib.volume(name).filter(|volume| named::replica(volume, node).is_ok());

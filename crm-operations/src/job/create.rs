@@ -133,18 +133,6 @@ pub(super) fn next(at: At<'_>, service: &Service, force: bool) -> Next {
             let said = format!("the volume {} stays: it has been used", volume.name);
             Next::Go(at.end(End::Failed).saying(said))
         }
-        (Step::Remove, ..)
-            if there
-                && service.statements.is_empty()
-                && let Some(node) = silent_node(at, volume) =>
-        {
-            if at.age_ms() < PATIENCE_MS {
-                return Next::Wait;
-            }
-            let name = &volume.name;
-            let said = format!("the volume {name} stays: {node} may have used it, and is silent");
-            Next::Go(at.end(End::Failed).saying(said))
-        }
         (Step::Remove, ..) => {
             let mut without = Cib::clone(cib);
             without.volumes.retain(|other| other.name != volume.name);
@@ -171,17 +159,6 @@ fn is_used(at: At<'_>, volume: &Volume) -> bool {
     let state = at.state();
     let name = &volume.name;
     state.checkpoint(name) > 0 || state.leases.contains_key(name) || state.user_of(volume).is_some()
-}
-
-/// Returns a node that could be promoted, and does not say whether it was. The log learns of a
-/// write only after it is acknowledged.
-fn silent_node(at: At<'_>, volume: &Volume) -> Option<String> {
-    let (status, name) = (at.seen.status, &volume.name);
-    let accepted = &status.state.replicas.get(name)?.disks;
-    let living = replicas::living(status, volume);
-    let speaks = |node: &str| living.contains(&node) && replicas::of(status, name, node).is_some();
-    let mut good = status.state.up_to_date(name).into_iter();
-    good.find(|node| accepted.contains_key(node) && !speaks(node))
 }
 
 /// Waits until the nodes have accepted their disks.

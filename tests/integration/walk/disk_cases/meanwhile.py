@@ -1,10 +1,9 @@
 """A command waits for an answer or for its input, and meanwhile its object becomes another one."""
-from kit import status as st
 from kit.host import until
 from kit.terminal import open_question
 
 from .case import case
-from .owner import Owner, need, need_data, scribble_line
+from .owner import Owner, need, need_data
 
 
 @case("own")
@@ -53,27 +52,18 @@ def image_rotated_under_stream(o: Owner) -> None:
 
 
 @case("own")
-def clone_is_used_and_undone(o: Owner) -> None:
-    """A clone is written to while its job waits for a pool. The primary dies, and the job ends."""
-    o.filled("src")
+def promote_before_the_job_ends(o: Owner) -> None:
+    """A clone gets no writes while its job waits for a pool, because that job may yet delete it."""
+    data = o.filled("src")
     o.snapshot("src")
     o.must("crm volume add-replica src gamma:@main --wait")
-    # Its checkpoints use up the entries that alpha may make in a second.
-    o.filled("busy")
-    o.insist("crm volume promote busy")
-    o.machines.spawn("alpha", f"while {scribble_line('busy', 1)}; do sleep .2; done")
-    o.home = "beta"
-    o.must("chattr +i /data/main && fsfreeze -f /data", "gamma")
+    o.must("fsfreeze -f /data", "gamma")
     try:
         o.machines.spawn("beta", "crm snapshot clone src@s r0")
-        o.insist(f"crm volume promote r0 && {scribble_line('r0', 1)}")
-        o.machines.off("alpha")
-        data = o.digest("beta", o.replicas("r0")["beta"])
-        until("alpha is offline", lambda: not st.online(o.status(), "alpha"))
+        until("the clone", lambda: "UpToDate" in o.do("crm volume status r0").text)
+        said = o.do("crm volume promote r0")
     finally:
         o.must("fsfreeze -u /data", "gamma")
+    need(said.code and "crm job wait" in said.text, f"the promotion is not refused: {said.text}")
     o.rest()
-    o.must("chattr -i /data/main", "gamma")
-    o.regain("alpha")
-    o.rest()
-    need(o.holders(data), "the written data is gone")
+    need_data(o.read("r0"), data, "the clone")
