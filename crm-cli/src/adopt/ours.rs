@@ -19,12 +19,11 @@ pub(super) fn change(
     change: impl Fn(&mut Cib),
 ) -> Result<(), Fail> {
     let (base, mut cib) = shell.daemon.cib()?;
+    let known = cib.volumes.len();
     change(&mut cib);
-    match shell.daemon.change(&Request::Commit {
-        base,
-        cib: Box::new(cib),
-        message: format!("adoption: {what}"),
-    })? {
+    // New volumes are meant to start on disks with data, and DRBD has told where that ends.
+    let force = cib.volumes.len() > known;
+    match shell.daemon.commit(base, cib, format!("adoption: {what}"), force)? {
         // An agent has set an attribute meanwhile.
         crm_core::store::Outcome::Outdated { .. } => self::change(shell, what, change),
         outcome => version_of(outcome).map(drop),

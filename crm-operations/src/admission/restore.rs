@@ -8,7 +8,7 @@ use super::source::{
     earlier, is_away, is_plain, is_unmade, is_whole, keep_data, may_hold, untouched,
 };
 use super::{Consent, Inspect};
-use crm_core::cib::{Replica, Volume};
+use crm_core::cib::{Replica, Volume, show_size};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::replicas::report;
 use crm_core::report::{DiskContent, DiskReport, FoundReplica, NoReport};
@@ -201,6 +201,32 @@ fn keep_raw_data(
     Err(Refusal::new(Code::DataLoss, why).about(&new.name).about(node).remedy(remedy))
 }
 
+/// Refuses to go on with data of unknown length, if the metadata would go behind a part of it. The
+/// file may be from before a resize, and the cluster that knew of that may be gone.
+fn keep_raw_end(
+    state: &State,
+    new: &Volume,
+    source: &Replica,
+    inspect: Inspect<'_>,
+) -> Result<(), Refusal> {
+    let may_be_longer = |disk: DiskReport| {
+        disk.content == Some(DiskContent::Raw)
+            && disk.untouched.is_none()
+            && disk.largest_volume_bytes >= new.size_bytes
+    };
+    if !is_plain(state, source) || !inspect(source).is_ok_and(may_be_longer) {
+        return Ok(());
+    }
+    let Replica { node, disk } = source;
+    let why = format!(
+        "nothing was changed: {disk} on {node} holds data, and what lies beyond the size of {}, {}, may be overwritten",
+        new.name,
+        show_size(new.size_bytes)
+    );
+    let remedy = "write the size that the data has; if it ends within this one, add --force";
+    Err(Refusal::new(Code::DataLoss, why).about(&new.name).about(node).remedy(remedy))
+}
+
 /// Leaves [`keep_raw_data`] to the nodes that do not answer now, or that lack their disk so far.
 fn unseen(state: &State, new: &Volume, inspect: Inspect<'_>) -> Vec<Command> {
     let is_new = state.has_ids() && earlier(state, new).is_none();
@@ -236,6 +262,9 @@ pub(super) fn decisions(
             keep_data(state, new, source, inspect)?;
             keep_raw_data(state, new, source, inspect)
         });
+        if earlier(state, new).is_none() {
+            consent.check(|| keep_raw_end(state, new, source, inspect));
+        }
     }
     Ok([all, unseen(state, new, inspect)].concat())
 }

@@ -1,7 +1,7 @@
 //! Puts the definition of a volume into a configuration, and finds out whether its nodes took it.
 
 use crate::status::replicas::{living, of};
-use crm_core::cib::{Cib, Volume};
+use crm_core::cib::{Cib, Volume, show_size};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::StatusReply;
 use crm_core::storage::Made;
@@ -36,7 +36,11 @@ pub fn acceptance(status: &StatusReply, volume: &Volume) -> Result<bool, Refusal
         let is_source = Vec::from_iter(status.state.up_to_date(name)) == [node];
         let (code, remedy) = if report.is_about_content() && is_source {
             let kept = "is to hold the data on that disk, and the other replicas a copy of it";
-            (Code::DataLoss, format!("if {name} {kept}: {again} --force && crm resource cleanup"))
+            let size = show_size(volume.size_bytes);
+            let remedy = format!(
+                "check that the data ends within {size}, because the rest may be overwritten. Then, if {name} {kept}: {again} --force && crm resource cleanup"
+            );
+            (Code::DataLoss, remedy)
         } else if report.is_about_content() {
             (Code::DataLoss, format!("if the data on that disk may be lost: {again} --force"))
         } else if report.code.as_deref() == Some("busy") {

@@ -1,9 +1,10 @@
-"""A smaller disk of a pool becomes a replica of a volume whose data fills a plain disk."""
+"""Data fills a plain disk, and its volume is about to start with a smaller size."""
 from kit.cluster import device
 from kit.host import within
 
 from .case import case
 from .owner import Owner, need, scribble_line
+from .strangers import reinstall
 
 DISK = "/data/sdb"
 
@@ -29,3 +30,19 @@ def former_disk_is_smaller(o: Owner) -> None:
     need(within(45, lambda: o.cluster.works("alpha", size)), "r0 is too small")
     said = o.do(f"cmp /data/wanted {device('r0')}")
     need(said.code == 0, f"flushed data is overwritten: {said.text}")
+
+
+@case("own")
+def export_from_before_a_resize(o: Owner) -> None:
+    """After a reinstallation, nothing on the disk tells how far data without a signature goes."""
+    o.must(f"truncate -s 16M {DISK} && crm volume create r0 16M --replica alpha:{DISK} --wait")
+    text = o.export()
+    o.must(f"truncate -s 32M {DISK} && crm volume resize r0 32M")
+    o.using("r0", f"{scribble_line('r0', 32)} && cp {device('r0')} /data/wanted && sync -f /data")
+    reinstall(o.cluster)
+    said = o.apply(text)
+    o.rest()
+    need(o.cluster.works("alpha", f"cmp /data/wanted {DISK}"), "flushed data is overwritten")
+    need(said.code and "write the size" in said.text, f"it does not say what to do: {said.text}")
+    o.must("crm apply -", text=text.replace("size: 16MiB", "size: 32MiB"))
+    o.using("r0", f"cmp /data/wanted {device('r0')}")
