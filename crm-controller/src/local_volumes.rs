@@ -273,7 +273,7 @@ fn spec(state: &State, volume: &Volume, me: &str) -> VolumeSpec {
         resync_rate: state.cib.properties.get("resync-rate").and_then(parse_size),
         force: known.taken.contains(me),
         force_if_refused: false,
-        must_be_blank: known.unseen.contains(me) && !known.first.contains(me),
+        must_be_blank: known.unseen.contains(me),
         force_number: known.takes.get(me).filter(|_| known.taken.contains(me)).copied(),
         cloned_from: own_disk(state, volume, me).and_then(|disk| disk.cloned_from),
         metadata_in_files: state.feature_level() < LEVEL_OF_CHECKPOINTS,

@@ -201,7 +201,7 @@ fn keep_raw_data(
     Err(Refusal::new(Code::DataLoss, why).about(&new.name).about(node).remedy(remedy))
 }
 
-/// Refuses to go on with data of unknown length, if the metadata would go behind a part of it. The
+/// Refuses to go on with data of unknown length, on a disk with room for metadata or a label. The
 /// file may be from before a resize, and the cluster that knew of that may be gone.
 fn keep_raw_end(
     state: &State,
@@ -212,7 +212,7 @@ fn keep_raw_end(
     let may_be_longer = |disk: DiskReport| {
         disk.content == Some(DiskContent::Raw)
             && disk.untouched.is_none()
-            && disk.largest_volume_bytes >= new.size_bytes
+            && disk.bytes > new.size_bytes
     };
     if !is_plain(state, source) || !inspect(source).is_ok_and(may_be_longer) {
         return Ok(());
@@ -227,7 +227,7 @@ fn keep_raw_end(
     Err(Refusal::new(Code::DataLoss, why).about(&new.name).about(node).remedy(remedy))
 }
 
-/// Leaves [`keep_raw_data`] to the nodes that do not answer now, or that lack their disk so far.
+/// Leaves the guards of raw data to the nodes that do not answer now, or lack their disk so far.
 fn unseen(state: &State, new: &Volume, inspect: Inspect<'_>) -> Vec<Command> {
     let is_new = state.has_ids() && earlier(state, new).is_none();
     let plain = new.replicas.iter().filter(|own| is_new && is_plain(state, own));

@@ -32,17 +32,50 @@ def former_disk_is_smaller(o: Owner) -> None:
     need(said.code == 0, f"flushed data is overwritten: {said.text}")
 
 
+def lose_after_a_resize(o: Owner, size: str) -> str:
+    """The volume grows with its disk, and all nodes are reinstalled. Returns the older export."""
+    o.must(f"truncate -s 16M {DISK} && crm volume create r0 16M --replica alpha:{DISK} --wait")
+    text = o.export()
+    o.must(f"truncate -s {size} {DISK} && crm volume resize r0 {size}")
+    o.using("r0", f"head -c {size} /dev/urandom >/data/wanted && sync -f /data"
+            f" && dd if=/data/wanted of={device('r0')} bs=1M conv=fsync,notrunc,nocreat")
+    o.home = "gamma"
+    reinstall(o.cluster)
+    return text
+
+
+def need_untouched(o: Owner) -> None:
+    o.rest()
+    need(o.cluster.works("alpha", f"cmp /data/wanted {DISK}"), "flushed data is overwritten")
+
+
+def old_size_is_refused(o: Owner, size: str) -> None:
+    text = lose_after_a_resize(o, size)
+    said = o.apply(text)
+    need_untouched(o)
+    need(said.code and "write the size" in said.text, f"it does not say what to do: {said.text}")
+    o.must("crm apply -", text=text.replace("size: 16MiB", f"size: {size}"))
+    o.using("r0", f"cmp /data/wanted {device('r0')}")
+
+
 @case("own")
 def export_from_before_a_resize(o: Owner) -> None:
     """After a reinstallation, nothing on the disk tells how far data without a signature goes."""
-    o.must(f"truncate -s 16M {DISK} && crm volume create r0 16M --replica alpha:{DISK} --wait")
-    text = o.export()
-    o.must(f"truncate -s 32M {DISK} && crm volume resize r0 32M")
-    o.using("r0", f"{scribble_line('r0', 32)} && cp {device('r0')} /data/wanted && sync -f /data")
-    reinstall(o.cluster)
-    said = o.apply(text)
-    o.rest()
-    need(o.cluster.works("alpha", f"cmp /data/wanted {DISK}"), "flushed data is overwritten")
-    need(said.code and "write the size" in said.text, f"it does not say what to do: {said.text}")
-    o.must("crm apply -", text=text.replace("size: 16MiB", "size: 32MiB"))
-    o.using("r0", f"cmp /data/wanted {device('r0')}")
+    old_size_is_refused(o, "32M")
+
+
+@case("own")
+def export_from_before_a_small_resize(o: Owner) -> None:
+    """The same if the added space has room for a label only."""
+    old_size_is_refused(o, "16448K")
+
+
+@case("own")
+def old_export_while_the_disk_is_away(o: Owner) -> None:
+    """The node checks its disk when it returns, because nobody could look at it before."""
+    text = lose_after_a_resize(o, "32M")
+    o.lose("alpha")
+    o.must("crm apply -", "gamma", text)
+    o.regain("alpha")
+    within(20, lambda: "without a signature" in o.do("crm volume status r0").text)
+    need_untouched(o)
