@@ -19,22 +19,31 @@ use crm_core::text::show;
 use crm_operations::admission::restore::{self, Restored};
 use crm_operations::named::manager;
 use crm_proto::local::Request;
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 /// How long the nodes may take to release the disks of a deleted volume, in milliseconds.
 const RELEASE_MS: u64 = 15_000;
 
-/// Returns the commit that has asked for moves, if this version is that commit or a part of them.
-/// Replicas stay where they are, so only that commit can be undone.
-fn file_behind(jobs: &[Arc<Job>], version: u64) -> Option<u64> {
+/// Returns whether the commit that has asked for these moves has also begun this deletion. Only the
+/// moves list that commit among their versions.
+fn is_deletion_beside(deletion: &Job, moves: &Job) -> bool {
+    matches!(deletion.task, Task::Delete(_))
+        && deletion.id.0 + 1 == moves.id.0
+        && deletion.began_ms == moves.began_ms
+}
+
+/// Returns the job of the file that has asked for moves, if this version is that file's commit or
+/// has followed from it.
+fn file_behind(jobs: &[Arc<Job>], version: u64) -> Option<&Arc<Job>> {
     let maker = jobs.iter().find(|job| job.versions.contains(&version))?;
     let has_asked = |job: &&Arc<Job>| match (&job.task, &maker.task) {
         (Task::Arrange(all), Task::MoveReplica(one)) => job.id < maker.id && all.contains(one),
-        (Task::Arrange(_), _) => job.id == maker.id,
+        (Task::Arrange(_), _) => job.id == maker.id || is_deletion_beside(maker, job),
         _ => false,
     };
-    jobs.iter().rfind(has_asked)?.versions.first().copied()
+    jobs.iter().rfind(has_asked)
 }
 
 /// `crm undo`: takes one change back, and keeps the later ones.
@@ -53,16 +62,18 @@ pub(crate) fn undo(
         }
     };
     let jobs = shell.daemon.status()?.state.jobs;
-    let file = file_behind(&jobs.all, named);
+    let moves = file_behind(&jobs.all, named);
+    let file = moves.and_then(|moves| moves.versions.first().copied());
     let made = stored(shell, file.unwrap_or(named))?;
     let (number, now) = (made.version, shell.daemon.cib()?);
     shell.ui.say(&format!("undoing version {number} by {}: {}", made.author, made.message));
     // The versions of a job are one change.
     let job = jobs.all.iter().find(|job| job.versions.contains(&named));
-    // A file that moves replicas may also delete volumes, when their resources have stopped.
-    let deletes =
-        |job: &&Arc<Job>| matches!(job.task, Task::Delete(_)) && job.versions.contains(&number);
-    let undone = if file.is_some() { jobs.all.iter().find(deletes) } else { job };
+    // Replicas stay where they are. So of such a file, only its commit and its deletions go back.
+    let undone = match moves {
+        Some(moves) => jobs.all.iter().find(|job| is_deletion_beside(job, moves)),
+        None => job,
+    };
     let is_busy = |job: &&Arc<Job>| job.is_open() && !job.task.claims().is_empty();
     if let Some(job) = job.into_iter().chain(undone).find(is_busy) {
         let why = format!("job {} has made version {named}, and has not ended", job.id);
@@ -78,7 +89,8 @@ pub(crate) fn undo(
         ));
     }
     let mut cib = now.1.clone();
-    let all = undone.map_or_else(|| vec![number], |job| job.versions.clone());
+    let mut all = BTreeSet::from([number]);
+    all.extend(undone.into_iter().flat_map(|job| &job.versions));
     let earlier = all.first().unwrap_or(&number).saturating_sub(1);
     for number in all.into_iter().rev() {
         let (made, before) = (stored(shell, number)?, stored(shell, number.saturating_sub(1))?);
