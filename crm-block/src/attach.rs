@@ -17,6 +17,7 @@ use crate::sums::{Shelf, Sums};
 use crm_host::durable;
 use crm_proto::block::{VolumeSpec, disk_bytes_for};
 use crm_replica::Config;
+use crm_replica::bitmap::BLOCK;
 use crm_replica::identity::{Pins, Verdict};
 use crm_replica::lineage::NEVER;
 use crm_replica::meta::{self, Layout, MetaError, Stored};
@@ -350,7 +351,12 @@ impl<'a> Site<'a> {
             }
         }
         let label = Label::read(&self.disk, spec.size_bytes)?;
-        if !(spec.force || own_area || label.as_ref().is_some_and(|label| label.is_of(spec))) {
+        let length = self.disk.length()?;
+        let place = area::place(length, spec.size_bytes).filter(|_| !spec.metadata_in_files);
+        // A volume that has grown leaves its old label in the data, where the area would go.
+        let may_be_old = spec.must_be_blank && place.is_some();
+        let is_labelled = !may_be_old && label.as_ref().is_some_and(|label| label.is_of(spec));
+        if !(spec.force || own_area || is_labelled) {
             let in_area = area.map(|area| (area.definition.volume, area.definition.node));
             // A deletion removes both. So a namesake may be all that is left of a lost cluster.
             let found = match in_area.or_else(|| label.map(|label| (label.volume, label.node))) {
@@ -360,12 +366,13 @@ impl<'a> Site<'a> {
                 Some((volume, node)) => Some(replica_name(&volume, &node)),
                 None => identity::signature(Path::new(own_disk(spec)))?.map(|s| format!("a {s}")),
             };
+            let has_data = |end: u64| self.disk.used_blocks(end).next().is_some();
+            // The label goes right behind the volume, and the area to the end of the disk.
+            let ends = [spec.size_bytes, length.min(spec.size_bytes + BLOCK), length];
             let is_used =
-                spec.must_be_blank && self.disk.used_blocks(spec.size_bytes).next().is_some();
+                spec.must_be_blank && ends.into_iter().any(|end| has_data(end / BLOCK * BLOCK));
             let found = found.or_else(|| is_used.then(|| "data without a signature".to_owned()));
-            let place = area::place(self.disk.length()?, spec.size_bytes);
-            let room =
-                place.filter(|_| !spec.metadata_in_files).map_or(spec.size_bytes, |p| p.room);
+            let room = place.map_or(spec.size_bytes, |place| place.room);
             let deleted =
                 crate::released::at_risk(self.places, spec, &self.disk, room, found.is_some());
             if let Some(what) =

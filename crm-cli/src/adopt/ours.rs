@@ -19,11 +19,12 @@ pub(super) fn change(
     change: impl Fn(&mut Cib),
 ) -> Result<(), Fail> {
     let (base, mut cib) = shell.daemon.cib()?;
-    let known = cib.volumes.len();
     change(&mut cib);
-    // New volumes are meant to start on disks with data, and DRBD has told where that ends.
-    let force = cib.volumes.len() > known;
-    match shell.daemon.commit(base, cib, format!("adoption: {what}"), force)? {
+    match shell.daemon.change(&Request::Commit {
+        base,
+        cib: Box::new(cib),
+        message: format!("adoption: {what}"),
+    })? {
         // An agent has set an attribute meanwhile.
         crm_core::store::Outcome::Outdated { .. } => self::change(shell, what, change),
         outcome => version_of(outcome).map(drop),

@@ -46,9 +46,13 @@ impl Consent {
         Ok(forced)
     }
 
+    pub(super) fn is_given(&self) -> bool {
+        self.force == Force::Given
+    }
+
     /// Runs a guard that force switches off.
     pub(super) fn check(&mut self, guard: impl FnOnce() -> Result<(), Refusal>) {
-        if self.force != Force::Given {
+        if !self.is_given() {
             self.warnings.extend(guard().err());
         }
     }

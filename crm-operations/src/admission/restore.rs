@@ -8,7 +8,7 @@ use super::source::{
     earlier, is_away, is_plain, is_unmade, is_whole, keep_data, may_hold, untouched,
 };
 use super::{Consent, Inspect};
-use crm_core::cib::{Replica, Volume, show_size};
+use crm_core::cib::{Replica, Volume};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::replicas::report;
 use crm_core::report::{DiskContent, DiskReport, FoundReplica, NoReport};
@@ -201,42 +201,25 @@ fn keep_raw_data(
     Err(Refusal::new(Code::DataLoss, why).about(&new.name).about(node).remedy(remedy))
 }
 
-/// Refuses to go on with data of unknown length, on a disk with room for metadata or a label. The
-/// file may be from before a resize, and the cluster that knew of that may be gone.
-fn keep_raw_end(
-    state: &State,
-    new: &Volume,
-    source: &Replica,
-    inspect: Inspect<'_>,
-) -> Result<(), Refusal> {
-    let may_be_longer = |disk: DiskReport| {
-        disk.content == Some(DiskContent::Raw)
-            && disk.untouched.is_none()
-            && disk.bytes > new.size_bytes
-    };
-    if !is_plain(state, source) || !inspect(source).is_ok_and(may_be_longer) {
-        return Ok(());
-    }
-    let Replica { node, disk } = source;
-    let why = format!(
-        "nothing was changed: {disk} on {node} holds data, and what lies beyond the size of {}, {}, may be overwritten",
-        new.name,
-        show_size(new.size_bytes)
-    );
-    let remedy = "write the size that the data has; if it ends within this one, add --force";
-    Err(Refusal::new(Code::DataLoss, why).about(&new.name).about(node).remedy(remedy))
+/// Returns whether the data on a source may reach beyond the size of its volume, where the metadata
+/// goes. The file may be from before a resize, and the cluster that knew of that may be gone.
+fn may_be_longer(new: &Volume, source: &Replica, inspect: Inspect<'_>) -> bool {
+    // A node knows the size of the data that it has released.
+    !inspect(source).is_ok_and(|disk| disk.untouched.is_some() || disk.bytes <= new.size_bytes)
 }
 
-/// Leaves the guards of raw data to the nodes that do not answer now, or lack their disk so far.
-fn unseen(state: &State, new: &Volume, inspect: Inspect<'_>) -> Vec<Command> {
-    let is_new = state.has_ids() && earlier(state, new).is_none();
-    let plain = new.replicas.iter().filter(|own| is_new && is_plain(state, own));
+/// Has a node refuse any data on its plain disk, if that is `doubted`. So do those that
+/// [`keep_raw_data`] could not ask: they do not answer now, or lack their disk so far.
+fn unseen(state: &State, new: &Volume, doubted: &[&Replica], inspect: Inspect<'_>) -> Vec<Command> {
+    let is_new = earlier(state, new).is_none();
+    let plain = new.replicas.iter().filter(|own| state.has_ids() && is_plain(state, own));
     let decide = |own: &Replica| Command::DecideReplica {
         volume: new.name.clone(),
         node: own.node.clone(),
         decision: Decision::Unseen,
     };
-    plain.filter(|own| inspect(own).is_err()).map(decide).collect()
+    let is_unknown = |own: &&Replica| doubted.contains(own) || is_new && inspect(own).is_err();
+    plain.filter(is_unknown).map(decide).collect()
 }
 
 /// Returns the decisions that restore a volume; none for a volume that starts anew.
@@ -257,16 +240,17 @@ pub(super) fn decisions(
     }
     let sources = new.near().filter(|replica| chosen.is_none_or(|node| replica.node == *node));
     let sources = sources.take(if new.assume_clean { usize::MAX } else { 1 });
+    let mut doubted = Vec::new();
     for source in sources {
         consent.check(|| {
             keep_data(state, new, source, inspect)?;
             keep_raw_data(state, new, source, inspect)
         });
-        if earlier(state, new).is_none() {
-            consent.check(|| keep_raw_end(state, new, source, inspect));
+        if !consent.is_given() && is_plain(state, source) && may_be_longer(new, source, inspect) {
+            doubted.push(source);
         }
     }
-    Ok([all, unseen(state, new, inspect)].concat())
+    Ok([all, unseen(state, new, &doubted, inspect)].concat())
 }
 
 fn choose(

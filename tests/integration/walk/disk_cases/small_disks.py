@@ -32,13 +32,16 @@ def former_disk_is_smaller(o: Owner) -> None:
     need(said.code == 0, f"flushed data is overwritten: {said.text}")
 
 
-def lose_after_a_resize(o: Owner, size: str) -> str:
-    """The volume grows with its disk, and all nodes are reinstalled. Returns the older export."""
-    o.must(f"truncate -s 16M {DISK} && crm volume create r0 16M --replica alpha:{DISK} --wait")
+def lose_after_a_resize(o: Owner, size: str, room: str = "16M", first: int = 0) -> str:
+    """The volume grows with its disk, and all nodes are reinstalled. Returns the older export.
+
+    The disk has `room` bytes in the beginning. The volume gets data from block `first` on."""
+    o.must(f"truncate -s {room} {DISK} && crm volume create r0 16M --replica alpha:{DISK} --wait")
     text = o.export()
     o.must(f"truncate -s {size} {DISK} && crm volume resize r0 {size}")
-    o.using("r0", f"head -c {size} /dev/urandom >/data/wanted && sync -f /data"
-            f" && dd if=/data/wanted of={device('r0')} bs=1M conv=fsync,notrunc,nocreat")
+    write = f"dd of={device('r0')} bs=4K seek={first} iflag=fullblock conv=fsync,notrunc,nocreat"
+    o.using("r0", f"head -c {size} /dev/urandom | tail -c +{first * 4096 + 1} | {write}"
+            f" && cp {device('r0')} /data/wanted && sync -f /data")
     o.home = "gamma"
     reinstall(o.cluster)
     return text
@@ -53,8 +56,10 @@ def old_size_is_refused(o: Owner, size: str) -> None:
     text = lose_after_a_resize(o, size)
     said = o.apply(text)
     need_untouched(o)
-    need(said.code and "write the size" in said.text, f"it does not say what to do: {said.text}")
-    o.must("crm apply -", text=text.replace("size: 16MiB", f"size: {size}"))
+    need(said.code and "ends within 16MiB" in said.text, f"it does not warn: {said.text}")
+    # The disk is still refused, so this exits with 1.
+    o.apply(text.replace("size: 16MiB", f"size: {size}"))
+    o.must("crm volume replace r0 alpha --force")
     o.using("r0", f"cmp /data/wanted {device('r0')}")
 
 
@@ -71,11 +76,22 @@ def export_from_before_a_small_resize(o: Owner) -> None:
 
 
 @case("own")
+def export_that_fits_an_old_label(o: Owner) -> None:
+    """The label from before the resize is still on the disk. It does not prove the size."""
+    o.apply(lose_after_a_resize(o, "32M", room="16448K", first=5000))
+    need_untouched(o)
+
+
+@case("own")
 def old_export_while_the_disk_is_away(o: Owner) -> None:
-    """The node checks its disk when it returns, because nobody could look at it before."""
-    text = lose_after_a_resize(o, "32M")
+    """Its node checks the whole disk when it returns, and again after a deletion."""
+    text = lose_after_a_resize(o, "32M", first=4096)
     o.lose("alpha")
     o.must("crm apply -", "gamma", text)
     o.regain("alpha")
     within(20, lambda: "without a signature" in o.do("crm volume status r0").text)
+    need_untouched(o)
+    o.must("crm configure delete r0")
+    o.rest()
+    o.apply(text)
     need_untouched(o)
