@@ -32,19 +32,20 @@ def former_disk_is_smaller(o: Owner) -> None:
     need(said.code == 0, f"flushed data is overwritten: {said.text}")
 
 
-def lose_after_a_resize(o: Owner, size: str, room: str = "16M", first: int = 0) -> str:
-    """The volume grows with its disk, and all nodes are reinstalled. Returns the older export.
-
-    The disk has `room` bytes in the beginning. The volume gets data from block `first` on."""
+def export_small(o: Owner, room: str = "16M") -> str:
+    """Makes a volume of 16 MiB on a disk without room for its metadata."""
     o.must(f"truncate -s {room} {DISK} && crm volume create r0 16M --replica alpha:{DISK} --wait")
-    text = o.export()
+    return o.export()
+
+
+def grow_and_reinstall(o: Owner, size: str, first: int = 0) -> None:
+    """The volume grows with its disk, and gets data from the block `first` on."""
     o.must(f"truncate -s {size} {DISK} && crm volume resize r0 {size}")
     write = f"dd of={device('r0')} bs=4K seek={first} iflag=fullblock conv=fsync,notrunc,nocreat"
     o.using("r0", f"head -c {size} /dev/urandom | tail -c +{first * 4096 + 1} | {write}"
             f" && cp {device('r0')} /data/wanted && sync -f /data")
     o.home = "gamma"
     reinstall(o.cluster)
-    return text
 
 
 def need_untouched(o: Owner) -> None:
@@ -53,7 +54,8 @@ def need_untouched(o: Owner) -> None:
 
 
 def old_size_is_refused(o: Owner, size: str) -> None:
-    text = lose_after_a_resize(o, size)
+    text = export_small(o)
+    grow_and_reinstall(o, size)
     said = o.apply(text)
     need_untouched(o)
     need(said.code and "ends within 16MiB" in said.text, f"it does not warn: {said.text}")
@@ -78,14 +80,18 @@ def export_from_before_a_small_resize(o: Owner) -> None:
 @case("own")
 def export_that_fits_an_old_label(o: Owner) -> None:
     """The label from before the resize is still on the disk. It does not prove the size."""
-    o.apply(lose_after_a_resize(o, "32M", room="16448K", first=5000))
+    text = export_small(o, "16448K")
+    o.fill("r0")
+    grow_and_reinstall(o, "32M", first=5000)
+    o.apply(text)
     need_untouched(o)
 
 
 @case("own")
 def old_export_while_the_disk_is_away(o: Owner) -> None:
     """Its node checks the whole disk when it returns, and again after a deletion."""
-    text = lose_after_a_resize(o, "32M", first=4096)
+    text = export_small(o)
+    grow_and_reinstall(o, "32M", first=4096)
     o.lose("alpha")
     o.must("crm apply -", "gamma", text)
     o.regain("alpha")
