@@ -351,11 +351,9 @@ impl<'a> Site<'a> {
             }
         }
         let label = Label::read(&self.disk, spec.size_bytes)?;
-        let length = self.disk.length()?;
-        let place = area::place(length, spec.size_bytes).filter(|_| !spec.metadata_in_files);
-        // A volume that has grown leaves its old label in the data, where the area would go.
-        let may_be_old = spec.must_be_blank && place.is_some();
-        let is_labelled = !may_be_old && label.as_ref().is_some_and(|label| label.is_of(spec));
+        // A label does not say that another disk has this data, nor that the volume has not grown.
+        let is_labelled =
+            !spec.must_be_blank && label.as_ref().is_some_and(|label| label.is_of(spec));
         if !(spec.force || own_area || is_labelled) {
             let in_area = area.map(|area| (area.definition.volume, area.definition.node));
             // A deletion removes both. So a namesake may be all that is left of a lost cluster.
@@ -366,13 +364,16 @@ impl<'a> Site<'a> {
                 Some((volume, node)) => Some(replica_name(&volume, &node)),
                 None => identity::signature(Path::new(own_disk(spec)))?.map(|s| format!("a {s}")),
             };
+            let length = self.disk.length()?;
             let has_data = |end: u64| self.disk.used_blocks(end).next().is_some();
             // The label goes right behind the volume, and the area to the end of the disk.
             let ends = [spec.size_bytes, length.min(spec.size_bytes + BLOCK), length];
             let is_used =
                 spec.must_be_blank && ends.into_iter().any(|end| has_data(end / BLOCK * BLOCK));
             let found = found.or_else(|| is_used.then(|| "data without a signature".to_owned()));
-            let room = place.map_or(spec.size_bytes, |place| place.room);
+            let place = area::place(length, spec.size_bytes);
+            let room =
+                place.filter(|_| !spec.metadata_in_files).map_or(spec.size_bytes, |p| p.room);
             let deleted =
                 crate::released::at_risk(self.places, spec, &self.disk, room, found.is_some());
             if let Some(what) =

@@ -201,24 +201,38 @@ fn keep_raw_data(
     Err(Refusal::new(Code::DataLoss, why).about(&new.name).about(node).remedy(remedy))
 }
 
-/// Returns whether the data on a source may reach beyond the size of its volume, where the metadata
-/// goes. The file may be from before a resize, and the cluster that knew of that may be gone.
-fn may_be_longer(new: &Volume, source: &Replica, inspect: Inspect<'_>) -> bool {
-    // A node knows the size of the data that it has released.
-    !inspect(source).is_ok_and(|disk| disk.untouched.is_some() || disk.bytes <= new.size_bytes)
+/// Returns whether a plain disk may have data that nobody knows of, and that `new` would overwrite.
+/// The cluster that knew of it may be gone. A source loses only what lies beyond the size of its
+/// volume, where the metadata goes: the file may be from before a resize.
+fn may_lose_data(new: &Volume, disk: &DiskReport, is_source: bool, force: bool) -> bool {
+    // The guards of deleted volumes know what an untouched disk holds.
+    disk.untouched.is_none()
+        && (!is_source || disk.bytes > new.size_bytes)
+        && (!force || disk.content == Some(DiskContent::Known))
 }
 
-/// Has a node refuse any data on its plain disk, if that is `doubted`. So do those that
-/// [`keep_raw_data`] could not ask: they do not answer now, or lack their disk so far.
-fn unseen(state: &State, new: &Volume, doubted: &[&Replica], inspect: Inspect<'_>) -> Vec<Command> {
-    let is_new = earlier(state, new).is_none();
+/// Returns the decisions that have a node refuse its plain disk if that has any data. They are for
+/// the disks that may lose some, and for those that cannot be seen now.
+fn unseen(
+    state: &State,
+    new: &Volume,
+    sources: &[&Replica],
+    force: bool,
+    inspect: Inspect<'_>,
+) -> Vec<Command> {
     let plain = new.replicas.iter().filter(|own| state.has_ids() && is_plain(state, own));
     let decide = |own: &Replica| Command::DecideReplica {
         volume: new.name.clone(),
         node: own.node.clone(),
         decision: Decision::Unseen,
     };
-    let is_unknown = |own: &&Replica| doubted.contains(own) || is_new && inspect(own).is_err();
+    let is_unknown = |own: &&Replica| {
+        let is_source = sources.contains(own);
+        match inspect(own) {
+            Ok(disk) => may_lose_data(new, &disk, is_source, force),
+            Err(_) => earlier(state, new).is_none() || is_source && !force,
+        }
+    };
     plain.filter(is_unknown).map(decide).collect()
 }
 
@@ -239,18 +253,14 @@ pub(super) fn decisions(
         consent.check(|| keep_ahead(state, new, copy));
     }
     let sources = new.near().filter(|replica| chosen.is_none_or(|node| replica.node == *node));
-    let sources = sources.take(if new.assume_clean { usize::MAX } else { 1 });
-    let mut doubted = Vec::new();
-    for source in sources {
+    let sources = Vec::from_iter(sources.take(if new.assume_clean { usize::MAX } else { 1 }));
+    for source in &sources {
         consent.check(|| {
             keep_data(state, new, source, inspect)?;
             keep_raw_data(state, new, source, inspect)
         });
-        if !consent.is_given() && is_plain(state, source) && may_be_longer(new, source, inspect) {
-            doubted.push(source);
-        }
     }
-    Ok([all, unseen(state, new, &doubted, inspect)].concat())
+    Ok([all, unseen(state, new, &sources, consent.is_given(), inspect)].concat())
 }
 
 fn choose(

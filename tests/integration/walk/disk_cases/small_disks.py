@@ -1,12 +1,14 @@
-"""Data fills a plain disk, and its volume is about to start with a smaller size."""
+"""Plain disks without room for their metadata, so that they do not tell what they hold."""
 from kit.cluster import device
 from kit.host import within
 
 from .case import case
-from .owner import Owner, need, scribble_line
+from .owner import PAIR, Owner, need, scribble_line
 from .strangers import reinstall
 
 DISK = "/data/sdb"
+# Room for 16 MiB and a label, but not for the metadata.
+LABELLED = "16448K"
 
 
 @case("own")
@@ -74,13 +76,13 @@ def export_from_before_a_resize(o: Owner) -> None:
 @case("own")
 def export_from_before_a_small_resize(o: Owner) -> None:
     """The same if the added space has room for a label only."""
-    old_size_is_refused(o, "16448K")
+    old_size_is_refused(o, LABELLED)
 
 
 @case("own")
 def export_that_fits_an_old_label(o: Owner) -> None:
     """The label from before the resize is still on the disk. It does not prove the size."""
-    text = export_small(o, "16448K")
+    text = export_small(o, LABELLED)
     o.fill("r0")
     grow_and_reinstall(o, "32M", first=5000)
     o.apply(text)
@@ -101,3 +103,46 @@ def old_export_while_the_disk_is_away(o: Owner) -> None:
     o.rest()
     o.apply(text)
     need_untouched(o)
+
+
+def second_disk_stays(o: Owner, apply: str) -> None:
+    """After a reinstallation, the first disk is new. The second one has a label, and the data."""
+    for node in PAIR:
+        o.must(f"truncate -s {LABELLED} {DISK}", node)
+    o.must(f"crm volume create r0 16M --replica alpha:{DISK} --replica beta:{DISK} --wait")
+    o.need_copies("r0", o.fill("r0"))
+    text = o.export()
+    o.must(f"cp {DISK} /data/wanted && sync -f /data", "beta")
+    reinstall(o.cluster)
+    o.must(f"truncate -s 0 {DISK} && truncate -s {LABELLED} {DISK}")
+    o.do(apply, text=text)
+    o.rest()
+    need(o.cluster.works("beta", f"cmp /data/wanted {DISK}"), "the only data is overwritten")
+
+
+@case("own")
+def blank_disk_before_a_labelled_one(o: Owner) -> None:
+    """The second disk has the label of its replica. That does not let a blank one overwrite it."""
+    second_disk_stays(o, "crm apply -")
+
+
+@case("own")
+def forced_file_and_a_labelled_disk(o: Owner) -> None:
+    """The same with the -F that the manual advises."""
+    second_disk_stays(o, "crm -F apply -")
+
+
+@case("own")
+def old_export_and_a_second_disk(o: Owner) -> None:
+    """While the first disk is refused, the second one gets no metadata into its data."""
+    for node in PAIR:
+        o.must(f"truncate -s 16M {DISK}", node)
+    o.must(f"crm volume create r0 16M --replica alpha:{DISK} --replica beta:{DISK} --wait")
+    text = o.export()
+    for node in PAIR:
+        o.must(f"truncate -s 32M {DISK}", node)
+    grow_and_reinstall(o, "32M")
+    o.must(f"cp {DISK} /data/wanted", "beta")
+    o.apply(text)
+    need_untouched(o)
+    need(o.cluster.works("beta", f"cmp /data/wanted {DISK}"), "the second disk is overwritten")
