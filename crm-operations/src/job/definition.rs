@@ -38,7 +38,7 @@ pub fn acceptance(status: &StatusReply, volume: &Volume) -> Result<bool, Refusal
             let kept = "is to hold the data on that disk, and the other replicas a copy of it";
             let size = show_size(volume.size_bytes);
             let remedy = format!(
-                "check that the data ends within {size}, because the rest may be overwritten. Then, if {name} {kept}: {again} --force && crm resource cleanup"
+                "check that the data ends within {size}, because the rest may be overwritten; for another size, `crm configure delete {name}` and define it again. Then, if {name} {kept}: {again} --force && crm resource cleanup"
             );
             (Code::DataLoss, remedy)
         } else if report.is_about_content() {

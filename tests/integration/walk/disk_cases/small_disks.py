@@ -61,9 +61,9 @@ def old_size_is_refused(o: Owner, size: str) -> None:
     said = o.apply(text)
     need_untouched(o)
     need(said.code and "ends within 16MiB" in said.text, f"it does not warn: {said.text}")
-    # The disk is still refused, so this exits with 1.
-    o.apply(text.replace("size: 16MiB", f"size: {size}"))
-    o.must("crm volume replace r0 alpha --force")
+    o.must("crm configure delete r0")
+    o.rest()
+    o.must("crm apply -", text=text.replace("size: 16MiB", f"size: {size}"))
     o.using("r0", f"cmp /data/wanted {device('r0')}")
 
 
