@@ -5,7 +5,7 @@
 //! write and is untouched becomes the source. Without one, `source.rs` guards the other disks.
 
 use super::source::{
-    earlier, is_away, is_plain, is_unmade, is_whole, keep_data, may_hold, untouched,
+    earlier, has_started, is_away, is_plain, is_unmade, is_whole, keep_data, may_hold, untouched,
 };
 use super::{Consent, Inspect};
 use crm_core::cib::{Replica, Volume};
@@ -228,7 +228,11 @@ fn unseen(
     };
     let is_unknown = |own: &&Replica| {
         let is_source = sources.contains(own);
+        // A file renames a volume. Its node notes how far the data goes when it releases the disk.
+        let is_renamed =
+            |old: &Volume| old.replicas.contains(own) && has_started(state, &old.name, &own.node);
         match inspect(own) {
+            Ok(_) if is_source && state.cib.volumes.iter().any(is_renamed) => false,
             Ok(disk) => may_lose_data(new, &disk, is_source, force),
             Err(_) => earlier(state, new).is_none() || is_source && !force,
         }

@@ -340,7 +340,7 @@ pub(super) fn delete_first(
     Ok(())
 }
 
-fn has_started(state: &State, volume: &str, node: &str) -> bool {
+pub(super) fn has_started(state: &State, volume: &str, node: &str) -> bool {
     state.replicas.get(volume).is_some_and(|known| known.disks.contains_key(node))
 }
 
