@@ -132,7 +132,9 @@ def data_without_signature(o: Owner) -> None:
         said = o.do(f"{blank} && crm configure load update -", text=file).text
         need("beta first" in said and not o.replicas("r0"), f"after `{blank}`: {said}")
     turned = file.replace("alpha:", "?:").replace("beta:", "alpha:").replace("?:", "beta:")
-    o.must("crm configure load update -", text=turned)
+    said = o.do("crm configure load update -", text=turned).text
+    need("ends within 16MiB" in said, f"nothing tells that the data may be longer: {said}")
+    o.must("crm volume replace r0 beta --force")
     o.need_copies("r0", data)
 
 
