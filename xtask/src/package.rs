@@ -144,6 +144,8 @@ fn build(architecture: Architecture) -> Result<PathBuf, String> {
     let flags = places.map(|(from, to)| format!("--remap-path-prefix={}={to}", from.display()));
     let mut build = cargo(&["build", "--release", "--locked", "--package", "crm"]);
     build.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\u{1f}"));
+    // The package is stripped, so tables of lines would only make the build longer.
+    build.env("CARGO_PROFILE_RELEASE_DEBUG", "false");
     if architecture.is_here() {
         exec::run(&mut build)?;
         return Ok(target.join("release/crm"));
