@@ -196,7 +196,7 @@ pub enum Decision {
     Source,
     /// This replica's data is given up, and is copied from another one again.
     GiveUp,
-    /// Nobody could look at this disk of a new volume. Its node takes it only if it is blank.
+    /// No person has seen what this disk holds. Its node takes it only if it is blank.
     Unseen,
 }
 
