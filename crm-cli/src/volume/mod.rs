@@ -372,7 +372,8 @@ pub(crate) fn text(status: &StatusReply, volume: &Volume, seen: &[VolumeStatus])
             "  WARNING on {me}: no protection against memory pressure ({why})\n"
         ));
     }
-    for replica in volume.replicas.iter().filter(|r| r.node != status.me) {
+    // The data plane does not know a volume whose disk it has refused.
+    for replica in volume.replicas.iter().filter(|r| r.node != status.me || here.is_none()) {
         let report = replica_reports::of(status, &volume.name, &replica.node);
         if let Some(problem) = report.and_then(|r| r.problem) {
             out.push_str(&format!("  PROBLEM on {}: {problem}\n", replica.node));
