@@ -4,6 +4,7 @@ use crm_core::alarm::{Hook, Medium};
 use crm_core::check::VERIFY_SCHEDULES;
 use crm_core::cib::{Primitive, Role, Volume, parse_links, parse_size, volume_of};
 use crm_core::lease::{Attachment, Share};
+use crm_core::operation::{Job, JobId, Task};
 use crm_core::report::replicas::{former_disk, report};
 use crm_core::report::{DiskState, ReplicaReport};
 use crm_core::storage::{Made, PoolDisk};
@@ -29,6 +30,9 @@ pub struct LocalVolumes {
     pub ahead: BTreeSet<String>,
     /// Volumes that still run on a disk which they are to leave, and which nobody counts on.
     pub leaving: BTreeSet<String>,
+    /// The open jobs that replace a disk here. A refused definition is tried again when anything in
+    /// this value changes, so each of them has the node look at its disk anew.
+    pub replacements: BTreeSet<JobId>,
     /// Volumes with a replica on this node; all others are removed. `None` while the configuration
     /// is not known.
     pub keep: Option<BTreeSet<String>>,
@@ -93,6 +97,7 @@ impl LocalVolumes {
         let managed: BTreeSet<&str> = (primitives.iter())
             .filter_map(|p| volume_of(&p.agent.to_string(), |key| p.params.get(key)))
             .collect();
+        let replaces = |job: &&Job| matches!(&job.task, Task::Replace { node, .. } if node == me);
         Self {
             specs: mine.iter().filter(joined).filter(made).map(definition).collect(),
             unmanaged: names(&|v| !managed.contains(v.name.as_str())),
@@ -100,6 +105,7 @@ impl LocalVolumes {
             given_up: names(&given_up),
             ahead: names(&|v| own_disk(state, v, me).is_some_and(|disk| disk.ahead)),
             leaving: names(&|v| former_disk(state, v, me).is_some()),
+            replacements: state.jobs.open().filter(replaces).map(|job| job.id).collect(),
             keep: (state.version > 0).then(|| names(&|_| true)),
             day0: state.cib.volumes.iter().map(|v| (v.name.clone(), v.day0)).collect(),
             last_checkpoints: last_checkpoints(state, me),
