@@ -17,7 +17,6 @@ use crate::sums::{Shelf, Sums};
 use crm_host::durable;
 use crm_proto::block::{VolumeSpec, disk_bytes_for};
 use crm_replica::Config;
-use crm_replica::bitmap::BLOCK;
 use crm_replica::identity::{Pins, Verdict};
 use crm_replica::lineage::NEVER;
 use crm_replica::meta::{self, Layout, MetaError, Stored};
@@ -358,20 +357,10 @@ impl<'a> Site<'a> {
             let in_area = area.map(|area| (area.definition.volume, area.definition.node));
             // A deletion removes both. So a namesake may be all that is left of a lost cluster.
             let found = match in_area.or_else(|| label.map(|label| (label.volume, label.node))) {
-                Some((volume, node)) if volume == spec.name && node == spec.me => {
-                    Some(format!("a replica of an earlier volume `{volume}`"))
-                }
-                Some((volume, node)) => Some(replica_name(&volume, &node)),
-                None => identity::signature(Path::new(own_disk(spec)))?.map(|s| format!("a {s}")),
+                Some((volume, node)) => Some(replica_name(spec, &volume, &node)),
+                None => self.content(spec.must_be_blank)?,
             };
-            let length = self.disk.length()?;
-            let has_data = |end: u64| self.disk.used_blocks(end).next().is_some();
-            // The label goes right behind the volume, and the area to the end of the disk.
-            let ends = [spec.size_bytes, length.min(spec.size_bytes + BLOCK), length];
-            let is_used =
-                spec.must_be_blank && ends.into_iter().any(|end| has_data(end / BLOCK * BLOCK));
-            let found = found.or_else(|| is_used.then(|| "data without a signature".to_owned()));
-            let place = area::place(length, spec.size_bytes);
+            let place = area::place(self.disk.length()?, spec.size_bytes);
             let room =
                 place.filter(|_| !spec.metadata_in_files).map_or(spec.size_bytes, |p| p.room);
             let deleted =
@@ -391,6 +380,15 @@ impl<'a> Site<'a> {
             files::open_sums(&self.places.sums(&spec.name), spec.size_bytes)?;
         }
         Ok(())
+    }
+
+    /// Names the signature on the disk. If it `must_be_blank`, other data counts too.
+    fn content(&self, must_be_blank: bool) -> io::Result<Option<String>> {
+        if let Some(signature) = identity::signature(Path::new(own_disk(self.spec)))? {
+            return Ok(Some(format!("a {signature}")));
+        }
+        let is_used = must_be_blank && identity::is_used(&self.disk, self.spec.size_bytes)?;
+        Ok(is_used.then(|| "data without a signature".to_owned()))
     }
 
     /// Refuses a disk that a replica has left with its metadata, unless a person has chosen it.
@@ -512,9 +510,10 @@ impl<'a> Site<'a> {
         let outside = |area: &DiskArea| area.place().trailer().start >= spec.size_bytes;
         let other = self.area().ok().flatten().filter(outside).map(|area| area.definition);
         let verdict = match other.filter(|other| !other.is_of(spec)) {
-            Some(other) => {
-                Verdict::Foreign(format!("it holds {}", replica_name(&other.volume, &other.node)))
-            }
+            Some(other) => Verdict::Foreign(format!(
+                "it holds {}",
+                replica_name(spec, &other.volume, &other.node)
+            )),
             None => Expected { spec, memory, stored, sums, pins }.recognise(&self.disk)?,
         };
         match verdict {
@@ -544,7 +543,7 @@ impl<'a> Site<'a> {
     }
 
     /// Checks the disk of a replica that no copy has begun on. If it is not the one that was
-    /// prepared, it must be as free as a new one, and counts as lost.
+    /// prepared, nobody has chosen it. So it must be blank, and counts as lost.
     fn judge_empty(&self) -> Result<Option<&'static str>, Refused> {
         let Self { spec, memory, disk, .. } = self;
         let is_prepared = if memory.labelled {
@@ -552,8 +551,8 @@ impl<'a> Site<'a> {
         } else {
             memory.hardware.is_none() || memory.hardware == disk.hardware()
         };
-        if !is_prepared && let Some(found) = identity::signature(Path::new(own_disk(spec)))? {
-            return self.refuse(&format!("it holds a {found}"));
+        if !is_prepared && let Some(found) = self.content(true)? {
+            return self.refuse(&format!("it holds {found}"));
         }
         misplaced::refuse(self.places, spec, disk)?;
         Ok((!is_prepared).then_some("it is not the disk that was prepared"))

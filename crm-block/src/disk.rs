@@ -20,6 +20,8 @@ use std::time::{Duration, Instant};
 /// Number of blocks that are read to find out whether a disk is blank, besides its first and last
 /// MiB.
 const LOOKS: u64 = 256;
+/// Number of MiB that are read to find data in a part of a disk. All of it could take hours.
+const SEARCHED_MIB: usize = 32;
 /// The pause between two attempts to open a disk that is in use.
 const PAUSE: Duration = Duration::from_millis(10);
 
@@ -209,6 +211,23 @@ impl Disk {
             let Ok(bytes) = self.read(block * BLOCK, index(len)) else { return Some(block) };
             bytes.chunks(PAGE).position(|part| !is_zero(part)).map(|at| block + number(at))
         })
+    }
+
+    /// Returns whether one of the first [`SEARCHED_MIB`] of a range is not zero, or cannot be read.
+    /// Holes do not count, so data anywhere in a sparse file is found.
+    pub(crate) fn begins_with_data(&self, mut range: Range<u64>) -> bool {
+        for _ in 0..SEARCHED_MIB {
+            range.start += self.hole(&range);
+            let len = (range.end - range.start).min(1 << 20);
+            if len == 0 {
+                break;
+            }
+            if !self.read(range.start, index(len)).is_ok_and(|bytes| is_zero(&bytes)) {
+                return true;
+            }
+            range.start += len;
+        }
+        false
     }
 
     pub(crate) fn read(&self, offset: u64, len: usize) -> io::Result<AlignedBuf> {

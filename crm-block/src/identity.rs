@@ -15,6 +15,7 @@ use crm_replica::identity::{Evidence, Hardware, Labelled, Pins, Verdict};
 use crm_replica::meta::Stored;
 use serde::{Deserialize, Serialize};
 use std::io;
+use std::num::NonZeroU64;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -34,12 +35,21 @@ pub(crate) struct Label {
     pub(crate) volume: String,
     pub(crate) node: String,
     pub(crate) day0: u64,
+    /// An export that starts anew has the same `day0`, but none of this disk's data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) first_generation: Option<NonZeroU64>,
     pub(crate) disk: u64,
 }
 
 impl Label {
     pub(crate) fn of(spec: &VolumeSpec, disk: u64) -> Self {
-        Self { volume: spec.name.clone(), node: spec.me.clone(), day0: spec.day0, disk }
+        Self {
+            volume: spec.name.clone(),
+            node: spec.me.clone(),
+            day0: spec.day0,
+            first_generation: spec.first_generation,
+            disk,
+        }
     }
 
     /// Returns whether it names the replica of this node.
@@ -91,8 +101,11 @@ impl Label {
     }
 }
 
-/// Names a replica for people.
-pub(crate) fn replica_name(volume: &str, node: &str) -> String {
+/// Names a replica that was found on the disk of `spec`, and is another one.
+pub(crate) fn replica_name(spec: &VolumeSpec, volume: &str, node: &str) -> String {
+    if volume == spec.name && node == spec.me {
+        return format!("a replica of an earlier volume `{volume}`");
+    }
     format!("the replica of {node} of the volume `{volume}`")
 }
 
@@ -118,7 +131,7 @@ impl Expected<'_> {
         Ok(match Label::read(disk, self.size())? {
             Some(label) if self.stored.is_some_and(|s| s.head.disk == label.disk) => Labelled::Same,
             Some(label) if label.is_of(self.spec) => Labelled::Earlier,
-            Some(label) => Labelled::Other(replica_name(&label.volume, &label.node)),
+            Some(label) => Labelled::Other(replica_name(self.spec, &label.volume, &label.node)),
             None if self.memory.labelled || self.memory.area_end.is_some() => Labelled::Missing,
             None => Labelled::Never,
         })
@@ -194,6 +207,15 @@ pub(crate) fn signature(path: &Path) -> io::Result<Option<String>> {
     }
 }
 
+/// Returns whether a disk has any data that a volume of `size` bytes or its metadata would
+/// overwrite. The label goes right behind the volume, and the area to the end of the disk.
+pub(crate) fn is_used(disk: &Disk, size: u64) -> io::Result<bool> {
+    let length = disk.length()? / BLOCK * BLOCK;
+    let area = crate::area::place(length, size).map_or(length, |place| place.room);
+    Ok([size, length].into_iter().any(|end| disk.used_blocks(end).next().is_some())
+        || [0..size, size..area, area..length].into_iter().any(|part| disk.begins_with_data(part)))
+}
+
 /// Tells by samples what a disk holds.
 pub(crate) fn content(path: &Path) -> io::Result<DiskContent> {
     let disk = Disk::open_to_read(path)?;
@@ -207,6 +229,21 @@ pub(crate) fn content(path: &Path) -> io::Result<DiskContent> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn one_block_between_the_samples_of_a_large_file_is_found() {
+        const SIZE: u64 = 1 << 39;
+        for at in [SIZE / 3, SIZE + SIZE / 3, 2 * SIZE - (100 << 20)] {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            file.as_file().set_len(2 * SIZE).unwrap();
+            let disk = Disk::open(file.path()).unwrap();
+            let at = at / BLOCK * BLOCK;
+            disk.write(at, &[0; PAGE]).unwrap();
+            assert!(!is_used(&disk, SIZE).unwrap());
+            disk.write(at, &[7; PAGE]).unwrap();
+            assert!(is_used(&disk, SIZE).unwrap(), "at {at}");
+        }
+    }
 
     #[test]
     fn signatures_are_named() {

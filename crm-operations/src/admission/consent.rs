@@ -46,13 +46,9 @@ impl Consent {
         Ok(forced)
     }
 
-    pub(super) fn is_given(&self) -> bool {
-        self.force == Force::Given
-    }
-
     /// Runs a guard that force switches off.
     pub(super) fn check(&mut self, guard: impl FnOnce() -> Result<(), Refusal>) {
-        if !self.is_given() {
+        if self.force != Force::Given {
             self.warnings.extend(guard().err());
         }
     }

@@ -13,6 +13,7 @@ pub mod newest;
 mod paths;
 pub mod restore;
 pub(crate) mod source;
+pub(crate) mod unknown;
 mod volumes;
 pub mod wishes;
 
@@ -146,10 +147,13 @@ fn checked(
     let Command::CommitCib { .. } = command else {
         return paths::devices_are_free(state, &cib).map(|()| command);
     };
-    for new in changed {
-        source::delete_first(state, &cib, new, facts.inspect)?;
-    }
     let mut more = Vec::new();
+    for new in &changed {
+        source::delete_first(state, &cib, new, facts.inspect)?;
+        if state.cib.volume(&new.name).is_some() {
+            more.extend(unknown::decisions(state, new, &[], facts.inspect));
+        }
+    }
     for new in &added {
         let restored = restore::decisions(state, new, consent, facts.inspect)?;
         consent.check(|| newest::adopt(state, new, &restored, facts.inspect));
@@ -157,9 +161,13 @@ fn checked(
         more.extend(restored);
     }
     paths::devices_are_free(state, &cib)?;
-    let mut all = volumes::deferred(state, command, in_use)?;
+    let mut all = volumes::deferred(state, command.clone(), in_use)?;
     all.extend(more);
-    Ok(one_entry(state, all))
+    let entry = one_entry(state, all);
+    for new in changed {
+        unknown::order_holds(state, &entry, new, facts.inspect)?;
+    }
+    Ok(entry)
 }
 
 /// Returns one entry for these commands. Only [`Command::All`] drops the in-sync records of deleted

@@ -5,13 +5,13 @@
 //! write and is untouched becomes the source. Without one, `source.rs` guards the other disks.
 
 use super::source::{
-    earlier, has_started, is_away, is_plain, is_unmade, is_whole, keep_data, may_hold, untouched,
+    earlier, is_away, is_plain, is_unmade, is_whole, keep_data, may_hold, untouched,
 };
-use super::{Consent, Inspect};
+use super::{Consent, Inspect, unknown};
 use crm_core::cib::{Replica, Volume};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::replicas::report;
-use crm_core::report::{DiskContent, DiskReport, FoundReplica, NoReport};
+use crm_core::report::{FoundReplica, NoReport};
 use crm_core::storage::Purpose;
 use crm_core::store::{Command, Decision, Retired, State};
 use std::collections::BTreeSet;
@@ -175,71 +175,6 @@ fn keep_ahead(state: &State, new: &Volume, replica: &Replica) -> Result<(), Refu
     Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy))
 }
 
-/// Refuses to copy a blank disk over data without a signature. After a reinstallation, nobody knows
-/// any more that this was a volume.
-fn keep_raw_data(
-    state: &State,
-    new: &Volume,
-    source: &Replica,
-    inspect: Inspect<'_>,
-) -> Result<(), Refusal> {
-    let mut copies = new.replicas.iter().filter(|r| *r != source && is_plain(state, r));
-    let is_raw = |disk: DiskReport| disk.content == Some(DiskContent::Raw) && !disk.lacks_data;
-    let Some(Replica { node, disk }) = copies.find(|r| inspect(r).is_ok_and(is_raw)) else {
-        return Ok(());
-    };
-    if inspect(source).is_ok_and(|first| first.content != Some(DiskContent::Blank)) {
-        return Ok(());
-    }
-    let why = format!(
-        "nothing was changed: {disk} on {node} holds data, and would be overwritten from {}, whose disk is blank or out of reach",
-        source.node
-    );
-    let remedy = format!(
-        "choose another disk, or go on with that data: list {node} first in a file; --force overwrites it"
-    );
-    Err(Refusal::new(Code::DataLoss, why).about(&new.name).about(node).remedy(remedy))
-}
-
-/// Returns whether a plain disk may have data that nobody knows of, and that `new` would overwrite.
-/// The cluster that knew of it may be gone. A source loses only what lies beyond the size of its
-/// volume, where the metadata goes: the file may be from before a resize.
-fn may_lose_data(new: &Volume, disk: &DiskReport, is_source: bool, force: bool) -> bool {
-    // The guards of deleted volumes know what an untouched disk holds.
-    disk.untouched.is_none()
-        && (!is_source || disk.bytes > new.size_bytes)
-        && (!force || disk.content == Some(DiskContent::Known))
-}
-
-/// Returns the decisions that have a node refuse its plain disk if that has any data. They are for
-/// the disks that may lose some, and for those that cannot be seen now.
-fn unseen(
-    state: &State,
-    new: &Volume,
-    sources: &[&Replica],
-    force: bool,
-    inspect: Inspect<'_>,
-) -> Vec<Command> {
-    let plain = new.replicas.iter().filter(|own| state.has_ids() && is_plain(state, own));
-    let decide = |own: &Replica| Command::DecideReplica {
-        volume: new.name.clone(),
-        node: own.node.clone(),
-        decision: Decision::Unseen,
-    };
-    let is_unknown = |own: &&Replica| {
-        let is_source = sources.contains(own);
-        // A file renames a volume. Its node notes how far the data goes when it releases the disk.
-        let is_renamed =
-            |old: &Volume| old.replicas.contains(own) && has_started(state, &old.name, &own.node);
-        match inspect(own) {
-            Ok(_) if is_source && state.cib.volumes.iter().any(is_renamed) => false,
-            Ok(disk) => may_lose_data(new, &disk, is_source, force),
-            Err(_) => earlier(state, new).is_none() || is_source && !force,
-        }
-    };
-    plain.filter(is_unknown).map(decide).collect()
-}
-
 /// Returns the decisions that restore a volume; none for a volume that starts anew.
 pub(super) fn decisions(
     state: &State,
@@ -261,10 +196,10 @@ pub(super) fn decisions(
     for source in &sources {
         consent.check(|| {
             keep_data(state, new, source, inspect)?;
-            keep_raw_data(state, new, source, inspect)
+            unknown::keep_raw_data(state, new, source, inspect)
         });
     }
-    Ok([all, unseen(state, new, &sources, consent.is_given(), inspect)].concat())
+    Ok([all, unknown::decisions(state, new, &sources, inspect)].concat())
 }
 
 fn choose(

@@ -7,6 +7,7 @@
 use super::definition::{acceptance, with_volume};
 use super::following::{banned, companions, followed, has_spare_instance, runner, trim};
 use super::moves;
+use crate::admission::unknown::only_if_blank;
 use crate::named;
 use crate::record::{Advance, Asker, At, Next, Opening, active_on, is_stopped, role, unclaimed};
 use crate::status::replicas::{self, Condition, condition};
@@ -181,7 +182,9 @@ pub(super) fn open_to(
     }
     let cib = followed(state, &volume);
     placing::room(state, &cib)?;
-    let changes = vec![asker.commit(state, cib)];
+    let mut changes = vec![asker.commit(state, cib)];
+    // Only a file moves a replica to a plain disk.
+    changes.extend(only_if_blank(state, name, to));
     Ok(Opening { task: Task::MoveReplica(job), step: Step::Copy, changes })
 }
 

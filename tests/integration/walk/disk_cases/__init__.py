@@ -2,10 +2,11 @@
 from . import (aliases, comebacks, damage, deletion, devices, divergence, files, identity,
                last_copies, late_removal, meanwhile, mishaps, mounts, namesakes, new_cluster,
                no_room, own_writes, restore, returns, reuse, rollbacks, second_copies, small_disks,
-               stale_disks, strangers, streams, swaps)
+               stale_disks, strangers, streams, survivors, swaps)
 from .case import CASES
 
 __all__ = ["CASES", "aliases", "comebacks", "damage", "deletion", "devices", "divergence", "files",
            "identity", "last_copies", "late_removal", "meanwhile", "mishaps", "mounts", "namesakes",
            "new_cluster", "no_room", "own_writes", "restore", "returns", "reuse", "rollbacks",
-           "second_copies", "small_disks", "stale_disks", "strangers", "streams", "swaps"]
+           "second_copies", "small_disks", "stale_disks", "strangers", "streams", "survivors",
+           "swaps"]

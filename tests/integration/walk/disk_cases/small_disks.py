@@ -55,6 +55,15 @@ def need_untouched(o: Owner) -> None:
     need(o.cluster.works("alpha", f"cmp /data/wanted {DISK}"), "flushed data is overwritten")
 
 
+def need_refused(o: Owner, node: str) -> None:
+    """The node names the content of its disk, so the file has not failed for another reason."""
+    def lines() -> list[str]:
+        return o.do("crm volume status r0").text.splitlines()
+
+    need(within(30, lambda: any(node in line and " holds " in line for line in lines())),
+         f"{node} does not refuse its disk")
+
+
 def old_size_is_refused(o: Owner, size: str) -> None:
     text = export_small(o)
     grow_and_reinstall(o, size)
@@ -87,6 +96,7 @@ def export_that_fits_an_old_label(o: Owner) -> None:
     grow_and_reinstall(o, "32M", first=5000)
     o.apply(text)
     need_untouched(o)
+    need_refused(o, "alpha")
 
 
 @case("own")
@@ -97,39 +107,13 @@ def old_export_while_the_disk_is_away(o: Owner) -> None:
     o.lose("alpha")
     o.must("crm apply -", "gamma", text)
     o.regain("alpha")
-    within(20, lambda: "without a signature" in o.do("crm volume status r0").text)
+    need_refused(o, "alpha")
     need_untouched(o)
     o.must("crm configure delete r0")
     o.rest()
     o.apply(text)
     need_untouched(o)
-
-
-def second_disk_stays(o: Owner, apply: str) -> None:
-    """After a reinstallation, the first disk is new. The second one has a label, and the data."""
-    for node in PAIR:
-        o.must(f"truncate -s {LABELLED} {DISK}", node)
-    o.must(f"crm volume create r0 16M --replica alpha:{DISK} --replica beta:{DISK} --wait")
-    o.need_copies("r0", o.fill("r0"))
-    text = o.export()
-    o.must(f"cp {DISK} /data/wanted && sync -f /data", "beta")
-    reinstall(o.cluster)
-    o.must(f"truncate -s 0 {DISK} && truncate -s {LABELLED} {DISK}")
-    o.do(apply, text=text)
-    o.rest()
-    need(o.cluster.works("beta", f"cmp /data/wanted {DISK}"), "the only data is overwritten")
-
-
-@case("own")
-def blank_disk_before_a_labelled_one(o: Owner) -> None:
-    """The second disk has the label of its replica. That does not let a blank one overwrite it."""
-    second_disk_stays(o, "crm apply -")
-
-
-@case("own")
-def forced_file_and_a_labelled_disk(o: Owner) -> None:
-    """The same with the -F that the manual advises."""
-    second_disk_stays(o, "crm -F apply -")
+    need_refused(o, "alpha")
 
 
 @case("own")
@@ -145,4 +129,15 @@ def old_export_and_a_second_disk(o: Owner) -> None:
     o.must(f"cp {DISK} /data/wanted", "beta")
     o.apply(text)
     need_untouched(o)
+    need_refused(o, "alpha")
     need(o.cluster.works("beta", f"cmp /data/wanted {DISK}"), "the second disk is overwritten")
+
+
+@case("own")
+def forced_export_from_before_a_resize(o: Owner) -> None:
+    """The -F that the manual advises does not give up the end of the data."""
+    text = export_small(o)
+    grow_and_reinstall(o, "32M")
+    o.do("crm -F apply -", text=text)
+    need_untouched(o)
+    need_refused(o, "alpha")

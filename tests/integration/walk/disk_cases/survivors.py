@@ -1,0 +1,144 @@
+"""After a reinstallation, alpha's disk is new. Beta's has the only data, and no metadata."""
+import re
+
+from kit.host import until
+
+from .case import case
+from .owner import PAIR, Owner, need, need_data, scribble_line
+from .small_disks import LABELLED, need_refused
+from .strangers import reinstall
+
+DISK = "/data/disks/sdb"
+PLUG = "mv /data/unplugged /data/disks"
+UNPLUG = "mv /data/disks /data/unplugged"
+
+
+def survive(o: Owner, room: str = LABELLED, is_raw: bool = False) -> str:
+    """Returns the export of the lost cluster."""
+    for node in o.cluster.nodes:
+        o.must(f"mkdir /data/disks && truncate -s {room} {DISK} && sync -f /data", node)
+    o.must(f"crm volume create r0 16M --replica alpha:{DISK} --replica beta:{DISK} --wait")
+    o.need_copies("r0", o.using("r0", scribble_line("r0")) if is_raw else o.fill("r0"))
+    text = o.export()
+    o.must(f"cp {DISK} /data/wanted && sync -f /data", "beta")
+    reinstall(o.cluster)
+    o.must(f"truncate -s 0 {DISK} && truncate -s {room} {DISK}")
+    return text
+
+
+def on(text: str, *nodes: str) -> str:
+    """The same file with the replicas on these nodes, in this order."""
+    lines = "".join(rf"\1{node}: {DISK}\n" for node in nodes)
+    text, count = re.subn(rf"( +)alpha: {DISK}\n +beta: {DISK}\n", lines, text)
+    need(count == 1, "the export does not list the replicas")
+    return text
+
+
+def start(o: Owner, text: str) -> None:
+    """The volume starts with the blank disk."""
+    o.apply(text)
+    until("alpha has started", lambda: "UpToDate" in o.do("crm volume status r0").text)
+    o.rest()
+
+
+def need_kept(o: Owner) -> None:
+    o.rest()
+    need(o.cluster.works("beta", f"cmp /data/wanted {DISK}"), "the only data is overwritten")
+
+
+def is_refused(o: Owner, line: str, text: str = "") -> None:
+    o.do(line, text=text)
+    need_kept(o)
+    need_refused(o, "beta")
+
+
+@case("own")
+def blank_disk_before_a_labelled_one(o: Owner) -> None:
+    """The second disk has the label of its replica. That does not let a blank one overwrite it."""
+    is_refused(o, "crm apply -", survive(o))
+
+
+@case("own")
+def forced_file_and_a_labelled_disk(o: Owner) -> None:
+    """The same with the -F that the manual advises."""
+    is_refused(o, "crm -F apply -", survive(o))
+
+
+@case("own")
+def forced_file_and_raw_data(o: Owner) -> None:
+    """The same without a label or a signature."""
+    is_refused(o, "crm -F apply -", survive(o, "16M", is_raw=True))
+
+
+@case("own")
+def second_file_adds_the_survivor(o: Owner) -> None:
+    """The first file leaves the disk with the data out."""
+    text = survive(o, "16M", is_raw=True)
+    start(o, on(text, "alpha"))
+    is_refused(o, "crm apply -", text)
+
+
+@case("own")
+def second_file_moves_to_the_survivor(o: Owner) -> None:
+    """A job adds that disk."""
+    text = survive(o, "16M", is_raw=True)
+    start(o, on(text, "alpha"))
+    said = o.do("crm apply - --wait", text=on(text, "beta")).text
+    need_kept(o)
+    need("without a signature" in said, f"the move does not say why it has failed: {said}")
+
+
+@case("own")
+def command_adds_the_survivor(o: Owner) -> None:
+    """The label is from the lost cluster, so it does not excuse the file system."""
+    start(o, on(survive(o), "alpha"))
+    is_refused(o, f"crm volume add-replica r0 beta:{DISK}")
+
+
+@case("own")
+def survivor_misses_two_files(o: Owner) -> None:
+    """The volume is applied, deleted and applied again before the disk is back."""
+    text = survive(o, is_raw=True)
+    o.must(UNPLUG, "beta")
+    start(o, text)
+    o.must("crm configure delete r0")
+    o.rest()
+    start(o, text)
+    o.must(PLUG, "beta")
+    is_refused(o, "crm volume replace r0 beta")
+
+
+@case("own")
+def survivor_takes_the_place_of_a_spare(o: Owner) -> None:
+    """The volume has started on two blank disks. The old label is no earlier state of it."""
+    text = survive(o)
+    o.must(f"{UNPLUG} && mkdir /data/disks && truncate -s {LABELLED} {DISK}", "beta")
+    start(o, text)
+    o.need_copies("r0", o.fill("r0"))
+    o.must(f"mv /data/disks /data/spare && {PLUG} && sync -f /data", "beta")
+    o.lose("beta")
+    o.regain("beta")
+    need_refused(o, "beta")
+    need_kept(o)
+
+
+@case("own")
+def order_is_corrected_too_late(o: Owner) -> None:
+    """The new order would be ignored, so it is refused. Its remedy saves the data."""
+    text = survive(o)
+    data = o.digest("beta", "/data/wanted")
+    start(o, text)
+
+    def correct() -> None:
+        said = o.do("crm -F apply -", text=on(text, *reversed(PAIR))).text
+        need("whatever the order" in said, f"the order seems to be corrected: {said}")
+
+    correct()
+    o.must("crm configure delete r0")
+    o.rest()
+    correct()
+    o.do("crm apply - --force", text=on(text, "beta"))
+    o.must("crm volume replace r0 beta --force")
+    o.must(f"crm volume add-replica r0 alpha:{DISK} --force")
+    o.need_copies("r0", data)
+    need_data(o.read("r0"), data, "r0")
