@@ -11,6 +11,7 @@ use crate::proposed::Proposed;
 use crate::reporting::Reporting;
 use crate::secrets::Secrets;
 use crate::socket::{self, Answers};
+use crate::storage::Resyncs;
 use crate::watchdog::Feeder;
 use crate::{block, boot, missing_agents, propose};
 use anyhow::Context;
@@ -76,6 +77,7 @@ pub(crate) struct Daemon {
     proposals: mpsc::UnboundedSender<propose::Entry>,
     generation: watch::Sender<u64>,
     volumes: watch::Sender<LocalVolumes>,
+    resyncs: Resyncs,
     blockd: block::Link,
     changes: watch::Sender<u64>,
     replies: BTreeMap<u64, oneshot::Sender<Result<(), String>>>,
@@ -158,6 +160,7 @@ pub(crate) async fn run() -> anyhow::Result<Ending> {
         fence_waiters: Vec::new(),
         proposed: Proposed::default(),
         adopted: Arc::default(),
+        resyncs: Resyncs::default(),
         agents,
         runs: Runs::new(),
         feeder,
@@ -528,7 +531,7 @@ impl Daemon {
             Input::Occasion(occasion) => self.alerts.announce(&self.me, &[occasion]),
             Input::Resync { volume, peer, discards } => {
                 let client = Client { handle: self.handle.clone(), events: self.events.clone() };
-                tokio::spawn(crate::storage::answer_resync(client, volume, peer, discards));
+                self.resyncs.ask(client, self.volumes.subscribe(), (volume, peer, discards));
             }
             Input::Save { volume, attempt } => {
                 let client = Client { handle: self.handle.clone(), events: self.events.clone() };

@@ -82,6 +82,7 @@ impl Volume {
     pub(crate) fn questions(&self) -> Vec<proto::Event> {
         let core = self.lock();
         let (lost, in_sync) = core.engine.questions();
+        let resync = core.engine.waiting_resync();
         let epoch = core.engine.epoch();
         drop(core);
         let volume = || self.name.clone();
@@ -99,6 +100,10 @@ impl Volume {
                 peers: self.names(in_sync),
                 epoch,
             });
+        }
+        if let Some((peer, discards)) = resync {
+            let peer = self.names(peer.bit()).concat();
+            events.push(proto::Event::MayIResync { volume: volume(), peer, discards });
         }
         events
     }

@@ -18,8 +18,8 @@ pub(super) enum Consent {
     /// It has to ask.
     Needed,
     /// It has asked, and may begin at this time. That holds only for the data that it has asked
-    /// about: its generation, and whether changes are discarded.
-    From(u64, (Generation, bool)),
+    /// about: its generation, and whether changes are discarded. The peer is the source.
+    From(u64, (Generation, bool), ReplicaId),
 }
 
 impl<D: Clone> Engine<D> {
@@ -38,9 +38,9 @@ impl<D: Clone> Engine<D> {
         let about = (self.head.current, peer.is_in(self.change.discard));
         match self.consent {
             Consent::Unneeded => false,
-            Consent::From(at, asked) if asked == about => self.now < at,
+            Consent::From(at, asked, _) if asked == about => self.now < at,
             Consent::Needed | Consent::From(..) => {
-                self.consent = Consent::From(self.now + CONSENT_MS, about);
+                self.consent = Consent::From(self.now + CONSENT_MS, about, peer);
                 self.out
                     .push(Effect::MayIResync { peer, discards: peer.is_in(self.change.discard) });
                 true
@@ -51,11 +51,19 @@ impl<D: Clone> Engine<D> {
     /// Returns whether this replica has asked and waits. No other resync may overwrite it
     /// meanwhile.
     pub(super) fn has_asked(&self) -> bool {
-        matches!(self.consent, Consent::From(at, _) if self.now < at)
+        self.waiting_resync().is_some()
+    }
+
+    /// Returns the `peer` and `discards` of an [`Effect::MayIResync`] that has no answer yet. After
+    /// a boot, the question comes before the control plane listens.
+    #[must_use]
+    pub fn waiting_resync(&self) -> Option<(ReplicaId, bool)> {
+        let Consent::From(at, (_, discards), peer) = self.consent else { return None };
+        (self.now < at).then_some((peer, discards))
     }
 
     pub(super) fn consent(&mut self, given: bool) {
-        if let Consent::From(at, _) = &mut self.consent {
+        if let Consent::From(at, ..) = &mut self.consent {
             *at = if given { self.now } else { self.now + CONSENT_MS };
         }
     }

@@ -12,7 +12,7 @@ mod survey;
 mod tools;
 
 pub(crate) use errands::run as errand;
-pub(crate) use resync::{answer as answer_resync, keep as keep_replica};
+pub(crate) use resync::{Resyncs, keep as keep_replica};
 pub(crate) use snapshots::survey_for;
 pub(crate) use tools::Tools;
 

@@ -5,6 +5,7 @@ use super::errands::block;
 use super::snapshots::{Wish, take_own};
 use crate::change::Client;
 use crate::reporting::handlers;
+use crm_controller::LocalVolumes;
 use crm_core::alarm::Hook;
 use crm_core::cib::pool_of;
 use crm_core::refusal::Code;
@@ -13,7 +14,10 @@ use crm_core::store::State;
 use crm_operations::handlers::Trigger;
 use crm_operations::storage::snapshots::dated;
 use crm_proto::block::Request;
+use std::collections::BTreeMap;
 use std::time::Duration;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 /// How long a snapshot before a resync is kept at least, and one of a split brain's loser.
@@ -28,7 +32,33 @@ const REMIND: Duration = Duration::from_secs(3);
 /// Pause before a handler that has failed runs again.
 const AGAIN: Duration = Duration::from_secs(30);
 
-pub(crate) async fn answer(client: Client, volume: String, peer: String, discards: bool) {
+/// The volume, the source, and whether changes of this replica are discarded.
+type Question = (String, String, bool);
+
+/// The questions that are being answered.
+#[derive(Debug, Default)]
+pub(crate) struct Resyncs(BTreeMap<Question, JoinHandle<()>>);
+
+impl Resyncs {
+    /// Answers a question once, although the data plane repeats it on each new connection.
+    pub(crate) fn ask(
+        &mut self,
+        client: Client,
+        local: watch::Receiver<LocalVolumes>,
+        question: Question,
+    ) {
+        self.0.retain(|_, task| !task.is_finished());
+        self.0
+            .entry(question.clone())
+            .or_insert_with(|| tokio::spawn(answer(client, local, question)));
+    }
+}
+
+async fn answer(
+    client: Client,
+    mut local: watch::Receiver<LocalVolumes>,
+    (volume, peer, discards): Question,
+) {
     let tell = |given| block(Request::Consent { volume: volume.clone(), given });
     let remind = async {
         loop {
@@ -41,7 +71,13 @@ pub(crate) async fn answer(client: Client, volume: String, peer: String, discard
     let trigger =
         Trigger { hook: Hook::BeforeResyncTarget, volume: volume.clone(), peer: Some(peer) };
     let prepare = async {
-        keep(&client, &volume, discards).await;
+        // After a boot, the log here may count replicas as good that were lost meanwhile.
+        let caught_up = async { local.wait_for(|local| local.is_current).await.is_ok() };
+        if timeout(SNAPSHOT_LIMIT, caught_up).await == Ok(true) {
+            keep(&client, &volume, discards).await;
+        } else {
+            tracing::warn!(volume, "no snapshot before the resync: this node has not joined yet");
+        }
         loop {
             let state = client.handle.state().borrow().clone();
             if handlers::call(&state, client.handle.name(), &trigger).await {

@@ -3,7 +3,7 @@ import time
 
 from kit import status as st
 from kit.cluster import device
-from kit.host import within
+from kit.host import until, within
 
 from .case import case
 from .last_copies import BY_USE, stopped
@@ -158,3 +158,21 @@ def flush_of_btrfs_by_other_name(o: Owner) -> None:
     whole = o.do("seq 9999 | cmp - /mnt/file").code == 0
     o.must("umount /mnt")
     need(whole or "warning" in said, "btrfs was not flushed, and the command does not say so")
+
+
+@case("own")
+def resync_is_due_before_crmd_runs(o: Owner) -> None:
+    """A replica asks for its snapshot at a boot, when nobody listens yet. Its source then dies."""
+    old = o.filled("r0")
+    o.insist("crm volume promote r0")
+    o.lose("beta")
+    o.must(scribble_line("r0"))
+    o.must("crm configure property resync-rate=128KiB")
+    disk = o.replicas("r0")["beta"]
+    o.machines.on("beta")
+    o.machines.spawn("beta", "exec crm blockd >>/var/log/crm-blockd.log 2>&1")
+    o.machines.spawn("beta", "sleep 3; exec crm daemon >>/var/log/crm-daemon.log 2>&1")
+    until("beta is online", lambda: st.online(o.status(), "beta"))
+    until("the copy", lambda: o.digest("beta", disk) != old)
+    o.machines.off("alpha")
+    need(o.holders(old), "beta has only a mixture, and no snapshot")
