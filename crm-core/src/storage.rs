@@ -90,6 +90,7 @@ pub struct PoolDisk {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spare_beside: Option<usize>,
     /// The key and the id of the snapshot that it was a copy of when its node left the cluster.
+    /// This stays if the node returns, and the log no longer has that snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy_of: Option<(String, u64)>,
     /// The snapshot that it is made from. Unlike `origin`, this stays.

@@ -208,6 +208,10 @@ fn purpose(
         Some(nodes) => format!("{what}; it may lack data that was on {nodes}"),
         None => what,
     };
+    let what = match disk.copy_of.as_ref().filter(|_| disk.is_kept()) {
+        Some((key, _)) => format!("{what}; it was the snapshot {key}"),
+        None => what,
+    };
     let what = if disk.missing { format!("{what}, MISSING") } else { what };
     disk.trouble.as_ref().map_or_else(|| what.clone(), |why| format!("{what}: {why}"))
 }

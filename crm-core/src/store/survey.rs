@@ -21,12 +21,13 @@ impl State {
                 PoolDisk { made: Made::For(0), ..PoolDisk::new(site.clone(), label, DUE, 0) }
             };
             let mut record = former.unwrap_or_else(stray);
-            if let Some((key, id)) = record.copy_of.take()
+            if let Some((key, id)) = record.copy_of.clone()
                 && let Some(snapshot) = storage.snapshots.get_mut(&key).filter(|one| one.id == id)
                 && !snapshot.copies.contains_key(&node)
             {
                 snapshot.copies.insert(node.clone(), path.clone());
                 record.purpose = Purpose::Snapshot;
+                record.copy_of = None;
             }
             storage.disks.entry(node.clone()).or_default().entry(path).or_insert(record).missing =
                 false;
@@ -77,7 +78,9 @@ impl State {
         let record = |(path, disk): (&String, &PoolDisk)| {
             let mut snapshots = storage.snapshots.values().filter(|one| one.complete);
             let of = snapshots.find(|one| one.copies.get(node) == Some(path));
-            let copy_of = of.map(|one| (one.key(), one.id));
+            let copy_of = of
+                .map(|one| (one.key(), one.id))
+                .or_else(|| disk.copy_of.clone().filter(|_| disk.is_kept()));
             // A copy of a snapshot is not spare because its volume is well.
             let volume_id = if of.is_some() { VolumeId::default() } else { disk.volume_id };
             let abandoned = disk.abandoned || disk.purpose == Purpose::Doomed && !disk.may_stay();

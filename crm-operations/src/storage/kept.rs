@@ -143,8 +143,10 @@ pub fn of_deleted(state: &State, name: &str) -> Result<Vec<DiskId>, Refusal> {
     let other = |id: VolumeId| {
         state.cib.volume(name).is_none() || !id.is_unknown() && id != state.volume_id(name)
     };
-    let all =
-        select(state, |_, _, disk| disk.is_kept() && disk.volume == name && other(disk.volume_id));
+    // Snapshots outlive their volume.
+    let all = select(state, |_, _, disk| {
+        disk.is_kept() && disk.copy_of.is_none() && disk.volume == name && other(disk.volume_id)
+    });
     let is_stray = |(node, path): &DiskId| find(state, node, path).is_ok_and(PoolDisk::is_stray);
     if !Site::is_whole_name(name) && all.iter().any(is_stray) {
         let why = format!("the disks with the label {name} may be of several volumes or snapshots");
