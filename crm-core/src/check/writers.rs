@@ -78,8 +78,7 @@ impl Check<'_> {
             let help = "a node that is lost may hold locks and still write: `crm fence setup`";
             self.wrong(volume, PART, "it has `allow-two-primaries`, and fencing is off", help);
         }
-        let by_name = format!("/dev/crm/by-name/{}", volume.name);
-        let is_its = |device: &str| device == volume.device || device == by_name;
+        let is_its = |device: &str| volume.has_device(device);
         for p in self.cib.primitives() {
             if p.agent.kind != "Filesystem" || !p.params.get("device").is_some_and(is_its) {
                 continue;

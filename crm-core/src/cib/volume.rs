@@ -41,6 +41,12 @@ pub struct Volume {
 }
 
 impl Volume {
+    /// Returns whether a path is one of the two names of its device.
+    #[must_use]
+    pub fn has_device(&self, path: &str) -> bool {
+        path == self.device || path.strip_prefix("/dev/crm/by-name/") == Some(&self.name)
+    }
+
     /// Returns the replicas that are not far.
     pub fn near(&self) -> impl Iterator<Item = &Replica> {
         self.replicas.iter().filter(|replica| !self.far.contains(&replica.node))

@@ -7,13 +7,14 @@ use crate::record::work::Work;
 use crate::record::{Asker, At, Next, Opening, active_on, hold};
 use crate::status::replicas;
 use crate::storage::kept;
-use crm_core::cib::{Cib, Constraint, Replica, Resource, Score, Volume, pool_of};
+use crm_core::cib::{Cib, Constraint, Primitive, Replica, Resource, Score, Volume, pool_of};
 use crm_core::operation::{Doomed, End, Step, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::StatusReply;
 use crm_core::storage::StorageEntry;
 use crm_core::store::{Command, State};
 use crm_core::text::deleted;
+use std::collections::BTreeSet;
 
 /// What belongs to a service.
 #[derive(Debug)]
@@ -52,7 +53,9 @@ pub fn parts<'a>(cib: &'a Cib, service: &'a str) -> Result<Parts<'a>, Refusal> {
             return part_of(user, "the volume of");
         }
         let is_only_user = users.iter().all(|user| *user == service);
-        if disk == service || is_only_user && runs_on(cib, service, disk) {
+        if disk == service
+            || is_only_user && runs_on(cib, service, disk) && !may_serve_another(cib, service, disk)
+        {
             resources.extend((!resources.contains(&disk)).then_some(disk));
             volumes.extend(cib.volume(volume));
         }
@@ -70,10 +73,41 @@ pub fn parts<'a>(cib: &'a Cib, service: &'a str) -> Result<Parts<'a>, Refusal> {
         }
     }
     let disks = named::guests(cib).into_iter().filter(|(_, guest)| top(guest) == service);
-    volumes.extend(disks.filter_map(|(disk, _)| cib.volume(disk)));
+    let others = Vec::from_iter(cib.primitives().into_iter().filter(|p| top(&p.id) != service));
+    let is_own = |volume: &&Volume| !others.iter().any(|other| opens(other, volume));
+    volumes.extend(disks.filter_map(|(disk, _)| cib.volume(disk)).filter(is_own));
     let rest = without(cib, &resources, &volumes)?;
     keep_nfs_server(cib, &rest, service)?;
     Ok(Parts { resources, volumes, rest })
+}
+
+/// Returns whether a parameter of a resource names the device of a volume.
+fn opens(resource: &Primitive, volume: &Volume) -> bool {
+    let mut values = resource.params.pairs.iter().filter_map(|pair| pair.value.as_deref());
+    values.any(|value| volume.has_device(value))
+}
+
+/// Returns whether another resource may use a volume of `disk` without a constraint on it. It names
+/// the device. Or it is tied to the service, at any distance, and finds its disk by a name that is
+/// stored there.
+fn may_serve_another(cib: &Cib, service: &str, disk: &str) -> bool {
+    let top = |id: &str| cib.top_of(id).map(Resource::id);
+    let managed = named::managers(cib).into_iter().filter(|(_, id)| top(id) == Some(disk));
+    let volumes = Vec::from_iter(managed.filter_map(|(name, _)| cib.volume(name)));
+    let mut tied = BTreeSet::new();
+    let mut next = vec![service];
+    while let Some(id) = next.pop() {
+        next.extend(users(cib, id).into_iter().filter(|user| tied.insert(*user)));
+    }
+    let finds_its_disk = |p: &Primitive| {
+        matches!(p.agent.kind.as_str(), "Filesystem" | "LVM" | "LVM-activate" | "ZFS" | "crypt")
+            && !cib.volumes.iter().any(|volume| opens(p, volume))
+    };
+    cib.primitives().into_iter().any(|p| {
+        top(&p.id).filter(|id| ![service, disk].contains(id)).is_some_and(|id| {
+            volumes.iter().any(|volume| opens(p, volume)) || tied.contains(id) && finds_its_disk(p)
+        })
+    })
 }
 
 /// Returns whether a service follows `disk` and has to run with it, and `disk` has nothing but

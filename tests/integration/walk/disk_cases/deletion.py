@@ -1,6 +1,7 @@
 """A disk that has held data goes only if a person has named it, or a good copy is in reach."""
 from kit import exports
 from kit import status as st
+from kit.cluster import device
 from kit.host import until
 
 from .case import case
@@ -124,3 +125,56 @@ def pool_on_trial(o: Owner) -> None:
     create = "crm volume create r0 16M --pool new --node alpha"
     need("crm confirm" in o.do(create).text and not o.replicas("r0"), "the trial cannot end")
     o.must(f"crm confirm && {create}")
+
+
+def delete_link(o: Owner, name: str, source: str) -> None:
+    """A file system follows its volume through an address, which is deleted."""
+    data = o.filled(name)
+    o.manage(name)
+    o.must("crm configure", text=f"""
+        primitive {name}-address Dummy
+        primitive {name}-files Filesystem params device="{source}" directory=/{name} fstype=ext4 \
+            meta target-role=Stopped
+        colocation {name}-c1 inf: {name}-address {name}-disks:Master
+        order {name}-o1 Mandatory: {name}-disks:promote {name}-address:start
+        colocation {name}-c2 inf: {name}-files {name}-address
+        commit
+        """)
+    o.must(f"crm delete {name}-address --force")
+    o.day()
+    need(o.holders(data), "the volume of the file system is gone")
+
+
+@case()
+def delete_link_of_chain(o: Owner) -> None:
+    """A volume stays while another resource names its device."""
+    delete_link(o, "chain", device("chain"))
+
+
+@case()
+def delete_link_before_a_label(o: Owner) -> None:
+    """The same if that resource finds its disk by a label."""
+    delete_link(o, "labelled", "LABEL=files")
+
+
+@case("own", only="directory")
+def discard_beside_a_former_snapshot(o: Owner) -> None:
+    """A removed node joins again with the last copy of a snapshot. `discard VOLUME` leaves that."""
+    data = o.filled("r0", nodes=("gamma",))
+    o.snapshot("r0", "keep")
+    o.must("crm volume move r0 gamma alpha")
+    o.fill("r0")
+    o.lose("gamma")
+    o.must("crm cluster remove gamma --force")
+    o.machines.install("gamma", ["var"])
+    until("gamma joins", lambda: o.cluster.join("gamma", "alpha"))
+    o.cluster.start_daemons("gamma")
+    until("gamma is online", lambda: st.online(o.status(), "gamma"))
+    o.must("crm pool create main directory:/data/main --node gamma")
+    until("its disks are found", lambda: st.disks(o.status(), "gamma"))
+    o.insist("crm configure delete r0")
+    o.rest()
+    o.must("crm pool discard r0 -y")
+    o.rest()
+    need(o.holders(data), "the snapshot is on no disk")
+    need("it was the snapshot r0@keep" in o.must("crm pool status"), "nothing says what it is")
