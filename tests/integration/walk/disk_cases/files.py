@@ -117,7 +117,9 @@ def export_on_used_plain_disk(o: Owner) -> None:
       beta: /data/plain
 """
     need("holds data" in o.apply(o.export() + volume).text, "the plain disk is overwritten")
-    o.must("crm apply - --stopped --force", text=o.export() + volume)
+    said = o.do("crm apply - --stopped --force", text=o.export() + volume).text
+    need("without a signature" in said, f"the force of the file takes the disk: {said}")
+    o.must("crm volume replace r0 beta --force")
     until("both are in sync", lambda: len(st.in_sync(o.status(), "r0")) == 2)
     o.need_copies("r0", o.read("r0"))
 
