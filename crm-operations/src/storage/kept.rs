@@ -148,8 +148,13 @@ pub fn of_deleted(state: &State, name: &str) -> Result<Vec<DiskId>, Refusal> {
         disk.is_kept() && disk.copy_of.is_none() && disk.volume == name && other(disk.volume_id)
     });
     let is_stray = |(node, path): &DiskId| find(state, node, path).is_ok_and(PoolDisk::is_stray);
-    if !Site::is_whole_name(name) && all.iter().any(is_stray) {
-        let why = format!("the disks with the label {name} may be of several volumes or snapshots");
+    // A disk keeps its label when a rollback makes a snapshot of it.
+    if all.iter().any(is_stray) {
+        let what = match Site::is_whole_name(name) {
+            true => "snapshots of that volume",
+            false => "of several volumes or snapshots",
+        };
+        let why = format!("the disks with the label {name} may be {what}");
         let remedy = "name each one as NODE:PATH; `crm pool status` shows them";
         return Err(Refusal::new(Code::DataLoss, why).about(name).remedy(remedy));
     }

@@ -125,3 +125,18 @@ def discard_by_shared_label(o: Owner) -> None:
     o.rest()
     need(len(o.holders(data)) == 2, "the snapshot is gone")
     need(said.code and "NODE:PATH" in said.text, f"it does not say what to do: {said.text}")
+
+
+@case("own", only="directory")
+def discard_beside_a_found_rollback(o: Owner) -> None:
+    """The snapshot from before a rollback has the label of its volume. A new cluster keeps it."""
+    o.create("r0")
+    o.snapshot("r0")
+    data = o.fill("r0")
+    o.must("crm snapshot rollback r0@s --yes")
+    reinstall(o.cluster)
+    until("the disks are found", lambda: "crm-r0-" in o.do("crm pool status").text)
+    said = o.do("crm pool discard r0 --yes").text
+    o.rest()
+    need(o.holders(data), "the snapshot is on no disk")
+    need("NODE:PATH" in said, f"it names no other way: {said}")
