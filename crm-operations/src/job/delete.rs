@@ -88,25 +88,33 @@ fn opens(resource: &Primitive, volume: &Volume) -> bool {
 }
 
 /// Returns whether another resource may use a volume of `disk` without a constraint on it. It names
-/// the device. Or it is tied to the service, at any distance, and finds its disk by a name that is
-/// stored there.
+/// the device. Or it is tied to the service, at any distance, and may find the disk in another way.
+/// If the service does not name the device itself, that holds for each resource.
 fn may_serve_another(cib: &Cib, service: &str, disk: &str) -> bool {
     let top = |id: &str| cib.top_of(id).map(Resource::id);
-    let managed = named::managers(cib).into_iter().filter(|(_, id)| top(id) == Some(disk));
+    let managers = named::managers(cib);
+    let managed = managers.iter().filter(|(_, id)| top(id) == Some(disk));
     let volumes = Vec::from_iter(managed.filter_map(|(name, _)| cib.volume(name)));
     let mut tied = BTreeSet::new();
     let mut next = vec![service];
     while let Some(id) = next.pop() {
         next.extend(users(cib, id).into_iter().filter(|user| tied.insert(*user)));
     }
-    let finds_its_disk = |p: &Primitive| {
-        matches!(p.agent.kind.as_str(), "Filesystem" | "LVM" | "LVM-activate" | "ZFS" | "crypt")
+    let all = cib.primitives();
+    let opens_one = |p: &Primitive| volumes.iter().any(|volume| opens(p, volume));
+    let is_user = all.iter().any(|p| top(&p.id) == Some(service) && opens_one(p));
+    let may_find_it = |p: &Primitive| {
+        let needs_a_disk = matches!(
+            p.agent.kind.as_str(),
+            "Filesystem" | "LVM" | "LVM-activate" | "ZFS" | "crypt"
+        );
+        (needs_a_disk || !is_user)
+            && managers.iter().all(|(_, id)| *id != p.id)
             && !cib.volumes.iter().any(|volume| opens(p, volume))
     };
-    cib.primitives().into_iter().any(|p| {
-        top(&p.id).filter(|id| ![service, disk].contains(id)).is_some_and(|id| {
-            volumes.iter().any(|volume| opens(p, volume)) || tied.contains(id) && finds_its_disk(p)
-        })
+    all.iter().any(|p| {
+        let other = top(&p.id).filter(|id| ![service, disk].contains(id));
+        other.is_some_and(|id| opens_one(p) || tied.contains(id) && may_find_it(p))
     })
 }
 

@@ -127,14 +127,13 @@ def pool_on_trial(o: Owner) -> None:
     o.must(f"crm confirm && {create}")
 
 
-def delete_link(o: Owner, name: str, source: str) -> None:
-    """A file system follows its volume through an address, which is deleted."""
+def delete_link(o: Owner, name: str, user: str) -> None:
+    """A resource follows its volume through an address, which is deleted."""
     data = o.filled(name)
     o.manage(name)
     o.must("crm configure", text=f"""
         primitive {name}-address Dummy
-        primitive {name}-files Filesystem params device="{source}" directory=/{name} fstype=ext4 \
-            meta target-role=Stopped
+        primitive {name}-files {user} meta target-role=Stopped
         colocation {name}-c1 inf: {name}-address {name}-disks:Master
         order {name}-o1 Mandatory: {name}-disks:promote {name}-address:start
         colocation {name}-c2 inf: {name}-files {name}-address
@@ -142,19 +141,19 @@ def delete_link(o: Owner, name: str, source: str) -> None:
         """)
     o.must(f"crm delete {name}-address --force")
     o.day()
-    need(o.holders(data), "the volume of the file system is gone")
+    need(o.holders(data), "the volume of that resource is gone")
 
 
 @case()
 def delete_link_of_chain(o: Owner) -> None:
     """A volume stays while another resource names its device."""
-    delete_link(o, "chain", device("chain"))
+    delete_link(o, "chain", f"Filesystem device={device('chain')} directory=/chain fstype=ext4")
 
 
 @case()
-def delete_link_before_a_label(o: Owner) -> None:
-    """The same if that resource finds its disk by a label."""
-    delete_link(o, "labelled", "LABEL=files")
+def delete_link_before_a_guest(o: Owner) -> None:
+    """The same if only a file of that resource names the disk, as with a guest of libvirt."""
+    delete_link(o, "unnamed", "Dummy")
 
 
 @case("own", only="directory")
