@@ -165,7 +165,11 @@ impl Expected<'_> {
         for (block, record) in self.telling_blocks().take(SAMPLES) {
             sum_of(block).into_iter().for_each(|is| evidence.sample(record, is));
         }
-        evidence.blank = disk.used_blocks(self.size()).next().is_none();
+        // On another disk, new metadata would overwrite what lies behind the volume.
+        evidence.blank = match evidence.hardware == Hardware::Other && !self.spec.thin {
+            true => !is_used(disk, self.spec.size_bytes)?,
+            false => disk.used_blocks(self.size()).next().is_none(),
+        };
         Ok(evidence.verdict())
     }
 

@@ -5,7 +5,7 @@
 //! one rule: a disk that may still have the data of a deleted volume is overwritten only from a
 //! disk that has all of it.
 
-use super::Inspect;
+use super::{Inspect, unknown};
 use crm_core::cib::{Cib, Replica, Volume, pool_of};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::NoReport;
@@ -23,7 +23,7 @@ pub(super) fn earlier<'a>(state: &'a State, new: &Volume) -> Option<&'a Retired>
 }
 
 /// Returns the deleted volume that had this disk, whatever its name.
-fn last_user<'a>(state: &'a State, replica: &Replica) -> Option<&'a Retired> {
+pub(super) fn last_user<'a>(state: &'a State, replica: &Replica) -> Option<&'a Retired> {
     state.retired.iter().rfind(|old| old.volume.replicas.contains(replica))
 }
 
@@ -345,14 +345,14 @@ pub(super) fn has_started(state: &State, volume: &str, node: &str) -> bool {
 }
 
 /// Returns whether a node is to be the source of a volume, and has not started yet.
-fn waits(state: &State, volume: &str, node: &str) -> bool {
+pub(super) fn waits(state: &State, volume: &str, node: &str) -> bool {
     state.replicas.get(volume).is_some_and(|known| known.first.contains(node))
         && !has_started(state, volume, node)
 }
 
 /// Returns whether the disk of a replica was taken. For a source, that happens without a person
 /// only if the disk was found whole.
-fn is_taken(state: &State, volume: &str, node: &str) -> bool {
+pub(super) fn is_taken(state: &State, volume: &str, node: &str) -> bool {
     state.replicas.get(volume).is_some_and(|known| known.takes.contains_key(node))
 }
 
@@ -494,6 +494,10 @@ pub(super) fn keep_order(
         );
         let remedy = format!("keep {node} as the first replica until {name} has started");
         return Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy));
+    }
+    if last_user(state, source).is_none() && after.replicas.contains(source) && !before.assume_clean
+    {
+        unknown::keep_source(state, name, (source, next), inspect)?;
     }
     if force { Ok(()) } else { keep_data(state, after, next, inspect) }
 }

@@ -141,3 +141,14 @@ def forced_export_from_before_a_resize(o: Owner) -> None:
     o.do("crm -F apply -", text=text)
     need_untouched(o)
     need_refused(o, "alpha")
+
+
+@case("own")
+def other_disk_with_data_at_its_end(o: Owner) -> None:
+    """A forced file gives a running replica a disk that is blank only as far as the volume goes."""
+    o.must(f"crm volume create r0 16M --replica beta:{DISK} --replica alpha:/data/old --wait")
+    o.need_copies("r0", o.fill("r0"))
+    o.must(f"dd if=/dev/urandom of={DISK} bs=1M seek=16 count=16 && cp {DISK} /data/wanted")
+    o.do("crm apply - --force", text=o.export().replace("/data/old", DISK))
+    need_refused(o, "alpha")
+    need_untouched(o)

@@ -13,12 +13,14 @@ PLUG = "mv /data/unplugged /data/disks"
 UNPLUG = "mv /data/disks /data/unplugged"
 
 
-def survive(o: Owner, room: str = LABELLED, is_raw: bool = False) -> str:
+def survive(o: Owner, room: str = LABELLED, is_raw: bool = False, is_managed: bool = False) -> str:
     """Returns the export of the lost cluster."""
     for node in o.cluster.nodes:
         o.must(f"mkdir /data/disks && truncate -s {room} {DISK} && sync -f /data", node)
     o.must(f"crm volume create r0 16M --replica alpha:{DISK} --replica beta:{DISK} --wait")
     o.need_copies("r0", o.using("r0", scribble_line("r0")) if is_raw else o.fill("r0"))
+    if is_managed:
+        o.manage("r0")
     text = o.export()
     o.must(f"cp {DISK} /data/wanted && sync -f /data", "beta")
     reinstall(o.cluster)
@@ -142,3 +144,31 @@ def order_is_corrected_too_late(o: Owner) -> None:
     o.must(f"crm volume add-replica r0 alpha:{DISK} --force")
     o.need_copies("r0", data)
     need_data(o.read("r0"), data, "r0")
+
+
+def accepted_in_standby(o: Owner) -> str:
+    """The disk with the data is listed first, and none starts. Returns the unchanged export."""
+    text = survive(o, "16M", is_raw=True, is_managed=True)
+    o.must("crm node standby alpha --wait && crm node standby beta --wait")
+    o.must("crm apply -", text=on(text, *reversed(PAIR)))
+    o.rest()
+    return text
+
+
+@case("own")
+def order_goes_back_before_the_start(o: Owner) -> None:
+    """The export follows the corrected file. Its blank disk does not become the source."""
+    said = o.do("crm -F apply -", text=accepted_in_standby(o)).text
+    o.must("crm node online alpha && crm node online beta")
+    o.need_copies("r0", o.digest("beta", "/data/wanted"))
+    need("keep beta as the first" in said, f"the order is not refused: {said}")
+
+
+@case("own")
+def order_goes_back_after_a_deletion(o: Owner) -> None:
+    """The same if the volume is deleted in between."""
+    text = accepted_in_standby(o)
+    o.must("crm delete r0-disks --force")
+    o.must("crm node online alpha && crm node online beta")
+    o.rest()
+    is_refused(o, "crm -F apply -", text)
