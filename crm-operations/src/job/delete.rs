@@ -89,7 +89,7 @@ fn opens(resource: &Primitive, volume: &Volume) -> bool {
 
 /// Returns whether another resource may use a volume of `disk` without a constraint on it. It names
 /// the device. Or it is tied to the service, at any distance, and may find the disk in another way.
-/// If the service does not name the device itself, that holds for each resource.
+/// If the service does not name each device itself, that holds for each resource.
 fn may_serve_another(cib: &Cib, service: &str, disk: &str) -> bool {
     let top = |id: &str| cib.top_of(id).map(Resource::id);
     let managers = named::managers(cib);
@@ -102,7 +102,9 @@ fn may_serve_another(cib: &Cib, service: &str, disk: &str) -> bool {
     }
     let all = cib.primitives();
     let opens_one = |p: &Primitive| volumes.iter().any(|volume| opens(p, volume));
-    let is_user = all.iter().any(|p| top(&p.id) == Some(service) && opens_one(p));
+    let is_user = volumes
+        .iter()
+        .all(|volume| all.iter().any(|p| top(&p.id) == Some(service) && opens(p, volume)));
     let may_find_it = |p: &Primitive| {
         let needs_a_disk = matches!(
             p.agent.kind.as_str(),

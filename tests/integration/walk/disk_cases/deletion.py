@@ -177,3 +177,25 @@ def discard_beside_a_former_snapshot(o: Owner) -> None:
     o.rest()
     need(o.holders(data), "the snapshot is on no disk")
     need("it was the snapshot r0@keep" in o.must("crm pool status"), "nothing says what it is")
+
+
+@case("own")
+def delete_user_of_one_in_a_group(o: Owner) -> None:
+    """Two volumes are promoted together. The deleted service names only one of them."""
+    o.create("a")
+    data = o.filled("b")
+    o.must("crm configure", text=f"""
+        primitive a-disk ocf:crm:volume params volume=a
+        primitive b-disk ocf:crm:volume params volume=b
+        group both a-disk b-disk
+        ms disks both meta master-max=1 clone-max=2
+        primitive files Filesystem device={device('a')} directory=/a fstype=ext4 \
+            meta target-role=Stopped
+        primitive guest Dummy
+        colocation c1 inf: files disks:Master
+        colocation c2 inf: guest files
+        commit
+        """)
+    o.must("crm delete files --force")
+    o.day()
+    need(o.holders(data), "the volume of the guest is gone")
