@@ -286,9 +286,11 @@ pub(super) fn replacing(at: At<'_>, name: &str, node: &str, stale: bool) -> Next
                  crm resource start {}",
                 named::carrier(&state.cib, id)
             )
+        } else if good.contains(node) {
+            // It may have been the source of a copy that has ended already.
+            format!("{name} uses this disk on {node}: see `crm volume status {name}`")
         } else {
-            let sources =
-                Vec::from_iter(good.into_iter().filter(|other| other != node)).join(" or ");
+            let sources = Vec::from_iter(good).join(" or ");
             format!("what {node} lacks of {name} is copied to it from {sources}")
         })
     };
