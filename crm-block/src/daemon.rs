@@ -516,8 +516,14 @@ impl Daemon {
         let (untouched, lacks_data) = crate::released::untouched(&self.places, disk).unzip();
         let lacks_data = lacks_data == Some(true) || self.is_unfilled_spare(disk, &report);
         let was_left = crate::replaced::was_left(&self.places, disk)?;
-        let is_unknown = report.replica.is_none() && self.user_of(disk).is_none();
-        let content = is_unknown.then(|| crate::identity::content(disk.as_ref())).transpose()?;
+        let content = match self.user_of(disk) {
+            None if report.replica.is_none() => Some(crate::identity::content(disk.as_ref())?),
+            Some(entry) if lock(&entry.live).is_none() => {
+                let spec = lock(&entry.spec).clone();
+                crate::identity::blank_replica(&spec)?
+            }
+            None | Some(_) => None,
+        };
         Ok(DiskReport { untouched, lacks_data, was_left, content, ..report })
     }
 

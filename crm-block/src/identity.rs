@@ -5,7 +5,7 @@
 //! that the metadata has for this disk. If the volume fills the disk, no label is written.
 
 use crate::disk::Disk;
-use crate::store::Memory;
+use crate::store::{Memory, own_disk};
 use crate::sums::Sums;
 use crm_proto::block::{DiskContent, VolumeSpec};
 use crm_replica::activity::EXTENT_BLOCKS;
@@ -218,6 +218,18 @@ pub(crate) fn is_used(disk: &Disk, size: u64) -> io::Result<bool> {
     let area = crate::area::place(length, size).map_or(length, |place| place.room);
     Ok([size, length].into_iter().any(|end| disk.used_blocks(end).next().is_some())
         || [0..size, size..area, area..length].into_iter().any(|part| disk.begins_with_data(part)))
+}
+
+/// Tells whether a stopped replica on a plain disk has only zeroes. Any other content belongs to
+/// its volume, and is not reported.
+pub(crate) fn blank_replica(spec: &VolumeSpec) -> io::Result<Option<DiskContent>> {
+    if spec.thin {
+        return Ok(None);
+    }
+    let disk = Disk::open_to_read(Path::new(own_disk(spec)))?;
+    let size = spec.size_bytes;
+    let has_data = disk.used_blocks(size).next().is_some() || disk.begins_with_data(0..size);
+    Ok((!has_data).then_some(DiskContent::Blank))
 }
 
 /// Tells by samples what a disk holds.

@@ -110,6 +110,7 @@ pub(crate) enum Ending {
 ///
 /// # Errors
 /// When the daemon cannot start, or membership has failed permanently.
+#[expect(clippy::too_many_lines, reason = "one line for each task and each field")]
 pub(crate) async fn run() -> anyhow::Result<Ending> {
     crm_membership::settle(&Settings::path()).context("archive the discarded history")?;
     let settings = Settings::load(&Settings::path()).context("read the node's settings")?;

@@ -5,11 +5,11 @@
 //! one rule: a disk that may still have the data of a deleted volume is overwritten only from a
 //! disk that has all of it.
 
-use super::{Inspect, unknown};
+use super::Inspect;
 use crm_core::cib::{Cib, Replica, Volume, pool_of};
 use crm_core::refusal::{Code, Refusal};
-use crm_core::report::NoReport;
 use crm_core::report::replicas::report;
+use crm_core::report::{DiskContent, NoReport};
 use crm_core::storage::PoolDisk;
 use crm_core::store::{Retired, State};
 
@@ -352,7 +352,7 @@ pub(super) fn waits(state: &State, volume: &str, node: &str) -> bool {
 
 /// Returns whether the disk of a replica was taken. For a source, that happens without a person
 /// only if the disk was found whole.
-pub(super) fn is_taken(state: &State, volume: &str, node: &str) -> bool {
+fn is_taken(state: &State, volume: &str, node: &str) -> bool {
     state.replicas.get(volume).is_some_and(|known| known.takes.contains_key(node))
 }
 
@@ -497,7 +497,34 @@ pub(super) fn keep_order(
     }
     if last_user(state, source).is_none() && after.replicas.contains(source) && !before.assume_clean
     {
-        unknown::keep_source(state, name, (source, next), inspect)?;
+        keep_source(state, name, (source, next), inspect)?;
     }
     if force { Ok(()) } else { keep_data(state, after, next, inspect) }
+}
+
+/// Refuses to put another disk before a `source` that has data, and has not started. Its node may
+/// have accepted it, and does not look at it again.
+fn keep_source(
+    state: &State,
+    name: &str,
+    (source, next): (&Replica, &Replica),
+    inspect: Inspect<'_>,
+) -> Result<(), Refusal> {
+    let Replica { node, disk } = source;
+    let is_guarded = state.replicas.get(name).is_some_and(|known| known.unseen.contains(node))
+        || report(state, name, node).is_some_and(|said| said.refused);
+    if !is_plain(state, source)
+        || is_guarded && !is_taken(state, name, node)
+        || inspect(source).is_ok_and(|it| it.content == Some(DiskContent::Blank))
+    {
+        return Ok(());
+    }
+    let why = format!(
+        "nothing was changed: {name} is to start with the data in {disk} on {node}, and {} would overwrite it",
+        next.node
+    );
+    let remedy = format!(
+        "keep {node} as the first replica until {name} has started; to start with another disk, run `crm configure delete {name}` first"
+    );
+    Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy))
 }

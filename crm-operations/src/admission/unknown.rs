@@ -5,10 +5,9 @@
 //! looks with the disk open, so this also holds for one that is out of reach at the commit.
 
 use super::Inspect;
-use super::source::{earlier, has_started, is_plain, is_taken, last_user, waits};
+use super::source::{earlier, has_started, is_plain, last_user, waits};
 use crm_core::cib::{Replica, Volume};
 use crm_core::refusal::{Code, Refusal};
-use crm_core::report::replicas::report;
 use crm_core::report::{DiskContent, DiskReport};
 use crm_core::store::{Command, Decision, State};
 
@@ -47,13 +46,13 @@ pub(super) fn decisions(
         // A file renames a volume. Its node notes how far the data goes when it releases the disk.
         let is_renamed =
             |old: &Volume| old.replicas.contains(own) && has_started(state, &old.name, &own.node);
-        if sources.contains(own) {
-            let is_noted = disk.untouched.is_some() || state.cib.volumes.iter().any(is_renamed);
-            return disk.bytes > new.size_bytes && !is_noted;
-        }
+        let stays = sources.contains(own)
+            && (disk.bytes <= new.size_bytes || state.cib.volumes.iter().any(is_renamed));
         // The guards of deleted volumes know what an untouched disk holds, unless its volume has
         // never started.
-        disk.untouched.is_none() || disk.lacks_data && last_user(state, own).is_none()
+        let is_known =
+            disk.untouched.is_some() && (!disk.lacks_data || last_user(state, own).is_some());
+        !(stays || is_known)
     };
     let unknown = new.replicas.iter().filter(joins).filter(may_lose_data);
     unknown.filter_map(|own| only_if_blank(state, &new.name, own)).collect()
@@ -84,37 +83,6 @@ pub(super) fn keep_raw_data(
     Err(Refusal::new(Code::DataLoss, why).about(&new.name).about(node).remedy(remedy))
 }
 
-fn has_unknown_data(disk: &DiskReport) -> bool {
-    disk.untouched.is_none() && disk.content.is_some_and(|content| content != DiskContent::Blank)
-}
-
-/// Refuses to put a disk that may be blank before a `source` that has not started. Its node may
-/// have accepted it with its data, and does not look at it again.
-pub(super) fn keep_source(
-    state: &State,
-    name: &str,
-    (source, next): (&Replica, &Replica),
-    inspect: Inspect<'_>,
-) -> Result<(), Refusal> {
-    let Replica { node, disk } = source;
-    let is_guarded = state.replicas.get(name).is_some_and(|known| known.unseen.contains(node))
-        || report(state, name, node).is_some_and(|said| said.refused);
-    if !is_plain(state, source)
-        || is_guarded && !is_taken(state, name, node)
-        || inspect(next).is_ok_and(|it| has_unknown_data(&it))
-    {
-        return Ok(());
-    }
-    let why = format!(
-        "nothing was changed: {name} is to start with the data in {disk} on {node}, and {} would overwrite it",
-        next.node
-    );
-    let remedy = format!(
-        "keep {node} as the first replica until {name} has started; if that disk is lost, run `crm configure delete {name}` first"
-    );
-    Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy))
-}
-
 /// Refuses an `entry` that puts a disk with unknown data first, and does not make it the source.
 /// The owner would take that disk in order to keep its data, and it would be overwritten.
 pub(super) fn order_holds(
@@ -129,11 +97,13 @@ pub(super) fn order_holds(
     let Some((before, first)) = before.zip(new.near().next()) else { return Ok(()) };
     let Replica { node, disk } = first;
     let is_passed = |head: &Replica| head.node != *node && new.replicas.contains(head);
+    let has_unknown_data = |disk: DiskReport| {
+        disk.untouched.is_none() && disk.content.is_some_and(|it| it != DiskContent::Blank)
+    };
     let is_at_risk = before.near().next().is_some_and(is_passed)
         && is_plain(state, first)
         && !has_started(state, name, node)
-        && inspect(first)
-            .map_or_else(|_| before.replicas.contains(first), |it| has_unknown_data(&it));
+        && inspect(first).map_or_else(|_| before.replicas.contains(first), has_unknown_data);
     if !is_at_risk {
         return Ok(());
     }

@@ -11,6 +11,8 @@ from .strangers import reinstall
 DISK = "/data/disks/sdb"
 PLUG = "mv /data/unplugged /data/disks"
 UNPLUG = "mv /data/disks /data/unplugged"
+STANDBY = "crm node standby alpha --wait && crm node standby beta --wait"
+ONLINE = "crm node online alpha && crm node online beta"
 
 
 def survive(o: Owner, room: str = LABELLED, is_raw: bool = False, is_managed: bool = False) -> str:
@@ -149,7 +151,7 @@ def order_is_corrected_too_late(o: Owner) -> None:
 def accepted_in_standby(o: Owner) -> str:
     """The disk with the data is listed first, and none starts. Returns the unchanged export."""
     text = survive(o, "16M", is_raw=True, is_managed=True)
-    o.must("crm node standby alpha --wait && crm node standby beta --wait")
+    o.must(STANDBY)
     o.must("crm apply -", text=on(text, *reversed(PAIR)))
     o.rest()
     return text
@@ -159,7 +161,7 @@ def accepted_in_standby(o: Owner) -> str:
 def order_goes_back_before_the_start(o: Owner) -> None:
     """The export follows the corrected file. Its blank disk does not become the source."""
     said = o.do("crm -F apply -", text=accepted_in_standby(o)).text
-    o.must("crm node online alpha && crm node online beta")
+    o.must(ONLINE)
     o.need_copies("r0", o.digest("beta", "/data/wanted"))
     need("keep beta as the first" in said, f"the order is not refused: {said}")
 
@@ -169,6 +171,27 @@ def order_goes_back_after_a_deletion(o: Owner) -> None:
     """The same if the volume is deleted in between."""
     text = accepted_in_standby(o)
     o.must("crm delete r0-disks --force")
-    o.must("crm node online alpha && crm node online beta")
+    o.must(ONLINE)
     o.rest()
     is_refused(o, "crm -F apply -", text)
+
+
+@case("own")
+def size_goes_back_after_a_deletion(o: Owner) -> None:
+    """The volume never started, so the log has no record of how far its data goes."""
+    text = on(accepted_in_standby(o), *reversed(PAIR))
+    o.must(f"crm delete r0-disks --force && {ONLINE}")
+    o.rest()
+    is_refused(o, "crm apply -", text.replace("size: 16MiB", "size: 8MiB"))
+
+
+@case("own")
+def order_is_corrected_in_time(o: Owner) -> None:
+    """A blank first disk that has not started gives way."""
+    text = survive(o, "16M", is_managed=True)
+    o.must(STANDBY)
+    is_refused(o, "crm apply -", text)
+    o.must("crm volume replace r0 beta --force")
+    o.must("crm apply -", text=on(text, *reversed(PAIR)))
+    o.must(ONLINE)
+    o.need_copies("r0", o.digest("beta", "/data/wanted"))
