@@ -83,8 +83,26 @@ pub fn parts<'a>(cib: &'a Cib, service: &'a str) -> Result<Parts<'a>, Refusal> {
 
 /// Returns whether a parameter of a resource names the device of a volume.
 fn opens(resource: &Primitive, volume: &Volume) -> bool {
-    let mut values = resource.params.pairs.iter().filter_map(|pair| pair.value.as_deref());
-    values.any(|value| volume.has_device(value))
+    let values = resource.params.pairs.iter().filter_map(|pair| pair.value.as_deref());
+    values
+        .flat_map(|value| value.split([' ', ',', '=', ':']).chain([value]))
+        .any(|word| volume.has_device(word))
+}
+
+/// Returns the outermost resources that colocations and orders tie to this one, at any distance.
+fn tied_to<'a>(cib: &'a Cib, id: &'a str) -> BTreeSet<&'a str> {
+    let tops = |c: &'a Constraint| {
+        Vec::from_iter(c.resources().into_iter().filter_map(|id| cib.top_of(id)).map(Resource::id))
+    };
+    let ties = cib.constraints.iter().filter(|c| !matches!(c, Constraint::Location(_)));
+    let ties = Vec::from_iter(ties.map(tops));
+    let mut tied = BTreeSet::new();
+    let mut next = vec![id];
+    while let Some(id) = next.pop() {
+        let near = ties.iter().filter(|ids| ids.contains(&id)).flatten().copied();
+        next.extend(near.filter(|other| tied.insert(*other)));
+    }
+    tied
 }
 
 /// Returns whether another resource may use a volume of `disk` without a constraint on it. It names
@@ -95,11 +113,7 @@ fn may_serve_another(cib: &Cib, service: &str, disk: &str) -> bool {
     let managers = named::managers(cib);
     let managed = managers.iter().filter(|(_, id)| top(id) == Some(disk));
     let volumes = Vec::from_iter(managed.filter_map(|(name, _)| cib.volume(name)));
-    let mut tied = BTreeSet::new();
-    let mut next = vec![service];
-    while let Some(id) = next.pop() {
-        next.extend(users(cib, id).into_iter().filter(|user| tied.insert(*user)));
-    }
+    let tied = tied_to(cib, service);
     let all = cib.primitives();
     let opens_one = |p: &Primitive| volumes.iter().any(|volume| opens(p, volume));
     let is_user = volumes
@@ -110,9 +124,8 @@ fn may_serve_another(cib: &Cib, service: &str, disk: &str) -> bool {
             p.agent.kind.as_str(),
             "Filesystem" | "LVM" | "LVM-activate" | "ZFS" | "crypt"
         );
-        (needs_a_disk || !is_user)
-            && managers.iter().all(|(_, id)| *id != p.id)
-            && !cib.volumes.iter().any(|volume| opens(p, volume))
+        let names_a_volume = cib.volumes.iter().any(|volume| opens(p, volume));
+        (!is_user || needs_a_disk && !names_a_volume) && managers.iter().all(|(_, id)| *id != p.id)
     };
     all.iter().any(|p| {
         let other = top(&p.id).filter(|id| ![service, disk].contains(id));

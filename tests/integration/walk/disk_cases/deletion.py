@@ -199,3 +199,35 @@ def delete_user_of_one_in_a_group(o: Owner) -> None:
     o.must("crm delete files --force")
     o.day()
     need(o.holders(data), "the volume of the guest is gone")
+
+
+def delete_address(o: Owner, rest: str) -> None:
+    """An address follows the volume b. `rest` configures a service of both a and b."""
+    o.create("a")
+    data = o.filled("b")
+    o.manage("a")
+    o.manage("b")
+    o.must("crm configure", text=f"""
+        primitive address Dummy
+        colocation c1 inf: address b-disks:Master
+        {rest}
+        commit
+        """)
+    o.must("crm delete address --force")
+    o.day()
+    need(o.holders(data), "the second volume of the service is gone")
+
+
+@case("own")
+def delete_address_of_a_following_volume(o: Owner) -> None:
+    """A guest is tied to its second volume only through the first."""
+    delete_address(o, """primitive guest Dummy
+        colocation c2 inf: b-disks:Master a-disks:Master
+        colocation c3 inf: guest a-disks:Master""")
+
+
+@case("own")
+def delete_address_of_a_log_device(o: Owner) -> None:
+    """A file system names its second volume among its options."""
+    delete_address(o, f"primitive files Filesystem device={device('a')} directory=/a fstype=xfs"
+                   f" options=\"noatime,logdev={device('b')}\" meta target-role=Stopped")
