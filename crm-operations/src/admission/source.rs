@@ -495,28 +495,30 @@ pub(super) fn keep_order(
         let remedy = format!("keep {node} as the first replica until {name} has started");
         return Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy));
     }
-    if last_user(state, source).is_none() && after.replicas.contains(source) && !before.assume_clean
-    {
-        keep_source(state, name, (source, next), inspect)?;
+    if last_user(state, source).is_none() && !before.assume_clean {
+        keep_source(state, after, (source, next), inspect)?;
     }
     if force { Ok(()) } else { keep_data(state, after, next, inspect) }
 }
 
-/// Refuses to put another disk before a `source` that has data, and has not started. Its node may
-/// have accepted it, and does not look at it again.
+/// Refuses to put another disk before a `source` that may have data, and has not started. Its node
+/// may have accepted it, and does not look at it again.
 fn keep_source(
     state: &State,
-    name: &str,
+    after: &Volume,
     (source, next): (&Replica, &Replica),
     inspect: Inspect<'_>,
 ) -> Result<(), Refusal> {
     let Replica { node, disk } = source;
-    let is_guarded = state.replicas.get(name).is_some_and(|known| known.unseen.contains(node))
-        || report(state, name, node).is_some_and(|said| said.refused);
-    if !is_plain(state, source)
-        || is_guarded && !is_taken(state, name, node)
-        || inspect(source).is_ok_and(|it| it.content == Some(DiskContent::Blank))
-    {
+    let name = &after.name;
+    // Another path may lead to the same disk.
+    let stays = after.replicas.iter().any(|replica| replica.node == *node);
+    let is_refused = report(state, name, node).is_some_and(|said| said.refused);
+    if !(stays && is_plain(state, source)) || is_refused && !is_taken(state, name, node) {
+        return Ok(());
+    }
+    let is_blank = inspect(source).is_ok_and(|it| it.content == Some(DiskContent::Blank));
+    if is_blank && after.replicas.contains(source) {
         return Ok(());
     }
     let why = format!(

@@ -195,3 +195,20 @@ def order_is_corrected_in_time(o: Owner) -> None:
     o.must("crm apply -", text=on(text, *reversed(PAIR)))
     o.must(ONLINE)
     o.need_copies("r0", o.digest("beta", "/data/wanted"))
+
+
+@case("own")
+def order_goes_back_under_another_path(o: Owner) -> None:
+    """The accepted disk gets a second name, before the other order or together with it."""
+    text = accepted_in_standby(o)
+    o.must(f"ln -s {DISK} /data/by-id", "beta")
+
+    def by_id(*nodes: str) -> str:
+        return on(text, *nodes).replace(f"beta: {DISK}", "beta: /data/by-id")
+
+    o.must("crm apply -", text=by_id("beta", "alpha"))
+    o.rest()
+    for file in (by_id("alpha", "beta"), text):
+        need("keep beta as the first" in o.apply(file).text, "the blank disk becomes the source")
+    o.must(ONLINE)
+    o.need_copies("r0", o.digest("beta", "/data/wanted"))
