@@ -1,14 +1,15 @@
 //! Reads snapshots and finds their differences, and writes frames to a file or a device.
 
-use crate::damage;
-use crate::frames::{CONTENT_MAX, Frame};
+use crate::frames::{CONTENT_MAX, Frame, Reader};
+use crate::{Error, damage};
 use crm_replica::stamp::Stamp;
 use ring::digest::{Context, SHA256};
 use rustix::fs::{Advice, FallocateFlags, SeekFrom};
 use rustix::io::Errno;
 use std::fs::File;
-use std::io;
+use std::io::{self, Read};
 use std::num::NonZeroU64;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
@@ -58,6 +59,29 @@ impl Image {
         scan(self, None, 0, &mut |_| Ok(true))
     }
 
+    /// Reads a whole increment. Returns whether this image would have the sender's data with it.
+    /// The stream of an earlier release does not tell, and counts as fitting.
+    ///
+    /// # Errors
+    /// The stream is damaged or short, or the image cannot be read.
+    pub fn fits(&self, increment: &mut Reader<impl Read>) -> Result<bool, Error> {
+        let mut sum = Context::new(&SHA256);
+        let keep = |sum: &mut Context, part: Range<u64>| {
+            read(self, None, part, &mut |at, bytes| add(sum, at, bytes), &mut |_| Ok(true))
+        };
+        let mut done = 0;
+        while let Some(frame) = increment.read()? {
+            let (Frame::Data(start, _) | Frame::Zero(start, _)) = frame;
+            keep(&mut sum, done..start.min(self.size))?;
+            if let Frame::Data(_, bytes) = &frame {
+                add(&mut sum, start, bytes);
+            }
+            done = increment.offset();
+        }
+        keep(&mut sum, done..self.size)?;
+        Ok(increment.fingerprint().is_none_or(|sent| sent == sum.finish().as_ref()))
+    }
+
     /// Returns where the next data may be. A device does not tell its holes.
     fn next_data(&self, offset: u64) -> io::Result<u64> {
         match rustix::fs::seek(&self.file, SeekFrom::Data(offset)) {
@@ -67,7 +91,7 @@ impl Image {
         }
     }
 
-    fn check_hole(&self, hole: std::ops::Range<u64>) -> io::Result<()> {
+    fn check_hole(&self, hole: Range<u64>) -> io::Result<()> {
         self.stamp.as_ref().map_or(Ok(()), |stamp| damage::check_hole(&self.file, stamp, &hole))
     }
 
@@ -94,7 +118,7 @@ pub fn differences(
     offset: u64,
     each: &mut dyn FnMut(Frame) -> io::Result<bool>,
 ) -> io::Result<()> {
-    read(new, base, offset, &mut |_, _| {}, each)
+    read(new, base, offset..new.size, &mut |_, _| {}, each)
 }
 
 /// As [`differences`]. Returns the fingerprint of what `new` has from the offset on.
@@ -105,30 +129,33 @@ pub(crate) fn scan(
     each: &mut dyn FnMut(Frame) -> io::Result<bool>,
 ) -> io::Result<Vec<u8>> {
     let mut sum = Context::new(&SHA256);
-    let mut add = |offset: u64, bytes: &[u8]| {
-        for (at, block) in (offset..).step_by(BLOCK).zip(bytes.chunks(BLOCK)) {
-            if *block != [0; BLOCK][..block.len()] {
-                sum.update(&at.to_be_bytes());
-                sum.update(block);
-            }
-        }
-    };
-    read(new, base, offset, &mut add, each)?;
+    read(new, base, offset..new.size, &mut |at, bytes| add(&mut sum, at, bytes), each)?;
     Ok(sum.finish().as_ref().to_vec())
 }
 
-/// `seen` gets all that is read of `new`. The rest of it is zero.
+/// Adds the blocks that are not zero to a fingerprint.
+fn add(sum: &mut Context, offset: u64, bytes: &[u8]) {
+    for (at, block) in (offset..).step_by(BLOCK).zip(bytes.chunks(BLOCK)) {
+        if *block != [0; BLOCK][..block.len()] {
+            sum.update(&at.to_be_bytes());
+            sum.update(block);
+        }
+    }
+}
+
+/// `seen` gets all that is read of a part of `new`. The rest of that part is zero.
 fn read(
     new: &Image,
     base: Option<&Image>,
-    mut offset: u64,
+    part: Range<u64>,
     seen: &mut dyn FnMut(u64, &[u8]),
     each: &mut dyn FnMut(Frame) -> io::Result<bool>,
 ) -> io::Result<()> {
-    while offset < new.size {
+    let mut offset = part.start;
+    while offset < part.end {
         // What a volume has gained since its base is sent whole.
         let base = base.filter(|base| offset < base.size);
-        let limit = base.map_or(new.size, |base| base.size.min(new.size));
+        let limit = base.map_or(part.end, |base| base.size.min(part.end));
         let other = base.map_or(Ok(u64::MAX), |base| base.next_data(offset))?;
         let data = new.next_data(offset)?.min(other).clamp(offset, limit);
         let (end, frames) = if data > offset {
@@ -203,7 +230,7 @@ impl Target {
     ///
     /// # Errors
     /// It cannot be written.
-    pub fn clear(&self, part: std::ops::Range<u64>) -> io::Result<()> {
+    pub fn clear(&self, part: Range<u64>) -> io::Result<()> {
         if part.is_empty() {
             return Ok(());
         }

@@ -79,6 +79,9 @@ proptest! {
             let source = dir.path().join(step.to_string());
             let new = snapshot(&source, size, &history[..step]);
             let mut bytes = stream(&new, base.as_ref(), &header(size, 0));
+            if let Some(base) = &base {
+                prop_assert!(base.fits(&mut Reader::begin(&bytes[..]).unwrap().0).unwrap());
+            }
             let at = spot.index(bytes.len());
             if cut { bytes.truncate(at) } else { bytes[at] ^= 1 }
             let (result, done) = take(&bytes, &target);
@@ -99,6 +102,17 @@ fn a_sparse_terabyte_and_its_increment_have_only_their_data() {
     let new = snapshot(&dir.path().join("b"), size, &history);
     assert_eq!(stream(&base, None, &header(size, 0)).len() / 4096, 3);
     assert_eq!(stream(&new, Some(&base), &header(size, 0)).len() / 4096, 1);
+}
+
+#[test]
+fn an_increment_fits_a_damaged_base_only_if_it_covers_the_damage() {
+    let (dir, size) = (tempfile::tempdir().unwrap(), 1 << 40);
+    let with = |name, write| snapshot(&dir.path().join(name), size, &[vec![(0, 9, 1), write]]);
+    let bytes = stream(&with("new", (4, 2, 2)), Some(&with("base", (4, 2, 1))), &header(size, 0));
+    for (block, fits) in [(3, false), (4, true), (5, true), (6, false), (1 << 27, false)] {
+        let (mut increment, _) = Reader::begin(&bytes[..]).unwrap();
+        assert_eq!(with("damaged", (block, 1, 7)).fits(&mut increment).unwrap(), fits, "{block}");
+    }
 }
 
 #[test]

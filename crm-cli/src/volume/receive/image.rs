@@ -167,6 +167,26 @@ impl Files<'_> {
         ))
     }
 
+    /// Refuses an increment that is not whole, or would not turn the image into its snapshot.
+    fn must_fit(&self, (source, start): (&Path, u64)) -> Result<(), Fail> {
+        let path = self.whole;
+        let image = fs::metadata(path).and_then(|found| Image::open(path, found.len()));
+        match image.map_err(about(path))?.fits(&mut spool::open(source, start)?) {
+            Ok(true) => Ok(()),
+            Ok(false) => Err(Fail::with_remedy(
+                format!(
+                    "the increment does not fit {}, which is from another copy of its base; one of the two copies was damaged",
+                    path.display()
+                ),
+                "receive a full stream into a new image",
+            )),
+            Err(error) => Err(Fail::with_remedy(
+                format!("{}: {error}", source.display()),
+                "give it a whole stream of `crm volume send`",
+            )),
+        }
+    }
+
     /// Gives the image its name.
     fn finish(&self, file: &File, size: u64, note: &Note) -> Result<(), Fail> {
         must_be_free(self.whole)?;
@@ -179,13 +199,13 @@ impl Files<'_> {
     }
 }
 
-/// `read_ahead` checks the whole stream. Only a file can do that.
+/// `source` is the file that has the stream, and where it begins there. A pipe has none.
 pub(super) fn receive(
     shell: &mut Shell<'_>,
     path: &Path,
     stream: &mut Stream,
     header: &Header,
-    read_ahead: Option<impl FnOnce() -> Result<(), Fail>>,
+    source: Option<(&Path, u64)>,
 ) -> Result<(), Fail> {
     let files = Files {
         whole: path,
@@ -203,11 +223,13 @@ pub(super) fn receive(
     let target = Target { file: lock(present)?, blank: matches!(start, Start::Blank) };
     let mut spooled = None;
     if matches!(start, Start::Base) {
-        match read_ahead.filter(|_| header.from == 0) {
-            Some(read_ahead) => read_ahead()?,
-            None => spooled = Some(spool::collect(shell, &files.spool, stream, header)?),
+        let source = source.filter(|_| header.from == 0);
+        if source.is_none() {
+            spool::collect(shell, &files.spool, stream, header)?;
+            spooled = Some(spool::open(&files.spool, 0)?);
         }
         files.must_have_base(header)?;
+        files.must_fit(source.unwrap_or((&files.spool, 0)))?;
         must_be_only_name(path, &target.file)?;
     }
     if !part.exists() {

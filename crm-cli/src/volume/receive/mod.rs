@@ -11,7 +11,7 @@ use crate::shell::Shell;
 use crate::storage::talk::about;
 use crm_backup::{Header, Reader};
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, IsTerminal, Read, Seek, SeekFrom};
+use std::io::{self, BufRead, BufReader, IsTerminal, Read};
 use std::path::Path;
 
 pub(super) fn run(shell: &mut Shell<'_>, args: &VolumeReceive) -> Result<(), Fail> {
@@ -41,8 +41,7 @@ pub(super) fn run(shell: &mut Shell<'_>, args: &VolumeReceive) -> Result<(), Fai
         let said = match (&args.name, &args.image) {
             (Some(name), _) => volume::receive(shell, name, &args.placing, &mut stream, &header)?,
             (None, Some(path)) => {
-                let read_ahead = file.map(|file| move || is_whole(file, start).map_err(wrong));
-                image::receive(shell, path, &mut stream, &header, read_ahead)?;
+                image::receive(shell, path, &mut stream, &header, file.map(|file| (file, start)))?;
                 format!("{} has the data of {what}", path.display())
             }
             (None, None) => {
@@ -65,14 +64,6 @@ pub(super) fn run(shell: &mut Shell<'_>, args: &VolumeReceive) -> Result<(), Fai
             return has_no_gap(&checked);
         }
     }
-}
-
-/// Checks the stream that begins at an offset of a file.
-fn is_whole(path: &Path, start: u64) -> Result<(), crm_backup::Error> {
-    let mut file = File::open(path)?;
-    file.seek(SeekFrom::Start(start))?;
-    let (mut stream, _) = Reader::begin(BufReader::new(file))?;
-    stream.skip()
 }
 
 /// Refuses streams that look like a whole backup, because one of them is full, and lack the base of

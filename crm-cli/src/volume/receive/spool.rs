@@ -8,7 +8,7 @@ use crate::storage::send::progress;
 use crate::storage::talk::about;
 use crm_backup::{Header, Reader, Writer};
 use std::fs::File;
-use std::io::{BufReader, Read, Seek};
+use std::io::{BufReader, Read, Seek, SeekFrom};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
@@ -23,16 +23,16 @@ pub(super) fn remove(path: &Path, header: &Header) -> Result<(), Fail> {
     if is_spent { std::fs::remove_file(path).map_err(about(path)) } else { Ok(()) }
 }
 
-/// Adds a stream to what a file has of it. Returns the whole stream, which is durable then.
+/// Adds a stream to what a file has of it. All of it is durable then.
 pub(super) fn collect(
     shell: &mut Shell<'_>,
     path: &Path,
     stream: &mut Stream,
     header: &Header,
-) -> Result<Stream, Fail> {
+) -> Result<(), Fail> {
     let open =
         File::options().read(true).write(true).create(true).truncate(false).mode(0o600).open(path);
-    let mut file = open.map_err(about(path))?;
+    let file = open.map_err(about(path))?;
     match Writer::reopen(&file, &file, &from_start(header)).map_err(about(path))? {
         Some(mut out) => {
             gapless(header, out.offset())?;
@@ -46,7 +46,13 @@ pub(super) fn collect(
         }
         None => stream.skip().map_err(|error| broken_off(&error, header, stream.offset()))?,
     }
-    file.sync_all().and_then(|()| file.rewind()).map_err(about(path))?;
+    file.sync_all().map_err(about(path))
+}
+
+/// Opens the stream that begins at an offset of a file.
+pub(super) fn open(path: &Path, start: u64) -> Result<Stream, Fail> {
+    let mut file = File::open(path).map_err(about(path))?;
+    file.seek(SeekFrom::Start(start)).map_err(about(path))?;
     let input: Box<dyn Read> = Box::new(file);
     Ok(Reader::begin(BufReader::new(input)).map_err(about(path))?.0)
 }

@@ -4,7 +4,7 @@ from kit.cluster import device
 from kit.host import until, within
 
 from .case import case
-from .owner import Owner, need
+from .owner import Owner, need, scribble_line
 
 
 @case("own")
@@ -139,3 +139,22 @@ def resumed_from_failing_copy(o: Owner) -> None:
            f" conv=notrunc,fsync && test -s /lab/s.crm.part && {send}")
     said = o.do("crm volume receive --image /data/s.img --from /lab/s.crm")
     need(said.code == 0, f"the backup cannot be restored: {said.text}")
+
+
+@case("own", only="directory")
+def increment_to_a_rescued_image(o: Owner) -> None:
+    """The image is from a damaged copy, so an increment to a good one does not fit. It stays."""
+    o.filled("r0")
+    o.snapshot("r0")
+    o.must(f"dd if=/dev/urandom of={o.copies('r0@s')['alpha']} bs=4k seek=300 count=1"
+           " conv=notrunc,fsync")
+    receive = "crm volume receive --image /data/s.img"
+    o.must(f"crm --force volume send r0@s | {receive}")
+    data = o.digest("alpha", "/data/s.img")
+    o.using("r0", scribble_line("r0", 1))
+    o.snapshot("r0", "t")
+    o.must("crm volume send r0@t --base s --to /lab/t.crm", "beta")
+    for line in (f"{receive} --from /lab/t.crm", f"cat /lab/t.crm | {receive}"):
+        said = o.do(line)
+        need(o.digest("alpha", "/data/s.img") == data, "the image is spoilt")
+        need(said.code and "does not fit" in said.text, f"it does not say why: {said.text}")
