@@ -81,10 +81,13 @@ pub fn parts<'a>(cib: &'a Cib, service: &'a str) -> Result<Parts<'a>, Refusal> {
     Ok(Parts { resources, volumes, rest })
 }
 
-/// Returns whether a parameter of a resource names the device of a volume.
+/// Returns whether a parameter of a resource names the device of a volume, under any rule.
 fn opens(resource: &Primitive, volume: &Volume) -> bool {
-    let values = resource.params.pairs.iter().filter_map(|pair| pair.value.as_deref());
+    let blocks = resource.params.blocks();
+    let written = blocks.iter().flat_map(|block| &block.pairs).map(|pair| &pair.value);
+    let values = resource.params.pairs.iter().map(|pair| &pair.value).chain(written);
     values
+        .filter_map(Option::as_deref)
         .flat_map(|value| value.split([' ', ',', '=', ':']).chain([value]))
         .any(|word| volume.has_device(word))
 }

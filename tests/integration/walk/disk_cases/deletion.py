@@ -231,3 +231,12 @@ def delete_address_of_a_log_device(o: Owner) -> None:
     """A file system names its second volume among its options."""
     delete_address(o, f"primitive files Filesystem device={device('a')} directory=/a fstype=xfs"
                    f" options=\"noatime,logdev={device('b')}\" meta target-role=Stopped")
+
+
+@case("own")
+def delete_address_of_a_device_under_a_rule(o: Owner) -> None:
+    """A file system names the volume only in parameters that hold on one node."""
+    delete_address(o, "primitive files Filesystem"
+                   f" params 2: rule #uname eq alpha device={device('b')}"
+                   f" params 1: device={device('a')} directory=/a fstype=ext4"
+                   " meta target-role=Stopped")
