@@ -214,7 +214,7 @@ impl Disk {
     }
 
     /// Returns whether one of the first [`SEARCHED_MIB`] of a range is not zero, or cannot be read.
-    /// Holes do not count, so data anywhere in a sparse file is found.
+    /// Holes do not count towards that limit.
     pub(crate) fn begins_with_data(&self, mut range: Range<u64>) -> bool {
         for _ in 0..SEARCHED_MIB {
             range.start += self.hole(&range);

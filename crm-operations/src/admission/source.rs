@@ -513,7 +513,9 @@ fn keep_source(
     let name = &after.name;
     // Another path may lead to the same disk.
     let stays = after.replicas.iter().any(|replica| replica.node == *node);
-    let is_refused = report(state, name, node).is_some_and(|said| said.refused);
+    // Any other refusal may be about a later change, such as a new size.
+    let code = report(state, name, node).and_then(|said| said.code);
+    let is_refused = code.as_deref() == Some("foreign-disk") && after.replicas.contains(source);
     if !(stays && is_plain(state, source)) || is_refused && !is_taken(state, name, node) {
         return Ok(());
     }

@@ -96,7 +96,8 @@ pub(super) fn order_holds(
     let before = present.or_else(|| earlier(state, new).map(|old| &old.volume));
     let Some((before, first)) = before.zip(new.near().next()) else { return Ok(()) };
     let Replica { node, disk } = first;
-    let is_passed = |head: &Replica| head.node != *node && new.replicas.contains(head);
+    let is_passed =
+        |head: &Replica| head.node != *node && new.replicas.iter().any(|r| r.node == head.node);
     let has_unknown_data = |disk: DiskReport| {
         disk.untouched.is_none() && disk.content.is_some_and(|it| it != DiskContent::Blank)
     };

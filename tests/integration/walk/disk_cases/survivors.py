@@ -212,3 +212,14 @@ def order_goes_back_under_another_path(o: Owner) -> None:
         need("keep beta as the first" in o.apply(file).text, "the blank disk becomes the source")
     o.must(ONLINE)
     o.need_copies("r0", o.digest("beta", "/data/wanted"))
+
+
+@case("own")
+def order_and_path_are_corrected_too_late(o: Owner) -> None:
+    """The file also gives the blank disk its stable name."""
+    text = survive(o)
+    start(o, text)
+    o.must(f"ln -s {DISK} /data/by-id")
+    text = on(text, *reversed(PAIR)).replace(f"alpha: {DISK}", "alpha: /data/by-id")
+    said = o.do("crm -F apply -", text=text).text
+    need("whatever the order" in said, f"the order seems to be corrected: {said}")
