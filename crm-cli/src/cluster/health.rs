@@ -31,6 +31,7 @@ pub(crate) fn run(shell: &mut Shell<'_>) -> Result<(), Fail> {
 mod tests {
     use crate::test_bed::{Bed, Scratch};
     use crm_core::cib::Role;
+    use crm_core::report::{DiskState, ReplicaReport};
     use crm_core::store::Command;
 
     const TEXT: &str = "\
@@ -72,6 +73,23 @@ commit
     #[test]
     fn a_healthy_cluster_has_no_problems() {
         assert_eq!(health(&mut bed()), (0, "no problems\n".to_owned()));
+    }
+
+    #[test]
+    fn a_replica_that_has_not_met_the_primary_is_a_problem() {
+        let mut bed = bed();
+        let day0 = bed.state.cib.volume("r0").unwrap().day0;
+        let mut report = |node: &str, disk, primary| {
+            let report = ReplicaReport { primary, ..ReplicaReport::new(disk, day0) };
+            let attrs = &mut bed.state.status.nodes.get_mut(node).unwrap().attrs;
+            attrs.insert(ReplicaReport::attribute("r0"), serde_json::to_string(&report).unwrap());
+            health(&mut bed).1
+        };
+        report("alpha", DiskState::UpToDate, false);
+        assert_eq!(report("delta", DiskState::Consistent, false), "no problems\n");
+        let said = report("alpha", DiskState::UpToDate, true);
+        assert!(said.contains("delta has not connected to the primary"), "{said}");
+        assert_eq!(report("delta", DiskState::UpToDate, false), "no problems\n");
     }
 
     #[test]

@@ -7,7 +7,7 @@ use crate::status::picture::Picture;
 use crate::status::replicas::{self, Condition};
 use crate::status::volume_troubles::{self, Trouble};
 use crm_core::refusal::Refusal;
-use crm_core::report::StatusReply;
+use crm_core::report::{DiskState, StatusReply};
 use std::collections::BTreeSet;
 
 fn problem(code: Code, volume: &str, what: &str) -> Problem {
@@ -59,12 +59,26 @@ fn links(reply: &StatusReply) -> Vec<Problem> {
     down.into_iter().map(problem).collect()
 }
 
+/// Returns whether a replica has yet to compare its data with that of a primary. After a quick
+/// reboot, the in-sync record may name it although a resync is still to be reported.
+fn awaits_primary(reply: &StatusReply, name: &str, node: &str) -> bool {
+    let report = |node: &str| replicas::of(reply, name, node);
+    let mut living =
+        reply.state.cib.volume(name).into_iter().flat_map(|v| replicas::living(reply, v));
+    report(node).is_some_and(|own| own.disk == DiskState::Consistent)
+        && living.any(|other| other != node && report(other).is_some_and(|it| it.primary))
+}
+
 fn replica(reply: &StatusReply, volume: &str, node: &str) -> Option<Problem> {
     let look = format!("crm volume status {volume}");
     if let Some(fault) = replicas::of(reply, volume, node).and_then(|report| report.problem) {
         return Some(problem(Code::ReplicaFault, volume, &format!("{node}: {fault}")).remedy(look));
     }
     match replicas::condition(reply, volume, node) {
+        Condition::UpToDate if awaits_primary(reply, volume, node) => {
+            let what = format!("{node} has not connected to the primary");
+            Some(problem(Code::ReplicaBehind, volume, &what).remedy(look))
+        }
         // The node has a problem of its own.
         Condition::UpToDate | Condition::Unknown => None,
         Condition::Follows | Condition::CatchesUp => None,
