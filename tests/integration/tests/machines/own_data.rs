@@ -142,7 +142,8 @@ fn container_with_nfs(test: &str, options: &str) -> Result<Machines> {
     let instead = [("128M", "400M"), ("--root /opt/container", &create)];
     let mut page = Reader::open(&machines, "tasks/containers.md", &instead)?;
     page.up_to("resource move")?;
-    machines.run("alpha", "echo kept >/var/lib/crm-containers/nfs1/root/data/file; sync")?;
+    machines
+        .run("alpha", "cd /var/lib/crm-containers/nfs1/root/data; echo kept >file; sync -f .")?;
     serves(&machines, "alpha")?;
     machines.healthy("alpha")?;
     // This process has a copy of the mount, which would keep the volume on alpha.
@@ -227,7 +228,8 @@ fn a_container_on_three_nodes_is_moved_through_the_web_and_stays_after_a_power_c
     }
     machines.form(&["delta", "gamma"])?;
     Reader::open(&machines, "setups/nfs-container.md", &[("128M", "400M --yes")])?.finish()?;
-    machines.run("alpha", "echo kept >/var/lib/crm-containers/nfs1/root/data/file; sync")?;
+    machines
+        .run("alpha", "cd /var/lib/crm-containers/nfs1/root/data; echo kept >file; sync -f .")?;
     serves(&machines, "alpha")?;
     machines.healthy("alpha")?;
     machines.run("alpha", "crm configure show nfs1-guest | grep 'max-restart=1 max-relocate=2'")?;

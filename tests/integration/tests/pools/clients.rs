@@ -48,7 +48,7 @@ fn a_volume_is_mounted_anywhere_and_carries_a_service_there() -> Result<()> {
     let page = CLIENTS.replace("/mnt", "/run/m");
     let said = follow(&bed, &page, "## Mount it anywhere")?;
     ensure!(said.contains("clients: [ gamma ]  auto-promote  gamma writes, served by"), "{said}");
-    bed.sh("gamma", &format!("mount {DEVICE} /run/m && touch /run/m/second && sync"))?;
+    bed.sh("gamma", &format!("mount {DEVICE} /run/m && touch /run/m/second && sync -f /run/m"))?;
     bed.sh("alpha", &format!("! mount {DEVICE} /run/m"))?;
     bed.sh("delta", &format!("! dd if=/dev/zero of={DEVICE} bs=4k count=1 oflag=direct"))?;
     bed.refuses("alpha", "crm volume set shared auto-promote=false", "is in use on gamma")?;
@@ -77,7 +77,7 @@ fn a_volume_is_mounted_anywhere_and_carries_a_service_there() -> Result<()> {
          order after Mandatory: web-disks:promote web:start\ncommit\nE",
     )?;
     follow(&bed, CLIENTS, "## Run a service on a client")?;
-    bed.soon("gamma", "mountpoint /run/m && touch /run/m/there && sync")?;
+    bed.soon("gamma", "mountpoint /run/m && touch /run/m/there && sync -f /run/m")?;
     bed.soon("alpha", "crm status --check || crm status | grep -q 'web .*gamma'")?;
     let first = lease(&bed.state()?, "web-data").server.context("no server")?.node;
     bed.sh("gamma", &format!("crm node standby {first} --wait && touch /run/m/later && sync /run/m/later && mountpoint /run/m"))?;
@@ -139,7 +139,9 @@ fn a_client_loses_no_write_while_its_servers_fail() -> Result<()> {
     net::cut(bed.lab(), "gamma")?;
     bed.soon(
         "alpha",
-        &format!("mount {DEVICE} /run/m && cp /run/m/n /run/n && echo new >/run/m/n && sync"),
+        &format!(
+            "mount {DEVICE} /run/m && cp /run/m/n /run/n && echo new >/run/m/n && sync -f /run/m"
+        ),
     )?;
     net::mend(bed.lab(), "gamma")?;
     bed.soon("gamma", "grep . /run/count.log")?;

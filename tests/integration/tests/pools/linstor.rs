@@ -17,7 +17,10 @@ fn page() -> String {
 
 /// Holds all `crmd` still for a moment, and writes meanwhile.
 fn write_without_the_control_plane(bed: &Bed) -> Result<()> {
-    bed.sh("gamma", "mount /dev/crm/by-name/archive /run/m && touch /run/m/first && sync")?;
+    bed.sh(
+        "gamma",
+        "mount /dev/crm/by-name/archive /run/m && touch /run/m/first && sync -f /run/m",
+    )?;
     let signal =
         |signal| NODES.iter().try_for_each(|n| node::signal(bed.lab(), n, "daemon", signal));
     signal("STOP")?;

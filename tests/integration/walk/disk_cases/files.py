@@ -106,7 +106,8 @@ def many_volumes(o: Owner) -> None:
 @case("own")
 def export_on_used_plain_disk(o: Owner) -> None:
     """A replica has left the pools. In a new cluster, its export starts no unequal copies."""
-    o.must("head -c 16M /dev/urandom >/data/plain && truncate -s 32M /data/plain && sync", "beta")
+    o.must("head -c 16M /dev/urandom >/data/plain && truncate -s 32M /data/plain && sync -f /data",
+           "beta")
     volume = """volumes:
   r0:
     size: 16MiB

@@ -141,11 +141,12 @@ def data_without_signature(o: Owner) -> None:
 @case("own", only="directory")
 def data_without_signature_away(o: Owner) -> None:
     """The same while that node is off. It refuses its disk when it returns, but no blank one."""
-    o.must("head -c 16M /dev/urandom >/data/raw; truncate -s 32M /data/{raw,blank}; sync", "beta")
+    o.must("head -c 16M /dev/urandom >/data/raw; truncate -s 32M /data/{raw,blank}; sync -f /data",
+           "beta")
     data = o.digest("beta", "/data/raw")
     o.do("crm configure load update -",
          text="volume late size=16M replica=alpha:/data/late replica=beta:/data/mount/late\n")
-    o.must("cd /data && mkdir new && cp raw new/late && mv -T new mount && sync", "beta")
+    o.must("cd /data && mkdir new && cp raw new/late && mv -T new mount && sync -f /data", "beta")
     o.lose("beta")
     o.must("crm configure load update -", text="".join(
         f"volume {name} size=16M replica=alpha:/data/{name} replica=beta:/data/{name}\n"

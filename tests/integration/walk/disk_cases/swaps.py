@@ -164,14 +164,14 @@ def force_and_boot(o: Owner, megabytes: int, new_disk: str) -> None:
     """beta boots between `--force` and the start of `r0`. A file system gets the disk's name."""
     for node in PAIR:
         o.must(f"truncate -s {megabytes}M /data/sdb", node)
-    o.must("truncate -s 32M /data/sdc && mkfs.ext4 -q /data/sdc && sync", "beta")
+    o.must("truncate -s 32M /data/sdc && mkfs.ext4 -q /data/sdc && sync -f /data", "beta")
     stranger = o.digest("beta", "/data/sdc")
     o.must("crm volume create r0 16M --replica alpha:/data/sdb --replica beta:/data/sdb --wait")
     data = o.fill("r0")
     o.need_copies("r0", data)
     o.manage("r0")
     o.must("crm resource stop r0-disks --wait")
-    o.must(f"cd /data && rm sdb && {new_disk} && sync", "beta")
+    o.must(f"cd /data && rm sdb && {new_disk} && sync -f /data", "beta")
     o.do("crm volume replace r0 beta --force")
     o.rest()
     o.lose("beta")
@@ -206,7 +206,8 @@ def refused_force_ends_at_boot(o: Owner) -> None:
     o.must("cd /data && truncate -s 32M sdb sdc && ln -s sdb id-solo && mkfs.ext4 -q sdc", "beta")
     stranger = o.digest("beta", "/data/sdc")
     o.must("crm volume create r0 16M --replica alpha:/data/r0 --wait")
-    o.must("crm volume create solo 16M --replica beta:/data/id-solo --wait && sync", "beta")
+    o.must("crm volume create solo 16M --replica beta:/data/id-solo --wait && sync -f /data",
+           "beta")
     o.fill("r0")
     o.do("crm volume add-replica r0 beta:/data/sdb")
     need(o.do("crm volume replace r0 beta --force").code != 0, "the disk of `solo` was taken")
@@ -218,7 +219,7 @@ def refused_force_ends_at_boot(o: Owner) -> None:
 @case("own")
 def create_force_for_absent_node(o: Owner) -> None:
     """`create --force` overwrites nothing on a node that is away."""
-    o.must("truncate -s 32M /data/sdb /data/sdc && mkfs.ext4 -q /data/sdc && sync", "beta")
+    o.must("truncate -s 32M /data/sdb /data/sdc && mkfs.ext4 -q /data/sdc && sync -f /data", "beta")
     stranger = o.digest("beta", "/data/sdc")
     o.lose("beta")
     o.must("crm volume create r0 16M --replica alpha:/data/r0 --replica beta:/data/sdb --force")

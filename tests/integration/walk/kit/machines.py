@@ -98,7 +98,8 @@ class Machines:
     def make_devices(self) -> None:
         """A machine has neither ublk nor NBD, so its volumes use FUSE and any free loop device."""
         for name in ("null", "zero", "full", "random", "urandom", "fuse", "loop-control"):
-            os.mknod(self.dir / "dev" / name, stat.S_IFCHR | 0o666, os.stat(f"/dev/{name}").st_rdev)
+            os.mknod(self.dir / "dev" / name, stat.S_IFCHR, os.stat(f"/dev/{name}").st_rdev)
+            os.chmod(self.dir / "dev" / name, 0o666)
         for minor in range(256):
             device = os.makedev(LOOP_MAJOR, minor)
             os.mknod(self.dir / f"dev/loop{minor}", stat.S_IFBLK | 0o600, device)
