@@ -77,7 +77,11 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &VolumeSend) -> Result<(), Fail> 
         ));
     }
     let mut new = open(shell, &status.me, snapshot)?;
-    if !shell.force {
+    if shell.force {
+        shell.ui.say(
+            "warning: this copy is not checked; if it is damaged, make the next stream a full one",
+        );
+    } else {
         new.check_as(snapshot.id, snapshot.cause == Cause::Rollback)
             .map_err(|error| damaged(&args.snapshot, &error.into()))?;
     }

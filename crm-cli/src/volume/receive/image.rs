@@ -3,7 +3,7 @@
 //! An image has its name only while it is whole. Otherwise it is `FILE.part`, with a note of its
 //! own. So nobody takes a mixture for a backup, and no stream goes on in another file.
 
-use super::note::{Note, Stream, check, fill, gapless};
+use super::note::{Note, Stream, check, fill, fingerprint, gapless};
 use super::spool;
 use crate::fail::Fail;
 use crate::shell::Shell;
@@ -167,24 +167,29 @@ impl Files<'_> {
         ))
     }
 
-    /// Refuses an increment that is not whole, or would not turn the image into its snapshot.
-    fn must_fit(&self, (source, start): (&Path, u64)) -> Result<(), Fail> {
-        let path = self.whole;
-        let image = fs::metadata(path).and_then(|found| Image::open(path, found.len()));
-        match image.map_err(about(path))?.fits(&mut spool::open(source, start)?) {
-            Ok(true) => Ok(()),
-            Ok(false) => Err(Fail::with_remedy(
-                format!(
-                    "the increment does not fit {}, which is from another copy of its base; one of the two copies was damaged",
-                    path.display()
-                ),
-                "receive a full stream into a new image",
-            )),
-            Err(error) => Err(Fail::with_remedy(
-                format!("{}: {error}", source.display()),
-                "give it a whole stream of `crm volume send`",
-            )),
+    /// Refuses an increment that is not whole. Returns whether it turns the image into its
+    /// snapshot.
+    fn fits(&self, (source, start): (&Path, u64), header: &Header) -> Result<bool, Fail> {
+        let path = self.present();
+        let size = fs::metadata(path).map_err(about(path))?.len().min(header.size_bytes);
+        let image = Image::open(path, size).map_err(about(path))?;
+        image.fits(&mut spool::open(source, start)?).map_err(|error| {
+            let why = format!("{}: {error}", source.display());
+            Fail::with_remedy(why, "give it a whole stream of `crm volume send`")
+        })
+    }
+
+    fn misfit(&self) -> Fail {
+        let why = format!(
+            "the increment does not fit {}, which is from another copy of its base; one of the two copies was damaged",
+            self.present().display()
+        );
+        let mut remedy = "receive a full stream into a new image; if there is none, `crm --force volume receive` takes this one, and some blocks stay wrong".to_owned();
+        if self.spool.exists() {
+            remedy =
+                format!("{remedy}. To try another sender, first remove {}", self.spool.display());
         }
+        Fail::with_remedy(why, remedy)
     }
 
     /// Gives the image its name.
@@ -221,16 +226,29 @@ pub(super) fn receive(
     }
     let present = if matches!(start, Start::Blank) { part } else { files.present() };
     let target = Target { file: lock(present)?, blank: matches!(start, Start::Blank) };
+    let is_base = matches!(start, Start::Base);
+    // What another copy writes to a part would stay there, and the first stream would not fit.
+    let may_differ =
+        header.base.is_some() && header.from == 0 && (header.copy.is_some() || shell.force);
     let mut spooled = None;
-    if matches!(start, Start::Base) {
+    let mut fits = true;
+    if is_base || may_differ {
         let source = source.filter(|_| header.from == 0);
         if source.is_none() {
+            if !is_base {
+                spool::must_be_spare(&files.spool, header)?;
+            }
             spool::collect(shell, &files.spool, stream, header)?;
             spooled = Some(spool::open(&files.spool, 0)?);
         }
-        files.must_have_base(header)?;
-        files.must_fit(source.unwrap_or((&files.spool, 0)))?;
-        must_be_only_name(path, &target.file)?;
+        if is_base {
+            files.must_have_base(header)?;
+        }
+        fits = files.fits(source.unwrap_or((&files.spool, 0)), header)?;
+        if !(fits || shell.force) {
+            return Err(files.misfit());
+        }
+        must_be_only_name(present, &target.file)?;
     }
     if !part.exists() {
         note.write(&part_note).map_err(about(&part_note))?;
@@ -245,7 +263,13 @@ pub(super) fn receive(
     fill(shell, (stream, header), &target, &mut note, &part_note).inspect_err(|_| {
         shell.ui.say(&format!("{} is not whole; the next attempt writes to it", part.display()));
     })?;
-    let content = Some((header.size_bytes, check(stream, header, part)?));
+    let found = if fits {
+        check(stream, header, part)?
+    } else {
+        shell.ui.say("warning: the increment does not fit, so some blocks of the image are wrong");
+        fingerprint(header, part)?
+    };
+    let content = Some((header.size_bytes, found));
     files.finish(&target.file, header.size_bytes, &Note { whole: true, content, ..note })?;
     spool::remove(&files.spool, header)
 }

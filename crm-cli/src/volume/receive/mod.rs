@@ -74,11 +74,11 @@ fn has_no_gap(streams: &[Header]) -> Result<(), Fail> {
         let own = || streams.iter().filter(|other| other.volume == *volume);
         if let Some(base) = base
             && streams.iter().any(|other| other.base.is_none())
-            && streams.iter().all(|other| other.snapshot.id != base.id)
+            && streams.iter().all(|other| other.snapshot.id != base.id || other.from > 0)
         {
             let name = &snapshot.name;
             let base = &base.name;
-            let lack = match own().any(|other| other.snapshot.name == *base) {
+            let lack = match own().any(|other| other.snapshot.name == *base && other.from == 0) {
                 true => format!("another snapshot than the {base} that is here"),
                 false => format!("{base}, which is not here"),
             };

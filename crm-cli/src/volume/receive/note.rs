@@ -98,15 +98,19 @@ pub(super) fn broken_off(error: &crm_backup::Error, header: &Header, done: u64) 
     Fail::with_remedy(format!("not all was received: {error}"), remedy)
 }
 
+pub(super) fn fingerprint(header: &Header, written: &Path) -> Result<Vec<u8>, Fail> {
+    let image = Image::open(written, header.size_bytes);
+    image.and_then(|image| image.fingerprint()).map_err(about(written))
+}
+
 /// Reads back what was written, and compares it with what the sender had. Returns its fingerprint.
 pub(super) fn check(stream: &Stream, header: &Header, written: &Path) -> Result<Vec<u8>, Fail> {
-    let image = Image::open(written, header.size_bytes);
-    let found = image.and_then(|image| image.fingerprint()).map_err(about(written))?;
+    let found = fingerprint(header, written)?;
     if stream.fingerprint().is_none_or(|sent| sent == found) {
         return Ok(found);
     }
     Err(Fail::with_remedy(
         format!("what was received is not the data of {}@{}", header.volume, header.snapshot.name),
-        "the target was changed meanwhile, or its disk is faulty: receive a full stream",
+        "the target was changed meanwhile, its disk is faulty, or a stream is from a damaged copy: receive a full stream",
     ))
 }

@@ -158,3 +158,31 @@ def increment_to_a_rescued_image(o: Owner) -> None:
         said = o.do(line)
         need(o.digest("alpha", "/data/s.img") == data, "the image is spoilt")
         need(said.code and "does not fit" in said.text, f"it does not say why: {said.text}")
+    said = o.must("crm --force volume receive --image /data/s.img --from /lab/t.crm")
+    need("some blocks" in said, f"there is no warning: {said}")
+    o.must("dd if=/data/s.img of=/lab/s.img conv=fsync")
+    good = o.copies("r0@t")["beta"]
+    need(o.cluster.works("beta", f"cmp -n 1200K /lab/s.img {good}"
+                                 f" && cmp -i 1204K -n 15180K /lab/s.img {good}"),
+         "more than the damaged block is wrong")
+
+
+@case("own", only="directory")
+def retry_from_a_damaged_copy(o: Owner) -> None:
+    """An increment is interrupted, and so is a retry from a damaged copy. The first still fits."""
+    o.filled("r0")
+    o.snapshot("r0")
+    o.backup("r0@s", "alpha")
+    data = o.using("r0", scribble_line("r0", 4))
+    o.snapshot("r0", "t")
+    receive = "crm volume receive --image /data/r0@s.img"
+    o.must("crm volume send r0@t --base s --to /lab/t.crm")
+    o.do(f"ulimit -f 2000; {receive} --from /lab/t.crm")
+    o.must(f"test -e /data/r0@s.img.part && dd if=/dev/urandom of={o.copies('r0@t')['alpha']}"
+           " bs=4k seek=3000 count=1 conv=notrunc,fsync")
+    o.do(f"crm --force volume send r0@t --base s | head -c -20 | {receive}")
+    said = o.do(f"{receive} --from /lab/t.crm")
+    need(o.digest("alpha", "/data/r0@s.img") == data, f"there is no whole image: {said.text}")
+    said = o.do("crm volume send r0@s --resume 4096 | cat - /lab/t.crm"
+                " | crm volume receive --check")
+    need("cannot be restored" in said.text, f"the rest of a base counts as all: {said.text}")
