@@ -7,7 +7,7 @@ use crate::record::work::Work;
 use crate::record::{Asker, At, Next, Opening, active_on, hold};
 use crate::status::replicas;
 use crate::storage::kept;
-use crm_core::cib::{Cib, Constraint, Primitive, Replica, Resource, Score, Volume, pool_of};
+use crm_core::cib::{Cib, Constraint, NvSet, Primitive, Replica, Resource, Score, Volume, pool_of};
 use crm_core::operation::{Doomed, End, Step, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::StatusReply;
@@ -73,19 +73,26 @@ pub fn parts<'a>(cib: &'a Cib, service: &'a str) -> Result<Parts<'a>, Refusal> {
         }
     }
     let disks = named::guests(cib).into_iter().filter(|(_, guest)| top(guest) == service);
-    let others = Vec::from_iter(cib.primitives().into_iter().filter(|p| top(&p.id) != service));
-    let is_own = |volume: &&Volume| !others.iter().any(|other| opens(other, volume));
+    let is_own = |volume: &&Volume| !is_named_outside(cib, volume, &[service]);
     volumes.extend(disks.filter_map(|(disk, _)| cib.volume(disk)).filter(is_own));
     let rest = without(cib, &resources, &volumes)?;
     keep_nfs_server(cib, &rest, service)?;
     Ok(Parts { resources, volumes, rest })
 }
 
-/// Returns whether a parameter of a resource names the device of a volume, under any rule.
-fn opens(resource: &Primitive, volume: &Volume) -> bool {
-    let blocks = resource.params.blocks();
+/// Returns whether a resource, group or clone that is no part of `own` names the device of a
+/// volume.
+fn is_named_outside(cib: &Cib, volume: &Volume, own: &[&str]) -> bool {
+    cib.sets().into_iter().any(|(id, _, set)| {
+        opens(set, volume) && cib.top_of(id).is_some_and(|top| !own.contains(&top.id()))
+    })
+}
+
+/// Returns whether a parameter names the device of a volume, under any rule.
+fn opens(params: &NvSet, volume: &Volume) -> bool {
+    let blocks = params.blocks();
     let written = blocks.iter().flat_map(|block| &block.pairs).map(|pair| &pair.value);
-    let values = resource.params.pairs.iter().map(|pair| &pair.value).chain(written);
+    let values = params.pairs.iter().map(|pair| &pair.value).chain(written);
     values
         .filter_map(Option::as_deref)
         .flat_map(|value| value.split([' ', ',', '=', ':']).chain([value]))
@@ -118,22 +125,22 @@ fn may_serve_another(cib: &Cib, service: &str, disk: &str) -> bool {
     let volumes = Vec::from_iter(managed.filter_map(|(name, _)| cib.volume(name)));
     let tied = tied_to(cib, service);
     let all = cib.primitives();
-    let opens_one = |p: &Primitive| volumes.iter().any(|volume| opens(p, volume));
     let is_user = volumes
         .iter()
-        .all(|volume| all.iter().any(|p| top(&p.id) == Some(service) && opens(p, volume)));
+        .all(|volume| all.iter().any(|p| top(&p.id) == Some(service) && opens(&p.params, volume)));
     let may_find_it = |p: &Primitive| {
         let needs_a_disk = matches!(
             p.agent.kind.as_str(),
             "Filesystem" | "LVM" | "LVM-activate" | "ZFS" | "crypt"
         );
-        let names_a_volume = cib.volumes.iter().any(|volume| opens(p, volume));
+        let names_a_volume = cib.volumes.iter().any(|volume| opens(&p.params, volume));
         (!is_user || needs_a_disk && !names_a_volume) && managers.iter().all(|(_, id)| *id != p.id)
     };
-    all.iter().any(|p| {
-        let other = top(&p.id).filter(|id| ![service, disk].contains(id));
-        other.is_some_and(|id| opens_one(p) || tied.contains(id) && may_find_it(p))
-    })
+    volumes.iter().any(|volume| is_named_outside(cib, volume, &[service, disk]))
+        || all.iter().any(|p| {
+            let other = top(&p.id).filter(|id| ![service, disk].contains(id));
+            other.is_some_and(|id| tied.contains(id) && may_find_it(p))
+        })
 }
 
 /// Returns whether a service follows `disk` and has to run with it, and `disk` has nothing but

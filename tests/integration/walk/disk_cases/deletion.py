@@ -240,3 +240,10 @@ def delete_address_of_a_device_under_a_rule(o: Owner) -> None:
                    f" params 2: rule #uname eq alpha device={device('b')}"
                    f" params 1: device={device('a')} directory=/a fstype=ext4"
                    " meta target-role=Stopped")
+
+
+@case("own")
+def delete_address_of_a_device_of_a_group(o: Owner) -> None:
+    """Only the group of a file system names the volume."""
+    delete_address(o, f"""primitive files Filesystem directory=/b fstype=ext4
+        group all files params device={device('b')} meta target-role=Stopped""")
