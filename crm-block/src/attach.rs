@@ -16,11 +16,11 @@ use crate::store::{self, Memory, Places, own_disk};
 use crate::sums::{Shelf, Sums};
 use crm_host::durable;
 use crm_proto::block::{VolumeSpec, disk_bytes_for};
-use crm_replica::Config;
 use crm_replica::identity::{Pins, Verdict};
 use crm_replica::lineage::NEVER;
 use crm_replica::meta::{self, Layout, MetaError, Stored};
 use crm_replica::stamp::Stamp;
+use crm_replica::{Config, Generation};
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
@@ -178,6 +178,12 @@ pub(crate) fn has_data(places: &Places, spec: &VolumeSpec) -> Result<bool, Refus
         Err(Refused { code: "invalid", .. }) => Ok(false),
         whole => whole.map(|whole| whole && is_same),
     }
+}
+
+/// Returns whether a replica has ever held data of its volume. Fails if its disk cannot be read.
+pub(crate) fn has_generation(places: &Places, spec: &VolumeSpec) -> Result<bool, Refused> {
+    let found = Site::open(places, spec)?.find()?;
+    Ok(found.is_some_and(|found| found.stored.head.current != Generation::NONE))
 }
 
 /// Returns whether a disk lacks writes up to a checkpoint. Of one that cannot be read, that is not

@@ -326,7 +326,7 @@ impl Daemon {
             cloned_from: None,
             ..spec.clone()
         };
-        self.make_way(spec)?;
+        self.make_way(told)?;
         let defining = lock(&self.defining);
         let known = lock(&self.volumes).get(&spec.name).cloned();
         let Some(entry) = known else { return self.define_new(told, spec) };
@@ -364,12 +364,21 @@ impl Daemon {
 
     /// Removes an earlier volume of the same name; its disk keeps the data. After a rollback, the
     /// new one has another disk in a pool. After a deletion that this node has missed, it has a
-    /// higher first checkpoint.
+    /// higher first checkpoint. If the earlier one never started, only the first generation
+    /// differs. Its disk may have been accepted as the source, and has to be judged again.
     fn make_way(&self, new: &VolumeSpec) -> Result<(), Refused> {
         let Ok(entry) = self.entry(&new.name) else { return Ok(()) };
         let old = lock(&entry.spec).clone();
         let is_earlier = match old.day0 == new.day0 {
-            true => old.first_checkpoint < new.first_checkpoint,
+            true if old.first_checkpoint < new.first_checkpoint => true,
+            true => {
+                new.must_be_blank
+                    && old.first_generation != new.first_generation
+                    && match attach::has_generation(&self.places, &old) {
+                        Err(_) if store::own_disk(&old) != store::own_disk(new) => true,
+                        found => !found?,
+                    }
+            }
             false => new.thin && store::own_disk(&old) != store::own_disk(new),
         };
         if !is_earlier {

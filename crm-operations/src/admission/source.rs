@@ -495,7 +495,12 @@ pub(super) fn keep_order(
         let remedy = format!("keep {node} as the first replica until {name} has started");
         return Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy));
     }
-    if last_user(state, source).is_none() && !before.assume_clean {
+    // A deleted volume may never have filled the disk, or a person has taken it with other data.
+    let is_known = last_user(state, source).is_some_and(|old| {
+        is_whole(old, source, inspect)
+            || old.complete.contains(node) && !is_taken(state, name, node)
+    });
+    if !(is_known || before.assume_clean) {
         keep_source(state, after, (source, next), inspect)?;
     }
     if force { Ok(()) } else { keep_data(state, after, next, inspect) }

@@ -223,3 +223,33 @@ def order_and_path_are_corrected_too_late(o: Owner) -> None:
     text = on(text, *reversed(PAIR)).replace(f"alpha: {DISK}", "alpha: /data/by-id")
     said = o.do("crm -F apply -", text=text).text
     need("whatever the order" in said, f"the order seems to be corrected: {said}")
+
+
+@case("own")
+def export_follows_the_rescue(o: Owner) -> None:
+    """The blank disk has all data of the false start. That does not make it the source again."""
+    text = survive(o, "16M", is_managed=True)
+    start(o, text)
+    o.must(f"crm delete r0-disks --force && {STANDBY}")
+    o.do("crm apply - --force", text=on(text, "beta"))
+    o.must(f"crm volume replace r0 beta --force && crm volume add-replica r0 alpha:{DISK} --force")
+    o.rest()
+    said = o.apply(text).text
+    o.must(ONLINE)
+    o.need_copies("r0", o.digest("beta", "/data/wanted"))
+    need("keep beta as the first" in said, f"the order is not refused: {said}")
+
+
+@case("own")
+def accepted_disk_misses_the_deletion(o: Owner) -> None:
+    """It was to be the source. While its node is off, the volume returns with another one."""
+    text = survive(o, "16M", is_managed=True)
+    o.must(STANDBY)
+    for file in (text, on(text, *reversed(PAIR))):
+        o.apply(file)
+    o.must("crm volume replace r0 beta --force")
+    o.rest()
+    o.lose("beta")
+    o.must("crm configure delete --cascade r0-disks r0-disk r0 && crm apply -", text=text)
+    o.regain("beta")
+    is_refused(o, ONLINE)
