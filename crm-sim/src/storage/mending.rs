@@ -5,7 +5,7 @@ use super::promises::id;
 use super::world::World;
 use crm_core::cib::{Replica, Volume};
 use crm_core::operation::Operation;
-use crm_core::storage::Made;
+use crm_core::storage::{Cause, Made, PoolDisk};
 use crm_core::store::{Command, JobEntry};
 use crm_operations::job::may_cancel;
 use crm_operations::status::replicas;
@@ -20,6 +20,15 @@ impl World {
         cib.volumes.iter().try_for_each(|volume| self.mend_volume(volume))?;
         for lost in storage.snapshots.values().filter(|one| storage.copies(one).next().is_none()) {
             self.perform("lost snapshot deleted", delete_snapshot(lost))?;
+        }
+        // The disks from before a rollback stay for as long as its snapshot has only one copy.
+        for one in storage.snapshots.values().filter(|one| one.cause == Cause::Rollback) {
+            let waits = |disk: &PoolDisk| disk.is_kept() && disk.volume_id == one.volume_id;
+            if storage.copies(one).count() == 1
+                && storage.all_disks().any(|(_, _, disk)| waits(disk))
+            {
+                self.perform("single copy deleted", delete_snapshot(one))?;
+            }
         }
         let state = self.state();
         let ownerless = kept::select(state, |_, _, disk| {

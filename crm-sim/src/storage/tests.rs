@@ -49,6 +49,12 @@ fn a_file_does_not_count_on_a_copy_that_was_just_given_up() {
     assert_eq!(run(96_081, Plant::Nothing).err(), None);
 }
 
+/// In this run, a rollback leaves a snapshot with one copy, and a disk that it could not take.
+#[test]
+fn a_disk_from_before_a_rollback_goes_with_its_snapshot() {
+    assert_eq!(run(1052, Plant::Nothing).err(), None);
+}
+
 #[test]
 fn same_seed_same_run() {
     assert_eq!(run(7, Plant::Nothing), run(7, Plant::Nothing));
