@@ -181,10 +181,10 @@ impl Files<'_> {
 
     fn misfit(&self) -> Fail {
         let why = format!(
-            "the increment does not fit {}, which is from another copy of its base; one of the two copies was damaged",
+            "the increment does not fit {}; one of the two is from a damaged copy",
             self.present().display()
         );
-        let mut remedy = "receive a full stream into a new image; if there is none, `crm --force volume receive` takes this one, and some blocks stay wrong".to_owned();
+        let mut remedy = "receive a full stream into a new image; if there is none, copy the image first: `crm --force volume receive` takes this one, and some blocks stay wrong".to_owned();
         if self.spool.exists() {
             remedy =
                 format!("{remedy}. To try another sender, first remove {}", self.spool.display());

@@ -158,8 +158,8 @@ def increment_to_a_rescued_image(o: Owner) -> None:
         said = o.do(line)
         need(o.digest("alpha", "/data/s.img") == data, "the image is spoilt")
         need(said.code and "does not fit" in said.text, f"it does not say why: {said.text}")
-    said = o.must("crm --force volume receive --image /data/s.img --from /lab/t.crm")
-    need("some blocks" in said, f"there is no warning: {said}")
+    warning = o.must("crm --force volume receive --image /data/s.img --from /lab/t.crm")
+    need("some blocks" in warning, f"there is no warning: {warning}")
     o.must("dd if=/data/s.img of=/lab/s.img conv=fsync")
     good = o.copies("r0@t")["beta"]
     need(o.cluster.works("beta", f"cmp -n 1200K /lab/s.img {good}"
