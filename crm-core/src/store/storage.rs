@@ -75,6 +75,13 @@ impl State {
 
     /// Records how far a node is with the task of a disk.
     fn work(&mut self, node: &str, path: &str, task: DiskTask, stage: Stage) -> Option<()> {
+        // A node that lags behind the log may not know that a disk is to be made from this one.
+        let is_claim = matches!(stage, Stage::Claimed | Stage::ClaimedSpare(_));
+        let is_origin =
+            || self.storage.disks_of(node).any(|(_, disk)| disk.origin.as_deref() == Some(path));
+        if task == DiskTask::Remove && is_claim && self.has_ids() && is_origin() {
+            return None;
+        }
         if let Stage::ClaimedSpare(online) = &stage
             && self.is_needed_again(node, path, online)
         {

@@ -55,6 +55,12 @@ fn a_disk_from_before_a_rollback_goes_with_its_snapshot() {
     assert_eq!(run(1052, Plant::Nothing).err(), None);
 }
 
+/// In this run, a node that lags behind the log wants to remove a disk that a clone waits for.
+#[test]
+fn the_origin_of_a_clone_stays_whatever_its_node_has_read() {
+    assert_eq!(run(4024, Plant::Nothing).err(), None);
+}
+
 #[test]
 fn same_seed_same_run() {
     assert_eq!(run(7, Plant::Nothing), run(7, Plant::Nothing));
