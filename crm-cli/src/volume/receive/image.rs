@@ -106,6 +106,12 @@ impl Files<'_> {
             return Err(Fail::with_remedy(why, "rename or remove the one that is not meant"));
         }
         match (known, &header.base) {
+            (Some(note), Some(_))
+                if note.awaits(header) && header.from > 0 && header.copy.is_some() =>
+            {
+                let why = format!("this rest is from a copy that may not fit what {name} has");
+                Err(Fail::with_remedy(why, "send the whole increment, without --resume"))
+            }
             (Some(note), _) if note.awaits(header) => {
                 // An earlier release has left its part under the name of the image.
                 if path == self.whole || self.is_own_part(header)? {
@@ -179,13 +185,13 @@ impl Files<'_> {
         })
     }
 
-    fn misfit(&self) -> Fail {
+    fn misfit(&self, is_spooled: bool) -> Fail {
         let why = format!(
             "the increment does not fit {}; one of the two is from a damaged copy",
             self.present().display()
         );
         let mut remedy = "receive a full stream into a new image; if there is none, copy the image first: `crm --force volume receive` takes this one, and some blocks stay wrong".to_owned();
-        if self.spool.exists() {
+        if is_spooled {
             remedy =
                 format!("{remedy}. To try another sender, first remove {}", self.spool.display());
         }
@@ -205,13 +211,14 @@ impl Files<'_> {
 }
 
 /// `source` is the file that has the stream, and where it begins there. A pipe has none.
+/// Returns whether the image is exact. Only `--force` makes another one.
 pub(super) fn receive(
     shell: &mut Shell<'_>,
     path: &Path,
     stream: &mut Stream,
     header: &Header,
     source: Option<(&Path, u64)>,
-) -> Result<(), Fail> {
+) -> Result<bool, Fail> {
     let files = Files {
         whole: path,
         part: path.with_added_extension("part"),
@@ -246,7 +253,7 @@ pub(super) fn receive(
         }
         fits = files.fits(source.unwrap_or((&files.spool, 0)), header)?;
         if !(fits || shell.force) {
-            return Err(files.misfit());
+            return Err(files.misfit(spooled.is_some()));
         }
         must_be_only_name(present, &target.file)?;
     }
@@ -263,13 +270,8 @@ pub(super) fn receive(
     fill(shell, (stream, header), &target, &mut note, &part_note).inspect_err(|_| {
         shell.ui.say(&format!("{} is not whole; the next attempt writes to it", part.display()));
     })?;
-    let found = if fits {
-        check(stream, header, part)?
-    } else {
-        shell.ui.say("warning: the increment does not fit, so some blocks of the image are wrong");
-        fingerprint(header, part)?
-    };
+    let found = if fits { check(stream, header, part)? } else { fingerprint(header, part)? };
     let content = Some((header.size_bytes, found));
     files.finish(&target.file, header.size_bytes, &Note { whole: true, content, ..note })?;
-    spool::remove(&files.spool, header)
+    spool::remove(&files.spool, header).map(|()| fits)
 }

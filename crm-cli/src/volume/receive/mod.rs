@@ -41,8 +41,13 @@ pub(super) fn run(shell: &mut Shell<'_>, args: &VolumeReceive) -> Result<(), Fai
         let said = match (&args.name, &args.image) {
             (Some(name), _) => volume::receive(shell, name, &args.placing, &mut stream, &header)?,
             (None, Some(path)) => {
-                image::receive(shell, path, &mut stream, &header, file.map(|file| (file, start)))?;
-                format!("{} has the data of {what}", path.display())
+                let source = file.map(|file| (file, start));
+                match image::receive(shell, path, &mut stream, &header, source)? {
+                    true => format!("{} has the data of {what}", path.display()),
+                    false => {
+                        format!("warning: some blocks of {} differ from {what}", path.display())
+                    }
+                }
             }
             (None, None) => {
                 stream.skip().map_err(wrong)?;

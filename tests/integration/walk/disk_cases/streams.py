@@ -181,6 +181,8 @@ def retry_from_a_damaged_copy(o: Owner) -> None:
     o.must(f"test -e /data/r0@s.img.part && dd if=/dev/urandom of={o.copies('r0@t')['alpha']}"
            " bs=4k seek=3000 count=1 conv=notrunc,fsync")
     o.do(f"crm --force volume send r0@t --base s | head -c -20 | {receive}")
+    said = o.do(f"crm --force volume send r0@t --base s --resume 4096 | {receive}")
+    need("without --resume" in said.text, f"a rest of that copy is not refused: {said.text}")
     said = o.do(f"{receive} --from /lab/t.crm")
     need(o.digest("alpha", "/data/r0@s.img") == data, f"there is no whole image: {said.text}")
     said = o.do("crm volume send r0@s --resume 4096 | cat - /lab/t.crm"
