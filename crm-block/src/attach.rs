@@ -490,8 +490,20 @@ impl<'a> Site<'a> {
             let pieces = meta::format(&self.config, id);
             files::replace_meta(&places.meta(&spec.name), Layout::of(&self.config), &pieces)?;
             self.memory.labelled = Label::of(spec, id).write(&self.disk, spec.size_bytes)?;
+            if !self.memory.labelled && self.memory.hardware.is_none() {
+                // A bad block is no reason to refuse the disk: the copy writes it anew.
+                let hash = crate::released::hash(&self.disk, spec.size_bytes).ok();
+                self.memory.prepared = hash.map(|hash| (spec.size_bytes, hash));
+            }
         }
         Ok(places.remember(&spec.name, |memory| memory.clone_from(&self.memory))?)
+    }
+
+    /// Returns whether a disk that only its content identifies is no longer as it was prepared.
+    fn has_changed(&self) -> bool {
+        self.memory.prepared.is_some_and(|(size, hash)| {
+            !crate::released::hash(&self.disk, size).is_ok_and(|now| now == hash)
+        })
     }
 
     /// Opens the checksum file. Without room for it the volume runs without checksums, so the old
@@ -520,7 +532,8 @@ impl<'a> Site<'a> {
                 "it holds {}",
                 replica_name(spec, &other.volume, &other.node)
             )),
-            None => Expected { spec, memory, stored, sums, pins }.recognise(&self.disk)?,
+            None => Expected { spec, memory, stored, sums, pins }
+                .recognise(&self.disk, || self.has_changed())?,
         };
         match verdict {
             Verdict::Own => Ok(None),
@@ -554,8 +567,10 @@ impl<'a> Site<'a> {
         let Self { spec, memory, disk, .. } = self;
         let is_prepared = if memory.labelled {
             Label::read(disk, spec.size_bytes)?.is_some_and(|label| label.is_of(spec))
+        } else if memory.hardware.is_none() {
+            !self.has_changed()
         } else {
-            memory.hardware.is_none() || memory.hardware == disk.hardware()
+            memory.hardware == disk.hardware()
         };
         if !is_prepared && let Some(found) = self.content(true)? {
             return self.refuse(&format!("it holds {found}"));

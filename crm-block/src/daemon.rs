@@ -326,7 +326,7 @@ impl Daemon {
             cloned_from: None,
             ..spec.clone()
         };
-        self.make_way(told)?;
+        self.make_way(spec)?;
         let defining = lock(&self.defining);
         let known = lock(&self.volumes).get(&spec.name).cloned();
         let Some(entry) = known else { return self.define_new(told, spec) };
@@ -371,14 +371,7 @@ impl Daemon {
         let old = lock(&entry.spec).clone();
         let is_earlier = match old.day0 == new.day0 {
             true if old.first_checkpoint < new.first_checkpoint => true,
-            true => {
-                new.must_be_blank
-                    && old.first_generation != new.first_generation
-                    && match attach::has_generation(&self.places, &old) {
-                        Err(_) if store::own_disk(&old) != store::own_disk(new) => true,
-                        found => !found?,
-                    }
-            }
+            true => old.first_generation != new.first_generation && self.is_unused(&entry, new)?,
             false => new.thin && store::own_disk(&old) != store::own_disk(new),
         };
         if !is_earlier {
@@ -386,6 +379,22 @@ impl Daemon {
         }
         self.down(&new.name)?;
         self.undefine(&new.name, None)
+    }
+
+    /// Returns whether the replica that `new` follows has never had data. While its disk cannot be
+    /// read, that is not known, and neither of them starts on it.
+    fn is_unused(&self, entry: &Entry, new: &VolumeSpec) -> Result<bool, Refused> {
+        let _serial = lock(&entry.serial);
+        let live = lock(&entry.live).clone();
+        if let Some(volume) = live {
+            return Ok(volume.status().empty);
+        }
+        entry.is_deleted.store(true, Ordering::Relaxed);
+        let old = lock(&entry.spec).clone();
+        match attach::has_generation(&self.places, &old) {
+            Err(_) if store::own_disk(&old) != store::own_disk(new) => Ok(true),
+            found => Ok(!found?),
+        }
     }
 
     /// Defines a volume that this node does not know. Leaves no files behind if it is refused.

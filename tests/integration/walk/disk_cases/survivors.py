@@ -240,16 +240,37 @@ def export_follows_the_rescue(o: Owner) -> None:
     need("keep beta as the first" in said, f"the order is not refused: {said}")
 
 
-@case("own")
-def accepted_disk_misses_the_deletion(o: Owner) -> None:
-    """It was to be the source. While its node is off, the volume returns with another one."""
+def miss_deletion(o: Owner, last_line: str = "true") -> str:
+    """Beta's disk is to be the source. Beta goes off, and r0 is deleted. Returns the export."""
     text = survive(o, "16M", is_managed=True)
     o.must(STANDBY)
     for file in (text, on(text, *reversed(PAIR))):
         o.apply(file)
     o.must("crm volume replace r0 beta --force")
     o.rest()
+    o.must(f"{last_line} && sync -f /data", "beta")
     o.lose("beta")
-    o.must("crm configure delete --cascade r0-disks r0-disk r0 && crm apply -", text=text)
+    o.must("crm configure delete --cascade r0-disks r0-disk r0")
+    return text
+
+
+@case("own")
+def accepted_disk_misses_the_deletion(o: Owner) -> None:
+    """The volume returns with another source, and a command adds the former one."""
+    o.must("crm apply -", text=on(miss_deletion(o), "alpha"))
+    o.must(f"crm volume add-replica r0 beta:{DISK}")
     o.regain("beta")
     is_refused(o, ONLINE)
+
+
+@case("own")
+def accepted_disk_is_plugged_in_late(o: Owner) -> None:
+    """The export brings the volume back, and the node boots without that disk."""
+    o.must("crm apply -", text=miss_deletion(o, UNPLUG))
+    o.regain("beta")
+    o.must(ONLINE)
+    o.rest()
+    o.must(PLUG, "beta")
+    o.must("crm resource cleanup r0-disks")
+    need_kept(o)
+    is_refused(o, "crm volume replace r0 beta")

@@ -1,0 +1,70 @@
+"""A disk has no serial number, as a virtual one may, and no room for a label."""
+import contextlib
+from collections.abc import Iterator
+
+from kit import status as st
+from kit.host import until
+
+from .case import case
+from .owner import Owner
+from .swaps import need_unchanged
+
+CREATE = "crm volume create r0 16M --wait --replica alpha:/data/r0 --replica beta:/data/"
+UNPLUG = "loop=$(readlink /data/vdb) && rm /data/vdb && sync -f /data && losetup -d $loop"
+
+
+def plug(o: Owner, file: str) -> None:
+    o.must(f"loop=$(losetup -f --show /data/{file}) && ln -s $loop /data/vdb", "beta")
+
+
+@contextlib.contextmanager
+def beside_a_stranger(o: Owner) -> Iterator[None]:
+    """Gives beta a blank `vdb`, and another disk whose file system has to stay."""
+    o.must("truncate -s 16M /data/{own,other} && mkfs.ext4 -q /data/other && sync -f /data", "beta")
+    data = o.digest("beta", "/data/other")
+    plug(o, "own")
+    try:
+        yield
+        o.rest()
+        need_unchanged(o, "/data/other", data)
+    finally:
+        o.do(UNPLUG, "beta")
+
+
+def boot_with(o: Owner, file: str) -> None:
+    o.rest()
+    o.must(UNPLUG, "beta")
+    o.lose("beta")
+    o.machines.on("beta")
+    plug(o, file)
+    o.cluster.start_daemons("beta")
+    until("beta is online", lambda: st.online(o.status(), "beta"))
+    o.rest()
+
+
+@case("own", only="directory")
+def stranger_before_the_first_copy(o: Owner) -> None:
+    """The path of a new replica leads to another disk after a boot, and then to its own again."""
+    with beside_a_stranger(o):
+        o.must(f"{CREATE}r0")
+        data = o.fill("r0")
+        o.manage("r0")
+        o.must("crm node standby beta --wait && crm volume remove-replica r0 beta"
+               " && crm volume add-replica r0 beta:/data/vdb")
+        boot_with(o, "other")
+        o.must("crm node online beta")
+        # The second boot finds the disk filled.
+        for _ in range(2):
+            boot_with(o, "own")
+            o.need_copies("r0", data)
+
+
+@case("own", only="directory")
+def stranger_before_the_wipe(o: Owner) -> None:
+    """The volume was never written to, so no checksum tells its disk from the other one."""
+    with beside_a_stranger(o):
+        o.must(f"{CREATE}vdb")
+        o.manage("r0")
+        o.must("crm resource stop r0-disks")
+        boot_with(o, "other")
+        o.must("crm delete r0-disks --force --wipe")
