@@ -12,6 +12,7 @@ use crate::misplaced;
 use crate::pins::{self, PinFile};
 use crate::refusal::Refused;
 use crate::region::Region;
+use crate::samples::Samples;
 use crate::store::{self, Memory, Places, own_disk};
 use crate::sums::{Shelf, Sums};
 use crm_host::durable;
@@ -491,19 +492,10 @@ impl<'a> Site<'a> {
             files::replace_meta(&places.meta(&spec.name), Layout::of(&self.config), &pieces)?;
             self.memory.labelled = Label::of(spec, id).write(&self.disk, spec.size_bytes)?;
             if !self.memory.labelled && self.memory.hardware.is_none() {
-                // A bad block is no reason to refuse the disk: the copy writes it anew.
-                let hash = crate::released::hash(&self.disk, spec.size_bytes).ok();
-                self.memory.prepared = hash.map(|hash| (spec.size_bytes, hash));
+                self.memory.prepared = Some(Samples::of(&self.disk, spec.size_bytes));
             }
         }
         Ok(places.remember(&spec.name, |memory| memory.clone_from(&self.memory))?)
-    }
-
-    /// Returns whether a disk that only its content identifies is no longer as it was prepared.
-    fn has_changed(&self) -> bool {
-        self.memory.prepared.is_some_and(|(size, hash)| {
-            !crate::released::hash(&self.disk, size).is_ok_and(|now| now == hash)
-        })
     }
 
     /// Opens the checksum file. Without room for it the volume runs without checksums, so the old
@@ -532,8 +524,7 @@ impl<'a> Site<'a> {
                 "it holds {}",
                 replica_name(spec, &other.volume, &other.node)
             )),
-            None => Expected { spec, memory, stored, sums, pins }
-                .recognise(&self.disk, || self.has_changed())?,
+            None => Expected { spec, memory, stored, sums, pins }.recognise(&self.disk)?,
         };
         match verdict {
             Verdict::Own => Ok(None),
@@ -553,8 +544,12 @@ impl<'a> Site<'a> {
             ),
             _ => (what, "overwrites it, or copies it to the others if it is to be their source"),
         };
+        let verdict = match self.memory.prepared {
+            Some(_) => "has no label or serial number, so look whether it is",
+            None => "is not",
+        };
         let why = format!(
-            "{} is not the disk of this replica: {what}; \
+            "{} {verdict} the disk of this replica: {what}; \
              `crm volume replace {name} {me} --force` {effect}",
             own_disk(self.spec)
         );
@@ -567,10 +562,11 @@ impl<'a> Site<'a> {
         let Self { spec, memory, disk, .. } = self;
         let is_prepared = if memory.labelled {
             Label::read(disk, spec.size_bytes)?.is_some_and(|label| label.is_of(spec))
-        } else if memory.hardware.is_none() {
-            !self.has_changed()
+        } else if let Some(samples) = &memory.prepared {
+            samples.are_on(disk)
+                || samples.are_blank() && disk.used_blocks(spec.size_bytes).next().is_none()
         } else {
-            memory.hardware == disk.hardware()
+            memory.hardware.is_none() || memory.hardware == disk.hardware()
         };
         if !is_prepared && let Some(found) = self.content(true)? {
             return self.refuse(&format!("it holds {found}"));

@@ -137,13 +137,8 @@ impl Expected<'_> {
         })
     }
 
-    /// Decides whether `disk` is the disk of this replica. `has_changed` compares it with the disk
-    /// that was prepared.
-    pub(crate) fn recognise(
-        &self,
-        disk: &Disk,
-        has_changed: impl FnOnce() -> bool,
-    ) -> io::Result<Verdict> {
+    /// Decides whether `disk` is the disk of this replica.
+    pub(crate) fn recognise(&self, disk: &Disk) -> io::Result<Verdict> {
         let hardware = match &self.memory.hardware {
             None => Hardware::Unknown,
             known if *known == disk.hardware() => Hardware::Same,
@@ -175,10 +170,9 @@ impl Expected<'_> {
             true => !is_used(disk, self.spec.size_bytes)?,
             false => disk.used_blocks(self.size()).next().is_none(),
         };
-        // What this replica has written would have left a pin or a checksum.
-        let is_settled = |s: &Stored| s.head.consistent && (s.head.clean || s.logged.is_empty());
-        let is_told = self.stored.is_none_or(|stored| evidence.pinned && is_settled(stored));
-        if hardware == Hardware::Unknown && !evidence.blank && is_told && has_changed() {
+        // Some block has to match then. After a crash, there may be none that could differ.
+        let has_changed = || self.memory.prepared.as_ref().is_some_and(|was| !was.are_on(disk));
+        if hardware == Hardware::Unknown && !evidence.blank && has_changed() {
             evidence.hardware = Hardware::Other;
         }
         Ok(evidence.verdict())

@@ -30,6 +30,7 @@ mod region;
 mod released;
 mod replaced;
 mod ring;
+mod samples;
 mod store;
 mod stream;
 mod sums;

@@ -53,10 +53,10 @@ pub(crate) struct Memory {
     /// The id that the area gave its disk. A copy has it too, and a former disk has another one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) disk_id: Option<u64>,
-    /// Of a disk with neither a label nor a hardware id: a size, and the fingerprint up to there
-    /// when it was prepared. Nothing else tells it from others until it is written to.
+    /// What a disk with neither a label nor a hardware id held when it was prepared. Nothing else
+    /// tells it from others until it has pins or checksums.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) prepared: Option<(u64, u64)>,
+    pub(crate) prepared: Option<crate::samples::Samples>,
 }
 
 impl Memory {

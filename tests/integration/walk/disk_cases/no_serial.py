@@ -3,10 +3,11 @@ import contextlib
 from collections.abc import Iterator
 
 from kit import status as st
+from kit.cluster import device
 from kit.host import until
 
 from .case import case
-from .owner import Owner
+from .owner import Owner, need_data, scribble_line
 from .swaps import need_unchanged
 
 CREATE = "crm volume create r0 16M --wait --replica alpha:/data/r0 --replica beta:/data/"
@@ -32,7 +33,6 @@ def beside_a_stranger(o: Owner) -> Iterator[None]:
 
 
 def boot_with(o: Owner, file: str) -> None:
-    o.rest()
     o.must(UNPLUG, "beta")
     o.lose("beta")
     o.machines.on("beta")
@@ -51,8 +51,10 @@ def stranger_before_the_first_copy(o: Owner) -> None:
         o.manage("r0")
         o.must("crm node standby beta --wait && crm volume remove-replica r0 beta"
                " && crm volume add-replica r0 beta:/data/vdb")
+        o.rest()
         boot_with(o, "other")
         o.must("crm node online beta")
+        o.rest()
         # The second boot finds the disk filled.
         for _ in range(2):
             boot_with(o, "own")
@@ -66,5 +68,28 @@ def stranger_before_the_wipe(o: Owner) -> None:
         o.must(f"{CREATE}vdb")
         o.manage("r0")
         o.must("crm resource stop r0-disks")
+        o.rest()
         boot_with(o, "other")
         o.must("crm delete r0-disks --force --wipe")
+
+
+@case("own", only="directory")
+def stranger_after_the_first_writes(o: Owner) -> None:
+    """The power fails before these writes have a certain checksum."""
+    with beside_a_stranger(o):
+        o.must(f"{CREATE}vdb")
+        o.insist("crm volume promote r0")
+        o.must(scribble_line("r0", 1))
+        boot_with(o, "other")
+
+
+@case("own", only="directory")
+def own_disk_after_zeroes(o: Owner) -> None:
+    """The volume has written only zeroes, over a part of the data that its disk came with."""
+    with beside_a_stranger(o):
+        o.must("dd if=/dev/urandom of=/data/vdb bs=1M count=16 conv=fsync"
+               " && crm volume create r0 16M --wait --replica beta:/data/vdb --force", "beta")
+        zeroes = f"dd if=/dev/zero of={device('r0')} bs=1M count=2 oflag=direct conv=fsync"
+        data = o.using("r0", zeroes, "beta")
+        boot_with(o, "own")
+        need_data(o.read("r0", "beta"), data, "r0")
