@@ -679,6 +679,15 @@ impl<'a> Site<'a> {
                 memory.created = false;
             })?;
         }
+        // Earlier builds took no samples.
+        if let Memory { labelled: false, hardware: None, prepared: None, .. } =
+            places.memory(volume)
+        {
+            let samples = Samples::of(&self.disk, stored.head.size);
+            if let Err(error) = places.remember(volume, |memory| memory.prepared = Some(samples)) {
+                tracing::warn!(volume, %error, "no samples: another disk may pass for this one");
+            }
+        }
         match PinFile::open(&path, stored.head.disk, pins) {
             Ok(file) => data.set_pins(Some(file)),
             Err(error) => {

@@ -170,7 +170,7 @@ impl Expected<'_> {
             true => !is_used(disk, self.spec.size_bytes)?,
             false => disk.used_blocks(self.size()).next().is_none(),
         };
-        // Some block has to match then. After a crash, there may be none that could differ.
+        // Most blocks have to match then. It is not enough that no certain one differs.
         let has_changed = || self.memory.prepared.as_ref().is_some_and(|was| !was.are_on(disk));
         if hardware == Hardware::Unknown && !evidence.blank && has_changed() {
             evidence.hardware = Hardware::Other;

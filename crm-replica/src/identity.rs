@@ -144,6 +144,8 @@ impl Evidence {
             (Labelled::Missing, Hardware::Same) if same == 0 => Verdict::Lost("its label is gone"),
             (_, Hardware::Same) => own,
             (Labelled::Missing, _) => other(),
+            // Unrelated file systems of one size have a few blocks in common.
+            (Labelled::Never, Hardware::Other) if same <= wrong + self.hints.wrong => other(),
             (Labelled::Never, _) if same > 0 && same >= wrong => own,
             (Labelled::Never, _) if self.undone && same > 0 => EARLIER,
             (Labelled::Never, Hardware::Unknown) if wrong == 0 => Verdict::Own,
@@ -237,6 +239,15 @@ mod tests {
         assert!(is_lost(&Evidence { label: Labelled::Missing, ..blank.clone() }));
         assert!(is_lost(&Evidence { hints: score(0, 1), ..blank.clone() }));
         assert!(is_lost(&Evidence { hardware: Hardware::Same, pins: score(0, 1), ..blank }));
+    }
+
+    #[test]
+    fn on_other_hardware_most_blocks_have_to_match() {
+        let moved = Evidence { hardware: Hardware::Other, ..used() };
+        assert!(is_foreign(&Evidence { hints: score(1, 30), ..moved.clone() }));
+        assert!(is_foreign(&Evidence { certain: score(1, 30), undone: true, ..moved.clone() }));
+        assert!(is_lost(&Evidence { certain: score(30, 1), undone: true, ..moved.clone() }));
+        assert_eq!(Evidence { hints: score(30, 1), ..moved }.verdict(), Verdict::Own);
     }
 
     #[test]

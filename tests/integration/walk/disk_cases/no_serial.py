@@ -21,7 +21,8 @@ def plug(o: Owner, file: str) -> None:
 @contextlib.contextmanager
 def beside_a_stranger(o: Owner) -> Iterator[None]:
     """Gives beta a blank `vdb`, and another disk whose file system has to stay."""
-    o.must("truncate -s 16M /data/{own,other} && mkfs.ext4 -q /data/other && sync -f /data", "beta")
+    o.must("truncate -s 16M /data/{own,other} && mkfs.ext4 -q -b4096 /data/other && sync -f /data",
+           "beta")
     data = o.digest("beta", "/data/other")
     plug(o, "own")
     try:
@@ -93,3 +94,13 @@ def own_disk_after_zeroes(o: Owner) -> None:
         data = o.using("r0", zeroes, "beta")
         boot_with(o, "own")
         need_data(o.read("r0", "beta"), data, "r0")
+
+
+@case("own", only="directory")
+def stranger_with_a_like_file_system(o: Owner) -> None:
+    """Two file systems of one size share a few blocks. That makes neither an earlier state."""
+    with beside_a_stranger(o):
+        o.must(f"{CREATE}vdb")
+        o.using("r0", f"mkfs.ext4 -q -b4096 {device('r0')} && mount {device('r0')} /mnt"
+                      " && seq 300000 >/mnt/a && umount /mnt && sleep 3", "beta")
+        boot_with(o, "other")
