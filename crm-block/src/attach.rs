@@ -491,7 +491,7 @@ impl<'a> Site<'a> {
             let pieces = meta::format(&self.config, id);
             files::replace_meta(&places.meta(&spec.name), Layout::of(&self.config), &pieces)?;
             self.memory.labelled = Label::of(spec, id).write(&self.disk, spec.size_bytes)?;
-            if !self.memory.labelled && self.memory.hardware.is_none() {
+            if !self.memory.labelled {
                 self.memory.prepared = Some(Samples::of(&self.disk, spec.size_bytes));
             }
         }
@@ -544,9 +544,11 @@ impl<'a> Site<'a> {
             ),
             _ => (what, "overwrites it, or copies it to the others if it is to be their source"),
         };
-        let verdict = match self.memory.prepared {
-            Some(_) => "has no label or serial number, so look whether it is",
-            None => "is not",
+        let verdict = match self.memory {
+            Memory { labelled: false, hardware: None, area_end: None, .. } => {
+                "has no label or serial number, so look whether it is"
+            }
+            _ => "is not",
         };
         let why = format!(
             "{} {verdict} the disk of this replica: {what}; \
@@ -562,7 +564,7 @@ impl<'a> Site<'a> {
         let Self { spec, memory, disk, .. } = self;
         let is_prepared = if memory.labelled {
             Label::read(disk, spec.size_bytes)?.is_some_and(|label| label.is_of(spec))
-        } else if let Some(samples) = &memory.prepared {
+        } else if let (None, Some(samples)) = (&memory.hardware, &memory.prepared) {
             samples.are_on(disk)
                 || samples.are_blank() && disk.used_blocks(spec.size_bytes).next().is_none()
         } else {
@@ -680,9 +682,7 @@ impl<'a> Site<'a> {
             })?;
         }
         // Earlier builds took no samples.
-        if let Memory { labelled: false, hardware: None, prepared: None, .. } =
-            places.memory(volume)
-        {
+        if let Memory { labelled: false, prepared: None, .. } = places.memory(volume) {
             let samples = Samples::of(&self.disk, stored.head.size);
             if let Err(error) = places.remember(volume, |memory| memory.prepared = Some(samples)) {
                 tracing::warn!(volume, %error, "no samples: another disk may pass for this one");

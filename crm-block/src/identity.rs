@@ -153,6 +153,9 @@ impl Expected<'_> {
             pinned: self.pins.is_some(),
             ..Evidence::default()
         };
+        if evidence.label == Labelled::Never && hardware != Hardware::Same && self.is_unlike(disk) {
+            return Ok(Verdict::Foreign("it holds other data".to_owned()));
+        }
         // A block that cannot be read says nothing. It is repaired later.
         let sum_of = |block: u64| disk.read(block * BLOCK, PAGE).ok().map(|b| checksums::sum(&b));
         for pin in self.pins.map(Pins::all).unwrap_or_default() {
@@ -176,6 +179,21 @@ impl Expected<'_> {
             evidence.hardware = Hardware::Other;
         }
         Ok(evidence.verdict())
+    }
+
+    /// Returns whether a disk has other data where the replica has never written. Pins alone do not
+    /// tell that: those of a disk that came with its data are all at its start.
+    fn is_unlike(&self, disk: &Disk) -> bool {
+        let settled = self.stored.filter(|s| s.head.clean || s.head.consistent);
+        let Some((stored, samples)) = settled.zip(self.memory.prepared.as_ref()) else {
+            return false;
+        };
+        let unwritten = |block: u64| {
+            let is_hot =
+                u32::try_from(block / EXTENT_BLOCKS).is_ok_and(|at| stored.logged.contains(&at));
+            (stored.head.clean || !is_hot) && self.sums.get(block..block + 1) == [Record::Unknown]
+        };
+        samples.contradict(disk, unwritten)
     }
 
     /// Returns blocks from all over the volume that are known not to be zero.

@@ -25,13 +25,24 @@ impl Samples {
         Self(all.filter_map(|block| Some((block, sum_of(disk, block)?))).collect())
     }
 
-    /// Returns whether a disk has some of that data, and no other in these blocks. Zeroes count
-    /// for neither: the volume may have written them, which leaves no other trace.
-    pub(crate) fn are_on(&self, disk: &Disk) -> bool {
-        let same = |(block, was): (&u64, &u32)| {
+    /// Tells for each sample that `counts` whether a disk has it. Zeroes on the disk say nothing:
+    /// the volume may have written them, which need not leave another trace.
+    fn compare(&self, disk: &Disk, counts: impl Fn(u64) -> bool) -> impl Iterator<Item = bool> {
+        self.0.iter().filter(move |(block, _)| counts(**block)).filter_map(|(block, was)| {
             sum_of(disk, *block).filter(|is| *is != ZERO).map(|is| is == *was)
-        };
-        self.0.iter().filter_map(same).min() == Some(true)
+        })
+    }
+
+    /// Returns whether a disk has some of that data, and no other in these blocks.
+    pub(crate) fn are_on(&self, disk: &Disk) -> bool {
+        self.compare(disk, |_| true).min() == Some(true)
+    }
+
+    /// Returns whether most of that data differs on a disk, in the blocks that are `unwritten`.
+    pub(crate) fn contradict(&self, disk: &Disk, unwritten: impl Fn(u64) -> bool) -> bool {
+        let found = self.compare(disk, |block| self.0[&block] != ZERO && unwritten(block));
+        let (same, wrong): (Vec<_>, Vec<_>) = found.partition(|is_same| *is_same);
+        wrong.len() > same.len()
     }
 
     pub(crate) fn are_blank(&self) -> bool {

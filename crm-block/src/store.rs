@@ -53,8 +53,7 @@ pub(crate) struct Memory {
     /// The id that the area gave its disk. A copy has it too, and a former disk has another one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) disk_id: Option<u64>,
-    /// What a disk with neither a label nor a hardware id held when it was prepared. Nothing else
-    /// tells it from others until it has pins or checksums.
+    /// What a disk without a label held when it was prepared. Only written blocks get checksums.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) prepared: Option<crate::samples::Samples>,
 }

@@ -7,7 +7,7 @@ from kit.cluster import device
 from kit.host import until
 
 from .case import case
-from .owner import Owner, need_data, scribble_line
+from .owner import Owner, need, need_data, scribble_line
 from .swaps import need_unchanged
 
 CREATE = "crm volume create r0 16M --wait --replica alpha:/data/r0 --replica beta:/data/"
@@ -104,3 +104,19 @@ def stranger_with_a_like_file_system(o: Owner) -> None:
         o.using("r0", f"mkfs.ext4 -q -b4096 {device('r0')} && mount {device('r0')} /mnt"
                       " && seq 300000 >/mnt/a && umount /mnt && sleep 3", "beta")
         boot_with(o, "other")
+
+
+@case("own", only="directory")
+def stranger_with_the_same_start(o: Owner) -> None:
+    """The disk came with its data, and the other one begins with the same."""
+    with beside_a_stranger(o):
+        o.must("dd if=/dev/urandom of=/data/vdb bs=1M count=16 iflag=fullblock"
+               " && head -c 16M /dev/urandom >/data/twin"
+               " && dd if=/data/twin of=/data/vdb bs=1M count=1 conv=fsync"
+               " && crm volume create r0 16M --wait --force --replica beta:/data/vdb", "beta")
+        data = o.read("r0", "beta")
+        boot_with(o, "own")
+        need_data(o.read("r0", "beta"), data, "r0")
+        boot_with(o, "twin")
+        said = o.must("crm volume status r0", "beta")
+        need("it holds other data" in said, f"the other disk passes for the replica: {said}")
