@@ -212,6 +212,21 @@ impl State {
         (!waits).then_some(tenure.wish)
     }
 
+    /// Gives up the read that looks for openers, if nothing else of a writer waits for a server. It
+    /// may have begun before the server was missed, and must not end the use of an idle mount.
+    fn drop_probe(&mut self) -> Option<Completion> {
+        self.note.tenure.filter(|tenure| tenure.wish.write && self.note.spec.auto_promote)?;
+        let is_probe = |at: &Range<u64>| at.end - at.start <= crate::front::probed_bytes();
+        let current = self.current.as_mut().filter(|own| {
+            own.standing == Standing::Granted
+                && own.route.is_none()
+                && own.touched.as_ref().is_some_and(is_probe)
+        })?;
+        let id = current.client.withdraw_only_read()?;
+        current.stuck = None;
+        current.completions.remove(&id)
+    }
+
     fn why_unserved(&self) -> String {
         let granted = self.current.as_ref().filter(|own| own.standing == Standing::Granted);
         match (granted, &self.note.spec.lease.server) {
@@ -354,8 +369,12 @@ impl Attachment {
 
     /// Draws the consequences of a change, and reports it.
     fn settle(&self, mut state: MutexGuard<'_, State>) {
+        let mut probe = None;
         if let Some(why) = state.review().filter(|_| state.note.failed.is_none()) {
-            self.fail(&mut state, why);
+            match state.drop_probe() {
+                Some(done) => probe = Some((done, why)),
+                None => self.fail(&mut state, why),
+            }
         }
         let (pass, failed, mut ended) = (state.pass(), state.note.failed.clone(), Vec::new());
         if let Some(current) = &mut state.current {
@@ -376,6 +395,9 @@ impl Attachment {
         }
         drop(state);
         self.changed.notify_all();
+        if let Some((done, why)) = probe {
+            done(Err(io::Error::other(why)));
+        }
         for done in ended {
             done(Err(io::Error::other(failed.clone().unwrap_or_default())));
         }

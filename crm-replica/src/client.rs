@@ -140,6 +140,12 @@ impl<B: Clone> Client<B> {
         self.queue.is_empty() && self.sent.is_empty() && self.kept.is_empty()
     }
 
+    /// Takes back a read that is not sent, if all else is settled.
+    pub fn withdraw_only_read(&mut self) -> Option<RequestId> {
+        let is_alone = self.queue.len() == 1 && self.sent.is_empty() && self.kept.is_empty();
+        self.queue.pop_front_if(|one| is_alone && matches!(one.op, Op::Read(_))).map(|one| one.id)
+    }
+
     /// Checks whether a request has not been sent yet.
     #[must_use]
     pub fn has_more(&self) -> bool {

@@ -17,9 +17,10 @@ def idle_mount_outlasts_replicas(o: Owner) -> None:
     o.must(f"mkfs.ext4 -q -E lazy_itable_init=0,lazy_journal_init=0 {device('r0')}"
            f" && mount {device('r0')} /mnt && echo a >/mnt/a && sync -f /mnt && sleep 8", "gamma")
     o.machines.off(*PAIR)
-    o.must(f"sleep 3; dd if={device('r0')} iflag=nocache count=0", "gamma")
+    # The client has not missed its server yet, so it still looks for openers, which reads.
+    o.must(f"dd if={device('r0')} iflag=nocache count=0", "gamma")
     # Longer than a request waits for a server.
-    time.sleep(36)
+    time.sleep(40)
     for node in PAIR:
         o.cluster.boot(node)
     until("the replicas", lambda: all(st.online(o.status(), node) for node in PAIR))
