@@ -106,7 +106,8 @@ fn a_sparse_terabyte_and_its_increment_have_only_their_data() {
 
 #[test]
 fn an_increment_fits_a_damaged_base_only_if_it_covers_the_damage() {
-    let (dir, size) = (tempfile::tempdir().unwrap(), 1 << 40);
+    let dir = tempfile::tempdir().unwrap();
+    let size = 1 << 40;
     let with = |name, write| snapshot(&dir.path().join(name), size, &[vec![(0, 9, 1), write]]);
     let bytes = stream(&with("new", (4, 2, 2)), Some(&with("base", (4, 2, 1))), &header(size, 0));
     for (block, fits) in [(3, false), (4, true), (5, true), (6, false), (1 << 27, false)] {
