@@ -133,7 +133,9 @@ fn may_serve_another(cib: &Cib, service: &str, disk: &str) -> bool {
             p.agent.kind.as_str(),
             "Filesystem" | "LVM" | "LVM-activate" | "ZFS" | "crypt"
         );
-        let names_a_volume = cib.volumes.iter().any(|volume| opens(&p.params, volume));
+        // A device under a rule does not say which disk it takes elsewhere.
+        let usual = NvSet::from_iter(p.params.pairs.iter().cloned());
+        let names_a_volume = cib.volumes.iter().any(|volume| opens(&usual, volume));
         (!is_user || needs_a_disk && !names_a_volume) && managers.iter().all(|(_, id)| *id != p.id)
     };
     volumes.iter().any(|volume| is_named_outside(cib, volume, &[service, disk]))
