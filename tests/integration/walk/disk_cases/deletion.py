@@ -247,3 +247,23 @@ def delete_address_of_a_device_of_a_group(o: Owner) -> None:
     """Only the group of a file system names the volume."""
     delete_address(o, f"""primitive files Filesystem directory=/b fstype=ext4
         group all files params device={device('b')} meta target-role=Stopped""")
+
+
+@case("own")
+def delete_beside_a_uuid_with_a_rule(o: Owner) -> None:
+    """A file system finds the volume by its UUID. Only on one node does it name another one."""
+    o.create("a")
+    data = o.filled("b")
+    o.manage("b")
+    o.must("crm configure", text=f"""
+        primitive old Filesystem device={device('b')} directory=/old fstype=ext4 \
+            meta target-role=Stopped
+        primitive files Filesystem params 2: rule #uname eq gamma device={device('a')} \
+            params 1: device=UUID=0123 directory=/b fstype=ext4 meta target-role=Stopped
+        colocation c1 inf: old b-disks:Master
+        colocation c2 inf: files old
+        commit
+        """)
+    o.must("crm delete old --force")
+    o.day()
+    need(o.holders(data), "the volume of the other file system is gone")
