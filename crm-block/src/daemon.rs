@@ -392,6 +392,7 @@ impl Daemon {
         entry.is_deleted.store(true, Ordering::Relaxed);
         let old = lock(&entry.spec).clone();
         match attach::has_generation(&self.places, &old) {
+            // The new one does not touch that disk, and `release` leaves it as it is.
             Err(_) if store::own_disk(&old) != store::own_disk(new) => Ok(true),
             found => Ok(!found?),
         }
