@@ -65,6 +65,20 @@ fn must_be_only_name(path: &Path, file: &File) -> Result<(), Fail> {
     Ok(())
 }
 
+/// Refuses an image under a loop device. Its reader would get a mixture of two snapshots.
+fn must_be_unmounted(path: &Path) -> Result<(), Fail> {
+    let real = fs::canonicalize(path).map_err(about(path))?;
+    // A container may have no /sys, and only a bound loop device has that file.
+    let found = fs::read_dir("/sys/block").into_iter().flatten().flatten().find(|device| {
+        fs::read_to_string(device.path().join("loop/backing_file"))
+            .is_ok_and(|file| Path::new(file.trim_end_matches('\n')) == real)
+    });
+    found.map_or(Ok(()), |device| {
+        let why = format!("{} is in use as /dev/{}", path.display(), device.file_name().display());
+        Err(Fail::with_remedy(why, "unmount or detach it, and receive the increment again"))
+    })
+}
+
 /// Returns the length of a part. No image has such a length, so none can be taken for a part.
 const fn part_bytes(header: &Header) -> u64 {
     header.size_bytes.saturating_add(1)
@@ -242,9 +256,6 @@ pub(super) fn receive(
     if is_base || may_differ {
         let source = source.filter(|_| header.from == 0);
         if source.is_none() {
-            if !is_base {
-                spool::must_be_spare(&files.spool, header)?;
-            }
             spool::collect(shell, &files.spool, stream, header)?;
             spooled = Some(spool::open(&files.spool, 0)?);
         }
@@ -256,6 +267,7 @@ pub(super) fn receive(
             return Err(files.misfit(spooled.is_some()));
         }
         must_be_only_name(present, &target.file)?;
+        must_be_unmounted(present)?;
     }
     if !part.exists() {
         note.write(&part_note).map_err(about(&part_note))?;

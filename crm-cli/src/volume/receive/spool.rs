@@ -23,17 +23,8 @@ pub(super) fn remove(path: &Path, header: &Header) -> Result<(), Fail> {
     if is_spent { std::fs::remove_file(path).map_err(about(path)) } else { Ok(()) }
 }
 
-/// Refuses a stream that would take the place of another whole one. A part may need that one.
-pub(super) fn must_be_spare(path: &Path, header: &Header) -> Result<(), Fail> {
-    let begun = File::open(path).ok().and_then(|file| Reader::begin(BufReader::new(file)).ok());
-    if begun.is_some_and(|(mut stream, found)| found != *header && stream.skip().is_ok()) {
-        let why = format!("{} has a whole increment already", path.display());
-        return Err(Fail::with_remedy(why, "receive that one with --from, or move it away"));
-    }
-    Ok(())
-}
-
-/// Adds a stream to what a file has of it. All of it is durable then.
+/// Adds a stream to what a file has of it. All of it is durable then. Another whole stream in the
+/// file stays, and this one is refused.
 pub(super) fn collect(
     shell: &mut Shell<'_>,
     path: &Path,

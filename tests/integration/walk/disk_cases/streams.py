@@ -188,3 +188,19 @@ def retry_from_a_damaged_copy(o: Owner) -> None:
     said = o.do("crm volume send r0@s --resume 4096 | cat - /lab/t.crm"
                 " | crm volume receive --check")
     need("cannot be restored" in said.text, f"the rest of a base counts as all: {said.text}")
+
+
+@case("own", only="directory")
+def increment_under_a_reader(o: Owner) -> None:
+    """Somebody reads an image through a loop device when its increment comes."""
+    old = o.filled("r0")
+    o.snapshot("r0", "read")
+    o.backup("r0@read", "alpha")
+    new = o.fill("r0")
+    o.snapshot("r0", "b")
+    image = "/data/r0@read.img"
+    increment = f"crm volume send r0@b --base read | crm volume receive --image {image}"
+    o.do(f"loop=$(losetup -rf --show {image}) && exec 3<$loop && losetup -d $loop && {increment}")
+    need(o.digest("alpha", image) == old, "the image has changed under its reader")
+    o.must(increment)
+    need(o.digest("alpha", image) == new, "the image lacks the increment")
