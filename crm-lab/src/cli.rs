@@ -7,11 +7,11 @@ use crate::lab::{Lab, Plan, VOLUME, is_rootless};
 use crate::rootless::{self, Ground};
 use crate::up::{bare, up};
 use crate::{bench, cluster, cost, init, loopback, net, node, ns, page, power, script, ui, view};
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, Parser, Subcommand};
 use std::ffi::OsString;
 use std::path::PathBuf;
-use std::process::ExitCode;
+use std::process::{ExitCode, Stdio};
 use std::time::Instant;
 
 /// A cluster in namespaces of this machine, with an NFS client that writes all the while.
@@ -216,8 +216,9 @@ fn run_word(lab: &Lab, word: LabCommand) -> Result<()> {
         LabCommand::Heal => heal(lab),
         LabCommand::Exec { node, words } => {
             lab.check_node(&node)?;
-            let words: Vec<&str> = words.iter().map(String::as_str).collect();
-            ui::raw(&node::exec(lab, &node, &words)?);
+            let status = ns::inside(lab, &node)?.args(&words).stdin(Stdio::null()).status();
+            let status = status.with_context(|| format!("enter {node}"))?;
+            ensure!(status.success(), "`{}` failed on {node} ({status})", words.join(" "));
             Ok(())
         }
         LabCommand::Page { node } => {
