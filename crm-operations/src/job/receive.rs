@@ -89,6 +89,10 @@ pub(super) fn open(
     let key = format!("{name}@{}", arrival.label);
     if let Some(known) = state.storage.snapshots.get(&key) {
         let remedy = match known.id == arrival.id {
+            true if !state.is_of_present(known) => format!(
+                "it is of a deleted volume: clone it, or test the whole backup with --check \
+                 and then run: crm snapshot delete {key}"
+            ),
             true => format!("it has this data: send a later one, or: crm snapshot rollback {key}"),
             false => "it has other data: receive this stream as a new volume".to_owned(),
         };

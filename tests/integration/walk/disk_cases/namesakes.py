@@ -120,3 +120,18 @@ def older_export_of_two_deleted(o: Owner) -> None:
     need(code != 0 and "not clear which" in said, f"the file has got one of two: {said[-300:]}")
     o.must("crm apply - --wait", text=file)
     o.need_copies("r0", data)
+
+
+@case("own")
+def restore_beside_its_snapshot(o: Owner) -> None:
+    """The deleted volume has left the snapshot of the backup. The advice leads to the data."""
+    data = o.filled("r0")
+    o.snapshot("r0")
+    o.must("crm volume send r0@s --to /lab/stream")
+    o.manage("r0")
+    o.must("crm delete r0-disks --force --wipe")
+    o.create("r0")
+    receive = "crm volume receive r0 --from /lab/stream"
+    o.must(re.findall("crm snapshot .*", o.do(receive).text)[-1])
+    o.must(receive)
+    need_data(o.read("r0"), data, "the restored volume")
