@@ -681,8 +681,11 @@ impl<'a> Site<'a> {
                 memory.created = false;
             })?;
         }
-        // Earlier builds took no samples.
-        if let Memory { labelled: false, prepared: None, .. } = places.memory(volume) {
+        // Earlier builds took no samples. And a crash leaves written blocks without a checksum,
+        // which would pass for unwritten ones that differ.
+        if let Memory { labelled: false, prepared, .. } = places.memory(volume)
+            && (prepared.is_none() || !stored.head.clean && !stored.logged.is_empty())
+        {
             let samples = Samples::of(&self.disk, stored.head.size);
             if let Err(error) = places.remember(volume, |memory| memory.prepared = Some(samples)) {
                 tracing::warn!(volume, %error, "no samples: another disk may pass for this one");

@@ -53,7 +53,8 @@ pub(crate) struct Memory {
     /// The id that the area gave its disk. A copy has it too, and a former disk has another one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) disk_id: Option<u64>,
-    /// What a disk without a label held when it was prepared. Only written blocks get checksums.
+    /// What a disk without a label held when it was prepared, or after the last crash. Only written
+    /// blocks get checksums.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) prepared: Option<crate::samples::Samples>,
 }

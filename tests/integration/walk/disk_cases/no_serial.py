@@ -120,3 +120,18 @@ def stranger_with_the_same_start(o: Owner) -> None:
         boot_with(o, "twin")
         said = o.must("crm volume status r0", "beta")
         need("it holds other data" in said, f"the other disk passes for the replica: {said}")
+
+
+@case("own", only="directory")
+def own_disk_after_two_power_cuts(o: Owner) -> None:
+    """The first cut takes the checksums of most blocks. The second finds no extent in use."""
+    with beside_a_stranger(o):
+        o.must("dd if=/dev/urandom of=/data/vdb bs=1M count=16 conv=fsync"
+               " && crm volume create r0 16M --wait --replica beta:/data/vdb --force", "beta")
+        o.insist("crm volume promote r0", "beta")
+        o.must(f"{scribble_line('r0', 12)} seek=1 && dd if=/dev/urandom of={device('r0')} bs=4k"
+               " count=40 seek=24 oflag=direct conv=fsync", "beta")
+        boot_with(o, "own")
+        data = o.read("r0", "beta")
+        boot_with(o, "own")
+        need_data(o.read("r0", "beta"), data, "r0")
