@@ -1,6 +1,7 @@
 //! `crm snapshot`.
 
-use super::talk::{self, about, ask, local, on_pool};
+use super::snapshot_mount::{mount, unmount};
+use super::talk::{self, about, ask, local};
 use crate::args::{Format, SnapshotCmd};
 use crate::fail::Fail;
 use crate::job;
@@ -14,7 +15,7 @@ use crm_operations::storage::snapshots::{dated, find};
 use crm_operations::storage::view;
 use crm_operations::{named, time};
 use crm_proto::local::StatusReply;
-use crm_proto::storage::{PoolWork, SCRATCH, StorageRequest};
+use crm_proto::storage::{SCRATCH, StorageRequest};
 use std::fs;
 use std::path::Path;
 
@@ -135,62 +136,4 @@ fn list(shell: &mut Shell<'_>, only: Option<&str>, output: Format) -> Result<(),
         shell.ui.data(&table(&rows, ""));
     }
     Ok(())
-}
-
-/// Mounts a scratch copy, because the journal has to be replayed, and the snapshot must not change.
-fn mount(shell: &mut Shell<'_>, me: &str, key: &str, directory: &str) -> Result<String, Fail> {
-    let (run, place) = (shell.hooks.run_program, Path::new(directory));
-    fs::create_dir_all(place).map_err(about(place))?;
-    let busy = run("mountpoint", &["--quiet", "--", directory]).is_ok();
-    if busy || fs::read_dir(place).map_err(about(place))?.next().is_some() {
-        return Err(Fail::with_remedy(
-            format!("{directory} is in use or not empty"),
-            "choose another directory",
-        ));
-    }
-    let path = on_pool(shell, me, PoolWork::Scratch(key.to_owned()))?;
-    let kind = run("/sbin/blkid", &["--probe", "--match-tag", "TYPE", "--output", "value", &path]);
-    let mounted = kind.map_err(|_| "it holds no file system".to_owned()).and_then(|kind| {
-        // XFS refuses a second file system with the id of one that is mounted.
-        let options = if kind.trim() == "xfs" { "nodev,nosuid,nouuid" } else { "nodev,nosuid" };
-        let words = ["-t", kind.trim(), "-o", options, "--", &path, directory];
-        let mounted =
-            run("mount", &words).and_then(|_| run("mount", &["-o", "remount,ro", "--", directory]));
-        mounted.map_err(|error| error.to_string())
-    });
-    if let Err(why) = mounted {
-        on_pool(shell, me, PoolWork::DropScratch(key.to_owned()))?;
-        let remedy = format!("make a volume of it: crm snapshot clone {key} NAME");
-        return Err(Fail::with_remedy(format!("cannot mount {key}: {why}"), remedy));
-    }
-    Ok(format!("{key} is at {directory}, until: crm snapshot umount {directory}"))
-}
-
-fn unmount(shell: &mut Shell<'_>, directory: &str) -> Result<String, Fail> {
-    let (status, run) = (shell.daemon.status()?, shell.hooks.run_program);
-    let none = || Fail::refused(format!("no snapshot is mounted at {directory}"));
-    let words = ["--noheadings", "--output", "SOURCE", "--mountpoint", directory];
-    let mut source = run("findmnt", &words).map_err(|_| none())?.trim().to_owned();
-    if let Some(device) = source.strip_prefix("/dev/").filter(|name| name.starts_with("loop")) {
-        let file = fs::read_to_string(format!("/sys/block/{device}/loop/backing_file"));
-        file.map_err(|_| none())?.trim().clone_into(&mut source);
-    }
-    // The snapshot may have been deleted meanwhile. The name of a mapped device has `--` for `-`.
-    if !source.trim_end_matches(" (deleted)").ends_with(SCRATCH) && !source.starts_with("/dev/zd") {
-        return Err(none());
-    }
-    let real = |path: &str| fs::canonicalize(path).ok();
-    let found = status.state.storage.snapshots.iter().find(|(_, snapshot)| {
-        let scratch =
-            snapshot.copies.get(&status.me).and_then(|path| real(&format!("{path}{SCRATCH}")));
-        scratch.is_some() && scratch == real(&source)
-    });
-    run("umount", &["--", directory]).map_err(|error| {
-        let remedy = format!("leave it, and end what uses it: fuser -vm {directory}");
-        Fail::with_remedy(format!("cannot unmount {directory}: {error}"), remedy)
-    })?;
-    if let Some((key, _)) = found {
-        on_pool(shell, &status.me, PoolWork::DropScratch(key.clone()))?;
-    }
-    Ok(format!("{directory} is unmounted"))
 }

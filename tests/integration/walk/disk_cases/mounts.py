@@ -75,3 +75,37 @@ def move_is_cancelled_too_late(o: Owner) -> None:
     o.do(f"crm job cancel {st.last_job(o.status())}")
     until("the job ends", lambda: o.cluster.works("alpha", "grep -q cancel /tmp/said"))
     need("gamma" in o.replicas("r0"), "the replica in use was removed")
+
+
+def promoted_pair(o: Owner, size: str) -> tuple[str, str]:
+    for name in ("r0", "r1"):
+        o.must(f"crm volume create {name} {size} --pool main --node alpha --node beta --wait")
+        o.insist(f"crm volume promote {name}")
+    return device("r0"), device("r1")
+
+
+@case("own")
+def snapshot_with_an_external_journal(o: Owner) -> None:
+    """The snapshot names the journal of the live file system, which has not been replayed yet."""
+    files, journal = promoted_pair(o, "32M")
+    o.must(f"mke2fs -q -b4096 -O journal_dev {journal}"
+           f" && mkfs.ext4 -q -b4096 -J device={journal} {files} && mount {files} /mnt"
+           f" && echo old >/mnt/old && umount /mnt && mount {files} /mnt")
+    o.snapshot("r0 r1")
+    o.must("seq 9999 | dd of=/mnt/new conv=fsync && xfs_io -x -c shutdown /mnt && umount /mnt")
+    data = o.digest("alpha", journal)
+    o.must("crm snapshot mount r0@s /run/s && grep old /run/s/old && crm snapshot umount /run/s")
+    need(o.digest("alpha", journal) == data, "the live journal has changed")
+
+
+@case("own")
+def snapshot_of_half_a_btrfs(o: Owner) -> None:
+    """The kernel knows the other device of that file system, and would add the live one."""
+    first, second = promoted_pair(o, "160M")
+    o.must(f"mkfs.btrfs -qK -d single -m raid1 {first} {second}")
+    o.snapshot("r0 r1")
+    said = o.do("crm snapshot mount r0@s /run/s && umount /run/s").text
+    need("further devices" in said, f"it is not refused: {said}")
+    o.must(f"mkfs.btrfs -qKf {first}")
+    o.snapshot("r0", "whole")
+    o.must("crm snapshot mount r0@whole /run/s && crm snapshot umount /run/s")
