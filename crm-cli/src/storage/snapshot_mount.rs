@@ -58,8 +58,19 @@ fn mount_copy(shell: &mut Shell<'_>, key: &str, path: &str, directory: &str) -> 
         }
         _ => "nodev,nosuid",
     };
-    run("mount", &["-t", kind, "-o", options, "--", path, directory])
-        .and_then(|_| run("mount", &["-o", "remount,ro", "--", directory]))
+    let mount = |options: &str| run("mount", &["-t", kind, "-o", options, "--", path, directory]);
+    // The copy has the UUID of the volume, so it must take no write after the replay. For a file,
+    // `mount` makes a loop device that is read-only.
+    let replay = || {
+        mount(options)?;
+        run("umount", &["--", directory])?;
+        if !fs::metadata(path)?.is_file() {
+            run("/sbin/blockdev", &["--setro", path])?;
+        }
+        Ok(())
+    };
+    replay()
+        .and_then(|()| mount(&format!("{options},ro")))
         .map(drop)
         .map_err(|why| no(&why.to_string(), if has_outer_journal { elsewhere() } else { clone() }))
 }

@@ -201,7 +201,7 @@ pub(super) const MORE: &[Step] = &[
             "cases.py --pools lvm-thin replace-after-rollback snapshot-of-blank \
              far-after-rollback refused-create both-disks-changed old-export file-again \
              rollback-namesake lost-snapshot-copy lost-copy-rollback remove-last-living \
-             replace-last-living rebuild-drops-good-copy",
+             replace-last-living rebuild-drops-good-copy mounted-snapshot-takes-no-write",
         ),
     ),
     xtask("vm-devices", "open devices on ublk and NBD"),

@@ -109,3 +109,16 @@ def snapshot_of_half_a_btrfs(o: Owner) -> None:
     o.must(f"mkfs.btrfs -qKf {first}")
     o.snapshot("r0", "whole")
     o.must("crm snapshot mount r0@whole /run/s && crm snapshot umount /run/s")
+
+
+@case("own")
+def mounted_snapshot_takes_no_write(o: Owner) -> None:
+    """A mount by the UUID of the volume may find the copy. A file there would be lost."""
+    o.create("r0")
+    o.using("r0", f"mkfs.ext4 -q {device('r0')}")
+    o.snapshot("r0")
+    for _ in range(2):
+        o.must("crm snapshot mount r0@s /run/s")
+        said = o.do("mount -o remount,rw /run/s && touch /run/s/file")
+        o.must("crm snapshot umount /run/s")
+        need(said.code, "the copy has taken a file, and is gone")
