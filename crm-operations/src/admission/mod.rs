@@ -6,6 +6,7 @@
 
 mod absent;
 mod consent;
+mod copied;
 mod former;
 pub mod losses;
 mod merge;
@@ -132,6 +133,7 @@ fn checked(
     for old in &state.cib.volumes {
         let Some(new) = cib.volume(&old.name) else { continue };
         newest::keep(state, old, new, facts.inspect)?;
+        consent.check(|| copied::refuse(state, old, new, facts.inspect));
         consent.decide(|force| source::keep_order(state, old, new, force, facts.inspect))?;
     }
     let added =

@@ -250,3 +250,19 @@ def kept_disk_after_undo(o: Owner) -> None:
     o.must("crm resource stop r0-disks --wait && crm volume remove-replica r0 beta")
     need(FROM_BEFORE in o.do(f"crm volume add-replica r0 beta:{kept}").text, "it is accepted")
     need_refusal(o, data)
+
+
+@case("own", only="directory")
+def copied_while_running(o: Owner) -> None:
+    """The owner copies a pool's disk by hand. The copy gets new metadata, and misses a write."""
+    o.filled("r0")
+    path = o.replicas("r0")["beta"]
+    o.must(f"dd if={path} of=/data/copy bs=1M count=8", "beta")
+    data = o.using("r0", f"{scribble_line('r0', 1)} seek=2")
+    o.rest()
+    o.must(f"dd if={path} of=/data/copy bs=1M skip=8 seek=8 conv=fsync", "beta")
+    swap = "crm volume replace r0 beta --with beta:/data/copy --wait"
+    for said in (o.do(swap), o.do("crm apply -", text=o.export().replace(path, "/data/copy"))):
+        need(said.code and "may lack writes" in said.text, f"the copy is taken: {said.text}")
+    o.must(f"{swap} --force")
+    o.need_copies("r0", data)
