@@ -371,14 +371,16 @@ impl Volumes {
     }
 
     /// Checks whether the data of the volume is here by the record, while the data plane cannot
-    /// know that: the replica is new, or the record contains no other one and it has either
-    /// booted or a peer to fill.
+    /// know that: the replica is new, or it has booted and the record contains no other one, or it
+    /// has a peer to fill. Only a replica in the record can have gone on without this one, so all
+    /// of those must be connected before a peer is filled.
     fn holds_the_data(&self, me: &LocalNode, volume: &str, empty: bool) -> bool {
         let in_sync = self.records.get(me, volume).in_sync;
-        let fills =
-            !self.replicas.is_primary(volume) && self.replicas.has_peer_without_data(volume);
-        let alone = in_sync.len() == 1 && (fills || self.replicas.is_undecided(volume));
-        (empty || alone) && in_sync.contains(me.name()) && self.has_every_write(me, volume)
+        let mut others = in_sync.iter().filter(|node| *node != me.name());
+        let fills = self.replicas.has_peer_to_fill(volume)
+            && others.all(|node| self.replicas.sees_data_of(volume, node));
+        let alone = in_sync.len() == 1 && self.replicas.is_undecided(volume);
+        (empty || alone || fills) && in_sync.contains(me.name()) && self.has_every_write(me, volume)
     }
 
     /// Makes the requests to volumes fail that others continued without this node, so that the

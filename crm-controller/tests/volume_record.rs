@@ -466,9 +466,12 @@ fn a_peer_in_sync_is_recorded_again_until_it_is_lost() {
 
 /// As [`state`], for two nodes whose disks are in the log.
 fn state_with_disks() -> State {
-    let nodes = ["alpha", "delta"];
-    let mut state = state(&nodes);
-    for (raft_id, node) in (1..).zip(nodes) {
+    state_with_disks_on(&["alpha", "delta"])
+}
+
+fn state_with_disks_on(nodes: &[&str]) -> State {
+    let mut state = state(nodes);
+    for (raft_id, &node) in (1..).zip(nodes) {
         let (node, build) = (node.to_owned(), Build::this());
         state.apply(Command::Build { node, raft_id, build });
     }
@@ -579,6 +582,29 @@ fn after_a_boot_the_only_recorded_replica_is_told_that_it_is_up_to_date() {
         let Event::Volume(seen) = booted(&[]) else { panic!() };
         alpha.happens(Event::Volume(VolumeSeen { disk: Some("d1".to_owned()), ..seen }));
         assert_eq!(alpha.holds, told);
+    }
+}
+
+/// The data plane cannot know whether gamma went on as primary before it lost its data.
+#[test]
+fn an_idle_replica_fills_a_peer_when_it_sees_all_that_are_in_the_record() {
+    for (in_sync, away, idle, told) in [
+        (set(&["alpha", "delta"]), set(&[]), true, 1),
+        (set(&["alpha"]), set(&["delta"]), true, 1),
+        (set(&["alpha", "delta"]), set(&[]), false, 0),
+        (set(&["alpha", "delta"]), set(&["delta"]), true, 0),
+        (set(&["alpha", "gamma"]), set(&[]), true, 0),
+        (set(&["delta"]), set(&[]), true, 0),
+    ] {
+        let case = format!("in sync {in_sync:?}, away {away:?}, idle {idle}");
+        let mut state = state_with_disks_on(&["alpha", "delta", "gamma"]);
+        state.apply(disk_report("alpha", "d1", false));
+        state.apply(record(2, in_sync));
+        let mut alpha = Alpha::new(&state);
+        let Event::Volume(seen) = seen(&[], false) else { panic!() };
+        let (disk, without_data) = (Some("d1".to_owned()), set(&["gamma"]));
+        alpha.happens(Event::Volume(VolumeSeen { away, without_data, idle, disk, ..seen }));
+        assert_eq!(alpha.holds, told, "{case}");
     }
 }
 

@@ -537,6 +537,9 @@ impl KnownVolumes {
                 )
         };
         let without_data = status.peers.iter().filter(hollow).map(|p| p.node.clone()).collect();
+        let is_busy = |p: &PeerStatus| {
+            p.primary || matches!(p.connection, Connection::SyncSource | Connection::SyncTarget)
+        };
         let same = self.connected.get(&status.name) == Some(&connected);
         let first = self.connected.insert(status.name.clone(), connected).is_none();
         if !status.up || status.disk != DiskState::Diskless {
@@ -565,6 +568,7 @@ impl KnownVolumes {
             primary: status.primary,
             away,
             without_data,
+            idle: !status.primary && !status.peers.iter().any(is_busy),
             disk: status.disk_id,
             path: status.disk_path,
             replaced: status.replaced,

@@ -77,9 +77,16 @@ impl Replicas {
             .collect()
     }
 
-    /// Checks whether a connected peer has no usable data.
-    pub(super) fn has_peer_without_data(&self, volume: &str) -> bool {
-        self.reports.get(volume).is_some_and(|seen| !seen.without_data.is_empty())
+    /// Checks whether a connected peer has no usable data, and nothing shows that it is being
+    /// filled.
+    pub(super) fn has_peer_to_fill(&self, volume: &str) -> bool {
+        self.reports.get(volume).is_some_and(|seen| seen.idle && !seen.without_data.is_empty())
+    }
+
+    /// Checks whether this peer is connected and has usable data.
+    pub(super) fn sees_data_of(&self, volume: &str, node: &str) -> bool {
+        let seen = self.reports.get(volume);
+        seen.is_some_and(|seen| !seen.away.contains(node) && !seen.without_data.contains(node))
     }
 
     /// Checks whether the data plane is disconnected from this peer, because its replica was

@@ -297,9 +297,10 @@ impl World {
         let (disk, empty) = (engine.disk_id().to_string(), engine.is_empty());
         let filled = !empty && self.empty() & bit(at) != 0;
         let known = self.log.replicas[VOLUME].disks.get(&name) == Some(&disk) && !filled;
+        let useless = self.useless(at);
+        let fills = useless & !self.away(at) != 0 && useless & self.named() == 0 && is_idle(engine);
         // After a boot the replica cannot know that no other one is newer, but the record can.
-        let fills = !engine.is_primary() && self.useless(at) & !self.away(at) != 0;
-        let unsure = (fills || engine.disk() == Disk::Consistent) && self.named() == bit(at);
+        let unsure = fills || (engine.disk() == Disk::Consistent && self.named() == bit(at));
         let failed = engine.is_primary() && empty && self.primary.is_none_or(|p| p == at);
         if !known {
             if failed && self.named() == bit(at) && self.plant != Plant::PeerThrownOut {
@@ -679,4 +680,10 @@ impl World {
             self.configure(Volume { size_bytes, ..volume }, names);
         }
     }
+}
+
+/// Returns whether the replica knows of no primary, and takes part in no resync.
+fn is_idle<D: Clone>(engine: &Engine<D>) -> bool {
+    let syncs = |link| matches!(link, Link::SyncSource | Link::SyncTarget);
+    !engine.is_primary() && !engine.view().peers.iter().any(|p| p.primary || syncs(p.link))
 }

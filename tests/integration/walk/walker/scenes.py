@@ -28,6 +28,13 @@ SCENES = {
     "rollback-after-lost-quorum": Scene(
         "!snapshot svc s; written svc; off beta,gamma; sleep 3; &rollback svc@s @alpha; sleep 1;"
         " check; !rollback svc@before-rollback; check", shape="three"),
+    # Nobody is promoted afterwards, so a secondary has to fill the new replica.
+    "replace-lost-primary": Scene(
+        "!create xa alpha,beta,gamma beta; written xa; off beta; use xa nobody; sleep 3;"
+        " !replace xa beta delta"),
+    "replace-after-boot": Scene(
+        "!create xa alpha,beta,gamma beta; written xa; use xa nobody; sleep 3; off all;"
+        " on alpha,gamma,delta; sleep 8; !replace xa beta delta"),
     "join-again": Scene("!snapshot tri s; rejoin delta"),
     "rollback-without-a-node": Scene(
         "!snapshot svc s; off beta; sleep 3; rollback svc@s; unaided", known_to_break=True),

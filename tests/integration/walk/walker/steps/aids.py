@@ -17,6 +17,13 @@ def mend(w: World) -> None:
 
 
 @step(sort="aids")
+def on(w: World, nodes: str) -> None:
+    """Boots some of the machines that are off."""
+    for node in nodes.split(","):
+        w.boot(node)
+
+
+@step(sort="aids")
 def sleep(_: World, seconds: str) -> None:
     """Waits."""
     time.sleep(float(seconds))
