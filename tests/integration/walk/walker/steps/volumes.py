@@ -69,9 +69,11 @@ def resize(w: World, name: str) -> None:
     size = st.volumes(w.status()).get(name, {}).get("size_bytes", 0) + (2 << 20)
 
     def grown(status: Json) -> bool:
-        # The device has the size of the smallest disk.
-        made = [st.disks(status, node).get(path, {}).get("made")
-                for node, path in st.replicas(status, name).items()]
+        # The device has the size of the smallest disk. A disk that its node has yet to make sets
+        # no limit. It counts at the check, because the cluster does not settle without it.
+        stages = [st.disks(status, node).get(path, {}).get("made")
+                  for node, path in st.replicas(status, name).items()]
+        made = [one for one in stages if one not in ("no", "begun")]
         return bool(made) and all(one == {"for": size} for one in made)
 
     w.command(f"crm volume resize {name} {size}", name, grown)
