@@ -21,6 +21,7 @@ def on(w: World, nodes: str) -> None:
     """Boots some of the machines that are off."""
     for node in nodes.split(","):
         w.boot(node)
+    w.writers.remind()
 
 
 @step(sort="aids")
