@@ -63,12 +63,16 @@ impl World {
         let origins = BTreeSet::from_iter(own.filter_map(|(_, disk)| disk.origin.as_ref()));
         let free = due.iter().filter(|(path, ..)| !origins.contains(path));
         let chores = free.map(|&(path, disk, task)| {
-            let older = matches!((task, disk.made), (DiskTask::Make(_), Made::No))
-                && self.nodes[name].objects.contains_key(path);
+            let is_there = self.nodes[name].objects.contains_key(path);
+            let older = matches!((task, disk.made), (DiskTask::Make(_), Made::No)) && is_there;
             let entry = match (task, disk.made) {
                 _ if older || disk.task().is_none() => None,
                 // This node has never touched that disk. One that is there is older.
                 (DiskTask::Remove, Made::No) => Some(Stage::Done),
+                // An earlier attempt has removed it, so the log must not decide to keep it.
+                (DiskTask::Remove, _) if disk.spare_beside.is_some() && !is_there => {
+                    Some(Stage::Done)
+                }
                 _ => Some(kept::claim(&self.status, disk)),
             };
             Chore { path: path.clone(), disk: disk.clone(), task, older, entry }

@@ -43,6 +43,12 @@ fn pools_keep_their_promises() {
     sweep(0..32);
 }
 
+/// In this run, a node crashes between the removal of a spare disk and its report.
+#[test]
+fn a_disk_that_is_gone_is_not_kept_after_all() {
+    assert_eq!(run(36_847, Plant::Nothing).err(), None);
+}
+
 /// In this run, `invalidate` comes between the admission of a file and its entry in the log.
 #[test]
 fn a_file_does_not_count_on_a_copy_that_was_just_given_up() {

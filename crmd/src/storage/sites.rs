@@ -244,6 +244,13 @@ impl Keeper {
         turn.call(move |pool| pool.claim(&owner, false)).await?;
         if task == DiskTask::Remove {
             aliases::of_disk(state, self.client.handle.name(), path).await?;
+            // An earlier attempt may have removed a spare disk without a report. After a new claim,
+            // the log could decide to keep it, and would show a copy that does not exist.
+            if disk.spare_beside.is_some() && !turn.call(|pool| pool.names()).await?.contains(&name)
+            {
+                turn.call(move |pool| pool.remove(&scratch(&name))).await?;
+                return self.record(path, task, Stage::Done).await;
+            }
         }
         // After a reinstallation, the disk is older than its record, and holds the data.
         let older = matches!((task, disk.made), (DiskTask::Make(_), Made::No))

@@ -105,6 +105,19 @@ def spare_after_failed_removal(o: Owner) -> None:
 
 
 @case("own", only="directory")
+def spare_gone_without_report(o: Owner) -> None:
+    """The disk is gone, as after a crash just before the report. It never passes for a copy."""
+    o.filled("r0")
+    unmount(o)
+    leave_beta(o)
+    o.must("rm /data/late/crm-*", "beta")
+    o.insist("crm configure delete r0")
+    mount(o)
+    need(within(70, lambda: not is_doomed(o)), "it waits")
+    need(not st.disks(o.status(), "beta"), "a disk that does not exist is shown as kept")
+
+
+@case("own", only="directory")
 def spare_after_power_cut(o: Owner) -> None:
     """The log still has a good report of a node that has not come back after a power cut."""
     data = o.filled("r0")
