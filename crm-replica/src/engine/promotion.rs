@@ -118,8 +118,8 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Handles the message that the control plane has recorded this replica as the one that holds
-    /// the data of the volume. That is the first data, or the newest data after a boot, because the
-    /// record names no other replica.
+    /// the data of the volume. That is the first data, or the newest data, because no other replica
+    /// in the record can have gone on without this one.
     pub(super) fn begin_data(&mut self, id: RequestId) {
         if !self.attached && self.disk != Disk::Diskless {
             self.change.begins.push(id);
