@@ -602,7 +602,8 @@ fn an_idle_replica_fills_a_peer_when_it_sees_all_that_are_in_the_record() {
         state.apply(record(2, in_sync));
         let mut alpha = Alpha::new(&state);
         let Event::Volume(seen) = seen(&[], false) else { panic!() };
-        let (disk, without_data) = (Some("d1".to_owned()), set(&["gamma"]));
+        let disk = Some("d1".to_owned());
+        let without_data = set(&["gamma"]);
         alpha.happens(Event::Volume(VolumeSeen { away, without_data, idle, disk, ..seen }));
         assert_eq!(alpha.holds, told, "{case}");
     }

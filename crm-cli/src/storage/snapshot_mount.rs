@@ -16,7 +16,8 @@ pub(super) fn mount(
     key: &str,
     directory: &str,
 ) -> Result<String, Fail> {
-    let (run, place) = (shell.hooks.run_program, Path::new(directory));
+    let run = shell.hooks.run_program;
+    let place = Path::new(directory);
     fs::create_dir_all(place).map_err(about(place))?;
     let busy = run("mountpoint", &["--quiet", "--", directory]).is_ok();
     if busy || fs::read_dir(place).map_err(about(place))?.next().is_some() {
@@ -83,7 +84,8 @@ fn btrfs_devices(path: &str) -> io::Result<u64> {
 }
 
 pub(super) fn unmount(shell: &mut Shell<'_>, directory: &str) -> Result<String, Fail> {
-    let (status, run) = (shell.daemon.status()?, shell.hooks.run_program);
+    let status = shell.daemon.status()?;
+    let run = shell.hooks.run_program;
     let none = || Fail::refused(format!("no snapshot is mounted at {directory}"));
     let words = ["--noheadings", "--output", "SOURCE", "--mountpoint", directory];
     let mut source = run("findmnt", &words).map_err(|_| none())?.trim().to_owned();
