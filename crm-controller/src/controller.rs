@@ -3,6 +3,7 @@
 //! The controller keeps almost no state of its own. It owns the order of the steps
 //! ([`Controller::settle`]), and the rules that need several parts.
 
+use crate::barrier::is_barrier;
 use crate::cluster::Cluster;
 use crate::event::{Effect, Event, Leadership, Start};
 use crate::executor::Order;
@@ -190,7 +191,11 @@ impl Controller {
     /// Accepts an order, or returns the reason for refusing it.
     fn ordered(&mut self, session: u64, token: Token, work: ActionKind) -> Result<(), String> {
         let Cluster { me, executor, .. } = &mut self.cluster;
+        let barrier = is_barrier(&work);
         let ready = executor.accept(me, session, token, work, &mut self.out)?;
+        if barrier {
+            self.volumes.forget_held();
+        }
         ready.map_or(Ok(()), |order| self.begin(order))
     }
 

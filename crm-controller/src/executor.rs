@@ -19,6 +19,7 @@ mod remotes;
 
 pub(crate) use operations::Order;
 
+use crate::barrier::is_barrier;
 use crate::event::Effect;
 use crate::local_node::LocalNode;
 use crate::outbox::Outbox;
@@ -230,6 +231,7 @@ impl Executor {
             return Err("of an older plan".to_owned());
         }
         self.newest = (token.term, token.plan);
+        let barrier = is_barrier(&work);
         match work {
             ActionKind::Op(spec) => {
                 self.reaches(me, &spec.node)?;
@@ -243,6 +245,9 @@ impl Executor {
             }
             ActionKind::CancelMonitor { node, resource, interval_ms } => {
                 self.reaches(me, &node)?;
+                if barrier && let Some(spec) = self.operations(&node).role_change() {
+                    return Err(format!("{} of {} is still running", spec.op, spec.resource));
+                }
                 let cancel = Cancel { node, resource, interval_ms, token };
                 self.operations(&cancel.node).cancel_monitor(me, cancel, out);
                 Ok(None)

@@ -9,7 +9,10 @@
 //!    leader. The executors refuse the orders of older plans.
 //! 3. **Results come from the status, not from the answers to orders.** So a result counts once,
 //!    and the next leader sees the same ones.
+//! 4. **No role changes beside a change that this node does not know of** (`barrier.rs`). Only a
+//!    node without a quorum does not wait, because the others may take over from it.
 
+use crate::barrier::{Barriers, is_barrier};
 use crate::cluster::Cluster;
 use crate::event::Effect;
 use crate::local_node::LocalNode;
@@ -52,6 +55,9 @@ struct Active {
     planned: Status,
     /// The state whose results the transition has got.
     seen: Option<Arc<State>>,
+    /// The actions whose orders were sent.
+    sent: BTreeSet<ActionId>,
+    /// The actions whose results the transition has got.
     fed: BTreeSet<ActionId>,
     /// The promotions of volumes on other nodes, each with its volume and node.
     promotions: Vec<(ActionId, String, String)>,
@@ -76,6 +82,7 @@ impl Draft {
 #[derive(Debug, Default)]
 pub(crate) struct Lead {
     active: Option<Active>,
+    barriers: Barriers,
     /// Number of the last plan.
     number: u64,
     /// No plan is made before this time; 0 if there is no such pause.
@@ -118,9 +125,9 @@ impl Lead {
     pub(crate) fn advance(&mut self, view: View<'_>, out: &mut Outbox) -> bool {
         let me = &view.cluster.me;
         if std::mem::take(&mut self.mode_changed) {
-            // Running orders still report through the log. The next plan starts from the known
-            // state.
+            // Running orders still report through the log. The next barriers wait for them.
             self.active = None;
+            self.barriers = Barriers::default();
             self.planned_from = None;
         }
         let plans = match me.mode() {
@@ -205,9 +212,17 @@ impl Lead {
             let node = link.map_or(node, |link| link.member.clone());
             let session = nodes.get(&node).map_or(0, |status| status.session);
             let token = Token { term, plan, action: action.0 };
+            active.sent.insert(action);
             out.push(Effect::Order { node, session, token, work });
         }
         let Some(how) = ended else { return false };
+        for (id, action) in (0..).map(ActionId).zip(&active.plan.actions) {
+            if active.fed.contains(&id) {
+                self.barriers.reported(&action.kind, term);
+            } else if active.sent.contains(&id) {
+                self.barriers.given_up(&action.kind);
+            }
+        }
         self.active = None;
         if how == transition::End::Failed {
             self.not_before_ms = me.now_ms() + RETRY_MS;
@@ -242,7 +257,8 @@ impl Lead {
         Some(Draft { plan: view.make_plan(), basis, status: seen })
     }
 
-    /// Begins the transition of a plan, if it has any action.
+    /// Begins the transition of a plan, if it has any action. If it needs barriers, these take its
+    /// place: what the nodes report with them may call for another plan.
     pub(crate) fn begin(&mut self, view: View<'_>, draft: Draft, out: &mut Outbox) {
         let (me, Draft { plan, basis, status }) = (&view.cluster.me, draft);
         if plan.is_empty() {
@@ -251,12 +267,22 @@ impl Lead {
         }
         self.number = newest_number(view).max(self.number) + 1;
         let id = (term(view.cluster), self.number);
+        let barriers = self.barriers.before(&plan, &basis.nodes, id.0);
+        let plan = barriers.filter(|_| me.mode() != Mode::NoQuorum).unwrap_or(plan);
         let limits = Limits::of(&me.state().cib);
         let transition = Transition::new(plan.clone(), id, limits);
-        let (fed, promotions) = (BTreeSet::new(), promotions(me, &plan));
-        let (planned, seen, aborted) = (status, None, false);
-        self.active =
-            Some(Active { id, transition, plan, basis, planned, seen, fed, promotions, aborted });
+        self.active = Some(Active {
+            id,
+            transition,
+            promotions: promotions(me, &plan),
+            plan,
+            basis,
+            planned: status,
+            seen: None,
+            sent: BTreeSet::new(),
+            fed: BTreeSet::new(),
+            aborted: false,
+        });
         self.feed(view);
         if self.pump(view, out) && self.not_before_ms == 0 {
             // It ended at once, with pseudo actions only: pause, to avoid a busy loop.
@@ -264,9 +290,11 @@ impl Lead {
         }
     }
 
-    /// Returns the term and number of the plan that is being executed, if any.
+    /// Returns the term and number of the plan that is being executed, if any. Barriers decide
+    /// nothing, and do not count.
     pub(crate) fn active_plan_id(&self) -> Option<(u64, u64)> {
-        self.active.as_ref().map(|active| active.id)
+        let active = self.active.as_ref()?;
+        (!is_barrier(&active.plan.actions.first()?.kind)).then_some(active.id)
     }
 
     /// Returns the plan that is being executed, if any.

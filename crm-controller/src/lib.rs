@@ -13,6 +13,7 @@
 //!    A node without a quorum plans only for itself. [`crm_quorum::mode`] decides which applies. An
 //!    order carries the term and the number of its plan. A node that has seen a newer plan refuses
 //!    it (`executor.rs`), or a late order of a former leader could undo the present one's work.
+//!    What a former leader has begun is waited for (`barrier.rs`).
 //! 2. **Silent does not mean stopped** (`cluster.rs`). The resources of a silent node count as
 //!    running until its fencing is confirmed (`fences.rs`, `watchdog.rs`). Otherwise a cut cable
 //!    would start a second copy. An operator who turns fencing off gives this rule up.
@@ -37,6 +38,7 @@
 //! | part | what it owns |
 //! |---|---|
 //! | `outbox.rs` | effects for the caller, and proposals that the log has not settled |
+//! | `barrier.rs` | the nodes on which no unknown change of role is under way |
 //! | `local_node.rs` | this node's clocks, copy of the log, session and mode |
 //! | `peers.rs` | the signs of life of the other members |
 //! | `absence.rs` | members that are alive and take no part |
@@ -66,6 +68,7 @@
 //! If the fencing fails, it is tried again, and the database stays down.
 
 mod absence;
+mod barrier;
 mod cluster;
 mod controller;
 mod event;

@@ -401,6 +401,30 @@ fn a_promotion_that_waited_too_long_changes_nothing() {
     assert_eq!(alpha.begun, vec![]);
 }
 
+/// Gives alpha the barrier that the leader of term 2 begins with.
+fn pass_barrier(alpha: &mut Alpha) {
+    let node = "alpha".to_owned();
+    let work = ActionKind::CancelMonitor { node, resource: String::new(), interval_ms: 0 };
+    let token = Token { term: 2, plan: 1, action: 0 };
+    alpha.happens(Event::Ordered { reply: 1, session: alpha.session, token, work });
+}
+
+#[test]
+fn a_barrier_drops_a_promotion_that_is_held() {
+    for barrier in [false, true] {
+        let mut state = managed(&["alpha", "delta"]);
+        let mut alpha = Alpha::new(&state);
+        held(&mut alpha);
+        if barrier {
+            pass_barrier(&mut alpha);
+        }
+        let in_sync = set(&["alpha"]);
+        state.apply(Command::VolumeInSync { volume: "r0".to_owned(), epoch: 2, in_sync, day0: 0 });
+        alpha.happens(Event::State(Arc::new(state)));
+        assert_eq!(alpha.begun.is_empty(), barrier);
+    }
+}
+
 #[test]
 fn a_leader_does_not_wait_for_a_promotion_that_another_node_has_dropped() {
     let mut state = state(&["alpha", "delta"]);
@@ -419,6 +443,10 @@ fn a_leader_does_not_wait_for_a_promotion_that_another_node_has_dropped() {
     let Event::Leadership(follows) = led(true) else { panic!() };
     let leader = Some("alpha".to_owned());
     alpha.happens(Event::Leadership(Leadership { leader, me_leader: true, term: 2, ..follows }));
+    alpha.happens(Event::State(Arc::new(state.clone())));
+    pass_barrier(&mut alpha);
+    let barrier_of_delta = Token { term: 2, plan: 1, action: 1 };
+    state.status.nodes.get_mut("delta").unwrap().done.note(barrier_of_delta, true);
     alpha.happens(Event::State(Arc::new(state.clone())));
     let promotes = |alpha: &Alpha| {
         let mut actions = alpha.controller.active_plan().into_iter().flat_map(|plan| &plan.actions);

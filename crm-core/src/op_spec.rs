@@ -39,6 +39,14 @@ impl OpSpec {
         self.interval_ms == 0 && ops.contains(&self.op.as_str())
     }
 
+    /// Returns whether it changes the role of something that may hold data. A fence device and a
+    /// connection hold none.
+    #[must_use]
+    pub fn changes_role(&self) -> bool {
+        let harmless = self.is_connection() || self.agent.starts_with("stonith:");
+        matches!(self.op.as_str(), "start" | "stop" | "promote" | "demote") && !harmless
+    }
+
     /// Returns whether it is an operation of the connection to a remote or guest node.
     #[must_use]
     pub fn is_connection(&self) -> bool {

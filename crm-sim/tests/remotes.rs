@@ -312,7 +312,10 @@ fn storm(seed: u64, parts: &[&str]) -> Cluster {
     let members = MEMBERS.get(..if seed.is_multiple_of(3) { 2 } else { 3 }).unwrap();
     let mut cluster = Cluster::of(seed, members, parts);
     let nodes = [members, &["far"]].concat();
-    let faults: [fn(String) -> Fault; 10] = [
+    let faults: [fn(String) -> Fault; 13] = [
+        Fault::Lead,
+        Fault::Slow,
+        Fault::LoseAnswers,
         Fault::Kill,
         Fault::Boot,
         Fault::KillDaemon,
@@ -327,7 +330,7 @@ fn storm(seed: u64, parts: &[&str]) -> Cluster {
     for _ in 0..14 {
         let mut pick = |n: usize| usize::try_from(cluster.0.draw(1_000)).unwrap() % n;
         let (fault, node) =
-            (faults.get(pick(10)).unwrap(), nodes.iter().cycle().nth(pick(12)).unwrap());
+            (faults.get(pick(faults.len())).unwrap(), nodes.iter().cycle().nth(pick(12)).unwrap());
         let longest = if pick(2) == 0 { 300 } else { 5_000 };
         cluster.0.inject(&fault((*node).to_owned()));
         let ms = cluster.0.draw(longest);
@@ -341,6 +344,48 @@ fn storm(seed: u64, parts: &[&str]) -> Cluster {
     cluster.0.command(Command::Cleanup { resource: None, node: None });
     cluster.wait(40_000);
     cluster
+}
+
+/// Sets `delta` to standby, and injects faults while `db` is starting on `busy`. One of them has to
+/// bring `delta` back, which `db` prefers.
+fn interrupt_a_start(busy: &str, faults: &[Fault]) {
+    let db =
+        format!("primitive db Dummy\nlocation best db inf: delta\nlocation next db 100: {busy}\n");
+    let mut cluster = Cluster::new(&[FENCED, REMOTE, &db]);
+    cluster.0.inject(&Fault::Slow(busy.to_owned()));
+    cluster.0.inject(&Fault::Standby("delta".to_owned()));
+    for fault in faults {
+        cluster.0.inject(fault);
+        cluster.wait(500);
+    }
+    cluster.0.inject(&Fault::Heal);
+    cluster.wait(15_000);
+    cluster.runs("db", &["delta"]);
+    assert!(cluster.0.take_log(busy).contains(&"stop db".to_owned()));
+}
+
+#[test]
+fn a_start_is_not_repeated_elsewhere_by_the_next_leader() {
+    for busy in ["alpha", "bravo", "far"] {
+        for next in ["bravo", "delta"] {
+            interrupt_a_start(
+                busy,
+                &[
+                    Fault::Lead("alpha".to_owned()),
+                    Fault::Online("delta".to_owned()),
+                    Fault::Lead(next.to_owned()),
+                ],
+            );
+        }
+    }
+}
+
+#[test]
+fn a_start_is_not_repeated_elsewhere_if_the_answer_to_its_order_is_lost() {
+    interrupt_a_start(
+        "bravo",
+        &[Fault::LoseAnswers("bravo".to_owned()), Fault::Online("delta".to_owned())],
+    );
 }
 
 const SEEDS: u64 = 12;
@@ -358,5 +403,13 @@ fn nothing_runs_twice_with_a_guest_and_a_bundle() {
         let cluster = storm(seed, &[FENCED, GUEST, DB, BUNDLE]);
         cluster.runs("db", &["far"]);
         cluster.runs("web", &["b-0", "b-1"]);
+    }
+}
+
+#[test]
+#[ignore = "cargo xtask accept --all"]
+fn wide_storms() {
+    for seed in SEEDS..200 {
+        storm(seed, &[FENCED, REMOTE, DB, UNIQUE]).runs("db", &["far"]);
     }
 }

@@ -125,6 +125,14 @@ impl Operations {
         self.running.values().any(|r| r.call.spec.op != "monitor")
     }
 
+    /// Returns a change of role that is running, or waits for a monitor.
+    pub(super) fn role_change(&self) -> Option<&OpSpec> {
+        let running = self.running.values().map(|running| &running.call.spec);
+        running
+            .chain(self.queued.values().map(|order| &order.spec))
+            .find(|spec| spec.changes_role())
+    }
+
     pub(super) fn is_running(&self, resource: &str) -> bool {
         self.running.contains_key(resource)
     }

@@ -8,7 +8,7 @@ use crm_core::reload::Reloadable;
 use crm_core::status::{ExecStatus, NodeStatus, OpResult, rc};
 use crm_core::store::{Command, Disarmed, Member, Outcome, State};
 use crm_core::text::{Session, read};
-use crm_policy::plan::OpSpec;
+use crm_policy::plan::{ActionKind, OpSpec};
 use crm_quorum::takeover::Service;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -94,6 +94,23 @@ impl Actor {
             match effect {
                 Effect::HandOver { to, .. } => self.heirs.push(to),
                 Effect::SetSession(session) => self.announced = session,
+                // The other members pass their barriers.
+                Effect::Order {
+                    node,
+                    session,
+                    token,
+                    work: ActionKind::CancelMonitor { resource, interval_ms, .. },
+                } if node != self.me => {
+                    let seq = self.logged(&node).map_or(0, |status| status.last_seq) + 1;
+                    self.applies(Command::MonitorCancelled {
+                        node,
+                        session,
+                        seq,
+                        token,
+                        resource,
+                        interval_ms,
+                    });
+                }
                 Effect::Order { session, token, work, .. } => {
                     self.happens(Event::Ordered { reply: 1, session, token, work });
                     self.happens(Event::OrderAnswered { token, accepted: true });

@@ -36,6 +36,8 @@ pub(super) struct Net {
     pub(super) isolated: BTreeSet<String>,
     /// Ways on which all packets are lost.
     pub(super) cuts: BTreeSet<Way>,
+    /// Nodes whose answers to orders are lost.
+    pub(super) unanswered: BTreeSet<String>,
 }
 
 impl Net {

@@ -18,6 +18,8 @@ use std::sync::Arc;
 const DATA_DEAD_MS: u64 = 900;
 /// Milliseconds between two writes.
 const WRITE_MS: u64 = 20;
+/// Duration of a slow change of role in milliseconds.
+const SLOW_MS: u64 = 3_000;
 
 /// A fault or a command of the operator.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,6 +36,10 @@ pub enum Fault {
     Cut(Way),
     /// This node takes over the lead.
     Lead(String),
+    /// Changes of role on this node take seconds from now on.
+    Slow(String),
+    /// Orders reach this node, but its answers to them are lost.
+    LoseAnswers(String),
     /// Stops of `nfs` fail on this node until it loses power.
     Stick(String),
     /// Break the connection to a remote or guest node once.
@@ -109,6 +115,8 @@ pub struct World {
     next_order: u64,
     acked: u64,
     asked: BTreeSet<String>,
+    /// Nodes on which changes of role take [`SLOW_MS`] longer.
+    slow: BTreeSet<String>,
     /// Fencing is enabled, so the checks also cover nodes that are cut off.
     fenced: bool,
     device_works: bool,
@@ -167,6 +175,7 @@ impl World {
             next_order: 0,
             acked: 0,
             asked: BTreeSet::new(),
+            slow: BTreeSet::new(),
             fenced,
             device_works: true,
             fencings: Vec::new(),
@@ -327,6 +336,8 @@ impl World {
             }
             Fault::Cut(way) => drop(self.net.cuts.insert(way.clone())),
             Fault::Lead(node) => self.hand_over(node),
+            Fault::Slow(node) => drop(self.slow.insert(node.clone())),
+            Fault::LoseAnswers(node) => drop(self.net.unanswered.insert(node.clone())),
             Fault::Stick(node) => {
                 self.machines.entry(node.clone()).and_modify(|machine| machine.stuck = true);
             }
@@ -338,7 +349,8 @@ impl World {
                 }
             }
             Fault::Heal => {
-                if !std::mem::take(&mut self.net).cuts.is_empty() {
+                let before = std::mem::take(&mut self.net);
+                if !before.cuts.is_empty() || !before.isolated.is_empty() {
                     self.handshakes();
                 }
             }
@@ -607,12 +619,14 @@ impl World {
             }
             Effect::AnswerOrder { reply, result } => {
                 if let Some((to, token)) = self.orders_waiting.remove(&reply) {
-                    self.at(self.now_ms + 1, Happening::Answer(to, token, result.is_ok()));
+                    let accepted = result.is_ok() && !self.net.unanswered.contains(node);
+                    self.at(self.now_ms + 1, Happening::Answer(to, token, accepted));
                 }
             }
             Effect::Run { call_id, spec } => {
                 self.remotes.begin(&(node.to_owned(), life), &spec);
-                let takes = 10 + self.draw(60);
+                let slow = spec.changes_role() && self.slow.contains(&spec.node);
+                let takes = 10 + self.draw(60) + if slow { SLOW_MS } else { 0 };
                 if spec.op == "migrate_to"
                     && let Some(to) = spec.peer()
                 {
