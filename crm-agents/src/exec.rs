@@ -27,6 +27,8 @@ const TERM_GRACE_MIN: Duration = Duration::from_millis(200);
 /// Time to wait for more output after a process has ended, in case its children still hold its
 /// pipes.
 const PIPE_GRACE: Duration = Duration::from_millis(200);
+/// Time between two looks at an agent that is no child of this process.
+const ORPHAN_STEP: Duration = Duration::from_millis(50);
 
 /// The last argument of a native agent that has to enter a session. Its limit of open files
 /// follows.
@@ -92,19 +94,30 @@ pub async fn run(job: &Job, limit: Duration) -> Outcome {
 pub async fn run_with(job: &Job, input: String, limit: Duration) -> Outcome {
     let mut command = prepare(job, !input.is_empty());
     sys::own_session(&mut command, FILES_AT_START.get().copied());
-    watch(job, command, input, limit).await
+    watch(job, command, input, limit, drop).await
 }
 
-/// Like [`run`], for a native agent. It enters its session by itself ([`enter_session`]), so the
-/// daemon need not fork. With many resources, copying its page tables costs more than the agent.
-pub(crate) async fn run_native(job: &Job, limit: Duration) -> Outcome {
+/// Like [`run`], for the agent of a resource. `began` gets the id of its process.
+///
+/// A native agent enters its session by itself ([`enter_session`]), so the daemon need not fork.
+/// With many resources, copying its page tables costs more than the agent.
+pub(crate) async fn run_agent(
+    job: &Job,
+    native: bool,
+    limit: Duration,
+    began: impl FnOnce(i32),
+) -> Outcome {
     let mut command = prepare(job, false);
-    let files = FILES_AT_START.get().map(|files| files.rlim_cur.to_string());
-    command.arg(format!("{SESSION}{}", files.unwrap_or_default()));
-    watch(job, command, String::new(), limit).await
+    if native {
+        let files = FILES_AT_START.get().map(|files| files.rlim_cur.to_string());
+        command.arg(format!("{SESSION}{}", files.unwrap_or_default()));
+    } else {
+        sys::own_session(&mut command, FILES_AT_START.get().copied());
+    }
+    watch(job, command, String::new(), limit, began).await
 }
 
-/// Enters a new session if [`run_native`] has started this process.
+/// Enters a new session if [`run_agent`] has started this process.
 pub(crate) fn enter_session() -> io::Result<()> {
     let last = std::env::args_os().last().unwrap_or_default();
     let Some(files) = last.to_str().and_then(|last| last.strip_prefix(SESSION)) else {
@@ -132,6 +145,7 @@ async fn watch(
     command: std::process::Command,
     input: String,
     limit: Duration,
+    began: impl FnOnce(i32),
 ) -> Outcome {
     let mut child = match tokio::process::Command::from(command).spawn() {
         Ok(child) => child,
@@ -146,6 +160,9 @@ async fn watch(
         tokio::spawn(feed(pipe, input));
     }
     let group = child.id().and_then(|id| i32::try_from(id).ok());
+    if let Some(pid) = group {
+        began(pid);
+    }
     // If the future is dropped, a leashed job is killed.
     let mut leash = Leash(group.filter(|_| job.leashed));
     let mut out = Tail::new(child.stdout.take());
@@ -168,13 +185,7 @@ async fn watch(
         }
     };
     if phase != Phase::Running {
-        // Kills the rest of the child's process group too.
-        signal_group(group, Signal::SIGKILL);
-        match tokio::task::spawn_blocking(move || gone(group)).await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::error!(?group, %error, "a killed process does not end"),
-            Err(error) => tracing::error!(?group, %error, "wait for the end of a killed group"),
-        }
+        kill_the_rest(group).await;
     }
     let rest = async {
         while out.open() || err.open() {
@@ -197,6 +208,34 @@ async fn watch(
         (Phase::Running | Phase::Asked | Phase::Killed, _) => Ended::Timeout,
     };
     Outcome { ended, stdout: out.text(), stderr: err.text() }
+}
+
+/// Waits for the end of an agent that is no child of this process, and kills it at the limit.
+/// Returns whether it has ended in time.
+pub(crate) async fn watch_orphan(pid: i32, started: u64, limit: Duration) -> bool {
+    let mut phase = Phase::Running;
+    let mut until = Instant::now() + limit;
+    while start_time(pid) == Some(started) {
+        if Instant::now() >= until {
+            let Some(next) = escalate(phase, Some(pid), limit) else { break };
+            (phase, until) = next;
+        }
+        sleep_until(Instant::now() + ORPHAN_STEP).await;
+    }
+    if phase != Phase::Running {
+        kill_the_rest(Some(pid)).await;
+    }
+    phase == Phase::Running
+}
+
+/// Kills what is left of the process group of a job that has timed out, and waits for its end.
+async fn kill_the_rest(group: Option<i32>) {
+    signal_group(group, Signal::SIGKILL);
+    match tokio::task::spawn_blocking(move || gone(group)).await {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => tracing::error!(?group, %error, "a killed process does not end"),
+        Err(error) => tracing::error!(?group, %error, "wait for the end of a killed group"),
+    }
 }
 
 /// Kills the process group when dropped, unless it has been cleared.
@@ -283,13 +322,22 @@ fn gone(group: Option<i32>) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns the processes of a group (proc(5): the third field after the name in parentheses).
+/// Returns the fields of `/proc/PID/stat` after the name in parentheses (proc(5)).
+fn stat(pid: i32) -> Option<Vec<String>> {
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    Some(stat.rsplit_once(')')?.1.split_whitespace().map(str::to_owned).collect())
+}
+
+/// Returns when a process was started, in clock ticks since the boot. `None`: it has ended.
+pub(crate) fn start_time(pid: i32) -> Option<u64> {
+    let fields = stat(pid)?;
+    let ended = matches!(fields.first()?.as_str(), "Z" | "X");
+    fields.get(19).filter(|_| !ended)?.parse().ok()
+}
+
+/// Returns the processes of a group.
 fn members(group: i32) -> Vec<i32> {
-    let of_group = |pid: &i32| {
-        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-        let (_, fields) = stat.rsplit_once(')')?;
-        (fields.split_whitespace().nth(2)?.parse() == Ok(group)).then_some(())
-    };
+    let of_group = |pid: &i32| (stat(*pid)?.get(2)?.parse() == Ok(group)).then_some(());
     let Ok(all) = std::fs::read_dir("/proc") else { return Vec::new() };
     let pids = all.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
     pids.filter(|pid| of_group(pid).is_some()).collect()

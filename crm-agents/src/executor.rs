@@ -5,6 +5,7 @@ use crate::catalog::{INIT_D, RESOURCE_D, script_metadata};
 use crate::exec::plain_environment;
 use crate::exec::{self, Ended, Job, Outcome};
 use crate::installed::{self, Places};
+use crate::orphans::Orphans;
 use crate::secret::{self, Secrets, hide};
 use crate::systemd::Systemd;
 use crate::verdict::{self, Verdict};
@@ -65,6 +66,7 @@ pub struct SetUpError {
 pub struct Executor {
     config: ExecutorConfig,
     systemd: Systemd,
+    orphans: Orphans,
 }
 
 impl Executor {
@@ -96,7 +98,9 @@ impl Executor {
             }
             std::os::unix::fs::symlink(&config.self_exe, &link).map_err(fail(&link))?;
         }
-        Ok(Self { config, systemd: Systemd::of_this_machine() })
+        let agents = config.run_dir.join("agents");
+        let orphans = Orphans::find(agents.clone()).map_err(fail(&agents))?;
+        Ok(Self { config, systemd: Systemd::of_this_machine(), orphans })
     }
 
     /// Returns those of these agents that are not installed on this node.
@@ -130,7 +134,7 @@ impl Executor {
             action.clone_into(&mut call.op);
         }
         container::add_daemon(&mut call, &self.config.self_exe);
-        let mut result = result_of(spec, call_id, started, self.run_agent(call).await);
+        let mut result = result_of(spec, call_id, started, self.run_after_orphans(call).await);
         if spec.sets_parameters() && matches!(result.rc, rc::OK | rc::RUNNING_PROMOTED) {
             result.reloadable = self.metadata(spec).await.and_then(|m| Reloadable::of(&m, spec));
         }
@@ -158,6 +162,22 @@ impl Executor {
         AgentMetadata::parse(&xml).ok()
     }
 
+    /// Runs an agent when those of an earlier daemon have ended. If the one of this resource has
+    /// failed, the probe fails in its place. So a stop cleans up what it has half done.
+    async fn run_after_orphans(&self, spec: OpSpec) -> Verdict {
+        let orphan = self.orphans.wait(&spec.resource).await.filter(|_| spec.op == "monitor");
+        let verdict = self.run_agent(spec).await;
+        let Some(orphan) = orphan else { return verdict };
+        let why = |how| format!("the {} that the last daemon began has {how}", orphan.op);
+        if orphan.timed_out {
+            (ExecStatus::Timeout, rc::ERR_GENERIC, why("timed out"))
+        } else if orphan.op == "start" && verdict.1 == rc::NOT_RUNNING {
+            (ExecStatus::Complete, rc::ERR_GENERIC, why("failed"))
+        } else {
+            verdict
+        }
+    }
+
     /// Runs the agent of a resource with its secrets. A start fails if one cannot be read. Other
     /// operations go on, because a running resource has to be monitored and stopped.
     async fn run_agent(&self, mut spec: OpSpec) -> Verdict {
@@ -182,7 +202,7 @@ impl Executor {
             }
             (Ok(job), _) => job,
         };
-        let mut outcome = run_job(&job, Duration::from_millis(spec.timeout_ms)).await;
+        let mut outcome = run_job(&job, &spec, &self.orphans).await;
         outcome.stdout = hide(outcome.stdout, &secrets.known);
         outcome.stderr = hide(outcome.stderr, &secrets.known);
         let said = outcome.stderr.clone();
@@ -345,13 +365,20 @@ fn lsb(spec: &OpSpec, script: &str) -> Result<Job, String> {
 /// Runs a job. If the system has no process, memory or file to spare, it is started again until the
 /// time limit, because nothing is known about the resource before it has run. The kernel does not
 /// tell when there is one to spare, so the next attempt follows after a pause.
-async fn run_job(job: &Job, limit: Duration) -> Outcome {
-    let until = Instant::now() + limit;
+async fn run_job(job: &Job, spec: &OpSpec, orphans: &Orphans) -> Outcome {
+    let until = Instant::now() + Duration::from_millis(spec.timeout_ms);
     loop {
         let left = until.saturating_duration_since(Instant::now());
         let native = job.args.first().is_some_and(|first| first == NATIVE);
-        let outcome =
-            if native { exec::run_native(job, left).await } else { exec::run(job, left).await };
+        let mut process = None;
+        let began = |pid| {
+            process = Some(pid);
+            orphans.began(spec, pid, left);
+        };
+        let outcome = exec::run_agent(job, native, left, began).await;
+        if let Some(pid) = process {
+            orphans.ended(pid);
+        }
         let short = matches!(&outcome.ended, Ended::NotStarted(e) if verdict::is_shortage(e));
         if !short || left < PAUSE {
             return outcome;
