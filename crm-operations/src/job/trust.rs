@@ -48,9 +48,13 @@ pub(super) fn none_better(status: &StatusReply, volume: &str, node: &str) -> Res
     }
     better.retain(|other| !is_missing(&status.state, volume, other));
     better.into_iter().find(alive).map_or(Ok(()), |other| {
-        let own = report(&status.state, volume, node);
-        // The record then says only which side the cluster has gone on with.
-        let (why, remedy) = if own.is_some_and(|own| own.split_brain.contains(&other)) {
+        let is_split = |one: &str, from: &str| {
+            let said = report(&status.state, volume, one);
+            said.is_some_and(|said| said.split_brain.iter().any(|peer| peer == from))
+        };
+        // Either side may report it first. The record then says only which side the cluster has
+        // gone on with.
+        let (why, remedy) = if is_split(node, &other) || is_split(&other, node) {
             (
                 format!("{volume} has a split brain: {node} and {other} each have data that the other lacks"),
                 format!("to keep that of {node}, run on {other}: crm volume resolve {volume} --discard {other}"),
@@ -134,4 +138,25 @@ pub(super) fn next(at: At<'_>, volume: &str, node: &str) -> Next {
     Next::Go(at.end(End::Finished).with([decision]).saying(format!(
         "{volume}: the data on {node} is now the data of the volume. Writes that only {missing} had are lost; the other replicas copy all data again.{mixture}"
     )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test_cluster::Cluster;
+    use crm_core::report::ReplicaReport;
+
+    #[test]
+    fn a_split_brain_is_named_as_soon_as_one_side_reports_it() {
+        for (node, peer) in [("alpha", "delta"), ("delta", "alpha")] {
+            let mut cluster = Cluster::with_service();
+            let mut said = report(&cluster.state, "db-data", node).unwrap();
+            said.split_brain.push(peer.to_owned());
+            let attrs =
+                vec![(ReplicaReport::attribute("db-data"), serde_json::to_string(&said).ok())];
+            cluster.state.apply(Command::SetAttrs { node: node.to_owned(), session: None, attrs });
+            let refusal = format!("{:?}", none_better(&cluster.status(), "db-data", "delta"));
+            assert!(refusal.contains("--discard alpha"), "{node}: {refusal}");
+        }
+    }
 }
