@@ -126,12 +126,14 @@ fn drive(
         return Ok(false);
     }
     rest.retain(|step| wish.named.is_empty() || wish.named.contains(&step.name));
+    let (alone, rest): (_, Vec<&Step>) = rest.into_iter().partition(|step| step.runs_alone());
     let (beside, rest) = rest.into_iter().partition(|step| step.runs_beside_others());
-    std::thread::scope(|scope| {
+    let held = std::thread::scope(|scope| {
         let beside = scope.spawn(|| in_turn(beside));
         let held = in_turn(rest)?;
-        Ok(beside.join().map_err(|_| "accept: a thread has panicked")?? && held)
-    })
+        Ok::<_, String>(beside.join().map_err(|_| "accept: a thread has panicked")?? && held)
+    })?;
+    Ok(in_turn(alone)? && held)
 }
 
 #[cfg(test)]

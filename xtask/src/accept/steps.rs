@@ -63,6 +63,12 @@ impl Step {
         matches!(self.work, Work::Walk(_) | Work::Opens | Work::OldPrograms)
     }
 
+    /// Returns whether it waits until the others have ended. Emulated machines need a core each,
+    /// or they miss their heartbeats.
+    pub(super) fn runs_alone(&self) -> bool {
+        matches!(self.work, Work::Xtask(command) if command.starts_with("vm-"))
+    }
+
     const fn with(self, env: &'static [(&'static str, &'static str)]) -> Self {
         Self { env, ..self }
     }
@@ -147,7 +153,6 @@ pub(super) const USUAL: &[Step] = &[
     step("setup-linstor", "LINSTOR", tests("binary(=pools) & test(/^linstor::/)", Needs::Nothing)),
     step("left-out", "what the default filter leaves out of CI", again("not default()")),
     step("api", "generated requests to the API", ignored("binary(=web)", Needs::Schemathesis)),
-    // Two emulated machines need both cores, so it waits for most of what runs beside.
     step("setup-shared-fs", "OCFS2, in virtual machines", Work::Xtask("vm-ocfs2")),
 ];
 

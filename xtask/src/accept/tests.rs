@@ -120,6 +120,22 @@ fn a_walk_runs_beside_the_other_steps_and_its_failure_counts() {
 }
 
 #[test]
+fn virtual_machines_run_last_also_after_a_failure() {
+    const MACHINES: &Step = &step("machines", "", Work::Xtask("vm-ocfs2"));
+    const WALK: &Step = &step("walk", "", Work::Walk(""));
+    let bed = Bed::new();
+    let shown = vec![&STEPS[0], MACHINES, WALK, &STEPS[1]];
+    let wish = Wish { shown, named: Vec::new(), only_list: false };
+    let ran = Mutex::new(Vec::new());
+    let held = drive(&wish, &bed.results, true, |step, _| {
+        ran.lock().unwrap().push(step.name);
+        if step.name == "walk" { Err("exit status: 1".to_owned()) } else { Ok(End::Done) }
+    });
+    assert_eq!(held, Ok(false));
+    assert_eq!(ran.into_inner().unwrap()[3..], ["machines"]);
+}
+
+#[test]
 fn a_void_result_does_not_count() {
     let bed = Bed::new();
     assert!(!bed.run(&[], &[("two", "void")]).1);
