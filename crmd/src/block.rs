@@ -46,8 +46,8 @@ pub(crate) async fn run(
     }
 }
 
-/// Watches the data plane. Returns when an order has failed: each session begins with the whole
-/// state and all open questions.
+/// Watches the data plane. Returns when an order has failed, and when the log has been read: each
+/// session begins with the whole state and all open questions.
 async fn session(
     holder: &mut Holder<'_>,
     volumes: &mut watch::Receiver<LocalVolumes>,
@@ -129,6 +129,10 @@ async fn watch_volumes(
             changed = volumes.changed() => {
                 changed?;
                 let wanted = volumes.borrow_and_update().clone();
+                // The controller drops a report about a volume or replica that its log lacks.
+                if wanted.is_current && !before.is_current {
+                    return Ok(());
+                }
                 let leased = before.attachments != wanted.attachments;
                 before.attachments.clone_from(&wanted.attachments);
                 if !leased || before != wanted {

@@ -344,6 +344,8 @@ impl Daemon {
         let mut failure = self.handle.failure();
         let handle = self.handle.clone();
         let mut given_up = std::pin::pin!(handle.given_up());
+        // Reports of the data plane may be first in the queue, and mean nothing without a state.
+        self.catch_up();
         self.manager.ready();
         loop {
             self.manager.alive();

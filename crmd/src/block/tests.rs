@@ -129,6 +129,14 @@ async fn after_a_failed_order_the_controller_decides_again() {
 }
 
 #[tokio::test]
+async fn all_is_reported_again_when_the_log_has_been_read() {
+    let mut bed = Bed::new(DiskState::UpToDate, |_| Some(Reply::Ok));
+    bed.reported_anew().await;
+    bed.wanted.send_replace(LocalVolumes { is_current: true, ..Default::default() });
+    bed.reported_anew().await;
+}
+
+#[tokio::test]
 async fn a_refused_change_is_tried_again_while_it_is_wanted() {
     let mut bed = Bed::new(DiskState::UpToDate, |_| Some(busy()));
     let (volume, given_up) = ("r0".to_owned(), ["r0".to_owned()].into());
