@@ -313,7 +313,8 @@ impl Daemon {
                 Mode::NoQuorum => local::Mode::NoQuorum,
             },
             leader: leadership.leader.filter(|_| leadership.quorate),
-            quorate: leadership.quorate,
+            // A founder leads for a moment before its log names any member.
+            quorate: leadership.quorate && !state.members.is_empty(),
             voters: leadership.voters,
             votes: self.handle.votes().borrow().as_ref().map(|votes| VotesLine {
                 quorate: votes.quorate,
