@@ -5,7 +5,8 @@
 //! # What always holds
 //!
 //! 1. **Only a node that decides fences by itself**: the leader, or the survivor of two nodes. One
-//!    that begins to follow, or loses the quorum, cancels its attempts.
+//!    that begins to follow, or loses the quorum, cancels its attempts, except that of an operator's
+//!    request to fence its new leader.
 //! 2. **A request is about the session that its target had when it was made.** Its success is
 //!    passed to [`crate::losses`] for that session. This part changes nothing else of the
 //!    [`Cluster`], except that it drops what a plan wanted when this node no longer decides.
@@ -48,6 +49,9 @@ enum Asked {
     /// An operator on this node, while there is no log to write to.
     Here,
 }
+
+/// Requests of the log, with their ids.
+type Requests = Vec<(u64, FenceRequest)>;
 
 /// A result that is not in the log yet.
 #[derive(Debug, Clone)]
@@ -170,14 +174,19 @@ impl Fences {
                 }
                 self.configure_fencer(cluster, watchdog, out);
                 self.update_world(cluster, watchdog, out);
-                self.take_requests(cluster, out);
-                self.fence_the_lost(cluster, out);
+                let own = self.take_requests(cluster, out);
+                self.fence_the_lost(cluster, own, out);
                 self.note_healthy(cluster, out);
                 self.fence(cluster, fencer::Event::Tick, out);
             }
             Mode::Joining => self.fence(cluster, fencer::Event::Tick, out),
             // One of two nodes loses its leadership by fencing the other.
             Mode::Follower if cluster.me.leadership().leader.is_none() => {
+                self.fence(cluster, fencer::Event::Tick, out);
+            }
+            // The target is back before the device has answered. It hands the lead over again, and
+            // a new attempt would reboot it once more.
+            Mode::Follower if self.fences_only_its_leader(&cluster.me) => {
                 self.fence(cluster, fencer::Event::Tick, out);
             }
             Mode::Follower | Mode::NoQuorum => self.drop_fencing(cluster, out),
@@ -187,6 +196,16 @@ impl Fences {
 
     fn fences_for_the_cluster(&self) -> bool {
         self.asked.values().any(|asked| matches!(asked, Asked::Cluster(_)))
+    }
+
+    /// Checks that all that is under way was requested in the log, and is about the leader.
+    fn fences_only_its_leader(&self, me: &LocalNode) -> bool {
+        let of_leader = |asked: &Asked| {
+            let Asked::Log(id) = asked else { return false };
+            let request = me.state().fencing.requests.get(id);
+            request.map(|request| &request.target) == me.leadership().leader.as_ref()
+        };
+        !self.asked.is_empty() && self.asked.values().all(of_leader)
     }
 
     fn drop_fencing(&mut self, cluster: &mut Cluster, out: &mut Outbox) {
@@ -261,15 +280,25 @@ impl Fences {
 
     /// Starts the requests of operators that are in the log. A node that is alone takes those to
     /// fence its peer, so that the peer is not fenced once more when there is a leader again.
-    fn take_requests(&mut self, cluster: &mut Cluster, out: &mut Outbox) {
+    ///
+    /// Returns the requests to fence this node, which have to wait for another leader.
+    fn take_requests(&mut self, cluster: &mut Cluster, out: &mut Outbox) -> Requests {
         let leads = cluster.me.mode() == Mode::Leader;
+        let mut own = Requests::new();
         for (id, request) in cluster.me.state().fencing.requests.clone() {
             let known = self.asked.values().any(|a| *a == Asked::Log(id))
                 || self.unwritten.iter().any(|u| u.requests.contains(&id));
-            if !known && (leads || (!request.confirm && request.target != *cluster.me.name())) {
+            let here = request.target == *cluster.me.name();
+            if known || (!leads && (request.confirm || here)) {
+                continue;
+            }
+            if here && !request.confirm && request.action.is_none_or(Action::fences) {
+                own.push((id, request));
+            } else {
                 self.ask_for(cluster, Asked::Log(id), request, out);
             }
         }
+        own
     }
 
     /// Handles a request of an operator on this node. With a leader the request goes into the log.
@@ -406,12 +435,15 @@ impl Fences {
         (due, later)
     }
 
-    fn fence_the_lost(&mut self, cluster: &mut Cluster, out: &mut Outbox) {
-        let (due, later) = self.to_be_fenced(cluster);
+    /// Fences the nodes that have to be, and then this one if `own` asks for it.
+    fn fence_the_lost(&mut self, cluster: &mut Cluster, own: Requests, out: &mut Outbox) {
+        let (mut due, later) = self.to_be_fenced(cluster);
         self.later = later;
         // Without service quorum this node takes nothing over, so it need not fence any node.
         let held = cluster.held_by_votes();
-        if due.iter().all(|(target, _)| *target != *cluster.me.name()) {
+        if !own.is_empty() {
+            due.retain(|(target, _)| *target != *cluster.me.name());
+        } else if due.iter().all(|(target, _)| *target != *cluster.me.name()) {
             self.handing_over = None;
         }
         for (target, reason) in due.into_iter().filter(|_| !held) {
@@ -436,6 +468,11 @@ impl Fences {
                 out,
             );
         }
+        if !own.is_empty() && !self.defers_own_fencing(cluster, out) {
+            for (id, request) in own {
+                self.ask_for(cluster, Asked::Log(id), request, out);
+            }
+        }
     }
 
     /// Checks whether the fencing of this node has to wait. It fences the others first. Then it
@@ -443,12 +480,21 @@ impl Fences {
     /// If none takes the lead, this node orders its own fencing, which another node has to run.
     fn defers_own_fencing(&mut self, cluster: &Cluster, out: &mut Outbox) -> bool {
         let me = &cluster.me;
-        if self.fences_for_the_cluster() {
+        let requests = &me.state().fencing.requests;
+        // The next leader would repeat a request whose result is not in the log yet.
+        let mut ended = self.unwritten.iter().flat_map(|result| &result.requests);
+        if !self.asked.is_empty() || (me.quorate() && ended.any(|id| requests.contains_key(id))) {
             return true;
         }
         if self.handing_over.is_none() {
-            let heir = me.others().find(|node| cluster.online(node) && !cluster.is_wanted(node));
-            let Some(to) = heir.cloned() else { return false };
+            let stays = |node: &&String| {
+                !cluster.is_wanted(node) && requests.values().all(|asked| asked.target != **node)
+            };
+            // After an election, the others need a moment to report.
+            let heirs = me.others().filter(stays).filter(|node| cluster.peers.heard(node));
+            let Some(to) = heirs.min_by_key(|node| !cluster.online(node)).cloned() else {
+                return false;
+            };
             let why = "this node has to be fenced".to_owned();
             out.push(Effect::HandOver { to, why });
             self.handing_over = Some(me.now_ms() + HAND_OVER_MS);

@@ -1,6 +1,8 @@
 //! Remote nodes, guest nodes, bundles and numbered instances under faults.
 #![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 
+mod requested_fencing;
+
 use crm_core::cib::{Cib, Role};
 use crm_core::store::{Command, Outcome};
 use crm_core::text::{Session, read};

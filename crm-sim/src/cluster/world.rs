@@ -57,6 +57,8 @@ pub enum Fault {
         /// Whether it works.
         works: bool,
     },
+    /// The fence device answers so many milliseconds after it has acted, from now on.
+    SlowDevice(u64),
     /// `crm node fence NODE --confirm`, run on the first node.
     Confirm(String, String),
 }
@@ -87,6 +89,8 @@ enum Happening {
     /// A call of the fence device ends: the node that requested it, the run of its daemon, the
     /// call, the node that runs it, the task.
     FenceEnds(String, u64, u64, String, Task),
+    /// Its answer arrives: the node that requested it, the run of its daemon, the call, the answer.
+    FenceAnswers(String, u64, u64, Answer),
     /// A resource moves to another machine by live migration: the source, its power losses so far,
     /// the target, the resource.
     Leaves(String, u64, String, String),
@@ -120,6 +124,7 @@ pub struct World {
     /// Fencing is enabled, so the checks also cover nodes that are cut off.
     fenced: bool,
     device_works: bool,
+    device_delay_ms: u64,
     /// Nodes that the device has fenced, in order.
     fencings: Vec<String>,
     violations: Vec<Violation>,
@@ -178,6 +183,7 @@ impl World {
             slow: BTreeSet::new(),
             fenced,
             device_works: true,
+            device_delay_ms: 0,
             fencings: Vec::new(),
             violations: Vec::new(),
         };
@@ -355,6 +361,7 @@ impl World {
                 }
             }
             Fault::Device { works } => self.device_works = *works,
+            Fault::SlowDevice(ms) => self.device_delay_ms = *ms,
             Fault::Confirm(on, target) => {
                 let (target, by) = (target.clone(), "root".to_owned());
                 let request = FenceRequest { target, action: None, by, confirm: true };
@@ -489,6 +496,11 @@ impl World {
             Happening::FenceEnds(asker, life, call, runner, task) => {
                 self.fence_ends(&asker, life, call, &runner, &task);
             }
+            Happening::FenceAnswers(asker, life, call, answer) => {
+                if self.life(&asker) == life {
+                    self.event(&asker, Event::FenceAnswered { call, answer });
+                }
+            }
             Happening::Leaves(from, outages, to, resource) => {
                 self.leaves(&from, outages, &to, &resource);
             }
@@ -519,11 +531,9 @@ impl World {
             }
             self.look();
         }
-        if self.life(asker) == life {
-            let exit = if works { Some(0) } else { Some(1) };
-            let answer = Answer { exit, ..Answer::default() };
-            self.event(asker, Event::FenceAnswered { call, answer });
-        }
+        let answer = Answer { exit: Some(i32::from(!works)), ..Answer::default() };
+        let answers = Happening::FenceAnswers(asker.to_owned(), life, call, answer);
+        self.at(self.now_ms + self.device_delay_ms, answers);
     }
 
     /// Moves a resource by live migration. The agent does this even if its daemon has died. The
