@@ -45,7 +45,10 @@ fn whole(machines: &Machines, other: &str) -> Result<()> {
         machines.healthy(node)?;
         machines.run(
             node,
-            &format!("mountpoint /srv || crm resource move nfs {node}; grep kept /srv/file"),
+            &format!(
+                "mountpoint /srv || crm resource move nfs {node} || {{ crm status; false; }}; \
+                 grep kept /srv/file"
+            ),
         )?;
     }
     Ok(())
