@@ -5,8 +5,8 @@
 //! # What always holds
 //!
 //! 1. **Only a node that decides fences by itself**: the leader, or the survivor of two nodes. One
-//!    that begins to follow, or loses the quorum, cancels its attempts, except that of an operator's
-//!    request to fence its new leader.
+//!    that begins to follow, or loses the quorum, cancels its attempts, except that of an
+//!    operator's request to fence its new leader.
 //! 2. **A request is about the session that its target had when it was made.** Its success is
 //!    passed to [`crate::losses`] for that session. This part changes nothing else of the
 //!    [`Cluster`], except that it drops what a plan wanted when this node no longer decides.
