@@ -56,6 +56,8 @@ async fn session(
     let link = holder.link;
     let stream = UnixStream::connect(&link.socket).await.context("connect to crm-blockd")?;
     holder.members = None;
+    // The first status does not repeat a refusal, so it must not be reported for these.
+    holder.specs.retain(|name, _| !holder.refused.contains(name));
     // A failover must not wait for the definitions of many volumes.
     tokio::select! {
         biased;
@@ -97,7 +99,6 @@ async fn watch_volumes(
     }
     let mut before = volumes.borrow_and_update().clone();
     holder.follow(&before, None).await?;
-    seen.specs = by_name(&before);
     loop {
         tokio::select! {
             biased;
@@ -137,7 +138,6 @@ async fn watch_volumes(
                 before.attachments.clone_from(&wanted.attachments);
                 if !leased || before != wanted {
                     holder.follow(&wanted, Some(&holder.open(&before, &wanted))).await?;
-                    seen.specs = by_name(&wanted);
                 }
                 before = wanted;
             }
@@ -168,6 +168,9 @@ struct Holder<'a> {
     given_up: BTreeSet<String>,
     /// The snapshots that are taken before that. A channel closes when its attempt is over.
     saving: BTreeMap<String, oneshot::Sender<()>>,
+    /// The definitions that the data plane has got. They outlast a session, because the guards
+    /// take a replica without a report for one that is not in use.
+    specs: BTreeMap<String, VolumeSpec>,
     /// Volumes whose definition the data plane refused.
     refused: BTreeSet<String>,
     /// Volumes for which something was refused for the moment, and when they are tried again.
@@ -186,6 +189,7 @@ impl<'a> Holder<'a> {
             members_refused: false,
             given_up: BTreeSet::new(),
             saving: BTreeMap::new(),
+            specs: BTreeMap::new(),
             refused: BTreeSet::new(),
             again: BTreeSet::new(),
             retry_at: Instant::now(),
@@ -299,6 +303,7 @@ impl<'a> Holder<'a> {
         for status in kept.iter().filter(|v| needs_proof(v, wanted) && !refused.contains(&v.name)) {
             self.order(&status.name, Request::Verify { volume: status.name.clone() }).await?;
         }
+        self.specs = specs;
         self.remove(gone, wanted).await.map(drop)
     }
 
@@ -512,8 +517,6 @@ fn told(volume: &str, report: Option<&ReplicaReport>) -> anyhow::Result<Event> {
 /// The last known state of each volume.
 #[derive(Default)]
 struct KnownVolumes {
-    /// The definitions that the data plane has got.
-    specs: BTreeMap<String, VolumeSpec>,
     connected: BTreeMap<String, BTreeSet<String>>,
     /// Volumes that are up without their disk.
     diskless: BTreeSet<String>,
@@ -554,10 +557,10 @@ impl KnownVolumes {
         }
         // Each new attempt reports the status together with the refusal, which must not flicker.
         // Nor must the report of a deleted volume that cannot stop yet.
-        let known = self.specs.contains_key(&status.name);
+        let known = holder.specs.contains_key(&status.name);
         let is_refused = holder.refused.contains(&status.name) || !known && status.up;
         if !(is_refused && holder.again.contains(&status.name)) {
-            let report = known.then(|| report(&status, &self.specs));
+            let report = known.then(|| report(&status, &holder.specs));
             events.send(Input::Event(told(&status.name, report.as_ref())?))?;
         }
         if !same {

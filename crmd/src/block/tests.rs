@@ -137,6 +137,21 @@ async fn all_is_reported_again_when_the_log_has_been_read() {
 }
 
 #[tokio::test]
+async fn a_replica_keeps_its_report_when_all_is_reported_again() {
+    let mut bed = Bed::new(DiskState::UpToDate, |_| Some(Reply::Ok));
+    bed.wanted.send_modify(|wanted| wanted.specs = vec![VolumeSpec { force: false, ..forced() }]);
+    bed.reported_anew().await;
+    bed.wanted.send_modify(|wanted| wanted.is_current = true);
+    let report = loop {
+        if let Input::Event(Event::SetAttr { value, .. }) = within(bed.events.recv()).await.unwrap()
+        {
+            break value.expect("the report is not withdrawn");
+        }
+    };
+    assert!(serde_json::from_str::<ReplicaReport>(&report).unwrap().primary);
+}
+
+#[tokio::test]
 async fn a_refused_change_is_tried_again_while_it_is_wanted() {
     let mut bed = Bed::new(DiskState::UpToDate, |_| Some(busy()));
     let (volume, given_up) = ("r0".to_owned(), ["r0".to_owned()].into());
