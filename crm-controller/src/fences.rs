@@ -53,6 +53,14 @@ enum Asked {
 /// Requests of the log, with their ids.
 type Requests = Vec<(u64, FenceRequest)>;
 
+/// This node has to be fenced, and waits for another one to take the lead.
+#[derive(Debug, Clone, Copy)]
+struct HandOver {
+    until_ms: u64,
+    /// A node has been asked. Before that, none was online.
+    is_asked: bool,
+}
+
 /// A result that is not in the log yet.
 #[derive(Debug, Clone)]
 struct Unwritten {
@@ -84,8 +92,7 @@ pub(crate) struct Fences {
     unwritten: Vec<Unwritten>,
     /// When the next node may have to be fenced.
     later: Option<u64>,
-    /// Until when this node, which has to be fenced, waits for another one to take the lead.
-    handing_over: Option<u64>,
+    handing_over: Option<HandOver>,
     /// Since when each node is online without interruption.
     online_since: BTreeMap<String, u64>,
     dice: u64,
@@ -179,6 +186,8 @@ impl Fences {
                 self.note_healthy(cluster, out);
                 self.fence(cluster, fencer::Event::Tick, out);
             }
+            // A lost node may have another leader now, and feed its watchdog again.
+            _ if !self.world.armed.is_empty() => self.drop_fencing(cluster, out),
             Mode::Joining => self.fence(cluster, fencer::Event::Tick, out),
             // One of two nodes loses its leadership by fencing the other.
             Mode::Follower if cluster.me.leadership().leader.is_none() => {
@@ -486,21 +495,29 @@ impl Fences {
         if !self.asked.is_empty() || (me.quorate() && ended.any(|id| requests.contains_key(id))) {
             return true;
         }
-        if self.handing_over.is_none() {
+        if self.handing_over.is_none_or(|wait| !wait.is_asked) {
             let stays = |node: &&String| {
                 !cluster.is_wanted(node) && requests.values().all(|asked| asked.target != **node)
             };
-            // After an election, the others need a moment to report.
             let heirs = me.others().filter(stays).filter(|node| cluster.peers.heard(node));
             let Some(to) = heirs.min_by_key(|node| !cluster.online(node)).cloned() else {
+                self.handing_over = None;
                 return false;
             };
-            let why = "this node has to be fenced".to_owned();
-            out.push(Effect::HandOver { to, why });
-            self.handing_over = Some(me.now_ms() + HAND_OVER_MS);
+            let until_ms = me.now_ms() + HAND_OVER_MS;
+            if cluster.online(&to) {
+                let why = "this node has to be fenced".to_owned();
+                out.push(Effect::HandOver { to, why });
+                self.handing_over = Some(HandOver { until_ms, is_asked: true });
+            } else {
+                // After an election it needs a moment to report. If it cannot, it would lead
+                // without deciding.
+                self.handing_over.get_or_insert(HandOver { until_ms, is_asked: false });
+            }
         }
-        self.handing_over.take_if(|until| me.now_ms() >= *until);
-        self.later = self.later.into_iter().chain(self.handing_over).min();
+        self.handing_over.take_if(|wait| me.now_ms() >= wait.until_ms);
+        let until_ms = self.handing_over.map(|wait| wait.until_ms);
+        self.later = self.later.into_iter().chain(until_ms).min();
         self.handing_over.is_some()
     }
 

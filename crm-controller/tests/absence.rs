@@ -5,7 +5,7 @@ mod stage;
 use crm_controller::{Event, Leadership, Mode, PENDING_MS, Peer, STOPPED_MS};
 use crm_core::cib::Role;
 use crm_core::status::{NodeStatus, ResourceHistory};
-use crm_core::store::{Command, Member, MemberRole, State};
+use crm_core::store::{Command, FenceRequest, Member, MemberRole, State};
 use stage::{Actor, cluster};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -146,6 +146,25 @@ fn a_leader_that_cannot_stop_hands_over_or_else_orders_its_own_fencing() -> Resu
     assert_eq!((alpha.heirs.as_slice(), alpha.fenced.len()), (["beta".to_owned()].as_slice(), 0));
     alpha.passes(2_000);
     assert_eq!((alpha.heirs.len(), alpha.fenced), (1, vec!["alpha".to_owned()]));
+    Ok(())
+}
+
+#[test]
+fn a_leader_that_is_to_be_fenced_hands_over_only_to_a_node_that_takes_part() -> Result<(), String> {
+    for joins in [false, true] {
+        let mut alpha = leader(FENCED, Role::Stopped)?;
+        hears_beta(&mut alpha, 8);
+        let (target, by) = ("alpha".to_owned(), "root".to_owned());
+        let request = FenceRequest { target, action: None, by, confirm: false };
+        alpha.applies(Command::AskFencing { request });
+        alpha.passes(4_000);
+        assert_eq!((alpha.heirs.len(), alpha.fenced.len()), (0, 0));
+        if joins {
+            alpha.knows("beta", NodeStatus { session: 8, ..NodeStatus::default() });
+        }
+        alpha.passes(2_000);
+        assert_eq!((alpha.heirs.len(), alpha.fenced.len()), if joins { (1, 0) } else { (0, 1) });
+    }
     Ok(())
 }
 

@@ -7,7 +7,7 @@ use crm_controller::{
 use crm_core::cib::Role;
 use crm_core::fencing::Means;
 use crm_core::status::{ExecStatus, NodeStatus, OpResult, ResourceHistory};
-use crm_core::store::{Command, Member, State};
+use crm_core::store::{Command, FenceRequest, Member, State};
 use crm_core::text::{Session, read};
 use crm_quorum::takeover::Service;
 use proptest::prelude::*;
@@ -296,6 +296,35 @@ fn a_leader_that_stood_still_relies_on_nothing_that_it_knew_before() -> Result<(
     assert!(!node.gone("b"), "all of its time, again");
     node.passes(5_000);
     assert!(node.gone("b"));
+    Ok(())
+}
+
+#[test]
+fn a_node_that_has_lost_the_lead_confirms_no_reset() -> Result<(), String> {
+    for leader in [Some("b".to_owned()), None] {
+        let mut node = Node::joined(3, ON, true)?;
+        node.says("b", Some("8700"));
+        let (target, by) = ("b".to_owned(), "root".to_owned());
+        let request = FenceRequest { target, action: None, by, confirm: false };
+        node.hears(&["c"]);
+        node.proposed.push(Command::AskFencing { request });
+        node.settle();
+        node.passes(9_000);
+        node.happens(Event::Leadership(Leadership {
+            quorate: leader.is_some(),
+            leader,
+            term: 2,
+            service: Service::Full,
+            ..Leadership::default()
+        }));
+        node.hears(&["b", "c"]);
+        node.passes(1_500);
+        node.leads = false;
+        node.quorum(true);
+        node.settle();
+        assert_eq!(node.state.fencing.history.last_fencing("b"), None);
+        assert_eq!(node.state.fencing.requests.len(), 1, "it is left to the next leader");
+    }
     Ok(())
 }
 
