@@ -186,21 +186,27 @@ impl Fences {
                 self.note_healthy(cluster, out);
                 self.fence(cluster, fencer::Event::Tick, out);
             }
-            // A lost node may have another leader now, and feed its watchdog again.
-            _ if !self.world.armed.is_empty() => self.drop_fencing(cluster, out),
-            Mode::Joining => self.fence(cluster, fencer::Event::Tick, out),
+            Mode::Joining => self.go_on(cluster, out),
             // One of two nodes loses its leadership by fencing the other.
-            Mode::Follower if cluster.me.leadership().leader.is_none() => {
-                self.fence(cluster, fencer::Event::Tick, out);
-            }
+            Mode::Follower if cluster.me.leadership().leader.is_none() => self.go_on(cluster, out),
             // The target is back before the device has answered. It hands the lead over again, and
             // a new attempt would reboot it once more.
-            Mode::Follower if self.fences_only_its_leader(&cluster.me) => {
-                self.fence(cluster, fencer::Event::Tick, out);
-            }
+            Mode::Follower if self.fences_only_its_leader(&cluster.me) => self.go_on(cluster, out),
             Mode::Follower | Mode::NoQuorum => self.drop_fencing(cluster, out),
         }
         self.write_records(&cluster.me, out);
+    }
+
+    /// Continues without the lead, and so without watchdogs: a lost node may have another leader
+    /// now, and feed its watchdog again.
+    fn go_on(&mut self, cluster: &mut Cluster, out: &mut Outbox) {
+        if self.fencer.waits_for_watchdog() {
+            self.drop_fencing(cluster, out);
+        } else if std::mem::take(&mut self.world.armed).is_empty() {
+            self.fence(cluster, fencer::Event::Tick, out);
+        } else {
+            self.fence(cluster, fencer::Event::World(self.world.clone()), out);
+        }
     }
 
     fn fences_for_the_cluster(&self) -> bool {

@@ -27,6 +27,8 @@ struct Node {
     wall_ahead: u64,
     proposed: Vec<Command>,
     suicides: Vec<String>,
+    /// Calls of fence devices that are under way.
+    calls: usize,
     leads: bool,
 }
 
@@ -52,6 +54,7 @@ impl Node {
             wall_ahead: 0,
             proposed: Vec::new(),
             suicides: Vec::new(),
+            calls: 0,
             leads: true,
         };
         node.says("b", None);
@@ -108,6 +111,8 @@ impl Node {
             match effect {
                 Effect::Propose(command) => self.proposed.push(*command),
                 Effect::ForgetProposals => self.proposed.clear(),
+                Effect::Fence { .. } => self.calls += 1,
+                Effect::CancelFence { .. } => self.calls -= 1,
                 Effect::Suicide { why } => self.suicides.push(why),
                 Effect::Order { token, .. } => orders.push(token),
                 _ => {}
@@ -325,6 +330,20 @@ fn a_node_that_has_lost_the_lead_confirms_no_reset() -> Result<(), String> {
         assert_eq!(node.state.fencing.history.last_fencing("b"), None);
         assert_eq!(node.state.fencing.requests.len(), 1, "it is left to the next leader");
     }
+    Ok(())
+}
+
+#[test]
+fn a_power_device_goes_on_while_there_is_no_leader() -> Result<(), String> {
+    let text = format!("{ON}primitive power stonith:fence_x params pcmk_host_list=b\n");
+    let mut node = Node::joined(3, &text, true)?;
+    node.says("b", Some("8700"));
+    node.hears(&["c"]);
+    node.passes(1_000);
+    assert_eq!(node.calls, 1);
+    let electing = Leadership { term: 2, service: Service::Full, ..Leadership::default() };
+    node.happens(Event::Leadership(electing));
+    assert_eq!(node.calls, 1);
     Ok(())
 }
 

@@ -164,6 +164,11 @@ impl Fencer {
         fencing.map(Request::target).collect()
     }
 
+    /// Checks whether a request waits for its target's watchdog to fire.
+    pub(crate) fn waits_for_watchdog(&self) -> bool {
+        self.requests.values().any(|request| matches!(request.stage, Stage::Clock(_)))
+    }
+
     /// Returns when [`Event::Tick`] is due, in milliseconds since the epoch.
     #[must_use]
     pub(crate) fn next_wake_ms(&self) -> Option<u64> {
