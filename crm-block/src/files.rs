@@ -30,10 +30,7 @@ pub(crate) fn replace_meta(path: &Path, layout: Layout, pieces: &[Piece]) -> io:
         store::reserve(file, layout.length())?;
         pieces.iter().try_for_each(|(at, bytes)| file.write_all_at(bytes, *at))
     });
-    if let Err(error) = replaced {
-        durable::remove(&path.with_added_extension("new"))?;
-        return Err(named(path)(error));
-    }
+    replaced.map_err(named(path))?;
     open_meta(path)?.ok_or_else(|| named(path)(io::ErrorKind::NotFound.into()))
 }
 

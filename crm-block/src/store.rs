@@ -275,6 +275,9 @@ impl Places {
             self.note(volume),
             self.promotion(volume),
         ];
+        let others = self.permits(volume).into_iter().chain([self.meta(volume)]);
+        let unfinished = others.chain(files.clone()).map(|path| durable::unfinished(&path));
+        unfinished.filter(|path| path.is_file()).try_for_each(|path| remove(&path))?;
         files.iter().try_for_each(|path| remove(path))?;
         self.remove_metadata(volume)
     }
@@ -307,7 +310,7 @@ impl Places {
             up_to_date: resume.up_to_date,
         };
         let path = self.note(volume);
-        let new = path.with_extension("new");
+        let new = durable::unfinished(&path);
         fs::write(&new, serde_json::to_vec(&note)?)?;
         fs::rename(&new, &path)
     }
@@ -319,7 +322,7 @@ impl Places {
     /// Stores the state of a volume with leases for the next process, until the next boot.
     pub(crate) fn keep_attachment(&self, volume: &str, note: &impl Serialize) -> io::Result<()> {
         let path = self.attachment(volume);
-        let new = path.with_added_extension("new");
+        let new = durable::unfinished(&path);
         fs::write(&new, serde_json::to_vec(&(boot_id()?, note))?)?;
         fs::rename(&new, &path)
     }
@@ -475,4 +478,26 @@ pub(crate) fn random() -> io::Result<u64> {
     let mut bytes = [0; 8];
     SystemRandom::new().fill(&mut bytes).map_err(|_| io::Error::other("no random bytes"))?;
     Ok(u64::from_le_bytes(bytes).max(1))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_forgotten_volume_leaves_no_unfinished_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let places = Places::at(dir.path().join("data"), dir.path().join("run"));
+        places.prepare().unwrap();
+        let files = ["block/r0.disk", "block/r0.meta", "block/r0.forced", "volumes/r0.json"];
+        let files = files.map(|name| places.data.join(format!("{name}.new")));
+        for file in &files {
+            fs::write(file, b"left by a crash").unwrap();
+        }
+        // The longest name that fits has no room for another ending.
+        places.forget(&"r".repeat(246)).unwrap();
+        assert!(files.iter().all(|file| file.exists()));
+        places.forget("r0").unwrap();
+        assert_eq!(files.iter().find(|file| file.exists()), None);
+    }
 }

@@ -4,7 +4,7 @@
 use std::fs;
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Replaces or creates `path` with `bytes` and the permissions `mode`. After a crash, the file has
 /// either its old or its new content.
@@ -24,17 +24,29 @@ pub fn replace_with(
     mode: u32,
     fill: impl FnOnce(&mut fs::File) -> io::Result<()>,
 ) -> io::Result<()> {
-    let beside = path.with_added_extension("new");
+    let beside = unfinished(path);
     if let Err(error) = fs::remove_file(&beside)
         && error.kind() != io::ErrorKind::NotFound
     {
         return Err(error);
     }
     let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(&beside)?;
-    fill(&mut file)?;
-    file.sync_all()?;
-    fs::rename(&beside, path)?;
+    let written = fill(&mut file).and_then(|()| file.sync_all());
+    if let Err(error) = written.and_then(|()| fs::rename(&beside, path)) {
+        return Err(match fs::remove_file(&beside) {
+            Ok(()) => error,
+            Err(also) => {
+                io::Error::new(error.kind(), format!("{error}; {}: {also}", beside.display()))
+            }
+        });
+    }
     sync_dir(path)
+}
+
+/// Returns the file that a crash during [`replace`] leaves behind.
+#[must_use]
+pub fn unfinished(path: &Path) -> PathBuf {
+    path.with_added_extension("new")
 }
 
 /// Removes a file. A missing file is not an error.
@@ -85,10 +97,15 @@ mod tests {
         };
         assert!(replace_with(&path, 0o644, half).is_err());
         assert_eq!(fs::read(&path).unwrap(), b"old");
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
+        fs::write(dir.path().join("node.key.new"), b"left by a crash").unwrap();
         replace(&path, b"new", 0o600).unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"new");
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         remove(&path).unwrap();
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
+        fs::create_dir(&path).unwrap();
+        assert!(replace(&path, b"cannot be renamed", 0o600).is_err());
+        assert!(!unfinished(&path).exists());
     }
 }
