@@ -154,8 +154,8 @@ fn a_leader_that_is_to_be_fenced_hands_over_only_to_a_node_that_takes_part() -> 
     for joins in [false, true] {
         let mut alpha = leader(FENCED, Role::Stopped)?;
         hears_beta(&mut alpha, 8);
-        let (target, by) = ("alpha".to_owned(), "root".to_owned());
-        let request = FenceRequest { target, action: None, by, confirm: false };
+        let target = "alpha".to_owned();
+        let request = FenceRequest { target, action: None, by: "root".to_owned(), confirm: false };
         alpha.applies(Command::AskFencing { request });
         alpha.passes(4_000);
         assert_eq!((alpha.heirs.len(), alpha.fenced.len()), (0, 0));

@@ -922,9 +922,11 @@ fn a_cluster_with_an_older_member_gets_no_checkpoints() {
 
 #[test]
 fn a_report_from_before_the_quorum_is_proposed_by_itself_after_the_status() {
-    let (me, records) = ("alpha".to_owned(), BTreeMap::new());
-    let mut alpha = Controller::new(Start { me, session: 1, records, dice: 1, now_ms: 0 });
-    let (name, value) = (ReplicaReport::attribute("r0"), Some("lost blocks".to_owned()));
+    let me = "alpha".to_owned();
+    let start = Start { me, session: 1, records: BTreeMap::new(), dice: 1, now_ms: 0 };
+    let mut alpha = Controller::new(start);
+    let name = ReplicaReport::attribute("r0");
+    let value = Some("lost blocks".to_owned());
     let report = Event::SetAttr { name: name.clone(), value: value.clone() };
     for event in [Event::State(Arc::new(state(&["alpha", "delta"]))), report, led(true)] {
         alpha.handle(1, 1, event);

@@ -309,8 +309,8 @@ fn a_node_that_has_lost_the_lead_confirms_no_reset() -> Result<(), String> {
     for leader in [Some("b".to_owned()), None] {
         let mut node = Node::joined(3, ON, true)?;
         node.says("b", Some("8700"));
-        let (target, by) = ("b".to_owned(), "root".to_owned());
-        let request = FenceRequest { target, action: None, by, confirm: false };
+        let target = "b".to_owned();
+        let request = FenceRequest { target, action: None, by: "root".to_owned(), confirm: false };
         node.hears(&["c"]);
         node.proposed.push(Command::AskFencing { request });
         node.settle();
