@@ -92,13 +92,13 @@ async fn run(
 }
 
 /// Returns what an action would do, as far as that is known without its command.
-fn check(app: &App, action: &Action, caller: &Caller) -> Result<Preview, Problem> {
+async fn check(app: &App, action: &Action, caller: &Caller) -> Result<Preview, Problem> {
     caller.needs(action.role())?;
     // The command would take the size for the directory.
     if let Action::Create(NewService { recipe: Recipe::Nfs, directory: None, .. }) = action {
         return Err(Problem::new(Code::Invalid, "an NFS share needs a directory, such as `/srv`"));
     }
-    let snapshot = app.feed.current()?;
+    let snapshot = app.feed.current().await?;
     if let Action::Apply { version, .. } = action
         && *version != snapshot.status.state.version
     {
@@ -121,7 +121,7 @@ pub(crate) async fn preview(
 ) -> Result<Preview, Problem> {
     caller.needs(action.role())?;
     app.feed.catch_up().await;
-    let mut preview = check(app, action, caller)?;
+    let mut preview = check(app, action, caller).await?;
     if action.has_dry_run() {
         let words = action.words()?.into_iter().chain(["--dry-run".to_owned()]).collect();
         let slow = || Problem::new(Code::Unavailable, "the preview takes too long");
@@ -139,7 +139,7 @@ pub(crate) async fn preview(
 pub(crate) async fn execute(app: &App, action: &Action, caller: &Caller) -> Result<Done, Problem> {
     caller.needs(action.role())?;
     app.feed.catch_up().await;
-    let command = check(app, action, caller)?.command;
+    let command = check(app, action, caller).await?.command;
     tracing::info!(by = caller.name, command, "action");
     let Some([data, messages]) = run(action.words()?, action, caller).await? else {
         return Ok(Done {

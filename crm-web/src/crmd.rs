@@ -22,6 +22,18 @@ pub(crate) fn unexpected() -> Problem {
         .remedy("systemctl restart crm-web")
 }
 
+/// Waits for something, but no longer than `limit`, in whole seconds. A pause of this process
+/// counts as one second, because crmd is not to blame for it.
+pub(crate) async fn within<T>(limit: Duration, work: impl Future<Output = T>) -> Option<T> {
+    let mut work = std::pin::pin!(work);
+    for _ in 0..limit.as_secs() {
+        if let Ok(done) = tokio::time::timeout(Duration::from_secs(1), &mut work).await {
+            return Some(done);
+        }
+    }
+    None
+}
+
 /// Sends requests on one connection, and returns the last reply as it was written.
 pub(crate) async fn exchange(requests: &[Request]) -> Result<Vec<u8>, Problem> {
     let talk = async {
@@ -41,11 +53,11 @@ pub(crate) async fn exchange(requests: &[Request]) -> Result<Vec<u8>, Problem> {
         Problem::new(Code::Unavailable, why)
             .remedy("use another node, and see `systemctl status crmd`")
     };
-    match tokio::time::timeout(LIMIT, talk).await {
-        Ok(Ok(line)) if line.ends_with(b"\n") => Ok(line),
-        Ok(Ok(_)) => Err(silent("it has closed the connection".to_owned())),
-        Ok(Err(error)) => Err(silent(error.to_string())),
-        Err(_) => Err(silent(format!("for {} s", LIMIT.as_secs()))),
+    match within(LIMIT, talk).await {
+        Some(Ok(line)) if line.ends_with(b"\n") => Ok(line),
+        Some(Ok(_)) => Err(silent("it has closed the connection".to_owned())),
+        Some(Err(error)) => Err(silent(error.to_string())),
+        None => Err(silent(format!("for {} s", LIMIT.as_secs()))),
     }
 }
 
@@ -61,7 +73,7 @@ pub(crate) fn decode(line: &[u8]) -> Result<Reply, Problem> {
 /// Sends requests on behalf of a client, and returns the last reply.
 pub(crate) async fn ask(requests: &[Request]) -> Result<Reply, Problem> {
     let busy = || Problem::new(Code::Unavailable, "crm web is too busy").remedy("try again");
-    let _turn = tokio::time::timeout(LIMIT, TURNS.acquire()).await.map_err(|_| busy())?;
+    let _turn = within(LIMIT, TURNS.acquire()).await.ok_or_else(busy)?;
     decode(&exchange(requests).await?)
 }
 

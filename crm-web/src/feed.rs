@@ -1,6 +1,6 @@
 //! Keeps the newest status. All clients share it, so their number does not matter to `crmd`.
 
-use crate::crmd::{decode, exchange, unexpected};
+use crate::crmd::{decode, exchange, unexpected, within};
 use crate::problem::Problem;
 use crm_core::refusal::Code;
 use crm_operations::overview::Overview;
@@ -60,6 +60,28 @@ struct Latest {
     trouble: Option<(Instant, Problem)>,
 }
 
+impl Latest {
+    fn fresh(&self) -> Option<Arc<Snapshot>> {
+        self.snapshot.clone().filter(|snapshot| snapshot.taken.elapsed() < AGE_MAX)
+    }
+
+    /// Returns whether this says how crmd is. An old status does not: this process may have paused.
+    fn is_known(&self) -> bool {
+        self.trouble.is_some() || self.fresh().is_some()
+    }
+
+    /// Returns the status, also for the time `grace` after crmd has stopped answering.
+    fn status(&self, grace: Duration) -> Result<Arc<Snapshot>, Problem> {
+        match (&self.trouble, self.fresh()) {
+            (Some((since, _)), Some(snapshot)) if since.elapsed() < grace => Ok(snapshot),
+            (Some((_, problem)), _) => Err(problem.clone()),
+            (None, fresh) => fresh.ok_or_else(|| {
+                Problem::new(Code::Unavailable, "crmd on this node sends no status")
+            }),
+        }
+    }
+}
+
 /// The source of statuses.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Feed {
@@ -69,52 +91,44 @@ pub(crate) struct Feed {
 
 impl Feed {
     /// Returns the newest status, unless it is out of date.
-    pub(crate) fn current(&self) -> Result<Arc<Snapshot>, Problem> {
-        self.within(Duration::ZERO)
+    pub(crate) async fn current(&self) -> Result<Arc<Snapshot>, Problem> {
+        self.wait(GRACE, Latest::is_known).await;
+        self.latest.borrow().status(Duration::ZERO)
     }
 
-    /// The same, but waits a moment for a new one. After a pause of this process the status is old,
-    /// although crmd answers.
+    /// The same, but waits a moment for a crmd that restarts.
     pub(crate) async fn renewed(&self) -> Result<Arc<Snapshot>, Problem> {
-        let (mut latest, limit) = (self.latest.subscribe(), tokio::time::Instant::now() + GRACE);
-        loop {
-            let problem = match self.current() {
-                Ok(snapshot) => return Ok(snapshot),
-                Err(problem) => problem,
-            };
-            self.hurry.notify_one();
-            if !matches!(tokio::time::timeout_at(limit, latest.changed()).await, Ok(Ok(()))) {
-                return Err(problem);
-            }
-        }
+        self.wait(GRACE, |latest| latest.status(Duration::ZERO).is_ok()).await;
+        self.latest.borrow().status(Duration::ZERO)
     }
 
     /// The same as [`Self::current`], but a restart of crmd goes unnoticed.
-    pub(crate) fn patient(&self) -> Result<Arc<Snapshot>, Problem> {
-        self.within(GRACE)
+    pub(crate) async fn patient(&self) -> Result<Arc<Snapshot>, Problem> {
+        self.wait(GRACE, Latest::is_known).await;
+        self.latest.borrow().status(GRACE)
     }
 
-    fn within(&self, grace: Duration) -> Result<Arc<Snapshot>, Problem> {
-        let latest = self.latest.borrow();
-        let fresh = latest.snapshot.clone().filter(|snapshot| snapshot.taken.elapsed() < AGE_MAX);
-        match (&latest.trouble, fresh) {
-            (Some((since, _)), Some(snapshot)) if since.elapsed() < grace => Ok(snapshot),
-            (Some((_, problem)), _) => Err(problem.clone()),
-            (None, fresh) => fresh.ok_or_else(|| {
-                Problem::new(Code::Unavailable, "crmd on this node sends no status")
-            }),
+    /// Has crmd asked at once unless the latest answer is `enough`, and waits for one that is.
+    async fn wait(&self, limit: Duration, enough: impl Fn(&Latest) -> bool) {
+        let mut latest = self.latest.subscribe();
+        let ends = |latest: &Latest| {
+            let ends = enough(latest);
+            if !ends {
+                self.hurry.notify_one();
+            }
+            ends
+        };
+        if within(limit, latest.wait_for(ends)).await.is_none() {
+            tracing::debug!("no new status has come");
         }
     }
 
     /// Waits for a status that has what was changed before this call.
     pub(crate) async fn catch_up(&self) {
-        let (now, mut latest) = (Instant::now(), self.latest.subscribe());
-        self.hurry.notify_one();
+        let now = Instant::now();
         let new =
             |l: &Latest| l.trouble.is_some() || l.snapshot.as_ref().is_some_and(|s| s.taken >= now);
-        if tokio::time::timeout(AGE_MAX, latest.wait_for(new)).await.is_err() {
-            tracing::debug!("no new status has come");
-        }
+        self.wait(AGE_MAX, new).await;
     }
 
     /// Asks for the status after each change, for ever.

@@ -15,8 +15,8 @@ type Answer = (StatusCode, String);
 
 pub(crate) fn routes() -> Router<Shared> {
     // The default check of HAProxy is OPTIONS.
-    let (runs, promoted) =
-        (async |app, id| resource(app, id, false), async |app, id| resource(app, id, true));
+    let runs = |app, id| resource(app, id, false);
+    let promoted = |app, id| resource(app, id, true);
     Router::new()
         .route("/metrics", get(scrape))
         .route("/health", get(cluster).options(cluster))
@@ -33,12 +33,12 @@ fn answer(well: bool, line: &str) -> Answer {
 }
 
 async fn scrape(State(app): State<Shared>) -> Response {
-    let text = metrics::render(app.feed.current().ok().as_deref(), &app.traffic.known());
+    let text = metrics::render(app.feed.current().await.ok().as_deref(), &app.traffic.known());
     ([(header::CONTENT_TYPE, metrics::CONTENT_TYPE)], text).into_response()
 }
 
 async fn cluster(State(app): State<Shared>) -> Answer {
-    match app.feed.patient() {
+    match app.feed.patient().await {
         Ok(snapshot) => {
             let (code, line) = verdict(&Picture::new(&snapshot.status), snapshot.zone());
             answer(code < 2, &line)
@@ -47,8 +47,8 @@ async fn cluster(State(app): State<Shared>) -> Answer {
     }
 }
 
-fn resource(State(app): State<Shared>, Path(id): Path<String>, promoted: bool) -> Answer {
-    let snapshot = match app.feed.patient() {
+async fn resource(State(app): State<Shared>, Path(id): Path<String>, promoted: bool) -> Answer {
+    let snapshot = match app.feed.patient().await {
         Ok(snapshot) => snapshot,
         Err(problem) => return answer(false, &problem.refusal.why),
     };

@@ -148,7 +148,7 @@ impl Traffic {
         loop {
             let began = Instant::now();
             let mut nodes = Vec::new();
-            if let Ok(snapshot) = feed.current() {
+            if let Ok(snapshot) = feed.current().await {
                 let replicas = snapshot.status.state.cib.volumes.iter().flat_map(|v| &v.replicas);
                 let alive =
                     |node: &&String| snapshot.status.nodes.get(*node).is_some_and(|n| n.alive);

@@ -31,6 +31,8 @@ METRICS = (
 )
 QUICK_S = 2
 FLOOD_S = 3
+# Longer than a status counts, and than crmd may take to answer.
+PAUSE_S = 9
 
 
 class Api:
@@ -307,6 +309,22 @@ def flood(api: Api) -> None:
     expect(min(counts) > 0, counts)
 
 
+def pause(api: Api) -> None:
+    """What arrives while the server stands still is answered afterwards, since crmd is well."""
+    paths = ["/", f"{BASE}/status", f"{BASE}/events"] * 2
+    with ThreadPoolExecutor(len(paths) + 1) as pool:
+        api.lab.signal_web(api.lab.active, "STOP")
+        try:
+            replies = pool.map(api.get, paths)
+            metrics = pool.submit(api.lab.sh, api.lab.active, f"python3 -c '{METRICS}'")
+            time.sleep(PAUSE_S)
+        finally:
+            api.lab.signal_web(api.lab.active, "CONT")
+        for path, reply in zip(paths, replies, strict=True):
+            expect(reply.status == 200 and "event: stale" not in reply.text, (path, reply))
+        expect("crm_up 1" in metrics.result(), metrics.result())
+
+
 def main() -> None:
     lab = Lab()
     tokens = {role: lab.token(role, role) for role in ROLES}
@@ -330,6 +348,8 @@ def main() -> None:
         with step("oversized requests"):
             oversized_requests(api)
         began_ms = time.time() * 1000
+        with step("pause"):
+            pause(api)
         with step("flood"):
             flood(api)
         lab.signal_web(lab.active, "KILL")

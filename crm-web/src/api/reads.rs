@@ -150,7 +150,7 @@ pub(super) async fn answer(
     if matches!(read, Read::Configuration | Read::Revisions) {
         app.feed.catch_up().await;
     }
-    let snapshot = app.feed.current()?;
+    let snapshot = app.feed.current().await?;
     let (status, overview) = (&snapshot.status, snapshot.overview());
     let input = |name: &str| inputs.get(name).map(String::as_str).unwrap_or_default();
     Ok(match read {

@@ -42,7 +42,8 @@ pub(super) async fn follow(
 ) -> Result<Sse<impl Stream<Item = Result<Event, axum::Error>>>, Problem> {
     let full =
         |_| Problem::with_status(StatusCode::TOO_MANY_REQUESTS, "this node has too many streams");
-    let (place, me) = (STREAMS.try_acquire().map_err(full)?, app.feed.current()?.status.me.clone());
+    let place = STREAMS.try_acquire().map_err(full)?;
+    let me = app.feed.current().await?.status.me.clone();
     // An id counts only on the member that gave it.
     let last = headers.get("last-event-id").and_then(|value| value.to_str().ok()?.rsplit_once(':'));
     let after = last.filter(|(member, _)| *member == me).and_then(|(_, id)| id.parse().ok());
@@ -66,7 +67,7 @@ impl Follower {
                 return None;
             }
         }
-        let snapshot = match self.app.feed.current() {
+        let snapshot = match self.app.feed.current().await {
             Ok(snapshot) => snapshot,
             Err(problem) => {
                 let told = self.shown.take().is_none() && !due;

@@ -20,7 +20,7 @@ pub(super) fn status(problem: Option<&Problem>) -> StatusCode {
 pub(super) async fn page(mut visitor: Visitor) -> View {
     // What is typed into an old text would be refused.
     visitor.app.feed.catch_up().await;
-    visitor.snapshot = visitor.app.feed.current()?;
+    visitor.snapshot = visitor.app.feed.current().await?;
     Ok(editor(&visitor, &Typed::new(), None))
 }
 
