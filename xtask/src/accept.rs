@@ -12,9 +12,11 @@ use crate::exec::{self, failed, is_root, root, say};
 use crate::nextest;
 use results::{End, Results, Verdict};
 use source::Source;
+use std::collections::VecDeque;
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
-use steps::{Step, Work};
+use std::sync::Mutex;
+use steps::{Company, Step, Work};
 use subject::Subject;
 
 pub(crate) use orphans::check as find_orphans;
@@ -106,9 +108,9 @@ fn drive(
     let holds = |step: &Step| {
         Ok::<_, String>(matches!(results.verdict(step)?, Verdict::Passed | Verdict::Skipped))
     };
-    let in_turn = |steps: Vec<&Step>| {
+    let work_off = |queue: &Queue| {
         let mut held = true;
-        for step in steps {
+        while let Some(step) = queue.take()? {
             let is_open = match step.work {
                 Work::Package => !is_built || !holds(step)?,
                 _ => results.verdict(step)? == Verdict::NotRun,
@@ -120,20 +122,51 @@ fn drive(
         }
         Ok::<_, String>(held)
     };
-    let (package, mut rest): (Vec<&Step>, _) =
+    let (package, mut rest): (Vec<&'static Step>, _) =
         wish.shown.iter().partition(|step| step.work == Work::Package);
-    if !in_turn(package)? {
+    if !work_off(&Queue::new(package))? {
         return Ok(false);
     }
     rest.retain(|step| wish.named.is_empty() || wish.named.contains(&step.name));
-    let (alone, rest): (_, Vec<&Step>) = rest.into_iter().partition(|step| step.runs_alone());
-    let (beside, rest) = rest.into_iter().partition(|step| step.runs_beside_others());
-    let held = std::thread::scope(|scope| {
-        let beside = scope.spawn(|| in_turn(beside));
-        let held = in_turn(rest)?;
-        Ok::<_, String>(beside.join().map_err(|_| "accept: a thread has panicked")?? && held)
-    })?;
-    Ok(in_turn(alone)? && held)
+    let with = |company| Queue::new(rest.iter().copied().filter(|step| step.company() == company));
+    let waiting = with(Company::Any);
+    // Three steps run at most. One that has two clusters counts twice.
+    let held = both(
+        || Ok(work_off(&with(Company::InTurn))? & work_off(&waiting)?),
+        || {
+            let held = work_off(&with(Company::OneOther))?;
+            Ok(both(|| work_off(&waiting), || work_off(&waiting))? && held)
+        },
+    )?;
+    Ok(work_off(&with(Company::Alone))? && held)
+}
+
+/// Steps that no thread has taken yet.
+#[derive(Debug)]
+struct Queue(Mutex<VecDeque<&'static Step>>);
+
+impl Queue {
+    fn new(steps: impl IntoIterator<Item = &'static Step>) -> Self {
+        Self(Mutex::new(steps.into_iter().collect()))
+    }
+
+    fn take(&self) -> Result<Option<&'static Step>, String> {
+        Ok(self.0.lock().map_err(|_| PANICKED)?.pop_front())
+    }
+}
+
+const PANICKED: &str = "accept: a thread has panicked";
+
+/// Does two things at the same time. Returns whether both have held.
+fn both(
+    one: impl FnOnce() -> Result<bool, String>,
+    other: impl FnOnce() -> Result<bool, String> + Send,
+) -> Result<bool, String> {
+    std::thread::scope(|scope| {
+        let other = scope.spawn(other);
+        let held = one()?;
+        Ok(other.join().map_err(|_| PANICKED)?? && held)
+    })
 }
 
 #[cfg(test)]

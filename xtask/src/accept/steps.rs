@@ -44,6 +44,19 @@ pub(super) enum Needs {
     Schemathesis,
 }
 
+/// What may run while a step does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Company {
+    /// Two other steps. It mostly waits, and measures no time.
+    Any,
+    /// One other step, because it has two clusters itself.
+    OneOther,
+    /// No other step of this kind. They build programs, share the lab, or measure times.
+    InTurn,
+    /// Nothing. Emulated machines need a core each, or they miss their heartbeats.
+    Alone,
+}
+
 impl Step {
     /// Returns the Rust tests that the step runs.
     pub(super) const fn tests(&self) -> Option<Selection> {
@@ -58,15 +71,13 @@ impl Step {
         }
     }
 
-    /// Returns whether it runs while other steps do. These mostly wait, and measure no time.
-    pub(super) const fn runs_beside_others(&self) -> bool {
-        matches!(self.work, Work::Walk(_) | Work::Opens | Work::OldPrograms)
-    }
-
-    /// Returns whether it waits until the others have ended. Emulated machines need a core each,
-    /// or they miss their heartbeats.
-    pub(super) fn runs_alone(&self) -> bool {
-        matches!(self.work, Work::Xtask(command) if command.starts_with("vm-"))
+    pub(super) fn company(&self) -> Company {
+        match self.work {
+            Work::Walk(line) if line.contains("--clusters") => Company::OneOther,
+            Work::Walk(_) | Work::Opens | Work::OldPrograms => Company::Any,
+            Work::Xtask(command) if command.starts_with("vm-") => Company::Alone,
+            _ => Company::InTurn,
+        }
     }
 
     const fn with(self, env: &'static [(&'static str, &'static str)]) -> Self {

@@ -4,7 +4,7 @@ use super::steps::step;
 use super::*;
 use std::io::Write;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Mutex, mpsc};
+use std::sync::{Condvar, mpsc};
 use std::time::Duration;
 
 const STEPS: &[Step] = &[
@@ -117,6 +117,32 @@ fn a_walk_runs_beside_the_other_steps_and_its_failure_counts() {
     });
     assert_eq!(held, Ok(false));
     assert_eq!(bed.results.verdict(&STEPS[1]), Ok(Verdict::Passed));
+}
+
+#[test]
+fn three_walks_run_at_once_and_each_only_once() {
+    const WALKS: &[Step] = &[
+        step("a", "", Work::Walk("")),
+        step("b", "", Work::Walk("")),
+        step("c", "", Work::Walk("")),
+        step("d", "", Work::Walk("")),
+    ];
+    let bed = Bed::new();
+    let wish = Wish { shown: WALKS.iter().collect(), named: Vec::new(), only_list: false };
+    let begun = Mutex::new(Vec::new());
+    let another = Condvar::new();
+    let held = drive(&wish, &bed.results, true, |step, _| {
+        let mut names = begun.lock().unwrap();
+        names.push(step.name);
+        another.notify_all();
+        let waited =
+            another.wait_timeout_while(names, Duration::from_secs(10), |now| now.len() < 3);
+        if waited.unwrap().1.timed_out() { Err("too few".to_owned()) } else { Ok(End::Done) }
+    });
+    assert_eq!(held, Ok(true));
+    let mut names = begun.into_inner().unwrap();
+    names.sort_unstable();
+    assert_eq!(names, ["a", "b", "c", "d"]);
 }
 
 #[test]
