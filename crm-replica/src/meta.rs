@@ -47,6 +47,7 @@
 //! | 448 | last confirmed checkpoint in which each replica took part u64 × 8 |
 //! | 512 | identity of the unfinished full copy with each replica u64 × 8 |
 //! | 576 | earlier generations, each with its last checkpoint (u64, u64) × 40 |
+//! | 1216 | blocks that have the mark of a lost one, each plus 1 u64 × 256, 0 = none |
 //!
 //! Flags: 1 consistent, 2 was up to date, 4 primary, 8 clean, 16 the pages have checksums, 32 the
 //! disk failed, 64 the fields from offset 416 on are in use.
@@ -87,6 +88,9 @@ const LOG_MAGIC: &[u8; 8] = b"CRMALOG1";
 const WIDE_LOG_MAGIC: &[u8; 8] = b"CRMALOG2";
 const SHIFT_AT: usize = SLOT - 8;
 const VERSION: u32 = 1;
+const MARKED_AT: usize = 576 + 16 * MOST_ENDS;
+/// The superblock lists at most this many blocks that have the mark of a lost one.
+pub const MOST_MARKED: usize = 256;
 /// Stands for no replica: no resync was in progress.
 pub const NOBODY: ReplicaId = ReplicaId(255);
 
@@ -178,6 +182,8 @@ pub struct Super {
     /// For every replica: the identity of the unfinished full copy between it and this one, 0 =
     /// none. If both have the same, their bitmaps tell what is left to copy.
     pub copies: [u64; MOST_REPLICAS],
+    /// The first blocks that have the mark of a lost one. Earlier builds leave them out.
+    pub marked: Vec<u64>,
 }
 
 impl Super {
@@ -262,6 +268,9 @@ impl Super {
         for (i, value) in numbers.chain(*floors).chain(self.copies).chain(ends).enumerate() {
             put64(&mut bytes, 416 + 8 * i, value);
         }
+        for (i, block) in self.marked.iter().take(MOST_MARKED).enumerate() {
+            put64(&mut bytes, MARKED_AT + 8 * i, block + 1);
+        }
         seal(&mut bytes);
         bytes
     }
@@ -315,6 +324,9 @@ impl Super {
             checkpoints: flags & 64 != 0,
             progress,
             copies: std::array::from_fn(|i| get64(bytes, 512 + 8 * i)),
+            marked: (0..MOST_MARKED)
+                .map_while(|i| get64(bytes, MARKED_AT + 8 * i).checked_sub(1))
+                .collect(),
         })
     }
 }
@@ -578,6 +590,7 @@ pub fn format(config: &crate::Config, disk: u64) -> Vec<Piece> {
         checkpoints: true,
         progress: Progress::new(config.size),
         copies: [0; MOST_REPLICAS],
+        marked: Vec::new(),
     };
     let mut pieces = head.next_write(layout);
     pieces.extend(head.next_write(layout));
@@ -870,7 +883,7 @@ mod tests {
             let full = gens.iter().map(|g| g % 2 == 0).collect();
             let head = Super { seq, size: 8192, day0: Generation(1), current: Generation(current), epoch, index: ReplicaId(0), consistent: flags[0], up_to_date: flags[1], primary: flags[2],
                 clean: flags[3], sync_from: ReplicaId(3), bitmap: gens.into_iter().map(Generation).collect(), full, history: history.into_iter().map(Generation).collect(), base: Generation(current), goal: Generation(epoch), left: 5, summed: flags[0], lost: flags[1], disk: epoch,
-                checkpoints: flags[2], copies: [current; 8],
+                checkpoints: flags[2], copies: [current; 8], marked: (0..seq * 32).collect(),
                 progress: Progress { checkpoint: epoch, confirmed: seq, filled: 4096 << (seq % 2), floors: [epoch; 8], ends: vec![(Generation(3), epoch); MOST_ENDS] } };
             prop_assert_eq!(Super::decode(&head.encode()), Ok(head));
         }

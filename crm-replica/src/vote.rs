@@ -17,7 +17,8 @@ pub(crate) enum Standing {
 ///
 /// Content that matches the checksum stored here wins. Then content that matches its own stored
 /// checksum, then the majority, then this replica. Content that this replica may have served
-/// already is changed only by peers in sync.
+/// already is changed only by peers in sync. If none of these has the block, it is any content that
+/// matches the checksum of a peer in sync.
 pub(crate) fn right_sum(own: Checked, peers: &[(Standing, Checked)]) -> Option<u32> {
     let held = |sum: u32, also_behind: bool| {
         let counts = |standing: Standing| also_behind || standing != Standing::Behind;
@@ -43,10 +44,17 @@ pub(crate) fn right_sum(own: Checked, peers: &[(Standing, Checked)]) -> Option<u
         let sound = holders().any(|block| !matches!(block, Checked::Damaged { .. }));
         (proven, sound, holders().count(), own.sum() == Some(sum))
     };
-    let best = voters.iter().filter_map(|block| block.sum()).max_by_key(|sum| weight(*sum))?;
+    let best = voters.iter().filter_map(|block| block.sum()).max_by_key(|sum| weight(*sum));
     // Two disks are not damaged in the same way. Then it is their checksums that are wrong.
-    let (_, sound, holders, _) = weight(best);
-    (sound || holders > 1).then_some(best)
+    let is_credible = |best: &u32| matches!(weight(*best), (_, true, ..) | (_, _, 2.., _));
+    // The mark of a lost block has no checksum. The disk on which it was lost still has one.
+    let remembered = peers.iter().find_map(|peer| match *peer {
+        (Standing::InSync, Checked::Damaged { expected: Some(sum), .. }) => {
+            held(sum, true).then_some(sum)
+        }
+        _ => None,
+    });
+    best.filter(is_credible).or(remembered)
 }
 
 #[cfg(test)]
@@ -72,6 +80,14 @@ mod tests {
         assert_eq!(right_sum(damaged(2, 1), &[(Behind, Unknown(1))]), Some(1));
         assert_eq!(right_sum(damaged(2, 1), &[(Behind, Good(3))]), None);
         assert_eq!(right_sum(damaged(2, 1), &[(InSync, damaged(3, 1))]), None);
+    }
+
+    #[test]
+    fn a_marked_block_comes_from_any_replica_that_matches_the_checksum_of_one_in_sync() {
+        let mark = Checked::Damaged { is: None, expected: None };
+        assert_eq!(right_sum(mark, &[(InSync, damaged(2, 1)), (Behind, Good(1))]), Some(1));
+        assert_eq!(right_sum(mark, &[(InSync, damaged(2, 1)), (Behind, Good(3))]), None);
+        assert_eq!(right_sum(mark, &[(Behind, damaged(2, 1)), (Behind, Good(1))]), None);
     }
 
     #[test]

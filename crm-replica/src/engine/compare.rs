@@ -19,7 +19,7 @@ use crate::ids::{Connection, OpId, ReplicaId, RequestId};
 use crate::lineage::Disk;
 use crate::vote::{Standing, right_sum};
 use crate::wire::Msg;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// A block that could not be read is tried again after the time of this many checkpoints.
 const RETRY_CHECKPOINTS: u64 = 2;
@@ -72,6 +72,9 @@ enum Order {
 pub(super) struct Unreadable {
     /// For each block: whether it is time to try it again.
     blocks: BTreeMap<u64, bool>,
+    /// Those of them that have the mark of a lost block. The superblock lists them: the replica
+    /// would otherwise pass for a whole copy after its next start, and the last one could go.
+    marked: BTreeSet<u64>,
     retry_at: u64,
 }
 
@@ -86,14 +89,25 @@ impl Unreadable {
         }
     }
 
+    /// The same for a block that has the mark of a lost one.
+    pub(super) fn add_marked(&mut self, block: u64, retry_at: u64) {
+        self.add(block, retry_at);
+        self.marked.extend(self.blocks.contains_key(&block).then_some(block));
+    }
+
+    pub(super) fn marked(&self) -> impl Iterator<Item = u64> {
+        self.marked.iter().copied()
+    }
+
     pub(super) fn forget(&mut self, first: u64, end: u64) {
         while let Some(block) = self.first_in(first, end) {
             self.blocks.remove(&block);
+            self.marked.remove(&block);
         }
     }
 
     pub(super) fn first_in(&self, first: u64, end: u64) -> Option<u64> {
-        self.blocks.range(first..end).next().map(|(block, _)| *block)
+        self.blocks.range(first..end.max(first)).next().map(|(block, _)| *block)
     }
 
     pub(super) fn is_due(&self, block: u64) -> bool {
@@ -149,21 +163,33 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Tries blocks again that no disk could supply. The error may have passed, or a peer may have
-    /// the data now.
+    /// the data now. Beside a primary, a replica only takes them from that one.
     pub(super) fn retry_unreadable(&mut self) {
         if self.unreadable.retry_at().is_none_or(|at| self.now < at) {
             return;
         }
         self.unreadable.retry_at = self.retry_at();
         self.unreadable.blocks.values_mut().for_each(|due| *due = true);
-        let retrying = self.ops.values().any(|op| op.kind == Kind::Verify { id: None });
-        if retrying || self.disk <= Disk::Inconsistent || !self.may_drive() {
+        let kind = match self.sees_primary().filter(|_| !self.is_primary()) {
+            Some(from) => Kind::Repair { from },
+            None => Kind::Verify { id: None },
+        };
+        let retrying = self.ops.values().any(|op| op.kind == kind);
+        if retrying || self.disk <= Disk::Inconsistent || self.closing() {
             return;
         }
         let blocks: Vec<u64> = self.unreadable.blocks().collect();
         for run in blocks.chunk_by(|a, b| a + 1 == *b && !b.is_multiple_of(RETRIED_TOGETHER)) {
-            let range = (run[0] * BLOCK, number(run.len()) * BLOCK);
-            self.add(Op::new(Kind::Verify { id: None }, range, Body::Read));
+            self.add(Op::new(kind, (run[0] * BLOCK, number(run.len()) * BLOCK), Body::Read));
+        }
+    }
+
+    /// Compares a block that a primary could not read for a peer, unless it is known to be lost.
+    /// After a restart, only the replica with its mark may know of it.
+    pub(super) fn could_not_serve(&mut self, first: u64, end: u64) {
+        let is_news = end == first + 1 && self.unreadable.first_in(first, end).is_none();
+        if is_news && self.is_primary() && self.disk == Disk::UpToDate && !self.closing() {
+            self.add(Op::new(Kind::Verify { id: None }, (first * BLOCK, BLOCK), Body::Read));
         }
     }
 
@@ -410,6 +436,10 @@ impl<D: Clone> Engine<D> {
         let Some(op) = self.ops.get_mut(&id) else { return };
         op.mended = if found.lost > 0 && !incomplete { Mended::Hopeless } else { Mended::Yes };
         let (kind, offset, len, first) = (op.kind, op.offset, op.len, op.blocks().0);
+        // A repair leads to no checkpoint, which would store that.
+        if self.head.marked.iter().any(|block| !self.unreadable.marked.contains(block)) {
+            self.store_head(After::Nothing);
+        }
         for (peer, order) in orders {
             let certifies = self.peers[usize::from(peer)].features.checkpoints;
             match order {

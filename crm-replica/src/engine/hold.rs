@@ -74,8 +74,9 @@ impl<D: Clone> Engine<D> {
             return self.end_hold();
         }
         let Stage::Draining(id) = hold.stage else { return };
-        // A copy may be all that is left of the volume later, so it has to be whole.
-        let whole = self.disk >= Disk::Outdated && self.unreadable() == 0;
+        // A copy may be all that is left of the volume later, so it has to be whole. But before a
+        // resync overwrites the disk, a copy that lacks some blocks is better than none.
+        let whole = self.disk >= Disk::Outdated && (self.unreadable() == 0 || self.has_asked());
         if !whole {
             (self.hold, self.pump) = (None, true);
             return self.reply(id, Err(Refusal::NotUpToDate));

@@ -338,7 +338,8 @@ impl<D: Clone> Engine<D> {
         // A peer asks only for blocks whose checksum it knows, or when it has no disk to compare.
         let strict = !matches!(kind, Kind::Serve { .. });
         if matches!(body, Body::Data { .. } | Body::Zero | Body::Trim) {
-            self.unreadable.forget(first, end);
+            // A write to one sector does not make the rest of its block good.
+            self.unreadable.forget(offset.div_ceil(BLOCK), (offset + len) / BLOCK);
         }
         self.out.push(match body {
             Body::Read => Effect::DiskRead { op: id, offset, len, strict },
@@ -348,7 +349,7 @@ impl<D: Clone> Engine<D> {
             Body::Trim => Effect::DiskDiscard { op: id, offset, len },
             Body::Certify(sums) => Effect::DiskCertify { op: id, offset, sums },
             Body::Lost => {
-                self.unreadable.add(first, self.retry_at());
+                self.unreadable.add_marked(first, self.retry_at());
                 Effect::DiskLose { op: id, offset }
             }
         });

@@ -35,6 +35,9 @@ impl<D: Clone> Engine<D> {
         match kind {
             Kind::Serve { peer, conn, wid } => {
                 self.finish(id);
+                if data.is_err() {
+                    self.could_not_serve(first, end);
+                }
                 let answer = match data {
                     Ok(Read::Data(data)) => Msg::ReadData { id: wid, data },
                     Ok(Read::Zero) => Msg::ReadZero { id: wid },

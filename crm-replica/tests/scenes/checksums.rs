@@ -1,7 +1,7 @@
 //! Blocks that differ from their checksums.
 
 use crate::stage::Stage;
-use crm_replica::{CHECKPOINT_MS, Disk, ReplicaId};
+use crm_replica::{CHECKPOINT_MS, Disk, Refusal, ReplicaId};
 
 /// Node 0 is primary, and both have block 3. Returns its value.
 fn written() -> (Stage, u64) {
@@ -72,13 +72,7 @@ fn the_target_of_a_resync_repairs_its_source() {
 
 #[test]
 fn a_block_that_nobody_has_is_named_and_the_resync_ends() {
-    let (mut stage, _) = written();
-    stage.cut(0, 1);
-    stage.allow(0, &[1], 1);
-    stage.write(0, 0, 20);
-    stage.rot(0, 3, false);
-    stage.mend();
-    stage.pass(6000);
+    let mut stage = marked();
     assert_eq!(stage.engine(1).disk(), Disk::UpToDate);
     for node in 0..2 {
         assert_eq!(stage.engine(node).lost_blocks().collect::<Vec<_>>(), [3]);
@@ -89,6 +83,71 @@ fn a_block_that_nobody_has_is_named_and_the_resync_ends() {
     stage.write(1, 3, 1);
     stage.assert_in_sync();
     assert_eq!((stage.engine(0).unreadable(), stage.engine(1).unreadable()), (0, 0));
+}
+
+/// Returns two replicas of which the second has got the mark of a lost block from the first.
+fn marked() -> Stage {
+    let (mut stage, _) = written();
+    stage.cut(0, 1);
+    stage.allow(0, &[1], 1);
+    stage.write(0, 0, 20);
+    stage.rot(0, 3, false);
+    stage.mend();
+    stage.pass(6000);
+    stage
+}
+
+#[test]
+fn a_replica_knows_of_a_marked_block_after_a_crash_until_that_is_written() {
+    let mut stage = marked();
+    stage.kill(1);
+    stage.start(1);
+    assert_eq!(stage.engine(1).lost_blocks().collect::<Vec<_>>(), [3]);
+    stage.mend();
+    stage.write(0, 3, 1);
+    stage.demote(0);
+    stage.down(1);
+    stage.start(1);
+    assert_eq!(stage.engine(1).unreadable(), 0);
+}
+
+#[test]
+fn a_secondary_takes_a_marked_block_from_a_primary_that_has_it_again() {
+    let mut stage = marked();
+    stage.kill(1);
+    stage.sums.remove(&(0, 3));
+    stage.pass(6000);
+    assert_eq!(stage.engine(0).unreadable(), 0);
+    stage.start(1);
+    stage.mend();
+    stage.pass(6000);
+    assert_eq!((stage.engine(1).unreadable(), stage.value(1, 3)), (0, stage.value(0, 3)));
+}
+
+#[test]
+fn a_primary_that_has_forgotten_a_lost_block_hears_of_it_from_the_replica_with_the_mark() {
+    let mut stage = marked();
+    stage.demote(0);
+    stage.down(0);
+    stage.start(0);
+    stage.mend();
+    stage.promote(0, &[]).unwrap();
+    stage.pass(6000);
+    assert_eq!(stage.engine(0).lost_blocks().collect::<Vec<_>>(), [3]);
+}
+
+#[test]
+fn a_replica_with_a_mark_is_held_only_for_the_snapshot_before_a_resync() {
+    let mut stage = marked();
+    let key = stage.begin_hold(1);
+    assert_eq!(stage.reply(key), Some(Err(Refusal::NotUpToDate)));
+    stage.ask_before_resync(1);
+    stage.cut(0, 1);
+    stage.allow(0, &[1], 2);
+    stage.write(0, 5, 1);
+    stage.mend();
+    let key = stage.begin_hold(1);
+    assert_eq!(stage.end_hold(1, key), Some(Ok(())));
 }
 
 #[test]
