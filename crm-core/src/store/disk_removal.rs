@@ -283,25 +283,37 @@ impl State {
     /// Keeps what the replicas that have not caught up had before their resync, which will not end
     /// any more. Such a snapshot may be the newest whole data in reach.
     pub(super) fn keep_before_resync(&mut self, name: &str) {
+        let good = self.up_to_date(name);
+        self.keep_resync_snapshots(name, |node| !good.contains(node));
+    }
+
+    /// Ends the time limit of the snapshots from before a resync on some nodes.
+    fn keep_resync_snapshots(&mut self, name: &str, is_meant: impl Fn(&String) -> bool) {
         let id = self.volume_id(name);
         if id.is_unknown() {
             return;
         }
-        let good = self.up_to_date(name);
         for one in Arc::make_mut(&mut self.storage).snapshots.values_mut() {
-            let is_behind = one.copies.keys().any(|node| !good.contains(node));
-            if one.cause == Cause::Resync && one.volume_id == id && is_behind {
+            if one.cause == Cause::Resync && one.volume_id == id && one.copies.keys().any(&is_meant)
+            {
                 one.expires_ms = None;
             }
         }
     }
 
-    /// Keeps the former disks of a volume that has lost blocks, or cannot tell. They may still have
-    /// them. A replica forgets such blocks when it stops.
-    pub(super) fn keep_for_lost_blocks(&mut self, name: &str, node: &str) {
-        let said = report(self, name, node);
-        if said.is_some_and(|it| !it.lost_blocks.is_empty() || it.proof == Some(Proof::Failed)) {
-            self.fall_back(name, &[]);
+    /// Returns whether a replica says that a volume has lost blocks, or cannot tell.
+    pub(super) fn has_lost_blocks(&self, name: &str) -> bool {
+        let all = self.cib.volume(name).into_iter().flat_map(|volume| &volume.replicas);
+        all.filter_map(|own| report(self, name, &own.node))
+            .any(|said| !said.lost_blocks.is_empty() || said.proof == Some(Proof::Failed))
+    }
+
+    /// Keeps all that may still have the blocks that a volume has lost: its former disks, what a
+    /// resync has overwritten, and the replicas, which may leave it before the next report.
+    pub(super) fn keep_for_lost_blocks(&mut self, name: &str) {
+        if self.has_lost_blocks(name) {
+            self.fall_back(name, &self.replicas_with_data(name));
+            self.keep_resync_snapshots(name, |_| true);
         }
     }
 

@@ -332,7 +332,7 @@ impl State {
             };
         }
         for volume in &volumes {
-            self.keep_for_lost_blocks(volume, node);
+            self.keep_for_lost_blocks(volume);
             self.note_own_writes(volume);
         }
         self.done()

@@ -26,6 +26,8 @@ impl State {
         let Some(volume) = cib.volume(name).filter(|_| self.has_ids()) else { return };
         let split = self.split_sides(volume);
         let good = self.up_to_date(name);
+        // A good copy may be the only one with a block that the others have yet to get back.
+        let is_whole = !self.has_lost_blocks(name);
         let needs_no_quorum = cib.properties.get("no-quorum-policy") == Some("ignore");
         for own @ Replica { node, disk } in &volume.replicas {
             let is_away = !self.is_present(node);
@@ -40,6 +42,7 @@ impl State {
             if has_started && (split.contains(node) || is_alone) {
                 self.set_own_writes(own, true);
             } else if (is_noted || is_ahead)
+                && is_whole
                 && !is_away
                 && !known.given_up.contains(node)
                 && self.has_good_copy(volume, own)

@@ -101,9 +101,11 @@ async fn answer(
 pub(crate) async fn keep(client: &Client, name: &str, discards: bool) {
     let state = client.handle.state().borrow().clone();
     let me = client.handle.name();
-    // With two other good copies, the one here is not needed.
-    let spare = state.up_to_date(name).iter().filter(|node| *node != me).count() > 1;
-    if !state.cib.volume(name).is_some_and(|v| v.options.auto_snapshot()) || spare && !discards {
+    let Some(volume) = state.cib.volume(name) else { return };
+    // With two other good copies, the one here is not needed. The record alone does not tell: those
+    // that it names may have lost a block that is still here.
+    let others = volume.near().filter(|own| own.node != me && state.has_good_copy(volume, own));
+    if !volume.options.auto_snapshot() || others.count() > 1 && !discards {
         return;
     }
     let (word, cause, keep_ms) = match discards {
