@@ -68,15 +68,16 @@ pub(crate) fn check_hole(file: &File, stamp: &Stamp, hole: &Range<u64>) -> io::R
     Ok(())
 }
 
-/// Fails if one of the blocks that were read at `offset` is damaged. One that is certain to be zero
-/// is made so, as the volume would do.
+/// Fails if one of the blocks that were read at `offset` is damaged, or has the mark of a lost one.
+/// One that is certain to be zero is made so, as the volume would do.
 pub(crate) fn check(file: &File, stamp: &Stamp, offset: u64, bytes: &mut [u8]) -> io::Result<()> {
     let mut blocks = Vec::from_iter((offset..).step_by(PAGE).zip(bytes.chunks_exact_mut(PAGE)));
     for some in blocks.chunk_by_mut(|a, b| a.0 / EXTENT == b.0 / EXTENT) {
-        let Some(sums) = certain(file, stamp, some[0].0 / EXTENT)? else { continue };
+        let sums = certain(file, stamp, some[0].0 / EXTENT)?;
         for (at, block) in some {
-            match sums[index(*at / BLOCK % EXTENT_BLOCKS)] {
-                sum if sum == 0 || sum == checksums::sum(block) => {}
+            match sums.as_ref().map_or(0, |sums| sums[index(*at / BLOCK % EXTENT_BLOCKS)]) {
+                0 if checksums::marked_by(*at / BLOCK, block).is_none() => {}
+                sum if sum == checksums::sum(block) => {}
                 ZERO => block.fill(0),
                 _ => return Err(io::Error::other(Damage(*at))),
             }

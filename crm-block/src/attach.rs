@@ -645,6 +645,8 @@ impl<'a> Site<'a> {
         let mut ledger = Ledger::new(Arc::clone(&data), home, meta, hot);
         if void {
             ledger.void()?;
+        } else if !stored.head.clean {
+            data.recall(&stored.head.lost_blocks);
         }
         data.pin_something(stored.head.size);
         Ok(Ok(Attachment { data, ledger, config, stored }))

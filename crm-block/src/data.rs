@@ -8,8 +8,9 @@ use crate::disk::{Disk, Progress, Zeroed};
 use crate::pins::PinFile;
 use crate::sums::Sums;
 use crm_replica::bitmap::{BLOCK, PAGE, index, number};
-use crm_replica::checksums::{BlockId, Record, ZERO};
+use crm_replica::checksums::{BlockId, Record, ZERO, sum};
 use crm_replica::event::Checked;
+use crm_replica::meta::Loss;
 use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
@@ -165,6 +166,22 @@ impl Data {
                 self.sums.put(block, &[Record::of(bytes)]);
             }
         });
+    }
+
+    /// Makes the checksums of lost blocks certain again that a crash has left as hints, unless the
+    /// block has other bytes by now. Their damage would pass for a late write.
+    pub(crate) fn recall(&self, lost: &[(u64, Loss)]) {
+        for &(block, loss) in lost {
+            let Loss::Damaged { is, expected } = loss else { continue };
+            if matches!(self.sums.get(block..block + 1)[..], [Record::Certain(_)]) {
+                continue;
+            }
+            self.scan(block..block + 1, |_, _, bytes| {
+                if bytes.is_some_and(|bytes| sum(bytes) == is) {
+                    self.sums.put(block, &[Record::Certain(expected)]);
+                }
+            });
+        }
     }
 
     /// Returns how many bytes at the start of a range are a hole that holds no data. A hole where

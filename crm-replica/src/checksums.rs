@@ -12,7 +12,7 @@ mod cache;
 mod record;
 
 pub use cache::{Batch, Cache, Ticket};
-pub use record::{BlockId, Checked, Record, ZERO, is_zero, sum};
+pub use record::{BlockId, Checked, Record, ZERO, is_zero, marked_by, sum};
 
 use crate::activity::EXTENT;
 use crate::bitmap::{PAGE, number};
@@ -101,6 +101,13 @@ mod tests {
         assert_eq!(mark, ID.lost_mark());
         let elsewhere = BlockId { block: 10, ..ID };
         assert_eq!(record.check(elsewhere, &mut mark), Checked::Good(sum(&mark)));
+    }
+
+    #[test]
+    fn the_mark_of_another_volume_counts_unless_it_was_written_as_data() {
+        let mut mark = BlockId { day0: 8, ..ID }.lost_mark();
+        assert_eq!(Record::Unknown.check(ID, &mut mark).sum(), None);
+        assert_eq!(Record::of(&mark).check(ID, &mut mark), Checked::Good(sum(&mark)));
     }
 
     #[test]

@@ -47,7 +47,7 @@
 //! | 448 | last confirmed checkpoint in which each replica took part u64 × 8 |
 //! | 512 | identity of the unfinished full copy with each replica u64 × 8 |
 //! | 576 | earlier generations, each with its last checkpoint (u64, u64) × 40 |
-//! | 1216 | blocks that have the mark of a lost one, each plus 1 u64 × 256, 0 = none |
+//! | 1216 | lost blocks: number plus 1, checksum of what it holds, right checksum (u64, u32, u32) × 128 |
 //!
 //! Flags: 1 consistent, 2 was up to date, 4 primary, 8 clean, 16 the pages have checksums, 32 the
 //! disk failed, 64 the fields from offset 416 on are in use.
@@ -88,9 +88,9 @@ const LOG_MAGIC: &[u8; 8] = b"CRMALOG1";
 const WIDE_LOG_MAGIC: &[u8; 8] = b"CRMALOG2";
 const SHIFT_AT: usize = SLOT - 8;
 const VERSION: u32 = 1;
-const MARKED_AT: usize = 576 + 16 * MOST_ENDS;
-/// The superblock lists at most this many blocks that have the mark of a lost one.
-pub const MOST_MARKED: usize = 256;
+const LOST_AT: usize = 576 + 16 * MOST_ENDS;
+/// The superblock lists at most this many lost blocks.
+pub const MOST_LOST: usize = 128;
 /// Stands for no replica: no resync was in progress.
 pub const NOBODY: ReplicaId = ReplicaId(255);
 
@@ -182,8 +182,22 @@ pub struct Super {
     /// For every replica: the identity of the unfinished full copy between it and this one, 0 =
     /// none. If both have the same, their bitmaps tell what is left to copy.
     pub copies: [u64; MOST_REPLICAS],
-    /// The first blocks that have the mark of a lost one. Earlier builds leave them out.
-    pub marked: Vec<u64>,
+    /// The first blocks that no replica could supply. Earlier builds leave them out.
+    pub lost_blocks: Vec<(u64, Loss)>,
+}
+
+/// What a disk has in place of a lost block.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Loss {
+    /// The mark. Both checksums are stored as 0.
+    Marked,
+    /// Other bytes. A crash may leave only a hint of their checksum, and they would pass for new.
+    Damaged {
+        /// The checksum of those bytes.
+        is: u32,
+        /// The checksum that the block should have.
+        expected: u32,
+    },
 }
 
 impl Super {
@@ -268,8 +282,12 @@ impl Super {
         for (i, value) in numbers.chain(*floors).chain(self.copies).chain(ends).enumerate() {
             put64(&mut bytes, 416 + 8 * i, value);
         }
-        for (i, block) in self.marked.iter().take(MOST_MARKED).enumerate() {
-            put64(&mut bytes, MARKED_AT + 8 * i, block + 1);
+        for (at, (block, loss)) in (LOST_AT..).step_by(16).zip(&self.lost_blocks).take(MOST_LOST) {
+            put64(&mut bytes, at, block + 1);
+            if let Loss::Damaged { is, expected } = *loss {
+                put32(&mut bytes, at + 8, is);
+                put32(&mut bytes, at + 12, expected);
+            }
         }
         seal(&mut bytes);
         bytes
@@ -290,6 +308,13 @@ impl Super {
         let flags = get32(bytes, 56);
         let generation = |at: usize| Generation(get64(bytes, at));
         let end = |i: usize| (generation(576 + 16 * i), get64(bytes, 584 + 16 * i));
+        let lost = |at: usize| {
+            let loss = match get32(bytes, at + 8) {
+                0 => Loss::Marked,
+                is => Loss::Damaged { is, expected: get32(bytes, at + 12) },
+            };
+            Some((get64(bytes, at).checked_sub(1)?, loss))
+        };
         let progress = Progress {
             checkpoint: get64(bytes, 416),
             confirmed: get64(bytes, 424),
@@ -324,9 +349,7 @@ impl Super {
             checkpoints: flags & 64 != 0,
             progress,
             copies: std::array::from_fn(|i| get64(bytes, 512 + 8 * i)),
-            marked: (0..MOST_MARKED)
-                .map_while(|i| get64(bytes, MARKED_AT + 8 * i).checked_sub(1))
-                .collect(),
+            lost_blocks: (LOST_AT..).step_by(16).take(MOST_LOST).map_while(lost).collect(),
         })
     }
 }
@@ -590,7 +613,7 @@ pub fn format(config: &crate::Config, disk: u64) -> Vec<Piece> {
         checkpoints: true,
         progress: Progress::new(config.size),
         copies: [0; MOST_REPLICAS],
-        marked: Vec::new(),
+        lost_blocks: Vec::new(),
     };
     let mut pieces = head.next_write(layout);
     pieces.extend(head.next_write(layout));
@@ -883,7 +906,7 @@ mod tests {
             let full = gens.iter().map(|g| g % 2 == 0).collect();
             let head = Super { seq, size: 8192, day0: Generation(1), current: Generation(current), epoch, index: ReplicaId(0), consistent: flags[0], up_to_date: flags[1], primary: flags[2],
                 clean: flags[3], sync_from: ReplicaId(3), bitmap: gens.into_iter().map(Generation).collect(), full, history: history.into_iter().map(Generation).collect(), base: Generation(current), goal: Generation(epoch), left: 5, summed: flags[0], lost: flags[1], disk: epoch,
-                checkpoints: flags[2], copies: [current; 8], marked: (0..seq * 32).collect(),
+                checkpoints: flags[2], copies: [current; 8], lost_blocks: (0..seq * 16).zip([Loss::Marked, Loss::Damaged { is: 1, expected: 2 }].into_iter().cycle()).collect(),
                 progress: Progress { checkpoint: epoch, confirmed: seq, filled: 4096 << (seq % 2), floors: [epoch; 8], ends: vec![(Generation(3), epoch); MOST_ENDS] } };
             prop_assert_eq!(Super::decode(&head.encode()), Ok(head));
         }

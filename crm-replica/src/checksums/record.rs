@@ -47,11 +47,14 @@ impl Record {
     /// Judges what was read from a block. A block that is certain to be zero is made so in `bytes`,
     /// because a disk may return anything for a discarded block.
     pub fn check(self, id: BlockId, bytes: &mut [u8]) -> Checked {
-        if id.is_lost(bytes) {
+        let is = sum(bytes);
+        // A clone or a rollback inherits the marks of another volume. They have no checksum, unlike
+        // the image of a replica that an application has stored.
+        let day0 = marked_by(id.block, bytes);
+        if day0.is_some_and(|day0| day0 == id.day0 || self.sum() != Some(is)) {
             // A checksum from before the mark describes data that is out of date.
             return Self::Unknown.unreadable();
         }
-        let is = sum(bytes);
         let checked = self.judge(is);
         if checked == Checked::Good(ZERO) && is != ZERO {
             bytes.fill(0);
@@ -114,7 +117,7 @@ pub struct BlockId {
 
 impl BlockId {
     /// Returns the content of a block that no replica can supply. It names its place, so a copy of
-    /// it in another block or volume is ordinary data.
+    /// it in another block is ordinary data.
     #[must_use]
     pub fn lost_mark(self) -> Vec<u8> {
         let mut bytes = LOST_MAGIC.to_vec();
@@ -123,10 +126,13 @@ impl BlockId {
         bytes.resize(PAGE, 0);
         bytes
     }
+}
 
-    fn is_lost(self, bytes: &[u8]) -> bool {
-        bytes.starts_with(LOST_MAGIC) && bytes == self.lost_mark()
-    }
+/// Returns the day-0 generation of the volume that has marked a block as lost, if it has that mark.
+#[must_use]
+pub fn marked_by(block: u64, bytes: &[u8]) -> Option<u64> {
+    let day0 = u64::from_le_bytes(*bytes.strip_prefix(LOST_MAGIC)?.first_chunk()?);
+    (bytes == BlockId { day0, block }.lost_mark()).then_some(day0)
 }
 
 /// Computes the checksum of a block. It is never 0, which stands for an unknown checksum.

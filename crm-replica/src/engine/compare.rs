@@ -17,9 +17,10 @@ use crate::checksums::ZERO;
 use crate::event::{Checked, Effect, Found, Read};
 use crate::ids::{Connection, OpId, ReplicaId, RequestId};
 use crate::lineage::Disk;
+use crate::meta::{Loss, MOST_LOST};
 use crate::vote::{Standing, right_sum};
 use crate::wire::Msg;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 /// A block that could not be read is tried again after the time of this many checkpoints.
 const RETRY_CHECKPOINTS: u64 = 2;
@@ -72,9 +73,9 @@ enum Order {
 pub(super) struct Unreadable {
     /// For each block: whether it is time to try it again.
     blocks: BTreeMap<u64, bool>,
-    /// Those of them that have the mark of a lost block. The superblock lists them: the replica
-    /// would otherwise pass for a whole copy after its next start, and the last one could go.
-    marked: BTreeSet<u64>,
+    /// Those of them that the disk returns, but with other content. The superblock lists them: the
+    /// replica would otherwise pass for a whole copy after its next start, and the last could go.
+    lost: BTreeMap<u64, Loss>,
     retry_at: u64,
 }
 
@@ -89,20 +90,21 @@ impl Unreadable {
         }
     }
 
-    /// The same for a block that has the mark of a lost one.
-    pub(super) fn add_marked(&mut self, block: u64, retry_at: u64) {
+    /// The same for a block that is certain to stay as it is.
+    pub(super) fn add_lost(&mut self, block: u64, loss: Loss, retry_at: u64) {
         self.add(block, retry_at);
-        self.marked.extend(self.blocks.contains_key(&block).then_some(block));
+        self.lost.extend(self.blocks.contains_key(&block).then_some((block, loss)));
     }
 
-    pub(super) fn marked(&self) -> impl Iterator<Item = u64> {
-        self.marked.iter().copied()
+    /// Returns the list for the superblock.
+    pub(super) fn stored(&self) -> Vec<(u64, Loss)> {
+        self.lost.iter().take(MOST_LOST).map(|(block, loss)| (*block, *loss)).collect()
     }
 
     pub(super) fn forget(&mut self, first: u64, end: u64) {
         while let Some(block) = self.first_in(first, end) {
             self.blocks.remove(&block);
-            self.marked.remove(&block);
+            self.lost.remove(&block);
         }
     }
 
@@ -347,6 +349,10 @@ impl<D: Clone> Engine<D> {
             let Some(right) = right_sum(own[at], &votes) else {
                 c.found.lost += 1;
                 self.unreadable.add(block, self.retry_at());
+                if let Checked::Damaged { is: Some(is), expected: Some(expected) } = own[at] {
+                    let loss = Loss::Damaged { is, expected };
+                    self.unreadable.add_lost(block, loss, self.retry_at());
+                }
                 continue;
             };
             c.found.unconfirmed += u64::from(right != ZERO && own[at] != Checked::Good(right));
@@ -436,8 +442,8 @@ impl<D: Clone> Engine<D> {
         let Some(op) = self.ops.get_mut(&id) else { return };
         op.mended = if found.lost > 0 && !incomplete { Mended::Hopeless } else { Mended::Yes };
         let (kind, offset, len, first) = (op.kind, op.offset, op.len, op.blocks().0);
-        // A repair leads to no checkpoint, which would store that.
-        if self.head.marked.iter().any(|block| !self.unreadable.marked.contains(block)) {
+        // A comparison leads to no checkpoint, which would store its findings.
+        if self.head.lost_blocks != self.unreadable.stored() {
             self.store_head(After::Nothing);
         }
         for (peer, order) in orders {

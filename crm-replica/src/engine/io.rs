@@ -7,6 +7,7 @@ use crate::blocks::BlockSet;
 use crate::event::{Effect, Failure};
 use crate::ids::{Connection, OpId, ReplicaId, RequestId, RoundId};
 use crate::lineage::Disk;
+use crate::meta::Loss;
 use crate::wire::Msg;
 
 /// The origin of a request.
@@ -349,7 +350,7 @@ impl<D: Clone> Engine<D> {
             Body::Trim => Effect::DiskDiscard { op: id, offset, len },
             Body::Certify(sums) => Effect::DiskCertify { op: id, offset, sums },
             Body::Lost => {
-                self.unreadable.add_marked(first, self.retry_at());
+                self.unreadable.add_lost(first, Loss::Marked, self.retry_at());
                 Effect::DiskLose { op: id, offset }
             }
         });

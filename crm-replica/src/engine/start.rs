@@ -91,8 +91,8 @@ impl<D: Clone> Engine<D> {
             head: stored.head,
             config,
         };
-        for block in engine.head.marked.clone() {
-            engine.unreadable.add_marked(block, engine.retry_at());
+        for (block, loss) in engine.head.lost_blocks.clone() {
+            engine.unreadable.add_lost(block, loss, engine.retry_at());
         }
         engine.disk = engine.first_disk_state(resume);
         engine.set_far(engine.wants_to_be_far());

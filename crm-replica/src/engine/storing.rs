@@ -4,7 +4,7 @@ use super::{After, Engine};
 use crate::blocks::BlockSet;
 use crate::event::Effect;
 use crate::lineage::Disk;
-use crate::meta::{MOST_MARKED, Piece};
+use crate::meta::Piece;
 use crate::ranges::Ranges;
 
 impl<D: Clone> Engine<D> {
@@ -22,7 +22,7 @@ impl<D: Clone> Engine<D> {
     }
 
     pub(super) fn store_head(&mut self, after: After) {
-        self.head.marked = self.unreadable.marked().take(MOST_MARKED).collect();
+        self.head.lost_blocks = self.unreadable.stored();
         let pieces = self.head.next_write(self.layout);
         self.store(pieces, after);
     }

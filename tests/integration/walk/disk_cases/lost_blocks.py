@@ -118,6 +118,33 @@ def mark_away_during_repair(o: Owner) -> None:
     need(within(20, lambda: not is_named(o)), "the status names a block that is not lost")
 
 
+def keep_hot(o: Owner, node: str) -> None:
+    """Writes again and again what the block before the bad one has."""
+    o.machines.spawn(node, f"while :; do dd if={device('r0')} of={device('r0')} bs=4k skip=2999"
+                     " seek=2999 count=1 iflag=direct oflag=direct conv=notrunc,nocreat,fsync;"
+                     " sleep 0.2; done")
+
+
+def is_readable(o: Owner, name: str, node: str) -> bool:
+    o.insist(f"crm volume promote {name}", node)
+    until("the device", lambda: o.has_device(name, node))
+    return o.do(f"dd if={device(name)} of=/dev/null bs=4k skip=3000 count=1 iflag=direct",
+                node).code == 0
+
+
+@case("own", only="directory")
+def lost_block_and_all_lose_power(o: Owner) -> None:
+    """A lost block lies beside one that is being written. Its damage does not pass for a write."""
+    data = marked(o)
+    keep_hot(o, "alpha")
+    time.sleep(2)
+    power_cut(o, "alpha", "gamma")
+    need(not is_readable(o, "r0", "alpha"), "the damaged block reads as data")
+    o.regain("beta")
+    until("the resync", lambda: "beta" in st.in_sync(o.status(), "r0"), 45)
+    need_kept(o, data)
+
+
 @case("own")
 def sector_written_to_a_lost_block(o: Owner) -> None:
     """A write of 512 bytes leaves the block lost, so the status still names it."""
@@ -128,8 +155,9 @@ def sector_written_to_a_lost_block(o: Owner) -> None:
 
 
 @case("own", only="directory")
-def marked_replica_is_half_copied(o: Owner) -> None:
-    """A replica with a mark was off. It takes its snapshot before the resync, like any other."""
+def snapshot_with_a_mark(o: Owner) -> None:
+    """A replica with a mark was off. It takes its snapshot before the resync, like any other.
+    The mark is no data in a stream, in a clone, or after a rollback."""
     worn_and_alone(o)
     o.must("crm volume move r0 beta gamma")
     until("the move", lambda: "beta" not in o.replicas("r0"), 45)
@@ -140,6 +168,13 @@ def marked_replica_is_half_copied(o: Owner) -> None:
     until("the resync", lambda: "gamma" in st.in_sync(o.status(), "r0"), 60)
     copies = [list(one["copies"]) for one in st.snapshots(o.status()).values()]
     need(copies == [["gamma"]], f"the snapshots are on {copies}")
+    key = next(iter(st.snapshots(o.status())))
+    need(o.do(f"crm volume send {key} --to /lab/stream", "gamma").code, "the mark was sent")
+    o.must(f"crm snapshot clone {key} twin", "gamma")
+    need(not is_readable(o, "twin", "gamma"), "the mark reads as data in a clone")
+    o.insist("crm volume demote r0")
+    o.must(f"crm snapshot rollback {key} --yes")
+    need(not is_readable(o, "r0", "gamma"), "the mark reads as data after a rollback")
 
 
 def marked_and_primary(o: Owner) -> str:
@@ -150,10 +185,7 @@ def marked_and_primary(o: Owner) -> str:
     until("the promotion", lambda: o.has_device("r0", "beta"), 30)
     o.must(scribble_line("r0"), "beta")
     data = o.digest("beta", device("r0"))
-    # This changes nothing, and keeps the extent of that block hot.
-    o.machines.spawn("beta", f"while :; do dd if={device('r0')} of={device('r0')} bs=4k skip=2999"
-                     " seek=2999 count=1 iflag=direct oflag=direct conv=notrunc,nocreat,fsync;"
-                     " sleep 0.2; done")
+    keep_hot(o, "beta")
     # After two checkpoints, the checksums of the other blocks are certain.
     time.sleep(8)
     o.lose("beta")
