@@ -101,6 +101,12 @@ impl Unreadable {
         self.lost.iter().take(MOST_LOST).map(|(block, loss)| (*block, *loss)).collect()
     }
 
+    /// Takes damaged blocks off that list. Returns whether there were any.
+    pub(super) fn unlist(&mut self, first: u64, end: u64) -> bool {
+        let damaged = |_: &u64, loss: &mut Loss| matches!(loss, Loss::Damaged { .. });
+        self.lost.extract_if(first..end.max(first), damaged).count() > 0
+    }
+
     pub(super) fn forget(&mut self, first: u64, end: u64) {
         while let Some(block) = self.first_in(first, end) {
             self.blocks.remove(&block);

@@ -136,6 +136,16 @@ impl<D> Op<D> {
         (self.offset / BLOCK, (self.offset + self.len).div_ceil(BLOCK))
     }
 
+    /// Returns the blocks that it replaces. A write to one sector leaves the rest of its block.
+    fn replaces(&self) -> (u64, u64) {
+        match self.body {
+            Body::Data { .. } | Body::Zero | Body::Trim => {
+                (self.offset.div_ceil(BLOCK), (self.offset + self.len) / BLOCK)
+            }
+            Body::Read | Body::Probe | Body::Lost | Body::Certify(_) => (0, 0),
+        }
+    }
+
     fn extents(&self) -> (u32, u32) {
         let of = |byte: u64| u32::try_from(byte / EXTENT).unwrap_or(u32::MAX);
         (of(self.offset), of(self.offset + self.len - 1))
@@ -207,7 +217,7 @@ impl<D: Clone> Engine<D> {
     fn admit(&mut self, id: OpId) -> bool {
         let Some(op) = self.ops.get(&id) else { return true };
         let (first, end) = op.blocks();
-        let (low, high) = op.extents();
+        let ((low, high), replaced) = (op.extents(), op.replaces());
         let app = matches!(op.kind, Kind::App { .. } | Kind::Read { .. });
         let writes = matches!(op.kind, Kind::App { .. } | Kind::Remote { .. });
         let sends =
@@ -252,6 +262,12 @@ impl<D: Clone> Engine<D> {
             op.step = Step::Log;
             self.logging.count(if op.logged { end - first } else { 0 });
         }
+        // A write may have the very bytes of the damage that the superblock describes. After a
+        // crash it would count as that damage, and be undone.
+        let unlisted = self.unreadable.unlist(replaced.0, replaced.1);
+        if unlisted {
+            self.store_head(After::Unlisted);
+        }
         if acquired == Acquired::WriteFirst {
             let extents = u32::try_from(self.config.size.div_ceil(EXTENT)).unwrap_or(u32::MAX);
             self.al.read_ahead(high, extents);
@@ -260,6 +276,8 @@ impl<D: Clone> Engine<D> {
             self.mark(source, first, end);
             self.store_changed_bits();
             self.store(Vec::new(), After::Marked(id));
+        } else if unlisted {
+            self.logging.wait(id);
         } else {
             self.issue(id);
         }
@@ -272,16 +290,27 @@ impl<D: Clone> Engine<D> {
         let op = self.ops.get(&id)?;
         let (Kind::SyncIn { peer, .. }, (first, end)) = (op.kind, op.blocks()) else { return None };
         let marked = self.peers[usize::from(peer)].bits.marked().run(first, end - first);
-        (marked != Some((first, end)) && !self.log_holds(id)).then_some(peer)
+        (marked != Some((first, end)) && !self.log_holds(op)).then_some(peer)
     }
 
-    /// Returns whether the stored activity log has what the request needs (true for one that is
-    /// gone).
-    pub(super) fn log_holds(&self, id: OpId) -> bool {
-        self.ops.get(&id).is_none_or(|op| {
-            let (low, high) = op.extents();
-            self.al.durable(low, high)
-        })
+    /// Returns whether the stored activity log has the extents of a request.
+    fn log_holds(&self, op: &Op<D>) -> bool {
+        let (low, high) = op.extents();
+        self.al.durable(low, high)
+    }
+
+    /// Issues the waiting requests whose metadata is stored.
+    pub(super) fn issue_waiting(&mut self) {
+        if self.out.awaits(|after| matches!(after, After::Unlisted)) {
+            return;
+        }
+        for id in self.logging.take_waiting() {
+            if self.ops.get(&id).is_some_and(|op| op.logged && !self.log_holds(op)) {
+                self.logging.wait(id);
+            } else {
+                self.issue(id);
+            }
+        }
     }
 
     /// Tries to start the queued requests, in order. A request never overtakes one that it
@@ -305,6 +334,7 @@ impl<D: Clone> Engine<D> {
     pub(super) fn issue(&mut self, id: OpId) {
         let Some(op) = self.ops.get_mut(&id) else { return };
         op.step = Step::Begun;
+        let replaced = op.replaces();
         let mut body = std::mem::replace(&mut op.body, Body::Read);
         let (kind, offset, len, (first, end)) = (op.kind, op.offset, op.len, op.blocks());
         match kind {
@@ -338,10 +368,7 @@ impl<D: Clone> Engine<D> {
         }
         // A peer asks only for blocks whose checksum it knows, or when it has no disk to compare.
         let strict = !matches!(kind, Kind::Serve { .. });
-        if matches!(body, Body::Data { .. } | Body::Zero | Body::Trim) {
-            // A write to one sector does not make the rest of its block good.
-            self.unreadable.forget(offset.div_ceil(BLOCK), (offset + len) / BLOCK);
-        }
+        self.unreadable.forget(replaced.0, replaced.1);
         self.out.push(match body {
             Body::Read => Effect::DiskRead { op: id, offset, len, strict },
             Body::Probe => Effect::DiskProbe { op: id, offset, len },

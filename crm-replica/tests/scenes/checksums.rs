@@ -111,6 +111,23 @@ fn a_replica_knows_of_a_marked_block_after_a_crash_until_that_is_written() {
     assert_eq!(stage.engine(1).unreadable(), 0);
 }
 
+/// The write may have the very bytes of the damage. After a crash it would then count as that.
+#[test]
+fn a_write_to_a_damaged_block_waits_until_the_superblock_has_forgotten_the_damage() {
+    let mut stage = marked();
+    stage.write(0, 4, 1);
+    let damage = stage.value(0, 3);
+    assert_eq!(stage.stored(0).head.lost_blocks.len(), 1);
+    stage.hangs.insert(0);
+    let id = stage.begin_write(0, 3, 1);
+    stage.settle();
+    assert_eq!((stage.answer(id), stage.value(0, 3)), (None, damage));
+    stage.resume();
+    stage.settle();
+    assert_eq!(stage.answer(id), Some(true));
+    assert_eq!(stage.stored(0).head.lost_blocks, []);
+}
+
 #[test]
 fn a_secondary_takes_a_marked_block_from_a_primary_that_has_it_again() {
     let mut stage = marked();

@@ -146,6 +146,27 @@ def lost_block_and_all_lose_power(o: Owner) -> None:
 
 
 @case("own")
+def zeroes_over_zeroed_block(o: Owner) -> None:
+    """Damage has left zeroes, and the application writes zeroes there. Then the power fails."""
+    block = "bs=4k count=1 status=none"
+    zero = f"dd if=/dev/zero seek=3000 {block} conv=notrunc,nocreat,fsync"
+    o.filled("r0")
+    o.insist("crm volume promote r0")
+    o.rest()
+    o.lose("beta")
+    o.must(f"{zero} of={o.replicas('r0')['alpha']}")
+    need(not is_readable(o, "r0", "alpha"), "the damaged block reads as data")
+    until("the report", lambda: is_named(o))
+    o.must(f"{zero} of={device('r0')} oflag=direct")
+    data = o.digest("alpha", device("r0"))
+    power_cut(o, "alpha")
+    o.regain("beta")
+    until("the resync", lambda: "beta" in st.in_sync(o.status(), "r0"), 45)
+    need(is_readable(o, "r0", "alpha"), "the written block is lost again")
+    need_data(o.digest("alpha", device("r0")), data, "the volume")
+
+
+@case("own")
 def sector_written_to_a_lost_block(o: Owner) -> None:
     """A write of 512 bytes leaves the block lost, so the status still names it."""
     marked(o, "--small-sectors")
