@@ -4,6 +4,7 @@ use crate::exec::{self, command, read};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::{Mutex, PoisonError};
 
 /// Runs `./x package` in a clone that is mounted over the checkout, for this process only.
 const PACKAGE: &str = r#"mount --bind "$1" "$2" && cd "$2" && exec ./x package"#;
@@ -40,6 +41,9 @@ impl Source {
 
     /// Brings the clone to the commit, and removes all other files but `target`.
     pub(super) fn refresh_clone(&self) -> Result<(), String> {
+        // Steps begin at the same time, and git fails instead of waiting for its own lock.
+        static ALONE: Mutex<()> = Mutex::new(());
+        let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
         fs::create_dir_all(&self.clone).map_err(|error| exec::failed(&self.clone, &error))?;
         let from = self.checkout.to_string_lossy();
         let commands: [&[&str]; 4] = [
@@ -102,6 +106,18 @@ mod tests {
         assert_eq!(source.is_in_checkout(), Ok(false));
         assert_eq!(commit(dir.path(), "three").is_in_checkout(), Ok(true));
         assert_eq!(source.is_in_checkout(), Ok(false));
+    }
+
+    #[test]
+    fn steps_that_begin_together_can_each_refresh_the_clone() {
+        let dir = checkout();
+        let source = commit(dir.path(), "two");
+        std::thread::scope(|scope| {
+            for _ in 0..3 {
+                scope.spawn(|| (0..5).for_each(|_| source.refresh_clone().unwrap()));
+            }
+        });
+        assert_eq!(fs::read_to_string(source.clone.join("code")).unwrap(), "two");
     }
 
     #[test]
