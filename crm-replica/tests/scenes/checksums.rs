@@ -87,11 +87,15 @@ fn a_block_that_nobody_has_is_named_and_the_resync_ends() {
 
 /// Returns two replicas of which the second has got the mark of a lost block from the first.
 fn marked() -> Stage {
+    marked_after(|stage| stage.rot(0, 3, false))
+}
+
+fn marked_after(damage: impl FnOnce(&mut Stage)) -> Stage {
     let (mut stage, _) = written();
     stage.cut(0, 1);
     stage.allow(0, &[1], 1);
     stage.write(0, 0, 20);
-    stage.rot(0, 3, false);
+    damage(&mut stage);
     stage.mend();
     stage.pass(6000);
     stage
@@ -143,10 +147,11 @@ fn a_secondary_takes_a_marked_block_from_a_primary_that_has_it_again() {
 
 #[test]
 fn a_primary_that_has_forgotten_a_lost_block_hears_of_it_from_the_replica_with_the_mark() {
-    let mut stage = marked();
+    let mut stage = marked_after(|stage| stage.bad.extend([(0, 3)]));
     stage.demote(0);
     stage.down(0);
     stage.start(0);
+    assert_eq!(stage.engine(0).unreadable(), 0, "the superblock lists no read errors");
     stage.mend();
     stage.promote(0, &[]).unwrap();
     stage.pass(6000);

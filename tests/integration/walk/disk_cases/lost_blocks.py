@@ -97,7 +97,7 @@ def marked(o: Owner, more: str = "") -> str:
 
 @case("own")
 def good_block_returns_after_a_restart(o: Owner) -> None:
-    """The primary has forgotten its bad block. It is repaired when the good one is back."""
+    """The primary loses power. Its bad block is repaired when the good one is back."""
     data = marked(o)
     power_cut(o, "alpha")
     o.insist("crm volume promote r0")
