@@ -101,10 +101,10 @@ impl Unreadable {
         self.lost.iter().take(MOST_LOST).map(|(block, loss)| (*block, *loss)).collect()
     }
 
-    /// Takes damaged blocks off that list. Returns whether there were any.
-    pub(super) fn unlist(&mut self, first: u64, end: u64) -> bool {
-        let damaged = |_: &u64, loss: &mut Loss| matches!(loss, Loss::Damaged { .. });
-        self.lost.extract_if(first..end.max(first), damaged).count() > 0
+    /// Takes damaged blocks off that list.
+    pub(super) fn unlist(&mut self, first: u64, end: u64) {
+        let damaged = |_: &u64, loss: &mut Loss| loss.is_damage();
+        self.lost.extract_if(first..end.max(first), damaged).for_each(drop);
     }
 
     pub(super) fn forget(&mut self, first: u64, end: u64) {

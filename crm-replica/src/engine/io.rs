@@ -262,12 +262,7 @@ impl<D: Clone> Engine<D> {
             op.step = Step::Log;
             self.logging.count(if op.logged { end - first } else { 0 });
         }
-        // A write may have the very bytes of the damage that the superblock describes. After a
-        // crash it would count as that damage, and be undone.
-        let unlisted = self.unreadable.unlist(replaced.0, replaced.1);
-        if unlisted {
-            self.store_head(After::Unlisted);
-        }
+        let awaits_head = self.forget_damage(replaced);
         if acquired == Acquired::WriteFirst {
             let extents = u32::try_from(self.config.size.div_ceil(EXTENT)).unwrap_or(u32::MAX);
             self.al.read_ahead(high, extents);
@@ -276,7 +271,7 @@ impl<D: Clone> Engine<D> {
             self.mark(source, first, end);
             self.store_changed_bits();
             self.store(Vec::new(), After::Marked(id));
-        } else if unlisted {
+        } else if awaits_head {
             self.logging.wait(id);
         } else {
             self.issue(id);
@@ -301,7 +296,7 @@ impl<D: Clone> Engine<D> {
 
     /// Issues the waiting requests whose metadata is stored.
     pub(super) fn issue_waiting(&mut self) {
-        if self.out.awaits(|after| matches!(after, After::Unlisted)) {
+        if self.is_forgetting_damage() {
             return;
         }
         for id in self.logging.take_waiting() {

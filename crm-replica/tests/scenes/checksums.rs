@@ -133,6 +133,32 @@ fn a_write_to_a_damaged_block_waits_until_the_superblock_has_forgotten_the_damag
 }
 
 #[test]
+fn such_a_write_also_waits_if_the_block_was_good_again_in_between() {
+    for store_has_begun in [false, true] {
+        let mut stage = marked();
+        stage.write(0, 4, 1);
+        stage.kill(1);
+        stage.allow(0, &[1], 2);
+        stage.write(0, 4, 1);
+        stage.sums.remove(&(0, 3));
+        let before = stage.read(0, 3).unwrap()[0];
+        assert_eq!((stage.engine(0).unreadable(), stage.stored(0).head.lost_blocks.len()), (0, 1));
+        stage.hangs.insert(0);
+        if store_has_begun {
+            stage.rot(0, 4, false);
+            assert_eq!(stage.read(0, 4), None);
+        }
+        let id = stage.begin_write(0, 3, 1);
+        stage.settle();
+        assert_eq!((stage.answer(id), stage.value(0, 3)), (None, before), "{store_has_begun}");
+        stage.resume();
+        stage.settle();
+        assert_eq!(stage.answer(id), Some(true));
+        assert!(stage.stored(0).head.lost_blocks.iter().all(|(block, _)| *block != 3));
+    }
+}
+
+#[test]
 fn a_secondary_takes_a_marked_block_from_a_primary_that_has_it_again() {
     let mut stage = marked();
     stage.kill(1);
