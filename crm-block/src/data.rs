@@ -168,8 +168,8 @@ impl Data {
         });
     }
 
-    /// Makes the checksums of lost blocks certain again that a crash has left as hints, unless the
-    /// block has other bytes by now. Their damage would pass for a late write.
+    /// Makes the checksums of lost blocks certain again after a crash or a failed write, unless
+    /// the block has other bytes by now. Their damage would pass for new data.
     pub(crate) fn recall(&self, lost: &[(u64, Loss)]) {
         for &(block, loss) in lost {
             let Loss::Damaged { is, expected } = loss else { continue };
@@ -177,7 +177,7 @@ impl Data {
                 continue;
             }
             self.scan(block..block + 1, |_, _, bytes| {
-                if bytes.is_some_and(|bytes| sum(bytes) == is) {
+                if bytes.is_none_or(|bytes| sum(bytes) == is) {
                     self.sums.put(block, &[Record::Certain(expected)]);
                 }
             });

@@ -81,6 +81,7 @@ mod promotion;
 mod quiesce;
 mod read;
 mod recent;
+mod rewrite;
 mod role;
 mod shape;
 mod start;
@@ -155,6 +156,8 @@ pub struct Engine<D> {
     comparisons: BTreeMap<OpId, compare::Comparison>,
     /// Blocks that no replica could supply.
     unreadable: compare::Unreadable,
+    /// Requests that replace blocks which the superblock may list, with the range of each.
+    rewrites: BTreeMap<OpId, (u64, u64)>,
     /// Checkpoints that are due or in progress.
     checkpoints: checkpoint::Checkpoints,
     /// The pass that makes added space equal on all replicas.
@@ -186,7 +189,8 @@ enum After {
     EvictFlush(Vec<u32>, u64),
     EvictBits(Vec<u32>, u64),
     Log,
-    Unlisted,
+    Rewritten(OpId),
+    Unlisted(OpId),
     Marked(OpId),
     Outvoted(OpId),
     Cold(Vec<u32>, u64),
@@ -242,7 +246,7 @@ impl<D: Clone> Engine<D> {
             Event::Summed { op, blocks } => self.summed(op, blocks),
             Event::Probed { op, hole } => self.probed(op, hole),
             Event::Flush { id } => self.app_flush(id),
-            Event::DiskDone { op, ok } => self.disk_done(op, ok),
+            Event::DiskDone { op, ok } => self.disk_ended(op, ok),
             Event::ReadDone { op, data } => self.read_done(op, data),
             Event::Stored { token, ok } => self.stored(token, ok),
             Event::Promote { id, lost } => self.promote(id, lost),
@@ -329,12 +333,21 @@ impl<D: Clone> Engine<D> {
         let Some(after) = self.out.ended(token) else { return };
         if !ok {
             match after {
-                After::Group if self.is_last_copy() => self.group_failed(),
+                After::Group if self.is_last_copy() => {
+                    self.recall_damage();
+                    self.group_failed();
+                }
                 After::EvictFlush(extents, stamp) if self.is_last_copy() => {
+                    self.recall_damage();
                     self.evict_unflushed(extents, stamp);
                 }
-                After::CheckpointFlushed(_) if self.is_last_copy() => self.abort_checkpoint(),
+                After::CheckpointFlushed(_) if self.is_last_copy() => {
+                    self.recall_damage();
+                    self.abort_checkpoint();
+                }
+                After::Rewritten(id) if self.is_last_copy() => self.rewrite_unflushed(id),
                 After::Group
+                | After::Rewritten(_)
                 | After::CheckpointFlushed(_)
                 | After::EvictFlush(..)
                 | After::Cold(..)
@@ -367,7 +380,8 @@ impl<D: Clone> Engine<D> {
             After::EvictFlush(extents, stamp) => self.evict_bits(extents, stamp),
             After::EvictBits(extents, stamp) => self.evicted(&extents, stamp),
             After::Log => self.log_written(),
-            After::Unlisted => self.issue_waiting(),
+            After::Rewritten(op) => self.rewrite_flushed(op),
+            After::Unlisted(op) => self.rewrite_stored(op),
             After::Marked(op) => self.issue(op),
             After::Outvoted(op) => self.outvoted_stored(op),
             After::Cold(extents, stamp) => self.cold_done(&extents, stamp),

@@ -3,7 +3,7 @@
 pub use crate::checksums::Checked;
 use crate::ids::{Generation, OpId, ReplicaId, RequestId, Token};
 use crate::lineage::Disk;
-use crate::meta::{Layout, Piece};
+use crate::meta::{Layout, Loss, Piece};
 use crate::wire::Msg;
 use std::collections::BTreeMap;
 
@@ -305,6 +305,15 @@ pub enum Effect<D> {
         op: OpId,
         /// Byte offset.
         offset: u64,
+    },
+    /// Make the checksum of a lost block certain again, unless the block has other bytes by now.
+    DiskRecall {
+        /// For [`Event::DiskDone`].
+        op: OpId,
+        /// Its number.
+        block: u64,
+        /// What it has and should have.
+        loss: Loss,
     },
     /// Read whole blocks, and record the checksum of each that matches `sums` as certain.
     DiskCertify {

@@ -200,12 +200,6 @@ pub enum Loss {
     },
 }
 
-impl Loss {
-    pub(crate) const fn is_damage(self) -> bool {
-        matches!(self, Self::Damaged { .. })
-    }
-}
-
 impl Super {
     /// Adds a generation to the history.
     pub fn remember(&mut self, generation: Generation) {

@@ -113,6 +113,7 @@ impl Volume {
                 job(Job::Discard { op, at: offset..offset + len });
             }
             Effect::DiskLose { op, offset } => job(Job::Lose { op, offset }),
+            Effect::DiskRecall { op, block, loss } => job(Job::Recall { op, block, loss }),
             Effect::DiskCertify { op, offset, sums } => job(Job::Certify { op, offset, sums }),
             Effect::DiskProbe { op, offset, len } => {
                 job(Job::Probe { op, at: offset..offset + len });

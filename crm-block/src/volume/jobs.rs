@@ -10,6 +10,7 @@ use crm_proto::gaps::What;
 use crm_replica::bitmap::{BLOCK, index};
 use crm_replica::checksums::{Record, is_zero};
 use crm_replica::event::Read;
+use crm_replica::meta::Loss;
 use crm_replica::{Disk, Event, OpId, RequestId, Token};
 use std::io;
 use std::ops::Range;
@@ -43,6 +44,11 @@ pub(super) enum Job {
     Lose {
         op: OpId,
         offset: u64,
+    },
+    Recall {
+        op: OpId,
+        block: u64,
+        loss: Loss,
     },
     Certify {
         op: OpId,
@@ -143,6 +149,10 @@ impl Volume {
             Job::Lose { op, offset } => {
                 tracing::error!(volume = self.name, offset, "no replica can supply this block");
                 self.change(op, "write", &(offset..offset + BLOCK), |disk, _| disk.lose(offset))
+            }
+            Job::Recall { op, block, loss } => {
+                let ok = self.watched(|disk, _| disk.recall(&[(block, loss)])).is_ok();
+                Event::DiskDone { op, ok }
             }
             Job::Certify { op, offset, sums } => {
                 let ok = self.watched(|disk, _| disk.certify(offset, &sums)).is_ok();

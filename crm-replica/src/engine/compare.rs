@@ -20,7 +20,7 @@ use crate::lineage::Disk;
 use crate::meta::{Loss, MOST_LOST};
 use crate::vote::{Standing, right_sum};
 use crate::wire::Msg;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// A block that could not be read is tried again after the time of this many checkpoints.
 const RETRY_CHECKPOINTS: u64 = 2;
@@ -76,6 +76,8 @@ pub(super) struct Unreadable {
     /// Those of them that the disk returns, but with other content. The superblock lists them: the
     /// replica would otherwise pass for a whole copy after its next start, and the last could go.
     lost: BTreeMap<u64, Loss>,
+    /// Blocks that were lost and not written since. The superblock may list one that is good again.
+    listed: BTreeSet<u64>,
     retry_at: u64,
 }
 
@@ -93,18 +95,33 @@ impl Unreadable {
     /// The same for a block that is certain to stay as it is.
     pub(super) fn add_lost(&mut self, block: u64, loss: Loss, retry_at: u64) {
         self.add(block, retry_at);
-        self.lost.extend(self.blocks.contains_key(&block).then_some((block, loss)));
+        if self.blocks.contains_key(&block) {
+            self.lost.insert(block, loss);
+            self.listed.insert(block);
+        }
+    }
+
+    pub(super) fn may_be_listed(&self, first: u64, end: u64) -> bool {
+        self.listed.range(first..end.max(first)).next().is_some()
+    }
+
+    /// Notes that the stored superblock lists none of these blocks.
+    pub(super) fn unlisted(&mut self, first: u64, end: u64) {
+        self.listed.retain(|block| !(first..end).contains(block));
+    }
+
+    pub(super) fn loss(&self, block: u64) -> Option<Loss> {
+        self.lost.get(&block).copied()
+    }
+
+    /// Returns the lost blocks that only a checksum tells from data.
+    pub(super) fn damaged(&self) -> impl Iterator<Item = u64> {
+        self.lost.iter().filter(|(_, loss)| **loss != Loss::Marked).map(|(block, _)| *block)
     }
 
     /// Returns the list for the superblock.
     pub(super) fn stored(&self) -> Vec<(u64, Loss)> {
         self.lost.iter().take(MOST_LOST).map(|(block, loss)| (*block, *loss)).collect()
-    }
-
-    /// Takes damaged blocks off that list.
-    pub(super) fn unlist(&mut self, first: u64, end: u64) {
-        let damaged = |_: &u64, loss: &mut Loss| loss.is_damage();
-        self.lost.extract_if(first..end.max(first), damaged).for_each(drop);
     }
 
     pub(super) fn forget(&mut self, first: u64, end: u64) {
@@ -355,12 +372,13 @@ impl<D: Clone> Engine<D> {
             let Some(right) = right_sum(own[at], &votes) else {
                 c.found.lost += 1;
                 self.unreadable.add(block, self.retry_at());
-                if let Checked::Damaged { is: Some(is), expected: Some(expected) } = own[at] {
-                    let loss = Loss::Damaged { is, expected };
-                    self.unreadable.add_lost(block, loss, self.retry_at());
-                }
+                self.list_damage(block, own[at]);
                 continue;
             };
+            if !self.has_spare() {
+                // If the repair fails, this disk stays in use.
+                self.list_damage(block, own[at]);
+            }
             c.found.unconfirmed += u64::from(right != ZERO && own[at] != Checked::Good(right));
             if own[at].sum() == Some(right) {
                 self.unreadable.forget(block, block + 1);
@@ -390,6 +408,12 @@ impl<D: Clone> Engine<D> {
         self.comparisons.insert(id, c);
     }
 
+    fn list_damage(&mut self, block: u64, found: Checked) {
+        if let Checked::Damaged { is: Some(is), expected: Some(expected) } = found {
+            self.unreadable.add_lost(block, Loss::Damaged { is, expected }, self.retry_at());
+        }
+    }
+
     /// Starts the next step after the decision, or ends the comparison.
     fn mend_step(&mut self, id: OpId) {
         let Some((first, _)) = self.ops.get(&id).map(Op::blocks) else { return };
@@ -411,21 +435,18 @@ impl<D: Clone> Engine<D> {
             return;
         };
         let Some((block, _)) = c.fetch.front().copied().filter(|(_, p)| *p == peer) else { return };
-        if data.is_some() {
-            c.disk = Some(Task::Writing);
-        }
+        let Some(data) = data else {
+            c.incomplete = true;
+            c.fetch.pop_front();
+            return self.mend_step(id);
+        };
+        c.disk = Some(Task::Writing);
+        self.begin_rewrite(id, (block, block + 1));
         let (op, offset) = (id, block * BLOCK);
-        match data {
-            Some(Read::Data(data)) => {
-                self.out.push(Effect::DiskWrite { op, offset, data, fua: false });
-            }
-            Some(Read::Zero) => self.out.push(Effect::DiskZero { op, offset, len: BLOCK }),
-            None => {
-                c.incomplete = true;
-                c.fetch.pop_front();
-                self.mend_step(id);
-            }
-        }
+        self.out.push(match data {
+            Read::Data(data) => Effect::DiskWrite { op, offset, data, fua: false },
+            Read::Zero => Effect::DiskZero { op, offset, len: BLOCK },
+        });
     }
 
     /// Handles the end of a write back, or of setting checksums.
@@ -435,7 +456,8 @@ impl<D: Clone> Engine<D> {
         match written {
             Some((block, _)) if ok => self.unreadable.forget(block, block + 1),
             Some(_) if self.has_spare() => return self.disk_failed(),
-            _ => {}
+            Some(_) => self.recall_damage(),
+            None => {}
         }
         self.mend_step(id);
     }
@@ -447,7 +469,7 @@ impl<D: Clone> Engine<D> {
         };
         let Some(op) = self.ops.get_mut(&id) else { return };
         op.mended = if found.lost > 0 && !incomplete { Mended::Hopeless } else { Mended::Yes };
-        let (kind, offset, len, first) = (op.kind, op.offset, op.len, op.blocks().0);
+        let (kind, offset, len, (first, end)) = (op.kind, op.offset, op.len, op.blocks());
         // A comparison leads to no checkpoint, which would store its findings.
         if self.head.lost_blocks != self.unreadable.stored() {
             self.store_head(After::Nothing);
@@ -472,6 +494,10 @@ impl<D: Clone> Engine<D> {
                 self.out.push(Effect::Verified { id: request, found: Some(found) });
             }
             Kind::Verify { id: None } | Kind::Repair { .. } => self.finish(id),
+            // A failed repair may have taken the checksum from the damage.
+            _ if self.unreadable.damaged().any(|block| (first..end).contains(&block)) => {
+                self.read_done(id, Err(()));
+            }
             _ => self.out.push(Effect::DiskRead { op: id, offset, len, strict: false }),
         }
     }

@@ -64,6 +64,7 @@ impl<D: Clone> Engine<D> {
     /// wait for their locks. Reads of the application go to a peer.
     fn drop_disk_work(&mut self) {
         self.comparisons.clear();
+        self.rewrites.clear();
         self.unreadable.forget(0, u64::MAX);
         self.fill = None;
         self.abort_checkpoint();

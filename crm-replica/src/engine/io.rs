@@ -34,7 +34,7 @@ pub(super) enum Kind {
     Verify { id: Option<RequestId> },
     /// A range that is wrong here, and is read from the peer that has found this.
     Repair { from: ReplicaId },
-    /// Checksums that a peer has found to be right, or hints to confirm.
+    /// Checksums that a peer has found to be right, hints to confirm, or damage to recall.
     Certify,
     /// Checksums of a range that a peer has requested.
     Sum { peer: ReplicaId, conn: Connection, wid: OpId },
@@ -59,6 +59,8 @@ pub(super) enum Body<D> {
     /// It marks a block as lost.
     Lost,
     Certify(Vec<u32>),
+    /// It gives a damaged block its checksum back.
+    Recall,
 }
 
 impl<D> From<Option<D>> for Body<D> {
@@ -136,16 +138,6 @@ impl<D> Op<D> {
         (self.offset / BLOCK, (self.offset + self.len).div_ceil(BLOCK))
     }
 
-    /// Returns the blocks that it replaces. A write to one sector leaves the rest of its block.
-    fn replaces(&self) -> (u64, u64) {
-        match self.body {
-            Body::Data { .. } | Body::Zero | Body::Trim => {
-                (self.offset.div_ceil(BLOCK), (self.offset + self.len) / BLOCK)
-            }
-            Body::Read | Body::Probe | Body::Lost | Body::Certify(_) => (0, 0),
-        }
-    }
-
     fn extents(&self) -> (u32, u32) {
         let of = |byte: u64| u32::try_from(byte / EXTENT).unwrap_or(u32::MAX);
         (of(self.offset), of(self.offset + self.len - 1))
@@ -217,7 +209,7 @@ impl<D: Clone> Engine<D> {
     fn admit(&mut self, id: OpId) -> bool {
         let Some(op) = self.ops.get(&id) else { return true };
         let (first, end) = op.blocks();
-        let ((low, high), replaced) = (op.extents(), op.replaces());
+        let (low, high) = op.extents();
         let app = matches!(op.kind, Kind::App { .. } | Kind::Read { .. });
         let writes = matches!(op.kind, Kind::App { .. } | Kind::Remote { .. });
         let sends =
@@ -262,7 +254,6 @@ impl<D: Clone> Engine<D> {
             op.step = Step::Log;
             self.logging.count(if op.logged { end - first } else { 0 });
         }
-        let awaits_head = self.forget_damage(replaced);
         if acquired == Acquired::WriteFirst {
             let extents = u32::try_from(self.config.size.div_ceil(EXTENT)).unwrap_or(u32::MAX);
             self.al.read_ahead(high, extents);
@@ -271,8 +262,6 @@ impl<D: Clone> Engine<D> {
             self.mark(source, first, end);
             self.store_changed_bits();
             self.store(Vec::new(), After::Marked(id));
-        } else if awaits_head {
-            self.logging.wait(id);
         } else {
             self.issue(id);
         }
@@ -285,27 +274,16 @@ impl<D: Clone> Engine<D> {
         let op = self.ops.get(&id)?;
         let (Kind::SyncIn { peer, .. }, (first, end)) = (op.kind, op.blocks()) else { return None };
         let marked = self.peers[usize::from(peer)].bits.marked().run(first, end - first);
-        (marked != Some((first, end)) && !self.log_holds(op)).then_some(peer)
+        (marked != Some((first, end)) && !self.log_holds(id)).then_some(peer)
     }
 
-    /// Returns whether the stored activity log has the extents of a request.
-    fn log_holds(&self, op: &Op<D>) -> bool {
-        let (low, high) = op.extents();
-        self.al.durable(low, high)
-    }
-
-    /// Issues the waiting requests whose metadata is stored.
-    pub(super) fn issue_waiting(&mut self) {
-        if self.is_forgetting_damage() {
-            return;
-        }
-        for id in self.logging.take_waiting() {
-            if self.ops.get(&id).is_some_and(|op| op.logged && !self.log_holds(op)) {
-                self.logging.wait(id);
-            } else {
-                self.issue(id);
-            }
-        }
+    /// Returns whether the stored activity log has what the request needs (true for one that is
+    /// gone).
+    pub(super) fn log_holds(&self, id: OpId) -> bool {
+        self.ops.get(&id).is_none_or(|op| {
+            let (low, high) = op.extents();
+            self.al.durable(low, high)
+        })
     }
 
     /// Tries to start the queued requests, in order. A request never overtakes one that it
@@ -329,7 +307,6 @@ impl<D: Clone> Engine<D> {
     pub(super) fn issue(&mut self, id: OpId) {
         let Some(op) = self.ops.get_mut(&id) else { return };
         op.step = Step::Begun;
-        let replaced = op.replaces();
         let mut body = std::mem::replace(&mut op.body, Body::Read);
         let (kind, offset, len, (first, end)) = (op.kind, op.offset, op.len, op.blocks());
         match kind {
@@ -363,19 +340,27 @@ impl<D: Clone> Engine<D> {
         }
         // A peer asks only for blocks whose checksum it knows, or when it has no disk to compare.
         let strict = !matches!(kind, Kind::Serve { .. });
-        self.unreadable.forget(replaced.0, replaced.1);
-        self.out.push(match body {
+        if matches!(body, Body::Data { .. } | Body::Zero | Body::Trim) {
+            // A write to one sector does not make the rest of its block good.
+            self.begin_rewrite(id, (offset.div_ceil(BLOCK), (offset + len) / BLOCK));
+        }
+        let effect = match body {
             Body::Read => Effect::DiskRead { op: id, offset, len, strict },
             Body::Probe => Effect::DiskProbe { op: id, offset, len },
             Body::Data { data, fua } => Effect::DiskWrite { op: id, offset, data, fua },
             Body::Zero => Effect::DiskZero { op: id, offset, len },
             Body::Trim => Effect::DiskDiscard { op: id, offset, len },
             Body::Certify(sums) => Effect::DiskCertify { op: id, offset, sums },
+            Body::Recall => match self.unreadable.loss(first) {
+                Some(loss) => Effect::DiskRecall { op: id, block: first, loss },
+                None => return self.finish(id),
+            },
             Body::Lost => {
                 self.unreadable.add_lost(first, Loss::Marked, self.retry_at());
                 Effect::DiskLose { op: id, offset }
             }
-        });
+        };
+        self.out.push(effect);
     }
 
     fn issue_app(&mut self, id: OpId, (offset, len): (u64, u64), body: &mut Body<D>, fua: bool) {
@@ -481,6 +466,7 @@ impl<D: Clone> Engine<D> {
     /// the write may differ from this disk now.
     fn write_failed(&mut self, id: OpId) {
         let Some((first, end)) = self.ops.get(&id).map(Op::blocks) else { return };
+        self.recall_damage();
         for p in self.others() {
             self.mark(p, first, end);
         }

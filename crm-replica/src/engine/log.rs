@@ -40,7 +40,7 @@ pub(super) struct Logging {
     /// Extents that this secondary evicted before the primary reported them as equal on all
     /// replicas. Their blocks are marked in the bitmaps.
     cooled: BTreeSet<u32>,
-    /// Requests that wait until the log and the list of lost blocks are stored.
+    /// Requests that wait until the log is stored.
     waiting: Vec<OpId>,
     /// When extents were last evicted to make room, and how many blocks were written since.
     evicted_at: Option<u64>,
@@ -183,7 +183,13 @@ impl<D: Clone> Engine<D> {
     pub(super) fn log_written(&mut self) {
         self.logging.busy = Busy::Idle;
         self.al.written();
-        self.issue_waiting();
+        for id in std::mem::take(&mut self.logging.waiting) {
+            if self.log_holds(id) {
+                self.issue(id);
+            } else {
+                self.logging.waiting.push(id);
+            }
+        }
         for peer in self.others().collect::<Vec<_>>() {
             if std::mem::take(&mut self.peers[usize::from(peer)].untold) {
                 self.once_told(peer);

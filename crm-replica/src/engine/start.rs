@@ -77,6 +77,7 @@ impl<D: Clone> Engine<D> {
             reported: status::Reported::default(),
             comparisons: BTreeMap::new(),
             unreadable: comparing::Unreadable::default(),
+            rewrites: BTreeMap::new(),
             checkpoints: checkpoint::Checkpoints::default(),
             fill: None,
             follow_until: None,

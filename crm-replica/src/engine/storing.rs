@@ -22,30 +22,9 @@ impl<D: Clone> Engine<D> {
     }
 
     pub(super) fn store_head(&mut self, after: After) {
-        let former = std::mem::replace(&mut self.head.lost_blocks, self.unreadable.stored());
+        self.head.lost_blocks = self.unreadable.stored();
         let pieces = self.head.next_write(self.layout);
         self.store(pieces, after);
-        if former.iter().any(|entry| entry.1.is_damage() && !self.head.lost_blocks.contains(entry))
-        {
-            self.store(Vec::new(), After::Unlisted);
-        }
-    }
-
-    /// Has the superblock forget the damage of blocks that are about to be replaced, and returns
-    /// whether their write has to wait for that. It may have the very bytes of the damage. After
-    /// a crash it would count as that damage, and be undone.
-    pub(super) fn forget_damage(&mut self, (first, end): (u64, u64)) -> bool {
-        self.unreadable.unlist(first, end);
-        let mut listed = self.head.lost_blocks.iter();
-        if listed.any(|(block, loss)| loss.is_damage() && (first..end).contains(block)) {
-            self.store_head(After::Nothing);
-        }
-        first < end && self.is_forgetting_damage()
-    }
-
-    /// Returns whether the disk may still list damage that `head` no longer has.
-    pub(super) fn is_forgetting_damage(&self) -> bool {
-        self.out.awaits(|after| matches!(after, After::Unlisted))
     }
 
     pub(super) fn disk_flush(&mut self, after: After) {

@@ -1,6 +1,6 @@
 //! Blocks that differ from their checksums.
 
-use crate::stage::Stage;
+use crate::stage::{EXTENT_BLOCKS, Stage};
 use crm_replica::{CHECKPOINT_MS, Disk, Refusal, ReplicaId};
 
 /// Node 0 is primary, and both have block 3. Returns its value.
@@ -115,34 +115,56 @@ fn a_replica_knows_of_a_marked_block_after_a_crash_until_that_is_written() {
     assert_eq!(stage.engine(1).unreadable(), 0);
 }
 
-/// The write may have the very bytes of the damage. After a crash it would then count as that.
-#[test]
-fn a_write_to_a_damaged_block_waits_until_the_superblock_has_forgotten_the_damage() {
-    let mut stage = marked();
+fn listed(stage: &Stage, at: usize) -> Vec<u64> {
+    stage.stored(at).head.lost_blocks.iter().map(|(block, _)| *block).collect()
+}
+
+/// Returns a primary that is alone, and whose superblock lists block 3 as damaged.
+fn damaged_and_alone() -> Stage {
+    let (mut stage, _) = written();
+    stage.cut(0, 1);
+    stage.allow(0, &[1], 1);
     stage.write(0, 4, 1);
-    let damage = stage.value(0, 3);
-    assert_eq!(stage.stored(0).head.lost_blocks.len(), 1);
-    stage.hangs.insert(0);
-    let id = stage.begin_write(0, 3, 1);
-    stage.settle();
-    assert_eq!((stage.answer(id), stage.value(0, 3)), (None, damage));
-    stage.resume();
-    stage.settle();
-    assert_eq!(stage.answer(id), Some(true));
-    assert_eq!(stage.stored(0).head.lost_blocks, []);
+    stage.rot(0, 3, false);
+    assert_eq!((stage.read(0, 3), listed(&stage, 0)), (None, vec![3]));
+    stage
+}
+
+/// A power cut may undo the write, and the damage would pass for it.
+#[test]
+fn the_superblock_lists_a_lost_block_until_its_write_is_flushed() {
+    for (mut stage, at) in [(marked(), 0), (marked(), 1)] {
+        stage.stuck.insert(at);
+        let id = stage.begin_write(0, 3, 1);
+        stage.settle();
+        assert_eq!((stage.answer(id), listed(&stage, at)), (None, vec![3]));
+        stage.resume();
+        stage.settle();
+        assert_eq!((stage.answer(id), listed(&stage, at)), (Some(true), vec![]));
+    }
 }
 
 #[test]
-fn such_a_write_also_waits_if_the_block_was_good_again_in_between() {
-    for store_has_begun in [false, true] {
-        let mut stage = marked();
-        stage.write(0, 4, 1);
-        stage.kill(1);
-        stage.allow(0, &[1], 2);
-        stage.write(0, 4, 1);
-        stage.sums.remove(&(0, 3));
-        let before = stage.read(0, 3).unwrap()[0];
-        assert_eq!((stage.engine(0).unreadable(), stage.stored(0).head.lost_blocks.len()), (0, 1));
+fn the_superblock_lists_a_lost_block_until_its_repair_is_flushed() {
+    let mut stage = damaged_and_alone();
+    stage.stuck.insert(0);
+    stage.mend();
+    stage.pass(6000);
+    assert_eq!((stage.value(0, 3), listed(&stage, 0)), (stage.value(1, 3), vec![3]));
+    stage.resume();
+    stage.settle();
+    assert_eq!((stage.engine(0).unreadable(), listed(&stage, 0)), (0, vec![]));
+}
+
+/// The write may have the very bytes of the damage. After a crash it would then count as that.
+#[test]
+fn a_write_to_a_lost_block_is_answered_when_the_superblock_has_forgotten_the_damage() {
+    for (good_again, store_has_begun) in [(false, false), (true, false), (true, true)] {
+        let mut stage = damaged_and_alone();
+        if good_again {
+            stage.sums.remove(&(0, 3));
+            assert!(stage.read(0, 3).is_some());
+        }
         stage.hangs.insert(0);
         if store_has_begun {
             stage.rot(0, 4, false);
@@ -150,12 +172,52 @@ fn such_a_write_also_waits_if_the_block_was_good_again_in_between() {
         }
         let id = stage.begin_write(0, 3, 1);
         stage.settle();
-        assert_eq!((stage.answer(id), stage.value(0, 3)), (None, before), "{store_has_begun}");
+        assert_eq!((stage.answer(id), listed(&stage, 0)), (None, vec![3]));
         stage.resume();
         stage.settle();
-        assert_eq!(stage.answer(id), Some(true));
-        assert!(stage.stored(0).head.lost_blocks.iter().all(|(block, _)| *block != 3));
+        assert_eq!((stage.answer(id), listed(&stage, 0).contains(&3)), (Some(true), false));
     }
+}
+
+#[test]
+fn a_block_stays_lost_if_its_write_fails() {
+    let mut stage = damaged_and_alone();
+    stage.full.insert(0);
+    let id = stage.begin_write(0, 3, 1);
+    stage.pass(6000);
+    assert_eq!((stage.answer(id), stage.read(0, 3)), (Some(false), None));
+    assert_eq!(listed(&stage, 0), [3]);
+}
+
+#[test]
+fn a_block_stays_lost_if_its_repair_fails() {
+    for was_listed in [true, false] {
+        let (mut stage, value) = written();
+        stage.cut(0, 1);
+        stage.allow(0, &[1], 1);
+        stage.write(0, 3 * EXTENT_BLOCKS, 1);
+        stage.rot(0, 3, false);
+        if was_listed {
+            assert_eq!(stage.read(0, 3), None);
+        }
+        // The resync does not end, so the peer is no spare.
+        stage.slow.insert((1, 3 * EXTENT_BLOCKS));
+        stage.mend();
+        stage.full.insert(0);
+        assert_eq!(stage.read(0, 3), None, "{was_listed}");
+        stage.pass(6000);
+        assert_eq!((stage.read(0, 3), listed(&stage, 0)), (None, vec![3]), "{was_listed}");
+        stage.full.clear();
+        assert_eq!(stage.read(0, 3), Some(vec![value]));
+    }
+}
+
+#[test]
+fn a_block_stays_lost_if_a_flush_fails() {
+    let mut stage = damaged_and_alone();
+    stage.full.insert(0);
+    stage.pass(6000);
+    assert_eq!((stage.read(0, 3), listed(&stage, 0)), (None, vec![3]));
 }
 
 #[test]

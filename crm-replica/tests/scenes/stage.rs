@@ -55,6 +55,8 @@ pub(crate) struct Stage {
     /// Nodes whose disk fails every request, and blocks that cannot be read.
     pub(crate) broken: BTreeSet<usize>,
     pub(crate) bad: BTreeSet<(usize, u64)>,
+    /// Nodes whose writes and flushes fail. As in the daemon, that costs the checksums.
+    pub(crate) full: BTreeSet<usize>,
     /// Blocks whose stored checksum is that of this value, and whether it is only a hint.
     pub(crate) sums: BTreeMap<(usize, u64), (u64, bool)>,
     /// Each node takes its peers for builds without checkpoints.
@@ -132,6 +134,7 @@ impl Stage {
             fua_writes: 0,
             sent: 0,
             copied: 0,
+            full: BTreeSet::new(),
             hangs: BTreeSet::new(),
             mute: BTreeSet::new(),
             slow: BTreeSet::new(),
@@ -428,6 +431,7 @@ impl Stage {
             | Effect::DiskZero { .. }
             | Effect::DiskDiscard { .. }
             | Effect::DiskLose { .. }
+            | Effect::DiskRecall { .. }
             | Effect::DiskCertify { .. }
             | Effect::DiskProbe { .. }
             | Effect::DiskSum { .. }
@@ -473,6 +477,14 @@ impl Stage {
             Effect::DiskWrite { offset, .. } if self.slow.contains(&(at, offset / BLOCK)) => {
                 self.late.push((at, effect));
             }
+            Effect::DiskWrite { op, offset, data, .. } if self.full.contains(&at) => {
+                (offset / BLOCK..).zip(data).for_each(|(b, _)| _ = self.sums.remove(&(at, b)));
+                self.event(at, Event::DiskDone { op, ok: false });
+            }
+            Effect::DiskFlush { token } if self.full.contains(&at) => {
+                self.sums.retain(|(node, _), _| *node != at);
+                self.event(at, Event::Stored { token, ok: false });
+            }
             Effect::DiskWrite { op, offset, data, fua } => {
                 self.fua_writes += u64::from(fua);
                 for (block, value) in (offset / BLOCK..).zip(data).filter(|_| !broken) {
@@ -494,6 +506,14 @@ impl Stage {
                     at,
                     Effect::DiskWrite { op, offset, data: vec![LOST], fua: false },
                 );
+            }
+            Effect::DiskRecall { op, block, loss } => {
+                if let meta::Loss::Damaged { is, expected } = loss
+                    && self.value(at, block) + 1 == u64::from(is)
+                {
+                    self.sums.insert((at, block), (u64::from(expected) - 1, false));
+                }
+                self.event(at, Event::DiskDone { op, ok: true });
             }
             Effect::DiskCertify { op, offset, sums } => {
                 for (block, _) in (offset / BLOCK..).zip(sums).filter(|(_, sum)| *sum != 0) {

@@ -9,7 +9,7 @@ use crm_replica::bitmap::{index, number};
 use crm_replica::checksums::{Batch, Cache, Record, ZERO};
 use crm_replica::event::{Checked, Read};
 use crm_replica::identity::{Evidence, Labelled, Pins, Verdict};
-use crm_replica::meta::{self, Piece, Stored};
+use crm_replica::meta::{self, Loss, Piece, Stored};
 use crm_replica::ranges::Ranges;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -224,6 +224,16 @@ impl Checksums {
         if records.iter().any(|record| matches!(record, Record::Hint(_))) {
             records.iter_mut().for_each(|r| *r = r.sum().map_or(Record::Unknown, Record::Certain));
             self.put(blocks.start, &records);
+        }
+    }
+
+    /// Makes the checksum of a lost block certain again if the block still has the damage.
+    pub(super) fn recall(&mut self, medium: &Medium, block: u64, loss: Loss) {
+        if let Loss::Damaged { is, expected } = loss
+            && !matches!(self.get(block..block + 1)[0], Record::Certain(_))
+            && (medium.bad.contains(&block) || sum(medium.value(block)) == is)
+        {
+            self.put(block, &[Record::Certain(expected)]);
         }
     }
 

@@ -1,6 +1,7 @@
 //! A data disk: its content, what a power failure leaves of it, and how it fails.
 
 use crm_replica::bitmap::{index, number};
+use crm_replica::meta::Loss;
 use crm_replica::{OpId, Token};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -49,6 +50,11 @@ pub(super) enum Work {
         first: u64,
         count: u64,
         strict: bool,
+    },
+    Recall {
+        op: OpId,
+        block: u64,
+        loss: Loss,
     },
     Certify {
         op: OpId,
@@ -252,6 +258,7 @@ impl Medium {
                 }
                 Work::Flush { blocks, .. } => self.forget_flush(&blocks),
                 Work::Certify { .. }
+                | Work::Recall { .. }
                 | Work::Read { .. }
                 | Work::Ask { .. }
                 | Work::Probe { .. }

@@ -563,6 +563,9 @@ impl World {
             Effect::DiskLose { op, offset } => {
                 self.disk_write(node, op, offset, vec![medium::LOST], false);
             }
+            Effect::DiskRecall { op, block, loss } => {
+                self.work(node, Work::Recall { op, block, loss });
+            }
             Effect::DiskCertify { op, offset, sums } => {
                 self.work(node, Work::Certify { op, first: offset / BLOCK, sums });
             }
@@ -726,6 +729,10 @@ impl World {
             }
             Work::Sum { op, first, count } => {
                 Some(Event::Summed { op, blocks: sums?.check(medium, first..first + count) })
+            }
+            Work::Recall { op, block, loss } => {
+                sums?.recall(medium, block, loss);
+                Some(Event::DiskDone { op, ok: true })
             }
             Work::Certify { op, first, sums: right } => {
                 sums?.certify(medium, first, &right);

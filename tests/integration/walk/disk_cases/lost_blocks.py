@@ -166,6 +166,55 @@ def zeroes_over_zeroed_block(o: Owner) -> None:
     need_data(o.digest("alpha", device("r0")), data, "the volume")
 
 
+# Writes the block without a flush, and keeps the device open, because a close would flush.
+UNFLUSHED = f"""/usr/bin/python3 -c 'import mmap, os, time
+block = mmap.mmap(-1, 4096)
+block.write(b"N" * 4096)
+os.pwrite(os.open("{device('r0')}", os.O_RDWR | os.O_DIRECT), block, 3000 * 4096)
+open("/lab/written", "w").close()
+time.sleep(99)'"""
+
+
+def punched_and_alone(o: Owner) -> str:
+    """Alpha is primary and has a hole in place of a block, and beta is off."""
+    data = o.filled("r0")
+    o.insist("crm volume promote r0")
+    o.rest()
+    o.lose("beta")
+    disk = o.replicas("r0")["alpha"]
+    o.must(f"fallocate --punch-hole -o {3000 * 4096} -l 4096 {disk} && sync {disk}")
+    need(not is_readable(o, "r0", "alpha"), "the damaged block reads as data")
+    until("the report", lambda: is_named(o))
+    return data
+
+
+@case("own", only="directory")
+def unflushed_write_to_a_lost_block(o: Owner) -> None:
+    """The power fails right after a lost block is written. The damage does not come back."""
+    punched_and_alone(o)
+    o.machines.spawn("alpha", UNFLUSHED)
+    until("the write", (o.machines.lab / "written").exists)
+    power_cut(o, "alpha")
+    need(is_readable(o, "r0", "alpha"), "the written block is lost again")
+    block = o.must(f"dd if={device('r0')} bs=4k skip=3000 count=1 iflag=direct status=none")
+    need_data(block[:8], "N" * 8, "the block")
+
+
+@case("own", only="directory")
+def failed_write_to_a_lost_block(o: Owner) -> None:
+    """The pool is full, so the write fails. The block stays lost until its good copy is back."""
+    data = punched_and_alone(o)
+    o.do("fallocate -l $(($(df --output=avail /data | tail -1) - 4096))K /data/fill1;"
+         " for n in 2 3; do dd if=/dev/zero of=/data/fill$n bs=4k oflag=direct; done")
+    need(o.do(f"dd if=/dev/urandom of={device('r0')} bs=4k seek=3000 count=1 oflag=direct"
+              " conv=notrunc,nocreat,fsync").code, "the write has found room")
+    o.must("rm /data/fill?")
+    need(not is_readable(o, "r0", "alpha"), "the damaged block reads as data")
+    o.regain("beta")
+    until("the repair", lambda: not is_named(o), 45)
+    o.need_copies("r0", data)
+
+
 @case("own")
 def sector_written_to_a_lost_block(o: Owner) -> None:
     """A write of 512 bytes leaves the block lost, so the status still names it."""
