@@ -2,6 +2,7 @@
 //! volumes in one change.
 
 use super::definition::FOLLOW_MS;
+use super::unmanaged;
 use crate::named;
 use crate::record::work::Work;
 use crate::record::{Asker, At, Next, Opening, active_on, hold};
@@ -250,6 +251,7 @@ pub(super) fn open(
         let remedy = format!("if that is meant: crm delete {service} --force");
         return Err(Refusal::new(Code::DataLoss, why).about(&volume.name).remedy(remedy));
     }
+    unmanaged::spare(status, |top, _| resources.contains(&top))?;
     // A disk that its node has never accepted holds something else.
     let used = |volume: &Volume, replica: &Replica| {
         state

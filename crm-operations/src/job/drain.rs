@@ -1,5 +1,6 @@
 //! `crm node standby`: puts nodes into standby, and ends when nothing runs on them.
 
+use super::unmanaged;
 use crate::named;
 use crate::record::{Asker, At, Next, Opening};
 use crate::safety::last_copy;
@@ -32,6 +33,9 @@ pub(super) fn open(
         return Err(Refusal::new(Code::WouldStop, needed.why())
             .about(&needed.node)
             .remedy(needed.remedy()));
+    }
+    if !force {
+        unmanaged::spare(status, |_, node| nodes.iter().any(|drained| drained == node))?;
     }
     let served = nodes.iter().filter(|node| !status.state.in_standby(node)).cloned().collect();
     let changes = vec![standby(asker, &nodes, "on")];

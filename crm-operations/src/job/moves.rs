@@ -1,6 +1,7 @@
 //! `crm resource move`: adds a location with crmsh's name, and deletes it when the resource has
 //! arrived, unless the resource would then leave again.
 
+use super::unmanaged;
 use crate::named;
 use crate::placement::{Places, Subject, document, stopped};
 use crate::record::{Asker, At, Next, Opening, unclaimed};
@@ -82,6 +83,8 @@ pub(super) fn open(
         // This refuses what runs on several nodes.
         Some(_) | None => Goal::AwayFrom(sole(&subject, &places.now)?),
     };
+    let leaves = |node: &str| !matches!(&goal, Goal::To(to) if to == node);
+    unmanaged::spare(status, |top, node| top == whole && leaves(node))?;
     let step = Move { location: location(&subject, &goal), subject, goal };
     let mut wanted = cib.clone();
     step.put(&mut wanted);
@@ -165,6 +168,9 @@ pub fn ban(
         Some(node) => node.to_owned(),
         None => sole(&subject, &Places::of(&before, &subject).now)?,
     };
+    if !force {
+        unmanaged::spare(status, |top, on| top == subject.id && on == node)?;
+    }
     // Unlike a move, a ban holds for all instances of a clone.
     let location = Location { role: None, ..location(&subject, &Goal::AwayFrom(node)) };
     if !force {

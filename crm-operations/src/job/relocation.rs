@@ -6,7 +6,7 @@
 
 use super::definition::{acceptance, with_volume};
 use super::following::{banned, companions, followed, has_spare_instance, runner, trim};
-use super::moves;
+use super::{moves, unmanaged};
 use crate::admission::unknown::only_if_blank;
 use crate::named;
 use crate::record::{Advance, Asker, At, Next, Opening, active_on, is_stopped, role, unclaimed};
@@ -98,6 +98,7 @@ fn may_leave(status: &StatusReply, volume: &Volume, from: &str) -> Result<(), Re
             format!("crm resource start {}", named::carrier(&state.cib, id)),
         );
     }
+    unmanaged::spare(status, |top, node| node == from && runner(&state.cib, name) == Some(top))?;
     let used_here = is_user(status, volume, from);
     if manager.is_none() && (used_here || is_primary(status, name, from)) {
         let user = replicas::user(status, volume).filter(|_| !used_here).unwrap_or(from);

@@ -1,5 +1,6 @@
 //! `crm resource restart`: stops resources, and gives them their old roles back in any case.
 
+use super::unmanaged;
 use crate::named;
 use crate::record::{Asker, At, Next, Opening, active_on, hold, is_stopped};
 use crm_core::operation::{End, Held, Step, Task};
@@ -19,6 +20,7 @@ pub(super) fn open(
             targets.push(target);
         }
     }
+    unmanaged::spare(status, |top, _| targets.contains(&top))?;
     let (held, stop) = hold(cib, asker, &targets);
     // The role that another job has set is not the one to go back to.
     let free = |id: &str| status.state.jobs.open().all(|job| !job.task.claims().contains(&id));

@@ -5,6 +5,8 @@
 //! name, and turns its old disks into a snapshot. So it is either done or not.
 
 use super::definition::{acceptance, with_volume};
+use super::following::runner;
+use super::unmanaged;
 use crate::drafts::receiving;
 use crate::named;
 use crate::record::{Asker, At, Next, Opening, active_on, hold};
@@ -160,6 +162,7 @@ pub(super) fn open(
     let new = successor(status, old, snapshot)?;
     can_start(status, snapshot, &new)?;
     room(state, &with_volume(cib, new))?;
+    unmanaged::spare(status, |top, _| runner(cib, name) == Some(top))?;
     let (held, changes) = match named::owner(cib, name) {
         Some(id) if !force && !active_on(state, id).is_empty() => {
             let why = format!("a rollback stops the services on {name} for a moment");

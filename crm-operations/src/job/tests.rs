@@ -665,3 +665,30 @@ fn the_resource_of_a_volume_follows_a_replica_that_is_removed_and_added() {
         assert_eq!(cluster.runs("db-disk"), &NODES[..count]);
     }
 }
+
+#[test]
+fn no_job_takes_a_volume_from_under_an_unmanaged_service() {
+    let mut cluster = Cluster::with_service();
+    let set = |cluster: &mut Cluster, resource: &str, name: &str, value: &str| {
+        let (resource, name) = (resource.to_owned(), name.to_owned());
+        let edit = Edit::Meta { resource, name, value: Some(value.to_owned()) };
+        cluster.write(ASKER.edit(vec![edit]), false).unwrap();
+    };
+    let node = cluster.runs("db-server")[0].to_owned();
+    let other = NODES.into_iter().find(|other| *other != node).unwrap().to_owned();
+    set(&mut cluster, "db-server", "is-managed", "false");
+    for (operation, force) in [
+        (Operation::Restart { resources: vec!["db-disks".to_owned()] }, true),
+        (Operation::Move { resource: "db-disks".to_owned(), node: None, keep: false }, true),
+        (Operation::Delete { service: "db".to_owned(), wipe: false }, true),
+        (Operation::Drain { nodes: vec![node.clone()] }, false),
+    ] {
+        let refusal = cluster.clone().begin(operation, force).unwrap_err();
+        assert_eq!(refusal.remedy, "first: crm resource manage db-server", "{refusal:?}");
+    }
+    cluster.clone().begin(Operation::Drain { nodes: vec![other] }, false).unwrap();
+    cluster.clone().begin(restart(), false).unwrap();
+    // Then the cluster leaves the volume alone too.
+    set(&mut cluster, "db-disks", "is-managed", "false");
+    cluster.begin(Operation::Drain { nodes: vec![node] }, false).unwrap();
+}

@@ -220,6 +220,9 @@ fn hindrance(status: &StatusReply) -> Option<Hindrance> {
             Refusal::new(Code::WouldStop, format!("the cluster is not well: {}", problem.text));
         return Some(Hindrance::Stops(refusal.remedy(problem.remedy.clone())));
     }
+    if let Err(refusal) = super::unmanaged::spare(status, |_, _| true) {
+        return Some(Hindrance::Stops(refusal));
+    }
     let mut serving = status.nodes.iter().filter(|(_, line)| !line.standby);
     serving.any(|(node, _)| copies(status, node)).then_some(Hindrance::Copying)
 }

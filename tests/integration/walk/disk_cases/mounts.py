@@ -122,3 +122,30 @@ def mounted_snapshot_takes_no_write(o: Owner) -> None:
         said = o.do("mount -o remount,rw /run/s && touch /run/s/file")
         o.must("crm snapshot umount /run/s")
         need(said.code, "the copy has taken a file, and is gone")
+
+
+@case("own")
+def unmanaged_service_keeps_its_volume(o: Owner) -> None:
+    """No job takes the volume from under a service that the owner works on by hand."""
+    o.filled("r0")
+    o.snapshot("r0")
+    o.manage("r0")
+    o.must("crm configure", text=f"""
+        primitive fs Filesystem params device={device('r0')} directory=/mnt fstype=ext4
+        colocation together inf: fs r0-disks:Master
+        order after Mandatory: r0-disks:promote fs:start
+        commit
+        """)
+    until("the mount", lambda: o.cluster.works("alpha", "test -d /mnt/lost+found"))
+    for begin, end in (("unmanage fs", "manage fs"), ("maintenance fs on", "maintenance fs off")):
+        o.must(f"crm resource {begin}")
+        o.rest()
+        for line in ("snapshot rollback r0@s --yes", "volume move r0 alpha gamma",
+                     "delete fs --force", "resource restart r0-disks", "resource move r0-disks",
+                     "resource ban r0-disks alpha", "node standby alpha --wait"):
+            said = o.do(f"timeout 30 crm {line}")
+            need(said.code and f"crm resource {end}" in said.text, f"{line}: {said.text}")
+        o.must(f"crm resource {end}")
+        o.rest()
+        need(o.cluster.works("alpha", "test -d /mnt/lost+found"), "the service is down")
+    o.must("crm snapshot rollback r0@s --yes")
