@@ -326,7 +326,10 @@ impl<D: Clone> Engine<D> {
     /// [`Event::Read`].
     #[must_use]
     pub fn reads_locally(&self) -> bool {
-        self.disk != Disk::Diskless && self.suspended().is_none() && !self.judges_a_suspect()
+        self.disk != Disk::Diskless
+            && self.suspended().is_none()
+            && !self.judges_a_suspect()
+            && !self.unreadable.has_damage(0, u64::MAX)
     }
 
     fn stored(&mut self, token: Token, ok: bool) {
@@ -334,18 +337,21 @@ impl<D: Clone> Engine<D> {
         if !ok {
             match after {
                 After::Group if self.is_last_copy() => {
-                    self.recall_damage();
-                    self.group_failed();
+                    self.flush_failed();
+                    self.group_local_done();
                 }
                 After::EvictFlush(extents, stamp) if self.is_last_copy() => {
-                    self.recall_damage();
+                    self.flush_failed();
                     self.evict_unflushed(extents, stamp);
                 }
                 After::CheckpointFlushed(_) if self.is_last_copy() => {
-                    self.recall_damage();
+                    self.flush_failed();
                     self.abort_checkpoint();
                 }
-                After::Rewritten(id) if self.is_last_copy() => self.rewrite_unflushed(id),
+                After::Rewritten(id) if self.is_last_copy() => {
+                    self.flush_failed();
+                    self.rewrite_unflushed(id);
+                }
                 After::Group
                 | After::Rewritten(_)
                 | After::CheckpointFlushed(_)

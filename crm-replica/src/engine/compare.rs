@@ -114,6 +114,21 @@ impl Unreadable {
         self.lost.get(&block).copied()
     }
 
+    pub(super) fn has_damage(&self, first: u64, end: u64) -> bool {
+        self.lost.range(first..end.max(first)).any(|(_, loss)| *loss != Loss::Marked)
+    }
+
+    /// Returns what the disk has found, unless that is listed damage without its checksum.
+    fn correct(&self, block: u64, found: Checked) -> Checked {
+        match (found, self.loss(block)) {
+            (
+                Checked::Unknown(sum) | Checked::Suspect { is: sum, .. },
+                Some(Loss::Damaged { is, expected }),
+            ) if sum == is => Checked::Damaged { is: Some(is), expected: Some(expected) },
+            _ => found,
+        }
+    }
+
     /// Returns the lost blocks that only a checksum tells from data.
     pub(super) fn damaged(&self) -> impl Iterator<Item = u64> {
         self.lost.iter().filter(|(_, loss)| **loss != Loss::Marked).map(|(block, _)| *block)
@@ -292,7 +307,11 @@ impl<D: Clone> Engine<D> {
     }
 
     /// Handles the checksums of the local disk.
-    pub(super) fn summed(&mut self, id: OpId, blocks: Vec<Checked>) {
+    pub(super) fn summed(&mut self, id: OpId, mut blocks: Vec<Checked>) {
+        let first = self.ops.get(&id).map_or(0, |op| op.blocks().0);
+        for (block, found) in (first..).zip(&mut blocks) {
+            *found = self.unreadable.correct(block, *found);
+        }
         if let Some(Kind::Sum { peer, conn, wid }) = self.ops.get(&id).map(|op| op.kind) {
             self.finish(id);
             self.answer_sums(peer, conn, wid, blocks);
@@ -495,9 +514,7 @@ impl<D: Clone> Engine<D> {
             }
             Kind::Verify { id: None } | Kind::Repair { .. } => self.finish(id),
             // A failed repair may have taken the checksum from the damage.
-            _ if self.unreadable.damaged().any(|block| (first..end).contains(&block)) => {
-                self.read_done(id, Err(()));
-            }
+            _ if self.unreadable.has_damage(first, end) => self.read_done(id, Err(())),
             _ => self.out.push(Effect::DiskRead { op: id, offset, len, strict: false }),
         }
     }

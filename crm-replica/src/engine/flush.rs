@@ -23,6 +23,8 @@ pub(super) struct Flushes {
     now: Option<Group>,
     next: Vec<RequestId>,
     force: bool,
+    /// A flush has failed, and the application has not heard of it yet.
+    unreported: bool,
     /// Number of the last group that was started.
     number: RoundId,
 }
@@ -90,6 +92,11 @@ impl<D: Clone> Engine<D> {
 
     /// Starts the next group if one is wanted and none is in progress.
     pub(super) fn flush_step(&mut self) {
+        self.flush.unreported &= self.is_primary();
+        if self.flush.unreported {
+            let waiters = std::mem::take(&mut self.flush.next);
+            self.fail_flushes(waiters);
+        }
         let wanted = self.flush.force || !self.flush.next.is_empty();
         if !wanted || self.flush.now.is_some() || self.suspended().is_some() || !self.attached {
             return;
@@ -133,13 +140,20 @@ impl<D: Clone> Engine<D> {
         self.group_check();
     }
 
-    /// Reports a failed flush of the only up-to-date disk to the application.
-    pub(super) fn group_failed(&mut self) {
+    /// Reports a failed flush of the only up-to-date disk to the application, whoever has asked
+    /// for it. Its writes may be lost, and the kernel may say that only once.
+    pub(super) fn flush_failed(&mut self) {
+        self.recall_damage();
         let waiters = self.flush.now.as_mut().map(|g| std::mem::take(&mut g.waiters));
-        for id in waiters.unwrap_or_default() {
+        self.fail_flushes(waiters.unwrap_or_default());
+    }
+
+    /// Passes the error to these requests. If there are none, the next ones get it.
+    fn fail_flushes(&mut self, waiters: Vec<RequestId>) {
+        self.flush.unreported = waiters.is_empty();
+        for id in waiters {
             self.out.push(Effect::Complete { id, result: Err(Failure::Disk) });
         }
-        self.group_local_done();
     }
 
     pub(super) fn flush_acked(&mut self, peer: ReplicaId, number: RoundId) {

@@ -29,6 +29,10 @@ impl<D: Clone> Engine<D> {
     pub(super) fn read_done(&mut self, id: OpId, data: Result<Read<D>, ()>) {
         let Some(op) = self.ops.get(&id) else { return };
         let (kind, mended, (first, end)) = (op.kind, op.mended, op.blocks());
+        // A failed write or flush may have taken the checksum from the damage. Only a primary
+        // keeps such a disk in use.
+        let is_damage = self.is_primary() && self.unreadable.has_damage(first, end);
+        let data = if is_damage { Err(()) } else { data };
         if data.is_ok() {
             self.unreadable.forget(first, end);
         }

@@ -7,6 +7,8 @@
 //! 2. The disk is flushed. Until then a power cut can bring the damage back, so it stays listed.
 //! 3. The superblock is stored without the block. Until then a write of the very bytes of the
 //!    damage would count as that after a crash, so it is not answered.
+//!
+//! While damage is listed, no read bypasses the state machine, which alone has the list.
 
 use super::io::{Body, Kind, Op};
 use super::{After, Engine};

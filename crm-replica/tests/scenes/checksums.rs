@@ -159,16 +159,12 @@ fn the_superblock_lists_a_lost_block_until_its_repair_is_flushed() {
 /// The write may have the very bytes of the damage. After a crash it would then count as that.
 #[test]
 fn a_write_to_a_lost_block_is_answered_when_the_superblock_has_forgotten_the_damage() {
-    for (good_again, store_has_begun) in [(false, false), (true, false), (true, true)] {
+    for good_again in [false, true] {
         let mut stage = damaged_and_alone();
+        stage.hangs.insert(0);
         if good_again {
             stage.sums.remove(&(0, 3));
             assert!(stage.read(0, 3).is_some());
-        }
-        stage.hangs.insert(0);
-        if store_has_begun {
-            stage.rot(0, 4, false);
-            assert_eq!(stage.read(0, 4), None);
         }
         let id = stage.begin_write(0, 3, 1);
         stage.settle();
@@ -209,6 +205,31 @@ fn a_block_stays_lost_if_its_repair_fails() {
         assert_eq!((stage.read(0, 3), listed(&stage, 0)), (None, vec![3]), "{was_listed}");
         stage.full.clear();
         assert_eq!(stage.read(0, 3), Some(vec![value]));
+    }
+}
+
+/// A read may come between a failure and the recall of the checksum.
+#[test]
+fn listed_damage_is_no_data_even_without_its_checksum() {
+    let mut stage = damaged_and_alone();
+    assert!(!stage.engine(0).reads_locally());
+    stage.sums.entry((0, 3)).and_modify(|(_, hint)| *hint = true);
+    assert_eq!((stage.read(0, 3), listed(&stage, 0)), (None, vec![3]));
+    stage.write(0, 3, 1);
+    assert!(stage.engine(0).reads_locally());
+}
+
+/// The kernel reports a failed flush once. Writes of the application may be lost with it.
+#[test]
+fn the_application_hears_of_a_failed_flush_that_it_did_not_ask_for() {
+    let mut stage = damaged_and_alone();
+    stage.full.insert(0);
+    stage.pass(6000);
+    stage.full.clear();
+    for succeeds in [false, true] {
+        let id = stage.begin_flush(0);
+        stage.settle();
+        assert_eq!(stage.answer(id), Some(succeeds));
     }
 }
 
