@@ -275,6 +275,10 @@ fn drain(shell: &mut Shell<'_>, args: StopArgs) -> Result<(), Fail> {
         }
         return Ok(());
     }
+    // A machine that shuts down goes anyway.
+    if !shell.force && !args.keep_daemons {
+        crm_operations::job::unmanaged::may_leave(&status, &me)?;
+    }
     spare_last_copy(shell, &status, args)?;
     // That may have taken long.
     let status = shell.daemon.status()?;

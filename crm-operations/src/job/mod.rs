@@ -31,7 +31,7 @@ mod rollback;
 #[cfg(test)]
 mod tests;
 mod trust;
-mod unmanaged;
+pub mod unmanaged;
 pub mod upgrade;
 
 pub use crate::record::work::{Act, Work};

@@ -9,6 +9,7 @@ use crm_core::operation::{End, Operation, Resize, Step};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::{DiskReport, NoReport};
 use crm_core::store::{Command, Edit, JobEntry, Retired};
+use crm_core::text::{Session, read};
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -688,6 +689,16 @@ fn no_job_takes_a_volume_from_under_an_unmanaged_service() {
     }
     cluster.clone().begin(Operation::Drain { nodes: vec![other] }, false).unwrap();
     cluster.clone().begin(restart(), false).unwrap();
+    let mut chain = Cluster::with_service();
+    let more = "primitive app Dummy\ncolocation app-with-db inf: app db\n";
+    let mut session = Session::new(Cib::clone(&chain.state.cib), 0);
+    read("t", more, &mut session).unwrap();
+    chain.commit(session.cib().clone(), false).unwrap();
+    chain.settle();
+    set(&mut chain, "app", "maintenance", "true");
+    let restart = Operation::Restart { resources: vec!["db-disks".to_owned()] };
+    let refusal = chain.begin(restart, false).unwrap_err();
+    assert_eq!(refusal.remedy, "first: crm resource maintenance app off");
     // Then the cluster leaves the volume alone too.
     set(&mut cluster, "db-disks", "is-managed", "false");
     cluster.begin(Operation::Drain { nodes: vec![node] }, false).unwrap();

@@ -6,11 +6,40 @@
 use super::delete::users;
 use crate::named;
 use crate::status::picture::{Picture, Prim, Tree};
+use crm_core::cib::{Cib, Constraint, Resource, Score};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::StatusReply;
+use std::collections::BTreeSet;
 
 const fn is_managed(prim: &Prim<'_>) -> bool {
     prim.flags.managed && !prim.flags.maintenance
+}
+
+/// Returns the outermost resources that may use the volumes of `disk`, also through other ones.
+fn above<'a>(cib: &'a Cib, disk: &'a str) -> BTreeSet<&'a str> {
+    let top = |id: &str| cib.top_of(id).map(Resource::id);
+    let ties = cib.constraints.iter().filter_map(|constraint| match constraint {
+        Constraint::Colocation(c) if c.score == Score::INF => top(&c.with).zip(top(&c.rsc)),
+        Constraint::Order(order) => top(&order.first).zip(top(&order.then)),
+        Constraint::Colocation(_) | Constraint::Location(_) => None,
+    });
+    let ties = Vec::from_iter(ties);
+    let mut next = users(cib, disk);
+    let mut found = BTreeSet::from([disk]);
+    while let Some(id) = next.pop() {
+        if found.insert(id) {
+            next.extend(ties.iter().filter(|(lower, _)| *lower == id).map(|(_, upper)| upper));
+        }
+    }
+    found
+}
+
+/// Refuses to make all resources leave a node on which an unmanaged one uses a volume.
+///
+/// # Errors
+/// One does.
+pub fn may_leave(status: &StatusReply, node: &str) -> Result<(), Refusal> {
+    spare(status, |_, on| on == node)
 }
 
 /// Refuses if an unmanaged resource runs on a volume that would stop or be demoted. `stops` gets
@@ -36,7 +65,7 @@ pub(super) fn spare(
                     && is_managed(disk)
                     && disk.role_on(node).is_some()
                     && stops(top.id(), node)
-                    && (top.id() == service.id() || users(cib, top.id()).contains(&service.id()))
+                    && above(cib, top.id()).contains(service.id())
             });
             if let Some((top, _)) = under {
                 return Err(refusal(service, prim, top.id(), node));
