@@ -1,7 +1,7 @@
 //! Finds nodes, resources and volumes by name, and suggests similar names.
 
 use crm_core::check::nearest;
-use crm_core::cib::{Cib, Pool, Resource, Volume, volume_of};
+use crm_core::cib::{Cib, Constraint, Pool, Resource, Volume, volume_of};
 use crm_core::refusal::{Code, Refusal};
 
 fn unknown(kind: &str, name: &str, known: &[&str]) -> Refusal {
@@ -118,4 +118,24 @@ pub fn carrier<'a>(cib: &'a Cib, id: &'a str) -> &'a str {
         Some(Resource::Bundle(bundle)) => &bundle.id,
         Some(Resource::Group(_) | Resource::Primitive(_)) | None => id,
     }
+}
+
+/// Returns the outermost resources that a constraint ties to this one.
+pub(crate) fn users<'a>(cib: &'a Cib, id: &str) -> Vec<&'a str> {
+    let top = |id: &'a str| cib.top_of(id).map_or(id, Resource::id);
+    let pairs = cib.constraints.iter().filter(|c| ties_user(cib, c, id));
+    let named = pairs.map(|c| c.resources().into_iter().map(top).collect::<Vec<_>>());
+    named.filter(|ids| ids.contains(&id)).flatten().filter(|other| *other != id).collect()
+}
+
+/// Returns whether a constraint may name a user of the volume's resource `disk`. Another volume
+/// that it only follows is none.
+fn ties_user(cib: &Cib, constraint: &Constraint, disk: &str) -> bool {
+    let (follower, leader) = match constraint {
+        Constraint::Location(_) => return false,
+        Constraint::Colocation(c) => (&c.rsc, &c.with),
+        Constraint::Order(o) => (&o.then, &o.first),
+    };
+    let is_leader = |id: &str| cib.top_of(id).is_some_and(|top| top.id() == leader);
+    follower != disk || !managers(cib).into_iter().any(|(_, id)| is_leader(id))
 }

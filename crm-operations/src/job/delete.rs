@@ -3,7 +3,7 @@
 
 use super::definition::FOLLOW_MS;
 use super::unmanaged;
-use crate::named;
+use crate::named::{self, users};
 use crate::record::work::Work;
 use crate::record::{Asker, At, Next, Opening, active_on, hold};
 use crate::status::replicas;
@@ -167,26 +167,6 @@ fn runs_on(cib: &Cib, service: &str, disk: &str) -> bool {
         && ties.any(follows)
         && has_only_volumes(disk)
         && !has_only_volumes(service)
-}
-
-/// Returns the outermost resources that a constraint ties to this one.
-pub(super) fn users<'a>(cib: &'a Cib, id: &str) -> Vec<&'a str> {
-    let top = |id: &'a str| cib.top_of(id).map_or(id, Resource::id);
-    let pairs = cib.constraints.iter().filter(|c| ties_user(cib, c, id));
-    let named = pairs.map(|c| c.resources().into_iter().map(top).collect::<Vec<_>>());
-    named.filter(|ids| ids.contains(&id)).flatten().filter(|other| *other != id).collect()
-}
-
-/// Returns whether a constraint may name a user of the volume's resource `disk`. Another volume
-/// that it only follows is none.
-fn ties_user(cib: &Cib, constraint: &Constraint, disk: &str) -> bool {
-    let (follower, leader) = match constraint {
-        Constraint::Location(_) => return false,
-        Constraint::Colocation(c) => (&c.rsc, &c.with),
-        Constraint::Order(o) => (&o.then, &o.first),
-    };
-    let is_leader = |id: &str| cib.top_of(id).is_some_and(|top| top.id() == leader);
-    follower != disk || !named::managers(cib).into_iter().any(|(_, id)| is_leader(id))
 }
 
 /// Refuses to delete an NFS server that other shares wait for.

@@ -269,7 +269,7 @@ pub fn unused(state: &State, name: &str) -> Result<(), Refusal> {
     let Some(owner) = named::owner(cib, name) else { return Ok(()) };
     let top = cib.top_of(owner).map_or(owner, |top| top.id());
     let users = match named::manager(cib, name) {
-        Some(_) => delete::users(cib, top),
+        Some(_) => named::users(cib, top),
         None => vec![top],
     };
     let runs = |id: &&str| {

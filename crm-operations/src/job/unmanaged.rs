@@ -3,7 +3,6 @@
 //! The planner would try it, as Pacemaker's does. But the device is still open, so the stop fails,
 //! and the service is down as soon as it is managed again.
 
-use super::delete::users;
 use crate::named;
 use crate::status::picture::{Picture, Prim, Tree};
 use crm_core::cib::{Cib, Constraint, Resource, Score};
@@ -24,7 +23,7 @@ fn above<'a>(cib: &'a Cib, disk: &'a str) -> BTreeSet<&'a str> {
         Constraint::Colocation(_) | Constraint::Location(_) => None,
     });
     let ties = Vec::from_iter(ties);
-    let mut next = users(cib, disk);
+    let mut next = named::users(cib, disk);
     let mut found = BTreeSet::from([disk]);
     while let Some(id) = next.pop() {
         if found.insert(id) {

@@ -477,13 +477,8 @@ impl Stage {
             Effect::DiskWrite { offset, .. } if self.slow.contains(&(at, offset / BLOCK)) => {
                 self.late.push((at, effect));
             }
-            Effect::DiskWrite { op, offset, data, .. } if self.full.contains(&at) => {
-                (offset / BLOCK..).zip(data).for_each(|(b, _)| _ = self.sums.remove(&(at, b)));
-                self.event(at, Event::DiskDone { op, ok: false });
-            }
-            Effect::DiskFlush { token } if self.full.contains(&at) => {
-                self.sums.retain(|(node, _), _| *node != at);
-                self.event(at, Event::Stored { token, ok: false });
+            Effect::DiskWrite { .. } | Effect::DiskFlush { .. } if self.full.contains(&at) => {
+                self.fail_for_room(at, &effect);
             }
             Effect::DiskWrite { op, offset, data, fua } => {
                 self.fua_writes += u64::from(fua);
@@ -544,6 +539,17 @@ impl Stage {
             }
             Effect::DiskFlush { token } => self.event(at, Event::Stored { token, ok: !broken }),
             _ => {}
+        }
+    }
+
+    /// Fails a write or a flush, and drops the checksums of the blocks that it may have changed.
+    fn fail_for_room(&mut self, at: usize, effect: &Effect<Data>) {
+        if let Effect::DiskWrite { op, offset, data, .. } = effect {
+            (offset / BLOCK..).zip(data).for_each(|(b, _)| _ = self.sums.remove(&(at, b)));
+            self.event(at, Event::DiskDone { op: *op, ok: false });
+        } else if let Effect::DiskFlush { token } = effect {
+            self.sums.retain(|(node, _), _| *node != at);
+            self.event(at, Event::Stored { token: *token, ok: false });
         }
     }
 
