@@ -275,9 +275,12 @@ fn drain(shell: &mut Shell<'_>, args: StopArgs) -> Result<(), Fail> {
         }
         return Ok(());
     }
-    // A machine that shuts down goes anyway.
-    if !shell.force && !args.keep_daemons {
-        crm_operations::job::unmanaged::may_leave(&status, &me)?;
+    // A machine that shuts down goes anyway, so its other services should leave.
+    if !shell.force
+        && let Err(refusal) = crm_operations::job::unmanaged::may_drain(&status, &me)
+        && !is_shutting_down(shell)
+    {
+        return Err(refusal.into());
     }
     spare_last_copy(shell, &status, args)?;
     // That may have taken long.
@@ -285,6 +288,11 @@ fn drain(shell: &mut Shell<'_>, args: StopArgs) -> Result<(), Fail> {
     safe::consent(shell, &status, &[&me], Way::Stop, shell.force)?;
     hold(shell, Some("on"))?;
     leave(shell, &me, args.timeout.unwrap_or(LEAVE_MS))
+}
+
+fn is_shutting_down(shell: &Shell<'_>) -> bool {
+    let state = (shell.hooks.run_program)("systemctl", &["show", "--property=SystemState"]);
+    state.is_ok_and(|said| said.trim() == "SystemState=stopping")
 }
 
 /// Returns the status as soon as this node has decided whether it has a quorum. For some seconds
@@ -495,6 +503,24 @@ commit
             assert!(bed.state.in_standby("alpha"));
             assert_eq!(cluster(&mut bed, "start").0, 0);
         }
+    }
+
+    #[test]
+    fn the_volume_of_an_unmanaged_service_stays_unless_the_machine_shuts_down() {
+        let mut bed = bed();
+        for line in ["configure colocation near inf: web disks:Master", "resource unmanage web"] {
+            let (code, _, said) = bed.crm(&Vec::from_iter(line.split(' ')));
+            assert_eq!(code, 0, "{said}");
+        }
+        for line in ["stop", "stop --keep-daemons"] {
+            let (code, said) = cluster(&mut bed, line);
+            assert!(code == 1 && said.contains("crm resource manage web"), "{said}");
+            assert!(!bed.state.in_standby("alpha"));
+        }
+        bed.programs = |_, _| Ok("SystemState=stopping\n".to_owned());
+        bed.later = all_left();
+        let (code, said) = cluster(&mut bed, "stop --keep-daemons");
+        assert!(code == 0 && bed.state.in_standby("alpha"), "{said}");
     }
 
     #[test]

@@ -231,7 +231,7 @@ pub(super) fn open(
         let remedy = format!("if that is meant: crm delete {service} --force");
         return Err(Refusal::new(Code::DataLoss, why).about(&volume.name).remedy(remedy));
     }
-    unmanaged::spare(status, |top, _| resources.contains(&top))?;
+    unmanaged::may_stop(status, &resources)?;
     // A disk that its node has never accepted holds something else.
     let used = |volume: &Volume, replica: &Replica| {
         state

@@ -35,7 +35,7 @@ pub(super) fn open(
             .remedy(needed.remedy()));
     }
     if !force {
-        nodes.iter().try_for_each(|node| unmanaged::may_leave(status, node))?;
+        nodes.iter().try_for_each(|node| unmanaged::may_drain(status, node))?;
     }
     let served = nodes.iter().filter(|node| !status.state.in_standby(node)).cloned().collect();
     let changes = vec![standby(asker, &nodes, "on")];

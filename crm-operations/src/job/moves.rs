@@ -84,7 +84,7 @@ pub(super) fn open(
         Some(_) | None => Goal::AwayFrom(sole(&subject, &places.now)?),
     };
     let leaves = |node: &str| !matches!(&goal, Goal::To(to) if to == node);
-    unmanaged::spare(status, |top, node| top == whole && leaves(node))?;
+    unmanaged::may_move(status, whole, leaves)?;
     let step = Move { location: location(&subject, &goal), subject, goal };
     let mut wanted = cib.clone();
     step.put(&mut wanted);
@@ -169,7 +169,7 @@ pub fn ban(
         None => sole(&subject, &Places::of(&before, &subject).now)?,
     };
     if !force {
-        unmanaged::spare(status, |top, on| top == subject.id && on == node)?;
+        unmanaged::may_move(status, id, |on| on == node)?;
     }
     // Unlike a move, a ban holds for all instances of a clone.
     let location = Location { role: None, ..location(&subject, &Goal::AwayFrom(node)) };

@@ -98,7 +98,7 @@ fn may_leave(status: &StatusReply, volume: &Volume, from: &str) -> Result<(), Re
             format!("crm resource start {}", named::carrier(&state.cib, id)),
         );
     }
-    unmanaged::spare(status, |top, node| node == from && runner(&state.cib, name) == Some(top))?;
+    manager.map_or(Ok(()), |id| unmanaged::may_move(status, id, |node| node == from))?;
     let used_here = is_user(status, volume, from);
     if manager.is_none() && (used_here || is_primary(status, name, from)) {
         let user = replicas::user(status, volume).filter(|_| !used_here).unwrap_or(from);

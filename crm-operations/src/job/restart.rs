@@ -20,7 +20,7 @@ pub(super) fn open(
             targets.push(target);
         }
     }
-    unmanaged::spare(status, |top, _| targets.contains(&top))?;
+    unmanaged::may_stop(status, &targets)?;
     let (held, stop) = hold(cib, asker, &targets);
     // The role that another job has set is not the one to go back to.
     let free = |id: &str| status.state.jobs.open().all(|job| !job.task.claims().contains(&id));

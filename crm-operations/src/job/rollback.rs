@@ -162,7 +162,7 @@ pub(super) fn open(
     let new = successor(status, old, snapshot)?;
     can_start(status, snapshot, &new)?;
     room(state, &with_volume(cib, new))?;
-    unmanaged::spare(status, |top, _| runner(cib, name) == Some(top))?;
+    unmanaged::may_stop(status, runner(cib, name).as_slice())?;
     let (held, changes) = match named::owner(cib, name) {
         Some(id) if !force && !active_on(state, id).is_empty() => {
             let why = format!("a rollback stops the services on {name} for a moment");

@@ -696,9 +696,19 @@ fn no_job_takes_a_volume_from_under_an_unmanaged_service() {
     chain.commit(session.cib().clone(), false).unwrap();
     chain.settle();
     set(&mut chain, "app", "maintenance", "true");
-    let restart = Operation::Restart { resources: vec!["db-disks".to_owned()] };
-    let refusal = chain.begin(restart, false).unwrap_err();
-    assert_eq!(refusal.remedy, "first: crm resource maintenance app off");
+    for id in ["db-disks", "db", "db-server"] {
+        let restart = Operation::Restart { resources: vec![id.to_owned()] };
+        let away = Operation::Move { resource: id.to_owned(), node: None, keep: false };
+        let refusals = [restart, away].map(|job| chain.clone().begin(job, false).unwrap_err());
+        let ban = super::ban(&chain.status(), id, None, false).unwrap_err();
+        for refusal in refusals.into_iter().chain([ban]) {
+            assert_eq!(refusal.remedy, "first: crm resource maintenance app off", "{id}");
+        }
+    }
+    // Nothing stands on what is at the top.
+    set(&mut chain, "app", "maintenance", "false");
+    set(&mut chain, "db", "maintenance", "true");
+    chain.begin(Operation::Restart { resources: vec!["app".to_owned()] }, false).unwrap();
     // Then the cluster leaves the volume alone too.
     set(&mut cluster, "db-disks", "is-managed", "false");
     cluster.begin(Operation::Drain { nodes: vec![node] }, false).unwrap();

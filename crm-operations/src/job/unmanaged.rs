@@ -1,9 +1,10 @@
-//! Keeps jobs from taking a volume away under a resource that the cluster must leave alone.
+//! Keeps jobs from taking a volume, or its file system, away under an unmanaged resource.
 //!
-//! The planner would try it, as Pacemaker's does. But the device is still open, so the stop fails,
-//! and the service is down as soon as it is managed again.
+//! The planner would try it, as Pacemaker's does. An unmount then kills the service. Or the device
+//! is still open, so its stop fails, and the service is down as soon as it is managed again.
 
 use crate::named;
+use crate::record::active_on;
 use crate::status::picture::{Picture, Prim, Tree};
 use crm_core::cib::{Cib, Constraint, Resource, Score};
 use crm_core::refusal::{Code, Refusal};
@@ -14,8 +15,8 @@ const fn is_managed(prim: &Prim<'_>) -> bool {
     prim.flags.managed && !prim.flags.maintenance
 }
 
-/// Returns the outermost resources that may use the volumes of `disk`, also through other ones.
-fn above<'a>(cib: &'a Cib, disk: &'a str) -> BTreeSet<&'a str> {
+/// Returns these outermost resources, and all that follow them at any distance.
+fn followers<'a>(cib: &'a Cib, mut next: Vec<&'a str>) -> BTreeSet<&'a str> {
     let top = |id: &str| cib.top_of(id).map(Resource::id);
     let ties = cib.constraints.iter().filter_map(|constraint| match constraint {
         Constraint::Colocation(c) if c.score == Score::INF => top(&c.with).zip(top(&c.rsc)),
@@ -23,8 +24,7 @@ fn above<'a>(cib: &'a Cib, disk: &'a str) -> BTreeSet<&'a str> {
         Constraint::Colocation(_) | Constraint::Location(_) => None,
     });
     let ties = Vec::from_iter(ties);
-    let mut next = named::users(cib, disk);
-    let mut found = BTreeSet::from([disk]);
+    let mut found = BTreeSet::new();
     while let Some(id) = next.pop() {
         if found.insert(id) {
             next.extend(ties.iter().filter(|(lower, _)| *lower == id).map(|(_, upper)| upper));
@@ -33,20 +33,56 @@ fn above<'a>(cib: &'a Cib, disk: &'a str) -> BTreeSet<&'a str> {
     found
 }
 
-/// Refuses to make all resources leave a node on which an unmanaged one uses a volume.
+/// An unmanaged primitive that runs on a managed volume.
+struct Use<'a> {
+    service: &'a Tree<'a>,
+    prim: &'a Prim<'a>,
+    node: &'a str,
+    /// The outermost resource of the volume.
+    disk: &'a str,
+    /// That one, and all that may use the volume.
+    stack: &'a BTreeSet<&'a str>,
+}
+
+/// Refuses to stop resources on which an unmanaged one stands: its volume, or what lies between.
+pub(super) fn may_stop(status: &StatusReply, ids: &[&str]) -> Result<(), Refusal> {
+    let cib = &status.state.cib;
+    spare(status, |Use { service, prim, disk, stack, .. }| {
+        let mut earlier = service.prims().take_while(|one| one.primitive.id != prim.primitive.id);
+        let is_under = |id: &str| match cib.top_of(id).map(Resource::id) {
+            Some(top) if top == *disk => true,
+            Some(top) if top == service.id() => id == top,
+            Some(top) => stack.contains(top) && followers(cib, vec![top]).contains(service.id()),
+            None => false,
+        };
+        ids.iter().any(|id| is_under(id)) || earlier.any(|one| ids.contains(&&*one.primitive.id))
+    })
+}
+
+/// Refuses to take a resource off the nodes that `leaves` names. Each user of a volume takes the
+/// volume along.
+pub(super) fn may_move(
+    status: &StatusReply,
+    id: &str,
+    leaves: impl Fn(&str) -> bool,
+) -> Result<(), Refusal> {
+    let (state, cib) = (&status.state, &status.state.cib);
+    let top = cib.top_of(id).map_or(id, Resource::id);
+    let parts = named::primitives(cib, top);
+    let runs_on = |node: &str| parts.iter().any(|part| active_on(state, part).contains(&node));
+    spare(status, |on| leaves(on.node) && on.stack.contains(top) && runs_on(on.node))
+}
+
+/// Refuses to take all resources off a node on which an unmanaged one uses a volume.
 ///
 /// # Errors
 /// One does.
-pub fn may_leave(status: &StatusReply, node: &str) -> Result<(), Refusal> {
-    spare(status, |_, on| on == node)
+pub fn may_drain(status: &StatusReply, node: &str) -> Result<(), Refusal> {
+    spare(status, |on| on.node == node)
 }
 
-/// Refuses if an unmanaged resource runs on a volume that would stop or be demoted. `stops` gets
-/// the outermost resource of a volume, and a node.
-pub(super) fn spare(
-    status: &StatusReply,
-    stops: impl Fn(&str, &str) -> bool,
-) -> Result<(), Refusal> {
+/// Refuses with the first use that a change `hurts`.
+fn spare(status: &StatusReply, hurts: impl Fn(&Use<'_>) -> bool) -> Result<(), Refusal> {
     let (cib, picture) = (&status.state.cib, Picture::new(status));
     let managers = named::managers(cib);
     let all = || picture.resources.iter().flat_map(|top| top.prims().map(move |prim| (top, prim)));
@@ -57,24 +93,27 @@ pub(super) fn spare(
             && status.nodes.get(node).is_some_and(|line| line.online)
             && picture.nodes.iter().any(|row| row.name == node && !row.maintenance)
     };
-    for (service, prim) in all().filter(|(_, prim)| !is_managed(prim) && !is_disk(prim)) {
-        for (node, _) in prim.active.iter().filter(|(node, _)| acts_on(node)) {
-            let under = all().find(|(top, disk)| {
-                is_disk(disk)
-                    && is_managed(disk)
-                    && disk.role_on(node).is_some()
-                    && stops(top.id(), node)
-                    && above(cib, top.id()).contains(service.id())
-            });
-            if let Some((top, _)) = under {
-                return Err(refusal(service, prim, top.id(), node));
+    let left_alone = Vec::from_iter(all().filter(|(_, prim)| !is_managed(prim) && !is_disk(prim)));
+    if left_alone.is_empty() {
+        return Ok(());
+    }
+    for (top, volume) in all().filter(|(_, prim)| is_disk(prim) && is_managed(prim)) {
+        let disk = top.id();
+        let mut stack = followers(cib, named::users(cib, disk));
+        stack.insert(disk);
+        for &(service, prim) in left_alone.iter().filter(|(top, _)| stack.contains(top.id())) {
+            let nodes = prim.active.iter().map(|(node, _)| node.as_str());
+            let nodes = nodes.filter(|node| acts_on(node) && volume.role_on(node).is_some());
+            let mut uses = nodes.map(|node| Use { service, prim, node, disk, stack: &stack });
+            if let Some(hurt) = uses.find(&hurts) {
+                return Err(refusal(&hurt));
             }
         }
     }
     Ok(())
 }
 
-fn refusal(service: &Tree<'_>, prim: &Prim<'_>, disk: &str, node: &str) -> Refusal {
+fn refusal(Use { service, prim, node, disk, .. }: &Use<'_>) -> Refusal {
     let holder = |flag: &str| match prim.primitive.meta.get(flag) {
         Some(_) => prim.primitive.id.as_str(),
         None => service.id(),
@@ -86,6 +125,7 @@ fn refusal(service: &Tree<'_>, prim: &Prim<'_>, disk: &str, node: &str) -> Refus
         let id = holder("is-managed");
         (id, "not managed", format!("first: crm resource manage {id}"))
     };
-    let why = format!("{id} is {state} and runs on {node}, so {disk} cannot stop there");
+    let why =
+        format!("{id} is {state} and uses {disk} on {node}, so what it needs must stay there");
     Refusal::new(Code::InUse, why).about(id).remedy(remedy)
 }

@@ -6,6 +6,7 @@
 //!
 //! Nothing is done to a member before the one before it serves again with all its copies.
 
+use super::unmanaged::may_drain;
 use crate::problem::{self, Code as Trouble, Severity, few};
 use crate::record::{Advance, Asker, At, Next, Opening};
 use crate::safety::{Safety, Way};
@@ -220,7 +221,7 @@ fn hindrance(status: &StatusReply) -> Option<Hindrance> {
             Refusal::new(Code::WouldStop, format!("the cluster is not well: {}", problem.text));
         return Some(Hindrance::Stops(refusal.remedy(problem.remedy.clone())));
     }
-    if let Err(refusal) = super::unmanaged::spare(status, |_, _| true) {
+    if let Err(refusal) = status.nodes.keys().try_for_each(|node| may_drain(status, node)) {
         return Some(Hindrance::Stops(refusal));
     }
     let mut serving = status.nodes.iter().filter(|(_, line)| !line.standby);

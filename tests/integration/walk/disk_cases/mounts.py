@@ -142,7 +142,8 @@ def unmanaged_service_keeps_its_volume(o: Owner) -> None:
         o.rest()
         for line in ("snapshot rollback r0@s --yes", "volume move r0 alpha gamma",
                      "delete fs --force", "resource restart r0-disks", "resource move r0-disks",
-                     "resource ban r0-disks alpha", "node standby alpha --wait", "cluster stop"):
+                     "resource ban r0-disks alpha", "resource ban fs alpha",
+                     "node standby alpha --wait", "cluster stop --keep-daemons"):
             said = o.do(f"timeout 30 crm {line}")
             need(said.code and f"crm resource {end}" in said.text, f"{line}: {said.text}")
         o.must(f"crm resource {end}")
