@@ -690,7 +690,8 @@ fn no_job_takes_a_volume_from_under_an_unmanaged_service() {
     cluster.clone().begin(Operation::Drain { nodes: vec![other] }, false).unwrap();
     cluster.clone().begin(restart(), false).unwrap();
     let mut chain = Cluster::with_service();
-    let more = "primitive app Dummy\ncolocation app-with-db inf: app db\n";
+    let more = "primitive app Dummy\ncolocation app-with-db inf: app db
+        primitive first Dummy\norder db-after-first Mandatory: first db\n";
     let mut session = Session::new(Cib::clone(&chain.state.cib), 0);
     read("t", more, &mut session).unwrap();
     chain.commit(session.cib().clone(), false).unwrap();
@@ -705,10 +706,19 @@ fn no_job_takes_a_volume_from_under_an_unmanaged_service() {
             assert_eq!(refusal.remedy, "first: crm resource maintenance app off", "{id}");
         }
     }
+    // The volume stays, but what lies between does not.
+    let mut both = chain.clone();
+    set(&mut both, "db-disks", "is-managed", "false");
+    let again = |id: &str| Operation::Restart { resources: vec![id.to_owned()] };
+    let drain = Operation::Drain { nodes: vec![both.runs("app")[0].to_owned()] };
+    for operation in [again("db"), again("first"), drain] {
+        let refusal = both.clone().begin(operation, false).unwrap_err();
+        assert_eq!(refusal.remedy, "first: crm resource maintenance app off");
+    }
     // Nothing stands on what is at the top.
     set(&mut chain, "app", "maintenance", "false");
     set(&mut chain, "db", "maintenance", "true");
-    chain.begin(Operation::Restart { resources: vec!["app".to_owned()] }, false).unwrap();
+    chain.begin(again("app"), false).unwrap();
     // Then the cluster leaves the volume alone too.
     set(&mut cluster, "db-disks", "is-managed", "false");
     cluster.begin(Operation::Drain { nodes: vec![node] }, false).unwrap();

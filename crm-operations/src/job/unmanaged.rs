@@ -33,34 +33,36 @@ fn followers<'a>(cib: &'a Cib, mut next: Vec<&'a str>) -> BTreeSet<&'a str> {
     found
 }
 
-/// An unmanaged primitive that runs on a managed volume.
+/// An unmanaged primitive that uses a volume, on one node.
 struct Use<'a> {
     service: &'a Tree<'a>,
     prim: &'a Prim<'a>,
     node: &'a str,
     /// The outermost resource of the volume.
     disk: &'a str,
-    /// That one, and all that may use the volume.
-    stack: &'a BTreeSet<&'a str>,
+    /// The managed primitives there that it stands on: the volume's, and those between. Never none.
+    base: Vec<&'a str>,
 }
 
-/// Refuses to stop resources on which an unmanaged one stands: its volume, or what lies between.
+impl Use<'_> {
+    /// Returns whether a part of the base stops together with a resource.
+    fn needs(&self, cib: &Cib, id: &str) -> bool {
+        let Some(top) = cib.top_of(id).map(Resource::id) else { return false };
+        // A member of a group takes the later ones along, and those are not under the service.
+        if top == self.service.id() && id != top {
+            return self.base.contains(&id);
+        }
+        let stopping = followers(cib, vec![top]);
+        self.base.iter().filter_map(|id| cib.top_of(id)).any(|top| stopping.contains(top.id()))
+    }
+}
+
+/// Refuses to stop resources that an unmanaged one needs.
 pub(super) fn may_stop(status: &StatusReply, ids: &[&str]) -> Result<(), Refusal> {
-    let cib = &status.state.cib;
-    spare(status, |Use { service, prim, disk, stack, .. }| {
-        let mut earlier = service.prims().take_while(|one| one.primitive.id != prim.primitive.id);
-        let is_under = |id: &str| match cib.top_of(id).map(Resource::id) {
-            Some(top) if top == *disk => true,
-            Some(top) if top == service.id() => id == top,
-            Some(top) => stack.contains(top) && followers(cib, vec![top]).contains(service.id()),
-            None => false,
-        };
-        ids.iter().any(|id| is_under(id)) || earlier.any(|one| ids.contains(&&*one.primitive.id))
-    })
+    spare(status, |on| ids.iter().any(|id| on.needs(&status.state.cib, id)))
 }
 
-/// Refuses to take a resource off the nodes that `leaves` names. Each user of a volume takes the
-/// volume along.
+/// Refuses the same for a resource that `leaves` a node. Each user of a volume takes that along.
 pub(super) fn may_move(
     status: &StatusReply,
     id: &str,
@@ -69,8 +71,11 @@ pub(super) fn may_move(
     let (state, cib) = (&status.state, &status.state.cib);
     let top = cib.top_of(id).map_or(id, Resource::id);
     let parts = named::primitives(cib, top);
-    let runs_on = |node: &str| parts.iter().any(|part| active_on(state, part).contains(&node));
-    spare(status, |on| leaves(on.node) && on.stack.contains(top) && runs_on(on.node))
+    spare(status, |on| {
+        leaves(on.node)
+            && parts.iter().any(|part| active_on(state, part).contains(&on.node))
+            && (on.needs(cib, top) || followers(cib, named::users(cib, on.disk)).contains(top))
+    })
 }
 
 /// Refuses to take all resources off a node on which an unmanaged one uses a volume.
@@ -97,20 +102,41 @@ fn spare(status: &StatusReply, hurts: impl Fn(&Use<'_>) -> bool) -> Result<(), R
     if left_alone.is_empty() {
         return Ok(());
     }
-    for (top, volume) in all().filter(|(_, prim)| is_disk(prim) && is_managed(prim)) {
+    for (top, volume) in all().filter(|(_, prim)| is_disk(prim)) {
         let disk = top.id();
         let mut stack = followers(cib, named::users(cib, disk));
         stack.insert(disk);
         for &(service, prim) in left_alone.iter().filter(|(top, _)| stack.contains(top.id())) {
+            let under = Vec::from_iter(under(&picture, &stack, disk, service, prim));
             let nodes = prim.active.iter().map(|(node, _)| node.as_str());
-            let nodes = nodes.filter(|node| acts_on(node) && volume.role_on(node).is_some());
-            let mut uses = nodes.map(|node| Use { service, prim, node, disk, stack: &stack });
-            if let Some(hurt) = uses.find(&hurts) {
-                return Err(refusal(&hurt));
+            for node in nodes.filter(|node| acts_on(node) && volume.role_on(node).is_some()) {
+                let base =
+                    under.iter().filter(|one| is_managed(one) && one.role_on(node).is_some());
+                let base = Vec::from_iter(base.map(|one| one.primitive.id.as_str()));
+                let found = Use { service, prim, node, disk, base };
+                if !found.base.is_empty() && hurts(&found) {
+                    return Err(refusal(&found));
+                }
             }
         }
     }
     Ok(())
+}
+
+/// Returns the primitives of a volume's `stack` that come before one of `service`.
+fn under<'a>(
+    picture: &'a Picture<'a>,
+    stack: &BTreeSet<&str>,
+    disk: &str,
+    service: &'a Tree<'a>,
+    prim: &Prim<'_>,
+) -> impl Iterator<Item = &'a Prim<'a>> {
+    let cib = &picture.reply.state.cib;
+    let is_lower = move |id: &str| id == disk || followers(cib, vec![id]).contains(service.id());
+    let others = picture.resources.iter().filter(move |top| top.id() != service.id());
+    let lower = others.filter(move |top| stack.contains(top.id()) && is_lower(top.id()));
+    let earlier = service.prims().take_while(|one| one.primitive.id != prim.primitive.id);
+    lower.flat_map(Tree::prims).chain(earlier)
 }
 
 fn refusal(Use { service, prim, node, disk, .. }: &Use<'_>) -> Refusal {
