@@ -8,6 +8,9 @@
 //! 3. The superblock is stored without the block. Until then a write of the very bytes of the
 //!    damage would count as that after a crash, so it is not answered.
 //!
+//! A block with a read error is not listed, but takes the same steps. So it counts as unreadable
+//! until a write has really reached the disk.
+//!
 //! While damage is listed, no read bypasses the state machine, which alone has the list.
 
 use super::io::{Body, Kind, Op};
@@ -18,10 +21,10 @@ use crate::ids::OpId;
 impl<D: Clone> Engine<D> {
     /// Notes that a request begins to replace whole blocks. It holds their lock.
     pub(super) fn begin_rewrite(&mut self, id: OpId, (first, end): (u64, u64)) {
-        if self.unreadable.may_be_listed(first, end) {
+        if self.unreadable.may_be_listed(first, end)
+            || self.unreadable.first_in(first, end).is_some()
+        {
             self.rewrites.insert(id, (first, end));
-        } else {
-            self.unreadable.forget(first, end);
         }
     }
 

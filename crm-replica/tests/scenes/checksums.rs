@@ -208,6 +208,30 @@ fn a_block_stays_lost_if_its_repair_fails() {
     }
 }
 
+/// The superblock does not list such a block, so only the status names it.
+#[test]
+fn a_block_with_a_read_error_stays_unreadable_if_its_write_or_repair_fails() {
+    for is_repair in [false, true] {
+        let (mut stage, _) = written();
+        stage.cut(0, 1);
+        stage.allow(0, &[1], 1);
+        stage.write(0, 3 * EXTENT_BLOCKS, 1);
+        stage.bad.insert((0, 3));
+        assert_eq!((stage.read(0, 3), stage.engine(0).unreadable()), (None, 1));
+        stage.full.insert(0);
+        if is_repair {
+            // The resync does not end, so the peer is no spare.
+            stage.slow.insert((1, 3 * EXTENT_BLOCKS));
+            stage.mend();
+            stage.pass(6000);
+        } else {
+            stage.begin_write(0, 3, 1);
+            stage.settle();
+        }
+        assert_eq!(stage.engine(0).unreadable(), 1, "{is_repair}");
+    }
+}
+
 /// A read may come between a failure and the recall of the checksum.
 #[test]
 fn listed_damage_is_no_data_even_without_its_checksum() {
