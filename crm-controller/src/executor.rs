@@ -24,7 +24,6 @@ use crate::event::Effect;
 use crate::local_node::LocalNode;
 use crate::outbox::Outbox;
 use crm_core::cib::{Cib, Resource, Role, volume_of};
-use crm_core::report::ReplicaReport;
 use crm_core::status::{ExecStatus, NodeStatus, OpResult, ResourceHistory, Token, rc};
 use crm_core::store::{Command, State};
 use crm_policy::plan::{ActionKind, OpSpec};
@@ -184,15 +183,6 @@ impl Executor {
         self.own.status_mut().last_seq = self.own.seq();
         let status = Box::new(self.status().clone());
         out.propose(Command::SyncNode { node: me.name().clone(), status });
-        // The log only stores the reports in a status. It acts on those that are set, for example
-        // by keeping a former disk for lost blocks.
-        let prefix = ReplicaReport::attribute("");
-        let reports = self.status().attrs.iter().filter(|(name, _)| name.starts_with(&prefix));
-        let attrs = Vec::from_iter(reports.map(|(name, it)| (name.clone(), Some(it.clone()))));
-        if !attrs.is_empty() {
-            let (node, session) = (me.name().clone(), Some(me.session()));
-            out.propose(Command::SetAttrs { node, session, attrs });
-        }
         self.remotes.publish(me, out);
     }
 

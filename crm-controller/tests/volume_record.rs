@@ -3,7 +3,6 @@
 
 use crm_controller::{Controller, Effect, Event, Leadership, Peer, Start, VolumeSeen};
 use crm_core::cib::{AgentName, Cib, NvSet, Primitive, Replica, Resource, Role, Volume};
-use crm_core::report::ReplicaReport;
 use crm_core::status::{ExecStatus, NodeStatus, OpResult, ResourceHistory, Token};
 use crm_core::store::{
     BEHIND_PREFIX, Build, Checkpoint, Command, LocalRecord, Member, State, VolumeRecord,
@@ -918,24 +917,4 @@ fn a_cluster_with_an_older_member_gets_no_checkpoints() {
     let mut alpha = Alpha::new(&State { level: 4, ..state_at(0) });
     alpha.happens(at(1, seen(&[], true)));
     assert!(alpha.checkpoints().is_empty());
-}
-
-#[test]
-fn a_report_from_before_the_quorum_is_proposed_by_itself_after_the_status() {
-    let me = "alpha".to_owned();
-    let start = Start { me, session: 1, records: BTreeMap::new(), dice: 1, now_ms: 0 };
-    let mut alpha = Controller::new(start);
-    let name = ReplicaReport::attribute("r0");
-    let value = Some("lost blocks".to_owned());
-    let report = Event::SetAttr { name: name.clone(), value: value.clone() };
-    for event in [Event::State(Arc::new(state(&["alpha", "delta"]))), report, led(true)] {
-        alpha.handle(1, 1, event);
-    }
-    let mut after_status = std::iter::from_fn(|| alpha.poll())
-        .filter_map(|effect| if let Effect::Propose(it) = effect { Some(*it) } else { None })
-        .skip_while(|it| !matches!(it, Command::SyncNode { .. }));
-    let wanted = [(name, value)];
-    assert!(
-        after_status.any(|it| matches!(it, Command::SetAttrs { attrs, .. } if attrs == wanted))
-    );
 }

@@ -59,6 +59,11 @@ pub use state::{REVISIONS_KEPT, State};
 pub use storage::LEVEL_OF_POOLS;
 pub use volumes::LEVEL_OF_SESSIONS;
 
+/// Returns the volumes whose replica reports are among these attributes of a node.
+fn reported_volumes<'a>(names: impl Iterator<Item = &'a String>) -> Vec<String> {
+    names.filter_map(|name| ReplicaReport::volume_of(name)).map(str::to_owned).collect()
+}
+
 impl State {
     /// Applies one command of the log.
     pub fn apply(&mut self, command: Command) -> Outcome {
@@ -193,8 +198,19 @@ impl State {
             // The node's older "stopped" must not take the place of that probe.
             status.resources.retain(|key, h| h.may_run() || logged.resources.contains_key(key));
         }
+        let volumes = reported_volumes(status.attrs.keys());
         self.status.replace(node, status);
+        self.follow_reports(&volumes);
         self.done()
+    }
+
+    /// Acts on new reports about the replicas of these volumes. It does so in the entry that brings
+    /// them, because their node may die before the next one.
+    fn follow_reports(&mut self, volumes: &[String]) {
+        for volume in volumes {
+            self.keep_for_lost_blocks(volume);
+            self.note_own_writes(volume);
+        }
     }
 
     fn found(&mut self, name: String, uuid: String) -> Outcome {
@@ -323,18 +339,14 @@ impl State {
             },
             None => self.status.nodes.entry(node.to_owned()).or_default(),
         };
-        let volumes = attrs.iter().filter_map(|(name, _)| ReplicaReport::volume_of(name));
-        let volumes = Vec::from_iter(volumes.map(str::to_owned));
+        let volumes = reported_volumes(attrs.iter().map(|(name, _)| name));
         for (name, value) in attrs {
             match value {
                 Some(value) => status.attrs.insert(name, value),
                 None => status.attrs.remove(&name),
             };
         }
-        for volume in &volumes {
-            self.keep_for_lost_blocks(volume);
-            self.note_own_writes(volume);
-        }
+        self.follow_reports(&volumes);
         self.done()
     }
 
