@@ -300,6 +300,9 @@ pub struct NodeStatus {
     /// Of a remote or guest node: the connection over which this status was observed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub link: Option<Link>,
+    /// Another node was forced to go on since this status was published, so it proves nothing.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub before_force: bool,
 }
 
 impl NodeStatus {

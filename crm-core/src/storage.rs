@@ -42,9 +42,6 @@ pub struct Storage {
     /// known whose data that is.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub former: BTreeMap<String, BTreeMap<String, PoolDisk>>,
-    /// The generation of the last [`StorageEntry::Forced`].
-    #[serde(default, skip_serializing_if = "crate::cib::unused")]
-    pub forced: u64,
 }
 
 /// A disk in a pool.
@@ -293,7 +290,6 @@ impl Storage {
             && self.snapshots.is_empty()
             && self.adopted.is_empty()
             && self.former.is_empty()
-            && self.forced == 0
     }
 
     /// Returns the record of a disk.
@@ -442,11 +438,10 @@ pub enum StorageEntry {
     },
     /// A node has compared a site with the records.
     Survey(Survey),
-    /// A node was forced to go on, so the records may lack what the others did.
+    /// A node was forced to go on, so the records may lack what the others did. Only older logs
+    /// have this: see [`crate::store::State::begin_forced`].
     Forced {
-        /// The number of the generation that began then.
-        generation: u64,
-        /// The nodes that are online now.
+        /// The nodes whose part of the history the log has.
         online: BTreeSet<String>,
     },
 }

@@ -9,7 +9,7 @@
 use super::replica_reports::report;
 use super::state::State;
 use crate::cib::{Replica, Volume, pool_of};
-use crate::storage::{Cause, DUE, DiskId, Made, PoolDisk, Purpose, VolumeId};
+use crate::storage::{Cause, DUE, DiskId, KEPT_MS, Made, PoolDisk, Purpose, VolumeId};
 use crate::volume_status::{DiskState, Proof};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -38,7 +38,7 @@ fn is_worthless(disk: &PoolDisk) -> bool {
 impl State {
     /// Returns whether a node is online, as far as the log knows.
     pub(super) fn is_present(&self, node: &str) -> bool {
-        self.status.nodes.get(node).is_some_and(|one| one.session != 0)
+        self.status.nodes.get(node).is_some_and(|one| one.session != 0 && !one.before_force)
     }
 
     /// Returns whether a replica has every write, by the record and by what its node says of that
@@ -317,11 +317,18 @@ impl State {
         }
     }
 
-    /// Notes that a person has deleted the volume of these disks.
+    /// Notes that a person has just deleted the volume of these disks. That can be undone for a
+    /// day, so a former disk whose own time is over gets that day too.
     pub(super) fn abandon(&mut self, disks: &[DiskId]) {
+        let deleted_ms = self.revisions.last().map_or(0, |deletion| deletion.when_ms);
         for (node, path) in disks {
-            if let Some(disk) = Arc::make_mut(&mut self.storage).disk_mut(node, path) {
-                disk.abandoned = disk.may_stay();
+            let Some(disk) = Arc::make_mut(&mut self.storage).disk_mut(node, path) else {
+                continue;
+            };
+            // One that is doomed already would get no day.
+            disk.abandoned = disk.is_kept() || disk.may_stay() && !disk.ahead;
+            if let Purpose::Kept(until) = &mut disk.purpose {
+                *until = deleted_ms.saturating_add(KEPT_MS).max(*until);
             }
         }
     }

@@ -19,8 +19,12 @@ fn has_replica(side: &[Volume], volume: &Volume, own: &Replica) -> bool {
 
 impl Storage {
     /// Takes back what would remove a disk without a person, after a forced takeover.
-    pub(super) fn distrust(&mut self, generation: u64, online: &BTreeSet<String>) {
-        self.forced = generation;
+    fn distrust(&mut self, online: &BTreeSet<String>) {
+        // The others may have confirmed these. The copies that exist are found, and kept.
+        let pending = Vec::from_iter(self.snapshots.extract_if(.., |_, one| !one.complete));
+        for (node, path) in pending.iter().flat_map(|(_, one)| &one.copies) {
+            self.forget(node, path);
+        }
         for (node, disks) in self.disks.iter_mut().chain(&mut self.former) {
             let is_away = !online.contains(node);
             // If such a disk is still there, its node finds it.
@@ -80,6 +84,35 @@ impl Storage {
 }
 
 impl State {
+    /// Notes that the member with this raft id goes on with a log that may lack a part of the
+    /// history. No other entry may come first, or it could remove a disk on outdated grounds.
+    pub fn begin_forced(&mut self, by: u64) {
+        // An older member would get another state. `recall_forced` makes up for it.
+        if self.has_ids() {
+            let forced = self.members.iter().filter(|(_, member)| member.raft_id == by);
+            self.distrust(&forced.map(|(name, _)| name.clone()).collect());
+        }
+    }
+
+    /// Notes that a node was forced to go on before the cluster had ids, which it has just got.
+    pub fn recall_forced(&mut self) {
+        let present = self.status.nodes.keys().filter(|node| self.is_present(node));
+        self.distrust(&present.cloned().collect());
+    }
+
+    /// Stops to rely on what the log knows of the data on all nodes but these.
+    pub(super) fn distrust(&mut self, online: &BTreeSet<String>) {
+        Arc::make_mut(&mut self.storage).distrust(online);
+        self.doubt_absent_replicas(online);
+        // Such a replica may have been filled and written to since.
+        for known in self.replicas.values_mut() {
+            known.given_up.retain(|node| online.contains(node));
+        }
+        for (node, status) in &mut self.status.nodes {
+            status.before_force |= !online.contains(node);
+        }
+    }
+
     /// Returns what the other side needs for a merge. An older cluster has no such records.
     #[must_use]
     pub fn data_records(&self) -> Option<DataRecords> {

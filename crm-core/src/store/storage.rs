@@ -348,10 +348,7 @@ impl State {
                 self.doom(disks, Ground::Spare(&online));
             }
             StorageEntry::TakeBack { disks, day0 } => self.doom(disks, Ground::Unused(day0)),
-            StorageEntry::Forced { generation, online } => {
-                Arc::make_mut(&mut self.storage).distrust(generation, &online);
-                self.doubt_absent_replicas(&online);
-            }
+            StorageEntry::Forced { online } => self.distrust(&online),
             StorageEntry::Survey(survey) => self.survey(survey),
         }
         Ok(())

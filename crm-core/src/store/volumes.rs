@@ -243,7 +243,7 @@ impl State {
         let good = self.up_to_date(&old.name);
         let in_reach = |Replica { node, disk }: &Replica| {
             good.contains(node)
-                && self.status.nodes.get(node).is_some_and(|status| status.session != 0)
+                && self.is_present(node)
                 && self.storage.disk(node, disk).is_none_or(PoolDisk::exists)
         };
         match old.near().filter(|replica| in_reach(replica)).count() {

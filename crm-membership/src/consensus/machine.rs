@@ -244,8 +244,12 @@ impl Inside {
 
     /// Records a new generation. A repeated proposal of it changes nothing.
     fn begin(&mut self, at: u64, generation: &Generation) {
-        if self.generations.iter().all(|(_, known)| known.id != generation.id) {
-            self.generations.push((at, generation.clone()));
+        if self.generations.iter().any(|(_, known)| known.id == generation.id) {
+            return;
+        }
+        self.generations.push((at, generation.clone()));
+        if generation.cause.may_lack_history() {
+            Arc::make_mut(&mut self.state).begin_forced(generation.by);
         }
     }
 
@@ -260,7 +264,13 @@ impl Inside {
         let command: Command = serde_json::from_slice(&request.command).map_err(|e| {
             broken(format!("a committed command is unknown to this version of crm: {e}"))
         })?;
-        let outcome = Arc::make_mut(&mut self.state).apply(command);
+        let state = Arc::make_mut(&mut self.state);
+        let had_ids = state.has_ids();
+        let outcome = state.apply(command);
+        let was_forced = || self.generations.iter().any(|(_, one)| one.cause.may_lack_history());
+        if !had_ids && state.has_ids() && was_forced() {
+            state.recall_forced();
+        }
         self.outcomes.push_back((request.id, outcome.clone()));
         if self.outcomes.len() > OUTCOMES_KEPT {
             self.outcomes.pop_front();
@@ -367,7 +377,10 @@ mod formats;
 mod tests {
     use super::*;
     use crate::consensus::Request;
-    use crm_core::store::{Build, Member};
+    use crm_core::cib::Site;
+    use crm_core::storage::{DUE, Made, PoolDisk};
+    use crm_core::store::{Build, LEVEL_OF_IDS, Member};
+    use crm_quorum::lineage::{Cause, GenerationId};
 
     fn found(id: u128) -> Request {
         let command = Command::Found { name: "lab".into(), uuid: "u".into() };
@@ -408,6 +421,40 @@ mod tests {
         apply(&Command::Build { node, raft_id: 1, build }).unwrap();
         let refused = apply(&Command::Disarm { disarmed: None }).unwrap_err().to_string();
         assert!(refused.contains("this crm knows"), "{refused}");
+    }
+
+    /// The deletion may have been undone in the history that the forced log lacks.
+    #[test]
+    fn a_forced_generation_keeps_deleted_disks_as_soon_as_the_level_allows_it() {
+        for level in [LEVEL_OF_IDS - 1, LEVEL_OF_IDS] {
+            let dir = tempfile::tempdir().unwrap();
+            let machine = Machine::open(dir.path()).unwrap();
+            let apply = |command: &Command| {
+                let request = Request::of(serde_json::to_vec(command).unwrap());
+                machine.inside().apply(&request).unwrap()
+            };
+            let build = |level| Command::Build {
+                node: "n1".to_owned(),
+                raft_id: 1,
+                build: Build { level, version: "9".into() },
+            };
+            let member = Member::new(1, "n1:1".into());
+            apply(&Command::SetMember { name: "n1".to_owned(), member });
+            apply(&build(level));
+            let disk = PoolDisk::new(Site::parse("directory:/p").unwrap(), "r0", DUE, 1);
+            let disk = PoolDisk { abandoned: true, made: Made::For(1), ..disk };
+            let disks = [("n1".to_owned(), [("/p/r0".to_owned(), disk)].into())].into();
+            Arc::make_mut(&mut Arc::make_mut(&mut machine.inside().state).storage).disks = disks;
+            let is_spare = || machine.inside().state.is_spare("n1", "/p/r0", &[].into());
+
+            let cause = Cause::Forced { operator: "root".to_owned() };
+            let id = GenerationId([1; 16]);
+            let forced = Generation { number: 1, id, by: 1, evicted: [].into(), cause, at_ms: 0 };
+            machine.inside().begin(9, &forced);
+            assert_eq!(is_spare(), level < LEVEL_OF_IDS);
+            apply(&build(LEVEL_OF_IDS));
+            assert!(!is_spare(), "forced at level {level}");
+        }
     }
 
     #[tokio::test]

@@ -84,13 +84,20 @@ pub fn reclaim(status: &StatusReply, mut disks: Vec<DiskId>) -> Option<StorageEn
     (!disks.is_empty() || !due.is_empty()).then_some(StorageEntry::Reclaim { disks, online, due })
 }
 
-/// Returns the change that removes the disk of a replica that has moved, if nobody needs it. The
-/// copy has read each block.
+/// Returns the change that removes the disk of a replica that has moved, as soon as nobody needs
+/// it. The copy has read each block.
 pub(crate) fn release(status: &StatusReply, gone: &Replica) -> Option<Command> {
-    reclaim(status, pooled(&status.state, [gone])).map(Command::Storage)
+    let due = pooled(&status.state, [gone]);
+    if due.is_empty() || !status.state.has_ids() {
+        return reclaim(status, due).map(Command::Storage);
+    }
+    // It may not be spare at this moment, for example right after an election.
+    let disks = due.iter().filter(|(node, path)| may_go(status, node, path)).cloned().collect();
+    Some(Command::Storage(StorageEntry::Reclaim { disks, online: online(status), due }))
 }
 
-/// The same for a replica without a successor. Its disk is judged when the replica has left.
+/// Returns the change that ends the time of a spare disk whose replica leaves without a successor.
+/// The disk is judged again when the replica has left.
 pub(crate) fn release_later(status: &StatusReply, gone: &Replica) -> Option<Command> {
     Some(Command::Storage(match reclaim(status, pooled(&status.state, [gone]))? {
         StorageEntry::Reclaim { disks, online, .. } => {

@@ -58,6 +58,8 @@ impl Client {
     }
 
     async fn reclaim(&self, pool: Option<&str>) -> Result<String, Refusal> {
+        // An empty entry brings the state up to date. During a takeover, the answer would be wrong.
+        self.append(Command::All(Vec::new())).await?;
         let status = self.status().await?;
         let state = &status.state;
         let online = kept::online(&status);

@@ -7,11 +7,10 @@ use crate::change::Client;
 use crm_core::operation::{Operation, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::StatusReply;
-use crm_core::storage::{Cause, StorageEntry};
+use crm_core::storage::Cause;
 use crm_core::store::{Command, Decision};
 use crm_operations::job::Asker;
 use crm_operations::named;
-use crm_operations::storage::kept;
 use crm_operations::storage::snapshots::dated;
 use crm_operations::storage::split_brain::{Side, victim};
 use crm_operations::storage::steward::{Duty, MOVES_AT_ONCE, due, has_work};
@@ -67,9 +66,6 @@ async fn look(client: &Client, status: &StatusReply, memory: &mut Memory) {
     if duties.iter().any(|duty| matches!(duty, Duty::Record(_))) {
         duties = due(status, &lost, sure_ms.min(clocks::range(client).await.0));
     }
-    if let Some(entry) = forced(client, status) {
-        duties = vec![Duty::Record(entry)];
-    }
     for duty in duties {
         let last =
             before.iter().position(|(tried, ..)| *tried == duty).map(|at| before.swap_remove(at));
@@ -87,15 +83,6 @@ async fn look(client: &Client, status: &StatusReply, memory: &mut Memory) {
         }
         memory.tried.push((duty, Instant::now(), why));
     }
-}
-
-/// Returns the entry for a forced takeover that the records do not know yet. Until they do, they
-/// are no reason to remove a disk.
-fn forced(client: &Client, status: &StatusReply) -> Option<StorageEntry> {
-    let mut all = client.handle.standing().generations.into_iter();
-    let generation = all.rfind(|one| one.cause.may_lack_history())?.number;
-    (status.state.has_ids() && status.state.storage.forced < generation)
-        .then(|| StorageEntry::Forced { generation, online: kept::online(status) })
 }
 
 async fn carry_out(client: &Client, duty: &Duty) -> Result<(), Refusal> {

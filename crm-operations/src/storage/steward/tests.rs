@@ -1,10 +1,12 @@
 //! Tests of what the leader does by itself: the schedule, its retention, expiry and rebuilding.
 
 use super::{ABANDONED_MS, Duty, due};
+use crate::status::replicas;
+use crate::storage::kept;
 use crate::storage::snapshots::Occasion;
 use crate::test_cluster::{Cluster, NODES};
 use crm_core::cib::{Cib, Pool, Replica, Site};
-use crm_core::report::StatusReply;
+use crm_core::report::{ReplicaReport, StatusReply};
 use crm_core::storage::Stage;
 use crm_core::storage::{Cause, KEPT_MS, Purpose, StorageEntry};
 use crm_core::store::{Command, Decision, Outcome};
@@ -98,6 +100,10 @@ impl Scene {
 
     fn purposes(&self) -> Vec<Purpose> {
         self.0.state.storage.disks_of(NODES[0]).map(|(_, disk)| disk.purpose).collect()
+    }
+
+    fn set_online(&mut self, node: &str, online: bool) {
+        self.0.nodes.get_mut(node).unwrap().online = online;
     }
 
     fn in_sync(&mut self, nodes: &[&str]) {
@@ -249,7 +255,7 @@ fn the_newest_snapshot_before_a_resync_stays_until_the_replica_has_caught_up() {
 #[test]
 fn a_disk_that_a_file_has_left_out_stays_until_a_person_names_it() {
     let mut scene = Scene::new(&[]);
-    let disks = crate::storage::kept::of_volume(&scene.0.state, &scene.0.state.cib.volumes[0]);
+    let disks = kept::of_volume(&scene.0.state, &scene.0.state.cib.volumes[0]);
     scene.change(|cib| cib.volumes.clear());
     scene.look(100 * KEPT_MS);
     assert_eq!(scene.purposes(), [Purpose::Kept(KEPT_MS)]);
@@ -258,6 +264,81 @@ fn a_disk_that_a_file_has_left_out_stays_until_a_person_names_it() {
     assert_eq!(scene.purposes(), [Purpose::Kept(KEPT_MS)]);
     scene.look(KEPT_MS);
     assert_eq!(scene.purposes(), [Purpose::Doomed]);
+}
+
+/// It may have data that the volume lacks, and the deletion may be undone.
+#[test]
+fn a_former_disk_gets_the_day_of_its_deleted_volume() {
+    let mut scene = Scene::new(&[]);
+    let disks = kept::of_volume(&scene.0.state, &scene.0.state.cib.volumes[0]);
+    scene.change(|cib| cib.volumes[0].replicas.retain(|replica| replica.node != "alpha"));
+    let (online, due) = (BTreeSet::new(), disks.clone());
+    scene.apply(Command::Storage(StorageEntry::Reclaim { disks: Vec::new(), online, due }));
+    scene.change(|cib| cib.volumes.clear());
+    scene.apply(Command::Storage(StorageEntry::Abandon(disks)));
+    scene.look(KEPT_MS - 1);
+    assert_eq!(scene.purposes(), [Purpose::Kept(KEPT_MS)]);
+}
+
+#[test]
+fn a_forced_takeover_drops_what_the_others_may_have_carried_out() {
+    let mut scene = Scene::new(&[]);
+    scene.begin(occasion("unconfirmed", Cause::Person, 0, None), &NODES);
+    let (volume, node) = (VOLUME.to_owned(), "alpha".to_owned());
+    scene.apply(Command::DecideReplica { volume, node, decision: Decision::GiveUp });
+    scene.0.state.begin_forced(scene.0.state.members["delta"].raft_id);
+    assert_eq!(scene.0.state.replicas[VOLUME].given_up, BTreeSet::new());
+    scene.look(ABANDONED_MS + 1);
+    assert_eq!(scene.purposes(), [Purpose::Replica]);
+}
+
+#[test]
+fn the_old_disk_of_a_move_goes_as_soon_as_it_is_spare() {
+    let mut scene = Scene::new(&[]);
+    let gone = scene.0.state.cib.volumes[0].replicas[0].clone();
+    scene.set_online("delta", false);
+    let release = kept::release(&scene.0, &gone);
+    scene.change(|cib| cib.volumes[0].replicas.retain(|replica| *replica != gone));
+    release.into_iter().for_each(|release| scene.apply(release));
+    scene.look(1);
+    assert!(matches!(scene.purposes()[..], [Purpose::Kept(_)]));
+    scene.set_online("delta", true);
+    scene.look(2);
+    assert_eq!(scene.purposes(), [Purpose::Doomed]);
+}
+
+/// That is how the log learns what has happened while the node had no quorum, or no daemon.
+#[test]
+fn a_former_disk_stays_for_blocks_that_a_new_status_reports_as_lost() {
+    let mut scene = Scene::new(&[]);
+    scene.change(|cib| cib.volumes[0].replicas.retain(|replica| replica.node != "alpha"));
+    let whole = scene.0.state.status.nodes["delta"].clone();
+    let mut report = replicas::of(&scene.0, VOLUME, "delta").unwrap();
+    report.lost_blocks.push(3);
+    let mut damaged = whole.clone();
+    damaged.attrs.insert(ReplicaReport::attribute(VOLUME), serde_json::to_string(&report).unwrap());
+    for status in [damaged, whole] {
+        scene.apply(Command::SyncNode { node: "delta".to_owned(), status: Box::new(status) });
+    }
+    scene.look(KEPT_MS);
+    assert_eq!(scene.purposes(), [Purpose::Kept(KEPT_MS)]);
+}
+
+/// The log has the last status of a lost node until that is known to be gone.
+#[test]
+fn only_a_new_status_clears_a_replica_that_a_forced_takeover_has_left_out() {
+    for has_returned in [false, true] {
+        let mut scene = Scene::new(&[]);
+        let status = Box::new(scene.0.state.status.nodes["alpha"].clone());
+        scene.0.state.begin_forced(scene.0.state.members["delta"].raft_id);
+        if has_returned {
+            scene.apply(Command::SyncNode { node: "alpha".to_owned(), status });
+        }
+        scene.change(|cib| cib.volumes[0].replicas.retain(|replica| replica.node != "alpha"));
+        scene.look(KEPT_MS);
+        let purpose = if has_returned { Purpose::Doomed } else { Purpose::Kept(KEPT_MS) };
+        assert_eq!(scene.purposes(), [purpose]);
+    }
 }
 
 #[test]

@@ -1,4 +1,5 @@
 """A node is forced to go on alone. Its log then lacks what the others did with their disks."""
+from kit import exports
 from kit import status as st
 from kit.cluster import device
 from kit.host import until, within
@@ -197,6 +198,25 @@ def merge_open_job(o: Owner) -> None:
     need_data(o.read("r1", "beta"), data, "the volume")
 
 
+def leave_gamma(o: Owner) -> None:
+    """Forces gamma, which was off, to go on without the others."""
+    o.machines.off(*PAIR)
+    o.cluster.boot("gamma")
+    o.home = "gamma"
+    o.insist("crm node fence alpha --confirm && crm node fence beta --confirm", "gamma")
+    force(o, "gamma")
+
+
+def rejoin(o: Owner, node: str) -> None:
+    """Installs a node again, and lets it join gamma with its old pool."""
+    o.insist(f"crm cluster remove {node} --force", "gamma")
+    o.machines.install(node, ["var"])
+    until(f"{node} joins", lambda: o.cluster.join(node, "gamma"))
+    o.cluster.start_daemons(node)
+    until(f"{node} is online", lambda: st.online(o.status(), node))
+    o.must(f"crm pool create main directory:/data/main --node {node}", "gamma")
+
+
 @case("own", only="directory")
 def force_old_deletion(o: Owner) -> None:
     """The node that goes on knows of a deletion, but not that it was undone."""
@@ -208,17 +228,48 @@ def force_old_deletion(o: Owner) -> None:
     o.lose("gamma")
     o.must(f"crm undo {deletion} && crm resource start r0-disks --wait")
     data = write(o, "r0", "alpha")
-    o.machines.off(*PAIR)
-    o.cluster.boot("gamma")
-    o.home = "gamma"
-    o.insist("crm node fence alpha --confirm && crm node fence beta --confirm", "gamma")
-    force(o, "gamma")
-    o.insist("crm cluster remove alpha --force", "gamma")
+    leave_gamma(o)
     o.insist("crm cluster remove beta --force", "gamma")
-    o.machines.install("alpha", ["var"])
-    until("alpha joins", lambda: o.cluster.join("alpha", "gamma"))
-    o.cluster.start_daemons("alpha")
-    until("alpha is online", lambda: st.online(o.status(), "alpha"))
-    o.must("crm pool create main directory:/data/main --node alpha", "gamma")
+    rejoin(o, "alpha")
     until("its disk is found", lambda: st.disks(o.status(), "alpha") or not o.holders(data))
+    need_kept(o, data)
+
+
+@case("own", only="directory")
+def force_move_delete_undo(o: Owner) -> None:
+    """The old disk of a move has the newest data. Its service is deleted, and that is undone."""
+    o.filled("r0", nodes=("alpha", "gamma"))
+    serve(o, "r0")
+    o.rest()
+    o.lose("gamma")
+    data = write(o, "r0", "alpha")
+    leave_gamma(o)
+    rejoin(o, "beta")
+    until("the promotion", lambda: o.has_device("r0", "gamma"))
+    o.insist("crm volume move r0 alpha beta", "gamma")
+    o.must("crm delete r0-disks --force", "gamma")
+    deletion = o.status()["state"]["version"]
+    o.rest()
+    o.must(f"crm undo {deletion}", "gamma")
+    rejoin(o, "alpha")
+    until("its disk is found", lambda: st.disks(o.status(), "alpha") or not o.holders(data))
+    need_kept(o, data)
+
+
+@case("own", only="directory")
+def reclaim_right_after_force(o: Owner) -> None:
+    """The node that goes on has the last disk of a volume, and knows only of its deletion."""
+    data = o.filled("r0")
+    o.manage("r0")
+    file = exports.with_replica(o.export(), "r0", "beta", "gamma", "main")
+    o.must("crm delete r0-disks --force")
+    o.rest()
+    o.lose("beta")
+    o.must("crm apply -", text=file)
+    until("r0 is back", lambda: o.has_device("r0", "alpha"))
+    o.machines.off("alpha", "gamma")
+    o.cluster.boot("beta")
+    o.home = "beta"
+    o.insist("crm node fence alpha --confirm && crm node fence gamma --confirm", "beta")
+    o.insist("crm cluster force --accept-divergence && crm pool reclaim", "beta")
     need_kept(o, data)
