@@ -2,6 +2,7 @@
 //! certificate. `Join` is for new nodes with a token.
 
 use crate::authority::proposer::{Ask, Attempt, Proposer};
+use crate::authority::readmission::History;
 use crate::authority::{recovery, resignation, witness};
 use crate::consensus::{Snapshot, SnapshotMeta, Types, Vote};
 use crate::lifecycle::admission::Admission;
@@ -40,8 +41,12 @@ fn internal(error: impl std::fmt::Display) -> Status {
     Status::internal(error.to_string())
 }
 
+fn unreadable(error: impl std::fmt::Display) -> Status {
+    Status::invalid_argument(error.to_string())
+}
+
 fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, Status> {
-    postcard::from_bytes(body).map_err(|e| Status::invalid_argument(e.to_string()))
+    postcard::from_bytes(body).map_err(unreadable)
 }
 
 fn write<T: Serialize>(answer: &T) -> Result<Vec<u8>, Status> {
@@ -262,7 +267,12 @@ impl PeerService {
         let call = match raft_calls::call_of(request.get_ref().kind) {
             Some(call) => call,
             None if request.get_ref().kind == raft_calls::REJOIN => {
-                Call::Rejoin { empty: read(&request.get_ref().body)? }
+                let (empty, history) =
+                    postcard::take_from_bytes(&request.get_ref().body).map_err(unreadable)?;
+                if !history.is_empty() {
+                    read::<History>(history)?.may_return(self.context())?;
+                }
+                Call::Rejoin { empty }
             }
             None => {
                 let kind = request.get_ref().kind;

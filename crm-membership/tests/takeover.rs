@@ -156,3 +156,49 @@ async fn nothing_is_forced_while_the_other_may_live_unless_told_and_the_lines_me
         node.shutdown().await;
     }
 }
+
+/// Forces n3 to go on without a change that n1 has applied. n1 must not be taken back.
+async fn stays_out(after_an_election: bool) {
+    let world = World::new();
+    let [one, two, three] = world.cluster(3).await.try_into().unwrap();
+    state(&three, "all members", |s| s.members.len() == 3).await;
+    drop(three);
+    if after_an_election {
+        one.step_down().await;
+        leads(&two).await;
+    }
+    writes(&one, "n1", "dropped").await;
+    one.shutdown().await;
+    two.shutdown().await;
+    let three = reboots(&world, "n3").await;
+    for dead in ["n1", "n2"] {
+        three.confirmed_off(dead, u64::MAX, by_hand(), 1);
+    }
+    three.force("root", true).unwrap();
+    alone(&three).await;
+
+    let one = reboots(&world, "n1").await;
+    state(&one, "its own change", |s| has(s, "n1", "dropped")).await;
+    leadership(&one, LIMIT, |l| l.stale).await;
+    one.stopped();
+    // It asks four times a second.
+    let mut views = three.leadership();
+    let changes = views.wait_for(|l| !l.quorate || l.voters.len() > 1);
+    assert!(tokio::time::timeout(Duration::from_secs(4), changes).await.is_err());
+    assert!(one.leadership().borrow().stale);
+    writes(&three, "n3", "goes on").await;
+    for node in [one, three] {
+        node.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_with_changes_that_a_forced_log_lacks_is_not_taken_back() {
+    stays_out(false).await;
+}
+
+/// Both histories then have entries with the same term and index.
+#[tokio::test(flavor = "multi_thread")]
+async fn nor_is_it_if_its_leader_had_the_term_of_the_forced_one() {
+    stays_out(true).await;
+}

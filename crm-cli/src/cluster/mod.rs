@@ -71,6 +71,13 @@ pub(crate) fn run(shell: &mut Shell<'_>, command: ClusterCmd) -> Result<(), Fail
         ClusterCmd::Force { accept_divergence } => {
             let standing = shell.daemon.done(&Request::Force { accept_divergence })?;
             shell.ui.say(&standing);
+            if accept_divergence {
+                shell.ui.say(
+                    "warning: services start on the data of this node, which may lack the last \
+                     writes. The other nodes may have them: keep their disks, and do not start \
+                     them as they are if they have gone on without this node",
+                );
+            }
             Ok(())
         }
         ClusterCmd::Unblock => {

@@ -88,6 +88,12 @@ struct Memory {
     new_stamps: Option<reversion::Memory>,
 }
 
+impl Memory {
+    fn last_id(&self) -> Option<LogId> {
+        self.log.last_key_value().map(|(_, entry)| entry.log_id()).or(self.purged)
+    }
+}
+
 enum Write {
     Append(Vec<(u64, Vec<u8>)>),
     Vote(Vec<u8>),
@@ -251,6 +257,24 @@ impl LogStore {
         }
     }
 
+    /// Returns whether the log has no entry with this id. Of a purged one, that is not known.
+    pub(crate) fn lacks(&self, id: LogId) -> bool {
+        let memory = self.memory();
+        memory.purged.is_none_or(|purged| purged.index < id.index)
+            && memory.log.get(&id.index).is_none_or(|entry| entry.log_id != id)
+    }
+
+    /// Returns the id of the entry with this index, or else that of the last purged one.
+    pub(crate) fn id_at_or_purged(&self, index: u64) -> Option<LogId> {
+        let memory = self.memory();
+        memory.log.get(&index).map(|entry| entry.log_id).or(memory.purged)
+    }
+
+    /// Returns the id of the last entry, even if that is purged.
+    pub(crate) fn last_id(&self) -> Option<LogId> {
+        self.memory().last_id()
+    }
+
     /// Returns the generations in the log, with the indexes of their entries.
     pub(crate) fn generations(&self) -> Vec<(u64, Generation)> {
         self.memory().log.values().filter_map(generation_in).collect()
@@ -269,9 +293,8 @@ impl LogStore {
     /// Returns how far the log is.
     pub(crate) fn progress(&self) -> Progress {
         let memory = self.memory();
-        let last = memory.log.last_key_value().map(|(_, entry)| entry.log_id()).or(memory.purged);
         let term = memory.vote.map_or(0, |vote| vote.leader_id.term);
-        Progress { writes: memory.writes, term, last: last.map(position_of) }
+        Progress { writes: memory.writes, term, last: memory.last_id().map(position_of) }
     }
 
     /// Returns the stamps that were stored at the start.
@@ -507,8 +530,7 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
         let memory = self.memory();
-        let last = memory.log.last_key_value().map(|(_, entry)| entry.log_id());
-        Ok(LogState { last_purged_log_id: memory.purged, last_log_id: last.or(memory.purged) })
+        Ok(LogState { last_purged_log_id: memory.purged, last_log_id: memory.last_id() })
     }
 
     async fn get_log_reader(&mut self) -> Self {

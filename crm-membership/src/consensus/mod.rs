@@ -11,6 +11,6 @@ pub(crate) mod types;
 
 pub(crate) use machine::Raft;
 pub(crate) use types::{
-    Metrics, Peer, Request, Snapshot, SnapshotData, SnapshotMeta, StoredMembership, Types, Vote,
-    position_of, voters_of,
+    LogId, Metrics, Peer, Request, Snapshot, SnapshotData, SnapshotMeta, StoredMembership, Types,
+    Vote, position_of, voters_of,
 };

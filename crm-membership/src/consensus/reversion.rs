@@ -63,6 +63,10 @@ impl Lookout {
         result
     }
 
+    pub(crate) const fn log(&self) -> &LogStore {
+        &self.log
+    }
+
     /// Returns how far this node's log is.
     pub(crate) fn progress(&self) -> Progress {
         self.log.progress()

@@ -2,6 +2,7 @@
 //! the cluster, and has a greeting.
 
 use super::caller;
+use crate::authority::readmission::History;
 use crate::consensus::{Peer, Raft, Snapshot, SnapshotData, SnapshotMeta, Types, Vote};
 use crate::transport::node_context::NodeContext;
 use crm_proto::pb;
@@ -93,7 +94,9 @@ pub(crate) async fn rejoin(context: &Arc<NodeContext>, raft: &Raft, of: u64) -> 
     let peer = context.members().remove(&of).ok_or("it is no member")?;
     let empty = raft.metrics().borrow_watched().last_log_index.is_none();
     let connection = Connection { context: Arc::clone(context), target: of, peer };
-    let asked: Result<(), _> = connection.call(REJOIN, &empty, REJOIN_LIMIT).await;
+    // Older versions read and send only the first value.
+    let question = (empty, History::of(context));
+    let asked: Result<(), _> = connection.call(REJOIN, &question, REJOIN_LIMIT).await;
     asked.map_err(|e| e.to_string())
 }
 
