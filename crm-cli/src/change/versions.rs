@@ -94,6 +94,7 @@ pub(crate) fn undo(
     let earlier = all.first().unwrap_or(&number).saturating_sub(1);
     for number in all.into_iter().rev() {
         let (made, before) = (stored(shell, number)?, stored(shell, number.saturating_sub(1))?);
+        refuse_namesakes(&before.cib, &made.cib, &cib)?;
         cib =
             merge(Some(&made.cib), &cib, &before.cib, &Choices::default()).map_err(|trouble| {
                 let why = format!("version {number} and a later one overlap: {trouble}");
@@ -102,6 +103,20 @@ pub(crate) fn undo(
     }
     let message = format!("crm undo {number}");
     go_back(shell, &now, Earlier { cib, undone: number..=number, message }, how)
+}
+
+/// Refuses to undo the deletion of a volume whose name has other data now. No version brings the
+/// deleted data back, and a pool removes it after a day.
+fn refuse_namesakes(before: &Cib, made: &Cib, now: &Cib) -> Result<(), Fail> {
+    let is_replaced = |old: &&Volume| {
+        made.volume(&old.name).is_none()
+            && now.volume(&old.name).is_some_and(|new| new.day0 != old.day0)
+    };
+    let Some(Volume { name, .. }) = before.volumes.iter().find(is_replaced) else { return Ok(()) };
+    Err(Fail::with_remedy(
+        format!("nothing was changed: {name} has other data now than the volume that was deleted"),
+        "`crm pool status` shows the disks that are still kept; `crm pool recover NODE:PATH` saves one",
+    ))
 }
 
 /// `crm revert`: returns to a version. Like a file, it does not end a drain or a stop.

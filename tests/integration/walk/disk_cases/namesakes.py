@@ -38,6 +38,23 @@ def retention_of_namesake(o: Owner) -> None:
 
 
 @case()
+def undo_beside_namesake(o: Owner) -> None:
+    """`undo` cannot bring back a volume whose name is taken. Its advice saves the data."""
+    data = o.filled("taken")
+    disk = o.replicas("taken")["alpha"]
+    o.manage("taken")
+    o.must("crm delete taken-disks --force")
+    o.rest()
+    deletion = o.status()["state"]["version"]
+    o.filled("taken")
+    said = o.do(f"crm undo {deletion}")
+    need(said.code and "crm pool recover" in said.text, said.text)
+    key = o.must(f"crm pool recover alpha:{disk}").split("the snapshot ")[1].split(";")[0]
+    o.day()
+    need_data(o.backup(key, "alpha"), data, "the recovered disk")
+
+
+@case()
 def rollback_namesake(o: Owner) -> None:
     """A new volume has the name of a deleted one. It is not rolled back to that one's snapshot."""
     o.filled("name")
