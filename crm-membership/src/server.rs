@@ -2,7 +2,6 @@
 //! certificate. `Join` is for new nodes with a token.
 
 use crate::authority::proposer::{Ask, Attempt, Proposer};
-use crate::authority::readmission::History;
 use crate::authority::{recovery, resignation, witness};
 use crate::consensus::{Snapshot, SnapshotMeta, Types, Vote};
 use crate::lifecycle::admission::Admission;
@@ -15,6 +14,7 @@ use crate::transport::address_probe;
 use crate::transport::caller;
 use crate::transport::node_context::{LeaderSign, NodeContext};
 use crate::transport::raft_calls;
+use crate::transport::readmission::History;
 use crm_core::store::Outcome;
 use crm_proto::pb;
 use crm_quorum::reversion::Support;

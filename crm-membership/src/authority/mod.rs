@@ -5,7 +5,6 @@ pub(crate) mod leadership;
 pub(crate) mod lease;
 pub(crate) mod membership_tasks;
 pub(crate) mod proposer;
-pub(crate) mod readmission;
 pub(crate) mod recovery;
 pub(crate) mod resignation;
 pub(crate) mod votes;

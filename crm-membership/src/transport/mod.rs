@@ -8,5 +8,6 @@ pub(crate) mod heartbeat;
 pub(crate) mod listen;
 pub(crate) mod node_context;
 pub(crate) mod raft_calls;
+pub(crate) mod readmission;
 pub(crate) mod route;
 pub(crate) mod strangers;

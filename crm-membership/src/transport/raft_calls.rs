@@ -2,9 +2,9 @@
 //! the cluster, and has a greeting.
 
 use super::caller;
-use crate::authority::readmission::History;
 use crate::consensus::{Peer, Raft, Snapshot, SnapshotData, SnapshotMeta, Types, Vote};
 use crate::transport::node_context::NodeContext;
+use crate::transport::readmission::History;
 use crm_proto::pb;
 use crm_quorum::reversion::Support;
 use crm_quorum::takeover::Call;
