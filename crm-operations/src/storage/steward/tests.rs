@@ -272,8 +272,8 @@ fn a_former_disk_gets_the_day_of_its_deleted_volume() {
     let mut scene = Scene::new(&[]);
     let disks = kept::of_volume(&scene.0.state, &scene.0.state.cib.volumes[0]);
     scene.change(|cib| cib.volumes[0].replicas.retain(|replica| replica.node != "alpha"));
-    let (online, due) = (BTreeSet::new(), disks.clone());
-    scene.apply(Command::Storage(StorageEntry::Reclaim { disks: Vec::new(), online, due }));
+    let due = StorageEntry::Reclaim { disks: Vec::new(), online: [].into(), due: disks.clone() };
+    scene.apply(Command::Storage(due));
     scene.change(|cib| cib.volumes.clear());
     scene.apply(Command::Storage(StorageEntry::Abandon(disks)));
     scene.look(KEPT_MS - 1);
@@ -284,7 +284,8 @@ fn a_former_disk_gets_the_day_of_its_deleted_volume() {
 fn a_forced_takeover_drops_what_the_others_may_have_carried_out() {
     let mut scene = Scene::new(&[]);
     scene.begin(occasion("unconfirmed", Cause::Person, 0, None), &NODES);
-    let (volume, node) = (VOLUME.to_owned(), "alpha".to_owned());
+    let volume = VOLUME.to_owned();
+    let node = "alpha".to_owned();
     scene.apply(Command::DecideReplica { volume, node, decision: Decision::GiveUp });
     scene.0.state.begin_forced(scene.0.state.members["delta"].raft_id);
     assert_eq!(scene.0.state.replicas[VOLUME].given_up, BTreeSet::new());
