@@ -79,7 +79,7 @@ pub struct PoolDisk {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub abandoned: bool,
     /// It may have data that its volume lacks: that has gone on with older data, has lost blocks,
-    /// or has had a split brain.
+    /// or has had a split brain. Or its node has been out of the cluster.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ahead: bool,
     /// It is doomed only because its volume had so many good copies, up to two. Each attempt to

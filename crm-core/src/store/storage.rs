@@ -277,9 +277,8 @@ impl State {
             let old = self.cib.volume(&volume.name);
             if old.is_none() && !id.is_unknown() {
                 // Its deletion is taken back, also for the disks that it had before.
-                let all = storage.disks.values_mut().chain(storage.former.values_mut());
-                let own = all.flat_map(BTreeMap::values_mut).filter(|disk| disk.volume_id == id);
-                own.for_each(|disk| disk.abandoned = false);
+                let all = storage.disks.values_mut().flat_map(BTreeMap::values_mut);
+                all.filter(|disk| disk.volume_id == id).for_each(|disk| disk.abandoned = false);
             }
             let mut deleted = self.retired.iter().map(|old| &old.volume);
             let last = deleted.rfind(|v| v.replicas.iter().any(|r| volume.replicas.contains(r)));
@@ -338,7 +337,6 @@ impl State {
             StorageEntry::Delete { snapshot, id } => {
                 found(&snapshot, id).ok_or(Outcome::Stale)?;
                 self.keep_copies(&snapshot, &BTreeSet::new());
-                self.abandon_former_copies((snapshot, id));
             }
             StorageEntry::Pass { snapshot, to } => self.pass_snapshot(&snapshot, &to)?,
             StorageEntry::Free(disks) => self.doom(disks, Ground::Named),

@@ -3,7 +3,7 @@
 
 use super::state::State;
 use crate::cib::Site;
-use crate::storage::{DUE, Made, PoolDisk, Purpose, Survey, VolumeId};
+use crate::storage::{Cause, DUE, Made, PoolDisk, Purpose, Survey, VolumeId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -21,13 +21,16 @@ impl State {
                 PoolDisk { made: Made::For(0), ..PoolDisk::new(site.clone(), label, DUE, 0) }
             };
             let mut record = former.unwrap_or_else(stray);
+            // What a rollback has left looks like a replica, so another cluster may have used it.
             if let Some((key, id)) = record.copy_of.clone()
                 && let Some(snapshot) = storage.snapshots.get_mut(&key).filter(|one| one.id == id)
+                && snapshot.cause != Cause::Rollback
                 && !snapshot.copies.contains_key(&node)
             {
                 snapshot.copies.insert(node.clone(), path.clone());
                 record.purpose = Purpose::Snapshot;
                 record.copy_of = None;
+                record.ahead = false;
             }
             storage.disks.entry(node.clone()).or_default().entry(path).or_insert(record).missing =
                 false;
@@ -61,18 +64,8 @@ impl State {
         self.keep_for_lost_rollbacks(|on, copy| (on, copy) == (node, path));
     }
 
-    /// Notes that a snapshot is deleted, for the copies on nodes that have left the cluster.
-    pub(super) fn abandon_former_copies(&mut self, snapshot: (String, u64)) {
-        let deleted = Some(snapshot);
-        let all =
-            Arc::make_mut(&mut self.storage).former.values_mut().flat_map(BTreeMap::values_mut);
-        for disk in all.filter(|disk| disk.copy_of == deleted) {
-            disk.abandoned = true;
-            disk.copy_of = None;
-        }
-    }
-
-    /// Remembers the disks of a node that leaves the cluster.
+    /// Remembers the disks of a node that leaves the cluster. The log does not learn what happens
+    /// to them next: another cluster may recover one, and write to it. So each counts as ahead.
     pub(super) fn remember_disks(&mut self, node: &str) {
         let storage = &self.storage;
         let record = |(path, disk): (&String, &PoolDisk)| {
@@ -83,9 +76,8 @@ impl State {
                 .or_else(|| disk.copy_of.clone().filter(|_| disk.is_kept()));
             // A copy of a snapshot is not spare because its volume is well.
             let volume_id = if of.is_some() { VolumeId::default() } else { disk.volume_id };
-            let abandoned = disk.abandoned || disk.purpose == Purpose::Doomed && !disk.may_stay();
             let kept = PoolDisk { purpose: DUE, spare_beside: None, ..disk.clone() };
-            (path.clone(), PoolDisk { volume_id, abandoned, copy_of, ..kept })
+            (path.clone(), PoolDisk { volume_id, copy_of, abandoned: false, ahead: true, ..kept })
         };
         let own = Vec::from_iter(storage.disks_of(node).filter(|(_, d)| d.exists()).map(record));
         if !own.is_empty() {
