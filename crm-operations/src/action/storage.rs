@@ -192,8 +192,9 @@ mod tests {
     use crate::overview::{Health, Overview};
     use crate::test_cluster::{Cluster, NODES, create};
     use crm_core::cib::{Cib, Pool, Site};
-    use crm_core::storage::{PoolReport, StorageEntry};
+    use crm_core::storage::{Made, PoolReport, StorageEntry};
     use serde_json::{Value, json};
+    use std::sync::Arc;
 
     fn report(cluster: &mut Cluster, node: &str, free_mib: u64) {
         let (total_bytes, free_bytes) = (100 << 20, free_mib << 20);
@@ -248,6 +249,27 @@ mod tests {
                 ("db-data".to_owned(), cluster.state.volumes["db-data"].epoch + 1);
             cluster.state.apply(Command::VolumeInSync { volume, epoch, in_sync, day0: 0 });
             assert!(!plan.holds(&cluster.state));
+        }
+    }
+
+    #[test]
+    fn a_snapshot_does_not_count_if_its_volume_has_other_data_or_has_grown() {
+        let cluster = pooled(2);
+        let at = Occasion { name: "a", cause: Cause::Person, now_ms: 0, keep_ms: None, unique: 1 };
+        let plan = snapshots::plan(&cluster.status(), "db-data", at).unwrap();
+        let changes: [fn(&mut State); 3] = [
+            |state| Arc::make_mut(&mut state.cib).volumes[0].day0 += 1,
+            |state| state.replicas.get_mut("db-data").unwrap().id.0 += 1,
+            |state| {
+                Arc::make_mut(&mut state.cib).volumes[0].size_bytes *= 2;
+                let all = Arc::make_mut(&mut state.storage).disks.values_mut().flatten();
+                all.for_each(|(_, disk)| disk.made = Made::For(2 * disk.size_bytes));
+            },
+        ];
+        for change in changes {
+            let mut state = cluster.state.clone();
+            change(&mut state);
+            assert!(!plan.holds(&state));
         }
     }
 

@@ -124,17 +124,28 @@ pub struct Planned {
     pub is_at_rest: bool,
     /// The epoch of the in-sync record. `None`: the copy may be old.
     epoch: Option<u64>,
+    /// What the name of the volume stood for.
+    data: Option<(VolumeId, u64)>,
 }
 
 impl Planned {
-    /// Returns whether the head has been up to date from the plan until this state. Otherwise it
-    /// may have lost its data and got older data before its copy was made.
+    /// Returns whether the head's copy is what the record says, if it was made between the plan and
+    /// this state. The name may stand for other data by now, the volume may have outgrown the
+    /// record, or the head may have lost its data and got older data.
     #[must_use]
     pub fn holds(&self, state: &State) -> bool {
-        let volume = &self.snapshot.volume;
-        self.epoch.is_none()
-            || self.epoch == epoch(state, volume) && state.up_to_date(volume).contains(&self.head)
+        let name = &self.snapshot.volume;
+        let size = state.cib.volume(name).map(|volume| state.storage.usable_size(volume));
+        let is_current = self.epoch == epoch(state, name)
+            && state.up_to_date(name).contains(&self.head)
+            && size == Some(self.snapshot.size_bytes);
+        self.data == data(state, name) && (self.epoch.is_none() || is_current)
     }
+}
+
+/// Returns the id and the first generation of a volume. A namesake or a rollback changes them.
+fn data(state: &State, name: &str) -> Option<(VolumeId, u64)> {
+    state.cib.volume(name).map(|volume| (state.volume_id(name), volume.day0))
 }
 
 fn epoch(state: &State, volume: &str) -> Option<u64> {
@@ -171,7 +182,14 @@ pub fn plan(status: &StatusReply, name: &str, occasion: Occasion<'_>) -> Result<
     let head = primary.or_else(|| snapshot.copies.keys().next());
     let head = head.filter(|node| snapshot.copies.contains_key(*node)).cloned();
     let head = head.ok_or_else(|| cannot(name, &reasons))?;
-    Ok(Planned { head, snapshot, left_out: reasons, is_at_rest: false, epoch: epoch(state, name) })
+    Ok(Planned {
+        head,
+        snapshot,
+        left_out: reasons,
+        is_at_rest: false,
+        epoch: epoch(state, name),
+        data: data(state, name),
+    })
 }
 
 /// Plans a snapshot of what one replica holds, which may be old.
@@ -189,7 +207,14 @@ pub fn plan_one(
     let path = path.map_err(|why| cannot(name, &[format!("{node}: {why}")]))?;
     snapshot.copies.insert(node.to_owned(), path);
     let is_at_rest = state.replicas.get(name).is_some_and(|known| known.given_up.contains(node));
-    Ok(Planned { snapshot, head: node.to_owned(), left_out: Vec::new(), is_at_rest, epoch: None })
+    Ok(Planned {
+        snapshot,
+        head: node.to_owned(),
+        left_out: Vec::new(),
+        is_at_rest,
+        epoch: None,
+        data: data(state, name),
+    })
 }
 
 /// Returns a replica of a new volume beside each copy of a snapshot whose node is online.

@@ -215,14 +215,15 @@ impl Round<'_> {
         self.heads().is_subset(&self.copies)
     }
 
-    /// Gives up each head that may not have been up to date when its copy was made.
+    /// Gives up each head whose copy may not be what was planned.
     async fn check_heads(&mut self) -> Result<(), Refusal> {
         // After an entry of its own, this node knows all earlier ones.
         self.client.append(Command::All(Vec::new())).await?;
         let state = self.client.handle.state().borrow().clone();
         for (at, Planned { head, .. }) in self.plans.iter().enumerate() {
             if !self.plans[at].holds(&state) {
-                let why = format!("{head}: the replicas in sync have changed meanwhile");
+                let why =
+                    format!("{head}: the volume or its replicas in sync have changed meanwhile");
                 self.give_up((at, head.clone()), why);
             }
         }
