@@ -86,8 +86,8 @@ pub struct PoolDisk {
     /// remove it needs as many again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spare_beside: Option<usize>,
-    /// The key and the id of the snapshot that it was a copy of when its node left the cluster.
-    /// This stays if the node returns, and the log no longer has that snapshot.
+    /// The key and the id of the snapshot that it was a copy of, until that expired or its node left
+    /// the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy_of: Option<(String, u64)>,
     /// The snapshot that it is made from. Unlike `origin`, this stays.
@@ -407,6 +407,9 @@ pub enum StorageEntry {
         snapshot: String,
         /// Its id.
         id: u64,
+        /// No person has named it: its time is over, or a newer one has replaced it.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        expired: bool,
     },
     /// Makes a snapshot one of another volume.
     Pass {

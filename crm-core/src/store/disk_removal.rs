@@ -9,7 +9,7 @@
 use super::replica_reports::report;
 use super::state::State;
 use crate::cib::{Replica, Volume, pool_of};
-use crate::storage::{Cause, DUE, DiskId, KEPT_MS, Made, PoolDisk, Purpose, VolumeId};
+use crate::storage::{Cause, DUE, DiskId, KEPT_MS, Made, PoolDisk, Purpose, Snapshot, VolumeId};
 use crate::volume_status::{DiskState, Proof};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,9 +21,9 @@ pub(super) enum Ground<'a> {
     Named,
     /// It is a copy of a snapshot that is deleted, or was never confirmed.
     SnapshotGone,
-    /// It is a copy of a snapshot that the cluster has taken by itself, and that is deleted. The
-    /// volume with this id stands in for it.
-    Superseded(VolumeId),
+    /// It is a copy of this snapshot, which the cluster has taken, and which has expired. Its
+    /// volume stands in for it.
+    Superseded(&'a Snapshot),
     /// It was made for the new volume with this first generation, which nobody has used.
     Unused(u64),
     /// Nobody needs it, if these nodes are online.
@@ -196,17 +196,16 @@ impl State {
                 Ground::Spare(_) if is_worthless(disk) => (false, None),
                 Ground::Spare(online) if !online.contains(&node) => (true, None),
                 Ground::Spare(online) => (false, Some(self.other_copies(&node, &path, online))),
-                Ground::Superseded(_) => {
-                    let is_prompt = self.is_present(&node) && self.is_in_order(&node, &path);
-                    (false, (!is_prompt).then_some(1))
-                }
+                // A node that counts as online may have just died.
+                Ground::Superseded(_) => (false, Some(1)),
                 Ground::Named | Ground::SnapshotGone | Ground::Unused(_) => (false, None),
             };
             if goes && let Some(disk) = Arc::make_mut(&mut self.storage).disk_mut(&node, &path) {
                 disk.purpose = if waits { DUE } else { Purpose::Doomed };
                 (disk.trouble, disk.spare_beside) = (None, beside.map(|count| count.min(2)));
-                if let (Ground::Superseded(id), Some(_)) = (ground, beside) {
-                    disk.volume_id = id;
+                if let Ground::Superseded(snapshot) = ground {
+                    disk.volume_id = snapshot.volume_id;
+                    disk.copy_of = Some((snapshot.key(), snapshot.id));
                 }
             }
         }
@@ -228,8 +227,11 @@ impl State {
             }
         };
         set(self, PoolDisk { purpose: DUE, spare_beside: None, trouble: None, ..doomed.clone() });
-        let goes = is_worthless(&doomed)
-            || self.is_spare(node, path, online) && self.other_copies(node, path, online) >= wanted;
+        // A schedule must not fill the pool while a replica waits for its data.
+        let is_spare =
+            doomed.copy_of.is_some() && !doomed.ahead || self.is_spare(node, path, online);
+        let goes =
+            is_worthless(&doomed) || is_spare && self.other_copies(node, path, online) >= wanted;
         if goes {
             set(self, doomed);
         }

@@ -58,12 +58,7 @@ impl Storage {
 
 impl State {
     /// Removes the copies of a snapshot that are not on these nodes, and one without copies.
-    fn keep_copies(&mut self, key: &str, nodes: &BTreeSet<String>) {
-        let is_own = |one: &&Snapshot| {
-            self.has_ids() && one.complete && one.cause != Cause::Person && self.is_of_present(one)
-        };
-        let own = self.storage.snapshots.get(key).filter(is_own);
-        let ground = own.map_or(Ground::SnapshotGone, |one| Ground::Superseded(one.volume_id));
+    fn keep_copies(&mut self, key: &str, nodes: &BTreeSet<String>, ground: Ground<'_>) {
         let snapshots = &mut Arc::make_mut(&mut self.storage).snapshots;
         let Some(mut snapshot) = snapshots.remove(key) else { return };
         let gone = Vec::from_iter(snapshot.copies.extract_if(.., |node, _| !nodes.contains(node)));
@@ -332,11 +327,15 @@ impl State {
             StorageEntry::Begin(snapshot) => self.begin_snapshot(*snapshot)?,
             StorageEntry::Confirm { snapshot, id, nodes } => {
                 found(&snapshot, id).filter(|one| !one.complete).ok_or(Outcome::Stale)?;
-                self.keep_copies(&snapshot, &nodes);
+                self.keep_copies(&snapshot, &nodes, Ground::SnapshotGone);
             }
-            StorageEntry::Delete { snapshot, id } => {
-                found(&snapshot, id).ok_or(Outcome::Stale)?;
-                self.keep_copies(&snapshot, &BTreeSet::new());
+            StorageEntry::Delete { snapshot, id, expired } => {
+                let one = found(&snapshot, id).ok_or(Outcome::Stale)?.clone();
+                let is_own = self.has_ids() && one.cause != Cause::Person;
+                let is_superseded = expired && is_own && self.is_of_present(&one);
+                let ground =
+                    if is_superseded { Ground::Superseded(&one) } else { Ground::SnapshotGone };
+                self.keep_copies(&snapshot, &BTreeSet::new(), ground);
             }
             StorageEntry::Pass { snapshot, to } => self.pass_snapshot(&snapshot, &to)?,
             StorageEntry::Free(disks) => self.doom(disks, Ground::Named),

@@ -189,7 +189,8 @@ fn removal(at: At<'_>, draft: &Volume, passed: Option<&Snapshot>) -> Advance {
     let mut rest = Cib::clone(&at.state().cib);
     rest.volumes.retain(|other| other.name != draft.name);
     let own = state.own_snapshots(&draft.name).into_iter().filter(|one| Some(*one) != passed);
-    let entries = own.map(|one| StorageEntry::Delete { snapshot: one.key(), id: one.id });
+    let entries =
+        own.map(|one| StorageEntry::Delete { snapshot: one.key(), id: one.id, expired: false });
     let back = StorageEntry::TakeBack { disks: kept::of_volume(state, draft), day0: draft.day0 };
     let step = at.to(Step::Release).with([at.commit(rest, "its draft is removed")]);
     step.with(entries.chain([back]).map(Command::Storage))

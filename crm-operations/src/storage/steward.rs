@@ -69,7 +69,7 @@ pub fn due(status: &StatusReply, lost: &BTreeMap<String, u64>, sure_ms: u64) -> 
 }
 
 fn delete(snapshot: &Snapshot) -> StorageEntry {
-    StorageEntry::Delete { snapshot: snapshot.key(), id: snapshot.id }
+    StorageEntry::Delete { snapshot: snapshot.key(), id: snapshot.id, expired: true }
 }
 
 /// Returns whether no node that is online is known to have the data of a snapshot's volume,

@@ -231,5 +231,5 @@ pub(super) fn discard(disks: Vec<DiskId>) -> Deed {
 
 pub(super) fn delete_snapshot(one: &Snapshot) -> Deed {
     let copies = Meaning::Names(one.copies.clone().into_iter().collect());
-    entry(StorageEntry::Delete { snapshot: one.key(), id: one.id }, copies)
+    entry(StorageEntry::Delete { snapshot: one.key(), id: one.id, expired: false }, copies)
 }

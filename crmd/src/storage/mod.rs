@@ -139,7 +139,8 @@ impl Client {
             StorageRequest::DeleteSnapshot { snapshot } => {
                 let id = find(&state, &snapshot)?.id;
                 let said = format!("{snapshot} is deleted");
-                self.append(Command::Storage(StorageEntry::Delete { snapshot, id })).await?;
+                let entry = StorageEntry::Delete { snapshot, id, expired: false };
+                self.append(Command::Storage(entry)).await?;
                 said
             }
             StorageRequest::DeleteVolume { volume } => {
