@@ -163,20 +163,12 @@ def spare_beside_bad_block(o: Owner) -> None:
 @case("own", only="directory")
 def rotated_while_away(o: Owner) -> None:
     """A node misses the rotation of a snapshot. When it returns, all newer data is out of reach."""
-    o.filled("r0")
-    o.insist("crm volume promote r0")
-    o.must("crm volume set r0 snapshot-every=10s snapshot-keep=1")
-
-    def on_beta() -> set[str]:
-        return {one["copies"]["beta"] for one in st.snapshots(o.status()).values()
-                if one["complete"] and "beta" in one["copies"]}
-
-    until("the first snapshot", on_beta)
+    schedule(o, 1)
     o.machines.off("beta")
-    copies = on_beta()
+    copies = rotating(o, "beta")
     o.lose("beta")
     o.must(scribble_line("r0"))
-    until("the rotation", lambda: not on_beta())
+    until("the rotation", lambda: not rotating(o, "beta"))
     o.home = "gamma"
     o.machines.off("alpha")
     o.regain("beta")
@@ -186,3 +178,38 @@ def rotated_while_away(o: Owner) -> None:
     o.regain("alpha")
     need(within(90, lambda: not copies & set(o.cluster.pool_files("beta"))),
          "it stays although the volume is well")
+
+
+def rotating(o: Owner, node: str) -> set[str]:
+    """The paths of a node's copies of all snapshots."""
+    return {one["copies"][node] for one in st.snapshots(o.status()).values()
+            if one["complete"] and node in one["copies"]}
+
+
+def schedule(o: Owner, keep: int) -> None:
+    """Makes r0, which is primary on alpha, and waits for its first scheduled snapshot."""
+    o.filled("r0")
+    o.insist("crm volume promote r0")
+    o.must(f"crm volume set r0 snapshot-every=10s snapshot-keep={keep}")
+    until("the first snapshot", lambda: rotating(o, "beta"))
+
+
+@case("own")
+def rotation_on_a_dying_node(o: Owner) -> None:
+    """A snapshot is rotated while its node still counts as online. Then the volume is lost."""
+    schedule(o, 9)
+    until("two snapshots", lambda: len(rotating(o, "beta")) > 1)
+    o.must("crm volume set r0 snapshot-every=1h")
+    o.rest()
+    copies = rotating(o, "beta")
+    o.cluster.signal("beta", "STOP", [o.cluster.daemons("beta")["crmd"]])
+    o.insist("crm volume set r0 snapshot-keep=1")
+    until("the rotation", lambda: is_doomed(o))
+    o.lose("beta")
+    o.must(scribble_line("r0"))
+    o.home = "gamma"
+    o.machines.off("alpha")
+    o.regain("beta")
+    until("alpha is offline", lambda: not st.online(o.status(), "alpha"))
+    o.rest()
+    need(copies <= set(o.cluster.pool_files("beta")), "the last snapshots in reach are removed")
