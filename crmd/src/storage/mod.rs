@@ -22,7 +22,6 @@ use crm_core::cib::Replica;
 use crm_core::refusal::{Code, Refusal};
 use crm_core::storage::{Cause, PoolDisk, StorageEntry};
 use crm_core::store::{Command, LEVEL_OF_IDS, Outcome};
-use crm_operations::drafts::whole;
 use crm_operations::job::receive;
 use crm_operations::job::{Asker, deletion, find as find_job};
 use crm_operations::storage::kept;
@@ -123,8 +122,6 @@ impl Client {
         let state = self.handle.state().borrow().clone();
         let said = match request {
             StorageRequest::Snapshot { volumes, name, keep_ms, received } => {
-                // Only the client that writes a stream knows when all of it is there.
-                volumes.iter().filter(|_| received.is_none()).try_for_each(|v| whole(&state, v))?;
                 let wish = snapshots::Wish { name: &name, cause: Cause::Person, keep_ms, received };
                 snapshots::take(self, &volumes, wish).await?
             }

@@ -10,7 +10,8 @@ use crm_core::cib::Volume;
 use crm_core::operation::Operation;
 use crm_core::refusal::{Code, Refusal};
 use crm_core::storage::{Cause, StorageEntry};
-use crm_core::store::{Command, Outcome};
+use crm_core::store::{Command, Outcome, State};
+use crm_operations::drafts::whole;
 use crm_operations::named;
 use crm_operations::status::replicas::{living, up_to_date, user};
 use crm_operations::storage::snapshots::{Occasion, Planned, plan, plan_one};
@@ -44,6 +45,17 @@ pub(super) struct Wish<'a> {
 }
 
 impl<'a> Wish<'a> {
+    /// Refuses a volume that has got its name since the state `asked`, or has a part of a stream.
+    fn check(self, name: &str, asked: &State, now: &State) -> Result<(), Refusal> {
+        let id = asked.volume_id(name);
+        if !id.is_unknown() && id != now.volume_id(name) {
+            let why = format!("no snapshot was taken: {name} was deleted meanwhile");
+            return Err(Refusal::new(Code::NotFound, why).about(name).remedy("crm volume list"));
+        }
+        // Only the client that writes a stream knows when all of it is there.
+        if self.received.is_some() { Ok(()) } else { whole(now, name) }
+    }
+
     async fn occasion(self, client: &Client) -> Occasion<'a> {
         let Self { name, cause, mut keep_ms, .. } = self;
         let (now_ms, unique) = (crm_host::wall_ms(), uuid::Uuid::new_v4().as_u64_pair().1);
@@ -65,12 +77,16 @@ pub(super) async fn take(
     if !(1..=VOLUMES_MAX).contains(&volumes.len()) {
         return Err(Refusal::new(Code::Invalid, format!("name 1 to {VOLUMES_MAX} volumes")));
     }
+    let asked = client.handle.state().borrow().clone();
+    let check = |now: &State| volumes.iter().try_for_each(|name| wish.check(name, &asked, now));
+    check(&asked)?;
     let unflushed = flush(client, &volumes).await?;
     level(client, &volumes).await?;
     let mut attempt = 1;
     loop {
         let occasion = wish.occasion(client).await;
         let status = client.status().await?;
+        check(&status.state)?;
         let plans = volumes.iter().map(|volume| plan(&status, volume, occasion));
         let mut plans = plans.collect::<Result<Vec<_>, _>>()?;
         for Planned { snapshot, .. } in &mut plans {
