@@ -227,13 +227,14 @@ fn returns_whole(
     })
 }
 
-/// Refuses a blank volume in the place of one that only a file has left out.
+/// Refuses a blank volume in the place of one that only a file has left out, or that it means.
 fn returns_with_data(state: &State, new: &Volume) -> Result<(), Refusal> {
     let Some(old) = state.kept_volume(new) else { return hides_no_older_data(state, new) };
     let name = &new.name;
     let mut whole = old.volume.replicas.iter().filter(|had| old.complete.contains(&had.node));
-    let wanted =
-        |had: &Replica| state.storage.disk(&had.node, &had.disk).is_some_and(|d| !d.abandoned);
+    // A file with the first generation of a deleted volume means that very one, with its data.
+    let is_meant = |disk: &PoolDisk| !disk.abandoned || new.day0 == old.volume.day0;
+    let wanted = |had: &Replica| state.storage.disk(&had.node, &had.disk).is_some_and(is_meant);
     if !whole.clone().any(wanted) || whole.any(|had| new.replicas.contains(had)) {
         return Ok(());
     }
