@@ -86,10 +86,9 @@ pub struct PoolDisk {
     /// remove it needs as many again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spare_beside: Option<usize>,
-    /// The key and the id of the snapshot that it was a copy of, until that expired or its node left
-    /// the cluster.
+    /// The key of the snapshot that it was a copy of when its node left the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub copy_of: Option<(String, u64)>,
+    pub copy_of: Option<String>,
     /// The snapshot that it is made from. Unlike `origin`, this stays.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cloned_from: Option<ClonedFrom>,

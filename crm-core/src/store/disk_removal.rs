@@ -178,6 +178,19 @@ impl State {
         !online.contains(node) && self.storage.disk(node, path).is_some_and(due)
     }
 
+    /// Returns whether a node can remove its copy of an expired snapshot now, and keeps a newer one.
+    /// To be online is not enough: it may have just died, and return with the last data.
+    fn has_newer_copy(&self, old: &Snapshot, node: &str, path: &str) -> bool {
+        let is_newer = |one: &Snapshot| {
+            one.cause == old.cause
+                && one.when_ms > old.when_ms
+                && one.copies.get(node).is_some_and(|copy| self.is_in_order(node, copy))
+        };
+        self.is_present(node)
+            && self.is_in_order(node, path)
+            && self.own_snapshots(&old.volume).into_iter().any(is_newer)
+    }
+
     /// Dooms those of these disks for which the ground holds.
     pub(super) fn doom(&mut self, disks: impl IntoIterator<Item = DiskId>, ground: Ground<'_>) {
         for (node, path) in disks {
@@ -196,16 +209,16 @@ impl State {
                 Ground::Spare(_) if is_worthless(disk) => (false, None),
                 Ground::Spare(online) if !online.contains(&node) => (true, None),
                 Ground::Spare(online) => (false, Some(self.other_copies(&node, &path, online))),
-                // A node that counts as online may have just died.
-                Ground::Superseded(_) => (false, Some(1)),
+                Ground::Superseded(old) => {
+                    (false, (!self.has_newer_copy(old, &node, &path)).then_some(1))
+                }
                 Ground::Named | Ground::SnapshotGone | Ground::Unused(_) => (false, None),
             };
             if goes && let Some(disk) = Arc::make_mut(&mut self.storage).disk_mut(&node, &path) {
                 disk.purpose = if waits { DUE } else { Purpose::Doomed };
                 (disk.trouble, disk.spare_beside) = (None, beside.map(|count| count.min(2)));
-                if let Ground::Superseded(snapshot) = ground {
-                    disk.volume_id = snapshot.volume_id;
-                    disk.copy_of = Some((snapshot.key(), snapshot.id));
+                if let (Ground::Superseded(old), Some(_)) = (ground, beside) {
+                    disk.volume_id = old.volume_id;
                 }
             }
         }
@@ -227,11 +240,8 @@ impl State {
             }
         };
         set(self, PoolDisk { purpose: DUE, spare_beside: None, trouble: None, ..doomed.clone() });
-        // A schedule must not fill the pool while a replica waits for its data.
-        let is_spare =
-            doomed.copy_of.is_some() && !doomed.ahead || self.is_spare(node, path, online);
-        let goes =
-            is_worthless(&doomed) || is_spare && self.other_copies(node, path, online) >= wanted;
+        let goes = is_worthless(&doomed)
+            || self.is_spare(node, path, online) && self.other_copies(node, path, online) >= wanted;
         if goes {
             set(self, doomed);
         }

@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 const FORGOTTEN_KEPT: usize = 1024;
 
 impl Retired {
-    fn keep_replicas(&mut self, stays: impl FnMut(&Replica) -> bool) {
+    pub(super) fn keep_replicas(&mut self, stays: impl FnMut(&Replica) -> bool) {
         self.volume.replicas.retain(stays);
         self.complete.retain(|node| self.volume.replicas.iter().any(|own| own.node == *node));
     }

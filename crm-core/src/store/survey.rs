@@ -3,7 +3,7 @@
 
 use super::state::State;
 use crate::cib::Site;
-use crate::storage::{Cause, DUE, Made, PoolDisk, Purpose, Survey, VolumeId};
+use crate::storage::{DUE, Made, PoolDisk, Purpose, Snapshot, Survey, VolumeId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -20,18 +20,7 @@ impl State {
                 let label = Site::label(&path).unwrap_or_default();
                 PoolDisk { made: Made::For(0), ..PoolDisk::new(site.clone(), label, DUE, 0) }
             };
-            let mut record = former.unwrap_or_else(stray);
-            // What a rollback has left looks like a replica, so another cluster may have used it.
-            if let Some((key, id)) = record.copy_of.clone()
-                && let Some(snapshot) = storage.snapshots.get_mut(&key).filter(|one| one.id == id)
-                && snapshot.cause != Cause::Rollback
-                && !snapshot.copies.contains_key(&node)
-            {
-                snapshot.copies.insert(node.clone(), path.clone());
-                record.purpose = Purpose::Snapshot;
-                record.copy_of = None;
-                record.ahead = false;
-            }
+            let record = former.unwrap_or_else(stray);
             storage.disks.entry(node.clone()).or_default().entry(path).or_insert(record).missing =
                 false;
         }
@@ -65,21 +54,24 @@ impl State {
     }
 
     /// Remembers the disks of a node that leaves the cluster. The log does not learn what happens
-    /// to them next: another cluster may recover one, and write to it. So each counts as ahead.
+    /// to them next: another cluster may recover one, and write to it. So each counts as ahead,
+    /// and none is the copy of a snapshot again.
     pub(super) fn remember_disks(&mut self, node: &str) {
         let storage = &self.storage;
         let record = |(path, disk): (&String, &PoolDisk)| {
             let mut snapshots = storage.snapshots.values().filter(|one| one.complete);
             let of = snapshots.find(|one| one.copies.get(node) == Some(path));
-            let copy_of = of
-                .map(|one| (one.key(), one.id))
-                .or_else(|| disk.copy_of.clone().filter(|_| disk.is_kept()));
+            let copy_of = of.map(Snapshot::key).or_else(|| disk.copy_of.clone());
             // A copy of a snapshot is not spare because its volume is well.
             let volume_id = if of.is_some() { VolumeId::default() } else { disk.volume_id };
             let kept = PoolDisk { purpose: DUE, spare_beside: None, ..disk.clone() };
             (path.clone(), PoolDisk { volume_id, copy_of, abandoned: false, ahead: true, ..kept })
         };
         let own = Vec::from_iter(storage.disks_of(node).filter(|(_, d)| d.exists()).map(record));
+        // A deleted volume that comes back would overwrite such a disk from another one.
+        for old in self.retired.iter_mut().filter(|old| old.complete.iter().any(|on| on != node)) {
+            old.keep_replicas(|r| r.node != node || own.iter().all(|(path, _)| *path != r.disk));
+        }
         if !own.is_empty() {
             let storage = Arc::make_mut(&mut self.storage);
             storage.former.entry(node.to_owned()).or_default().extend(own);

@@ -8,7 +8,7 @@ use crate::test_cluster::{Cluster, NODES};
 use crm_core::cib::{Cib, Pool, Replica, Site};
 use crm_core::report::{ReplicaReport, StatusReply};
 use crm_core::storage::Stage;
-use crm_core::storage::{Cause, KEPT_MS, Purpose, StorageEntry};
+use crm_core::storage::{Cause, DiskTask, KEPT_MS, Purpose, StorageEntry};
 use crm_core::store::{Command, Decision, Outcome};
 use proptest::prelude::*;
 use std::collections::BTreeSet;
@@ -147,6 +147,26 @@ fn a_clock_that_went_back_still_gives_one_snapshot_for_each_period() {
     let taken = [0, 5000, 10_000, MINUTE, MINUTE + 5000].map(|now_ms| scene.look(now_ms));
     assert_eq!(taken, [true, false, false, true, false]);
     assert_eq!(scene.names(), ["60000", "6000000"]);
+}
+
+/// That node counts as online for a moment after its death.
+#[test]
+fn the_last_rotated_copy_on_a_node_stays_if_the_volume_is_lost_before_its_removal() {
+    let mut scene = Scene::new(&[("snapshot-every", "1m"), ("snapshot-keep", "1")]);
+    scene.take(occasion("old", Cause::Schedule, 0, None), &NODES);
+    let copies = scene.0.state.storage.snapshots_of(VOLUME)[0].copies.clone();
+    scene.take(occasion("new", Cause::Schedule, MINUTE, None), &["delta"]);
+    scene.look(MINUTE);
+    assert_eq!(scene.names(), ["new"]);
+    scene.in_sync(&["delta"]);
+    scene.set_online("delta", false);
+    for (node, path) in copies {
+        let stage = kept::claim(&scene.0, scene.0.state.storage.disk(&node, &path).unwrap());
+        let has_newer = node == "delta";
+        let claim = StorageEntry::Work { node, path, task: DiskTask::Remove, stage };
+        let outcome = scene.0.state.apply(Command::Storage(claim));
+        assert_eq!(matches!(outcome, Outcome::Done { .. }), has_newer);
+    }
 }
 
 #[test]

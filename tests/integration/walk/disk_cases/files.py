@@ -207,3 +207,23 @@ def path_that_may_be_open(o: Owner) -> None:
     o.must("umount /mnt")
     o.lose("beta")
     need("beta is away" in o.apply(text).text, "a path changes, and beta may still use it")
+
+
+@case("own")
+def file_from_before_a_move(o: Owner) -> None:
+    """A volume moves, and is deleted. Its old file does not put a blank one in its place."""
+    data = o.filled("r0", nodes=("alpha",))
+    o.must("crm configure", text="""
+        primitive r0-disk ocf:crm:volume params volume=r0
+        ms r0-disks r0-disk meta master-max=1 clone-max=1
+        commit
+        """)
+    o.rest()
+    file = o.export()
+    o.insist("crm volume move r0 alpha beta")
+    o.rest()
+    o.must("crm delete r0-disks --force")
+    o.rest()
+    said = o.apply(file)
+    need(said.code and "kept on beta" in said.text, f"the file is not refused: {said.text}")
+    need(o.holders(data, "beta"), "the data is gone")

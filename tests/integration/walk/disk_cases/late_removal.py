@@ -192,24 +192,3 @@ def schedule(o: Owner, keep: int) -> None:
     o.insist("crm volume promote r0")
     o.must(f"crm volume set r0 snapshot-every=10s snapshot-keep={keep}")
     until("the first snapshot", lambda: rotating(o, "beta"))
-
-
-@case("own")
-def rotation_on_a_dying_node(o: Owner) -> None:
-    """A snapshot is rotated while its node still counts as online. Then the volume is lost."""
-    schedule(o, 9)
-    until("two snapshots", lambda: len(rotating(o, "beta")) > 1)
-    o.must("crm volume set r0 snapshot-every=1h")
-    o.rest()
-    copies = rotating(o, "beta")
-    o.cluster.signal("beta", "STOP", [o.cluster.daemons("beta")["crmd"]])
-    o.insist("crm volume set r0 snapshot-keep=1")
-    until("the rotation", lambda: is_doomed(o))
-    o.lose("beta")
-    o.must(scribble_line("r0"))
-    o.home = "gamma"
-    o.machines.off("alpha")
-    o.regain("beta")
-    until("alpha is offline", lambda: not st.online(o.status(), "alpha"))
-    o.rest()
-    need(copies <= set(o.cluster.pool_files("beta")), "the last snapshots in reach are removed")

@@ -67,3 +67,22 @@ def promote_before_the_job_ends(o: Owner) -> None:
     need(said.code and "crm job wait" in said.text, f"the promotion is not refused: {said.text}")
     o.rest()
     need_data(o.read("r0"), data, "the clone")
+
+
+@case("own", only="directory")
+def snapshot_waits_for_a_namesake(o: Owner) -> None:
+    """A snapshot waits for a node. Meanwhile its volume is deleted, and a stream takes the name."""
+    data = o.filled("r0")
+    o.filled("r1", nodes=("alpha", "gamma"))
+    o.snapshot("r0", "a")
+    o.must("crm volume send r0@a --to /lab/a && crm snapshot delete r0@a")
+    o.insist("crm volume promote r1")
+    o.cluster.signal("gamma", "STOP", [o.cluster.daemons("gamma")["crmd"]])
+    o.machines.spawn("alpha", "crm snapshot create r0 r1 --name both; touch /lab/ended")
+    o.must("sleep 0.5; crm volume delete r0 --yes")
+    o.machines.spawn("alpha", "(head -c 10M; until test -e /lab/ended; do sleep 0.2; done; cat)"
+                     " </lab/a | crm volume receive r0 --pool main --node alpha --node beta")
+    until("the end of the snapshot", lambda: o.cluster.works("alpha", "test -e /lab/ended"))
+    until("the end of the stream", lambda: o.copies("r0@a"))
+    if o.copies("r0@both"):
+        need_data(o.backup("r0@both", "alpha"), data, "the snapshot")

@@ -5,7 +5,7 @@ from kit.host import until
 from .case import case
 from .last_copies import lose_disk
 from .late_removal import rotating, schedule
-from .owner import Owner, need, scribble_line
+from .owner import Owner, need, need_data, scribble_line
 
 
 def remove(o: Owner, node: str) -> None:
@@ -40,6 +40,19 @@ def rotation_without_a_node(o: Owner) -> None:
     need(copies <= set(o.cluster.pool_files("beta")), "the last snapshots are removed")
 
 
+def write_alone(o: Owner, path: str) -> str:
+    """Beta becomes a cluster of its own, recovers r0 from a disk, writes to it, and joins again."""
+    o.machines.install("beta", ["var"])
+    o.cluster.found("beta")
+    o.cluster.configure_fencing("beta")
+    o.cluster.make_pools("beta", "beta")
+    o.insist(f"crm volume recover beta:{path} --without alpha --yes", "beta")
+    data = o.fill("r0", "beta")
+    o.machines.off("beta")
+    join_again(o, "beta")
+    return data
+
+
 @case("own", only="directory")
 def joins_with_own_writes(o: Owner) -> None:
     """A removed node has gone on as a cluster of its own. What it has written stays."""
@@ -47,12 +60,36 @@ def joins_with_own_writes(o: Owner) -> None:
     path = o.replicas("r0")["beta"]
     o.lose("beta")
     remove(o, "beta")
-    o.machines.install("beta", ["var"])
-    o.cluster.found("beta")
-    o.cluster.configure_fencing("beta")
-    o.cluster.make_pools("beta", "beta")
-    o.insist(f"crm volume recover {path} --without alpha --yes", "beta")
-    data = o.fill("r0", "beta")
-    o.machines.off("beta")
-    join_again(o, "beta")
+    need(o.holders(write_alone(o, path)), "the only disk with those writes is removed")
+
+
+@case("own", only="directory")
+def joins_with_a_used_snapshot(o: Owner) -> None:
+    """It has gone on with its copy of a snapshot. That disk is no copy of the snapshot any more."""
+    o.filled("r0")
+    o.snapshot("r0")
+    path = o.copies("r0@s")["beta"]
+    o.insist("crm volume move r0 beta gamma")
+    until("the move", lambda: o.cluster.pool_files("beta") == [path])
+    o.lose("beta")
+    o.insist("crm cluster remove beta --force")
+    data = write_alone(o, path)
+    need("beta" not in o.copies("r0@s"), "a disk with other data counts as a copy")
+    o.must("crm snapshot delete r0@s")
+    o.rest()
     need(o.holders(data), "the only disk with those writes is removed")
+
+
+@case("own", only="directory")
+def joins_before_a_file(o: Owner) -> None:
+    """It has gone on with a deleted volume. A file brings that back, and overwrites nothing."""
+    old = o.filled("r0")
+    path, file = o.replicas("r0")["beta"], o.export()
+    o.lose("beta")
+    o.insist("crm configure delete r0")
+    o.insist("crm cluster remove beta --force")
+    data = write_alone(o, path)
+    o.must("crm apply -", text=file)
+    need_data(o.read("r0"), old, "r0")
+    o.need_copies("r0", old)
+    need(o.holders(data), "the only disk with those writes is overwritten")
