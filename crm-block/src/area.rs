@@ -18,6 +18,7 @@ use crm_replica::stamp::{Occasion, Stamp};
 use crm_replica::{Config, Generation};
 use serde::{Deserialize, Serialize};
 use std::io;
+use std::num::NonZeroU64;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -27,6 +28,9 @@ pub(crate) struct Definition {
     pub(crate) volume: String,
     pub(crate) node: String,
     pub(crate) day0: u64,
+    /// It tells apart the clusters that have had a volume with this `day0`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    first_generation: Option<NonZeroU64>,
     small_sectors: bool,
     device: String,
     pub(crate) replicas: Vec<ReplicaSpec>,
@@ -38,6 +42,7 @@ impl Definition {
             volume: spec.name.clone(),
             node: spec.me.clone(),
             day0: spec.day0,
+            first_generation: spec.first_generation,
             small_sectors: spec.small_sectors,
             device: spec.device.clone(),
             replicas: spec.replicas.clone(),
@@ -206,7 +211,7 @@ impl DiskArea {
 
     /// Describes the replica; `None` = its metadata is damaged.
     pub(crate) fn replica(self) -> io::Result<Option<FoundReplica>> {
-        let Definition { volume, node, day0, small_sectors, device, replicas } =
+        let Definition { volume, node, day0, first_generation, small_sectors, device, replicas } =
             self.definition.clone();
         let Some(index) = replicas.iter().position(|r| r.node == node) else { return Ok(None) };
         let room = self.place().room;
@@ -225,6 +230,7 @@ impl DiskArea {
             volume,
             node,
             day0,
+            first_generation,
             size_bytes: head.size,
             small_sectors,
             device,

@@ -79,16 +79,17 @@ pub struct PoolDisk {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub abandoned: bool,
     /// It may have data that its volume lacks: that has gone on with older data, has lost blocks,
-    /// or has had a split brain. Or its node has been out of the cluster.
+    /// or has had a split brain. Or another cluster has used the disk.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ahead: bool,
     /// It is doomed only because its volume had so many good copies, up to two. Each attempt to
     /// remove it needs as many again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spare_beside: Option<usize>,
-    /// The key of the snapshot that it was a copy of when its node left the cluster.
+    /// The key and the id of the snapshot that it was a copy of when its node left the cluster.
+    /// This stays if the node returns, and the disk does not count as that copy again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub copy_of: Option<String>,
+    pub copy_of: Option<(String, u64)>,
     /// The snapshot that it is made from. Unlike `origin`, this stays.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cloned_from: Option<ClonedFrom>,
@@ -340,6 +341,7 @@ impl Storage {
             site: site.clone(),
             found: paths.iter().filter(news).cloned().collect(),
             missing: missing.map(|(path, _)| path.clone()).collect(),
+            foreign: Vec::new(),
         };
         (!survey.found.is_empty() || !survey.missing.is_empty()).then_some(survey)
     }
@@ -462,6 +464,9 @@ pub struct Survey {
     pub found: Vec<String>,
     /// The paths of the disks that the pool should have, and has not.
     pub missing: Vec<String>,
+    /// Those found disks of [`Storage::former`] that another cluster may have used meanwhile.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub foreign: Vec<String>,
 }
 
 /// How far a node is with a task.

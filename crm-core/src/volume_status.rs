@@ -3,6 +3,7 @@
 use crate::volume_spec::ReplicaSpec;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::num::NonZeroU64;
 
 /// How the data plane begins to say that two replicas of one volume have no past in common.
 const UNRELATED: &str = "unrelated data: the generations";
@@ -433,6 +434,9 @@ pub struct FoundReplica {
     pub node: String,
     /// Day-0 generation of the volume.
     pub day0: u64,
+    /// The first generation that the last cluster to use this disk has chosen for the volume.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_generation: Option<NonZeroU64>,
     /// Size of the volume in bytes.
     pub size_bytes: u64,
     /// Sectors of the device have 512 bytes instead of 4096.

@@ -209,7 +209,7 @@ fn purpose(
         None => what,
     };
     let what = match disk.copy_of.as_ref().filter(|_| disk.is_kept()) {
-        Some(key) => format!("{what}; it was the snapshot {key}"),
+        Some((key, _)) => format!("{what}; it was the snapshot {key}"),
         None => what,
     };
     let what = if disk.missing { format!("{what}, MISSING") } else { what };

@@ -259,7 +259,9 @@ impl State {
         if id.is_unknown() {
             return;
         }
-        for (node, disks) in &mut Arc::make_mut(&mut self.storage).disks {
+        let storage = Arc::make_mut(&mut self.storage);
+        // A node that has left the cluster may join again with its disks.
+        for (node, disks) in storage.disks.iter_mut().chain(&mut storage.former) {
             for (path, disk) in disks.iter_mut().filter(|(_, disk)| disk.volume_id == id) {
                 let left = leaves.iter().any(|r| (&r.node, &r.disk) == (node, path));
                 disk.ahead |= disk.exists() && (disk.may_stay() || left);

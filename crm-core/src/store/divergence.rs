@@ -25,7 +25,7 @@ impl Storage {
         for (node, path) in pending.iter().flat_map(|(_, one)| &one.copies) {
             self.forget(node, path);
         }
-        for (node, disks) in &mut self.disks {
+        for (node, disks) in self.disks.iter_mut().chain(&mut self.former) {
             let is_away = !online.contains(node);
             // If such a disk is still there, its node finds it.
             disks.retain(|_, disk| {
@@ -40,6 +40,7 @@ impl Storage {
             }
         }
         self.disks.retain(|_, disks| !disks.is_empty());
+        self.former.retain(|_, disks| !disks.is_empty());
     }
 
     /// Takes the records of a node's disks from its own side. A replica of this side stays one.

@@ -272,8 +272,9 @@ impl State {
             let old = self.cib.volume(&volume.name);
             if old.is_none() && !id.is_unknown() {
                 // Its deletion is taken back, also for the disks that it had before.
-                let all = storage.disks.values_mut().flat_map(BTreeMap::values_mut);
-                all.filter(|disk| disk.volume_id == id).for_each(|disk| disk.abandoned = false);
+                let all = storage.disks.values_mut().chain(storage.former.values_mut());
+                let own = all.flat_map(BTreeMap::values_mut).filter(|disk| disk.volume_id == id);
+                own.for_each(|disk| disk.abandoned = false);
             }
             let mut deleted = self.retired.iter().map(|old| &old.volume);
             let last = deleted.rfind(|v| v.replicas.iter().any(|r| volume.replicas.contains(r)));
@@ -336,6 +337,7 @@ impl State {
                 let ground =
                     if is_superseded { Ground::Superseded(&one) } else { Ground::SnapshotGone };
                 self.keep_copies(&snapshot, &BTreeSet::new(), ground);
+                self.end_former_copies((snapshot, id), is_superseded.then_some(one.volume_id));
             }
             StorageEntry::Pass { snapshot, to } => self.pass_snapshot(&snapshot, &to)?,
             StorageEntry::Free(disks) => self.doom(disks, Ground::Named),

@@ -1,14 +1,26 @@
 //! What the log does when a pool is not what its records say (ADR-0050). Nothing here removes a
 //! disk: what a node sees may be a file system that is mounted by mistake.
 
+use super::records::Retired;
 use super::state::State;
 use crate::cib::Site;
-use crate::storage::{DUE, Made, PoolDisk, Purpose, Snapshot, Survey, VolumeId};
+use crate::storage::{DUE, Made, PoolDisk, Purpose, Survey, VolumeId};
+use crate::volume_status::FoundReplica;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl State {
-    pub(super) fn survey(&mut self, Survey { node, site, found, missing }: Survey) {
+    /// Returns whether the metadata on a disk is known to be from this cluster. Another one that
+    /// recovers the disk gives it another first generation, before it writes any data.
+    #[must_use]
+    pub fn has_described(&self, found: &FoundReplica) -> bool {
+        let known = self.cib.volume(&found.volume).zip(self.replicas.get(&found.volume));
+        known.is_some_and(|(volume, known)| {
+            volume.day0 == found.day0 && known.first_generation == found.first_generation
+        })
+    }
+
+    pub(super) fn survey(&mut self, Survey { node, site, found, missing, foreign }: Survey) {
         if self.cib.node(&node).is_none() {
             return;
         }
@@ -20,7 +32,22 @@ impl State {
                 let label = Site::label(&path).unwrap_or_default();
                 PoolDisk { made: Made::For(0), ..PoolDisk::new(site.clone(), label, DUE, 0) }
             };
-            let record = former.unwrap_or_else(stray);
+            let mut record = former.unwrap_or_else(stray);
+            if foreign.contains(&path) {
+                (record.ahead, record.abandoned) = (true, false);
+                // A deleted volume that comes back would overwrite it from another disk.
+                let has_other = |old: &&mut Retired| old.complete.iter().any(|on| *on != node);
+                for old in self.retired.iter_mut().filter(has_other) {
+                    old.keep_replicas(|own| (&own.node, &own.disk) != (&node, &path));
+                }
+            } else if let Some((key, id)) = record.copy_of.clone()
+                && let Some(snapshot) = storage.snapshots.get_mut(&key).filter(|one| one.id == id)
+                && !snapshot.copies.contains_key(&node)
+            {
+                snapshot.copies.insert(node.clone(), path.clone());
+                record.purpose = Purpose::Snapshot;
+                record.copy_of = None;
+            }
             storage.disks.entry(node.clone()).or_default().entry(path).or_insert(record).missing =
                 false;
         }
@@ -53,25 +80,39 @@ impl State {
         self.keep_for_lost_rollbacks(|on, copy| (on, copy) == (node, path));
     }
 
-    /// Remembers the disks of a node that leaves the cluster. The log does not learn what happens
-    /// to them next: another cluster may recover one, and write to it. So each counts as ahead,
-    /// and none is the copy of a snapshot again.
+    /// Notes that a snapshot is deleted, for the copies on nodes that have left the cluster. If
+    /// only a volume stands in for it, they are judged like the former disks of that volume.
+    pub(super) fn end_former_copies(
+        &mut self,
+        snapshot: (String, u64),
+        stand_in: Option<VolumeId>,
+    ) {
+        let deleted = Some(snapshot);
+        let all =
+            Arc::make_mut(&mut self.storage).former.values_mut().flat_map(BTreeMap::values_mut);
+        for disk in all.filter(|disk| disk.copy_of == deleted) {
+            disk.abandoned = stand_in.is_none();
+            disk.volume_id = stand_in.unwrap_or_default();
+            disk.copy_of = None;
+        }
+    }
+
+    /// Remembers the disks of a node that leaves the cluster.
     pub(super) fn remember_disks(&mut self, node: &str) {
         let storage = &self.storage;
         let record = |(path, disk): (&String, &PoolDisk)| {
             let mut snapshots = storage.snapshots.values().filter(|one| one.complete);
             let of = snapshots.find(|one| one.copies.get(node) == Some(path));
-            let copy_of = of.map(Snapshot::key).or_else(|| disk.copy_of.clone());
+            let copy_of = of
+                .map(|one| (one.key(), one.id))
+                .or_else(|| disk.copy_of.clone().filter(|_| disk.is_kept()));
             // A copy of a snapshot is not spare because its volume is well.
             let volume_id = if of.is_some() { VolumeId::default() } else { disk.volume_id };
+            let abandoned = disk.abandoned || disk.purpose == Purpose::Doomed && !disk.may_stay();
             let kept = PoolDisk { purpose: DUE, spare_beside: None, ..disk.clone() };
-            (path.clone(), PoolDisk { volume_id, copy_of, abandoned: false, ahead: true, ..kept })
+            (path.clone(), PoolDisk { volume_id, abandoned, copy_of, ..kept })
         };
         let own = Vec::from_iter(storage.disks_of(node).filter(|(_, d)| d.exists()).map(record));
-        // A deleted volume that comes back would overwrite such a disk from another one.
-        for old in self.retired.iter_mut().filter(|old| old.complete.iter().any(|on| on != node)) {
-            old.keep_replicas(|r| r.node != node || own.iter().all(|(path, _)| *path != r.disk));
-        }
         if !own.is_empty() {
             let storage = Arc::make_mut(&mut self.storage);
             storage.former.entry(node.to_owned()).or_default().extend(own);
