@@ -178,7 +178,7 @@ impl State {
         !online.contains(node) && self.storage.disk(node, path).is_some_and(due)
     }
 
-    /// Returns whether a node can remove its copy of an expired snapshot now, and keeps a newer one.
+    /// Returns whether a node can remove its copy of an expired snapshot now, and has a newer one.
     /// To be online is not enough: it may have just died, and return with the last data.
     fn has_newer_copy(&self, old: &Snapshot, node: &str, path: &str) -> bool {
         let is_newer = |one: &Snapshot| {
