@@ -2,6 +2,7 @@
 //! disk: what a node sees may be a file system that is mounted by mistake.
 
 use super::records::Retired;
+use super::replica_reports::report;
 use super::state::State;
 use crate::cib::Site;
 use crate::storage::{DUE, Made, PoolDisk, Purpose, Survey, VolumeId};
@@ -10,14 +11,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl State {
-    /// Returns whether the metadata on a disk is known to be from this cluster. Another one that
-    /// recovers the disk gives it another first generation, before it writes any data.
+    /// Returns whether a disk of [`crate::storage::Storage::former`] is known to be as this cluster
+    /// has left it. Another cluster that uses it changes the first generation in its metadata, and
+    /// removes the metadata afterwards. A recovered volume has no first generation to compare.
     #[must_use]
-    pub fn has_described(&self, found: &FoundReplica) -> bool {
-        let known = self.cib.volume(&found.volume).zip(self.replicas.get(&found.volume));
-        known.is_some_and(|(volume, known)| {
-            volume.day0 == found.day0 && known.first_generation == found.first_generation
-        })
+    pub fn is_unchanged(&self, disk: &PoolDisk, found: Option<&FoundReplica>) -> bool {
+        let Some(found) = found else { return disk.released };
+        let known = self.replicas.get(&found.volume).and_then(|known| known.first_generation);
+        known.is_some() && known == found.first_generation
     }
 
     pub(super) fn survey(&mut self, Survey { node, site, found, missing, foreign }: Survey) {
@@ -34,7 +35,8 @@ impl State {
             };
             let mut record = former.unwrap_or_else(stray);
             if foreign.contains(&path) {
-                (record.ahead, record.abandoned) = (true, false);
+                record.ahead = true;
+                record.abandoned = false;
                 // A deleted volume that comes back would overwrite it from another disk.
                 let has_other = |old: &&mut Retired| old.complete.iter().any(|on| *on != node);
                 for old in self.retired.iter_mut().filter(has_other) {
@@ -94,6 +96,21 @@ impl State {
             disk.abandoned = stand_in.is_none();
             disk.volume_id = stand_in.unwrap_or_default();
             disk.copy_of = None;
+        }
+    }
+
+    /// Notes which disks a node has removed the metadata from. Call it while the node has a status.
+    pub(super) fn note_released(&mut self, node: &str) {
+        let is_released = |path: &String, disk: &PoolDisk| {
+            let said = report(self, &disk.volume, node);
+            let is_open = said.is_some_and(|said| said.path.is_none_or(|open| open == *path));
+            disk.purpose != Purpose::Snapshot && self.is_present(node) && !is_open
+        };
+        let own = self.storage.disks_of(node).filter(|_| self.has_ids());
+        for (path, released) in Vec::from_iter(own.map(|(p, d)| (p.clone(), is_released(p, d)))) {
+            if let Some(disk) = Arc::make_mut(&mut self.storage).disk_mut(node, &path) {
+                disk.released = released;
+            }
         }
     }
 

@@ -3,7 +3,7 @@
 use super::tools::{Tools, ask, name_of};
 use crate::block::Link;
 use crm_core::cib::Site;
-use crm_core::storage::{StorageEntry, Survey};
+use crm_core::storage::{PoolDisk, StorageEntry, Survey};
 use crm_core::store::{Command, State};
 use crm_membership::Handle;
 use crm_proto::block::{Reply, Request};
@@ -20,11 +20,11 @@ async fn compare(handle: &Handle, site: &Site) -> Result<Option<Survey>, String>
     Ok(state.storage.compare(handle.name(), site, &paths))
 }
 
-/// Returns whether another cluster may have used a disk. It cannot do so without metadata.
-async fn is_foreign(state: &State, path: &str) -> Result<bool, String> {
+/// Returns whether another cluster may have used a disk. Fails if the data plane does not answer.
+async fn is_foreign(state: &State, path: &str, disk: &PoolDisk) -> Result<bool, String> {
     let seen = Link::new().call(Request::Inspect { disk: path.to_owned() }).await;
     let Reply::Disk(report) = seen.map_err(|error| format!("{error:#}"))? else { return Ok(true) };
-    Ok(report.replica.is_some_and(|found| !state.has_described(&found)))
+    Ok(!state.is_unchanged(disk, report.replica.as_ref()))
 }
 
 /// Tells the log how a site differs from its records. The error is that of the pool.
@@ -37,11 +37,11 @@ pub(super) async fn run(handle: &Handle, tools: &Tools, site: &Site) -> Result<(
     let Some(mut survey) = compare(handle, site).await? else { return Ok(()) };
     let state = handle.state().borrow().clone();
     let former = state.storage.former.get(handle.name());
-    for path in survey.found.iter().filter(|path| former.is_some_and(|all| all.contains_key(*path)))
-    {
+    for path in &survey.found {
+        let Some(disk) = former.and_then(|all| all.get(path)) else { continue };
         let name = name_of(path);
         let active = turn.call(move |pool| pool.activate(&name)).await;
-        if active.is_err() || is_foreign(&state, path).await? {
+        if active.is_err() || is_foreign(&state, path, disk).await? {
             survey.foreign.push(path.clone());
         }
     }

@@ -6,6 +6,7 @@ from .case import case
 from .last_copies import lose_disk
 from .late_removal import rotating, schedule
 from .owner import Owner, need, need_data, scribble_line
+from .strangers import reinstall
 
 
 def remove(o: Owner, node: str) -> None:
@@ -40,7 +41,7 @@ def rotation_without_a_node(o: Owner) -> None:
     need(copies <= set(o.cluster.pool_files("beta")), "the last snapshots are removed")
 
 
-def write_alone(o: Owner, path: str) -> str:
+def write_alone(o: Owner, path: str, then: str = "true") -> str:
     """Beta becomes a cluster of its own, recovers r0 from a disk, writes to it, and joins again."""
     o.machines.install("beta", ["var"])
     o.cluster.found("beta")
@@ -48,19 +49,42 @@ def write_alone(o: Owner, path: str) -> str:
     o.cluster.make_pools("beta", "beta")
     o.insist(f"crm volume recover beta:{path} --without alpha --yes", "beta")
     data = o.fill("r0", "beta")
+    o.insist(then, "beta")
     o.machines.off("beta")
     join_again(o, "beta")
     return data
+
+
+def need_own_writes(o: Owner, then: str = "true") -> None:
+    path = o.replicas("r0")["beta"]
+    o.lose("beta")
+    remove(o, "beta")
+    need(o.holders(write_alone(o, path, then)), "the only disk with those writes is removed")
 
 
 @case("own", only="directory")
 def joins_with_own_writes(o: Owner) -> None:
     """A removed node has gone on as a cluster of its own. What it has written stays."""
     o.filled("r0")
-    path = o.replicas("r0")["beta"]
-    o.lose("beta")
-    remove(o, "beta")
-    need(o.holders(write_alone(o, path)), "the only disk with those writes is removed")
+    need_own_writes(o)
+
+
+@case("own", only="directory")
+def joins_without_metadata(o: Owner) -> None:
+    """It has left the volume out of its configuration afterwards, which removes the metadata."""
+    o.filled("r0")
+    need_own_writes(o, "crm configure delete r0 && sleep 3 && sync -f /data")
+
+
+@case("own", only="directory")
+def joins_a_recovered_volume(o: Owner) -> None:
+    """Both clusters have the volume from `volume recover`."""
+    data = o.filled("r0")
+    disks = " ".join(f"{node}:{path}" for node, path in o.replicas("r0").items())
+    reinstall(o.cluster)
+    o.insist(f"crm volume recover {disks} --yes")
+    o.need_copies("r0", data)
+    need_own_writes(o)
 
 
 @case("own", only="directory")
