@@ -350,7 +350,7 @@ mod tests {
     #[test]
     fn a_missing_file_of_a_replica_is_a_problem() {
         let mut cluster = pooled(2);
-        let disks = &mut std::sync::Arc::make_mut(&mut cluster.state.storage).disks;
+        let disks = &mut Arc::make_mut(&mut cluster.state.storage).disks;
         disks.get_mut("delta").unwrap().values_mut().for_each(|disk| disk.missing = true);
         let pool = Overview::new(&cluster.status(), &jiff::tz::TimeZone::UTC).pools.remove(0);
         assert_ne!(pool.health, Health::Good);
