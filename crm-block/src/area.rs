@@ -10,7 +10,7 @@ use crm_proto::block::{
     DiskReport, FoundReplica, ReplicaSpec, VolumeSpec, disk_bytes_for, largest_volume,
 };
 use crm_replica::area::{self, Area, Label};
-use crm_replica::bitmap::{BLOCK, index};
+use crm_replica::bitmap::{BLOCK, PAGE, index};
 use crm_replica::lineage::NEVER;
 use crm_replica::meta::Piece;
 use crm_replica::ranges::Ranges;
@@ -205,8 +205,12 @@ impl DiskArea {
 
     /// Removes the labels, so that the area is not found any more.
     pub(crate) fn release(&self) -> io::Result<()> {
-        let trailer = self.place().trailer();
-        self.put(&(trailer.start, vec![0; index(trailer.end - trailer.start)]))
+        self.put(&self.place().release(None))
+    }
+
+    /// The same for a replica that is deleted. The disk still shows which cluster has used it last.
+    pub(crate) fn release_for_good(&self) -> io::Result<()> {
+        self.put(&self.place().release(self.definition.first_generation))
     }
 
     /// Describes the replica; `None` = its metadata is damaged.
@@ -259,6 +263,7 @@ pub(crate) fn inspect(path: &str, last_end: Option<u64>) -> Result<DiskReport, R
         let replica =
             DiskArea::find(&disk, last_end)?.map(DiskArea::replica).transpose()?.flatten();
         let bytes = disk.length()?;
+        let last = (bytes / BLOCK).checked_sub(1).map(|last| disk.read(last * BLOCK, PAGE));
         Ok(DiskReport {
             bytes,
             largest_volume_bytes: largest_volume(bytes),
@@ -266,6 +271,7 @@ pub(crate) fn inspect(path: &str, last_end: Option<u64>) -> Result<DiskReport, R
             untouched: None,
             lacks_data: false,
             was_left: false,
+            released_by: last.transpose()?.and_then(|block| area::released_by(&block)),
             content: None,
             target: crm_host::target_of(path),
         })

@@ -201,7 +201,7 @@ pub(crate) fn is_below(places: &Places, spec: &VolumeSpec, checkpoint: u64) -> b
 pub(crate) fn release(places: &Places, spec: &VolumeSpec) -> Result<(), Refused> {
     let site = Site::open(places, spec)?;
     let found = site.find();
-    site.own_area()?.as_ref().map(DiskArea::release).transpose()?;
+    site.own_area()?.as_ref().map(DiskArea::release_for_good).transpose()?;
     // Outside the thin pools a person may write to the disk, which is no damage.
     if spec.thin
         && let Ok(Some(Found { home: Home::Area(area), stored, .. })) = found

@@ -90,9 +90,6 @@ pub struct PoolDisk {
     /// This stays if the node returns, and the disk does not count as that copy again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy_of: Option<(String, u64)>,
-    /// Its node had removed the metadata from it before that node left the cluster.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub released: bool,
     /// The snapshot that it is made from. Unlike `origin`, this stays.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cloned_from: Option<ClonedFrom>,
@@ -159,7 +156,6 @@ impl PoolDisk {
             ahead: false,
             spare_beside: None,
             copy_of: None,
-            released: false,
             cloned_from: None,
             missing: false,
         }

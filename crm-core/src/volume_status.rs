@@ -394,6 +394,9 @@ pub struct DiskReport {
     /// A replica has left it, and has not removed its metadata.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub was_left: bool,
+    /// The first generation of the volume that has used it last, and has removed its metadata.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub released_by: Option<NonZeroU64>,
     /// What samples show of a disk without metadata.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub content: Option<DiskContent>,

@@ -92,6 +92,7 @@ impl Cluster {
                 untouched,
                 lacks_data: false,
                 was_left: false,
+                released_by: None,
                 content: None,
                 target: None,
             })

@@ -9,15 +9,18 @@
 //! | `end` - 36864 | 2 × 16384 | two copies of the [`Label`] |
 //! | `end` - 4096 | 4096 | a pointer to the end of the area in use |
 //!
-//! A disk that was enlarged has another pointer in its last block.
+//! A disk that was enlarged has another pointer in its last block. When a replica is deleted, the
+//! labels become zeroes, and the block of the pointer tells whose area it was ([`Area::release`]).
 
 use crate::bitmap::{BLOCK, PAGE, index, number};
 use crate::checksums;
 use crate::meta::Piece;
+use std::num::NonZeroU64;
 use std::ops::Range;
 
 const LABEL_MAGIC: &[u8; 8] = b"CRMAREA1";
 const POINTER_MAGIC: &[u8; 8] = b"CRMPOINT";
+const RELEASED_MAGIC: &[u8; 8] = b"CRMFREED";
 /// Length of one copy of the label.
 const LABEL: usize = 16384;
 /// Length of the label before the definition.
@@ -77,6 +80,27 @@ impl Area {
         seal(&mut bytes, *POINTER_MAGIC);
         (end - BLOCK, bytes)
     }
+
+    /// Returns the write after which this area is not found any more. It leaves the first
+    /// generation of its volume, if that is given, for [`released_by`].
+    #[must_use]
+    pub fn release(self, first_generation: Option<NonZeroU64>) -> Piece {
+        let mut bytes = vec![0; index(TRAILER)];
+        if let Some(generation) = first_generation {
+            let last = &mut bytes[2 * LABEL..];
+            last[16..24].copy_from_slice(&generation.get().to_le_bytes());
+            seal(last, *RELEASED_MAGIC);
+        }
+        (self.trailer().start, bytes)
+    }
+}
+
+/// Returns the first generation that [`Area::release`] has left in the last block of a disk. Each
+/// later area overwrites it.
+#[must_use]
+pub fn released_by(last_block: &[u8]) -> Option<NonZeroU64> {
+    let generation = field(last_block, 16).filter(|_| sealed(last_block, *RELEASED_MAGIC));
+    NonZeroU64::new(u64::from_le_bytes(generation?))
 }
 
 pub(crate) fn seal(bytes: &mut [u8], magic: [u8; 8]) {
@@ -198,6 +222,18 @@ mod tests {
         write(&mut disk, &new.area.pointer(MIB));
         disk.resize(index(3 * MIB), 0);
         assert_eq!(found(&disk, Some(MIB)), Some(new));
+    }
+
+    #[test]
+    fn a_released_area_tells_whose_it_was_until_the_disk_is_used_again() {
+        let mut disk = vec![0; index(MIB)];
+        let seen = |disk: &[u8]| (found(disk, None), released_by(&disk[index(MIB - BLOCK)..]));
+        for generation in [NonZeroU64::new(5), None, NonZeroU64::new(6)] {
+            create(&mut disk, &label(MIB));
+            assert_eq!(seen(&disk), (Some(label(MIB)), None));
+            write(&mut disk, &label(MIB).area.release(generation));
+            assert_eq!(seen(&disk), (None, generation));
+        }
     }
 
     #[test]

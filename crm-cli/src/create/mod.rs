@@ -350,6 +350,7 @@ mod tests {
                 untouched: None,
                 lacks_data: false,
                 was_left: false,
+                released_by: None,
                 content: None,
                 target: None,
             };

@@ -23,6 +23,7 @@ fn fit(bed: &mut Bed, (node, disk): (&str, &str), mib: u64, replica: Option<Foun
         untouched: None,
         lacks_data: false,
         was_left: false,
+        released_by: None,
         content: None,
         target: None,
     };

@@ -188,7 +188,6 @@ impl State {
         let certificate = self.certificates.remove(name).map(|c| c.fingerprint);
         let departed = Departed { name: name.to_owned(), by: by.clone(), when_ms, certificate };
         self.departed.insert(raft_id, departed);
-        self.note_released(name);
         self.status.replace(name, NodeStatus::default());
         self.status.nodes.remove(name);
         self.fencing.requests.retain(|_, request| request.target != name);

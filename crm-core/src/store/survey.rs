@@ -2,23 +2,25 @@
 //! disk: what a node sees may be a file system that is mounted by mistake.
 
 use super::records::Retired;
-use super::replica_reports::report;
 use super::state::State;
 use crate::cib::Site;
 use crate::storage::{DUE, Made, PoolDisk, Purpose, Survey, VolumeId};
-use crate::volume_status::FoundReplica;
+use crate::volume_status::DiskReport;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl State {
-    /// Returns whether a disk of [`crate::storage::Storage::former`] is known to be as this cluster
-    /// has left it. Another cluster that uses it changes the first generation in its metadata, and
-    /// removes the metadata afterwards. A recovered volume has no first generation to compare.
+    /// Returns whether a disk of [`crate::storage::Storage::former`] shows that this cluster has
+    /// used it last. Another one gives it another first generation, or none. That is in the
+    /// metadata, and stays when those are removed. A recovered volume has none to compare.
     #[must_use]
-    pub fn is_unchanged(&self, disk: &PoolDisk, found: Option<&FoundReplica>) -> bool {
-        let Some(found) = found else { return disk.released };
-        let known = self.replicas.get(&found.volume).and_then(|known| known.first_generation);
-        known.is_some() && known == found.first_generation
+    pub fn is_unchanged(&self, disk: &PoolDisk, seen: &DiskReport) -> bool {
+        let (volume, shown) = match &seen.replica {
+            Some(found) => (&found.volume, found.first_generation),
+            None => (&disk.volume, seen.released_by),
+        };
+        let known = self.replicas.get(volume).and_then(|known| known.first_generation);
+        known.is_some() && known == shown
     }
 
     pub(super) fn survey(&mut self, Survey { node, site, found, missing, foreign }: Survey) {
@@ -96,21 +98,6 @@ impl State {
             disk.abandoned = stand_in.is_none();
             disk.volume_id = stand_in.unwrap_or_default();
             disk.copy_of = None;
-        }
-    }
-
-    /// Notes which disks a node has removed the metadata from. Call it while the node has a status.
-    pub(super) fn note_released(&mut self, node: &str) {
-        let is_released = |path: &String, disk: &PoolDisk| {
-            let said = report(self, &disk.volume, node);
-            let is_open = said.is_some_and(|said| said.path.is_none_or(|open| open == *path));
-            disk.purpose != Purpose::Snapshot && self.is_present(node) && !is_open
-        };
-        let own = self.storage.disks_of(node).filter(|_| self.has_ids());
-        for (path, released) in Vec::from_iter(own.map(|(p, d)| (p.clone(), is_released(p, d)))) {
-            if let Some(disk) = Arc::make_mut(&mut self.storage).disk_mut(node, &path) {
-                disk.released = released;
-            }
         }
     }
 

@@ -233,6 +233,7 @@ impl World {
                 untouched,
                 lacks_data: false,
                 was_left: false,
+                released_by: None,
                 content: None,
                 target: None,
             })

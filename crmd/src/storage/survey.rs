@@ -24,7 +24,7 @@ async fn compare(handle: &Handle, site: &Site) -> Result<Option<Survey>, String>
 async fn is_foreign(state: &State, path: &str, disk: &PoolDisk) -> Result<bool, String> {
     let seen = Link::new().call(Request::Inspect { disk: path.to_owned() }).await;
     let Reply::Disk(report) = seen.map_err(|error| format!("{error:#}"))? else { return Ok(true) };
-    Ok(!state.is_unchanged(disk, report.replica.as_ref()))
+    Ok(!state.is_unchanged(disk, &report))
 }
 
 /// Tells the log how a site differs from its records. The error is that of the pool.

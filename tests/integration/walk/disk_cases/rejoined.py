@@ -4,9 +4,12 @@ from kit.host import until
 
 from .case import case
 from .last_copies import lose_disk
-from .late_removal import rotating, schedule
+from .late_removal import rotating, schedule, unmount
 from .owner import Owner, need, need_data, scribble_line
 from .strangers import reinstall
+
+# This removes the metadata from the disks of r0.
+LEAVE_OUT = "crm configure delete r0 && sleep 3 && sync -f /data"
 
 
 def remove(o: Owner, node: str) -> None:
@@ -73,7 +76,7 @@ def joins_with_own_writes(o: Owner) -> None:
 def joins_without_metadata(o: Owner) -> None:
     """It has left the volume out of its configuration afterwards, which removes the metadata."""
     o.filled("r0")
-    need_own_writes(o, "crm configure delete r0 && sleep 3 && sync -f /data")
+    need_own_writes(o, LEAVE_OUT)
 
 
 @case("own", only="directory")
@@ -87,9 +90,7 @@ def joins_a_recovered_volume(o: Owner) -> None:
     need_own_writes(o)
 
 
-@case("own", only="directory")
-def joins_with_a_used_snapshot(o: Owner) -> None:
-    """It has gone on with its copy of a snapshot. That disk is no copy of the snapshot any more."""
+def use_snapshot_alone(o: Owner, then: str = "true") -> str:
     o.filled("r0")
     o.snapshot("r0")
     path = o.copies("r0@s")["beta"]
@@ -97,11 +98,53 @@ def joins_with_a_used_snapshot(o: Owner) -> None:
     until("the move", lambda: o.cluster.pool_files("beta") == [path])
     o.lose("beta")
     o.insist("crm cluster remove beta --force")
-    data = write_alone(o, path)
+    return write_alone(o, path, then)
+
+
+def need_no_copy(o: Owner, data: str) -> None:
     need("beta" not in o.copies("r0@s"), "a disk with other data counts as a copy")
     o.must("crm snapshot delete r0@s")
     o.rest()
     need(o.holders(data), "the only disk with those writes is removed")
+
+
+@case("own", only="directory")
+def joins_with_a_used_snapshot(o: Owner) -> None:
+    """It has gone on with its copy of a snapshot. That disk is no copy of the snapshot any more."""
+    need_no_copy(o, use_snapshot_alone(o))
+
+
+def remove_online(o: Owner) -> None:
+    o.insist("crm cluster remove beta --force")
+    o.machines.off("beta")
+
+
+@case("own", only="directory")
+def joins_a_second_time(o: Owner) -> None:
+    """That disk has no metadata. It does not become a copy when its node returns once more."""
+    data = use_snapshot_alone(o, LEAVE_OUT)
+    remove_online(o)
+    join_again(o, "beta")
+    need_no_copy(o, data)
+
+
+@case("own", only="directory")
+def joins_with_an_expired_snapshot(o: Owner) -> None:
+    """It has gone on with a copy that waited for its removal, and has removed the metadata."""
+    schedule(o, 9)
+    o.must("crm volume set r0 snapshot-every=1h")
+    o.insist("crm volume move r0 beta gamma")
+    o.rest()
+    path = min(rotating(o, "beta"))
+    unmount(o)
+    o.must("crm volume set r0 snapshot-every=10s snapshot-keep=1")
+    until("the rotation", lambda: not rotating(o, "beta"))
+    o.must("crm volume set r0 snapshot-every=")
+    remove_online(o)
+    o.machines.on("beta")
+    o.must("mv -T /data/late /data/main && sync -f /data", "beta")
+    o.machines.off("beta")
+    need(o.holders(write_alone(o, path, LEAVE_OUT)), "the only disk with those writes is removed")
 
 
 @case("own", only="directory")
