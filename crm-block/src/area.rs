@@ -30,7 +30,7 @@ pub(crate) struct Definition {
     pub(crate) day0: u64,
     /// It tells apart the clusters that have had a volume with this `day0`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    first_generation: Option<NonZeroU64>,
+    pub(crate) owner: Option<NonZeroU64>,
     small_sectors: bool,
     device: String,
     pub(crate) replicas: Vec<ReplicaSpec>,
@@ -42,7 +42,7 @@ impl Definition {
             volume: spec.name.clone(),
             node: spec.me.clone(),
             day0: spec.day0,
-            first_generation: spec.first_generation,
+            owner: spec.owner,
             small_sectors: spec.small_sectors,
             device: spec.device.clone(),
             replicas: spec.replicas.clone(),
@@ -210,12 +210,12 @@ impl DiskArea {
 
     /// The same for a replica that is deleted. The disk still shows which cluster has used it last.
     pub(crate) fn release_for_good(&self) -> io::Result<()> {
-        self.put(&self.place().release(self.definition.first_generation))
+        self.put(&self.place().release(self.definition.owner))
     }
 
     /// Describes the replica; `None` = its metadata is damaged.
     pub(crate) fn replica(self) -> io::Result<Option<FoundReplica>> {
-        let Definition { volume, node, day0, first_generation, small_sectors, device, replicas } =
+        let Definition { volume, node, day0, owner, small_sectors, device, replicas } =
             self.definition.clone();
         let Some(index) = replicas.iter().position(|r| r.node == node) else { return Ok(None) };
         let room = self.place().room;
@@ -234,7 +234,7 @@ impl DiskArea {
             volume,
             node,
             day0,
-            first_generation,
+            owner,
             size_bytes: head.size,
             small_sectors,
             device,

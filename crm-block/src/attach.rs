@@ -341,6 +341,13 @@ impl<'a> Site<'a> {
                         return self.refuse(FROM_BEFORE);
                     }
                 }
+                Ok(Some(Found { home: Home::Area(area), stored, .. }))
+                    if self.has_other_owner(&area, &stored) =>
+                {
+                    if !spec.force {
+                        return Err(self.other_owner());
+                    }
+                }
                 Ok(Some(Found { home: Home::Area(area), stored, .. })) => {
                     misplaced::refuse(self.places, spec, &self.disk)?;
                     self.refuse_replaced()?;
@@ -425,11 +432,33 @@ impl<'a> Site<'a> {
         Err(Refused::new("foreign-disk", why))
     }
 
+    /// Returns whether a disk that was added has gone on in another cluster. Its generations and
+    /// checkpoints say nothing here, and could make it the source of the good replicas.
+    fn has_other_owner(&self, area: &DiskArea, stored: &Stored) -> bool {
+        self.spec.added
+            && self.memory.disk_id != Some(stored.head.disk)
+            && area.definition.owner.is_some_and(|owner| Some(owner) != self.spec.owner)
+    }
+
+    fn other_owner(&self) -> Refused {
+        let VolumeSpec { name, me, .. } = self.spec;
+        let why = format!(
+            "{} was last used by another cluster, or before a forced takeover. It may have writes \
+             that {name} lacks. Copy what you need from it; \
+             `crm volume replace {name} {me} --force` then overwrites it",
+            own_disk(self.spec)
+        );
+        Refused::new("foreign-disk", why)
+    }
+
     /// Checks an area on another disk than the one that the replica had last.
     fn check_other_disk(&self, area: &DiskArea, stored: &Stored) -> Result<(), Refused> {
         // The area may be left from before another volume got the disk.
         if self.memory.hardware != self.disk.hardware() {
             misplaced::refuse(self.places, self.spec, &self.disk)?;
+        }
+        if self.has_other_owner(area, stored) {
+            return Err(self.other_owner());
         }
         let is_former = self.memory.disk_id.is_some_and(|id| id != stored.head.disk);
         if is_former { self.refuse_written(area, stored) } else { Ok(()) }

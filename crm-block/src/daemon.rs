@@ -450,6 +450,8 @@ impl Daemon {
             skip_flushes,
             max_lag: new.max_lag,
             thin: new.thin,
+            owner: new.owner,
+            added: new.added,
             owes_proof: new.owes_proof,
             asks_before_resync: new.asks_before_resync,
             ..old.clone()
@@ -457,6 +459,7 @@ impl Daemon {
         if tuned == *new {
             if let Some(volume) = live {
                 volume.set_spec(new.clone());
+                volume.describe();
             }
             return Ok(());
         }

@@ -247,6 +247,8 @@ fn specs(dir: &Path, device: &str) -> Vec<VolumeSpec> {
         replicas: replicas.clone(),
         day0: 4711,
         first_generation: None,
+        owner: None,
+        added: false,
         first_checkpoint: 0,
         assume_clean: true,
         small_sectors: false,

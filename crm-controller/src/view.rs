@@ -59,6 +59,7 @@ impl<'a> View<'a> {
             jobs: log.jobs.clone(),
             retired: log.retired.clone(),
             forgotten: log.forgotten.clone(),
+            branch: log.branch,
             own_writes: log.own_writes.clone(),
             secrets: log.secrets.clone(),
             alerts: log.alerts.clone(),

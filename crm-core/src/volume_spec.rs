@@ -51,6 +51,12 @@ pub struct VolumeSpec {
     /// The generation with which a disk without metadata begins, if that is not `day0`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first_generation: Option<NonZeroU64>,
+    /// What the disk shows of this cluster: see [`crate::store::State::owner`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<NonZeroU64>,
+    /// The disk joins a volume that has others. It is refused if it shows another `owner`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub added: bool,
     /// Where its checkpoints begin. Metadata below that is from before the volume was deleted.
     #[serde(default, skip_serializing_if = "crate::cib::unused")]
     pub first_checkpoint: u64,

@@ -394,7 +394,7 @@ pub struct DiskReport {
     /// A replica has left it, and has not removed its metadata.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub was_left: bool,
-    /// The first generation of the volume that has used it last, and has removed its metadata.
+    /// The [`FoundReplica::owner`] that has removed its metadata from it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub released_by: Option<NonZeroU64>,
     /// What samples show of a disk without metadata.
@@ -437,9 +437,9 @@ pub struct FoundReplica {
     pub node: String,
     /// Day-0 generation of the volume.
     pub day0: u64,
-    /// The first generation that the last cluster to use this disk has chosen for the volume.
+    /// Who has used the disk last: see [`crate::store::State::owner`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub first_generation: Option<NonZeroU64>,
+    pub owner: Option<NonZeroU64>,
     /// Size of the volume in bytes.
     pub size_bytes: u64,
     /// Sectors of the device have 512 bytes instead of 4096.

@@ -272,6 +272,8 @@ fn definition() -> block::Request {
         replicas: vec![replica],
         day0: u64::MAX,
         first_generation: None,
+        owner: None,
+        added: false,
         first_checkpoint: 0,
         assume_clean: true,
         small_sectors: false,

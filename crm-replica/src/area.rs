@@ -81,26 +81,26 @@ impl Area {
         (end - BLOCK, bytes)
     }
 
-    /// Returns the write after which this area is not found any more. It leaves the first
-    /// generation of its volume, if that is given, for [`released_by`].
+    /// Returns the write after which this area is not found any more. It leaves the number of its
+    /// `owner`, if that is given, for [`released_by`].
     #[must_use]
-    pub fn release(self, first_generation: Option<NonZeroU64>) -> Piece {
+    pub fn release(self, owner: Option<NonZeroU64>) -> Piece {
         let mut bytes = vec![0; index(TRAILER)];
-        if let Some(generation) = first_generation {
+        if let Some(owner) = owner {
             let last = &mut bytes[2 * LABEL..];
-            last[16..24].copy_from_slice(&generation.get().to_le_bytes());
+            last[16..24].copy_from_slice(&owner.get().to_le_bytes());
             seal(last, *RELEASED_MAGIC);
         }
         (self.trailer().start, bytes)
     }
 }
 
-/// Returns the first generation that [`Area::release`] has left in the last block of a disk. Each
-/// later area overwrites it.
+/// Returns the owner that [`Area::release`] has left in the last block of a disk. Each later area
+/// overwrites it.
 #[must_use]
 pub fn released_by(last_block: &[u8]) -> Option<NonZeroU64> {
-    let generation = field(last_block, 16).filter(|_| sealed(last_block, *RELEASED_MAGIC));
-    NonZeroU64::new(u64::from_le_bytes(generation?))
+    let owner = field(last_block, 16).filter(|_| sealed(last_block, *RELEASED_MAGIC));
+    NonZeroU64::new(u64::from_le_bytes(owner?))
 }
 
 pub(crate) fn seal(bytes: &mut [u8], magic: [u8; 8]) {
@@ -228,11 +228,11 @@ mod tests {
     fn a_released_area_tells_whose_it_was_until_the_disk_is_used_again() {
         let mut disk = vec![0; index(MIB)];
         let seen = |disk: &[u8]| (found(disk, None), released_by(&disk[index(MIB - BLOCK)..]));
-        for generation in [NonZeroU64::new(5), None, NonZeroU64::new(6)] {
+        for owner in [NonZeroU64::new(5), None, NonZeroU64::new(6)] {
             create(&mut disk, &label(MIB));
             assert_eq!(seen(&disk), (Some(label(MIB)), None));
-            write(&mut disk, &label(MIB).area.release(generation));
-            assert_eq!(seen(&disk), (None, generation));
+            write(&mut disk, &label(MIB).area.release(owner));
+            assert_eq!(seen(&disk), (None, owner));
         }
     }
 

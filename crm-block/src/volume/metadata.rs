@@ -129,7 +129,7 @@ impl Volume {
     }
 
     /// Stores the definition in the label of the area, after the metadata that it has changed.
-    pub(super) fn describe(&self) {
+    pub(crate) fn describe(&self) {
         let (volume, definition) = (self.name.clone(), Definition::of(&self.spec()));
         if self.lock().engine.disk() == Disk::Diskless {
             return;

@@ -48,6 +48,8 @@ fn specs(dir: &Path, names: &[&str], size: u64, clean: bool) -> Vec<VolumeSpec> 
             replicas: replicas.clone(),
             day0: 77,
             first_generation: None,
+            owner: None,
+            added: false,
             first_checkpoint: 0,
             assume_clean: clean,
             small_sectors: false,

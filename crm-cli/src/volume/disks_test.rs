@@ -170,7 +170,7 @@ fn found(node: &str, generations: &[u64], checkpoint: u64) -> FoundReplica {
         volume: "r0".to_owned(),
         node: node.to_owned(),
         day0: 77,
-        first_generation: None,
+        owner: None,
         size_bytes: 32 * MIB,
         small_sectors: false,
         device: "/dev/drbd3".to_owned(),

@@ -162,6 +162,9 @@ pub struct Replicas {
     /// See [`Decision::Unseen`].
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub unseen: BTreeSet<String>,
+    /// Nodes whose disk was added to the volume later, and has not started yet.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub added: BTreeSet<String>,
     /// Nodes whose data was given up. Their replicas start without data.
     #[serde(default)]
     pub given_up: BTreeSet<String>,

@@ -74,6 +74,9 @@ pub struct State {
     /// The day 0 of deleted volumes that are no longer among those. An old file may still have it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub forgotten: Vec<u64>,
+    /// Changes with each forced takeover, to another number on each side; 0 = there was none.
+    #[serde(default, skip_serializing_if = "crate::cib::unused")]
+    pub branch: u64,
     /// Disks that may have writes which their volume lacks. One outside the pools outlasts it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub own_writes: Vec<Replica>,

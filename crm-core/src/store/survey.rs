@@ -11,16 +11,14 @@ use std::sync::Arc;
 
 impl State {
     /// Returns whether a disk of [`crate::storage::Storage::former`] shows that this cluster has
-    /// used it last. Another one gives it another first generation, or none. That is in the
-    /// metadata, and stays when those are removed. A recovered volume has none to compare.
+    /// used it last. Its [`Self::owner`] is in the metadata, and stays when those are removed.
     #[must_use]
     pub fn is_unchanged(&self, disk: &PoolDisk, seen: &DiskReport) -> bool {
         let (volume, shown) = match &seen.replica {
-            Some(found) => (&found.volume, found.first_generation),
+            Some(found) => (&found.volume, found.owner),
             None => (&disk.volume, seen.released_by),
         };
-        let known = self.replicas.get(volume).and_then(|known| known.first_generation);
-        known.is_some() && known == shown
+        shown.is_some() && shown == self.owner(volume)
     }
 
     pub(super) fn survey(&mut self, Survey { node, site, found, missing, foreign }: Survey) {

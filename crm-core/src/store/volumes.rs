@@ -36,6 +36,7 @@ impl Replicas {
                 self.taken.remove(number);
                 self.takes.remove(number);
                 self.unseen.remove(number);
+                self.added.remove(number);
                 self.given_up.remove(number);
                 self.empty.remove(number);
                 number.clear();
@@ -229,6 +230,7 @@ impl State {
                     && let Some(replicas) = self.replicas.get_mut(&volume.name)
                 {
                     replicas.taken.remove(&replica.node);
+                    replicas.added.insert(replica.node.clone());
                 }
             }
         }
@@ -353,6 +355,10 @@ impl State {
         }
         replicas.taken.remove(node);
         replicas.unseen.remove(node);
+        if volume.replicas.iter().any(|r| r.node == node && path.is_none_or(|path| path == r.disk))
+        {
+            replicas.added.remove(node);
+        }
         let is_reset = (other || new && may_be_reset) && replicas.given_up.remove(node);
         // Such a replica is about to start with the volume's initial data.
         let first = replicas.first.contains(node);

@@ -17,11 +17,15 @@ def remove(o: Owner, node: str) -> None:
     o.insist(f"crm cluster remove {node} --force")
 
 
-def join_again(o: Owner, node: str) -> None:
+def join_without_pool(o: Owner, node: str) -> None:
     o.machines.install(node, ["var"])
     until(f"{node} joins", lambda: o.cluster.join(node, "alpha"))
     o.cluster.start_daemons(node)
     until(f"{node} is online", lambda: st.online(o.status(), node))
+
+
+def join_again(o: Owner, node: str) -> None:
+    join_without_pool(o, node)
     o.must(f"crm pool create main directory:/data/main --node {node}")
     until("its disks are found",
           lambda: st.disks(o.status(), node) or not o.cluster.pool_files(node))
@@ -44,13 +48,18 @@ def rotation_without_a_node(o: Owner) -> None:
     need(copies <= set(o.cluster.pool_files("beta")), "the last snapshots are removed")
 
 
-def write_alone(o: Owner, path: str, then: str = "true") -> str:
-    """Beta becomes a cluster of its own, recovers r0 from a disk, writes to it, and joins again."""
+def recover_alone(o: Owner, path: str) -> None:
+    """Beta becomes a cluster of its own, and recovers r0 from a disk."""
     o.machines.install("beta", ["var"])
     o.cluster.found("beta")
     o.cluster.configure_fencing("beta")
     o.cluster.make_pools("beta", "beta")
     o.insist(f"crm volume recover beta:{path} --without alpha --yes", "beta")
+
+
+def write_alone(o: Owner, path: str, then: str = "true") -> str:
+    """Beta writes to r0 in a cluster of its own, and joins again."""
+    recover_alone(o, path)
     data = o.fill("r0", "beta")
     o.insist(then, "beta")
     o.machines.off("beta")
@@ -160,3 +169,66 @@ def joins_before_a_file(o: Owner) -> None:
     need_data(o.read("r0"), old, "r0")
     o.need_copies("r0", old)
     need(o.holders(data), "the only disk with those writes is overwritten")
+
+
+@case("own", only="directory")
+def joins_after_its_takeover(o: Owner) -> None:
+    """A removed node was forced to go on with its old log. What it has written stays."""
+    o.filled("r0")
+    o.rest()
+    o.lose("beta")
+    remove(o, "beta")
+    o.machines.on("beta")
+    o.machines.cable("beta", False)
+    o.cluster.start_daemons("beta")
+    o.insist("crm node fence alpha --confirm && crm node fence gamma --confirm", "beta")
+    o.insist("crm cluster force --accept-divergence", "beta")
+    o.insist("crm volume promote r0 --force", "beta")
+    data = o.fill("r0", "beta")
+    o.machines.cable("beta", True)
+    o.machines.off("beta")
+    join_again(o, "beta")
+    need(o.holders(data), "the only disk with those writes is removed")
+
+
+def write_on_both_sides(o: Owner) -> tuple[str, str]:
+    """Beta is removed, and writes more often than alpha, to a plain disk. Returns their data."""
+    o.must("crm volume create r0 16M --replica alpha:/data/one --replica beta:/data/one --wait")
+    o.need_copies("r0", o.fill("r0"))
+    o.lose("beta")
+    remove(o, "beta")
+    ours = o.fill("r0")
+    recover_alone(o, "/data/one")
+    for _ in range(6):
+        theirs = o.fill("r0", "beta")
+        o.must("sleep 1", "beta")
+    o.machines.off("beta")
+    join_without_pool(o, "beta")
+    return ours, theirs
+
+
+def need_a_decision(o: Owner, ours: str, theirs: str) -> None:
+    o.rest()
+    need_data(o.digest("alpha", "/data/one"), ours, "the disk of alpha")
+    need_data(o.digest("beta", "/data/one"), theirs, "the disk of beta")
+    need("another cluster" in o.do("crm volume status r0").text, "the status names no reason")
+    o.insist("crm volume replace r0 beta --force")
+    o.need_copies("r0", ours)
+
+
+@case("own", only="directory")
+def adds_a_disk_that_went_on(o: Owner) -> None:
+    """A disk with the writes of another cluster is added. It overwrites nothing, and stays."""
+    sides = write_on_both_sides(o)
+    o.do("crm volume add-replica r0 beta:/data/one")
+    need_a_decision(o, *sides)
+
+
+@case("own", only="directory")
+def swaps_in_a_disk_that_went_on(o: Owner) -> None:
+    """The same for a disk that takes the place of another one."""
+    ours, theirs = write_on_both_sides(o)
+    o.insist("crm volume add-replica r0 beta:/data/two --wait")
+    o.need_copies("r0", ours)
+    o.do("crm volume replace r0 beta --with beta:/data/one")
+    need_a_decision(o, ours, theirs)
