@@ -1,6 +1,7 @@
 //! Brings the data disk and the metadata of a replica together before the volume goes up, and
 //! checks that they belong together. Also creates and releases them.
 
+use crate::added;
 use crate::area::{self, DiskArea};
 use crate::data::Data;
 use crate::disk::Disk;
@@ -342,10 +343,10 @@ impl<'a> Site<'a> {
                     }
                 }
                 Ok(Some(Found { home: Home::Area(area), stored, .. }))
-                    if self.has_other_owner(&area, &stored) =>
+                    if let Some(refused) = added::refusal(spec, &self.memory, &area, &stored) =>
                 {
                     if !spec.force {
-                        return Err(self.other_owner());
+                        return Err(refused);
                     }
                 }
                 Ok(Some(Found { home: Home::Area(area), stored, .. })) => {
@@ -432,34 +433,13 @@ impl<'a> Site<'a> {
         Err(Refused::new("foreign-disk", why))
     }
 
-    /// Returns whether a disk that was added has gone on in another cluster. Its generations and
-    /// checkpoints say nothing here, and could make it the source of the good replicas.
-    fn has_other_owner(&self, area: &DiskArea, stored: &Stored) -> bool {
-        self.spec.added
-            && self.memory.disk_id != Some(stored.head.disk)
-            && area.definition.owner.is_some_and(|owner| Some(owner) != self.spec.owner)
-    }
-
-    fn other_owner(&self) -> Refused {
-        let VolumeSpec { name, me, .. } = self.spec;
-        let why = format!(
-            "{} was last used by another cluster, or before a forced takeover. It may have writes \
-             that {name} lacks. Copy what you need from it; \
-             `crm volume replace {name} {me} --force` then overwrites it",
-            own_disk(self.spec)
-        );
-        Refused::new("foreign-disk", why)
-    }
-
     /// Checks an area on another disk than the one that the replica had last.
     fn check_other_disk(&self, area: &DiskArea, stored: &Stored) -> Result<(), Refused> {
         // The area may be left from before another volume got the disk.
         if self.memory.hardware != self.disk.hardware() {
             misplaced::refuse(self.places, self.spec, &self.disk)?;
         }
-        if self.has_other_owner(area, stored) {
-            return Err(self.other_owner());
-        }
+        added::refusal(self.spec, &self.memory, area, stored).map_or(Ok(()), Err)?;
         let is_former = self.memory.disk_id.is_some_and(|id| id != stored.head.disk);
         if is_former { self.refuse_written(area, stored) } else { Ok(()) }
     }

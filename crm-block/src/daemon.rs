@@ -84,6 +84,24 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// Returns `old` with those settings of `new` that need no change of the data or its layout.
+fn tuned(old: &VolumeSpec, new: &VolumeSpec) -> VolumeSpec {
+    let VolumeSpec { verify_every_s, resync_rate, metadata_in_files, skip_flushes, .. } = *new;
+    VolumeSpec {
+        verify_every_s,
+        resync_rate,
+        metadata_in_files,
+        skip_flushes,
+        max_lag: new.max_lag,
+        thin: new.thin,
+        owner: new.owner,
+        added_at: new.added_at,
+        owes_proof: new.owes_proof,
+        asks_before_resync: new.asks_before_resync,
+        ..old.clone()
+    }
+}
+
 impl Daemon {
     /// Loads the definitions and attaches the volumes that were up before.
     pub(crate) fn start(keeper: KeeperHandle) -> io::Result<Arc<Self>> {
@@ -442,21 +460,7 @@ impl Daemon {
         }
         let renewed = store::renewed(&old.replicas, &new.replicas);
         let live = lock(&entry.live).clone();
-        let VolumeSpec { verify_every_s, resync_rate, metadata_in_files, skip_flushes, .. } = *new;
-        let tuned = VolumeSpec {
-            verify_every_s,
-            resync_rate,
-            metadata_in_files,
-            skip_flushes,
-            max_lag: new.max_lag,
-            thin: new.thin,
-            owner: new.owner,
-            added: new.added,
-            owes_proof: new.owes_proof,
-            asks_before_resync: new.asks_before_resync,
-            ..old.clone()
-        };
-        if tuned == *new {
+        if tuned(&old, new) == *new {
             if let Some(volume) = live {
                 volume.set_spec(new.clone());
                 volume.describe();

@@ -1,6 +1,7 @@
 //! Serves replicated volumes as block devices: the daemon `crm-blockd`, with its disks, sockets and
 //! front ends.
 
+mod added;
 pub mod aligned;
 mod area;
 mod attach;

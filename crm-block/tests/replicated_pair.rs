@@ -106,7 +106,7 @@ impl Daemon {
         let log = File::create(dir.join("log")).unwrap();
         let daemon =
             Self { dir, child: command.env_remove("CRM_LOG").stderr(log).spawn().unwrap() };
-        daemon.must(&Request::Define(spec.clone()));
+        daemon.must(&Request::Define(Box::new(spec.clone())));
         daemon.must(&Request::Up { volume: "v".into() });
         daemon
     }
@@ -248,7 +248,7 @@ fn specs(dir: &Path, device: &str) -> Vec<VolumeSpec> {
         day0: 4711,
         first_generation: None,
         owner: None,
-        added: false,
+        added_at: None,
         first_checkpoint: 0,
         assume_clean: true,
         small_sectors: false,
@@ -332,7 +332,7 @@ fn a_mounted_volume_outlives_its_keeper_and_a_request_to_end() {
     spec.replicas.truncate(1);
     let (device, disk) = (PathBuf::from(&spec.device), PathBuf::from(&spec.replicas[0].disk));
     let mut daemon = Daemon::start(&dir.path().join("a"));
-    daemon.must(&Request::Define(spec));
+    daemon.must(&Request::Define(Box::new(spec)));
     daemon.must(&Request::Up { volume: "v".into() });
     common::eventually("the disk", LIMIT, || daemon.status().disk == DiskState::UpToDate);
     daemon.must(&Request::Promote { volume: "v".into(), lost: vec![] });
@@ -377,7 +377,7 @@ fn pair_survives_kills(through: &[&str]) {
         Daemon { child: command(&dir, through).spawn().unwrap(), dir }
     });
     for (daemon, spec) in [(&a, &specs[0]), (&b, &specs[1])] {
-        daemon.must(&Request::Define(spec.clone()));
+        daemon.must(&Request::Define(Box::new(spec.clone())));
         daemon.must(&Request::Up { volume: "v".into() });
     }
     a.wait_in_sync();
@@ -433,7 +433,7 @@ fn small_sectors_are_written_one_by_one_and_survive_a_resync() {
     let specs = specs(dir.path(), &format!("{}/dev", dir.path().display()));
     let [a, b] = ["a", "b"].map(|name| Daemon::start(&dir.path().join(name)));
     for (daemon, spec) in [&a, &b].into_iter().zip(&specs) {
-        daemon.must(&Request::Define(VolumeSpec { small_sectors: true, ..spec.clone() }));
+        daemon.must(&Request::Define(Box::new(VolumeSpec { small_sectors: true, ..spec.clone() })));
         daemon.must(&Request::Up { volume: "v".into() });
     }
     a.wait_in_sync();
@@ -475,7 +475,7 @@ fn a_port_is_free_when_its_last_volume_is_down() {
         let mut spec = VolumeSpec { name: name.into(), ..spec.clone() };
         spec.device += name;
         spec.replicas[1].disk += name;
-        daemon.must(&Request::Define(spec));
+        daemon.must(&Request::Define(Box::new(spec)));
     }
     for _ in 0..2 {
         names.iter().for_each(|name| daemon.must(&Request::Up { volume: (*name).into() }));

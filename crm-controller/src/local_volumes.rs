@@ -266,7 +266,7 @@ fn spec(state: &State, volume: &Volume, me: &str) -> VolumeSpec {
         day0: volume.day0,
         first_generation: known.first_generation,
         owner: state.owner(&volume.name),
-        added: known.added.contains(me),
+        added_at: known.added.get(me).copied(),
         first_checkpoint: known.first_checkpoint,
         // After a replica was excluded once, a new disk in its place needs a full sync.
         assume_clean: volume.assume_clean

@@ -54,9 +54,10 @@ pub struct VolumeSpec {
     /// What the disk shows of this cluster: see [`crate::store::State::owner`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<NonZeroU64>,
-    /// The disk joins a volume that has others. It is refused if it shows another `owner`.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub added: bool,
+    /// The disk was added when other replicas had the data up to this checkpoint. It is refused if
+    /// it shows that it has gone on without them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub added_at: Option<u64>,
     /// Where its checkpoints begin. Metadata below that is from before the volume was deleted.
     #[serde(default, skip_serializing_if = "crate::cib::unused")]
     pub first_checkpoint: u64,

@@ -32,7 +32,7 @@ pub enum Request {
     /// Stores the definition. Creates metadata if there is none, and the backing file if `disk` is
     /// an absolute path to a missing regular file. Idempotent; refused if it contradicts stored
     /// metadata. Does not bring the volume up.
-    Define(VolumeSpec),
+    Define(Box<VolumeSpec>),
     /// Deletes the definition of a volume that is down.
     Undefine {
         /// Name.

@@ -264,7 +264,7 @@ fn definition() -> block::Request {
         disk: word("/dev/a"),
         links: vec![word("i:2")],
     };
-    block::Request::Define(block::VolumeSpec {
+    block::Request::Define(Box::new(block::VolumeSpec {
         name: word("r0"),
         size_bytes: 1 << 30,
         device: word("/dev/drbd0"),
@@ -273,7 +273,7 @@ fn definition() -> block::Request {
         day0: u64::MAX,
         first_generation: None,
         owner: None,
-        added: false,
+        added_at: None,
         first_checkpoint: 0,
         assume_clean: true,
         small_sectors: false,
@@ -293,7 +293,7 @@ fn definition() -> block::Request {
         owes_proof: false,
         far: [].into(),
         max_lag: None,
-    })
+    }))
 }
 
 /// Checks that a valid message is decoded unchanged, and returns it as JSON.

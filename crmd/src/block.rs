@@ -249,12 +249,12 @@ impl<'a> Holder<'a> {
             // Only a stopped replica takes another disk in place of one that has failed.
             let mut stopped =
                 spec.overwrites() && self.stop_if(name, VolumeStatus::is_idle_without_disk).await?;
-            let mut refusal = self.order(name, Request::Define(spec.clone())).await?;
+            let mut refusal = self.order(name, Request::Define(Box::new(spec.clone()))).await?;
             // A volume that is deleted in the same change may still have the disk or the port.
             if refusal.is_some() && !std::mem::replace(&mut has_made_room, true) {
                 let (_, gone) = self.take_stock(wanted).await?;
                 if self.remove(gone, wanted).await? {
-                    refusal = self.order(name, Request::Define(spec.clone())).await?;
+                    refusal = self.order(name, Request::Define(Box::new(spec.clone()))).await?;
                 }
             }
             // No resource will ever stop this replica, so that it can take another disk. Or its
@@ -266,7 +266,7 @@ impl<'a> Holder<'a> {
                         && self.stop_if(name, is_spare).await?)
             {
                 stopped = true;
-                refusal = self.order(name, Request::Define(spec.clone())).await?;
+                refusal = self.order(name, Request::Define(Box::new(spec.clone()))).await?;
             }
             if let Some(Refusal { code, why }) = refusal {
                 self.await_pool(spec, &code);

@@ -6,7 +6,7 @@ use crm_core::operation::Operation;
 use crm_core::refusal::{Code, Refusal};
 use crm_core::store::{Command, Decision};
 use crm_operations::job::{Asker, may_decide, may_discard, may_invalidate, may_promote};
-use crm_proto::block::{self, Connection, Request, Usage, VolumeSpec, VolumeStatus};
+use crm_proto::block::{self, Connection, Request, Usage, VolumeStatus};
 use crm_proto::local::Reply;
 use crm_proto::peer::DiskWork;
 use std::time::Duration;
@@ -14,6 +14,17 @@ use tokio::time::Instant;
 
 /// How long the data plane may take to hear of a new volume, or of a changed option.
 const NEWS: Duration = Duration::from_secs(3);
+
+/// Returns the volume whose replica a request would remove or overwrite.
+fn would_reset(request: &Request) -> Option<&String> {
+    if let Request::Define(spec) = request {
+        (spec.force || spec.force_if_refused).then_some(&spec.name)
+    } else if let Request::Undefine { volume, .. } = request {
+        Some(volume)
+    } else {
+        None
+    }
+}
 
 impl Client {
     /// Passes a request to the data plane of this node, if the cluster agrees.
@@ -102,10 +113,7 @@ impl Client {
             Err(Refusal::new(Code::DataLoss, why).remedy("let the cluster leave it behind"))
         } else if let Request::Begin { volume } = request {
             may_promote(&*self.status().await?, volume, node)
-        } else if let Request::Undefine { volume: name, .. }
-        | Request::Define(
-            VolumeSpec { name, force: true, .. } | VolumeSpec { name, force_if_refused: true, .. },
-        ) = request
+        } else if let Some(name) = would_reset(request)
             && state.up_to_date(name).contains(node)
         {
             may_invalidate(&*self.status().await?, name, node)

@@ -32,7 +32,7 @@ pub(crate) fn a_reinstalled_node_finds_its_replica() {
     assert_eq!((replica.size_bytes, &replica.replicas), (SIZE, &b.spec.replicas));
     assert!(replica.generation == before.generation && replica.checkpoint >= before.checkpoint);
     let other = crm_proto::block::VolumeSpec { name: "w".into(), ..b.spec.clone() };
-    assert!(refusal(b.ask(&Request::Define(other))).contains("of the volume `v`"));
+    assert!(refusal(b.ask(&Request::Define(Box::new(other)))).contains("of the volume `v`"));
     assert_eq!(b.define(), Reply::Ok);
     b.order("Up");
     b.wait_in_sync();

@@ -248,7 +248,7 @@ impl Node {
     }
 
     pub(crate) fn define(&self) -> Reply {
-        self.ask(&Request::Define(self.spec.clone()))
+        self.ask(&Request::Define(Box::new(self.spec.clone())))
     }
 
     /// Sends a request that names only the volume.

@@ -162,9 +162,10 @@ pub struct Replicas {
     /// See [`Decision::Unseen`].
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub unseen: BTreeSet<String>,
-    /// Nodes whose disk was added to the volume later, and has not started yet.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub added: BTreeSet<String>,
+    /// Nodes whose disk was added beside a replica in sync, and has not started yet. The number is
+    /// the checkpoint of the volume at that time.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub added: BTreeMap<String, u64>,
     /// Nodes whose data was given up. Their replicas start without data.
     #[serde(default)]
     pub given_up: BTreeSet<String>,

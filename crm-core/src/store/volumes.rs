@@ -165,6 +165,18 @@ impl State {
         if self.has_ids() { self.storage.usable_size(volume) } else { volume.size_bytes }
     }
 
+    /// Notes that a node gets another disk for a volume that exists.
+    fn note_added(&mut self, name: &str, node: &str) {
+        let Some(replicas) = self.replicas.get_mut(name) else { return };
+        // The permission to overwrite one disk does not pass to the next one.
+        replicas.taken.remove(node);
+        replicas.added.remove(node);
+        if self.volumes.get(name).is_some_and(|r| r.in_sync.iter().any(|other| other != node)) {
+            let at = replicas.checkpoint.max(replicas.first_checkpoint);
+            replicas.added.insert(node.to_owned(), at);
+        }
+    }
+
     /// Updates the records of volumes for a configuration that is about to replace the present one.
     pub(super) fn adopt_volumes(&mut self, cib: &Cib, when_ms: u64) {
         let keeps = self.keeps_replicas();
@@ -224,13 +236,8 @@ impl State {
                 if joins && is_pooled || self.is_other_disk(cib, &old, replica) {
                     self.lacks_data(&volume.name, &replica.node);
                 }
-                // The permission to overwrite one disk does not pass to the next one.
-                if self.has_ids()
-                    && !old.replicas.contains(replica)
-                    && let Some(replicas) = self.replicas.get_mut(&volume.name)
-                {
-                    replicas.taken.remove(&replica.node);
-                    replicas.added.insert(replica.node.clone());
+                if self.has_ids() && !old.replicas.contains(replica) {
+                    self.note_added(&volume.name, &replica.node);
                 }
             }
         }

@@ -157,7 +157,7 @@ async fn a_refused_change_is_tried_again_while_it_is_wanted() {
     let (volume, given_up) = ("r0".to_owned(), ["r0".to_owned()].into());
     bed.wanted.send_replace(LocalVolumes { specs: vec![forced()], given_up, ..Default::default() });
     for _ in 0..2 {
-        assert_eq!(bed.order().await, Request::Define(forced()));
+        assert_eq!(bed.order().await, Request::Define(Box::new(forced())));
         assert_eq!(bed.order().await, Request::Invalidate { volume: volume.clone() });
     }
     bed.wanted.send_replace(LocalVolumes { keep: Some([].into()), ..Default::default() });
@@ -171,14 +171,15 @@ async fn a_secondary_without_its_disk_is_stopped_to_take_another_one() {
     let mut bed = Bed::new(DiskState::Diskless, |_| Some(Reply::Ok));
     bed.wanted.send_replace(LocalVolumes { specs: vec![forced()], ..Default::default() });
     assert_eq!(bed.order().await, Request::Down { volume: "r0".to_owned() });
-    assert_eq!(bed.order().await, Request::Define(forced()));
+    assert_eq!(bed.order().await, Request::Define(Box::new(forced())));
     assert_eq!(bed.order().await, Request::Up { volume: "r0".to_owned() });
 }
 
 #[tokio::test]
 async fn a_spare_replica_that_no_resource_manages_is_stopped_for_a_new_definition() {
     let spec = VolumeSpec { force: false, ..forced() };
-    let (define, down) = (Request::Define(spec.clone()), Request::Down { volume: "r0".to_owned() });
+    let (define, down) =
+        (Request::Define(Box::new(spec.clone())), Request::Down { volume: "r0".to_owned() });
     for (disk, orders) in [
         (DiskState::Inconsistent, vec![&define, &down, &define]),
         // A primary, and a secondary without a good peer.
@@ -210,7 +211,7 @@ async fn each_connection_begins_with_the_members_and_the_unheard_nodes() {
     bed.unheard.send_replace(vec!["delta".to_owned()]);
     for last in [false, true] {
         assert_eq!(bed.order().await, Request::Members(Members::default()));
-        assert_eq!(bed.order().await, Request::Define(forced()));
+        assert_eq!(bed.order().await, Request::Define(Box::new(forced())));
         assert_eq!(within(bed.told.recv()).await.unwrap(), ["delta"]);
         if !last {
             // An order that fails ends the connection.
@@ -236,7 +237,7 @@ async fn a_new_volume_is_the_only_one_to_be_defined() {
     for number in 0..4 {
         let spec = VolumeSpec { name: format!("r{number}"), force: false, ..forced() };
         bed.wanted.send_modify(|wanted| wanted.specs.push(spec.clone()));
-        assert_eq!(bed.order().await, Request::Define(spec));
+        assert_eq!(bed.order().await, Request::Define(Box::new(spec)));
     }
 }
 
@@ -247,7 +248,7 @@ async fn a_disk_whose_pool_is_not_there_yet_is_tried_again() {
     let spec = VolumeSpec { force: false, thin: true, ..forced() };
     bed.wanted.send_replace(LocalVolumes { specs: vec![spec.clone()], ..Default::default() });
     for _ in 0..2 {
-        assert_eq!(bed.order().await, Request::Define(spec.clone()));
+        assert_eq!(bed.order().await, Request::Define(Box::new(spec.clone())));
     }
 }
 
@@ -261,5 +262,5 @@ async fn a_refused_volume_is_tried_again_when_another_one_has_released_its_disk(
     let keep = Some([spec.name.clone()].into());
     bed.wanted.send_replace(LocalVolumes { specs: vec![spec.clone()], keep, ..Default::default() });
     while bed.order().await != (Request::Undefine { volume: "r0".to_owned(), checkpoint: None }) {}
-    assert_eq!(bed.order().await, Request::Define(spec));
+    assert_eq!(bed.order().await, Request::Define(Box::new(spec)));
 }

@@ -148,10 +148,11 @@ def former_disk_after_recover(o: Owner) -> None:
     o.must("crm volume recover alpha:/data/sdb --yes")
     o.rest()
     o.do("crm volume add-replica r0 beta:/data/sdb")
-    is_told = within(20, lambda: "split brain" in o.do("crm status").text.lower())
+    is_told = within(20, lambda: "another cluster" in o.do("crm volume status r0").text)
     need_data(o.digest("alpha", "/data/sdb"), data, "the disk on alpha")
-    need(is_told, "the status shows no split brain")
-    o.insist("crm volume resolve r0 --discard beta", "beta")
+    need_data(o.digest("beta", "/data/sdb"), old, "the disk on beta")
+    need(is_told, "the status does not say why the disk is refused")
+    o.insist("crm volume replace r0 beta --force")
     o.need_copies("r0", data)
 
 

@@ -191,10 +191,14 @@ def joins_after_its_takeover(o: Owner) -> None:
     need(o.holders(data), "the only disk with those writes is removed")
 
 
-def write_on_both_sides(o: Owner) -> tuple[str, str]:
-    """Beta is removed, and writes more often than alpha, to a plain disk. Returns their data."""
+def on_plain_disks(o: Owner) -> None:
     o.must("crm volume create r0 16M --replica alpha:/data/one --replica beta:/data/one --wait")
     o.need_copies("r0", o.fill("r0"))
+
+
+def write_on_both_sides(o: Owner) -> tuple[str, str]:
+    """Beta is removed, and writes more often than alpha, to a plain disk. Returns their data."""
+    on_plain_disks(o)
     o.lose("beta")
     remove(o, "beta")
     ours = o.fill("r0")
@@ -211,7 +215,7 @@ def need_a_decision(o: Owner, ours: str, theirs: str) -> None:
     o.rest()
     need_data(o.digest("alpha", "/data/one"), ours, "the disk of alpha")
     need_data(o.digest("beta", "/data/one"), theirs, "the disk of beta")
-    need("another cluster" in o.do("crm volume status r0").text, "the status names no reason")
+    need("may have writes" in o.do("crm volume status r0").text, "the status names no reason")
     o.insist("crm volume replace r0 beta --force")
     o.need_copies("r0", ours)
 
@@ -232,3 +236,38 @@ def swaps_in_a_disk_that_went_on(o: Owner) -> None:
     o.need_copies("r0", ours)
     o.do("crm volume replace r0 beta --with beta:/data/one")
     need_a_decision(o, ours, theirs)
+
+
+@case("own", only="directory")
+def adds_a_disk_after_two_takeovers(o: Owner) -> None:
+    """Each node of a pair was told that the other one is off, and has dropped its replica."""
+    on_plain_disks(o)
+    o.must("crm cluster remove gamma")
+    o.machines.off("gamma")
+    o.insist("crm node attribute alpha set pair 1")
+    o.machines.cable("beta", False)
+    until("no quorum", lambda: not any(o.cluster.status(n)["quorate"] for n in ("alpha", "beta")))
+    for node, other in (("alpha", "beta"), ("beta", "alpha")):
+        o.insist(f"crm node fence {other} --confirm", node)
+        o.insist(f"crm volume remove-replica r0 {other}", node)
+    o.insist("crm cluster remove beta --force")
+    ours = o.fill("r0")
+    o.fill("r0", "beta")
+    theirs = o.fill("r0", "beta")
+    o.machines.cable("beta", True)
+    o.machines.off("beta")
+    join_without_pool(o, "beta")
+    o.do("crm volume add-replica r0 beta:/data/one")
+    need_a_decision(o, ours, theirs)
+
+
+@case("own", only="directory")
+def adds_its_old_disk(o: Owner) -> None:
+    """A node dies right after a write, and is installed again. Its disk needs no --force."""
+    on_plain_disks(o)
+    data = o.fill("r0")
+    o.lose("beta")
+    remove(o, "beta")
+    join_without_pool(o, "beta")
+    o.must("crm volume add-replica r0 beta:/data/one")
+    o.need_copies("r0", data)
