@@ -5,36 +5,44 @@
 
 use crate::area::DiskArea;
 use crate::refusal::Refused;
-use crate::store::{Memory, own_disk};
+use crate::store::own_disk;
 use crm_proto::block::{ReplicaSpec, VolumeSpec};
 use crm_replica::lineage::NEVER;
 use crm_replica::meta::Stored;
+use std::num::NonZeroU64;
+
+/// Returns whether a disk that was last used by this owner with these replicas must not be added.
+fn is_foreign(spec: &VolumeSpec, owner: Option<NonZeroU64>, replicas: &[ReplicaSpec]) -> bool {
+    let Some(added) = &spec.added else { return false };
+    if owner.is_some() {
+        return owner != spec.owner && owner != Some(added.owner);
+    }
+    // Earlier builds name no owner. They show only that they have dropped the other replicas.
+    let mut others = spec.replicas.iter().filter(|r| !r.node.is_empty() && r.node != spec.me);
+    !others.any(|other| replicas.iter().any(|known| known.node == other.node))
+}
+
+/// Returns whether `old` is from a time when this node was in another cluster. The replica may run
+/// by it, and has to stop, because only a start looks at the disk.
+pub(crate) fn is_left_over(old: &VolumeSpec, new: &VolumeSpec) -> bool {
+    new.added.as_ref().is_some_and(|added| added.former_disk.is_none())
+        && old.added != new.added
+        && is_foreign(new, old.owner, &old.replicas)
+}
 
 /// Returns why a person has to decide about this disk, if that is so.
-pub(crate) fn refusal(
-    spec: &VolumeSpec,
-    memory: &Memory,
-    area: &DiskArea,
-    Stored { head, .. }: &Stored,
-) -> Option<Refused> {
-    let added_at = spec.added_at?;
-    // It has no data, or is the last disk of this replica under another path.
-    if head.current == NEVER || memory.disk_id == Some(head.disk) {
+pub(crate) fn refusal(spec: &VolumeSpec, area: &DiskArea, stored: &Stored) -> Option<Refused> {
+    let is_former = spec.added.as_ref()?.former_disk == Some(format!("{:016x}", stored.head.disk));
+    if is_former
+        || stored.head.current == NEVER
+        || !is_foreign(spec, area.definition.owner, &area.definition.replicas)
+    {
         return None;
     }
-    let mut others = spec.replicas.iter().filter(|r| !r.node.is_empty() && r.node != spec.me);
-    let knows = |other: &ReplicaSpec| area.definition.replicas.iter().any(|r| r.node == other.node);
-    let has_dropped_others = !others.any(knows);
-    let what = if area.definition.owner.is_some_and(|owner| Some(owner) != spec.owner) {
-        "was last used by another cluster, or before a forced takeover"
-    } else if has_dropped_others || head.progress.checkpoint > added_at {
-        "was last used without the other replicas"
-    } else {
-        return None;
-    };
     let VolumeSpec { name, me, .. } = spec;
     let why = format!(
-        "{} {what}. It may have writes that {name} lacks. Copy what you need from it; \
+        "{} was last used by another cluster, or on the other side of a takeover. It may have \
+         writes that {name} lacks. Copy what you need from it; \
          `crm volume replace {name} {me} --force` then overwrites it",
         own_disk(spec)
     );

@@ -95,7 +95,7 @@ fn tuned(old: &VolumeSpec, new: &VolumeSpec) -> VolumeSpec {
         max_lag: new.max_lag,
         thin: new.thin,
         owner: new.owner,
-        added_at: new.added_at,
+        added: new.added.clone(),
         owes_proof: new.owes_proof,
         asks_before_resync: new.asks_before_resync,
         ..old.clone()
@@ -387,6 +387,9 @@ impl Daemon {
     fn make_way(&self, new: &VolumeSpec) -> Result<(), Refused> {
         let Ok(entry) = self.entry(&new.name) else { return Ok(()) };
         let old = lock(&entry.spec).clone();
+        if crate::added::is_left_over(&old, new) {
+            self.down(&new.name)?;
+        }
         let is_earlier = match old.day0 == new.day0 {
             true if old.first_checkpoint < new.first_checkpoint => true,
             true => old.first_generation != new.first_generation && self.is_unused(&entry, new)?,

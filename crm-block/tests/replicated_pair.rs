@@ -248,7 +248,7 @@ fn specs(dir: &Path, device: &str) -> Vec<VolumeSpec> {
         day0: 4711,
         first_generation: None,
         owner: None,
-        added_at: None,
+        added: None,
         first_checkpoint: 0,
         assume_clean: true,
         small_sectors: false,

@@ -265,8 +265,8 @@ fn spec(state: &State, volume: &Volume, me: &str) -> VolumeSpec {
         replicas: state.numbers(volume).iter().map(replica).collect(),
         day0: volume.day0,
         first_generation: known.first_generation,
-        owner: state.owner(&volume.name),
-        added_at: known.added.get(me).copied(),
+        owner: state.owner(&volume.name, me),
+        added: known.added.get(me).cloned(),
         first_checkpoint: known.first_checkpoint,
         // After a replica was excluded once, a new disk in its place needs a full sync.
         assume_clean: volume.assume_clean

@@ -60,6 +60,7 @@ impl<'a> View<'a> {
             retired: log.retired.clone(),
             forgotten: log.forgotten.clone(),
             branch: log.branch,
+            takeovers: log.takeovers.clone(),
             own_writes: log.own_writes.clone(),
             secrets: log.secrets.clone(),
             alerts: log.alerts.clone(),

@@ -32,6 +32,16 @@ pub struct ReplicaSpec {
     pub disk: String,
 }
 
+/// What the log knew of a node when it got another disk for a volume.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Added {
+    /// [`VolumeSpec::owner`] at that time. A takeover may come before the disk starts.
+    pub owner: NonZeroU64,
+    /// The identity of the disk that its replica had until then. That may only have another path.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub former_disk: Option<String>,
+}
+
 /// A volume as the data plane needs it. blockd stores it and starts the volume from it alone.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts, not states of one thing")]
@@ -54,10 +64,9 @@ pub struct VolumeSpec {
     /// What the disk shows of this cluster: see [`crate::store::State::owner`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<NonZeroU64>,
-    /// The disk was added when other replicas had the data up to this checkpoint. It is refused if
-    /// it shows that it has gone on without them.
+    /// The disk was added beside a replica in sync. It is refused if it has gone on elsewhere.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub added_at: Option<u64>,
+    pub added: Option<Added>,
     /// Where its checkpoints begin. Metadata below that is from before the volume was deleted.
     #[serde(default, skip_serializing_if = "crate::cib::unused")]
     pub first_checkpoint: u64,

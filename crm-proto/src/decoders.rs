@@ -273,7 +273,7 @@ fn definition() -> block::Request {
         day0: u64::MAX,
         first_generation: None,
         owner: None,
-        added_at: None,
+        added: None,
         first_checkpoint: 0,
         assume_clean: true,
         small_sectors: false,

@@ -49,7 +49,7 @@ fn specs(dir: &Path, names: &[&str], size: u64, clean: bool) -> Vec<VolumeSpec> 
             day0: 77,
             first_generation: None,
             owner: None,
-            added_at: None,
+            added: None,
             first_checkpoint: 0,
             assume_clean: clean,
             small_sectors: false,

@@ -9,10 +9,7 @@ use super::state::State;
 use crate::cib::{Replica, Volume};
 use crate::in_sync::VolumeRecord;
 use crate::storage::{DUE, Made, PoolDisk, Purpose, Snapshot, Storage, VolumeId};
-use fnv::FnvHasher;
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::Hasher;
-use std::num::NonZeroU64;
 use std::sync::Arc;
 
 /// Returns whether the volumes of a side have this replica of this very volume.
@@ -87,20 +84,6 @@ impl Storage {
 }
 
 impl State {
-    /// Returns the number that the disks of a volume carry while this cluster uses them. It differs
-    /// in each cluster, on each side of a forced takeover, and after a rollback or a deletion.
-    ///
-    /// Generations cannot tell this: a volume that has all its replicas writes without a new one.
-    #[must_use]
-    pub fn owner(&self, volume: &str) -> Option<NonZeroU64> {
-        let known = self.replicas.get(volume).filter(|_| self.has_ids())?;
-        let mut hash = FnvHasher::default();
-        hash.write(self.cluster_uuid.as_bytes());
-        hash.write(&self.branch.to_le_bytes());
-        hash.write(&known.first_generation.map_or(0, u64::from).to_le_bytes());
-        Some(NonZeroU64::new(hash.finish()).unwrap_or(NonZeroU64::MIN))
-    }
-
     /// Notes that the member with this raft id goes on with a log that may lack a part of the
     /// history. No other entry may come first, or it could remove a disk on outdated grounds.
     pub fn begin_forced(&mut self, by: u64) {
@@ -119,11 +102,7 @@ impl State {
 
     /// Stops to rely on what the log knows of the data on all nodes but these.
     pub(super) fn distrust(&mut self, online: &BTreeSet<String>) {
-        let mut hash = FnvHasher::default();
-        hash.write(&self.branch.to_le_bytes());
-        hash.write(&self.version.to_le_bytes());
-        online.iter().for_each(|node| hash.write(format!("{node} ").as_bytes()));
-        self.branch = hash.finish();
+        self.branch_off(online);
         Arc::make_mut(&mut self.storage).distrust(online);
         self.doubt_absent_replicas(online);
         // Such a replica may have been filled and written to since.

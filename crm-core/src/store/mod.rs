@@ -14,6 +14,7 @@ mod level;
 mod member_removal;
 mod members;
 mod own_writes;
+mod owner;
 mod quorum;
 mod records;
 mod remotes;

@@ -5,6 +5,7 @@ use crate::fencing::{Action, History};
 use crate::in_sync::VolumeRecord;
 use crate::operation::{Job, JobId};
 use crate::storage::{Storage, VolumeId};
+use crate::volume_spec::Added;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU64;
@@ -162,10 +163,9 @@ pub struct Replicas {
     /// See [`Decision::Unseen`].
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub unseen: BTreeSet<String>,
-    /// Nodes whose disk was added beside a replica in sync, and has not started yet. The number is
-    /// the checkpoint of the volume at that time.
+    /// Nodes whose disk was added beside a replica in sync, and has not started yet.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub added: BTreeMap<String, u64>,
+    pub added: BTreeMap<String, Added>,
     /// Nodes whose data was given up. Their replicas start without data.
     #[serde(default)]
     pub given_up: BTreeSet<String>,

@@ -77,6 +77,10 @@ pub struct State {
     /// Changes with each forced takeover, to another number on each side; 0 = there was none.
     #[serde(default, skip_serializing_if = "crate::cib::unused")]
     pub branch: u64,
+    /// A number for each node that has taken over alone, forced or not. It changes each time, and
+    /// stays when the node leaves.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub takeovers: BTreeMap<String, u64>,
     /// Disks that may have writes which their volume lacks. One outside the pools outlasts it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub own_writes: Vec<Replica>,

@@ -13,12 +13,12 @@ impl State {
     /// Returns whether a disk of [`crate::storage::Storage::former`] shows that this cluster has
     /// used it last. Its [`Self::owner`] is in the metadata, and stays when those are removed.
     #[must_use]
-    pub fn is_unchanged(&self, disk: &PoolDisk, seen: &DiskReport) -> bool {
+    pub fn is_unchanged(&self, node: &str, disk: &PoolDisk, seen: &DiskReport) -> bool {
         let (volume, shown) = match &seen.replica {
             Some(found) => (&found.volume, found.owner),
             None => (&disk.volume, seen.released_by),
         };
-        shown.is_some() && shown == self.owner(volume)
+        shown.is_some() && shown == self.owner(volume, node)
     }
 
     pub(super) fn survey(&mut self, Survey { node, site, found, missing, foreign }: Survey) {

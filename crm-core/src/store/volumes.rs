@@ -9,6 +9,7 @@ use super::state::State;
 use crate::cib::{Cib, Ports, Replica, Volume, pool_of};
 use crate::in_sync::VolumeRecord;
 use crate::storage::PoolDisk;
+use crate::volume_spec::Added;
 use crate::volume_status::DiskState;
 use std::collections::BTreeSet;
 
@@ -167,13 +168,16 @@ impl State {
 
     /// Notes that a node gets another disk for a volume that exists.
     fn note_added(&mut self, name: &str, node: &str) {
+        let owner = self.owner(name, node);
         let Some(replicas) = self.replicas.get_mut(name) else { return };
         // The permission to overwrite one disk does not pass to the next one.
         replicas.taken.remove(node);
         replicas.added.remove(node);
-        if self.volumes.get(name).is_some_and(|r| r.in_sync.iter().any(|other| other != node)) {
-            let at = replicas.checkpoint.max(replicas.first_checkpoint);
-            replicas.added.insert(node.to_owned(), at);
+        if let Some(owner) = owner
+            && self.volumes.get(name).is_some_and(|r| r.in_sync.iter().any(|other| other != node))
+        {
+            let former_disk = replicas.disks.get(node).cloned();
+            replicas.added.insert(node.to_owned(), Added { owner, former_disk });
         }
     }
 

@@ -248,6 +248,7 @@ impl Inside {
             return;
         }
         self.generations.push((at, generation.clone()));
+        Arc::make_mut(&mut self.state).note_takeover(generation.by, at);
         if generation.cause.may_lack_history() {
             Arc::make_mut(&mut self.state).begin_forced(generation.by);
         }

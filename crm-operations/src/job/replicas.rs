@@ -16,7 +16,7 @@ use crm_core::cib::{Replica, Volume, pool_of, show_size};
 use crm_core::operation::{End, Job, Resize, Step, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::replicas::refused_size;
-use crm_core::report::{DiskState, StatusReply};
+use crm_core::report::{DiskState, FoundReplica, StatusReply};
 use crm_core::storage::{DUE, DiskId, Made, PoolDisk};
 use crm_core::store::{Command, Decision};
 
@@ -190,6 +190,23 @@ fn may_swap(
     Err(Refusal::new(Code::InUse, why).about(name).about(node).remedy(remedy))
 }
 
+/// Refuses to overwrite an added disk with a whole copy while no good replica can fill it again.
+fn keeps_added_copy(
+    status: &StatusReply,
+    volume: &Volume,
+    on: &Replica,
+    facts: &mut Facts<'_>,
+) -> Result<(), Refusal> {
+    let known = status.state.replicas.get(&volume.name);
+    let is_whole = |found: FoundReplica| found.day0 == volume.day0 && found.consistent;
+    if known.is_some_and(|known| known.added.contains_key(&on.node))
+        && (facts.inspect)(on).is_ok_and(|disk| disk.replica.is_some_and(is_whole))
+    {
+        return may_invalidate(status, &volume.name, &on.node);
+    }
+    Ok(())
+}
+
 pub(super) fn replace(
     status: &StatusReply,
     asker: Asker<'_>,
@@ -209,6 +226,7 @@ pub(super) fn replace(
     }
     if take {
         may_overwrite(status, &name, &node)?;
+        keeps_added_copy(status, &volume, target, facts)?;
         source::keep_disk(state, &volume, target, facts.inspect)?;
     }
     if take && !is_identified(status, target) {

@@ -21,10 +21,15 @@ async fn compare(handle: &Handle, site: &Site) -> Result<Option<Survey>, String>
 }
 
 /// Returns whether another cluster may have used a disk. Fails if the data plane does not answer.
-async fn is_foreign(state: &State, path: &str, disk: &PoolDisk) -> Result<bool, String> {
+async fn is_foreign(
+    state: &State,
+    node: &str,
+    path: &str,
+    disk: &PoolDisk,
+) -> Result<bool, String> {
     let seen = Link::new().call(Request::Inspect { disk: path.to_owned() }).await;
     let Reply::Disk(report) = seen.map_err(|error| format!("{error:#}"))? else { return Ok(true) };
-    Ok(!state.is_unchanged(disk, &report))
+    Ok(!state.is_unchanged(node, disk, &report))
 }
 
 /// Tells the log how a site differs from its records. The error is that of the pool.
@@ -41,7 +46,7 @@ pub(super) async fn run(handle: &Handle, tools: &Tools, site: &Site) -> Result<(
         let Some(disk) = former.and_then(|all| all.get(path)) else { continue };
         let name = name_of(path);
         let active = turn.call(move |pool| pool.activate(&name)).await;
-        if active.is_err() || is_foreign(&state, path, disk).await? {
+        if active.is_err() || is_foreign(&state, handle.name(), path, disk).await? {
             survey.foreign.push(path.clone());
         }
     }

@@ -3,6 +3,7 @@ from kit import status as st
 from kit.host import until
 
 from .case import case
+from .divergence import serve
 from .last_copies import lose_disk
 from .late_removal import rotating, schedule, unmount
 from .owner import Owner, need, need_data, scribble_line
@@ -191,9 +192,11 @@ def joins_after_its_takeover(o: Owner) -> None:
     need(o.holders(data), "the only disk with those writes is removed")
 
 
-def on_plain_disks(o: Owner) -> None:
+def on_plain_disks(o: Owner) -> str:
     o.must("crm volume create r0 16M --replica alpha:/data/one --replica beta:/data/one --wait")
-    o.need_copies("r0", o.fill("r0"))
+    data = o.fill("r0")
+    o.need_copies("r0", data)
+    return data
 
 
 def write_on_both_sides(o: Owner) -> tuple[str, str]:
@@ -238,13 +241,15 @@ def swaps_in_a_disk_that_went_on(o: Owner) -> None:
     need_a_decision(o, ours, theirs)
 
 
-@case("own", only="directory")
-def adds_a_disk_after_two_takeovers(o: Owner) -> None:
-    """Each node of a pair was told that the other one is off, and has dropped its replica."""
-    on_plain_disks(o)
+def as_pair(o: Owner) -> None:
     o.must("crm cluster remove gamma")
     o.machines.off("gamma")
     o.insist("crm node attribute alpha set pair 1")
+
+
+def write_after_two_takeovers(o: Owner) -> tuple[str, str]:
+    """Each node of a pair is told that the other one is off, drops its replica, and writes."""
+    as_pair(o)
     o.machines.cable("beta", False)
     until("no quorum", lambda: not any(o.cluster.status(n)["quorate"] for n in ("alpha", "beta")))
     for node, other in (("alpha", "beta"), ("beta", "alpha")):
@@ -256,9 +261,68 @@ def adds_a_disk_after_two_takeovers(o: Owner) -> None:
     theirs = o.fill("r0", "beta")
     o.machines.cable("beta", True)
     o.machines.off("beta")
+    return ours, theirs
+
+
+@case("own", only="directory")
+def adds_a_disk_after_two_takeovers(o: Owner) -> None:
+    """The disk of the other side is added. It overwrites nothing, and stays."""
+    on_plain_disks(o)
+    sides = write_after_two_takeovers(o)
     join_without_pool(o, "beta")
     o.do("crm volume add-replica r0 beta:/data/one")
-    need_a_decision(o, ours, theirs)
+    need_a_decision(o, *sides)
+
+
+@case("own", only="directory")
+def joins_after_two_takeovers(o: Owner) -> None:
+    """That disk is in a pool, which keeps it."""
+    o.filled("r0")
+    _, theirs = write_after_two_takeovers(o)
+    join_again(o, "beta")
+    need(o.holders(theirs), "the only disk with those writes is removed")
+
+
+@case("own", only="directory")
+def adds_a_replica_that_runs(o: Owner) -> None:
+    """The node has kept the files of its data plane, which starts the replica by itself."""
+    on_plain_disks(o)
+    sides = write_after_two_takeovers(o)
+    o.machines.on("beta")
+    o.must("rm -r /etc/crm && find /var/lib/crm -maxdepth 1 -type f -delete", "beta")
+    until("beta joins", lambda: o.cluster.join("beta", "alpha"))
+    o.do("timeout 10 crm volume add-replica r0 beta:/data/one")
+    o.cluster.start_daemons("beta")
+    until("beta is online", lambda: st.online(o.status(), "beta"))
+    need_a_decision(o, *sides)
+
+
+@case("own", only="directory")
+def added_disk_is_the_last(o: Owner) -> None:
+    """An old disk is added to a stopped volume. After a takeover by its node, it still starts."""
+    data = on_plain_disks(o)
+    as_pair(o)
+    serve(o, "r0")
+    until("the promotion", lambda: o.has_device("r0", "alpha") or o.has_device("r0", "beta"))
+    o.rest()
+    o.need_copies("r0", data)
+    o.must("crm resource stop r0-disks --wait")
+    o.machines.off("beta")
+    until("no quorum", lambda: not o.status()["quorate"])
+    o.insist("crm node fence beta --confirm")
+    remove(o, "beta")
+    join_without_pool(o, "beta")
+    o.must("crm volume add-replica r0 beta:/data/one")
+    o.machines.off("alpha", "beta")
+    o.cluster.boot("beta")
+    o.home = "beta"
+    o.insist("crm node fence alpha --confirm && crm cluster force", "beta")
+    o.insist("crm node attribute beta set alone 1", "beta")
+    need(o.do("crm volume replace r0 beta --force", "beta").code, "the last copy is given up")
+    o.insist("crm resource start r0-disks", "beta")
+    o.insist("crm volume promote r0 --force", "beta")
+    until("the promotion", lambda: o.has_device("r0", "beta"))
+    need_data(o.digest("beta", "/data/one"), data, "the disk of beta")
 
 
 @case("own", only="directory")

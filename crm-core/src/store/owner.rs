@@ -1,0 +1,74 @@
+//! The number by which a disk shows who has used it last.
+//!
+//! Generations cannot tell that. A volume that has all its replicas writes without a new one, and
+//! so do two sides that have each dropped the replicas of the other.
+
+use super::state::State;
+use fnv::FnvHasher;
+use std::collections::BTreeSet;
+use std::hash::Hasher;
+use std::num::NonZeroU64;
+
+fn hash(numbers: &[u64], text: &str) -> u64 {
+    let mut hash = FnvHasher::default();
+    numbers.iter().for_each(|number| hash.write(&number.to_le_bytes()));
+    hash.write(text.as_bytes());
+    hash.finish()
+}
+
+impl State {
+    /// Returns the number that a node's disks of a volume carry while this cluster uses them. It
+    /// differs in each cluster, and after a rollback or a deletion. It changes for a node that
+    /// takes over, and for all nodes at a forced takeover.
+    #[must_use]
+    pub fn owner(&self, volume: &str, node: &str) -> Option<NonZeroU64> {
+        let known = self.replicas.get(volume).filter(|_| self.has_ids())?;
+        let first = known.first_generation.map_or(0, u64::from);
+        let takeover = self.takeovers.get(node).copied().unwrap_or(0);
+        let owner = hash(&[first, self.branch, takeover], &self.cluster_uuid);
+        Some(NonZeroU64::new(owner).unwrap_or(NonZeroU64::MIN))
+    }
+
+    /// Notes that the member with this raft id has taken over, at this index of the log. A person
+    /// may have confirmed by mistake that its peer is off. That one then has a log of its own.
+    pub fn note_takeover(&mut self, by: u64, at: u64) {
+        let name = self.members.iter().find(|(_, member)| member.raft_id == by);
+        // An older member would get another state.
+        if let Some((name, _)) = name.filter(|_| self.has_ids()) {
+            let number = self.takeovers.entry(name.clone()).or_default();
+            *number = hash(&[*number, at], name);
+        }
+    }
+
+    /// Notes a forced takeover by these nodes. The others may have gone on without one.
+    pub(super) fn branch_off(&mut self, online: &BTreeSet<String>) {
+        let names = Vec::from_iter(online.iter().map(String::as_str)).join(" ");
+        self.branch = hash(&[self.branch, self.version], &names);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::{LEVEL_OF_IDS, Member, Replicas};
+
+    #[test]
+    fn a_takeover_changes_the_owner_of_each_disk_that_the_other_side_may_use() {
+        let mut state = State { level: LEVEL_OF_IDS, ..State::default() };
+        for (name, raft_id) in [("alpha", 1), ("beta", 2)] {
+            state.members.insert(name.to_owned(), Member::new(raft_id, String::new()));
+        }
+        state.replicas.insert("r0".to_owned(), Replicas::default());
+        let owners = |state: &State| ["alpha", "beta"].map(|node| state.owner("r0", node).unwrap());
+        let before = owners(&state);
+
+        let (mut ours, mut theirs) = (state.clone(), state);
+        ours.note_takeover(1, 7);
+        theirs.note_takeover(2, 7);
+        assert_eq!(owners(&ours)[1], before[1], "the disk of a peer that is off stays ours");
+        assert_ne!(owners(&theirs)[1], before[1]);
+
+        ours.begin_forced(1);
+        assert_ne!(owners(&ours)[1], before[1]);
+    }
+}
