@@ -134,6 +134,10 @@ impl Daemon {
         });
     }
 
+    fn writes_to_log(&self) -> bool {
+        matches!(self.controller.mode(), Mode::Leader | Mode::Follower)
+    }
+
     fn fence(&mut self, request: FenceRequest, timeout_ms: u64, reply: oneshot::Sender<Reply>) {
         let state = self.controller.view();
         let refusal = match self.controller.mode() {
@@ -164,7 +168,8 @@ impl Daemon {
         let target = request.target.clone();
         let history = self.controller.fencing_history();
         let before = history.records().rfind(|r| r.target == target).cloned();
-        self.fence_waiters.push(FenceWaiter { target, before, until, reply });
+        let needs_quorum = request.confirm && self.writes_to_log();
+        self.fence_waiters.push(FenceWaiter { target, before, needs_quorum, until, reply });
         self.wake_at(until);
         self.step(Event::FencingAsked(request));
     }
@@ -197,6 +202,10 @@ impl Daemon {
             // them.
             let answer = match last.filter(|r| waiter.before.as_ref() != Some(*r)) {
                 Some(record) => Reply::Fenced(Box::new(record.clone())),
+                None if waiter.needs_quorum && !self.writes_to_log() => refused(
+                    "this node lost the quorum before the confirmation took effect",
+                    &format!("if {} is still off, type the command again", waiter.target),
+                ),
                 None if now >= waiter.until => Reply::Waited { idle: false },
                 None => {
                     self.fence_waiters.push(waiter);

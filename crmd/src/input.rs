@@ -46,6 +46,8 @@ pub(crate) struct FenceWaiter {
     pub(crate) target: String,
     /// The last record about the target when the request arrived.
     pub(crate) before: Option<Record>,
+    /// It is a confirmation on its way to the log. Without the quorum, nothing acts on it.
+    pub(crate) needs_quorum: bool,
     pub(crate) until: Instant,
     pub(crate) reply: oneshot::Sender<Reply>,
 }

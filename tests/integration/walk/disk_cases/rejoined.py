@@ -247,6 +247,17 @@ def as_pair(o: Owner) -> None:
     o.insist("crm node attribute alpha set pair 1")
 
 
+@case("own", only="directory")
+def confirms_too_early(o: Owner) -> None:
+    """A confirmation is typed before the node notices that its peer is off. It gets an answer."""
+    as_pair(o)
+    o.machines.off("beta")
+    first = o.do("timeout 30 crm node fence beta --confirm")
+    need(first.code in (0, 1), "the command hangs")
+    o.insist("crm node fence beta --confirm")
+    o.insist("crm node attribute alpha set alone 1")
+
+
 def write_after_two_takeovers(o: Owner) -> tuple[str, str]:
     """Each node of a pair is told that the other one is off, drops its replica, and writes."""
     as_pair(o)
