@@ -1,7 +1,7 @@
 //! Judges a disk that is added to a volume, and holds a replica of it already.
 //!
-//! A volume that has all its replicas writes without a new generation. So it may look older than a
-//! disk that was removed and has gone on elsewhere, and that disk would overwrite it.
+//! A disk that was removed and has gone on elsewhere may look newer than the volume, and would
+//! overwrite it.
 
 use crate::area::DiskArea;
 use crate::refusal::Refused;

@@ -149,6 +149,9 @@ impl State {
                 let side = if own.node == node { &theirs.definitions } else { &self.cib.volumes };
                 if !has_replica(side, volume, own) {
                     next.demand_blank(&volume.name, own);
+                } else if let Some(known) = next.replicas.get_mut(&volume.name) {
+                    // It is one side of the volume. The generations show a split brain.
+                    known.added.remove(&own.node);
                 }
             }
         }

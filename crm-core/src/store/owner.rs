@@ -1,7 +1,7 @@
 //! The number by which a disk shows who has used it last.
 //!
-//! Generations cannot tell that. A volume that has all its replicas writes without a new one, and
-//! so do two sides that have each dropped the replicas of the other.
+//! Generations tell only which of two replicas is newer. A disk that has gone on in another cluster
+//! is newer, but must neither overwrite the volume nor be removed as a spare.
 
 use super::state::State;
 use fnv::FnvHasher;

@@ -305,6 +305,8 @@ impl<D: Clone> Engine<D> {
         self.end_hold_of_secondary();
         self.peers.iter_mut().for_each(|p| p.lost_as_primary = false);
         self.head.primary = true;
+        // The disk of a replica that was removed may still be in this generation.
+        let removed = u32::from(self.head.left & self.config.free);
         self.head.left = self.mask_of(|p| p.is_in(promoting.lost)).to_le_bytes()[0];
         self.grace_until = 0;
         self.checkpoints.want(self.now);
@@ -314,7 +316,7 @@ impl<D: Clone> Engine<D> {
         // A replica that another secondary is resyncing at this moment would end in the same
         // generation without what is written here.
         let without = self.mask_of(|p| !self.in_lineage(p));
-        self.rotate(without, Some(promoting.id));
+        self.rotate(without | removed, Some(promoting.id));
     }
 
     pub(super) fn promoted(&mut self, id: RequestId) {

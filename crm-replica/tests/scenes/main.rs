@@ -635,6 +635,24 @@ fn a_new_node_in_the_place_of_a_dead_one_gets_everything_while_the_primary_works
     stage.promote(1, &[]).unwrap();
 }
 
+/// Its disk may go on elsewhere and come back. The two must not pass for equal then.
+#[test]
+fn nothing_is_written_in_the_generation_of_a_removed_replica() {
+    for is_primary in [true, false] {
+        let mut stage = Stage::new(2);
+        stage.promote(0, &[]).unwrap();
+        stage.write(0, 3, 1);
+        if !is_primary {
+            stage.demote(0);
+        }
+        stage.kill(1);
+        stage.remove(0, 1);
+        stage.promote(0, &[]).unwrap();
+        stage.write(0, 3, 1);
+        assert_ne!(stage.stored(0).head.current, stage.stored(1).head.current);
+    }
+}
+
 // ---- verifying
 
 #[test]

@@ -765,16 +765,17 @@ impl Stage {
 
     /// Gives the place of a replica to another node.
     pub(crate) fn renew(&mut self, at: usize, renewed: usize) {
-        let Config { size, replicas, assume_clean, .. } = self.config(at);
-        let shape = Shape {
-            size,
-            replicas,
-            free: 0,
-            far: self.far,
-            renewed: 1 << renewed,
-            assume_clean,
-            room: None,
-        };
+        self.change_places(at, 0, 1 << renewed);
+    }
+
+    /// Removes a replica from the definition of another one.
+    pub(crate) fn remove(&mut self, at: usize, removed: usize) {
+        self.change_places(at, 1 << removed, 0);
+    }
+
+    fn change_places(&mut self, at: usize, free: u8, renewed: u8) {
+        let Config { size, replicas, far, assume_clean, .. } = self.config(at);
+        let shape = Shape { size, replicas, free, far, renewed, assume_clean, room: None };
         self.event(at, Event::Reshape(shape));
         self.settle();
     }

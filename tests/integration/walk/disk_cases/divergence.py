@@ -273,3 +273,25 @@ def reclaim_right_after_force(o: Owner) -> None:
     o.insist("crm node fence alpha --confirm && crm node fence gamma --confirm", "beta")
     o.insist("crm cluster force --accept-divergence && crm pool reclaim", "beta")
     need_kept(o, data)
+
+
+@case("own", only="directory")
+def merge_after_both_removed(o: Owner) -> None:
+    """Each side has dropped the replica of the other, and written. One has added it again."""
+    o.must("crm volume create r0 16M --replica alpha:/data/one --replica beta:/data/one --wait")
+    o.need_copies("r0", o.fill("r0"))
+    diverge(o)
+    for node, other in (PAIR, PAIR[::-1]):
+        o.insist(f"crm node fence {other} --confirm", node)
+        o.insist(f"crm volume remove-replica r0 {other}", node)
+    o.fill("r0")
+    data = {node: o.fill("r0", node) for node in PAIR}
+    o.do("timeout 5 crm volume add-replica r0 alpha:/data/one", "beta")
+    meet(o)
+    merge(o, "--take theirs:r0")
+    is_told = within(20, lambda: "split brain" in o.do("crm status").text.lower())
+    for node in PAIR:
+        need_data(o.digest(node, "/data/one"), data[node], f"the disk of {node}")
+    need(is_told, "the status shows no split brain")
+    o.insist("crm volume resolve r0 --discard alpha")
+    o.need_copies("r0", data["beta"])
