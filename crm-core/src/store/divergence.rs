@@ -150,8 +150,12 @@ impl State {
                 if !has_replica(side, volume, own) {
                     next.demand_blank(&volume.name, own);
                 } else if let Some(known) = next.replicas.get_mut(&volume.name) {
-                    // It is one side of the volume. The generations show a split brain.
+                    // Only its own side knows whether the disk was accepted. If so, it is one side
+                    // of the volume, and the generations show a split brain.
+                    let records = if own.node == node { &theirs.replicas } else { &self.replicas };
+                    let added = records.get(&volume.name).and_then(|it| it.added.get(&own.node));
                     known.added.remove(&own.node);
+                    known.added.extend(added.map(|added| (own.node.clone(), added.clone())));
                 }
             }
         }

@@ -33,8 +33,10 @@ impl<D: Clone> Engine<D> {
         let stale = |p: ReplicaId| (grows && self.meets(p)) || (compare && waits(p));
         let hang_up = gone | old_builds | self.mask_of(stale);
         self.others().filter(|p| p.is_in(hang_up)).for_each(|p| self.hang_up(p));
-        // The disk of a replica that is removed must not look equal after the next write.
-        if self.is_primary() && self.mask_of(|p| p.is_in(gone)) != 0 {
+        // The disk of a replica that is removed must not look equal after the next write. If the
+        // disk here has just failed, a generation begins anyway, but only once the log knows that.
+        let may_rotate = self.is_primary() && self.backing.new_disk().is_none();
+        if may_rotate && self.mask_of(|p| p.is_in(gone)) != 0 {
             self.want_rotation();
         }
         self.fit(shape);

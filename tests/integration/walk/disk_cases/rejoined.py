@@ -3,7 +3,7 @@ from kit import status as st
 from kit.host import until
 
 from .case import case
-from .divergence import serve
+from .divergence import diverge, meet, merge, serve
 from .last_copies import lose_disk
 from .late_removal import rotating, schedule, unmount
 from .owner import Owner, need, need_data, scribble_line
@@ -238,6 +238,23 @@ def swaps_in_a_disk_that_went_on(o: Owner) -> None:
     o.insist("crm volume add-replica r0 beta:/data/two --wait")
     o.need_copies("r0", ours)
     o.do("crm volume replace r0 beta --with beta:/data/one")
+    need_a_decision(o, ours, theirs)
+
+
+@case("own", only="directory")
+def merge_beside_a_refused_disk(o: Owner) -> None:
+    """A disk of another cluster was added to an idle volume. After a merge it is still refused."""
+    ours = on_plain_disks(o)
+    o.lose("beta")
+    remove(o, "beta")
+    recover_alone(o, "/data/one")
+    theirs = o.fill("r0", "beta")
+    o.machines.off("beta")
+    join_without_pool(o, "beta")
+    o.do("crm volume add-replica r0 beta:/data/one")
+    diverge(o)
+    meet(o)
+    merge(o)
     need_a_decision(o, ours, theirs)
 
 
