@@ -3,7 +3,7 @@
 
 use super::checksums::Checksums;
 use super::medium::{Medium, TORN};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The values of a block in the order in which they were written, and how far they must be there:
 /// `acked` and `flushed` are positions in `written`. The first value is what the disks held before.
@@ -306,6 +306,13 @@ impl Client {
         self.restore = None;
         self.fresh = true;
         Ok(())
+    }
+
+    /// Notes that the new primary has not started with the data that these blocks have now.
+    pub(super) fn leave_open(&mut self, blocks: &BTreeSet<u64>) {
+        for (_, past) in self.past.iter_mut().filter(|(block, _)| blocks.contains(block)) {
+            past.start = 0;
+        }
     }
 
     /// Withdraws all promises, and begins again with the data on a disk.

@@ -155,6 +155,17 @@ impl Medium {
         self.bad.iter().copied().chain(marked).find(|b| *b < size)
     }
 
+    /// Returns the blocks of the writes that have not ended.
+    pub(super) fn being_written(&self) -> BTreeSet<u64> {
+        let mut blocks = BTreeSet::new();
+        for job in self.jobs.values() {
+            if let Work::Write { first, values, .. } = &job.work {
+                blocks.extend(*first..first + number(values.len()));
+            }
+        }
+        blocks
+    }
+
     /// Returns what a snapshot of the running machine holds of this disk.
     pub(super) fn snapshot(&self) -> Self {
         let (bad, marked) = (self.bad.clone(), self.marked.clone());

@@ -179,7 +179,13 @@ impl World {
         let filled = self.nodes[node].engine.as_ref().map_or(0, |e| e.progress().filled / BLOCK);
         let (medium, sums) =
             (&self.media[self.nodes[supplier].medium], &mut self.nodes[supplier].sums);
-        self.client.check_promises(node, medium, sums, lossy, filled)
+        self.client.check_promises(node, medium, sums, lossy, filled)?;
+        // A promotion waits only for the primary's own disk. That of a peer may still be busy with
+        // a write of the last primary, and a read of those blocks waits for it.
+        if supplier != node {
+            self.client.leave_open(&medium.being_written());
+        }
+        Ok(())
     }
 
     /// Accepts the data of a node as it is, because the operator has decided that it counts.

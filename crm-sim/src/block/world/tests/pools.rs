@@ -69,6 +69,11 @@ fn a_snapshot_of_a_replica_that_was_left_behind() {
 }
 
 #[test]
+fn a_write_of_the_last_primary_may_end_after_a_promotion_without_a_disk() {
+    assert_eq!(run(3041, 3, Plant::Nothing).err(), None);
+}
+
+#[test]
 fn a_snapshot_of_a_replica_that_got_older_data_meanwhile() {
     caught(Plant::RecordUnchecked, "lacks an acknowledged write", 11708);
 }
