@@ -214,11 +214,11 @@ def write_on_both_sides(o: Owner) -> tuple[str, str]:
     return ours, theirs
 
 
-def need_a_decision(o: Owner, ours: str, theirs: str) -> None:
+def need_a_decision(o: Owner, ours: str, theirs: str, why: str = "may have writes") -> None:
     o.rest()
     need_data(o.digest("alpha", "/data/one"), ours, "the disk of alpha")
     need_data(o.digest("beta", "/data/one"), theirs, "the disk of beta")
-    need("may have writes" in o.do("crm volume status r0").text, "the status names no reason")
+    need(why in o.do("crm volume status r0").text, "the status names no reason")
     o.insist("crm volume replace r0 beta --force")
     o.need_copies("r0", ours)
 
@@ -322,7 +322,8 @@ def adds_a_replica_that_runs(o: Owner) -> None:
     o.do("timeout 10 crm volume add-replica r0 beta:/data/one")
     o.cluster.start_daemons("beta")
     until("beta is online", lambda: st.online(o.status(), "beta"))
-    need_a_decision(o, *sides)
+    # If beta learns of its removal first, it removes the metadata, and refuses the file system.
+    need_a_decision(o, *sides, why="PROBLEM on beta: /data/one")
 
 
 @case("own", only="directory")
