@@ -1,6 +1,6 @@
 """A node was out of the cluster, and joins again with its pool."""
 from kit import status as st
-from kit.host import until
+from kit.host import until, within
 
 from .case import case
 from .divergence import diverge, meet, merge, serve
@@ -216,9 +216,10 @@ def write_on_both_sides(o: Owner) -> tuple[str, str]:
 
 def need_a_decision(o: Owner, ours: str, theirs: str, why: str = "may have writes") -> None:
     o.rest()
+    is_told = within(20, lambda: why in o.do("crm volume status r0").text)
     need_data(o.digest("alpha", "/data/one"), ours, "the disk of alpha")
     need_data(o.digest("beta", "/data/one"), theirs, "the disk of beta")
-    need(why in o.do("crm volume status r0").text, "the status names no reason")
+    need(is_told, "the status names no reason")
     o.insist("crm volume replace r0 beta --force")
     o.need_copies("r0", ours)
 
