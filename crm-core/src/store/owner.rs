@@ -62,7 +62,8 @@ mod tests {
         let owners = |state: &State| ["alpha", "beta"].map(|node| state.owner("r0", node).unwrap());
         let before = owners(&state);
 
-        let (mut ours, mut theirs) = (state.clone(), state);
+        let mut ours = state.clone();
+        let mut theirs = state;
         ours.note_takeover(1, 7);
         theirs.note_takeover(2, 7);
         assert_eq!(owners(&ours)[1], before[1], "the disk of a peer that is off stays ours");
