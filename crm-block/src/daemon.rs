@@ -353,6 +353,7 @@ impl Daemon {
         let live = lock(&entry.live).clone();
         let has_new_peers = store::renewed(&lock(&entry.spec).replicas, &spec.replicas) != 0;
         entry.lacks_a_peer.store(has_new_peers, Ordering::Relaxed);
+        let has_new_owner = lock(&entry.spec).owner != spec.owner;
         // A change is applied only once. A new peer is left behind without asking the in-sync
         // record, which may name it by the second time.
         self.places.save_after(spec, || {
@@ -374,7 +375,13 @@ impl Daemon {
         entry.is_deleted.store(false, Ordering::Relaxed);
         entry.lacks_a_peer.store(false, Ordering::Relaxed);
         match live {
-            Some(volume) => Ok(self.peers.join(&volume)?),
+            Some(volume) => {
+                // The log may have passed over its reports under the former owner.
+                if has_new_owner {
+                    volume.report();
+                }
+                Ok(self.peers.join(&volume)?)
+            }
             None if self.places.is_up(&spec.name) => self.bring_up(&entry),
             None => Ok(()),
         }

@@ -66,6 +66,8 @@ pub struct VolumeSeen {
     pub disk: Option<String>,
     /// The path under which that disk was opened.
     pub path: Option<String>,
+    /// The owner in the definition by which the replica runs; 0 = that names none.
+    pub owner: Option<u64>,
     /// The replica has found that disk in place of its own.
     pub replaced: bool,
     /// The replica holds no data.

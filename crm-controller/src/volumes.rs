@@ -355,7 +355,7 @@ impl Volumes {
             return;
         }
         if self.proposed_disks.insert(volume.clone(), disk.clone()).as_ref() != Some(&disk) {
-            let Disk { id, path, empty, replaced } = disk;
+            let Disk { id, path, empty, replaced, owner } = disk;
             let node = me.name().clone();
             let day0 = day0(me, &volume);
             out.propose(Command::VolumeDisk {
@@ -366,6 +366,7 @@ impl Volumes {
                 day0,
                 path,
                 replaced,
+                owner,
             });
         }
     }

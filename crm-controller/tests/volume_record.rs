@@ -516,6 +516,7 @@ fn disk_report(node: &str, disk: &str, empty: bool) -> Command {
         day0: 0,
         path: None,
         replaced: false,
+        owner: None,
     }
 }
 

@@ -331,6 +331,10 @@ pub struct VolumeStatus {
     /// configuration names another one. `None` = it is down or has no disk.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_path: Option<String>,
+    /// The owner in the definition by which the replica runs; 0 = that names none. `None` = it is
+    /// down, or its data plane is of an older build.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<u64>,
     /// The replica has found this disk in place of its own, and has started without data on it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub replaced: bool,

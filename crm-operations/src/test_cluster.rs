@@ -240,6 +240,7 @@ impl Cluster {
                     day0: 0,
                     path: None,
                     replaced: false,
+                    owner: None,
                 });
             }
         }

@@ -248,6 +248,7 @@ fn volume() -> block::VolumeStatus {
         unprotected: None,
         write_error: None,
         disk_path: None,
+        owner: None,
         replaced: false,
         day0: 0,
         promoted_ms: None,

@@ -578,6 +578,7 @@ impl KnownVolumes {
             idle: !status.primary && !status.peers.iter().any(is_busy),
             disk: status.disk_id,
             path: status.disk_path,
+            owner: status.owner,
             replaced: status.replaced,
             empty: status.empty,
             first,

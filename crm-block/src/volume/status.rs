@@ -58,6 +58,7 @@ pub(crate) fn down(spec: &proto::VolumeSpec, problem: Option<String>) -> VolumeS
         problem,
         write_error: None,
         disk_path: None,
+        owner: None,
         replaced: false,
         day0: spec.day0,
         promoted_ms: None,
@@ -139,6 +140,7 @@ impl Volume {
             // `Daemon::redefine` gives a volume that is up no definition with another disk.
             disk_path: (!core.stopped && view.disk != Disk::Diskless)
                 .then(|| own_disk(&self.spec()).to_owned()),
+            owner: Some(self.spec().owner.map_or(0, u64::from)),
             checkpoint: core.engine.checkpoint(),
             confirmed_checkpoint: core.engine.confirmed_checkpoint(),
             metadata: Some(core.area.map_or(MetadataPlace::Files, |_| MetadataPlace::Disk)),

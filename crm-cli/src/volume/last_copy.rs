@@ -202,6 +202,7 @@ commit
             unprotected: None,
             write_error: None,
             disk_path: None,
+            owner: None,
             replaced: false,
             day0: 0,
             promoted_ms: None,

@@ -653,6 +653,7 @@ mod tests {
             unprotected: None,
             write_error: None,
             disk_path: None,
+            owner: None,
             replaced: false,
             day0: 0,
             promoted_ms: None,

@@ -17,6 +17,7 @@ pub(super) struct Disk {
     /// The replica holds no data.
     pub(super) empty: bool,
     pub(super) replaced: bool,
+    pub(super) owner: Option<u64>,
 }
 
 /// The last report on each volume.
@@ -66,6 +67,7 @@ impl Replicas {
             path: seen.path.clone(),
             empty: seen.empty,
             replaced: seen.replaced,
+            owner: seen.owner,
         })
     }
 

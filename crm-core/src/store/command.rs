@@ -265,6 +265,10 @@ pub enum Command {
         /// The disk is not the one that was prepared, so it lacks the first data of the volume.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         replaced: bool,
+        /// The owner in the definition by which the replica runs, if its data plane tells; 0 = that
+        /// names none.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        owner: Option<u64>,
     },
     /// Raises the recorded checkpoints of volumes.
     VolumeCheckpoints {

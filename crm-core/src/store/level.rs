@@ -363,6 +363,7 @@ mod tests {
             day0: 0,
             path: None,
             replaced: false,
+            owner: None,
         };
         let why = state.may_propose(&new).unwrap_err();
         assert!(why.contains("upgrade crm on delta first"), "{why}");

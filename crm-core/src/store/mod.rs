@@ -124,8 +124,10 @@ impl State {
             Command::VolumeInSync { volume, epoch, in_sync, day0 } => {
                 self.volume_in_sync((volume, day0), VolumeRecord { epoch, in_sync })
             }
-            Command::VolumeDisk { volume, node, disk, empty, day0, path, replaced } => self
-                .volume_disk((&volume, day0), &node, (&disk, path.as_deref()), (empty, replaced)),
+            Command::VolumeDisk { volume, node, disk, empty, day0, path, replaced, owner } => {
+                let disk = (disk.as_str(), path.as_deref(), owner);
+                self.volume_disk((&volume, day0), &node, disk, (empty, replaced))
+            }
             Command::VolumeCheckpoints { checkpoints } => self.raise_checkpoints(&checkpoints),
             Command::DecideReplica { volume, node, decision } => {
                 self.decide_replica(&volume, node, decision)

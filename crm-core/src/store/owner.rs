@@ -29,6 +29,18 @@ impl State {
         Some(NonZeroU64::new(owner).unwrap_or(NonZeroU64::MIN))
     }
 
+    /// Returns whether a disk that is being added runs by a definition of another owner. A node
+    /// that has kept the files of its data plane starts it so, before anything has judged the disk.
+    /// A report on it must not end the addition, because the disk is judged only until then.
+    pub(super) fn runs_unjudged(&self, volume: &str, node: &str, disk: &str, owner: u64) -> bool {
+        let added = self.replicas.get(volume).and_then(|known| known.added.get(node));
+        added.is_some_and(|added| {
+            added.former_disk.as_deref() != Some(disk)
+                && owner != added.owner.get()
+                && Some(owner) != self.owner(volume, node).map(u64::from)
+        })
+    }
+
     /// Notes that the member with this raft id has taken over, at this index of the log. A person
     /// may have confirmed by mistake that its peer is off. That one then has a log of its own.
     pub fn note_takeover(&mut self, by: u64, at: u64) {

@@ -335,7 +335,7 @@ impl State {
         &mut self,
         (name, day0): (&str, u64),
         node: &str,
-        (disk, path): (&str, Option<&str>),
+        (disk, path, owner): (&str, Option<&str>, Option<u64>),
         (empty, is_unprepared): (bool, bool),
     ) -> Outcome {
         let is_unprepared = is_unprepared && self.has_ids();
@@ -352,6 +352,9 @@ impl State {
         };
         if self.is_other_life(name, day0) || self.has_ids() && volume.replicas.iter().any(replaced)
         {
+            return Outcome::Stale;
+        }
+        if owner.is_some_and(|owner| self.runs_unjudged(name, node, disk, owner)) {
             return Outcome::Stale;
         }
         let new = || Replicas::new(volume);
@@ -519,6 +522,7 @@ mod tests {
             day0: 0,
             path: None,
             replaced: false,
+            owner: None,
         });
         assert!(matches!(done, Outcome::Done { .. }));
     }
@@ -536,6 +540,38 @@ mod tests {
     fn reaches(number: u64, day0: u64, epoch: u64) -> Command {
         let checkpoints = [("r0".to_owned(), Checkpoint { number, day0, epoch })].into();
         Command::VolumeCheckpoints { checkpoints }
+    }
+
+    #[test]
+    fn a_report_under_another_owner_does_not_end_the_addition_of_a_disk() {
+        let mut state = state();
+        commit(&mut state, volume(&["alpha"]));
+        commit(&mut state, volume(&["alpha", "beta"]));
+        let owner = |state: &State| state.owner("r0", "beta").unwrap().get();
+        let when_added = owner(&state);
+        state.note_takeover(2, 7);
+        for (owner, counts) in [
+            (Some(when_added ^ 1), false),
+            (Some(0), false),
+            (Some(when_added), true),
+            (Some(owner(&state)), true),
+            (None, true),
+        ] {
+            let mut state = state.clone();
+            state.apply(Command::VolumeDisk {
+                volume: "r0".to_owned(),
+                node: "beta".to_owned(),
+                disk: "d2".to_owned(),
+                empty: false,
+                day0: 1,
+                path: None,
+                replaced: false,
+                owner,
+            });
+            let known = &state.replicas["r0"];
+            assert_eq!(known.disks.contains_key("beta"), counts, "{owner:?}");
+            assert_eq!(known.added.contains_key("beta"), !counts, "{owner:?}");
+        }
     }
 
     #[test]

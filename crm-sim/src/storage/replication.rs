@@ -42,6 +42,7 @@ impl World {
             day0: day0.unwrap_or(0),
             path,
             replaced: false,
+            owner: None,
         }
     }
 

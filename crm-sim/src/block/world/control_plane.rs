@@ -328,6 +328,7 @@ impl World {
                             day0: 0,
                             path: None,
                             replaced: false,
+                            owner: None,
                         },
                     );
                 }
