@@ -39,6 +39,11 @@ pub(crate) fn refusal(spec: &VolumeSpec, area: &DiskArea, stored: &Stored) -> Op
     {
         return None;
     }
+    Some(foreign(spec))
+}
+
+/// Returns the refusal of a disk that another owner has used last.
+pub(crate) fn foreign(spec: &VolumeSpec) -> Refused {
     let VolumeSpec { name, me, .. } = spec;
     let why = format!(
         "{} was last used by another cluster, or on the other side of a takeover. It may have \
@@ -46,5 +51,5 @@ pub(crate) fn refusal(spec: &VolumeSpec, area: &DiskArea, stored: &Stored) -> Op
          `crm volume replace {name} {me} --force` then overwrites it",
         own_disk(spec)
     );
-    Some(Refused::new("foreign-disk", why))
+    Refused::new("foreign-disk", why)
 }

@@ -54,6 +54,7 @@ struct Entry {
     problem: Mutex<Option<String>>,
     revival: Mutex<revive::Attempts>,
     /// Its removal has begun. Its name may be that of another volume by now, as after a rollback.
+    /// Or it is from another cluster, and must not start.
     is_deleted: AtomicBool,
     /// It has refused a definition with a new peer.
     lacks_a_peer: AtomicBool,
@@ -350,6 +351,7 @@ impl Daemon {
         let Some(entry) = known else { return self.define_new(told, spec) };
         drop(defining);
         let _serial = lock(&entry.serial);
+        self.stop_left_over(&entry, spec, told.force)?;
         let live = lock(&entry.live).clone();
         let has_new_peers = store::renewed(&lock(&entry.spec).replicas, &spec.replicas) != 0;
         entry.lacks_a_peer.store(has_new_peers, Ordering::Relaxed);
@@ -387,6 +389,21 @@ impl Daemon {
         }
     }
 
+    /// Stops a replica that is from a time when this node was in another cluster. The caller holds
+    /// `serial` until `new` is stored, so that nothing starts it by the old definition again.
+    fn stop_left_over(&self, entry: &Entry, new: &VolumeSpec, force: bool) -> Result<(), Refused> {
+        if !crate::added::is_left_over(&lock(&entry.spec), new) {
+            return Ok(());
+        }
+        self.keep_down(&new.name, entry)?;
+        // Metadata in files names no owner. Only the old definition does, so that has to stay.
+        if !force && self.places.meta(&new.name).exists() {
+            entry.is_deleted.store(true, Ordering::Relaxed);
+            return Err(crate::added::foreign(new));
+        }
+        Ok(())
+    }
+
     /// Removes an earlier volume of the same name; its disk keeps the data. After a rollback, the
     /// new one has another disk in a pool. After a deletion that this node has missed, it has a
     /// higher first checkpoint. If the earlier one never started, only the first generation
@@ -394,9 +411,6 @@ impl Daemon {
     fn make_way(&self, new: &VolumeSpec) -> Result<(), Refused> {
         let Ok(entry) = self.entry(&new.name) else { return Ok(()) };
         let old = lock(&entry.spec).clone();
-        if crate::added::is_left_over(&old, new) {
-            self.down(&new.name)?;
-        }
         let is_earlier = match old.day0 == new.day0 {
             true if old.first_checkpoint < new.first_checkpoint => true,
             true => old.first_generation != new.first_generation && self.is_unused(&entry, new)?,
@@ -600,7 +614,12 @@ impl Daemon {
             (entry, _) => entry?,
         };
         let _serial = lock(&entry.serial);
-        self.take_down(&entry)?;
+        self.keep_down(name, &entry)
+    }
+
+    /// Stops a replica, also beyond the next start of this process. The caller holds `serial`.
+    fn keep_down(&self, name: &str, entry: &Entry) -> Result<(), Refused> {
+        self.take_down(entry)?;
         if let Err(error) = self.places.mark_up(name, false) {
             // The volume is down. If the stop failed here, the service could not start on another
             // node.

@@ -369,8 +369,9 @@ impl State {
         }
         replicas.taken.remove(node);
         replicas.unseen.remove(node);
-        if volume.replicas.iter().any(|r| r.node == node && path.is_none_or(|path| path == r.disk))
-        {
+        // A replica whose disk has failed tells no path. Nor does a build that tells no owner.
+        let is_at = |wanted: &str| path == Some(wanted) || path.is_none() && owner.is_none();
+        if volume.replicas.iter().any(|r| r.node == node && is_at(&r.disk)) {
             replicas.added.remove(node);
         }
         let is_reset = (other || new && may_be_reset) && replicas.given_up.remove(node);
@@ -543,19 +544,21 @@ mod tests {
     }
 
     #[test]
-    fn a_report_under_another_owner_does_not_end_the_addition_of_a_disk() {
+    fn only_a_report_on_the_added_disk_under_our_owner_ends_its_addition() {
         let mut state = state();
         commit(&mut state, volume(&["alpha"]));
         commit(&mut state, volume(&["alpha", "beta"]));
         let owner = |state: &State| state.owner("r0", "beta").unwrap().get();
         let when_added = owner(&state);
         state.note_takeover(2, 7);
-        for (owner, counts) in [
-            (Some(when_added ^ 1), false),
-            (Some(0), false),
-            (Some(when_added), true),
-            (Some(owner(&state)), true),
-            (None, true),
+        let added = Some(state.cib.volumes[0].replicas[1].disk.clone());
+        for (owner, path, ends) in [
+            (Some(when_added ^ 1), &added, false),
+            (Some(0), &added, false),
+            (Some(when_added), &None, false),
+            (Some(when_added), &added, true),
+            (Some(owner(&state)), &added, true),
+            (None, &None, true),
         ] {
             let mut state = state.clone();
             state.apply(Command::VolumeDisk {
@@ -564,13 +567,12 @@ mod tests {
                 disk: "d2".to_owned(),
                 empty: false,
                 day0: 1,
-                path: None,
+                path: path.clone(),
                 replaced: false,
                 owner,
             });
-            let known = &state.replicas["r0"];
-            assert_eq!(known.disks.contains_key("beta"), counts, "{owner:?}");
-            assert_eq!(known.added.contains_key("beta"), !counts, "{owner:?}");
+            let is_open = state.replicas["r0"].added.contains_key("beta");
+            assert_eq!(is_open, !ends, "{owner:?} {path:?}");
         }
     }
 
