@@ -8,6 +8,7 @@ from .last_copies import lose_disk
 from .late_removal import rotating, schedule, unmount
 from .owner import Owner, need, need_data, scribble_line
 from .strangers import reinstall
+from .swaps import FULL
 
 # This removes the metadata from the disks of r0.
 LEAVE_OUT = "crm configure delete r0 && sleep 3 && sync -f /data"
@@ -325,6 +326,14 @@ def adds_a_replica_that_runs(o: Owner) -> None:
     until("beta is online", lambda: st.online(o.status(), "beta"))
     # If beta learns of its removal first, it removes the metadata, and refuses the file system.
     need_a_decision(o, *sides, why="PROBLEM on beta: /data/one")
+
+
+@case("own", only="directory")
+def adds_a_running_replica_with_files(o: Owner) -> None:
+    """The same for a replica with its metadata in files, which name no owner."""
+    for node in ("alpha", "beta"):
+        o.must(f"truncate -s {FULL}M /data/one", node)
+    adds_a_replica_that_runs(o)
 
 
 @case("own", only="directory")
