@@ -226,6 +226,14 @@ impl Daemon {
         Arc::new(move |event| lock(&watchers).retain(|w| w.send(event.clone()).is_ok()))
     }
 
+    /// Keeps the reason why a replica cannot start for its status, and tells the watchers.
+    fn note_problem(&self, entry: &Entry, spec: &VolumeSpec, problem: Option<String>) {
+        lock(&entry.problem).clone_from(&problem);
+        if problem.is_some() {
+            self.bus()(Event::Changed(Box::new(down_status(spec, problem))));
+        }
+    }
+
     fn bring_up(&self, entry: &Entry) -> Result<(), Refused> {
         let spec = lock(&entry.spec).clone();
         if entry.is_deleted.load(Ordering::Relaxed) {
@@ -235,11 +243,7 @@ impl Daemon {
         let attached = attach::open(&self.places, &spec).and_then(|attachment| {
             Volume::attach(spec.clone(), &self.places, attachment, self.bus())
         });
-        let problem = attached.as_ref().err().map(|no| no.why.clone());
-        lock(&entry.problem).clone_from(&problem);
-        if problem.is_some() {
-            self.bus()(Event::Changed(Box::new(down_status(&spec, problem))));
-        }
+        self.note_problem(entry, &spec, attached.as_ref().err().map(|no| no.why.clone()));
         let volume = attached?;
         *lock(&entry.live) = Some(Arc::clone(&volume));
         if self.places.memory(&spec.name).renewed != 0 {
@@ -392,14 +396,19 @@ impl Daemon {
     /// Stops a replica that is from a time when this node was in another cluster. The caller holds
     /// `serial` until `new` is stored, so that nothing starts it by the old definition again.
     fn stop_left_over(&self, entry: &Entry, new: &VolumeSpec, force: bool) -> Result<(), Refused> {
-        if !crate::added::is_left_over(&lock(&entry.spec), new) {
+        let old = lock(&entry.spec).clone();
+        if !crate::added::is_left_over(&old, new) {
             return Ok(());
         }
         self.keep_down(&new.name, entry)?;
+        let [before, now] = [&old, new].map(store::own_disk);
+        let is_same_disk = before == now || crm_host::are_aliases(before, now);
         // Metadata in files names no owner. Only the old definition does, so that has to stay.
-        if !force && self.places.meta(&new.name).exists() {
+        if !force && is_same_disk && self.places.meta(&new.name).exists() {
+            let refused = crate::added::foreign(new);
             entry.is_deleted.store(true, Ordering::Relaxed);
-            return Err(crate::added::foreign(new));
+            self.note_problem(entry, &old, Some(refused.why.clone()));
+            return Err(refused);
         }
         Ok(())
     }
@@ -411,6 +420,10 @@ impl Daemon {
     fn make_way(&self, new: &VolumeSpec) -> Result<(), Refused> {
         let Ok(entry) = self.entry(&new.name) else { return Ok(()) };
         let old = lock(&entry.spec).clone();
+        if crate::added::is_left_over(&old, new) {
+            // Only its disk shows whether it has data. One that runs may have lost that disk.
+            self.down(&new.name)?;
+        }
         let is_earlier = match old.day0 == new.day0 {
             true if old.first_checkpoint < new.first_checkpoint => true,
             true => old.first_generation != new.first_generation && self.is_unused(&entry, new)?,
