@@ -345,11 +345,12 @@ def added_disk_is_the_last(o: Owner) -> None:
     until("the promotion", lambda: o.has_device("r0", "alpha") or o.has_device("r0", "beta"))
     o.rest()
     o.need_copies("r0", data)
-    o.must("crm resource stop r0-disks --wait")
     o.machines.off("beta")
     until("no quorum", lambda: not o.status()["quorate"])
     o.insist("crm node fence beta --confirm")
+    # A stopped replica does not stand in for that of a lost node, so the stop comes second.
     remove(o, "beta")
+    o.must("crm resource stop r0-disks --wait")
     join_without_pool(o, "beta")
     o.must("crm volume add-replica r0 beta:/data/one")
     o.machines.off("alpha", "beta")
