@@ -98,6 +98,8 @@ impl Machines {
         for name in others {
             let token = self.run("alpha", "crm cluster token")?;
             self.run(name, &format!("crm cluster join alpha:7631 --token {token} --start"))?;
+            // The join waits only for the new node's own view. That of alpha may come later.
+            self.until("alpha", &format!("crm status | grep -w 'Online:.*{name}'"))?;
         }
         self.run("alpha", "crm configure load update /lab/fencing.crm").map(drop)
     }
