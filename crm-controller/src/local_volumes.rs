@@ -240,8 +240,11 @@ fn spec(state: &State, volume: &Volume, me: &str) -> VolumeSpec {
     let known = state.replicas.get(&volume.name).cloned().unwrap_or_default();
     let replica = |node: &String| {
         // Leave out a replica whose data must be discarded until it has restarted without that
-        // data, so that it does not become the source of a sync.
-        let node = if node != me && known.given_up.contains(node) { "" } else { node.as_str() };
+        // data, so that it does not become the source of a sync. So is a new one until its disk was
+        // judged: its node may still run a replica of another cluster under this name.
+        let is_new = known.added.get(node).is_some_and(|added| added.former_disk.is_none());
+        let is_out = node != me && (is_new || known.given_up.contains(node));
+        let node = if is_out { "" } else { node.as_str() };
         let disk = volume.replicas.iter().find(|r| r.node == node).map(|r| r.disk.clone());
         let with_port = |host: &str| format!("{host}:{}", volume.port);
         let mut addresses = hosts(state, node).into_iter().map(with_port);
@@ -298,6 +301,8 @@ mod tests {
     use crm_core::cib::{PoolKind, Replica, Site};
     use crm_core::storage::Purpose;
     use crm_core::store::{Certificate, Command, Member, Replicas, VolumeRecord};
+    use crm_core::volume_spec::Added;
+    use std::num::NonZeroU64;
     use std::sync::Arc;
 
     fn of(state: &State, me: &str, raft_id: u64) -> LocalVolumes {
@@ -405,6 +410,20 @@ mod tests {
         let delta = of(&state, "delta", 3);
         assert_eq!(delta.specs[0].replicas[1].node, "delta");
         assert!(delta.given_up.contains("r0"));
+    }
+
+    #[test]
+    fn a_new_replica_is_no_peer_until_the_log_has_its_disk() {
+        let mut state = state();
+        for (former_disk, peer) in [(None, ""), (Some("d1".to_owned()), "delta")] {
+            let added = Added { owner: NonZeroU64::MIN, former_disk };
+            let numbers = vec!["alpha".to_owned(), "delta".to_owned()];
+            let added = [("delta".to_owned(), added)].into();
+            let replicas = Replicas { numbers, added, ..Replicas::default() };
+            state.replicas.insert("r0".to_owned(), replicas);
+            assert_eq!(of(&state, "alpha", 2).specs[0].replicas[1].node, peer);
+            assert_eq!(of(&state, "delta", 3).specs[0].replicas[1].node, "delta");
+        }
     }
 
     #[test]
