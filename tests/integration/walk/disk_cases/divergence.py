@@ -36,8 +36,8 @@ def merge(o: Owner, more: str = "") -> None:
     o.rest()
 
 
-def serve(o: Owner, name: str) -> None:
-    o.must("crm configure", text=f"""
+def serve(o: Owner, name: str, node: str = "alpha") -> None:
+    o.must("crm configure", node, text=f"""
         primitive {name}-disk ocf:crm:volume params volume={name}
         ms {name}-disks {name}-disk meta master-max=1 clone-max=2
         commit

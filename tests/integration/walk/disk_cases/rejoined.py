@@ -26,6 +26,13 @@ def join_without_pool(o: Owner, node: str) -> None:
     until(f"{node} is online", lambda: st.online(o.status(), node))
 
 
+def join_with_data_plane(o: Owner, node: str) -> None:
+    """The node boots, keeps the files of its data plane, and joins. No daemon runs yet."""
+    o.machines.on(node)
+    o.must("rm -r /etc/crm && find /var/lib/crm -maxdepth 1 -type f -delete", node)
+    until(f"{node} joins", lambda: o.cluster.join(node, "alpha"))
+
+
 def join_again(o: Owner, node: str) -> None:
     join_without_pool(o, node)
     o.must(f"crm pool create main directory:/data/main --node {node}")
@@ -318,9 +325,7 @@ def adds_a_replica_that_runs(o: Owner) -> None:
     """The node has kept the files of its data plane, which starts the replica by itself."""
     on_plain_disks(o)
     sides = write_after_two_takeovers(o)
-    o.machines.on("beta")
-    o.must("rm -r /etc/crm && find /var/lib/crm -maxdepth 1 -type f -delete", "beta")
-    until("beta joins", lambda: o.cluster.join("beta", "alpha"))
+    join_with_data_plane(o, "beta")
     o.do("timeout 10 crm volume add-replica r0 beta:/data/one")
     o.cluster.start_daemons("beta")
     until("beta is online", lambda: st.online(o.status(), "beta"))
@@ -334,6 +339,32 @@ def adds_a_running_replica_with_files(o: Owner) -> None:
     for node in ("alpha", "beta"):
         o.must(f"truncate -s {FULL}M /data/one", node)
     adds_a_replica_that_runs(o)
+
+
+@case("own", only="directory")
+def old_replica_runs_beside_a_dead_pool(o: Owner) -> None:
+    """A pool cannot make the added disk. The old replica looks newer, and overwrites nothing."""
+    ours = on_plain_disks(o)
+    as_pair(o)
+    o.machines.cable("beta", False)
+    until("no quorum", lambda: not any(o.cluster.status(n)["quorate"] for n in ("alpha", "beta")))
+    o.insist("crm node fence beta --confirm")
+    remove(o, "beta")
+    o.insist("crm node fence alpha --confirm", "beta")
+    serve(o, "r0", "beta")
+    until("the promotion", lambda: o.has_device("r0", "beta"))
+    o.must(scribble_line("r0"), "beta")
+    o.machines.off("beta")
+    join_with_data_plane(o, "beta")
+    o.cluster.start_daemon("beta", "daemon")
+    until("beta is online", lambda: st.online(o.status(), "beta"))
+    o.do("timeout 8 crm pool create main directory:/data/main --node beta")
+    o.must("mv /data/main /data/late", "beta")
+    o.do("timeout 5 crm volume add-replica r0 beta:@main")
+    need("beta" in o.replicas("r0"), "the replica was not added")
+    o.cluster.start_daemon("beta", "blockd")
+    o.must("sleep 5")
+    need_data(o.digest("alpha", "/data/one"), ours, "the disk of alpha")
 
 
 @case("own", only="directory")

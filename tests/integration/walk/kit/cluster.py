@@ -156,11 +156,14 @@ class Cluster:
                 where = " ".join(f"--node {node}" for node in group)
                 self.must(via, f"crm pool create {pool} {source} {where}")
 
+    def start_daemon(self, node: str, name: str) -> None:
+        """Keeps it running, as systemd would."""
+        log = f"/var/log/crm-{name}.log"
+        self.machines.spawn(node, f"while :; do crm {name} >>{log} 2>&1; sleep 1; done")
+
     def start_daemons(self, node: str) -> None:
-        """Keeps them running, as systemd would."""
         for name in ("daemon",) if node == self.shape.witness else ("blockd", "daemon"):
-            log = f"/var/log/crm-{name}.log"
-            self.machines.spawn(node, f"while :; do crm {name} >>{log} 2>&1; sleep 1; done")
+            self.start_daemon(node, name)
 
     def boot(self, node: str) -> None:
         self.machines.on(node)
