@@ -57,6 +57,7 @@ use crate::cluster::Cluster;
 use crate::event::{Effect, VolumeSeen};
 use crate::executor::{Executor, Order};
 use crate::local_node::LocalNode;
+use crate::local_volumes::is_unjudged;
 use crate::outbox::Outbox;
 use checkpoints::{Checkpoints, Progress};
 use crm_core::cib::{Volume, volume_of};
@@ -318,7 +319,9 @@ impl Volumes {
         }
         for (volume, disk) in self.replicas.disks() {
             let filled = !disk.empty && is_empty(me, &volume, me.name());
-            if recorded_disk(me, &volume) != Some(&disk.id) || filled {
+            // The log may have this disk from a report while it had failed, which told no path.
+            let is_awaited = disk.path.is_some() && is_unjudged(me.state(), &volume, me.name());
+            if recorded_disk(me, &volume) != Some(&disk.id) || filled || is_awaited {
                 self.propose_disk(cluster, volume, disk, out);
             } else if self.replicas.works_remotely(me, &volume) {
                 if self.remote.insert(volume.clone()) {
@@ -551,7 +554,10 @@ impl Volumes {
         let in_sync = self.records.get(me, name).in_sync;
         let others = volume.replicas.iter().map(|r| &r.node).filter(|n| **n != *me.name());
         let lost = |n: &&String| {
-            !cluster.alive(n) || !in_sync.contains(*n) || self.replicas.is_away(name, n)
+            !cluster.alive(n)
+                || !in_sync.contains(*n)
+                || self.replicas.is_away(name, n)
+                || is_unjudged(me.state(), name, n)
         };
         others.filter(lost).cloned().collect()
     }

@@ -7,9 +7,11 @@ use crm_core::status::{ExecStatus, NodeStatus, OpResult, ResourceHistory, Token}
 use crm_core::store::{
     BEHIND_PREFIX, Build, Checkpoint, Command, LocalRecord, Member, State, VolumeRecord,
 };
+use crm_core::volume_spec::Added;
 use crm_policy::plan::{ActionKind, OpSpec};
 use crm_quorum::takeover::Service;
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU64;
 use std::sync::Arc;
 
 fn set(names: &[&str]) -> BTreeSet<String> {
@@ -596,6 +598,22 @@ fn a_peer_that_has_everything_is_recorded_before_the_failed_disk_of_the_primary(
     state.apply(record(3, both));
     alpha.happens(Event::State(Arc::new(state)));
     assert_eq!(alpha.disks, ["a2"]);
+}
+
+/// The other nodes connect to a new replica only after that.
+#[test]
+fn an_added_disk_is_proposed_again_when_it_has_its_path() {
+    let mut state = state_with_disks();
+    state.apply(disk_report("alpha", "d1", true));
+    let added = Added { owner: NonZeroU64::MIN, former_disk: None };
+    state.replicas.get_mut("r0").unwrap().added.insert("alpha".to_owned(), added);
+    for (path, proposals) in [(None, 0), (Some("/dev/sdb".to_owned()), 1)] {
+        let mut alpha = Alpha::new(&state);
+        let Event::Volume(seen) = booted(&[]) else { panic!() };
+        let disk = Some("d1".to_owned());
+        alpha.happens(Event::Volume(VolumeSeen { disk, path, empty: true, ..seen }));
+        assert_eq!(alpha.disks.len(), proposals);
+    }
 }
 
 /// Without a primary, a new disk of the other node would not be filled.
