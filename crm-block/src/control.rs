@@ -93,7 +93,9 @@ fn converse(
 fn answer(daemon: &Daemon, request: Request) -> Reply {
     match request {
         Request::Define(spec) => reply(daemon.define(&spec)),
-        Request::Undefine { volume, checkpoint } => reply(daemon.undefine(&volume, checkpoint)),
+        Request::Undefine { volume, checkpoint, membership } => {
+            reply(daemon.undefine(&volume, checkpoint, membership))
+        }
         Request::Up { volume } => reply(daemon.up(&volume)),
         Request::Down { volume } => reply(daemon.down(&volume)),
         Request::Promote { volume, lost } => reply(daemon.promote(&volume, &lost)),

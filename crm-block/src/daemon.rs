@@ -15,6 +15,7 @@ use crate::volume::{Bus, Volume};
 use crm_proto::block::{DiskReport, Event, Members, VolumeSpec, VolumeStatus};
 use std::collections::BTreeMap;
 use std::io;
+use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -96,6 +97,7 @@ fn tuned(old: &VolumeSpec, new: &VolumeSpec) -> VolumeSpec {
         max_lag: new.max_lag,
         thin: new.thin,
         owner: new.owner,
+        membership: new.membership,
         added: new.added.clone(),
         owes_proof: new.owes_proof,
         asks_before_resync: new.asks_before_resync,
@@ -433,7 +435,7 @@ impl Daemon {
             return Ok(());
         }
         self.down(&new.name)?;
-        self.undefine(&new.name, None)
+        self.undefine(&new.name, None, new.membership)
     }
 
     /// Returns whether the replica that `new` follows has never had data. While its disk cannot be
@@ -538,7 +540,12 @@ impl Daemon {
         Ok(())
     }
 
-    pub(crate) fn undefine(&self, name: &str, checkpoint: Option<u64>) -> Result<(), Refused> {
+    pub(crate) fn undefine(
+        &self,
+        name: &str,
+        checkpoint: Option<u64>,
+        membership: Option<NonZeroU64>,
+    ) -> Result<(), Refused> {
         let entry = self.entry(name)?;
         let _serial = lock(&entry.serial);
         if lock(&entry.live).is_some() {
@@ -546,7 +553,7 @@ impl Daemon {
         }
         let spec = lock(&entry.spec).clone();
         entry.is_deleted.store(true, Ordering::Relaxed);
-        self.release(&spec, checkpoint)?;
+        self.release(&spec, checkpoint, membership)?;
         self.places.forget(name)?;
         permit::forget(&self.places, name)?;
         lock(&self.volumes).remove(name);
@@ -555,9 +562,22 @@ impl Daemon {
 
     /// Frees the disk of a deleted volume for other uses, and notes what it holds. Only that note
     /// can bring the volume back, so the disk keeps its metadata while it cannot be stored.
-    fn release(&self, spec: &VolumeSpec, checkpoint: Option<u64>) -> Result<(), Refused> {
+    ///
+    /// Nobody has deleted a volume of another `membership`, and its disk may have the only copy of
+    /// some writes. So it keeps its metadata for good. A pool guards its disks itself.
+    fn release(
+        &self,
+        spec: &VolumeSpec,
+        checkpoint: Option<u64>,
+        membership: Option<NonZeroU64>,
+    ) -> Result<(), Refused> {
         let volume = &spec.name;
-        let seen = attach::has_data(&self.places, spec);
+        let is_from_before = membership.zip(spec.membership).is_some_and(|(now, then)| now != then);
+        let seen = if is_from_before && !spec.thin {
+            Err(Refused::new("foreign-disk", "it is from before this node joined the cluster"))
+        } else {
+            attach::has_data(&self.places, spec)
+        };
         let went_back = checkpoint.is_some_and(|last| attach::is_below(&self.places, spec, last));
         let has_data = seen.as_ref().ok().map(|whole| *whole && !went_back);
         let note = || crate::released::note(&self.places, spec, has_data, checkpoint);

@@ -266,6 +266,7 @@ fn specs(dir: &Path, device: &str) -> Vec<VolumeSpec> {
         metadata_in_files: false,
         skip_flushes: false,
         owes_proof: false,
+        membership: None,
         far: [].into(),
         max_lag: None,
     };
@@ -420,7 +421,7 @@ fn pair_survives_kills(through: &[&str]) {
     b.must(&Request::Demote { volume: "v".into() });
     for daemon in [&a, &b] {
         daemon.must(&Request::Down { volume: "v".into() });
-        daemon.must(&Request::Undefine { volume: "v".into(), checkpoint: None });
+        daemon.must(&Request::Undefine { volume: "v".into(), checkpoint: None, membership: None });
     }
 }
 

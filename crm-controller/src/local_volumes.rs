@@ -11,6 +11,7 @@ use crm_core::storage::{Made, PoolDisk};
 use crm_core::store::{LEVEL_OF_CHECKPOINTS, LEVEL_OF_SESSIONS, Retired, State};
 use crm_core::volume_spec::{Encryption, Members, ReplicaSpec, VolumeSpec};
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU64;
 use std::path::Path;
 
 /// The volumes that the data plane of one node must have.
@@ -41,6 +42,8 @@ pub struct LocalVolumes {
     /// The checkpoint that the disk here should have, by the name and the first generation of a
     /// deleted volume. A copied definition shares the generation.
     pub last_checkpoints: BTreeMap<(String, u64), u64>,
+    /// That of the definitions in `specs`. A volume with another one is not the log's to delete.
+    pub membership: Option<NonZeroU64>,
     /// Volumes that wait for a pool to make or grow a disk. An earlier volume of such a name is
     /// removed at once: after a rollback, its disk is a snapshot.
     pub unmade: BTreeSet<String>,
@@ -109,6 +112,7 @@ impl LocalVolumes {
             keep: (state.version > 0).then(|| names(&|_| true)),
             day0: state.cib.volumes.iter().map(|v| (v.name.clone(), v.day0)).collect(),
             last_checkpoints: last_checkpoints(state, me),
+            membership: state.membership(me),
             unmade: mine.iter().filter(|v| !made(v)).map(|v| v.name.clone()).collect(),
             members: (state.version > 0).then(|| members(state, tls_dir)),
             attachments: (state.version > 0).then(|| attachments(state, me)),
@@ -275,6 +279,7 @@ fn spec(state: &State, volume: &Volume, me: &str) -> VolumeSpec {
         day0: volume.day0,
         first_generation: known.first_generation,
         owner: state.owner(&volume.name, me),
+        membership: state.membership(me),
         added: known.added.get(me).cloned(),
         first_checkpoint: known.first_checkpoint,
         // After a replica was excluded once, a new disk in its place needs a full sync.

@@ -64,6 +64,9 @@ pub struct VolumeSpec {
     /// What the disk shows of this cluster: see [`crate::store::State::owner`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<NonZeroU64>,
+    /// Tells this definition from one of an earlier time: see [`crate::store::State::membership`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub membership: Option<NonZeroU64>,
     /// The disk was added beside a replica in sync. It is refused if it has gone on elsewhere.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub added: Option<Added>,

@@ -40,6 +40,9 @@ pub enum Request {
         /// A disk below this checkpoint lacks data, and cannot bring the volume back.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         checkpoint: Option<u64>,
+        /// If the definition has another one, a disk outside the thin pools keeps its metadata.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        membership: Option<std::num::NonZeroU64>,
     },
     /// Attaches the disk and connects to the peers. Idempotent.
     Up {

@@ -292,6 +292,7 @@ fn definition() -> block::Request {
         metadata_in_files: false,
         skip_flushes: false,
         owes_proof: false,
+        membership: None,
         far: [].into(),
         max_lag: None,
     }))

@@ -375,7 +375,11 @@ impl<'a> Holder<'a> {
             }
             let down = Request::Down { volume: volume.clone() };
             let checkpoint = wanted.last_checkpoints.get(&(volume.clone(), day0)).copied();
-            let undefine = Request::Undefine { volume: volume.clone(), checkpoint };
+            let undefine = Request::Undefine {
+                volume: volume.clone(),
+                checkpoint,
+                membership: wanted.membership,
+            };
             // While the report stays, the deletion and its undo wait for the disk.
             match self.order(&volume, down).await? {
                 Some(no) if no.code == "no-space" => continue,

@@ -67,6 +67,7 @@ fn specs(dir: &Path, names: &[&str], size: u64, clean: bool) -> Vec<VolumeSpec> 
             metadata_in_files: false,
             skip_flushes: false,
             owes_proof: false,
+            membership: None,
             far: [].into(),
             max_lag: None,
         })

@@ -48,7 +48,11 @@ pub(crate) fn a_disk_keeps_its_metadata_until_its_deletion_is_noted() {
     node.order("Down");
     let notes = node.path("data/block/released.json");
     fs::create_dir(&notes).unwrap();
-    refusal(node.ask(&Request::Undefine { volume: "v".into(), checkpoint: None }));
+    refusal(node.ask(&Request::Undefine {
+        volume: "v".into(),
+        checkpoint: None,
+        membership: None,
+    }));
     assert!(found(&node).is_some());
     fs::remove_dir(notes).unwrap();
     node.order("Undefine");

@@ -29,6 +29,16 @@ impl State {
         Some(NonZeroU64::new(owner).unwrap_or(NonZeroU64::MIN))
     }
 
+    /// Returns a number that changes only when a node joins or founds a cluster. The log knows
+    /// nothing of what the node did with its volumes under another one.
+    #[must_use]
+    pub fn membership(&self, node: &str) -> Option<NonZeroU64> {
+        let member = self.members.get(node)?;
+        Some(
+            NonZeroU64::new(hash(&[member.raft_id], &self.cluster_uuid)).unwrap_or(NonZeroU64::MIN),
+        )
+    }
+
     /// Returns whether a disk that is being added runs by a definition of another owner. A node
     /// that has kept the files of its data plane starts it so, before anything has judged the disk.
     /// A report on it must not end the addition, because the disk is judged only until then.

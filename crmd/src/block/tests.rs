@@ -261,6 +261,8 @@ async fn a_refused_volume_is_tried_again_when_another_one_has_released_its_disk(
     let spec = VolumeSpec { name: "r1".to_owned(), force: false, ..forced() };
     let keep = Some([spec.name.clone()].into());
     bed.wanted.send_replace(LocalVolumes { specs: vec![spec.clone()], keep, ..Default::default() });
-    while bed.order().await != (Request::Undefine { volume: "r0".to_owned(), checkpoint: None }) {}
+    while bed.order().await
+        != (Request::Undefine { volume: "r0".to_owned(), checkpoint: None, membership: None })
+    {}
     assert_eq!(bed.order().await, Request::Define(Box::new(spec)));
 }

@@ -12,6 +12,7 @@ from .swaps import FULL
 
 # This removes the metadata from the disks of r0.
 LEAVE_OUT = "crm configure delete r0 && sleep 3 && sync -f /data"
+REFUSED = "PROBLEM on beta: /data/one"
 
 
 def remove(o: Owner, node: str) -> None:
@@ -207,6 +208,12 @@ def on_plain_disks(o: Owner) -> str:
     return data
 
 
+def without_room(o: Owner) -> None:
+    """The plain disks have just the size of the volume, so its metadata goes into files."""
+    for node in ("alpha", "beta"):
+        o.must(f"truncate -s {FULL}M /data/one", node)
+
+
 def write_on_both_sides(o: Owner) -> tuple[str, str]:
     """Beta is removed, and writes more often than alpha, to a plain disk. Returns their data."""
     on_plain_disks(o)
@@ -284,8 +291,11 @@ def confirms_too_early(o: Owner) -> None:
     o.insist("crm node attribute alpha set alone 1")
 
 
-def write_after_two_takeovers(o: Owner) -> tuple[str, str]:
+def write_after_two_takeovers(o: Owner, is_raw: bool = False) -> tuple[str, str]:
     """Each node of a pair is told that the other one is off, drops its replica, and writes."""
+    def write(node: str) -> str:
+        return o.using("r0", scribble_line("r0"), node) if is_raw else o.fill("r0", node)
+
     as_pair(o)
     o.machines.cable("beta", False)
     until("no quorum", lambda: not any(o.cluster.status(n)["quorate"] for n in ("alpha", "beta")))
@@ -293,9 +303,9 @@ def write_after_two_takeovers(o: Owner) -> tuple[str, str]:
         o.insist(f"crm node fence {other} --confirm", node)
         o.insist(f"crm volume remove-replica r0 {other}", node)
     o.insist("crm cluster remove beta --force")
-    ours = o.fill("r0")
-    o.fill("r0", "beta")
-    theirs = o.fill("r0", "beta")
+    ours = write("alpha")
+    write("beta")
+    theirs = write("beta")
     o.machines.cable("beta", True)
     o.machines.off("beta")
     return ours, theirs
@@ -329,16 +339,65 @@ def adds_a_replica_that_runs(o: Owner) -> None:
     o.do("timeout 10 crm volume add-replica r0 beta:/data/one")
     o.cluster.start_daemons("beta")
     until("beta is online", lambda: st.online(o.status(), "beta"))
-    # If beta learns of its removal first, it removes the metadata, and refuses the file system.
-    need_a_decision(o, *sides, why="PROBLEM on beta: /data/one")
+    # The reason depends on whether beta learns of its removal first.
+    need_a_decision(o, *sides, why=REFUSED)
 
 
 @case("own", only="directory")
 def adds_a_running_replica_with_files(o: Owner) -> None:
     """The same for a replica with its metadata in files, which name no owner."""
-    for node in ("alpha", "beta"):
-        o.must(f"truncate -s {FULL}M /data/one", node)
+    without_room(o)
     adds_a_replica_that_runs(o)
+
+
+def come_online(o: Owner) -> None:
+    """Beta joins with the files of its data plane, which then forgets its volumes."""
+    join_with_data_plane(o, "beta")
+    o.cluster.start_daemons("beta")
+    until("the removal", lambda: "removed the volume" in o.cluster.log_of("beta", "daemon"))
+    until("beta is online", lambda: st.online(o.status(), "beta"))
+
+
+@case("own", only="directory")
+def adds_raw_writes_after_joining(o: Owner) -> None:
+    """The node is online before its disk is added. No file system shows that it has data."""
+    on_plain_disks(o)
+    sides = write_after_two_takeovers(o, is_raw=True)
+    come_online(o)
+    o.do("timeout 10 crm volume add-replica r0 beta:/data/one")
+    need_a_decision(o, *sides, why=REFUSED)
+
+
+@case("own", only="directory")
+def adds_raw_writes_with_files(o: Owner) -> None:
+    """The same with metadata in files. The refused replica is removed, and added once more."""
+    without_room(o)
+    on_plain_disks(o)
+    sides = write_after_two_takeovers(o, is_raw=True)
+    join_with_data_plane(o, "beta")
+    o.do("timeout 10 crm volume add-replica r0 beta:/data/one")
+    o.cluster.start_daemons("beta")
+    until("the refusal", lambda: REFUSED in o.do("crm volume status r0").text)
+    o.insist("crm volume remove-replica r0 beta")
+    o.rest()
+    o.do("timeout 10 crm volume add-replica r0 beta:/data/one")
+    need_a_decision(o, *sides, why=REFUSED)
+
+
+@case("own", only="directory")
+def joins_with_a_volume_of_its_own(o: Owner) -> None:
+    """The node has made a volume in another cluster. It can be recovered in this one."""
+    o.lose("beta")
+    o.insist("crm cluster remove beta --force")
+    o.machines.install("beta", ["var"])
+    o.cluster.found("beta")
+    o.cluster.configure_fencing("beta")
+    o.insist("crm volume create r0 16M --replica beta:/data/one --wait", "beta")
+    data = o.using("r0", scribble_line("r0"), "beta")
+    o.machines.off("beta")
+    come_online(o)
+    o.insist("crm volume recover beta:/data/one --yes")
+    need_data(o.read("r0", "beta"), data, "r0")
 
 
 @case("own", only="directory")
@@ -365,6 +424,8 @@ def old_replica_runs_beside_a_dead_pool(o: Owner) -> None:
     o.cluster.start_daemon("beta", "blockd")
     o.must("sleep 5")
     need_data(o.digest("alpha", "/data/one"), ours, "the disk of alpha")
+    o.must("mv -T /data/late /data/main", "beta")
+    o.need_copies("r0", ours)
 
 
 @case("own", only="directory")
