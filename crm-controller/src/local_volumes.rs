@@ -240,21 +240,25 @@ fn own_disk<'a>(state: &'a State, volume: &Volume, me: &str) -> Option<&'a PoolD
 }
 
 /// Returns whether a replica is new, and the log has not accepted its disk yet. Its node may still
-/// run a replica of another cluster under this name, so it is no peer in the other data planes.
-/// Their reports then do not name it as away either.
+/// run a replica of another cluster under this name.
 pub(crate) fn is_unjudged(state: &State, volume: &str, node: &str) -> bool {
     let added = state.replicas.get(volume).and_then(|known| known.added.get(node));
     added.is_some_and(|added| added.former_disk.is_none())
+}
+
+/// Returns whether the replica on `node` is no peer in the data plane of `me`, so that it cannot
+/// become the source of a sync. One whose data must be discarded is none until it has restarted
+/// without that data. The reports of `me` do not name such a replica as away.
+pub(crate) fn is_left_out(state: &State, volume: &str, me: &str, node: &str) -> bool {
+    let is_given_up = state.replicas.get(volume).is_some_and(|known| known.given_up.contains(node));
+    node != me && (is_given_up || is_unjudged(state, volume, node))
 }
 
 /// Returns the definition of a volume for node `me`.
 fn spec(state: &State, volume: &Volume, me: &str) -> VolumeSpec {
     let known = state.replicas.get(&volume.name).cloned().unwrap_or_default();
     let replica = |node: &String| {
-        // Leave out a replica whose data must be discarded until it has restarted without that
-        // data, so that it does not become the source of a sync.
-        let is_out = known.given_up.contains(node) || is_unjudged(state, &volume.name, node);
-        let node = if node != me && is_out { "" } else { node.as_str() };
+        let node = if is_left_out(state, &volume.name, me, node) { "" } else { node.as_str() };
         let disk = volume.replicas.iter().find(|r| r.node == node).map(|r| r.disk.clone());
         let with_port = |host: &str| format!("{host}:{}", volume.port);
         let mut addresses = hosts(state, node).into_iter().map(with_port);

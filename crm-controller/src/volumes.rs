@@ -57,7 +57,7 @@ use crate::cluster::Cluster;
 use crate::event::{Effect, VolumeSeen};
 use crate::executor::{Executor, Order};
 use crate::local_node::LocalNode;
-use crate::local_volumes::is_unjudged;
+use crate::local_volumes::{is_left_out, is_unjudged};
 use crate::outbox::Outbox;
 use checkpoints::{Checkpoints, Progress};
 use crm_core::cib::{Volume, volume_of};
@@ -557,7 +557,7 @@ impl Volumes {
             !cluster.alive(n)
                 || !in_sync.contains(*n)
                 || self.replicas.is_away(name, n)
-                || is_unjudged(me.state(), name, n)
+                || is_left_out(me.state(), name, me.name(), n)
         };
         others.filter(lost).cloned().collect()
     }

@@ -6,7 +6,7 @@ use super::Volumes;
 use crate::cluster::Cluster;
 use crate::event::Effect;
 use crate::local_node::LocalNode;
-use crate::local_volumes::is_unjudged;
+use crate::local_volumes::is_left_out;
 use crate::outbox::Outbox;
 use crm_core::cib::{Role, UNSERVED_PREFIX, Volume};
 use crm_core::lease::{Fitness, LEVEL_OF_EXPECTING, Lease, Presence, Right, Share, Usage, Wish};
@@ -152,7 +152,7 @@ impl Volumes {
         let peer = volume.replicas.iter().any(|replica| replica.node == node)
             && self.replicas.report(name).is_some_and(|seen| seen.up)
             && !self.replicas.is_away(name, node)
-            && (node == me.name() || !is_unjudged(me.state(), name, node));
+            && !is_left_out(me.state(), name, me.name(), node);
         if peer && cluster.online(node) {
             Presence::Connected
         } else if peer
