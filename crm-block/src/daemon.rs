@@ -553,31 +553,37 @@ impl Daemon {
         }
         let spec = lock(&entry.spec).clone();
         entry.is_deleted.store(true, Ordering::Relaxed);
-        self.release(&spec, checkpoint, membership)?;
+        let is_from_before = membership.zip(spec.membership).is_some_and(|(now, then)| now != then);
+        // A pool guards its disks itself.
+        if is_from_before && !spec.thin {
+            self.leave(&spec)?;
+        } else {
+            self.release(&spec, checkpoint)?;
+        }
         self.places.forget(name)?;
         permit::forget(&self.places, name)?;
         lock(&self.volumes).remove(name);
         Ok(())
     }
 
+    /// Leaves the plain disk of a volume from before this node joined. Nobody has deleted it, and
+    /// it may have the only copy of some writes. Metadata on the disk guards those, as after a new
+    /// installation. Metadata in files goes with the definition, so notes take its place.
+    fn leave(&self, spec: &VolumeSpec) -> io::Result<()> {
+        let volume = &spec.name;
+        tracing::warn!(volume, "the disk is left as it is: it is from before this node joined");
+        if !self.places.meta(volume).exists() {
+            return Ok(());
+        }
+        crate::released::note(&self.places, spec, None, None)?;
+        crate::replaced::note(&self.places, Some(spec), None)
+    }
+
     /// Frees the disk of a deleted volume for other uses, and notes what it holds. Only that note
     /// can bring the volume back, so the disk keeps its metadata while it cannot be stored.
-    ///
-    /// Nobody has deleted a volume of another `membership`, and its disk may have the only copy of
-    /// some writes. So it keeps its metadata for good. A pool guards its disks itself.
-    fn release(
-        &self,
-        spec: &VolumeSpec,
-        checkpoint: Option<u64>,
-        membership: Option<NonZeroU64>,
-    ) -> Result<(), Refused> {
+    fn release(&self, spec: &VolumeSpec, checkpoint: Option<u64>) -> Result<(), Refused> {
         let volume = &spec.name;
-        let is_from_before = membership.zip(spec.membership).is_some_and(|(now, then)| now != then);
-        let seen = if is_from_before && !spec.thin {
-            Err(Refused::new("foreign-disk", "it is from before this node joined the cluster"))
-        } else {
-            attach::has_data(&self.places, spec)
-        };
+        let seen = attach::has_data(&self.places, spec);
         let went_back = checkpoint.is_some_and(|last| attach::is_below(&self.places, spec, last));
         let has_data = seen.as_ref().ok().map(|whole| *whole && !went_back);
         let note = || crate::released::note(&self.places, spec, has_data, checkpoint);

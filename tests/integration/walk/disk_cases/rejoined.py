@@ -365,7 +365,7 @@ def adds_raw_writes_after_joining(o: Owner) -> None:
     sides = write_after_two_takeovers(o, is_raw=True)
     come_online(o)
     o.do("timeout 10 crm volume add-replica r0 beta:/data/one")
-    need_a_decision(o, *sides, why=REFUSED)
+    need_a_decision(o, *sides)
 
 
 @case("own", only="directory")
