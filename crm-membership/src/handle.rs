@@ -602,7 +602,7 @@ impl Handle {
         addresses: impl Into<Addresses>,
         role: MemberRole,
     ) -> Result<u64, AdmitError> {
-        self.0.admission.add_member(name, addresses.into(), role).await
+        self.0.admission.add_member(name, addresses.into(), role, None).await
     }
 
     /// Changes this node's addresses while it runs; `file` is its node.yaml. The other members use

@@ -35,7 +35,8 @@ impl State {
     pub fn membership(&self, node: &str) -> Option<NonZeroU64> {
         let member = self.members.get(node)?;
         Some(
-            NonZeroU64::new(hash(&[member.raft_id], &self.cluster_uuid)).unwrap_or(NonZeroU64::MIN),
+            NonZeroU64::new(hash(&[member.first_id()], &self.cluster_uuid))
+                .unwrap_or(NonZeroU64::MIN),
         )
     }
 

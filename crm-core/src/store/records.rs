@@ -56,6 +56,9 @@ pub struct Member {
     /// It is a witness that may change nothing (ADR-0034).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restricted: bool,
+    /// The raft id with which it joined, if a merge has given it another one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub joined_as: Option<u64>,
 }
 
 impl Member {
@@ -63,7 +66,21 @@ impl Member {
     #[must_use]
     pub const fn new(raft_id: u64, address: String) -> Self {
         let role = MemberRole::Node;
-        Self { raft_id, address, role, links: Vec::new(), stopped: None, restricted: false }
+        Self {
+            raft_id,
+            address,
+            role,
+            links: Vec::new(),
+            stopped: None,
+            restricted: false,
+            joined_as: None,
+        }
+    }
+
+    /// Returns the raft id with which it joined.
+    #[must_use]
+    pub fn first_id(&self) -> u64 {
+        self.joined_as.unwrap_or(self.raft_id)
     }
 
     /// Returns its addresses, one for each link.

@@ -34,7 +34,10 @@ pub enum AdmitError {
         why: String,
     },
     /// The name is taken.
-    #[error("`{name}` is a member already; choose another name")]
+    #[error(
+        "`{name}` is a member already; choose another name, or first run \
+         `crm cluster remove {name} --force` on a member if that node is gone"
+    )]
     Taken {
         /// The name.
         name: String,
@@ -103,7 +106,7 @@ impl Admission {
         let certificate =
             sign(&settings.tls_dir, &request.name, &settings.cluster.uuid, &request.csr_pem)?;
         let role = if request.witness { MemberRole::Witness } else { MemberRole::Node };
-        let raft_id = self.add_member(&request.name, addresses, role).await?;
+        let raft_id = self.add_member(&request.name, addresses, role, None).await?;
         self.pin(&request.name, raft_id, &certificate).await?;
         let data_key = match role {
             MemberRole::Node => tls::read_key(&settings.data_dir.join(DATA_KEY))?.to_vec(),
@@ -142,19 +145,24 @@ impl Admission {
         if done { Ok(()) } else { Err(AdmitError::Refused { outcome }) }
     }
 
-    /// Allocates a new raft id for the node, and adds it as a member and a learner.
+    /// Allocates a new raft id for the node, and adds it as a member and a learner. One that
+    /// returns by a merge has `joined_as` another id.
     pub(crate) async fn add_member(
         &self,
         name: &str,
         addresses: Addresses,
         role: MemberRole,
+        joined_as: Option<u64>,
     ) -> Result<u64, AdmitError> {
         self.check_free(name)?;
         let raft_id = self.proposer.ask(&Ask::AllocateId).await?.index;
         let Addresses { address, links } = addresses;
         let states = self.proposer.context.machine.states();
         let restricted = role.is_witness() && states.borrow().restricts_witnesses();
-        let member = Member { links, role, restricted, ..Member::new(raft_id, address.clone()) };
+        // An older member would get another state.
+        let joined_as = joined_as.filter(|_| states.borrow().has_ids());
+        let member =
+            Member { links, role, restricted, joined_as, ..Member::new(raft_id, address.clone()) };
         self.write(&Command::SetMember { name: name.to_owned(), member }).await?;
         let seat = Seat { name: name.to_owned(), raft_id, address, links: Vec::new() };
         self.proposer.ask(&Ask::AddLearner(seat)).await?;

@@ -274,6 +274,22 @@ def merge_beside_a_refused_disk(o: Owner) -> None:
     need_a_decision(o, ours, theirs)
 
 
+@case("own", only="directory")
+def undo_after_a_merge(o: Owner) -> None:
+    """A merge is no new join. It deletes a volume on the other node's plain disk, as undo needs."""
+    o.must("crm volume create r0 16M --replica beta:/data/one --wait")
+    data = o.fill("r0", "beta")
+    o.rest()
+    diverge(o)
+    o.insist("crm configure delete r0")
+    deletion = o.status()["state"]["version"]
+    meet(o)
+    merge(o, "--take ours:r0")
+    until("the removal", lambda: "removed the volume" in o.cluster.log_of("beta", "daemon"))
+    o.insist(f"crm undo {deletion}")
+    o.need_copies("r0", data, 1)
+
+
 def as_pair(o: Owner) -> None:
     o.must("crm cluster remove gamma")
     o.machines.off("gamma")
