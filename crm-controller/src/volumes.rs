@@ -127,7 +127,12 @@ impl Volumes {
         let is_same = |name: &str| day0(before, name) == day0(now, name);
         self.records.forget_deleted(is_same);
         // After a change of its disks, the log has to hear again what they hold.
-        self.proposed_disks.retain(|name, _| before.cib.volume(name) == now.cib.volume(name));
+        self.proposed_disks.retain(|name, _| {
+            // A snapshot of the log may hide that a replica was removed and added again.
+            let [then, since] =
+                [before, now].map(|state| state.replicas.get(name).map(|r| &r.added));
+            before.cib.volume(name) == now.cib.volume(name) && then == since
+        });
         // A rollback replaces a volume in one step, while its old replica is still up.
         let is_kept =
             |name: &str| is_same(name) || day0(before, name).is_none() || day0(now, name).is_none();
