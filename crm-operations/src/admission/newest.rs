@@ -264,12 +264,18 @@ pub(super) fn adopt(
     if fits && new.near().take(sources).all(|replica| best.contains(&replica.node)) {
         return Ok(());
     }
+    // Of a deleted volume, only the log knows which disks are the newest.
+    let remedy = match state.retired.iter().any(|old| old.volume.day0 == found.day0) {
+        true => "bring that volume back first: find its deletion in `crm log`, and `crm undo` it"
+            .to_owned(),
+        false => format!("bring that volume back first: crm volume recover {node}:{disk}"),
+    };
     Err(no(
         format!(
             "nothing was changed: {disk} on {node} holds a replica of `{}`, and this definition of `{}` would not keep its newest data",
             found.volume, new.name
         ),
-        format!("bring that volume back first: crm volume recover {node}:{disk}"),
+        remedy,
     ))
 }
 
