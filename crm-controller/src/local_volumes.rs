@@ -17,7 +17,7 @@ use std::path::Path;
 /// The volumes that the data plane of one node must have.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LocalVolumes {
-    /// Their definitions. A volume is missing here while one of its nodes has not joined yet, or
+    /// Their definitions. A volume is missing here while one of its peers has not joined yet, or
     /// its pool has not made its disk.
     pub specs: Vec<VolumeSpec>,
     /// Volumes that no resource starts. They are always up.
@@ -86,7 +86,10 @@ impl LocalVolumes {
             let resets = spec.force && may_reset(state, v, me, heard, true);
             VolumeSpec { force: resets, force_if_refused: spec.force && !resets, ..spec }
         };
-        let joined = |v: &&&Volume| v.replicas.iter().all(|r| state.members.contains_key(&r.node));
+        let joined = |v: &&&Volume| {
+            let mut peers = v.replicas.iter().filter(|r| !is_left_out(state, &v.name, me, &r.node));
+            peers.all(|r| state.members.contains_key(&r.node))
+        };
         let made = |v: &&&Volume| match own_disk(state, v, me) {
             Some(disk) => matches!(disk.made, Made::For(_)),
             None => !waits_for_size(state, v, me),

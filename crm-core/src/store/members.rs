@@ -192,7 +192,7 @@ impl State {
         self.status.nodes.remove(name);
         self.fencing.requests.retain(|_, request| request.target != name);
         let mut cib = Cib::clone(&self.cib);
-        let dropped = forget(&mut cib, name);
+        let dropped = forget_node(&mut cib, name);
         let message = match dropped.is_empty() {
             true => format!("node {name} removed"),
             false => format!("node {name} removed, and what named it: {}", dropped.join(", ")),
@@ -250,7 +250,7 @@ impl State {
 
 /// Removes a node from a configuration, with the constraints and fencing rules that would be
 /// invalid without it. Returns what else was removed, for the revision's message.
-fn forget(cib: &mut Cib, name: &str) -> Vec<String> {
+pub fn forget_node(cib: &mut Cib, name: &str) -> Vec<String> {
     cib.nodes.retain(|n| n.name != name);
     let mut dropped = Vec::new();
     cib.constraints.retain(|c| match c {

@@ -50,6 +50,7 @@ pub use jobs::{JOBS_KEPT, LEVEL_OF_JOBS};
 pub use leases::LEVEL_OF_SHARING;
 pub use level::{LEVEL, LEVEL_OF_REPORTS};
 pub use member_removal::NotRemoved;
+pub use members::forget_node;
 pub use records::{
     Build, Certificate, Checkpoint, DataRecords, Decision, Departed, Disarmed, FenceRequest,
     Fencing, Jobs, Member, MemberRole, Recovered, Replicas, Retired, SecretVersion, Trial,

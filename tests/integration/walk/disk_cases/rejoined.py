@@ -483,3 +483,21 @@ def adds_its_old_disk(o: Owner) -> None:
     join_without_pool(o, "beta")
     o.must("crm volume add-replica r0 beta:/data/one")
     o.need_copies("r0", data)
+
+
+@case("own", only="directory")
+def file_names_a_removed_node(o: Owner) -> None:
+    """An old file gives it a replica and pools again. The volume goes on, and the node can go."""
+    on_plain_disks(o)
+    o.insist("crm volume add-replica r0 gamma:/data/one --wait")
+    file = o.export()
+    o.lose("gamma")
+    remove(o, "gamma")
+    o.must("crm apply -", text=file)
+    data = o.fill("r0")
+    until("both copies", lambda: o.good("r0", data) == {"alpha", "beta"})
+    need("not loaded" not in o.do("crm status").text, "a volume that runs counts as not loaded")
+    refusal = o.do("crm cluster remove gamma").text
+    need("crm volume remove-replica r0 gamma" in refusal, f"no way out: {refusal}")
+    remove(o, "gamma")
+    o.need_copies("r0", data)
