@@ -3,7 +3,6 @@
 use crate::args::DisarmArgs;
 use crate::fail::{Fail, version_of};
 use crate::shell::Shell;
-use crm_core::cib::Volume;
 use crm_core::store::forget_node;
 use crm_operations::status::picture::disarmed_words;
 use crm_proto::local::Request;
@@ -13,11 +12,6 @@ pub(crate) fn remove(shell: &mut Shell<'_>, node: String, force: bool) -> Result
     let status = shell.daemon.status()?;
     let state = &status.state;
     if state.cib.node(&node).is_some() && !state.needs_node(&node) {
-        let is_there = |volume: &&Volume| volume.replicas.iter().any(|r| r.node == node);
-        if let Some(Volume { name, .. }) = state.cib.volumes.iter().find(is_there) {
-            let why = format!("volume `{name}` has a replica on {node}");
-            return Err(Fail::with_remedy(why, format!("crm volume remove-replica {name} {node}")));
-        }
         shell.daemon.amend(format!("crm cluster remove {node}"), |cib| {
             forget_node(cib, &node);
             Ok(())

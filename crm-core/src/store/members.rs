@@ -30,10 +30,7 @@ impl State {
     /// # Errors
     /// Returns the reason and what to do first, in one clause.
     pub fn may_remove(&self, name: &str, force: bool) -> Result<(), String> {
-        if !self.members.contains_key(name) {
-            return Err(format!("there is no node `{name}`"));
-        }
-        if !self.is_witness(name) && self.nodes().count() == 1 {
+        if self.nodes().eq([name]) {
             return Err(format!(
                 "`{name}` is the only node; to end the cluster, stop crmd and delete its files"
             ));
@@ -44,6 +41,9 @@ impl State {
             return Err(format!(
                 "volume `{volume}` has a replica on {name}: remove it first (`crm volume remove-replica {volume} {name}`), or move all replicas (`crm node evacuate {name}`)"
             ));
+        }
+        if !self.members.contains_key(name) {
+            return Err(format!("there is no node `{name}`"));
         }
         let running = self.running_on(name);
         if !force && !running.is_empty() {
