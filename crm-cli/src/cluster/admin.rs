@@ -3,6 +3,7 @@
 use crate::args::DisarmArgs;
 use crate::fail::{Fail, version_of};
 use crate::shell::Shell;
+use crm_core::cib::Cib;
 use crm_core::store::forget_node;
 use crm_operations::status::picture::disarmed_words;
 use crm_proto::local::Request;
@@ -12,11 +13,15 @@ pub(crate) fn remove(shell: &mut Shell<'_>, node: String, force: bool) -> Result
     let status = shell.daemon.status()?;
     let state = &status.state;
     if state.cib.node(&node).is_some() && !state.needs_node(&node) {
+        let dropped = forget_node(&mut Cib::clone(&state.cib), &node);
         shell.daemon.amend(format!("crm cluster remove {node}"), |cib| {
             forget_node(cib, &node);
             Ok(())
         })?;
         shell.ui.say(&format!("{node} was not a member; it is deleted from the configuration"));
+        if !dropped.is_empty() {
+            shell.ui.say(&format!("so is what named it: {}", dropped.join(", ")));
+        }
         return Ok(());
     }
     let needed = crm_operations::safety::overview::after_removal(&status, &node);
