@@ -94,6 +94,12 @@ fn successor(status: &StatusReply, old: &Volume, snapshot: &Snapshot) -> Result<
             format!("{} is of another volume of that name, which was deleted", snapshot.key());
         return Err(Refusal { code: Code::DataLoss, ..elsewhere(why) });
     }
+    // The new volume would not start until that node has joined.
+    if let Some(node) = replicas::on_no_member(state, old) {
+        let why = format!("{name} has a replica on {node}, which is no member");
+        let remedy = format!("crm volume remove-replica {name} {node}");
+        return Err(Refusal::new(Code::Unavailable, why).about(name).about(node).remedy(remedy));
+    }
     let mut new = Volume {
         size_bytes: snapshot.size_bytes,
         small_sectors: snapshot.small_sectors,

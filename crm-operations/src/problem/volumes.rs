@@ -84,7 +84,13 @@ fn replica(reply: &StatusReply, volume: &str, node: &str) -> Option<Problem> {
         Condition::Follows | Condition::CatchesUp => None,
         Condition::NotLoaded => {
             let what = format!("crm-blockd on {node} has not loaded it");
-            let remedy = format!("see `journalctl -u crm-blockd -u crmd` on {node}");
+            let defined = reply.state.cib.volume(volume);
+            let remedy = match defined.and_then(|it| replicas::on_no_member(&reply.state, it)) {
+                Some(other) => format!(
+                    "let {other} join the cluster, or: crm volume remove-replica {volume} {other}"
+                ),
+                None => format!("see `journalctl -u crm-blockd -u crmd` on {node}"),
+            };
             Some(problem(Code::ReplicaNotLoaded, volume, &what).remedy(remedy))
         }
         Condition::Behind if reply.state.is_behind(volume, node) => None,

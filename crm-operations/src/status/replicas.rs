@@ -3,6 +3,7 @@
 use super::node_report::{Kind, findings};
 use crm_core::cib::Volume;
 use crm_core::report::{DiskState, ReplicaReport, StatusReply};
+use crm_core::store::State;
 
 /// Returns a node's report about its replica of a volume.
 pub fn of(status: &StatusReply, volume: &str, node: &str) -> Option<ReplicaReport> {
@@ -97,4 +98,9 @@ pub fn user<'a>(status: &'a StatusReply, volume: &'a Volume) -> Option<&'a str> 
     }
     let primary = |node: &&str| of(status, &volume.name, node).is_some_and(|r| r.primary);
     living(status, volume).into_iter().find(primary)
+}
+
+/// Returns a node that has a replica of a volume and is no member. A new volume waits for it.
+pub(crate) fn on_no_member<'a>(state: &State, volume: &'a Volume) -> Option<&'a String> {
+    volume.replicas.iter().map(|r| &r.node).find(|node| !state.members.contains_key(*node))
 }

@@ -501,3 +501,39 @@ def file_names_a_removed_node(o: Owner) -> None:
     need("crm volume remove-replica r0 gamma" in refusal, f"no way out: {refusal}")
     remove(o, "gamma")
     o.need_copies("r0", data)
+
+
+def on_all_nodes(o: Owner) -> tuple[str, str]:
+    """Returns the data of a volume on three nodes, and a file with it."""
+    return o.filled("r0", nodes=("alpha", "beta", "gamma")), o.export()
+
+
+@case("own", only="directory")
+def rollback_beside_a_removed_node(o: Owner) -> None:
+    """An old file has given it a replica again. A rollback is refused before it stops anything."""
+    data, file = on_all_nodes(o)
+    o.snapshot("r0")
+    o.lose("gamma")
+    remove(o, "gamma")
+    o.must("crm apply -", text=file)
+    o.fill("r0")
+    refusal = o.do("timeout 15 crm snapshot rollback r0@s --yes").text
+    need("crm volume remove-replica r0 gamma" in refusal, f"no way out: {refusal}")
+    o.insist("crm volume remove-replica r0 gamma")
+    o.insist("crm snapshot rollback r0@s --yes")
+    o.need_copies("r0", data)
+
+
+@case("own", only="directory")
+def comes_back_beside_a_removed_node(o: Owner) -> None:
+    """A file brings a deleted volume back. The status names the node that it waits for."""
+    data, file = on_all_nodes(o)
+    o.insist("crm configure delete r0")
+    o.rest()
+    o.lose("gamma")
+    o.insist("crm cluster remove gamma --force")
+    o.do("timeout 5 crm apply -", text=file)
+    way_out = "crm volume remove-replica r0 gamma"
+    need(within(10, lambda: way_out in o.do("crm status").text), "the status names no way out")
+    o.insist(way_out)
+    o.need_copies("r0", data)
