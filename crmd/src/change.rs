@@ -173,7 +173,7 @@ impl Client {
 pub(crate) async fn invalid(state: Arc<State>, command: Command) -> Option<String> {
     let check = move || {
         let cib = state.cib_after(&command)?;
-        let wrong = state.refused_removal(&command).or_else(|| state.refused_quorum(&command));
+        let wrong = state.refused_nodes(&command).or_else(|| state.refused_quorum(&command));
         wrong.or_else(|| valid(&state, &cib, &Catalog::installed()).err())
     };
     tokio::task::spawn_blocking(check).await.unwrap_or_else(|error| Some(error.to_string()))

@@ -56,10 +56,18 @@ impl State {
     }
 
     /// Returns why a change of the configuration must not be written: it leaves out a node that is
-    /// a member. What runs there would not be known any more, and would be started elsewhere.
+    /// a member. What runs there would not be known any more, and would be started elsewhere. Or
+    /// it makes a node of a witness. That never reports, so each start would wait for it.
     #[must_use]
-    pub fn refused_removal(&self, command: &Command) -> Option<String> {
+    pub fn refused_nodes(&self, command: &Command) -> Option<String> {
         let next = self.cib_after(command)?;
+        let is_added = |name: &&String| self.cib.node(name).is_none() && next.node(name).is_some();
+        if let Some(name) = self.members.keys().filter(is_added).find(|name| self.is_witness(name))
+        {
+            return Some(format!(
+                "the new configuration has a node `{name}`, which is a witness now: leave it out, and all that names it"
+            ));
+        }
         let left_out = |name: &&String| self.cib.node(name).is_some() && next.node(name).is_none();
         let name = self.nodes().find(left_out)?;
         Some(format!(
@@ -330,7 +338,7 @@ mod tests {
             let (author, message) = (String::new(), String::new());
             let command =
                 Command::CommitCib { base: state.version, cib, author, message, when_ms: 0 };
-            state.refused_removal(&command)
+            state.refused_nodes(&command)
         };
         let why = commit(&|cib| cib.nodes.retain(|node| node.name != "delta")).unwrap();
         assert!(why.contains("crm cluster remove delta"), "{why}");

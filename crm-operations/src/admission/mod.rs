@@ -114,7 +114,7 @@ fn checked(
     facts: &mut Facts<'_>,
     consent: &mut Consent,
 ) -> Result<Command, Refusal> {
-    let wrong = state.refused_removal(&command).or_else(|| state.refused_quorum(&command));
+    let wrong = state.refused_nodes(&command).or_else(|| state.refused_quorum(&command));
     if let Some(why) = wrong {
         return Err(Refusal::new(Code::Invalid, why));
     }

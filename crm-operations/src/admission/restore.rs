@@ -8,6 +8,7 @@ use super::source::{
     earlier, is_away, is_plain, is_unmade, is_whole, keep_data, may_hold, untouched,
 };
 use super::{Consent, Inspect, unknown};
+use crate::status::replicas::on_no_member;
 use crm_core::cib::{Replica, Volume};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::replicas::report;
@@ -62,6 +63,12 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
         return Err(no(Code::DataLoss, "it is not known which disk has its data".to_owned()));
     };
     is_closed(state, name)?;
+    // It would wait for that node, and by then a path may lead to another disk than is seen now.
+    let had_plain = new.replicas.iter().any(|r| old.replicas.contains(r) && is_plain(state, r));
+    if let Some(node) = on_no_member(state, new).filter(|_| had_plain) {
+        let remedy = format!("let {node} join first, or apply a file without its replica");
+        return Err(no(Code::Unavailable, format!("{node} is no member")).remedy(remedy));
+    }
     let mut complete = complete.clone();
     let mut untouched = Vec::new();
     let mut unreleased = Vec::new();
