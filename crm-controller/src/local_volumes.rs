@@ -60,7 +60,7 @@ impl LocalVolumes {
     /// Returns the volumes that node `me` needs according to `state`. While the log is replayed
     /// after a start, older states may describe an earlier member with the same name; they are
     /// ignored. `heard` has the peers whose heartbeats arrive, once the log is
-    /// [current](Self::is_current).
+    /// [current](Self::is_current). `first_session` is the first one of this boot in the log.
     #[must_use]
     pub fn of(
         state: &State,
@@ -68,6 +68,7 @@ impl LocalVolumes {
         raft_id: u64,
         tls_dir: &Path,
         heard: Option<&BTreeSet<String>>,
+        first_session: Option<u64>,
     ) -> Self {
         if state.members.get(me).is_none_or(|member| member.raft_id != raft_id) {
             return Self::default();
@@ -83,8 +84,9 @@ impl LocalVolumes {
         };
         let definition = |v: &&Volume| {
             let spec = spec(state, v, me);
-            let resets = spec.force && may_reset(state, v, me, heard, true);
-            VolumeSpec { force: resets, force_if_refused: spec.force && !resets, ..spec }
+            let force = spec.force && is_meant(state, v, me, first_session);
+            let resets = force && may_reset(state, v, me, heard, true);
+            VolumeSpec { force: resets, force_if_refused: force && !resets, ..spec }
         };
         let joined = |v: &&&Volume| {
             let mut peers = v.replicas.iter().filter(|r| !is_left_out(state, &v.name, me, &r.node));
@@ -122,6 +124,14 @@ impl LocalVolumes {
             is_current: heard.is_some(),
         }
     }
+}
+
+/// Returns whether a `--force` is still for the disk that its owner meant. Outside a pool, the path
+/// may lead to another disk after a boot. The data plane may not have heard of it before that.
+fn is_meant(state: &State, volume: &Volume, me: &str, first_session: Option<u64>) -> bool {
+    let then = state.replicas.get(&volume.name).and_then(|known| known.taken_in.get(me));
+    own_disk(state, volume, me).is_some()
+        || then.is_none_or(|then| first_session.is_some_and(|first| first <= *then))
 }
 
 /// Returns whether a plain disk brings the first data of a volume whose other disks still grow. The
@@ -324,7 +334,7 @@ mod tests {
     use std::sync::Arc;
 
     fn of(state: &State, me: &str, raft_id: u64) -> LocalVolumes {
-        LocalVolumes::of(state, me, raft_id, Path::new("/tls"), Some(&BTreeSet::new()))
+        LocalVolumes::of(state, me, raft_id, Path::new("/tls"), Some(&BTreeSet::new()), Some(0))
     }
 
     /// Two members, and a volume with a replica on each.

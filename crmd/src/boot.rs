@@ -1,4 +1,4 @@
-//! The volume records that the daemon needs after a restart. Also the set-up of the log and of the
+//! What the daemon needs to know after a restart. Also the set-up of the log and of the
 //! messages to the service manager, and the clocks.
 
 use anyhow::Context;
@@ -66,4 +66,41 @@ pub(crate) fn kept_records(dir: &Path) -> anyhow::Result<BTreeMap<String, LocalR
 pub(crate) fn keep_records(dir: &Path, kept: &BTreeMap<String, LocalRecord>) -> anyhow::Result<()> {
     crm_host::durable::replace(&records(dir), &serde_json::to_vec(kept)?, 0o644)
         .context("write the records")
+}
+
+/// The first session that this node has had in the log since it booted. Sessions only rise, so a
+/// lower one is from an earlier boot.
+pub(crate) struct FirstSession(Option<u64>);
+
+impl FirstSession {
+    fn path() -> PathBuf {
+        crm_host::paths::run_dir().join("first-session")
+    }
+
+    /// Reads what an earlier daemon of this boot has noted.
+    pub(crate) fn load() -> anyhow::Result<Self> {
+        let path = Self::path();
+        match std::fs::read(&path) {
+            // If the note is damaged, a `--force` from before this start has to be typed again.
+            Ok(bytes) => Ok(Self(serde_json::from_slice(&bytes).ok())),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Self(None)),
+            Err(error) => Err(error).with_context(|| path.display().to_string()),
+        }
+    }
+
+    pub(crate) const fn get(&self) -> Option<u64> {
+        self.0
+    }
+
+    /// Notes a session of this daemon that the log has. A fencing lets the numbers begin anew.
+    pub(crate) fn note(&mut self, session: u64) {
+        if self.0.is_some_and(|first| first <= session) {
+            return;
+        }
+        self.0 = Some(session);
+        let text = session.to_string();
+        if let Err(error) = crm_host::durable::replace(&Self::path(), text.as_bytes(), 0o644) {
+            tracing::warn!(%error, "cannot note the session: a --force ends with this daemon");
+        }
+    }
 }

@@ -177,6 +177,9 @@ pub struct Replicas {
     /// The number of the last such decision for each node. A later one has a higher number.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub takes: BTreeMap<String, u64>,
+    /// The session that the node had at that decision. It shows which boot was meant.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub taken_in: BTreeMap<String, u64>,
     /// See [`Decision::Unseen`].
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub unseen: BTreeSet<String>,

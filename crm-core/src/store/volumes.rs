@@ -36,6 +36,7 @@ impl Replicas {
                 self.first.remove(number);
                 self.taken.remove(number);
                 self.takes.remove(number);
+                self.taken_in.remove(number);
                 self.unseen.remove(number);
                 self.added.remove(number);
                 self.given_up.remove(number);
@@ -453,6 +454,8 @@ impl State {
         if numbered {
             let number = replicas.takes.entry(node.clone()).or_default();
             *number = self.version.max(*number + 1);
+            let session = self.status.nodes.get(&node).map_or(0, |status| status.session);
+            replicas.taken_in.insert(node.clone(), session);
         }
         replicas.taken.insert(node);
     }
