@@ -38,7 +38,7 @@ pub(super) fn is_unmade(state: &State, replica: &Replica, inspect: Inspect<'_>) 
         && inspect(replica).is_err()
 }
 
-pub(super) fn is_away(state: &State, node: &str) -> bool {
+pub(crate) fn is_away(state: &State, node: &str) -> bool {
     state.status.nodes.get(node).is_none_or(|status| status.session == 0)
 }
 

@@ -2,7 +2,7 @@
 //! the way to what it wishes, no volume has fewer good copies than before and afterwards.
 
 use super::newest::{is_same_data, keep};
-use super::source::{is_away, is_plain, may_hold};
+use super::source::{has_started, is_away, is_plain, may_hold};
 use super::{Consent, Inspect};
 use crate::drafts::{ENDING, whole};
 use crate::named;
@@ -20,9 +20,12 @@ fn no(code: Code, volume: &str, why: &str, remedy: String) -> Refusal {
 }
 
 /// Returns whether a replica has every write, and its disk has not failed.
-fn is_good(state: &State, volume: &str, Replica { node, disk }: &Replica) -> bool {
-    state.up_to_date(volume).contains(node)
-        && report(state, volume, node).is_none_or(|report| report.problem.is_none())
+fn is_good(state: &State, volume: &str, own: &Replica) -> bool {
+    state.up_to_date(volume).contains(&own.node) && is_sound(state, volume, own)
+}
+
+fn is_sound(state: &State, volume: &str, Replica { node, disk }: &Replica) -> bool {
+    report(state, volume, node).is_none_or(|report| report.problem.is_none())
         && state.storage.disk(node, disk).is_none_or(|disk| !disk.missing)
 }
 
@@ -97,6 +100,7 @@ pub(super) fn check(
                 unclaimed(state, &[&old.name])?;
                 keep(state, old, new, inspect)?;
                 consent.decide(|force| keeps_copies(state, cib, (old, new), force, inspect))?;
+                keeps_far_copies(state, old, new)?;
                 for gone in old.replicas.iter().filter(|had| !is_on(new, &had.node)) {
                     keeps_primary(state, cib, &old.name, &gone.node)?;
                 }
@@ -315,6 +319,33 @@ fn keeps_copies(
     if !answers(&staying, inspect) && answers(&going, inspect) {
         let why = format!("{node} has the only good replica of {name} that can be reached");
         return Err(no(Code::DataLoss, name, &why, look));
+    }
+    Ok(())
+}
+
+/// Refuses to exchange a replica that has data for a new one, if either is far. No move does that,
+/// and the old one would go before the new one has anything.
+fn keeps_far_copies(state: &State, old: &Volume, new: &Volume) -> Result<(), Refusal> {
+    let name = &old.name;
+    let has_data = |had: &&Replica| match old.far.contains(&had.node) {
+        true => {
+            has_started(state, name, &had.node)
+                && state.replicas.get(name).is_some_and(|known| !known.empty.contains(&had.node))
+                && is_sound(state, name, had)
+        }
+        false => is_good(state, name, had),
+    };
+    for had in old.replicas.iter().filter(|had| !is_on(new, &had.node)).filter(has_data) {
+        let mut arriving = new.replicas.iter().filter(|now| !is_on(old, &now.node));
+        let is_far = |now: &&Replica| old.far.contains(&had.node) || new.far.contains(&now.node);
+        if let Some(Replica { node: next, .. }) = arriving.find(is_far) {
+            let node = &had.node;
+            let why = format!("the replica of {name} on {node} would go before {next} has a copy");
+            let remedy = format!(
+                "add the one on {next} first, and wait until it has the data: crm volume status {name}; or: crm volume remove-replica {name} {node}"
+            );
+            return Err(no(Code::DataLoss, name, &why, remedy));
+        }
     }
     Ok(())
 }

@@ -1,4 +1,5 @@
 """A file states wishes. It never exchanges data, and never lowers the number of good copies."""
+import re
 import time
 
 from kit import exports
@@ -227,3 +228,37 @@ def file_from_before_a_move(o: Owner) -> None:
     said = o.apply(file)
     need(said.code and "kept on beta" in said.text, f"the file is not refused: {said.text}")
     need(o.holders(data, "beta"), "the data is gone")
+
+
+def need_order(o: Owner, file: str, data: str) -> None:
+    """A file with gamma in the place of beta is refused. In two steps it holds."""
+    before = o.replicas("r0")
+    said = o.apply(file)
+    need(said.code and o.replicas("r0") == before, f"beta goes too early: {said.text}")
+    far = "--far" if re.search(r"far:\W*gamma", file) else ""
+    o.insist(f"crm volume add-replica r0 gamma:@main {far} --wait")
+    until("the copy", lambda: o.digest("gamma", o.replicas("r0")["gamma"]) == data)
+    until("the file", lambda: o.apply(file).code == 0)
+    need(set(o.replicas("r0")) == {"alpha", "gamma"}, "the file does not hold")
+
+
+def with_far_beta(o: Owner) -> tuple[str, str]:
+    """Returns the data of r0, and a file that has gamma in the place of beta, and beta as far."""
+    data = o.filled("r0")
+    o.insist("crm volume far r0 beta")
+    o.rest()
+    return data, exports.with_replica(o.export(), "r0", "beta", "gamma", "main")
+
+
+@case("own")
+def file_exchanges_a_far_replica(o: Owner) -> None:
+    """A file has another node as the far one."""
+    data, file = with_far_beta(o)
+    need_order(o, re.sub(r"(far:\W*)beta", r"\1gamma", file), data)
+
+
+@case("own")
+def file_has_a_near_replica_for_a_far_one(o: Owner) -> None:
+    """A file has an ordinary replica on another node instead."""
+    data, file = with_far_beta(o)
+    need_order(o, re.sub(r" *far:\W*beta.*\n", "", file), data)
