@@ -2,6 +2,7 @@
 //! alive. The log itself can check only the replicated state ([`State::may_remove`]).
 
 use super::state::State;
+use crate::cib::Volume;
 use std::collections::BTreeSet;
 
 /// Why a member cannot be removed, and what to do about it.
@@ -25,7 +26,7 @@ impl State {
     /// node last ran, or whether only the node has some data, or the CA's key.
     ///
     /// # Errors
-    /// When the node runs something, too few votes would be left, or no node could admit new ones.
+    /// When the node runs something or uses a volume, too few votes would be left, or no node could admit new ones.
     pub fn removal(
         &self,
         node: &str,
@@ -44,6 +45,15 @@ impl State {
             return Err(NotRemoved::new(
                 format!("{node} is alive and runs {}", running.join(", ")),
                 format!("crm node standby {node} --wait"),
+            ));
+        }
+        let uses = |volume: &&Volume| self.needs_device(&volume.name, node);
+        if let Some(Volume { name, .. }) = self.cib.volumes.iter().find(uses)
+            && alive.contains(node)
+        {
+            return Err(NotRemoved::new(
+                format!("{name} is in use on {node}, and its requests would fail"),
+                format!("unmount it on {node}, then run there: crm volume demote {name}"),
             ));
         }
         let only = self.only_on(node);
