@@ -32,14 +32,23 @@ pub(crate) fn is_left_over(old: &VolumeSpec, new: &VolumeSpec) -> bool {
 
 /// Returns why a person has to decide about this disk, if that is so.
 pub(crate) fn refusal(spec: &VolumeSpec, area: &DiskArea, stored: &Stored) -> Option<Refused> {
-    let is_former = spec.added.as_ref()?.former_disk == Some(format!("{:016x}", stored.head.disk));
-    if is_former
-        || stored.head.current == NEVER
-        || !is_foreign(spec, area.definition.owner, &area.definition.replicas)
-    {
+    let former_disk = &spec.added.as_ref()?.former_disk;
+    if *former_disk == Some(format!("{:016x}", stored.head.disk)) || stored.head.current == NEVER {
         return None;
     }
-    Some(foreign(spec))
+    if is_foreign(spec, area.definition.owner, &area.definition.replicas) {
+        return Some(foreign(spec));
+    }
+    // Metadata outlives raw writes to the disk, and samples can miss those.
+    (spec.must_be_blank && former_disk.is_none()).then(|| {
+        let VolumeSpec { name, me, .. } = spec;
+        let why = format!(
+            "{} was a replica of {name} once, and may hold other data by now. If that may go: \
+             crm volume replace {name} {me} --force",
+            own_disk(spec)
+        );
+        Refused::new("foreign-disk", why)
+    })
 }
 
 /// Returns the refusal of a disk that another owner has used last.

@@ -1,10 +1,10 @@
-"""An old file names a node that was removed since."""
-from kit.cluster import SHAPES
+"""A node is removed, and an old file may still name it."""
+from kit.cluster import SHAPES, device
 from kit.host import until, within
 
 from .case import case
-from .owner import Owner, need, scribble_line
-from .rejoined import on_plain_disks, remove
+from .owner import ANYWHERE, Owner, need, need_data, scribble_line
+from .rejoined import REFUSED, join_without_pool, on_plain_disks, remove
 
 
 @case("own", only="directory")
@@ -99,3 +99,39 @@ def file_names_the_witness(o: Owner) -> None:
     o.machines.off("beta")
     need(within(45, lambda: is_served("alpha")), "alpha does not take the service over")
     need("is a witness now" in refusal, f"not refused: {refusal}")
+
+
+@case("own", only="directory")
+def file_names_a_reused_disk(o: Owner) -> None:
+    """The node died with its metadata on the disk, which has got raw data since. That stays."""
+    on_plain_disks(o)
+    file = o.export()
+    o.fill("r0")
+    o.lose("beta")
+    remove(o, "beta")
+    join_without_pool(o, "beta")
+    o.must("dd if=/dev/urandom of=/data/one bs=4k seek=1001 count=3 conv=notrunc,fsync", "beta")
+    other = o.digest("beta", "/data/one")
+    data = o.fill("r0")
+    o.must("crm apply -", text=file)
+    is_refused = within(20, lambda: REFUSED in o.do("crm volume status r0").text)
+    need_data(o.digest("beta", "/data/one"), other, "the disk of beta")
+    need(is_refused, "the status names no reason")
+    o.insist("crm volume replace r0 beta --force")
+    o.need_copies("r0", data)
+
+
+@case("own", only="directory")
+def removes_a_client_in_use(o: Owner) -> None:
+    """A node without a replica has the volume mounted. It leaves only after the unmount."""
+    o.filled("r0", ANYWHERE)
+    o.insist(f"mkdir -p /mnt/r0 && mount {device('r0')} /mnt/r0", "gamma")
+    o.must("echo kept > /mnt/r0/file", "gamma")
+    for node, line in (("alpha", "remove gamma"), ("alpha", "remove gamma --force"),
+                       ("gamma", "leave")):
+        said = o.do(f"crm cluster {line}", node)
+        need(said.code and "in use on gamma" in said.text, f"`{line}` is not refused: {said.text}")
+    o.must("umount /mnt/r0", "gamma")
+    o.insist("crm cluster remove gamma")
+    o.insist(f"mkdir -p /mnt/r0 && mount {device('r0')} /mnt/r0")
+    need("kept" in o.do("cat /mnt/r0/file").text, "the last write of the client is lost")
