@@ -364,6 +364,7 @@ impl<'a> Site<'a> {
                 Err(no) => return Err(no),
             }
         }
+        self.refuse_touched()?;
         let label = Label::read(&self.disk, spec.size_bytes)?;
         // A label does not say that another disk has this data, nor that the volume has not grown.
         let is_labelled =
@@ -404,6 +405,20 @@ impl<'a> Site<'a> {
         }
         let is_used = must_be_blank && identity::is_used(&self.disk, self.spec.size_bytes)?;
         Ok(is_used.then(|| "data without a signature".to_owned()))
+    }
+
+    /// Refuses a disk that was chosen for the data of a deleted volume, and no longer has it.
+    fn refuse_touched(&self) -> Result<(), Refused> {
+        let path = own_disk(self.spec);
+        if !self.spec.must_be_untouched || crate::released::untouched(self.places, path).is_some() {
+            return Ok(());
+        }
+        let VolumeSpec { name, me, .. } = self.spec;
+        let why = format!(
+            "{path} has changed since it was chosen for {name}, and may be another disk. Bring \
+             the former one back, or take this one: crm volume replace {name} {me} --force"
+        );
+        Err(Refused::new("foreign-disk", why))
     }
 
     /// Refuses a disk that a replica has left with its metadata, unless a person has chosen it.

@@ -347,6 +347,7 @@ impl Daemon {
             force: false,
             force_if_refused: false,
             must_be_blank: false,
+            must_be_untouched: false,
             force_number: None,
             cloned_from: None,
             ..spec.clone()

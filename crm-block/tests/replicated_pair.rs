@@ -261,6 +261,7 @@ fn specs(dir: &Path, device: &str) -> Vec<VolumeSpec> {
         force: false,
         force_if_refused: false,
         must_be_blank: false,
+        must_be_untouched: false,
         force_number: None,
         cloned_from: None,
         metadata_in_files: false,

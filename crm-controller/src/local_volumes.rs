@@ -60,7 +60,7 @@ impl LocalVolumes {
     /// Returns the volumes that node `me` needs according to `state`. While the log is replayed
     /// after a start, older states may describe an earlier member with the same name; they are
     /// ignored. `heard` has the peers whose heartbeats arrive, once the log is
-    /// [current](Self::is_current). `first_session` is the first one of this boot in the log.
+    /// [current](Self::is_current). `sessions` are those that the log has had of this boot.
     #[must_use]
     pub fn of(
         state: &State,
@@ -68,7 +68,7 @@ impl LocalVolumes {
         raft_id: u64,
         tls_dir: &Path,
         heard: Option<&BTreeSet<String>>,
-        first_session: Option<u64>,
+        sessions: &[u64],
     ) -> Self {
         if state.members.get(me).is_none_or(|member| member.raft_id != raft_id) {
             return Self::default();
@@ -84,7 +84,7 @@ impl LocalVolumes {
         };
         let definition = |v: &&Volume| {
             let spec = spec(state, v, me);
-            let force = spec.force && is_meant(state, v, me, first_session);
+            let force = spec.force && is_meant(state, v, me, sessions);
             let resets = force && may_reset(state, v, me, heard, true);
             VolumeSpec { force: resets, force_if_refused: force && !resets, ..spec }
         };
@@ -128,10 +128,9 @@ impl LocalVolumes {
 
 /// Returns whether a `--force` is still for the disk that its owner meant. Outside a pool, the path
 /// may lead to another disk after a boot. The data plane may not have heard of it before that.
-fn is_meant(state: &State, volume: &Volume, me: &str, first_session: Option<u64>) -> bool {
+fn is_meant(state: &State, volume: &Volume, me: &str, sessions: &[u64]) -> bool {
     let then = state.replicas.get(&volume.name).and_then(|known| known.taken_in.get(me));
-    own_disk(state, volume, me).is_some()
-        || then.is_none_or(|then| first_session.is_some_and(|first| first <= *then))
+    own_disk(state, volume, me).is_some() || then.is_none_or(|then| sessions.contains(then))
 }
 
 /// Returns whether a plain disk brings the first data of a volume whose other disks still grow. The
@@ -313,6 +312,7 @@ fn spec(state: &State, volume: &Volume, me: &str) -> VolumeSpec {
         force: known.taken.contains(me),
         force_if_refused: false,
         must_be_blank: known.unseen.contains(me),
+        must_be_untouched: known.untouched.contains(me),
         force_number: known.takes.get(me).filter(|_| known.taken.contains(me)).copied(),
         cloned_from: own_disk(state, volume, me).and_then(|disk| disk.cloned_from),
         metadata_in_files: state.feature_level() < LEVEL_OF_CHECKPOINTS,
@@ -334,7 +334,7 @@ mod tests {
     use std::sync::Arc;
 
     fn of(state: &State, me: &str, raft_id: u64) -> LocalVolumes {
-        LocalVolumes::of(state, me, raft_id, Path::new("/tls"), Some(&BTreeSet::new()), Some(0))
+        LocalVolumes::of(state, me, raft_id, Path::new("/tls"), Some(&BTreeSet::new()), &[0])
     }
 
     /// Two members, and a volume with a replica on each.
@@ -365,6 +365,16 @@ mod tests {
     fn a_node_that_joins_again_ignores_the_volumes_of_its_earlier_life() {
         assert_eq!(of(&state(), "alpha", 9), LocalVolumes::default());
         assert_eq!(of(&state(), "alpha", 2).specs.len(), 1);
+    }
+
+    #[test]
+    fn a_force_holds_only_in_the_boot_of_its_session_whatever_the_clock_says() {
+        let mut state = state();
+        let taken_in = BTreeMap::from([("alpha".to_owned(), 50)]);
+        state.replicas.insert("r0".to_owned(), Replicas { taken_in, ..Replicas::default() });
+        let holds = |sessions| is_meant(&state, &state.cib.volumes[0], "alpha", sessions);
+        assert!(holds(&[70, 50]));
+        assert!(!holds(&[70]) && !holds(&[30]) && !holds(&[]));
     }
 
     #[test]

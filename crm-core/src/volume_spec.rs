@@ -101,6 +101,9 @@ pub struct VolumeSpec {
     /// A new disk is refused if it has any data, also without a signature.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub must_be_blank: bool,
+    /// A new disk is refused unless it is as a deleted volume has left it, also with `force`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub must_be_untouched: bool,
     /// Tells a new decision to force a disk from one that is sent again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub force_number: Option<u64>,

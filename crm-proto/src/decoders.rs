@@ -287,6 +287,7 @@ fn definition() -> block::Request {
         force: false,
         force_if_refused: false,
         must_be_blank: false,
+        must_be_untouched: false,
         force_number: None,
         cloned_from: None,
         metadata_in_files: false,

@@ -68,38 +68,43 @@ pub(crate) fn keep_records(dir: &Path, kept: &BTreeMap<String, LocalRecord>) -> 
         .context("write the records")
 }
 
-/// The first session that this node has had in the log since it booted. Sessions only rise, so a
-/// lower one is from an earlier boot.
-pub(crate) struct FirstSession(Option<u64>);
+/// The last sessions that this node has had in the log since it booted. Their numbers do not tell
+/// that: they come from the clock, which may be set back.
+pub(crate) struct Sessions(Vec<u64>);
 
-impl FirstSession {
+impl Sessions {
+    /// After more restarts of the daemon, a `--force` that still waits has to be typed again.
+    const KEPT: usize = 64;
+
     fn path() -> PathBuf {
-        crm_host::paths::run_dir().join("first-session")
+        crm_host::paths::run_dir().join("sessions")
     }
 
-    /// Reads what an earlier daemon of this boot has noted.
+    /// Reads what the earlier daemons of this boot have noted.
     pub(crate) fn load() -> anyhow::Result<Self> {
         let path = Self::path();
         match std::fs::read(&path) {
             // If the note is damaged, a `--force` from before this start has to be typed again.
-            Ok(bytes) => Ok(Self(serde_json::from_slice(&bytes).ok())),
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Self(None)),
+            Ok(bytes) => Ok(Self(serde_json::from_slice(&bytes).unwrap_or_default())),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Self(Vec::new())),
             Err(error) => Err(error).with_context(|| path.display().to_string()),
         }
     }
 
-    pub(crate) const fn get(&self) -> Option<u64> {
-        self.0
+    pub(crate) fn all(&self) -> &[u64] {
+        &self.0
     }
 
-    /// Notes a session of this daemon that the log has. A fencing lets the numbers begin anew.
+    /// Notes a session of this daemon that the log has.
     pub(crate) fn note(&mut self, session: u64) {
-        if self.0.is_some_and(|first| first <= session) {
+        if session == 0 || self.0.contains(&session) {
             return;
         }
-        self.0 = Some(session);
-        let text = session.to_string();
-        if let Err(error) = crm_host::durable::replace(&Self::path(), text.as_bytes(), 0o644) {
+        self.0.insert(0, session);
+        self.0.truncate(Self::KEPT);
+        let store =
+            || crm_host::durable::replace(&Self::path(), &serde_json::to_vec(&self.0)?, 0o644);
+        if let Err(error) = store() {
             tracing::warn!(%error, "cannot note the session: a --force ends with this daemon");
         }
     }

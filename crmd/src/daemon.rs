@@ -50,7 +50,7 @@ pub(crate) struct Daemon {
     pub(crate) me: String,
     /// Raft id of this node. It is never reused for another member.
     raft_id: u64,
-    first_session: boot::FirstSession,
+    sessions: boot::Sessions,
     pub(crate) handle: Handle,
     pub(crate) controller: Controller,
     pub(crate) waiters: Vec<Waiter>,
@@ -150,7 +150,7 @@ pub(crate) async fn run() -> anyhow::Result<Ending> {
         secrets,
         me,
         raft_id,
-        first_session: boot::FirstSession::load()?,
+        sessions: boot::Sessions::load()?,
         answers,
         data_dir,
         tls_dir,
@@ -556,7 +556,7 @@ impl Daemon {
             self.adopted = Arc::clone(&state);
             let own = self.controller.own_status().session;
             if state.status.nodes.get(&self.me).is_some_and(|logged| logged.session == own) {
-                self.first_session.note(own);
+                self.sessions.note(own);
             }
             self.define_volumes(&state);
             self.step(Event::State(state));
@@ -605,9 +605,15 @@ impl Daemon {
         let peers = self.handle.peers().borrow().clone();
         let heard = peers.into_iter().filter(|(_, health)| health.alive).map(|(node, _)| node);
         let heard = is_current.then(|| heard.collect());
-        let first = self.first_session.get();
-        let wanted =
-            LocalVolumes::of(state, &self.me, self.raft_id, &self.tls_dir, heard.as_ref(), first);
+        let sessions = self.sessions.all();
+        let wanted = LocalVolumes::of(
+            state,
+            &self.me,
+            self.raft_id,
+            &self.tls_dir,
+            heard.as_ref(),
+            sessions,
+        );
         self.volumes.send_if_modified(|known| {
             let changed = *known != wanted;
             *known = wanted;

@@ -62,6 +62,7 @@ fn specs(dir: &Path, names: &[&str], size: u64, clean: bool) -> Vec<VolumeSpec> 
             force: false,
             force_if_refused: false,
             must_be_blank: false,
+            must_be_untouched: false,
             force_number: None,
             cloned_from: None,
             metadata_in_files: false,

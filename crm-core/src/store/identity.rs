@@ -20,8 +20,10 @@ pub(super) fn needs_ids(command: &Command) -> bool {
     matches!(command, Command::All(all) if all.iter().any(needs_ids))
         || matches!(
             command,
-            Command::DecideReplica { decision: Decision::GiveUp | Decision::Unseen, .. }
-                | Command::Reunite { .. }
+            Command::DecideReplica {
+                decision: Decision::GiveUp | Decision::Unseen | Decision::Untouched,
+                ..
+            } | Command::Reunite { .. }
         )
         || matches!(command, Command::Job(JobEntry::Begin(job))
             if matches!(job.task, Task::Arrange(_) | Task::Receive { .. }))

@@ -183,6 +183,9 @@ pub struct Replicas {
     /// See [`Decision::Unseen`].
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub unseen: BTreeSet<String>,
+    /// See [`Decision::Untouched`].
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub untouched: BTreeSet<String>,
     /// Nodes whose disk was added beside a replica in sync, and has not started yet.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub added: BTreeMap<String, Added>,
@@ -222,6 +225,9 @@ pub enum Decision {
     GiveUp,
     /// No person has seen what this disk holds. Its node takes it only if it is blank.
     Unseen,
+    /// This disk was chosen because it was as a deleted volume has left it. Its node takes it only
+    /// if it still is, or if a person says so later.
+    Untouched,
 }
 
 /// What one side of a diverged cluster knows of volumes and disks.

@@ -38,6 +38,7 @@ impl Replicas {
                 self.takes.remove(number);
                 self.taken_in.remove(number);
                 self.unseen.remove(number);
+                self.untouched.remove(number);
                 self.added.remove(number);
                 self.given_up.remove(number);
                 self.empty.remove(number);
@@ -173,6 +174,7 @@ impl State {
         let Some(replicas) = self.replicas.get_mut(name) else { return };
         // The permission to overwrite one disk does not pass to the next one.
         replicas.taken.remove(node);
+        replicas.untouched.remove(node);
         replicas.added.remove(node);
         if let Some(owner) = owner
             && self.volumes.get(name).is_some_and(|r| r.in_sync.iter().any(|other| other != node))
@@ -370,6 +372,7 @@ impl State {
         }
         replicas.taken.remove(node);
         replicas.unseen.remove(node);
+        replicas.untouched.remove(node);
         // A replica whose disk has failed tells no path. Nor does a build that tells no owner.
         let is_at = |wanted: &str| path == Some(wanted) || path.is_none() && owner.is_none();
         if volume.replicas.iter().any(|r| r.node == node && is_at(&r.disk)) {
@@ -427,6 +430,7 @@ impl State {
             Decision::Source => return self.choose_source(name, node),
             Decision::Discard => replicas.checkpoint = 0,
             Decision::Unseen => _ = replicas.unseen.insert(node),
+            Decision::Untouched => _ = replicas.untouched.insert(node),
             Decision::GiveUp => return self.give_up(name, node),
             Decision::Trust => {
                 let others = replicas.numbers.iter().filter(|n| !n.is_empty() && **n != node);
@@ -457,6 +461,7 @@ impl State {
             let session = self.status.nodes.get(&node).map_or(0, |status| status.session);
             replicas.taken_in.insert(node.clone(), session);
         }
+        replicas.untouched.remove(&node);
         replicas.taken.insert(node);
     }
 

@@ -206,7 +206,31 @@ pub(super) fn decisions(
             unknown::keep_raw_data(state, new, source, inspect)
         });
     }
-    Ok([all, unknown::decisions(state, new, &sources, inspect)].concat())
+    let checks = checks_on_the_nodes(state, new, (&sources, &all), inspect);
+    Ok([all, unknown::decisions(state, new, &sources, inspect), checks].concat())
+}
+
+/// Returns the decisions that have each node look at its untouched disk again. It may open the disk
+/// much later, and by then a plain path may lead to another one. That one would be overwritten if
+/// it is among the `decided`, and would overwrite the others if it is one of the `sources`.
+fn checks_on_the_nodes(
+    state: &State,
+    new: &Volume,
+    (sources, decided): (&[&Replica], &[Command]),
+    inspect: Inspect<'_>,
+) -> Vec<Command> {
+    let decide = |own: &Replica, decision| Command::DecideReplica {
+        volume: new.name.clone(),
+        node: own.node.clone(),
+        decision,
+    };
+    let matters = |own: &&Replica| {
+        decided.contains(&decide(own, Decision::Take))
+            || sources.contains(own) && new.replicas.len() > 1
+    };
+    let plain = new.replicas.iter().filter(|own| state.has_ids() && is_plain(state, own));
+    let unchanged = |own: &&Replica| inspect(own).is_ok_and(|disk| disk.untouched.is_some());
+    plain.filter(matters).filter(unchanged).map(|own| decide(own, Decision::Untouched)).collect()
 }
 
 fn choose(

@@ -56,9 +56,10 @@ pub(super) fn keeps_a_copy(status: &StatusReply, name: &str, node: &str) -> Resu
 }
 
 /// Returns whether it is certain which disk a `--force` is for. Outside a pool, the path may lead
-/// to any disk after the boot of a node that is away.
+/// to any disk after the boot of a node that is away. Only its session tells which boot is meant.
 pub(super) fn is_identified(status: &StatusReply, Replica { node, disk }: &Replica) -> bool {
-    is_alive(status, node) || pool_of(&status.state.cib.pools, node, disk).is_some()
+    is_alive(status, node) && !source::is_away(&status.state, node)
+        || pool_of(&status.state.cib.pools, node, disk).is_some()
 }
 
 /// Checks that whatever the disk of a replica holds may be overwritten.
@@ -178,15 +179,27 @@ pub fn may_decide(
         }
         Decision::GiveUp => may_invalidate(status, name, node),
         // The first only tells of an order that `may_discard` has passed. The log checks the
-        // second. The third gives nothing up.
-        Decision::Discard | Decision::Source | Decision::Unseen => Ok(()),
+        // second. The others give nothing up.
+        Decision::Discard | Decision::Source | Decision::Unseen | Decision::Untouched => Ok(()),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::may_discard;
+    use super::{is_identified, may_discard};
     use crate::test_cluster::Cluster;
+    use crm_core::cib::Replica;
+
+    #[test]
+    fn a_plain_disk_is_not_identified_while_the_daemon_of_its_node_starts() {
+        let mut cluster = Cluster::with_service();
+        let own = Replica { node: "delta".to_owned(), disk: "/dev/sdb".to_owned() };
+        assert!(is_identified(&cluster.status(), &own));
+        cluster.state.status.nodes.remove("delta");
+        let mut status = cluster.status();
+        status.nodes.get_mut("delta").unwrap().alive = true;
+        assert!(!is_identified(&status, &own));
+    }
 
     #[test]
     fn the_only_good_replica_is_discarded_only_in_a_split_brain() {

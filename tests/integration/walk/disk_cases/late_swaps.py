@@ -1,0 +1,75 @@
+"""A deleted volume comes back. A plain disk is swapped after the commit, before its node has it."""
+from kit.host import until, within
+
+from .case import case
+from .owner import Owner, need, need_data, scribble_line
+from .rejoined import on_plain_disks
+
+
+def delete(o: Owner) -> str:
+    """Returns a file that has the volume."""
+    file = o.export()
+    o.insist("crm configure delete r0")
+    o.rest()
+    return file
+
+
+def apply_and_swap(o: Owner, file: str, node: str) -> None:
+    """The disk of a node is in use at the commit. Then /data/two gets its path."""
+    o.must("truncate -r /data/one /data/two && sync -f /data", node)
+    o.must("setsid -f flock /data/one sleep 20 >/dev/null 2>&1; sleep 0.5", node)
+    o.must("crm apply -", text=file)
+    o.must("ln /data/one /data/former && mv /data/two /data/one", node)
+
+
+def need_intact(o: Owner, node: str, data: str, why: str) -> None:
+    need(not within(12, lambda: o.digest(node, "/data/one") != data), why)
+
+
+@case("own", only="directory")
+def blank_disk_for_the_source(o: Owner) -> None:
+    """It does not overwrite the other disk. The volume starts when the right one is back."""
+    data = on_plain_disks(o)
+    apply_and_swap(o, delete(o), "alpha")
+    need_intact(o, "beta", data, "a blank disk has become the source")
+    until("the refusal", lambda: "has changed" in o.do("crm volume status r0").text)
+    o.must("mv /data/former /data/one", "alpha")
+    o.need_copies("r0", data)
+
+
+@case("own", only="directory")
+def source_is_lost_after_the_commit(o: Owner) -> None:
+    """The right disk does not come back. The volume goes on with the other one."""
+    data = on_plain_disks(o)
+    apply_and_swap(o, delete(o), "alpha")
+    need_intact(o, "beta", data, "a blank disk has become the source")
+    need(o.do("timeout 8 crm volume replace r0 alpha --force").code, "a blank source is taken")
+    o.insist("crm volume promote r0 --force", "beta")
+    o.insist("crm volume replace r0 alpha --force")
+    o.need_copies("r0", data)
+
+
+@case("own", only="directory")
+def stranger_for_a_copy(o: Owner) -> None:
+    """The disk that was found untouched may be overwritten. Another one may not."""
+    data = on_plain_disks(o)
+    file = delete(o)
+    o.must("truncate -r /data/one /data/two && mkfs.ext4 -q /data/two", "beta")
+    stranger = o.digest("beta", "/data/two")
+    apply_and_swap(o, file, "beta")
+    need_intact(o, "beta", stranger, "another disk is overwritten")
+    o.insist("crm volume replace r0 beta --force")
+    o.need_copies("r0", data)
+
+
+@case("own", only="directory")
+def blank_source_under_a_new_name(o: Owner) -> None:
+    """The file has another name for the volume, whose data has no signature."""
+    on_plain_disks(o)
+    data = o.using("r0", scribble_line("r0"))
+    o.need_copies("r0", data)
+    apply_and_swap(o, delete(o).replace("r0", "r1"), "alpha")
+    need_intact(o, "beta", data, "a blank disk has become the source")
+    o.must("mv /data/former /data/one", "alpha")
+    o.need_copies("r1", data)
+    need_data(o.read("r1"), data, "r1")
