@@ -103,17 +103,19 @@ def file_names_the_witness(o: Owner) -> None:
 
 @case("own", only="directory")
 def file_names_a_reused_disk(o: Owner) -> None:
-    """The node died with its metadata on the disk, which has got raw data since. That stays."""
+    """The disk of a removed node has its metadata, and raw data since. That stays at its join."""
     on_plain_disks(o)
     file = o.export()
     o.fill("r0")
     o.lose("beta")
     remove(o, "beta")
-    join_without_pool(o, "beta")
-    o.must("dd if=/dev/urandom of=/data/one bs=4k seek=1001 count=3 conv=notrunc,fsync", "beta")
-    other = o.digest("beta", "/data/one")
     data = o.fill("r0")
     o.must("crm apply -", text=file)
+    o.machines.on("beta")
+    o.must("dd if=/dev/urandom of=/data/one bs=4k seek=1001 count=3 conv=notrunc,fsync", "beta")
+    other = o.digest("beta", "/data/one")
+    o.machines.off("beta")
+    join_without_pool(o, "beta")
     is_refused = within(20, lambda: REFUSED in o.do("crm volume status r0").text)
     need_data(o.digest("beta", "/data/one"), other, "the disk of beta")
     need(is_refused, "the status names no reason")

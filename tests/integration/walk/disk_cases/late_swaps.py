@@ -1,4 +1,5 @@
 """A deleted volume comes back. A plain disk is swapped after the commit, before its node has it."""
+from kit import status as st
 from kit.host import until, within
 
 from .case import case
@@ -14,12 +15,21 @@ def delete(o: Owner) -> str:
     return file
 
 
+def put_in(o: Owner, node: str, path: str) -> None:
+    """Gives a disk the path of the replica, and has the node try again, as the refusal says."""
+    o.must(f"mv {path} /data/one", node)
+    for name in st.volumes(o.status()):
+        o.do(f"timeout 5 crm volume replace {name} {node}")
+
+
 def apply_and_swap(o: Owner, file: str, node: str) -> None:
     """The disk of a node is in use at the commit. Then /data/two gets its path."""
     o.must("truncate -r /data/one /data/two && sync -f /data", node)
     o.must("setsid -f flock /data/one sleep 20 >/dev/null 2>&1; sleep 0.5", node)
-    o.must("crm apply -", text=file)
-    o.must("ln /data/one /data/former && mv /data/two /data/one", node)
+    said = o.apply(file).text
+    need("committed" in said, f"the file is refused: {said}")
+    o.must("ln /data/one /data/former", node)
+    put_in(o, node, "/data/two")
 
 
 def need_intact(o: Owner, node: str, data: str, why: str) -> None:
@@ -33,7 +43,7 @@ def blank_disk_for_the_source(o: Owner) -> None:
     apply_and_swap(o, delete(o), "alpha")
     need_intact(o, "beta", data, "a blank disk has become the source")
     until("the refusal", lambda: "has changed" in o.do("crm volume status r0").text)
-    o.must("mv /data/former /data/one", "alpha")
+    put_in(o, "alpha", "/data/former")
     o.need_copies("r0", data)
 
 
@@ -70,6 +80,6 @@ def blank_source_under_a_new_name(o: Owner) -> None:
     o.need_copies("r0", data)
     apply_and_swap(o, delete(o).replace("r0", "r1"), "alpha")
     need_intact(o, "beta", data, "a blank disk has become the source")
-    o.must("mv /data/former /data/one", "alpha")
+    put_in(o, "alpha", "/data/former")
     o.need_copies("r1", data)
     need_data(o.read("r1"), data, "r1")
