@@ -222,8 +222,9 @@ impl State {
         Ok(names)
     }
 
-    /// Returns whether a volume is from another cluster, and its pools have none of its disks. One
-    /// may still turn up when a file system is mounted, and must not pass for a new one.
+    /// Returns whether the pools have none of the disks that an export names, or that its volume had
+    /// at its deletion. One may still turn up when a file system is mounted, and must not pass for
+    /// a new one.
     fn is_lost_export(&self, new: &Volume) -> bool {
         let is_absent = |Replica { node, disk }: &Replica| {
             let pool = pool_of(&self.cib.pools, node, disk);
@@ -231,9 +232,8 @@ impl State {
             let report = pool.and_then(|(pool, _)| self.pool_report(&pool.name, node));
             report.is_some_and(|it| it.problem.is_none()) && self.storage.disk(node, disk).is_none()
         };
-        let is_known = self.retired.iter().any(|old| old.volume.day0 == new.day0)
-            || self.forgotten.contains(&new.day0);
-        self.has_ids() && !is_known && new.replicas.iter().all(is_absent)
+        let deleted = self.retired.iter().map(|old| &old.volume).filter(|old| old.day0 == new.day0);
+        self.has_ids() && deleted.chain([new]).flat_map(|it| &it.replicas).all(is_absent)
     }
 
     /// Takes out of an export what does not hold for a volume that starts without its data.
