@@ -220,7 +220,7 @@ pub fn plan_one(
 /// Returns a replica of a new volume beside each copy of a snapshot whose node is online.
 ///
 /// # Errors
-/// No such node is.
+/// No such node is, or its pool cannot copy a disk.
 pub(crate) fn beside(
     status: &StatusReply,
     of: &Snapshot,
@@ -235,7 +235,7 @@ pub(crate) fn beside(
             disk: site.new_disk(node, &new.name, [new.day0, of.id]),
         })
     };
-    let all = Vec::from_iter(state.storage.copies(of).filter_map(replica));
+    let mut all = Vec::from_iter(state.storage.copies(of).filter_map(replica));
     if state.storage.copies(of).next().is_none() {
         let why = format!("the pools have lost all copies of {key}");
         return Err(Refusal::new(Code::Disk, why).remedy("see `crm pool status`"));
@@ -244,6 +244,17 @@ pub(crate) fn beside(
         let nodes = Vec::from_iter(of.copies.keys().map(String::as_str)).join(" or ");
         let why = format!("no node with a copy of {key} is online");
         return Err(Refusal::new(Code::Unavailable, why).remedy(format!("start {nodes}")));
+    }
+    all.retain(|Replica { node, disk }| {
+        let pool = pool_of(&state.cib.pools, node, disk);
+        let report = pool.and_then(|(pool, _)| state.pool_report(&pool.name, node));
+        report.is_none_or(|report| report.snapshots || report.problem.is_some())
+    });
+    if all.is_empty() {
+        let why = format!("{key} is in a pool without snapshots, which cannot make a disk of it");
+        let remedy =
+            format!("copy it to a new volume: crm volume send {key} | crm volume receive NAME");
+        return Err(Refusal::new(Code::NoPlace, why).remedy(remedy));
     }
     Ok(all)
 }
