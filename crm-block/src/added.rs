@@ -4,6 +4,7 @@
 //! overwrite it.
 
 use crate::area::DiskArea;
+use crate::disk::Disk;
 use crate::refusal::Refused;
 use crate::store::own_disk;
 use crm_proto::block::{ReplicaSpec, VolumeSpec};
@@ -31,16 +32,25 @@ pub(crate) fn is_left_over(old: &VolumeSpec, new: &VolumeSpec) -> bool {
 }
 
 /// Returns why a person has to decide about this disk, if that is so.
-pub(crate) fn refusal(spec: &VolumeSpec, area: &DiskArea, stored: &Stored) -> Option<Refused> {
+pub(crate) fn refusal(
+    spec: &VolumeSpec,
+    disk: &Disk,
+    area: &DiskArea,
+    stored: &Stored,
+) -> Option<Refused> {
     let former_disk = &spec.added.as_ref()?.former_disk;
-    if *former_disk == Some(format!("{:016x}", stored.head.disk)) || stored.head.current == NEVER {
+    if *former_disk == Some(format!("{:016x}", stored.head.disk)) {
         return None;
     }
-    if is_foreign(spec, area.definition.owner, &area.definition.replicas) {
+    let was_filled = stored.head.current != NEVER;
+    if was_filled && is_foreign(spec, area.definition.owner, &area.definition.replicas) {
         return Some(foreign(spec));
     }
     // Metadata outlives raw writes to the disk, and samples can miss those.
-    (spec.must_be_blank && former_disk.is_none()).then(|| {
+    let size = spec.size_bytes;
+    let is_used =
+        || was_filled || disk.used_blocks(size).next().is_some() || disk.begins_with_data(0..size);
+    (spec.must_be_blank && former_disk.is_none() && is_used()).then(|| {
         let VolumeSpec { name, me, .. } = spec;
         let why = format!(
             "{} was a replica of {name} once, and may hold other data by now. If that may go: \

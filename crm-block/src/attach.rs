@@ -343,7 +343,7 @@ impl<'a> Site<'a> {
                     }
                 }
                 Ok(Some(Found { home: Home::Area(area), stored, .. }))
-                    if let Some(refused) = added::refusal(spec, &area, &stored) =>
+                    if let Some(refused) = added::refusal(spec, &self.disk, &area, &stored) =>
                 {
                     if !spec.force {
                         return Err(refused);
@@ -454,7 +454,7 @@ impl<'a> Site<'a> {
         if self.memory.hardware != self.disk.hardware() {
             misplaced::refuse(self.places, self.spec, &self.disk)?;
         }
-        added::refusal(self.spec, area, stored).map_or(Ok(()), Err)?;
+        added::refusal(self.spec, &self.disk, area, stored).map_or(Ok(()), Err)?;
         let is_former = self.memory.disk_id.is_some_and(|id| id != stored.head.disk);
         if is_former { self.refuse_written(area, stored) } else { Ok(()) }
     }

@@ -5,7 +5,20 @@ use super::Inspect;
 use super::source::is_plain;
 use crm_core::cib::{Replica, Volume};
 use crm_core::refusal::{Code, Refusal};
-use crm_core::store::State;
+use crm_core::report::NoReport;
+use crm_core::store::{REVISIONS_KEPT, State};
+
+/// Returns whether a member that does not answer may still have a replica on this disk. It would
+/// start that one without another look.
+fn may_have_missed_removal(state: &State, name: &str, new: &Replica, inspect: Inspect<'_>) -> bool {
+    let mut earlier = state.revisions.iter().map(|then| then.cib.volume(name));
+    let is_history_short =
+        state.revisions.len() >= REVISIONS_KEPT && earlier.clone().all(|then| then.is_some());
+    state.members.contains_key(&new.node)
+        && (is_history_short
+            || earlier.any(|then| then.is_some_and(|it| it.replicas.contains(new))))
+        && matches!(inspect(new), Err(NoReport::Silent(_)))
+}
 
 /// Returns whether a disk that a volume is to get may be one that it has left.
 fn may_be_former(state: &State, volume: &Volume, new: &Replica, inspect: Inspect<'_>) -> bool {
@@ -14,7 +27,7 @@ fn may_be_former(state: &State, volume: &Volume, new: &Replica, inspect: Inspect
     let found = seen.as_ref().and_then(|disk| disk.replica.as_ref());
     let own = found.filter(|found| found.day0 == volume.day0);
     let Some(had) = volume.replicas.iter().find(|had| had.node == new.node) else {
-        return own.is_some();
+        return own.is_some() || may_have_missed_removal(state, name, new, inspect);
     };
     // Another name of the present disk, or a copy of it, is none.
     let target = seen.as_ref().and_then(|disk| disk.target.as_ref());

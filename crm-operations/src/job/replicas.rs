@@ -202,7 +202,14 @@ fn keeps_added_copy(
     if known.is_some_and(|known| known.added.contains_key(&on.node))
         && (facts.inspect)(on).is_ok_and(|disk| disk.replica.is_some_and(is_whole))
     {
-        return may_invalidate(status, &volume.name, &on.node);
+        let name = &volume.name;
+        let Replica { node, disk } = on;
+        return may_invalidate(status, name, node).map_err(|no| match no.code {
+            Code::DataLoss => no.remedy(format!(
+                "start a good replica. If none is left, go on with this disk: `crm volume remove-replica {name} {node}`, `crm volume add-replica {name} {node}:{disk}`, and there `crm volume promote {name} --force`"
+            )),
+            _ => no,
+        });
     }
     Ok(())
 }
