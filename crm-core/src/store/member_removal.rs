@@ -53,7 +53,9 @@ impl State {
         {
             return Err(NotRemoved::new(
                 format!("{name} is in use on {node}, and its requests would fail"),
-                format!("unmount it on {node}, then run there: crm volume demote {name}"),
+                format!(
+                    "unmount it on {node}, then run there: crm volume demote {name}; or turn {node} off"
+                ),
             ));
         }
         let only = self.only_on(node);

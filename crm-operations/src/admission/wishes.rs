@@ -100,7 +100,7 @@ pub(super) fn check(
                 unclaimed(state, &[&old.name])?;
                 keep(state, old, new, inspect)?;
                 consent.decide(|force| keeps_copies(state, cib, (old, new), force, inspect))?;
-                keeps_far_copies(state, old, new)?;
+                keeps_far_copies(state, cib, old, new)?;
                 for gone in old.replicas.iter().filter(|had| !is_on(new, &had.node)) {
                     keeps_primary(state, cib, &old.name, &gone.node)?;
                 }
@@ -268,6 +268,12 @@ fn hides_no_older_data(state: &State, new: &Volume) -> Result<(), Refusal> {
     })
 }
 
+fn other_disk(name: &str, node: &str, with: &str) -> Refusal {
+    let why = format!("another disk on {node} would leave {name} with a good copy less");
+    let remedy = format!("if that is meant: crm volume replace {name} {node} --with {node}:{with}");
+    no(Code::DataLoss, name, &why, remedy)
+}
+
 /// Refuses if fewer good copies would be left than the volume has, and is to have.
 fn keeps_copies(
     state: &State,
@@ -298,11 +304,7 @@ fn keeps_copies(
         new.near().find(|now| going.iter().any(|had| had.node == now.node))
     {
         let pool = pool_of(&cib.pools, node, disk).map(|(pool, _)| format!("@{}", pool.name));
-        let why = format!("another disk on {node} would leave {name} with a good copy less");
-        let with = pool.as_ref().unwrap_or(disk);
-        let remedy =
-            format!("if that is meant: crm volume replace {name} {node} --with {node}:{with}");
-        return Err(no(Code::DataLoss, name, &why, remedy));
+        return Err(other_disk(name, node, pool.as_ref().unwrap_or(disk)));
     }
     if staying.is_empty() {
         let why = format!("only the replica on {node} is up to date, and this change gives it up");
@@ -325,7 +327,7 @@ fn keeps_copies(
 
 /// Refuses to exchange a replica that has data for a new one, if either is far. No move does that,
 /// and the old one would go before the new one has anything.
-fn keeps_far_copies(state: &State, old: &Volume, new: &Volume) -> Result<(), Refusal> {
+fn keeps_far_copies(state: &State, cib: &Cib, old: &Volume, new: &Volume) -> Result<(), Refusal> {
     let name = &old.name;
     let has_data = |had: &&Replica| match old.far.contains(&had.node) {
         true => {
@@ -335,11 +337,17 @@ fn keeps_far_copies(state: &State, old: &Volume, new: &Volume) -> Result<(), Ref
         }
         false => is_good(state, name, had),
     };
-    for had in old.replicas.iter().filter(|had| !is_on(new, &had.node)).filter(has_data) {
+    for had in old.replicas.iter().filter(has_data) {
+        let node = &had.node;
+        if let Some(now) = new.replicas.iter().find(|now| now.node == *node) {
+            let is_far = old.far.contains(node) || new.far.contains(node);
+            let pool = pool_of(&cib.pools, node, &now.disk).filter(|_| is_far && now != had);
+            let Some((pool, _)) = pool else { continue };
+            return Err(other_disk(name, node, &format!("@{}", pool.name)));
+        }
         let mut arriving = new.replicas.iter().filter(|now| !is_on(old, &now.node));
         let is_far = |now: &&Replica| old.far.contains(&had.node) || new.far.contains(&now.node);
         if let Some(Replica { node: next, .. }) = arriving.find(is_far) {
-            let node = &had.node;
             let why = format!("the replica of {name} on {node} would go before {next} has a copy");
             let remedy = format!(
                 "add the one on {next} first, and wait until it has the data: crm volume status {name}; or: crm volume remove-replica {name} {node}"
