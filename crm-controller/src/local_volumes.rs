@@ -86,7 +86,14 @@ impl LocalVolumes {
             let spec = spec(state, v, me);
             let force = spec.force && is_meant(state, v, me, sessions);
             let resets = force && may_reset(state, v, me, heard, true);
-            VolumeSpec { force: resets, force_if_refused: force && !resets, ..spec }
+            let chosen = state.replicas.get(&v.name).and_then(|known| known.untouched.get(me));
+            let is_overridden = force && spec.force_number > chosen.copied();
+            VolumeSpec {
+                force: resets,
+                force_if_refused: force && !resets,
+                must_be_untouched: spec.must_be_untouched && !is_overridden,
+                ..spec
+            }
         };
         let joined = |v: &&&Volume| {
             let mut peers = v.replicas.iter().filter(|r| !is_left_out(state, &v.name, me, &r.node));
@@ -312,7 +319,7 @@ fn spec(state: &State, volume: &Volume, me: &str) -> VolumeSpec {
         force: known.taken.contains(me),
         force_if_refused: false,
         must_be_blank: known.unseen.contains(me),
-        must_be_untouched: known.untouched.contains(me),
+        must_be_untouched: known.untouched.contains_key(me),
         force_number: known.takes.get(me).filter(|_| known.taken.contains(me)).copied(),
         cloned_from: own_disk(state, volume, me).and_then(|disk| disk.cloned_from),
         metadata_in_files: state.feature_level() < LEVEL_OF_CHECKPOINTS,

@@ -183,9 +183,10 @@ pub struct Replicas {
     /// See [`Decision::Unseen`].
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub unseen: BTreeSet<String>,
-    /// See [`Decision::Untouched`].
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub untouched: BTreeSet<String>,
+    /// See [`Decision::Untouched`]. A decision with a higher number in `takes` than the one here is
+    /// a person's, and overrides it for as long as it holds.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub untouched: BTreeMap<String, u64>,
     /// Nodes whose disk was added beside a replica in sync, and has not started yet.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub added: BTreeMap<String, Added>,

@@ -430,7 +430,10 @@ impl State {
             Decision::Source => return self.choose_source(name, node),
             Decision::Discard => replicas.checkpoint = 0,
             Decision::Unseen => _ = replicas.unseen.insert(node),
-            Decision::Untouched => _ = replicas.untouched.insert(node),
+            Decision::Untouched => {
+                let number = replicas.takes.get(&node).copied().unwrap_or_default();
+                replicas.untouched.insert(node, number);
+            }
             Decision::GiveUp => return self.give_up(name, node),
             Decision::Trust => {
                 let others = replicas.numbers.iter().filter(|n| !n.is_empty() && **n != node);
@@ -461,7 +464,6 @@ impl State {
             let session = self.status.nodes.get(&node).map_or(0, |status| status.session);
             replicas.taken_in.insert(node.clone(), session);
         }
-        replicas.untouched.remove(&node);
         replicas.taken.insert(node);
     }
 

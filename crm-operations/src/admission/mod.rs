@@ -28,6 +28,7 @@ use crm_core::refusal::{Code, Refusal};
 use crm_core::report::replicas::{SizeRefusal, refused_size, resized};
 use crm_core::report::{DiskReport, NoReport};
 use crm_core::store::{Command, JobEntry, LEVEL_OF_JOBS, State};
+use std::collections::BTreeMap;
 
 /// Asks a node what one of its disks holds.
 pub type Inspect<'a> = &'a mut dyn FnMut(&Replica) -> Result<DiskReport, NoReport>;
@@ -72,6 +73,13 @@ impl AgentCatalog for AnyAgent {
 /// The reasons that `--force` would override, and the first one that it would not.
 pub fn admit(state: &State, command: Command, facts: &mut Facts<'_>) -> Result<Command, Refusal> {
     let mut consent = Consent::new(state, &command, facts.force);
+    // All guards judge one view of each disk. What one of them finds, another one relies on.
+    let mut seen = BTreeMap::new();
+    let inspect = &mut |own: &Replica| {
+        let place = (own.node.clone(), own.disk.clone());
+        seen.entry(place).or_insert_with(|| (facts.inspect)(own)).clone()
+    };
+    let facts = &mut Facts { catalog: facts.catalog, inspect, force: facts.force };
     let entry = wished(state, command, facts, &mut consent);
     consent.verdict(entry)
 }
