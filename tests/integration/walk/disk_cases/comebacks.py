@@ -297,3 +297,31 @@ def half_disk_is_recovered(o: Owner) -> None:
     o.rest()
     for line in ("crm pool status", f"crm pool recover gamma:{disk}"):
         need("may lack data" in o.do(line).text, f"`{line}` takes half a copy for a whole one")
+
+
+@case("own", only="directory")
+def back_while_the_pools_are_hidden(o: Owner) -> None:
+    """Each pool shows an empty directory with a mark. Its real disk passes for no new one later."""
+    def reboot(line: str, *nodes: str) -> None:
+        o.machines.off(*nodes)
+        for node in nodes:
+            o.machines.on(node)
+            o.must(f"cd /data && {line} && sync -f /data", node)
+            o.cluster.start_daemons(node)
+        until("the boot", lambda: all(st.online(o.cluster.status(n), n) for n in nodes))
+
+    data = o.filled("r0")
+    real = set(o.replicas("r0").values())
+    text = leave_out(o)
+    reboot("mv main hidden && mkdir main && touch main/.crm-pool", *PAIR)
+    until("the survey", lambda: not any(st.disks(o.status(), node) for node in PAIR))
+    o.rest()
+    o.must("crm apply -", text=text)
+    need(not real & set(o.replicas("r0").values()), "blank disks have the paths of the real ones")
+    for node in PAIR:
+        o.rest()
+        reboot("mv main under && mv hidden main", node)
+        o.insist(f"crm volume replace r0 {node} --with {node}:@main")
+        o.need_copies("r0", ZEROES)
+        o.day()
+    need(len(o.holders(data)) == 2, "a real disk is removed")

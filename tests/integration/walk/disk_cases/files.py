@@ -262,3 +262,11 @@ def file_has_a_near_replica_for_a_far_one(o: Owner) -> None:
     """A file has an ordinary replica on another node instead."""
     data, file = with_far_beta(o)
     need_order(o, re.sub(r" *far:\W*beta.*\n", "", file), data)
+
+
+@case("own")
+def file_has_another_disk_for_a_far_replica(o: Owner) -> None:
+    """A blank disk in another pool does not take the place of one with data."""
+    with_far_beta(o)
+    said = o.apply(exports.with_replica(o.export(), "r0", "beta", "beta", "fast"))
+    need(said.code and "replace r0 beta --with beta:@fast" in said.text, f"it holds: {said.text}")

@@ -137,3 +137,45 @@ def removes_a_client_in_use(o: Owner) -> None:
     o.insist("crm cluster remove gamma")
     o.insist(f"mkdir -p /mnt/r0 && mount {device('r0')} /mnt/r0")
     need("kept" in o.do("cat /mnt/r0/file").text, "the last write of the client is lost")
+
+
+def reuse_disk(o: Owner) -> str:
+    """Fills the disk of beta with raw data, and returns that."""
+    o.must("dd if=/dev/urandom of=/data/one bs=1M count=16 conv=notrunc,fsync", "beta")
+    return o.digest("beta", "/data/one")
+
+
+@case("own", only="directory")
+def file_names_an_unfilled_disk(o: Owner) -> None:
+    """The removed node died during its first copy. Its disk has got raw data since, which stays."""
+    o.must("crm volume create r0 16M --replica alpha:/data/one --wait")
+    o.fill("r0")
+    o.must("crm configure property resync-rate=1MiB && crm volume add-replica r0 beta:/data/one")
+    file = o.export()
+    o.must("sleep 2 && sync -f /data", "beta")
+    o.lose("beta")
+    remove(o, "beta")
+    o.must("crm apply -", text=file)
+    o.machines.on("beta")
+    other = reuse_disk(o)
+    o.machines.off("beta")
+    join_without_pool(o, "beta")
+    is_refused = within(20, lambda: REFUSED in o.do("crm volume status r0").text)
+    need_data(o.digest("beta", "/data/one"), other, "the disk of beta")
+    need(is_refused, "the status names no reason")
+
+
+@case("own", only="directory")
+def file_names_a_member_that_missed_it(o: Owner) -> None:
+    """Only the replica was removed, while its node was off. The disk has got raw data since."""
+    on_plain_disks(o)
+    file = o.export()
+    o.lose("beta")
+    o.insist("crm volume remove-replica r0 beta")
+    o.machines.on("beta")
+    other = reuse_disk(o)
+    o.fill("r0")
+    said = o.apply(file)
+    o.cluster.start_daemons("beta")
+    need(not within(10, lambda: o.digest("beta", "/data/one") != other), "the disk is overwritten")
+    need(said.code and "may have left" in said.text, f"the file is not refused: {said.text}")

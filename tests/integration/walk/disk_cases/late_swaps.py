@@ -22,12 +22,16 @@ def put_in(o: Owner, node: str, path: str) -> None:
         o.do(f"timeout 5 crm volume replace {name} {node}")
 
 
-def apply_and_swap(o: Owner, file: str, node: str) -> None:
-    """The disk of a node is in use at the commit. Then /data/two gets its path."""
+def apply_while_busy(o: Owner, file: str, node: str) -> None:
+    """The disk of a node is in use at the commit. /data/two has the same size."""
     o.must("truncate -r /data/one /data/two && sync -f /data", node)
     o.must("setsid -f flock /data/one sleep 20 >/dev/null 2>&1; sleep 0.5", node)
     said = o.apply(file).text
     need("committed" in said, f"the file is refused: {said}")
+
+
+def apply_and_swap(o: Owner, file: str, node: str) -> None:
+    apply_while_busy(o, file, node)
     o.must("ln /data/one /data/former", node)
     put_in(o, node, "/data/two")
 
@@ -83,3 +87,20 @@ def blank_source_under_a_new_name(o: Owner) -> None:
     put_in(o, "alpha", "/data/former")
     o.need_copies("r1", data)
     need_data(o.read("r1"), data, "r1")
+
+
+@case("own", only="directory")
+def swap_after_a_force(o: Owner) -> None:
+    """A --force for the busy source ends at a boot. The check of its disk holds again then."""
+    data = on_plain_disks(o)
+    apply_while_busy(o, delete(o), "alpha")
+    o.do("timeout 5 crm volume replace r0 alpha --force; sync -f /data")
+    o.machines.off("alpha")
+    o.machines.on("alpha")
+    o.must("ln /data/one /data/former && mv /data/two /data/one")
+    o.cluster.start_daemons("alpha")
+    until("alpha is online", lambda: st.online(o.status(), "alpha"))
+    need_intact(o, "beta", data, "a blank disk has become the source")
+    put_in(o, "alpha", "/data/former")
+    o.insist("crm volume replace r0 alpha --force")
+    o.need_copies("r0", data)

@@ -201,3 +201,22 @@ def rollback_beside_the_copy(o: Owner) -> None:
     need(within(40, lambda: o.has_device("r0", "beta")), o.do("crm volume status").text)
     need_data(o.digest("beta", device("r0")), data, "the volume")
     need("has failed" not in o.do("crm status --check").text, "a resource has failed on the way")
+
+
+@case("own", only="directory")
+def rollback_without_reflinks(o: Owner) -> None:
+    """A recovered disk is in a pool that cannot copy it. The volume goes on, and a stream helps."""
+    o.must("crm pool create slow directory:/var/lib/crm/pool --node alpha --node beta")
+    o.must("crm volume create r0 16M --pool slow --node alpha --node beta --wait")
+    old = o.fill("r0")
+    o.need_copies("r0", old)
+    path = o.replicas("r0")["beta"]
+    o.must("crm volume replace r0 beta --with beta:@slow --wait")
+    data = o.fill("r0")
+    o.must(f"crm pool recover beta:{path}")
+    key, = st.snapshots(o.status())
+    said = o.do(f"timeout 8 crm snapshot rollback {key} --yes").text
+    need("crm volume send" in said, f"the rollback is not refused: {said}")
+    need_data(o.read("r0"), data, "r0")
+    o.must(f"crm volume send {key} | crm volume receive r1 --pool slow --node beta", "beta")
+    need_data(o.read("r1", "beta"), old, "r1")
