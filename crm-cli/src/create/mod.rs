@@ -412,6 +412,9 @@ mod tests {
         assert!(code == 1 && words.contains("add --force"), "{words}");
         // The nodes of the bed do not follow the decision by themselves.
         bed.refuses = None;
+        for node in ["alpha", "delta"] {
+            bed.state.status.nodes.entry(node.to_owned()).or_default().session = 1;
+        }
         let (_, _, words) = crm(&mut bed, &format!("{NFS} --yes --force"));
         assert_eq!(
             Vec::from_iter(&bed.state.replicas["nfs-data"].taken),

@@ -2,6 +2,7 @@
 
 use super::{Next, Seen, may_cancel, next};
 use crate::admission::newest::may_trust;
+use crate::admission::{Facts, admit};
 use crate::status::replicas;
 use crate::test_cluster::{ASKER, Cluster, NODES, create};
 use crm_core::cib::{Cib, Replica, Role, Volume};
@@ -295,6 +296,32 @@ fn a_deleted_volume_comes_back_from_the_disk_that_had_its_data() {
     let (mut cluster, before) = after_the_wrong_file();
     cluster.state.status.nodes.remove("alpha");
     assert_eq!(cluster.commit(before, true).unwrap_err().code, Code::Unavailable);
+}
+
+#[test]
+fn a_disk_that_changes_while_a_file_is_judged_is_not_taken_without_a_check() {
+    let (cluster, before) = after_the_wrong_file();
+    let mut taken = 0;
+    for last_unchanged in 0..20 {
+        let entry = cluster.judge(false, |facts| {
+            let mut looks = 0;
+            let inspect = &mut |own: &Replica| {
+                looks += 1;
+                let is_changed = looks > last_unchanged;
+                let disk = (facts.inspect)(own)?;
+                Ok(DiskReport { untouched: disk.untouched.filter(|_| !is_changed), ..disk })
+            };
+            let facts = &mut Facts { catalog: facts.catalog, inspect, force: false };
+            admit(&cluster.state, ASKER.commit(&cluster.state, before.clone()), facts)
+        });
+        let Ok(entry) = entry else { continue };
+        let mut state = cluster.state.clone();
+        state.apply(entry);
+        let known = &state.replicas["db-data"];
+        assert!(known.taken.iter().all(|node| known.untouched.contains_key(node)), "{known:?}");
+        taken += known.taken.len();
+    }
+    assert!(taken > 0);
 }
 
 #[test]
