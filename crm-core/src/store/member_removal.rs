@@ -26,7 +26,8 @@ impl State {
     /// node last ran, or whether only the node has some data, or the CA's key.
     ///
     /// # Errors
-    /// When the node runs something or uses a volume, too few votes would be left, or no node could admit new ones.
+    /// When the node runs something or uses a volume, too few votes would be left, or no node could
+    /// admit new ones.
     pub fn removal(
         &self,
         node: &str,

@@ -222,18 +222,16 @@ impl State {
         Ok(names)
     }
 
-    /// Returns whether the pools have none of the disks that an export names, or that its volume had
-    /// at its deletion. One may still turn up when a file system is mounted, and must not pass for
-    /// a new one.
-    fn is_lost_export(&self, new: &Volume) -> bool {
+    /// Returns whether the pools have none of the disks of a volume. One may still turn up when a
+    /// file system is mounted, and must not pass for a new one.
+    fn has_no_disk(&self, volume: &Volume) -> bool {
         let is_absent = |Replica { node, disk }: &Replica| {
             let pool = pool_of(&self.cib.pools, node, disk);
             // A pool reports after its node has compared it with the records.
             let report = pool.and_then(|(pool, _)| self.pool_report(&pool.name, node));
             report.is_some_and(|it| it.problem.is_none()) && self.storage.disk(node, disk).is_none()
         };
-        let deleted = self.retired.iter().map(|old| &old.volume).filter(|old| old.day0 == new.day0);
-        self.has_ids() && deleted.chain([new]).flat_map(|it| &it.replicas).all(is_absent)
+        self.has_ids() && volume.replicas.iter().all(is_absent)
     }
 
     /// Takes out of an export what does not hold for a volume that starts without its data.
@@ -247,16 +245,21 @@ impl State {
             |disk: &PoolDisk| disk.volume == new.name && disk.is_kept() && !disk.abandoned;
         // A rollback has made its disks a snapshot, or they are being removed. But while a pool
         // keeps a disk for a file's sake, no blank volume takes the name.
-        let renews = records.iter().any(is_former)
-            && !self.storage.all_disks().any(|(_, _, disk)| is_awaited(disk))
-            || self.is_lost_export(new);
+        let is_over = records.iter().any(is_former)
+            && !self.storage.all_disks().any(|(_, _, disk)| is_awaited(disk));
+        let renews = is_over || self.has_no_disk(new);
+        // By its day 0, the guards find other disks that the volume had at its deletion.
+        let mut deleted = self.retired.iter().map(|old| &old.volume);
+        let is_known =
+            !is_over && deleted.any(|old| old.day0 == new.day0 && !self.has_no_disk(old));
+        let day0 = if is_known { new.day0 } else { 0 };
         for replica in &mut new.replicas {
             let home = pool_of(pools, &replica.node, &replica.disk);
             // Its replicas may once have started as equal. New disks are so only if they are thin.
             new.assume_clean &=
                 home.is_some_and(|(_, site)| site.kind.is_thin()) || !renews && !records.is_empty();
             if renews && let Some((pool, _)) = home {
-                (replica.disk, new.day0) = (format!("@{}", pool.name), 0);
+                (replica.disk, new.day0) = (format!("@{}", pool.name), day0);
             }
         }
     }

@@ -299,8 +299,7 @@ def half_disk_is_recovered(o: Owner) -> None:
         need("may lack data" in o.do(line).text, f"`{line}` takes half a copy for a whole one")
 
 
-@case("own", only="directory")
-def back_while_the_pools_are_hidden(o: Owner) -> None:
+def come_back_while_hidden(o: Owner, meanwhile: str) -> None:
     """Each pool shows an empty directory with a mark. Its real disk passes for no new one later."""
     def reboot(line: str, *nodes: str) -> None:
         o.machines.off(*nodes)
@@ -312,7 +311,10 @@ def back_while_the_pools_are_hidden(o: Owner) -> None:
 
     data = o.filled("r0")
     real = set(o.replicas("r0").values())
-    text = leave_out(o)
+    text = o.export()
+    o.must(meanwhile)
+    leave_out(o)
+    o.must("rm -f /data/one", "gamma")
     reboot("mv main hidden && mkdir main && touch main/.crm-pool", *PAIR)
     until("the survey", lambda: not any(st.disks(o.status(), node) for node in PAIR))
     o.rest()
@@ -325,3 +327,15 @@ def back_while_the_pools_are_hidden(o: Owner) -> None:
         o.need_copies("r0", ZEROES)
         o.day()
     need(len(o.holders(data)) == 2, "a real disk is removed")
+
+
+@case("own", only="directory")
+def back_while_the_pools_are_hidden(o: Owner) -> None:
+    """The volume was deleted with just the disks that the file names."""
+    come_back_while_hidden(o, "true")
+
+
+@case("own", only="directory")
+def back_while_hidden_without_a_plain_disk(o: Owner) -> None:
+    """It had got a far replica on a plain disk since, which is gone."""
+    come_back_while_hidden(o, "crm volume add-replica r0 gamma:/data/one --far --wait")
