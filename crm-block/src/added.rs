@@ -16,7 +16,7 @@ use std::num::NonZeroU64;
 fn is_foreign(spec: &VolumeSpec, owner: Option<NonZeroU64>, replicas: &[ReplicaSpec]) -> bool {
     let Some(added) = &spec.added else { return false };
     if owner.is_some() {
-        return owner != spec.owner && owner != Some(added.owner);
+        return ![spec.owner, Some(added.owner), added.former_owner].contains(&owner);
     }
     // Earlier builds name no owner. They show only that they have dropped the other replicas.
     let mut others = spec.replicas.iter().filter(|r| !r.node.is_empty() && r.node != spec.me);
@@ -26,9 +26,22 @@ fn is_foreign(spec: &VolumeSpec, owner: Option<NonZeroU64>, replicas: &[ReplicaS
 /// Returns whether `old` is from a time when this node was in another cluster. The replica may run
 /// by it, and has to stop, because only a start looks at the disk.
 pub(crate) fn is_left_over(old: &VolumeSpec, new: &VolumeSpec) -> bool {
-    new.added.as_ref().is_some_and(|added| added.former_disk.is_none())
-        && old.added != new.added
-        && is_foreign(new, old.owner, &old.replicas)
+    is_added_anew(old, new) && is_foreign(new, old.owner, &old.replicas)
+}
+
+/// Returns whether this node has missed the removal of `old`, and has to judge the disk as that of
+/// a new replica. It may have been used for something else meanwhile.
+pub(crate) fn starts_over(old: &VolumeSpec, new: &VolumeSpec) -> bool {
+    let [before, now] = [old, new].map(own_disk);
+    let is_same_disk = || before == now || crm_host::are_aliases(before, now);
+    is_added_anew(old, new)
+        && !old.thin
+        && (new.must_be_blank || !new.force && !is_left_over(old, new) && is_same_disk())
+}
+
+/// Returns whether the replica of `old` was removed, and `new` adds one to this node again.
+fn is_added_anew(old: &VolumeSpec, new: &VolumeSpec) -> bool {
+    new.added.as_ref().is_some_and(|added| added.former_disk.is_none()) && old.added != new.added
 }
 
 /// Returns why a person has to decide about this disk, if that is so.
@@ -43,22 +56,25 @@ pub(crate) fn refusal(
         return None;
     }
     let was_filled = stored.head.current != NEVER;
-    if was_filled && is_foreign(spec, area.definition.owner, &area.definition.replicas) {
-        return Some(foreign(spec));
-    }
     // Metadata outlives raw writes to the disk, and samples can miss those.
-    let size = spec.size_bytes;
-    let is_used =
-        || was_filled || disk.used_blocks(size).next().is_some() || disk.begins_with_data(0..size);
-    (spec.must_be_blank && former_disk.is_none() && is_used()).then(|| {
-        let VolumeSpec { name, me, .. } = spec;
-        let why = format!(
-            "{} was a replica of {name} once, and may hold other data by now. If that may go: \
-             crm volume replace {name} {me} --force",
-            own_disk(spec)
-        );
-        Refused::new("foreign-disk", why)
-    })
+    if spec.must_be_blank && former_disk.is_none() {
+        let size = spec.size_bytes;
+        let is_used =
+            was_filled || disk.used_blocks(size).next().is_some() || disk.begins_with_data(0..size);
+        return is_used.then(|| former(spec));
+    }
+    let is_foreign = is_foreign(spec, area.definition.owner, &area.definition.replicas);
+    (was_filled && is_foreign).then(|| foreign(spec))
+}
+
+fn former(spec: &VolumeSpec) -> Refused {
+    let VolumeSpec { name, me, .. } = spec;
+    let why = format!(
+        "{} was a replica once. It may have writes that {name} lacks, or other data by now. Copy \
+         what you need from it; `crm volume replace {name} {me} --force` then overwrites it",
+        own_disk(spec)
+    );
+    Refused::new("foreign-disk", why)
 }
 
 /// Returns the refusal of a disk that another owner has used last.

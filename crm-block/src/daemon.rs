@@ -352,7 +352,7 @@ impl Daemon {
             cloned_from: None,
             ..spec.clone()
         };
-        self.make_way(spec)?;
+        self.make_way(told)?;
         let defining = lock(&self.defining);
         let known = lock(&self.volumes).get(&spec.name).cloned();
         let Some(entry) = known else { return self.define_new(told, spec) };
@@ -423,6 +423,10 @@ impl Daemon {
     fn make_way(&self, new: &VolumeSpec) -> Result<(), Refused> {
         let Ok(entry) = self.entry(&new.name) else { return Ok(()) };
         let old = lock(&entry.spec).clone();
+        if crate::added::starts_over(&old, new) {
+            self.down(&new.name)?;
+            return self.forget(&new.name, |old| Ok(self.leave(old)?));
+        }
         if crate::added::is_left_over(&old, new) {
             // Only its disk shows whether it has data. One that runs may have lost that disk.
             self.down(&new.name)?;
@@ -547,6 +551,24 @@ impl Daemon {
         checkpoint: Option<u64>,
         membership: Option<NonZeroU64>,
     ) -> Result<(), Refused> {
+        self.forget(name, |spec| {
+            let is_from_before =
+                membership.zip(spec.membership).is_some_and(|(now, then)| now != then);
+            // A pool guards its disks itself.
+            if is_from_before && !spec.thin {
+                Ok(self.leave(spec)?)
+            } else {
+                self.release(spec, checkpoint)
+            }
+        })
+    }
+
+    /// Forgets a volume that is down, once `give_up` has dealt with its disk.
+    fn forget(
+        &self,
+        name: &str,
+        give_up: impl FnOnce(&VolumeSpec) -> Result<(), Refused>,
+    ) -> Result<(), Refused> {
         let entry = self.entry(name)?;
         let _serial = lock(&entry.serial);
         if lock(&entry.live).is_some() {
@@ -554,25 +576,19 @@ impl Daemon {
         }
         let spec = lock(&entry.spec).clone();
         entry.is_deleted.store(true, Ordering::Relaxed);
-        let is_from_before = membership.zip(spec.membership).is_some_and(|(now, then)| now != then);
-        // A pool guards its disks itself.
-        if is_from_before && !spec.thin {
-            self.leave(&spec)?;
-        } else {
-            self.release(&spec, checkpoint)?;
-        }
+        give_up(&spec)?;
         self.places.forget(name)?;
         permit::forget(&self.places, name)?;
         lock(&self.volumes).remove(name);
         Ok(())
     }
 
-    /// Leaves the plain disk of a volume from before this node joined. Nobody has deleted it, and
-    /// it may have the only copy of some writes. Metadata on the disk guards those, as after a new
+    /// Leaves the plain disk of a replica from before this node joined, or was added again. It may
+    /// have the only copy of some writes. Metadata on the disk guards those, as after a new
     /// installation. Metadata in files goes with the definition, so notes take its place.
     fn leave(&self, spec: &VolumeSpec) -> io::Result<()> {
         let volume = &spec.name;
-        tracing::warn!(volume, "the disk is left as it is: it is from before this node joined");
+        tracing::warn!(volume, "the disk is left as it is: its replica is from an earlier time");
         if !self.places.meta(volume).exists() {
             return Ok(());
         }

@@ -461,7 +461,7 @@ mod tests {
     fn a_new_replica_is_no_peer_until_the_log_has_its_disk() {
         let mut state = state();
         for (former_disk, peer) in [(None, ""), (Some("d1".to_owned()), "delta")] {
-            let added = Added { owner: NonZeroU64::MIN, former_disk };
+            let added = Added { owner: NonZeroU64::MIN, former_owner: None, former_disk };
             let numbers = vec!["alpha".to_owned(), "delta".to_owned()];
             let added = [("delta".to_owned(), added)].into();
             let replicas = Replicas { numbers, added, ..Replicas::default() };

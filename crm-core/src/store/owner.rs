@@ -19,14 +19,15 @@ fn hash(numbers: &[u64], text: &str) -> u64 {
 impl State {
     /// Returns the number that a node's disks of a volume carry while this cluster uses them. It
     /// differs in each cluster, and after a rollback or a deletion. It changes for a node that
-    /// takes over, and for all nodes at a forced takeover.
+    /// takes over or gets a new plain replica, and for all nodes at a forced takeover.
     #[must_use]
     pub fn owner(&self, volume: &str, node: &str) -> Option<NonZeroU64> {
         let known = self.replicas.get(volume).filter(|_| self.has_ids())?;
         let first = known.first_generation.map_or(0, u64::from);
         let takeover = self.takeovers.get(node).copied().unwrap_or(0);
-        let owner = hash(&[first, self.branch, takeover], &self.cluster_uuid);
-        Some(NonZeroU64::new(owner).unwrap_or(NonZeroU64::MIN))
+        let mut numbers = vec![first, self.branch, takeover];
+        numbers.extend(known.added_in.get(node));
+        Some(NonZeroU64::new(hash(&numbers, &self.cluster_uuid)).unwrap_or(NonZeroU64::MIN))
     }
 
     /// Returns a number that changes only when a node joins or founds a cluster. The log knows
@@ -40,16 +41,19 @@ impl State {
         )
     }
 
-    /// Returns whether a disk that is being added runs by a definition of another owner. A node
-    /// that has kept the files of its data plane starts it so, before anything has judged the disk.
-    /// A report on it must not end the addition, because the disk is judged only until then.
+    /// Returns whether a disk that has yet to be judged runs by a definition of another owner. A
+    /// node that has kept the files of its data plane starts it so. A report on it must not count,
+    /// because the disk is judged only until the first one.
     pub(super) fn runs_unjudged(&self, volume: &str, node: &str, disk: &str, owner: u64) -> bool {
-        let added = self.replicas.get(volume).and_then(|known| known.added.get(node));
-        added.is_some_and(|added| {
-            added.former_disk.as_deref() != Some(disk)
-                && owner != added.owner.get()
-                && Some(owner) != self.owner(volume, node).map(u64::from)
-        })
+        let Some(known) = self.replicas.get(volume) else { return false };
+        let is_open = match known.added.get(node) {
+            Some(added) => added.former_disk.as_deref() != Some(disk) && owner != added.owner.get(),
+            None => {
+                !known.disks.contains_key(node)
+                    && (known.unseen.contains(node) || known.untouched.contains_key(node))
+            }
+        };
+        is_open && Some(owner) != self.owner(volume, node).map(u64::from)
     }
 
     /// Notes that the member with this raft id has taken over, at this index of the log. A person

@@ -183,6 +183,10 @@ pub struct Replicas {
     /// See [`Decision::Unseen`].
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub unseen: BTreeSet<String>,
+    /// The version in which each node last got a replica outside the pools. It is part of the
+    /// owner, so a replica that has missed its removal does not pass for the new one.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub added_in: BTreeMap<String, u64>,
     /// See [`Decision::Untouched`]. A decision with a higher number in `takes` than the one here is
     /// a person's, and overrides it for as long as it holds.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

@@ -169,7 +169,14 @@ impl State {
     }
 
     /// Notes that a node gets another disk for a volume that exists.
-    fn note_added(&mut self, name: &str, node: &str) {
+    fn note_added(&mut self, name: &str, node: &str, is_plain: bool) {
+        let former_owner = self.owner(name, node);
+        if let Some(known) = self.replicas.get_mut(name)
+            && is_plain
+            && !known.disks.contains_key(node)
+        {
+            known.added_in.insert(node.to_owned(), self.version);
+        }
         let owner = self.owner(name, node);
         let Some(replicas) = self.replicas.get_mut(name) else { return };
         // The permission to overwrite one disk does not pass to the next one.
@@ -180,7 +187,7 @@ impl State {
             && self.volumes.get(name).is_some_and(|r| r.in_sync.iter().any(|other| other != node))
         {
             let former_disk = replicas.disks.get(node).cloned();
-            replicas.added.insert(node.to_owned(), Added { owner, former_disk });
+            replicas.added.insert(node.to_owned(), Added { owner, former_owner, former_disk });
         }
     }
 
@@ -244,7 +251,7 @@ impl State {
                     self.lacks_data(&volume.name, &replica.node);
                 }
                 if self.has_ids() && !old.replicas.contains(replica) {
-                    self.note_added(&volume.name, &replica.node);
+                    self.note_added(&volume.name, &replica.node, !is_pooled);
                 }
             }
         }

@@ -8,18 +8,6 @@ use crm_core::refusal::{Code, Refusal};
 use crm_core::report::NoReport;
 use crm_core::store::{REVISIONS_KEPT, State};
 
-/// Returns whether a member that does not answer may still have a replica on this disk. It would
-/// start that one without another look.
-fn may_have_missed_removal(state: &State, name: &str, new: &Replica, inspect: Inspect<'_>) -> bool {
-    let mut earlier = state.revisions.iter().map(|then| then.cib.volume(name));
-    let is_history_short =
-        state.revisions.len() >= REVISIONS_KEPT && earlier.clone().all(|then| then.is_some());
-    state.members.contains_key(&new.node)
-        && (is_history_short
-            || earlier.any(|then| then.is_some_and(|it| it.replicas.contains(new))))
-        && matches!(inspect(new), Err(NoReport::Silent(_)))
-}
-
 /// Returns whether a disk that a volume is to get may be one that it has left.
 fn may_be_former(state: &State, volume: &Volume, new: &Replica, inspect: Inspect<'_>) -> bool {
     let name = &volume.name;
@@ -27,7 +15,7 @@ fn may_be_former(state: &State, volume: &Volume, new: &Replica, inspect: Inspect
     let found = seen.as_ref().and_then(|disk| disk.replica.as_ref());
     let own = found.filter(|found| found.day0 == volume.day0);
     let Some(had) = volume.replicas.iter().find(|had| had.node == new.node) else {
-        return own.is_some() || may_have_missed_removal(state, name, new, inspect);
+        return own.is_some();
     };
     // Another name of the present disk, or a copy of it, is none.
     let target = seen.as_ref().and_then(|disk| disk.target.as_ref());
@@ -35,7 +23,12 @@ fn may_be_former(state: &State, volume: &Volume, new: &Replica, inspect: Inspect
         return false;
     }
     let mut earlier = state.revisions.iter().filter_map(|then| then.cib.volume(name));
-    seen.as_ref().is_some_and(|disk| disk.was_left)
+    // Neither the node nor the history can tell.
+    let is_unknown = state.revisions.len() >= REVISIONS_KEPT
+        && state.revisions.iter().all(|then| then.cib.volume(name).is_some())
+        && matches!(inspect(new), Err(NoReport::Silent(_)));
+    is_unknown
+        || seen.as_ref().is_some_and(|disk| disk.was_left)
         || own.is_some_and(|found| found.checkpoint < state.checkpoint(name))
         || earlier.any(|then| then.replicas.contains(new))
 }

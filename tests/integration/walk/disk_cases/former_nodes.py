@@ -163,19 +163,3 @@ def file_names_an_unfilled_disk(o: Owner) -> None:
     is_refused = within(20, lambda: REFUSED in o.do("crm volume status r0").text)
     need_data(o.digest("beta", "/data/one"), other, "the disk of beta")
     need(is_refused, "the status names no reason")
-
-
-@case("own", only="directory")
-def file_names_a_member_that_missed_it(o: Owner) -> None:
-    """Only the replica was removed, while its node was off. The disk has got raw data since."""
-    on_plain_disks(o)
-    file = o.export()
-    o.lose("beta")
-    o.insist("crm volume remove-replica r0 beta")
-    o.machines.on("beta")
-    other = reuse_disk(o)
-    o.fill("r0")
-    said = o.apply(file)
-    o.cluster.start_daemons("beta")
-    need(not within(10, lambda: o.digest("beta", "/data/one") != other), "the disk is overwritten")
-    need(said.code and "may have left" in said.text, f"the file is not refused: {said.text}")

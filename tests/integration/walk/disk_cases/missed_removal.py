@@ -1,0 +1,105 @@
+"""A node misses the removal of its replica, and starts it again. Its disk may have other data."""
+from kit import status as st
+from kit.host import until, within
+
+from .case import case
+from .former_nodes import reuse_disk
+from .owner import Owner, need, scribble_line
+from .rejoined import REFUSED, join_with_data_plane, on_plain_disks, remove
+
+
+def remove_while_off(o: Owner) -> str:
+    """Beta loses its replica, and boots without its daemons. Returns a file from before."""
+    on_plain_disks(o)
+    file = o.export()
+    o.lose("beta")
+    o.insist("crm volume remove-replica r0 beta")
+    o.machines.on("beta")
+    return file
+
+
+def need_disk_kept(o: Owner) -> None:
+    other = o.digest("beta", "/data/one")
+    o.cluster.start_daemons("beta")
+    until("beta is online", lambda: st.online(o.status(), "beta"))
+    need(not within(8, lambda: o.digest("beta", "/data/one") != other), "the disk is overwritten")
+
+
+def need_a_person(o: Owner, data: str) -> None:
+    need_disk_kept(o)
+    until("the refusal", lambda: REFUSED in o.do("crm volume status r0").text)
+    o.insist("crm volume replace r0 beta --force")
+    o.need_copies("r0", data)
+
+
+@case("own", only="directory")
+def missed_removal_and_a_file(o: Owner) -> None:
+    """The disk has raw data, and an old file names it."""
+    file = remove_while_off(o)
+    reuse_disk(o)
+    data = o.fill("r0")
+    o.must("crm apply -", text=file)
+    need_a_person(o, data)
+
+
+@case("own", only="directory")
+def missed_removal_and_a_command(o: Owner) -> None:
+    """The disk has another file system, and is added without --force."""
+    remove_while_off(o)
+    o.must("mkfs.ext4 -qF -E nodiscard /data/one 8M && sync -f /data", "beta")
+    data = o.fill("r0")
+    o.do("timeout 5 crm volume add-replica r0 beta:/data/one")
+    need_a_person(o, data)
+
+
+@case("own", only="directory")
+def missed_removal_of_an_unchanged_disk(o: Owner) -> None:
+    """Nothing has touched the disk, so it needs no --force."""
+    remove_while_off(o)
+    data = o.fill("r0")
+    o.do("timeout 5 crm volume add-replica r0 beta:/data/one")
+    o.cluster.start_daemons("beta")
+    o.need_copies("r0", data)
+
+
+@case("own", only="directory")
+def missed_removal_of_the_node(o: Owner) -> None:
+    """The node was removed too. It joins after the file, with the files of its data plane."""
+    on_plain_disks(o)
+    file = o.export()
+    o.lose("beta")
+    remove(o, "beta")
+    data = o.fill("r0")
+    o.must("crm apply -", text=file)
+    join_with_data_plane(o, "beta")
+    reuse_disk(o)
+    need_a_person(o, data)
+
+
+@case("own", only="directory")
+def missed_removal_and_deletion(o: Owner) -> None:
+    """The volume was deleted afterwards, and the file brings it back."""
+    file = remove_while_off(o)
+    reuse_disk(o)
+    o.insist("crm configure delete r0")
+    o.rest()
+    o.must("crm apply -", text=file)
+    need_disk_kept(o)
+
+
+@case("own", only="directory")
+def missed_replacement_long_ago(o: Owner) -> None:
+    """The node was to get another disk. The history no longer has the one that the file names."""
+    on_plain_disks(o)
+    file = o.export()
+    o.must("truncate -r /data/one /data/two && sync -f /data", "beta")
+    o.insist("crm volume promote r0")
+    o.lose("beta")
+    o.do("timeout 4 crm volume replace r0 beta --with beta:/data/two")
+    need(o.replicas("r0")["beta"] == "/data/two", "the disk was not replaced")
+    o.machines.on("beta")
+    reuse_disk(o)
+    o.must(scribble_line("r0"))
+    o.must("for i in $(seq 66); do crm configure property resync-rate=$((100+i))MiB || exit; done")
+    o.apply(file)
+    need_disk_kept(o)
