@@ -11,6 +11,8 @@ from .rejoined import REFUSED, join_with_data_plane, on_plain_disks, remove
 def remove_while_off(o: Owner) -> str:
     """Beta loses its replica, and boots without its daemons. Returns a file from before."""
     on_plain_disks(o)
+    # The node may learn of the removal as it reads the log. A signature would then need --force.
+    o.need_copies("r0", o.using("r0", scribble_line("r0")))
     file = o.export()
     o.lose("beta")
     o.insist("crm volume remove-replica r0 beta")
