@@ -222,16 +222,13 @@ impl State {
         Ok(names)
     }
 
-    /// Returns whether the pools have none of the disks of a volume. One may still turn up when a
-    /// file system is mounted, and must not pass for a new one.
-    fn has_no_disk(&self, volume: &Volume) -> bool {
-        let is_absent = |Replica { node, disk }: &Replica| {
-            let pool = pool_of(&self.cib.pools, node, disk);
-            // A pool reports after its node has compared it with the records.
-            let report = pool.and_then(|(pool, _)| self.pool_report(&pool.name, node));
-            report.is_some_and(|it| it.problem.is_none()) && self.storage.disk(node, disk).is_none()
-        };
-        self.has_ids() && volume.replicas.iter().all(is_absent)
+    /// Returns whether a pool does not have a disk. It may still turn up when a file system is
+    /// mounted, and must not pass for a new one.
+    fn is_absent(&self, Replica { node, disk }: &Replica) -> bool {
+        let pool = pool_of(&self.cib.pools, node, disk).filter(|_| self.has_ids());
+        // A pool reports after its node has compared it with the records.
+        let report = pool.and_then(|(pool, _)| self.pool_report(&pool.name, node));
+        report.is_some_and(|it| it.problem.is_none()) && self.storage.disk(node, disk).is_none()
     }
 
     /// Takes out of an export what does not hold for a volume that starts without its data.
@@ -247,19 +244,21 @@ impl State {
         // keeps a disk for a file's sake, no blank volume takes the name.
         let is_over = records.iter().any(is_former)
             && !self.storage.all_disks().any(|(_, _, disk)| is_awaited(disk));
-        let renews = is_over || self.has_no_disk(new);
+        let has_no_disk = |volume: &Volume| volume.replicas.iter().all(|own| self.is_absent(own));
+        let renews = is_over || has_no_disk(new);
         // By its day 0, the guards find other disks that the volume had at its deletion.
-        let mut deleted = self.retired.iter().map(|old| &old.volume);
-        let is_known =
-            !is_over && deleted.any(|old| old.day0 == new.day0 && !self.has_no_disk(old));
-        let day0 = if is_known { new.day0 } else { 0 };
+        let mut deleted =
+            self.retired.iter().map(|old| &old.volume).filter(|old| old.day0 == new.day0);
+        if is_over || renews && deleted.all(has_no_disk) {
+            new.day0 = 0;
+        }
         for replica in &mut new.replicas {
             let home = pool_of(pools, &replica.node, &replica.disk);
             // Its replicas may once have started as equal. New disks are so only if they are thin.
             new.assume_clean &=
                 home.is_some_and(|(_, site)| site.kind.is_thin()) || !renews && !records.is_empty();
-            if renews && let Some((pool, _)) = home {
-                (replica.disk, new.day0) = (format!("@{}", pool.name), day0);
+            if let Some((pool, _)) = home.filter(|_| renews || self.is_absent(replica)) {
+                replica.disk = format!("@{}", pool.name);
             }
         }
     }

@@ -13,6 +13,7 @@ from .strangers import reinstall
 from .swaps import boot_swapped
 
 WRITE = scribble_line("r0")
+ADD_FAR = "crm volume add-replica r0 gamma:/data/one --far --wait"
 
 
 def leave_out(o: Owner, more: str = "") -> str:
@@ -299,7 +300,7 @@ def half_disk_is_recovered(o: Owner) -> None:
         need("may lack data" in o.do(line).text, f"`{line}` takes half a copy for a whole one")
 
 
-def come_back_while_hidden(o: Owner, meanwhile: str) -> None:
+def come_back_while_hidden(o: Owner, before: str = "true", meanwhile: str = "true") -> None:
     """Each pool shows an empty directory with a mark. Its real disk passes for no new one later."""
     def reboot(line: str, *nodes: str) -> None:
         o.machines.off(*nodes)
@@ -311,6 +312,7 @@ def come_back_while_hidden(o: Owner, meanwhile: str) -> None:
 
     data = o.filled("r0")
     real = set(o.replicas("r0").values())
+    o.must(before)
     text = o.export()
     o.must(meanwhile)
     o.insist("crm configure delete r0")
@@ -325,7 +327,7 @@ def come_back_while_hidden(o: Owner, meanwhile: str) -> None:
         o.rest()
         reboot("mv main under && mv hidden main", node)
         o.insist(f"crm volume replace r0 {node} --with {node}:@main")
-        o.need_copies("r0", ZEROES)
+        until("both copies", lambda: set(PAIR) <= o.good("r0", ZEROES))
         o.day()
     need(len(o.holders(data)) == 2, "a real disk is removed")
 
@@ -333,10 +335,16 @@ def come_back_while_hidden(o: Owner, meanwhile: str) -> None:
 @case("own", only="directory")
 def back_while_the_pools_are_hidden(o: Owner) -> None:
     """The volume was deleted with just the disks that the file names."""
-    come_back_while_hidden(o, "true")
+    come_back_while_hidden(o)
 
 
 @case("own", only="directory")
 def back_while_hidden_without_a_plain_disk(o: Owner) -> None:
     """It had got a far replica on a plain disk since, which is gone."""
-    come_back_while_hidden(o, "crm volume add-replica r0 gamma:/data/one --far --wait")
+    come_back_while_hidden(o, meanwhile=ADD_FAR)
+
+
+@case("own", only="directory")
+def back_while_hidden_with_a_plain_disk(o: Owner) -> None:
+    """The file names that replica too."""
+    come_back_while_hidden(o, before=ADD_FAR)
