@@ -37,7 +37,7 @@ pub struct ReplicaSpec {
 pub struct Added {
     /// [`VolumeSpec::owner`] at that time. A takeover may come before the disk starts.
     pub owner: NonZeroU64,
-    /// The owner before that. A replica that was removed from this node has it.
+    /// The owner of the last replica that this node has had.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub former_owner: Option<NonZeroU64>,
     /// The identity of the disk that its replica had until then. That may only have another path.

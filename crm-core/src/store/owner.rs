@@ -22,11 +22,20 @@ impl State {
     /// takes over or gets a new plain replica, and for all nodes at a forced takeover.
     #[must_use]
     pub fn owner(&self, volume: &str, node: &str) -> Option<NonZeroU64> {
+        self.owner_since(volume, node, self.replicas.get(volume)?.added_in.get(node))
+    }
+
+    /// Returns the owner that the last replica on a node has, if that has not gone on elsewhere.
+    pub(super) fn former_owner(&self, volume: &str, node: &str) -> Option<NonZeroU64> {
+        self.owner_since(volume, node, self.replicas.get(volume)?.reported_in.get(node))
+    }
+
+    fn owner_since(&self, volume: &str, node: &str, added_in: Option<&u64>) -> Option<NonZeroU64> {
         let known = self.replicas.get(volume).filter(|_| self.has_ids())?;
         let first = known.first_generation.map_or(0, u64::from);
         let takeover = self.takeovers.get(node).copied().unwrap_or(0);
         let mut numbers = vec![first, self.branch, takeover];
-        numbers.extend(known.added_in.get(node));
+        numbers.extend(added_in);
         Some(NonZeroU64::new(hash(&numbers, &self.cluster_uuid)).unwrap_or(NonZeroU64::MIN))
     }
 

@@ -187,6 +187,9 @@ pub struct Replicas {
     /// owner, so a replica that has missed its removal does not pass for the new one.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub added_in: BTreeMap<String, u64>,
+    /// What `added_in` was when each node last reported a disk. An addition may end without that.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub reported_in: BTreeMap<String, u64>,
     /// See [`Decision::Untouched`]. A decision with a higher number in `takes` than the one here is
     /// a person's, and overrides it for as long as it holds.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

@@ -170,7 +170,7 @@ impl State {
 
     /// Notes that a node gets another disk for a volume that exists.
     fn note_added(&mut self, name: &str, node: &str, is_plain: bool) {
-        let former_owner = self.owner(name, node);
+        let former_owner = self.former_owner(name, node);
         if let Some(known) = self.replicas.get_mut(name)
             && is_plain
             && !known.disks.contains_key(node)
@@ -379,6 +379,7 @@ impl State {
         }
         replicas.taken.remove(node);
         replicas.unseen.remove(node);
+        replicas.reported_in.extend(replicas.added_in.get(node).map(|at| (node.to_owned(), *at)));
         replicas.untouched.remove(node);
         // A replica whose disk has failed tells no path. Nor does a build that tells no owner.
         let is_at = |wanted: &str| path == Some(wanted) || path.is_none() && owner.is_none();
