@@ -175,6 +175,10 @@ pub(crate) fn has_data(places: &Places, spec: &VolumeSpec) -> Result<bool, Refus
         return Ok(true);
     }
     let site = Site::open(places, spec)?;
+    // A node that was off at the deletion comes here later. The disk may have a new use by then.
+    if let Ok(Some(Found { home: Home::Area(area), stored, .. })) = site.find() {
+        site.refuse_written(&area, &stored)?;
+    }
     let is_same = site.memory.hardware.is_none() || site.memory.hardware == site.disk.hardware();
     match site.recognise() {
         Err(Refused { code: "invalid", .. }) => Ok(false),

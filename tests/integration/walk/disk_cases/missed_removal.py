@@ -1,11 +1,15 @@
 """A node misses the removal of its replica, and starts it again. Its disk may have other data."""
+import re
+from functools import partial
+
 from kit import status as st
+from kit.cluster import device
 from kit.host import until, within
 
 from .case import case
 from .former_nodes import reuse_disk
-from .owner import Owner, need, scribble_line
-from .rejoined import REFUSED, join_with_data_plane, on_plain_disks, remove
+from .owner import Owner, need, need_data, scribble_line
+from .rejoined import REFUSED, join_with_data_plane, join_without_pool, on_plain_disks, remove
 
 
 def remove_while_off(o: Owner) -> str:
@@ -105,3 +109,63 @@ def missed_replacement_long_ago(o: Owner) -> None:
     o.must("for i in $(seq 66); do crm configure property resync-rate=$((100+i))MiB || exit; done")
     o.apply(file)
     need_disk_kept(o)
+
+
+def release_late(o: Owner) -> None:
+    o.cluster.start_daemons("beta")
+    until("the removal", lambda: "removed the volume" in o.cluster.log_of("beta", "daemon"))
+    o.rest()
+
+
+@case("own", only="directory")
+def late_release_and_a_file(o: Owner) -> None:
+    """The node learns of the removal when the disk has raw data. Then an old file names it."""
+    file = remove_while_off(o)
+    other = reuse_disk(o)
+    o.fill("r0")
+    release_late(o)
+    o.apply(file)
+    need(not within(8, lambda: o.digest("beta", "/data/one") != other), "the disk is overwritten")
+
+
+@case("own", only="directory")
+def late_release_and_undo(o: Owner) -> None:
+    """The first disk of a deleted volume has another file system by then. It is not the source."""
+    o.must("crm volume create r0 16M --replica beta:/data/one --replica alpha:/data/one --wait")
+    data = o.fill("r0")
+    o.need_copies("r0", data)
+    o.rest()
+    o.must("sync -f /data", "beta")
+    o.lose("beta")
+    o.insist("crm configure delete r0")
+    deletion = o.status()["state"]["version"]
+    o.machines.on("beta")
+    o.must("mkfs.ext4 -qF -E nodiscard /data/one 8M && sync -f /data", "beta")
+    other = o.digest("beta", "/data/one")
+    release_late(o)
+    o.do(f"crm undo {deletion}")
+    need_data(o.read("r0"), data, "r0")
+    need_data(o.digest("beta", "/data/one"), other, "the disk of beta")
+    o.insist("crm volume replace r0 beta --force")
+    o.need_copies("r0", data)
+
+
+@case("own", only="directory")
+def refused_disk_is_the_last(o: Owner) -> None:
+    """A file has named it, and the other node dies. The refusal names commands that use it."""
+    data = on_plain_disks(o)
+    file = o.export()
+    o.lose("beta")
+    remove(o, "beta")
+    o.must("crm apply -", text=file)
+    join_without_pool(o, "beta")
+    until("the refusal", lambda: REFUSED in o.do("crm volume status r0").text)
+    o.home = "gamma"
+    o.lose("alpha")
+    said = o.do("crm volume replace r0 beta --force", "beta").text
+    lines = re.findall(r"`(crm volume [^`]*)`", said)
+    need(lines, f"no way out: {said}")
+    for line in lines:
+        within(15, partial(o.cluster.works, "beta", f"timeout 6 {line}"))
+    need(o.has_device("r0", "beta"), "the commands do not lead to a device")
+    need_data(o.digest("beta", device("r0")), data, "r0")
