@@ -160,8 +160,9 @@ def refused_disk_is_the_last(o: Owner) -> None:
     o.must("crm apply -", text=file)
     join_without_pool(o, "beta")
     until("the refusal", lambda: REFUSED in o.do("crm volume status r0").text)
-    o.home = "gamma"
+    o.home = "beta"
     o.lose("alpha")
+    until("alpha counts as dead", lambda: not o.status()["nodes"]["alpha"]["alive"])
     said = o.do("crm volume replace r0 beta --force", "beta").text
     lines = re.findall(r"`(crm volume [^`]*)`", said)
     need(lines, f"no way out: {said}")
