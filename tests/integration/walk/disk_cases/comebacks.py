@@ -321,7 +321,10 @@ def come_back_while_hidden(o: Owner, before: str = "true", meanwhile: str = "tru
     reboot("mv main hidden && mkdir main && touch main/.crm-pool", *PAIR)
     until("the survey", lambda: not any(st.disks(o.status(), node) for node in PAIR))
     o.rest()
-    o.must("crm apply -", text=text)
+    is_refused = "/data/one" in text
+    if is_refused:
+        need_refusal(o, text, "only disks with older data")
+    o.must("crm apply - --force" if is_refused else "crm apply -", text=text)
     need(not real & set(o.replicas("r0").values()), "blank disks have the paths of the real ones")
     for node in PAIR:
         o.rest()
@@ -346,5 +349,5 @@ def back_while_hidden_without_a_plain_disk(o: Owner) -> None:
 
 @case("own", only="directory")
 def back_while_hidden_with_a_plain_disk(o: Owner) -> None:
-    """The file names that replica too."""
+    """The file names that replica too, and is refused at first."""
     come_back_while_hidden(o, before=ADD_FAR)
