@@ -72,6 +72,7 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
     let mut complete = complete.clone();
     let mut untouched = Vec::new();
     let mut unreleased = Vec::new();
+    let mut remedy = String::new();
     for replica in new.replicas.iter().filter(|replica| old.replicas.contains(replica)) {
         let node = &replica.node;
         let later = |why: String, when: &str| {
@@ -113,13 +114,23 @@ pub fn check(state: &State, new: &Volume, inspect: Inspect<'_>) -> Result<Restor
             untouched.push(node.clone());
         } else if disk.replica.as_ref().is_some_and(is_own) && !is_plain(state, replica) {
             unreleased.push(node.clone());
+        } else if disk.replica.as_ref().is_some_and(is_own) && complete.contains(node) {
+            remedy = recover_or_force(replica);
         }
     }
     let whole = |node: &&String| complete.contains(*node) && !new.far.contains(*node);
     let Some(source) = untouched.iter().find(whole).cloned() else {
-        return Err(no(Code::DataLoss, "no disk with all of its data is unchanged".to_owned()));
+        let why = "no disk with all of its data is unchanged".to_owned();
+        return Err(no(Code::DataLoss, why).remedy(remedy));
     };
     Ok(Restored { source, untouched, unreleased })
+}
+
+/// Returns the advice for a disk that was not released, and so still has its metadata.
+fn recover_or_force(Replica { node, disk }: &Replica) -> String {
+    format!(
+        "if its disk is only damaged: crm volume recover {node}:{disk}; --force takes the change back without the volume"
+    )
 }
 
 fn only_older_disks(name: &str, complete: &BTreeSet<String>) -> Refusal {
