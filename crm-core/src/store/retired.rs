@@ -245,11 +245,12 @@ impl State {
         let is_over = records.iter().any(is_former)
             && !self.storage.all_disks().any(|(_, _, disk)| is_awaited(disk));
         let has_no_disk = |volume: &Volume| volume.replicas.iter().all(|own| self.is_absent(own));
-        let renews = is_over || has_no_disk(new);
+        // While a disk that can be the source is left, the guards need the paths to judge it.
+        let renews = is_over || new.near().all(|own| self.is_absent(own));
         // By its day 0, the guards find other disks that the volume had at its deletion.
         let mut deleted =
             self.retired.iter().map(|old| &old.volume).filter(|old| old.day0 == new.day0);
-        if is_over || renews && deleted.all(has_no_disk) {
+        if is_over || has_no_disk(new) && deleted.all(has_no_disk) {
             new.day0 = 0;
         }
         for replica in &mut new.replicas {
@@ -257,7 +258,7 @@ impl State {
             // Its replicas may once have started as equal. New disks are so only if they are thin.
             new.assume_clean &=
                 home.is_some_and(|(_, site)| site.kind.is_thin()) || !renews && !records.is_empty();
-            if let Some((pool, _)) = home.filter(|_| renews || self.is_absent(replica)) {
+            if let Some((pool, _)) = home.filter(|_| is_over || renews && self.is_absent(replica)) {
                 replica.disk = format!("@{}", pool.name);
             }
         }

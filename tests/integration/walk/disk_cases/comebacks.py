@@ -13,6 +13,7 @@ from .strangers import reinstall
 from .swaps import boot_swapped
 
 WRITE = scribble_line("r0")
+HIDE = "mv main hidden && mkdir main && touch main/.crm-pool"
 ADD_FAR = "crm volume add-replica r0 gamma:/data/one --far --wait"
 
 
@@ -300,16 +301,17 @@ def half_disk_is_recovered(o: Owner) -> None:
         need("may lack data" in o.do(line).text, f"`{line}` takes half a copy for a whole one")
 
 
+def reboot(o: Owner, line: str, *nodes: str) -> None:
+    o.machines.off(*nodes)
+    for node in nodes:
+        o.machines.on(node)
+        o.must(f"cd /data && {line} && sync -f /data", node)
+        o.cluster.start_daemons(node)
+    until("the boot", lambda: all(st.online(o.cluster.status(n), n) for n in nodes))
+
+
 def come_back_while_hidden(o: Owner, before: str = "true", meanwhile: str = "true") -> None:
     """Each pool shows an empty directory with a mark. Its real disk passes for no new one later."""
-    def reboot(line: str, *nodes: str) -> None:
-        o.machines.off(*nodes)
-        for node in nodes:
-            o.machines.on(node)
-            o.must(f"cd /data && {line} && sync -f /data", node)
-            o.cluster.start_daemons(node)
-        until("the boot", lambda: all(st.online(o.cluster.status(n), n) for n in nodes))
-
     data = o.filled("r0")
     real = set(o.replicas("r0").values())
     o.must(before)
@@ -318,7 +320,7 @@ def come_back_while_hidden(o: Owner, before: str = "true", meanwhile: str = "tru
     o.insist("crm configure delete r0")
     o.rest()
     o.must("rm -f /data/one", "gamma")
-    reboot("mv main hidden && mkdir main && touch main/.crm-pool", *PAIR)
+    reboot(o, HIDE, *PAIR)
     until("the survey", lambda: not any(st.disks(o.status(), node) for node in PAIR))
     o.rest()
     is_refused = "/data/one" in text
@@ -328,7 +330,7 @@ def come_back_while_hidden(o: Owner, before: str = "true", meanwhile: str = "tru
     need(not real & set(o.replicas("r0").values()), "blank disks have the paths of the real ones")
     for node in PAIR:
         o.rest()
-        reboot("mv main under && mv hidden main", node)
+        reboot(o, "mv main under && mv hidden main", node)
         o.insist(f"crm volume replace r0 {node} --with {node}:@main")
         until("both copies", lambda: set(PAIR) <= o.good("r0", ZEROES))
         o.day()
@@ -351,3 +353,20 @@ def back_while_hidden_without_a_plain_disk(o: Owner) -> None:
 def back_while_hidden_with_a_plain_disk(o: Owner) -> None:
     """The file names that replica too, and is refused at first."""
     come_back_while_hidden(o, before=ADD_FAR)
+
+
+@case("own", only="directory")
+def stale_plain_disk_beside_a_hidden_pool(o: Owner) -> None:
+    """An old file names a disk that was removed. It does not stand in for the newest one."""
+    o.must("crm volume create r0 16M --replica beta:/data/one --replica alpha:@main --wait")
+    o.need_copies("r0", o.using("r0", WRITE, "beta"))
+    text = o.export()
+    o.insist("crm volume remove-replica r0 beta")
+    o.using("r0", WRITE)
+    o.rest()
+    o.insist("crm configure delete r0")
+    o.rest()
+    reboot(o, HIDE, "alpha")
+    until("the survey", lambda: not st.disks(o.status(), "alpha"))
+    o.rest()
+    need_refusal(o, text, "no longer has")
