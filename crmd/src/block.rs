@@ -270,6 +270,7 @@ impl<'a> Holder<'a> {
             }
             if let Some(Refusal { code, why }) = refusal {
                 self.await_pool(spec, &code);
+                self.outlast_former_replica(spec);
                 let own = spec.replicas.iter().find(|replica| replica.node == spec.me);
                 let path = own.map(|own| own.disk.clone());
                 let mut now =
@@ -409,6 +410,14 @@ impl<'a> Holder<'a> {
     /// Tries a refused disk again if it is in a thin pool, which may be mounted or activated late.
     fn await_pool(&mut self, spec: &VolumeSpec, code: &str) {
         if spec.thin && code == "disk" {
+            self.retry(&spec.name);
+        }
+    }
+
+    /// Repeats the first refusal of an added disk. The data plane may have stopped an earlier
+    /// replica for it, and the status of that one would take the place of the refusal.
+    fn outlast_former_replica(&mut self, spec: &VolumeSpec) {
+        if spec.added.is_some() && !self.refused.contains(&spec.name) {
             self.retry(&spec.name);
         }
     }
