@@ -358,7 +358,8 @@ def back_while_hidden_with_a_plain_disk(o: Owner) -> None:
 @case("own", only="directory")
 def stale_plain_disk_beside_a_hidden_pool(o: Owner) -> None:
     """An old file names a disk that was removed. It does not stand in for the newest one."""
-    o.must("crm volume create r0 16M --replica beta:/data/one --replica alpha:@main --wait")
+    o.must("crm volume create r0 16M --replica beta:/data/one --wait")
+    o.must("crm volume add-replica r0 alpha:@main --wait")
     o.need_copies("r0", o.using("r0", WRITE, "beta"))
     text = o.export()
     o.insist("crm volume remove-replica r0 beta")
