@@ -77,7 +77,7 @@ impl Sessions {
     const KEPT: usize = 64;
 
     fn path() -> PathBuf {
-        crm_host::paths::run_dir().join("sessions")
+        crm_host::paths::run_dir().join("log-sessions")
     }
 
     /// Reads what the earlier daemons of this boot have noted.
