@@ -27,24 +27,30 @@ impl Replicas {
         Self { numbers, ..Self::default() }
     }
 
+    /// Drops what is known and decided about the disk of a replica.
+    fn forget(&mut self, node: &str) {
+        self.disks.remove(node);
+        self.first.remove(node);
+        self.taken.remove(node);
+        self.takes.remove(node);
+        self.taken_in.remove(node);
+        self.unseen.remove(node);
+        self.untouched.remove(node);
+        self.added.remove(node);
+        self.given_up.remove(node);
+        self.empty.remove(node);
+    }
+
     /// Gives numbers to new nodes and frees the numbers of nodes that no longer have a replica.
     fn renumber(&mut self, volume: &Volume) {
         let nodes: Vec<&String> = volume.replicas.iter().map(|r| &r.node).collect();
-        for number in &mut self.numbers {
-            if !nodes.contains(&&*number) {
-                self.disks.remove(number);
-                self.first.remove(number);
-                self.taken.remove(number);
-                self.takes.remove(number);
-                self.taken_in.remove(number);
-                self.unseen.remove(number);
-                self.untouched.remove(number);
-                self.added.remove(number);
-                self.given_up.remove(number);
-                self.empty.remove(number);
-                number.clear();
-            }
+        for gone in self.numbers.clone().iter().filter(|number| !nodes.contains(number)) {
+            self.forget(gone);
         }
+        self.numbers
+            .iter_mut()
+            .filter(|number| !nodes.contains(&&**number))
+            .for_each(String::clear);
         for node in nodes {
             if !self.numbers.contains(node) {
                 match self.numbers.iter_mut().find(|number| number.is_empty()) {
@@ -111,6 +117,23 @@ impl State {
             && had.disk != new.disk
             && (pool_of(&cib.pools, &new.node, &new.disk).is_some()
                 || unreported && self.storage.disk(&had.node, &had.disk).is_some())
+    }
+
+    /// Returns whether a replica leaves a plain disk while its node is away, and the volume can do
+    /// without it. That node starts on the old disk at boot, and the owner may have reused it by
+    /// then. So this counts as a removal and an addition, and the old replica is no peer.
+    fn leaves_while_away(&self, old: &Volume, now: &Volume, node: &str) -> bool {
+        let leaves = |had: &Replica| {
+            had.node == node
+                && !now.replicas.contains(had)
+                && self.storage.disk(node, &had.disk).is_none()
+        };
+        let good = self.up_to_date(&old.name);
+        let stays = |r: &Replica| good.contains(&r.node) && old.replicas.contains(r);
+        self.has_ids()
+            && !self.is_present(node)
+            && old.replicas.iter().any(leaves)
+            && now.near().any(stays)
     }
 
     /// Notes that the disk of a replica does not have the data of its volume.
@@ -191,6 +214,24 @@ impl State {
         }
     }
 
+    /// Updates the records of one replica of a volume that goes on with its data.
+    fn adopt_replica(&mut self, cib: &Cib, old: &Volume, now: &Volume, replica: &Replica) {
+        let Replica { node, disk } = replica;
+        let is_removed = self.leaves_while_away(old, now, node);
+        if let Some(known) = self.replicas.get_mut(&now.name).filter(|_| is_removed) {
+            known.forget(node);
+        }
+        // A record on its way may be about an earlier replica on the node of a new one.
+        let joins = self.has_ids() && old.replicas.iter().all(|had| had.node != *node);
+        let is_pooled = pool_of(&cib.pools, node, disk).is_some();
+        if is_removed || joins && is_pooled || self.is_other_disk(cib, old, replica) {
+            self.lacks_data(&now.name, node);
+        }
+        if self.has_ids() && !old.replicas.contains(replica) {
+            self.note_added(&now.name, node, !is_pooled);
+        }
+    }
+
     /// Updates the records of volumes for a configuration that is about to replace the present one.
     pub(super) fn adopt_volumes(&mut self, cib: &Cib, when_ms: u64) {
         let keeps = self.keeps_replicas();
@@ -241,18 +282,8 @@ impl State {
             if record.in_sync.len() != named {
                 record.epoch += 1;
             }
-            let Some(old) = old.filter(|_| !anew) else { continue };
-            for replica in &volume.replicas {
-                // A record on its way may be about an earlier replica on the node of a new one.
-                let joins =
-                    self.has_ids() && old.replicas.iter().all(|had| had.node != replica.node);
-                let is_pooled = pool_of(&cib.pools, &replica.node, &replica.disk).is_some();
-                if joins && is_pooled || self.is_other_disk(cib, &old, replica) {
-                    self.lacks_data(&volume.name, &replica.node);
-                }
-                if self.has_ids() && !old.replicas.contains(replica) {
-                    self.note_added(&volume.name, &replica.node, !is_pooled);
-                }
+            if let Some(old) = old.filter(|_| !anew) {
+                volume.replicas.iter().for_each(|own| self.adopt_replica(cib, &old, volume, own));
             }
         }
         self.volumes.retain(|name, _| cib.volume(name).is_some());

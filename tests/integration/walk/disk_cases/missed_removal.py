@@ -93,9 +93,8 @@ def missed_removal_and_deletion(o: Owner) -> None:
     need_disk_kept(o)
 
 
-@case("own", only="directory")
-def missed_replacement_long_ago(o: Owner) -> None:
-    """The node was to get another disk. The history no longer has the one that the file names."""
+def replace_while_off(o: Owner) -> str:
+    """Beta is given another disk, and boots without its daemons. Returns a file from before."""
     on_plain_disks(o)
     file = o.export()
     o.must("truncate -r /data/one /data/two && sync -f /data", "beta")
@@ -104,6 +103,38 @@ def missed_replacement_long_ago(o: Owner) -> None:
     o.do("timeout 4 crm volume replace r0 beta --with beta:/data/two")
     need(o.replicas("r0")["beta"] == "/data/two", "the disk was not replaced")
     o.machines.on("beta")
+    return file
+
+
+@case("own", only="directory")
+def missed_replacement(o: Owner) -> None:
+    """The former disk has got other data. Its replica runs before the node has read the log."""
+    replace_while_off(o)
+    other = reuse_disk(o)
+    data = o.using("r0", scribble_line("r0"))
+    o.cluster.start_daemon("beta", "blockd")
+    need(not within(8, lambda: o.digest("beta", "/data/one") != other), "the disk is overwritten")
+    o.cluster.start_daemon("beta", "daemon")
+    o.need_copies("r0", data)
+    need(o.digest("beta", "/data/one") == other, "the disk is overwritten at the change")
+
+
+@case("own", only="directory")
+def missed_replacement_and_back(o: Owner) -> None:
+    """The former disk has got a file system, and is named again without --force."""
+    replace_while_off(o)
+    o.must("mkfs.ext4 -qF -E nodiscard /data/one 8M && sync -f /data", "beta")
+    data = o.using("r0", scribble_line("r0"))
+    o.do(f"crm job cancel {st.last_job(o.status())}")
+    o.do("timeout 4 crm volume replace r0 beta --with beta:/data/one")
+    need(o.replicas("r0")["beta"] == "/data/one", "the former disk is not named again")
+    need_a_person(o, data)
+
+
+@case("own", only="directory")
+def missed_replacement_long_ago(o: Owner) -> None:
+    """The node was to get another disk. The history no longer has the one that the file names."""
+    file = replace_while_off(o)
     reuse_disk(o)
     o.must(scribble_line("r0"))
     o.must("for i in $(seq 66); do crm configure property resync-rate=$((100+i))MiB || exit; done")
