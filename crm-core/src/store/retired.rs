@@ -224,7 +224,8 @@ impl State {
 
     /// Returns whether a pool does not have a disk. It may still turn up when a file system is
     /// mounted, and must not pass for a new one.
-    fn is_absent(&self, Replica { node, disk }: &Replica) -> bool {
+    #[must_use]
+    pub fn is_absent(&self, Replica { node, disk }: &Replica) -> bool {
         let pool = pool_of(&self.cib.pools, node, disk).filter(|_| self.has_ids());
         // A pool reports after its node has compared it with the records.
         let report = pool.and_then(|(pool, _)| self.pool_report(&pool.name, node));

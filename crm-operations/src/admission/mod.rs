@@ -66,8 +66,9 @@ impl AgentCatalog for AnyAgent {
 /// Returns the entry for the log that carries out a command.
 ///
 /// That is the command itself, with three exceptions. A volume whose resource still has to stop is
-/// deleted by a job, afterwards. A deleted volume that comes back goes on with its newest data. A
-/// replica that is to be on another node is moved by a job.
+/// deleted by a job, afterwards. A deleted volume that comes back goes on with its newest data, and
+/// gets new paths for the disks that its pools lack. A replica that is to be on another node is
+/// moved by a job.
 ///
 /// # Errors
 /// The reasons that `--force` would override, and the first one that it would not.
@@ -171,7 +172,11 @@ fn checked(
         more.extend(restored);
     }
     paths::devices_are_free(state, &cib)?;
-    let mut all = volumes::deferred(state, command.clone(), in_use)?;
+    let mut commit = command.clone();
+    if let Command::CommitCib { cib, .. } = &mut commit {
+        paths::renew_missing(state, cib, facts.inspect);
+    }
+    let mut all = volumes::deferred(state, commit, in_use)?;
     all.extend(more);
     let entry = one_entry(state, all);
     for new in changed {

@@ -1,9 +1,10 @@
-//! Refuses a path that still leads to the device or the disk of another volume.
+//! Keeps a volume from a path that leads to another device or disk, or may do so later.
 
 use super::Inspect;
 use super::restore::is_closed;
-use crm_core::cib::{Cib, Replica, Volume, pool_of};
+use crm_core::cib::{Cib, PoolKind, Replica, Volume, pool_of};
 use crm_core::refusal::{Code, Refusal};
+use crm_core::report::NoReport;
 use crm_core::storage::PoolDisk;
 use crm_core::store::State;
 
@@ -61,4 +62,30 @@ pub(super) fn no_pool_disk_by_alias(
         }
     }
     Ok(())
+}
+
+/// Gives new paths to the former disks of each added volume that their pools do not show. Such a
+/// disk may turn up when a file system is mounted, and would pass for the blank one in its place.
+///
+/// This comes after the guards, because they know the disks by their former paths.
+pub(super) fn renew_missing(state: &State, cib: &mut Cib, inspect: Inspect<'_>) {
+    let Cib { volumes, pools, .. } = cib;
+    let was_used = |own: &Replica| {
+        let deleted = state.retired.iter().map(|old| &old.volume);
+        let earlier = state.revisions.iter().flat_map(|then| &then.cib.volumes);
+        deleted.chain(earlier).any(|old| old.replicas.contains(own))
+    };
+    for new in
+        volumes.iter_mut().filter(|new| state.has_ids() && state.cib.volume(&new.name).is_none())
+    {
+        for own in &mut new.replicas {
+            let Some((_, site)) = pool_of(pools, &own.node, &own.disk) else { continue };
+            // A pool that has yet to report may have a disk that is only inactive. A file never is.
+            let is_missing = state.storage.disk(&own.node, &own.disk).is_none()
+                && (site.kind == PoolKind::Directory || state.is_absent(own));
+            if is_missing && was_used(own) && matches!(inspect(own), Err(NoReport::Unreadable(_))) {
+                own.disk = site.new_disk(&own.node, &new.name, [new.day0, state.version]);
+            }
+        }
+    }
 }

@@ -310,6 +310,15 @@ def reboot(o: Owner, line: str, *nodes: str) -> None:
     until("the boot", lambda: all(st.online(o.cluster.status(n), n) for n in nodes))
 
 
+def delete_and_hide(o: Owner, *nodes: str) -> None:
+    """Deletes the volume. Then these nodes boot, and their pools are not mounted."""
+    o.insist("crm configure delete r0")
+    o.rest()
+    reboot(o, HIDE, *nodes)
+    until("the survey", lambda: not any(st.disks(o.status(), node) for node in nodes))
+    o.rest()
+
+
 def come_back_while_hidden(o: Owner, before: str = "true", meanwhile: str = "true") -> None:
     """Each pool shows an empty directory with a mark. Its real disk passes for no new one later."""
     data = o.filled("r0")
@@ -317,12 +326,8 @@ def come_back_while_hidden(o: Owner, before: str = "true", meanwhile: str = "tru
     o.must(before)
     text = o.export()
     o.must(meanwhile)
-    o.insist("crm configure delete r0")
-    o.rest()
+    delete_and_hide(o, *PAIR)
     o.must("rm -f /data/one", "gamma")
-    reboot(o, HIDE, *PAIR)
-    until("the survey", lambda: not any(st.disks(o.status(), node) for node in PAIR))
-    o.rest()
     is_refused = "/data/one" in text
     if is_refused:
         need_refusal(o, text, "only disks with older data")
@@ -355,6 +360,47 @@ def back_while_hidden_with_a_plain_disk(o: Owner) -> None:
     come_back_while_hidden(o, before=ADD_FAR)
 
 
+def need_real_disk_kept(o: Owner, real: str, data: str, now: str) -> None:
+    """The pool of alpha is mounted again, and its replica is mended as the owner would."""
+    o.rest()
+    reboot(o, "mv main under && mv hidden main", "alpha")
+    o.insist("crm volume replace r0 alpha --with alpha:@main")
+    until("the copy", lambda: "alpha" in o.good("r0", now))
+    o.day()
+    need(o.cluster.works("alpha", f"test -e {real}"), "the real disk is removed")
+    need(o.digest("alpha", real) == data, "the real disk is overwritten")
+
+
+@case("own", only="directory")
+def back_beside_a_near_plain_disk(o: Owner) -> None:
+    """The owner goes on with an older plain disk, while the newest one is hidden."""
+    o.must("crm volume create r0 16M --replica beta:/data/one --wait")
+    o.must("crm volume add-replica r0 alpha:@main --wait")
+    old = o.using("r0", WRITE, "beta")
+    o.need_copies("r0", old)
+    text, real = o.export(), o.replicas("r0")["alpha"]
+    o.insist("crm volume remove-replica r0 beta")
+    data = o.using("r0", WRITE)
+    o.rest()
+    delete_and_hide(o, "alpha")
+    o.must("crm apply - --force", text=text)
+    o.insist("crm volume replace r0 beta --force")
+    o.need_copies("r0", old)
+    need_real_disk_kept(o, real, data, old)
+
+
+@case("own", only="directory")
+def back_with_its_hidden_pool(o: Owner) -> None:
+    """The pool was deleted too, and the export makes it again where nothing is mounted."""
+    data = o.filled("r0")
+    text, real = o.export(), o.replicas("r0")["alpha"]
+    delete_and_hide(o, *PAIR)
+    o.insist("crm configure delete main")
+    o.must("crm apply - --force", text=text)
+    o.need_copies("r0", ZEROES)
+    need_real_disk_kept(o, real, data, ZEROES)
+
+
 @case("own", only="directory")
 def stale_plain_disk_beside_a_hidden_pool(o: Owner) -> None:
     """An old file names a disk that was removed. It does not stand in for the newest one."""
@@ -365,9 +411,5 @@ def stale_plain_disk_beside_a_hidden_pool(o: Owner) -> None:
     o.insist("crm volume remove-replica r0 beta")
     o.using("r0", WRITE)
     o.rest()
-    o.insist("crm configure delete r0")
-    o.rest()
-    reboot(o, HIDE, "alpha")
-    until("the survey", lambda: not st.disks(o.status(), "alpha"))
-    o.rest()
+    delete_and_hide(o, "alpha")
     need_refusal(o, text, "no longer has")
