@@ -258,11 +258,11 @@ fn own_disk<'a>(state: &'a State, volume: &Volume, me: &str) -> Option<&'a PoolD
     state.storage.disk(me, &volume.replicas.iter().find(|replica| replica.node == me)?.disk)
 }
 
-/// Returns whether a replica is new, and the log has not accepted its disk yet. Its node may still
-/// run a replica of another cluster under this name.
+/// Returns whether the log has yet to accept the new disk of a replica, while its node may run
+/// another one under this name: that of another cluster, or one on a disk that has a new use.
 pub(crate) fn is_unjudged(state: &State, volume: &str, node: &str) -> bool {
     let added = state.replicas.get(volume).and_then(|known| known.added.get(node));
-    added.is_some_and(|added| added.former_disk.is_none())
+    added.is_some_and(|added| added.former_disk.is_none() || added.while_away)
 }
 
 /// Returns whether the replica on `node` is no peer in the data plane of `me`, so that it cannot
@@ -460,8 +460,12 @@ mod tests {
     #[test]
     fn a_new_replica_is_no_peer_until_the_log_has_its_disk() {
         let mut state = state();
-        for (former_disk, peer) in [(None, ""), (Some("d1".to_owned()), "delta")] {
-            let added = Added { owner: NonZeroU64::MIN, former_owner: None, former_disk };
+        for (former, while_away, peer) in
+            [(None, false, ""), (Some("d1"), true, ""), (Some("d1"), false, "delta")]
+        {
+            let former_disk = former.map(str::to_owned);
+            let added =
+                Added { owner: NonZeroU64::MIN, former_owner: None, former_disk, while_away };
             let numbers = vec!["alpha".to_owned(), "delta".to_owned()];
             let added = [("delta".to_owned(), added)].into();
             let replicas = Replicas { numbers, added, ..Replicas::default() };

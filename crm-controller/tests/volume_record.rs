@@ -605,7 +605,8 @@ fn a_peer_that_has_everything_is_recorded_before_the_failed_disk_of_the_primary(
 fn an_added_disk_is_proposed_again_when_it_has_its_path() {
     let mut state = state_with_disks();
     state.apply(disk_report("alpha", "d1", true));
-    let added = Added { owner: NonZeroU64::MIN, former_owner: None, former_disk: None };
+    let added =
+        Added { owner: NonZeroU64::MIN, former_owner: None, former_disk: None, while_away: false };
     state.replicas.get_mut("r0").unwrap().added.insert("alpha".to_owned(), added);
     for (path, proposals) in [(None, 0), (Some("/dev/sdb".to_owned()), 1)] {
         let mut alpha = Alpha::new(&state);

@@ -43,6 +43,9 @@ pub struct Added {
     /// The identity of the disk that its replica had until then. That may only have another path.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub former_disk: Option<String>,
+    /// The node was away, and so starts its replica on the former disk.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub while_away: bool,
 }
 
 /// A volume as the data plane needs it. blockd stores it and starts the volume from it alone.

@@ -27,30 +27,24 @@ impl Replicas {
         Self { numbers, ..Self::default() }
     }
 
-    /// Drops what is known and decided about the disk of a replica.
-    fn forget(&mut self, node: &str) {
-        self.disks.remove(node);
-        self.first.remove(node);
-        self.taken.remove(node);
-        self.takes.remove(node);
-        self.taken_in.remove(node);
-        self.unseen.remove(node);
-        self.untouched.remove(node);
-        self.added.remove(node);
-        self.given_up.remove(node);
-        self.empty.remove(node);
-    }
-
     /// Gives numbers to new nodes and frees the numbers of nodes that no longer have a replica.
     fn renumber(&mut self, volume: &Volume) {
         let nodes: Vec<&String> = volume.replicas.iter().map(|r| &r.node).collect();
-        for gone in self.numbers.clone().iter().filter(|number| !nodes.contains(number)) {
-            self.forget(gone);
+        for number in &mut self.numbers {
+            if !nodes.contains(&&*number) {
+                self.disks.remove(number);
+                self.first.remove(number);
+                self.taken.remove(number);
+                self.takes.remove(number);
+                self.taken_in.remove(number);
+                self.unseen.remove(number);
+                self.untouched.remove(number);
+                self.added.remove(number);
+                self.given_up.remove(number);
+                self.empty.remove(number);
+                number.clear();
+            }
         }
-        self.numbers
-            .iter_mut()
-            .filter(|number| !nodes.contains(&&**number))
-            .for_each(String::clear);
         for node in nodes {
             if !self.numbers.contains(node) {
                 match self.numbers.iter_mut().find(|number| number.is_empty()) {
@@ -120,8 +114,7 @@ impl State {
     }
 
     /// Returns whether a replica leaves a plain disk while its node is away, and the volume can do
-    /// without it. That node starts on the old disk at boot, and the owner may have reused it by
-    /// then. So this counts as a removal and an addition, and the old replica is no peer.
+    /// without it. That node starts on the old disk at boot, and the owner may have reused it.
     fn leaves_while_away(&self, old: &Volume, now: &Volume, node: &str) -> bool {
         let leaves = |had: &Replica| {
             had.node == node
@@ -130,7 +123,7 @@ impl State {
         };
         let good = self.up_to_date(&old.name);
         let stays = |r: &Replica| good.contains(&r.node) && old.replicas.contains(r);
-        self.has_ids()
+        self.replicas.get(&old.name).is_some_and(|known| known.disks.contains_key(node))
             && !self.is_present(node)
             && old.replicas.iter().any(leaves)
             && now.near().any(stays)
@@ -192,7 +185,13 @@ impl State {
     }
 
     /// Notes that a node gets another disk for a volume that exists.
-    fn note_added(&mut self, name: &str, node: &str, is_plain: bool) {
+    fn note_added(&mut self, old: &Volume, now: &Volume, node: &str, is_plain: bool) {
+        let name = &old.name;
+        let while_away = is_plain && self.leaves_while_away(old, now, node);
+        if while_away {
+            // It is no peer for now, so the record cannot count on it.
+            self.lacks_data(name, node);
+        }
         let former_owner = self.former_owner(name, node);
         if let Some(known) = self.replicas.get_mut(name)
             && is_plain
@@ -210,25 +209,8 @@ impl State {
             && self.volumes.get(name).is_some_and(|r| r.in_sync.iter().any(|other| other != node))
         {
             let former_disk = replicas.disks.get(node).cloned();
-            replicas.added.insert(node.to_owned(), Added { owner, former_owner, former_disk });
-        }
-    }
-
-    /// Updates the records of one replica of a volume that goes on with its data.
-    fn adopt_replica(&mut self, cib: &Cib, old: &Volume, now: &Volume, replica: &Replica) {
-        let Replica { node, disk } = replica;
-        let is_removed = self.leaves_while_away(old, now, node);
-        if let Some(known) = self.replicas.get_mut(&now.name).filter(|_| is_removed) {
-            known.forget(node);
-        }
-        // A record on its way may be about an earlier replica on the node of a new one.
-        let joins = self.has_ids() && old.replicas.iter().all(|had| had.node != *node);
-        let is_pooled = pool_of(&cib.pools, node, disk).is_some();
-        if is_removed || joins && is_pooled || self.is_other_disk(cib, old, replica) {
-            self.lacks_data(&now.name, node);
-        }
-        if self.has_ids() && !old.replicas.contains(replica) {
-            self.note_added(&now.name, node, !is_pooled);
+            let added = Added { owner, former_owner, former_disk, while_away };
+            replicas.added.insert(node.to_owned(), added);
         }
     }
 
@@ -282,8 +264,18 @@ impl State {
             if record.in_sync.len() != named {
                 record.epoch += 1;
             }
-            if let Some(old) = old.filter(|_| !anew) {
-                volume.replicas.iter().for_each(|own| self.adopt_replica(cib, &old, volume, own));
+            let Some(old) = old.filter(|_| !anew) else { continue };
+            for replica in &volume.replicas {
+                // A record on its way may be about an earlier replica on the node of a new one.
+                let joins =
+                    self.has_ids() && old.replicas.iter().all(|had| had.node != replica.node);
+                let is_pooled = pool_of(&cib.pools, &replica.node, &replica.disk).is_some();
+                if joins && is_pooled || self.is_other_disk(cib, &old, replica) {
+                    self.lacks_data(&volume.name, &replica.node);
+                }
+                if self.has_ids() && !old.replicas.contains(replica) {
+                    self.note_added(&old, volume, &replica.node, !is_pooled);
+                }
             }
         }
         self.volumes.retain(|name, _| cib.volume(name).is_some());

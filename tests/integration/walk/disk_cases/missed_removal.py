@@ -9,7 +9,14 @@ from kit.host import until, within
 from .case import case
 from .former_nodes import reuse_disk
 from .owner import Owner, need, need_data, scribble_line
-from .rejoined import REFUSED, join_with_data_plane, join_without_pool, on_plain_disks, remove
+from .rejoined import (
+    REFUSED,
+    join_with_data_plane,
+    join_without_pool,
+    on_plain_disks,
+    remove,
+    without_room,
+)
 
 
 def remove_while_off(o: Owner) -> str:
@@ -121,14 +128,56 @@ def missed_replacement(o: Owner) -> None:
 
 @case("own", only="directory")
 def missed_replacement_and_back(o: Owner) -> None:
-    """The former disk has got a file system, and is named again without --force."""
+    """The replacement was a mistake, and is taken back before the node returns."""
     replace_while_off(o)
-    o.must("mkfs.ext4 -qF -E nodiscard /data/one 8M && sync -f /data", "beta")
     data = o.using("r0", scribble_line("r0"))
     o.do(f"crm job cancel {st.last_job(o.status())}")
     o.do("timeout 4 crm volume replace r0 beta --with beta:/data/one")
     need(o.replicas("r0")["beta"] == "/data/one", "the former disk is not named again")
-    need_a_person(o, data)
+    o.cluster.start_daemons("beta")
+    o.need_copies("r0", data)
+
+
+def rename_while_off(o: Owner) -> str:
+    """A file gives the disk of beta another path while that is off. Returns the data."""
+    data = on_plain_disks(o)
+    o.must("ln -s one /data/by-id && sync -f /data", "beta")
+    o.lose("beta")
+    before, _, after = o.export().rpartition("/data/one")
+    o.must("crm apply -", text=f"{before}/data/by-id{after}")
+    need(o.replicas("r0")["beta"] == "/data/by-id", "the disk has no other path")
+    return data
+
+
+@case("own", only="directory")
+def missed_new_path(o: Owner) -> None:
+    """It leads to the same disk, which catches up without a person."""
+    rename_while_off(o)
+    data = o.fill("r0")
+    o.regain("beta")
+    o.need_copies("r0", data)
+
+
+@case("own", only="directory")
+def missed_new_path_to_a_used_disk(o: Owner) -> None:
+    """At the boot, both paths lead to another disk, which has raw data."""
+    rename_while_off(o)
+    o.machines.on("beta")
+    o.must("cd /data && mv one old && truncate -r old one", "beta")
+    reuse_disk(o)
+    need_disk_kept(o)
+
+
+@case("own", only="directory")
+def missed_new_path_of_the_last_disk(o: Owner) -> None:
+    """The other replica is lost. This one has its metadata in files, and keeps that."""
+    without_room(o)
+    data = rename_while_off(o)
+    o.machines.off("alpha")
+    o.home = "beta"
+    o.regain("beta")
+    o.insist("crm volume promote r0 --force", "beta")
+    need_data(o.digest("beta", device("r0")), data, "r0")
 
 
 @case("own", only="directory")
