@@ -1,5 +1,5 @@
 //! Guards that keep the newest data of a volume. They read the metadata on the disks, so they know
-//! nothing of a replica that has it in files, or whose node is away.
+//! little of a replica that has it in files, or whose node is away.
 
 use super::Inspect;
 use crate::named;
@@ -9,7 +9,7 @@ use crm_core::cib::{Cib, Replica, Volume, pool_of, show_size};
 use crm_core::recovery::{Lineage, newest};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::replicas::report;
-use crm_core::report::{DiskState, FoundReplica, NoReport, StatusReply};
+use crm_core::report::{DiskContent, DiskReport, DiskState, FoundReplica, NoReport, StatusReply};
 use crm_core::storage::{DiskId, PoolDisk};
 use crm_core::store::{Command, Decision, LEVEL_OF_CHECKPOINTS, State};
 use crm_core::volume_spec::{ReplicaSpec, disk_bytes_for};
@@ -368,7 +368,10 @@ pub(crate) fn may_trust(
     let volume = named::volume(&status.state.cib, name)?;
     super::source::keep_complete(&status.state, volume, me, inspect)?;
     let all = lineages(&status.state, volume, &volume.replicas, inspect)?;
-    let Some(own) = all.get(me) else { return Ok(()) };
+    let blank = Lineage::default();
+    let own =
+        all.get(me).or_else(|| is_unfilled(&status.state, volume, me, inspect).then_some(&blank));
+    let Some(own) = own else { return Ok(()) };
     let better = |other: &Lineage| other.consistent && other.includes(own) && !own.includes(other);
     let newer = all.iter().filter(|(_, other)| better(other));
     if let Some((node, other)) = newer.max_by_key(|(_, other)| other.checkpoint) {
@@ -387,12 +390,36 @@ pub(crate) fn may_trust(
     };
     let unseen = |node: &&String| !all.contains_key(*node) && !known.empty.contains(*node);
     let away = |node: &&String| !status.nodes.get(*node).is_some_and(|line| line.alive);
+    let is_whole = |node: &&String| {
+        !away(node)
+            && report(&status.state, name, node).is_some_and(|it| it.disk > DiskState::Inconsistent)
+    };
+    if let Some(node) = known.disks.keys().filter(unseen).find(is_whole) {
+        let why = format!("{me} has no complete copy of {name}, and {node} has one");
+        return Err(no(why, format!("run this command on {node}")));
+    }
     known.disks.keys().filter(unseen).find(away).map_or(Ok(()), |node| {
         let mut remedy =
             format!("start {node}; if it is lost for good: {}", way_out(status, volume, node));
         remedy.extend(rescue(&status.state, volume, me));
         Err(no(format!("{me} has no complete copy of {name}, and {node} is away with it"), remedy))
     })
+}
+
+/// Returns whether a replica whose disk shows no metadata has never had all data of its volume.
+fn is_unfilled(state: &State, volume: &Volume, me: &str, inspect: Inspect<'_>) -> bool {
+    let name = &volume.name;
+    let is_new = |disk: DiskReport| disk.lacks_data || disk.content == Some(DiskContent::Blank);
+    let mut has_new_disk =
+        || volume.replicas.iter().any(|own| own.node == me && inspect(own).is_ok_and(is_new));
+    match report(state, name, me).map_or(DiskState::Diskless, |said| said.disk) {
+        // The log has not heard of a disk that was exchanged while the replica is stopped.
+        DiskState::Diskless => has_new_disk(),
+        DiskState::Inconsistent => {
+            state.replicas.get(name).is_some_and(|known| known.empty.contains(me)) || has_new_disk()
+        }
+        _ => false,
+    }
 }
 
 /// Says how to read a disk that was complete when its volume was deleted. It counts as empty after
