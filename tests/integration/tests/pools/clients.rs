@@ -119,6 +119,8 @@ fn a_client_loses_no_write_while_its_servers_fail() -> Result<()> {
     bed.sh("gamma", &format!("mkfs.ext4 -q {DEVICE} && mount {DEVICE} /run/m"))?;
     count(&bed, "gamma")?;
     goes_on(&bed, "gamma")?;
+    // The first writes may come before the second replica has connected.
+    bed.is_whole()?;
     let first = server(&bed)?;
     node::kill(bed.lab(), &first)?;
     goes_on(&bed, "gamma")?;
