@@ -243,8 +243,8 @@ pub(crate) fn is_used(disk: &Disk, size: u64) -> io::Result<bool> {
         || [0..size, size..area, area..length].into_iter().any(|part| disk.begins_with_data(part)))
 }
 
-/// Tells whether a stopped replica on a plain disk has only zeroes. Any other content belongs to
-/// its volume, and is not reported.
+/// Tells whether a replica on a plain disk has only zeroes. Any other content belongs to its
+/// volume, and is not reported.
 pub(crate) fn blank_replica(spec: &VolumeSpec) -> io::Result<Option<DiskContent>> {
     if spec.thin {
         return Ok(None);

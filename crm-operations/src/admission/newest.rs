@@ -9,7 +9,7 @@ use crm_core::cib::{Cib, Replica, Volume, pool_of, show_size};
 use crm_core::recovery::{Lineage, newest};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::replicas::report;
-use crm_core::report::{DiskContent, DiskReport, DiskState, FoundReplica, NoReport, StatusReply};
+use crm_core::report::{DiskContent, DiskState, FoundReplica, NoReport, StatusReply};
 use crm_core::storage::{DiskId, PoolDisk};
 use crm_core::store::{Command, Decision, LEVEL_OF_CHECKPOINTS, State};
 use crm_core::volume_spec::{ReplicaSpec, disk_bytes_for};
@@ -368,10 +368,10 @@ pub(crate) fn may_trust(
     let volume = named::volume(&status.state.cib, name)?;
     super::source::keep_complete(&status.state, volume, me, inspect)?;
     let all = lineages(&status.state, volume, &volume.replicas, inspect)?;
-    let blank = Lineage::default();
-    let own =
-        all.get(me).or_else(|| is_unfilled(&status.state, volume, me, inspect).then_some(&blank));
-    let Some(own) = own else { return Ok(()) };
+    // New metadata in files says nothing: the disk may be whole all the same. Only samples do.
+    let is_blank = !all.contains_key(me) && has_content(volume, me, inspect) == Some(false);
+    let none = Lineage::default();
+    let Some(own) = all.get(me).or(is_blank.then_some(&none)) else { return Ok(()) };
     let better = |other: &Lineage| other.consistent && other.includes(own) && !own.includes(other);
     let newer = all.iter().filter(|(_, other)| better(other));
     if let Some((node, other)) = newer.max_by_key(|(_, other)| other.checkpoint) {
@@ -388,38 +388,37 @@ pub(crate) fn may_trust(
     let Some(known) = status.state.replicas.get(name).filter(|_| own.generation == 0) else {
         return Ok(());
     };
-    let unseen = |node: &&String| !all.contains_key(*node) && !known.empty.contains(*node);
-    let away = |node: &&String| !status.nodes.get(*node).is_some_and(|line| line.alive);
-    let is_whole = |node: &&String| {
-        !away(node)
-            && report(&status.state, name, node).is_some_and(|it| it.disk > DiskState::Inconsistent)
+    let unseen = Vec::from_iter(known.disks.keys().filter(|node| !all.contains_key(*node)));
+    let is_away = |node: &str| !status.nodes.get(node).is_some_and(|line| line.alive);
+    // A replica that has missed its replacement still has the former disk.
+    let was_filled = |node: &str| {
+        !known.empty.contains(node) || known.added.get(node).is_some_and(|it| it.while_away)
     };
-    if let Some(node) = known.disks.keys().filter(unseen).find(is_whole) {
-        let why = format!("{me} has no complete copy of {name}, and {node} has one");
-        return Err(no(why, format!("run this command on {node}")));
-    }
-    known.disks.keys().filter(unseen).find(away).map_or(Ok(()), |node| {
+    if let Some(node) = unseen.iter().find(|node| is_away(node) && was_filled(node)) {
         let mut remedy =
             format!("start {node}; if it is lost for good: {}", way_out(status, volume, node));
         remedy.extend(rescue(&status.state, volume, me));
-        Err(no(format!("{me} has no complete copy of {name}, and {node} is away with it"), remedy))
+        let why = format!("{me} has no complete copy of {name}, and {node} is away with it");
+        return Err(no(why, remedy));
+    }
+    let disk = |node: &str| report(&status.state, name, node).map(|said| said.disk);
+    let has_more = |node: &&String| {
+        !is_away(node)
+            && (is_blank || disk(node) > Some(DiskState::Inconsistent))
+            && has_content(volume, node, inspect) == Some(true)
+    };
+    unseen.into_iter().filter(has_more).max_by_key(|node| disk(node)).map_or(Ok(()), |node| {
+        let why =
+            format!("{me} has no complete copy of {name}, and would overwrite that on {node}");
+        Err(no(why, format!("start the replica on {node}, and run this command there")))
     })
 }
 
-/// Returns whether a replica whose disk shows no metadata has never had all data of its volume.
-fn is_unfilled(state: &State, volume: &Volume, me: &str, inspect: Inspect<'_>) -> bool {
-    let name = &volume.name;
-    let is_new = |disk: DiskReport| disk.lacks_data || disk.content == Some(DiskContent::Blank);
-    let mut has_new_disk =
-        || volume.replicas.iter().any(|own| own.node == me && inspect(own).is_ok_and(is_new));
-    match report(state, name, me).map_or(DiskState::Diskless, |said| said.disk) {
-        // The log has not heard of a disk that was exchanged while the replica is stopped.
-        DiskState::Diskless => has_new_disk(),
-        DiskState::Inconsistent => {
-            state.replicas.get(name).is_some_and(|known| known.empty.contains(me)) || has_new_disk()
-        }
-        _ => false,
-    }
+/// Returns whether the disk of a replica may hold data; `None` = it cannot be read. One that runs
+/// with a generation does, even if that is only zeroes.
+fn has_content(volume: &Volume, node: &str, inspect: Inspect<'_>) -> Option<bool> {
+    let own = volume.replicas.iter().find(|replica| replica.node == node)?;
+    Some(inspect(own).ok()?.content != Some(DiskContent::Blank))
 }
 
 /// Says how to read a disk that was complete when its volume was deleted. It counts as empty after

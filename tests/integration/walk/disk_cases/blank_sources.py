@@ -1,14 +1,28 @@
-"""A replica with its metadata in files has got a blank disk. No --force makes it the source."""
+"""A replica has new metadata in files. `promote --force` takes its disk unless that is blank."""
+from kit.cluster import device
 from kit.host import until
 
 from .case import case
-from .owner import Owner, need, scribble_line
+from .owner import Owner, need, need_data, scribble_line
 from .rejoined import on_plain_disks, without_room
 
+BLANK_DISK = "cd /data && truncate -r one new && mv new one && sync -f /data"
+LOST_METADATA = "rm /var/lib/crm/block/r0.meta"
 
-def boot_with_a_blank_disk(o: Owner) -> None:
+
+def in_files(o: Owner) -> str:
+    """Makes the volume, and returns its data. Gamma stays to be asked."""
+    without_room(o)
+    data = on_plain_disks(o)
+    for node in ("alpha", "beta"):
+        o.must("sync -f /data", node)
+    o.home = "gamma"
+    return data
+
+
+def boot_after(o: Owner, mishap: str) -> None:
     o.machines.on("beta")
-    o.must("cd /data && truncate -r one new && mv new one && sync -f /data", "beta")
+    o.must(mishap, "beta")
     o.cluster.start_daemons("beta")
     until("its report", lambda: "Inconsistent" in o.do("crm volume status r0", "beta").text)
 
@@ -21,16 +35,24 @@ def need_no_blank_source(o: Owner, words: str) -> None:
     until("the refusal", is_refused)
 
 
+def go_on_without_alpha(o: Owner) -> str:
+    """Beta writes alone, and goes off. Alpha is back. Returns the newest data."""
+    o.insist("crm volume promote r0", "beta")
+    o.lose("alpha")
+    data = o.using("r0", scribble_line("r0"), "beta")
+    o.must("sync -f /data", "beta")
+    o.machines.off("beta")
+    o.regain("alpha")
+    return data
+
+
 @case("own", only="directory")
 def blank_disk_with_metadata_in_files(o: Owner) -> None:
     """The only node with the data is away."""
-    without_room(o)
-    data = on_plain_disks(o)
-    o.must("sync -f /data")
+    data = in_files(o)
     o.lose("beta")
     o.machines.off("alpha")
-    o.home = "gamma"
-    boot_with_a_blank_disk(o)
+    boot_after(o, BLANK_DISK)
     need_no_blank_source(o, "alpha is away with it")
     o.regain("alpha")
     o.need_copies("r0", data)
@@ -39,16 +61,59 @@ def blank_disk_with_metadata_in_files(o: Owner) -> None:
 @case("own", only="directory")
 def blank_disk_beside_older_data_in_files(o: Owner) -> None:
     """The only good replica has lost its disk. The other one is behind, and is all that is left."""
-    without_room(o)
-    data = on_plain_disks(o)
-    o.must("sync -f /data")
-    o.insist("crm volume promote r0", "beta")
-    o.home = "gamma"
-    o.lose("alpha")
-    o.using("r0", scribble_line("r0"), "beta")
-    o.machines.off("beta")
-    o.regain("alpha")
-    boot_with_a_blank_disk(o)
-    need_no_blank_source(o, "run this command on alpha")
+    data = in_files(o)
+    go_on_without_alpha(o)
+    boot_after(o, BLANK_DISK)
+    need_no_blank_source(o, "would overwrite that on alpha")
     o.insist("crm volume promote r0 --force")
     o.need_copies("r0", data)
+
+
+@case("own", only="directory")
+def blank_disk_beside_a_stopped_replica(o: Owner) -> None:
+    """The same, and the older replica reports nothing, because its node is in standby."""
+    data = in_files(o)
+    o.manage("r0", "beta")
+    o.must("crm node standby alpha --wait")
+    o.must(scribble_line("r0"), "beta")
+    o.machines.off("beta")
+    boot_after(o, BLANK_DISK)
+    need_no_blank_source(o, "would overwrite that on alpha")
+    need_data(o.digest("alpha", "/data/one"), data, "alpha")
+
+
+@case("own", only="directory")
+def newest_disk_without_its_files(o: Owner) -> None:
+    """The only good replica has lost its metadata. The owner may choose it over an older one."""
+    in_files(o)
+    data = go_on_without_alpha(o)
+    boot_after(o, LOST_METADATA)
+    o.insist("crm volume promote r0 --force", "beta")
+    o.need_copies("r0", data)
+
+
+@case("own", only="directory")
+def last_disk_without_its_files(o: Owner) -> None:
+    """Alpha is lost for good, and beta has only its disk."""
+    data = in_files(o)
+    o.lose("beta")
+    o.machines.off("alpha")
+    boot_after(o, LOST_METADATA)
+    o.insist("crm volume promote r0 --force", "beta")
+    need_data(o.digest("beta", device("r0")), data, "r0")
+
+
+@case("own", only="directory")
+def former_disk_is_the_last(o: Owner) -> None:
+    """Alpha is lost before the new disk of beta is filled. The manual leads back to the old one."""
+    data = in_files(o)
+    o.must("truncate -r /data/one /data/two && sync -f /data", "beta")
+    o.lose("beta")
+    o.do("timeout 4 crm volume replace r0 beta --with beta:/data/two")
+    o.machines.off("alpha")
+    boot_after(o, "true")
+    need_no_blank_source(o, "alpha is away with it")
+    o.do("crm volume replace r0 beta --with beta:/data/one", "beta")
+    o.insist("crm volume replace r0 beta --force", "beta")
+    o.insist("crm volume promote r0 --force", "beta")
+    need_data(o.digest("beta", device("r0")), data, "r0")
