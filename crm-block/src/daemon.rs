@@ -622,10 +622,10 @@ impl Daemon {
         let (untouched, lacks_data) = crate::released::untouched(&self.places, disk).unzip();
         let lacks_data = lacks_data == Some(true) || self.is_unfilled_spare(disk, &report);
         let was_left = crate::replaced::was_left(&self.places, disk)?;
-        // Only samples tell a new disk from one that has lost its files of metadata.
+        // Only samples tell a new disk from one that has lost its metadata.
         let may_be_blank = |entry: &Entry| {
             let live = lock(&entry.live).clone();
-            live.is_none_or(|volume| report.replica.is_none() && volume.status().empty)
+            live.map_or_else(|| !lock(&entry.spec).thin, |volume| volume.status().empty)
         };
         let content = match self.user_of(disk) {
             None if report.replica.is_none() => Some(crate::identity::content(disk.as_ref())?),

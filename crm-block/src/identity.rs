@@ -243,12 +243,9 @@ pub(crate) fn is_used(disk: &Disk, size: u64) -> io::Result<bool> {
         || [0..size, size..area, area..length].into_iter().any(|part| disk.begins_with_data(part)))
 }
 
-/// Tells whether a replica on a plain disk has only zeroes. Any other content belongs to its
-/// volume, and is not reported.
+/// Tells whether the disk of a replica has only zeroes. Any other content belongs to its volume,
+/// and is not reported.
 pub(crate) fn blank_replica(spec: &VolumeSpec) -> io::Result<Option<DiskContent>> {
-    if spec.thin {
-        return Ok(None);
-    }
     let disk = Disk::open_to_read(Path::new(own_disk(spec)))?;
     let size = spec.size_bytes;
     let has_data = disk.used_blocks(size).next().is_some() || disk.begins_with_data(0..size);

@@ -9,7 +9,7 @@ use crm_core::cib::{Cib, Replica, Volume, pool_of, show_size};
 use crm_core::recovery::{Lineage, newest};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::replicas::report;
-use crm_core::report::{DiskContent, DiskState, FoundReplica, NoReport, StatusReply};
+use crm_core::report::{DiskContent, DiskReport, DiskState, FoundReplica, NoReport, StatusReply};
 use crm_core::storage::{DiskId, PoolDisk};
 use crm_core::store::{Command, Decision, LEVEL_OF_CHECKPOINTS, State};
 use crm_core::volume_spec::{ReplicaSpec, disk_bytes_for};
@@ -368,10 +368,7 @@ pub(crate) fn may_trust(
     let volume = named::volume(&status.state.cib, name)?;
     super::source::keep_complete(&status.state, volume, me, inspect)?;
     let all = lineages(&status.state, volume, &volume.replicas, inspect)?;
-    // New metadata in files says nothing: the disk may be whole all the same. Only samples do.
-    let is_blank = !all.contains_key(me) && has_content(volume, me, inspect) == Some(false);
-    let none = Lineage::default();
-    let Some(own) = all.get(me).or(is_blank.then_some(&none)) else { return Ok(()) };
+    let Some(own) = all.get(me) else { return refuse_blank(status, volume, me, inspect) };
     let better = |other: &Lineage| other.consistent && other.includes(own) && !own.includes(other);
     let newer = all.iter().filter(|(_, other)| better(other));
     if let Some((node, other)) = newer.max_by_key(|(_, other)| other.checkpoint) {
@@ -388,37 +385,51 @@ pub(crate) fn may_trust(
     let Some(known) = status.state.replicas.get(name).filter(|_| own.generation == 0) else {
         return Ok(());
     };
-    let unseen = Vec::from_iter(known.disks.keys().filter(|node| !all.contains_key(*node)));
-    let is_away = |node: &str| !status.nodes.get(node).is_some_and(|line| line.alive);
     // A replica that has missed its replacement still has the former disk.
-    let was_filled = |node: &str| {
+    let was_filled = |node: &String| {
         !known.empty.contains(node) || known.added.get(node).is_some_and(|it| it.while_away)
     };
-    if let Some(node) = unseen.iter().find(|node| is_away(node) && was_filled(node)) {
-        let mut remedy =
-            format!("start {node}; if it is lost for good: {}", way_out(status, volume, node));
-        remedy.extend(rescue(&status.state, volume, me));
-        let why = format!("{me} has no complete copy of {name}, and {node} is away with it");
-        return Err(no(why, remedy));
+    let has_started = |on: &&Replica| known.disks.contains_key(&on.node);
+    for on @ Replica { node, .. } in volume.replicas.iter().filter(has_started) {
+        let is_away = !status.nodes.get(node).is_some_and(|line| line.alive);
+        let is_silent = is_away || matches!(inspect(on), Err(NoReport::Silent(_)));
+        if is_silent && !all.contains_key(node) && was_filled(node) {
+            let mut remedy =
+                format!("start {node}; if it is lost for good: {}", way_out(status, volume, node));
+            remedy.extend(rescue(&status.state, volume, me));
+            let why = format!("{me} has no complete copy of {name}, and {node} is away with it");
+            return Err(no(why, remedy));
+        }
     }
-    let disk = |node: &str| report(&status.state, name, node).map(|said| said.disk);
-    let has_more = |node: &&String| {
-        !is_away(node)
-            && (is_blank || disk(node) > Some(DiskState::Inconsistent))
-            && has_content(volume, node, inspect) == Some(true)
-    };
-    unseen.into_iter().filter(has_more).max_by_key(|node| disk(node)).map_or(Ok(()), |node| {
-        let why =
-            format!("{me} has no complete copy of {name}, and would overwrite that on {node}");
-        Err(no(why, format!("start the replica on {node}, and run this command there")))
-    })
+    refuse_blank(status, volume, me, inspect)
 }
 
-/// Returns whether the disk of a replica may hold data; `None` = it cannot be read. One that runs
-/// with a generation does, even if that is only zeroes.
-fn has_content(volume: &Volume, node: &str, inspect: Inspect<'_>) -> Option<bool> {
-    let own = volume.replicas.iter().find(|replica| replica.node == node)?;
-    Some(inspect(own).ok()?.content != Some(DiskContent::Blank))
+/// Refuses to go on with a disk of zeroes, unless each other replica is seen to have one too. Only
+/// samples count here, because a whole disk that has lost its metadata also starts as empty.
+fn refuse_blank(
+    status: &StatusReply,
+    volume: &Volume,
+    me: &str,
+    inspect: Inspect<'_>,
+) -> Result<(), Refusal> {
+    let name = &volume.name;
+    let is_blank = |disk: DiskReport| disk.content == Some(DiskContent::Blank);
+    if !volume.replicas.iter().any(|on| on.node == me && inspect(on).is_ok_and(is_blank)) {
+        return Ok(());
+    }
+    let mut others = Vec::from_iter(&volume.replicas);
+    others.retain(|on| super::source::has_started(&status.state, name, &on.node));
+    others.retain(|on| on.node != me && !inspect(on).is_ok_and(is_blank));
+    let remedy = match others.iter().find(|on| inspect(on).is_err()) {
+        Some(Replica { node, disk }) => format!(
+            "bring {node} back with {disk}; if that is lost for good: {}",
+            way_out(status, volume, node)
+        ),
+        None if others.is_empty() => return Ok(()),
+        None => "start the replica with the best data, and run this command on its node".to_owned(),
+    };
+    let nodes = Vec::from_iter(others.iter().map(|on| on.node.as_str())).join(" and ");
+    Err(no(format!("the disk of {name} on {me} is blank, and would overwrite {nodes}"), remedy))
 }
 
 /// Says how to read a disk that was complete when its volume was deleted. It counts as empty after

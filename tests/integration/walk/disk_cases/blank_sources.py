@@ -1,4 +1,4 @@
-"""A replica has new metadata in files. `promote --force` takes its disk unless that is blank."""
+"""A replica has got new metadata. `promote --force` takes its disk unless that is blank."""
 from kit.cluster import device
 from kit.host import until
 
@@ -7,6 +7,7 @@ from .owner import Owner, need, need_data, scribble_line
 from .rejoined import on_plain_disks, without_room
 
 BLANK_DISK = "cd /data && truncate -r one new && mv new one && sync -f /data"
+LARGER_DISK = "cd /data && truncate -s 32M new && mv new one && sync -f /data"
 LOST_METADATA = "rm /var/lib/crm/block/r0.meta"
 
 
@@ -27,7 +28,7 @@ def boot_after(o: Owner, mishap: str) -> None:
     until("its report", lambda: "Inconsistent" in o.do("crm volume status r0", "beta").text)
 
 
-def need_no_blank_source(o: Owner, words: str) -> None:
+def need_no_blank_source(o: Owner, words: str = "is blank, and would overwrite alpha") -> None:
     def is_refused() -> bool:
         said = o.do("crm volume promote r0 --force", "beta")
         need(said.code, "a blank disk is promoted")
@@ -53,7 +54,7 @@ def blank_disk_with_metadata_in_files(o: Owner) -> None:
     o.lose("beta")
     o.machines.off("alpha")
     boot_after(o, BLANK_DISK)
-    need_no_blank_source(o, "alpha is away with it")
+    need_no_blank_source(o)
     o.regain("alpha")
     o.need_copies("r0", data)
 
@@ -64,32 +65,78 @@ def blank_disk_beside_older_data_in_files(o: Owner) -> None:
     data = in_files(o)
     go_on_without_alpha(o)
     boot_after(o, BLANK_DISK)
-    need_no_blank_source(o, "would overwrite that on alpha")
+    need_no_blank_source(o)
     o.insist("crm volume promote r0 --force")
     o.need_copies("r0", data)
 
 
 @case("own", only="directory")
 def blank_disk_beside_a_stopped_replica(o: Owner) -> None:
-    """The same, and the older replica reports nothing, because its node is in standby."""
+    """The older replica is in standby. The new disk is larger, and has room for its metadata."""
     data = in_files(o)
     o.manage("r0", "beta")
     o.must("crm node standby alpha --wait")
     o.must(scribble_line("r0"), "beta")
     o.machines.off("beta")
-    boot_after(o, BLANK_DISK)
-    need_no_blank_source(o, "would overwrite that on alpha")
+    boot_after(o, LARGER_DISK)
+    need_no_blank_source(o)
     need_data(o.digest("alpha", "/data/one"), data, "alpha")
 
 
 @case("own", only="directory")
-def newest_disk_without_its_files(o: Owner) -> None:
+def blank_disk_beside_a_silent_replica(o: Owner) -> None:
+    """The metadata is on the disks. The older replica is online, but its data plane is not."""
+    data = on_plain_disks(o)
+    o.must("sync -f /data")
+    o.home = "gamma"
+    go_on_without_alpha(o)
+    o.machines.off("alpha")
+    o.machines.on("alpha")
+    o.cluster.start_daemon("alpha", "daemon")
+    boot_after(o, BLANK_DISK)
+    until("alpha is heard", lambda: o.cluster.status("beta")["nodes"]["alpha"]["alive"])
+    need_no_blank_source(o, "alpha is away with it")
+    o.cluster.start_daemon("alpha", "blockd")
+    o.insist("crm volume promote r0 --force")
+    o.need_copies("r0", data)
+
+
+@case("own", only="directory")
+def blank_disk_beside_a_missing_one(o: Owner) -> None:
+    """Alpha is online, but its disk has not turned up at the boot."""
+    data = in_files(o)
+    o.lose("beta")
+    o.machines.off("alpha")
+    boot_after(o, BLANK_DISK)
+    o.machines.on("alpha")
+    o.must("mv /data/one /data/hidden && sync -f /data")
+    o.cluster.start_daemons("alpha")
+    until("its report", lambda: "No such file" in o.do("crm volume status r0", "beta").text)
+    need_no_blank_source(o)
+    o.must("mv /data/hidden /data/one")
+    o.insist("crm volume replace r0 alpha")
+    o.need_copies("r0", data)
+
+
+def choose_the_newest(o: Owner, mishap: str) -> None:
     """The only good replica has lost its metadata. The owner may choose it over an older one."""
     in_files(o)
     data = go_on_without_alpha(o)
-    boot_after(o, LOST_METADATA)
+    boot_after(o, mishap)
     o.insist("crm volume promote r0 --force", "beta")
     o.need_copies("r0", data)
+
+
+@case("own", only="directory")
+def newest_disk_without_its_files(o: Owner) -> None:
+    """Its new metadata is in files again."""
+    choose_the_newest(o, LOST_METADATA)
+
+
+@case("own", only="directory")
+def newest_disk_has_grown_without_its_files(o: Owner) -> None:
+    """Its new metadata is on the disk."""
+    choose_the_newest(o, f"truncate -s 32M /data/one && {LOST_METADATA}")
 
 
 @case("own", only="directory")
@@ -112,7 +159,7 @@ def former_disk_is_the_last(o: Owner) -> None:
     o.do("timeout 4 crm volume replace r0 beta --with beta:/data/two")
     o.machines.off("alpha")
     boot_after(o, "true")
-    need_no_blank_source(o, "alpha is away with it")
+    need_no_blank_source(o)
     o.do("crm volume replace r0 beta --with beta:/data/one", "beta")
     o.insist("crm volume replace r0 beta --force", "beta")
     o.insist("crm volume promote r0 --force", "beta")
