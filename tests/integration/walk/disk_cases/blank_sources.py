@@ -123,6 +123,7 @@ def choose_the_newest(o: Owner, mishap: str) -> None:
     in_files(o)
     data = go_on_without_alpha(o)
     boot_after(o, mishap)
+    o.rest()
     o.insist("crm volume promote r0 --force", "beta")
     o.need_copies("r0", data)
 
