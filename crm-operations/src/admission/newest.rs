@@ -2,6 +2,7 @@
 //! little of a replica that has it in files, or whose node is away.
 
 use super::Inspect;
+use super::source::{has_started, is_plain, keep_complete, waits};
 use crate::named;
 use crate::status::replicas;
 use crate::storage::kept;
@@ -366,7 +367,7 @@ pub(crate) fn may_trust(
     inspect: Inspect<'_>,
 ) -> Result<(), Refusal> {
     let volume = named::volume(&status.state.cib, name)?;
-    super::source::keep_complete(&status.state, volume, me, inspect)?;
+    keep_complete(&status.state, volume, me, inspect)?;
     let all = lineages(&status.state, volume, &volume.replicas, inspect)?;
     let Some(own) = all.get(me) else { return refuse_blank(status, volume, me, inspect) };
     let better = |other: &Lineage| other.consistent && other.includes(own) && !own.includes(other);
@@ -389,8 +390,8 @@ pub(crate) fn may_trust(
     let was_filled = |node: &String| {
         !known.empty.contains(node) || known.added.get(node).is_some_and(|it| it.while_away)
     };
-    let has_started = |on: &&Replica| known.disks.contains_key(&on.node);
-    for on @ Replica { node, .. } in volume.replicas.iter().filter(has_started) {
+    let is_known = |on: &&Replica| known.disks.contains_key(&on.node);
+    for on @ Replica { node, .. } in volume.replicas.iter().filter(is_known) {
         let is_away = !status.nodes.get(node).is_some_and(|line| line.alive);
         let is_silent = is_away || matches!(inspect(on), Err(NoReport::Silent(_)));
         if is_silent && !all.contains_key(node) && was_filled(node) {
@@ -418,7 +419,8 @@ fn refuse_blank(
         return Ok(());
     }
     let mut others = Vec::from_iter(&volume.replicas);
-    others.retain(|on| super::source::has_started(&status.state, name, &on.node));
+    // After a reinstallation, a plain disk that has never started here may have all data.
+    others.retain(|on| has_started(&status.state, name, &on.node) || is_plain(&status.state, on));
     others.retain(|on| on.node != me && !inspect(on).is_ok_and(is_blank));
     let remedy = match others.iter().find(|on| inspect(on).is_err()) {
         Some(Replica { node, disk }) => format!(
@@ -466,6 +468,7 @@ fn way_out(status: &StatusReply, volume: &Volume, lost: &str) -> String {
         Some((node, path)) => format!(
             "`crm pool recover {node}:{path}` makes a snapshot of a former disk, for `crm snapshot rollback`"
         ),
+        None if waits(state, name, lost) => format!("delete {name}, and create it without {lost}"),
         None if state.up_to_date(name).iter().eq([lost]) => {
             format!("roll back to a snapshot (crm snapshot list {name}), or restore a backup")
         }

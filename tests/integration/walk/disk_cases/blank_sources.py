@@ -5,6 +5,7 @@ from kit.host import until
 from .case import case
 from .owner import Owner, need, need_data, scribble_line
 from .rejoined import on_plain_disks, without_room
+from .strangers import reinstall
 
 BLANK_DISK = "cd /data && truncate -r one new && mv new one && sync -f /data"
 LARGER_DISK = "cd /data && truncate -s 32M new && mv new one && sync -f /data"
@@ -115,6 +116,23 @@ def blank_disk_beside_a_missing_one(o: Owner) -> None:
     need_no_blank_source(o)
     o.must("mv /data/hidden /data/one")
     o.insist("crm volume replace r0 alpha")
+    o.need_copies("r0", data)
+
+
+@case("own", only="directory")
+def blank_disk_in_a_new_cluster(o: Owner) -> None:
+    """After a reinstallation, the export is applied while the node with the data is away."""
+    data = on_plain_disks(o)
+    o.must("sync -f /data")
+    file = o.export()
+    o.home = "gamma"
+    reinstall(o.cluster)
+    o.must(BLANK_DISK, "beta")
+    o.lose("alpha")
+    o.must("crm apply -", "beta", file)
+    until("its report", lambda: "Inconsistent" in o.do("crm volume status r0", "beta").text)
+    need_no_blank_source(o, "bring alpha back")
+    o.regain("alpha")
     o.need_copies("r0", data)
 
 
