@@ -2,7 +2,7 @@
 //! little of a replica that has it in files, or whose node is away.
 
 use super::Inspect;
-use super::source::{has_started, is_plain, keep_complete, waits};
+use super::source::{keep_complete, waits};
 use crate::named;
 use crate::status::replicas;
 use crate::storage::kept;
@@ -419,8 +419,7 @@ fn refuse_blank(
         return Ok(());
     }
     let mut others = Vec::from_iter(&volume.replicas);
-    // After a reinstallation, a plain disk that has never started here may have all data.
-    others.retain(|on| has_started(&status.state, name, &on.node) || is_plain(&status.state, on));
+    // Also one that has never started: after a reinstallation, it may have all data.
     others.retain(|on| on.node != me && !inspect(on).is_ok_and(is_blank));
     let remedy = match others.iter().find(|on| inspect(on).is_err()) {
         Some(Replica { node, disk }) => format!(

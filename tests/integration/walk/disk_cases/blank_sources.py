@@ -136,6 +136,32 @@ def blank_disk_in_a_new_cluster(o: Owner) -> None:
     o.need_copies("r0", data)
 
 
+@case("own", only="directory")
+def blank_disk_beside_a_slow_pool(o: Owner) -> None:
+    """The same, with the data in a pool. Its node dies after the export, and before its start."""
+    data = on_plain_disks(o)
+    o.must("crm volume replace r0 alpha --with alpha:@main --wait")
+    o.need_copies("r0", data)
+    o.must("rm /data/one && sync -f /data")
+    file = o.export()
+    o.home = "gamma"
+    reinstall(o.cluster)
+    o.rest()
+    o.must(BLANK_DISK, "beta")
+    o.must("fsfreeze -f /data")
+    try:
+        o.do("timeout 3 crm apply -", "beta", file)
+        o.machines.cable("alpha", False)
+    finally:
+        o.must("fsfreeze -u /data")
+    o.lose("alpha")
+    o.machines.cable("alpha", True)
+    until("its report", lambda: "Inconsistent" in o.do("crm volume status r0", "beta").text)
+    need_no_blank_source(o, "bring alpha back")
+    o.regain("alpha")
+    o.need_copies("r0", data)
+
+
 def choose_the_newest(o: Owner, mishap: str) -> None:
     """The only good replica has lost its metadata. The owner may choose it over an older one."""
     in_files(o)
