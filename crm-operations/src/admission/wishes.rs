@@ -12,7 +12,7 @@ use crm_core::operation::{Relocation, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::NoReport;
 use crm_core::report::replicas::report;
-use crm_core::storage::{Cause, PoolDisk};
+use crm_core::storage::{Cause, PoolDisk, Snapshot};
 use crm_core::store::State;
 
 fn no(code: Code, volume: &str, why: &str, remedy: String) -> Refusal {
@@ -233,7 +233,9 @@ fn returns_whole(
 
 /// Refuses a blank volume in the place of one that only a file has left out, or that it means.
 fn returns_with_data(state: &State, new: &Volume) -> Result<(), Refusal> {
-    let Some(old) = state.kept_volume(new) else { return hides_no_older_data(state, new) };
+    let Some(old) = state.kept_volume(new) else {
+        return hides_no_recovered_data(state, new).and_then(|()| hides_no_older_data(state, new));
+    };
     let name = &new.name;
     let mut whole = old.volume.replicas.iter().filter(|had| old.complete.contains(&had.node));
     // A file with the first generation of a deleted volume means that very one, with its data.
@@ -250,16 +252,37 @@ fn returns_with_data(state: &State, new: &Volume) -> Result<(), Refusal> {
     Err(no(Code::DataLoss, name, &why, remedy))
 }
 
+fn has_only_new_disks(state: &State, new: &Volume) -> bool {
+    let is_new =
+        |r: &Replica| !is_plain(state, r) && state.storage.disk(&r.node, &r.disk).is_none();
+    new.replicas.iter().all(is_new)
+}
+
+/// Refuses such a volume also if `pool recover` has turned one of its disks into a snapshot.
+fn hides_no_recovered_data(state: &State, new: &Volume) -> Result<(), Refusal> {
+    let name = &new.name;
+    let last = state.retired.iter().rfind(|old| old.volume.name == *name);
+    let Some(old) = last.filter(|_| has_only_new_disks(state, new)) else { return Ok(()) };
+    let was_its = |(_, snapshot): &(_, &Snapshot)| {
+        old.volume.replicas.iter().any(|had| snapshot.copies.get(&had.node) == Some(&had.disk))
+    };
+    state.storage.snapshots.iter().find(was_its).map_or(Ok(()), |(snapshot, _)| {
+        let why = format!("{name} would be blank, while its former disk is the snapshot {snapshot}");
+        let remedy = format!(
+            "`crm snapshot clone {snapshot} {name}` brings that data back; --force goes on without it"
+        );
+        Err(no(Code::DataLoss, name, &why, remedy))
+    })
+}
+
 /// Refuses such a volume also if its newest disk is gone, while a pool keeps an older one.
 fn hides_no_older_data(state: &State, new: &Volume) -> Result<(), Refusal> {
     let name = &new.name;
-    let is_new =
-        |r: &Replica| !is_plain(state, r) && state.storage.disk(&r.node, &r.disk).is_none();
     let older = state.storage.all_disks().find(|(_, _, disk)| {
         let is_its = disk.volume == *name && !disk.volume_id.is_unknown();
         is_its && disk.is_kept() && disk.exists() && !disk.abandoned
     });
-    older.filter(|_| new.replicas.iter().all(is_new)).map_or(Ok(()), |(node, path, _)| {
+    older.filter(|_| has_only_new_disks(state, new)).map_or(Ok(()), |(node, path, _)| {
         let why = format!("{name} would be blank, while {node} keeps a disk of a deleted volume of that name");
         let remedy = format!(
             "`crm pool recover {node}:{path}` makes a snapshot of it, for `crm snapshot clone`; if it may go: crm pool discard {name}"

@@ -127,7 +127,8 @@ pub(crate) fn room(state: &State, cib: &Cib) -> Result<(), Refusal> {
             let Some((pool, site)) = pool_of(&cib.pools, node, disk) else { continue };
             if state.storage.disk(node, disk).is_some_and(|d| d.purpose == Purpose::Snapshot) {
                 let why = format!("volume `{}`: {disk} on {node} is a snapshot", volume.name);
-                let remedy = "write `@POOL` in its place, or use `crm snapshot clone`";
+                let remedy =
+                    "use `crm snapshot clone`, or write `@POOL` in its place for a blank disk";
                 return Err(Refusal::new(Code::Invalid, why).remedy(remedy));
             }
             // A rollback must not wait for a dead node, which makes its disk when it returns. A
