@@ -57,7 +57,7 @@ async fn session(
     let stream = UnixStream::connect(&link.socket).await.context("connect to crm-blockd")?;
     holder.members = None;
     // The first status does not repeat a refusal, so it must not be reported for these.
-    holder.specs.retain(|name, _| !holder.refused.contains(name));
+    holder.specs.retain(|name, _| !holder.refused.contains_key(name));
     // A failover must not wait for the definitions of many volumes.
     tokio::select! {
         biased;
@@ -171,8 +171,8 @@ struct Holder<'a> {
     /// The definitions that the data plane has got. They outlast a session, because the guards
     /// take a replica without a report for one that is not in use.
     specs: BTreeMap<String, VolumeSpec>,
-    /// Volumes whose definition the data plane refused.
-    refused: BTreeSet<String>,
+    /// Volumes whose definition the data plane refused, with the report that says so.
+    refused: BTreeMap<String, ReplicaReport>,
     /// Volumes for which something was refused for the moment, and when they are tried again.
     again: BTreeSet<String>,
     retry_at: Instant,
@@ -190,7 +190,7 @@ impl<'a> Holder<'a> {
             given_up: BTreeSet::new(),
             saving: BTreeMap::new(),
             specs: BTreeMap::new(),
-            refused: BTreeSet::new(),
+            refused: BTreeMap::new(),
             again: BTreeSet::new(),
             retry_at: Instant::now(),
             logged: BTreeMap::new(),
@@ -238,12 +238,12 @@ impl<'a> Holder<'a> {
     ) -> anyhow::Result<()> {
         self.again.clear();
         self.tell_members(wanted.members.as_ref()).await?;
-        let (mut refused, specs) = (BTreeSet::new(), by_name(wanted));
+        let (mut refused, specs) = (BTreeMap::new(), by_name(wanted));
         let mut has_made_room = false;
         for spec in &wanted.specs {
             let name = &spec.name;
             if only.is_some_and(|only| !only.contains(name)) {
-                refused.extend(self.refused.get(name).cloned());
+                refused.extend(self.refused.get(name).map(|told| (name.clone(), told.clone())));
                 continue;
             }
             // Only a stopped replica takes another disk in place of one that has failed.
@@ -270,7 +270,6 @@ impl<'a> Holder<'a> {
             }
             if let Some(Refusal { code, why }) = refusal {
                 self.await_pool(spec, &code);
-                self.outlast_former_replica(spec);
                 let own = spec.replicas.iter().find(|replica| replica.node == spec.me);
                 let path = own.map(|own| own.disk.clone());
                 let mut now =
@@ -284,24 +283,25 @@ impl<'a> Holder<'a> {
                 let report =
                     ReplicaReport { problem: Some(why), refused: true, code: Some(code), ..now };
                 self.events.send(Input::Event(told(&spec.name, Some(&report))?))?;
-                refused.insert(spec.name.clone());
+                refused.insert(spec.name.clone(), report);
             } else if stopped || wanted.unmanaged.contains(name) {
                 let refusal = self.order(name, Request::Up { volume: spec.name.clone() }).await?;
                 refusal.iter().for_each(|no| self.await_pool(spec, &no.code));
             }
         }
-        for gone in std::mem::replace(&mut self.refused, refused.clone()) {
+        for gone in std::mem::replace(&mut self.refused, refused.clone()).into_keys() {
             if !specs.contains_key(&gone) {
                 self.events.send(Input::Event(told(&gone, None)?))?;
             }
         }
         self.give_up(wanted).await?;
         let (kept, gone) = self.take_stock(wanted).await?;
-        for status in kept.iter().filter(|v| !self.refused.contains(&v.name)) {
+        let defined = kept.iter().filter(|v| !refused.contains_key(&v.name));
+        for status in defined.clone() {
             self.events.send(Input::Event(told(&status.name, Some(&report(status, &specs)))?))?;
         }
         // Under a former definition, no verification would count.
-        for status in kept.iter().filter(|v| needs_proof(v, wanted) && !refused.contains(&v.name)) {
+        for status in defined.filter(|v| needs_proof(v, wanted)) {
             self.order(&status.name, Request::Verify { volume: status.name.clone() }).await?;
         }
         self.specs = specs;
@@ -328,7 +328,7 @@ impl<'a> Holder<'a> {
         if let Some(attempt) = self.saving.get(volume) {
             return Ok(attempt.is_closed());
         }
-        let is_ready = !self.refused.contains(volume)
+        let is_ready = !self.refused.contains_key(volume)
             && self.status(volume).await?.is_some_and(|status| !status.primary);
         if is_ready {
             let (watcher, attempt) = oneshot::channel();
@@ -397,7 +397,7 @@ impl<'a> Holder<'a> {
                         tracing::info!(volume, "removed the volume: {why}");
                         self.logged.remove(&volume);
                         // A new volume may have been refused because this one had its disk.
-                        self.refused.clone().iter().for_each(|other| self.retry(other));
+                        self.refused.clone().keys().for_each(|other| self.retry(other));
                         released = true;
                     }
                 },
@@ -410,14 +410,6 @@ impl<'a> Holder<'a> {
     /// Tries a refused disk again if it is in a thin pool, which may be mounted or activated late.
     fn await_pool(&mut self, spec: &VolumeSpec, code: &str) {
         if spec.thin && code == "disk" {
-            self.retry(&spec.name);
-        }
-    }
-
-    /// Repeats the first refusal of an added disk. The data plane may have stopped an earlier
-    /// replica for it, and the status of that one would take the place of the refusal.
-    fn outlast_former_replica(&mut self, spec: &VolumeSpec) {
-        if spec.added.is_some() && !self.refused.contains(&spec.name) {
             self.retry(&spec.name);
         }
     }
@@ -571,9 +563,13 @@ impl KnownVolumes {
         // Each new attempt reports the status together with the refusal, which must not flicker.
         // Nor must the report of a deleted volume that cannot stop yet.
         let known = holder.specs.contains_key(&status.name);
-        let is_refused = holder.refused.contains(&status.name) || !known && status.up;
+        let refusal = holder.refused.get(&status.name);
+        let is_refused = refusal.is_some() || !known && status.up;
         if !(is_refused && holder.again.contains(&status.name)) {
-            let report = known.then(|| report(&status, &holder.specs));
+            // The data plane may have stopped an earlier replica for the refused one. The status of
+            // that replica must not take the place of the refusal.
+            let refusal = refusal.filter(|_| !status.up).cloned();
+            let report = refusal.or_else(|| known.then(|| report(&status, &holder.specs)));
             events.send(Input::Event(told(&status.name, report.as_ref())?))?;
         }
         if !same {

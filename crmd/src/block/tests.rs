@@ -15,6 +15,8 @@ struct Bed {
     told: mpsc::UnboundedReceiver<Vec<String>>,
     /// All other requests but those for the status.
     orders: mpsc::UnboundedReceiver<Request>,
+    /// The connections on which the data plane sends its events.
+    watchers: mpsc::UnboundedReceiver<std::os::unix::net::UnixStream>,
     _dir: tempfile::TempDir,
 }
 
@@ -40,8 +42,8 @@ impl Bed {
         let listener = UnixListener::bind(&link.socket).unwrap();
         let (heard, orders) = mpsc::unbounded_channel();
         let (tell, told) = mpsc::unbounded_channel();
+        let (watching, watchers) = mpsc::unbounded_channel();
         std::thread::spawn(move || {
-            let mut watchers = Vec::new();
             for mut stream in listener.incoming().flatten() {
                 let mut line = String::new();
                 std::io::BufReader::new(&stream).read_line(&mut line)?;
@@ -50,7 +52,7 @@ impl Bed {
                         let (volume, peers) = ("r0".to_owned(), vec!["delta".to_owned()]);
                         let asks = BlockEvent::MayIDrop { volume, peers, epoch: 1 };
                         writeln!(stream, "{}\n{}", status(disk), serde_json::json!(asks))?;
-                        watchers.push(stream);
+                        watching.send(stream)?;
                     }
                     Request::Status { .. } => writeln!(stream, "{}", status(disk))?,
                     Request::Usage { .. } => writeln!(stream, "{}", serde_json::json!(unknown()))?,
@@ -66,13 +68,13 @@ impl Bed {
                     }
                 }
             }
-            anyhow::Ok(watchers)
+            anyhow::Ok(())
         });
         let (wanted, volumes) = watch::channel(LocalVolumes::default());
         let (sender, events) = mpsc::unbounded_channel();
         let (unheard, nodes) = watch::channel(Vec::new());
         tokio::spawn(run(link.clone(), volumes, nodes, sender));
-        Self { link, wanted, events, unheard, told, orders, _dir: dir }
+        Self { link, wanted, events, unheard, told, orders, watchers, _dir: dir }
     }
 
     async fn order(&mut self) -> Request {
@@ -265,4 +267,28 @@ async fn a_refused_volume_is_tried_again_when_another_one_has_released_its_disk(
         != (Request::Undefine { volume: "r0".to_owned(), checkpoint: None, membership: None })
     {}
     assert_eq!(bed.order().await, Request::Define(Box::new(spec)));
+}
+
+#[tokio::test]
+async fn a_refusal_outlasts_the_status_of_a_replica_that_has_stopped() {
+    let used = |_: &Request| Some(Reply::Refused { code: "foreign-disk".into(), why: "no".into() });
+    let mut bed = Bed::new(DiskState::UpToDate, used);
+    bed.wanted.send_modify(|wanted| wanted.specs = vec![VolumeSpec { force: false, ..forced() }]);
+    bed.order().await;
+    let Ok(Reply::Status(mut all)) = serde_json::from_str(&status(DiskState::Consistent)) else {
+        panic!("the status is not one");
+    };
+    let stopped = BlockEvent::Changed(Box::new(VolumeStatus { up: false, ..all.remove(0) }));
+    let mut watcher = within(bed.watchers.recv()).await.unwrap();
+    writeln!(watcher, "{}", serde_json::json!(stopped)).unwrap();
+    let mut last = None;
+    loop {
+        match within(bed.events.recv()).await.unwrap() {
+            Input::Event(Event::SetAttr { value, .. }) => last = value,
+            Input::Volume(seen, _) if !seen.up => break,
+            _ => {}
+        }
+    }
+    let report: ReplicaReport = serde_json::from_str(&last.unwrap()).unwrap();
+    assert_eq!(report.code.as_deref(), Some("foreign-disk"));
 }
