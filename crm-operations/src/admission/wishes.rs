@@ -2,18 +2,19 @@
 //! the way to what it wishes, no volume has fewer good copies than before and afterwards.
 
 use super::newest::{is_same_data, keep};
-use super::source::{has_started, is_away, is_plain, may_hold};
+use super::source::{earlier, has_started, is_away, is_plain, may_hold};
 use super::{Consent, Inspect};
 use crate::drafts::{ENDING, whole};
 use crate::named;
 use crate::record::unclaimed;
+use crate::storage::kept;
 use crm_core::cib::{Cib, Replica, Volume, pool_of, show_size};
 use crm_core::operation::{Relocation, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::NoReport;
 use crm_core::report::replicas::report;
-use crm_core::storage::{Cause, PoolDisk, Snapshot};
-use crm_core::store::State;
+use crm_core::storage::{Cause, PoolDisk};
+use crm_core::store::{Retired, State};
 
 fn no(code: Code, volume: &str, why: &str, remedy: String) -> Refusal {
     Refusal::new(code, format!("nothing was changed: {why}")).about(volume).remedy(remedy)
@@ -216,12 +217,13 @@ fn returns_whole(
             Err(unseen) => matches!(unseen, NoReport::Silent(_)),
         },
     };
-    let unfit = state.retired.iter().map(|old| &old.volume).rfind(|old| {
+    let unfit = state.retired.iter().rfind(|deleted @ Retired { volume: old, .. }| {
         (!force || old.name == new.name || old.day0 == new.day0)
             && (new.size_bytes < old.size_bytes || new.small_sectors != old.small_sectors)
-            && old.replicas.iter().any(|r| new.replicas.contains(r) && has_data(old, r))
+            && (old.replicas.iter().any(|r| new.replicas.contains(r) && has_data(old, r))
+                || on_former_disk(state, deleted, new).is_some())
     });
-    unfit.map_or(Ok(()), |Volume { name, size_bytes, small_sectors, .. }| {
+    unfit.map(|old| &old.volume).map_or(Ok(()), |Volume { name, size_bytes, small_sectors, .. }| {
         let size = show_size(*size_bytes);
         let why = format!("the kept data of {name} cannot shrink, or get other sectors");
         let remedy = format!(
@@ -234,7 +236,9 @@ fn returns_whole(
 /// Refuses a blank volume in the place of one that only a file has left out, or that it means.
 fn returns_with_data(state: &State, new: &Volume) -> Result<(), Refusal> {
     let Some(old) = state.kept_volume(new) else {
-        return hides_no_recovered_data(state, new).and_then(|()| hides_no_older_data(state, new));
+        hides_no_recovered_data(state, new)?;
+        hides_no_older_data(state, new)?;
+        return serves_no_older_data(state, new);
     };
     let name = &new.name;
     let mut whole = old.volume.replicas.iter().filter(|had| old.complete.contains(&had.node));
@@ -258,18 +262,50 @@ fn has_only_new_disks(state: &State, new: &Volume) -> bool {
     new.replicas.iter().all(is_new)
 }
 
-/// Refuses such a volume also if `pool recover` has turned one of its disks into a snapshot.
+/// Refuses such a volume also if `pool recover` has turned a disk of that name into a snapshot.
+/// The advice names only a snapshot that is known to have the newest data.
 fn hides_no_recovered_data(state: &State, new: &Volume) -> Result<(), Refusal> {
     let name = &new.name;
+    let mut recovered = state.storage.snapshots_of(name);
+    recovered.retain(|snapshot| kept::is_recovered(snapshot));
+    if recovered.is_empty() || !has_only_new_disks(state, new) {
+        return Ok(());
+    }
     let last = state.retired.iter().rfind(|old| old.volume.name == *name);
-    let Some(old) = last.filter(|_| has_only_new_disks(state, new)) else { return Ok(()) };
-    let was_its = |(_, snapshot): &(_, &Snapshot)| {
-        old.volume.replicas.iter().any(|had| snapshot.copies.get(&had.node) == Some(&had.disk))
+    let is_newest = |(node, disk): (&String, &String)| {
+        let had = Replica { node: node.clone(), disk: disk.clone() };
+        last.is_some_and(|old| old.complete.contains(node) && old.volume.replicas.contains(&had))
     };
-    state.storage.snapshots.iter().find(was_its).map_or(Ok(()), |(snapshot, _)| {
-        let why = format!("{name} would be blank, while its former disk is the snapshot {snapshot}");
+    let way = match recovered.iter().find(|one| one.copies.iter().any(is_newest)) {
+        Some(one) => {
+            format!("`crm snapshot clone {} {name}` brings its newest data back", one.key())
+        }
+        None => format!(
+            "`crm snapshot list {name}` shows them. Each may be old, or only half copied: clone it under another name, and check it"
+        ),
+    };
+    let why = format!("{name} would be blank, while recovered disks of that name are snapshots");
+    Err(no(Code::DataLoss, name, &why, format!("{way}; --force goes on without that data")))
+}
+
+/// Returns a replica on a disk that a deleted volume had left before its deletion.
+fn on_former_disk<'a>(state: &State, old: &Retired, new: &'a Volume) -> Option<&'a Replica> {
+    let is_its = |disk: &PoolDisk| disk.volume_id == old.id && disk.is_kept() && disk.exists();
+    let mut others = new.replicas.iter().filter(|r| !old.volume.replicas.contains(r));
+    others
+        .find(|r| !old.id.is_unknown() && state.storage.disk(&r.node, &r.disk).is_some_and(is_its))
+}
+
+/// Refuses to bring a volume back on such a disk, if it has none of its last ones.
+fn serves_no_older_data(state: &State, new: &Volume) -> Result<(), Refusal> {
+    let former = state.retired.iter().find_map(|old| on_former_disk(state, old, new));
+    former.filter(|_| earlier(state, new).is_none()).map_or(Ok(()), |Replica { node, disk }| {
+        let name = &new.name;
+        let why = format!(
+            "{name} had left {disk} on {node} before it was deleted, so that disk may lack writes"
+        );
         let remedy = format!(
-            "`crm snapshot clone {snapshot} {name}` brings that data back; --force goes on without it"
+            "look for newer data with `crm snapshot list {name}`; --force goes on with this disk"
         );
         Err(no(Code::DataLoss, name, &why, remedy))
     })

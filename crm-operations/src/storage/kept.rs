@@ -2,6 +2,7 @@
 //! decides which may go (ADR-0050).
 
 use super::snapshots::{dated, number};
+use crate::status::replicas;
 use crm_core::cib::{Replica, Site, Volume, pool_of};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::{DiskReport, NoReport, StatusReply};
@@ -179,6 +180,13 @@ pub fn better_nodes(state: &State, disk: &Replica) -> Option<String> {
     lacks.then(|| Vec::from_iter(old.complete.iter().map(String::as_str)).join(" and "))
 }
 
+/// How the name of each snapshot begins that [`recover`] makes.
+const RECOVERED: &str = "recovered-";
+
+pub(crate) fn is_recovered(snapshot: &Snapshot) -> bool {
+    snapshot.name.starts_with(RECOVERED)
+}
+
 /// Makes a snapshot of a disk that nothing uses. `clone`, `rollback` and `send` then give its data.
 ///
 /// # Errors
@@ -195,6 +203,12 @@ pub fn recover(
     if pool_of(&state.cib.pools, node, path).is_none() {
         return Err(no(format!("{} on {node} is in no pool: create it again first", disk.site)));
     }
+    let said = replicas::of(status, &disk.volume, node);
+    if said.is_some_and(|said| said.primary && said.path.as_ref() == Some(path)) {
+        let why = format!("the deleted volume {} still writes to {path} on {node}", disk.volume);
+        let remedy = "try again when its device is no longer mounted or open there";
+        return Err(Refusal::new(Code::InUse, why).about(node).remedy(remedy));
+    }
     let report = inspect(place).map_err(|why| no(why.to_string()))?;
     let known = state.cib.volumes.iter().chain(state.retired.iter().map(|old| &old.volume));
     let known = known.filter(|volume| volume.name == disk.volume).map(|v| v.small_sectors).next();
@@ -207,7 +221,7 @@ pub fn recover(
     let id = number(&format!("{node} {path}"), status.now_ms);
     Ok(Snapshot {
         volume,
-        name: dated(&format!("recovered-{:04x}", id >> 48), status.now_ms),
+        name: dated(&format!("{RECOVERED}{:04x}", id >> 48), status.now_ms),
         id,
         size_bytes,
         small_sectors,

@@ -67,6 +67,12 @@ fn the_origin_of_a_clone_stays_whatever_its_node_has_read() {
     assert_eq!(run(4024, Plant::Nothing).err(), None);
 }
 
+/// In this run, an old export names a disk that its volume has left, and its former size.
+#[test]
+fn a_volume_does_not_come_back_on_a_former_disk() {
+    assert_eq!(run(35_112, Plant::Nothing).err(), None);
+}
+
 #[test]
 fn same_seed_same_run() {
     assert_eq!(run(7, Plant::Nothing), run(7, Plant::Nothing));

@@ -2,13 +2,14 @@
 from . import (aliases, blank_sources, comebacks, damage, deletion, devices, divergence, files,
                former_nodes, identity, last_copies, late_force, late_removal, late_swaps,
                lost_blocks, meanwhile, mishaps, missed_removal, mounts, namesakes, new_cluster,
-               no_room, no_serial, own_writes, rejoined, restore, returns, reuse, rollbacks,
-               second_copies, small_disks, stale_disks, strangers, streams, survivors, swaps)
+               no_room, no_serial, own_writes, recovered, rejoined, restore, returns, reuse,
+               rollbacks, second_copies, small_disks, stale_disks, strangers, streams, survivors,
+               swaps)
 from .case import CASES
 
 __all__ = ["CASES", "aliases", "blank_sources", "comebacks", "damage", "deletion", "devices",
            "divergence", "files", "former_nodes", "identity", "last_copies", "late_force",
            "late_removal", "late_swaps", "lost_blocks", "meanwhile", "mishaps", "missed_removal",
-           "mounts", "namesakes", "new_cluster", "no_room", "no_serial", "own_writes", "rejoined",
-           "restore", "returns", "reuse", "rollbacks", "second_copies", "small_disks",
+           "mounts", "namesakes", "new_cluster", "no_room", "no_serial", "own_writes", "recovered",
+           "rejoined", "restore", "returns", "reuse", "rollbacks", "second_copies", "small_disks",
            "stale_disks", "strangers", "streams", "survivors", "swaps"]

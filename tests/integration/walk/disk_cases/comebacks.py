@@ -413,21 +413,3 @@ def stale_plain_disk_beside_a_hidden_pool(o: Owner) -> None:
     o.rest()
     delete_and_hide(o, "alpha")
     need_refusal(o, text, "no longer has")
-
-
-@case("own")
-def file_after_pool_recover(o: Owner) -> None:
-    """The owner has looked at the kept disks. The file makes no blank volume, and names a way."""
-    without = o.export()
-    file = exports.with_volume(without, "r0", "16MiB", PAIR)
-    o.must("crm apply - --wait", text=file)
-    data = o.fill("r0")
-    o.need_copies("r0", data)
-    disks = o.replicas("r0")
-    leave_out(o)
-    for node, disk in disks.items():
-        o.insist(f"crm pool recover {node}:{disk}")
-    need_refusal(o, file, "would be blank")
-    o.insist(o.apply(file).text.split("`")[1])
-    o.must("crm apply -", text=file)
-    o.need_copies("r0", data)
