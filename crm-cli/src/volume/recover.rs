@@ -11,8 +11,9 @@ use crm_core::cib::{Cib, Ports, Replica, Volume, show_size};
 use crm_core::recovery::{Doubt, newest};
 use crm_core::store::{Edit, Recovered};
 use crm_operations::admission::newest::lineage;
+use crm_operations::drafts::ENDING;
 use crm_operations::storage::kept;
-use crm_proto::block::FoundReplica;
+use crm_proto::block::{FoundReplica, ReplicaSpec};
 use crm_proto::local::StatusReply;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,6 +44,9 @@ pub(super) fn run(shell: &mut Shell<'_>, args: &VolumeRecover) -> Result<(), Fai
                 shell.ui.say(&format!("{name} is in the configuration already"));
             }
             Some(_) => return Err(ambiguous(name, "another volume of this name exists", &own)),
+            None if own.iter().all(|s| s.found.device.ends_with(ENDING)) => shell.ui.say(&format!(
+                "{name} has only a part of a stream, and is left out: receive the backup again"
+            )),
             None => {
                 let replicas = gather(shell, &cib, &own, &args.without)?;
                 let recovered = decide(&cib, shell.ports(), name, &replicas)?;
@@ -251,21 +255,42 @@ fn gather(
 }
 
 /// Returns a replica that has replaced one of these. A disk that was replaced keeps its metadata,
-/// and only the other replicas know of the new one.
+/// and only the other replicas know of the new one. Refuses if that one is missing.
 fn successor(shell: &mut Shell<'_>, replicas: &Sightings) -> Result<Option<Sighting>, Fail> {
-    for named in replicas.values().flat_map(|sighting| &sighting.found.replicas) {
-        let Some(known) = replicas.get(&named.node).filter(|s| s.place.disk != named.disk) else {
-            continue;
-        };
-        match look(shell, Replica { node: named.node.clone(), disk: named.disk.clone() }) {
-            Ok(s) if s.found.day0 == known.found.day0 && age(&s.found) > age(&known.found) => {
-                return Ok(Some(s));
+    let mut missing = None;
+    for Sighting { found: peer, .. } in replicas.values() {
+        for ReplicaSpec { node, disk, .. } in &peer.replicas {
+            let Some(known) = replicas.get(node).filter(|s| s.place.disk != *disk) else {
+                continue;
+            };
+            let why = match look(shell, Replica { node: node.clone(), disk: disk.clone() }) {
+                Ok(s) if s.found.day0 != known.found.day0 => format!("{disk} holds another volume"),
+                Ok(s) if age(&s.found) > age(&known.found) => return Ok(Some(s)),
+                Ok(_) => continue,
+                Err(Fail::Refused { why, .. }) => why,
+                Err(fail @ (Fail::Said | Fail::Detached | Fail::Broken(_))) => return Err(fail),
+            };
+            let is_renamed =
+                known.found.replicas.iter().any(|r| r.node == *node && r.disk == *disk);
+            // An exchange of disks alone makes no replica older.
+            if !is_renamed && age(peer) >= age(&known.found) {
+                missing = Some(replaced(&known.place, peer, &why));
             }
-            Ok(_) | Err(Fail::Refused { .. }) => {}
-            Err(fail @ (Fail::Said | Fail::Detached | Fail::Broken(_))) => return Err(fail),
         }
     }
-    Ok(None)
+    missing.map_or(Ok(None), Err)
+}
+
+fn replaced(Replica { node, disk }: &Replica, peer: &FoundReplica, why: &str) -> Fail {
+    let FoundReplica { volume, node: other, .. } = peer;
+    Fail::with_remedy(
+        format!(
+            "the replica of {volume} on {other} says that {disk} on {node} was replaced, and the new disk is missing: {why}"
+        ),
+        format!(
+            "each node may have a newer disk: name those that the volume had last (`crm pool status`, `lsblk`). Then add --without {node} if its new disk is lost for good, or --without {other} if that has missed changes"
+        ),
+    )
 }
 
 /// Returns the sighting with the path that the replica had, if that still leads to it. Such a path

@@ -8,6 +8,7 @@ mod absent;
 mod consent;
 mod copied;
 mod former;
+mod left;
 pub mod losses;
 mod merge;
 pub mod newest;
@@ -156,6 +157,7 @@ fn checked(
         .iter()
         .try_for_each(|new| paths::no_pool_disk_by_alias(state, &cib, new, facts.inspect))?;
     let Command::CommitCib { .. } = command else {
+        left::refuse_recovery(state, &command)?;
         return paths::devices_are_free(state, &cib).map(|()| command);
     };
     let mut more = Vec::new();

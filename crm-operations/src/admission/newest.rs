@@ -12,7 +12,7 @@ use crm_core::refusal::{Code, Refusal};
 use crm_core::report::replicas::report;
 use crm_core::report::{DiskContent, DiskReport, DiskState, FoundReplica, NoReport, StatusReply};
 use crm_core::storage::{DiskId, PoolDisk};
-use crm_core::store::{Command, Decision, LEVEL_OF_CHECKPOINTS, State};
+use crm_core::store::{Command, Decision, LEVEL_OF_CHECKPOINTS, Retired, State};
 use crm_core::volume_spec::{ReplicaSpec, disk_bytes_for};
 use std::collections::BTreeMap;
 
@@ -266,7 +266,10 @@ pub(super) fn adopt(
         return Ok(());
     }
     // Of a deleted volume, only the log knows which disks are the newest.
-    let remedy = match state.retired.iter().any(|old| old.volume.day0 == found.day0) {
+    let is_its = |old: &Retired| {
+        old.volume.day0 == found.day0 || super::left::disk_of(state, old, new).is_some()
+    };
+    let remedy = match state.retired.iter().any(is_its) {
         true => "bring that volume back first: find its deletion in `crm log`, and `crm undo` it"
             .to_owned(),
         false => format!("bring that volume back first: crm volume recover {node}:{disk}"),

@@ -2,8 +2,8 @@
 //! the way to what it wishes, no volume has fewer good copies than before and afterwards.
 
 use super::newest::{is_same_data, keep};
-use super::source::{earlier, has_started, is_away, is_plain, may_hold};
-use super::{Consent, Inspect};
+use super::source::{has_started, is_away, is_plain, may_hold};
+use super::{Consent, Inspect, left};
 use crate::drafts::{ENDING, whole};
 use crate::named;
 use crate::record::unclaimed;
@@ -221,7 +221,7 @@ fn returns_whole(
         (!force || old.name == new.name || old.day0 == new.day0)
             && (new.size_bytes < old.size_bytes || new.small_sectors != old.small_sectors)
             && (old.replicas.iter().any(|r| new.replicas.contains(r) && has_data(old, r))
-                || on_former_disk(state, deleted, new).is_some())
+                || left::disk_of(state, deleted, new).is_some())
     });
     unfit.map(|old| &old.volume).map_or(Ok(()), |Volume { name, size_bytes, small_sectors, .. }| {
         let size = show_size(*size_bytes);
@@ -238,7 +238,12 @@ fn returns_with_data(state: &State, new: &Volume) -> Result<(), Refusal> {
     let Some(old) = state.kept_volume(new) else {
         hides_no_recovered_data(state, new)?;
         hides_no_older_data(state, new)?;
-        return serves_no_older_data(state, new);
+        return left::refuse(state, new).map_err(|no| {
+            no.remedy(format!(
+                "look for newer data with `crm snapshot list {}`; --force goes on with this disk",
+                new.name
+            ))
+        });
     };
     let name = &new.name;
     let mut whole = old.volume.replicas.iter().filter(|had| old.complete.contains(&had.node));
@@ -286,29 +291,6 @@ fn hides_no_recovered_data(state: &State, new: &Volume) -> Result<(), Refusal> {
     };
     let why = format!("{name} would be blank, while recovered disks of that name are snapshots");
     Err(no(Code::DataLoss, name, &why, format!("{way}; --force goes on without that data")))
-}
-
-/// Returns a replica on a disk that a deleted volume had left before its deletion.
-fn on_former_disk<'a>(state: &State, old: &Retired, new: &'a Volume) -> Option<&'a Replica> {
-    let is_its = |disk: &PoolDisk| disk.volume_id == old.id && disk.is_kept() && disk.exists();
-    let mut others = new.replicas.iter().filter(|r| !old.volume.replicas.contains(r));
-    others
-        .find(|r| !old.id.is_unknown() && state.storage.disk(&r.node, &r.disk).is_some_and(is_its))
-}
-
-/// Refuses to bring a volume back on such a disk, if it has none of its last ones.
-fn serves_no_older_data(state: &State, new: &Volume) -> Result<(), Refusal> {
-    let former = state.retired.iter().find_map(|old| on_former_disk(state, old, new));
-    former.filter(|_| earlier(state, new).is_none()).map_or(Ok(()), |Replica { node, disk }| {
-        let name = &new.name;
-        let why = format!(
-            "{name} had left {disk} on {node} before it was deleted, so that disk may lack writes"
-        );
-        let remedy = format!(
-            "look for newer data with `crm snapshot list {name}`; --force goes on with this disk"
-        );
-        Err(no(Code::DataLoss, name, &why, remedy))
-    })
 }
 
 /// Refuses such a volume also if its newest disk is gone, while a pool keeps an older one.
