@@ -51,6 +51,7 @@ pub(super) fn share(view: ClusterView<'_>, args: &NfsArgs, ip: IpNet) -> Result<
            fsid={} op monitor interval=10s\n",
         free_fsid(view.cib)
     );
+    free_directory(view.cib, directory)?;
     let settings = settings(&args.nfs);
     let statements = if let Some(server) = server(view.cib) {
         if matches!(view.cib.top_of(&server.id), Some(Resource::Clone(_))) {
@@ -59,7 +60,6 @@ pub(super) fn share(view: ClusterView<'_>, args: &NfsArgs, ip: IpNet) -> Result<
                 "use `crm create shared-fs` with --export",
             ));
         }
-        free_directory(view.cib, directory)?;
         same_settings(server, &settings)?;
         on_volume(&name, &volume, &export, &["export"], Some(ip))
             + &beside(view.cib, server, &name, &volume)?

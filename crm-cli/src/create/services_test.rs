@@ -127,6 +127,14 @@ fn a_unit_or_a_directory_is_not_used_twice() {
 }
 
 #[test]
+fn the_first_share_does_not_cover_the_files_of_another_service() {
+    let mut bed = bed();
+    let wiki = WIKI.replace("7.200", "7.201").replace("/var/lib/wiki", "/srv/wiki");
+    create(&mut bed, &format!("{wiki} {SDC}"), "wiki");
+    refused(&mut bed, &format!("{NFS} {SDB}"), "overlaps with /srv");
+}
+
+#[test]
 fn the_options_of_nfs_reach_the_server_and_the_client() {
     let mut bed = bed();
     refused(&mut bed, &format!("{NFS} {SDB} --sec krb5p"), "Kerberos needs /etc/krb5.keytab");
