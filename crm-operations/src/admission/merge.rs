@@ -31,7 +31,10 @@ pub fn may_merge(
     }
     let [_, (other, theirs)] = sides;
     if let Some(theirs) = theirs {
-        merged.volumes.iter().try_for_each(|volume| fits_there(state, volume, other, theirs))?;
+        for volume in &merged.volumes {
+            fits_there(state, volume, other, theirs)?;
+            stays_near(volume, other, theirs)?;
+        }
     }
     let mut left =
         left_behind(|node| node != other, &state.cib, &state.volumes, merged).into_iter();
@@ -42,6 +45,24 @@ pub fn may_merge(
         let remedy = format!("stop or demote it first; or keep it: --take ours:{name}");
         Err(Refusal::new(Code::InUse, why).about(name).remedy(remedy))
     })
+}
+
+/// Refuses to make a replica far that the other side has used alone. A far replica is no source,
+/// so the volume would go on without those writes.
+fn stays_near(volume: &Volume, node: &str, theirs: &DataRecords) -> Result<(), Refusal> {
+    let name = &volume.name;
+    let was_near = |its: &Volume| its.day0 == volume.day0 && its.near().any(|r| r.node == node);
+    let was_alone = theirs.volumes.get(name).is_some_and(|record| {
+        record.in_sync.contains(node) && !volume.near().any(|r| record.in_sync.contains(&r.node))
+    });
+    if !(volume.far.contains(node) && was_alone && theirs.definitions.iter().any(was_near)) {
+        return Ok(());
+    }
+    let why = format!(
+        "nothing was changed: the replica of {name} on {node} would be far, and may have writes that no other one has"
+    );
+    let remedy = format!("--take theirs:{name}; when it is in sync: crm volume far {name} {node}");
+    Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy))
 }
 
 /// Refuses a definition that no longer fits what the other side has made of its disk.

@@ -295,3 +295,18 @@ def merge_after_both_removed(o: Owner) -> None:
     need(is_told, "the status shows no split brain")
     o.insist("crm volume resolve r0 --discard alpha")
     o.need_copies("r0", data["beta"])
+
+
+@case("own")
+def merge_makes_the_newest_replica_far(o: Owner) -> None:
+    """Only the other side writes, and this one makes that replica far."""
+    o.filled("r0", "--option auto-promote=true")
+    o.rest()
+    diverge(o)
+    data = o.fill("r0", "beta")
+    o.must("crm volume far r0 beta")
+    meet(o)
+    said = o.do(MERGE)
+    need(said.code and "--take theirs:r0" in said.text, f"the merge is not refused: {said.text}")
+    merge(o, "--take theirs:r0")
+    o.need_copies("r0", data)
