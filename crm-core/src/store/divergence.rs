@@ -220,6 +220,7 @@ impl State {
             known.first.retain(|first| first == node);
         } else {
             // Both have gone on. The data plane finds out whether both have written.
+            known.uncompared.insert(node.to_owned());
             self.set_own_writes(own, true);
         }
         Some(())

@@ -50,6 +50,22 @@ impl State {
                 self.set_own_writes(own, false);
             }
         }
+        let open = self.uncompared(volume).map(|own| own.node.clone()).collect();
+        if let Some(known) = self.replicas.get_mut(name) {
+            known.uncompared = open;
+        }
+    }
+
+    /// Returns the replicas that a merge has brought back, and that have neither caught up nor
+    /// shown a split brain since. Each may have the newest data, whatever the record says.
+    pub fn uncompared<'a>(&'a self, volume: &'a Volume) -> impl Iterator<Item = &'a Replica> {
+        let noted = self.replicas.get(&volume.name).map(|known| &known.uncompared);
+        volume.replicas.iter().filter(move |own| {
+            noted.is_some_and(|nodes| nodes.contains(&own.node))
+                && self.own_writes.contains(own)
+                && !self.up_to_date(&volume.name).contains(&own.node)
+                && !self.split_sides(volume).contains(&own.node)
+        })
     }
 
     /// Notes the replicas of the nodes that a forced takeover left out, also of deleted volumes.

@@ -183,6 +183,10 @@ pub struct Replicas {
     /// See [`Decision::Unseen`].
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub unseen: BTreeSet<String>,
+    /// Nodes whose replica the other side of a merge has used alone, while this side did not count
+    /// it. Until it meets its peers, nobody knows which data is the newest.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub uncompared: BTreeSet<String>,
     /// The version in which each node last got a replica outside the pools. It is part of the
     /// owner, so a replica that has missed its removal does not pass for the new one.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

@@ -469,6 +469,7 @@ impl State {
             Decision::Trust => {
                 let others = replicas.numbers.iter().filter(|n| !n.is_empty() && **n != node);
                 replicas.given_up = others.cloned().collect();
+                replicas.uncompared.clear();
                 replicas.first.clear();
                 replicas.checkpoint = 0;
                 replicas.empty.remove(&node);
@@ -506,7 +507,10 @@ impl State {
             return Outcome::Refused { why };
         }
         self.lacks_data(name, &node);
-        self.replicas.get_mut(name).map(|replicas| replicas.given_up.insert(node));
+        if let Some(replicas) = self.replicas.get_mut(name) {
+            replicas.uncompared.remove(&node);
+            replicas.given_up.insert(node);
+        }
         self.done()
     }
 }

@@ -125,35 +125,24 @@ fn keep_whole(
     Err(no(why, remedy).about(name).about(node))
 }
 
-/// Refuses to give up a disk that has all that the recorded ones have, and more. After a merge, the
-/// record may not know that until the replicas have met.
-fn keep_newer(
+/// Refuses to give up a replica that has not met its peers since a merge, unless it has failed.
+fn keep_uncompared(
     state: &State,
     volume: &Volume,
     is_leaving: impl Fn(&Replica) -> bool,
-    inspect: Inspect<'_>,
 ) -> Result<(), Refusal> {
     let name = &volume.name;
-    let recorded = recorded(state, volume);
-    let is_given_up =
-        |node| state.replicas.get(name).is_some_and(|known| known.given_up.contains(node));
-    let doubted =
-        volume.near().filter(|on| state.own_writes.contains(on) && !recorded.contains(on));
-    let leaving =
-        Vec::from_iter(doubted.filter(|on| is_leaving(on) && !is_given_up(&on.node)).cloned());
-    // In this order, a recorded disk that is being written does not look older.
-    for (node, data) in lineages(state, volume, &leaving, inspect)? {
-        let seen = lineages(state, volume, &recorded, inspect)?;
-        let is_older =
-            |other: &Lineage| data.includes(other) && other.generation != data.generation;
-        if data.consistent && !seen.is_empty() && seen.values().all(is_older) {
-            let why =
-                format!("nothing was changed: {node} has writes to {name} that the others lack");
-            let remedy = format!("let {name} run until its replicas are in sync, and try again");
-            return Err(no(why, remedy).about(name).about(&node));
-        }
-    }
-    Ok(())
+    let works = |node| report(state, name, node).is_none_or(|said| said.problem.is_none());
+    let leaving = state.uncompared(volume).find(|own| is_leaving(own) && works(&own.node));
+    leaving.map_or(Ok(()), |Replica { node, .. }| {
+        let why = format!(
+            "nothing was changed: {node} has used {name} alone before the merge, and may have writes that the others lack"
+        );
+        let remedy = format!(
+            "let {name} run on all its nodes first; if one is lost: crm volume promote {name} --force, on the node whose data is to be used"
+        );
+        Err(no(why, remedy).about(name).about(node))
+    })
 }
 
 fn runs(state: &State, name: &str, node: &str) -> bool {
@@ -174,6 +163,7 @@ fn recorded(state: &State, volume: &Volume) -> Vec<Replica> {
 pub(crate) fn are_equal(state: &State, name: &str, inspect: Inspect<'_>) -> Result<(), Refusal> {
     let Some(volume) = state.cib.volume(name) else { return Ok(()) };
     keep_whole(state, volume, |_| true, inspect)?;
+    keep_uncompared(state, volume, |_| true)?;
     let mut all = recorded(state, volume);
     // Nothing is made from a disk that has failed.
     all.retain(|on| inspect(on).is_ok());
@@ -344,7 +334,7 @@ pub(super) fn keep(
         return Ok(());
     }
     keep_whole(state, old, |had| !new.replicas.contains(had), inspect)?;
-    keep_newer(state, old, |had| !new.near().any(|now| now == had), inspect)?;
+    keep_uncompared(state, old, |had| !new.near().any(|now| now == had))?;
     if old.replicas.iter().all(|replica| new.replicas.contains(replica)) {
         if new.far.is_subset(&old.far) {
             return Ok(());
@@ -547,7 +537,7 @@ pub(crate) fn may_do_without(
     inspect: Inspect<'_>,
 ) -> Result<(), Refusal> {
     keep_whole(state, volume, |replica| replica.node == node, inspect)?;
-    keep_newer(state, volume, |replica| replica.node == node, inspect)?;
+    keep_uncompared(state, volume, |replica| replica.node == node)?;
     let (own, others): (Vec<_>, Vec<_>) =
         recorded(state, volume).into_iter().partition(|replica| replica.node == node);
     keep_latest(state, volume, [&others, &own], inspect)

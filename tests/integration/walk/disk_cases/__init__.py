@@ -4,7 +4,7 @@ from . import (aliases, blank_sources, comebacks, damage, deletion, devices, div
                late_swaps, lost_blocks, meanwhile, mishaps, missed_removal, mounts, namesakes,
                new_cluster, no_room, no_serial, own_writes, recovered, rejoined, restore, returns,
                reuse, rollbacks, second_copies, small_disks, stale_disks, strangers, streams,
-               survivors, swaps)
+               survivors, swaps, uncompared)
 from .case import CASES
 
 __all__ = ["CASES", "aliases", "blank_sources", "comebacks", "damage", "deletion", "devices",
@@ -13,4 +13,4 @@ __all__ = ["CASES", "aliases", "blank_sources", "comebacks", "damage", "deletion
            "missed_removal", "mounts", "namesakes", "new_cluster", "no_room", "no_serial",
            "own_writes", "recovered", "rejoined", "restore", "returns", "reuse", "rollbacks",
            "second_copies", "small_disks", "stale_disks", "strangers", "streams", "survivors",
-           "swaps"]
+           "swaps", "uncompared"]

@@ -310,24 +310,3 @@ def merge_makes_the_newest_replica_far(o: Owner) -> None:
     need(said.code and "--take theirs:r0" in said.text, f"the merge is not refused: {said.text}")
     merge(o, "--take theirs:r0")
     o.need_copies("r0", data)
-
-
-@case("own")
-def merged_replica_leaves_before_the_resync(o: Owner) -> None:
-    """The volume is stopped at that merge, so the record names the older replica for a while."""
-    o.filled("r0")
-    serve(o, "r0")
-    o.must("crm resource stop r0-disks --wait")
-    diverge(o)
-    o.must("crm resource start r0-disks --wait", "beta")
-    data = write(o, "r0", "beta")
-    o.must("crm resource stop r0-disks --wait", "beta")
-    o.must("crm volume far r0 beta")
-    meet(o)
-    merge(o, "--take theirs:r0")
-    for line in ("replace r0 beta --with beta:@fast", "remove-replica r0 beta", "far r0 beta"):
-        said = o.do(f"crm volume {line}")
-        need(said.code and "the others lack" in said.text, f"`{line}` is not refused: {said.text}")
-    o.must("crm resource start r0-disks")
-    o.need_copies("r0", data)
-    o.insist("crm volume far r0 beta")
