@@ -244,7 +244,7 @@ impl Connection {
         trial_ms: Option<u64>,
     ) -> Reply {
         let (state, when_ms) = (self.client.handle.state().borrow().clone(), crm_host::wall_ms());
-        if trial_ms.is_some() && base == state.version && cib.volumes != state.cib.volumes {
+        if trial_ms.is_some() && base == state.version && !cib.has_volumes_of(&state.cib) {
             return refused(
                 "a change of volumes cannot be taken back",
                 "commit it without --confirm",

@@ -70,8 +70,8 @@ pub(crate) fn commit(
         Outcome::Outdated { version: now } => {
             let (newest, current) = shell.daemon.cib()?;
             // Two new volumes may have the same port or disk.
-            let apart = newest > version
-                && (cib.volumes == base.volumes || current.volumes == base.volumes);
+            let apart =
+                newest > version && (cib.has_volumes_of(base) || current.has_volumes_of(base));
             let Some(merged) =
                 merge(Some(base), &current, &cib, &Choices::default()).ok().filter(|_| apart)
             else {

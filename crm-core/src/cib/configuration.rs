@@ -154,6 +154,13 @@ impl Cib {
         self.volumes.iter().find(|v| v.name == name)
     }
 
+    /// Returns whether both have the same volumes. A file may list them in another order.
+    #[must_use]
+    pub fn has_volumes_of(&self, other: &Self) -> bool {
+        let all_in = |one: &Self, two: &Self| one.volumes.iter().all(|v| two.volumes.contains(v));
+        all_in(self, other) && all_in(other, self)
+    }
+
     /// Returns the pool with this name.
     #[must_use]
     pub fn pool(&self, name: &str) -> Option<&Pool> {

@@ -270,3 +270,18 @@ def file_has_another_disk_for_a_far_replica(o: Owner) -> None:
     with_far_beta(o)
     said = o.apply(exports.with_replica(o.export(), "r0", "beta", "beta", "fast"))
     need(said.code and "replace r0 beta --with beta:@fast" in said.text, f"it holds: {said.text}")
+
+
+@case("own")
+def trial_of_a_file_with_volumes_in_another_order(o: Owner) -> None:
+    """An export sorts the volumes. That is no change of them, so `--confirm` takes it."""
+    data = o.filled("second")
+    o.create("first")
+    saved = o.export()
+    o.must("echo primitive extra Dummy > /tmp/extra.crm && cat > /tmp/all.yaml", text=saved)
+    said = o.do("crm apply /tmp/all.yaml /tmp/extra.crm --confirm 1h --wait")
+    need(not said.code, f"the trial is refused: {said.text}")
+    o.must("crm undo --force --wait")
+    o.need_copies("second", data)
+    said = o.do("crm apply - --confirm 1h", text=exports.with_volume(saved, "third", "16MiB", PAIR))
+    need(said.code and "cannot be taken back" in said.text, f"a volume is on trial: {said.text}")
