@@ -215,6 +215,14 @@ pub enum Cause {
     Rollback,
 }
 
+impl Cause {
+    /// Returns whether the replica was about to be overwritten by another one.
+    #[must_use]
+    pub const fn is_resync(self) -> bool {
+        matches!(self, Self::Resync | Self::SplitBrain)
+    }
+}
+
 /// The data of a volume at one moment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Snapshot {

@@ -37,7 +37,8 @@ fn is_worthless(disk: &PoolDisk) -> bool {
 
 impl State {
     /// Returns whether a node is online, as far as the log knows.
-    pub(super) fn is_present(&self, node: &str) -> bool {
+    #[must_use]
+    pub fn is_present(&self, node: &str) -> bool {
         self.status.nodes.get(node).is_some_and(|one| one.session != 0 && !one.before_force)
     }
 
@@ -292,22 +293,30 @@ impl State {
         }
     }
 
+    /// Returns whether the replica on a node may be in the middle of a resync. The record alone
+    /// does not tell: after a merge or a split brain, it may name the target.
+    #[must_use]
+    pub fn may_be_half_copied(&self, volume: &Volume, node: &str) -> bool {
+        !self.up_to_date(&volume.name).contains(node) || self.has_own_writes(volume)
+    }
+
     /// Keeps what the replicas that have not caught up had before their resync, which will not end
     /// any more. Such a snapshot may be the newest whole data in reach.
-    pub(super) fn keep_before_resync(&mut self, name: &str) {
-        let good = self.up_to_date(name);
-        self.keep_resync_snapshots(name, |node| !good.contains(node));
+    pub(super) fn keep_before_resync(&mut self, volume: &Volume) {
+        let holders = self.storage.snapshots.values().flat_map(|one| one.copies.keys());
+        let mut nodes = BTreeSet::from_iter(holders.cloned());
+        nodes.retain(|node| self.may_be_half_copied(volume, node));
+        self.keep_resync_snapshots(&volume.name, |node| nodes.contains(node));
     }
 
     /// Ends the time limit of the snapshots from before a resync on some nodes.
-    fn keep_resync_snapshots(&mut self, name: &str, is_meant: impl Fn(&String) -> bool) {
+    pub(super) fn keep_resync_snapshots(&mut self, name: &str, is_meant: impl Fn(&String) -> bool) {
         let id = self.volume_id(name);
         if id.is_unknown() {
             return;
         }
         for one in Arc::make_mut(&mut self.storage).snapshots.values_mut() {
-            if one.cause == Cause::Resync && one.volume_id == id && one.copies.keys().any(&is_meant)
-            {
+            if one.cause.is_resync() && one.volume_id == id && one.copies.keys().any(&is_meant) {
                 one.expires_ms = None;
             }
         }

@@ -41,7 +41,7 @@ impl State {
             {
                 continue;
             }
-            self.keep_before_resync(&volume.name);
+            self.keep_before_resync(volume);
             let mut complete = self.up_to_date(&volume.name);
             // A primary may write on while its peers let go of their disks.
             let primary =

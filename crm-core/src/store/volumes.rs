@@ -12,6 +12,7 @@ use crate::storage::PoolDisk;
 use crate::volume_spec::Added;
 use crate::volume_status::DiskState;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// The feature level from which the data planes of all members talk in sessions. Volumes may then
 /// share a port, use several links, change their addresses and have far replicas, and encryption
@@ -285,7 +286,7 @@ impl State {
     /// Notes that a rollback leaves the present data of a volume. The replicas that are up to date
     /// become a snapshot, which is of little use if their nodes never return.
     fn leave_data(&mut self, old: &Volume) {
-        self.keep_before_resync(&old.name);
+        self.keep_before_resync(old);
         let good = self.up_to_date(&old.name);
         let in_reach = |Replica { node, disk }: &Replica| {
             good.contains(node)
@@ -346,6 +347,7 @@ impl State {
         if !useless {
             self.spare_good_replicas(&volume);
         }
+        self.note_own_writes(&volume);
         self.done()
     }
 
@@ -437,7 +439,8 @@ impl State {
 impl State {
     /// Records an operator's decision about a replica.
     pub(super) fn decide_replica(&mut self, name: &str, node: String, what: Decision) -> Outcome {
-        let Some(volume) = self.cib.volume(name).filter(|_| self.keeps_replicas()) else {
+        let cib = Arc::clone(&self.cib);
+        let Some(volume) = cib.volume(name).filter(|_| self.keeps_replicas()) else {
             return Outcome::Stale;
         };
         let new = || Replicas::new(volume);
@@ -473,7 +476,8 @@ impl State {
                 replicas.first.clear();
                 replicas.checkpoint = 0;
                 replicas.empty.remove(&node);
-                self.keep_before_resync(name);
+                self.keep_before_resync(volume);
+                self.keep_resync_snapshots(name, |on| *on == node);
                 self.pass_over(name, &node);
                 let record = self.volumes.entry(name.to_owned()).or_default();
                 record.epoch += 1;

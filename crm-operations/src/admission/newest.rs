@@ -139,7 +139,7 @@ fn keep_uncompared(
             "nothing was changed: {node} has used {name} alone before the merge, and may have writes that the others lack"
         );
         let remedy = format!(
-            "let {name} run on all its nodes first; if one is lost: crm volume promote {name} --force, on the node whose data is to be used"
+            "let {name} run on all its nodes first; if one is lost, demote {name}, and then run on the node whose data is to be used: crm volume promote {name} --force"
         );
         Err(no(why, remedy).about(name).about(node))
     })
@@ -163,7 +163,9 @@ fn recorded(state: &State, volume: &Volume) -> Vec<Replica> {
 pub(crate) fn are_equal(state: &State, name: &str, inspect: Inspect<'_>) -> Result<(), Refusal> {
     let Some(volume) = state.cib.volume(name) else { return Ok(()) };
     keep_whole(state, volume, |_| true, inspect)?;
-    keep_uncompared(state, volume, |_| true)?;
+    // The pool of a node that is away keeps such a disk. What is here may be only half a copy.
+    let is_plain = |own: &Replica| state.storage.disk(&own.node, &own.disk).is_none();
+    keep_uncompared(state, volume, |own| state.is_present(&own.node) || is_plain(own))?;
     let mut all = recorded(state, volume);
     // Nothing is made from a disk that has failed.
     all.retain(|on| inspect(on).is_ok());

@@ -12,7 +12,6 @@ use crm_core::operation::{End, Step, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::replicas::{former_disk, report};
 use crm_core::report::{DiskState, StatusReply};
-use crm_core::storage::Cause;
 use crm_core::store::{Command, Decision, State};
 
 /// Returns the other nodes that have every write, by the record.
@@ -102,13 +101,11 @@ pub(super) fn open(
 /// Warns of a replica that may be half copied, and names its last whole data.
 fn mixture(state: &State, volume: &str, node: &str) -> Option<String> {
     let mut all = state.own_snapshots(volume).into_iter();
-    let whole = all.rfind(|one| one.cause == Cause::Resync && one.copies.contains_key(node))?;
-    (!state.up_to_date(volume).contains(node)).then(|| {
-        format!(
-            " If its last resync did not end, it has a mixture of old and new blocks: then roll back to {}.",
-            whole.key()
-        )
-    })
+    let whole = all.rfind(|one| one.cause.is_resync() && one.copies.contains_key(node))?;
+    Some(format!(
+        " If its last resync did not end, it has a mixture of old and new blocks: then roll back to {}.",
+        whole.key()
+    ))
 }
 
 pub(super) fn next(at: At<'_>, volume: &str, node: &str) -> Next {

@@ -106,10 +106,10 @@ fn expired(status: &StatusReply, sure_ms: u64) -> impl Iterator<Item = StorageEn
             return (now.abs_diff(one.when_ms) > ABANDONED_MS).then_some(give_up);
         }
         // Until the resync has ended, this may be the only other whole copy.
-        let needed = one.cause == Cause::Resync
+        let needed = one.cause.is_resync()
             && state.cib.volume(&one.volume).is_some_and(|volume| {
-                let good = state.up_to_date(&one.volume);
-                volume.near().any(|r| one.copies.contains_key(&r.node) && !good.contains(&r.node))
+                let mut holders = volume.near().filter(|r| one.copies.contains_key(&r.node));
+                holders.any(|r| state.may_be_half_copied(volume, &r.node))
             });
         // The data from before a rollback or a resync may be all that is left.
         let needed = needed

@@ -237,6 +237,28 @@ fn the_snapshot_before_a_resync_stays_when_its_replica_is_promoted_by_force() {
     assert_eq!(scene.names(), ["whole"]);
 }
 
+/// After a merge or a split brain, the record may name the target of the resync.
+#[test]
+fn the_snapshot_before_a_resync_stays_while_a_replica_has_writes_of_its_own() {
+    for cause in [Cause::Resync, Cause::SplitBrain] {
+        let mut scene = Scene::new(&[]);
+        scene.in_sync(&["alpha"]);
+        scene.take(occasion("whole", cause, 0, Some(MINUTE)), &["alpha"]);
+        let source = scene.0.state.cib.volumes[0].replicas[1].clone();
+        scene.0.state.own_writes.push(source);
+        scene.look(2 * MINUTE);
+        assert_eq!(scene.names(), ["whole"]);
+        scene.apply(Command::VolumeInSync {
+            volume: VOLUME.to_owned(),
+            epoch: scene.0.state.volumes[VOLUME].epoch + 1,
+            in_sync: NODES.map(str::to_owned).into(),
+            day0: scene.0.state.cib.volumes[0].day0,
+        });
+        scene.look(2 * MINUTE);
+        assert_eq!(scene.names(), [""; 0]);
+    }
+}
+
 #[test]
 fn the_snapshot_before_a_resync_no_longer_expires_after_a_rollback() {
     let mut scene = cut_resync();

@@ -1,4 +1,6 @@
 """A volume is stopped at a merge, so its replicas have yet to compare their data."""
+from kit.host import until
+
 from .case import case
 from .divergence import diverge, meet, merge, need_kept, serve, write
 from .owner import Owner, need
@@ -61,5 +63,20 @@ def merged_replica_is_lost(o: Owner) -> None:
     o.lose("beta")
     need_refusals(o, "crm volume replace r0 beta --force", "crm volume remove-replica r0 beta")
     o.must("crm resource start r0-disks")
-    o.insist("crm volume promote r0 --force")
-    o.insist("crm volume remove-replica r0 beta")
+    until("the promotion", lambda: o.has_device("r0", "alpha"))
+    o.must("crm resource demote r0-disks --wait && crm volume promote r0 --force")
+    o.must("crm volume remove-replica r0 beta")
+
+
+@case("own")
+def merged_replica_is_lost_after_the_resync(o: Owner) -> None:
+    """It has met its peer, so it can be moved like any other."""
+    data = merge_stopped(o, "crm volume far r0 beta", "--take theirs:r0")
+    join_again(o, "gamma")
+    o.must("crm resource start r0-disks")
+    o.need_copies("r0", data)
+    o.rest()
+    o.lose("beta")
+    said = o.do("crm volume move r0 beta gamma")
+    need(not said.code, f"the move is refused: {said.text}")
+    o.need_copies("r0", data)
