@@ -86,7 +86,13 @@ class Owner:
 
     def lose(self, node: str) -> None:
         self.machines.off(node)
-        until(f"{node} is offline", lambda: not st.online(self.status(), node))
+
+        def is_missed() -> bool:
+            # Each node judges by its own heartbeats, and the next command may be typed on any.
+            others = (self.cluster.request(one) for one in self.machines.live() if one != self.home)
+            return not any(st.online(view, node) for view in (self.status(), *others) if view)
+
+        until(f"{node} is offline", is_missed)
         self.insist(f"crm node attribute {self.home} set quorum-since {now()}", self.home)
 
     def regain(self, node: str) -> None:
