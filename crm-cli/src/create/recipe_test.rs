@@ -7,7 +7,7 @@ use crate::networks;
 use crate::tests::fake_machine;
 use clap::Parser;
 use crm_core::check::{Diagnostic, Spans, validate};
-use crm_core::cib::Cib;
+use crm_core::cib::{Cib, Resource};
 use crm_core::diff::{diff, render};
 use crm_core::lint::{Finding, lint};
 use crm_core::text::{Session, read, show_object};
@@ -211,6 +211,14 @@ fn shared_file_systems_have_o2cb_and_the_nfs_server_in_common_until_the_last_is_
     let deleted = |cib, name| crm_operations::job::parts(cib, name).unwrap().rest;
     assert_eq!(render(&diff(&one, &deleted(&two, "shared2"))), "");
     assert_eq!(render(&diff(&base, &deleted(&one, "shared"))), "");
+}
+
+/// Linux 6.1 can crash when two nodes unmount OCFS2 at once.
+#[test]
+fn the_nodes_unmount_a_shared_file_system_one_after_the_other() {
+    let (_, cib) = made(&cluster(""), &format!("{SHARED} {DISKS}")).unwrap();
+    let Some(Resource::Clone(mounts)) = cib.top_of("shared-files") else { panic!("no clone") };
+    assert_eq!(mounts.meta.flag("ordered"), Some(true));
 }
 
 #[test]

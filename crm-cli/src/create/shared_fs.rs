@@ -127,9 +127,10 @@ fn statements(
         // Clients wait for a server that is not there, but get errors from one without the export.
         last = format!("order {name}-before-nfs Optional: {name} {server}\n");
     }
+    // The clone is ordered, because Linux 6.1 can crash when two nodes unmount OCFS2 at once.
     text += &format!(
         "group {name}-mount {members}\n\
-         clone {name} {name}-mount meta clone-max={copies} interleave=true \
+         clone {name} {name}-mount meta clone-max={copies} interleave=true ordered=true \
            resource-stickiness=200 failure-timeout=10min\n\
          colocation {name}-with-disk inf: {name} {name}-disks:Master\n\
          order {name}-after-disk Mandatory: {name}-disks:promote {name}:start\n\
