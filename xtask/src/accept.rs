@@ -2,6 +2,7 @@
 //! and runs the long tests against that package and its executable.
 
 mod orphans;
+mod released;
 mod results;
 mod source;
 mod steps;

@@ -33,6 +33,7 @@ const TESTS: &[&str] = &[
     "flake8",
     "fuse2fs",
     "haproxy",
+    "libfaketime",
     "libjson-perl",
     "libperl-critic-perl",
     "mypy",
