@@ -35,6 +35,13 @@ SCENES = {
     "replace-after-boot": Scene(
         "!create xa alpha,beta,gamma beta; written xa; use xa nobody; sleep 3; off all;"
         " on alpha,gamma,delta; sleep 8; !replace xa beta delta"),
+    # The only copy of the snapshot is on a node with a fault when the laws have to read it.
+    "rollback-beside-a-killed-daemon": Scene(
+        "stop alpha blockd; sleep 3; restart tri @beta; check; &snapshot tri s1 @beta;"
+        " &rollback tri@before-resync- @beta; sleep 1; shift tri alpha @alpha;"
+        " &replace tri beta beta main @beta; sleep 0.7; kill beta blockd; sleep 3;"
+        " rollback tri@before-resync- @alpha; &halt tri @alpha; sleep 0.4; off alpha; sleep 5;"
+        " check", shape="two-fenced"),
     "join-again": Scene("!snapshot tri s; rejoin delta"),
     "rollback-without-a-node": Scene(
         "!snapshot svc s; off beta; sleep 3; rollback svc@s; unaided", known_to_break=True),

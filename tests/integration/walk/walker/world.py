@@ -183,11 +183,15 @@ class World:
         return read_image(self.machines.root(node) + path, size)
 
     def learn(self, key: str) -> None:
-        """Reads a snapshot for the first time, if a copy is in reach."""
+        """Reads a snapshot for the first time, if a machine with a copy has power.
+
+        A node with a fault counts too. After a rollback to a snapshot that was never read, the
+        laws would not know which data to expect.
+        """
         one = st.snapshots(self.last).get(key, {"copies": {}})
         for node, path in one["copies"].items():
             seen = self.ledger.seen.get(key)
-            if node in self.healthy() and not (seen and seen.id == one["id"]):
+            if node in self.machines.live() and not (seen and seen.id == one["id"]):
                 # The law `snapshot` reports a copy that cannot be read after the healing.
                 with contextlib.suppress(OSError):
                     image = self.image(node, path, one["size_bytes"])
