@@ -2,7 +2,7 @@
 
 use crate::devices::Device;
 use crate::limit::{USUAL, within};
-use crate::{Error, Owner, Pool, Space, cannot, name};
+use crate::{Error, Owner, Pool, Space, cannot, name, tool};
 use crm_host::durable;
 use rustix::fs::{Access, Mode, OFlags, XattrFlags, fgetxattr, fsetxattr, ioctl_ficlone};
 use rustix::io::Errno;
@@ -10,6 +10,7 @@ use std::fs::{self, File, TryLockError};
 use std::io::ErrorKind;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 /// An empty file. Without it, a file system that is not mounted would look like an empty pool.
 const MARK: &str = ".crm-pool";
@@ -17,6 +18,10 @@ const MARK: &str = ".crm-pool";
 const OWNER: &str = "user.crm.owner";
 /// The magic numbers of tmpfs and ramfs.
 const IN_MEMORY: [u32; 2] = [0x0102_1994, 0x8584_58f6];
+/// How long the reflink of a snapshot may take. Reads and writes of the disk wait meanwhile.
+const SNAPSHOT_LIMIT: Duration = Duration::from_secs(1);
+/// The same for a new disk, whose origin nobody uses. It has to end also when the call is late.
+const COPY_LIMIT: Duration = Duration::from_secs(24 * 3600);
 
 /// The pool in this directory.
 #[derive(Debug)]
@@ -102,7 +107,7 @@ impl Pool for Directory {
             if exists(&path)? {
                 grow(&path, bytes)
             } else {
-                create(&path, bytes, origin.as_deref())
+                create(&path, bytes, origin.as_deref().map(|origin| (origin, COPY_LIMIT)))
             }
         })
     }
@@ -123,7 +128,7 @@ impl Pool for Directory {
             if exists(&path)? {
                 return Err(Error(format!("{} exists: choose another name", path.display())));
             }
-            create(&path, 0, Some(&disk))
+            create(&path, 0, Some((&disk, SNAPSHOT_LIMIT)))
         })
     }
 
@@ -270,20 +275,42 @@ fn grow(path: &Path, bytes: u64) -> Result<(), Error> {
     sync(&file, path)
 }
 
-/// Makes a file that appears complete or not at all.
-fn create(path: &Path, bytes: u64, origin: Option<&Path>) -> Result<(), Error> {
+/// Gives the empty file `copy` the blocks of `origin`.
+///
+/// The kernel locks `origin` for a time that grows with its extents, and gives up only when the
+/// caller is killed. So a child does it.
+fn reflink(origin: &Path, copy: &Path, limit: Duration) -> Result<(), Error> {
+    let length = |path| {
+        open(path, OFlags::empty())?.metadata().map(|it| it.len()).map_err(cannot("measure", path))
+    };
+    let (whole, from, to) = (length(origin)?, origin.to_string_lossy(), copy.to_string_lossy());
+    if !has_reflinks(origin.parent().unwrap_or(origin))? {
+        return Err(Error(format!(
+            "the file system of {from} has no reflinks: use XFS or Btrfs for snapshots"
+        )));
+    }
+    let ended = tool::output("cp", &["--reflink=always", "--", &from, &to], limit);
+    let hint = |Error(why)| {
+        Error(format!(
+            "{why}; if {from} has too many extents, move the volume to a pool on LVM thin"
+        ))
+    };
+    ended.map_err(hint)?.text()?;
+    // Some kernels report success when a reflink fails half way.
+    if length(copy)? < whole {
+        return Err(Error(format!("only a part of {from} was copied: check the pool's space")));
+    }
+    Ok(())
+}
+
+/// Makes a file that appears complete or not at all. An origin comes with a time limit.
+fn create(path: &Path, bytes: u64, origin: Option<(&Path, Duration)>) -> Result<(), Error> {
     let beside = unfinished(path);
     discard(&beside)?;
     let fill = || {
         let file = open(&beside, OFlags::CREATE | OFlags::EXCL)?;
-        if let Some(origin) = origin {
-            ioctl_ficlone(&file, open(origin, OFlags::empty())?).map_err(|error| match error {
-                Errno::OPNOTSUPP => Error(format!(
-                    "the file system of {} has no reflinks: use XFS or Btrfs for snapshots",
-                    origin.display()
-                )),
-                other => cannot("clone", origin)(other),
-            })?;
+        if let Some((origin, limit)) = origin {
+            reflink(origin, &beside, limit)?;
         }
         lengthen(&file, bytes)
             .and_then(|()| file.sync_all())

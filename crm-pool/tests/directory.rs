@@ -8,6 +8,7 @@ use crm_pool::Pool;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 const EXT4: &str = "mkfs.ext4 -q";
@@ -66,6 +67,26 @@ fn xfs_takes_snapshots() {
     let Some(bed) = Bed::adopted(XFS) else { return };
     contract::snapshots_and_copies(&*bed.pool, &bed.dir);
     assert_eq!(bed.files(), ".crm-pool");
+}
+
+/// A reflink locks its origin, for a time that grows with the number of extents.
+#[test]
+fn a_snapshot_that_would_stop_the_writes_for_long_is_given_up() {
+    let Some(bed) = Bed::adopted(XFS) else { return };
+    let (disk, mut bytes) = (bed.dir.join("crm-a"), 8192);
+    let disk = disk.display();
+    sh(&format!("xfs_io -f -c 'pwrite 4k 4k' -c fsync {disk}"));
+    // Each round doubles the extents, until there are too many for this machine.
+    loop {
+        let began = Instant::now();
+        sh(&format!("xfs_io -c 'reflink {disk} 0 {bytes} {bytes}' {disk}"));
+        bytes *= 2;
+        if began.elapsed() > Duration::from_secs(2) && bytes >= 2048 * MIB {
+            break;
+        }
+    }
+    refused(bed.pool.snapshot("crm-a", "crm-b"), "too many extents");
+    assert_eq!(bed.files(), ".crm-pool crm-a");
 }
 
 #[test]
