@@ -27,14 +27,25 @@ const LOOK: Duration = Duration::from_secs(1);
 const PAUSE_FACTOR: u32 = 50;
 /// Pause before a duty is tried again.
 const AGAIN: Duration = Duration::from_secs(5);
+/// The longest pause between attempts at a scheduled snapshot.
+const AGAIN_MAX: Duration = Duration::from_secs(300);
+
+/// The last attempt at a duty.
+struct Attempt {
+    duty: Duty,
+    at: Instant,
+    /// How long the next one waits.
+    pause: Duration,
+    /// Why it has failed.
+    why: Option<String>,
+}
 
 /// What the leader remembers. A new leader begins anew, so a rebuild is late at worst.
 #[derive(Default)]
 struct Memory {
     /// Since when each lost node has been away.
     lost: BTreeMap<String, Instant>,
-    /// The duties that were tried last, when, and why they have failed.
-    tried: Vec<(Duty, Instant, Option<String>)>,
+    tried: Vec<Attempt>,
     clock: Steady,
 }
 
@@ -67,21 +78,32 @@ async fn look(client: &Client, status: &StatusReply, memory: &mut Memory) {
         duties = due(status, &lost, sure_ms.min(clocks::range(client).await.0));
     }
     for duty in duties {
-        let last =
-            before.iter().position(|(tried, ..)| *tried == duty).map(|at| before.swap_remove(at));
-        if let Some(last) = last.clone().filter(|(_, at, _)| at.elapsed() < AGAIN) {
+        let mut last =
+            before.iter().position(|it| it.duty == duty).map(|at| before.swap_remove(at));
+        if let Some(last) = last.take_if(|last| last.at.elapsed() < last.pause) {
             memory.tried.push(last);
             continue;
         }
-        let why = match carry_out(client, &duty).await {
-            Ok(()) => None,
-            Err(refusal) if refusal.code == Code::Outdated => continue,
-            Err(refusal) => Some(refusal.why),
-        };
-        if why.is_some() && why != last.and_then(|(.., why)| why) {
+        let refusal = carry_out(client, &duty).await.err();
+        let code = refusal.as_ref().map(|refusal| refusal.code);
+        if code == Some(Code::Outdated) {
+            continue;
+        }
+        let pause = pause_after(&duty, code, last.as_ref().map(|last| last.pause));
+        let why = refusal.map(|refusal| refusal.why);
+        if why.is_some() && why != last.and_then(|last| last.why) {
             tracing::warn!(?duty, why, "the leader cannot do what is due");
         }
-        memory.tried.push((duty, Instant::now(), why));
+        memory.tried.push(Attempt { duty, at: Instant::now(), pause, why });
+    }
+}
+
+/// Returns the pause after an attempt. A snapshot that was too slow has held the writes in vain, so
+/// its pauses double.
+fn pause_after(duty: &Duty, failure: Option<Code>, last: Option<Duration>) -> Duration {
+    match (duty, failure, last) {
+        (Duty::Snapshot(_), Some(Code::Busy), Some(last)) => (last * 2).min(AGAIN_MAX),
+        _ => AGAIN,
     }
 }
 
@@ -146,4 +168,21 @@ async fn side(client: &Client, name: &str, node: &str, peer: &str) -> Result<Sid
     let own = all.iter().find(|volume| volume.name == name);
     let over = || Refusal::new(Code::Outdated, "the split brain is over");
     own.and_then(|status| Side::of(node, status, peer)).ok_or_else(over)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_snapshot_that_stays_too_slow_is_tried_less_and_less() {
+        let duty = Duty::Snapshot("r0".to_owned());
+        let mut last = None;
+        for seconds in [5, 10, 20, 40, 80, 160, 300, 300] {
+            last = Some(pause_after(&duty, Some(Code::Busy), last));
+            assert_eq!(last, Some(Duration::from_secs(seconds)));
+        }
+        assert_eq!(pause_after(&duty, None, last), AGAIN);
+        assert_eq!(pause_after(&duty, Some(Code::NoPlace), last), AGAIN);
+    }
 }
