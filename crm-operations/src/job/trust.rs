@@ -98,14 +98,18 @@ pub(super) fn open(
     Ok(Opening { task: Task::Trust { volume, node }, step: Step::Trust, changes })
 }
 
-/// Warns of a replica that may be half copied, and names its last whole data.
-fn mixture(state: &State, volume: &str, node: &str) -> Option<String> {
+/// Warns of a replica that may be half copied, and names its last whole data. A resync may have
+/// begun without a snapshot.
+fn mixture(state: &State, volume: &str, node: &str) -> String {
     let mut all = state.own_snapshots(volume).into_iter();
-    let whole = all.rfind(|one| one.cause.is_resync() && one.copies.contains_key(node))?;
-    Some(format!(
-        " If its last resync did not end, it has a mixture of old and new blocks: then roll back to {}.",
-        whole.key()
-    ))
+    let whole = all.rfind(|one| one.cause.is_resync() && one.copies.contains_key(node));
+    let remedy = whole.map_or_else(
+        || "go back to a snapshot or a backup".to_owned(),
+        |whole| format!("roll back to {}", whole.key()),
+    );
+    format!(
+        " If its last resync did not end, it has a mixture of old and new blocks: then {remedy}."
+    )
 }
 
 pub(super) fn next(at: At<'_>, volume: &str, node: &str) -> Next {
@@ -131,7 +135,7 @@ pub(super) fn next(at: At<'_>, volume: &str, node: &str) -> Next {
         node: node.to_owned(),
         decision: Decision::Trust,
     };
-    let mixture = mixture(&status.state, volume, node).unwrap_or_default();
+    let mixture = mixture(&status.state, volume, node);
     Next::Go(at.end(End::Finished).with([decision]).saying(format!(
         "{volume}: the data on {node} is now the data of the volume. Writes that only {missing} had are lost; the other replicas copy all data again.{mixture}"
     )))
@@ -142,6 +146,12 @@ mod tests {
     use super::*;
     use crate::test_cluster::Cluster;
     use crm_core::report::ReplicaReport;
+
+    #[test]
+    fn a_mixture_is_named_without_a_snapshot_too() {
+        let said = mixture(&Cluster::with_service().state, "db-data", "delta");
+        assert!(said.contains("mixture") && said.contains("a backup"), "{said}");
+    }
 
     #[test]
     fn a_split_brain_is_named_as_soon_as_one_side_reports_it() {
