@@ -22,6 +22,8 @@ const IN_MEMORY: [u32; 2] = [0x0102_1994, 0x8584_58f6];
 const SNAPSHOT_LIMIT: Duration = Duration::from_secs(1);
 /// The same for a new disk, whose origin nobody uses. It has to end also when the call is late.
 const COPY_LIMIT: Duration = Duration::from_secs(24 * 3600);
+/// The exit code of `timeout` for a program that it has ended.
+const TIMED_OUT: i32 = 124;
 
 /// The pool in this directory.
 #[derive(Debug)]
@@ -278,7 +280,7 @@ fn grow(path: &Path, bytes: u64) -> Result<(), Error> {
 /// Gives the empty file `copy` the blocks of `origin`.
 ///
 /// The kernel locks `origin` for a time that grows with its extents, and gives up only when the
-/// caller is killed. So a child does it.
+/// caller is killed. So a child does it, and its limit holds also if this process dies or hangs.
 fn reflink(origin: &Path, copy: &Path, limit: Duration) -> Result<(), Error> {
     let length = |path| {
         open(path, OFlags::empty())?.metadata().map(|it| it.len()).map_err(cannot("measure", path))
@@ -289,13 +291,16 @@ fn reflink(origin: &Path, copy: &Path, limit: Duration) -> Result<(), Error> {
             "the file system of {from} has no reflinks: use XFS or Btrfs for snapshots"
         )));
     }
-    let ended = tool::output("cp", &["--reflink=always", "--", &from, &to], limit);
-    let hint = |Error(why)| {
-        Error(format!(
-            "{why}; if {from} has too many extents, move the volume to a pool on LVM thin"
-        ))
-    };
-    ended.map_err(hint)?.text()?;
+    let seconds = limit.as_secs().to_string();
+    let words = ["--", &seconds, "cp", "--reflink=always", "--", &from, &to];
+    let ended = tool::output("timeout", &words, limit + USUAL)?;
+    if ended.status.code() == Some(TIMED_OUT) {
+        return Err(Error(format!(
+            "the reflink of {from} takes more than {seconds} s: check its disk; if it has too many \
+             extents, move the volume to a pool on LVM thin"
+        )));
+    }
+    ended.text().map_err(|Error(why)| Error(format!("cannot clone {from}: {why}")))?;
     // Some kernels report success when a reflink fails half way.
     if length(copy)? < whole {
         return Err(Error(format!("only a part of {from} was copied: check the pool's space")));

@@ -104,7 +104,7 @@ fn mixture(state: &State, volume: &str, node: &str) -> String {
     let mut all = state.own_snapshots(volume).into_iter();
     let whole = all.rfind(|one| one.cause.is_resync() && one.copies.contains_key(node));
     let remedy = whole.map_or_else(
-        || "go back to a snapshot or a backup".to_owned(),
+        || "go back to a snapshot from before it, or to a backup".to_owned(),
         |whole| format!("roll back to {}", whole.key()),
     );
     format!(
