@@ -29,10 +29,10 @@ pub(crate) fn stamp(
     mut file: &File,
     size: u64,
     snapshot: u64,
-    left_by_rollback: bool,
+    left_by_volume: bool,
 ) -> io::Result<Option<Stamp>> {
     let length = file.seek(SeekFrom::End(0))?;
-    let counts = |occasion: Occasion| occasion.is_of(snapshot, left_by_rollback);
+    let counts = |occasion: Occasion| occasion.is_of(snapshot, left_by_volume);
     Stamp::find(size, length, |range| read(file, range), counts)
 }
 

@@ -40,8 +40,8 @@ impl Image {
     ///
     /// # Errors
     /// It cannot be read.
-    pub fn check_as(&mut self, snapshot: u64, left_by_rollback: bool) -> io::Result<()> {
-        self.stamp = damage::stamp(&self.file, self.size, snapshot, left_by_rollback)?;
+    pub fn check_as(&mut self, snapshot: u64, left_by_volume: bool) -> io::Result<()> {
+        self.stamp = damage::stamp(&self.file, self.size, snapshot, left_by_volume)?;
         Ok(())
     }
 

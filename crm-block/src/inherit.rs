@@ -47,7 +47,7 @@ pub(crate) fn find(places: &Places, spec: &VolumeSpec, disk: &Disk) -> io::Resul
             Stamp::find(size, length, read, |occasion| occasion == deletion)
         }
         (None, Some(one)) => Stamp::find(one.size_bytes, length, read, |occasion| {
-            occasion.is_of(one.id, one.left_by_rollback)
+            occasion.is_of(one.id, one.left_by_volume)
         }),
         (None, None) => Ok(None),
     }

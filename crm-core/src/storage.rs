@@ -213,6 +213,8 @@ pub enum Cause {
     SplitBrain,
     /// The volume was rolled back to another snapshot.
     Rollback,
+    /// A stream has arrived, and the pool was too slow to copy the disk that has it.
+    Receive,
 }
 
 impl Cause {
@@ -220,6 +222,13 @@ impl Cause {
     #[must_use]
     pub const fn is_resync(self) -> bool {
         matches!(self, Self::Resync | Self::SplitBrain)
+    }
+
+    /// Returns whether the snapshot consists of the disks of a volume that was removed for it. Their
+    /// checksums are found by the stamp of that removal.
+    #[must_use]
+    pub const fn is_left_by_volume(self) -> bool {
+        matches!(self, Self::Rollback | Self::Receive)
     }
 }
 

@@ -13,9 +13,9 @@ pub struct ClonedFrom {
     pub id: u64,
     /// Its size.
     pub size_bytes: u64,
-    /// It consists of the disks that its volume had before a rollback.
-    #[serde(default)]
-    pub left_by_rollback: bool,
+    /// See [`crate::storage::Cause::is_left_by_volume`].
+    #[serde(default, rename = "left_by_rollback")]
+    pub left_by_volume: bool,
 }
 
 /// One replica as the data plane needs it.

@@ -34,13 +34,13 @@ pub enum Occasion {
 }
 
 impl Occasion {
-    /// Returns whether the snapshot with this id was made then. One that a rollback has left
-    /// consists of the disks of the former volume.
+    /// Returns whether the snapshot with this id was made then. Some consist of the disks that
+    /// a volume has left, as after a rollback.
     #[must_use]
-    pub const fn is_of(self, snapshot: u64, left_by_rollback: bool) -> bool {
+    pub const fn is_of(self, snapshot: u64, left_by_volume: bool) -> bool {
         match self {
             Self::Snapshot(id) => id == snapshot,
-            Self::Deletion(_) => left_by_rollback,
+            Self::Deletion(_) => left_by_volume,
         }
     }
 }

@@ -24,7 +24,7 @@ pub(crate) fn open(shell: &mut Shell<'_>, me: &str, snapshot: &Snapshot) -> Resu
 /// Opens the base of an increment with its checksums, so that a bad block is not taken for equal.
 fn open_base(shell: &mut Shell<'_>, me: &str, base: &Snapshot) -> Result<Image, Fail> {
     let mut image = open(shell, me, base)?;
-    image.check_as(base.id, false).map_err(|error| {
+    image.check_as(base.id, base.cause.is_left_by_volume()).map_err(|error| {
         let why = format!("the base {} cannot be read: {error}", base.key());
         Fail::with_remedy(why, "send a full stream, without --base")
     })?;
@@ -82,7 +82,7 @@ pub(crate) fn run(shell: &mut Shell<'_>, args: &VolumeSend) -> Result<(), Fail> 
             "warning: this copy is not checked; if it is damaged, make the next stream a full one",
         );
     } else {
-        new.check_as(snapshot.id, snapshot.cause == Cause::Rollback)
+        new.check_as(snapshot.id, snapshot.cause.is_left_by_volume())
             .map_err(|error| damaged(&args.snapshot, &error.into()))?;
     }
     let may_differ = snapshot.cause == Cause::Rollback || !new.is_checked();

@@ -375,7 +375,7 @@ impl State {
                 disk.cloned_from = has_ids.then_some(ClonedFrom {
                     id: snapshot.id,
                     size_bytes: snapshot.size_bytes,
-                    left_by_rollback: snapshot.cause == Cause::Rollback,
+                    left_by_volume: snapshot.cause.is_left_by_volume(),
                 });
                 first.insert(replica.node.clone());
             }

@@ -3,21 +3,21 @@
 //! The client writes to a draft, whose device has another path. For a new volume, the draft has its
 //! name, and gets its device and options when all has arrived. For one that exists, the draft is
 //! another volume: blank, or a clone of the base. Its snapshot passes to the volume, which is then
-//! rolled back to it.
+//! rolled back to it. If the pool was too slow for a snapshot, a disk of the draft becomes one.
 
-use super::definition::{acceptance, with_volume};
+use super::definition::{FOLLOW_MS, acceptance, with_volume};
 use super::{delete, rollback};
 use crate::drafts::{ENDING, receiving};
 use crate::named;
 use crate::record::{Advance, Asker, At, Next, Opening, begin, unclaimed};
-use crate::status::replicas::{Condition, condition};
+use crate::status::replicas::{self, Condition, condition};
 use crate::storage::kept;
-use crate::storage::snapshots::number;
+use crate::storage::snapshots::{Occasion, number};
 use crm_core::cib::{Cib, Replica, Volume, VolumeOptions};
 use crm_core::operation::{Arrival, End, Job, JobId, Step, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::StatusReply;
-use crm_core::storage::{KEPT_MS, Snapshot, StorageEntry};
+use crm_core::storage::{Cause, KEPT_MS, Snapshot, StorageEntry};
 use crm_core::store::{Command, Edit, JobEntry, LEVEL_OF_IDS, State, plain_name};
 
 /// How long the nodes may take to make the draft, in milliseconds.
@@ -140,7 +140,7 @@ pub(super) fn next(at: At<'_>, arrival: &Arrival, made: &Volume) -> Next {
     let draft = match (step, present) {
         (Step::Attach | Step::Fill | Step::Configure, Some(draft)) => draft,
         (Step::Remove, Some(draft)) => return Next::Go(removal(at, draft, None)),
-        (Step::Stop, _) => return swapped(at, arrival),
+        (Step::Stop, _) => return swapped(at, arrival, made),
         (Step::Remove | Step::Release, _) => {
             return delete::release(at, std::slice::from_ref(made), &[], End::Undone);
         }
@@ -183,7 +183,7 @@ fn is_ready(status: &StatusReply, draft: &Volume, node: &str) -> bool {
         && status.state.storage.usable_size(draft) == draft.size_bytes
 }
 
-/// Returns the step that deletes the draft, with its snapshots but that of `passed`.
+/// Returns the step that deletes the draft, with its disks and snapshots but those of `passed`.
 fn removal(at: At<'_>, draft: &Volume, passed: Option<&Snapshot>) -> Advance {
     let state = at.state();
     let mut rest = Cib::clone(&at.state().cib);
@@ -191,14 +191,16 @@ fn removal(at: At<'_>, draft: &Volume, passed: Option<&Snapshot>) -> Advance {
     let own = state.own_snapshots(&draft.name).into_iter().filter(|one| Some(*one) != passed);
     let entries =
         own.map(|one| StorageEntry::Delete { snapshot: one.key(), id: one.id, expired: false });
-    let back = StorageEntry::TakeBack { disks: kept::of_volume(state, draft), day0: draft.day0 };
+    let mut disks = kept::of_volume(state, draft);
+    disks.retain(|(node, path)| passed.is_none_or(|one| one.copies.get(node) != Some(path)));
+    let back = StorageEntry::TakeBack { disks, day0: draft.day0 };
     let step = at.to(Step::Release).with([at.commit(rest, "its draft is removed")]);
     step.with(entries.chain([back]).map(Command::Storage))
 }
 
 /// Gives the volume the data of the draft.
 fn finish(at: At<'_>, arrival: &Arrival, draft: &Volume) -> Result<Advance, Refusal> {
-    let (state, Arrival { volume, label, .. }) = (at.state(), arrival);
+    let (state, Arrival { volume, .. }) = (at.state(), arrival);
     if draft.name == volume.name {
         let device = volume.device.clone();
         let options = volume.options.clone();
@@ -212,11 +214,27 @@ fn finish(at: At<'_>, arrival: &Arrival, draft: &Volume) -> Result<Advance, Refu
         ));
     }
     let taken = state.own_snapshots(&draft.name).into_iter().find(|one| one.id == arrival.id);
-    let missing = || Refusal::new(Code::Failed, format!("the snapshot {label} was not taken"));
-    let taken = taken.ok_or_else(missing)?;
-    let pass = StorageEntry::Pass { snapshot: taken.key(), to: volume.name.clone() };
-    let step = removal(at, draft, Some(taken)).with([Command::Storage(pass)]);
+    let snapshot = taken.cloned().map_or_else(|| checked_disk(at, arrival, draft), Ok)?;
+    let begin = taken.is_none().then(|| StorageEntry::Begin(Box::new(snapshot.clone())));
+    let pass = StorageEntry::Pass { snapshot: snapshot.key(), to: volume.name.clone() };
+    let entries = begin.into_iter().chain([pass]).map(Command::Storage);
+    let step = removal(at, draft, Some(&snapshot)).with(entries);
     Ok(Advance { progress: at.to(Step::Stop).progress, ..step })
+}
+
+/// Returns a snapshot whose only copy is the disk that the client has read back. Nothing shows that
+/// the draft's other disks are equal to it.
+fn checked_disk(at: At<'_>, arrival: &Arrival, draft: &Volume) -> Result<Snapshot, Refusal> {
+    let (state, Arrival { node, label, .. }) = (at.state(), arrival);
+    let Replica { disk, .. } = &draft.replicas[named::replica(draft, node)?];
+    if !state.up_to_date(&draft.name).contains(node) {
+        let why = format!("the snapshot {label} was not taken, and the disk on {node} has failed");
+        return Err(Refusal::new(Code::Disk, why).remedy("receive the stream again"));
+    }
+    let (cause, now_ms) = (Cause::Receive, at.seen.now_ms);
+    let occasion = Occasion { name: label, cause, now_ms, keep_ms: None, unique: draft.day0 };
+    let copies = [(node.clone(), disk.clone())].into();
+    Ok(Snapshot { id: arrival.id, copies, complete: true, ..occasion.of(draft) })
 }
 
 /// Returns the rollback with which a job gives its volume the snapshot that has arrived.
@@ -235,7 +253,7 @@ pub fn replaced<'a>(state: &'a State, id: JobId, key: &str) -> Option<&'a Snapsh
 }
 
 /// Begins the rollback to the snapshot that has arrived, and ends with it.
-fn swapped(at: At<'_>, arrival: &Arrival) -> Next {
+fn swapped(at: At<'_>, arrival: &Arrival, draft: &Volume) -> Next {
     let state = at.state();
     let name = &arrival.volume.name;
     let key = format!("{name}@{}", arrival.label);
@@ -250,6 +268,11 @@ fn swapped(at: At<'_>, arrival: &Arrival) -> Next {
             (Some(_), Some(trouble)) => failed(trouble),
             (Some(_), None) => Next::Go(at.end(End::Finished)),
         };
+    }
+    // The snapshot may be a disk of the draft. A reflink would lock it while its replica stops.
+    let runs = replicas::of(at.seen.status, &draft.name, &arrival.node).is_some();
+    if runs && at.age_ms() <= FOLLOW_MS {
+        return Next::Wait;
     }
     let begun = unclaimed(state, &[name]).and_then(|()| {
         unused(state, name)?;

@@ -71,7 +71,7 @@ pub struct SnapshotView {
     pub size_bytes: u64,
     /// When it was taken, in milliseconds since the epoch.
     pub when_ms: u64,
-    /// `person`, `schedule`, `resync`, `split-brain` or `rollback`.
+    /// `person`, `schedule`, `resync`, `split-brain`, `rollback` or `receive`.
     pub cause: String,
     /// When it is deleted.
     pub expires_ms: Option<u64>,

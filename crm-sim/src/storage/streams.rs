@@ -48,12 +48,16 @@ impl World {
             return Ok(());
         }
         let key = format!("{}@{}", draft.name, arrival.label);
+        let is_too_slow = arrival.id.is_multiple_of(3);
         let step = match self.state().storage.snapshots.get(&key).map(|one| one.complete) {
             Some(false) => Ok(()),
-            Some(true) => {
+            None if !is_too_slow => self.begin_snapshot(&draft.name, Cause::Person, Some(arrival)),
+            Some(true) | None => {
+                if is_too_slow {
+                    self.count("stream without a snapshot");
+                }
                 received(job, self.status.now_ms).and_then(|step| self.submit(step.command(job)))
             }
-            None => self.begin_snapshot(&draft.name, Cause::Person, Some(arrival)),
         };
         if step.is_err() {
             self.apply(Command::Job(JobEntry::Cancel(job.id)));

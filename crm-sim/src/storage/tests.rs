@@ -31,7 +31,7 @@ fn sweep(seeds: Range<u64>) {
         old file,left out,Arrange Finished,remove-replica,add-replica,replace here,\
         replace elsewhere,invalidate,reclaim,recover,discard,full stream,increment,stream cut,\
         Receive Finished,Receive Undone,two at once,refused by the log,copy lost,survey,\
-        report on a former volume";
+        report on a former volume,stream without a snapshot";
     for what in all.split(',') {
         let count = sums.get(what).copied().unwrap_or(0);
         assert!(count * 20 > seeds.end - seeds.start, "`{what}` happens only {count} times");

@@ -108,6 +108,7 @@ fn cause(word: &str) -> &str {
         "resync" => "before a resync",
         "split-brain" => "before the end of a split brain",
         "rollback" => "before a rollback",
+        "receive" => "from a stream",
         other => other,
     }
 }

@@ -15,6 +15,7 @@ use crate::volume::plain_volume;
 use crm_backup::{Frame, Header, Image, Target, differences};
 use crm_core::cib::{Volume, pool_of};
 use crm_core::operation::{Arrival, Job, JobId, Operation, Step};
+use crm_core::refusal::Code;
 use crm_core::storage::Snapshot;
 use crm_core::store::plain_name;
 use crm_operations::drafts::{receiving, whole};
@@ -22,7 +23,8 @@ use crm_operations::job::receive::{replaced, unused};
 use crm_operations::named;
 use crm_operations::status::replicas::up_to_date;
 use crm_proto::block;
-use crm_proto::local::{Request, StatusReply};
+use crm_proto::client::ClientError;
+use crm_proto::local::{Reply, Request, StatusReply};
 use crm_proto::storage::StorageRequest;
 use std::fs::{self, File};
 use std::ops::Range;
@@ -315,12 +317,32 @@ fn keep(
     let volumes = vec![draft.name.clone()];
     let label = header.snapshot.name.clone();
     let received = Some(header.snapshot.id);
-    let taken =
-        ask(shell, StorageRequest::Snapshot { volumes, name: label, keep_ms: None, received })?;
+    let request = StorageRequest::Snapshot { volumes, name: label, keep_ms: None, received };
+    let taken = match shell.daemon.call(&Request::Storage(request))? {
+        Reply::Said(taken) => taken.replace(&draft.name, name),
+        // A restore must not depend on the time that a pool needs for a snapshot.
+        Reply::Denied(no) if no.code == Code::Busy => too_slow(name, draft, &me, &no.why),
+        Reply::Denied(no) => return Err(no.into()),
+        Reply::Refused { why, remedy } => return Err(Fail::with_remedy(why, remedy)),
+        _ => return Err(Fail::unexpected()),
+    };
     if draft.name != name {
         // Somebody may have written to the volume while the stream arrived.
         let status = shell.daemon.status()?;
         loses_nothing(shell, &status, named::volume(&status.state.cib, name)?, header)?;
     }
-    Ok(format!("{said}\n{}", taken.replace(&draft.name, name)))
+    Ok(format!("{said}\n{taken}"))
+}
+
+/// Says what follows if the pool has not taken the snapshot of a draft.
+fn too_slow(name: &str, draft: &Volume, me: &str, why: &str) -> String {
+    let result = if draft.name == name {
+        format!(
+            "{name} takes no increments. For those, make a volume with `crm volume create`, and \
+             receive all streams into it"
+        )
+    } else {
+        format!("the snapshot has one copy, on {me}. Other replicas copy all data from there")
+    };
+    format!("warning: the pool is too slow, so {result}\n  {why}")
 }

@@ -4,6 +4,7 @@ from kit.cluster import device
 from kit.host import until, within
 
 from .case import case
+from .damage import damage
 from .owner import Owner, need, scribble_line
 
 
@@ -24,6 +25,50 @@ def cancel_running_receive(o: Owner) -> None:
     gone = within(30, lambda: o.cluster.works(
         "alpha", f"test -s /tmp/code && ! test -e {device('dst.receiving')}"))
     need(gone, f"the command or its device is left: {o.do('crm status --check').text}")
+
+
+def receive_fragmented(o: Owner, stream: str, name: str, draft: str, more: str = "") -> None:
+    """Receives a stream into a draft that gets 262,144 extents on alpha, in a part that is zero."""
+    o.machines.spawn("alpha", f"""cd /tmp; rm -f go half code
+        {{ head -c 6M {stream}; touch half; until [ -e go ]; do sleep 0.1; done
+           tail -c +{(6 << 20) + 1} {stream}; }} | crm volume receive {name} {more} >said 2>&1
+        echo $? >new; mv new code""")
+    until("the first part", lambda: o.cluster.works("alpha", "rm /tmp/half"))
+    disk, start = o.replicas(draft)["alpha"], 32 << 20
+    # All of them share one block, so they take no space.
+    doublings = " ".join(f"-c 'reflink -q {disk} {start} {start + (4096 << n)} {4096 << n}'"
+                         for n in range(18))
+    o.must(f"xfs_io -c 'pwrite -q -S 0 {start} 4k' {doublings} -c fsync {disk} && touch /tmp/go")
+    until("the end", lambda: o.cluster.works("alpha", "test -e /tmp/code"), 180)
+    need(o.must("rm /tmp/go; cat /tmp/code /tmp/said").startswith("0"),
+         f"a whole backup is refused: {o.must('cat /tmp/said')}")
+    need("too slow" in o.must("cat /tmp/said"), "the pool has taken its snapshot in time")
+    o.must("rm /tmp/code")
+
+
+@case("own", only="directory")
+def restore_without_time_for_a_snapshot(o: Owner) -> None:
+    """A pool is too slow for the snapshot of what has arrived. The backup is restored anyway."""
+    pair = "--pool main --node alpha --node beta"
+    o.must(f"crm volume create big 1100M {pair} --wait")
+    first = o.using("big", scribble_line("big"))
+    o.snapshot("big", "a")
+    second = o.using("big", scribble_line("big"))
+    o.snapshot("big", "b")
+    o.must("crm volume send big@a --to /tmp/a && crm volume send big@b --base a --to /tmp/b")
+    receive_fragmented(o, "a", "fresh", "fresh", pair)
+    o.need_copies("fresh", first)
+    o.must("crm volume delete fresh --yes")
+    o.must(f"crm volume create empty 1100M {pair} --wait")
+    receive_fragmented(o, "a", "empty", "empty.receiving")
+    o.need_copies("empty", first)
+    o.must("crm volume receive empty --from /tmp/b")
+    o.need_copies("empty", second)
+    need(o.backup("empty@a", "alpha") == first, "the first snapshot has other data")
+    for path in (o.replicas("empty")["alpha"], o.copies("empty@a")["alpha"]):
+        damage(o, {"alpha": path})
+    need(o.read("empty") == second, "the volume has no checksums")
+    need(o.do("crm volume send empty@a --to /tmp/damaged").code, "the snapshot has no checksums")
 
 
 @case()
