@@ -1,5 +1,6 @@
 //! `crm volume receive`: writes streams to a volume or to an image, or only checks them.
 
+mod former_data;
 mod image;
 mod note;
 mod spool;
@@ -13,6 +14,9 @@ use crm_backup::{Header, Reader};
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, IsTerminal, Read};
 use std::path::Path;
+
+/// How long a job may take to make the draft, or to give the volume its data, in milliseconds.
+const READY_MS: u64 = 660_000;
 
 pub(super) fn run(shell: &mut Shell<'_>, args: &VolumeReceive) -> Result<(), Fail> {
     let input: Box<dyn Read> = match &args.from {

@@ -1,6 +1,8 @@
 //! Writes a stream to the draft that a job has made for it. The job then gives the volume that
 //! data.
 
+use super::READY_MS;
+use super::former_data::{base_of, loses_nothing, lost_nothing};
 use super::note::{Note, Stream, check, fill, gapless};
 use crate::args::Placing;
 use crate::fail::Fail;
@@ -8,18 +10,15 @@ use crate::job::{self, Begun};
 use crate::shell::{Shell, Waiting};
 use crate::status::replica_reports::{in_sync, until};
 use crate::storage::placing::place;
-use crate::storage::send::open;
-use crate::storage::talk::{self, about, ask, local};
+use crate::storage::talk::{self, about, ask};
 use crate::volume::change::promote_here;
 use crate::volume::plain_volume;
-use crm_backup::{Frame, Header, Image, Target, differences};
+use crm_backup::{Header, Target};
 use crm_core::cib::{Volume, pool_of};
 use crm_core::operation::{Arrival, Job, JobId, Operation, Step};
 use crm_core::refusal::Code;
-use crm_core::storage::Snapshot;
 use crm_core::store::plain_name;
 use crm_operations::drafts::{receiving, whole};
-use crm_operations::job::receive::{replaced, unused};
 use crm_operations::named;
 use crm_operations::status::replicas::up_to_date;
 use crm_proto::block;
@@ -31,8 +30,6 @@ use std::ops::Range;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-/// How long a job may take to make the draft, or to give the volume its data, in milliseconds.
-const READY_MS: u64 = 660_000;
 /// How long the snapshot waits for replicas that are not in sync, in milliseconds.
 const SYNC_MS: u64 = 5000;
 
@@ -90,12 +87,6 @@ pub(super) fn receive(
         }
         Err(fail) => cancel(shell, id).and(Err(fail)),
     }
-}
-
-/// Returns the snapshot of a volume that is the base of an increment.
-fn base_of<'a>(status: &'a StatusReply, name: &str, header: &Header) -> Option<&'a Snapshot> {
-    let id = header.base.as_ref()?.id;
-    status.state.own_snapshots(name).into_iter().find(|one| one.id == id)
 }
 
 /// Returns the part of a draft that its base did not have. It may hold former metadata, and has to
@@ -193,101 +184,6 @@ fn ready(shell: &mut Shell<'_>, id: JobId, name: &str) -> Result<Volume, Fail> {
         (job.progress.step == Step::Fill).then(|| status.state.cib.volume(&draft.name).cloned())
     })?;
     draft.flatten().ok_or_else(|| Begun::Recorded(id).finish(shell, 0).err().unwrap_or(Fail::Said))
-}
-
-/// Checks that a volume holds nothing but the base of an increment. For a full stream it has to be
-/// empty, as a restored configuration leaves it.
-fn loses_nothing(
-    shell: &mut Shell<'_>,
-    status: &StatusReply,
-    volume: &Volume,
-    header: &Header,
-) -> Result<(), Fail> {
-    let name = &volume.name;
-    let me = &status.me;
-    let found = header.base.as_ref().map(|base| {
-        base_of(status, name, header).ok_or_else(|| {
-            let why =
-                format!("this is an increment to {}, which {name} has not received", base.name);
-            Fail::with_remedy(why, format!("send it with a base from: crm snapshot list {name}"))
-        })
-    });
-    let found = found.transpose()?;
-    let disk = Path::new(&volume.replicas[named::replica(volume, me)?].disk);
-    if !up_to_date(status, name, me) {
-        let why = format!("{name} is stopped, or not up to date here");
-        let remedy =
-            format!("start only the resource of the volume; see `crm volume status {name}`");
-        return Err(Fail::with_remedy(why, remedy));
-    }
-    let size = status.state.storage.usable_size(volume);
-    let same = has_only(shell, status, &Image::open(disk, size).map_err(about(disk))?, found)?;
-    match found.filter(|_| !same) {
-        _ if same => Ok(()),
-        Some(base) => Err(Fail::with_remedy(
-            format!("{name} has changed since {}", base.key()),
-            format!("crm snapshot rollback {}", base.key()),
-        )),
-        None => Err(Fail::with_remedy(
-            format!("the volume {name} exists already, and is not empty"),
-            "choose another name, or send an increment with --base",
-        )),
-    }
-}
-
-/// Returns whether an image has the data of `base`, and otherwise only zeroes.
-fn has_only(
-    shell: &mut Shell<'_>,
-    status: &StatusReply,
-    image: &Image,
-    base: Option<&Snapshot>,
-) -> Result<bool, Fail> {
-    let old = base.map(|base| open(shell, &status.me, local(status, &base.key())?)).transpose()?;
-    let known = base.map_or(0, |base| base.size_bytes);
-    let mut same = true;
-    let compared = differences(image, old.as_ref(), 0, &mut |frame| {
-        same &= matches!(frame, Frame::Zero(offset, _) if offset >= known);
-        Ok(same)
-    });
-    compared.map_err(|error| {
-        Fail::refused(format!("cannot compare the data that the stream replaces: {error}"))
-    })?;
-    Ok(same)
-}
-
-/// Checks the data that the job has replaced, and gives it back if somebody has written to it. The
-/// volume could be used during the earlier checks, but this data no longer changes. It is kept
-/// until it has been checked.
-fn lost_nothing(shell: &mut Shell<'_>, id: JobId, name: &str, header: &Header) -> Result<(), Fail> {
-    let status = talk::status(shell)?;
-    let key = format!("{name}@{}", header.snapshot.name);
-    let Some(before) = replaced(&status.state, id, &key) else { return Ok(()) };
-    let base = base_of(&status, name, header);
-    let snapshot = before.key();
-    let mut image = open(shell, &status.me, local(&status, &snapshot)?)?;
-    // Damage to this copy must not hide what the others have.
-    image.check_as(before.id, true).map_err(about(Path::new(&snapshot)))?;
-    let is_spare = has_only(shell, &status, &image, base).inspect_err(|_| {
-        shell
-            .ui
-            .say(&format!("{name} has the data of the stream; what it had before is {snapshot}"));
-    })?;
-    if is_spare && !image.is_checked() {
-        shell.ui.say(&format!("{snapshot} stays until you delete it: it has no checksums here"));
-        return Ok(());
-    }
-    drop(image);
-    if is_spare {
-        return ask(shell, StorageRequest::DeleteSnapshot { snapshot }).map(drop);
-    }
-    let command = format!("crm snapshot rollback {snapshot}");
-    shell.ui.say(&format!("{name} was written while the stream arrived: {command}"));
-    unused(&talk::status(shell)?.state, name)?;
-    job::begin(shell, Operation::RollBack { snapshot }, &command, true)?.finish(shell, READY_MS)?;
-    Err(Fail::with_remedy(
-        format!("{name} was written while the stream arrived, and keeps that data"),
-        format!("to take the stream instead: crm snapshot rollback {key}"),
-    ))
 }
 
 /// Checks the data of the draft, and takes the snapshot that the next increment needs.

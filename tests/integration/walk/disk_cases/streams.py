@@ -71,6 +71,49 @@ def restore_without_time_for_a_snapshot(o: Owner) -> None:
     need(o.do("crm volume send empty@a --to /tmp/damaged").code, "the snapshot has no checksums")
 
 
+def two_streams(o: Owner) -> tuple[str, str]:
+    """Writes the stream /tmp/a and its increment /tmp/b. Returns their data."""
+    first = o.filled("src")
+    o.snapshot("src", "a")
+    second = o.using("src", scribble_line("src", 1))
+    o.snapshot("src", "b")
+    o.must("crm volume send src@a --to /tmp/a && crm volume send src@b --base a --to /tmp/b")
+    o.create("dst")
+    return first, second
+
+
+@case("own")
+def increment_to_a_base_with_one_copy(o: Owner) -> None:
+    """A replica without the base has to copy all data. Its former disk stays until it has."""
+    def replaced() -> list[str]:
+        return [key for key in st.snapshots(o.status()) if key.startswith("dst@before-rollback")]
+
+    first, second = two_streams(o)
+    o.lose("beta")
+    o.must("crm volume receive dst --from /tmp/a")
+    o.regain("beta")
+    o.need_copies("dst", first)
+    o.must("crm configure property resync-rate=256KiB")
+    o.machines.spawn("alpha", "crm volume receive dst --from /tmp/b; echo $? >/tmp/code")
+    until("the new data", lambda: "alpha" in o.good("dst", second))
+    o.rest()
+    need(not within(5, lambda: not replaced()), "beta has neither the old nor the new data")
+    o.must("crm configure property resync-rate=100MiB")
+    until("the end", lambda: o.cluster.works("alpha", "grep -qx 0 /tmp/code"))
+    o.need_copies("dst", second)
+    need(not replaced(), "the former data stays although nobody needs it")
+
+
+@case("own", only="directory")
+def increment_to_a_damaged_base(o: Owner) -> None:
+    """Damage to the base is not taken for a change of the volume, which a rollback would undo."""
+    two_streams(o)
+    o.must("crm volume receive dst --from /tmp/a")
+    damage(o, {"alpha": o.copies("dst@a")["alpha"]})
+    said = o.do("crm volume receive dst --from /tmp/b")
+    need(said.code and "is bad" in said.text and "rollback" not in said.text, said.text)
+
+
 @case()
 def check_of_a_gap(o: Owner) -> None:
     """`--check` fails if an increment is missing, or was made from a namesake of its base."""
