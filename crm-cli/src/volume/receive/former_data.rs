@@ -12,11 +12,13 @@ use crm_core::cib::Volume;
 use crm_core::operation::{JobId, Operation};
 use crm_core::report::DiskState;
 use crm_core::storage::Snapshot;
+use crm_core::store::State;
 use crm_operations::job::receive::{replaced, unused};
 use crm_operations::named;
 use crm_operations::status::replicas::{self, up_to_date};
 use crm_proto::local::StatusReply;
 use crm_proto::storage::StorageRequest;
+use std::collections::BTreeSet;
 use std::path::Path;
 
 /// Returns the snapshot of a volume that is the base of an increment.
@@ -127,10 +129,12 @@ pub(super) fn lost_nothing(
     }
     drop(image);
     if is_spare {
-        if let Some(base) = base
-            && let Some(node) = still_needed_by(shell, before, [&base.key(), &key])?
+        let volume = named::volume(&status.state.cib, name)?;
+        // Without a base, the volume was empty.
+        if base.is_some()
+            && let Some(node) = still_needed_by(shell, before, volume, &key)?
         {
-            let why = format!("{node} has no other whole copy of {name} yet");
+            let why = format!("{node} may have no other whole copy of {name}");
             shell.ui.say(&format!("{snapshot} stays until you delete it: {why}"));
             return Ok(());
         }
@@ -146,31 +150,37 @@ pub(super) fn lost_nothing(
     ))
 }
 
-/// Returns a node that would have no whole data without its copy of `before`: it has neither of the
-/// `others`, and its new replica is not up to date. Waits for a replica that is being copied.
+/// Returns a node that may have no whole data without its copy of `before`. It has no copy of the
+/// snapshot `key`, and no good replica of `volume`. Waits for a replica that is being copied.
 fn still_needed_by(
     shell: &mut Shell<'_>,
     before: &Snapshot,
-    others: [&str; 2],
+    volume: &Volume,
+    key: &str,
 ) -> Result<Option<String>, Fail> {
-    let name = &before.volume;
-    let lacking = |status: &StatusReply| {
-        let storage = &status.state.storage;
-        let has_other = |node: &String| {
-            let mut all = others.iter().filter_map(|key| storage.snapshots.get(*key));
-            all.any(|one| storage.copies(one).any(|(on, _)| on == node))
-        };
-        let mut nodes = before.copies.keys();
-        nodes.find(|node| !has_other(node) && !up_to_date(status, name, node)).cloned()
+    let name = &volume.name;
+    // After another rollback, the reports are about other data.
+    let is_same = |state: &State| state.cib.volume(name).is_some_and(|v| v.day0 == volume.day0);
+    let lacking = |StatusReply { state, .. }: &StatusReply| {
+        let new = state.storage.snapshots.get(key).into_iter();
+        let copies = new.flat_map(|one| state.storage.copies(one)).map(|(node, _)| node);
+        let good = volume.near().filter(|own| is_same(state) && state.has_good_copy(volume, own));
+        let safe = BTreeSet::from_iter(copies.chain(good.map(|own| &own.node)));
+        before.copies.keys().find(|node| !safe.contains(node)).cloned()
     };
     let is_copied = |status: &StatusReply, node: &str| {
-        status.nodes.get(node).is_some_and(|line| line.online)
-            && replicas::of(status, name, node).is_some_and(|r| r.disk != DiskState::Diskless)
+        is_same(&status.state)
+            && status.nodes.get(node).is_some_and(|line| line.online)
+            && replicas::of(status, name, node).is_some_and(|own| {
+                own.disk != DiskState::Diskless
+                    && own.problem.is_none()
+                    && own.lost_blocks.is_empty()
+            })
     };
     if let Some(node) = lacking(&*shell.daemon.status()?) {
         shell.ui.say(&format!("{name} has the data of the stream; {node} has to copy all of it"));
         until(shell, READY_MS, |now| {
-            lacking(now).is_none_or(|n| !is_copied(now, &n)).then_some(())
+            lacking(now).is_none_or(|node| !is_copied(now, &node)).then_some(())
         })?;
     }
     Ok(lacking(&*shell.daemon.status()?))

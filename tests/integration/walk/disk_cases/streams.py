@@ -82,12 +82,12 @@ def two_streams(o: Owner) -> tuple[str, str]:
     return first, second
 
 
-@case("own")
-def increment_to_a_base_with_one_copy(o: Owner) -> None:
-    """A replica without the base has to copy all data. Its former disk stays until it has."""
-    def replaced() -> list[str]:
-        return [key for key in st.snapshots(o.status()) if key.startswith("dst@before-rollback")]
+def former_data(o: Owner) -> list[str]:
+    return [key for key in st.snapshots(o.status()) if key.startswith("dst@before-rollback")]
 
+
+def begin_slow_increment(o: Owner) -> tuple[str, str]:
+    """beta has missed the base of an increment, and so copies all data. `receive` waits for it."""
     first, second = two_streams(o)
     o.lose("beta")
     o.must("crm volume receive dst --from /tmp/a")
@@ -97,11 +97,43 @@ def increment_to_a_base_with_one_copy(o: Owner) -> None:
     o.machines.spawn("alpha", "crm volume receive dst --from /tmp/b; echo $? >/tmp/code")
     until("the new data", lambda: "alpha" in o.good("dst", second))
     o.rest()
-    need(not within(5, lambda: not replaced()), "beta has neither the old nor the new data")
+    need(not within(3, lambda: not former_data(o)), "beta has neither the old nor the new data")
+    return first, second
+
+
+def end_slow_increment(o: Owner) -> None:
     o.must("crm configure property resync-rate=100MiB")
     until("the end", lambda: o.cluster.works("alpha", "grep -qx 0 /tmp/code"))
+
+
+@case("own")
+def increment_to_a_base_with_one_copy(o: Owner) -> None:
+    """The former disk of a replica stays until the new one has all data, and no longer."""
+    _, second = begin_slow_increment(o)
+    end_slow_increment(o)
     o.need_copies("dst", second)
-    need(not replaced(), "the former data stays although nobody needs it")
+    need(not former_data(o), "the former data stays although nobody needs it")
+
+
+@case("own", only="directory")
+def damage_before_an_increment_is_copied(o: Owner) -> None:
+    """The source loses a block before beta has copied it. beta's former disk has it, and stays."""
+    first, _ = begin_slow_increment(o)
+    damage(o, {"alpha": o.replicas("dst")["alpha"]}, 4000)
+    end_slow_increment(o)
+    o.rest()
+    need(o.holders(first, "beta") and former_data(o), "the last good copy of a block is deleted")
+
+
+@case("own")
+def rollback_before_an_increment_is_copied(o: Owner) -> None:
+    """A person goes back to the former data. The `receive` that waits does not delete that."""
+    first, _ = begin_slow_increment(o)
+    (key,) = former_data(o)
+    o.must(f"crm snapshot rollback {key} --yes")
+    end_slow_increment(o)
+    need(key in former_data(o), "the snapshot is deleted before beta has another whole copy")
+    o.need_copies("dst", first)
 
 
 @case("own", only="directory")
