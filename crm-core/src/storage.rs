@@ -224,8 +224,8 @@ impl Cause {
         matches!(self, Self::Resync | Self::SplitBrain)
     }
 
-    /// Returns whether the snapshot consists of the disks of a volume that was removed for it. Their
-    /// checksums are found by the stamp of that removal.
+    /// Returns whether the snapshot consists of the disks of a volume that was removed for it.
+    /// Their checksums are found by the stamp of that removal.
     #[must_use]
     pub const fn is_left_by_volume(self) -> bool {
         matches!(self, Self::Rollback | Self::Receive)
