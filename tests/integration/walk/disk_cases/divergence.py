@@ -301,6 +301,8 @@ def merge_after_both_removed(o: Owner) -> None:
 def merge_makes_the_newest_replica_far(o: Owner) -> None:
     """Only the other side writes, and this one makes that replica far."""
     o.filled("r0", "--option auto-promote=true")
+    # Once the sides meet, alpha copies from beta. When it has all, there is nothing to refuse.
+    o.must("crm configure property resync-rate=256KiB")
     o.rest()
     diverge(o)
     data = o.fill("r0", "beta")
@@ -309,4 +311,5 @@ def merge_makes_the_newest_replica_far(o: Owner) -> None:
     said = o.do(MERGE)
     need(said.code and "--take theirs:r0" in said.text, f"the merge is not refused: {said.text}")
     merge(o, "--take theirs:r0")
+    o.must("crm configure property resync-rate=100MiB")
     o.need_copies("r0", data)
