@@ -243,9 +243,17 @@ fn a_volume_without_its_daemon_is_stopped() {
     }
 }
 
-/// Answers the next requests to blockd with whether r0 is primary, and the state of its disk.
-/// `None` closes the connection, as a worker that dies.
-fn blockd(replies: Vec<Option<(bool, &'static str)>>) {
+/// Returns the answer of blockd that r0 is up, with its role and the state of its disk.
+fn up(primary: bool, disk: &str) -> serde_json::Value {
+    serde_json::json!({"Status": [{
+        "name": "r0", "up": true, "primary": primary, "disk": disk, "device": "/dev/drbd0",
+        "generation": "1", "epoch": 1, "peers": [],
+        "counters": {"written": 0, "read": 0, "sent": 0, "received": 0},
+    }]})
+}
+
+/// Answers the next requests to blockd. `None` closes the connection, as a worker that dies.
+fn blockd(replies: Vec<Option<serde_json::Value>>) {
     sh("mount -t tmpfs none /run && mkdir /run/crm");
     let socket = UnixListener::bind(crm_proto::block::socket_path()).unwrap();
     std::thread::spawn(move || {
@@ -260,15 +268,36 @@ fn blockd(replies: Vec<Option<(bool, &'static str)>>) {
             !unknown
         });
         for (reply, mut stream) in replies.into_iter().zip(known) {
-            let Some((primary, disk)) = reply else { continue };
-            let status = serde_json::json!({"Status": [{
-                "name": "r0", "up": true, "primary": primary, "disk": disk, "device": "/dev/drbd0",
-                "generation": "1", "epoch": 1, "peers": [],
-                "counters": {"written": 0, "read": 0, "sent": 0, "received": 0},
-            }]});
-            writeln!(stream, "{status}").unwrap();
+            let Some(reply) = reply else { continue };
+            writeln!(stream, "{reply}").unwrap();
         }
     });
+}
+
+#[test]
+fn a_stop_succeeds_when_crmd_removes_the_replica_first() {
+    if !inside("a_stop_succeeds_when_crmd_removes_the_replica_first") {
+        return;
+    }
+    let refused = |code| Some(serde_json::json!({"Refused": {"code": code, "why": "refused"}}));
+    let (running, mut down) = (up(false, "UpToDate"), up(false, "Diskless"));
+    down["Status"][0]["up"] = false.into();
+    down["Status"][0]["device"] = serde_json::Value::Null;
+    let (running, ok) = (|| Some(running.clone()), Some("Ok".into()));
+    let stops = [
+        // Its demotion finds the replica down.
+        (vec![running(), refused("invalid"), Some(down)], rc::OK),
+        // The replica is gone after its demotion.
+        (vec![running(), ok, refused("unknown-volume"), refused("unknown-volume")], rc::OK),
+        // It still runs.
+        (vec![running(), refused("io"), running()], rc::ERR_GENERIC),
+    ];
+    blockd(stops.iter().flat_map(|(replies, _)| replies.clone()).collect());
+    let world = World::new();
+    let volume = Resource::new(&world, true, "ocf:crm:volume", &[("volume", "r0")]);
+    for (_, result) in stops {
+        volume.expect("stop", result);
+    }
 }
 
 #[test]
@@ -277,10 +306,10 @@ fn a_volume_is_not_restarted_for_a_dead_disk_or_a_replaced_worker() {
         return;
     }
     blockd(vec![
-        Some((false, "Diskless")),
-        Some((true, "Diskless")),
+        Some(up(false, "Diskless")),
+        Some(up(true, "Diskless")),
         None,
-        Some((true, "UpToDate")),
+        Some(up(true, "UpToDate")),
     ]);
     let world = World::new();
     let volume = Resource::new(&world, true, "ocf:crm:volume", &[("volume", "r0")]);
@@ -294,7 +323,7 @@ fn a_volume_outlasts_a_pause_of_crmd() {
     if !inside("a_volume_outlasts_a_pause_of_crmd") {
         return;
     }
-    blockd(vec![Some((false, "Diskless"))]);
+    blockd(vec![Some(up(false, "Diskless"))]);
     let world = World::new();
     let volume = Resource::new(&world, true, "ocf:crm:volume", &[("volume", "r0")]);
     std::os::unix::fs::symlink(world.path("crmd.sock"), crm_proto::local::socket_path()).unwrap();
@@ -316,7 +345,7 @@ fn a_volume_group_on_a_volume_is_activated_without_its_duplicate() {
     if !inside("a_volume_group_on_a_volume_is_activated_without_its_duplicate") {
         return;
     }
-    blockd(vec![Some((true, "UpToDate")); 2]);
+    blockd(vec![Some(up(true, "UpToDate")); 2]);
     let world = World::new();
     let params = [("vgname", "vg"), ("vg_access_mode", "system_id")];
     let group = Resource::new(&world, true, "ocf:crm:LVM-activate", &params);

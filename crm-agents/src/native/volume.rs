@@ -180,7 +180,7 @@ fn run(context: &Context, action: Action) -> Result<i32, Failure> {
     let volume = name(context)?;
     match action {
         Action::Start => start(context, &volume),
-        Action::Stop => stop(context, volume),
+        Action::Stop => stop(context, &volume),
         Action::Promote => {
             promote(context, &volume)?;
             context.promotion_score(Instance::of(context, &volume, Duration::ZERO)?.score())?;
@@ -324,11 +324,17 @@ fn done(status: &VolumeStatus) -> bool {
     status.score == Some(10_000) || status.peers.iter().all(met)
 }
 
-fn stop(context: &Context, volume: String) -> Result<i32, Failure> {
-    match Instance::of(context, &volume, Duration::ZERO) {
+fn stop(context: &Context, volume: &str) -> Result<i32, Failure> {
+    match Instance::of(context, volume, Duration::ZERO) {
         Ok(instance) if instance.is_up() => {
-            demote(context, &volume, instance.device())?;
-            ask(context, &Request::Down { volume }, Duration::ZERO)?;
+            let down = Request::Down { volume: volume.to_owned() };
+            let stopped = demote(context, volume, instance.device())
+                .and_then(|()| Ok(ask(context, &down, Duration::ZERO)?));
+            // crmd takes down a replica that the log has dropped, and may just have been faster.
+            // A failed stop would get this node fenced.
+            if stopped.is_err() && !is_down(context, volume) {
+                stopped?;
+            }
         }
         // Without the daemon or the definition, the volume cannot be up.
         Ok(_) | Err(Refusal::Away(_)) => {}
@@ -337,6 +343,15 @@ fn stop(context: &Context, volume: String) -> Result<i32, Failure> {
     }
     context.promotion_score(None)?;
     Ok(rc::OK)
+}
+
+/// Returns whether blockd says that a volume is down, or that it does not have it.
+fn is_down(context: &Context, volume: &str) -> bool {
+    match Instance::of(context, volume, Duration::ZERO) {
+        Ok(instance) => !instance.is_up(),
+        Err(Refusal::No(code, _)) => code == "unknown-volume",
+        Err(Refusal::Away(_)) => false,
+    }
 }
 
 fn monitor(context: &Context, volume: &str) -> Result<i32, Failure> {
