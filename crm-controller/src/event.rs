@@ -72,6 +72,8 @@ pub struct VolumeSeen {
     pub replaced: bool,
     /// The replica holds no data.
     pub empty: bool,
+    /// The replica is of an earlier volume of this name, such as the one before a rollback.
+    pub earlier: bool,
     /// The first report on a new connection. Earlier orders may be lost, and the questions that
     /// are still open follow.
     pub first: bool,

@@ -56,9 +56,9 @@ impl Ended {
     }
 }
 
-/// A failure that was found without a monitor.
+/// What was found out about a resource without a monitor.
 #[derive(Debug)]
-struct Failure<'a> {
+struct Finding<'a> {
     resource: &'a str,
     interval_ms: u64,
     rc: i32,
@@ -391,9 +391,9 @@ impl Executor {
         let interval_ms = history.and_then(|h| h.monitors.keys().next().copied()).unwrap_or(0);
         let (rc, expected_rc) = (rc::ERR_GENERIC, rc::OK);
         let reason = "the connection is broken".to_owned();
-        self.report_failure(
+        self.report_finding(
             me,
-            Failure { resource: node, interval_ms, rc, expected_rc, reason },
+            Finding { resource: node, interval_ms, rc, expected_rc, reason },
             out,
         );
         self.remotes.disconnect(me, node, false, out);
@@ -418,13 +418,33 @@ impl Executor {
             return false;
         }
         let (rc, expected_rc) = (rc::FAILED_PROMOTED, rc::RUNNING_PROMOTED);
-        self.report_failure(me, Failure { resource, interval_ms: 0, rc, expected_rc, reason }, out);
+        self.report_finding(me, Finding { resource, interval_ms: 0, rc, expected_rc, reason }, out);
         true
     }
 
-    /// Reports a failure of a resource here as if a monitor had found it.
-    fn report_failure(&mut self, me: &LocalNode, failure: Failure<'_>, out: &mut Outbox) {
-        let Failure { resource, interval_ms, rc, expected_rc, reason } = failure;
+    /// Reports that an unpromoted instance here has stopped, as a probe would. Returns false if
+    /// that has to wait, because the result of a running operation may be older.
+    pub(crate) fn found_stopped(
+        &mut self,
+        me: &LocalNode,
+        resource: &str,
+        out: &mut Outbox,
+    ) -> bool {
+        if self.own.is_running(resource) {
+            return false;
+        }
+        let role = self.status().resources.get(resource).and_then(|history| history.role);
+        if matches!(role, Some(Role::Started | Role::Unpromoted)) {
+            let (rc, reason) = (rc::NOT_RUNNING, String::new());
+            let finding = Finding { resource, interval_ms: 0, rc, expected_rc: rc, reason };
+            self.report_finding(me, finding, out);
+        }
+        true
+    }
+
+    /// Reports the state of a resource here as if a monitor had found it.
+    fn report_finding(&mut self, me: &LocalNode, finding: Finding<'_>, out: &mut Outbox) {
+        let Finding { resource, interval_ms, rc, expected_rc, reason } = finding;
         self.calls += 1;
         let result = OpResult {
             resource: resource.to_owned(),

@@ -110,6 +110,8 @@ pub(crate) struct Volumes {
     excluded: BTreeSet<String>,
     /// The epoch that the data plane was told after the promotion of each primary here.
     promoted_in: BTreeMap<String, u64>,
+    /// Volumes whose earlier replica here is down, while their resource may count as running.
+    taken_down: BTreeSet<String>,
 }
 
 impl Volumes {
@@ -183,6 +185,11 @@ impl Volumes {
         self.checkpoints.seen(seen);
         self.begun.remove(volume);
         self.remote.remove(volume);
+        if seen.up {
+            self.taken_down.remove(volume);
+        } else if seen.earlier {
+            self.taken_down.insert(volume.clone());
+        }
         if !seen.primary {
             self.demoted(&cluster.me, volume);
         }
@@ -313,6 +320,21 @@ impl Volumes {
         self.drop_peers(cluster, out);
         self.record_peers(cluster, out);
         self.settle_leases(cluster, out);
+        self.report_taken_down(cluster, out);
+    }
+
+    /// Reports a resource as stopped when its replica has made way for a new volume. A node that
+    /// has missed a rollback boots with the earlier replica, and a probe may find that one running.
+    /// Without a monitor, nothing else would notice, and the new replica would never start.
+    fn report_taken_down(&mut self, cluster: &mut Cluster, out: &mut Outbox) {
+        let Cluster { me, executor, .. } = cluster;
+        self.taken_down.retain(|volume| {
+            let mut waits = false;
+            for resource in me.managers(volume) {
+                waits |= !executor.found_stopped(me, resource, out);
+            }
+            waits
+        });
     }
 
     /// Proposes to the log on which disks the replicas here are. Tells the data plane which of them

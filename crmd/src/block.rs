@@ -590,6 +590,7 @@ impl KnownVolumes {
             owner: status.owner,
             replaced: status.replaced,
             empty: status.empty,
+            earlier: false,
             first,
             // A data plane of an older build reports neither.
             checkpoint: Some(status.checkpoint).filter(|n| *n > 0 || status.metadata.is_some()),

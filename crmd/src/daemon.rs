@@ -515,7 +515,7 @@ impl Daemon {
                 if day0 != 0 && self.adopted.cib.volume(&seen.name).is_some_and(|v| v.day0 != day0)
                 {
                     (seen.disk, seen.score, seen.checkpoint) = (None, None, None);
-                    (seen.undecided, seen.confirmed_checkpoint) = (false, 0);
+                    (seen.undecided, seen.confirmed_checkpoint, seen.earlier) = (false, 0, true);
                 }
                 self.step(Event::Volume(seen));
             }
