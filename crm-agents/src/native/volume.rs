@@ -148,7 +148,7 @@ pub(super) fn devices() -> Vec<String> {
 
 /// What runs of a volume on this node.
 struct Instance {
-    /// `None` on a client.
+    /// `None` on a client, and until the disk of its new replica is made. It may have a device.
     replica: Option<VolumeStatus>,
     usage: Option<Usage>,
 }
@@ -157,7 +157,11 @@ impl Instance {
     fn of(context: &Context, volume: &str, away: Duration) -> Result<Self, Refusal> {
         let usage = usage(context, volume, away)?;
         let client = usage.as_ref().is_some_and(|usage| usage.client);
-        Ok(Self { replica: (!client).then(|| status(context, volume, away)).transpose()?, usage })
+        let replica = match (!client).then(|| status(context, volume, away)).transpose() {
+            Err(Refusal::No(code, _)) if code == "unknown-volume" && usage.is_some() => None,
+            other => other?,
+        };
+        Ok(Self { replica, usage })
     }
 
     fn device(&self) -> Option<&str> {
