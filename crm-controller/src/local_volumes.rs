@@ -7,6 +7,7 @@ use crm_core::lease::{Attachment, Share};
 use crm_core::operation::{Job, JobId, Task};
 use crm_core::report::replicas::{former_disk, report};
 use crm_core::report::{DiskState, ReplicaReport};
+use crm_core::status::split_key;
 use crm_core::storage::{Made, PoolDisk};
 use crm_core::store::{LEVEL_OF_CHECKPOINTS, LEVEL_OF_SESSIONS, Retired, State};
 use crm_core::volume_spec::{Encryption, Members, ReplicaSpec, VolumeSpec};
@@ -22,6 +23,9 @@ pub struct LocalVolumes {
     pub specs: Vec<VolumeSpec>,
     /// Volumes that no resource starts. They are always up.
     pub unmanaged: BTreeSet<String>,
+    /// Volumes with leases whose resource runs here. It may have started without a replica, as a
+    /// client, and is not started again when it gets one.
+    pub started: BTreeSet<String>,
     /// Deleted resources that still run here. Their stop may take down a volume that is unmanaged
     /// by then.
     pub orphans: BTreeSet<String>,
@@ -108,14 +112,18 @@ impl LocalVolumes {
         let own = state.status.nodes.get(me).filter(|_| !mine.is_empty());
         let running = own.into_iter().flat_map(|node| node.resources.iter());
         let running = running.filter(|(_, seen)| seen.role.is_some_and(|r| r != Role::Stopped));
+        let is_of_this_boot = own.is_some_and(|node| sessions.contains(&node.session));
+        let healthy = running.clone().filter(|(_, seen)| is_of_this_boot && seen.failure.is_none());
+        let healthy = BTreeSet::from_iter(healthy.map(|(key, _)| split_key(key).0));
         let orphans = running.map(|(id, _)| id).filter(|id| !configured.contains(id.as_str()));
-        let managed: BTreeSet<&str> = (primitives.iter())
-            .filter_map(|p| volume_of(&p.agent.to_string(), |key| p.params.get(key)))
-            .collect();
+        let managed = volumes_of(primitives.iter().copied());
+        let started = primitives.iter().copied().filter(|p| healthy.contains(p.id.as_str()));
+        let started = volumes_of(started.filter(|_| heard.is_some()));
         let replaces = |job: &&Job| matches!(&job.task, Task::Replace { node, .. } if node == me);
         Self {
             specs: mine.iter().filter(joined).filter(made).map(definition).collect(),
             unmanaged: names(&|v| !managed.contains(v.name.as_str())),
+            started: names(&|v| v.options.has_leases() && started.contains(v.name.as_str())),
             orphans: orphans.cloned().collect(),
             given_up: names(&given_up),
             ahead: names(&|v| own_disk(state, v, me).is_some_and(|disk| disk.ahead)),
@@ -131,6 +139,11 @@ impl LocalVolumes {
             is_current: heard.is_some(),
         }
     }
+}
+
+/// Returns the volumes that these resources start.
+fn volumes_of<'a>(primitives: impl Iterator<Item = &'a Primitive>) -> BTreeSet<&'a str> {
+    primitives.filter_map(|p| volume_of(&p.agent.to_string(), |key| p.params.get(key))).collect()
 }
 
 /// Returns whether a `--force` is still for the disk that its owner meant. Outside a pool, the path

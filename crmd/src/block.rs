@@ -108,6 +108,7 @@ async fn watch_volumes(
                     BlockEvent::Changed(status) => {
                         let is_due = needs_proof(&status, &before);
                         let name = status.name.clone();
+                        holder.note_start(&status);
                         seen.changed(*status, holder, events)?;
                         if is_due && !holder.again.contains(&name) {
                             holder.retry(&name);
@@ -171,6 +172,9 @@ struct Holder<'a> {
     /// The definitions that the data plane has got. They outlast a session, because the guards
     /// take a replica without a report for one that is not in use.
     specs: BTreeMap<String, VolumeSpec>,
+    /// Those of them that have not been seen up since. Only these are started for a resource that
+    /// runs already: any other may be down because that resource is just stopping.
+    unstarted: BTreeSet<String>,
     /// Volumes whose definition the data plane refused, with the report that says so.
     refused: BTreeMap<String, ReplicaReport>,
     /// Volumes for which something was refused for the moment, and when they are tried again.
@@ -190,6 +194,7 @@ impl<'a> Holder<'a> {
             given_up: BTreeSet::new(),
             saving: BTreeMap::new(),
             specs: BTreeMap::new(),
+            unstarted: BTreeSet::new(),
             refused: BTreeMap::new(),
             again: BTreeSet::new(),
             retry_at: Instant::now(),
@@ -200,6 +205,19 @@ impl<'a> Holder<'a> {
     /// Returns whether something is to be tried again at `retry_at`.
     fn retries(&self) -> bool {
         self.members_refused || !self.again.is_empty()
+    }
+
+    /// Notes that a replica is up, unless it is of an earlier volume of its name.
+    fn note_start(&mut self, status: &VolumeStatus) {
+        let is_defined = |spec: &VolumeSpec| [0, spec.day0].contains(&status.day0);
+        if status.up && self.specs.get(&status.name).is_some_and(is_defined) {
+            self.unstarted.remove(&status.name);
+        }
+    }
+
+    /// Returns whether a replica has come after the start of its resource.
+    fn has_missed_start(&self, volume: &str, wanted: &LocalVolumes) -> bool {
+        self.unstarted.contains(volume) && wanted.started.contains(volume)
     }
 
     async fn tell_members(&mut self, wanted: Option<&Members>) -> anyhow::Result<()> {
@@ -223,6 +241,7 @@ impl<'a> Holder<'a> {
             let name = &spec.name;
             known.get(name) != Some(*spec)
                 || spec.overwrites()
+                || self.has_missed_start(name, wanted)
                 || before.unmanaged.contains(name) != wanted.unmanaged.contains(name)
                 || before.orphans != wanted.orphans && wanted.unmanaged.contains(name)
                 || self.logged.get(name).is_some_and(|refusals| !refusals.is_empty())
@@ -239,6 +258,11 @@ impl<'a> Holder<'a> {
         self.again.clear();
         self.tell_members(wanted.members.as_ref()).await?;
         let (mut refused, specs) = (BTreeMap::new(), by_name(wanted));
+        let is_new = |spec: &&VolumeSpec| {
+            self.specs.get(&spec.name).is_none_or(|known| known.day0 != spec.day0)
+        };
+        self.unstarted.retain(|name| specs.contains_key(name));
+        self.unstarted.extend(wanted.specs.iter().filter(is_new).map(|spec| spec.name.clone()));
         let mut has_made_room = false;
         for spec in &wanted.specs {
             let name = &spec.name;
@@ -246,28 +270,7 @@ impl<'a> Holder<'a> {
                 refused.extend(self.refused.get(name).map(|told| (name.clone(), told.clone())));
                 continue;
             }
-            // Only a stopped replica takes another disk in place of one that has failed.
-            let mut stopped =
-                spec.overwrites() && self.stop_if(name, VolumeStatus::is_idle_without_disk).await?;
-            let mut refusal = self.order(name, Request::Define(Box::new(spec.clone()))).await?;
-            // A volume that is deleted in the same change may still have the disk or the port.
-            if refusal.is_some() && !std::mem::replace(&mut has_made_room, true) {
-                let (_, gone) = self.take_stock(wanted).await?;
-                if self.remove(gone, wanted).await? {
-                    refusal = self.order(name, Request::Define(Box::new(spec.clone()))).await?;
-                }
-            }
-            // No resource will ever stop this replica, so that it can take another disk. Or its
-            // resource has started it on the old one, before the pool had made the new one.
-            if refusal.as_ref().is_some_and(|no| no.code == "busy")
-                && (wanted.leaving.contains(name)
-                    && self.stop_if(name, |s| s.up && !s.primary).await?
-                    || (wanted.unmanaged.contains(name) || spec.thin)
-                        && self.stop_if(name, is_spare).await?)
-            {
-                stopped = true;
-                refusal = self.order(name, Request::Define(Box::new(spec.clone()))).await?;
-            }
+            let (refusal, stopped) = self.define(spec, wanted, &mut has_made_room).await?;
             if let Some(Refusal { code, why }) = refusal {
                 self.await_pool(spec, &code);
                 let own = spec.replicas.iter().find(|replica| replica.node == spec.me);
@@ -284,9 +287,14 @@ impl<'a> Holder<'a> {
                     ReplicaReport { problem: Some(why), refused: true, code: Some(code), ..now };
                 self.events.send(Input::Event(told(&spec.name, Some(&report))?))?;
                 refused.insert(spec.name.clone(), report);
-            } else if stopped || wanted.unmanaged.contains(name) {
-                let refusal = self.order(name, Request::Up { volume: spec.name.clone() }).await?;
-                refusal.iter().for_each(|no| self.await_pool(spec, &no.code));
+            } else if stopped
+                || wanted.unmanaged.contains(name)
+                || self.has_missed_start(name, wanted)
+            {
+                match self.order(name, Request::Up { volume: spec.name.clone() }).await? {
+                    Some(no) => self.await_pool(spec, &no.code),
+                    None => drop(self.unstarted.remove(name)),
+                }
             }
         }
         for gone in std::mem::replace(&mut self.refused, refused.clone()).into_keys() {
@@ -306,6 +314,39 @@ impl<'a> Holder<'a> {
         }
         self.specs = specs;
         self.remove(gone, wanted).await.map(drop)
+    }
+
+    /// Sends a definition, and clears what is in its way. Returns the refusal that remains, and
+    /// whether the replica was stopped for it.
+    async fn define(
+        &mut self,
+        spec: &VolumeSpec,
+        wanted: &LocalVolumes,
+        has_made_room: &mut bool,
+    ) -> anyhow::Result<(Option<Refusal>, bool)> {
+        let name = &spec.name;
+        // Only a stopped replica takes another disk in place of one that has failed.
+        let mut stopped =
+            spec.overwrites() && self.stop_if(name, VolumeStatus::is_idle_without_disk).await?;
+        let mut refusal = self.order(name, Request::Define(Box::new(spec.clone()))).await?;
+        // A volume that is deleted in the same change may still have the disk or the port.
+        if refusal.is_some() && !std::mem::replace(has_made_room, true) {
+            let (_, gone) = self.take_stock(wanted).await?;
+            if self.remove(gone, wanted).await? {
+                refusal = self.order(name, Request::Define(Box::new(spec.clone()))).await?;
+            }
+        }
+        // No resource will ever stop this replica, so that it can take another disk. Or its
+        // resource has started it on the old one, before the pool had made the new one.
+        if refusal.as_ref().is_some_and(|no| no.code == "busy")
+            && (wanted.leaving.contains(name) && self.stop_if(name, |s| s.up && !s.primary).await?
+                || (wanted.unmanaged.contains(name) || spec.thin)
+                    && self.stop_if(name, is_spare).await?)
+        {
+            stopped = true;
+            refusal = self.order(name, Request::Define(Box::new(spec.clone()))).await?;
+        }
+        Ok((refusal, stopped))
     }
 
     /// Resets the replicas whose data the log has given up.
