@@ -47,7 +47,7 @@ mod rpc;
 mod smb;
 mod transient;
 mod vip;
-mod volume;
+pub mod volume;
 
 pub use context::Param;
 

@@ -3,7 +3,7 @@
 
 use super::context::{Context, Failure};
 use super::{Action, Agent, holders, param};
-use crm_core::status::rc;
+use crm_core::status::{ExecStatus, OpResult, rc};
 use crm_proto::block::{
     Connection, DiskState, Event, PeerStatus, Reply, Request, Usage, VolumeStatus, socket_path,
 };
@@ -23,6 +23,8 @@ const BUSY: Duration = Duration::from_secs(3);
 /// How long a start waits for the definition of its volume. Both follow from the same change of the
 /// configuration, but reach the node separately.
 const DEFINED: Duration = Duration::from_secs(3);
+/// How the reason begins when a start does not find its volume. crmd tries such a start again.
+const UNDEFINED: &str = "no replica yet: ";
 /// Pause between two attempts, in milliseconds.
 const RETRY_MS: u8 = 30;
 
@@ -63,6 +65,14 @@ impl From<Refusal> for Failure {
             Refusal::No(code, why) => Self::new(rc::ERR_GENERIC, format!("{why} ({code})")),
         }
     }
+}
+
+/// Returns whether a start of this agent has failed because blockd did not have its volume yet.
+#[must_use]
+pub fn was_undefined(failure: &OpResult) -> bool {
+    failure.op == "start"
+        && (failure.status, failure.rc) == (ExecStatus::Complete, rc::ERR_INSTALLED)
+        && failure.reason.starts_with(UNDEFINED)
 }
 
 /// Sends one request to blockd. If blockd is not running, waits for it up to `away`, because it may
@@ -219,7 +229,10 @@ fn bring_up(context: &Context, volume: &str) -> Result<(), Refusal> {
     loop {
         // After a boot, crm-blockd may not be listening yet.
         match ask(context, &request, context.left() / 2) {
-            Err(Refusal::No(code, _)) if code == "unknown-volume" && Instant::now() < until => {
+            Err(Refusal::No(code, why)) if code == "unknown-volume" => {
+                if Instant::now() >= until {
+                    return Err(Refusal::No(code, format!("{UNDEFINED}{why}")));
+                }
                 pause();
             }
             outcome => return outcome.map(drop),

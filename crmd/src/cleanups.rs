@@ -1,0 +1,65 @@
+//! Cleans up the failures on this node whose cause has gone. Otherwise an outage of the switch
+//! would ban an address from all nodes for good, and a slow pool would ban a volume.
+
+use crm_agents::native::{carrier, volume};
+use crm_core::cib::volume_of;
+use crm_core::report::replicas::report;
+use crm_core::status::split_key;
+use crm_core::store::{Command, State};
+use crm_membership::Handle;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// Time between two looks. A cause counts as gone when it is so at both.
+const PAUSE: Duration = Duration::from_secs(2);
+
+/// Why a resource has failed.
+#[derive(Clone, Copy)]
+enum Cause<'a> {
+    /// This interface had no carrier.
+    NoCarrier(&'a str),
+    /// The data plane did not have this volume yet, as before a pool has made its disk.
+    NoReplica(&'a str),
+}
+
+pub(crate) async fn watch(handle: Handle) {
+    let (mut states, node) = (handle.state(), handle.name());
+    let mut before = BTreeSet::new();
+    while states.wait_for(|state| failures(state, node).next().is_some()).await.is_ok() {
+        tokio::time::sleep(PAUSE).await;
+        let present = carrier::present().await.unwrap_or_else(|why| {
+            tracing::warn!(why, "cannot tell whether a carrier is back");
+            Vec::new()
+        });
+        let state = states.borrow().clone();
+        let is_gone = |cause| match cause {
+            Cause::NoCarrier(nic) => present.iter().any(|name| name == nic),
+            Cause::NoReplica(name) => report(&state, name, node).is_some_and(|own| !own.refused),
+        };
+        let back = failures(&state, node).filter(|(_, cause)| is_gone(*cause));
+        let back: BTreeSet<String> = back.map(|(id, _)| id.to_owned()).collect();
+        for resource in back.intersection(&before) {
+            tracing::info!(resource, "the cause of its failure has gone: it may run here again");
+            let (resource, node) = (Some(resource.clone()), Some(node.to_owned()));
+            if let Err(error) = handle.propose(Command::Cleanup { resource, node }).await {
+                tracing::warn!(%error, "cannot clean up the resource yet");
+            }
+        }
+        before = &back - &before;
+    }
+}
+
+/// Returns the resources whose last failure on the node has a cause that can go.
+fn failures<'a>(state: &'a State, node: &str) -> impl Iterator<Item = (&'a str, Cause<'a>)> {
+    let histories = state.status.nodes.get(node).into_iter().flat_map(|status| &status.resources);
+    histories.filter_map(|(key, history)| {
+        let (id, failure) = (split_key(key).0, history.last_failure.as_ref()?);
+        let cause = if volume::was_undefined(failure) {
+            let own = state.cib.primitive(id)?;
+            Cause::NoReplica(volume_of(&own.agent.to_string(), |key| own.params.get(key))?)
+        } else {
+            Cause::NoCarrier(carrier::lost(failure)?)
+        };
+        Some((id, cause))
+    })
+}
