@@ -1,0 +1,103 @@
+"""A node has a replica in the configuration, but its pool has not made the disk yet."""
+from kit import status as st
+from kit.cluster import device
+from kit.host import until, within
+
+from .case import case
+from .owner import PAIR, Owner, need
+
+FILES = f"""
+    primitive fs Filesystem params device={device('r0')} directory=/mnt fstype=ext4
+    colocation together inf: fs r0-disks:Master
+    order after Mandatory: r0-disks:promote fs:start"""
+MONITORS = "op monitor interval=1s role=Master op monitor interval=2s role=Slave"
+HIDE_POOL = "mount -t tmpfs none /data/main"
+
+
+def is_mounted(o: Owner, node: str) -> bool:
+    return o.cluster.works(node, "mountpoint -q /mnt", 5)
+
+
+def run_everywhere(o: Owner, user: str, monitors: str = "", files: str = "") -> None:
+    """Starts the volume on its replicas and on the client gamma, and promotes it on one node."""
+    o.filled("r0", "--option clients=all")
+    o.must("crm configure", text=f"""
+        primitive r0-disk ocf:crm:volume params volume=r0 {monitors}
+        ms r0-disks r0-disk meta master-max=1 clone-max=3
+        location r0-home r0-disks role=Master 20000: {user}{files}
+        commit
+        """)
+    until("the promotion", lambda: o.has_device("r0", user))
+    o.rest()
+
+
+def need_replica(o: Owner, node: str) -> None:
+    need(within(45, lambda: node in st.in_sync(o.status(), "r0")),
+         f"the replica on {node} is never filled")
+
+
+def need_no_failure(o: Owner) -> None:
+    said = o.must("crm status")
+    need("Failed Resource Actions" not in said, f"an action has failed:\n{said}")
+
+
+@case("own", only="directory")
+def stop_on_a_client_without_its_disk(o: Owner) -> None:
+    """A client with a mount gets a replica in a missing pool. A standby takes no file from it."""
+    run_everywhere(o, "gamma")
+    o.must(f"mount {device('r0')} /mnt && {HIDE_POOL}", "gamma")
+    need(o.do("crm volume add-replica r0 gamma:@main").code, "the missing pool is not named")
+    o.must("seq 999 >/mnt/file", "gamma")
+    o.must("crm node standby gamma")
+    moves = within(12, lambda: any(o.has_device("r0", node) for node in PAIR))
+    need(not moves, "another node gets the volume while gamma has it mounted")
+    need(o.cluster.works("gamma", "sync /mnt/file && umount /mnt"), "the file is lost")
+
+
+@case("own", only="directory")
+def user_gets_a_replica_late(o: Owner) -> None:
+    """The client that runs the service gets a replica, and its pool is late. Nothing restarts."""
+    run_everywhere(o, "gamma", MONITORS, FILES)
+    o.must(HIDE_POOL, "gamma")
+    need(o.do("crm volume add-replica r0 gamma:@main").code, "the missing pool is not named")
+    need(not within(5, lambda: not is_mounted(o, "gamma")), "the service is stopped")
+    o.must("umount /data/main", "gamma")
+    need_replica(o, "gamma")
+    need_no_failure(o)
+
+
+@case("own")
+def replica_moves_to_its_user(o: Owner) -> None:
+    """A replica moves to the client that runs the service, away from it, and there again."""
+    run_everywhere(o, "gamma", MONITORS, FILES)
+    for nodes in ("alpha gamma", "gamma alpha", "alpha gamma"):
+        need(o.cluster.works("beta", f"crm volume move r0 {nodes}", 40), "a move does not end")
+    need(is_mounted(o, "gamma"), "the service has left")
+    need_no_failure(o)
+
+
+@case("own")
+def idle_client_gets_a_replica(o: Owner) -> None:
+    """The resource runs on a client without a monitor. A new replica there starts."""
+    run_everywhere(o, "alpha")
+    o.must("crm volume add-replica r0 gamma:@main")
+    need_replica(o, "gamma")
+
+
+@case("own", only="directory")
+def pool_is_late_after_a_rollback(o: Owner) -> None:
+    """A start fails because the disk of a missed rollback is not made yet. It is tried again."""
+    data = o.filled("r0")
+    o.snapshot("r0")
+    o.fill("r0")
+    o.manage("r0")
+    o.lose("beta")
+    o.insist("crm snapshot rollback r0@s --yes")
+    o.machines.on("beta")
+    o.must(HIDE_POOL, "beta")
+    o.cluster.start_daemons("beta")
+    until("the failed start", lambda: "start on beta" in o.must("crm status"))
+    o.must("umount /data/main", "beta")
+    need_replica(o, "beta")
+    o.need_copies("r0", data)
+    need_no_failure(o)
