@@ -34,7 +34,7 @@ pub(crate) async fn run(
     mut unheard: watch::Receiver<Vec<String>>,
     events: mpsc::UnboundedSender<Input>,
 ) {
-    let mut holder = Holder::new(&link, &events);
+    let mut holder = Holder::new(&link, &events, volumes.clone());
     loop {
         let Err(error) = session(&mut holder, &mut volumes, &mut unheard).await else { continue };
         tracing::debug!(error = format!("{error:#}"), "no link to crm-blockd");
@@ -160,6 +160,8 @@ struct Refusal {
 struct Holder<'a> {
     link: &'a Link,
     events: &'a mpsc::UnboundedSender<Input>,
+    /// What is wanted now. It may change while the data plane waits for a slow disk.
+    newest: watch::Receiver<LocalVolumes>,
     /// The members that the data plane has taken on this connection.
     members: Option<Members>,
     /// It has refused newer ones, so they are sent again.
@@ -185,10 +187,15 @@ struct Holder<'a> {
 }
 
 impl<'a> Holder<'a> {
-    fn new(link: &'a Link, events: &'a mpsc::UnboundedSender<Input>) -> Self {
+    fn new(
+        link: &'a Link,
+        events: &'a mpsc::UnboundedSender<Input>,
+        newest: watch::Receiver<LocalVolumes>,
+    ) -> Self {
         Self {
             link,
             events,
+            newest,
             members: None,
             members_refused: false,
             given_up: BTreeSet::new(),
@@ -215,9 +222,11 @@ impl<'a> Holder<'a> {
         }
     }
 
-    /// Returns whether a replica has come after the start of its resource.
+    /// Returns whether a replica has come after the start of its resource, which still runs.
     fn has_missed_start(&self, volume: &str, wanted: &LocalVolumes) -> bool {
-        self.unstarted.contains(volume) && wanted.started.contains(volume)
+        self.unstarted.contains(volume)
+            && wanted.started.contains(volume)
+            && self.newest.borrow().started.contains(volume)
     }
 
     async fn tell_members(&mut self, wanted: Option<&Members>) -> anyhow::Result<()> {
