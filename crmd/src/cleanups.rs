@@ -2,7 +2,7 @@
 //! would ban an address from all nodes for good, and a slow pool would ban a volume.
 
 use crm_agents::native::{carrier, volume};
-use crm_core::cib::volume_of;
+use crm_core::cib::{Volume, volume_of};
 use crm_core::report::replicas::report;
 use crm_core::status::split_key;
 use crm_core::store::{Command, State};
@@ -34,7 +34,7 @@ pub(crate) async fn watch(handle: Handle) {
         let state = states.borrow().clone();
         let is_gone = |cause| match cause {
             Cause::NoCarrier(nic) => present.iter().any(|name| name == nic),
-            Cause::NoReplica(name) => report(&state, name, node).is_some_and(|own| !own.refused),
+            Cause::NoReplica(name) => can_start(&state, name, node),
         };
         let back = failures(&state, node).filter(|(_, cause)| is_gone(*cause));
         let back: BTreeSet<String> = back.map(|(id, _)| id.to_owned()).collect();
@@ -47,6 +47,17 @@ pub(crate) async fn watch(handle: Handle) {
         }
         before = &back - &before;
     }
+}
+
+/// Returns whether the node has its replica of a volume now, or is a client and needs none.
+fn can_start(state: &State, name: &str, node: &str) -> bool {
+    let is_client = |volume: &Volume| {
+        volume.name == name
+            && volume.is_attached(node)
+            && volume.replicas.iter().all(|replica| replica.node != node)
+    };
+    report(state, name, node).is_some_and(|own| !own.refused)
+        || !state.is_witness(node) && state.cib.volumes.iter().any(is_client)
 }
 
 /// Returns the resources whose last failure on the node has a cause that can go.
