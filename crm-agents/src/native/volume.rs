@@ -344,9 +344,8 @@ fn done(status: &VolumeStatus) -> bool {
 fn stop(context: &Context, volume: &str) -> Result<i32, Failure> {
     match Instance::of(context, volume, Duration::ZERO) {
         Ok(instance) if instance.is_up() => {
-            let down = Request::Down { volume: volume.to_owned() };
             let stopped = demote(context, volume, instance.device())
-                .and_then(|()| Ok(ask(context, &down, Duration::ZERO)?));
+                .and_then(|()| Ok(take_down(context, volume)?));
             // crmd takes down a replica that the log has dropped, and may just have been faster.
             // A failed stop would get this node fenced.
             if stopped.is_err() && !is_down(context, volume) {
@@ -360,6 +359,19 @@ fn stop(context: &Context, volume: &str) -> Result<i32, Failure> {
     }
     context.promotion_score(None)?;
     Ok(rc::OK)
+}
+
+/// Takes a demoted volume down. On a slow disk, a change of its replica's role may still be going
+/// on. That ends by itself, and a failed stop would get this node fenced.
+fn take_down(context: &Context, volume: &str) -> Result<(), Refusal> {
+    let until = Instant::now() + context.left() / 2;
+    let request = Request::Down { volume: volume.to_owned() };
+    loop {
+        match ask(context, &request, Duration::ZERO) {
+            Err(Refusal::No(code, _)) if code == "busy" && Instant::now() < until => pause(),
+            outcome => return outcome.map(drop),
+        }
+    }
 }
 
 /// Returns whether blockd says that a volume is down, or that it does not have it.
