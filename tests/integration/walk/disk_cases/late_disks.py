@@ -31,6 +31,20 @@ def run_everywhere(o: Owner, user: str, monitors: str = "", files: str = "") -> 
     o.rest()
 
 
+def add_late_replica(o: Owner) -> None:
+    """Gives gamma a replica in a hidden pool. That is refused if gamma has missed the pool."""
+    def is_added() -> bool:
+        o.must(HIDE_POOL, "gamma")
+        need(o.do("crm volume add-replica r0 gamma:@main").code, "the missing pool is not named")
+        if "gamma" in o.replicas("r0"):
+            return True
+        o.must("umount /data/main", "gamma")
+        until("the pool's return", lambda: ".crm-pool" not in o.must("crm status"))
+        return False
+
+    until("a replica without a disk", is_added)
+
+
 def need_replica(o: Owner, node: str) -> None:
     need(within(45, lambda: node in st.in_sync(o.status(), "r0")),
          f"the replica on {node} is never filled")
@@ -45,8 +59,8 @@ def need_no_failure(o: Owner) -> None:
 def stop_on_a_client_without_its_disk(o: Owner) -> None:
     """A client with a mount gets a replica in a missing pool. A standby takes no file from it."""
     run_everywhere(o, "gamma")
-    o.must(f"mount {device('r0')} /mnt && {HIDE_POOL}", "gamma")
-    need(o.do("crm volume add-replica r0 gamma:@main").code, "the missing pool is not named")
+    o.must(f"mount {device('r0')} /mnt", "gamma")
+    add_late_replica(o)
     o.must("seq 999 >/mnt/file", "gamma")
     o.must("crm node standby gamma")
     moves = within(12, lambda: any(o.has_device("r0", node) for node in PAIR))
@@ -58,8 +72,7 @@ def stop_on_a_client_without_its_disk(o: Owner) -> None:
 def user_gets_a_replica_late(o: Owner) -> None:
     """The client that runs the service gets a replica, and its pool is late. Nothing restarts."""
     run_everywhere(o, "gamma", MONITORS, FILES)
-    o.must(HIDE_POOL, "gamma")
-    need(o.do("crm volume add-replica r0 gamma:@main").code, "the missing pool is not named")
+    add_late_replica(o)
     need(not within(5, lambda: not is_mounted(o, "gamma")), "the service is stopped")
     o.must("umount /data/main", "gamma")
     need_replica(o, "gamma")
@@ -101,3 +114,47 @@ def pool_is_late_after_a_rollback(o: Owner) -> None:
     need_replica(o, "beta")
     o.need_copies("r0", data)
     need_no_failure(o)
+
+
+@case("own", only="directory")
+def standby_while_a_new_disk_hangs(o: Owner) -> None:
+    """A client gets a disk that hangs, and goes to standby. The replica waits until it is back."""
+    run_everywhere(o, "alpha", MONITORS)
+    o.must("truncate -s 32M /data/plain.img && fsfreeze -f /data", "gamma")
+    try:
+        o.must("crm --detach volume add-replica r0 gamma:/data/plain.img")
+        need(not within(2, lambda: "gamma" in st.in_sync(o.status(), "r0")), "the disk answers")
+        o.must("crm node standby gamma --wait")
+    finally:
+        o.must("fsfreeze -u /data", "gamma")
+    need(not within(8, lambda: "gamma" in st.in_sync(o.status(), "r0")),
+         "the replica runs on a node in standby")
+    o.must("crm node online gamma")
+    need_replica(o, "gamma")
+
+
+@case("own", only="directory")
+def replica_without_a_disk_is_removed(o: Owner) -> None:
+    """A start fails for want of a new replica's disk. Without that replica, it is tried again."""
+    only_there = "\n    location only fs rule -inf: #uname ne gamma"
+    run_everywhere(o, "gamma", MONITORS, FILES + only_there)
+    add_late_replica(o)
+    o.must("crm resource stop r0-disks --wait && crm resource start r0-disks")
+    until("the failed start", lambda: "start on gamma" in o.must("crm status"))
+    o.insist("crm volume remove-replica r0 gamma")
+    need(within(20, lambda: is_mounted(o, "gamma")), "the service stays down")
+    need_no_failure(o)
+
+
+@case("own", only="directory")
+def stop_while_the_disks_hang(o: Owner) -> None:
+    """The disks hang for some seconds while the resource stops. The stop waits, and succeeds."""
+    run_everywhere(o, "alpha", MONITORS, FILES)
+    until("the mount", lambda: is_mounted(o, "alpha"))
+    o.must("crm resource stop fs --wait")
+    for node in PAIR:
+        o.must("fsfreeze -f /data", node)
+        o.machines.spawn(node, "sleep 6; fsfreeze -u /data")
+    stop = o.do("crm resource stop r0-disks --wait")
+    need_no_failure(o)
+    need(not stop.code, f"the stop has failed: {stop.text}")
