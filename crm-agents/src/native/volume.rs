@@ -25,6 +25,8 @@ const BUSY: Duration = Duration::from_secs(3);
 const DEFINED: Duration = Duration::from_secs(3);
 /// How the reason begins when a start does not find its volume. crmd tries such a start again.
 const UNDEFINED: &str = "no replica yet: ";
+/// The least time that blockd gets for an answer.
+const ANSWER: Duration = Duration::from_secs(1);
 /// Pause between two attempts, in milliseconds.
 const RETRY_MS: u8 = 30;
 
@@ -82,7 +84,7 @@ fn ask(context: &Context, request: &Request, away: Duration) -> Result<Reply, Re
     let mut until = Instant::now() + away.min(context.left());
     let mut lost = false;
     loop {
-        let limit = context.left().max(Duration::from_secs(1));
+        let limit = context.left().max(ANSWER);
         match DaemonConnection::call(&socket_path(), Some(limit), request) {
             Ok(Reply::Refused { code, why }) => return Err(Refusal::No(code, why)),
             Ok(reply) => return Ok(reply),
@@ -364,11 +366,10 @@ fn stop(context: &Context, volume: &str) -> Result<i32, Failure> {
 /// Takes a demoted volume down. On a slow disk, a change of its replica's role may still be going
 /// on. That ends by itself, and a failed stop would get this node fenced.
 fn take_down(context: &Context, volume: &str) -> Result<(), Refusal> {
-    let until = Instant::now() + context.left() / 2;
     let request = Request::Down { volume: volume.to_owned() };
     loop {
         match ask(context, &request, Duration::ZERO) {
-            Err(Refusal::No(code, _)) if code == "busy" && Instant::now() < until => pause(),
+            Err(Refusal::No(code, _)) if code == "busy" && context.left() > ANSWER => pause(),
             outcome => return outcome.map(drop),
         }
     }

@@ -148,13 +148,13 @@ def replica_without_a_disk_is_removed(o: Owner) -> None:
 
 @case("own", only="directory")
 def stop_while_the_disks_hang(o: Owner) -> None:
-    """The disks hang for some seconds while the resource stops. The stop waits, and succeeds."""
+    """The disks hang for most of the 20 s that a stop may take. The stop waits, and succeeds."""
     run_everywhere(o, "alpha", MONITORS, FILES)
     until("the mount", lambda: is_mounted(o, "alpha"))
     o.must("crm resource stop fs --wait")
     for node in PAIR:
         o.must("fsfreeze -f /data", node)
-        o.machines.spawn(node, "sleep 6; fsfreeze -u /data")
+        o.machines.spawn(node, "sleep 13; fsfreeze -u /data")
     stop = o.do("crm resource stop r0-disks --wait")
     need_no_failure(o)
     need(not stop.code, f"the stop has failed: {stop.text}")
