@@ -362,6 +362,7 @@ impl Attachment {
             front: state.shown.map(str::to_owned),
             problem: failed.as_ref().or(state.unshown.as_ref()).cloned(),
             rival: state.rival().cloned(),
+            unused: spec.lease.users.is_empty(),
             guests: self.host.guests(),
             expects: *expects,
         }

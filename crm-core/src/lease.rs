@@ -381,6 +381,9 @@ pub struct Usage {
     /// Another node that keeps this one from writing.
     #[serde(default)]
     pub rival: Option<String>,
+    /// The newest lease has no user, so its last server is to resign.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unused: bool,
     /// The users that are connected to the replica here.
     pub guests: Vec<String>,
     /// A guest has been announced here, so a use that begins now is an heir.

@@ -25,6 +25,10 @@ const BUSY: Duration = Duration::from_secs(3);
 const DEFINED: Duration = Duration::from_secs(3);
 /// How the reason begins when a start does not find its volume. crmd tries such a start again.
 const UNDEFINED: &str = "no replica yet: ";
+/// How long a stop waits for the news that the last user of a volume with leases has gone.
+const RELEASE: Duration = Duration::from_millis(250);
+/// What a stop keeps of its time for its own work while it waits for another node.
+const RESERVE: Duration = Duration::from_secs(5);
 /// The least time that blockd gets for an answer.
 const ANSWER: Duration = Duration::from_secs(1);
 /// Pause between two attempts, in milliseconds.
@@ -347,6 +351,7 @@ fn stop(context: &Context, volume: &str) -> Result<i32, Failure> {
     match Instance::of(context, volume, Duration::ZERO) {
         Ok(instance) if instance.is_up() => {
             let stopped = demote(context, volume, instance.device())
+                .and_then(|()| Ok(outlast_server(context, volume)?))
                 .and_then(|()| Ok(take_down(context, volume)?));
             // crmd takes down a replica that the log has dropped, and may just have been faster.
             // A failed stop would get this node fenced.
@@ -361,6 +366,26 @@ fn stop(context: &Context, volume: &str) -> Result<i32, Failure> {
     }
     context.promotion_score(None)?;
     Ok(rc::OK)
+}
+
+/// Waits until the server of a volume with leases has resigned, unless it still has a user. It
+/// resigns a moment after the last demotion. A replica that leaves before that is out of sync, and
+/// could not start the volume later without that server.
+fn outlast_server(context: &Context, volume: &str) -> Result<(), Refusal> {
+    let (begun, limit) = (Instant::now(), context.left().saturating_sub(RESERVE));
+    loop {
+        let Instance { replica: Some(replica), usage: Some(usage) } =
+            Instance::of(context, volume, Duration::ZERO)?
+        else {
+            return Ok(());
+        };
+        let serves = |peer: &PeerStatus| peer.primary && peer.connection == Connection::Connected;
+        let limit = if usage.unused { limit } else { limit.min(RELEASE) };
+        if !replica.peers.iter().any(serves) || begun.elapsed() >= limit {
+            return Ok(());
+        }
+        pause();
+    }
 }
 
 /// Takes a demoted volume down. On a slow disk, a change of its replica's role may still be going

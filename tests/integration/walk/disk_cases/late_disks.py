@@ -50,6 +50,11 @@ def need_replica(o: Owner, node: str) -> None:
          f"the replica on {node} is never filled")
 
 
+def need_both_in_sync(o: Owner) -> None:
+    need(not within(1, lambda: st.in_sync(o.status(), "r0") != set(PAIR)),
+         "a stop has left a replica behind")
+
+
 def need_no_failure(o: Owner) -> None:
     said = o.must("crm status")
     need("Failed Resource Actions" not in said, f"an action has failed:\n{said}")
@@ -158,3 +163,16 @@ def stop_while_the_disks_hang(o: Owner) -> None:
     stop = o.do("crm resource stop r0-disks --wait")
     need_no_failure(o)
     need(not stop.code, f"the stop has failed: {stop.text}")
+    need_both_in_sync(o)
+
+
+@case("own")
+def clean_stop_keeps_both_replicas(o: Owner) -> None:
+    """A volume with clients is stopped on all nodes at once. Each replica can start it again."""
+    run_everywhere(o, "alpha", MONITORS, FILES)
+    for _ in range(5):
+        until("the mount", lambda: is_mounted(o, "alpha"))
+        o.must("seq 999 >/mnt/file && sync -f /mnt && crm resource stop fs --wait")
+        o.must("crm resource stop r0-disks --wait")
+        need_both_in_sync(o)
+        o.must("crm resource start r0-disks && crm resource start fs")
