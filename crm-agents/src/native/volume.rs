@@ -348,10 +348,9 @@ fn done(status: &VolumeStatus) -> bool {
 }
 
 fn stop(context: &Context, volume: &str) -> Result<i32, Failure> {
-    match Instance::of(context, volume, Duration::ZERO) {
+    match outlast_server(context, volume) {
         Ok(instance) if instance.is_up() => {
             let stopped = demote(context, volume, instance.device())
-                .and_then(|()| Ok(outlast_server(context, volume)?))
                 .and_then(|()| Ok(take_down(context, volume)?));
             // crmd takes down a replica that the log has dropped, and may just have been faster.
             // A failed stop would get this node fenced.
@@ -370,22 +369,20 @@ fn stop(context: &Context, volume: &str) -> Result<i32, Failure> {
 
 /// Waits until the server of a volume with leases has resigned, unless it still has a user. It
 /// resigns a moment after the last demotion. A replica that leaves before that is out of sync, and
-/// could not start the volume later without that server.
-fn outlast_server(context: &Context, volume: &str) -> Result<(), Refusal> {
+/// could not start the volume later without that server. Returns what runs here after the wait.
+fn outlast_server(context: &Context, volume: &str) -> Result<Instance, Refusal> {
     let (begun, limit) = (Instant::now(), context.left().saturating_sub(RESERVE));
-    loop {
-        let Instance { replica: Some(replica), usage: Some(usage) } =
-            Instance::of(context, volume, Duration::ZERO)?
-        else {
-            return Ok(());
-        };
-        let serves = |peer: &PeerStatus| peer.primary && peer.connection == Connection::Connected;
-        let limit = if usage.unused { limit } else { limit.min(RELEASE) };
-        if !replica.peers.iter().any(serves) || begun.elapsed() >= limit {
-            return Ok(());
-        }
+    let serves = |peer: &PeerStatus| peer.primary && peer.connection == Connection::Connected;
+    let mut instance = Instance::of(context, volume, Duration::ZERO)?;
+    while let Instance { replica: Some(replica), usage: Some(usage) } = &instance
+        && replica.peers.iter().any(serves)
+        && begun.elapsed() < if usage.unused { limit } else { limit.min(RELEASE) }
+    {
         pause();
+        // A worker that dies meanwhile is replaced, and brings the replica up again.
+        instance = Instance::of(context, volume, AWAY.min(context.left() / 2))?;
     }
+    Ok(instance)
 }
 
 /// Takes a demoted volume down. On a slow disk, a change of its replica's role may still be going
@@ -393,7 +390,7 @@ fn outlast_server(context: &Context, volume: &str) -> Result<(), Refusal> {
 fn take_down(context: &Context, volume: &str) -> Result<(), Refusal> {
     let request = Request::Down { volume: volume.to_owned() };
     loop {
-        match ask(context, &request, Duration::ZERO) {
+        match ask(context, &request, AWAY) {
             Err(Refusal::No(code, _)) if code == "busy" && context.left() > ANSWER => pause(),
             outcome => return outcome.map(drop),
         }

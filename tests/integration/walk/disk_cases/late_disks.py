@@ -1,4 +1,6 @@
 """A node has a replica in the configuration, but its pool has not made the disk yet."""
+from collections.abc import Sequence
+
 from kit import status as st
 from kit.cluster import device
 from kit.host import until, within
@@ -151,19 +153,45 @@ def replica_without_a_disk_is_removed(o: Owner) -> None:
     need_no_failure(o)
 
 
-@case("own", only="directory")
-def stop_while_the_disks_hang(o: Owner) -> None:
-    """The disks hang for most of the 20 s that a stop may take. The stop waits, and succeeds."""
+def begin_slow_stop(o: Owner, nodes: Sequence[str], seconds: int) -> None:
+    """Stops the resource of a volume with clients, while the disks of these nodes hang."""
     run_everywhere(o, "alpha", MONITORS, FILES)
     until("the mount", lambda: is_mounted(o, "alpha"))
     o.must("crm resource stop fs --wait")
-    for node in PAIR:
+    for node in nodes:
         o.must("fsfreeze -f /data", node)
-        o.machines.spawn(node, "sleep 13; fsfreeze -u /data")
+        o.machines.spawn(node, f"sleep {seconds}; fsfreeze -u /data")
+    o.must("crm resource stop r0-disks")
+
+
+def need_clean_stop(o: Owner) -> None:
     stop = o.do("crm resource stop r0-disks --wait")
     need_no_failure(o)
     need(not stop.code, f"the stop has failed: {stop.text}")
+
+
+@case("own", only="directory")
+def stop_while_the_disks_hang(o: Owner) -> None:
+    """The disks hang for 13 of the 20 s of a stop. That may cost a replica, but no node."""
+    begin_slow_stop(o, PAIR, 13)
+    need_clean_stop(o)
+
+
+@case("own", only="directory")
+def stop_while_the_disks_are_slow(o: Owner) -> None:
+    """The disks answer before blockd gives one up. So both replicas stay in sync."""
+    begin_slow_stop(o, PAIR, 6)
+    need_clean_stop(o)
     need_both_in_sync(o)
+
+
+@case("own", only="directory")
+def worker_dies_during_a_slow_stop(o: Owner) -> None:
+    """A worker dies while the stop on its node waits for a slow server. The stop succeeds."""
+    begin_slow_stop(o, ["alpha"], 6)
+    need(not within(2, lambda: "stop on" in o.must("crm status")), "a stop has failed")
+    o.cluster.signal("beta", "9", [o.cluster.daemons("beta")["worker"]])
+    need_clean_stop(o)
 
 
 @case("own")
