@@ -114,6 +114,19 @@ impl Drop for Flight {
 }
 
 #[cfg(test)]
+impl Watch {
+    /// Lets the requests to the data disk wait for too long. No time passes for the files of the
+    /// metadata, to which a running volume may be writing just now.
+    pub(super) fn stall_data(&self) {
+        let (state, ticks) = (&mut *self.lock(), ONE_REQUEST + 1);
+        state.tick += ticks;
+        let files = &mut state.lanes[Lane::Files as usize];
+        files.progress += ticks;
+        files.flying.values_mut().for_each(|at| *at += ticks);
+    }
+}
+
+#[cfg(test)]
 mod tests {
     use super::*;
 

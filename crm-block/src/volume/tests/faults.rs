@@ -72,7 +72,7 @@ fn a_disk_that_does_not_answer_is_given_up_and_the_volume_can_be_stopped() {
     let dir = tempfile::tempdir().unwrap();
     let (a, b) = pair(dir.path());
     let _request = b.volume.watch.begin(watch::Lane::Data);
-    (0..61).for_each(|_| b.volume.watch.tick());
+    b.volume.watch.stall_data();
     b.wait("the disk is given up", |s| s.disk == DiskState::Diskless);
     assert!(b.volume.status().problem.is_some_and(|why| why.ends_with(" failed")));
     a.wait_question();
@@ -91,7 +91,7 @@ fn a_read_that_hangs_on_the_disk_is_answered_by_the_peer() {
     let done = move |read: io::Result<_>| sender.send(read.unwrap()).unwrap();
     a.volume.submit(Io::Read { offset: 0, len: 8192 }, Box::new(done));
     let request = a.volume.watch.begin(watch::Lane::Data);
-    (0..61).for_each(|_| a.volume.watch.tick());
+    a.volume.watch.stall_data();
     a.wait("the disk is given up", |s| s.disk == DiskState::Diskless);
     a.volume.recorded();
     let read: Option<Buffer> = answer.recv_timeout(Duration::from_secs(20)).unwrap();
