@@ -14,6 +14,7 @@ use crate::status::replicas::{self, Condition, condition};
 use crate::storage::kept;
 use crate::storage::placing::{self, Request};
 use crm_core::cib::{REPLICAS_MAX, Replica, Volume};
+use crm_core::lease::Lease;
 use crm_core::operation::{End, Relocation, Step, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::{DiskState, StatusReply};
@@ -46,6 +47,14 @@ fn is_user(status: &StatusReply, volume: &Volume, node: &str) -> bool {
     status.nodes.get(node).is_some_and(|line| line.alive)
         && volume.options.clients().all(|client| client != node && client != "all")
         && status.state.needs_device(&volume.name, node)
+}
+
+/// Returns whether a replica is about to stop serving, because the only writer has a good replica
+/// of its own. That writer's service is not in the way of a move.
+fn hands_over(status: &StatusReply, volume: &str, node: &str) -> bool {
+    let lease = status.state.leases.get(volume).filter(|lease| !lease.shared);
+    let writer = lease.and_then(Lease::writer);
+    writer.is_some_and(|writer| writer != node && good(status, volume, writer))
 }
 
 /// Returns whether a replica has nothing that could be saved.
@@ -310,7 +319,7 @@ pub(super) fn next(at: At<'_>, job: &Relocation) -> Next {
     let in_use =
         Refusal::new(Code::InUse, format!("{name} is in use on {}", from.node)).about(name);
     match (runner(&at.state().cib, name), at.job.progress.step) {
-        (_, Step::Copy) if !at.seen.idle => Next::Wait,
+        (_, Step::Copy) if !at.seen.idle || hands_over(status, name, &from.node) => Next::Wait,
         (Some(resource), Step::Copy) => move_away(at, resource).map_or_else(give_up, Next::Go),
         (None, Step::Copy) => Next::Go(at.to(Step::Move)),
         _ if at.age_ms() <= LEAVE_MS => Next::Wait,
