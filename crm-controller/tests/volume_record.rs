@@ -345,6 +345,21 @@ fn the_former_primary_is_heard_first_when_both_went_on_alone() {
     assert_eq!(alpha.happens(Event::Tick).1, vec![], "delta's record holds");
 }
 
+/// A heartbeat from the first moment of the cut can wait in a queue until the link is back.
+#[test]
+fn a_late_heartbeat_does_not_end_the_wait_for_the_former_primary() {
+    let (mut state, mut alpha) = taken_over();
+    let heard =
+        |session| Event::Peers([("delta".to_owned(), Peer { alive: true, session })].into());
+    alpha.happens(heard(7));
+    assert_eq!(alpha.happens(led(true)).1, vec![], "delta has not published anything yet");
+    let status = Box::new(NodeStatus { session: 8, ..NodeStatus::default() });
+    state.apply(Command::SyncNode { node: "delta".to_owned(), status });
+    alpha.step_ms = 100;
+    alpha.happens(heard(8));
+    assert_eq!(alpha.happens(Event::State(Arc::new(state))).1, vec![(2, set(&["alpha"]))]);
+}
+
 #[test]
 fn a_former_primary_that_says_nothing_is_not_waited_for_for_ever() {
     let (_, mut alpha) = taken_over();

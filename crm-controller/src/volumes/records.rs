@@ -32,8 +32,8 @@ pub(super) struct Records {
     /// Epochs that were proposed when the quorum was lost. They may or may not be in the log.
     floor: BTreeMap<String, u64>,
     /// Volumes that this node continued alone, each with the node that was their primary in the
-    /// log.
-    taken_from: BTreeMap<String, String>,
+    /// log, and its session there.
+    taken_from: BTreeMap<String, (String, u64)>,
     /// Volumes that this node continued alone, by a record of its own.
     alone: BTreeSet<String>,
 }
@@ -145,8 +145,8 @@ impl Records {
         }
         let floor = self.floor.get(volume).copied().unwrap_or_default();
         let epoch = record.epoch.max(floor) + 1;
-        match logged_primary(me, volume) {
-            Some(node) => self.taken_from.insert(volume.to_owned(), node),
+        match logged_primary(me, volume).map(|node| (me.logged_session(&node), node)) {
+            Some((session, node)) => self.taken_from.insert(volume.to_owned(), (node, session)),
             None => self.taken_from.remove(volume),
         };
         let record = VolumeRecord { epoch, in_sync };
@@ -195,14 +195,15 @@ impl Records {
     /// Checks whether this node has to wait for the former primary of a volume, after both nodes
     /// continued alone. If the former primary continued, so did its clients, so its record goes to
     /// the log first. The wait ends when that node has published its status (its records come
-    /// before that), or when the time is over.
+    /// before that), or when the time is over. A late heartbeat of its old session can make it look
+    /// online before.
     fn waits_for_primary(&self, cluster: &Cluster, volume: &str) -> bool {
         let me = &cluster.me;
         me.now_ms() < me.quorate_ms() + FORMER_PRIMARY_MS
-            && self
-                .taken_from
-                .get(volume)
-                .is_some_and(|node| cluster.alive(node) && !cluster.node_view(node).online)
+            && self.taken_from.get(volume).is_some_and(|(node, session)| {
+                let is_back = me.logged_session(node) != *session && cluster.node_view(node).online;
+                cluster.alive(node) && !is_back
+            })
     }
 
     /// Returns when that wait ends at the latest, if this node waits for a former primary.
