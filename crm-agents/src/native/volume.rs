@@ -371,7 +371,8 @@ fn stop(context: &Context, volume: &str) -> Result<i32, Failure> {
 /// resigns a moment after the last demotion. A replica that leaves before that is out of sync, and
 /// could not start the volume later without that server. Returns what runs here after the wait.
 fn outlast_server(context: &Context, volume: &str) -> Result<Instance, Refusal> {
-    let (begun, limit) = (Instant::now(), context.left().saturating_sub(RESERVE));
+    let (begun, left) = (Instant::now(), context.left());
+    let limit = left.saturating_sub(RESERVE).max(left / 2);
     let serves = |peer: &PeerStatus| peer.primary && peer.connection == Connection::Connected;
     let mut instance = Instance::of(context, volume, Duration::ZERO)?;
     while let Instance { replica: Some(replica), usage: Some(usage) } = &instance
