@@ -14,7 +14,6 @@ use crate::status::replicas::{self, Condition, condition};
 use crate::storage::kept;
 use crate::storage::placing::{self, Request};
 use crm_core::cib::{REPLICAS_MAX, Replica, Volume};
-use crm_core::lease::Lease;
 use crm_core::operation::{End, Relocation, Step, Task};
 use crm_core::refusal::{Code, Refusal};
 use crm_core::report::{DiskState, StatusReply};
@@ -49,12 +48,16 @@ fn is_user(status: &StatusReply, volume: &Volume, node: &str) -> bool {
         && status.state.needs_device(&volume.name, node)
 }
 
-/// Returns whether a replica is about to stop serving, because the only writer has a good replica
-/// of its own. That writer's service is not in the way of a move.
-fn hands_over(status: &StatusReply, volume: &str, node: &str) -> bool {
-    let lease = status.state.leases.get(volume).filter(|lease| !lease.shared);
-    let writer = lease.and_then(Lease::writer);
-    writer.is_some_and(|writer| writer != node && good(status, volume, writer))
+/// Returns whether the server of a volume with leases is changing. Its replica is not primary yet,
+/// or the one on `node` is about to give way to the only writer's own. No service has to move for
+/// that, and no replica leaves meanwhile.
+fn changes_server(status: &StatusReply, volume: &str, node: &str) -> bool {
+    let Some(lease) = status.state.leases.get(volume) else { return false };
+    let serves = |node: &str| is_primary(status, volume, node);
+    let is_good = |node: &str| good(status, volume, node);
+    let pulls = |writer: &String| !lease.shared && writer != node && is_good(writer);
+    lease.server.as_ref().is_some_and(|server| is_good(&server.node) && !serves(&server.node))
+        || serves(node) && lease.writer().is_some_and(pulls)
 }
 
 /// Returns whether a replica has nothing that could be saved.
@@ -300,6 +303,9 @@ pub(super) fn next(at: At<'_>, job: &Relocation) -> Next {
             at.end(End::Failed).because(Refusal::new(Code::Unavailable, why).remedy(remedy)),
         );
     }
+    if stays && changes_server(status, name, &from.node) {
+        return Next::Wait;
+    }
     if !stays || !(is_primary(status, name, &from.node) || is_user(status, volume, &from.node)) {
         // The demotion may be over while the services have yet to start elsewhere.
         if at.job.progress.step == Step::Move && !at.seen.idle && at.age_ms() <= LEAVE_MS {
@@ -319,7 +325,7 @@ pub(super) fn next(at: At<'_>, job: &Relocation) -> Next {
     let in_use =
         Refusal::new(Code::InUse, format!("{name} is in use on {}", from.node)).about(name);
     match (runner(&at.state().cib, name), at.job.progress.step) {
-        (_, Step::Copy) if !at.seen.idle || hands_over(status, name, &from.node) => Next::Wait,
+        (_, Step::Copy) if !at.seen.idle => Next::Wait,
         (Some(resource), Step::Copy) => move_away(at, resource).map_or_else(give_up, Next::Go),
         (None, Step::Copy) => Next::Go(at.to(Step::Move)),
         _ if at.age_ms() <= LEAVE_MS => Next::Wait,

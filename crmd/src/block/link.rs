@@ -26,9 +26,9 @@ pub(crate) struct Link {
 }
 
 /// Returns whether a request that was refused with this code can succeed without any change. A
-/// peer may be about to resign, and no later report need tell of that.
+/// peer may be about to resign or to be removed, and no later report need tell of that.
 pub(super) fn passes(code: &str) -> bool {
-    matches!(code, "busy" | "io" | "no-space" | "peer-primary")
+    matches!(code, "busy" | "io" | "no-space" | "peer-primary" | "peer-unknown")
 }
 
 impl Link {

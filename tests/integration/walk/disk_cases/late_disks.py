@@ -197,10 +197,44 @@ def worker_dies_during_a_slow_stop(o: Owner) -> None:
 @case("own")
 def clean_stop_keeps_both_replicas(o: Owner) -> None:
     """A volume with clients is stopped on all nodes at once. Each replica can start it again."""
-    run_everywhere(o, "alpha", MONITORS, FILES)
-    for _ in range(5):
+    run_everywhere(o, "alpha", MONITORS + " op stop timeout=5s", FILES)
+    for _ in range(8):
         until("the mount", lambda: is_mounted(o, "alpha"))
         o.must("seq 999 >/mnt/file && sync -f /mnt && crm resource stop fs --wait")
         o.must("crm resource stop r0-disks --wait")
         need_both_in_sync(o)
         o.must("crm resource start r0-disks && crm resource start fs")
+
+
+@case("own")
+def crmd_pauses_while_its_replica_takes_over(o: Owner) -> None:
+    """A replica moves to the writer, whose crmd pauses when it first fails to become the server."""
+    run_everywhere(o, "gamma", MONITORS, FILES)
+    until("the mount", lambda: is_mounted(o, "gamma"))
+    server = o.status()["state"]["leases"]["r0"]["server"]["node"]
+    crmd = o.cluster.daemons("gamma")["crmd"]
+    o.machines.spawn("gamma", "while seq 9 >>/mnt/log && sync /mnt/log; do sleep .02; done")
+    o.machines.spawn("gamma", f"""exec 3</var/log/crm-daemon.log
+        while ((SECONDS < 6)); do
+            read -r line <&3; [[ $line == *peer-primary* ]] || continue
+            kill -STOP {crmd}; sleep 2.5; kill -CONT {crmd}; break
+        done""")
+    need(o.cluster.works("beta", f"crm volume move r0 {server} gamma", 40), "the move does not end")
+    need(o.cluster.works("gamma", "seq 99 >/mnt/file && sync /mnt/file", 15), "a write waits")
+    need_no_failure(o)
+
+
+@case("own", only="directory")
+def reader_holds_up_a_move(o: Owner) -> None:
+    """The old node begins to read during the copy. The job does not pass that off as copying."""
+    o.filled("r0", "--option clients=gamma --option auto-promote=true")
+    o.must(f"mount {device('r0')} /mnt && seq 999 >/mnt/file && sync -f /mnt", "beta")
+    o.must("fsfreeze -f /data", "gamma")
+    o.machines.spawn("gamma", "sleep 4; fsfreeze -u /data")
+    o.must("crm --detach volume move r0 alpha gamma", "beta")
+    o.machines.spawn("alpha", f"exec 3<{device('r0')}; head -c 1 <&3;"
+                     " until test -e /tmp/end; do sleep .1; done")
+    need_replica(o, "gamma")
+    need(within(10, lambda: "moving resources" in o.must("crm job list")), "the job still copies")
+    o.must("touch /tmp/end")
+    until("the end of the move", lambda: "alpha" not in o.replicas("r0"))
