@@ -106,6 +106,8 @@ struct Alpha {
     failures: Vec<String>,
     /// Disks that were proposed to the log.
     disks: Vec<String>,
+    /// The records that it has last stored for its next daemon.
+    kept: BTreeMap<String, LocalRecord>,
     /// All proposals.
     proposed: Vec<Command>,
     /// The log here shows the status that alpha has published, so it is known to be complete.
@@ -120,6 +122,14 @@ impl Alpha {
     }
 
     fn with_records(state: &State, records: BTreeMap<String, LocalRecord>) -> Self {
+        let mut alpha = Self::without_quorum(state, records);
+        alpha.first = alpha.happens(led(true)).1;
+        alpha.happens(Event::State(Arc::new(state.clone())));
+        alpha
+    }
+
+    fn without_quorum(state: &State, records: BTreeMap<String, LocalRecord>) -> Self {
+        let kept = records.clone();
         let (me, session) = ("alpha".to_owned(), 1);
         let start = Start { me, session, records, dice: 0, now_ms: 0 };
         let controller = Controller::new(start);
@@ -135,12 +145,11 @@ impl Alpha {
             excluded: 0,
             failures,
             disks,
+            kept,
             proposed: Vec::new(),
             caught_up: true,
             step_ms: 60_000,
         };
-        alpha.happens(Event::State(Arc::new(state.clone())));
-        alpha.first = alpha.happens(led(true)).1;
         alpha.happens(Event::State(Arc::new(state.clone())));
         alpha
     }
@@ -165,6 +174,7 @@ impl Alpha {
                 Effect::DropPeers { peers, .. } => dropped.push(peers),
                 Effect::SetSession(_) => self.session = self.controller.own_status().session,
                 Effect::Run { spec, .. } => self.begun.push(*spec),
+                Effect::KeepRecords(kept) => self.kept = kept,
                 Effect::BeginVolume { .. } => self.holds += 1,
                 Effect::ExcludeVolume { .. } => self.excluded += 1,
                 Effect::Propose(command) => match *command {
@@ -228,7 +238,7 @@ fn what_a_primary_asked_is_forgotten_when_it_is_primary_no_more() {
 fn one_of_two_that_went_on_alone_is_believed_by_its_next_daemon() {
     let state = state(&["alpha", "delta"]);
     let record = VolumeRecord { epoch: 2, in_sync: set(&["alpha"]) };
-    let kept = LocalRecord { record, day0: state.cib.volumes[0].day0 };
+    let kept = LocalRecord { record, day0: state.cib.volumes[0].day0, taken_from: None };
     let mut alpha = Alpha::with_records(&state, BTreeMap::from([("r0".to_owned(), kept)]));
     // The local record holds until there is a quorum, and is then proposed at once.
     assert_eq!(alpha.first, vec![(2, set(&["alpha"]))]);
@@ -241,7 +251,7 @@ fn one_of_two_that_went_on_alone_is_believed_by_its_next_daemon() {
 fn a_local_record_from_before_a_rollback_is_dropped() {
     let state = state(&["alpha", "delta"]);
     let record = VolumeRecord { epoch: 2, in_sync: set(&["alpha"]) };
-    let kept = LocalRecord { record, day0: state.cib.volumes[0].day0 + 1 };
+    let kept = LocalRecord { record, day0: state.cib.volumes[0].day0 + 1, taken_from: None };
     let alpha = Alpha::with_records(&state, BTreeMap::from([("r0".to_owned(), kept)]));
     assert_eq!(alpha.first, vec![]);
 }
@@ -335,14 +345,30 @@ fn taken_over() -> (State, Alpha) {
     (state, alpha)
 }
 
-#[test]
-fn the_former_primary_is_heard_first_when_both_went_on_alone() {
-    let (mut state, mut alpha) = taken_over();
+/// Both nodes meet again, and delta has gone on too.
+#[track_caller]
+fn gives_way_to_delta(mut state: State, mut alpha: Alpha) {
     assert_eq!(alpha.happens(led(true)).1, vec![], "delta may have gone on, with the clients");
     let (volume, in_sync) = ("r0".to_owned(), set(&["delta"]));
     state.apply(Command::VolumeInSync { volume, epoch: 2, in_sync, day0: 0 });
     assert_eq!(alpha.happens(Event::State(Arc::new(state))).1, vec![]);
     assert_eq!(alpha.happens(Event::Tick).1, vec![], "delta's record holds");
+    assert_eq!(alpha.excluded, 0, "the users here can still flush what they have written");
+}
+
+#[test]
+fn the_former_primary_is_heard_first_when_both_went_on_alone() {
+    let (state, alpha) = taken_over();
+    gives_way_to_delta(state, alpha);
+}
+
+#[test]
+fn the_former_primary_is_heard_first_by_the_next_daemon_too() {
+    let (state, earlier) = taken_over();
+    let mut alpha = Alpha::without_quorum(&state, earlier.kept);
+    alpha.happens(led(false));
+    alpha.happens(seen(&["delta"], true));
+    gives_way_to_delta(state, alpha);
 }
 
 /// A heartbeat from the first moment of the cut can wait in a queue until the link is back.

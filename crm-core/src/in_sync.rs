@@ -21,6 +21,18 @@ pub struct LocalRecord {
     /// The first generation of its volume; 0 = an older build has made it.
     #[serde(default)]
     pub day0: u64,
+    /// The other node that the log had as the volume's primary when this record was made.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub taken_from: Option<FormerPrimary>,
+}
+
+/// The node that a volume was taken from without a quorum. It may have gone on too.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FormerPrimary {
+    /// Its name.
+    pub node: String,
+    /// Its session in the log at that time.
+    pub session: u64,
 }
 
 impl LocalRecord {
@@ -39,7 +51,7 @@ mod tests {
     #[test]
     fn the_record_of_an_older_build_counts_for_any_volume() {
         let old: LocalRecord = serde_json::from_str(r#"{"epoch":2,"in_sync":["a"]}"#).unwrap();
-        assert!(old.record.epoch == 2 && old.is_about(7));
+        assert!(old.record.epoch == 2 && old.is_about(7) && old.taken_from.is_none());
         let new = LocalRecord { day0: 7, ..old };
         assert!(new.is_about(7) && !new.is_about(8));
     }

@@ -14,7 +14,7 @@ use crate::cluster::Cluster;
 use crate::event::Effect;
 use crate::local_node::LocalNode;
 use crate::outbox::Outbox;
-use crm_core::store::{Command, LocalRecord, State, VolumeRecord};
+use crm_core::store::{Command, FormerPrimary, LocalRecord, State, VolumeRecord};
 use crm_quorum::mode::Mode;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,9 +31,6 @@ pub(super) struct Records {
     proposed: BTreeMap<String, u64>,
     /// Epochs that were proposed when the quorum was lost. They may or may not be in the log.
     floor: BTreeMap<String, u64>,
-    /// Volumes that this node continued alone, each with the node that was their primary in the
-    /// log, and its session there.
-    taken_from: BTreeMap<String, (String, u64)>,
     /// Volumes that this node continued alone, by a record of its own.
     alone: BTreeSet<String>,
 }
@@ -41,7 +38,7 @@ pub(super) struct Records {
 impl Records {
     /// Starts from the records that an earlier daemon kept.
     pub(super) fn new(local: BTreeMap<String, LocalRecord>) -> Self {
-        Self { local, ..Self::default() }
+        Self { alone: local.keys().cloned().collect(), local, ..Self::default() }
     }
 
     /// Forgets what was proposed for deleted volumes. A new one of the same name starts at epoch 1.
@@ -145,12 +142,11 @@ impl Records {
         }
         let floor = self.floor.get(volume).copied().unwrap_or_default();
         let epoch = record.epoch.max(floor) + 1;
-        match logged_primary(me, volume).map(|node| (me.logged_session(&node), node)) {
-            Some((session, node)) => self.taken_from.insert(volume.to_owned(), (node, session)),
-            None => self.taken_from.remove(volume),
-        };
+        let taken_from = logged_primary(me, volume)
+            .map(|node| FormerPrimary { session: me.logged_session(&node), node });
         let record = VolumeRecord { epoch, in_sync };
-        self.local.insert(volume.to_owned(), LocalRecord { record, day0: day0(me, volume) });
+        let local = LocalRecord { record, day0: day0(me, volume), taken_from };
+        self.local.insert(volume.to_owned(), local);
         self.alone.insert(volume.to_owned());
         self.keep(out);
         true
@@ -176,7 +172,6 @@ impl Records {
             let VolumeRecord { epoch, in_sync } = local.record;
             if is_stale {
                 self.local.remove(&volume);
-                self.taken_from.remove(&volume);
             } else if self.waits_for_primary(cluster, &volume) {
                 all = false;
             } else if self.proposed.get(&volume) != Some(&epoch) {
@@ -199,8 +194,9 @@ impl Records {
     /// online before.
     fn waits_for_primary(&self, cluster: &Cluster, volume: &str) -> bool {
         let me = &cluster.me;
+        let former = self.local.get(volume).and_then(|local| local.taken_from.as_ref());
         me.now_ms() < me.quorate_ms() + FORMER_PRIMARY_MS
-            && self.taken_from.get(volume).is_some_and(|(node, session)| {
+            && former.is_some_and(|FormerPrimary { node, session }| {
                 let is_back = me.logged_session(node) != *session && cluster.node_view(node).online;
                 cluster.alive(node) && !is_back
             })

@@ -41,7 +41,7 @@ use commit::add_node;
 use std::collections::BTreeMap;
 
 pub use crate::cib::Revision;
-pub use crate::in_sync::{LocalRecord, VolumeRecord};
+pub use crate::in_sync::{FormerPrimary, LocalRecord, VolumeRecord};
 pub use crate::names::plain_name;
 pub use checkpoints::{BEHIND_PREFIX, LEVEL_OF_CHECKPOINTS};
 pub use command::{Command, Edit, JobEntry, Outcome, TrialStep};
