@@ -72,19 +72,21 @@ fn offer_promotions(document: &mut Document, plan: &Plan) {
     let index = Index::of(&document.cib);
     let volumes: BTreeMap<_, _> =
         document.cib.volumes.iter().map(|v| (v.name.as_str(), v)).collect();
-    for started in plan.placements.iter().filter(|p| p.role == Role::Unpromoted && p.now.is_empty())
-    {
+    let is_promotable = |role| matches!(role, Role::Unpromoted | Role::Promoted);
+    for started in plan.placements.iter().filter(|p| is_promotable(p.role) && p.now.is_empty()) {
         let (id, Some(node)) = (&started.instance.resource, &started.node) else { continue };
         let volume = index
             .primitive(&document.cib, id)
             .and_then(|p| volume_of(&p.agent.to_string(), |name| p.params.get(name)));
-        if volume
-            .and_then(|name| volumes.get(name))
-            .is_none_or(|v| v.near().any(|r| r.node == *node))
-        {
-            let attributes = &mut document.status.nodes.entry(node.clone()).or_default().attrs;
-            attributes.entry(format!("master-{id}")).or_insert_with(|| "1".to_owned());
-        }
+        let score = match volume.and_then(|name| volumes.get(name)) {
+            Some(volume) if volume.near().all(|replica| replica.node != *node) => {
+                // A client can be promoted too, but a replica comes first.
+                if volume.is_attached(node) { "0" } else { continue }
+            }
+            Some(_) | None => "1",
+        };
+        let attributes = &mut document.status.nodes.entry(node.clone()).or_default().attrs;
+        attributes.entry(format!("master-{id}")).or_insert_with(|| score.to_owned());
     }
 }
 

@@ -188,15 +188,17 @@ fn a_move_that_fails_leaves_no_location_and_one_that_lasts_too_long_does() {
 
 #[test]
 fn of_a_promotable_clone_the_promoted_instance_moves_to_where_its_agent_allows_it() {
+    let volume = "volume r0 size=1GiB replica=alpha:/a replica=delta:/d\n\
+        primitive disk ocf:linbit:drbd params drbd_resource=r0";
+    moves_only_to_a_score(volume, "delta (Unpromoted): no promotion score allows it");
+    moves_only_to_a_score("primitive disk Dummy", "sets no promotion score there");
+}
+
+#[track_caller]
+fn moves_only_to_a_score(disk: &str, refusal: &str) {
     let mut bed = Bed::new();
-    let text = "\
-property stonith-enabled=false
-volume r0 size=1GiB replica=alpha:/a replica=delta:/d
-primitive disk ocf:linbit:drbd params drbd_resource=r0
-ms ms_disk disk
-commit
-";
-    let file = Scratch::new("promotable.crm", text);
+    let text = format!("property stonith-enabled=false\n{disk}\nms ms_disk disk\ncommit\n");
+    let file = Scratch::new("promotable.crm", &text);
     assert_eq!(bed.crm(&["configure", "-f", &file.path()]).0, 0);
     bed.runs("alpha", "disk", Role::Promoted);
     bed.runs("delta", "disk", Role::Started);
@@ -207,7 +209,7 @@ commit
     rate(&mut bed, "alpha");
     let before = bed.state.clone();
     let (code, _, said) = crm(&mut bed, "move disk delta");
-    assert!(code == 1 && said.contains("sets no promotion score there"), "{said}");
+    assert!(code == 1 && said.contains(refusal), "{said}");
     assert!(bed.state == before);
     rate(&mut bed, "delta");
     bed.later =

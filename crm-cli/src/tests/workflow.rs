@@ -277,3 +277,19 @@ fn an_import_names_what_a_volume_lacks_and_refuses_an_outdated_disk() {
         assert!(said.contains(words), "{said}");
     }
 }
+
+#[test]
+fn a_plan_promotes_a_new_volume_once_and_a_client_only_by_a_location() {
+    let volume = "node alpha\nnode beta\nnode delta\nproperty stonith-enabled=false\n\
+        volume r0 size=1GiB replica=beta:/b replica=delta:/d clients=all\n\
+        primitive disk ocf:crm:volume params volume=r0\nms disks disk\n";
+    let location = |node| format!("location l disks role=Master 100: {node}\n");
+    for (location, node) in
+        [(String::new(), "beta"), (location("alpha"), "alpha"), (location("delta"), "delta")]
+    {
+        let file = Scratch::new("client.crm", &format!("{volume}{location}"));
+        let said = crm(&mut Bed::new(), 2, &format!("plan --offline {}", file.path()));
+        let promotions = Vec::from_iter(said.lines().filter(|line| line.contains("Promoted")));
+        assert!(matches!(promotions[..], [only] if only.contains(node)), "{said}");
+    }
+}

@@ -99,7 +99,25 @@ impl<'a> Model<'a> {
         if self.current_role(instance) != Role::Promoted && self.lacks_a_replica(instance) {
             own = own.min(Score::new(WITHOUT_A_PEER));
         }
-        self.with_promoted_locations(own, clone, instance, node)
+        let located = self.with_promoted_locations(own, clone, instance, node);
+        // A replica without a score may lack data, so no location puts it before one that has it.
+        let gives_way = own < Score::ZERO && self.is_replica(instance) && self.has_candidate(clone);
+        if gives_way { located.min(own) } else { located }
+    }
+
+    /// Returns whether an instance runs where both its score and the locations allow a promotion.
+    fn has_candidate(&self, clone: RscIx) -> bool {
+        let allows = |instance: RscIx, node: NodeIx| {
+            self.nodes[node].available()
+                && self.promotion_score(instance, node).is_some_and(|own| {
+                    own.min(self.with_promoted_locations(own, clone, instance, node)) >= Score::ZERO
+                })
+        };
+        self.rscs[clone].children.iter().any(|instance| {
+            let leaves = self.leaves(*instance);
+            let mut active = leaves.iter().flat_map(|leaf| &self.rscs[*leaf].active);
+            active.any(|seen| allows(*instance, seen.node))
+        })
     }
 
     /// Returns whether an instance manages a volume that has a near replica on an offline node.

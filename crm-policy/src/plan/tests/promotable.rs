@@ -82,6 +82,64 @@ fn location_for_the_promoted_role_suffices_without_the_agents_word() {
     assert_eq!(world.running("alpha"), names(&["d"]));
 }
 
+/// Returns a volume that is promoted on alpha, and has just got a location for that role.
+fn preferring(node: &str, score: Score) -> World {
+    let mut world = World::new(&["alpha", "delta"], follows_promoted());
+    world.settle();
+    locate_primary(&mut world, node, score);
+    world
+}
+
+fn locate_primary(world: &mut World, node: &str, score: Score) {
+    world.cib.constraints.push(Constraint::Location(Location {
+        id: format!("primary-on-{node}"),
+        target: LocationTarget::Resource("ms_drbd_nfs".into()),
+        score,
+        node: node.into(),
+        role: Some(Role::Promoted),
+        ..Location::default()
+    }));
+}
+
+#[test]
+fn a_location_keeps_a_primary_without_a_score_if_no_other_may_be_promoted() {
+    let mut world = preferring("alpha", Score::new(100));
+    locate_primary(&mut world, "delta", Score::NEG_INF);
+    world.status.nodes.get_mut("alpha").unwrap().attrs.clear();
+    assert_eq!(world.plan().actions, []);
+}
+
+#[test]
+fn a_location_keeps_no_primary_that_has_lost_its_score() {
+    let mut world = preferring("alpha", Score::INF);
+    world.status.nodes.get_mut("alpha").unwrap().attrs.clear();
+    let plan = world.plan();
+    world.execute(&plan);
+    assert!(world.running("delta").contains("drbd_nfs!"), "{:?}", plan.summary);
+}
+
+/// Its node then decides by the in-sync record.
+#[test]
+fn a_location_promotes_a_replica_if_none_has_a_score() {
+    let mut world = preferring("delta", Score::new(100));
+    world.status.nodes.values_mut().for_each(|node| node.attrs.clear());
+    let plan = world.plan();
+    world.execute(&plan);
+    assert!(world.running("delta").contains("drbd_nfs!"), "{:?}", plan.summary);
+}
+
+#[test]
+fn a_location_leaves_the_primary_alone_until_its_replica_has_a_score() {
+    for score in [Score::new(20_000), Score::INF] {
+        let mut world = preferring("delta", score);
+        let scores = std::mem::take(&mut world.status.nodes.get_mut("delta").unwrap().attrs);
+        assert_eq!(world.plan().actions, [], "delta still resyncs");
+        world.status.nodes.get_mut("delta").unwrap().attrs = scores;
+        world.settle();
+        assert_eq!(world.running("delta"), names(&["drbd_nfs!", "fs_nfs", "nfs", "vip"]));
+    }
+}
+
 #[test]
 fn without_the_agents_word_nothing_is_promoted_even_by_a_mandatory_role_colocation() {
     let mut world = World::new(&["alpha", "delta"], seed(true));
