@@ -123,12 +123,16 @@ fn a_node_without_a_secret_cannot_take_over() {
     says(&mut bed, "safe delta", 1, "this stops web\n  alpha lacks the secret /etc/key\n");
 }
 
+fn fill_state_disk(bed: &mut Bed, node: &str) {
+    let full = r#"[{"kind":"data-full","name":"/var/lib/crm","since_ms":1}]"#;
+    let attrs = &mut bed.state.status.nodes.get_mut(node).unwrap().attrs;
+    attrs.insert("#findings".to_owned(), full.to_owned());
+}
+
 #[test]
 fn a_node_without_room_for_its_state_cannot_take_over() {
     let mut bed = bed(WEB);
-    let full = r#"[{"kind":"data-full","name":"/var/lib/crm","since_ms":1}]"#;
-    let attrs = &mut bed.state.status.nodes.get_mut("alpha").unwrap().attrs;
-    attrs.insert("#findings".to_owned(), full.to_owned());
+    fill_state_disk(&mut bed, "alpha");
     says(&mut bed, "safe delta", 1, "this stops web\n  /var/lib/crm on alpha is full\n");
     says(&mut bed, "safe alpha", 0, "alpha stops: safe");
 }
@@ -177,20 +181,40 @@ fn capacity_counts() {
     says(&mut bed(text), "safe delta", 1, "delta stops: NOT SAFE, this stops web");
 }
 
-#[test]
-fn a_volume_needs_another_good_copy() {
-    let volume = "volume r0 size=1GiB replica=alpha:/a replica=delta:/d\n\
-        primitive disk ocf:linbit:drbd params drbd_resource=r0\nms disks disk\n";
-    let mut bed = bed(&format!("{WEB}{volume}"));
+/// Returns a cluster whose resource `disks` is promoted on alpha, and may be promoted on delta.
+fn promoted_on_alpha(text: &str) -> Bed {
+    let mut bed = bed(&format!("{WEB}{text}"));
     for (node, role) in [("alpha", Role::Promoted), ("delta", Role::Started)] {
         bed.runs(node, "disk", role);
         let attrs = &mut bed.state.status.nodes.get_mut(node).unwrap().attrs;
         attrs.insert("master-disk".to_owned(), "10000".to_owned());
     }
-    says(&mut bed, "safe alpha", 1, "this stops disks\n  volume r0: delta is not up to date");
-    let in_sync = ["alpha", "delta"].map(str::to_owned).into();
-    bed.state.apply(Command::VolumeInSync { volume: "r0".to_owned(), epoch: 2, in_sync, day0: 0 });
-    says(&mut bed, "safe", 0, "alpha fails: safe");
+    bed
+}
+
+const PREFERS_DELTA: &str = "location home disks role=Master 100: delta\n";
+
+#[test]
+fn a_volume_needs_another_good_copy() {
+    let volume = "volume r0 size=1GiB replica=alpha:/a replica=delta:/d\n\
+        primitive disk ocf:linbit:drbd params drbd_resource=r0\nms disks disk\n";
+    for location in ["", PREFERS_DELTA] {
+        let mut bed = promoted_on_alpha(&format!("{volume}{location}"));
+        says(&mut bed, "safe alpha", 1, "this stops disks\n  volume r0: delta is not up to date");
+        let in_sync = ["alpha", "delta"].map(str::to_owned).into();
+        let volume = "r0".to_owned();
+        bed.state.apply(Command::VolumeInSync { volume, epoch: 2, in_sync, day0: 0 });
+        says(&mut bed, "safe", 0, "alpha fails: safe");
+    }
+}
+
+#[test]
+fn a_location_promotes_nothing_on_a_node_without_room_for_its_state() {
+    let clone = "primitive disk Dummy\nms disks disk\n";
+    let mut bed = promoted_on_alpha(&format!("{clone}{PREFERS_DELTA}"));
+    says(&mut bed, "safe alpha", 0, "alpha stops: safe");
+    fill_state_disk(&mut bed, "delta");
+    says(&mut bed, "safe alpha", 1, "this stops disks\n  /var/lib/crm on delta is full\n");
 }
 
 #[test]

@@ -148,6 +148,11 @@ fn fail_start(node: &mut NodeStatus, prim: &Prim<'_>, now_ms: u64) {
     history.last_failure_ms = now_ms;
 }
 
+/// Sets a promotion score that no location outweighs.
+fn forbid_promotion(node: &mut NodeStatus, primitive: &str) {
+    node.attrs.insert(format!("master-{primitive}"), "-INFINITY".to_owned());
+}
+
 /// The planner's input without some members.
 struct Without {
     situation: Situation,
@@ -349,9 +354,7 @@ impl<'p> Safety<'p> {
             for (part, prim) in parts(self.picture) {
                 match prim.role_on(node) {
                     None => fail_start(observed, prim, reply.now_ms),
-                    Some(Role::Unpromoted) => {
-                        observed.attrs.remove(&format!("master-{}", prim.primitive.id));
-                    }
+                    Some(Role::Unpromoted) => forbid_promotion(observed, &prim.primitive.id),
                     Some(_) => continue,
                 }
                 let text = format!("{} on {node} is full", full.name);
@@ -366,8 +369,7 @@ impl<'p> Safety<'p> {
         for primitive in parts(self.picture).map(|(_, prim)| &prim.primitive) {
             if volume_of(&primitive.agent.to_string(), |n| primitive.params.get(n)) == Some(volume)
             {
-                let score = format!("master-{}", primitive.id);
-                status.nodes.values_mut().for_each(|node| drop(node.attrs.remove(&score)));
+                status.nodes.values_mut().for_each(|node| forbid_promotion(node, &primitive.id));
             }
             for node in status.nodes.values_mut() {
                 let disks = primitive.disks().filter(|disk| *disk == volume);
