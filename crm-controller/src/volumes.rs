@@ -568,7 +568,9 @@ impl Volumes {
             "CRM_meta_lost_peers".to_owned(),
             lost.iter().cloned().collect::<Vec<_>>().join(" "),
         );
-        if lost.is_disjoint(&record.in_sync) && progress == Progress::Reached {
+        let are_left_behind = lost.is_disjoint(&record.in_sync)
+            && (lost.is_empty() || self.records.is_settled(me, &volume));
+        if are_left_behind && progress == Progress::Reached {
             return Ok(Some(order));
         }
         self.held.push(Held { order, volume, without: lost });

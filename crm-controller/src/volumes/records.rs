@@ -5,8 +5,8 @@
 //! 1. **One change is under way per volume.** The next one builds on its outcome.
 //! 2. **A change is in force when the log has it, or, on a node that continues alone, when it is on
 //!    this node's disk.** Such a node leaves only peers behind that are gone.
-//! 3. **A local record has a higher epoch than any that this daemon has proposed.** A proposal from
-//!    before the loss of the quorum may still be in the log, and must not replace it.
+//! 3. **A record is in force only if no proposal of this node can replace it.** One from before the
+//!    loss of the quorum, or from an earlier daemon, may be in the log without being known here.
 //! 4. **A local record counts only for the volume that it was made for**, not after a rollback.
 
 use super::replicas::{Replicas, day0, logged_primary};
@@ -14,6 +14,7 @@ use crate::cluster::Cluster;
 use crate::event::Effect;
 use crate::local_node::LocalNode;
 use crate::outbox::Outbox;
+use crm_core::cib::Volume;
 use crm_core::store::{Command, FormerPrimary, LocalRecord, State, VolumeRecord};
 use crm_quorum::mode::Mode;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,6 +32,8 @@ pub(super) struct Records {
     proposed: BTreeMap<String, u64>,
     /// Epochs that were proposed when the quorum was lost. They may or may not be in the log.
     floor: BTreeMap<String, u64>,
+    /// This daemon has had the whole log once, and so all that an earlier one has proposed.
+    has_read_log: bool,
     /// Volumes that this node continued alone, by a record of its own.
     alone: BTreeSet<String>,
 }
@@ -44,6 +47,7 @@ impl Records {
     /// Forgets what was proposed for deleted volumes. A new one of the same name starts at epoch 1.
     pub(super) fn forget_deleted(&mut self, is_same: impl Fn(&str) -> bool) {
         self.proposed.retain(|volume, _| is_same(volume));
+        self.floor.retain(|volume, _| is_same(volume));
     }
 
     /// Notes that the replica here is not primary.
@@ -118,7 +122,8 @@ impl Records {
         if self.proposed.get(volume).is_some_and(|proposed| *proposed > record.epoch) {
             return false; // a change is pending: its outcome is not known before it has arrived
         }
-        if record.in_sync == in_sync {
+        let is_settled = self.is_settled(me, volume);
+        if record.in_sync == in_sync && is_settled {
             return true;
         }
         if me.quorate() {
@@ -132,16 +137,14 @@ impl Records {
             });
             return false;
         }
-        let leaves = |node: &&String| !in_sync.contains(*node);
-        let unclean =
-            record.in_sync.iter().filter(leaves).any(|node| !cluster.node_view(node).clean);
+        let named = if is_settled { record.in_sync } else { &record.in_sync | &near(me, volume) };
+        let unclean = named.difference(&in_sync).any(|node| !cluster.node_view(node).clean);
         if me.mode() != Mode::Alone || unclean {
             // A peer that may be alive could be promoted with the data that it has. It is left
             // behind only when it is confirmed off.
             return false;
         }
-        let floor = self.floor.get(volume).copied().unwrap_or_default();
-        let epoch = record.epoch.max(floor) + 1;
+        let epoch = record.epoch.max(self.last_proposed(me, volume)) + 1;
         let taken_from = logged_primary(me, volume)
             .map(|node| FormerPrimary { session: me.logged_session(&node), node });
         let record = VolumeRecord { epoch, in_sync };
@@ -152,10 +155,27 @@ impl Records {
         true
     }
 
+    /// Checks that no proposal of this node can replace the newest record.
+    pub(super) fn is_settled(&self, me: &LocalNode, volume: &str) -> bool {
+        self.last_proposed(me, volume) <= self.newest(me, volume).map_or(0, |record| record.epoch)
+    }
+
+    /// Returns the highest epoch that this node may have proposed.
+    fn last_proposed(&self, me: &LocalNode, volume: &str) -> u64 {
+        let own = self.floor.get(volume).max(self.proposed.get(volume));
+        own.copied().unwrap_or_else(|| {
+            // An earlier daemon may have proposed to add a replica that the record lacks.
+            let logged = me.state().volumes.get(volume).filter(|_| !self.has_read_log);
+            let open = logged.filter(|record| !record.in_sync.is_superset(&near(me, volume)));
+            open.map_or(0, |record| record.epoch + 1)
+        })
+    }
+
     /// With a quorum, proposes the records that were made without one, and drops those that are not
     /// newer than the log. Returns false when a record has to wait.
     pub(super) fn publish(&mut self, cluster: &Cluster, out: &mut Outbox) -> bool {
         let me = &cluster.me;
+        self.has_read_log |= me.is_caught_up();
         if !me.quorate() {
             // What was proposed may be lost. It is proposed again when there is a quorum.
             for (volume, epoch) in std::mem::take(&mut self.proposed) {
@@ -213,4 +233,10 @@ impl Records {
     fn keep(&mut self, out: &mut Outbox) {
         out.push(Effect::KeepRecords(self.local.clone()));
     }
+}
+
+/// Returns the nodes whose replicas of a volume can be in sync.
+fn near(me: &LocalNode, volume: &str) -> BTreeSet<String> {
+    let replicas = me.volume(volume).into_iter().flat_map(Volume::near);
+    replicas.map(|replica| replica.node.clone()).collect()
 }

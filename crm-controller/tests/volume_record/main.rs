@@ -271,6 +271,90 @@ fn news_of_one_peer_does_not_answer_the_question_about_another() {
     assert_eq!(dropped, vec![set(&["delta"])]);
 }
 
+const THREE: &[&str] = &["alpha", "delta", "gamma"];
+
+/// Returns a cluster whose record lacks delta, and alpha as the primary that resyncs it. Other
+/// members have only a vote.
+fn resyncing(members: &[&str]) -> (State, Alpha) {
+    let mut state = state(members);
+    Arc::make_mut(&mut state.cib).volumes[0].replicas.truncate(2);
+    state.apply(record(2, set(&["alpha"])));
+    let mut alpha = Alpha::new(&state);
+    alpha.happens(seen(&[], true));
+    (state, alpha)
+}
+
+/// The resync ends, and alpha does not hear what becomes of its proposal.
+fn propose_delta(alpha: &mut Alpha) {
+    let resynced = Event::Resynced { volume: "r0".to_owned(), peers: set(&["delta"]) };
+    assert_eq!(alpha.happens(resynced).1, [(3, set(&["alpha", "delta"]))]);
+}
+
+/// Alpha loses the quorum and delta. Returns the peers that it leaves behind.
+fn cut_off(alpha: &mut Alpha) -> Vec<BTreeSet<String>> {
+    alpha.happens(led(false));
+    alpha.happens(seen(&["delta"], true));
+    alpha.happens(lost(&["delta"])).0
+}
+
+#[test]
+fn the_target_of_a_resync_is_left_behind_without_a_quorum() {
+    assert_eq!(cut_off(&mut resyncing(THREE).1), [set(&["delta"])]);
+}
+
+/// The others may have that proposal, and promote delta.
+#[test]
+fn a_peer_that_was_proposed_is_left_behind_only_through_the_log() {
+    for has_arrived in [false, true] {
+        let (mut state, mut alpha) = resyncing(THREE);
+        propose_delta(&mut alpha);
+        assert_eq!(cut_off(&mut alpha), []);
+        assert_eq!(alpha.happens(led(true)), (vec![], vec![(3, set(&["alpha"]))]));
+        if has_arrived {
+            state.apply(record(3, set(&["alpha", "delta"])));
+            let said = alpha.happens(Event::State(Arc::new(state.clone())));
+            assert_eq!(said, (vec![], vec![(4, set(&["alpha"]))]));
+        }
+        state.apply(record(3 + u64::from(has_arrived), set(&["alpha"])));
+        assert_eq!(alpha.happens(Event::State(Arc::new(state))).0, [set(&["delta"])]);
+    }
+}
+
+#[test]
+fn a_promotion_waits_for_the_outcome_of_a_proposal_of_its_lost_peer() {
+    let (mut state, mut alpha) = resyncing(THREE);
+    propose_delta(&mut alpha);
+    alpha.happens(seen(&["delta"], false));
+    promote(&mut alpha);
+    state.apply(record(3, set(&["alpha", "delta"])));
+    alpha.step_ms = 10;
+    assert_eq!(alpha.happens(Event::State(Arc::new(state.clone()))).1, [(4, set(&["alpha"]))]);
+    assert_eq!(alpha.begun, []);
+    state.apply(record(4, set(&["alpha"])));
+    alpha.happens(Event::State(Arc::new(state)));
+    assert_eq!(Vec::from_iter(alpha.begun.iter().map(|spec| &*spec.op)), ["promote"]);
+}
+
+#[test]
+fn a_new_daemon_allows_for_a_proposal_of_the_one_before() {
+    let (state, _) = resyncing(THREE);
+    assert_eq!(cut_off(&mut Alpha::without_quorum(&state, BTreeMap::new())), []);
+}
+
+#[test]
+fn a_node_that_goes_on_alone_outbids_the_proposal_that_it_has_not_seen() {
+    let (mut state, mut alpha) = resyncing(&["alpha", "delta"]);
+    for (name, value) in [("no-quorum-policy", "ignore"), ("stonith-enabled", "false")] {
+        Arc::make_mut(&mut state.cib).properties.set(name, value);
+    }
+    alpha.happens(Event::State(Arc::new(state.clone())));
+    propose_delta(&mut alpha);
+    for mut alpha in [alpha, Alpha::without_quorum(&state, BTreeMap::new())] {
+        assert_eq!(cut_off(&mut alpha), [set(&["delta"])]);
+        assert_eq!(alpha.happens(led(true)).1, [(4, set(&["alpha"]))]);
+    }
+}
+
 /// The promotion score of alpha's replica.
 fn score(alpha: &Alpha) -> Option<&str> {
     alpha.controller.own_status().attrs.get("master-drbd").map(String::as_str)
