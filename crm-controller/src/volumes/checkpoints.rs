@@ -65,7 +65,9 @@ impl Replica {
         }
         let (day0, record) = (me.volume(volume)?.day0, me.state().volumes.get(volume)?);
         let checkpoint = Checkpoint { number, day0, epoch: record.epoch };
-        (records.may_record(me, replicas, volume, &record.in_sync)
+        // What this node wrote alone counts only once the log has taken its record, not a rival's.
+        (records.get(me, volume).epoch == record.epoch
+            && records.may_record(me, replicas, volume, &record.in_sync)
             && self.proposed != Some(checkpoint))
         .then_some(checkpoint)
     }

@@ -958,6 +958,21 @@ impl Alpha {
     }
 }
 
+/// The winner would else be below the log's checkpoint, and count as restored.
+#[test]
+fn a_checkpoint_that_was_made_alone_waits_for_its_record() {
+    let (mut state, mut alpha) = taken_over();
+    state.level = 5;
+    alpha.happens(Event::State(Arc::new(state.clone())));
+    alpha.step_ms = 1000;
+    alpha.happens(at(6, seen(&["delta"], true)));
+    alpha.happens(led(true));
+    assert!(alpha.checkpoints().is_empty(), "delta may have gone on too");
+    state.apply(record(2, set(&["alpha"])));
+    alpha.happens(Event::State(Arc::new(state)));
+    assert_eq!(alpha.checkpoints(), [[6]]);
+}
+
 #[test]
 fn a_restored_replica_that_boots_alone_is_not_used_until_it_is_resynced() {
     let mut state = state_at(9);
