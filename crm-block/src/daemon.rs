@@ -50,6 +50,8 @@ struct Entry {
     serial: Mutex<()>,
     spec: Mutex<VolumeSpec>,
     live: Mutex<Option<Arc<Volume>>>,
+    /// Held from before the first report of a replica that starts until it is in `live`.
+    starting: Mutex<()>,
     front: Mutex<Option<Box<dyn Front>>>,
     /// Why the volume is down although it should be up.
     problem: Mutex<Option<String>>,
@@ -175,6 +177,7 @@ impl Daemon {
             serial: Mutex::new(()),
             spec: Mutex::new(spec.clone()),
             live: Mutex::new(None),
+            starting: Mutex::new(()),
             front: Mutex::new(None),
             problem: Mutex::new(None),
             revival: Mutex::default(),
@@ -212,6 +215,8 @@ impl Daemon {
 
     fn live(&self, name: &str) -> Result<(Arc<Entry>, Arc<Volume>), Refused> {
         let entry = self.entry(name)?;
+        // The request may be the answer to the first report, and is not sent again.
+        drop(lock(&entry.starting));
         let live = lock(&entry.live).clone();
         let live =
             live.ok_or_else(|| Refused::new("invalid", format!("volume `{name}` is down")))?;
@@ -243,11 +248,13 @@ impl Daemon {
             return Err(Refused::new("unknown-volume", why));
         }
         let attached = attach::open(&self.places, &spec).and_then(|attachment| {
-            Volume::attach(spec.clone(), &self.places, attachment, self.bus())
+            let _starting = lock(&entry.starting);
+            let volume = Volume::attach(spec.clone(), &self.places, attachment, self.bus())?;
+            *lock(&entry.live) = Some(Arc::clone(&volume));
+            Ok(volume)
         });
         self.note_problem(entry, &spec, attached.as_ref().err().map(|no| no.why.clone()));
         let volume = attached?;
-        *lock(&entry.live) = Some(Arc::clone(&volume));
         if self.places.memory(&spec.name).renewed != 0 {
             volume.wait_for_metadata()?;
             self.places.remember(&spec.name, |memory| memory.renewed = 0)?;

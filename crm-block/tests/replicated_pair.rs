@@ -47,7 +47,8 @@ fn able() -> bool {
     able
 }
 
-const TESTS: [common::Test; 11] = [
+const TESTS: [common::Test; 12] = [
+    ("a_first_report_can_be_answered_at_once", a_first_report_can_be_answered_at_once),
     ("the_released_build_is_a_peer_until_its_upgrade", the_released_build_is_a_peer),
     ("a_primary_tries_a_silent_peer_less_often", a_primary_tries_a_silent_peer_less_often),
     ("a_worker_that_hangs_is_replaced", a_worker_that_hangs_is_replaced),
@@ -486,6 +487,32 @@ fn a_port_is_free_when_its_last_volume_is_down() {
             daemon.must(&Request::Down { volume: name.into() });
         }
         assert!(is_free());
+    }
+}
+
+/// The control plane does so, and sends no order again that was refused for a volume that is down.
+fn a_first_report_can_be_answered_at_once() {
+    let dir = tempfile::tempdir_in("/var/tmp").unwrap();
+    let spec = specs(dir.path(), &format!("{}/dev", dir.path().display())).remove(1);
+    let daemon = Daemon::start(&dir.path().join("b"));
+    daemon.must(&Request::Define(Box::new(spec)));
+    let is_up = |line: &str| matches!(serde_json::from_str(line).unwrap(), Event::Changed(status) if status.up);
+    for round in 0..100 {
+        daemon.must(&Request::Down { volume: "v".into() });
+        let (mut watcher, mut orders) = (daemon.socket(), daemon.socket());
+        watcher.set_read_timeout(Some(LIMIT)).unwrap();
+        watcher.write_all(b"\"Watch\"\n").unwrap();
+        let mut events = BufReader::new(watcher).lines().map(Result::unwrap);
+        events.next().unwrap();
+        let begin = serde_json::to_string(&Request::Begin { volume: "v".into() }).unwrap() + "\n";
+        let mut reply = String::new();
+        std::thread::scope(|scope| {
+            scope.spawn(|| daemon.must(&Request::Up { volume: "v".into() }));
+            assert!(events.any(|line| is_up(&line)));
+            orders.write_all(begin.as_bytes()).unwrap();
+            BufReader::new(orders).read_line(&mut reply).unwrap();
+        });
+        assert_eq!(serde_json::from_str::<Reply>(&reply).unwrap(), Reply::Ok, "round {round}");
     }
 }
 
