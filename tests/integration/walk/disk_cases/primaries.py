@@ -1,0 +1,53 @@
+"""The replica with the data that counts has to stay the primary, and to become it again."""
+import time
+
+from kit import status as st
+from kit.host import until, within
+
+from .case import case
+from .divergence import need_kept, write
+from .own_writes import become_pair
+from .owner import Owner, need
+
+
+@case("own")
+def winner_starts_again(o: Owner) -> None:
+    """In a split brain, the side that took over writes for longer, and its crmd restarts."""
+    o.filled("r0")
+    o.manage("r0", "beta")
+    become_pair(o)
+    o.insist("crm configure property no-quorum-policy=ignore")
+    o.rest()
+    # Alpha has founded the cluster and leads it, so its proposals tend to come first.
+    o.machines.cable("beta", False)
+    ours = write(o, "r0", "beta")
+    # A primary makes a checkpoint each second at most.
+    for _ in range(5):
+        theirs = write(o, "r0", "alpha")
+        time.sleep(1)
+    o.cluster.signal("alpha", "KILL", [o.cluster.daemons("alpha")["crmd"]])
+    o.status()
+    o.machines.cable("beta", True)
+    until("the split brain", lambda: "split brain" in o.do("crm volume status r0").text)
+    o.rest()
+    need(st.in_sync(o.status(), "r0") == {"beta"}, "the side with the clients has lost")
+    o.must("crm resource stop r0-disks --wait")
+    o.must("crm resource start r0-disks")
+    need(within(30, lambda: o.has_device("r0", "beta")), "the winner is not promoted again")
+    need_kept(o, ours, theirs)
+
+
+@case("own")
+def preferred_replica_resyncs(o: Owner) -> None:
+    """A location for the promoted role names a replica that does not have the data yet."""
+    data = o.filled("r0")
+    o.manage("r0")
+    o.must("crm configure property resync-rate=256KiB")
+    o.insist("crm volume invalidate r0", "beta")
+    until("the resync", lambda: st.in_sync(o.status(), "r0") == {"alpha"})
+    o.must("crm configure location wish r0-disks role=Master inf: beta")
+    need(not within(3, lambda: not o.has_device("r0", "alpha")), "the only good copy is demoted")
+    need("NOT SAFE" in o.do("crm safe alpha").text, "the only good copy may go")
+    o.must("crm configure property resync-rate=1GiB")
+    need(within(45, lambda: o.has_device("r0", "beta")), "the role does not move")
+    o.need_copies("r0", data)
