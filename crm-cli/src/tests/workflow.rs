@@ -283,7 +283,7 @@ fn a_plan_promotes_a_new_volume_once_and_a_client_only_by_a_location() {
     let volume = "node alpha\nnode beta\nnode delta\nproperty stonith-enabled=false\n\
         volume r0 size=1GiB replica=beta:/b replica=delta:/d clients=all\n\
         primitive disk ocf:crm:volume params volume=r0\nms disks disk\n";
-    let location = |node| format!("location l disks role=Master 100: {node}\n");
+    let location = |node| format!("location l disks role=Master 20000: {node}\n");
     for (location, node) in
         [(String::new(), "beta"), (location("alpha"), "alpha"), (location("delta"), "delta")]
     {
