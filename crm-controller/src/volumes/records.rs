@@ -190,10 +190,11 @@ impl Records {
             let day0 = day0(me, &volume);
             let is_stale = local.record.epoch <= replicated || !local.is_about(day0);
             let VolumeRecord { epoch, in_sync } = local.record;
-            if is_stale {
-                self.local.remove(&volume);
-            } else if self.waits_for_primary(cluster, &volume) {
+            // Its record alone does not end the wait: the first status keeps its services.
+            if self.waits_for_primary(cluster, &volume) {
                 all = false;
+            } else if is_stale {
+                self.local.remove(&volume);
             } else if self.proposed.get(&volume) != Some(&epoch) {
                 self.proposed.insert(volume.clone(), epoch);
                 // The log here may lack a rollback that the leader has.

@@ -455,6 +455,26 @@ fn the_former_primary_is_heard_first_when_both_went_on_alone() {
     gives_way_to_delta(state, alpha);
 }
 
+/// The log would else refuse the status of delta, which would then stop its services.
+#[test]
+fn the_status_of_the_former_primary_comes_first_too() {
+    let (mut state, mut alpha) = taken_over();
+    let heard = || Event::Peers([("delta".to_owned(), Peer { alive: true, session: 8 })].into());
+    let has_published =
+        |alpha: &Alpha| alpha.proposed.iter().any(|c| matches!(c, Command::SyncNode { .. }));
+    alpha.step_ms = 100;
+    alpha.happens(heard());
+    alpha.proposed.clear();
+    alpha.happens(led(true));
+    state.apply(record(2, set(&["delta"])));
+    alpha.happens(Event::State(Arc::new(state.clone())));
+    assert!(!has_published(&alpha));
+    let status = Box::new(NodeStatus { session: 8, ..NodeStatus::default() });
+    state.apply(Command::SyncNode { node: "delta".to_owned(), status });
+    alpha.happens(Event::State(Arc::new(state)));
+    assert!(has_published(&alpha));
+}
+
 #[test]
 fn the_former_primary_is_heard_first_by_the_next_daemon_too() {
     let (state, earlier) = taken_over();
