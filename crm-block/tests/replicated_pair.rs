@@ -499,7 +499,8 @@ fn a_first_report_can_be_answered_at_once() {
     let is_up = |line: &str| matches!(serde_json::from_str(line).unwrap(), Event::Changed(status) if status.up);
     for round in 0..100 {
         daemon.must(&Request::Down { volume: "v".into() });
-        let (mut watcher, mut orders) = (daemon.socket(), daemon.socket());
+        let mut orders = daemon.socket();
+        let mut watcher = daemon.socket();
         watcher.set_read_timeout(Some(LIMIT)).unwrap();
         watcher.write_all(b"\"Watch\"\n").unwrap();
         let mut events = BufReader::new(watcher).lines().map(Result::unwrap);
