@@ -23,6 +23,7 @@
 //! 3. **Only a replica in the record changes it** ([`Records::may_record`]), or a primary that
 //!    works with the disks of such replicas. The log accepts each epoch once. So if two replicas
 //!    try to leave each other behind, only the first succeeds. The other one fails its requests.
+//!    A person can pass the record to another replica: by `--force`, or to end a split brain.
 //! 4. **The record grows last**: when the data plane reports that the resync is complete.
 //! 5. **A name is not enough.** The replica must be on the recorded disk, and must have reached the
 //!    recorded checkpoint ([`checkpoints`]). Otherwise a blank disk or a restored snapshot would

@@ -4,9 +4,11 @@ use crate::block::Link;
 use crate::change::{AGAIN, Client, refused};
 use crm_core::operation::Operation;
 use crm_core::refusal::{Code, Refusal};
-use crm_core::store::{Command, Decision};
-use crm_operations::job::{Asker, may_decide, may_discard, may_invalidate, may_promote};
-use crm_proto::block::{self, Connection, Request, Usage, VolumeStatus};
+use crm_core::store::{Command, Decision, Outcome};
+use crm_operations::job::{
+    Asker, before_discard, may_decide, may_discard, may_invalidate, may_promote,
+};
+use crm_proto::block::{self, Connection, Request, Usage};
 use crm_proto::local::Reply;
 use crm_proto::peer::DiskWork;
 use std::time::Duration;
@@ -105,7 +107,7 @@ impl Client {
         if let Request::Trust { volume } = request {
             self.may_decide(volume.clone(), node.to_owned(), Decision::Trust).await
         } else if let Request::DiscardMyData { volume } = request {
-            self.may_discard(volume, node).await
+            self.prepare_discard(volume, node).await
         } else if let Request::Drop { volume, peers, .. } = request
             && let Some(peer) = peers.iter().find(|peer| state.up_to_date(volume).contains(*peer))
         {
@@ -122,21 +124,34 @@ impl Client {
         }
     }
 
-    async fn may_discard(&self, name: &str, node: &str) -> Result<(), Refusal> {
-        let apart = |volume: &VolumeStatus| {
-            volume.name == name
-                && volume.peers.iter().any(|p| p.connection == Connection::StandAlone)
+    /// Checks that the changes of a replica may be discarded, and makes the log ready for it.
+    pub(crate) async fn prepare_discard(&self, name: &str, node: &str) -> Result<(), Refusal> {
+        let own = match self.on_disk(node, DiskWork::Status).await {
+            Reply::Block(block::Reply::Status(all)) => all.into_iter().find(|one| one.name == name),
+            _ => None,
         };
-        let seen = self.on_disk(node, DiskWork::Status).await;
-        let apart =
-            matches!(seen, Reply::Block(block::Reply::Status(all)) if all.iter().any(apart));
-        may_discard(&self.status().await?.state, name, node, apart)
+        let peers = || own.iter().flat_map(|own| &own.peers);
+        let status = self.status().await?;
+        let apart = peers().any(|peer| peer.connection == Connection::StandAlone);
+        may_discard(&status.state, name, node, apart)?;
+        if own.as_ref().is_some_and(|own| own.primary) {
+            return Ok(()); // the data plane refuses it as busy
+        }
+        let rivals = peers().filter(|peer| peer.is_split_brain()).map(|peer| peer.node.as_str());
+        let Some(entry) = before_discard(&status, (name, node), &Vec::from_iter(rivals))? else {
+            return Ok(());
+        };
+        if self.append(entry).await? == Outcome::Stale {
+            let why = format!("the replicas of {name} have changed meanwhile");
+            return Err(Refusal::new(Code::Outdated, why).remedy("run the command again"));
+        }
+        Ok(())
     }
 
     /// Passes a request to the data plane of any node, if the cluster agrees.
     pub(crate) async fn order_disk(&self, node: &str, work: DiskWork) -> Reply {
         if let DiskWork::Discard { volume } = &work
-            && let Err(Refusal { why, remedy, .. }) = self.may_discard(volume, node).await
+            && let Err(Refusal { why, remedy, .. }) = self.prepare_discard(volume, node).await
         {
             return refused(&why, &remedy);
         }

@@ -8,8 +8,8 @@ use crate::status::replicas::{Condition, condition, of, up_to_date};
 use crm_core::cib::{Replica, pool_of};
 use crm_core::operation::{Arrival, Job, Step, Task};
 use crm_core::refusal::{Code, Refusal};
-use crm_core::report::StatusReply;
-use crm_core::store::{Decision, State};
+use crm_core::report::{DiskState, StatusReply};
+use crm_core::store::{Command, Decision, LEVEL_OF_CHECKPOINTS, State};
 
 fn is_alive(status: &StatusReply, node: &str) -> bool {
     status.nodes.get(node).is_some_and(|line| line.alive)
@@ -111,6 +111,51 @@ pub fn may_discard(state: &State, name: &str, node: &str, apart: bool) -> Result
     Err(Refusal::new(Code::DataLoss, why).about(name).remedy(format!("crm volume status {name}")))
 }
 
+/// Returns the entry that has to be in the log before the changes of a secondary are discarded.
+/// `rivals` are the peers with which it has a split brain.
+///
+/// Only a replica in the in-sync record changes the record. So if the record names no other one,
+/// it passes to the chosen side first. Else that side could not be promoted without this node.
+///
+/// # Errors
+/// The record names only this replica, and no whole replica of the other side is online.
+pub fn before_discard(
+    status: &StatusReply,
+    (name, node): (&str, &str),
+    rivals: &[&str],
+) -> Result<Option<Command>, Refusal> {
+    let state = &status.state;
+    let Some((volume, record)) = state.cib.volume(name).zip(state.volumes.get(name)) else {
+        return Ok(None);
+    };
+    let near = volume.near().map(|replica| replica.node.as_str());
+    let rivals: Vec<&str> = near.filter(|other| rivals.contains(other)).collect();
+    let is_alone = record.in_sync.iter().eq([node]);
+    if !is_alone || rivals.is_empty() || state.feature_level() < LEVEL_OF_CHECKPOINTS {
+        return Ok(None);
+    }
+    let online = rivals.iter().filter(|rival| is_alive(status, rival));
+    let disks = online.filter_map(|rival| Some((of(status, name, rival)?.disk, *rival)));
+    let Some((_, chosen)) = disks.filter(|(disk, _)| *disk > DiskState::Inconsistent).max() else {
+        let why = format!("{node} has the only whole replica of {name} that is online");
+        let remedy = format!("start or repair {} first", rivals.join(" or "));
+        return Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy));
+    };
+    Ok(Some(Command::All(vec![
+        Command::DecideReplica {
+            volume: name.to_owned(),
+            node: node.to_owned(),
+            decision: Decision::Discard,
+        },
+        Command::VolumeInSync {
+            volume: name.to_owned(),
+            epoch: record.epoch + 1,
+            in_sync: [chosen.to_owned()].into(),
+            day0: volume.day0,
+        },
+    ])))
+}
+
 /// Refuses a volume that its job may still format or delete. The log learns of a write only after
 /// it is acknowledged, so the job could not tell that the volume was used.
 fn is_made(state: &State, name: &str) -> Result<(), Refusal> {
@@ -186,7 +231,7 @@ pub fn may_decide(
 
 #[cfg(test)]
 mod tests {
-    use super::{is_identified, may_discard};
+    use super::{before_discard, is_identified, may_discard};
     use crate::test_cluster::Cluster;
     use crm_core::cib::Replica;
 
@@ -210,5 +255,28 @@ mod tests {
         assert!(allowed(&cluster, false));
         cluster.cut("delta");
         assert!(!allowed(&cluster, false) && allowed(&cluster, true));
+    }
+
+    #[test]
+    fn the_record_passes_to_the_chosen_side_of_a_split_brain() {
+        let mut cluster = Cluster::with_service();
+        let entry = |cluster: &Cluster, node, rivals: &[&str]| {
+            before_discard(&cluster.status(), ("db-data", node), rivals)
+        };
+        assert_eq!(entry(&cluster, "alpha", &["delta"]), Ok(None), "both are in the record");
+        cluster.state.volumes.get_mut("db-data").unwrap().in_sync.remove("delta");
+        cluster.state.replicas.get_mut("db-data").unwrap().checkpoint = 7;
+        assert_eq!(entry(&cluster, "delta", &["alpha"]), Ok(None), "it is not in the record");
+        assert_eq!(entry(&cluster, "alpha", &[]), Ok(None), "there is no split brain");
+
+        let command = entry(&cluster, "alpha", &["delta"]).unwrap().unwrap();
+        let mut state = cluster.state.clone();
+        state.apply(command);
+        assert_eq!(state.up_to_date("db-data"), ["delta".to_owned()].into());
+        assert_eq!(state.checkpoint("db-data"), 0, "it is of the discarded data");
+
+        cluster.cut("delta");
+        let refusal = entry(&cluster, "alpha", &["delta"]).unwrap_err();
+        assert_eq!(refusal.remedy, "start or repair delta first");
     }
 }

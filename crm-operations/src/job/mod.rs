@@ -36,7 +36,7 @@ pub mod upgrade;
 
 pub use crate::record::work::{Act, Work};
 pub use crate::record::{Advance, Asker, Next, Seen};
-pub use copies::{may_decide, may_discard, may_invalidate, may_promote};
+pub use copies::{before_discard, may_decide, may_discard, may_invalidate, may_promote};
 pub use create::with_service;
 pub use definition::acceptance;
 pub use delete::{Parts, deletion, parts};

@@ -136,6 +136,7 @@ async fn carry_out(client: &Client, duty: &Duty) -> Result<(), Refusal> {
             let options = &named::volume(&state.cib, &volume)?.options;
             let undecided = || Refusal::new(Code::DataLoss, "its rules name no replica to discard");
             let node = victim(options, &sides).ok_or_else(undecided)?.node.clone();
+            client.prepare_discard(&volume, &node).await?;
             on_disk(client, &node, DiskWork::Discard { volume: volume.clone() }).await?;
             tracing::warn!(
                 volume,

@@ -6,8 +6,8 @@ from kit.host import until, within
 
 from .case import case
 from .divergence import need_kept, write
-from .own_writes import become_pair
-from .owner import Owner, need
+from .own_writes import become_pair, split, unrecorded
+from .owner import PAIR, Owner, need, need_data
 
 
 @case("own")
@@ -51,3 +51,46 @@ def preferred_replica_resyncs(o: Owner) -> None:
     o.must("crm configure property resync-rate=1GiB")
     need(within(45, lambda: o.has_device("r0", "beta")), "the role does not move")
     o.need_copies("r0", data)
+
+
+def discard_the_side_in_use(o: Owner) -> tuple[str, str, str]:
+    """Follows the advice of `resolve`. Returns the chosen node, the other one, and the data."""
+    data = split(o, "r0")
+    chosen = o.home = unrecorded(o, "r0")
+    loser = min(set(PAIR) - {chosen})
+    until("the promotion", lambda: o.has_device("r0", loser))
+    advice = o.do(f"crm volume resolve r0 --discard {loser}", loser).text.rpartition("do this: ")[2]
+    o.must(advice.partition(";")[0], loser)
+    return chosen, loser, data["r0", chosen]
+
+
+def need_service_without(o: Owner, loser: str, data: str) -> None:
+    o.must("crm configure property no-quorum-policy=ignore", o.home)
+    o.machines.off(loser)
+    o.insist(f"crm node fence {loser} --confirm", o.home)
+    o.insist("crm resource promote r0-disks", o.home)
+    need(within(30, lambda: o.has_device("r0", o.home)), "the chosen side is not promoted")
+    need_data(o.digest(o.home, o.replicas("r0")[o.home]), data, "the chosen side")
+    o.cluster.boot(loser)
+    o.insist("crm configure property resync-rate=100MiB", o.home)
+    o.need_copies("r0", data)
+
+
+@case("own")
+def discarded_side_dies_after_its_copy(o: Owner) -> None:
+    """The side in use is discarded. Nothing is promoted before its node dies."""
+    o.filled("r0")
+    _, loser, data = discard_the_side_in_use(o)
+    is_whole = within(30, lambda: st.in_sync(o.status(), "r0") == set(PAIR))
+    need(is_whole, "two equal replicas do not both count")
+    need_service_without(o, loser, data)
+
+
+@case("own")
+def discarded_side_dies_during_its_copy(o: Owner) -> None:
+    """The same while the copy runs. Only the chosen side counts then."""
+    o.filled("r0")
+    o.must("crm configure property resync-rate=256KiB")
+    chosen, loser, data = discard_the_side_in_use(o)
+    need(st.in_sync(o.status(), "r0") == {chosen}, "the discarded side counts as up to date")
+    need_service_without(o, loser, data)
