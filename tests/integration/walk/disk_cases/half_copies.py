@@ -10,7 +10,7 @@ from .rejoined import join_again
 from .uncompared import merge_stopped
 
 
-def cut_after_a_merge(o: Owner) -> tuple[str, str, str]:
+def copy_after_a_merge(o: Owner) -> tuple[str, str, str]:
     """Returns the snapshot from before the resync, its data, and the newer data of beta."""
     newer = merge_stopped(o, "crm volume far r0 beta", "--take theirs:r0")
     o.must("crm snapshot delete r0@s")
@@ -19,14 +19,32 @@ def cut_after_a_merge(o: Owner) -> tuple[str, str, str]:
     join_again(o, "gamma")
     o.must("crm configure property resync-rate=512KiB && crm resource start r0-disks")
     until("the start of the copy", lambda: o.digest("alpha", disk) != old)
-    o.lose("beta")
     return min(st.snapshots(o.status())), old, newer
+
+
+def cut_after_a_merge(o: Owner) -> tuple[str, str, str]:
+    """The same, and then the source is lost."""
+    found = copy_after_a_merge(o)
+    o.lose("beta")
+    return found
 
 
 def need_warning_and_snapshot(o: Owner, key: str) -> None:
     said = o.must("crm volume promote r0 --force", o.home)
     need(f"roll back to {key}" in said, f"no word of the mixture: {said}")
     need(st.snapshots(o.status())[key].get("expires_ms") is None, "the last whole data expires")
+
+
+@case("own")
+def source_leaves_after_a_merge(o: Owner) -> None:
+    """The record does not name the source. It stays until the target has its data."""
+    newer = copy_after_a_merge(o)[2]
+    for line in ("crm volume remove-replica r0 beta",
+                 "crm volume replace r0 beta --with gamma:/data/r0"):
+        said = o.do(line).text
+        need("beta has a whole copy" in said and "beta" in o.replicas("r0"), f"`{line}`: {said}")
+    o.must("crm configure property resync-rate=100MiB")
+    o.need_copies("r0", newer)
 
 
 @case("own")

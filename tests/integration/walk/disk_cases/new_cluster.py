@@ -94,7 +94,8 @@ def remove_winner(o: Owner) -> None:
         "crm configure show r0 | sed -E 's/replica=\"?beta:[^ ]*//' | crm configure load update -",
     ):
         said = o.do(line).text
-        need("beta has a whole copy" in said and "beta" in o.replicas("r0"), f"`{line}`: {said}")
+        is_named = "beta has the only up-to-date" in said or "only the replica on beta is" in said
+        need(is_named and "beta" in o.replicas("r0"), f"`{line}`: {said}")
     o.must("crm configure property resync-rate=100MiB")
     o.need_copies("r0", data["r0"])
 

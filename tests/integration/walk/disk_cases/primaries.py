@@ -61,6 +61,8 @@ def discard_the_side_in_use(o: Owner) -> tuple[str, str, str]:
     until("the promotion", lambda: o.has_device("r0", loser))
     advice = o.do(f"crm volume resolve r0 --discard {loser}", loser).text.rpartition("do this: ")[2]
     o.must(advice.partition(";")[0], loser)
+    disk = o.replicas("r0")[loser]
+    until("the start of the copy", lambda: o.digest(loser, disk) != data["r0", loser])
     return chosen, loser, data["r0", chosen]
 
 
