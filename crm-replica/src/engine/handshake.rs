@@ -297,13 +297,15 @@ impl<D: Clone> Engine<D> {
 
     /// Marks this replica as inconsistent until the resync from `peer` ends.
     pub(super) fn become_target(&mut self, peer: ReplicaId, theirs: &Hello, goal: Generation) {
+        // A replica that changes sides is no longer equal to those that it was connected to.
+        let discards = peer.is_in(self.change.discard);
         for q in self.others().filter(|q| *q != peer).collect::<Vec<_>>() {
-            if self.meets(q) || self.peers[usize::from(q)].sync != Sync::None {
+            if discards || self.meets(q) || self.peers[usize::from(q)].sync != Sync::None {
                 self.hang_up(q);
             }
         }
         self.use_consent();
-        if peer.is_in(self.change.discard) {
+        if discards {
             self.change.discard = 0;
             // From here on this counts as an old replica, also after a crash during the resync.
             let parent = self.head.bitmap[usize::from(peer)];

@@ -4,9 +4,10 @@ use super::demotion::{Closing, Demoting};
 use super::generation::Rotation;
 use super::promotion::Promoting;
 use super::state::Role;
-use super::{After, Engine};
+use super::{After, Engine, Stage, Sync};
 use crate::event::{Effect, Refusal};
 use crate::ids::{ReplicaId, RequestId};
+use crate::lineage::{Direction, Verdict};
 
 /// Commands and changes of the generation in progress.
 #[derive(Debug, Default)]
@@ -118,12 +119,18 @@ impl<D: Clone> Engine<D> {
     }
 
     pub(super) fn discard(&mut self, id: RequestId) {
-        if self.is_primary() || self.change.busy() {
+        let is_refused = |p: &ReplicaId| self.peers[usize::from(*p)].why.is_some();
+        // The other side may have been discarded just before. Each would then wait for the other.
+        let is_source = !self.others().any(|p| is_refused(&p))
+            && self.peers.iter().filter(|p| p.stage != Stage::Down).any(|p| {
+                matches!(p.verdict, Some(Verdict::Differ(Direction::Source, _)))
+                    || matches!(p.sync, Sync::Starting | Sync::Source { .. })
+            });
+        if self.is_primary() || self.change.busy() || is_source {
             self.reply(id, Err(Refusal::Busy));
             return;
         }
         // A replica that was no party to the split brain may be older than both sides.
-        let is_refused = |p: &ReplicaId| self.peers[usize::from(*p)].why.is_some();
         let winners =
             self.others().filter(is_refused).fold(self.change.discard, |all, p| all | p.bit());
         self.change.discard = if winners == 0 { u32::MAX } else { winners };

@@ -373,3 +373,46 @@ fn a_discard_counts_only_towards_the_peers_that_were_refused() {
     stage.join(1, 2);
     assert_eq!(stage.value(1, 9), written);
 }
+
+/// Node 0 has a split brain with the others, which have the same data. Returns the value of block 9
+/// on each side.
+fn one_against_the_rest(nodes: usize) -> (Stage, u64, u64) {
+    let mut stage = Stage::new(nodes);
+    stage.cut_off(0);
+    stage.promote(1, &[0]).unwrap();
+    stage.write(1, 9, 1);
+    stage.demote(1);
+    stage.trust(0).unwrap();
+    stage.mend();
+    assert_eq!(stage.engine(1).view().peers[0].link, Link::StandAlone);
+    let values = (stage.value(0, 9), stage.value(1, 9));
+    (stage, values.0, values.1)
+}
+
+#[test]
+fn a_discarded_replica_is_no_longer_equal_to_the_rest_of_its_side() {
+    let (mut stage, chosen, other) = one_against_the_rest(3);
+    stage.discard(1);
+    stage.join(1, 2);
+    stage.join(1, 0);
+    stage.mend();
+    assert_eq!([1, 2].map(|at| stage.value(at, 9)), [chosen, other]);
+    assert!(stage.engine(2).view().peers.iter().all(|peer| peer.link == Link::StandAlone));
+    stage.discard(2);
+    stage.mend();
+    stage.promote(0, &[]).unwrap();
+    stage.assert_in_sync();
+    assert_eq!(stage.value(2, 9), chosen);
+}
+
+#[test]
+fn the_source_of_a_discarded_replica_is_not_discarded_too() {
+    let (mut stage, chosen, _) = one_against_the_rest(2);
+    stage.discard(1);
+    stage.begin_join(0, 1);
+    stage.until(|stage| stage.engine(0).view().peers[0].link == Link::SyncSource);
+    assert_eq!(stage.try_discard(0), Some(Err(Refusal::Busy)));
+    stage.mend();
+    stage.assert_in_sync();
+    assert_eq!(stage.value(1, 9), chosen);
+}

@@ -711,9 +711,13 @@ impl Stage {
 
     /// Discards the changes of a node, as the operator would.
     pub(crate) fn discard(&mut self, at: usize) {
+        assert_eq!(self.try_discard(at), Some(Ok(())));
+    }
+
+    pub(crate) fn try_discard(&mut self, at: usize) -> Option<Result<(), Refusal>> {
         let id = self.id();
         self.event(at, Event::Discard { id: RequestId(id) });
-        assert_eq!(self.replies.get(&id), Some(&Ok(())));
+        self.reply(id)
     }
 
     /// Reports that the log has recorded the loss of the replica's disk.
