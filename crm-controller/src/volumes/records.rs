@@ -190,8 +190,9 @@ impl Records {
             let day0 = day0(me, &volume);
             let is_stale = local.record.epoch <= replicated || !local.is_about(day0);
             let VolumeRecord { epoch, in_sync } = local.record;
-            // Its record alone does not end the wait: the first status keeps its services.
-            if self.waits_for_primary(cluster, &volume) {
+            // Its record alone does not end the wait: the first status keeps its services. But two
+            // nodes that took over from each other must not both wait.
+            if self.waits_for_primary(cluster, &volume) && !(is_stale && self.may_be_awaited(me)) {
                 all = false;
             } else if is_stale {
                 self.local.remove(&volume);
@@ -221,6 +222,14 @@ impl Records {
                 let is_back = me.logged_session(node) != *session && cluster.node_view(node).online;
                 cluster.alive(node) && !is_back
             })
+    }
+
+    /// Checks whether this node is itself the former primary of a volume that it continued alone.
+    fn may_be_awaited(&self, me: &LocalNode) -> bool {
+        self.alone.iter().any(|volume| {
+            !me.managers(volume).is_empty()
+                && self.local.get(volume).is_none_or(|local| local.taken_from.is_none())
+        })
     }
 
     /// Returns when that wait ends at the latest, if this node waits for a former primary.

@@ -475,6 +475,34 @@ fn the_status_of_the_former_primary_comes_first_too() {
     assert!(has_published(&alpha));
 }
 
+/// Delta may have taken r1 in turn, and then waits for the status of alpha.
+#[test]
+fn two_former_primaries_do_not_wait_for_each_other() {
+    let (mut state, mut alpha) = taken_over();
+    let mut cib = Cib::clone(&state.cib);
+    cib.volumes.push(Volume { name: "r1".to_owned(), ..cib.volumes[0].clone() });
+    let Resource::Primitive(mut manager) = cib.resources[0].clone() else { unreachable!() };
+    manager.id = "other".to_owned();
+    manager.params.set("volume", "r1");
+    cib.resources.push(Resource::Primitive(manager));
+    state.cib = Arc::new(cib);
+    state.volumes.insert("r1".to_owned(), state.volumes["r0"].clone());
+    alpha.happens(Event::State(Arc::new(state.clone())));
+    let Event::Volume(primary) = seen(&["delta"], true) else { unreachable!() };
+    alpha.happens(Event::Volume(VolumeSeen { name: "r1".to_owned(), ..primary }));
+    alpha.happens(Event::MayDrop { volume: "r1".to_owned(), peers: set(&["delta"]) });
+    let has_published =
+        |alpha: &Alpha| alpha.proposed.iter().any(|c| matches!(c, Command::SyncNode { .. }));
+    alpha.step_ms = 100;
+    alpha.happens(Event::Peers([("delta".to_owned(), Peer { alive: true, session: 8 })].into()));
+    alpha.proposed.clear();
+    assert_eq!(alpha.happens(led(true)).1, [(2, set(&["alpha"]))], "only the record of r1");
+    assert!(!has_published(&alpha));
+    state.apply(record(2, set(&["delta"])));
+    alpha.happens(Event::State(Arc::new(state)));
+    assert!(has_published(&alpha));
+}
+
 #[test]
 fn the_former_primary_is_heard_first_by_the_next_daemon_too() {
     let (state, earlier) = taken_over();
