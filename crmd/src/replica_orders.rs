@@ -8,7 +8,7 @@ use crm_core::store::{Command, Decision, Outcome};
 use crm_operations::job::{
     Asker, before_discard, may_decide, may_discard, may_invalidate, may_promote,
 };
-use crm_proto::block::{self, Connection, Request, Usage};
+use crm_proto::block::{self, Connection, PeerStatus, Request, Usage};
 use crm_proto::local::Reply;
 use crm_proto::peer::DiskWork;
 use std::time::Duration;
@@ -134,6 +134,13 @@ impl Client {
         let status = self.status().await?;
         let apart = peers().any(|peer| peer.connection == Connection::StandAlone);
         may_discard(&status.state, name, node, apart)?;
+        let target = peers().find(|peer| !apart && peer.connection == Connection::SyncSource);
+        if let Some(PeerStatus { node: target, .. }) = target {
+            let why = format!("{name} has no split brain on {node}, which {target} is copied from");
+            return Err(
+                Refusal::new(Code::DataLoss, why).remedy(format!("crm volume status {name}"))
+            );
+        }
         if own.as_ref().is_some_and(|own| own.primary) {
             return Ok(()); // the data plane refuses it as busy
         }

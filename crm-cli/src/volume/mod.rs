@@ -13,8 +13,9 @@ use crm_core::cib::show_size;
 use crm_core::cib::{Cib, Ports, Replica, Volume};
 use crm_core::operation::{Operation, Service};
 use crm_core::store::{Decision, LEVEL_OF_CHECKPOINTS};
+use crm_operations::job::before_discard;
 use crm_operations::named::{carrier, manager};
-use crm_operations::status::replicas::is_far;
+use crm_operations::status::replicas::{self, is_far};
 use crm_operations::status::volume_troubles;
 use crm_proto::block::{self, Connection, DiskState, MetadataPlace, VolumeStatus};
 use crm_proto::local::{Request, StatusReply};
@@ -237,7 +238,7 @@ fn resolve(shell: &mut Shell<'_>, name: &str, discard: &str, from_here: bool) ->
     }
     match reply {
         block::Reply::Refused { code, why } if code == "busy" => {
-            let remedy = how_to_demote(&status.state.cib, name, discard);
+            let remedy = how_to_demote(&status, name, discard);
             Err(Fail::with_remedy(format!("{why} ({code})"), remedy))
         }
         block::Reply::Ok
@@ -258,15 +259,24 @@ fn resolve(shell: &mut Shell<'_>, name: &str, discard: &str, from_here: bool) ->
 }
 
 /// A drain would not do: it stops the replica, and only one that runs can discard its changes.
-fn how_to_demote(cib: &Cib, name: &str, node: &str) -> String {
+fn how_to_demote(status: &StatusReply, name: &str, node: &str) -> String {
+    let cib = &status.state.cib;
     let again = format!("crm volume resolve {name} --discard {node}");
     match manager(cib, name) {
         None => format!("on {node}: crm volume demote {name} && {again}"),
         Some(id) => {
             let id = carrier(cib, id);
-            // A promotion before the copy would cancel the discard.
-            let later = format!("when {node} is up to date again: crm resource promote {id}");
-            format!("crm resource demote {id} --wait && {again}; {later}")
+            // A promotion of this replica before the copy would cancel the discard. That cannot
+            // happen if the discard passes the in-sync record to the other side.
+            let own = replicas::of(status, name, node);
+            let rivals = own.iter().flat_map(|own| &own.split_brain).map(String::as_str);
+            let entry = before_discard(status, (name, node), &Vec::from_iter(rivals));
+            let passes = matches!(entry, Ok(Some(_)));
+            let then = match passes {
+                true => " &&".to_owned(),
+                false => format!("; when {node} is up to date again:"),
+            };
+            format!("crm resource demote {id} --wait && {again}{then} crm resource promote {id}")
         }
     }
 }

@@ -99,7 +99,7 @@ fn keep_latest(
 }
 
 /// Refuses to give up a whole disk while the record names only half copies. That is so while the
-/// side that has lost a split brain gets the data of the winner.
+/// recorded side gets the data of the other one, as after a merge.
 fn keep_whole(
     state: &State,
     volume: &Volume,

@@ -114,11 +114,11 @@ pub fn may_discard(state: &State, name: &str, node: &str, apart: bool) -> Result
 /// Returns the entry that has to be in the log before the changes of a secondary are discarded.
 /// `rivals` are the peers with which it has a split brain.
 ///
-/// Only a replica in the in-sync record changes the record. So if the record names no other one,
-/// it passes to the chosen side first. Else that side could not be promoted without this node.
+/// Only a replica in the in-sync record changes the record. So if the record names only this
+/// side, it passes to the chosen one first. Else the discarded data would still count.
 ///
 /// # Errors
-/// The record names only this replica, and no whole replica of the other side is online.
+/// The record has to pass, but this side is in use, or no whole replica of the other is online.
 pub fn before_discard(
     status: &StatusReply,
     (name, node): (&str, &str),
@@ -130,14 +130,21 @@ pub fn before_discard(
     };
     let near = volume.near().map(|replica| replica.node.as_str());
     let rivals: Vec<&str> = near.filter(|other| rivals.contains(other)).collect();
-    let is_alone = record.in_sync.iter().eq([node]);
-    if !is_alone || rivals.is_empty() || state.feature_level() < LEVEL_OF_CHECKPOINTS {
+    let counts = |other: &str| record.in_sync.contains(other);
+    let passes = counts(node) && !rivals.is_empty() && !rivals.iter().copied().any(counts);
+    if !passes || state.feature_level() < LEVEL_OF_CHECKPOINTS {
         return Ok(None);
+    }
+    let is_primary = |other: &&String| of(status, name, other).is_some_and(|own| own.primary);
+    if let Some(user) = record.in_sync.iter().filter(|other| *other != node).find(is_primary) {
+        let why = format!("{name} is in use on {user}, which has the same changes as {node}");
+        let remedy = format!("first, on {user}: crm volume resolve {name} --discard {user}");
+        return Err(Refusal::new(Code::InUse, why).about(name).about(user).remedy(remedy));
     }
     let online = rivals.iter().filter(|rival| is_alive(status, rival));
     let disks = online.filter_map(|rival| Some((of(status, name, rival)?.disk, *rival)));
     let Some((_, chosen)) = disks.filter(|(disk, _)| *disk > DiskState::Inconsistent).max() else {
-        let why = format!("{node} has the only whole replica of {name} that is online");
+        let why = format!("no whole replica of the other side of {name} is online");
         let remedy = format!("start or repair {} first", rivals.join(" or "));
         return Err(Refusal::new(Code::DataLoss, why).about(name).about(node).remedy(remedy));
     };
@@ -231,9 +238,11 @@ pub fn may_decide(
 
 #[cfg(test)]
 mod tests {
-    use super::{before_discard, is_identified, may_discard};
+    use super::{before_discard, is_identified, may_discard, of};
     use crate::test_cluster::Cluster;
     use crm_core::cib::Replica;
+    use crm_core::refusal::Code;
+    use std::sync::Arc;
 
     #[test]
     fn a_plain_disk_is_not_identified_while_the_daemon_of_its_node_starts() {
@@ -278,5 +287,23 @@ mod tests {
         cluster.cut("delta");
         let refusal = entry(&cluster, "alpha", &["delta"]).unwrap_err();
         assert_eq!(refusal.remedy, "start or repair delta first");
+    }
+
+    #[test]
+    fn the_record_passes_from_all_replicas_of_the_discarded_side() {
+        let mut cluster = Cluster::with_service();
+        cluster.follow();
+        let volume = &mut Arc::make_mut(&mut cluster.state.cib).volumes[0];
+        volume.replicas.push(Replica { node: "gamma".to_owned(), disk: "/dev/sdb".to_owned() });
+        cluster.state.replicas.get_mut("db-data").unwrap().numbers.push("gamma".to_owned());
+        let is_primary = of(&cluster.status(), "db-data", "alpha").unwrap().primary;
+        let (primary, other) = if is_primary { ("alpha", "delta") } else { ("delta", "alpha") };
+        let record = cluster.state.volumes.get_mut("db-data").unwrap();
+        record.in_sync = [primary, "gamma"].map(str::to_owned).into();
+        let entry = |node| before_discard(&cluster.status(), ("db-data", node), &[other]);
+        assert_eq!(entry("gamma").unwrap_err().code, Code::InUse);
+        let mut state = cluster.state.clone();
+        state.apply(entry(primary).unwrap().unwrap());
+        assert_eq!(state.up_to_date("db-data"), [other.to_owned()].into());
     }
 }

@@ -4,7 +4,7 @@ from kit.host import until
 
 from .case import case
 from .divergence import need_kept
-from .own_writes import split, unrecorded
+from .own_writes import discard_stopped, split, unrecorded
 from .owner import PAIR, Owner, need, need_data
 from .rejoined import join_again
 from .uncompared import merge_stopped
@@ -76,8 +76,7 @@ def half_copy_is_promoted_after_a_split_brain(o: Owner) -> None:
     loser = o.home = min(set(PAIR) - {winner})
     disk = o.replicas("r0")[loser]
     until("the promotion", lambda: o.has_device("r0", loser))
-    advice = o.do(f"crm volume resolve r0 --discard {loser}", loser).text.rpartition("do this: ")[2]
-    o.must(advice.partition(";")[0], loser)
+    discard_stopped(o, loser)
     until("the start of the copy", lambda: o.digest(loser, disk) != data["r0", loser])
     o.must("crm configure property no-quorum-policy=ignore", loser)
     o.machines.off(winner)

@@ -44,9 +44,14 @@ def unrecorded(o: Owner, name: str) -> str:
     return min(set(PAIR) - set(st.in_sync(o.status(), name)))
 
 
+def discard_stopped(o: Owner, loser: str) -> None:
+    """Discards the side of r0 that is in use, and promotes nothing."""
+    o.must(f"crm resource demote r0-disks --wait && crm volume resolve r0 --discard {loser}", loser)
+
+
 @case("own", only="directory")
 def rollback_while_loser_is_copied(o: Owner) -> None:
-    """The owner discards the side in use, as advised. No snapshot is made of half a copy."""
+    """The owner discards the side in use. No snapshot is made of half a copy."""
     o.filled("r0")
     o.snapshot("r0")
     o.must("crm configure property resync-rate=256KiB")
@@ -55,15 +60,14 @@ def rollback_while_loser_is_copied(o: Owner) -> None:
     loser = min(set(PAIR) - {winner})
     disk = o.replicas("r0")[loser]
     until("the promotion", lambda: o.has_device("r0", loser))
-    advice = o.do(f"crm volume resolve r0 --discard {loser}", loser).text.rpartition("do this: ")[2]
-    o.must(advice.partition(";")[0], loser)
+    discard_stopped(o, loser)
     until("the start of the copy", lambda: o.digest(loser, disk) != data["r0", loser])
     if o.do("crm snapshot rollback r0@s --yes").code == 0:
         key = next(key for key in st.snapshots(o.status()) if "before-rollback" in key)
         o.insist(f"crm snapshot rollback {key} --yes")
     o.must("crm configure property resync-rate=100MiB")
     need(within(45, lambda: loser in o.good("r0", data["r0", winner])), "the chosen data is gone")
-    o.must(advice.rpartition(": ")[2])
+    o.must("crm resource promote r0-disks")
     o.need_copies("r0", data["r0", winner])
     until("the service", lambda: any(o.has_device("r0", node) for node in PAIR))
 

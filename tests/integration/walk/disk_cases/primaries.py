@@ -2,12 +2,14 @@
 import time
 
 from kit import status as st
+from kit.cluster import device
 from kit.host import until, within
 
 from .case import case
 from .divergence import need_kept, write
-from .own_writes import become_pair, split, unrecorded
+from .own_writes import become_pair, discard_stopped, split, unrecorded
 from .owner import PAIR, Owner, need, need_data
+from .rejoined import join_again
 
 
 @case("own")
@@ -54,13 +56,12 @@ def preferred_replica_resyncs(o: Owner) -> None:
 
 
 def discard_the_side_in_use(o: Owner) -> tuple[str, str, str]:
-    """Follows the advice of `resolve`. Returns the chosen node, the other one, and the data."""
+    """Returns the chosen node, the other one, and the data."""
     data = split(o, "r0")
     chosen = o.home = unrecorded(o, "r0")
     loser = min(set(PAIR) - {chosen})
     until("the promotion", lambda: o.has_device("r0", loser))
-    advice = o.do(f"crm volume resolve r0 --discard {loser}", loser).text.rpartition("do this: ")[2]
-    o.must(advice.partition(";")[0], loser)
+    discard_stopped(o, loser)
     disk = o.replicas("r0")[loser]
     until("the start of the copy", lambda: o.digest(loser, disk) != data["r0", loser])
     return chosen, loser, data["r0", chosen]
@@ -96,3 +97,45 @@ def discarded_side_dies_during_its_copy(o: Owner) -> None:
     chosen, loser, data = discard_the_side_in_use(o)
     need(st.in_sync(o.status(), "r0") == {chosen}, "the discarded side counts as up to date")
     need_service_without(o, loser, data)
+
+
+@case("own")
+def service_runs_while_loser_is_copied(o: Owner) -> None:
+    """The owner discards the side in use, as advised. The service does not wait for the copy."""
+    o.filled("r0")
+    o.must("crm configure property resync-rate=256KiB")
+    data = split(o, "r0")
+    chosen = unrecorded(o, "r0")
+    loser = min(set(PAIR) - {chosen})
+    until("the promotion", lambda: o.has_device("r0", loser))
+    advice = o.do(f"crm volume resolve r0 --discard {loser}", loser).text.rpartition("do this: ")[2]
+    o.must(advice.partition(";")[0], loser)
+    need(within(20, lambda: o.has_device("r0", chosen)), "the service stays down")
+    need_data(o.digest(chosen, device("r0")), data["r0", chosen], "the volume")
+    need(st.in_sync(o.status(), "r0") == {chosen}, "the copy was too fast for this case")
+    newer = write(o, "r0", chosen)
+    o.must("crm configure property resync-rate=100MiB")
+    o.need_copies("r0", newer)
+
+
+@case("own")
+def discarded_side_has_two_replicas(o: Owner) -> None:
+    """The other replica of the discarded side must not bring that data back."""
+    o.filled("r0")
+    data = split(o, "r0")
+    chosen = unrecorded(o, "r0")
+    loser = o.home = min(set(PAIR) - {chosen})
+    join_again(o, "gamma")
+    o.must("crm volume add-replica r0 gamma:@main")
+    until("the third replica", lambda: st.in_sync(o.status(), "r0") == {loser, "gamma"})
+    o.rest()
+    discard_stopped(o, loser)
+    disk = o.replicas("r0")[loser]
+    until("the copy", lambda: o.digest(loser, disk) == data["r0", chosen])
+    o.must("crm configure location wish r0-disks role=Master inf: gamma")
+    o.must("crm resource promote r0-disks")
+    until("the promotion", lambda: any(o.has_device("r0", node) for node in (*PAIR, "gamma")))
+    need(not o.has_device("r0", "gamma"), "the service runs on the discarded data")
+    until("the split brain", lambda: "split brain" in o.do("crm status").text)
+    o.must("crm volume resolve r0 --discard gamma", "gamma")
+    o.need_copies("r0", data["r0", chosen], 3)
