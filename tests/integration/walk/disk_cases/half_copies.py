@@ -4,8 +4,8 @@ from kit.host import until
 
 from .case import case
 from .divergence import need_kept
-from .own_writes import discard_stopped, split, unrecorded
-from .owner import PAIR, Owner, need, need_data
+from .own_writes import discard_stopped, split_in_use
+from .owner import Owner, need, need_data
 from .rejoined import join_again
 from .uncompared import merge_stopped
 
@@ -71,11 +71,9 @@ def half_copy_is_promoted_after_a_split_brain(o: Owner) -> None:
     """The side in use is discarded, and the winner dies during the copy."""
     o.filled("r0")
     o.must("crm configure property resync-rate=512KiB")
-    data = split(o, "r0")
-    winner = unrecorded(o, "r0")
-    loser = o.home = min(set(PAIR) - {winner})
+    winner, loser, data = split_in_use(o)
+    o.home = loser
     disk = o.replicas("r0")[loser]
-    until("the promotion", lambda: o.has_device("r0", loser))
     discard_stopped(o, loser)
     until("the start of the copy", lambda: o.digest(loser, disk) != data["r0", loser])
     o.must("crm configure property no-quorum-policy=ignore", loser)

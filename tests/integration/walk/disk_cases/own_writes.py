@@ -44,6 +44,15 @@ def unrecorded(o: Owner, name: str) -> str:
     return min(set(PAIR) - set(st.in_sync(o.status(), name)))
 
 
+def split_in_use(o: Owner) -> tuple[str, str, dict[tuple[str, str], str]]:
+    """Splits r0. Returns the side that does not count, the one in use, and the data of each."""
+    data = split(o, "r0")
+    idle = unrecorded(o, "r0")
+    used = min(set(PAIR) - {idle})
+    until("the promotion", lambda: o.has_device("r0", used))
+    return idle, used, data
+
+
 def discard_stopped(o: Owner, loser: str) -> None:
     """Discards the side of r0 that is in use, and promotes nothing."""
     o.must(f"crm resource demote r0-disks --wait && crm volume resolve r0 --discard {loser}", loser)
@@ -55,11 +64,8 @@ def rollback_while_loser_is_copied(o: Owner) -> None:
     o.filled("r0")
     o.snapshot("r0")
     o.must("crm configure property resync-rate=256KiB")
-    data = split(o, "r0")
-    winner = unrecorded(o, "r0")
-    loser = min(set(PAIR) - {winner})
+    winner, loser, data = split_in_use(o)
     disk = o.replicas("r0")[loser]
-    until("the promotion", lambda: o.has_device("r0", loser))
     discard_stopped(o, loser)
     until("the start of the copy", lambda: o.digest(loser, disk) != data["r0", loser])
     if o.do("crm snapshot rollback r0@s --yes").code == 0:

@@ -7,7 +7,7 @@ from kit.host import until, within
 
 from .case import case
 from .divergence import need_kept, write
-from .own_writes import become_pair, discard_stopped, split, unrecorded
+from .own_writes import become_pair, discard_stopped, split_in_use
 from .owner import PAIR, Owner, need, need_data
 from .rejoined import join_again
 
@@ -57,10 +57,8 @@ def preferred_replica_resyncs(o: Owner) -> None:
 
 def discard_the_side_in_use(o: Owner) -> tuple[str, str, str]:
     """Returns the chosen node, the other one, and the data."""
-    data = split(o, "r0")
-    chosen = o.home = unrecorded(o, "r0")
-    loser = min(set(PAIR) - {chosen})
-    until("the promotion", lambda: o.has_device("r0", loser))
+    chosen, loser, data = split_in_use(o)
+    o.home = chosen
     discard_stopped(o, loser)
     disk = o.replicas("r0")[loser]
     until("the start of the copy", lambda: o.digest(loser, disk) != data["r0", loser])
@@ -104,10 +102,7 @@ def service_runs_while_loser_is_copied(o: Owner) -> None:
     """The owner discards the side in use, as advised. The service does not wait for the copy."""
     o.filled("r0")
     o.must("crm configure property resync-rate=256KiB")
-    data = split(o, "r0")
-    chosen = unrecorded(o, "r0")
-    loser = min(set(PAIR) - {chosen})
-    until("the promotion", lambda: o.has_device("r0", loser))
+    chosen, loser, data = split_in_use(o)
     advice = o.do(f"crm volume resolve r0 --discard {loser}", loser).text.rpartition("do this: ")[2]
     o.must(advice.partition(";")[0], loser)
     need(within(20, lambda: o.has_device("r0", chosen)), "the service stays down")
@@ -122,9 +117,8 @@ def service_runs_while_loser_is_copied(o: Owner) -> None:
 def discarded_side_has_two_replicas(o: Owner) -> None:
     """The other replica of the discarded side must not bring that data back."""
     o.filled("r0")
-    data = split(o, "r0")
-    chosen = unrecorded(o, "r0")
-    loser = o.home = min(set(PAIR) - {chosen})
+    chosen, loser, data = split_in_use(o)
+    o.home = loser
     join_again(o, "gamma")
     o.must("crm volume add-replica r0 gamma:@main")
     until("the third replica", lambda: st.in_sync(o.status(), "r0") == {loser, "gamma"})
