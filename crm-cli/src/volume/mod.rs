@@ -238,7 +238,8 @@ fn resolve(shell: &mut Shell<'_>, name: &str, discard: &str, from_here: bool) ->
     }
     match reply {
         block::Reply::Refused { code, why } if code == "busy" => {
-            let remedy = how_to_demote(&status, name, discard);
+            let now = shell.daemon.status()?;
+            let remedy = how_to_demote(&now, name, discard)?;
             Err(Fail::with_remedy(format!("{why} ({code})"), remedy))
         }
         block::Reply::Ok
@@ -258,27 +259,35 @@ fn resolve(shell: &mut Shell<'_>, name: &str, discard: &str, from_here: bool) ->
     }
 }
 
-/// A drain would not do: it stops the replica, and only one that runs can discard its changes.
-fn how_to_demote(status: &StatusReply, name: &str, node: &str) -> String {
+/// Returns what to do about a replica that is in use. A drain would not do: it stops the replica,
+/// and only one that runs can discard its changes.
+///
+/// # Errors
+/// The demotion would stop a service in vain.
+fn how_to_demote(status: &StatusReply, name: &str, node: &str) -> Result<String, Fail> {
     let cib = &status.state.cib;
-    let again = format!("crm volume resolve {name} --discard {node}");
-    match manager(cib, name) {
-        None => format!("on {node}: crm volume demote {name} && {again}"),
-        Some(id) => {
-            let id = carrier(cib, id);
-            // A promotion of this replica before the copy would cancel the discard. That cannot
-            // happen if the discard passes the in-sync record to the other side.
-            let own = replicas::of(status, name, node);
-            let rivals = own.iter().flat_map(|own| &own.split_brain).map(String::as_str);
-            let entry = before_discard(status, (name, node), &Vec::from_iter(rivals));
-            let passes = matches!(entry, Ok(Some(_)));
-            let then = match passes {
-                true => " &&".to_owned(),
-                false => format!("; when {node} is up to date again:"),
-            };
-            format!("crm resource demote {id} --wait && {again}{then} crm resource promote {id}")
-        }
+    let volume = named::volume(cib, name)?;
+    let own = replicas::of(status, name, node);
+    let rivals = Vec::from_iter(own.iter().flat_map(|own| &own.split_brain).map(String::as_str));
+    if rivals.is_empty() && status.state.up_to_date(name).len() == volume.replicas.len() {
+        let why = format!("{name} is in use on {node}, and has no split brain there");
+        return Err(Fail::with_remedy(why, format!("crm volume status {name}")));
     }
+    let passes = before_discard(status, (name, node), &rivals)?.is_some();
+    let again = format!("crm volume resolve {name} --discard {node}");
+    let Some(id) = manager(cib, name).map(|id| carrier(cib, id)) else {
+        return Ok(match volume.options.auto_promote() {
+            true => format!("close {name} on each node that uses it; then on {node}: {again}"),
+            false => format!("on {node}: crm volume demote {name} && {again}"),
+        });
+    };
+    // A promotion of this replica before the copy would cancel the discard. That cannot happen if
+    // the discard passes the in-sync record to the other side.
+    let then = match passes {
+        true => " &&".to_owned(),
+        false => format!("; when {node} is up to date again:"),
+    };
+    Ok(format!("crm resource demote {id} --wait && {again}{then} crm resource promote {id}"))
 }
 
 fn status(shell: &mut Shell<'_>, only: Option<&str>, output: Format) -> Result<(), Fail> {
