@@ -62,11 +62,36 @@ pub(super) fn is_identified(status: &StatusReply, Replica { node, disk }: &Repli
         || pool_of(&status.state.cib.pools, node, disk).is_some()
 }
 
+/// Refuses to empty a replica while another one with writes of its own could fill it. Without a
+/// primary, an empty replica takes the data of the first peer that it meets.
+fn no_wrong_source(status: &StatusReply, name: &str, node: &str) -> Result<(), Refusal> {
+    let state = &status.state;
+    let all = || state.cib.volume(name).into_iter().flat_map(|volume| volume.near());
+    let good = state.up_to_date(name);
+    let is_apart = |other: &&Replica| {
+        other.node != node
+            && !good.contains(&other.node)
+            && state.own_writes.contains(other)
+            && of(status, name, &other.node).is_some_and(|it| it.disk > DiskState::Inconsistent)
+    };
+    let has_primary = all().any(|one| of(status, name, &one.node).is_some_and(|it| it.primary));
+    let Some(Replica { node: other, .. }) = all().find(is_apart).filter(|_| !has_primary) else {
+        return Ok(());
+    };
+    let why = format!("{node} could get {name} from {other}, which may have other data");
+    let remedy = format!("first bring {other} up to date: see `crm volume status {name}` there");
+    Err(Refusal::new(Code::DataLoss, why).about(name).about(other).remedy(remedy))
+}
+
 /// Checks that whatever the disk of a replica holds may be overwritten.
 pub(super) fn may_overwrite(status: &StatusReply, name: &str, node: &str) -> Result<(), Refusal> {
     let known = status.state.replicas.get(name);
     let started = known.is_some_and(|known| known.disks.contains_key(node));
-    if started { keeps_a_copy(status, name, node) } else { Ok(()) }
+    if !started {
+        return Ok(());
+    }
+    keeps_a_copy(status, name, node)?;
+    if has_all(status, name, node) { no_wrong_source(status, name, node) } else { Ok(()) }
 }
 
 /// Checks that the data of a replica may be given up, to be copied again.
@@ -87,7 +112,7 @@ pub fn may_invalidate(status: &StatusReply, name: &str, node: &str) -> Result<()
     } else if of(status, name, node).is_some_and(|report| report.primary) {
         (Code::InUse, format!("{name} is primary on {node}"))
     } else {
-        return Ok(());
+        return no_wrong_source(status, name, node);
     };
     Err(Refusal::new(code, why).about(name).remedy(format!("crm volume status {name}")))
 }
@@ -141,7 +166,11 @@ pub fn before_discard(
         let remedy = format!("first, on {user}: crm volume resolve {name} --discard {user}");
         return Err(Refusal::new(Code::InUse, why).about(name).about(user).remedy(remedy));
     }
-    let online = rivals.iter().filter(|rival| is_alive(status, rival));
+    let known = state.replicas.get(name);
+    let is_lost = |rival: &str| {
+        known.is_some_and(|it| it.given_up.contains(rival) || it.empty.contains(rival))
+    };
+    let online = rivals.iter().filter(|rival| is_alive(status, rival) && !is_lost(rival));
     let disks = online.filter_map(|rival| Some((of(status, name, rival)?.disk, *rival)));
     let Some((_, chosen)) = disks.filter(|(disk, _)| *disk > DiskState::Inconsistent).max() else {
         let why = format!("no whole replica of the other side of {name} is online");
@@ -284,6 +313,10 @@ mod tests {
         assert_eq!(state.up_to_date("db-data"), ["delta".to_owned()].into());
         assert_eq!(state.checkpoint("db-data"), 0, "it is of the discarded data");
 
+        let given_up = &mut cluster.state.replicas.get_mut("db-data").unwrap().given_up;
+        given_up.insert("delta".to_owned());
+        assert!(entry(&cluster, "alpha", &["delta"]).is_err(), "it is about to be emptied");
+        cluster.state.replicas.get_mut("db-data").unwrap().given_up.clear();
         cluster.cut("delta");
         let refusal = entry(&cluster, "alpha", &["delta"]).unwrap_err();
         assert_eq!(refusal.remedy, "start or repair delta first");

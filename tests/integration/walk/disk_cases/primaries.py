@@ -126,6 +126,7 @@ def discarded_side_has_two_replicas(o: Owner) -> None:
     discard_stopped(o, loser)
     disk = o.replicas("r0")[loser]
     until("the copy", lambda: o.digest(loser, disk) == data["r0", chosen])
+    need("from gamma" in o.do("crm volume invalidate r0", loser).text, "gamma may fill it again")
     o.must("crm configure location wish r0-disks role=Master inf: gamma")
     o.must("crm resource promote r0-disks")
     until("the promotion", lambda: any(o.has_device("r0", node) for node in (*PAIR, "gamma")))
@@ -133,3 +134,17 @@ def discarded_side_has_two_replicas(o: Owner) -> None:
     until("the split brain", lambda: "split brain" in o.do("crm status").text)
     o.must("crm volume resolve r0 --discard gamma", "gamma")
     o.need_copies("r0", data["r0", chosen], 3)
+
+
+@case("own")
+def resolve_advises_no_vain_demotion(o: Owner) -> None:
+    """There is no split brain, or the other side does not run. The service need not stop."""
+    o.filled("r1")
+    o.manage("r1")
+    said = o.do("crm volume resolve r1 --discard alpha").text
+    need("no split brain" in said and "demote" not in said, f"a healthy volume: {said}")
+    o.filled("r0")
+    chosen, loser, _ = split_in_use(o)
+    o.must(f"crm node standby {chosen} --force --wait")
+    said = o.do(f"crm volume resolve r0 --discard {loser}", loser).text
+    need(f"repair {chosen} first" in said and "demote" not in said, f"nothing to copy: {said}")
