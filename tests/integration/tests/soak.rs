@@ -641,7 +641,9 @@ fn nodes_of_two_versions_work_together_and_there_is_no_way_back() -> Result<()> 
     let back = soak.nodes[1].clone();
     node::exec(lab, &back, &["crm", "node", "standby", &back, "--wait"])?;
     node::install(lab, &back, None)?;
-    daemon_of(&soak, &back)?;
+    // After a kill, the node could be fenced while the old version repairs its log. That version
+    // then takes the log for damaged.
+    node::signal(lab, &back, "daemon", "TERM")?;
     wait::until("the old version to refuse", LIMIT, || {
         let log = fs::read_to_string(lab.node_dir(&back).join("log/crmd.log"))?;
         Ok(log.contains(&format!("feature level {LEVEL}, and this crm knows 1 only")).then_some(()))
