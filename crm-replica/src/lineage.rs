@@ -72,7 +72,8 @@ pub struct Trail {
     /// The sender's machine has not booted since it was last connected to the receiver. So it was
     /// not restored from a snapshot either.
     pub unbroken: bool,
-    /// The receiver was primary when the sender lost it, so it may have gone on alone.
+    /// The receiver was primary when the sender lost it, so it may have gone on alone. Or the
+    /// sender is one side of a split brain. Either way, its data may not be the one that counts.
     pub lost_as_primary: bool,
     /// The sender is far: it has stored that it is outdated, and stays so on this connection.
     pub far: bool,

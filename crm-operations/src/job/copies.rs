@@ -62,8 +62,8 @@ pub(super) fn is_identified(status: &StatusReply, Replica { node, disk }: &Repli
         || pool_of(&status.state.cib.pools, node, disk).is_some()
 }
 
-/// Refuses to empty a replica while another one with writes of its own could fill it. Without a
-/// primary, an empty replica takes the data of the first peer that it meets.
+/// Refuses to empty a replica while another one with writes of its own could fill it. That one
+/// holds back only once it has noticed the split brain.
 fn no_wrong_source(status: &StatusReply, name: &str, node: &str) -> Result<(), Refusal> {
     let state = &status.state;
     let all = || state.cib.volume(name).into_iter().flat_map(|volume| volume.near());

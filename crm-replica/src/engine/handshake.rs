@@ -25,7 +25,7 @@ impl<D: Clone> Engine<D> {
             copy: self.head.copies[at],
             offer: self.fresh_number(),
             unbroken: self.peers[at].known,
-            lost_as_primary: self.peers[at].lost_as_primary,
+            lost_as_primary: self.peers[at].lost_as_primary || self.peers.iter().any(|p| p.parted),
             far: self.is_far(),
         };
         Hello { trail: self.peers[at].features.checkpoints.then_some(trail), ..self.hello(peer) }
@@ -109,7 +109,9 @@ impl<D: Clone> Engine<D> {
         p.theirs = Some(theirs.clone());
         if let Verdict::Refuse(why) = verdict {
             self.hang_up(peer);
-            self.peers[usize::from(peer)].why = Some(why);
+            let p = &mut self.peers[usize::from(peer)];
+            p.why = Some(why);
+            p.parted |= self.config.recorded && !why.passes() && why != Why::Definition;
             return;
         }
         self.mark_differences(verdict, &mine, theirs);
@@ -374,6 +376,7 @@ impl<D: Clone> Engine<D> {
         (p.stage, p.known) = (Stage::Established, true);
         let far = p.far.is_some();
         p.lost_as_primary &= p.verdict == Some(Verdict::Wait);
+        p.parted &= p.verdict == Some(Verdict::Wait);
         if p.sync == Sync::Starting {
             p.disk = Some(Disk::Inconsistent);
             self.source_now(peer);

@@ -1,7 +1,7 @@
 //! Promotion, and the decisions about which replica holds the data of the volume.
 
 use super::handshake::run_lists;
-use super::peer::Sync;
+use super::peer::{Stage, Sync};
 use super::state::Role;
 use super::{After, Engine};
 use crate::activity::EXTENT_BLOCKS;
@@ -140,7 +140,12 @@ impl<D: Clone> Engine<D> {
                 self.others().for_each(|p| self.hang_up(p));
             }
             for p in self.others() {
-                if std::mem::take(&mut self.peers[usize::from(p)].lost_as_primary) {
+                let peer = &mut self.peers[usize::from(p)];
+                let sent = peer.mine.as_ref().and_then(|mine| mine.trail.as_ref());
+                let waits = sent.is_some_and(|trail| trail.lost_as_primary)
+                    && (peer.verdict == Some(Verdict::Wait) || peer.stage == Stage::Hello);
+                peer.parted = false;
+                if std::mem::take(&mut peer.lost_as_primary) || waits {
                     self.hang_up(p);
                 }
             }

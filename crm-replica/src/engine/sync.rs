@@ -237,6 +237,19 @@ impl<D: Clone> Engine<D> {
             if newest && self.disk == Disk::Consistent {
                 self.become_up_to_date();
             }
+            self.meet_strangers();
+        }
+    }
+
+    /// Repeats the handshake with the peers that have whole data of their own, and were last
+    /// compared while this replica had none. The two may have a split brain now.
+    fn meet_strangers(&mut self) {
+        for q in self.others() {
+            let p = &self.peers[usize::from(q)];
+            let is_other = p.generation != self.head.current && p.disk > Some(Disk::Inconsistent);
+            if p.verdict == Some(Verdict::Wait) && is_other && p.sees_primary.is_none() {
+                self.hang_up(q);
+            }
         }
     }
 

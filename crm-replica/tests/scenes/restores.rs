@@ -378,6 +378,12 @@ fn a_discard_counts_only_towards_the_peers_that_were_refused() {
 /// on each side.
 fn one_against_the_rest(nodes: usize) -> (Stage, u64, u64) {
     let mut stage = Stage::new(nodes);
+    stage.recorded = true;
+    for at in 0..nodes {
+        stage.kill(at);
+        stage.start(at);
+    }
+    stage.mend();
     stage.cut_off(0);
     stage.promote(1, &[0]).unwrap();
     stage.write(1, 9, 1);
@@ -415,4 +421,20 @@ fn the_source_of_a_discarded_replica_is_not_discarded_too() {
     stage.mend();
     stage.assert_in_sync();
     assert_eq!(stage.value(1, 9), chosen);
+}
+
+/// Each side takes itself for up to date. Only the in-sync record knows which one counts.
+#[test]
+fn in_a_split_brain_a_secondary_fills_an_empty_replica_only_when_told() {
+    let (mut stage, chosen, _) = one_against_the_rest(3);
+    stage.kill(1);
+    stage.blank(1);
+    stage.start(1);
+    stage.join(1, 2);
+    stage.mend();
+    assert_eq!(stage.engine(1).disk(), Disk::Inconsistent);
+    stage.begin_data(0);
+    stage.mend();
+    assert_eq!((stage.engine(1).disk(), stage.value(1, 9)), (Disk::UpToDate, chosen));
+    assert_eq!(stage.engine(1).view().peers[1].link, Link::StandAlone, "it has taken a side");
 }
