@@ -364,10 +364,12 @@ impl Volumes {
     }
 
     /// Returns the peers that the primary here has reported as in sync, without those whose replica
-    /// is still empty in the log.
+    /// is still empty in the log, or about to be emptied.
     fn peers_back(&self, me: &LocalNode, volume: &str) -> BTreeSet<String> {
         let peers = self.back.get(volume).into_iter().flatten();
-        peers.filter(|node| !is_empty(me, volume, node)).cloned().collect()
+        let known = me.state().replicas.get(volume);
+        let is_given_up = |node: &String| known.is_some_and(|known| known.given_up.contains(node));
+        peers.filter(|node| !is_empty(me, volume, node) && !is_given_up(node)).cloned().collect()
     }
 
     /// Proposes to the log that the replica here is on another disk, which removes it from the

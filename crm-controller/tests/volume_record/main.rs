@@ -299,6 +299,16 @@ fn propose_delta(alpha: &mut Alpha) {
     assert_eq!(alpha.happens(resynced).1, [(3, set(&["alpha", "delta"]))]);
 }
 
+/// The log would strip it from each record, and raise the epoch all the same.
+#[test]
+fn a_replica_that_was_given_up_is_not_proposed() {
+    let (mut state, mut alpha) = resyncing(THREE);
+    state.replicas.entry("r0".to_owned()).or_default().given_up = set(&["delta"]);
+    alpha.happens(Event::State(Arc::new(state)));
+    let resynced = Event::Resynced { volume: "r0".to_owned(), peers: set(&["delta"]) };
+    assert_eq!(alpha.happens(resynced).1, []);
+}
+
 /// Alpha loses the quorum and delta. Returns the peers that it leaves behind.
 fn cut_off(alpha: &mut Alpha) -> Vec<BTreeSet<String>> {
     alpha.happens(led(false));
