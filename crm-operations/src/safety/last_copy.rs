@@ -115,12 +115,18 @@ pub(super) fn lacking_in(picture: &Picture<'_>, node: &str, drained: &[&str]) ->
         let others = volume.near().map(|replica| replica.node.as_str());
         let others: Vec<&str> =
             others.filter(|name| !drained.contains(name) && !standby(name)).collect();
-        let serving: Vec<&str> = others.iter().copied().filter(|name| serves(name)).collect();
+        // The other side of a split brain does not connect, so it adds nothing to a majority.
+        let is_apart = |name: &str| {
+            let own = replicas::of(status, &volume.name, name);
+            !good.contains(name) && own.is_some_and(|own| !own.split_brain.is_empty())
+        };
+        let helps = |name: &str| serves(name) && !is_apart(name);
+        let serving: Vec<&str> = others.iter().copied().filter(|name| helps(name)).collect();
         let last = good.contains(node) && !serving.iter().any(|name| good.contains(*name));
         let replicas = volume.near().count();
         let minority = replicas >= 3 && serving.len() <= replicas / 2;
         let lacks =
-            |name: &&str| (last || minority) && !serves(name) || last && !good.contains(*name);
+            |name: &&str| (last || minority) && !helps(name) || last && !good.contains(*name);
         out.extend(others.into_iter().filter(lacks).map(|name| Lacking {
             volume: volume.name.clone(),
             node: name.to_owned(),

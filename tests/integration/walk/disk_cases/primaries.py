@@ -113,9 +113,8 @@ def service_runs_while_loser_is_copied(o: Owner) -> None:
     o.need_copies("r0", newer)
 
 
-@case("own")
-def discarded_side_has_two_replicas(o: Owner) -> None:
-    """The other replica of the discarded side must not bring that data back."""
+def discard_one_of_two(o: Owner) -> tuple[str, str, dict[tuple[str, str], str]]:
+    """As `split_in_use`. Then gamma joins the side in use, whose first replica is discarded."""
     o.filled("r0")
     chosen, loser, data = split_in_use(o)
     o.home = loser
@@ -126,12 +125,22 @@ def discarded_side_has_two_replicas(o: Owner) -> None:
     discard_stopped(o, loser)
     disk = o.replicas("r0")[loser]
     until("the copy", lambda: o.digest(loser, disk) == data["r0", chosen])
+    return chosen, loser, data
+
+
+@case("own")
+def discarded_side_has_two_replicas(o: Owner) -> None:
+    """The other replica of the discarded side must not bring that data back."""
+    chosen, loser, data = discard_one_of_two(o)
     need("from gamma" in o.do("crm volume invalidate r0", loser).text, "gamma may fill it again")
     o.must("crm configure location wish r0-disks role=Master inf: gamma")
     o.must("crm resource promote r0-disks")
     until("the promotion", lambda: any(o.has_device("r0", node) for node in (*PAIR, "gamma")))
     need(not o.has_device("r0", "gamma"), "the service runs on the discarded data")
     until("the split brain", lambda: "split brain" in o.do("crm status").text)
+    until("the record", lambda: st.in_sync(o.status(), "r0") == set(PAIR))
+    for node in PAIR:
+        need("NOT SAFE" in o.do(f"crm safe {node}").text, "gamma counts for the majority")
     o.must("crm volume resolve r0 --discard gamma", "gamma")
     o.need_copies("r0", data["r0", chosen], 3)
 
@@ -148,3 +157,17 @@ def resolve_advises_no_vain_demotion(o: Owner) -> None:
     o.must(f"crm node standby {chosen} --force --wait")
     said = o.do(f"crm volume resolve r0 --discard {loser}", loser).text
     need(f"repair {chosen} first" in said and "demote" not in said, f"nothing to copy: {said}")
+
+
+@case("own")
+def new_replica_beside_a_discarded_side(o: Owner) -> None:
+    """A replica of the discarded side is left, and nothing is primary. It fills no new disk."""
+    chosen, loser, data = discard_one_of_two(o)
+    for _ in range(3):
+        o.insist(f"crm volume remove-replica r0 {loser}")
+        o.insist(f"crm volume add-replica r0 {loser}:@main")
+        disk = o.replicas("r0")[loser]
+        o.insist(f"test -e {disk}", loser)
+        until("the copy", lambda: o.digest(loser, disk) in data.values())
+        need_data(o.digest(loser, disk), data["r0", chosen], "the new replica")
+        o.rest()
