@@ -171,3 +171,22 @@ def new_replica_beside_a_discarded_side(o: Owner) -> None:
         until("the copy", lambda: o.digest(loser, disk) in data.values())
         need_data(o.digest(loser, disk), data["r0", chosen], "the new replica")
         o.rest()
+
+
+@case("own")
+def third_replica_in_a_split_brain(o: Owner) -> None:
+    """The new disk meets the idle side first. The primary needs it for its majority."""
+    o.filled("r0")
+    _, used, data = split_in_use(o)
+    o.home = used
+    o.must("crm resource demote r0-disks --wait")
+    join_again(o, "gamma")
+    address = o.status()["nodes"][used]["address"].rpartition(":")[0]
+    rules = [f"prohibit to {address} {end} 7789" for end in ("sport", "dport")]
+    o.must(" && ".join(f"ip rule add {rule}" for rule in rules), "gamma")
+    o.must("crm volume add-replica r0 gamma:@main")
+    time.sleep(3)
+    o.must(" && ".join(f"ip rule del {rule}" for rule in rules), "gamma")
+    o.must("crm resource promote r0-disks")
+    need(within(30, lambda: "gamma" in o.good("r0", data["r0", used])), "it has the other data")
+    write(o, "r0", used)
