@@ -297,6 +297,7 @@ impl<D: Clone> Engine<D> {
         p.disk = Some(disk);
         p.sees_primary = sees_primary;
         p.generation = current;
+        p.parted &= current != self.head.current || disk <= Disk::Inconsistent;
         let calm = p.sync == Sync::None && p.bits.count() == 0;
         let served = matches!(p.sync, Sync::Target { .. });
         if primary && self.is_primary() {

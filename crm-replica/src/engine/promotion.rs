@@ -170,7 +170,7 @@ impl<D: Clone> Engine<D> {
             self.config.far &= !(1 << self.config.index.0);
             self.set_far(false);
             self.head.history.clear();
-            self.peers.iter_mut().for_each(|p| p.lost_as_primary = false);
+            self.peers.iter_mut().for_each(|p| (p.lost_as_primary, p.parted) = (false, false));
             self.head.current = Generation(self.fresh_number());
             self.head.consistent = true;
             self.head.copies.fill(0);

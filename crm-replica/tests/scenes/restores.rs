@@ -438,3 +438,33 @@ fn in_a_split_brain_a_secondary_fills_an_empty_replica_only_when_told() {
     assert_eq!((stage.engine(1).disk(), stage.value(1, 9)), (Disk::UpToDate, chosen));
     assert_eq!(stage.engine(1).view().peers[1].link, Link::StandAlone, "it has taken a side");
 }
+
+#[test]
+fn a_restart_does_not_make_a_side_of_a_split_brain_fill_an_empty_replica() {
+    let (mut stage, ..) = one_against_the_rest(3);
+    [0, 2].into_iter().for_each(|at| stage.kill(at));
+    stage.renew(1, 2);
+    stage.kill(1);
+    stage.blank(2);
+    (1..3).for_each(|at| stage.start(at));
+    stage.mend();
+    assert_eq!([1, 2].map(|at| stage.engine(at).disk()), [Disk::UpToDate, Disk::Inconsistent]);
+    stage.begin_data(1);
+    stage.mend();
+    assert_eq!(stage.engine(2).disk(), Disk::UpToDate);
+}
+
+#[test]
+fn after_a_split_brain_has_ended_a_secondary_fills_an_empty_replica_again() {
+    let (mut stage, _, chosen) = one_against_the_rest(3);
+    stage.promote(1, &[0]).unwrap();
+    stage.discard(0);
+    stage.join(0, 2);
+    stage.mend();
+    stage.demote(1);
+    (0..2).for_each(|at| stage.kill(at));
+    stage.blank(0);
+    stage.start(0);
+    stage.mend();
+    assert_eq!((stage.engine(0).disk(), stage.value(0, 9)), (Disk::UpToDate, chosen));
+}
